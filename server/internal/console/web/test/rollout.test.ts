@@ -61,6 +61,7 @@ test("the group's plan stages a change, which an editor steers and a viewer watc
   await page.getByLabel("Rollout plan").fill("site=2:approve,50%:1h");
   await button(page, "Save").click();
   await see(page, "The settings are saved");
+  await see(page, "the plan does not stage writes through the APISIX");
 
   await open("groups/default/new");
   await button(page, "Review changes").waitFor();
@@ -212,4 +213,62 @@ test("a change that was reviewed as a rollout is not published to all because an
   await button(page, "Publish").click();
   await see(page, /rollout \d+ is still running/);
   assert.deepEqual(await request(), [201, 201, 201, 201]);
+});
+
+test("a rollout's author may abort it, and nothing else", async () => {
+  await processes.muster(["rollout", "abort"]);
+  const key = await processes.muster(["api-key", "create", "ci", "--role=viewer", "--allow=write:route", "-g", "default"]);
+  await processes.shell(`echo '${route(204)}' | MUSTER_API_KEY=${key.trim()} muster apply -`);
+  const author = await newProfile(browser);
+  const own = await author.context.newPage();
+  await open("groups/default/objects/route/hello", own);
+  await signIn(own, key);
+  await see(own, "Publishing it again replaces your rollout");
+  await link(own, "Show the rollout").click();
+  await button(own, "Abort").waitFor();
+  assert.equal(await own.getByRole("button", { name: /Pause|Approve/ }).count(), 0);
+  await button(own, "Abort").click();
+  await see(own, /aborted in r\d+\W.*Requested by ci/);
+  assert.deepEqual(author.faults, []);
+  await author.context.close();
+});
+
+test("the page shows the count before a step, holds, deadlines and replacements", async () => {
+  const plan = { text: "25%:1m", steps: [{ percent: 25, hold: "60s" }] };
+  const running = { id: "900", state: "ROLLOUT_STATE_RUNNING", author: "ci", plan };
+  const replaced = { ...running, id: "800", state: "ROLLOUT_STATE_ABORTED", ended_revision: "900" };
+  const deadline = new Date(Date.now() + 5.5 * 3_600_000).toISOString();
+  let status: object = { rollout: { ...running, deadline }, progress: { status: "counting requests", rest: 4 } };
+  const revisions = [
+    { revision: "901", rollout: { action: "ROLLOUT_ACTION_HOLD", rollout: running } },
+    { revision: "900", rollout: { action: "ROLLOUT_ACTION_START", rollout: running, replaced } },
+  ];
+  await page.route(/\/v1\/groups\/default\/rollout/, (route) => route.fulfill({ json: status }));
+  await page.route("**/revisions?*", (route) => route.fulfill({ json: { revisions } }));
+  await page.route("**/diff?*", (route) => route.fulfill({ json: {} }));
+  await open("groups/default/rollout");
+  await see(page, "The traffic before the first step is being counted");
+  await see(page, /in 5 h.*it reverts unless/);
+  await link(page, "Rollout 800").waitFor();
+
+  const gates = [
+    { name: "refused", result: "needs approval", route: "*", cohort_share: 0.5, cohort_requests: "200", rest_requests: "600" },
+    { name: "volume", result: "fail", route: "hello", cohort_share: 1, rest_requests: "600" },
+  ];
+  status = {
+    rollout: { ...running, cohort: ["gateway-1"], held: "route hello lost key-auth" },
+    progress: { status: "waiting for approval", waits_for_approval: true, gates },
+  };
+  await see(page, /This step needs an approval. Route hello lost key-auth/);
+  await see(rows(page, "Steps").first(), "needs approval");
+  await see(rows(page, "Gates").filter({ hasText: "Other refusals" }), "needs approval");
+  await see(rows(page, "Gates").filter({ hasText: "Missing requests" }), "100.0 % missing, 0 seen");
+
+  status = { rollout: replaced };
+  await link(page, "Rollout 800").click();
+  await link(page, "Rollout 900").waitFor();
+  await tab("History");
+  await see(page, "Rollout 900 held for approval at step 1 of 1");
+  await see(page, "Rollout 900 started, and replaced rollout 800");
+  await page.unrouteAll();
 });

@@ -18,7 +18,7 @@ export const getGroup = (group: string) => get<t.GroupResponse>(path`groups/${gr
 export const createGroup = (group: t.Group) => post<t.GroupResponse>("groups", group);
 /** Replaces the fields that `changed` has, unless the settings are no longer those of `read`. */
 export const updateGroup = (read: t.Group, changed: t.Group) =>
-  call<t.GroupResponse>("PATCH", path`groups/${read.id}`, { body: changed, query: { expected_updated_at: read.updated_at } });
+  call<t.UpdatedGroup>("PATCH", path`groups/${read.id}`, { body: changed, query: { expected_updated_at: read.updated_at } });
 export const deleteGroup = (group: string, force: boolean) => remove(path`groups/${group}`, { force });
 
 // Reads with `stale` also work without a leader.

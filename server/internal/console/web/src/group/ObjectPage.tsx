@@ -8,9 +8,9 @@ import type { CommitResponse, ObjectText } from "../api/types";
 import { RefusalBanner, useRefusals } from "../fleet/Refusals";
 import { command, number, rev } from "../format";
 import { keyFrom, keyOf, kinds, nameOf, titleOf } from "../objects";
-import { rolloutUrl, useStagedIn } from "../rollout/marks";
+import { mayReplace, rolloutUrl, useStagedIn } from "../rollout/marks";
 import { groupUrl, navigate, objectUrl, param, revisionUrl, unsaved } from "../router";
-import { Banner, Command, Facts, Loaded, Panel, Time } from "../ui/Page";
+import { Banner, Command, Facts, Loaded, Panel, Time, Warnings } from "../ui/Page";
 import { TextDiff } from "./Changes";
 import { Draft } from "./Draft";
 import { Review } from "./Review";
@@ -82,15 +82,16 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
     if (outdated && !edited) discard();
   });
 
-  function onPublished({ revision, rollout, changes = [] }: CommitResponse) {
+  function onPublished({ revision, rollout, warnings, changes = [] }: CommitResponse) {
     const own = changes.some((c) => c.key?.kind === key.kind && c.key?.id === id && c.result !== "CHANGE_RESULT_UNCHANGED");
     // What was typed while the request ran stays.
     setDraft((draft) => (own ? { ...draft, original: text } : draft.text === text ? { ...draft, text: draft.original } : draft));
-    setPublished({ revision, rollout });
+    setPublished({ revision, rollout, warnings });
     reload();
   }
 
   const stagedIn = useStagedIn(group, key);
+  const replaceable = mayReplace(group);
   const refusals = useRefusals(group).filter(({ refusal }) => refusal?.objects?.some((o) => o.kind === key.kind && o.id === id));
   return (
     <>
@@ -110,9 +111,11 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
             : `Published as ${rev(published.revision)}.`}
         </Banner>
       )}
+      {!edited && <Warnings of={published?.warnings} />}
       {stagedIn && (
         <Banner tone="warn" actions={<a href={rolloutUrl(group, stagedIn)}>Show the rollout</a>}>
           This object is staged in rollout {stagedIn}. Only the cohort has this version.
+          {replaceable && " Publishing it again replaces your rollout."}
         </Banner>
       )}
       {refusals.map(({ refusal, data_planes }) => (

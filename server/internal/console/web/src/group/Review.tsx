@@ -6,7 +6,7 @@ import { Code, hasCode } from "../api/http";
 import type { CommitRequest, CommitResponse, Group, ResourceChange } from "../api/types";
 import { enumWord, number, plural } from "../format";
 import { Field, Form } from "../ui/Form";
-import { Banner, Empty, Failure, Loading, Panel } from "../ui/Page";
+import { Banner, Empty, Failure, Loading, Panel, Warnings } from "../ui/Page";
 import { connectedOf } from "../ui/Status";
 import { Changes } from "./Changes";
 import { summaryOf } from "./state";
@@ -52,7 +52,7 @@ function Totals({ changes }: { changes: ResourceChange[] }) {
 
 export function Review({ group, title, submit, danger, wholeGroup, unstaged, send, onCancel, onDone }: Props) {
   // The request id makes a second click safe when the outcome of the first is unknown.
-  const [plan, setPlan] = useState<CommitResponse & { requestId: string; group?: Group; aborts?: string }>();
+  const [plan, setPlan] = useState<CommitResponse & { requestId: string; group?: Group; aborts?: string; replaces?: string }>();
   // An emergency fix, as with --now.
   const [now, setNow] = useState(false);
   const [mayWrite, mayDelete] = [useCan("write", "*", group), useCan("delete", "*", group)];
@@ -65,8 +65,10 @@ export function Review({ group, title, submit, danger, wholeGroup, unstaged, sen
     planning.run(async () => {
       setPlan(undefined);
       const read = await api.getGroup(group);
-      const aborts = urgent ? await runningRollout(group) : undefined;
-      setPlan({ ...(await send({ dry_run: true, now: urgent || undefined })), ...read, aborts, requestId: crypto.randomUUID() });
+      const running = urgent || read.group?.rollout ? await runningRollout(group) : undefined;
+      const result = await send({ dry_run: true, now: urgent || undefined });
+      const ends = urgent ? { aborts: running } : { replaces: result.rollout && running };
+      setPlan({ ...result, ...read, ...ends, requestId: crypto.randomUUID() });
     });
   useLayoutEffect(() => {
     const review = element.current;
@@ -81,7 +83,7 @@ export function Review({ group, title, submit, danger, wholeGroup, unstaged, sen
 
   async function publish(message?: string) {
     const expected_revision = wholeGroup ? (plan?.revision ?? "0") : undefined;
-    // Without a plan of its own, the change would reach all data planes if another rollout has started since.
+    // With a plan of its own, a change that was reviewed as a rollout cannot reach all data planes, whatever the group's level.
     const rollout = plan?.rollout ? plan.group?.rollout : undefined;
     const abort = plan?.aborts ? `Abort rollout ${plan.aborts}, and change` : "Change";
     if (now && !confirm(`${abort} all data planes at once?`)) return;
@@ -149,13 +151,13 @@ export function Review({ group, title, submit, danger, wholeGroup, unstaged, sen
             return to their stable versions.
           </Banner>
         )}
-        {planning.busy && <Loading />}
-        {plan?.warnings?.map(({ field = "", message, hint }) => (
-          <Banner key={`${field} ${message}`} tone="warn">
-            {field && <code>{field.replace(/^changes\[\d+\]\.put\./, "")}: </code>}
-            {message} {hint && `(${hint})`}
+        {plan?.replaces && (
+          <Banner tone="warn">
+            This replaces your rollout {plan.replaces}. The new one begins at the first step, without its approvals.
           </Banner>
-        ))}
+        )}
+        {planning.busy && <Loading />}
+        <Warnings of={plan?.warnings} />
         {plan && changes.length === 0 && <Empty title="Nothing would change" />}
         {changes.length > 0 && (
           <>

@@ -3,11 +3,11 @@ import { useEffect, useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useCan } from "../api/hooks";
 import { summaries } from "../api/live";
-import type { Group } from "../api/types";
+import type { Group, UpdatedGroup } from "../api/types";
 import { type Argument, command, listItem, number, plural } from "../format";
 import { groupUrl, navigate, unsaved, useUnsaved } from "../router";
 import { Field, Form, type Values } from "../ui/Form";
-import { Banner, Command, Facts, Header, Panel, Time } from "../ui/Page";
+import { Banner, Command, Facts, Header, Panel, Time, Warnings } from "../ui/Page";
 
 const lines = (text = "") => text.split("\n").flatMap((line) => line.trim() || []);
 
@@ -109,7 +109,7 @@ export function Settings({ group }: { group: Group }) {
   // The form keeps the settings as it read them, so that saving fails if they changed meanwhile.
   const [read, setRead] = useState(group);
   const [changed, setChanged] = useState<Values>({});
-  const [saved, setSaved] = useState(false);
+  const [saved, setSaved] = useState<UpdatedGroup>();
   const initial = valuesFrom(read);
   const edited = Object.keys(changed).length > 0;
   // The response to saving may be newer than the watch. Only a restore makes the settings older.
@@ -123,8 +123,9 @@ export function Settings({ group }: { group: Group }) {
     if (outdated && !edited) load(group);
   });
   async function save() {
-    if (edited) load((await api.updateGroup(read, groupOf(changed))).group ?? group);
-    setSaved(true);
+    const response = edited ? await api.updateGroup(read, groupOf(changed)) : {};
+    if (edited) load(response.group ?? group);
+    setSaved(response);
   }
   const reload = (
     <button type="button" onClick={() => load(group)}>
@@ -134,6 +135,7 @@ export function Settings({ group }: { group: Group }) {
   return (
     <>
       {saved && !edited && <Banner tone="ok">The settings are saved.</Banner>}
+      {!edited && <Warnings of={saved?.warnings} />}
       {outdated && edited && (
         <Banner tone="warn" actions={reload}>
           Somebody changed these settings while you were editing.
@@ -188,7 +190,11 @@ export function Settings({ group }: { group: Group }) {
               name="rollout"
               initial={initial.rollout}
               placeholder="5%:2m,100%"
-              hint="Stages changes in these steps. Without one, they reach all data planes at once."
+              hint={
+                group.type === "api7_ingress_controller"
+                  ? "It does not stage the changes of the Kubernetes controller."
+                  : "Stages changes in these steps. Without one, they reach all data planes at once."
+              }
             />
           </Form>
         </Panel>

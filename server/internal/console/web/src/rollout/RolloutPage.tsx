@@ -4,6 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useAction, useCan, useQuery } from "../api/hooks";
 import { readOnly } from "../api/live";
+import { caller } from "../api/session";
 import type { Rollout, RolloutChange, RolloutGate, RolloutProgress, RolloutStep } from "../api/types";
 import { capitalize, command, duration, number, plural, rev } from "../format";
 import { versionOf } from "../group/state";
@@ -13,7 +14,7 @@ import { Banner, Command, Empty, Facts, Failure, Loaded, Panel, Tags, Time } fro
 import { Status, type Tone } from "../ui/Status";
 import { Table } from "../ui/Table";
 import { Charts } from "./Charts";
-import { stateOf, stepOf, toneOf } from "./marks";
+import { needsApproval, rolloutUrl, stateOf, stepOf, toneOf, useReplacements } from "./marks";
 
 const refreshMs = 2000;
 const maxNames = 12;
@@ -64,6 +65,8 @@ function useNames(group: string, { id = "1" }: Rollout) {
 function Details({ group, rollout, progress }: Props) {
   const { ended_revision: ended, reason, plan = {}, cohort = [], staged = [] } = rollout;
   const named = useNames(group, rollout);
+  const { replaces, replacedBy } = useReplacements(group, rollout);
+  const other = (id?: string) => id && <a href={rolloutUrl(group, id)}>Rollout {id}</a>;
   const planes = (ids: string[]) => <Some of={ids}>{(id) => <a href={dataPlaneUrl(group, id)}>{id}</a>}</Some>;
   return (
     <>
@@ -73,6 +76,11 @@ function Details({ group, rollout, progress }: Props) {
         </strong>{" "}
         {ended ? capitalize(named(reason ?? "")) : <Waiting rollout={rollout} progress={progress} />}
       </Banner>
+      {needsApproval(rollout, progress) && !plan.steps?.[rollout.step ?? 0]?.approve && (
+        <Banner tone="warn">
+          <strong>This step needs an approval.</strong> {capitalize(named(rollout.held ?? ""))}
+        </Banner>
+      )}
       {progress?.offline && (
         <Banner tone="warn">
           {ended ? "Offline at the end" : "Offline"}: {planes(progress.offline)}. They keep what they have until they reconnect.
@@ -89,10 +97,18 @@ function Details({ group, rollout, progress }: Props) {
                   <Time at={rollout.started_at} /> by {rollout.author}
                 </>
               ),
+              Replaces: other(replaces),
+              "Replaced by": other(replacedBy),
               Staged: staged.length > 0 && <Some of={staged.map((key) => `${kindOf(key)}/${key.id}`)}>{named}</Some>,
               Plan: <code>{plan.text}</code>,
-              Cohort: cohort.length > 0 && planes(cohort),
-              Acknowledged: !ended && progress && `${number(progress.acked)} of ${number(progress.cohort)}`,
+              Deadline: !ended && rollout.deadline && (
+                <>
+                  <Time at={rollout.deadline} />; it reverts unless the step has passed
+                </>
+              ),
+              Cohort:
+                cohort.length > 0 ? planes(cohort) : !ended && "None yet. The traffic before the first step is being counted.",
+              Acknowledged: cohort.length > 0 && progress && `${number(progress.acked)} of ${number(progress.cohort)}`,
               Rest:
                 !ended &&
                 progress &&
@@ -102,7 +118,7 @@ function Details({ group, rollout, progress }: Props) {
           />
         </Panel>
         <Panel title="Steps">
-          <Steps rollout={rollout} />
+          <Steps rollout={rollout} progress={progress} />
         </Panel>
       </div>
       {progress?.gates && (
@@ -137,9 +153,13 @@ function Some({ of: names, children }: { of: string[]; children: (name: string) 
 
 function Controls({ group, rollout }: Props) {
   const [mayWrite, mayDelete] = [useCan("write", "*", group), useCan("delete", "*", group)];
+  // The server decides who the author is; this only hides the button from one who has become a viewer.
+  const kind = kindOf(rollout.staged?.[0] ?? {}) || "*";
+  const [writesKind, deletesKind] = [useCan("write", kind, group), useCan("delete", kind, group)];
+  const mayAbort = (mayWrite && mayDelete) || (rollout.author === caller.value?.name && (writesKind || deletesKind));
   const [message, setMessage] = useState("");
   const { busy, error, run } = useAction();
-  if (!mayWrite) return null;
+  if (!mayWrite && !mayAbort) return null;
   const { id, step = 0, approved } = rollout;
   const send = (change: RolloutChange) =>
     run(() => api.changeRollout(group, { ...change, id, message, request_id: crypto.randomUUID() }).then(() => setMessage("")));
@@ -157,12 +177,15 @@ function Controls({ group, rollout }: Props) {
           <input value={message} placeholder="For the history" onInput={(event) => setMessage(event.currentTarget.value)} />
         </label>
         <div class="actions">
-          {stateOf(rollout) === "paused"
-            ? button("Resume", () => send({ action: "ROLLOUT_ACTION_RESUME" }))
-            : button("Pause", () => send({ action: "ROLLOUT_ACTION_PAUSE" }))}
+          {mayWrite &&
+            (stateOf(rollout) === "paused"
+              ? button("Resume", () => send({ action: "ROLLOUT_ACTION_RESUME" }))
+              : button("Pause", () => send({ action: "ROLLOUT_ACTION_PAUSE" })))}
           {/* With the step, so that a late click does not approve the next one. */}
-          {!approved && button(`Approve step ${step + 1}`, () => send({ action: "ROLLOUT_ACTION_APPROVE", step }), "primary")}
-          {mayDelete && button("Abort", abort, "danger")}
+          {mayWrite &&
+            !approved &&
+            button(`Approve step ${step + 1}`, () => send({ action: "ROLLOUT_ACTION_APPROVE", step }), "primary")}
+          {mayAbort && button("Abort", abort, "danger")}
         </div>
       </div>
       <Failure error={error} />
@@ -170,7 +193,7 @@ function Controls({ group, rollout }: Props) {
   );
 }
 
-function Steps({ rollout }: { rollout: Rollout }) {
+function Steps({ rollout, progress }: Omit<Props, "group">) {
   const { step: current = 0, plan, ended_revision: ended } = rollout;
   const finished = stateOf(rollout) === "finished";
   // The finish gives the change to all.
@@ -178,7 +201,8 @@ function Steps({ rollout }: { rollout: Rollout }) {
   const state = (index: number) => {
     if (finished || index < current) return <Status tone="ok">done</Status>;
     if (index > current) return <span class="muted">{ended ? "not reached" : "pending"}</span>;
-    return <Status tone={toneOf(rollout)}>{stateOf(rollout)}</Status>;
+    const waits = stateOf(rollout) === "running" && needsApproval(rollout, progress);
+    return <Status tone={toneOf(rollout)}>{waits ? "needs approval" : stateOf(rollout)}</Status>;
   };
   return (
     <Table
@@ -203,14 +227,23 @@ function Steps({ rollout }: { rollout: Rollout }) {
   );
 }
 
-const gateTitles: Record<string, string> = { errors: "Failed requests", denied: "Denied requests", latency: "Slow requests" };
-/** Any other result, such as too little traffic, is a warning. */
+const gateTitles: Record<string, string> = {
+  errors: "Failed requests",
+  denied: "Denied requests",
+  latency: "Slow requests",
+  refused: "Other refusals",
+  volume: "Missing requests",
+};
+/** Any other result, such as too little traffic or the need of an approval, is a warning. */
 const gateTones: Record<string, Tone> = { pass: "ok", fail: "bad", off: "off" };
 
 function Gates({ rollout: { plan = {} }, gates }: { rollout: Rollout; gates: RolloutGate[] }) {
   const margins: Record<string, unknown> = { errors: plan.errors, denied: plan.denied, latency: plan.latency };
-  const side = (share: unknown, requests?: string) =>
-    requests ? (
+  // The share of volume is of the expected requests, and matters most when there are none.
+  const side = (name: unknown, share: unknown, requests?: string) =>
+    name === "volume" && (share || requests) ? (
+      `${(100 * Number(share ?? 0)).toFixed(1)} % missing, ${number(Number(requests ?? 0))} seen`
+    ) : requests ? (
       `${(100 * Number(share ?? 0)).toFixed(1)} % of ${number(Number(requests))}`
     ) : (
       <span class="muted">No requests</span>
@@ -228,8 +261,8 @@ function Gates({ rollout: { plan = {} }, gates }: { rollout: Rollout; gates: Rol
           cell: ({ result = "" }) => <Status tone={gateTones[result] ?? "warn"}>{result}</Status>,
         },
         { title: "Route", class: "optional", cell: ({ route }) => (route === "*" ? "All" : (route ?? "None")) },
-        { title: "Cohort", class: "wraps", cell: (gate) => side(gate.cohort_share, gate.cohort_requests) },
-        { title: "Rest", class: "wraps", cell: (gate) => side(gate.rest_share, gate.rest_requests) },
+        { title: "Cohort", class: "wraps", cell: (gate) => side(gate.name, gate.cohort_share, gate.cohort_requests) },
+        { title: "Rest", class: "wraps", cell: (gate) => side(gate.name, gate.rest_share, gate.rest_requests) },
         { title: "Allowed excess", class: "optional", cell: ({ name = "" }) => (margins[name] ? `${margins[name]} points` : "") },
       ]}
     />

@@ -3,6 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { Result } from "../api/hooks";
 import { ApiError } from "../api/http";
+import type { CommitResponse } from "../api/types";
 import { capitalize, relativeTime } from "../format";
 import { Status, type Tone } from "./Status";
 
@@ -63,6 +64,20 @@ export function Failure({ error, actions }: { error: unknown; actions?: Componen
         </div>
       ))}
     </Banner>
+  );
+}
+
+/** Shows what the server says about a request that it accepted. */
+export function Warnings({ of: warnings = [] }: { of: CommitResponse["warnings"] }) {
+  return (
+    <>
+      {warnings.map(({ field = "", message, hint }) => (
+        <Banner key={`${field} ${message}`} tone="warn">
+          {field && <code>{field.replace(/^changes\[\d+\]\.put\./, "")}: </code>}
+          {message} {hint && `(${hint})`}
+        </Banner>
+      ))}
+    </>
   );
 }
 
