@@ -111,7 +111,7 @@ func InspectGroups(r io.Reader) (SnapshotInfo, []*musterv1.Group, error) {
 	var groups []*musterv1.Group
 	info, err := describe(st, counted.n)
 	for g := range st.Groups() {
-		about := proto.CloneOf(g.Meta())
+		about := proto.CloneOf(state.Masked(g.Meta()))
 		about.Resources = uint64(g.View().Len())
 		if last, ok := g.RevisionInfo(g.Revision()); ok {
 			about.UpdatedAt = last.GetCommittedAt()

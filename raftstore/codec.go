@@ -121,6 +121,7 @@ func commandLevel(cmd *musterv1.Command) level.Level {
 		With(level.MinDataPlanes, created.GetMinDataPlanes() > 0 || slices.Contains(change.GetFields(), state.FieldMinDataPlanes)).
 		With(level.Rollouts, created.GetRollout() != "" || commit.GetRollout() != nil || slices.Contains(change.GetFields(), state.FieldRollout)).
 		With(level.RefusedPlainHTTP, slices.ContainsFunc(commit.GetChanges(), func(c *musterv1.Change) bool { return level.SetAhead(c.GetPut()) })).
+		With(level.Notifications, created.GetNotifications() != nil || slices.ContainsFunc(change.GetFields(), state.IsNotificationField)).
 		With(level.DeletedSecrets, len(commit.GetDeletedSecrets()) > 0).
 		With(level.GroupPreconditions, change.GetExpectedUpdatedAt() != nil).
 		With(level.CARotation, cmd.GetChangeJoining().GetAuthority().GetVersion() != 0).

@@ -125,6 +125,18 @@ func examples() map[string]*musterv1.Command {
 		"set_default_plan": {Author: "alice", Time: at, Command: &musterv1.Command_ChangeGroup{ChangeGroup: &musterv1.ChangeGroupCommand{
 			Group: &musterv1.Group{Id: "g", Rollout: "5%:2m"}, Fields: []string{"rollout"},
 		}}},
+		"create_group_with_webhook": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{
+			Id: "g", Notifications: &musterv1.Notifications{Url: "https://chat.example.com/hook", Secret: "s"},
+		}}},
+		"remove_webhook": {Author: "alice", Time: at, Command: &musterv1.Command_ChangeGroup{ChangeGroup: &musterv1.ChangeGroupCommand{
+			Group: &musterv1.Group{Id: "g"}, Fields: []string{"notifications"},
+		}}},
+		"move_notification_cursor": {Time: at, Command: &musterv1.Command_ChangeGroup{ChangeGroup: &musterv1.ChangeGroupCommand{
+			Group: &musterv1.Group{Id: "g", Epoch: 1, CreatedAt: at, Notifications: &musterv1.Notifications{
+				Cursor: &musterv1.NotificationCursor{Revision: 7, LastEvent: "msg_1", Refusals: []uint64{9}},
+			}},
+			Fields: []string{"notifications.cursor"},
+		}}},
 		"raise_epoch": {Author: "muster", Time: at, Command: &musterv1.Command_RaiseEpoch{RaiseEpoch: &musterv1.RaiseEpochCommand{AtLeast: 9}}},
 	}
 }
@@ -175,6 +187,7 @@ func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 		"create_group_level4": 34, "set_level4": 34, "readmit": 34,
 		"start_rollout": 34, "abort_rollout": 34, "create_group_with_plan": 34, "set_default_plan": 34,
 		"create_group_level5": 35, "set_level5": 35,
+		"create_group_with_webhook": 35, "remove_webhook": 35, "move_notification_cursor": 35,
 	} {
 		entry, err := encodeCommand(all[name])
 		if err != nil {
@@ -201,7 +214,7 @@ func TestDecodeCommand_GroupThatAnOlderServerCreatedWithALevel(t *testing.T) {
 // A server of level 3 logs the fields of level 4 that a client sent, and creates the group without them.
 func TestDecodeCommand_Level3EntryHasNoFieldsOfLevel4(t *testing.T) {
 	body, err := proto.Marshal(&musterv1.Command{Command: &musterv1.Command_CreateGroup{
-		CreateGroup: &musterv1.Group{Id: "g", Level: 3, MinDataPlanes: 2, Rollout: "10%"},
+		CreateGroup: &musterv1.Group{Id: "g", Level: 3, MinDataPlanes: 2, Rollout: "10%", Notifications: &musterv1.Notifications{Url: "https://a"}},
 	}})
 	if err != nil {
 		t.Fatal(err)

@@ -118,7 +118,7 @@ type Config struct {
 	// DiscoveryHosts are the hosts from which the leader may read the discovery documents that openid-connect
 	// names, each as [http://]host[:port]; `*.example.com` matches subdomains. Default: none.
 	DiscoveryHosts []string
-	// RolloutWebhookHosts are the hosts that the webhooks of rollout plans may name, written in the same way.
+	// RolloutWebhookHosts are the hosts that the webhooks of rollout plans and notifications may name, written in the same way.
 	RolloutWebhookHosts []string
 	// AuditFile, when set, gets the audit records of this server as lines of JSON, beside the replicated
 	// state.

@@ -181,6 +181,7 @@ func (r *rollouts) watch(ctx context.Context, group string, w *rolloutWatch) {
 		if current, found := r.s.store.State().Group(group); v.Transition == nil || !found || !w.isOf(current) {
 			return
 		}
+		r.s.notifier.Observe(g)
 		log := r.s.cfg.Logger.With("group", group, "rollout", w.id, "action", v.Transition.GetAction().String(), "reason", v.Progress.GetStatus())
 		if err := r.s.admin.TransitionRollout(ctx, group, v.Transition, v.Progress.GetStatus()); err != nil {
 			log.Warn("cannot change the rollout, retrying", "error", err)

@@ -57,7 +57,7 @@ func (h *webhook) decide(ctx context.Context, group string, r *musterv1.Rollout,
 func (h *webhook) post(ctx context.Context, group string, r *musterv1.Rollout, p *musterv1.RolloutProgress) (int, error) {
 	url := r.GetPlan().GetWebhook()
 	if !h.hosts.Allows(url) {
-		return 0, errors.New("its host is not in the leader's rollout_webhook_hosts")
+		return 0, errors.New("its host is not in the leader's rollout_webhook_hosts" + h.hosts.Hint(url))
 	}
 	body, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(&musterv1.GetRolloutResponse{Rollout: r, Progress: p})
 	if err != nil {

@@ -31,6 +31,7 @@ import (
 	"github.com/musterhq/muster/server/idp"
 	"github.com/musterhq/muster/server/internal/backup"
 	"github.com/musterhq/muster/server/internal/console"
+	"github.com/musterhq/muster/server/internal/notify"
 	"github.com/musterhq/muster/server/joinapi"
 	"github.com/musterhq/muster/server/ops"
 	"github.com/musterhq/muster/server/publish"
@@ -52,6 +53,7 @@ type Server struct {
 	pub      *publish.Publisher
 	present  *presence
 	rollouts *rollouts
+	notifier *notify.Notifier
 	leases   *lease.Service
 	traffic  *traffic.Collector
 	xds      *xdsport.Port
@@ -138,7 +140,8 @@ func New(cfg Config) (_ *Server, err error) {
 	)
 	s.metrics.MustRegister(s.expiryCollectors()...)
 	s.backups, s.rollouts = s.scheduleBackups(), &rollouts{s: s}
-	s.metrics.MustRegister(newRolloutCollector(s.store.State))
+	s.notifier = s.newNotifier()
+	s.metrics.MustRegister(newRolloutCollector(s.store.State), s.notifier)
 	if s.records, err = audit.New(audit.Config{
 		ServerID: cfg.ServerID, Store: s.store, File: cfg.AuditFile, Now: time.Now, Logger: cfg.Logger,
 		OTLP: cfg.AuditOTLP, OTLPHeadersFile: cfg.AuditOTLPHeadersFile,

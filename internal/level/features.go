@@ -213,6 +213,8 @@ const (
 	Search Feature = 4
 	// ForgetByState: `muster dp forget` without ids.
 	ForgetByState Feature = 4
+	// Notifications: A group's webhook for [notifications](../change/notifications.md).
+	Notifications Feature = 5
 )
 
 // Gateways, agents and relays of the level have these, in groups of any level:

@@ -65,7 +65,7 @@ func (c Change) addBodies(m *musterv1.ResourceChange, bodies bool) {
 	}
 }
 
-// Meta describes the group, revision, epoch and number of resources included.
+// Meta describes the group, revision, epoch and number of resources included. It may hold secrets; see [Masked].
 func (g *Group) Meta() *musterv1.Group { return g.meta }
 
 // ID is the group's id.

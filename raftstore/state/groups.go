@@ -70,6 +70,10 @@ func (s *State) createGroup(in *musterv1.Group, at *timestamppb.Timestamp) (*Sta
 		meta.Revision = last + 1
 		next.graves, _, _ = s.graves.Delete([]byte(meta.GetId()))
 	}
+	meta.Notifications = nil
+	if err := setNotifications(meta, in.GetNotifications()); err != nil {
+		return s, Result{Err: err}
+	}
 	g := &Group{meta: meta, view: View{level: meta.GetLevel()}, history: history{baseRev: meta.GetRevision()}}
 	next.groups, _, _ = s.groups.Insert([]byte(meta.GetId()), g)
 	next.names, _, _ = s.names.Insert([]byte(meta.GetName()), meta.GetId())
@@ -107,8 +111,17 @@ func (s *State) changeGroup(in *musterv1.Group, fields []string, at *timestamppb
 	if !found {
 		return s, Result{Err: &NotFoundError{Group: in.GetId()}}
 	}
+	if slices.Equal(fields, []string{FieldNotificationCursor}) {
+		return s.moveCursor(g, in), Result{}
+	}
 	meta := proto.CloneOf(g.meta)
 	for _, name := range fields {
+		if name == FieldNotifications {
+			if err := setNotifications(meta, in.GetNotifications()); err != nil {
+				return s, Result{Err: err}
+			}
+			continue
+		}
 		if name == FieldManagedBy {
 			if by := in.GetManagedBy(); g.staging != nil && by != "" && by != ManagedManually {
 				return s, Result{Err: &RolloutError{g.ID(), fmt.Sprintf("a controller cannot claim it during rollout %d; wait for that, or abort it", g.Rollout().GetId())}}

@@ -40,6 +40,9 @@ func DropAbove(l level.Level, g *musterv1.Group) {
 	if !l.Has(level.Rollouts) {
 		g.Rollout = ""
 	}
+	if !l.Has(level.Notifications) {
+		g.Notifications = nil
+	}
 	if !l.Has(level.KeptKeyShards) {
 		g.KeyShards = nil
 	}
@@ -70,6 +73,7 @@ func (s *State) contentLevel(l level.Level) level.Level {
 			l = max(l, QuotaLevel(g.meta.GetQuota()))
 		}
 		l = l.With(level.MinDataPlanes, g.meta.GetMinDataPlanes() > 0).
+			With(level.Notifications, g.meta.GetNotifications() != nil).
 			With(level.DeletedSecrets, g.view.hasDeletedSecrets()).
 			With(level.Rollouts, g.meta.GetRollout() != "" || g.staging != nil)
 		most := g.view.Level()

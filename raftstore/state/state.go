@@ -172,6 +172,7 @@ func (s *State) Take(cmd *musterv1.Command) (*State, Result) {
 	if result.Err != nil {
 		return s, result
 	}
+	result.Group = Masked(result.Group) // it is remembered, and would outlast the webhook
 	if key != "" {
 		if next == s {
 			copied := *s

@@ -37,7 +37,7 @@ func (s *Service) documentRefusal(v state.View, at string, used func() int) erro
 	case at == "":
 		return errors.New("the field is not a plain URL")
 	case !discovery.Hosts(s.cfg.DiscoveryHosts).Allows(at):
-		return discovery.ErrNotAllowed
+		return discovery.Hosts(s.cfg.DiscoveryHosts).NotAllowed(at)
 	case !v.Level().Has(level.DiscoveryDocuments):
 		return fmt.Errorf("the group has level %s", v.Level())
 	case used() > maxDocuments:

@@ -38,6 +38,14 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 	if err := s.checkDefaultPlan(ctx, g.GetRollout()); err != nil {
 		return nil, toStatus(err)
 	}
+	var generated, objects string
+	if g.GetNotifications() != nil {
+		var err error
+		if generated, err = s.prepareNotifications(ctx, g); err != nil {
+			return nil, toStatus(err)
+		}
+		objects = "fields " + state.FieldNotifications
+	}
 	l, err := s.levelOfNewGroup(ctx, g.GetLevel())
 	if err != nil {
 		return nil, toStatus(err)
@@ -48,11 +56,11 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 	cmd := s.command(ctx, req.GetRequestId())
 	cmd.Command = &musterv1.Command_CreateGroup{CreateGroup: g}
 	res, err := s.apply(ctx, cmd)
-	auth.NoteChange(ctx, auth.Change{Group: g.GetId()})
+	auth.NoteChange(ctx, auth.Change{Group: g.GetId(), Objects: objects})
 	if err != nil {
 		return nil, toStatus(underGroup(err))
 	}
-	return &musterv1.CreateGroupResponse{Group: withLevel(res.Group)}, nil
+	return &musterv1.CreateGroupResponse{Group: written(res, generated)}, nil
 }
 
 // GetGroup implements AdminService.
@@ -84,7 +92,7 @@ func (s *Service) ListGroups(ctx context.Context, req *musterv1.ListGroupsReques
 // described returns a group's metadata, with the number of its data planes and the time of
 // its last change.
 func (s *Service) described(g *state.Group) *musterv1.Group {
-	meta := withLevel(g.Meta())
+	meta := shown(g.Meta())
 	meta.DataPlanes = proto.Uint32(uint32(s.cfg.Fleet.Live(g.ID())))
 	if info, ok := g.RevisionInfo(g.Revision()); ok {
 		meta.ChangedAt = info.GetCommittedAt()
@@ -133,6 +141,12 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	cmd := s.command(ctx, req.GetRequestId())
 	g := proto.CloneOf(req.GetGroup())
 	g.Id = s.groupID(g.GetId())
+	var generated string
+	if !slices.Contains(fields, state.FieldNotifications) {
+		g.Notifications = nil // no unused secret in the log
+	} else if generated, err = s.prepareNotifications(ctx, g); err != nil {
+		return nil, toStatus(err)
+	}
 	if caller, _ := auth.FromContext(ctx); !caller.Allows(auth.Action{Verb: auth.Write, Kind: auth.KindGroup}, nil) {
 		if err := s.countChange(g.GetId()); err != nil { // this, too, is an entry in everybody's log
 			return nil, toStatus(err)
@@ -149,7 +163,7 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	if err != nil {
 		return nil, toStatus(underGroup(err))
 	}
-	return &musterv1.UpdateGroupResponse{Group: withLevel(res.Group)}, nil
+	return &musterv1.UpdateGroupResponse{Group: written(res, generated)}, nil
 }
 
 // checkGroupName refuses names that look like others. The state machine accepts them, as
@@ -170,7 +184,7 @@ func changedFields(mask []string) ([]string, error) {
 	if len(mask) == 0 {
 		return names, nil
 	}
-	names = append(names, state.FieldManagedBy, fieldLevel, state.FieldMinDataPlanes, state.FieldRollout)
+	names = append(names, state.FieldManagedBy, fieldLevel, state.FieldMinDataPlanes, state.FieldRollout, state.FieldNotifications)
 	var vs []violation
 	for i, name := range mask {
 		if !slices.Contains(names, name) {

@@ -18,9 +18,9 @@ import (
 // fieldLevel names Group.level in an update mask.
 const fieldLevel = "level"
 
-// withLevel returns a copy of a stored group with its level, which is not stored while it is 2.
-func withLevel(g *musterv1.Group) *musterv1.Group {
-	g = proto.CloneOf(g)
+// shown returns a copy of a stored group for a response: masked, and with its level, which is not stored while it is 2.
+func shown(g *musterv1.Group) *musterv1.Group {
+	g = proto.CloneOf(state.Masked(g))
 	g.Level = uint32(level.OrOldest(g.GetLevel()))
 	return g
 }

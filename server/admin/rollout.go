@@ -12,7 +12,6 @@ import (
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
-	"github.com/musterhq/muster/server/internal/discovery"
 	"github.com/musterhq/muster/server/internal/rollout"
 )
 
@@ -22,8 +21,10 @@ func (s *Service) parsePlan(field, text string) (*musterv1.RolloutPlan, error) {
 	if err != nil {
 		return nil, &state.InvalidError{Field: field, Reason: err.Error()}
 	}
-	if hook := plan.GetWebhook(); hook != "" && !discovery.Hosts(s.cfg.RolloutWebhookHosts).Allows(hook) {
-		return nil, &state.InvalidError{Field: field, Reason: "the host of the webhook is not in the servers' rollout_webhook_hosts"}
+	if hook := plan.GetWebhook(); hook != "" {
+		if err := s.checkWebhook(field, hook); err != nil {
+			return nil, err
+		}
 	}
 	return plan, nil
 }

@@ -89,7 +89,7 @@ type Config struct {
 	Secrets Secrets
 	// DiscoveryHosts are the hosts from which the leader may read OpenID Connect discovery documents. It may be nil.
 	DiscoveryHosts []string
-	// RolloutWebhookHosts are the hosts that the webhooks of rollout plans may name. It may be nil.
+	// RolloutWebhookHosts are the hosts that the webhooks of rollout plans and notifications may name. It may be nil.
 	RolloutWebhookHosts []string
 	// RolloutProgress returns the leader's view of a group's rollout, or nil. It may be nil.
 	RolloutProgress func(ctx context.Context, group string) *musterv1.RolloutProgress

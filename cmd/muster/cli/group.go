@@ -39,6 +39,7 @@ type groupFields struct {
 	name, description, imageTag, rollout string
 	labels                               []string
 	historyLimit, level, minDataPlanes   uint32
+	notify                               notifyFlags
 }
 
 func (f *groupFields) add(cmd *cobra.Command) {
@@ -51,6 +52,7 @@ func (f *groupFields) add(cmd *cobra.Command) {
 	fl.Uint32Var(&f.minDataPlanes, "min-data-planes", 0, "data planes that must be connected for --wait, wait and dp status --exit-code to succeed")
 	fl.StringVar(&f.rollout, "rollout", "", `plan that stages changes by default, such as 5%:2m,100%; "" removes it`)
 	fl.Uint32Var(&f.level, "level", 0, "feature level: what objects may use and data planes must understand (see docs/reference/compatibility.md)")
+	f.notify.add(cmd)
 }
 
 func parseLabels(pairs []string) (map[string]string, error) {
@@ -89,6 +91,10 @@ func groupCreateCommand(a *cmdline.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		hook, _, err := f.notify.read(cmd, a.Env)
+		if err != nil {
+			return err
+		}
 		c, err := connect(a)
 		if err != nil {
 			return err
@@ -109,10 +115,16 @@ func groupCreateCommand(a *cmdline.App) *cobra.Command {
 				return err
 			}
 		}
+		if hook != nil { // an older server would show it to every reader
+			if err := c.requireServer(cmd.Context(), level.Notifications, "--notify-url"); err != nil {
+				return err
+			}
+		}
 		resp, err := c.CreateGroup(cmd.Context(), &musterv1.CreateGroupRequest{
 			Group: &musterv1.Group{
 				Id: args[0], Name: f.name, Description: f.description, Labels: labels, Type: typ,
 				ControlPlaneKeyPrefix: prefix, ImageTag: f.imageTag, HistoryLimit: f.historyLimit, Level: f.level, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
+				Notifications: hook,
 			},
 		})
 		if err != nil {
@@ -123,6 +135,7 @@ func groupCreateCommand(a *cmdline.App) *cobra.Command {
 		}
 		return a.Print(resp.GetGroup(), func(t *cmdline.Table) {
 			t.Text("group/%s created", resp.GetGroup().GetId())
+			generatedSecret(t, hook, resp.GetGroup())
 		})
 	}
 	return cmd
@@ -165,6 +178,9 @@ func groupGetCommand(a *cmdline.App) *cobra.Command {
 			}
 			if g.GetRollout() != "" {
 				t.Row("rollout plan", g.GetRollout())
+			}
+			if g.GetNotifications() != nil {
+				t.Row("notifies", "a webhook (its URL is secret)")
 			}
 			t.Row("level", level.OrOldest(g.GetLevel()).String())
 			t.Row("revision", rev(g.GetRevision()))
@@ -224,6 +240,7 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		Example: `  muster group update edge --description "Edge, all regions"
   muster group update edge --image-tag 1.40.0 --label env=prod
   muster group update edge --min-data-planes 3
+  muster group update edge --notify-url-file slack.url
   muster group update edge --level 4`,
 		Args:              cmdline.ExactArgs("GROUP"),
 		ValidArgsFunction: a.CompleteGroups,
@@ -246,8 +263,15 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 				mask = append(mask, m.field)
 			}
 		}
+		hook, notifies, err := f.notify.read(cmd, a.Env)
+		if err != nil {
+			return err
+		}
+		if notifies {
+			mask = append(mask, "notifications")
+		}
 		if len(mask) == 0 {
-			return &cmdline.UsageError{Err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit, --level, --min-data-planes, --rollout"), Try: cmd.CommandPath() + " --help"}
+			return &cmdline.UsageError{Err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit, --level, --min-data-planes, --rollout, --notify-url"), Try: cmd.CommandPath() + " --help"}
 		}
 		c, err := connect(a)
 		if err != nil {
@@ -263,6 +287,7 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 			Group: &musterv1.Group{
 				Id: got.GetGroup().GetId(), Name: f.name, Description: f.description, Labels: labels,
 				ImageTag: f.imageTag, HistoryLimit: f.historyLimit, ManagedBy: managedBy, Level: f.level, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
+				Notifications: hook,
 			},
 			UpdateMask: mask,
 			Force:      *force,
@@ -279,6 +304,9 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		if cmd.Flags().Changed("rollout") {
 			err = c.orOlderServer(cmd.Context(), err, level.Rollouts, "--rollout")
 		}
+		if notifies {
+			err = c.orOlderServer(cmd.Context(), err, level.Notifications, "--notify-url")
+		}
 		if cmd.Flags().Changed("managed-by") {
 			err = c.orOlderServer(cmd.Context(), err, level.ManagedGroups, "--managed-by")
 		}
@@ -293,6 +321,7 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		}
 		return a.Print(resp.GetGroup(), func(t *cmdline.Table) {
 			t.Text("group/%s updated", resp.GetGroup().GetId())
+			generatedSecret(t, hook, resp.GetGroup())
 		})
 	}
 	return cmd

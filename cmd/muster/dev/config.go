@@ -48,6 +48,8 @@ type Config struct {
 	Gateways []GatewayAddrs
 	// FreeHTTPPort and FreeHTTPSPort go into Info as they are.
 	FreeHTTPPort, FreeHTTPSPort int
+	// RolloutWebhookHosts are the hosts that webhooks may name, besides the echo upstream.
+	RolloutWebhookHosts []string
 	// Version is what the server and the gateways report.
 	Version string
 	// Logger takes structured logs.

@@ -153,6 +153,7 @@ func (p *process) startEcho(ctx context.Context, cfg Config, info *Info) error {
 
 // startControlPlane starts the server in this process, or several in their own.
 func (p *process) startControlPlane(ctx context.Context, cfg Config, info *Info, settled <-chan struct{}) error {
+	cfg.RolloutWebhookHosts = append([]string{"http://" + info.EchoAddr}, cfg.RolloutWebhookHosts...)
 	if len(cfg.Servers) > 0 {
 		return p.startServers(ctx, cfg, info, settled)
 	}
@@ -171,6 +172,8 @@ func (p *process) startControlPlane(ctx context.Context, cfg Config, info *Info,
 		KeysFile:  file,
 		Insecure:  true,
 		Logger:    cfg.Logger,
+
+		RolloutWebhookHosts: cfg.RolloutWebhookHosts,
 	})
 	if err != nil {
 		return fmt.Errorf("server: %w", err)

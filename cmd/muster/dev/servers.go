@@ -164,7 +164,7 @@ func (p *process) startServers(ctx context.Context, cfg Config, info *Info, sett
 			"server", "--server-id", name, "--data-dir", filepath.Join(clusterDir(cfg.DataDir), name),
 			"--admin-addr", addrs.Admin, "--xds-addr", addrs.XDS, "--raft-addr", addrs.Raft,
 			"--api-keys-file", keys, "--insecure", "--promote-after", promoteAfter.String(), "--log-level", cfg.ServerLogLevel,
-			"--bootstrap", "--servers", strings.Join(peers, ","),
+			"--bootstrap", "--servers", strings.Join(peers, ","), "--rollout-webhook-hosts", strings.Join(cfg.RolloutWebhookHosts, ","),
 		}
 		info.AdminAddrs, info.XDSAddrs = append(info.AdminAddrs, addrs.Admin), append(info.XDSAddrs, addrs.XDS)
 		p.start(ctx, name, (&child{name: name, program: program, args: args, console: p.console, settled: settled}).run)

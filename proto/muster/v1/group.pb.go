@@ -368,15 +368,21 @@ func (x *Group) GetNotifications() *Notifications {
 	return nil
 }
 
-// Notifications is where a group's events are sent. Reads mask both fields.
+// Notifications is where a group's events are sent. Reads show `***` for the URL and the secret, and writing `***`
+// keeps the stored value.
 type Notifications struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The URL that gets a POST for each event. Its host must be in the servers' `rollout_webhook_hosts`.
 	//
 	// Example: https://chat.example.com/hooks/abc123
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
-	// The key that signs the requests.
-	Secret        string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	// The key that signs the requests. A generated one is shown once, in the response to the write.
+	//
+	// Default: a random key
+	// Values: `whsec_` and 24 to 64 bytes in base64
+	Secret string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	// Set by the server: where a new leader continues. Reads leave it out.
+	Cursor        *NotificationCursor `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -425,6 +431,77 @@ func (x *Notifications) GetSecret() string {
 	return ""
 }
 
+func (x *Notifications) GetCursor() *NotificationCursor {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+// NotificationCursor says which events were delivered or dropped.
+type NotificationCursor struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set by the server: those of all revisions up to this one.
+	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Set by the server: the id of the last event of a rollout, which may be newer.
+	LastEvent string `protobuf:"bytes,2,opt,name=last_event,json=lastEvent,proto3" json:"last_event,omitempty"`
+	// Set by the server: hashes of recent refusals.
+	Refusals      []uint64 `protobuf:"fixed64,3,rep,packed,name=refusals,proto3" json:"refusals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NotificationCursor) Reset() {
+	*x = NotificationCursor{}
+	mi := &file_muster_v1_group_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NotificationCursor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NotificationCursor) ProtoMessage() {}
+
+func (x *NotificationCursor) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_group_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NotificationCursor.ProtoReflect.Descriptor instead.
+func (*NotificationCursor) Descriptor() ([]byte, []int) {
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *NotificationCursor) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *NotificationCursor) GetLastEvent() string {
+	if x != nil {
+		return x.LastEvent
+	}
+	return ""
+}
+
+func (x *NotificationCursor) GetRefusals() []uint64 {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
 // Quota limits what one group can use. 0 is no limit, except in `compiled_bytes`.
 type Quota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -455,7 +532,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_muster_v1_group_proto_msgTypes[2]
+	mi := &file_muster_v1_group_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -467,7 +544,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[2]
+	mi := &file_muster_v1_group_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -480,7 +557,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{2}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Quota) GetObjects() uint64 {
@@ -532,7 +609,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_muster_v1_group_proto_msgTypes[3]
+	mi := &file_muster_v1_group_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +621,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[3]
+	mi := &file_muster_v1_group_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +634,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{3}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Change) GetAction() isChange_Action {
@@ -619,7 +696,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_muster_v1_group_proto_msgTypes[4]
+	mi := &file_muster_v1_group_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +708,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[4]
+	mi := &file_muster_v1_group_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +721,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{4}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ResourceChange) GetKey() *ResourceKey {
@@ -699,7 +776,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_muster_v1_group_proto_msgTypes[5]
+	mi := &file_muster_v1_group_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +788,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[5]
+	mi := &file_muster_v1_group_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +801,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{5}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Revision) GetRevision() uint64 {
@@ -819,7 +896,7 @@ type StoredResource struct {
 
 func (x *StoredResource) Reset() {
 	*x = StoredResource{}
-	mi := &file_muster_v1_group_proto_msgTypes[6]
+	mi := &file_muster_v1_group_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -831,7 +908,7 @@ func (x *StoredResource) String() string {
 func (*StoredResource) ProtoMessage() {}
 
 func (x *StoredResource) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[6]
+	mi := &file_muster_v1_group_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -844,7 +921,7 @@ func (x *StoredResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResource.ProtoReflect.Descriptor instead.
 func (*StoredResource) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{6}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StoredResource) GetResource() *Resource {
@@ -930,10 +1007,16 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
 	"\f_data_planesB\r\n" +
 	"\v_managed_byB\r\n" +
-	"\v_key_shards\"9\n" +
+	"\v_key_shards\"p\n" +
 	"\rNotifications\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x16\n" +
-	"\x06secret\x18\x02 \x01(\tR\x06secret\"\xaa\x02\n" +
+	"\x06secret\x18\x02 \x01(\tR\x06secret\x125\n" +
+	"\x06cursor\x18\x03 \x01(\v2\x1d.muster.v1.NotificationCursorR\x06cursor\"k\n" +
+	"\x12NotificationCursor\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1d\n" +
+	"\n" +
+	"last_event\x18\x02 \x01(\tR\tlastEvent\x12\x1a\n" +
+	"\brefusals\x18\x03 \x03(\x06R\brefusals\"\xaa\x02\n" +
 	"\x05Quota\x12\x1d\n" +
 	"\aobjects\x18\x01 \x01(\x04H\x00R\aobjects\x88\x01\x01\x12\x19\n" +
 	"\x05bytes\x18\x02 \x01(\x04H\x01R\x05bytes\x88\x01\x01\x121\n" +
@@ -997,45 +1080,47 @@ func file_muster_v1_group_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_muster_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_muster_v1_group_proto_goTypes = []any{
 	(ChangeResult)(0),             // 0: muster.v1.ChangeResult
 	(*Group)(nil),                 // 1: muster.v1.Group
 	(*Notifications)(nil),         // 2: muster.v1.Notifications
-	(*Quota)(nil),                 // 3: muster.v1.Quota
-	(*Change)(nil),                // 4: muster.v1.Change
-	(*ResourceChange)(nil),        // 5: muster.v1.ResourceChange
-	(*Revision)(nil),              // 6: muster.v1.Revision
-	(*StoredResource)(nil),        // 7: muster.v1.StoredResource
-	nil,                           // 8: muster.v1.Group.LabelsEntry
-	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
-	(*Resource)(nil),              // 10: muster.v1.Resource
-	(*ResourceKey)(nil),           // 11: muster.v1.ResourceKey
-	(*RolloutEvent)(nil),          // 12: muster.v1.RolloutEvent
+	(*NotificationCursor)(nil),    // 3: muster.v1.NotificationCursor
+	(*Quota)(nil),                 // 4: muster.v1.Quota
+	(*Change)(nil),                // 5: muster.v1.Change
+	(*ResourceChange)(nil),        // 6: muster.v1.ResourceChange
+	(*Revision)(nil),              // 7: muster.v1.Revision
+	(*StoredResource)(nil),        // 8: muster.v1.StoredResource
+	nil,                           // 9: muster.v1.Group.LabelsEntry
+	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
+	(*Resource)(nil),              // 11: muster.v1.Resource
+	(*ResourceKey)(nil),           // 12: muster.v1.ResourceKey
+	(*RolloutEvent)(nil),          // 13: muster.v1.RolloutEvent
 }
 var file_muster_v1_group_proto_depIdxs = []int32{
-	8,  // 0: muster.v1.Group.labels:type_name -> muster.v1.Group.LabelsEntry
-	9,  // 1: muster.v1.Group.created_at:type_name -> google.protobuf.Timestamp
-	9,  // 2: muster.v1.Group.updated_at:type_name -> google.protobuf.Timestamp
-	9,  // 3: muster.v1.Group.changed_at:type_name -> google.protobuf.Timestamp
-	3,  // 4: muster.v1.Group.quota:type_name -> muster.v1.Quota
-	9,  // 5: muster.v1.Group.requested_at:type_name -> google.protobuf.Timestamp
+	9,  // 0: muster.v1.Group.labels:type_name -> muster.v1.Group.LabelsEntry
+	10, // 1: muster.v1.Group.created_at:type_name -> google.protobuf.Timestamp
+	10, // 2: muster.v1.Group.updated_at:type_name -> google.protobuf.Timestamp
+	10, // 3: muster.v1.Group.changed_at:type_name -> google.protobuf.Timestamp
+	4,  // 4: muster.v1.Group.quota:type_name -> muster.v1.Quota
+	10, // 5: muster.v1.Group.requested_at:type_name -> google.protobuf.Timestamp
 	2,  // 6: muster.v1.Group.notifications:type_name -> muster.v1.Notifications
-	10, // 7: muster.v1.Change.put:type_name -> muster.v1.Resource
-	11, // 8: muster.v1.Change.delete:type_name -> muster.v1.ResourceKey
-	11, // 9: muster.v1.ResourceChange.key:type_name -> muster.v1.ResourceKey
-	0,  // 10: muster.v1.ResourceChange.result:type_name -> muster.v1.ChangeResult
-	10, // 11: muster.v1.ResourceChange.before:type_name -> muster.v1.Resource
-	10, // 12: muster.v1.ResourceChange.after:type_name -> muster.v1.Resource
-	9,  // 13: muster.v1.Revision.committed_at:type_name -> google.protobuf.Timestamp
-	5,  // 14: muster.v1.Revision.changes:type_name -> muster.v1.ResourceChange
-	12, // 15: muster.v1.Revision.rollout:type_name -> muster.v1.RolloutEvent
-	10, // 16: muster.v1.StoredResource.resource:type_name -> muster.v1.Resource
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	3,  // 7: muster.v1.Notifications.cursor:type_name -> muster.v1.NotificationCursor
+	11, // 8: muster.v1.Change.put:type_name -> muster.v1.Resource
+	12, // 9: muster.v1.Change.delete:type_name -> muster.v1.ResourceKey
+	12, // 10: muster.v1.ResourceChange.key:type_name -> muster.v1.ResourceKey
+	0,  // 11: muster.v1.ResourceChange.result:type_name -> muster.v1.ChangeResult
+	11, // 12: muster.v1.ResourceChange.before:type_name -> muster.v1.Resource
+	11, // 13: muster.v1.ResourceChange.after:type_name -> muster.v1.Resource
+	10, // 14: muster.v1.Revision.committed_at:type_name -> google.protobuf.Timestamp
+	6,  // 15: muster.v1.Revision.changes:type_name -> muster.v1.ResourceChange
+	13, // 16: muster.v1.Revision.rollout:type_name -> muster.v1.RolloutEvent
+	11, // 17: muster.v1.StoredResource.resource:type_name -> muster.v1.Resource
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_group_proto_init() }
@@ -1046,19 +1131,19 @@ func file_muster_v1_group_proto_init() {
 	file_muster_v1_resources_proto_init()
 	file_muster_v1_rollout_proto_init()
 	file_muster_v1_group_proto_msgTypes[0].OneofWrappers = []any{}
-	file_muster_v1_group_proto_msgTypes[2].OneofWrappers = []any{}
-	file_muster_v1_group_proto_msgTypes[3].OneofWrappers = []any{
+	file_muster_v1_group_proto_msgTypes[3].OneofWrappers = []any{}
+	file_muster_v1_group_proto_msgTypes[4].OneofWrappers = []any{
 		(*Change_Put)(nil),
 		(*Change_Delete)(nil),
 	}
-	file_muster_v1_group_proto_msgTypes[6].OneofWrappers = []any{}
+	file_muster_v1_group_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_group_proto_rawDesc), len(file_muster_v1_group_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

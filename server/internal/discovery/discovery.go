@@ -48,13 +48,37 @@ func (h Hosts) Check() error {
 // Allows reports whether a URL may be asked.
 func (h Hosts) Allows(address string) bool {
 	scheme, host, port := origin(address)
+	return h.has(host, func(s, p string) bool { return s == scheme && p == port })
+}
+
+// Hint continues the message "the host is not listed" for a URL that is not allowed, if the host itself is listed.
+// It quotes nothing of the URL.
+func (h Hosts) Hint(address string) string {
+	switch scheme, host, _ := origin(address); {
+	case h.has(host, func(s, _ string) bool { return s == scheme }):
+		return " with this port; an entry without one stands for 443, or 80 after http://"
+	case !h.has(host, func(string, string) bool { return true }):
+		return ""
+	case scheme == "http":
+		return " for http://; an entry without a scheme stands for https, so list it as http://HOST:PORT"
+	}
+	return " for this scheme, only for another"
+}
+
+// has reports whether an entry for a host has a scheme and port that fit.
+func (h Hosts) has(host string, fits func(scheme, port string) bool) bool {
 	return host != "" && slices.ContainsFunc(h, func(entry string) bool {
 		if !strings.Contains(entry, "://") {
 			entry = "https://" + entry
 		}
-		s, name, p := origin(entry)
-		return s == scheme && p == port && (name == host || strings.HasPrefix(name, "*.") && strings.HasSuffix(host, name[1:]))
+		scheme, name, port := origin(entry)
+		return fits(scheme, port) && (name == host || strings.HasPrefix(name, "*.") && strings.HasSuffix(host, name[1:]))
 	})
+}
+
+// NotAllowed returns ErrNotAllowed for a URL, with its hint.
+func (h Hosts) NotAllowed(address string) error {
+	return fmt.Errorf("%w%s", ErrNotAllowed, h.Hint(address))
 }
 
 func origin(address string) (scheme, host, port string) {
@@ -82,7 +106,7 @@ func (h Hosts) Read(ctx context.Context, urls []string) map[string]Result {
 			case len(before) > maxRedirects:
 				return fmt.Errorf("more than %d redirects", maxRedirects)
 			case !h.Allows(next.URL.String()):
-				return fmt.Errorf("redirect to %s://%s: %w", next.URL.Scheme, next.URL.Host, ErrNotAllowed)
+				return fmt.Errorf("redirect to %s://%s: %w", next.URL.Scheme, next.URL.Host, h.NotAllowed(next.URL.String()))
 			}
 			return nil
 		},
@@ -106,7 +130,7 @@ func (h Hosts) Read(ctx context.Context, urls []string) map[string]Result {
 
 func (h Hosts) read(ctx context.Context, client *http.Client, at string) (string, error) {
 	if !h.Allows(at) {
-		return "", ErrNotAllowed
+		return "", h.NotAllowed(at)
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at, nil)
 	if err != nil {

@@ -101,3 +101,18 @@ func TestRead(t *testing.T) {
 		t.Errorf("a host that is not listed got %d requests", n)
 	}
 }
+
+func TestHint_SaysWhatIsWrongWithAListedHost(t *testing.T) {
+	hosts := Hosts{"chat.example.com", "127.0.0.1:8000", "http://plain.example.com"}
+	for address, want := range map[string]string{
+		"http://chat.example.com/hidden":       "list it as http://",
+		"http://127.0.0.1:8000/hidden":         "list it as http://",
+		"https://chat.example.com:8443/hidden": "this port",
+		"https://plain.example.com/hidden":     "this scheme",
+		"https://other.example.com/hidden":     "",
+	} {
+		if got := hosts.Hint(address); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: %q, want %q", address, got, want)
+		}
+	}
+}

@@ -229,6 +229,7 @@ func (j *Judge) waitingFor(r *musterv1.Rollout, c *census, now time.Time) string
 		return fmt.Sprintf("waiting for the cohort: %d of %d have acknowledged", p.GetAcked(), p.GetCohort())
 	case r.GetApproved():
 	case step.GetApprove():
+		p.WaitsForApproval = true
 		return "waiting for approval"
 	case left > 0:
 		return "holding for " + left.Round(time.Second).String()

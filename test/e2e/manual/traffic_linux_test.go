@@ -20,6 +20,7 @@ func trafficPages() []page {
 		}},
 		{"docs/change/files.md", withDev, nil},
 		{"docs/change/rollouts.md", withStagingAndProduction, nil},
+		{"docs/change/notifications.md", withDev, []rule{{match: "curl", poll: true}}},
 		{"docs/moving/from-apisix.md", withDev, nil},
 		{"docs/moving/from-kong.md", withDev, nil},
 		{"docs/moving/from-ingress-nginx.md", nil, nil},

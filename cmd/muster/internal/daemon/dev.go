@@ -43,6 +43,8 @@ console. A server that exits is restarted after two seconds: kill the leader and
 	fl.IntVar(&gateways, "gateways", 1, "embedded gateways to run, with the labels site=1, site=2 and so on; 0 for none")
 	fl.StringVar(&cfg.APIKey, "api-key", "", "admin API key (default: created once and stored in the data directory)")
 	fl.IntVar(&offset, "listen-offset", 0, "number added to every port, to run several at the same time")
+	fl.StringSliceVar(&cfg.RolloutWebhookHosts, "rollout-webhook-hosts", nil,
+		"hosts that webhooks may name besides the echo upstream, such as hooks.slack.com or http://127.0.0.1:8000")
 	fl.StringVar(&level, "log-level", "warn", "debug, info, warn or error; info by default for several servers")
 	_ = cmd.MarkFlagDirname("data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -77,7 +77,7 @@ func ServerSettings() []Setting {
 		{Key: "at_rest_unwrap_command", Help: "command that decrypts it again, at each start"},
 		{Key: "secrets_file", Help: "file that configures the secret managers to which groups may refer, identical on all servers; empty configures none"},
 		{Key: "discovery_hosts", Help: "hosts from which the leader may read the discovery documents of openid-connect, separated by commas, such as id.example.com, *.okta.com or http://keycloak:8080; identical on all servers"},
-		{Key: "rollout_webhook_hosts", Help: "hosts that the webhooks of rollout plans may name, written like discovery_hosts; identical on all servers"},
+		{Key: "rollout_webhook_hosts", Help: "hosts that the webhooks of rollout plans and notifications may name, written like discovery_hosts; identical on all servers"},
 		{Key: "insecure", Help: "allow plaintext, on loopback addresses", Fallback: "false", kind: boolSetting},
 
 		under("Members of the cluster", duration("promote_after", store.Autopilot.Stabilize, "how long a joined server must keep up before it becomes a voter")),

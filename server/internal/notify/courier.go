@@ -1,0 +1,166 @@
+package notify
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/musterhq/muster/internal/sleep"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+)
+
+const (
+	// maxBackoff is below the time after which a failing dependency drops off the list.
+	maxBackoff = 2 * time.Minute
+	// maxRejections is how often an event is sent to a webhook that blames it, while later ones wait.
+	maxRejections = 5
+)
+
+// courier delivers the events of one group.
+type courier struct {
+	group              *musterv1.Group // only what identifies it: the id, epoch and creation
+	stop               context.CancelFunc
+	delivered, dropped prometheus.Counter
+	log                *slog.Logger
+
+	mu     sync.Mutex
+	outbox *outbox
+	queued chan struct{} // holds a signal if the outbox may have changed
+}
+
+// next returns the oldest event or nil, and the cursor before it.
+func (c *courier) next() (*event, *musterv1.NotificationCursor) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.outbox.queue) == 0 {
+		return nil, c.outbox.done
+	}
+	return c.outbox.queue[0], c.outbox.done
+}
+
+// settle counts an event, unless it was dropped meanwhile.
+func (c *courier) settle(e *event, result prometheus.Counter) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.outbox.remove(e) {
+		result.Inc()
+	}
+}
+
+// hook returns the group's current webhook; nil if it has none.
+func (n *Notifier) hook(c *courier) *musterv1.Notifications {
+	if g, found := n.cfg.Store.State().Group(c.group.GetId()); found && c.serves(g) {
+		return g.Meta().GetNotifications()
+	}
+	return nil
+}
+
+// deliver empties a group's outbox until active ends. A request that has begun, and the commit of its cursor, go on
+// until ctx ends, so that the next leader need not repeat it. recorded is the group's stored cursor.
+func (n *Notifier) deliver(ctx, active context.Context, c *courier, recorded *musterv1.NotificationCursor) {
+	var retry backoff
+	for active.Err() == nil {
+		if e, done := c.next(); e == nil && done == recorded {
+			select {
+			case <-c.queued:
+			case <-active.Done():
+			}
+			continue
+		}
+		n.attempt(ctx, active, c, &retry)
+		if _, done := c.next(); done != recorded && n.record(ctx, c, done) {
+			recorded = done
+		}
+		sleep.For(active, interval)
+	}
+}
+
+// backoff is the state of a webhook's failures.
+type backoff struct {
+	url, secret string // of the webhook that failed
+	cause       string
+	pause       time.Duration // 0 unless it is failing
+	until       time.Time
+	rejected    *event
+	rejections  int
+}
+
+// attempt sends the oldest event, unless the webhook has failed too recently. A changed one is tried at once.
+func (n *Notifier) attempt(ctx, active context.Context, c *courier, retry *backoff) {
+	if hook := n.hook(c); hook.GetUrl() != retry.url || hook.GetSecret() != retry.secret {
+		*retry = backoff{url: hook.GetUrl(), secret: hook.GetSecret()}
+	}
+	if time.Now().Before(retry.until) {
+		return
+	}
+	slots := n.requests
+	if retry.pause > 0 {
+		slots = n.retries
+	}
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	case <-active.Done():
+		return
+	}
+	hook := n.hook(c)
+	e, _ := c.next()
+	if hook == nil || e == nil || !n.cfg.Leads() {
+		return
+	}
+	err := n.post(ctx, hook, e)
+	if err == nil {
+		c.settle(e, c.delivered)
+		*retry = backoff{url: retry.url, secret: retry.secret}
+	}
+	if active.Err() != nil {
+		return
+	}
+	n.cfg.Report(c.group.GetId(), err)
+	if err != nil && retry.failed(e, err, c.log) {
+		c.settle(e, c.dropped)
+		c.log.Warn("notification dropped: the webhook keeps rejecting it", "event", e.Name, "id", e.ID, "error", err)
+	}
+}
+
+// failed plans the next attempt, and reports whether the event should be given up.
+func (b *backoff) failed(e *event, err error, log *slog.Logger) (giveUp bool) {
+	if err.Error() != b.cause {
+		b.cause = err.Error()
+		log.Warn("cannot notify the group's webhook, retrying", "event", e.Name, "id", e.ID, "error", err)
+	}
+	status, _ := errors.AsType[statusError](err)
+	b.pause = min(max(2*b.pause, interval), maxBackoff)
+	jittered := b.pause - rand.N(b.pause/4) //nolint:gosec // it only spreads the retries
+	b.until = time.Now().Add(max(jittered, min(status.retryAfter, maxBackoff)))
+	if b.rejected != e {
+		b.rejected, b.rejections = e, 0
+	}
+	if status.blamesEvent() {
+		b.rejections++
+	}
+	return b.rejections >= maxRejections
+}
+
+// record commits a group's cursor, and reports whether that worked.
+func (n *Notifier) record(ctx context.Context, c *courier, cursor *musterv1.NotificationCursor) bool {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	g := proto.CloneOf(c.group)
+	g.Notifications = &musterv1.Notifications{Cursor: cursor}
+	_, err := n.cfg.Store.Apply(ctx, &musterv1.Command{Time: timestamppb.Now(), Command: &musterv1.Command_ChangeGroup{
+		ChangeGroup: &musterv1.ChangeGroupCommand{Group: g, Fields: []string{state.FieldNotificationCursor}},
+	}})
+	if err != nil {
+		c.log.Debug("cannot record a notification, retrying", "error", err)
+	}
+	return err == nil // the state machine refuses it only for a deleted group
+}
