@@ -128,7 +128,7 @@ func fill(t *rapid.T, m protoreflect.Message, depth int) {
 			return protoreflect.ValueOfInt32(0)
 		case protoreflect.Uint32Kind:
 			return protoreflect.ValueOfUint32(rapid.Uint32Range(0, 3).Draw(t, "uint32"))
-		case protoreflect.Uint64Kind:
+		case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 			return protoreflect.ValueOfUint64(rapid.Uint64Range(0, 3).Draw(t, "uint64"))
 		case protoreflect.BytesKind:
 			return protoreflect.ValueOfBytes(make([]byte, 32))

@@ -125,7 +125,9 @@ func (l *fieldLinter) field(f *explained, opened, closed string) {
 }
 
 func TestExplain_FieldsAreAsLintTakesThem(t *testing.T) {
-	l := &fieldLinter{T: t, objects: readObjects(), dir: t.TempDir(), seen: map[string]bool{"group": true, "quota": true, "plugin_metadata": true}}
+	l := &fieldLinter{T: t, objects: readObjects(), dir: t.TempDir(), seen: map[string]bool{
+		"group": true, "quota": true, "notifications": true, "notification_cursor": true, "plugin_metadata": true,
+	}}
 	for _, o := range l.objects.list {
 		if kind, err := resource.ParseKind(o.Path); o.Path == "settings" {
 			l.object(o, "{settings: {", "}}")

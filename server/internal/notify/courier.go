@@ -139,7 +139,7 @@ func (b *backoff) failed(e *event, err error, log *slog.Logger) (giveUp bool) {
 	}
 	status, _ := errors.AsType[statusError](err)
 	b.pause = min(max(2*b.pause, interval), maxBackoff)
-	jittered := b.pause - rand.N(b.pause/4) //nolint:gosec // it only spreads the retries
+	jittered := b.pause - rand.N(b.pause/4)
 	b.until = time.Now().Add(max(jittered, min(status.retryAfter, maxBackoff)))
 	if b.rejected != e {
 		b.rejected, b.rejections = e, 0
