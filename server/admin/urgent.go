@@ -13,6 +13,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/internal/impact"
 )
 
@@ -182,7 +183,7 @@ func (s *Service) stageDuringRollout(draft *draft, g *state.Group, req *musterv1
 		return nil
 	case len(d.staged) > 0 && !covered:
 		return d.refuse(0, "%s is staged in rollout %d; wait for it, abort it, or apply the change with --now. Its author can replace it with --rollout", named(d.staged[0]), running.GetId())
-	case len(d.staged) > 0 && by != running.GetAuthor():
+	case len(d.staged) > 0 && !auth.IsRolloutAuthor(s.cfg.Store.State(), running, by, s.cfg.Now()):
 		return d.refuse(running.GetId(), "%s is staged in rollout %d, which only its author %s can replace; %s", named(d.staged[0]), running.GetId(), running.GetAuthor(), ways)
 	case len(d.staged) == 0 && covered:
 		return d.refuse(running.GetId(), "rollout %d is still running, and the change of %s must be staged too; %s. With --rollout none it reaches all data planes at once",

@@ -77,7 +77,7 @@ credentials and certificates are never copied.`,
 			p.given = src.Resources
 		}
 		p.write.wholeGroup = p.delete && len(p.only) == 0
-		return p.run(cmd.Context(), c)
+		return p.write.retrying(cmd.Context(), c, func() error { return p.run(cmd.Context(), c) })
 	})
 	return cmd
 }

@@ -74,7 +74,8 @@ func (c comparison) volumeOf(route string, z float64) finding {
 		missing = func(count func(*musterv1.RouteTraffic) uint64) (float64, bool) {
 			scale := c.own.micros() / c.ownBefore.micros() * c.trend(routes)
 			expected, now := scale*float64(count(before)), share{count(own), count(own) + count(before)}
-			return expected, float64(count(own)) < (1-volumeMargin)*expected && now.bound(z) < scale/(1+scale)
+			measurable := count(before) >= fewRequests/2 || count(own) == 0
+			return expected, measurable && float64(count(own)) < (1-volumeMargin)*expected && now.bound(z) < scale/(1+scale)
 		}
 	case rest != nil && c.own.requests() > 0 && !c.alwaysRare(routes):
 		missing = func(count func(*musterv1.RouteTraffic) uint64) (float64, bool) {

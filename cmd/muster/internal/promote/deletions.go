@@ -55,7 +55,7 @@ func exposures(deletions []resource.Key, target, after Objects, name func(resour
 			if !gone.meets(reaches[i]) {
 				continue
 			}
-			if lost := slices.DeleteFunc(slices.Sorted(maps.Keys(had[key])), func(guard string) bool { return has[other][guard] }); len(lost) > 0 {
+			if lost := had[key].Without(has[other]); len(lost) > 0 {
 				warnings = append(warnings, resource.Problem{
 					Object: key, Warning: true,
 					Message: "is deleted, and its requests may go to " + name(other) + ", which is not restricted by " + strings.Join(lost, ", "),

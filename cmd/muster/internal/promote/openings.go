@@ -5,9 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/types/known/structpb"
-
-	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/guard"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -23,67 +21,29 @@ func openings(puts []*musterv1.Resource, source, target Objects) (warnings resou
 	maps.Copy(result, promoted)
 	before, after, tested := guards(target), guards(result), guards(source)
 	for key, has := range after {
-		var lost, lacking []string
-		for guard := range before[key] {
-			if !has[guard] {
-				lost = append(lost, guard)
-			}
-		}
-		for guard := range tested[key] {
-			if promoted[key] != nil && !has[guard] && !before[key][guard] {
-				lacking = append(lacking, guard)
-			}
-		}
 		warn := func(guards []string, text string) {
-			if slices.Sort(guards); len(guards) > 0 {
+			if len(guards) > 0 {
 				warnings = append(warnings, resource.Problem{Object: key, Warning: true, Message: strings.Replace(text, "GUARDS", strings.Join(guards, ", "), 1)})
 			}
 		}
-		warn(lost, "is no longer restricted by GUARDS")
-		warn(lacking, "is restricted by GUARDS in the source, but not in the target; check its service and the global rules")
+		warn(before[key].Without(has), "is no longer restricted by GUARDS")
+		if promoted[key] != nil {
+			warn(tested[key].Without(has, before[key]), "is restricted by GUARDS in the source, but not in the target; check its service and the global rules")
+		}
 	}
 	slices.SortStableFunc(warnings, func(a, b resource.Problem) int { return strings.Compare(a.Object.ID, b.Object.ID) })
 	return warnings
 }
 
-// guards returns, for each route, the plugins and fields that decide who may call it.
-func guards(objects Objects) map[resource.Key]map[string]bool {
-	enabled := func(into map[string]bool, plugins map[string]*structpb.Struct) {
-		for name, config := range plugins {
-			if isGuard(name) {
-				into[name] = !get(config, "_meta.disable").GetBoolValue()
-			}
-		}
-	}
-	global := map[string]bool{}
-	for _, r := range objects {
-		enabled(global, r.GetGlobalRule().GetPlugins())
-	}
-	all := map[resource.Key]map[string]bool{}
+// guards returns the guards of each route, with those of the global rules.
+func guards(objects Objects) map[resource.Key]guard.Set {
+	global := guard.Global(slices.DeleteFunc(slices.Collect(maps.Values(objects)), func(r *musterv1.Resource) bool { return r.GetGlobalRule() == nil }))
+	all := map[resource.Key]guard.Set{}
 	for key, r := range objects {
-		route := r.GetRoute()
-		if route == nil {
-			continue
+		if r.GetRoute() != nil {
+			all[key] = guard.Of(r, func(key resource.Key) *musterv1.Resource { return objects[key] })
+			maps.Copy(all[key], global)
 		}
-		service := objects[resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}].GetService()
-		has := map[string]bool{
-			"hosts":        firstOf(route.GetHosts(), service.GetHosts()) != nil,
-			"listener_ids": firstOf(route.GetListenerIds(), service.GetListenerIds()) != nil,
-			"remote_addrs": len(route.GetRemoteAddrs()) > 0,
-		}
-		enabled(has, service.GetPlugins())
-		enabled(has, objects[resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: route.GetPluginConfigId()}].GetPluginConfig().GetPlugins())
-		enabled(has, route.GetPlugins())
-		for name, on := range global {
-			has[name] = has[name] || on
-		}
-		maps.DeleteFunc(has, func(_ string, on bool) bool { return !on })
-		all[key] = has
 	}
 	return all
-}
-
-// isGuard reports whether a plugin decides who gets in. The two exceptions check only the form of a request.
-func isGuard(name string) bool {
-	return catalog.PluginNamed(name).Is(catalog.Guard) && name != "degraphql" && name != "request-validation"
 }
