@@ -24,6 +24,8 @@ type client struct {
 	stale bool
 	// warned are the warnings of the last transaction, which may have been the preview of the next.
 	warned resource.Problems
+	// reviewed are warnings that the command prints itself, so the server's are left out.
+	reviewed resource.Problems
 }
 
 // connect returns a client of the selected servers. The caller closes it.

@@ -170,27 +170,27 @@ func TestJoined_NewSiteStartsFromTheFallbackStore(t *testing.T) {
 	m.must(err)
 	t.Cleanup(s3.Close)
 	_, flags, stopServer := m.serverWithCA()
-	m.says(0, "", "group", "create", "other")
+	m.says(0, "", "group", "create", "site") // not before default, or the mistaken token would refuse it as an earlier group
 	keys := map[string]string{"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
 	start := func(token string, args ...string) (*lines, func() int) {
 		_, said, stop := background(t, m.dir, keys, append(args, "--join-token", token,
 			"--fallback-store", "s3://edge-config/prod", "--fallback-store-endpoint", s3.URL, "--insecure")...)
 		return said, stop
 	}
-	writer, stopWriter := start(m.token("relay"), "relay", "--data-dir", "r", "--xds-addr", "127.0.0.1:0", "--groups", "default")
+	writer, stopWriter := start(m.token("relay"), "relay", "--data-dir", "r", "--xds-addr", "127.0.0.1:0", "--groups", "site")
 	writer.await(t, "configuration written to the fallback store")
-	token, wrong := m.token("data-plane"), m.token("data-plane", "-g", "other")
+	token, wrong := m.token("data-plane", "-g", "site"), m.token("data-plane")
 	stopWriter()
 	stopServer()
 
-	gateway, _ := start(token, gatewayArgs("g", m.xds, "-g", "default")...)
-	agent, _ := start(token, "agent", "--node-id", "e", "--data-dir", "e", "--addr", "127.0.0.1:0", "-g", "default")
-	mistaken, _ := start(wrong, gatewayArgs("h", m.xds, "-g", "default")...)
+	gateway, _ := start(token, gatewayArgs("g", m.xds, "-g", "site")...)
+	agent, _ := start(token, "agent", "--node-id", "e", "--data-dir", "e", "--addr", "127.0.0.1:0", "-g", "site")
+	mistaken, _ := start(wrong, gatewayArgs("h", m.xds, "-g", "site")...)
 	for _, said := range []*lines{gateway, agent, mistaken} {
 		said.await(t, "last known good configuration in service")
 	}
 	m.server(flags...)
 	gateway.await(t, "xDS stream opened")
 	agent.await(t, "control stream open")
-	mistaken.await(t, "is for group other, but this process started with group default")
+	mistaken.await(t, "is for group default, but this process started with group site")
 }

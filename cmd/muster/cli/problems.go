@@ -83,7 +83,11 @@ func explain(src *apply.Source, err error, changes []*musterv1.Change) error {
 // warn prints the warnings of this program and of the server that the last transaction did not have.
 func (c *client) warn(src *apply.Source, resp *musterv1.CommitResponse, changes []*musterv1.Change) {
 	warnings := src.MergeWarnings(resp, changes)
-	fresh := slices.DeleteFunc(slices.Clone(warnings), func(p resource.Problem) bool { return slices.Contains(c.warned, p) })
+	fresh := slices.DeleteFunc(slices.Clone(warnings), func(p resource.Problem) bool {
+		return slices.Contains(c.warned, p) || slices.ContainsFunc(c.reviewed, func(q resource.Problem) bool {
+			return q.Message == p.Message && (q.Object == p.Object || q.Object.String() == p.Path)
+		})
+	})
 	cmdline.PrintProblems(c.App.Env.Stderr, apply.InOrder(fresh))
 	c.warned = warnings
 }

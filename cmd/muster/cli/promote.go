@@ -137,7 +137,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	for _, key := range planned.Deletions {
 		req.Changes = append(req.Changes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
 	}
-	req.DryRun = true
+	req.DryRun, c.reviewed = true, planned.Problems
 	resp, err := c.Transact(ctx, req, nil)
 	if err != nil {
 		return err
