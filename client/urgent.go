@@ -3,6 +3,9 @@ package client
 import (
 	"context"
 	"fmt"
+	"strings"
+
+	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/failover"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -18,5 +21,7 @@ func (c *Client) commitUrgent(ctx context.Context, req *musterv1.CommitRequest, 
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("%w; its urgent changes were committed by themselves, as revision %d", refusal, resp.GetRevision())
+	st := status.Convert(refusal).Proto()
+	st.Message = fmt.Sprintf("%s. Its urgent changes were committed by themselves, as revision %d", strings.TrimSuffix(st.GetMessage(), failover.UrgentNote), resp.GetRevision())
+	return typed(ctx, status.ErrorProto(st), nil)
 }

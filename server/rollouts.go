@@ -19,9 +19,9 @@ import (
 const (
 	// rolloutInterval is the time between the leader's decisions on a rollout.
 	rolloutInterval = 500 * time.Millisecond
-	// A decision lists all data planes of the group, so a larger group waits one more interval for each
-	// planesPerInterval of them, and at most maxSkipped more.
-	planesPerInterval, maxSkipped = 2000, 9
+	// A decision lists all data planes of the group and visits all busy routes. So the next waits one more interval for
+	// each planesPerInterval and for each timePerInterval that it took, and at most maxSkipped more.
+	planesPerInterval, timePerInterval, maxSkipped = 2000, 50 * time.Millisecond, 9
 )
 
 // rollouts runs the groups' rollouts while this server leads. Each has its own goroutine, so that one tenant's
@@ -168,10 +168,11 @@ func (r *rollouts) watch(ctx context.Context, group string, w *rolloutWatch) {
 			return
 		}
 		planes := r.s.fleet.List(group, fleet.ListOptions{Served: true})
-		skip = min(len(planes)/planesPerInterval, maxSkipped)
 		w.mu.Lock()
-		v := w.judge.Decide(g.Rollout(), g.Epoch(), planes, time.Now())
+		began := time.Now()
+		v := w.judge.Decide(g.Rollout(), g.Epoch(), planes, began)
 		w.mu.Unlock()
+		skip = min(len(planes)/planesPerInterval+int(time.Since(began)/timePerInterval), maxSkipped)
 		if id, reason := r.s.pub.CandidateError(group, slices.ContainsFunc(planes, isGRPCClient)); id == w.id {
 			v.Progress.Status = "the candidate cannot be compiled: " + reason
 			v.Transition = &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, Id: id, Step: g.Rollout().GetStep()}

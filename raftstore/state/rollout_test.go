@@ -67,6 +67,14 @@ func TestRollout_RefusesWhatConflictsWithIt(t *testing.T) {
 	}
 }
 
+func TestRollout_AReplacementDropsANewObject(t *testing.T) {
+	s := do(t, New(), &musterv1.Group{Id: "g"}, starting(put(service("a", "")), put(route("r", "a", "")), put(service("b", ""))))
+	g := group(t, do(t, s, replacing(group(t, s, "g"), del("service/a"))), "g")
+	if staged := g.Staged(); len(staged) != 1 || staged[0].Key.ID != "b" || g.Rollout().GetReplaces() != 1 {
+		t.Errorf("the rollout is %v", g.Rollout())
+	}
+}
+
 func TestRollout_ARollbackRestoresOnlyAFinishedCandidate(t *testing.T) {
 	s := do(t, New(), &musterv1.Group{Id: "g"}, commit("g", put(service("a", ""))), starting(put(service("a", "x"))), commit("g", put(service("b", ""))))
 	for action, refused := range map[musterv1.RolloutAction][]uint64{actionFinish: nil, actionAbort: {2, 3}, actionRevert: {2, 3}} {

@@ -171,6 +171,11 @@ func setDeadline(r *musterv1.Rollout, charge bool, at *timestamppb.Timestamp) {
 	}
 }
 
+func (v View) has(key resource.Key) bool {
+	_, found := v.Get(key)
+	return found
+}
+
 // mirror repeats the transaction's other changes, and its secrets, on the stable side. It refuses a
 // transaction that changes a staged object on either side.
 func (t *transaction) mirror(g *Group, secrets map[string]string) error {
@@ -182,6 +187,7 @@ func (t *transaction) mirror(g *Group, secrets map[string]string) error {
 	for _, c := range t.differ {
 		switch {
 		case !c.edited():
+		case !s.staged[c.Key] && c.After == nil && !s.stable.has(c.Key): // only a replaced rollout had it
 		case !s.staged[c.Key]:
 			both = append(both, c)
 		case t.started() == 0:

@@ -47,11 +47,11 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if err := s.buildCommand(ctx, e, keyShards); err != nil {
 		return nil, err
 	}
-	if err := e.applyCommand(); err != nil {
-		return nil, err
+	if err = e.applyCommand(); err == nil {
+		err = e.checkStart()
 	}
-	if err := e.checkStart(); err != nil {
-		return nil, err
+	if err != nil {
+		return nil, e.withUrgent(err)
 	}
 	if deletesSecrets(e.commit) || onlyTransition(e.commit) {
 		return e, nil
@@ -70,7 +70,9 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if err := s.checkStable(ctx, e); err != nil {
 		return nil, err
 	}
-	e.warnings = append(e.warnings, guardWarnings(e)...)
+	if tx.forward.GetCommit().GetManager() == "" { // a controller shows them to nobody
+		e.warnings = append(e.warnings, guardWarnings(e)...)
+	}
 	if req := tx.forward.GetCommit(); req != nil {
 		e.warnings = append(e.warnings, rolloutWarnings(g, req, e.outcome)...)
 	}
@@ -111,9 +113,6 @@ func (e *evaluation) applyCommand() (err error) {
 	e.outcome, err = state.Preview(e.before, e.commit, e.command.GetAuthor(), e.command.GetTime())
 	if problems, ok := errors.AsType[resource.Problems](err); ok {
 		return e.refuse(problems)
-	}
-	if conflict, ok := errors.AsType[*state.RolloutError](err); ok && e.tx.forward.GetCommit() != nil && e.before.View().Level().Has(level.BindingPlans) {
-		return divide(e.before, e.tx.forward.GetCommit(), e.commit.GetChanges()).refuse(0, "%s", conflict.Reason)
 	}
 	return err
 }

@@ -71,8 +71,8 @@ func (s *Service) stage(d *draft, g *state.Group, req *musterv1.CommitRequest, b
 		d.startRefusal = nil
 	case d.startRefusal != nil && req.GetRollout() == "" && g.View().Len() == 0: // there is no traffic to protect yet
 		d.commit.Rollout, d.startRefusal = nil, nil
-	case d.startRefusal != nil || slices.ContainsFunc(req.GetChanges(), func(c *musterv1.Change) bool { return state.NeverStaged(kindOf(c)) }):
-		return divide(g, req, d.commit.GetChanges()).checkStart(d.startRefusal)
+	case slices.ContainsFunc(req.GetChanges(), func(c *musterv1.Change) bool { return state.NeverStaged(kindOf(c)) }):
+		return divide(g, req, d.commit.GetChanges()).checkMigrations()
 	}
 	return nil
 }
@@ -179,9 +179,20 @@ func rolloutWarnings(before *state.Group, req *musterv1.CommitRequest, after sta
 				Message: fmt.Sprintf("%s is staged: its old keys and client CA stay in use outside the cohort, and a revert restores them", c.Key),
 				Hint:    "if they are compromised, repeat the change with --now",
 			})
+		} else if replacesSecret(c) && len(warnings) < maxViolations {
+			warnings = append(warnings, &musterv1.Warning{
+				Message: fmt.Sprintf("%s is staged: its old secrets stay in use outside the cohort, and a revert restores them", c.Key),
+				Hint:    "if they are compromised, repeat the change with --now",
+			})
 		}
 	}
 	return warnings
+}
+
+// replacesSecret reports whether a change gives a secret in an object another value.
+func replacesSecret(c state.Change) bool {
+	return c.Before != nil && c.After != nil && resource.MaskedDigest(c.Before.Resource) != nil &&
+		slices.ContainsFunc(resource.DiffFields(c.Before.Resource, c.After.Resource), func(f resource.FieldDiff) bool { return f.Before == f.After })
 }
 
 // retiresCertificate reports whether a change deletes an ssl, or replaces its private keys or its client CA.

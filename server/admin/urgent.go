@@ -3,12 +3,15 @@ package admin
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -26,6 +29,13 @@ type blockedError struct {
 	// committed by themselves.
 	waitFor uint64
 	urgent  int
+}
+
+func (e *blockedError) Error() string {
+	if e.urgent > 0 {
+		return e.RolloutError.Error() + failover.UrgentNote
+	}
+	return e.RolloutError.Error()
 }
 
 func (e *blockedError) Unwrap() error { return e.RolloutError }
@@ -94,30 +104,49 @@ func divide(g *state.Group, req *musterv1.CommitRequest, changes []*musterv1.Cha
 	return d
 }
 
-// isRoutine reports whether only the nodes or the secrets of an object change, and not to what a rollout has undone.
+// isRoutine reports whether only the nodes or the secrets of an object change, and neither to no nodes nor to what a
+// rollout has undone.
 func isRoutine(g *state.Group, c state.Change) bool {
 	if c.Before == nil || c.After == nil || c.Key.Kind == musterv1.Kind_KIND_XDS_RESOURCE {
 		return false
 	}
 	before, had := withoutNodes(c.Before.Resource)
 	after, has := withoutNodes(c.After.Resource)
-	if !bytes.Equal(resource.Digest(resource.Redact(before)), resource.Digest(resource.Redact(after))) {
-		return false
-	}
-	// Files keep a reverted change, and their next commit brings it along.
-	info, _ := g.RevisionInfo(c.Before.Revision)
-	ended := info.GetRollout().GetRollout()
-	view, kept := g.At(c.Before.Revision - 1)
-	if ended.GetEndedRevision() == 0 || !kept {
+	return bytes.Equal(resource.Digest(resource.Redact(before)), resource.Digest(resource.Redact(after))) &&
+		(len(has) > 0 || len(had) == 0) && !wasUndone(g, c)
+}
+
+// wasUndone reports whether a change may bring back content or nodes whose rollout did not finish. Files keep such a
+// change, and their next commit brings it along.
+func wasUndone(g *state.Group, c state.Change) bool {
+	if _, kept := g.RevisionInfo(c.Before.Revision); !kept && c.Before.Author == secretsAuthor { // perhaps by a revert
 		return true
 	}
-	undone, found := view.Get(c.Key)
-	if !found {
-		return true
+	_, has := withoutNodes(c.After.Resource)
+	for r, info := range g.EndedRollouts() {
+		if !slices.ContainsFunc(info.GetChanges(), func(change *musterv1.ResourceChange) bool { return resource.KeyFromProto(change.GetKey()) == c.Key }) {
+			continue
+		}
+		changes, kept := g.Changes(r.GetEndedRevision()-1, r.GetEndedRevision())
+		if !kept {
+			return true
+		}
+		i := slices.IndexFunc(changes, func(undo state.Change) bool { return undo.Key == c.Key && undo.Before != nil })
+		if i < 0 {
+			continue
+		}
+		_, tried := withoutNodes(changes[i].Before.Resource)
+		_, served := withoutNodes(c.Before.Resource)
+		if changes[i].After != nil {
+			_, restored := withoutNodes(changes[i].After.Resource)
+			served = append(served, restored...)
+		}
+		if bytes.Equal(resource.Digest(changes[i].Before.Resource), resource.Digest(c.After.Resource)) ||
+			slices.ContainsFunc(has, func(node string) bool { return slices.Contains(tried, node) && !slices.Contains(served, node) }) {
+			return true
+		}
 	}
-	_, tried := withoutNodes(undone.Resource)
-	return !bytes.Equal(resource.Digest(undone.Resource), resource.Digest(c.After.Resource)) &&
-		!slices.ContainsFunc(has, func(node string) bool { return slices.Contains(tried, node) && !slices.Contains(had, node) })
+	return false
 }
 
 // withoutNodes returns a copy of an object without the nodes of its upstreams, and their addresses.
@@ -155,17 +184,23 @@ func (d *division) refuse(waitFor uint64, format string, args ...any) error {
 	return &blockedError{&state.RolloutError{Group: d.group.ID(), Reason: fmt.Sprintf(format, args...)}, waitFor, len(d.urgentPart())}
 }
 
-// checkStart refuses the start of a rollout that would break clients, or for which noCohort says that it has no cohort.
-func (d *division) checkStart(noCohort *state.RolloutError) error {
-	if len(d.migrations) > 0 {
-		m := d.migrations[0]
-		return d.refuse(0, "consumer %q would lose its %s credential on all data planes at once, but only the cohort's routes accept its %s credential; "+
-			"keep both credentials until the rollout has finished, or apply the change with --now", m.Consumer, m.From, m.To)
+// withUrgent makes a rollout's refusal of a commit say that it has urgent changes.
+func (e *evaluation) withUrgent(err error) error {
+	refusal, ok := errors.AsType[*state.RolloutError](err)
+	if req := e.tx.forward.GetCommit(); ok && req != nil && e.before.View().Level().Has(level.BindingPlans) {
+		return divide(e.before, req, e.commit.GetChanges()).refuse(0, "%s", refusal.Reason)
 	}
-	if noCohort != nil && len(d.stageable) > 0 {
-		return d.refuse(0, "%s", noCohort.Reason)
+	return err
+}
+
+// checkMigrations refuses a transaction that would break clients, because only a part of it is staged.
+func (d *division) checkMigrations() error {
+	if len(d.migrations) == 0 {
+		return nil
 	}
-	return nil
+	m := d.migrations[0]
+	return d.refuse(0, "consumer %q would lose its %s credential on all data planes at once, but only the cohort's routes accept its %s credential; "+
+		"keep both credentials until the rollout has finished, or apply the change with --now", m.Consumer, m.From, m.To)
 }
 
 // stageDuringRollout is stage for a group with a running rollout. A write that a plan covers replaces the rollout,
@@ -201,7 +236,7 @@ func (s *Service) stageDuringRollout(draft *draft, g *state.Group, req *musterv1
 		draft.warnings = append(draft.warnings, &musterv1.Warning{Message: fmt.Sprintf(
 			"during a rollout, changes of nodes and secrets alone are not staged: that of %s reaches all data planes at once", named(d.routine[0]))})
 	}
-	return d.checkStart(draft.startRefusal)
+	return d.checkMigrations()
 }
 
 func named(key resource.Key) string { return fmt.Sprintf("%s %q", resource.KindName(key.Kind), key.ID) }

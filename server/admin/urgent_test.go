@@ -131,6 +131,10 @@ func TestPlan_HoldsDuringARollout(t *testing.T) {
 		{name: "nodes and more", defaultPlan: plan, key: other, changes: `upstreams: [{id: u, nodes: {"10.0.0.2:80": 1}, scheme: https}]`, says: "must be staged too", staged: "route/a", waits: true},
 		{name: "nodes that were undone", defaultPlan: plan, undone: `upstreams: [{id: u, nodes: {"10.0.0.2:80": 1, "10.0.0.3:80": 1}}]`, key: other, changes: newNodes, says: "must be staged too", staged: "route/a", waits: true},
 		{name: "other nodes than were undone", defaultPlan: plan, undone: `upstreams: [{id: u, nodes: {"10.0.0.3:80": 1}}]`, key: other, changes: newNodes, everybody: "upstream/u", staged: "route/a"},
+		{name: "no nodes", defaultPlan: plan, key: other, changes: `upstreams: [{id: u, nodes: []}]`, says: "must be staged too", staged: "route/a", waits: true},
+		{name: "a replacement without a cohort", key: author, plan: "site=9:1m", changes: revocation + editAAgain, says: "were not made either", everybody: "credential/ann/leaked", staged: "route/a"},
+		{name: "a secret in a replacement", key: author, plan: plan, changes: `routes: [{id: a, uri: /a, upstream_id: u}, {id: login, uri: /login, desc: x, upstream_id: u, plugins: {openid-connect: {client_id: x, client_secret: new}}}]`,
+			says: "its old secrets stay in use", staged: "route/a route/login", replaces: true},
 		{name: "a secret", defaultPlan: plan, key: other, changes: `routes: [{id: login, uri: /login, upstream_id: u, plugins: {openid-connect: {client_id: x, client_secret: new}}}]`, everybody: "route/login", staged: "route/a"},
 		{name: "urgent beside refused", defaultPlan: plan, key: other, changes: revocation + editB + "," + newNodes, says: "must be staged too", everybody: "credential/ann/leaked upstream/u", staged: "route/a", waits: true},
 		{name: "urgent beside a replacement", key: author, plan: plan, changes: revocation + editAAgain + "," + newNodes, everybody: "credential/ann/leaked upstream/u", staged: "route/a", replaces: true},
@@ -170,13 +174,27 @@ func TestPlan_HoldsDuringARollout(t *testing.T) {
 	}
 }
 
+func TestPlan_RemembersUndoneNodesAfterOtherChanges(t *testing.T) {
+	h := withPlan(t, 0, "25%:approve")
+	h.commit(changesOf(t, newNodes)...)
+	h.stored(&musterv1.CommitCommand{Rollout: &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, Id: h.current().Rollout().GetId()}})
+	h.commit(changesOf(t, editA)...)
+	h.commit(changesOf(t, `upstreams: [{id: u, nodes: {"10.0.0.3:80": 1}}]`)...)
+	if _, err := h.write(editorKey, "", changesOf(t, newNodes)); err == nil {
+		t.Error("the reverted nodes reached everybody")
+	}
+	h.commit(changesOf(t, `upstreams: [{id: u, nodes: {"10.0.0.1:80": 1}}]`)...)
+}
+
 func TestPlan_RefusesACredentialThatMovesWithItsRoute(t *testing.T) {
 	const other = `consumers: [{username: ann, credentials: [{id: new, name: new, type: basic-auth, config: {username: ann, password: p}}]}]`
 	const route = `routes: [{id: a, uri: /a, upstream_id: u, plugins: {basic-auth: {}}}]`
 	for changes, refused := range map[string]bool{
 		toBasic: true,
 		"-credential/ann/k -credential/ann/leaked " + route + "," + other: true,
-		route + "," + other:                                     false,
+		route + "," + other:              false,
+		revocation + route + "," + other: false,
+		"-credential/ann/k " + revocation + `routes: [{id: a, uri: /a, upstream_id: u, plugins: {key-auth: {header: x}}}, {id: n, uri: /n, upstream_id: u, plugins: {basic-auth: {}}}],` + other: false,
 		"-consumer/ann " + route:                                false,
 		"-credential/ann/k " + editB + "," + other:              false,
 		strings.Replace(plannedObjects, "key: k", "key: k2", 1): false,

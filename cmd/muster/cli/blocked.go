@@ -44,7 +44,7 @@ func (c *client) blocked(ctx context.Context, req *musterv1.CommitRequest, refus
 		}
 	}
 	id, _ := strconv.ParseUint(failover.Info(refusal).GetMetadata()["rollout"], 10, 64) // 0 without one
-	text := c.rolloutNamer(ctx)(r, status.Convert(refusal).Message())
+	text := c.rolloutNamer(ctx)(r, strings.TrimSuffix(status.Convert(refusal).Message(), failover.UrgentNote))
 	return &cmdline.Failure{Err: blockedError{errors.New(text), id}, Code: cmdline.ExitConflict}
 }
 

@@ -14,7 +14,7 @@ func TestRollout_ABlockedWriteWaitsButItsUrgentPartDoesNot(t *testing.T) {
 	s.muster("apply", "ann.yaml")
 	s.muster("group", "update", "default", "--rollout", "site=0:approve")
 	s.says(0, "apply b.yaml", "rollout 3 started")
-	s.says(1, "diff c.yaml", "b → c")
+	s.says(1, "diff c.yaml", `"b" → "c"`)
 
 	s.write("other.yaml", "routes: [{id: other, uris: [/other], plugins: {mocking: {response_example: x}}}]\n")
 	s.says(cmdline.ExitConflict, "apply other.yaml", "rollout 3 is still running")

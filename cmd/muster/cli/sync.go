@@ -196,8 +196,12 @@ func (s *syncing) leaveOutUndone(ctx context.Context, c *client, d *apply.Differ
 			if s.write.staged = 0; s.undone == nil {
 				s.undone = map[resource.Key]bool{}
 			}
-			for _, change := range d.Changes() {
-				s.undone[plan.Key(change)] = true
+			keys := each(d.Changes(), plan.Key) // all that differ, unless the history tells
+			if end, err := c.DiffRevisions(ctx, &musterv1.DiffRevisionsRequest{Group: c.Group, From: r.GetEndedRevision() - 1, To: r.GetEndedRevision()}); err == nil {
+				keys = each(end.GetChanges(), func(change *musterv1.ResourceChange) resource.Key { return resource.KeyFromProto(change.GetKey()) })
+			}
+			for _, key := range keys {
+				s.undone[key] = true
 			}
 		}
 	}

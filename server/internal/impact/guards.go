@@ -1,6 +1,8 @@
 package impact
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -15,7 +17,7 @@ import (
 )
 
 // LostGuards returns a warning for each object that loses a guard. It costs O(changes), plus the routes of the
-// services and plugin configs whose guards change.
+// services and plugin configs whose guards change, and O(routes of the group) if a guarded route is deleted.
 func (d Difference) LostGuards() (warnings resource.Problems) {
 	global := sync.OnceValue(func() guard.Set { return globalGuards(d.After) })
 	warn := func(key resource.Key, text string, had, has guard.Set) {
@@ -39,7 +41,7 @@ func (d Difference) LostGuards() (warnings resource.Problems) {
 	}
 	// A route that replaces another under a new id is compared with that one.
 	var deleted overlap.Index
-	var added []*state.Entry
+	var added, gone []*state.Entry
 	for _, c := range d.routes(d.changesGuards) {
 		switch {
 		case c.Before != nil && c.After != nil:
@@ -49,6 +51,7 @@ func (d Difference) LostGuards() (warnings resource.Problems) {
 			added = append(added, c.After)
 		case len(guardsOf(d.Before, c.Before).Plugins()) > 0:
 			deleted.Add(c.Before.Resource.GetRoute(), serviceOf(d.Before, c.Before), true)
+			gone = append(gone, c.Before)
 		}
 	}
 	for _, route := range added {
@@ -58,6 +61,31 @@ func (d Difference) LostGuards() (warnings resource.Problems) {
 		}
 		if len(had) > 0 {
 			warn(route.Key, "takes the requests of a deleted route, but is not restricted by", had, guardsOf(d.After, route))
+		}
+	}
+	return append(warnings, d.exposures(gone)...)
+}
+
+// exposures warns of deleted routes whose requests may go to a less restricted route that was there before.
+func (d Difference) exposures(deleted []*state.Entry) (warnings resource.Problems) {
+	if len(deleted) == 0 {
+		return nil
+	}
+	var staying overlap.Index
+	for e := range d.After.All(musterv1.Kind_KIND_ROUTE) {
+		if get(d.Before, e.Key) != nil {
+			staying.Add(e.Resource.GetRoute(), serviceOf(d.After, e), false)
+		}
+	}
+	global := globalGuards(d.After)
+	for _, route := range deleted {
+		for _, id := range staying.TakenBy(route.Resource.GetRoute(), serviceOf(d.Before, route)) {
+			wider, _ := d.After.Get(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: id})
+			if lost := guardsOf(d.Before, route).Plugins().Without(guardsOf(d.After, wider), global); len(lost) > 0 {
+				warnings = append(warnings, resource.Problem{Object: route.Key, Warning: true, Message: fmt.Sprintf(
+					"is deleted, and its requests may go to route/%s, which is not restricted by %s", cmp.Or(wider.Resource.GetRoute().GetName(), id), strings.Join(lost, ", "))})
+				break
+			}
 		}
 	}
 	return warnings
@@ -97,7 +125,8 @@ func (d Difference) Migrations(changes []state.Change) (migrations []Migration) 
 		c := consumers[name]
 		for _, from := range slices.Sorted(maps.Keys(c.lost)) {
 			for _, to := range slices.Sorted(maps.Keys(c.gained)) {
-				if c.gained[from] == nil && moves()(from, to) {
+				inPlace := slices.ContainsFunc(c.lost[from], func(key resource.Key) bool { return slices.Contains(c.gained[to], key) })
+				if c.gained[from] == nil && (inPlace || !hasCredential(d.After, name, from)) && moves()(from, to) {
 					migrations = append(migrations, Migration{name, from, to, slices.Concat(c.lost[from], c.gained[to])})
 				}
 			}
@@ -106,24 +135,32 @@ func (d Difference) Migrations(changes []state.Change) (migrations []Migration) 
 	return migrations
 }
 
-// movesBetween returns a function that reports whether routes accept a plugin's credentials only after the change,
-// where they needed those of another plugin before.
+// movesBetween returns a function that reports whether a route accepts a plugin's credentials only after the change,
+// and needed those of another plugin before. An added object may stand in for a deleted one.
 func (d Difference) movesBetween() func(from, to string) bool {
-	var before, after []guard.Set
 	globalRules := slices.DeleteFunc(slices.Clone(d.Changes), func(c state.Change) bool { return c.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE })
-	for _, c := range append(d.routes(d.changesGuards), globalRules...) {
-		if d.changesGuards(c) {
-			before, after = append(before, guardsOf(d.Before, c.Before)), append(after, guardsOf(d.After, c.After))
-		}
-	}
-	known := map[[2]string]bool{}
+	changes, known := append(d.routes(d.changesGuards), globalRules...), map[[2]string]bool{}
 	return func(from, to string) bool {
-		if _, ok := known[[2]string{from, to}]; !ok {
-			known[[2]string{from, to}] = slices.ContainsFunc(before, func(s guard.Set) bool { return s.Uses(from) && !s.Uses(to) }) &&
-				slices.ContainsFunc(after, func(s guard.Set) bool { return s.Uses(to) })
+		if moves, ok := known[[2]string{from, to}]; ok {
+			return moves
 		}
-		return known[[2]string{from, to}]
+		var same, deleted, added bool
+		for _, c := range changes {
+			before := guardsOf(d.Before, c.Before)
+			needed, accepts := before.Uses(from) && !before.Uses(to), guardsOf(d.After, c.After).Uses(to)
+			same, deleted, added = same || needed && accepts, deleted || needed && c.After == nil, added || accepts && c.Before == nil
+		}
+		known[[2]string{from, to}] = same || deleted && added
+		return same || deleted && added
 	}
+}
+
+func hasCredential(view state.View, consumer, plugin string) bool {
+	e, _ := view.Get(resource.Key{Kind: musterv1.Kind_KIND_CONSUMER, ID: consumer})
+	return slices.ContainsFunc(append(slices.Collect(view.Credentials(consumer)), e), func(e *state.Entry) bool {
+		_, plugins := credentialsOf(e)
+		return slices.Contains(plugins, plugin)
+	})
 }
 
 // credentialsOf returns the consumer that an entry is or belongs to, and the plugins for which it has a credential, sorted.

@@ -19,7 +19,7 @@ stream_routes: [{id: "4", upstream_id: db, remote_addr: 10.0.0.1}],
 ssls: [{id: tls, snis: [a.test], client: {ca: ca}}], global_rules: {ua-restriction: {denylist: [bot]}}`
 
 // change returns the difference that some puts make, after deletions that are written before them, such as -route/a.
-func change(t *testing.T, text string) impact.Difference {
+func change(t *testing.T, objects, text string) impact.Difference {
 	t.Helper()
 	st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g"}}})
 	g, _ := st.Group("g")
@@ -67,7 +67,7 @@ func TestTraffic(t *testing.T) {
 		`stream_routes: [{id: new, upstream_id: db}]`:                                   "{[new] [] [] map[] map[] false map[] false}",
 		`-service/s`: "{[] [] [shop/cart] map[] map[] false map[] false}",
 	} {
-		if got := fmt.Sprint(change(t, text).Traffic()); got != want {
+		if got := fmt.Sprint(change(t, objects, text).Traffic()); got != want {
 			t.Errorf("%s:\ngot  %s\nwant %s", text, got, want)
 		}
 	}
@@ -84,16 +84,37 @@ func TestLostGuards(t *testing.T) {
 		`stream_routes: [{id: "4", upstream_id: db}]`:                                                     "stream_route/4 is no longer restricted by remote_addr",
 		`ssls: [{id: tls, snis: [a.test]}]`:                                                               "ssl/tls is no longer restricted by client.ca",
 		`-global_rule/ua-restriction`:                                                                     "global_rule/ua-restriction no longer restricts all routes by ua-restriction",
+		`-route/3 routes: [{id: "2", uri: /*}]`:                                                           "route/3 is deleted, and its requests may go to route/2, which is not restricted by ip-restriction",
 		`-route/3`:                                                                                        "",
 		`-route/3 routes: [{id: new, uri: /three}]`:                                                       "route/new takes the requests of a deleted route, but is not restricted by ip-restriction",
 		`-route/3 routes: [{id: new, uri: /three, plugin_config_id: p}, {id: other, uri: /other}]`:        "",
 	} {
 		var got []string
-		for _, p := range change(t, text).LostGuards() {
+		for _, p := range change(t, objects, text).LostGuards() {
 			got = append(got, p.Object.String()+" "+p.Message)
 		}
 		if strings.Join(got, "; ") != want {
 			t.Errorf("%s:\ngot  %q\nwant %s", text, got, want)
+		}
+	}
+}
+
+func TestLostGuards_ADeletedRoutesRequestsMayGoToAnOpenOne(t *testing.T) {
+	const deleted = "{id: admin, hosts: [a.shop.test], uris: ['/admin/:page'], plugins: {key-auth: {}}}"
+	for fields, warns := range map[string]bool{
+		"uris: [/*]":                            true,
+		"uris: [/admin/users]":                  true,
+		"uris: ['/:any/users']":                 true,
+		"uris: [/*], hosts: ['*.shop.test']":    true,
+		"uris: [/*], hosts: [b.shop.test]":      false,
+		"uris: [/admin, /cart/*]":               false,
+		"uris: [/*], status: 0":                 false,
+		"uris: [/*], plugins: {key-auth: {}}":   false,
+		"uris: [/*], plugins: {basic-auth: {}}": true,
+	} {
+		lost := change(t, "routes: ["+deleted+", {id: other, "+fields+"}]", "-route/admin").LostGuards()
+		if got := len(lost) == 1 && strings.Contains(lost[0].Message, "route/other"); got != warns {
+			t.Errorf("%s: %v", fields, lost)
 		}
 	}
 }

@@ -77,6 +77,7 @@ type canaries struct {
 	churn   churn
 	// excused counts the members that left without notice and were not lost, and filled those that joined for others.
 	excused, filled int
+	step            uint32 // at the last count
 }
 
 func newCanaries() *canaries { return &canaries{members: map[string]*canary{}} }
@@ -90,9 +91,8 @@ type census struct {
 	refusal  string
 	// vacant counts the members that have left for good.
 	vacant int
-	// ownDraws are the data planes of the current step that take part, and ownLeft is set if there are any.
-	ownDraws []uint32
-	ownLeft  bool
+	// own are the data planes of the current step that take part, as in RolloutSteps.
+	own []uint32
 }
 
 // remaining returns how many members take part and are not lost.
@@ -120,6 +120,10 @@ func (all *canaries) count(r *musterv1.Rollout, planes []*musterv1.DataPlane, no
 		}
 		known[dp.GetId()] = dp
 	}
+	if len(all.members) > 0 && all.step == r.GetStep() {
+		all.filled += len(r.GetCohort()) - len(all.members)
+	}
+	all.step = r.GetStep()
 	var stops []string
 	for _, id := range r.GetCohort() {
 		if all.members[id] == nil {
@@ -146,7 +150,7 @@ func (all *canaries) count(r *musterv1.Rollout, planes []*musterv1.DataPlane, no
 			p.Offline = append(p.Offline, id)
 		}
 		if own(&musterv1.DataPlane{Id: id}) {
-			c.ownDraws, c.ownLeft = append(c.ownDraws, wire.Draw(id)), true
+			c.own = append(c.own, wire.Draw(id))
 		}
 		switch {
 		case !crashing && !m.offline && dp.GetEpoch() == r.GetEpoch() && dp.GetRevision() >= r.GetStepRevision():
@@ -182,7 +186,7 @@ func (all *canaries) excuse(r *musterv1.Rollout, c *census, planes []*musterv1.D
 // refill returns the data planes that join the cohort because it, or its step, has too few members.
 func (all *canaries) refill(r *musterv1.Rollout, c *census, planes []*musterv1.DataPlane) []string {
 	planned, vacant := r.GetMembers().GetCurrent(), c.vacant-all.filled
-	empty := c.remaining() == 0 || len(planned) > 0 && !c.ownLeft
+	empty := c.remaining() == 0 || len(planned) > 0 && len(c.own) == 0
 	if !empty && !c.tooMany(r.GetPlan(), vacant) {
 		return nil
 	}
@@ -194,9 +198,6 @@ func (all *canaries) refill(r *musterv1.Rollout, c *census, planes []*musterv1.D
 	more := joining(r.GetId(), r.GetPlan().GetSteps()[r.GetStep()], r.GetCohort(), planes, preferred)
 	if !empty {
 		more = more[:min(len(more), vacant)]
-	}
-	if !countsBaseline(r) {
-		all.filled += len(more)
 	}
 	return more
 }

@@ -91,6 +91,8 @@ func badChanges() []scenario {
 		{name: "a deleted certificate", deleted: []string{"ssl/partners"}, candidate: on(func(f *flow) { f.lost = 1 }, "partners")},
 		{name: "most clients fail the handshake", put: newCiphers, candidate: onRoutes(func(f *flow) { f.lost = 0.7 })},
 		{name: "a listener on the wrong port, with quiet=proceed", put: `listeners: [{id: http, port: 9081}]`, plan: "5%:30s;quiet=proceed", candidate: func(all flows) { clear(all) }},
+		{name: "all requests stop when open connections end", put: newCiphers, after: 15 * time.Second, candidate: idle},
+		{name: "a host's requests stop late", put: newCiphers, plan: "25%:2m", after: 70 * time.Second, candidate: on(func(f *flow) { f.lost = 1 }, "partners")},
 		{name: "a busy route is deleted", deleted: []string{"route/pay"}, candidate: on(unrouted, "pay")},
 		{name: "a deleted route's requests go to a wider one", deleted: []string{"route/partners"}, candidate: on(func(f *flow) { f.route = "shop" }, "partners")},
 		{name: "a mistyped path beside a good change", put: `routes: [{id: pay, uri: /pya, upstream_id: backend}, {id: shop, uri: /shop/*, upstream_id: backend, desc: x}]`, candidate: on(unrouted, "pay")},
@@ -136,6 +138,11 @@ func goodChanges() []scenario {
 		{name: "a site that is far from the backend", put: newBackend, plan: "site=0:2m", site: onRoutes(func(f *flow) { f.bucket += 3 })},
 		{name: "a site where a route always fails", put: newHeader, plan: "site=0:2m", site: on(failing(0.5), "api")},
 		{name: "a later step at a site with a crawler", put: shop, plan: "1%:1m,site=0:1m", site: crawled},
+		{name: "a restart at a site where a route always fails", put: shop, plan: "site=0:2m", site: on(failing(0.5), "shop"), platform: func(s *simulation) {
+			if s.elapsed() == 40*time.Second {
+				replacing(stopped, 0, 1)(s)
+			}
+		}},
 		{name: "a rolling restart", put: shop, platform: func(s *simulation) {
 			if old := s.connected()[0]; s.now.Unix()%10 == 0 && 2*len(s.connected()) > len(s.planes) {
 				old.leave(stopped)
@@ -157,17 +164,20 @@ func goodChanges() []scenario {
 	}
 }
 
-// eachRun simulates ten minutes of each scenario with fleets of several sizes.
+// eachRun simulates each scenario with fleets of several sizes.
 func eachRun(t *testing.T, scenarios []scenario, check func(c scenario, run, outcome string)) {
 	t.Helper()
-	stable := stableState(t)
+	stable, limit := stableState(t), 10*time.Minute
+	if *runs == 1 { // twice the longest plan is enough for the gate
+		limit /= 2
+	}
 	for i, c := range scenarios {
 		for _, planes := range []int{1, 2, 4, 40} {
 			for n := range uint64(*runs) {
 				seed := *firstSeed + n
 				s := simulate(t, stable, c, planes, 1000*seed+uint64(i))
-				outcome := s.run(3 * time.Minute)
-				for limit := 10 * time.Minute; s.elapsed() < limit && s.group().Rollout() != nil && s.group().Rollout().GetHeld() == ""; {
+				outcome := s.run(time.Minute)
+				for s.elapsed() < limit && s.group().Rollout() != nil && s.group().Rollout().GetHeld() == "" {
 					outcome = s.run(time.Minute)
 				}
 				check(c, fmt.Sprintf("%s, %d data planes, seed %d", c.name, planes, seed), outcome)

@@ -121,8 +121,9 @@ const (
 	fastBuckets = 3
 	// fewRequests are too few to show what is usual.
 	fewRequests = 20
-	// Without anything to compare with, errors may be absoluteErrors times their margin, and refusals absoluteRefusals.
-	absoluteErrors, absoluteRefusals = 5, 0.5
+	// Without anything to compare with, absoluteShare is too much of any outcome, and errors may be absoluteErrors
+	// times their margin.
+	absoluteShare, absoluteErrors = 0.5, 5
 	// guardMargin is the part of the margin for refusals that applies where a guard changes.
 	guardMargin = 0.1
 )
@@ -163,10 +164,10 @@ func slower(t *musterv1.RouteTraffic, bucket int) (s share) {
 // comparison is the traffic of a part of the cohort and of the rest, and that of both before the step.
 type comparison struct {
 	own, rest, ownBefore, restBefore side
-	// alone is set if the group has no rest.
-	alone bool
-	plan  *musterv1.RolloutPlan
-	scope *scope
+	// alone is set if the group has no rest, and site if the step selects by labels.
+	alone, site bool
+	plan        *musterv1.RolloutPlan
+	scope       *scope
 }
 
 // margin returns by how much a gate's share may rise; 0 if the gate is off.
@@ -246,7 +247,7 @@ func (c comparison) measured(m measure, route string, p counterparts) finding {
 		m.of = c.slowness(p)
 	}
 	f := finding{gate: m.gate, route: route, result: passed, contrast: p.by(m.of)}
-	if c.margin(m.gate) == 0 {
+	if c.margin(m.gate) == 0 || m.gate == gateRefused && c.own.requests() > 0 && c.own[allRoutes].GetClassified() == 0 { // older programs do not count them
 		f.result = off
 	}
 	return f
@@ -299,9 +300,11 @@ func (c comparison) judge(m measure, route string) finding {
 	switch {
 	case repairs && (isSum(route) || lost.others().rise() > 0.75*f.rise()):
 		f.result = passed
-	case !repairs && m.gate == gateLatency:
 	case route == allRoutes && m.isRefusal() && lost.rise() < margin/2: // a new route refuses what had no route
 		f.result = passed
+	case c.site && c.ownBefore.requests() == 0 && (route == allRoutes || !c.scope.reaches(route)): // the site may always have differed
+		f.result = min(f.result, held)
+	case !repairs && m.gate == gateLatency:
 	case repairs || lost.rise() < margin/2 || m.intended || p.borrowed && m.isRefusal():
 		f.result = min(f.result, held)
 	}
@@ -341,15 +344,18 @@ func (c comparison) judgeAlone(m measure, f finding) finding {
 		f.contrast = contrast{own: f.own, reference: m.of(c.rest[allRoutes])}
 		f.result, f.weight = grade(f.contrast, margin, z, failed), f.certainRise()
 	case m.gate == gateErrors:
-		return above(min(absoluteErrors*margin, (1+margin)/2), failed)
+		if above(max(absoluteShare, margin), failed).result == failed {
+			return f
+		}
+		return above(min(absoluteErrors*margin, absoluteShare), held) // it may be what a repair leaves
 	case isNew || !m.isRefusal() || f.route == "":
 	case c.scope.guarded(f.route): // nothing shows which refusals came or went
 		if c.alone && isSum(f.route) && f.own.all >= fewRequests {
 			f.result = guarded
 		}
-		return above(absoluteRefusals, guarded)
+		return above(absoluteShare, guarded)
 	default:
-		return above(absoluteRefusals, held)
+		return above(absoluteShare, held)
 	}
 	return f
 }

@@ -26,8 +26,9 @@ type Judge struct {
 	tally
 	// upcoming is the baseline of the last transition that it returned, with all routes.
 	upcoming *period
-	// started is set once the first step has a cohort.
-	started bool
+	// started is set once the first step has a cohort, and vacated while the step has no data planes of its own.
+	started, vacated bool
+	born             time.Time // of the first decision
 
 	canaries *canaries
 	acked    time.Time       // since when the cohort has had the candidate; zero before
@@ -104,9 +105,10 @@ type situation struct {
 	rollout *musterv1.Rollout
 	planes  []*musterv1.DataPlane
 	now     time.Time
-	// worst is the gate that takes precedence, and own the traffic of the step's own data planes.
-	worst finding
-	own   comparison
+	// worst is the gate that takes precedence, and traffic that of the step's own data planes.
+	worst   finding
+	traffic comparison
+	silent  bool
 }
 
 func (s *situation) act(action musterv1.RolloutAction, format string, args ...any) Verdict {
@@ -126,30 +128,48 @@ func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.Dat
 		s.progress.Points = j.chart(now, time.Nanosecond) // with the requests that failed a gate
 		return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, "%s", reason)
 	}
-	if s.worst.result == guarded && r.GetMembers() != nil && r.GetHeld() == "" && !r.GetApproved() && !r.GetPlan().GetSteps()[r.GetStep()].GetApprove() {
+	mayHold := r.GetMembers() != nil && r.GetHeld() == "" && !r.GetApproved() && !r.GetPlan().GetSteps()[r.GetStep()].GetApprove()
+	if mayHold && s.worst.result == guarded {
 		s.progress.WaitsForApproval = true
 		return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_HOLD, "%s", s.worst)
 	}
 	v := j.proceed(s)
-	if j.overdue(s) && (v.Transition == nil || v.AskWebhook) {
-		if v.AskWebhook {
-			s.progress.Status = "waiting for the webhook"
-		}
-		return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, "step %d did not pass before the plan's deadline: %s",
-			r.GetStep()+1, strings.TrimSuffix(s.progress.GetStatus(), approveHint))
+	if !j.overdue(s) || v.Transition != nil && !v.AskWebhook {
+		return v
 	}
-	return v
+	why := strings.TrimPrefix(strings.TrimSuffix(s.progress.GetStatus(), approveHint), "waiting for approval: ")
+	if v.AskWebhook {
+		why = "waiting for the webhook"
+	}
+	if mayHold && s.progress.GetWaitsForApproval() && j.scope.guarded(allRoutes) { // a revert could reopen a route
+		return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_HOLD, "it changes a guard, and did not pass before the plan's deadline: %s", why)
+	}
+	return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, "step %d did not pass before the plan's deadline: %s", r.GetStep()+1, why)
 }
 
-// overdue reports whether the deadline has passed. The count before the first step does not use it up.
+// overdue reports whether the deadline has passed. Neither the count before the first step uses it up, nor the hold
+// that a new leader repeats.
 func (j *Judge) overdue(s *situation) bool {
-	deadline := s.rollout.GetDeadline()
-	return deadline != nil && s.now.After(deadline.AsTime()) && (j.started || s.now.Sub(deadline.AsTime()) > countsDelay)
+	r := s.rollout
+	if r.GetDeadline() == nil {
+		return false
+	}
+	deadline := r.GetDeadline().AsTime()
+	if !j.started {
+		deadline = deadline.Add(countsDelay)
+	}
+	repeats := j.born.Sub(r.GetStepStartedAt().AsTime()) > baselineTime
+	return s.now.After(deadline) && (!repeats || s.now.Sub(j.born) > r.GetPlan().GetSteps()[r.GetStep()].GetHold().AsDuration()+2*countsDelay)
 }
 
 func (j *Judge) observe(r *musterv1.Rollout, planes []*musterv1.DataPlane, now time.Time) *situation {
 	s := &situation{census: j.canaries.count(r, planes, now), rollout: r, planes: planes, now: now}
-	if j.step != r.GetStep()+1 || j.started == countsBaseline(r) {
+	if j.born.IsZero() {
+		j.born = now
+	}
+	// Counts begin afresh with a step, and when all its data planes have been replaced.
+	replaced := j.upcoming != nil && j.vacated && len(s.own) > 0
+	if j.vacated = j.started && len(s.own) == 0; j.step != r.GetStep()+1 || j.started == countsBaseline(r) || replaced {
 		before := restored(r.GetBaseline())
 		if j.upcoming != nil {
 			before = *j.upcoming
@@ -162,7 +182,8 @@ func (j *Judge) observe(r *musterv1.Rollout, planes []*musterv1.DataPlane, now t
 	j.dropMixedCounts(r, planes, now)
 	p := s.progress
 	var gates []finding
-	gates, s.own = j.findings(r.GetPlan(), p.GetRest() == p.GetIneligible(), s.ownLeft, now)
+	gates, s.traffic = j.findings(s, !j.acked.IsZero() && j.holdLeft(s) <= 0)
+	s.silent = j.silent(s.traffic, now)
 	for _, f := range gates {
 		if p.Gates = append(p.Gates, f.proto()); f.result > s.worst.result {
 			s.worst = f
@@ -220,7 +241,7 @@ func (j *Judge) proceed(s *situation) Verdict {
 	if r.GetApproved() {
 		how = "was approved"
 	}
-	if unused := s.own.unused(); s.worst.result >= held {
+	if unused := s.traffic.unused(); s.worst.result >= held {
 		how += " although " + s.worst.String()
 	} else if s.worst.result == undecided {
 		how += " with too little traffic for its gates"
@@ -263,9 +284,10 @@ func (j *Judge) extend(s *situation, more []string) Verdict {
 		j.prepare(t, s, 0, r.GetMembers().GetCurrent(), j.firstBaseline())
 	case r.GetMembers() != nil:
 		t.Members = members(r.GetId(), r.GetPlan(), int(r.GetStep()), r.GetCohort(), more, s.planes, r.GetMembers().GetNext())
-		if t.Members.Current = append(t.Members.Current, s.ownDraws...); !s.ownLeft { // the new members were part of the rest
-			j.before.rest, j.before.joining = merged(j.before.rest, j.before.joining), side{}
-			t.Baseline = j.scope.stored(j.before)
+		t.Members.Current = append(t.Members.Current, s.own...)
+		if len(s.own) == 0 {
+			j.upcoming = new(j.before.forOthers(s.traffic.site || s.progress.GetRest() <= uint32(len(more))))
+			t.Baseline = j.scope.stored(*j.upcoming)
 		}
 	}
 	return v
@@ -278,8 +300,8 @@ func (j *Judge) prepare(t *musterv1.RolloutTransition, s *situation, step int, p
 		return
 	}
 	t.Members = members(r.GetId(), r.GetPlan(), step, r.GetCohort(), t.GetCohort(), s.planes, nil)
-	if current := t.GetMembers().GetCurrent(); len(current) > 0 && !slices.Contains(planned, current[0]) && s.progress.GetRest() > uint32(len(current)) {
-		before.joining = side{} // other data planes have taken their place
+	if current := t.GetMembers().GetCurrent(); len(current) > 0 && !slices.Contains(planned, current[0]) {
+		before = before.forOthers(len(r.GetPlan().GetSteps()[step].GetSelector()) > 0 || s.progress.GetRest() <= uint32(len(current)))
 	}
 	t.Baseline = j.scope.stored(before)
 }
@@ -289,6 +311,12 @@ func some(names []string) string { return strings.Join(names[:min(len(names), 5)
 
 const approveHint = "; approve the step to proceed"
 
+// holdLeft returns how much of the step's duration is left since the cohort has acknowledged.
+func (j *Judge) holdLeft(s *situation) time.Duration {
+	r := s.rollout
+	return r.GetPlan().GetSteps()[r.GetStep()].GetHold().AsDuration() - min(s.now.Sub(j.acked), s.now.Sub(r.GetStepStartedAt().AsTime()))
+}
+
 // waitingFor returns why the step has not passed; empty if it has.
 func (j *Judge) waitingFor(s *situation) string {
 	r, p, step := s.rollout, s.progress, s.rollout.GetPlan().GetSteps()[s.rollout.GetStep()]
@@ -296,14 +324,13 @@ func (j *Judge) waitingFor(s *situation) string {
 	if complete && j.acked.IsZero() {
 		j.acked, j.counting = s.now, s.now
 	}
-	left := step.GetHold().AsDuration() - min(s.now.Sub(j.acked), s.now.Sub(r.GetStepStartedAt().AsTime()))
-	early := s.now.Sub(j.counting) < countsDelay
+	left, early := j.holdLeft(s), s.now.Sub(j.counting) < countsDelay
 	approval := func(status string) string {
 		p.WaitsForApproval = true
 		return status
 	}
 	switch {
-	case s.remaining() == 0, j.apart && !s.ownLeft && unmatched(step, s.planes) != "":
+	case s.remaining() == 0, j.apart && len(s.own) == 0 && unmatched(step, s.planes) != "":
 		return "waiting for a data plane that can take part"
 	case !complete:
 		return fmt.Sprintf("waiting for the cohort: %d of %d have acknowledged", p.GetAcked(), p.GetCohort())
@@ -318,9 +345,9 @@ func (j *Judge) waitingFor(s *situation) string {
 		return "holding for " + left.Round(time.Second).String()
 	case !j.mixedUntil.IsZero():
 		return "waiting for request counts that cannot be from an earlier rollout with this number"
-	case s.own.silent() && !early:
-		return approval(fmt.Sprintf("the step's data planes had %d requests before it, and none since", s.own.ownBefore.requests()) + approveHint)
-	case s.own.silent(), s.worst.result == undecided && !r.GetPlan().GetProceedWhenQuiet():
+	case s.silent && !early:
+		return approval("the step's data planes no longer get requests, unlike before it" + approveHint)
+	case s.silent, s.worst.result == undecided && !r.GetPlan().GetProceedWhenQuiet():
 		if early {
 			return "waiting for request counts"
 		}

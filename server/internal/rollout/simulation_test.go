@@ -292,7 +292,6 @@ func (s *simulation) serve(dp *simulatedPlane, r *musterv1.Rollout) {
 		}
 		return s.open[key]
 	}
-	entry("").CountedMicros += 1e6
 	var side, site int
 	if candidate && s.now.Sub(dp.since) >= s.scenario.after {
 		side = 1
@@ -301,6 +300,9 @@ func (s *simulation) serve(dp *simulatedPlane, r *musterv1.Rollout) {
 		site = 1
 	}
 	rate := s.rate * dp.load * (1 + 0.2*math.Sin(s.rate+s.elapsed().Minutes()/2)) * max(0, 1+0.25*s.random.NormFloat64())
+	if len(s.flows[side][site]) > 0 { // a data plane without requests reports nothing
+		entry("").CountedMicros += 1e6
+	}
 	for _, f := range s.flows[side][site] {
 		var t *musterv1.RouteTraffic
 		mean := rate * f.weight * (1 - f.lost)

@@ -71,7 +71,8 @@ func TestSteps_WithoutARest(t *testing.T) {
 		want string
 	}{
 		"errors":                          {scenario{plan: "5%:1m", candidate: on(failing(0.5), "api")}, "reverted: gate errors"},
-		"errors without a baseline":       {scenario{plan: "5%:approve", candidate: on(failing(0.5), "api")}, "reverted: gate errors"},
+		"errors without a baseline":       {scenario{plan: "5%:approve", candidate: on(failing(0.8), "api")}, "reverted: gate errors"},
+		"a partial repair without one":    {scenario{plan: "5%:approve", stable: on(failing(0.2), "api")}, "waits: waiting for approval: gate errors"},
 		"refusals without a baseline":     {scenario{plan: "5%:approve", candidate: on(func(f *flow) { f.refused = 1 }, "search")}, "waits: waiting for approval: gate refused"},
 		"refusals after a failover":       {scenario{plan: "5%:1m", after: 20 * time.Second, platform: newLeader, candidate: on(func(f *flow) { f.refused = 1 }, "search")}, "reverted: gate refused"},
 		"the old errors after a failover": {scenario{plan: "5%:1m", platform: newLeader, stable: alwaysFailing, candidate: on(failing(-0.1), "api")}, "finished"},
@@ -100,6 +101,28 @@ func TestDeadline_CountsNeitherPausesNorApprovals(t *testing.T) {
 		s = gateways(t, scenario{put: newBackend, plan: plan, stable: idle}, 4)
 		expect(t, plan+" after the baseline", s.run(10*time.Second), "waits")
 		expect(t, plan, s.skip(400*24*time.Hour), want)
+	}
+}
+
+func TestSteps_WithoutABaselineASiteMayDiffer(t *testing.T) {
+	s := gateways(t, scenario{put: edited("shop", "/shop/*"), plan: "site=0:approve", site: crawled}, 4)
+	expect(t, "with a crawler", s.run(2*time.Minute), "waits: waiting for approval")
+}
+
+func TestDeadline_AllowsForTheHoldOfANewLeader(t *testing.T) {
+	s := gateways(t, scenario{put: newBackend, plan: "25%:3m;deadline=1m"}, 4)
+	s.run(150 * time.Second)
+	s.newLeader()
+	expect(t, "the rollout", s.run(5*time.Minute), "finished")
+}
+
+func TestDeadline_DoesNotRemoveAGuard(t *testing.T) {
+	for name, c := range map[string]scenario{
+		"a client CA":   {put: `ssls: [{id: partners, snis: [partners.test], cert: c, key: k, client: {ca: x}}]`, candidate: on(func(f *flow) { f.lost = 1 }, "partners")},
+		"a quiet route": {put: `routes: [{id: pay, uri: /pay, upstream_id: backend, plugins: {key-auth: {}}}]`, stable: idle},
+	} {
+		c.plan = "25%:30s;deadline=1m"
+		expect(t, name, gateways(t, c, 4).run(5*time.Minute), "waits: waiting for approval: it changes a guard")
 	}
 }
 

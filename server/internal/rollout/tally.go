@@ -17,6 +17,8 @@ const (
 	// pointEvery and maxPoints shape the chart.
 	pointEvery = 5 * time.Second
 	maxPoints  = 120
+	// reportGap is more than the time between the reports of a data plane that has requests.
+	reportGap = 10 * time.Second
 )
 
 // tally is the traffic of a rollout's current step, and its baseline.
@@ -33,9 +35,35 @@ type tally struct {
 	closed        []finding
 	// next and stays are the parts of the step's rest that the next step adds, and leaves.
 	next, stays side
+	// ownHeard and restHeard tell when requests were last reported.
+	ownHeard, restHeard heard
 
 	open   *musterv1.RolloutPoint
 	points []*musterv1.RolloutPoint
+}
+
+// heard is a number of requests, and when it last changed.
+type heard struct {
+	requests uint64
+	at       time.Time
+}
+
+// since returns for how long the number has been the same.
+func (h *heard) since(requests uint64, now time.Time) time.Duration {
+	if requests != h.requests || h.at.IsZero() {
+		*h = heard{requests, now}
+	}
+	return now.Sub(h.at)
+}
+
+// silent reports whether the step's data planes have stopped reporting, although their baseline promises requests and
+// the rest goes on. Rates do not show that, because a data plane without requests reports no time either.
+func (t *tally) silent(c comparison, now time.Time) bool {
+	own, rest := t.ownHeard.since(c.own.requests(), now), t.restHeard.since(c.rest.requests(), now)
+	if !hasGates(c.plan) || !c.scope.needsTraffic() || c.ownBefore.requests() < fewRequests || !c.alone && (rest > reportGap || c.rest.requests() == 0) {
+		return false
+	}
+	return c.own.requests() == 0 || own > reportGap && float64(c.ownBefore.requests()*uint64(own.Microseconds())) >= fewRequests*c.ownBefore.micros()
 }
 
 func newPoint() *musterv1.RolloutPoint {
@@ -45,6 +73,7 @@ func newPoint() *musterv1.RolloutPoint {
 // begin starts the counts of a rollout's step afresh.
 func (t *tally) begin(r *musterv1.Rollout, before period) {
 	t.step, t.apart, t.before = r.GetStep()+1, len(r.GetMembers().GetCurrent()) > 0, before
+	t.ownHeard, t.restHeard = heard{}, heard{}
 	t.whole, t.recent, t.opened, t.closed, t.next, t.stays = newPeriod(), newPeriod(), time.Time{}, nil, side{}, side{}
 }
 
@@ -103,19 +132,21 @@ func (t *tally) nextBaseline(r *musterv1.Rollout, adds bool) period {
 }
 
 // compare returns the comparisons of a period: that of the step's own data planes, and that of the other members.
-// Unless ownLeft, the step has no data planes of its own, and is judged on the others.
-func (t *tally) compare(p period, plan *musterv1.RolloutPlan, alone, ownLeft bool) (own, others comparison) {
-	own = comparison{p.joining, p.rest, t.before.joining, t.before.rest, alone, plan, t.scope}
-	others = comparison{p.earlier, p.rest, t.before.earlier, t.before.rest, alone, plan, t.scope}
-	if !t.apart || !ownLeft {
+// A step without data planes of its own is judged on the others.
+func (t *tally) compare(p period, s *situation) (own, others comparison) {
+	plan, alone := s.rollout.GetPlan(), s.progress.GetRest() == s.progress.GetIneligible()
+	site := len(plan.GetSteps()[s.rollout.GetStep()].GetSelector()) > 0
+	own = comparison{p.joining, p.rest, t.before.joining, t.before.rest, alone, site, plan, t.scope}
+	others = comparison{p.earlier, p.rest, t.before.earlier, t.before.rest, alone, site, plan, t.scope}
+	if !t.apart || len(s.own) == 0 {
 		return others, own
 	}
 	return own, others
 }
 
 // findings returns the gates of the step, and the comparison of its own data planes. The other members and the last
-// window count only with what is clear.
-func (t *tally) findings(plan *musterv1.RolloutPlan, alone, ownLeft bool, now time.Time) ([]finding, comparison) {
+// window count only with what is clear, and so does the open window once the step is due.
+func (t *tally) findings(s *situation, due bool) ([]finding, comparison) {
 	override := func(gates, by []finding, least result) []finding {
 		for i, f := range by {
 			if f.result >= least && f.result > gates[i].result {
@@ -125,15 +156,15 @@ func (t *tally) findings(plan *musterv1.RolloutPlan, alone, ownLeft bool, now ti
 		return gates
 	}
 	evaluate := func(p period) ([]finding, comparison) {
-		own, others := t.compare(p, plan, alone, ownLeft)
+		own, others := t.compare(p, s)
 		return override(own.evaluate(), others.evaluate(), failed), own
 	}
-	if now.Sub(t.opened) >= window {
+	if s.now.Sub(t.opened) >= window {
 		if !t.opened.IsZero() {
 			t.closed, _ = evaluate(t.recent)
 			t.recent = newPeriod()
 		}
-		t.opened = now
+		t.opened = s.now
 	}
 	gates, own := evaluate(t.whole)
 	if why := own.lacking(); why != "" {
@@ -151,6 +182,10 @@ func (t *tally) findings(plan *musterv1.RolloutPlan, alone, ownLeft bool, now ti
 			}
 			gates[i].result, gates[i].why = undecided, why
 		}
+	}
+	if due && t.closed != nil {
+		open, _ := evaluate(t.recent)
+		gates = override(gates, open, held)
 	}
 	return override(gates, t.closed, held), own
 }

@@ -82,6 +82,19 @@ type period struct {
 
 func newPeriod() period { return period{side{}, side{}, side{}} }
 
+// forOthers returns a baseline for data planes that take the place of the joining ones. If they are alike, as at the
+// same site, the shares of outcomes still hold, but not the rates.
+func (p period) forOthers(alike bool) period {
+	joining := side{}
+	if alike {
+		joining = merged(p.joining)
+	}
+	if all := joining[allRoutes]; all != nil {
+		all.CountedMicros = 0
+	}
+	return period{joining, p.earlier, p.rest}
+}
+
 // stored returns a period as a baseline for the log, with the sums, the changed routes and then the busiest ones.
 func (s *scope) stored(p period) *musterv1.RolloutBaseline {
 	rank := func(t *musterv1.RouteTraffic) int {

@@ -42,7 +42,7 @@ func (c comparison) volume() finding {
 // unrouted finds more requests without a route while a changed or deleted route has none. They may be that route's,
 // even if it has too few elsewhere to tell.
 func (c comparison) unrouted() finding {
-	of := func(s side) share { return share{s[""].GetRequests(), s.requests()} }
+	of := func(s side) share { return share{s[""].GetDenied(), s.requests()} }
 	f := finding{gate: gateVolume, result: passed, contrast: contrast{of(c.own), of(c.rest), false, of(c.ownBefore), of(c.restBefore)}}
 	if f.reference.all == 0 {
 		f.reference, f.past = f.ownBefore, true
@@ -108,9 +108,4 @@ func (c comparison) trend(routes []string) float64 {
 func (c comparison) alwaysRare(routes []string) bool {
 	own, rest := share{c.ownBefore.sum(routes).GetRequests(), c.ownBefore.requests()}, share{c.rest.sum(routes).GetRequests(), c.rest.requests()}
 	return own.all > 0 && own.minus(rest, usual) < 0
-}
-
-// silent reports whether data planes that had requests before the step have none, although the rest has.
-func (c comparison) silent() bool {
-	return hasGates(c.plan) && c.scope.needsTraffic() && c.own.requests() == 0 && c.ownBefore.requests() >= fewRequests && (c.alone || c.rest.requests() > 0)
 }

@@ -58,7 +58,7 @@ func (r Request) Plan() Plan {
 		}
 	}
 	opened := slices.DeleteFunc(openings(effective, r.Source, r.Target), func(w resource.Problem) bool { return p.After[w.Object] == nil })
-	p.Problems = slices.Concat(problems, namesakes(copied, r.Source, r.Target.without(p.Deletions)), opened, exposures(p.Deletions, r.Target, p.After, r.Name))
+	p.Problems = slices.Concat(problems, namesakes(copied, r.Source, r.Target.without(p.Deletions)), opened)
 	p.Differences = differences(copied, selected, r.Source, p.After)
 	return p
 }
