@@ -86,7 +86,11 @@ func guardWarnings(e *evaluation) (warnings []*musterv1.Warning) {
 	if e.before.Rollout() != nil && e.outcome.Group.Rollout() == nil {
 		d.Before, d.Changes = e.before.Stable().View(), e.outcome.Group.StableChanges(e.before)
 	}
-	if lost := d.LostGuards(); len(lost) > 0 {
+	lost := d.LostGuards()
+	if e.outcome.Answer.GetRollout() != 0 { // a start visits all objects anyway, and only keyless requests would show it
+		lost = append(lost, d.Bypasses()...)
+	}
+	if len(lost) > 0 {
 		for _, v := range violationsOf(lost, e.commit.GetChanges()) {
 			warnings = append(warnings, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint})
 		}

@@ -211,11 +211,20 @@ func retiresCertificate(c state.Change) bool {
 // unstagedWarnings says which changes reach all data planes at once.
 func unstagedWarnings(before *state.Group, req *musterv1.CommitRequest, after state.Outcome) []*musterv1.Warning {
 	changed := func(c state.Change) bool { return c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED }
-	urgent := slices.ContainsFunc(after.Changes, func(c state.Change) bool { return changed(c) && c.Urgent() })
+	staged, wasStaged := stagedKeys(after.Group), stagedKeys(before)
+	urgent := slices.ContainsFunc(after.Changes, func(c state.Change) bool { return changed(c) && c.Urgent() && !staged[c.Key] })
+	ssl := slices.IndexFunc(after.Changes, func(c state.Change) bool {
+		return c.Key.Kind == musterv1.Kind_KIND_SSL && c.Before != nil && c.Stageable() && !staged[c.Key] && !wasStaged[c.Key]
+	})
 	switch plan := req.GetRollout(); {
 	case plan == noRollout || req.GetNow() || req.GetUrgentOnly():
 	case urgent && (plan != "" || after.Answer.GetRollout() != 0):
 		return []*musterv1.Warning{{Message: "consumers, credentials and renewed certificates are never staged: their changes reach all data planes at once"}}
+	case ssl >= 0 && before.Meta().GetRollout() != "" && req.GetManager() == "":
+		return []*musterv1.Warning{{
+			Message: fmt.Sprintf("the group's plan does not cover certificates alone, so the change of %s reaches all data planes at once", after.Changes[ssl].Key),
+			Hint:    "pass --rollout to stage it",
+		}}
 	case before.View().Level().Has(level.BindingPlans):
 	case plan == "" && before.Rollout() != nil && before.Meta().GetRollout() != "" && len(after.Changes) > 0 && slices.ContainsFunc(req.GetChanges(), stagedByDefault):
 		return []*musterv1.Warning{{

@@ -63,6 +63,8 @@ type division struct {
 	// change while a rollout runs.
 	urgent  map[resource.Key]bool
 	routine []resource.Key
+	// undone are the stageable objects that would be routine, had no rollout undone their change.
+	undone []resource.Key
 	// migrations are the credentials that must not change before their routes do.
 	migrations []impact.Migration
 }
@@ -81,10 +83,12 @@ func divide(g *state.Group, req *musterv1.CommitRequest, changes []*musterv1.Cha
 			d.staged = append(d.staged, c.Key)
 		case !c.Stageable():
 			d.urgent[c.Key] = true
-		case g.Rollout() != nil && isRoutine(g, c):
-			d.routine = append(d.routine, c.Key)
-		default:
+		case g.Rollout() == nil || !isRoutine(c):
 			d.stageable = append(d.stageable, c.Key)
+		case wasUndone(g, c):
+			d.stageable, d.undone = append(d.stageable, c.Key), append(d.undone, c.Key)
+		default:
+			d.routine = append(d.routine, c.Key)
 		}
 	}
 	if req.GetRollout() != "" && len(d.staged)+len(d.stageable) == 0 { // the plan was given for exactly these
@@ -104,16 +108,14 @@ func divide(g *state.Group, req *musterv1.CommitRequest, changes []*musterv1.Cha
 	return d
 }
 
-// isRoutine reports whether only the nodes or the secrets of an object change, and neither to no nodes nor to what a
-// rollout has undone.
-func isRoutine(g *state.Group, c state.Change) bool {
+// isRoutine reports whether only the nodes or the secrets of an object change, and some node is left.
+func isRoutine(c state.Change) bool {
 	if c.Before == nil || c.After == nil || c.Key.Kind == musterv1.Kind_KIND_XDS_RESOURCE {
 		return false
 	}
 	before, had := withoutNodes(c.Before.Resource)
 	after, has := withoutNodes(c.After.Resource)
-	return bytes.Equal(resource.Digest(resource.Redact(before)), resource.Digest(resource.Redact(after))) &&
-		(len(has) > 0 || len(had) == 0) && !wasUndone(g, c)
+	return bytes.Equal(resource.Digest(resource.Redact(before)), resource.Digest(resource.Redact(after))) && (len(has) > 0 || len(had) == 0)
 }
 
 // wasUndone reports whether a change may bring back content or nodes whose rollout did not finish. Files keep such a
@@ -221,13 +223,20 @@ func (s *Service) stageDuringRollout(draft *draft, g *state.Group, req *musterv1
 	case len(d.staged) > 0 && !auth.IsRolloutAuthor(s.cfg.Store.State(), running, by, s.cfg.Now()):
 		return d.refuse(running.GetId(), "%s is staged in rollout %d, which only its author %s can replace; %s", named(d.staged[0]), running.GetId(), running.GetAuthor(), ways)
 	case len(d.staged) == 0 && covered:
-		return d.refuse(running.GetId(), "rollout %d is still running, and the change of %s must be staged too; %s. With --rollout none it reaches all data planes at once",
-			running.GetId(), named(d.stageable[0]), ways)
+		why := ""
+		if slices.Contains(d.undone, d.stageable[0]) {
+			why = ", because an earlier rollout of it did not finish"
+		}
+		return d.refuse(running.GetId(), "rollout %d is still running, and the change of %s must be staged too%s; %s. With --rollout none it reaches all data planes at once",
+			running.GetId(), named(d.stageable[0]), why, ways)
 	case covered:
 		if err := s.start(draft, g, text); err != nil {
 			return err
 		}
 		draft.commit.Rollout.Id = running.GetId()
+		if running.GetState() == musterv1.RolloutState_ROLLOUT_STATE_PAUSED {
+			draft.warnings = append(draft.warnings, &musterv1.Warning{Message: fmt.Sprintf("this change ends rollout %d, which is paused; a rollout that replaces it is not", running.GetId())})
+		}
 		for _, key := range d.routine {
 			draft.commit.Rollout.Urgent = append(draft.commit.Rollout.Urgent, key.Proto())
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	musterclient "github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
@@ -34,6 +35,10 @@ func (c *client) blocked(ctx context.Context, req *musterv1.CommitRequest, refus
 		}
 	}
 	if urgent := failover.UrgentPart(req, refusal); urgent != nil {
+		preview := proto.CloneOf(urgent)
+		preview.DryRun = true
+		named, _ := c.API.Commit(ctx, preview) // only for the names
+		called.LearnChanges(named.GetChanges())
 		resp, err := c.API.Commit(ctx, urgent)
 		if err != nil {
 			return c.conflict(ctx, fmt.Errorf("a rollout refuses the change, and its urgent part failed: %w", err), req.ExpectedRevision)
@@ -44,7 +49,7 @@ func (c *client) blocked(ctx context.Context, req *musterv1.CommitRequest, refus
 		}
 	}
 	id, _ := strconv.ParseUint(failover.Info(refusal).GetMetadata()["rollout"], 10, 64) // 0 without one
-	text := c.rolloutNamer(ctx)(r, strings.TrimSuffix(status.Convert(refusal).Message(), failover.UrgentNote))
+	text := c.namerWith(ctx, called)(r, strings.TrimSuffix(status.Convert(refusal).Message(), failover.UrgentNote))
 	return &cmdline.Failure{Err: blockedError{errors.New(text), id}, Code: cmdline.ExitConflict}
 }
 

@@ -72,3 +72,21 @@ func TestRollout_AWatchRepairsOtherObjectsAfterARevert(t *testing.T) {
 	s.shows("get consumers", "ann")
 	s.shows("rollout status", "2, aborted")
 }
+
+func TestRollout_APromotionThatWaitsKeepsItsSource(t *testing.T) {
+	t.Parallel()
+	s := startStaged(t, 1)
+	route := func(id string) string {
+		s.write(id+".yaml", "routes: [{id: "+id+", uris: [/"+id+"], plugins: {mocking: {response_example: x}}}]\n")
+		return id + ".yaml"
+	}
+	s.muster("group", "create", "staging")
+	s.muster("apply", route("tested"), "-g", "staging")
+	s.says(0, "apply b.yaml"+oneCanary, "rollout 2 started")
+	_, said, _ := background(t, s.dir, s.vars, strings.Fields("promote --from staging --to default --yes --wait"+oneCanary)...)
+	said.await(t, `(?s)\+ route/tested.*Waiting for rollout 2 to end`)
+	s.muster("apply", route("later"), "-g", "staging")
+	s.muster("rollout", "abort")
+	said.await(t, `waiting for approval`)
+	s.fails(cmdline.ExitNotFound, "get", "route/later")
+}

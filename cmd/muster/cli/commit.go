@@ -202,7 +202,7 @@ func (w *writeFlags) add(cmd *cobra.Command) {
 	fl.StringVarP(&w.message, "message", "m", "", "message for the history")
 	fl.BoolVar(&w.dryRun, "dry-run", false, "check everything and show the result, but change nothing")
 	fl.BoolVar(&w.wait, "wait", false, "wait until every connected data plane has acknowledged the revision")
-	fl.DurationVar(&w.timeout, "timeout", defaultWait, "timeout for --wait")
+	fl.DurationVar(&w.timeout, "timeout", defaultWait, "timeout for the acknowledgements of --wait; it does not limit rollouts")
 }
 
 // addRollout adds the flags of commands whose changes can be staged.

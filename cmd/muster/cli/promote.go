@@ -33,6 +33,8 @@ type promotion struct {
 	given []*musterv1.Resource
 	// partial is set if a group could be listed only without the kinds that a promotion does not need.
 	partial bool
+	// source is the revision that is promoted; 0 until it is read.
+	source uint64
 }
 
 func promoteCommand(a *cmdline.App) *cobra.Command {
@@ -83,13 +85,13 @@ credentials and certificates are never copied.`,
 }
 
 // objects lists a group with masked secrets, and leaves it selected in c.
-func (p *promotion) objects(ctx context.Context, c *client, group string) (promote.Objects, uint64, error) {
+func (p *promotion) objects(ctx context.Context, c *client, group string, at uint64) (promote.Objects, uint64, error) {
 	c.Group = group
-	stored, revision, err := c.List(ctx, 0, false)
+	stored, revision, err := c.List(ctx, at, false)
 	if status.Code(err) == codes.FailedPrecondition && !p.delete { // a newer release wrote an object, perhaps of another kind
 		p.Say("warning: the other kinds of group %s are not compared: %s", group, cmdline.Message(err))
 		p.partial = true
-		stored, revision, err = c.List(ctx, 0, false, append(promote.Kinds(), musterv1.Kind_KIND_UPSTREAM)...)
+		stored, revision, err = c.List(ctx, at, false, append(promote.Kinds(), musterv1.Kind_KIND_UPSTREAM)...)
 	}
 	objects := promote.Objects{}
 	for key, sr := range plan.ByKey(stored) {
@@ -98,10 +100,10 @@ func (p *promotion) objects(ctx context.Context, c *client, group string) (promo
 	return objects, revision, err
 }
 
-// run reads, compares, confirms and commits. It may be called again.
+// run reads, compares, confirms and commits. It may be called again, and then promotes the same revision.
 func (p *promotion) run(ctx context.Context, c *client) error {
 	p.partial = false
-	source, sourceRevision, err := p.objects(ctx, c, p.from)
+	source, sourceRevision, err := p.objects(ctx, c, p.from, p.source)
 	if err != nil {
 		return err
 	}
@@ -110,10 +112,11 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 		return err
 	}
 	// One that has ended since the listing may have been reverted.
-	if r := newest.GetRollout(); r != nil && (r.GetEndedRevision() == 0 || r.GetEndedRevision() > sourceRevision) {
+	if r := newest.GetRollout(); r != nil && p.source == 0 && (r.GetEndedRevision() == 0 || r.GetEndedRevision() > sourceRevision) {
 		return &cmdline.Failure{Err: fmt.Errorf("group %s is in rollout %d, which may still be reverted", p.from, r.GetId()), Code: cmdline.ExitConflict, Try: "muster rollout status --watch -g " + cmdline.ShellQuote(p.from)}
 	}
-	target, seen, err := p.objects(ctx, c, p.to)
+	p.source = sourceRevision
+	target, seen, err := p.objects(ctx, c, p.to, 0)
 	if err != nil {
 		return err
 	}
@@ -137,7 +140,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	for _, key := range planned.Deletions {
 		req.Changes = append(req.Changes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
 	}
-	req.DryRun, c.reviewed = true, planned.Problems
+	req.DryRun, req.CompareOnly, c.reviewed = true, true, planned.Problems
 	resp, err := c.Transact(ctx, req, nil)
 	if err != nil {
 		return err

@@ -18,8 +18,12 @@ var generatedMention = regexp.MustCompile(`\b([a-z_]+)[/ ]"?([0-9a-f]{40})\b"?`)
 // rolloutNamer returns a function that replaces generated ids in a text about a rollout by names. It asks for
 // 20 objects at most, and keeps the ids of the others.
 func (c *client) rolloutNamer(ctx context.Context) func(r *musterv1.Rollout, text string) string {
-	const most = 20
-	called := apply.Names{}
+	return c.namerWith(ctx, apply.Names{})
+}
+
+// namerWith is rolloutNamer with some names that are known already.
+func (c *client) namerWith(ctx context.Context, called apply.Names) func(r *musterv1.Rollout, text string) string {
+	most := len(called) + 20
 	return func(r *musterv1.Rollout, text string) string {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()

@@ -274,4 +274,11 @@ func (*syncing) Final(err error) bool {
 }
 
 // Failed prints an error after which the watch continues.
-func (s *syncing) Failed(ctx context.Context, err error) { s.Report(ctx, err) }
+func (s *syncing) Failed(ctx context.Context, err error) {
+	if blocked, _ := errors.AsType[blockedError](err); blocked.rollout != 0 {
+		why, _, _ := strings.Cut(blocked.Error(), "; ") // without the advice
+		s.Say("Waiting for rollout %d to end: %s.", blocked.rollout, why)
+		return
+	}
+	s.Report(ctx, err)
+}

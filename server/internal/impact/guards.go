@@ -83,12 +83,44 @@ func (d Difference) exposures(deleted []*state.Entry) (warnings resource.Problem
 			wider, _ := d.After.Get(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: id})
 			if lost := guardsOf(d.Before, route).Plugins().Without(guardsOf(d.After, wider), global); len(lost) > 0 {
 				warnings = append(warnings, resource.Problem{Object: route.Key, Warning: true, Message: fmt.Sprintf(
-					"is deleted, and its requests may go to route/%s, which is not restricted by %s", cmp.Or(wider.Resource.GetRoute().GetName(), id), strings.Join(lost, ", "))})
+					"is deleted, and its requests may go to %s, which is not restricted by %s", called(wider), strings.Join(lost, ", "))})
 				break
 			}
 		}
 	}
 	return warnings
+}
+
+// Bypasses returns a warning for each new or moved route that may take requests from a more restricted route which
+// stays. It costs O(routes of the group) if there are any.
+func (d Difference) Bypasses() (warnings resource.Problems) {
+	guarded := sync.OnceValue(func() *overlap.Index {
+		var index overlap.Index
+		for e := range d.Before.All(musterv1.Kind_KIND_ROUTE) {
+			if get(d.After, e.Key) != nil && len(guardsOf(d.Before, e).Plugins()) > 0 {
+				index.Add(e.Resource.GetRoute(), serviceOf(d.Before, e), false)
+			}
+		}
+		return &index
+	})
+	global := globalGuards(d.After)
+	for _, c := range d.routes(func(c state.Change) bool { return c.Key.Kind == musterv1.Kind_KIND_SERVICE }) {
+		if c.After == nil || !d.moves(c) {
+			continue
+		}
+		for _, other := range d.takenBy(guarded(), c.After) {
+			if lost := guardsOf(d.Before, other).Plugins().Without(guardsOf(d.After, c.After), global); len(lost) > 0 {
+				warnings = append(warnings, resource.Problem{Object: c.Key, Warning: true, Message: fmt.Sprintf(
+					"may take requests from %s, but is not restricted by %s", called(other), strings.Join(lost, ", "))})
+				break
+			}
+		}
+	}
+	return warnings
+}
+
+func called(route *state.Entry) string {
+	return "route/" + cmp.Or(route.Resource.GetRoute().GetName(), route.Key.ID)
 }
 
 // Migration is a consumer whose credential is replaced by one for another plugin, while routes move to that plugin.

@@ -118,3 +118,16 @@ func TestLostGuards_ADeletedRoutesRequestsMayGoToAnOpenOne(t *testing.T) {
 		}
 	}
 }
+
+func TestBypasses(t *testing.T) {
+	for text, want := range map[string]int{
+		`routes: [{id: new, uri: /cart/new}]`:                1,
+		`routes: [{id: "2", uri: /cart/two}]`:                1,
+		`routes: [{id: new, uri: /cart/new, service_id: s}]`: 0,
+		`routes: [{id: new, uri: /*}]`:                       0,
+	} {
+		if got := change(t, objects, text).Bypasses(); len(got) != want || want > 0 && got[0].Message != "may take requests from route/cart, but is not restricted by key-auth" {
+			t.Errorf("%s: %v", text, got)
+		}
+	}
+}

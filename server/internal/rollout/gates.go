@@ -102,7 +102,7 @@ func (m measure) isRefusal() bool { return m.gate == gateDenied || m.gate == gat
 func measures() []measure {
 	type traffic = *musterv1.RouteTraffic
 	return []measure{
-		{gate: gateErrors, of: func(t traffic) share { return share{t.GetErrors(), t.GetRequests()} }},
+		{gate: gateErrors, of: failures},
 		{gate: gateDenied, of: func(t traffic) share { return share{t.GetDenied(), t.GetRequests()} }},
 		{gate: gateLatency},
 		{gate: gateRefused, of: func(t traffic) share { return share{t.GetRefused(), t.GetClassified()} }},
@@ -299,6 +299,8 @@ func (c comparison) judge(m measure, route string) finding {
 	repairs := lost.others().likelyRose(0, z)
 	switch {
 	case repairs && (isSum(route) || lost.others().rise() > 0.75*f.rise()):
+		f.result = passed
+	case m.intended && lost.rise() < margin/2 && p.by(failures).others().rise() > 0.75*f.rise(): // a broken route now redirects
 		f.result = passed
 	case route == allRoutes && m.isRefusal() && lost.rise() < margin/2: // a new route refuses what had no route
 		f.result = passed

@@ -280,7 +280,7 @@ func (j *Judge) extend(s *situation, more []string) Verdict {
 	t := v.Transition
 	switch t.Cohort = more; {
 	case !j.started:
-		s.progress.Status = fmt.Sprintf("step 1 begins after %d requests on the stable side", j.before.joining.requests()+j.whole.rest.requests())
+		s.progress.Status = fmt.Sprintf("step 1 begins, with a baseline of %d requests", j.before.joining.requests()+j.whole.rest.requests())
 		j.prepare(t, s, 0, r.GetMembers().GetCurrent(), j.firstBaseline())
 	case r.GetMembers() != nil:
 		t.Members = members(r.GetId(), r.GetPlan(), int(r.GetStep()), r.GetCohort(), more, s.planes, r.GetMembers().GetNext())

@@ -104,6 +104,16 @@ func TestDeadline_CountsNeitherPausesNorApprovals(t *testing.T) {
 	}
 }
 
+func TestSteps_ABrokenRouteMayRedirectOrGo(t *testing.T) {
+	for name, c := range map[string]scenario{
+		"redirect": {put: edited("pay", "/pay"), candidate: on(func(f *flow) { *f = flow{route: "pay", weight: f.weight, redirected: 1} }, "pay")},
+		"deletion": {deleted: []string{"route/pay"}, candidate: on(unrouted, "pay")},
+	} {
+		c.plan, c.stable = "25%:1m", on(failing(1), "pay")
+		expect(t, name, gateways(t, c, 4).run(5*time.Minute), "finished")
+	}
+}
+
 func TestSteps_WithoutABaselineASiteMayDiffer(t *testing.T) {
 	s := gateways(t, scenario{put: edited("shop", "/shop/*"), plan: "site=0:approve", site: crawled}, 4)
 	expect(t, "with a crawler", s.run(2*time.Minute), "waits: waiting for approval")

@@ -69,6 +69,8 @@ func (s side) requests() uint64 { return s[allRoutes].GetRequests() }
 // micros returns for how long the data planes counted, together.
 func (s side) micros() float64 { return float64(s[allRoutes].GetCountedMicros()) }
 
+func failures(t *musterv1.RouteTraffic) share { return share{t.GetErrors(), t.GetRequests()} }
+
 // unsuccessful returns the share of requests with any outcome but success.
 func unsuccessful(t *musterv1.RouteTraffic) share {
 	return share{min(t.GetRequests(), t.GetErrors()+t.GetDenied()+t.GetRefused()+t.GetRedirected()), t.GetRequests()}

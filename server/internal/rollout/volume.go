@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -51,9 +52,11 @@ func (c comparison) unrouted() finding {
 		return f
 	}
 	for _, route := range slices.Concat(c.scope.Deleted, c.scope.Changed) {
-		if c.own.sum(append([]string{route}, c.scope.takers[route]...)).GetRequests() == 0 {
+		elsewhere := unsuccessful(cmp.Or(c.rest[route], c.ownBefore[route]))
+		dead := elsewhere.all >= fewRequests && elsewhere.bad == elsewhere.all
+		if !dead && c.own.sum(append([]string{route}, c.scope.takers[route]...)).GetRequests() == 0 {
 			f.route, f.result = route, undecided
-			f.why = fmt.Sprintf("route %s had no requests in the cohort, where %.1f%% of all have no route instead of %.1f%%", route, 100*f.own.value(), 100*f.reference.value())
+			f.why = fmt.Sprintf("route %s had no requests in the cohort, and %.1f%% of the cohort's requests match no route instead of %.1f%%", route, 100*f.own.value(), 100*f.reference.value())
 			break
 		}
 	}
@@ -66,31 +69,33 @@ func (c comparison) volumeOf(route string, z float64) finding {
 	own, rest, before := c.own.sum(routes), c.rest.sum(routes), c.ownBefore.sum(routes)
 	f := finding{gate: gateVolume, route: route, result: passed}
 	f.reference.all = rest.GetRequests()
-	// missing is asked for all requests and for the successful ones: refused requests that stay away are no loss,
-	// and the other gates judge those that still arrive.
-	var missing func(count func(*musterv1.RouteTraffic) uint64) (expected float64, clear bool)
-	switch {
-	case before != nil && c.ownBefore.micros() > 0 && c.own.micros() > 0:
-		missing = func(count func(*musterv1.RouteTraffic) uint64) (float64, bool) {
+	// Each test returns how many requests of some kind it expects, and whether clearly fewer came.
+	type count = func(*musterv1.RouteTraffic) uint64
+	var tests []func(count) (expected float64, fewer bool)
+	if before != nil && c.ownBefore.micros() > 0 && c.own.micros() > 0 {
+		tests = append(tests, func(n count) (float64, bool) {
 			scale := c.own.micros() / c.ownBefore.micros() * c.trend(routes)
-			expected, now := scale*float64(count(before)), share{count(own), count(own) + count(before)}
-			measurable := count(before) >= fewRequests/2 || count(own) == 0
-			return expected, measurable && float64(count(own)) < (1-volumeMargin)*expected && now.bound(z) < scale/(1+scale)
-		}
-	case rest != nil && c.own.requests() > 0 && !c.alwaysRare(routes):
-		missing = func(count func(*musterv1.RouteTraffic) uint64) (float64, bool) {
-			there := share{count(rest), c.rest.requests()}
-			return there.value() * float64(c.own.requests()), share{count(own), c.own.requests()}.bound(certain) < there.bound(-certain)/2
-		}
-	default:
-		return f
+			expected, now := scale*float64(n(before)), share{n(own), n(own) + n(before)}
+			measurable := n(before) >= fewRequests/2 || n(own) == 0
+			return expected, measurable && float64(n(own)) < (1-volumeMargin)*expected && now.bound(z) < scale/(1+scale)
+		})
 	}
-	expected, fewer := missing((*musterv1.RouteTraffic).GetRequests)
-	if _, fewerSuccesses := missing(func(t *musterv1.RouteTraffic) uint64 { return unsuccessful(t).others().bad }); fewer && fewerSuccesses {
-		all := uint64(math.Round(expected))
-		f.result, f.own = held, share{all - min(all, own.GetRequests()), all}
-		f.weight = f.own.value()
-		f.why = fmt.Sprintf("%s had %d requests in the cohort instead of about %d", where(route), own.GetRequests(), all)
+	if (len(tests) == 0 || before.GetRequests() < fewRequests) && rest != nil && c.own.requests() > 0 && !c.alwaysRare(routes) {
+		tests = append(tests, func(n count) (float64, bool) {
+			here, there := share{n(own), c.own.requests()}, share{n(rest), c.rest.requests()}
+			return there.value() * float64(here.all), here.value() < there.value()/2 && here.minus(there, max(z, certain)) < 0
+		})
+	}
+	for _, test := range tests {
+		// Refused requests that stay away are no loss, and the other gates judge those that still arrive.
+		expected, fewer := test((*musterv1.RouteTraffic).GetRequests)
+		if _, fewerSuccesses := test(func(t *musterv1.RouteTraffic) uint64 { return unsuccessful(t).others().bad }); fewer && fewerSuccesses {
+			all := uint64(math.Round(expected))
+			f.result, f.own = held, share{all - min(all, own.GetRequests()), all}
+			f.weight = f.own.value()
+			f.why = fmt.Sprintf("%s had %d requests in the cohort instead of about %d", where(route), own.GetRequests(), all)
+			break
+		}
 	}
 	return f
 }
