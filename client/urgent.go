@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -22,6 +23,6 @@ func (c *Client) commitUrgent(ctx context.Context, req *musterv1.CommitRequest, 
 		return err
 	}
 	st := status.Convert(refusal).Proto()
-	st.Message = fmt.Sprintf("%s. Its urgent changes were committed by themselves, as revision %d", strings.TrimSuffix(st.GetMessage(), failover.UrgentNote), resp.GetRevision())
+	st.Message = fmt.Sprintf("%s. Its urgent changes were committed by themselves, as revision %d", strings.TrimSuffix(st.GetMessage(), plan.UrgentNote), resp.GetRevision())
 	return typed(ctx, status.ErrorProto(st), nil)
 }

@@ -4,9 +4,6 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// UrgentNote ends the message of a refusal that names urgent changes, for clients that do not commit them.
-const UrgentNote = ". Its urgent changes, such as deleted credentials, were not made either: send them by themselves"
-
 // UrgentPart returns the request for the urgent changes of a transaction that a rollout has refused, such as deleted
 // credentials. It is nil if the refusal names none, and for a dry run.
 func UrgentPart(req *musterv1.CommitRequest, refusal error) *musterv1.CommitRequest {

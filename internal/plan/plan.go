@@ -11,6 +11,9 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
+// UrgentNote ends the message of a refusal that names urgent changes, for clients that do not commit them.
+const UrgentNote = ". Its urgent changes, such as deleted credentials, were not made either: send them by themselves"
+
 // Plan holds the changes that make a group match the wanted objects. Only they are sent.
 type Plan struct {
 	// Puts are the new and changed objects, in the wanted order.

@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -33,7 +32,7 @@ type blockedError struct {
 
 func (e *blockedError) Error() string {
 	if e.urgent > 0 {
-		return e.RolloutError.Error() + failover.UrgentNote
+		return e.RolloutError.Error() + plan.UrgentNote
 	}
 	return e.RolloutError.Error()
 }

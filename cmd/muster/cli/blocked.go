@@ -14,6 +14,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -49,7 +50,7 @@ func (c *client) blocked(ctx context.Context, req *musterv1.CommitRequest, refus
 		}
 	}
 	id, _ := strconv.ParseUint(failover.Info(refusal).GetMetadata()["rollout"], 10, 64) // 0 without one
-	text := c.namerWith(ctx, called)(r, strings.TrimSuffix(status.Convert(refusal).Message(), failover.UrgentNote))
+	text := c.namerWith(ctx, called)(r, strings.TrimSuffix(status.Convert(refusal).Message(), plan.UrgentNote))
 	return &cmdline.Failure{Err: blockedError{errors.New(text), id}, Code: cmdline.ExitConflict}
 }
 
