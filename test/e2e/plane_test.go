@@ -221,6 +221,12 @@ func (s *site) startGateway(t testing.TB, group string) *plane { return s.startG
 // startGatewayIn runs one with a directory for logs, or "".
 func (s *site) startGatewayIn(t testing.TB, group, logDir string) *plane {
 	t.Helper()
+	return s.startGatewayWith(t, group, logDir, nil)
+}
+
+// startGatewayWith also gives it node metadata.
+func (s *site) startGatewayWith(t testing.TB, group, logDir string, metadata map[string]any) *plane {
+	t.Helper()
 	port := planePorts(t)
 	p := &plane{
 		name: "gateway", id: fmt.Sprintf("gateway-%d", port[0]),
@@ -234,7 +240,7 @@ func (s *site) startGatewayIn(t testing.TB, group, logDir string) *plane {
 	var log bytes.Buffer
 	g, err := gateway.New(gateway.Config{
 		HTTPAddr: p.gate.HTTP, HTTPSAddr: p.gate.HTTPS, StatusAddr: loopback(port[2]), DrainTimeout: time.Second,
-		Servers: s.XDSAddrs, Insecure: true, Group: group, NodeID: p.id, AccessLog: requests, LogDir: logDir,
+		Servers: s.XDSAddrs, Insecure: true, Group: group, NodeID: p.id, AccessLog: requests, LogDir: logDir, Metadata: metadata,
 		Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	if err != nil {
