@@ -158,7 +158,7 @@ func TestRolloutSides_GRPC(t *testing.T) {
 
 // Gateways, relays and agents of earlier releases stay on the stable side, also below a new relay or between two.
 func TestUpgrade_RolloutKeepsOldProgramsStable(t *testing.T) {
-	for _, release := range []string{"4413781", "17f3e78"} {
+	for _, release := range []string{"4413781", "17F3E78"} {
 		t.Run(release, func(t *testing.T) { checkOldProgramsStayStable(t, released(t, release)) })
 	}
 }
