@@ -50,7 +50,7 @@ type canaryFleet struct {
 }
 
 // rollouts counts the requests that a bad change fails: in a rollout, and applied at once and
-// rolled back after the time that the rollout took to revert.
+// rolled back after as long as the cohort had it.
 func (r *runner) rollouts(ctx context.Context) error {
 	if r.muster == "" || r.envoy == "" {
 		return errors.New("it needs -muster and -envoy")
@@ -303,7 +303,7 @@ func (f *canaryFleet) failedDuring(ctx context.Context, change func() error) (fl
 
 // reverted is the end of a rollout.
 type reverted struct {
-	after  time.Duration // from the start to the revert, by the commit times
+	after  time.Duration // from when the cohort got the change to the revert, by the commit times
 	reason string
 	cohort []string
 }
@@ -330,7 +330,7 @@ func (f *canaryFleet) rollOut(ctx context.Context, changes []*musterv1.Change) (
 		if err != nil {
 			return end, err
 		}
-		end.after, end.reason = history.GetRevisions()[0].GetCommittedAt().AsTime().Sub(rollout.GetStartedAt().AsTime()), rollout.GetReason()
+		end.after, end.reason = history.GetRevisions()[0].GetCommittedAt().AsTime().Sub(rollout.GetStepStartedAt().AsTime()), rollout.GetReason()
 		return end, nil
 	}
 }
