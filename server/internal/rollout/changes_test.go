@@ -93,6 +93,8 @@ func badChanges() []scenario {
 		{name: "a listener on the wrong port, with quiet=proceed", put: `listeners: [{id: http, port: 9081}]`, plan: "5%:30s;quiet=proceed", candidate: func(all flows) { clear(all) }},
 		{name: "all requests stop when open connections end", put: newCiphers, after: 15 * time.Second, candidate: idle},
 		{name: "a host's requests stop late", put: newCiphers, plan: "25%:2m", after: 70 * time.Second, candidate: on(func(f *flow) { f.lost = 1 }, "partners")},
+		{name: "half the handshakes fail, with a short hold", put: newCiphers, plan: "25%:5s", after: time.Second, candidate: on(func(f *flow) { f.lost = 1 }, "partners", "shop", "cart")},
+		{name: "a busy route is deleted, with a short hold", deleted: []string{"route/pay"}, plan: "25%:5s", after: time.Second, candidate: on(unrouted, "pay")},
 		{name: "a busy route is deleted", deleted: []string{"route/pay"}, candidate: on(unrouted, "pay")},
 		{name: "a deleted route's requests go to a wider one", deleted: []string{"route/partners"}, candidate: on(func(f *flow) { f.route = "shop" }, "partners")},
 		{name: "a mistyped path beside a good change", put: `routes: [{id: pay, uri: /pya, upstream_id: backend}, {id: shop, uri: /shop/*, upstream_id: backend, desc: x}]`, candidate: on(unrouted, "pay")},

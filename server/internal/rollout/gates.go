@@ -164,10 +164,10 @@ func slower(t *musterv1.RouteTraffic, bucket int) (s share) {
 // comparison is the traffic of a part of the cohort and of the rest, and that of both before the step.
 type comparison struct {
 	own, rest, ownBefore, restBefore side
-	// alone is set if the group has no rest, and site if the step selects by labels.
-	alone, site bool
-	plan        *musterv1.RolloutPlan
-	scope       *scope
+	// alone is set if the group has no rest, site if the step selects by labels, and young until its youth is over.
+	alone, site, young bool
+	plan               *musterv1.RolloutPlan
+	scope              *scope
 }
 
 // margin returns by how much a gate's share may rise; 0 if the gate is off.

@@ -109,6 +109,7 @@ type situation struct {
 	worst   finding
 	traffic comparison
 	silent  bool
+	young   bool // see comparison
 }
 
 func (s *situation) act(action musterv1.RolloutAction, format string, args ...any) Verdict {
@@ -181,6 +182,7 @@ func (j *Judge) observe(r *musterv1.Rollout, planes []*musterv1.DataPlane, now t
 	j.restartHold(r.GetPlan(), s.census)
 	j.dropMixedCounts(r, planes, now)
 	p := s.progress
+	s.young = j.acked.IsZero() || now.Sub(j.acked) < youth
 	var gates []finding
 	gates, s.traffic = j.findings(s, !j.acked.IsZero() && j.holdLeft(s) <= 0)
 	s.silent = j.silent(s.traffic, now)
@@ -317,6 +319,14 @@ func (j *Judge) holdLeft(s *situation) time.Duration {
 	return r.GetPlan().GetSteps()[r.GetStep()].GetHold().AsDuration() - min(s.now.Sub(j.acked), s.now.Sub(r.GetStepStartedAt().AsTime()))
 }
 
+// onlyFirstMoments reports whether the counts so far cover only the start of the step, in which requests may still
+// have met the stable side, and more of them can be expected.
+func (j *Judge) onlyFirstMoments(s *situation) bool {
+	const firstMoments, secondReport = 4 * time.Second, 15 * time.Second
+	covered := time.Duration(s.traffic.own.micros()) * time.Microsecond / time.Duration(max(1, len(s.own)))
+	return covered > 0 && covered < firstMoments && j.scope.needsTraffic() && hasGates(s.rollout.GetPlan()) && s.now.Sub(j.counting) < secondReport
+}
+
 // waitingFor returns why the step has not passed; empty if it has.
 func (j *Judge) waitingFor(s *situation) string {
 	r, p, step := s.rollout, s.progress, s.rollout.GetPlan().GetSteps()[s.rollout.GetStep()]
@@ -345,6 +355,8 @@ func (j *Judge) waitingFor(s *situation) string {
 		return "holding for " + left.Round(time.Second).String()
 	case !j.mixedUntil.IsZero():
 		return "waiting for request counts that cannot be from an earlier rollout with this number"
+	case !r.GetPlan().GetProceedWhenQuiet() && j.onlyFirstMoments(s):
+		return "waiting for request counts"
 	case s.silent && !early:
 		return approval("the step's data planes no longer get requests, unlike before it" + approveHint)
 	case s.silent, s.worst.result == undecided && !r.GetPlan().GetProceedWhenQuiet():

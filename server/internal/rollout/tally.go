@@ -136,8 +136,8 @@ func (t *tally) nextBaseline(r *musterv1.Rollout, adds bool) period {
 func (t *tally) compare(p period, s *situation) (own, others comparison) {
 	plan, alone := s.rollout.GetPlan(), s.progress.GetRest() == s.progress.GetIneligible()
 	site := len(plan.GetSteps()[s.rollout.GetStep()].GetSelector()) > 0
-	own = comparison{p.joining, p.rest, t.before.joining, t.before.rest, alone, site, plan, t.scope}
-	others = comparison{p.earlier, p.rest, t.before.earlier, t.before.rest, alone, site, plan, t.scope}
+	own = comparison{p.joining, p.rest, t.before.joining, t.before.rest, alone, site, s.young, plan, t.scope}
+	others = comparison{p.earlier, p.rest, t.before.earlier, t.before.rest, alone, site, s.young, plan, t.scope}
 	if !t.apart || len(s.own) == 0 {
 		return others, own
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -15,6 +16,10 @@ const (
 	volumeMargin = 0.4
 	// unroutedMargin is by how much the share of requests without a route may rise.
 	unroutedMargin = 0.01
+	// stragglers is the share of a route's requests that may still arrive after it has vanished.
+	stragglers = 0.1
+	// youth is how long after the cohort's acknowledgement a step is young.
+	youth = 30 * time.Second
 )
 
 // volume finds requests that no longer arrive, as after failed handshakes or the deletion of a route. That may be
@@ -48,15 +53,20 @@ func (c comparison) unrouted() finding {
 	if f.reference.all == 0 {
 		f.reference, f.past = f.ownBefore, true
 	}
-	if f.reference.all == 0 || !f.likelyRose(unroutedMargin, likely(1)) && !f.outgrew(unroutedMargin) {
+	rose := f.likelyRose(unroutedMargin, likely(1)) || f.outgrew(unroutedMargin) || c.young && f.own.bad >= likelyCount && f.rise() > unroutedMargin
+	if f.reference.all == 0 || !rose {
 		return f
+	}
+	few := stragglers * float64(f.own.bad)
+	if c.young {
+		few = float64(f.own.bad)
 	}
 	for _, route := range slices.Concat(c.scope.Deleted, c.scope.Changed) {
 		elsewhere := unsuccessful(cmp.Or(c.rest[route], c.ownBefore[route]))
 		dead := elsewhere.all >= fewRequests && elsewhere.bad == elsewhere.all
-		if !dead && c.own.sum(append([]string{route}, c.scope.takers[route]...)).GetRequests() == 0 {
+		if !dead && float64(c.own.sum(append([]string{route}, c.scope.takers[route]...)).GetRequests()) <= few {
 			f.route, f.result = route, undecided
-			f.why = fmt.Sprintf("route %s had no requests in the cohort, and %.1f%% of the cohort's requests match no route instead of %.1f%%", route, 100*f.own.value(), 100*f.reference.value())
+			f.why = fmt.Sprintf("route %s had next to no requests in the cohort, and %.1f%% of the cohort's requests match no route instead of %.1f%%", route, 100*f.own.value(), 100*f.reference.value())
 			break
 		}
 	}
@@ -69,35 +79,49 @@ func (c comparison) volumeOf(route string, z float64) finding {
 	own, rest, before := c.own.sum(routes), c.rest.sum(routes), c.ownBefore.sum(routes)
 	f := finding{gate: gateVolume, route: route, result: passed}
 	f.reference.all = rest.GetRequests()
-	// Each test returns how many requests of some kind it expects, and whether clearly fewer came.
+	// Each test returns how many requests of some kind it expects, and whether fewer came: clearly, or so far.
 	type count = func(*musterv1.RouteTraffic) uint64
-	var tests []func(count) (expected float64, fewer bool)
+	var tests []func(count) (expected float64, _ result)
 	if before != nil && c.ownBefore.micros() > 0 && c.own.micros() > 0 {
-		tests = append(tests, func(n count) (float64, bool) {
+		tests = append(tests, func(n count) (float64, result) {
 			scale := c.own.micros() / c.ownBefore.micros() * c.trend(routes)
-			expected, now := scale*float64(n(before)), share{n(own), n(own) + n(before)}
-			measurable := n(before) >= fewRequests/2 || n(own) == 0
-			return expected, measurable && float64(n(own)) < (1-volumeMargin)*expected && now.bound(z) < scale/(1+scale)
+			expected, came, now := scale*float64(n(before)), float64(n(own)), share{n(own), n(own) + n(before)}
+			measurable := n(before) >= fewRequests/2 || came <= stragglers*expected
+			return expected, c.shortfall(
+				measurable && came < (1-volumeMargin)*expected && now.bound(z) < scale/(1+scale),
+				came < (1-volumeMargin/2)*expected && now.bound(z/2) < scale/(1+scale))
 		})
 	}
 	if (len(tests) == 0 || before.GetRequests() < fewRequests) && rest != nil && c.own.requests() > 0 && !c.alwaysRare(routes) {
-		tests = append(tests, func(n count) (float64, bool) {
+		tests = append(tests, func(n count) (float64, result) {
 			here, there := share{n(own), c.own.requests()}, share{n(rest), c.rest.requests()}
-			return there.value() * float64(here.all), here.value() < there.value()/2 && here.minus(there, max(z, certain)) < 0
+			halved := here.value() < there.value()/2
+			return there.value() * float64(here.all), c.shortfall(halved && here.minus(there, max(z, certain)) < 0, halved && here.minus(there, z/2) < 0)
 		})
 	}
 	for _, test := range tests {
 		// Refused requests that stay away are no loss, and the other gates judge those that still arrive.
-		expected, fewer := test((*musterv1.RouteTraffic).GetRequests)
-		if _, fewerSuccesses := test(func(t *musterv1.RouteTraffic) uint64 { return unsuccessful(t).others().bad }); fewer && fewerSuccesses {
-			all := uint64(math.Round(expected))
-			f.result, f.own = held, share{all - min(all, own.GetRequests()), all}
+		expected, all := test((*musterv1.RouteTraffic).GetRequests)
+		if _, successes := test(func(t *musterv1.RouteTraffic) uint64 { return unsuccessful(t).others().bad }); min(all, successes) > f.result {
+			n := uint64(math.Round(expected))
+			f.result, f.own = min(all, successes), share{n - min(n, own.GetRequests()), n}
 			f.weight = f.own.value()
-			f.why = fmt.Sprintf("%s had %d requests in the cohort instead of about %d", where(route), own.GetRequests(), all)
-			break
+			f.why = fmt.Sprintf("%s had %d requests in the cohort instead of about %d", where(route), own.GetRequests(), n)
 		}
 	}
 	return f
+}
+
+// shortfall grades missing requests. A suspicion keeps only a young step from passing, whose first requests may still
+// have met the stable side. Later it would only measure the noise of the baseline.
+func (c comparison) shortfall(certainly, perhaps bool) result {
+	switch {
+	case certainly:
+		return held
+	case perhaps && c.young:
+		return undecided
+	}
+	return passed
 }
 
 // trend returns to which share of their baseline the requests of some routes have fallen in the rest; at most 1.
