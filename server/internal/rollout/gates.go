@@ -365,13 +365,18 @@ func (c comparison) judgeAlone(m measure, f finding) finding {
 // lacking says which requests are missing for the gates to pass; empty if none are.
 func (c comparison) lacking() string {
 	least, own := uint64(c.plan.GetRequests()), c.own.sum(c.scope.witnesses()).GetRequests()
-	if !c.scope.needsTraffic() || own >= least && (c.alone || max(c.rest.requests(), c.ownBefore.requests()) >= least) {
+	stable := max(c.rest.requests(), c.ownBefore.requests())
+	switch {
+	case !c.scope.needsTraffic(), own >= least && stable >= least:
 		return ""
-	}
-	if c.alone {
+	case !c.alone:
+		return fmt.Sprintf("the changed routes had %d requests in the cohort and the rest had %d, but each needs %d", own, c.rest.requests(), least)
+	case own < least:
 		return fmt.Sprintf("the changed routes had %d requests in the cohort, but need %d", own, least)
+	case slices.ContainsFunc(c.scope.Deleted, c.scope.dropped):
+		return fmt.Sprintf("the %d requests before the step do not show that the deleted routes were unused", stable)
 	}
-	return fmt.Sprintf("the changed routes had %d requests in the cohort and the rest had %d, but each needs %d", own, c.rest.requests(), least)
+	return ""
 }
 
 // unused returns the changed and new routes without a request.

@@ -41,6 +41,13 @@ func (s *scope) isNew(route string) bool {
 	return added
 }
 
+// dropped reports whether a route is deleted, and no changed route may get its requests.
+func (s *scope) dropped(route string) bool {
+	_, deleted := slices.BinarySearch(s.Deleted, route)
+	_, namesake := slices.BinarySearch(s.Changed, route)
+	return deleted && !namesake && len(s.takers[route]) == 0
+}
+
 // guarded reports whether refusals on a route, or in a sum, may be the purpose of the change.
 func (s *scope) guarded(route string) bool {
 	return s.AllGuarded || s.Guarded[route] || isSum(route) && len(s.Guarded) > 0

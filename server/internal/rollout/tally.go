@@ -29,10 +29,11 @@ type tally struct {
 	apart bool
 
 	before period
-	// whole is the traffic of the step, recent that of the window since opened, and closed the findings of the last one.
-	whole, recent period
-	opened        time.Time
-	closed        []finding
+	// whole is the traffic of the step, and recent that of the window since opened. last is the window before, and
+	// closed its findings.
+	whole, recent, last period
+	opened              time.Time
+	closed              []finding
 	// next and stays are the parts of the step's rest that the next step adds, and leaves.
 	next, stays side
 	// ownHeard and restHeard tell when requests were last reported.
@@ -73,7 +74,7 @@ func newPoint() *musterv1.RolloutPoint {
 // begin starts the counts of a rollout's step afresh.
 func (t *tally) begin(r *musterv1.Rollout, before period) {
 	t.step, t.apart, t.before = r.GetStep()+1, len(r.GetMembers().GetCurrent()) > 0, before
-	t.ownHeard, t.restHeard = heard{}, heard{}
+	t.last, t.ownHeard, t.restHeard = period{}, heard{}, heard{}
 	t.whole, t.recent, t.opened, t.closed, t.next, t.stays = newPeriod(), newPeriod(), time.Time{}, nil, side{}, side{}
 }
 
@@ -159,10 +160,18 @@ func (t *tally) findings(s *situation, due bool) ([]finding, comparison) {
 		own, others := t.compare(p, s)
 		return override(own.evaluate(), others.evaluate(), failed), own
 	}
+	ofWindow := func() []finding {
+		gates, c := evaluate(t.recent)
+		if last, _ := t.compare(t.last, s); last.own.requests() > 0 { // it has more requests than a first step's baseline
+			c.ownBefore, c.restBefore = last.own, last.rest
+			gates[len(gates)-1] = gates[len(gates)-1].worse(c.volume())
+		}
+		return gates
+	}
 	if s.now.Sub(t.opened) >= window {
 		if !t.opened.IsZero() {
-			t.closed, _ = evaluate(t.recent)
-			t.recent = newPeriod()
+			t.closed = ofWindow()
+			t.last, t.recent = t.recent, newPeriod()
 		}
 		t.opened = s.now
 	}
@@ -184,8 +193,7 @@ func (t *tally) findings(s *situation, due bool) ([]finding, comparison) {
 		}
 	}
 	if due && t.closed != nil {
-		open, _ := evaluate(t.recent)
-		gates = override(gates, open, held)
+		gates = override(gates, ofWindow(), held)
 	}
 	return override(gates, t.closed, held), own
 }

@@ -79,6 +79,11 @@ func (c comparison) volumeOf(route string, z float64) finding {
 	own, rest, before := c.own.sum(routes), c.rest.sum(routes), c.ownBefore.sum(routes)
 	f := finding{gate: gateVolume, route: route, result: passed}
 	f.reference.all = rest.GetRequests()
+	if used := unsuccessful(rest).others().bad + unsuccessful(before).others().bad; used > 0 && c.scope.dropped(route) { // no need to wait for the loss
+		f.result, f.own = c.shortfall(used >= certainCount, true), share{used, used}
+		f.why = fmt.Sprintf("the change deletes route %s, which had %d successful requests on the stable side", route, used)
+		return f
+	}
 	// Each test returns how many requests of some kind it expects, and whether fewer came: clearly, or so far.
 	type count = func(*musterv1.RouteTraffic) uint64
 	var tests []func(count) (expected float64, _ result)

@@ -72,7 +72,7 @@ test("the group's plan stages a change, which an editor steers and a viewer watc
   await see(page, "starts a rollout with the plan site=2:approve,50%:1h");
   await button(page, "Publish").click();
   await see(page, "Waiting for approval");
-  assert.equal(await rows(page, "Gates").locator(".status.warn", { hasText: "too little traffic" }).count(), 3);
+  assert.equal(await rows(page, "Gates").locator(".status.warn", { hasText: "too little traffic" }).count(), 5);
   await see(page, "No requests were reported");
   await eventually(async () => assert.deepEqual(await request(), [200, 202, 200, 200]));
 
