@@ -165,7 +165,7 @@ func (r *trial) deletedRouteWaits() {
 	r.load("/", "old", "old")
 	r.load("/pay", "pay", "pay")
 	r.stage(longerPlan, kept)
-	r.waits(0, "waiting for approval…route pay had…instead of about")
+	r.waits(0, "waiting for approval…deletes route pay, which had…successful requests")
 	r.serves("/pay", "old", "pay")
 	r.approve()
 	r.serves("/pay", "old", "old")

@@ -60,7 +60,7 @@ func readSecretValue(env cmdline.Env, flag, name string) (string, error) {
 	if withName, ok := errors.AsType[*fs.PathError](err); ok {
 		err = withName.Err
 	}
-	value := strings.TrimSpace(string(content))
+	value := strings.TrimSpace(strings.TrimPrefix(string(content), "\ufeff"))
 	switch {
 	case err != nil:
 		return "", cmdline.Usagef("cannot read the file of %s: %v", flag, err)
