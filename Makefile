@@ -502,6 +502,7 @@ generate: generate-go ## Generate Go from the protos, and the reference pages of
 	$(GO) test ./internal/level -run IsCurrent -rewrite
 	$(GO) test ./cmd/muster/cli -run TestPages -rewrite
 	$(GO) test ./convert -run 'Page$$' -rewrite
+	$(GO) test ./test/e2e/behaviour -run Differences -rewrite
 
 .PHONY: generate-go
 generate-go: $(BUF)

@@ -36,11 +36,17 @@ func isEndpoint(text string) bool {
 // maxHops bounds how many proxies a request passes.
 const maxHops = 32
 
-var plainHeader = regexp.MustCompile("^[a-z0-9-]+$")
+var (
+	plainHeader = regexp.MustCompile("^[a-z0-9-]+$")
+	charsetName = regexp.MustCompile(`^[\w.:-]{1,40}$`)
+)
 
 func (c *checker) settings(s *musterv1.Settings) {
 	if endpoint := s.GetAccessLog().GetOtlpEndpoint(); endpoint != "" && !isEndpoint(endpoint) {
 		c.add("access_log.otlp_endpoint", CodeInvalid, quote(endpoint)+" is not the URL of a server", "for example http://collector.internal:4318/v1/logs")
+	}
+	if charset := s.GetCharset(); charset != "" && !charsetName.MatchString(charset) {
+		c.add("charset", CodeInvalid, quote(charset)+" is not the name of a charset", `for example utf-8, or "off" for none`)
 	}
 	proxies := s.GetTrustedProxies()
 	if proxies == nil {

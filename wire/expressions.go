@@ -1,5 +1,7 @@
 package wire
 
+import "fmt"
+
 // CEL expressions in the substitution formats that the compiler writes. The embedded
 // gateway, which has no CEL interpreter, recognises them by their text. They run a regular
 // expression only on the few requests that need one.
@@ -119,3 +121,42 @@ const (
 	address = `(?:(?:([0-9.]+)|\[([0-9.:a-fA-F]+)\])(?::` + port + `)?|([0-9a-fA-F]*:[0-9a-fA-F]*:[0-9.:a-fA-F]*))`
 	port    = `(?:[1-9]\d{0,3}|[1-5]\d{4}|6(?:[0-4]\d{3}|5(?:[0-4]\d\d|5(?:[0-2]\d|3[0-5]))))` // 1 to 65535
 )
+
+// Expressions of feature level 5.
+const (
+	// StrictPathExpression is CheckedPathExpression, but also gives RefusedPath for TRACE and for two credentials.
+	StrictPathExpression = `request.method == 'TRACE' || 'authorization' in request.headers && request.headers['authorization'].contains(',') && ` +
+		`request.headers['authorization'].matches(r'` + TwoCredentialsPattern + `') ? '` + RefusedPath + `' : (` + CheckedPathExpression + `)`
+	// TwoCredentialsPattern matches repeated Authorization headers, which Envoy has joined: outside quotes, a comma is
+	// followed by a scheme and not by a parameter (RFC 9110, section 11.4).
+	TwoCredentialsPattern = `^(?:[ !#-~]|"[ !#-~]*")*,[A-Za-z][\w-]* [!-<>-~]`
+	// MatchingExtraction is an [Extraction] for a header in which a regular expression finds something. The header, that
+	// expression, the one for the whole header and the rewrite are to be put in.
+	MatchingExtraction = `%%CEL(request.headers['%s'].matches(r'%s') ? re.extract(request.headers['%[1]s'], r'^%[3]s$', r'%[4]s') : '')%%`
+	// CharsetExpression gives a parameter for the media types to which nginx adds one. It is to be put in.
+	CharsetExpression = `'content-type' in response.headers && response.headers['content-type'].matches(r'` + TextTypesPattern + `') ? '%s' : ''`
+	// TextTypesPattern matches these types.
+	TextTypesPattern = `^(?i:text/(?:html|plain|xml)|application/(?:javascript|rss\+xml))$`
+)
+
+// UntrustedKey of a request's metadata under RealIP holds the address that UntrustedPattern has found. UntrustedFormat reads it.
+const (
+	UntrustedKey    = "untrusted"
+	UntrustedFormat = "%DYNAMIC_METADATA(" + RealIP + ":" + UntrustedKey + ")%"
+)
+
+// SkippedEntries begins UntrustedPattern, and matches as few entries as possible.
+const SkippedEntries = `^(?:\C*?,)??`
+
+// UntrustedPattern is LastForwardedPattern for the first entry that only entries which match trusted follow. Its
+// groups are empty if that entry is no address.
+func UntrustedPattern(trusted string) string {
+	return SkippedEntries + ` *(?:` + address + ` *|[^,]*)(?:, *(?:` + trusted + `))*,[.-~ ]*$`
+}
+
+// Extraction returns a format that rewrites a request header which contains a text and matches a regular expression,
+// and is empty otherwise. Envoy compiles the expression for each use, and limits the size of its program.
+// \C matches any byte: a client's invalid UTF-8 must not hide what a proxy has appended.
+func Extraction(header, contains, regex, rewrite string) string {
+	return fmt.Sprintf(`%%CEL(request.headers['%s'].contains('%s') ? re.extract(request.headers['%[1]s'], r'^%[3]s$', r'%[4]s') : '')%%`, header, contains, regex, rewrite)
+}

@@ -43,6 +43,7 @@ type exchange struct {
 	upgrade              string     // the protocol that the client requests in Upgrade
 	upgraded             bool       // the connection was taken over from net/http
 	expects              bool       // the client waits for `100 Continue` before it sends the body
+	chunked              bool       // the request came with Transfer-Encoding
 	buffered             bool       // the body came as a bufferedBody
 
 	active    []activeFilter    // the filters that are on, in order

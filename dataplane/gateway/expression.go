@@ -36,6 +36,8 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 		return func(x *exchange, _ http.Header) string { host, _ := splitPort(x.host); return strings.ToLower(host) }, nil
 	case wire.PathExpression, wire.CheckedPathExpression: // exchange.refusal has checked the method and the escapes
 		return func(x *exchange, _ http.Header) string { return withoutParameters(x.path) }, nil
+	case wire.StrictPathExpression:
+		return strictPath, nil
 	case wire.PortExpression, wire.OtherPortExpression: // writing the same port again changes nothing
 		return func(x *exchange, _ http.Header) string { _, port := splitPort(x.host); return port }, nil
 	case wire.QueryExpression:
@@ -106,6 +108,17 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 	if m := extraction.FindStringSubmatch(text); m != nil {
 		return newExtraction(m)
 	}
+	if m := matchingExtraction.FindStringSubmatch(text); m != nil {
+		return newExtraction(m)
+	}
+	if parameter, is := charsetOf(text); is {
+		return func(_ *exchange, resp http.Header) string {
+			if textTypes.MatchString(firstValue(resp, "Content-Type")) {
+				return parameter
+			}
+			return ""
+		}, nil
+	}
 	if m := ifHeader.FindStringSubmatch(text); m != nil {
 		name := headerName(m[1])
 		return func(x *exchange, _ http.Header) string {
@@ -153,6 +166,28 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 		}
 		return strings.Join(x.in.Header[header], ",")
 	}, nil
+}
+
+var (
+	twoCredentials = regexp.MustCompile(wire.TwoCredentialsPattern)
+	textTypes      = regexp.MustCompile(wire.TextTypesPattern)
+)
+
+// strictPath is wire.StrictPathExpression. Unlike Envoy, the gateway also knows the lines of Authorization.
+func strictPath(x *exchange, _ http.Header) string {
+	lines := x.in.Header["Authorization"]
+	if x.method == http.MethodTrace || len(lines) > 1 || len(lines) == 1 && strings.Contains(lines[0], ",") && twoCredentials.MatchString(lines[0]) {
+		return wire.RefusedPath
+	}
+	return withoutParameters(x.path)
+}
+
+// charsetOf returns what has been put into wire.CharsetExpression.
+func charsetOf(expression string) (parameter string, is bool) {
+	before, after, _ := strings.Cut(wire.CharsetExpression, "%s")
+	parameter, begins := strings.CutPrefix(expression, before)
+	parameter, ends := strings.CutSuffix(parameter, after)
+	return parameter, begins && ends
 }
 
 // anyCaseBasic is wire.AnyCaseBasicExpression.

@@ -25,6 +25,7 @@ func filterTypes() []filterType {
 		extProcType,
 		faultType,
 		headerMutationType,
+		headerToMetadataType,
 		jwtType,
 		luaType,
 		matchedType,

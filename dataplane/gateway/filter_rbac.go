@@ -122,6 +122,7 @@ func newPermission(m *rbacconfigv3.Permission) (condition, error) {
 		return not(inner), err
 	case *rbacconfigv3.Permission_Header:
 		match, err := newHeaderMatch(rule.Header)
+		match.eachLine = true
 		return match.matches, err
 	case *rbacconfigv3.Permission_Metadata:
 		//lint:ignore SA1019 Envoy 1.37 knows no other matcher of metadata

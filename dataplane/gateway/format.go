@@ -175,6 +175,10 @@ func newOperator(text string) (func(*exchange, http.Header) string, error) {
 			}
 			return x.real.String()
 		}, nil
+	case "DYNAMIC_METADATA":
+		if "%"+text+"%" == wire.UntrustedFormat {
+			return func(x *exchange, _ http.Header) string { return x.metadata[untrustedKey] }, nil
+		}
 	case "METADATA":
 		return metadataOperator(text, arg, limit)
 	case "RESPONSE_CODE_DETAILS":

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"regexp"
+	"slices"
 	"strings"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -64,6 +65,7 @@ type headerMatch struct {
 	absent         bool // matches on absence alone
 	invert         bool
 	missingIsEmpty bool
+	eachLine       bool // one line of a repeated header must match, as in RBAC
 }
 
 func newHeaderMatch(m *routev3.HeaderMatcher) (headerMatch, error) {
@@ -87,9 +89,8 @@ func newHeaderMatch(m *routev3.HeaderMatcher) (headerMatch, error) {
 	return h, nil
 }
 
-// matches applies the matcher to a request. As in Envoy, each line of a repeated header
-// is matched on its own, and a missing header matches no pattern, inverted or not, unless
-// it is treated as empty.
+// matches applies the matcher to a request. As in Envoy, the lines of a repeated header are
+// joined, and a missing header matches no pattern, inverted or not, unless it is treated as empty.
 func (h *headerMatch) matches(x *exchange) bool {
 	values := x.headerValues(h.name)
 	if h.present || h.absent {
@@ -98,12 +99,10 @@ func (h *headerMatch) matches(x *exchange) bool {
 	if len(values) == 0 {
 		return h.missingIsEmpty && h.match("") != h.invert
 	}
-	for _, v := range values {
-		if h.match(v) {
-			return !h.invert
-		}
+	if h.eachLine {
+		return slices.ContainsFunc(values, h.match) != h.invert
 	}
-	return h.invert
+	return h.match(strings.Join(values, ",")) != h.invert
 }
 
 func newHeaderMatches(ms []*routev3.HeaderMatcher) ([]headerMatch, error) {

@@ -147,6 +147,7 @@ func (x *exchange) prepareHeaders() {
 			}
 		}
 	}
+	x.chunked = x.in.TransferEncoding != nil || h["Transfer-Encoding"] != nil
 	removeHopHeaders(h)
 	if hasToken([]string{x.upgrade}, "websocket") {
 		h["Upgrade"] = []string{"websocket"} // as in Envoy, routes and plugins see it
@@ -342,6 +343,10 @@ func (x *exchange) identify() {
 	x.identified = true
 	x.client = x.peer.Addr()
 	h := x.in.Header
+	if x.chunked { // as in Envoy, only these mutations see the header
+		h["Transfer-Encoding"] = x.single("chunked")
+		defer delete(h, "Transfer-Encoding")
+	}
 	x.chain.early.apply(x, h, nil)
 	if !x.chain.useRemoteAddress {
 		return
@@ -351,6 +356,7 @@ func (x *exchange) identify() {
 			delete(h, name)
 		}
 	}
+	delete(h, "X-Forwarded-Client-Cert")
 	forwarded := h["X-Forwarded-For"]
 	if addr := forwardedAt(forwarded, x.chain.trustedHops); addr.IsValid() {
 		x.client = addr

@@ -43,7 +43,8 @@ type Variable struct {
 	// as does NAME in CEL.
 	header, format, logged string
 	// value computes the variable in Go: for the agent, and for the same plugins in the gateway.
-	value func(x *Exchange, param string) string
+	value   func(x *Exchange, param string) string
+	isExact bool
 }
 
 // Variables returns the rows of the table, sorted by name.
@@ -52,6 +53,9 @@ func Variables() []Variable { return slices.Clone(variables) }
 // VariableNamed looks up a name such as `uri` or `http_x_tenant`. An unknown variable is usable
 // nowhere and has no value.
 func VariableNamed(name string) Variable {
+	if plain, is := strings.CutPrefix(name, exactPrefix); is {
+		return VariableNamed(plain).exact()
+	}
 	if strings.HasPrefix(name, "http_") {
 		name = strings.ToLower(name)
 	}

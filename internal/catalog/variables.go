@@ -46,7 +46,7 @@ var variables = []Variable{
 		value: func(x *Exchange, _ string) string { return x.Consumer },
 	},
 	{
-		Name: "cookie_", Meaning: "The first cookie with this name",
+		Name: "cookie_", Meaning: "The last cookie with this name",
 		Places: everywhere &^ (InLocalLimits | inHeaders | InLogFiles), Added: InLocalLimits | inHeaders | InLogFiles,
 		format: `%CEL(re.capture(request.headers['cookie'], r'(?:[^;]*;)*? *NAME=([^;]*).*'))%`,
 		value:  func(x *Exchange, name string) string { value, _ := Cookie(x.Header["Cookie"], name); return value },
@@ -63,7 +63,7 @@ var variables = []Variable{
 		value: func(x *Exchange, _ string) string { return x.Machine },
 	},
 	{
-		Name: "http_", Meaning: "A request header",
+		Name: "http_", Meaning: "A request header as it arrived",
 		Places: everywhere, header: "*", format: "%REQ(*)%",
 		value: func(x *Exchange, name string) string { return headerValue(x.Header, name) },
 	},

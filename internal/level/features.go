@@ -25,9 +25,31 @@ func (f Feature) String() string { return "level " + f.Level().String() }
 
 // These change what a group at the level does with configurations that lower levels accept:
 const (
-	// RefusedSecondRealIP: A change is rejected if a route's `real-ip` reads `X-Forwarded-For` while that of a global rule reads another
-	// header, whose value the route would get. Stored routes are served as before.
-	RefusedSecondRealIP Feature = 5
+	// ArrivedHeaders: `http_x_forwarded_for` is the header as it arrived, without the connection's address, and conditions see
+	// `http_transfer_encoding`. With `trusted_proxies.header`, upstreams no longer get the proxy's address in X-Forwarded-For.
+	ArrivedHeaders Feature = 5
+	// LastCookie: `cookie_NAME` is the last cookie with the name instead of the first, except as the key of `chash`.
+	LastCookie Feature = 5
+	// BareArguments: Conditions read a query parameter without `=` as APISIX does: it equals no string, and a regular expression
+	// sees `true`.
+	BareArguments Feature = 5
+	// RefusedLineBreaks: A route responds with 400 if a regular expression with `$` would read a query parameter or path that ends
+	// in `%0A`. In APISIX `$` matches before that line break.
+	RefusedLineBreaks Feature = 5
+	// RefusedBlindConditions: A change is rejected if a condition reads a header that data planes remove before routing, or if the
+	// `_meta.filter` of a guard has a number or boolean that never matches in APISIX. Stored routes are served as before.
+	RefusedBlindConditions Feature = 5
+	// RefusedTrace: TRACE requests get 405.
+	RefusedTrace Feature = 5
+	// SingleAuthorization: Requests with two credentials in Authorization get 400.
+	SingleAuthorization Feature = 5
+	// HiddenAccelRedirect: X-Accel-Redirect is removed from an upstream's responses.
+	HiddenAccelRedirect Feature = 5
+	// DefaultCharset: Text responses without a charset get `charset=utf-8`. If your pages have another encoding, set `charset` in the
+	// group's [settings](objects.md#settings).
+	DefaultCharset Feature = 5
+	// PlainLimitKeys: A local limit by `uri` or `arg_NAME` counts the spellings of a value together, such as `a+b` and `a%20b`.
+	PlainLimitKeys Feature = 5
 	// RefusedPlainHTTP: A host whose `ssl` requires [client certificates](../traffic/https.md#client-certificates) responds to plain HTTP
 	// with 403, except for ACME challenges and redirects to HTTPS. `client.allow_plain_http` opts out.
 	RefusedPlainHTTP Feature = 5
@@ -98,6 +120,8 @@ const (
 
 // A group at the level also gets these:
 const (
+	// RecursiveRealIP: `real-ip` on routes and services can skip trusted addresses, with `recursive`.
+	RecursiveRealIP Feature = 5
 	// UniqueRevisions: After a restore or recovery, the group's next revision [skips a million numbers](../operate/backup.md#revisions-after-a-restore),
 	// so that an expected revision from before it does not match other content.
 	UniqueRevisions Feature = 5
@@ -234,6 +258,9 @@ const (
 	ClearedAuthHeaders Feature = 4
 	// StrictDegradation: `allow_degradation` of `forward-auth` applies only to real outages of the service.
 	StrictDegradation Feature = 4
+	// JoinedHeaders: Conditions compare the joined lines of a repeated header, not each line. An Envoy without an agent needs a new
+	// bootstrap from `muster bootstrap`.
+	JoinedHeaders Feature = 5
 	// SafeSSLs: Agents give an Envoy before 1.40 [a connection manager for each `ssl`](limits.md#many-certificates), and relays
 	// report the Envoys that need that.
 	SafeSSLs Feature = 5

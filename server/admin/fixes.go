@@ -2,7 +2,9 @@ package admin
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -55,6 +57,9 @@ func generalFixes() []fix {
 		field: func(r *musterv1.Resource) string { return pluginWith(r, "proxy-cache", "") },
 		fault: "one caller can get a response or a response-rewrite header that was made for another",
 	}, {
+		feature: level.JoinedHeaders, script: true, field: headerCondition,
+		fault: "a client that repeats a header matches a condition by any of its lines",
+	}, {
 		feature: level.VerifiedProviders, compiled: true, field: unverifiedProvider,
 		fault: "the identity provider's certificate is not verified; from " + level.VerifiedProviders.String() + " it is, unless ssl_verify is false",
 	}, {
@@ -72,6 +77,27 @@ func generalFixes() []fix {
 		fault: "its hosts are served over plain HTTP without a client certificate, unless their routes have client-cert-auth or only listeners with TLS; from " +
 			level.RefusedPlainHTTP.String() + " such requests get 403, unless you set client.allow_plain_http first",
 	}}
+}
+
+// headerCondition returns the field with a route's vars, or a plugin's filter, that read a header.
+func headerCondition(r *musterv1.Resource) string {
+	var reads func(*structpb.ListValue) bool
+	reads = func(list *structpb.ListValue) bool {
+		values := list.GetValues()
+		return len(values) > 0 && strings.HasPrefix(values[0].GetStringValue(), "http_") ||
+			slices.ContainsFunc(values, func(v *structpb.Value) bool { return reads(v.GetListValue()) })
+	}
+	if reads(r.GetRoute().GetVars()) {
+		return "vars"
+	}
+	for _, plugins := range [...]map[string]*structpb.Struct{r.GetRoute().GetPlugins(), r.GetService().GetPlugins(), r.GetPluginConfig().GetPlugins()} {
+		for _, name := range slices.Sorted(maps.Keys(plugins)) {
+			if reads(plugins[name].GetFields()["_meta"].GetStructValue().GetFields()["filter"].GetListValue()) {
+				return "plugins." + name + "._meta.filter"
+			}
+		}
+	}
+	return ""
 }
 
 // requiredClaims returns the field claims_to_verify of an object's jwt-auth, also within multi-auth.

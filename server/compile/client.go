@@ -31,7 +31,7 @@ func earlyMutations(at level.Level, proxies *musterv1.TrustedProxies) []*mutatio
 		all = append(all, setHeader(forwardedProto, wire.SchemeFormat)) // Envoy writes it where it is still missing
 	}
 	const peer = "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"
-	if header := lower(proxies.GetHeader()); header != "" && header != forwardedFor {
+	if header := ownHeaderOf(proxies); header != "" {
 		// The proxy's own header counts, not X-Forwarded-For. Without it the client is the
 		// proxy.
 		all = append(all, setHeader(scratchHeader, peer), appendHeader(forwardedFor, "%REQ("+header+"?"+scratchHeader+")%"), removeHeader(scratchHeader))
@@ -53,7 +53,24 @@ func earlyMutations(at level.Level, proxies *musterv1.TrustedProxies) []*mutatio
 		setHeader(wire.RouteKeyHeader, "%REQ("+wire.HostHeader+")%%REQ("+wire.PathHeader+")%"),
 		addHeader(forwardedHost, "%REQ(:AUTHORITY)%"),
 	)
-	return append(all, appendHeader(forwardedFor, peer), addHeader(wire.ChunkedHeader, "%REQ(transfer-encoding)%"))
+	if appendsPeer(at, proxies) {
+		all = append(all, appendHeader(forwardedFor, peer))
+	}
+	return append(all, addHeader(wire.ChunkedHeader, "%REQ(transfer-encoding)%"))
+}
+
+// ownHeaderOf returns the header in which proxies name the client, "" for X-Forwarded-For.
+func ownHeaderOf(proxies *musterv1.TrustedProxies) string {
+	if header := lower(proxies.GetHeader()); header != forwardedFor {
+		return header
+	}
+	return ""
+}
+
+// appendsPeer reports whether X-Forwarded-For gets the connection's address. With [level.ArrivedHeaders] it gets
+// exactly one entry, which its variable and real-ip pass over.
+func appendsPeer(at level.Level, proxies *musterv1.TrustedProxies) bool {
+	return ownHeaderOf(proxies) == "" || !at.Has(level.ArrivedHeaders)
 }
 
 // scratchHeader holds a value between two mutations.

@@ -23,6 +23,8 @@ type component struct {
 	values func([]string) string
 	// characters writes a regex that matches characters: a literal, a class or a dot.
 	characters func(*syntax.Regexp) (string, error)
+	// boundaries is set if \b means the same in the longer text: nothing is escaped, and no letter adjoins.
+	boundaries bool
 }
 
 // upTo is raw text that ends before a separator.
@@ -199,6 +201,10 @@ func (c component) write(re *syntax.Regexp, first, last bool) (string, error) {
 	case syntax.OpEndText:
 		if last {
 			return before, nil
+		}
+	case syntax.OpWordBoundary, syntax.OpNoWordBoundary:
+		if c.boundaries {
+			return before + re.String() + after, nil
 		}
 	case syntax.OpConcat:
 		var b strings.Builder

@@ -72,7 +72,7 @@ func stateValue(key, kind, format string) *filterstatev3.FilterStateValue {
 
 func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) *hcmv3.HttpConnectionManager {
 	hops := uint32(1) // the connection itself
-	if proxies != nil {
+	if proxies != nil && appendsPeer(at, proxies) {
 		hops += max(uint32(proxies.GetHops()), 1)
 	}
 	m := &hcmv3.HttpConnectionManager{

@@ -70,6 +70,12 @@ func (u *upstream) hashVariable(name string) []*routev3.RouteAction_HashPolicy {
 		return p
 	}
 	var policies []*routev3.RouteAction_HashPolicy
+	if v.IsForwardedFor() && u.level.Has(level.ArrivedHeaders) {
+		// Without a comma only the client's address is there, which APISIX hashes in that case too.
+		p := hashHeader(forwardedFor)
+		p.GetHeader().RegexRewrite = &matcherv3.RegexMatchAndSubstitute{Pattern: &matcherv3.RegexMatcher{Regex: `,[^,]*$`}}
+		return append(policies, p)
+	}
 	switch v.Name {
 	case "remote_addr":
 		return append(policies, &routev3.RouteAction_HashPolicy{PolicySpecifier: &routev3.RouteAction_HashPolicy_ConnectionProperties_{

@@ -83,7 +83,10 @@ func managerAt(at level.Level, m *hcmv3.HttpConnectionManager) *hcmv3.HttpConnec
 
 // targetExpressionsAt returns the expressions for the Host without its port, and the path without parameters.
 func targetExpressionsAt(at level.Level) (host, path string) {
-	host, path = wire.BytewiseHostExpression, wire.CheckedPathExpression
+	host, path = wire.BytewiseHostExpression, wire.StrictPathExpression
+	if !at.Has(level.RefusedTrace) || !at.Has(level.SingleAuthorization) {
+		path = wire.CheckedPathExpression
+	}
 	if !at.Has(level.FastExpressions) {
 		host = wire.HostExpression
 	}

@@ -10,6 +10,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -18,6 +19,8 @@ import (
 
 // conditions are those of a route beyond host and path.
 type conditions struct {
+	// level decides what variables mean.
+	level   level.Level
 	headers []*routev3.HeaderMatcher
 	query   []*routev3.QueryParameterMatcher
 	cookies []*routev3.CookieMatcher
@@ -108,8 +111,8 @@ func alternatives(values []string) string {
 
 // conditionsOf translates methods, vars and remote_addrs of a route. A condition with a problem
 // is left out, so the result matches at least the route's requests.
-func conditionsOf(r *musterv1.Route) (*conditions, resource.Problems) {
-	c := &conditions{}
+func conditionsOf(at level.Level, r *musterv1.Route) (*conditions, resource.Problems) {
+	c := &conditions{level: at}
 	if methods := r.GetMethods(); len(methods) > 0 {
 		methods = slices.Clone(methods)
 		slices.Sort(methods)
@@ -190,7 +193,7 @@ func addressesPattern(path string, addrs []string) (string, resource.Problems) {
 			})
 			continue
 		}
-		patterns = append(patterns, addressPattern(p))
+		patterns = append(patterns, plugin.AddressPattern(p))
 	}
 	return strings.Join(patterns, "|"), problems
 }
@@ -203,6 +206,8 @@ type matcher struct {
 	entire string
 	// numeric is set if regex compares numbers.
 	numeric bool
+	// bare is set if the comparison holds for a query parameter without `=`, whose value in APISIX is true.
+	bare bool
 }
 
 // whole is a matcher of the complete value.

@@ -110,7 +110,7 @@ func (c *grpcCompiler) compile() []Resource {
 // route compiles one route. The calls of one that cannot be compiled fail with UNAVAILABLE.
 func (c *grpcCompiler) route(e *state.Entry) []grpcRoute {
 	r, s := e.Served().GetRoute(), c.service.Served().GetService()
-	all, problems := conditionsOf(r)
+	all, problems := conditionsOf(level.Oldest, r)
 	configs := pluginsOf(c.view, s, r)
 	output, wrong := c.plugins.Compile(e.Key, configs)
 	obstacles := c.obstacles(s, r)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/musterhq/muster/wire"
 )
 
 // maxRegexSize bounds the result of regexSize. Envoy's RE2 fails at about 690,000 instructions.
@@ -16,6 +18,7 @@ const maxRegexSize = 600_000
 
 // checkRegex returns why the gateway's regexp or a supported Envoy's RE2 would reject an expression.
 func checkRegex(text string) error {
+	text = strings.Replace(text, wire.SkippedEntries, "", 1) // the gateway translates its \C
 	re, err := syntax.Parse(`\A(?:`+text+`)\z`, syntax.Perl) // as the gateway compiles it
 	if failed, ok := errors.AsType[*syntax.Error](err); ok {
 		return fmt.Errorf("a regular expression is invalid as compiled: %s", failed.Code) // its text may be huge

@@ -90,11 +90,11 @@ func (c *routeCompiler) checkForwarded(configs []plugin.Configured) []plugin.Par
 }
 
 // checkSecondRealIP reports a route's real-ip that reads X-Forwarded-For while a global rule's reads another
-// header. Data planes append that header's value to X-Forwarded-For before routing, so the route's guards would
-// not see the address that they see in APISIX. It returns the route's index entries.
+// header. Without [level.ArrivedHeaders], data planes append that header's value and their peer to X-Forwarded-For, so
+// the route's guards do not see the address that they see in APISIX. It returns the route's index entries.
 func (c *routeCompiler) checkSecondRealIP(configs []plugin.Configured) []plugin.Part {
 	at := slices.IndexFunc(configs, takesForwardedFor)
-	if at < 0 {
+	if at < 0 || c.view.Level().Has(level.ArrivedHeaders) {
 		return nil
 	}
 	reads := []plugin.Part{{Name: readsPrefix + realIPOfRules}}
@@ -105,11 +105,11 @@ func (c *routeCompiler) checkSecondRealIP(configs []plugin.Configured) []plugin.
 	p := resource.Problem{
 		Object: configs[at].Origin, Path: "plugins." + plugin.RealIP + ".source", Code: resource.CodeConflict, Warning: true,
 		Message: fmt.Sprintf("would get the value of the header that real-ip in %s reads; in APISIX it gets the last address in X-Forwarded-For", rule),
-		Hint:    "give both plugins the same source, or remove one",
+		Hint:    "raise the group to " + level.ArrivedHeaders.String() + ", or give both plugins the same source",
 	}
-	atRule := p // a change is refused only for problems of its own objects
+	atRule := p // only the warnings of changed objects are shown
 	atRule.Object, atRule.Message = rule, fmt.Sprintf("would replace the last address in X-Forwarded-For, which real-ip in %s reads", p.Object)
-	c.refuseNew(level.RefusedSecondRealIP, p, atRule)
+	c.warnings = append(c.warnings, p, atRule)
 	return reads
 }
 

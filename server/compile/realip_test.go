@@ -10,8 +10,9 @@ import (
 	"github.com/musterhq/muster/server/compile"
 )
 
-// The route's blacklist would never see the address in X-Forwarded-For.
-func TestNext_RefusesRealIPByForwardedForBehindARuleWithAnotherHeader(t *testing.T) {
+// The route's blacklist would never see the address in X-Forwarded-For. With the feature it does: see the behaviour
+// case real_ip_behind_a_rule.
+func TestNext_WarnsOfRealIPByForwardedForBehindARuleWithAnotherHeader(t *testing.T) {
 	rule := func(source string) string {
 		return `global_rules: {real-ip: {source: ` + source + `, trusted_addresses: [10.0.0.1]}}`
 	}
@@ -39,8 +40,7 @@ func TestNext_RefusesRealIPByForwardedForBehindARuleWithAnotherHeader(t *testing
 					compiled, problems = nextWith(s, compiled, file)
 				}
 				warned := slices.ContainsFunc(compiled.Warnings(), func(p resource.Problem) bool { return strings.HasSuffix(p.Path, "real-ip.source") })
-				refuses := level.Level(at).Has(level.RefusedSecondRealIP)
-				if len(problems) > 0 != (c.reported && refuses) || warned != (c.reported && !refuses) {
+				if len(problems) > 0 || warned != (c.reported && !level.Level(at).Has(level.ArrivedHeaders)) {
 					t.Errorf("problems %v, warnings %v", problems, compiled.Warnings())
 				}
 				if closed := closedObjects(compiled); len(closed) > 0 {

@@ -84,7 +84,7 @@ func (c *routeCompiler) failed() bool {
 
 // conditions returns those of the route's conditions that can be compiled.
 func (c *routeCompiler) conditions() *conditions {
-	conditions, problems := conditionsOf(c.route)
+	conditions, problems := conditionsOf(c.view.Level(), c.route)
 	if refused, _ := problems.Warnings(); len(refused) == 0 {
 		vars, _ := resource.ParseVars(c.route.GetVars())
 		problems = append(problems, c.newerVars("vars", vars)...)
@@ -107,6 +107,7 @@ func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 	brought, problems := clustersOf(c.view.Level(), all, c.meter, c.key)
 	c.problems = append(c.problems, problems...)
 	reads := slices.Concat(c.checkConditions(configs), c.checkForwarded(configs), c.checkSecondRealIP(configs), c.checkRewrites(configs), c.checkRenaming(configs), c.checkCombinations(configs, all))
+	c.checkComparisons(configs)
 	if c.failed() {
 		return compiledRoute{}
 	}

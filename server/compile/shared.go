@@ -83,7 +83,8 @@ func (t *txn) compileShared() {
 func (t *txn) globalRules() {
 	taken := map[string]resource.Key{}
 	perFilter := map[string]*anypb.Any{}
-	var headers []*corev3.HeaderValueOption
+	settings, _ := t.settings()
+	headers, hidden := responseDefaults(t.view.Level(), settings)
 	toUpstream := []*corev3.HeaderValueOption{resendHeader()}
 	var origins []resource.Key
 	var private []string
@@ -145,13 +146,14 @@ func (t *txn) globalRules() {
 		Key:     Key{wire.RouteConfigurationType, RouteConfig},
 		Origins: origins,
 		Body: marshal(&routev3.RouteConfiguration{
-			Name:                   RouteConfig,
-			Vhds:                   &routev3.Vhds{ConfigSource: ads()},
-			VhostHeader:            wire.RouteKeyHeader,
-			TypedPerFilterConfig:   perFilter,
-			RequestHeadersToAdd:    toUpstream,
-			RequestHeadersToRemove: append(private, wire.HostHeader, wire.PathHeader, wire.LoginHeader, openid.CookiesHeader, wire.ReturnHeader, wire.ClientHeader, wire.TokenHeader, wire.AskHeader, wire.RandomHeader, wire.ChunkedHeader),
-			ResponseHeadersToAdd:   headers,
+			Name:                    RouteConfig,
+			Vhds:                    &routev3.Vhds{ConfigSource: ads()},
+			VhostHeader:             wire.RouteKeyHeader,
+			TypedPerFilterConfig:    perFilter,
+			RequestHeadersToAdd:     toUpstream,
+			RequestHeadersToRemove:  append(private, wire.HostHeader, wire.PathHeader, wire.LoginHeader, openid.CookiesHeader, wire.ReturnHeader, wire.ClientHeader, wire.TokenHeader, wire.AskHeader, wire.RandomHeader, wire.ChunkedHeader),
+			ResponseHeadersToAdd:    headers,
+			ResponseHeadersToRemove: hidden,
 		}),
 	})
 }

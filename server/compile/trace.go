@@ -201,6 +201,8 @@ func (t *requestTrace) routed() error {
 		return nil
 	case raw && first.Status != 0:
 		t.respond(first.Status, "the route responds itself")
+	case first.GetName() == "" && first.Status == 405:
+		t.reject(405, "the method TRACE is never forwarded")
 	case first.GetName() == "" && first.Status == 400:
 		t.reject(400, "the request is ambiguous: an upstream could read its path, method or parameters differently, and so bypass a route's conditions or plugins")
 		return nil

@@ -144,7 +144,7 @@ func (t *requestTrace) skipped(c plugin.Configured, matched *routev3.Route, pref
 
 // holds reports whether the request meets all the expressions.
 func (t *requestTrace) holds(vars ...resource.Condition) bool {
-	c := &conditions{}
+	c := &conditions{level: t.view.Level()}
 	_ = c.addAll(vars) // what cannot be compiled counts as true, as in a closed route
 	return t.meets(c)
 }

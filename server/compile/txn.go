@@ -157,7 +157,7 @@ func (t *txn) warn(object resource.Key, warnings resource.Problems) {
 // begin compiles what every group has.
 func (t *txn) begin() {
 	t.start, t.ruleSet, t.listener = true, true, true
-	t.put(badRequestHost())
+	t.put(badRequestHost(t.view.Level()))
 }
 
 // object compiles an object, or removes one that was deleted.

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -70,8 +71,12 @@ func comparisonOf(v resource.Condition) (m matcher, negated bool, problem *resou
 		problem = unsupported(operandPath(v, -1), "the operator "+v.Op+" is not supported: it needs a list, which only variables of the request body are",
 			"use ~~ to search a value")
 	}
+	m.bare = v.Value.GetBoolValue() || isSearch(v) && m.matches("true")
 	return m, negated, problem
 }
+
+// isSearch reports whether a comparison has a regular expression.
+func isSearch(v resource.Condition) bool { return v.Op == "~~" || v.Op == "~*" }
 
 // add adds one comparison, or with not its opposite. If the problem is a warning, it was added in
 // the way of level 1, which stored routes depend on.
@@ -132,10 +137,16 @@ func (c *conditions) compare(v resource.Condition, m matcher, negated bool, valu
 		}
 		return problem
 	case "cookie_":
-		c.cookies = append(c.cookies, &routev3.CookieMatcher{Name: variable.Param, StringMatch: m.whole(), InvertMatch: negated})
+		return c.addCookie(variable.Param, m, negated, v.Path, valuePath)
 	case "host", "http_host":
 		return c.addHost(m, negated, valuePath)
 	case "http_":
+		switch arrived := c.level.Has(level.ArrivedHeaders); {
+		case arrived && variable.IsForwardedFor():
+			return c.addForwardedFor(m, negated, valuePath)
+		case arrived && variable.Header() == transferEncoding:
+			return c.addHeader(wire.ChunkedHeader, m, negated, v.Path)
+		}
 		return c.addHeader(variable.Header(), m, negated, v.Path)
 	case "remote_addr":
 		c.header(externalAddress, m.whole(), negated)
@@ -164,15 +175,36 @@ func (c *conditions) addHeader(name string, m matcher, negated bool, path string
 	return c.addChoice(path, present, &conditions{headers: []*routev3.HeaderMatcher{absent(name)}})
 }
 
+// addForwardedFor matches X-Forwarded-For without the entry that the data plane has appended. A header without
+// a comma did not arrive.
+func (c *conditions) addForwardedFor(m matcher, negated bool, valuePath string) *resource.Problem {
+	in := headerValue()
+	in.boundaries = true
+	value, problem := m.inside(in, valuePath)
+	if problem != nil {
+		c.header(forwardedFor, m.whole(), negated)
+		problem.Warning = true
+		return problem
+	}
+	c.header(forwardedFor, matching(`(?:`+value+`),[^,]*`), negated)
+	return nil
+}
+
 // addUnclear notes the requests for which APISIX could judge a comparison differently, because it
 // decodes what Envoy's matchers cannot. The route responds to them with 400: they could otherwise
 // bypass its plugins. Ordinary clients send none.
 func (c *conditions) addUnclear(v resource.Condition, m matcher) {
 	variable := catalog.VariableNamed(v.Var)
-	one := &conditions{}
+	one := &conditions{level: c.level}
+	endsBeforeBreak := c.level.Has(level.RefusedLineBreaks) && isSearch(v) && strings.Contains(v.Value.GetStringValue(), "$")
 	switch {
+	case variable.Name == "uri" && endsBeforeBreak:
+		one.header(":path", matching(`[^?]*%0[Aa](?:\?.*)?`), false)
 	case variable.Name == "arg_":
 		values := `[^&]*%(?:3[0-9]|[46][1-9A-Fa-f]|[57][0-9Aa])[^&]*` // an escaped letter or digit
+		if endsBeforeBreak {
+			values += `|[^&]*%0[Aa]`
+		}
 		if m.numeric {
 			// Both are constant, and have anchors at their ends only.
 			other, _ := queryValue().within(otherNumber)
@@ -186,7 +218,7 @@ func (c *conditions) addUnclear(v resource.Condition, m matcher) {
 	default:
 		return
 	}
-	c.unclear = append(c.unclear, one)
+	c.unclear = append(c.unclear, one.each()...)
 }
 
 // addUnreadable adds to the unclear requests those in which a regular expression would have to read
@@ -257,8 +289,10 @@ func (c *conditions) addQuery(name string, m matcher, negated bool, valuePath st
 	if _, raw := m.inside(queryValue(), valuePath); negated && raw != nil { // servers of level 2 refuse it
 		return raw
 	}
-	// Envoy compares a parameter's name with its raw text, and clients may escape brackets.
-	if !negated && (problem != nil || url.QueryEscape(name) == name) {
+	// Envoy compares a parameter's name with its raw text, and clients may escape brackets. It takes a
+	// parameter without `=` for an empty one.
+	bare := c.level.Has(level.BareArguments)
+	if !negated && (problem != nil || url.QueryEscape(name) == name && (!bare || m.bare == m.matches(""))) {
 		match := m.whole()
 		if problem == nil && (m.values == nil || value != alternatives(m.values)) {
 			match = matching(value)
@@ -270,10 +304,13 @@ func (c *conditions) addQuery(name string, m matcher, negated bool, valuePath st
 		return nil
 	}
 	if problem == nil {
+		if value = `=(?:` + value + `)`; bare && m.bare {
+			value = `(?:` + value + `)?`
+		}
 		c.headers = append(c.headers, &routev3.HeaderMatcher{
 			Name: ":path",
 			HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{
-				StringMatch: matching(`[^?]*\?` + beforeFirst(name) + written([]string{name}) + `=(?:` + value + `)(?:&.*)?`),
+				StringMatch: matching(`[^?]*\?` + beforeFirst(name) + written([]string{name}) + value + `(?:&.*)?`),
 			},
 			InvertMatch: negated,
 		})

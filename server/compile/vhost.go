@@ -4,6 +4,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -35,12 +36,19 @@ func notFoundAction() *routev3.Route_Route {
 	}}
 }
 
-// badRequestHost answers 400 to paths that have no use but to bypass a route.
-func badRequestHost() Resource {
+// badRequestHost answers 400 to paths that have no use but to bypass a route, and 405 to TRACE: an upstream
+// would reflect the headers that plugins have added.
+func badRequestHost(at level.Level) Resource {
 	name := RouteConfig + "/" + wire.RefusedPath
+	routes := []*routev3.Route{{Match: anyPath(&conditions{}), Action: badRequest()}}
+	if at.Has(level.RefusedTrace) {
+		trace := &conditions{}
+		trace.header(":method", exactly("TRACE"), false)
+		refusal := &routev3.Route_DirectResponse{DirectResponse: &routev3.DirectResponseAction{Status: 405}}
+		routes = append([]*routev3.Route{{Match: anyPath(trace), Action: refusal}}, routes...)
+	}
 	return Resource{Key: Key{wire.VirtualHostType, name}, View: ViewDelta, Body: marshal(&routev3.VirtualHost{
-		Name: name, Domains: []string{"*" + wire.RefusedPath},
-		Routes: []*routev3.Route{{Match: &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_Prefix{Prefix: "/"}}, Action: badRequest()}},
+		Name: name, Domains: []string{"*" + wire.RefusedPath}, Routes: routes,
 	})}
 }
 

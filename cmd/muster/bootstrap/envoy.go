@@ -227,11 +227,15 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 	return b, addInternalTLS(b)
 }
 
+// linesOfHeaders is a runtime guard that must be off. With it a condition holds if any line of a repeated header
+// matches, so a client could add the value that is exempt from a guard. APISIX and Envoy 1.37 compare the joined lines.
+const linesOfHeaders = "envoy.reloadable_features.match_headers_individually"
+
 // layeredRuntime lifts Envoy's limit on regular expressions, which three UUIDs reach:
 // a virtual host with a longer one would be refused, with all that changes in it. RE2
 // takes linear time whatever the expression. The admin layer is there by default.
 func layeredRuntime() (*bootstrapv3.LayeredRuntime, error) {
-	values, err := structpb.NewStruct(map[string]any{"re2.max_program_size.error_level": 1 << 20, forwardedResets: "0"})
+	values, err := structpb.NewStruct(map[string]any{"re2.max_program_size.error_level": 1 << 20, forwardedResets: "0", linesOfHeaders: "0"})
 	if err != nil {
 		return nil, fmt.Errorf("envoy bootstrap: %w", err)
 	}

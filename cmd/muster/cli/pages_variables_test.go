@@ -76,6 +76,9 @@ A local limit counts requests with capitals in the host by their address. On Env
 Mixed names such as ~X-Tenant_Id~ are read by the cache, shared limits and log stores. Conditions, hashing and local limits read them for one header of up to four words.
 One route's conditions read underscores for at most six headers.
 
+Conditions, the cache and log stores read all lines of a repeated header, joined by commas. Headers, limits and log files read the first.
+Data planes remove hop-by-hop headers and their own, such as X-Consumer-Username, before routing, so conditions on them are refused.
+
 A header that a plugin sets or removes is also removed in its other spellings, since upstreams behind CGI, WSGI or PHP cannot tell them apart.
 
 ## Conditions
@@ -94,7 +97,7 @@ vars:
 | ~==~, ~TILDE=~ | equals, or differs from, the value. With a number, ~02~ equals ~2~. A missing variable differs from every value. |
 | ~>~, ~>=~, ~<~, ~<=~ | is a decimal number in that range |
 | ~TILDETILDE~, ~TILDE*~ | contains a match of the RE2 regular expression, with or without regard to case |
-| ~in~ | is in the list |
+| ~in~ | is in the list of strings |
 | ~ipmatch~ | is an address in one of the ranges |
 
 ~OR~, ~!AND~, ~!OR~, ~>~, ~>=~, ~<~ and ~<=~ need level 4. So does any use of ~remote_addr~ or ~ipmatch~ other than ~[remote_addr, ipmatch, ...]~.
@@ -104,7 +107,7 @@ Every regular expression, also in a plugin, must be one that all data planes acc
 such as ~\p{Greek}~, and escapes end at ~\xFF~. A stored route or consumer with another expression is closed.
 
 A route responds with 400 if APISIX could read a compared value differently, so that no client can bypass the route's plugins. That is the case for
-numbers such as ~1e3~ and ~0x10~, and for query parameters with an escaped letter or digit, such as ~role=%61dmin~. A regular expression with a ~%~ sees
+numbers such as ~1e3~, query parameters such as ~role=%61dmin~, and [a few more](apisix-differences.md). A regular expression with a ~%~ sees
 a query parameter as the client sent it.
 
 The ~vars~ of response-rewrite can also compare ~status~, joined to conditions on the request by ~AND~ only.

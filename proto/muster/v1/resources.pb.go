@@ -3640,7 +3640,13 @@ type Settings struct {
 	// Example: true
 	ProxyProtocol *bool `protobuf:"varint,2,opt,name=proxy_protocol,json=proxyProtocol,proto3,oneof" json:"proxy_protocol,omitempty"`
 	// Access log settings. Changing them drains connections, as does any change of the settings.
-	AccessLog     *AccessLog `protobuf:"bytes,3,opt,name=access_log,json=accessLog,proto3" json:"access_log,omitempty"`
+	AccessLog *AccessLog `protobuf:"bytes,3,opt,name=access_log,json=accessLog,proto3" json:"access_log,omitempty"`
+	// The charset that is added to a response's Content-Type if that is HTML, plain text, XML or
+	// JavaScript without parameters, as in APISIX. `off` adds none.
+	//
+	// Default: utf-8
+	// Example: iso-8859-1
+	Charset       string `protobuf:"bytes,4,opt,name=charset,proto3" json:"charset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3694,6 +3700,13 @@ func (x *Settings) GetAccessLog() *AccessLog {
 		return x.AccessLog
 	}
 	return nil
+}
+
+func (x *Settings) GetCharset() string {
+	if x != nil {
+		return x.Charset
+	}
+	return ""
 }
 
 // AccessLog configures the [access log](../traffic/observability.md).
@@ -4204,12 +4217,13 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"updateTime\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc2\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdc\x01\n" +
 	"\bSettings\x12B\n" +
 	"\x0ftrusted_proxies\x18\x01 \x01(\v2\x19.muster.v1.TrustedProxiesR\x0etrustedProxies\x12*\n" +
 	"\x0eproxy_protocol\x18\x02 \x01(\bH\x00R\rproxyProtocol\x88\x01\x01\x123\n" +
 	"\n" +
-	"access_log\x18\x03 \x01(\v2\x14.muster.v1.AccessLogR\taccessLogB\x11\n" +
+	"access_log\x18\x03 \x01(\v2\x14.muster.v1.AccessLogR\taccessLog\x12\x18\n" +
+	"\acharset\x18\x04 \x01(\tR\acharsetB\x11\n" +
 	"\x0f_proxy_protocol\"[\n" +
 	"\tAccessLog\x12\x1d\n" +
 	"\aenabled\x18\x01 \x01(\bH\x00R\aenabled\x88\x01\x01\x12#\n" +

@@ -192,7 +192,7 @@ func (o *Output) ownLimit(composite, field string, c limitCountConfig, bucket fu
 			copied = append(copied, v.String())
 		}
 		header := ownHeader(composite) + "-" + strconv.Itoa(slices.Index(copied, v.String()))
-		o.own.headers = append(o.own.headers, addition(header, v.LogFormat(), corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
+		o.own.headers = append(o.own.headers, o.keyCopy(header, v)...)
 		return header
 	}
 	for i, rule := range c.all() {

@@ -107,6 +107,7 @@ func (s *Plugins) renamingField(c Configured) string {
 
 // Canonical returns one name for all variables that have their value from the same header.
 func Canonical(variable string) string {
+	variable = strings.TrimPrefix(variable, catalog.Exact(""))
 	switch header, isHeader := strings.CutPrefix(variable, "http_"); {
 	case isHeader:
 		return "http_" + catalog.Dashed(header)

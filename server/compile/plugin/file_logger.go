@@ -125,7 +125,7 @@ func (s *Plugins) NewLogger(part []byte, metadata *structpb.Struct) Logger {
 	var c, fallback loggerConfig
 	_ = json.Unmarshal(part, &c) // compileFileLogger wrote it
 	if len(s.Faults(FileLogger, resource.WhereMetadata, metadata)) == 0 {
-		s.config(FileLogger, resource.WhereMetadata, metadata).decode(&fallback)
+		s.metadata(FileLogger, metadata).decode(&fallback)
 	}
 	var l Logger
 	if m := logFile.FindStringSubmatch(cmp.Or(c.Path, fallback.Path)); m != nil {

@@ -3,8 +3,10 @@ package plugin
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
@@ -12,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -52,13 +55,52 @@ func limitHint(place catalog.Places) string {
 func (o *Output) keyParts(c limitCountConfig) []string {
 	return c.partsOfKey(func(v catalog.Variable) string {
 		header := wire.PrivateHeaderPrefix + "by-" + markOf([]byte(v.String()))
-		// That filter precedes all limits.
-		o.mutate("response-rewrite", addition(header, v.LogFormat(), corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
+		if v.IsExact() {
+			o.rewrittenKeys = append(o.rewrittenKeys, o.keyCopy(header, v)...)
+		} else {
+			o.mutate("response-rewrite", o.keyCopy(header, v)...) // that filter precedes all limits
+		}
 		if !slices.Contains(o.PrivateHeaders, header) {
 			o.PrivateHeaders = append(o.PrivateHeaders, header)
 		}
 		return header
 	})
+}
+
+// copyRewrittenKeys copies the parts of headers by which limits count, after proxy-rewrite has changed the headers.
+func (o *Output) copyRewrittenKeys() {
+	if len(o.rewrittenKeys) > 0 {
+		o.mutate("proxy-rewrite", o.rewrittenKeys...)
+	}
+}
+
+// keyCopy returns the mutations that write a variable into a private header. Envoy cannot decode a path, or a plus
+// in a query, so the first characters with two spellings are all replaced by a bar.
+func (o *Output) keyCopy(header string, v catalog.Variable) []*mutationrulesv3.HeaderMutation {
+	const overwrite = corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
+	changes := []*mutationrulesv3.HeaderMutation{addition(header, v.LogFormat(), overwrite)}
+	spelled, known := twoSpellings[v.Name]
+	if !known || !o.level.Has(level.PlainLimitKeys) {
+		return changes
+	}
+	regex, rewrite := "", `\1`
+	for i := range spelled.most {
+		regex = spelled.regex + `(\C*?)` + regex
+		if rewrite += `|\` + strconv.Itoa(i+2); i < spelled.most-1 {
+			regex = "(?:" + regex + ")?"
+		}
+	}
+	return append(changes, addition(header, fmt.Sprintf(wire.MatchingExtraction, header, spelled.regex, `(\C*?)`+regex, rewrite), overwrite))
+}
+
+// twoSpellings has, by variable, the characters that keyCopy replaces, and how many of them fit into a regular
+// expression of CEL. A literal % would end the format.
+var twoSpellings = map[string]struct {
+	regex string
+	most  int
+}{
+	"arg_": {`[ +]`, 8},
+	"uri":  {`(?:[!$&-,:;=@\[\]]|\x25(?:2[146-9A-Ca-c]|3[ABDabd]|40|5[BDbd]))`, 2},
 }
 
 // partsOfKey is keyParts with a function that copies a variable and returns the header.

@@ -121,7 +121,7 @@ func (s *Plugins) Defaults(plugin string, metadata *structpb.Struct) []Part {
 	if p == nil || p.Defaults == nil || metadata == nil || len(s.Faults(plugin, resource.WhereMetadata, metadata)) > 0 {
 		return nil
 	}
-	return []Part{p.Defaults(s.config(plugin, resource.WhereMetadata, metadata))}
+	return []Part{p.Defaults(s.metadata(plugin, metadata))}
 }
 
 // loggerConditions are the lists of expressions in a configuration, by path.

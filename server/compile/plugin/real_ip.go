@@ -13,6 +13,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	filterstatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/common/set_filter_state/v3"
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
+	headertometadatav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_to_metadata/v3"
 	setfilterstatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/set_filter_state/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/structpb"
@@ -66,7 +67,7 @@ services:
 			"properties": {
 				"source": {"type": "string", "minLength": 1, "description": "The header that contains the address, as http_<header>. For http_x_forwarded_for, the last address that the proxy sent is used."},
 				"trusted_addresses": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "IP addresses and CIDR ranges of the proxies trusted to send the header. By default all are trusted."},
-				"recursive": {"type": "boolean", "default": false, "x-only": [false], "x-reason": "Envoy's expressions cannot skip trusted addresses; set hops in the group's trusted_proxies", "description": "Whether trusted addresses in X-Forwarded-For are skipped."}
+				"recursive": {"type": "boolean", "default": false, "description": "Whether the trusted_addresses at the end of X-Forwarded-For are skipped. Not in a global rule."}
 			},
 			"required": ["source"]
 		}`),
@@ -79,6 +80,10 @@ services:
 				if _, err := ParseRange(v.GetStringValue()); err != nil {
 					problems = append(problems, problemAt(fmt.Sprintf("trusted_addresses[%d]", i), resource.CodeInvalid, "neither an IP address nor a CIDR range", "for example 10.0.0.0/8")...)
 				}
+			}
+			if skipsTrusted(config) && config.where == resource.WhereGlobalRule {
+				problems = append(problems, problemAt("recursive", resource.CodeUnsupported, "is not supported in a global rule: before routing, Envoy can only count proxies",
+					"set hops in the group's trusted_proxies, or use the plugin on services")...)
 			}
 			return problems
 		},
@@ -93,6 +98,7 @@ services:
 		},
 		// While a route has the plugin, the filter is on for all: see Output.need.
 		Filters: []Filter{
+			{Name: realIPRecursion, Config: &headertometadatav3.Config{}, Single: true},
 			{Name: realIPSource, Config: addressReader(), Single: true},
 			{Name: RealIP, Config: &setfilterstatev3.Config{}, Common: addressReader(), required: true},
 		},
@@ -102,7 +108,12 @@ services:
 				return
 			}
 			name, _ := sourceHeader(config)
-			formats := []string{clientAddress, out.claimedAddress(name)} // the last that gives an address counts
+			formats := []string{clientAddress} // the last that gives an address counts
+			if skipsTrusted(config) {
+				formats = append(formats, out.untrustedAddress(config))
+			} else {
+				formats = append(formats, out.claimedAddress(name))
+			}
 			state := &setfilterstatev3.Config{}
 			for _, key := range [][2]string{{wire.RealClient, "envoy.network.ip"}, {wire.RealClientText, "envoy.string"}} {
 				for _, format := range formats {
@@ -149,16 +160,9 @@ func (o *Output) claimedAddress(header string) string {
 func WithoutClientPort(proxies uint32) string {
 	entry := `(?:([0-9.]+):\d+|\[([0-9.:a-fA-F]+)\](?::\d+)?)`
 	if proxies == 0 {
-		return extraction("x-forwarded-for", ":", `((?:\C*,)? *)`+entry, `\1\2\3`)
+		return wire.Extraction("x-forwarded-for", ":", `((?:\C*,)? *)`+entry, `\1\2\3`)
 	}
-	return extraction("x-forwarded-for", ":", fmt.Sprintf(`((?:\C*,)? *)%s( *(?:,[ .-~]*){%d})`, entry, proxies), `\1\2\3\4`)
-}
-
-// extraction is a format that rewrites a header which contains a text and matches a regular expression, and
-// is empty otherwise. Envoy compiles the expression for each use, and limits the size of its program.
-// \C matches any byte: a client's invalid UTF-8 must not hide what a proxy has appended.
-func extraction(header, contains, regex, rewrite string) string {
-	return fmt.Sprintf(`%%CEL(request.headers['%s'].contains('%s') ? re.extract(request.headers['%[1]s'], r'^%[3]s$', r'%[4]s') : '')%%`, header, contains, regex, rewrite)
+	return wire.Extraction("x-forwarded-for", ":", fmt.Sprintf(`((?:\C*,)? *)%s( *(?:,[ .-~]*){%d})`, entry, proxies), `\1\2\3\4`)
 }
 
 // trustedProxies is the setting that a global rule stands for.

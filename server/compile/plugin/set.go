@@ -243,7 +243,7 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 				p := s.byName[c.Name]
 				needed = append(needed, out.guardKeysOf(p, func() {
 					out.Guards = c.guards()
-					one(p, out, config)
+					one(p, out, out.withExactVariables(p, config))
 					out.checkOrder(config)
 				})...)
 				found = out.conflict
@@ -263,10 +263,14 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 	}
 	if out.Guards && out.realIP { // it tells guards who the client is
 		needed = append(needed, out.guardKeys(s.byName[RealIP], nil)...)
+		if out.PerFilter[realIPRecursion] != nil {
+			needed = append(needed, FilterKey(realIPRecursion))
+		}
 		if out.level.Has(level.AddressesWithPorts) { // without the reader, the proxy would count as the client
 			out.require(RealIP)
 		}
 	}
+	out.copyRewrittenKeys()
 	out.requireState(needed)
 	out.guardLegacyCache()
 	return out, problems

@@ -49,7 +49,7 @@ func TestCheck_Problems(t *testing.T) {
 		{"csrf", resource.WhereRoute, `{key: x, name: host}`, []string{"name: invalid: cannot be used"}},
 		{"real-ip", resource.WhereRoute, `{source: arg_realip, trusted_addresses: [x]}`, []string{"source: unsupported: read from a header", "trusted_addresses[0]: invalid: neither"}},
 		{"real-ip", resource.WhereGlobalRule, `{source: http_x_real_ip}`, []string{"trusted_addresses: required: any client"}},
-		{"real-ip", resource.WhereRoute, `{source: http_x_forwarded_for, recursive: true}`, []string{"recursive: unsupported: cannot skip"}},
+		{"real-ip", resource.WhereGlobalRule, `{source: http_x_forwarded_for, recursive: true, trusted_addresses: [10.0.0.1]}`, []string{"recursive: unsupported: only count proxies"}},
 		{"consumer-restriction", resource.WhereGlobalRule, `{type: consumer_group_id, whitelist: [a]}`, []string{"type: unsupported: do not know"}},
 		{"openid-connect", resource.WhereRoute, `{bearer_only: true, discovery: "http://user:word@id.test"}`, []string{"discovery: invalid: not a valid"}},
 		{"openid-connect", resource.WhereRoute, `{bearer_only: true, discovery: "https://id.test", jwks_uri: /keys}`, []string{"jwks_uri: invalid: not a valid"}},

@@ -54,15 +54,19 @@ var otherSyntax = regexp.MustCompile(`\$\{\w*[^\w}][^}]*\}`)
 
 // eachString visits the strings in a value, in a fixed order.
 func eachString(path string, v *structpb.Value, visit func(path, text string)) {
-	if text := v.GetStringValue(); text != "" {
-		visit(path, text)
+	eachStringValue(path, v, func(path string, v *structpb.Value) { visit(path, v.GetStringValue()) })
+}
+
+func eachStringValue(path string, v *structpb.Value, visit func(path string, v *structpb.Value)) {
+	if v.GetStringValue() != "" {
+		visit(path, v)
 	}
 	for i, item := range v.GetListValue().GetValues() {
-		eachString(fmt.Sprintf("%s[%d]", path, i), item, visit)
+		eachStringValue(fmt.Sprintf("%s[%d]", path, i), item, visit)
 	}
 	fields := v.GetStructValue().GetFields()
 	for _, name := range sortedKeys(fields) {
-		eachString(below(path, name), fields[name], visit)
+		eachStringValue(below(path, name), fields[name], visit)
 	}
 }
 
@@ -79,6 +83,8 @@ func (u use) differencesAt(plugin string, where resource.Where) resource.Problem
 	switch {
 	case strings.HasPrefix(u.name, "$"):
 		return difference(u.path, u.name+" is not replaced", "write ${name}, with letters, digits and underscores only")
+	case u.name == "uri" && u.place == catalog.InLocalLimits:
+		return difference(u.path, "Envoy cannot decode the path: it counts %c3 and %C3 apart, and also @ and %40 after the first two such characters", "set policy: group")
 	case plugin == "redirect" && (u.name == "host" || u.name == "uri"): // the URL means the same
 		return nil
 	case (u.name == "route_id" || u.name == "service_id") && where != resource.WhereRoute && where != resource.WhereService && where != resource.WhereMetadata:

@@ -11,6 +11,12 @@
 // were opened before the latest change. A configuration that changes listeners must say why in a
 // line "# drains: REASON"; the requests after it use new connections.
 //
+// Expected values are APISIX's. A step with another value has a mark above it, from which `make generate` writes
+// docs/reference/apisix-differences.md. Marks with the same subject must be equal. The last cell is for a
+// difference of which lint warns, and a test checks that it does:
+//
+//	# differs: SUBJECT | DIFFERENCE | REASON | lint: FIELD
+//
 // A configuration with a line "# convert" is in a format of another gateway, and is applied as `muster
 // convert` writes it. Kubernetes Services become 127.0.0.1.
 //

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"hash"
+	"io"
 	"maps"
 	"os"
 	"slices"
@@ -26,7 +27,7 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-var rewrite = flag.Bool("rewrite", false, "rewrite "+pinnedFile)
+var rewrite = flag.Bool("rewrite", false, "rewrite "+pinnedFile+" and "+differencesPage)
 
 const pinnedFile = "testdata/pinned.txt"
 
@@ -109,13 +110,14 @@ func withFixedValues(t *testing.T, config string) string {
 
 type digests struct{ xds, problems, traces hash.Hash }
 
-// add compiles a configuration at a level, whether or not a server would accept it, and traces the steps.
-func (d digests) add(t *testing.T, l level.Level, config string, steps []Step) {
+// stored returns a group of a level with a configuration, whether or not a server would accept it. The problems are
+// those of validation. lacks gets the fields of each object that the level lacks.
+func stored(t *testing.T, l level.Level, config string, lacks io.Writer) (*state.Group, resource.Problems) {
 	file, problems := resource.DecodeFile("config.yaml", []byte(config))
 	commit := &musterv1.CommitCommand{Group: "g", Secrets: map[string]string{}}
 	for _, r := range file.Resources {
 		problems = append(problems, resource.Validator{Plugins: plugin.Set()}.Resource(r)...)
-		fmt.Fprintln(d.problems, l.Lacks(r))
+		fmt.Fprintln(lacks, l.Lacks(r))
 		commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
 		if url := openid.DocumentURL(r); url != "" {
 			commit.Secrets[url] = openid.Placeholder
@@ -127,6 +129,12 @@ func (d digests) add(t *testing.T, l level.Level, config string, steps []Step) {
 		t.Fatalf("%v in:\n%s", err, config)
 	}
 	group, _ := st.Group("g")
+	return group, problems
+}
+
+// add compiles a configuration at a level, and traces the steps.
+func (d digests) add(t *testing.T, l level.Level, config string, steps []Step) {
+	group, problems := stored(t, l, config, d.problems)
 	compiled, delta, refused := compile.Full(group.View())
 	_, proxyless := compile.FullProxyless(group.View())
 	for _, r := range slices.Concat(delta.Upsert, proxyless.Upsert) {

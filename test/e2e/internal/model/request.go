@@ -64,7 +64,9 @@ func (c *context) variable(name string) string {
 	case kind == "arg":
 		return valueIn(c.query, "&", rest)
 	case kind == "cookie":
-		return valueIn(c.Header["cookie"], "; ", rest)
+		cookies := strings.Split(c.Header["cookie"], "; ")
+		slices.Reverse(cookies) // the last one counts
+		return valueIn(strings.Join(cookies, "; "), "; ", rest)
 	case name == "uri":
 		return c.uri
 	case name == "host":

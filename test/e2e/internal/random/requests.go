@@ -44,7 +44,7 @@ var parts = []part{
 	{"x-client", []string{"", "192.0.2.7", "192.0.2.66", "192.0.2.7:5123", "2001:db8::1", "nobody"}},
 	{"x-forwarded-for", []string{"", "192.0.2.7", "192.0.2.66:5123", "127.0.0.5, 192.0.2.7", "192.0.2.66, 10.1.2.3"}},
 	{"x-env", []string{"", "prod", "test"}},
-	{"cookie", []string{"", "beta=1", "a=b; beta=3", "csrf=" + encoded(`{"random":0.5,"expires":4000000000,"sign":"00"}`)}},
+	{"cookie", []string{"", "beta=1", "a=b; beta=3", "beta=1; beta=3", "beta=3; beta=1", "csrf=" + encoded(`{"random":0.5,"expires":4000000000,"sign":"00"}`)}},
 	{"csrf", []string{"", encoded(`{"random":0.5,"expires":4000000000,"sign":"00"}`)}},
 	{"user-agent", []string{"", "curl/8", "a bot", "not curl/8"}},
 	{"referer", []string{"", "https://a.test/x", "http://www.example.com:8080/", "https://b.test/?a.test", "a.test"}},

@@ -1,4 +1,4 @@
-package compile
+package plugin
 
 import (
 	"fmt"
@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// addressPattern is a regex of the addresses in a range, as data planes write them.
-func addressPattern(p netip.Prefix) string {
+// AddressPattern is a regex of the addresses in a range, as data planes write them.
+func AddressPattern(p netip.Prefix) string {
 	if p.IsSingleIP() {
 		return regexp.QuoteMeta(p.Addr().String())
 	}
@@ -17,7 +17,7 @@ func addressPattern(p netip.Prefix) string {
 		return octets(p)
 	}
 	b := p.Addr().As16()
-	g := groups{fixed: p.Bits()}
+	g := addressGroups{fixed: p.Bits()}
 	for i := range g.value {
 		g.value[i] = uint16(b[2*i])<<8 | uint16(b[2*i+1])
 	}
@@ -45,9 +45,9 @@ func octets(p netip.Prefix) string {
 	return strings.Join(parts, `\.`)
 }
 
-// groups are the eight groups of a range of IPv6 addresses, of which the first bits are
+// addressGroups are the eight groups of a range of IPv6 addresses, of which the first bits are
 // fixed.
-type groups struct {
+type addressGroups struct {
 	value [8]uint16
 	fixed int
 }
@@ -55,7 +55,7 @@ type groups struct {
 const anyGroup = "[0-9a-f]+"
 
 // group is a regex of one group, written without leading zeros.
-func (g groups) group(i int) string {
+func (g addressGroups) group(i int) string {
 	free := min(max(16*(i+1)-g.fixed, 0), 16)
 	digits, rest := free/4, free%4
 	high := g.value[i] >> free
@@ -83,10 +83,10 @@ func (g groups) group(i int) string {
 }
 
 // zero reports whether a group can be 0.
-func (g groups) zero(i int) bool { return g.value[i] == 0 }
+func (g addressGroups) zero(i int) bool { return g.value[i] == 0 }
 
 // from is a regex of the groups from i on, where no zeros have been left out yet.
-func (g groups) from(i int) string {
+func (g addressGroups) from(i int) string {
 	bound := (g.fixed + 15) / 16 // the first group of which nothing is fixed
 	if i >= bound {
 		return "[0-9a-f:]*"
@@ -103,7 +103,7 @@ func (g groups) from(i int) string {
 
 // without is a regex of the groups from i on, of which the first ones are zeros that are
 // left out: `::` at the beginning, and else the second colon of it.
-func (g groups) without(i, bound int) string {
+func (g addressGroups) without(i, bound int) string {
 	colons := ":"
 	if i == 0 {
 		colons = "::"

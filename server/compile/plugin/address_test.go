@@ -1,4 +1,4 @@
-package compile
+package plugin
 
 import (
 	"net/netip"
@@ -24,7 +24,7 @@ func TestAddressRegex_MatchesItsRange(t *testing.T) {
 		}
 		base := addr("range")
 		p := netip.PrefixFrom(base, rapid.IntRange(0, base.BitLen()).Draw(t, "bits")).Masked()
-		re := regexp.MustCompile("^(?:" + addressPattern(p) + ")$")
+		re := regexp.MustCompile("^(?:" + AddressPattern(p) + ")$")
 		near := base.AsSlice()
 		bit := rapid.IntRange(0, base.BitLen()-1).Draw(t, "bit")
 		near[bit/8] ^= 0x80 >> (bit % 8)
@@ -51,7 +51,7 @@ func TestAddressRegex_IsReadable(t *testing.T) {
 		"::/0":           `[0-9a-f:]*`,
 		"::1/128":        `::1`,
 	} {
-		if got := addressPattern(netip.MustParsePrefix(text)); got != want {
+		if got := AddressPattern(netip.MustParsePrefix(text)); got != want {
 			t.Errorf("%s: %s, want %s", text, got, want)
 		}
 	}

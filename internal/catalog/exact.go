@@ -1,0 +1,53 @@
+package catalog
+
+import (
+	"strings"
+
+	"github.com/musterhq/muster/wire"
+)
+
+// The rows of `cookie_NAME` and `http_x_forwarded_for` have the values that groups of the released levels get: the
+// first cookie, and the header with the connection's address. For other groups the compiler writes the name that
+// [Exact] returns, so a data plane needs no level to evaluate a variable.
+
+const exactPrefix = "exact_"
+
+// Exact returns the name under which a cookie or X-Forwarded-For has APISIX's value.
+func Exact(name string) string { return exactPrefix + name }
+
+// IsExact reports whether the variable was looked up by its [Exact] name.
+func (v Variable) IsExact() bool { return v.isExact }
+
+// IsForwardedFor reports whether the variable is `http_x_forwarded_for`, in any spelling.
+func (v Variable) IsForwardedFor() bool { return v.Header() == "x-forwarded-for" }
+
+func (v Variable) exact() Variable {
+	switch {
+	case v.Name == "cookie_":
+		v.format, v.value = `%CEL(re.capture(request.headers['cookie'], r'(?:[^;]*;)* *NAME=([^;]*).*'))%`, lastCookie
+	case v.IsForwardedFor():
+		v = Variable{
+			Name: Exact("http_x_forwarded_for"), Places: everywhere, value: arrivedForwardedFor,
+			format: wire.Extraction("x-forwarded-for", ",", `(\C*),[.-~ ]*`, `\1`),
+		}
+	default:
+		return Variable{}
+	}
+	v.isExact = true
+	return v
+}
+
+func lastCookie(x *Exchange, name string) (last string) {
+	for cookie, value := range Cookies(x.Header["Cookie"]) {
+		if cookie == name {
+			last = value
+		}
+	}
+	return last
+}
+
+// arrivedForwardedFor returns the header without the entry that the data plane has appended.
+func arrivedForwardedFor(x *Exchange, _ string) string {
+	all := headerValue(x.Header, "x-forwarded-for")
+	return all[:max(strings.LastIndexByte(all, ','), 0)]
+}

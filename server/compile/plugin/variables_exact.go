@@ -1,0 +1,76 @@
+package plugin
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/resource"
+)
+
+// Inexact returns the feature with which a variable has APISIX's value, and what the variable is without the
+// feature. The text is empty for variables that are the same at all levels.
+func Inexact(v catalog.Variable) (level.Feature, string) {
+	switch {
+	case v.IsForwardedFor():
+		return level.ArrivedHeaders, "ends in the connection's address; in APISIX it is the header as it arrived"
+	case v.Name == "cookie_":
+		return level.LastCookie, "is the first cookie with that name; in APISIX it is the last"
+	}
+	return 0, ""
+}
+
+// inexactName finds the candidates for Inexact: a whole string, or a reference in one.
+var inexactName = regexp.MustCompile(`^(?:cookie_|(?i:http_x.forwarded.for))[\w.-]*$|\$\{?(?:cookie_|(?i:http_x_forwarded_for))\w*`)
+
+// withExactVariables returns the configuration with the variables that the level has, and warns of the others.
+func (o *Output) withExactVariables(p *Plugin, c Config) Config {
+	return p.withExactVariables(o.level, c, func(path, message string) { o.warn(path, message, "raise the group's level") })
+}
+
+// metadata returns a plugin's checked metadata as it is compiled.
+func (s *Plugins) metadata(plugin string, metadata *structpb.Struct) Config {
+	return s.byName[plugin].withExactVariables(s.level, s.config(plugin, resource.WhereMetadata, metadata), func(string, string) {})
+}
+
+func (p *Plugin) withExactVariables(at level.Level, c Config, warn func(path, message string)) Config {
+	// The strings of these plugins hold variables wherever one is named.
+	anywhere := p.Watches || p.Name == "auth-request"
+	uses := p.uses(c)
+	if !anywhere && !slices.ContainsFunc(uses, func(u use) bool { return inexactName.MatchString(u.name) }) {
+		return c
+	}
+	exact := c
+	exact.Struct, exact.cache = proto.CloneOf(c.Struct), &decoded{}
+	eachStringValue("", structpb.NewStructValue(exact.Struct), func(path string, v *structpb.Value) {
+		used := slices.ContainsFunc(uses, func(u use) bool { return path == u.path || strings.HasPrefix(path, u.path+"[") })
+		if !used && !anywhere {
+			return
+		}
+		v.Kind = &structpb.Value_StringValue{StringValue: inexactName.ReplaceAllStringFunc(v.GetStringValue(), func(found string) string {
+			name := strings.TrimLeft(found, "${")
+			feature, without := Inexact(catalog.VariableNamed(name))
+			switch {
+			case without == "", name == found && !namesVariable(path):
+			case at.Has(feature):
+				return strings.TrimSuffix(found, name) + catalog.Exact(name)
+			default:
+				warn(path, "below "+feature.String()+", "+name+" "+without)
+			}
+			return found
+		})}
+	})
+	return exact
+}
+
+// namesVariable reports whether the string at a path is a variable without a dollar sign: the key of a limit, the
+// left side of a comparison, or an attribute of a span.
+func namesVariable(path string) bool {
+	field, _, _ := strings.Cut(path, "[")
+	return field == "key" || field == "additional_attributes" || (field == "match" || strings.HasSuffix(field, "_expr")) && strings.HasSuffix(path, "[0]")
+}
