@@ -14,7 +14,7 @@ const ConsumerHeader = "X-Consumer-Username"
 // ErrTooLarge is the error of a body that is too long to be held.
 var ErrTooLarge = errors.New("the body is too large")
 
-// Request is a request as steps see it. They may change Header and Query.
+// Request is a request as steps see it. They may change Header, Path and Query.
 type Request struct {
 	Method, Scheme string
 	// Host is as the client sent it, perhaps with a port.

@@ -43,6 +43,8 @@ const (
 	// PlainPathExpression gives the segments of the path until one begins with a dot or needs escapes.
 	PlainPathExpression = `re.capture(request.url_path, r'` + PlainPath + `')`
 	PlainPath           = `((?:/[\w~-][\w.~-]*)*)(?:/.*)?`
+	// AbortedExpression gives a text with the responses of the fault filter.
+	AbortedExpression = `response.code_details == 'fault_filter_abort' ? '1' : ''`
 	// LogoutExpression gives a text after a logout. It is to be put in.
 	LogoutExpression = `%%CEL(response.code_details == 'oauth.sign_out' ? '%s' : '')%%`
 	// LogoutAtProviderExpression gives what stands before it where the provider logs out, too.

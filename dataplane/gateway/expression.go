@@ -67,6 +67,13 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 			}
 			return challenge.GetStringValue()
 		}, nil
+	case wire.AbortedExpression:
+		return func(x *exchange, _ http.Header) string {
+			if x.reason == "fault_filter_abort" {
+				return "1"
+			}
+			return ""
+		}, nil
 	case wire.PlainPathExpression:
 		plain := regexp.MustCompile("^" + wire.PlainPath + "$")
 		return func(x *exchange, _ http.Header) string { return plain.ReplaceAllString(x.path, "$1") }, nil

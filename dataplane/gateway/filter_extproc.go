@@ -95,7 +95,7 @@ func (c *pluginCall) request(x *exchange) *reply {
 	if r.MaxBody > 0 && x.in.ContentLength != 0 {
 		x.in.Body = http.MaxBytesReader(nil, x.in.Body, r.MaxBody)
 	}
-	if r.Query != x.query {
+	if x.path = r.Path; r.Query != x.query {
 		x.query, x.hasQuery = r.Query, r.Query != ""
 	}
 	if r.WantsResponse() {

@@ -165,16 +165,10 @@ func hashOf(policies []hashPolicy, x *exchange) (uint64, bool) {
 	var sum uint64
 	found := false
 	for _, p := range policies {
-		h, ok := p.hash(x)
-		if !ok {
-			continue
+		if h, ok := p.hash(x); ok {
+			sum, found = bits.RotateLeft64(sum, 1)^h, true
 		}
-		if found {
-			sum = bits.RotateLeft64(sum, 1) ^ h
-		} else {
-			sum, found = h, true
-		}
-		if p.terminal {
+		if p.terminal && found {
 			break
 		}
 	}

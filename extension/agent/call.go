@@ -144,7 +144,7 @@ func (c *call) readBody() ([]byte, error) {
 // request runs the steps, tells Envoy the outcome, and reports whether the request goes on.
 func (c *call) request(steps extension.Steps) (passed bool, err error) {
 	r := c.r
-	header, query := r.Header.Clone(), r.Query
+	header, uri := r.Header.Clone(), r.URI()
 	if answer := c.run(steps); answer != nil {
 		return false, c.stream.Send(immediate(answer))
 	}
@@ -155,7 +155,7 @@ func (c *call) request(steps extension.Steps) (passed bool, err error) {
 			changes.Status = extprocv3.CommonResponse_CONTINUE_AND_REPLACE
 		}
 	}
-	if r.Query != query {
+	if r.URI() != uri {
 		r.Header[":path"] = []string{r.URI()}
 	}
 	changes.HeaderMutation = mutation(header, r.Header)

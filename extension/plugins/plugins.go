@@ -22,6 +22,7 @@ func Checks(h *extension.Host) []extension.Plugin {
 		{Name: "hmac-auth", New: decode(hmacAuth{host: h})},
 		{Name: "jwt-auth", New: decode(struct{}{}), Register: registerTokens},
 		{Name: "request-validation", New: decode(validation{})},
+		{Name: settings.RewriteGroups, New: decode(rewriteGroups{})},
 		{Name: "client-control", New: decode(clientControl{})},
 		{Name: "client-cert-auth", New: decode(clientCertAuth{})},
 		{Name: "htpasswd-auth", New: decode(htpasswdAuth{passwords: newPasswords()})},
@@ -37,6 +38,7 @@ func Content() []extension.Plugin {
 		{Name: "response-rewrite", New: decode(responseFilters{})},
 		{Name: "proxy-cache", New: decode(proxyCache{responses: responses{newStore[any](cacheBytes)}})},
 		{Name: "degraphql", New: decode(degraphql{})},
+		{Name: "proxy-rewrite", New: decode(rewriteTarget{})},
 	}
 }
 

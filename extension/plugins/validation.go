@@ -13,6 +13,7 @@ import (
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/internal/catalog"
 )
 
 const formType = "application/x-www-form-urlencoded"
@@ -23,6 +24,7 @@ type validation struct {
 	BodySchema   any    `json:"body_schema"`
 	Status       int    `json:"rejected_code"`
 	Message      string `json:"rejected_msg"`
+	FillDefaults bool   `json:"fill_defaults"`
 
 	ofHeaders, ofBody *jsonschema.Schema
 	spellings         map[string][]string // of the headers that the schema names, by lower case
@@ -64,7 +66,7 @@ func (p *validation) Request(_ context.Context, r *extension.Request) *extension
 		if refusal != nil {
 			return refusal
 		}
-		err = p.checkBody(strings.Join(r.Header["Content-Type"], ","), body)
+		err = p.checkBody(r, body)
 	}
 	if err != nil {
 		return extension.Text(p.Status, cmp.Or(p.Message, settings.FirstFault(err).Error()))
@@ -88,8 +90,8 @@ func (p *validation) checkHeaders(r *extension.Request) error {
 	return p.ofHeaders.Validate(headers)
 }
 
-func (p *validation) checkBody(contentType string, body []byte) error {
-	switch {
+func (p *validation) checkBody(r *extension.Request, body []byte) error {
+	switch contentType := strings.Join(r.Header["Content-Type"], ","); {
 	case len(body) == 0:
 		return errors.New("the request has no body")
 	case strings.Contains(contentType, ","):
@@ -105,7 +107,12 @@ func (p *validation) checkBody(contentType string, body []byte) error {
 	if err != nil {
 		return err
 	}
-	return p.ofBody.Validate(value)
+	filled := p.FillDefaults && settings.FillDefaults(value, p.ofBody)
+	if err := p.ofBody.Validate(value); err != nil || !filled {
+		return err
+	}
+	r.SetBody([]byte(textOf(value)))
+	return nil
 }
 
 // checkForm refuses what an upstream could read as JSON: some go by the end of the type or ignore it,
@@ -117,7 +124,28 @@ func (p *validation) checkForm(contentType string, body []byte) error {
 	case json.Valid(body), bytes.HasPrefix(bytes.TrimLeft(body, "\ufeff \t\r\n"), []byte("{")):
 		return errors.New("the form looks like JSON")
 	}
-	return p.ofBody.Validate(argumentsOf(string(body)))
+	return p.ofBody.Validate(formOf(string(body)))
+}
+
+// formOf reads a form as APISIX does, where a name without = has the value true.
+func formOf(body string) map[string]any {
+	lists := map[string][]any{}
+	for field := range strings.SplitSeq(body, "&") {
+		for name, text := range catalog.Arguments(field) {
+			var value any = text
+			if !strings.Contains(field, "=") {
+				value = true
+			}
+			lists[name] = append(lists[name], value)
+		}
+	}
+	form := make(map[string]any, len(lists))
+	for name, list := range lists {
+		if form[name] = list; len(list) == 1 {
+			form[name] = list[0]
+		}
+	}
+	return form
 }
 
 // Bounds on what makes validating expensive. Numbers are compared exactly, so 1e999999 has a million digits.

@@ -103,7 +103,7 @@ var plugins = []Plugin{
 	{"proxy-cache", Access, 1085, Responds | Optional, Always, ""},
 	{"proxy-control", Rewrite, 21990, 0, Never, ""},
 	{"proxy-mirror", Rewrite, 1010, Reroutes, Never, ""},
-	{"proxy-rewrite", Rewrite, 1008, Reroutes, Never, ""},
+	{"proxy-rewrite", Rewrite, 1008, Reroutes, "For a query, variables in `uri`, and `$1` in headers", ""},
 	{"public-api", Access, 501, Responds, "", "remove it: muster's plugins have no endpoints to expose"},
 	{"real-ip", Rewrite, 23000, MayGuard, Never, ""},
 	{"redirect", Rewrite, 900, Responds, Never, ""},

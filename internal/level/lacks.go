@@ -32,6 +32,11 @@ func (l Level) Lacks(r *musterv1.Resource) string {
 	if path := w.message(r.ProtoReflect()); path != "" {
 		return path[1:]
 	}
+	if !l.Has(ComputedRewrites) {
+		if path := lackedRewrite(r); path != "" {
+			return w.kind + path
+		}
+	}
 	if l >= Fourth {
 		return ""
 	}

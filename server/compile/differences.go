@@ -50,6 +50,14 @@ func upstreamDifferences(at level.Level, u *musterv1.Upstream, owner resource.Ke
 	if hashes(u, "host") {
 		warn("key", "Envoy hashes the host with the client's capitals; APISIX lowers them", "")
 	}
+	if key := cmp.Or(u.GetKey(), "consumer"); mayLackKey(u, o.Tuning) && !at.Has(level.HashFallback) {
+		warn("hash_on", "requests without "+key+" go to any node; APISIX hashes their client's address, as muster does from "+level.HashFallback.String(), "raise the group's level")
+	} else if hashes(u, "query_string") && u.GetHashOn() != "vars_combinations" {
+		warn("key", "all requests without a query go to one node; APISIX hashes their client's address", "hash a parameter, such as arg_user")
+	}
+	if o.Rewrite.Host != "" && choosesHost(u) && !at.Has(level.UpstreamHostFirst) {
+		warn("pass_host", "the host of proxy-rewrite takes precedence; in APISIX and from "+level.UpstreamHostFirst.String()+" pass_host does", "remove one of them")
+	}
 	if sch, _ := schemeOf(u); sch.http2 && o.PerFilter[plugin.BodyLimit] != nil {
 		warn("scheme", "client-control holds a gRPC call until the client has sent all its messages, so bidirectional streams stall",
 			"use a route without the plugin for streams")
@@ -206,9 +214,11 @@ func (c *routeCompiler) checkCombinations(configs []plugin.Configured, o *plugin
 			parts = append(parts, plugin.Part{Name: readsPrefix + variable})
 			for _, entry := range partsAt(c.index.Root(), "\x00"+setsPart(musterv1.Kind_KIND_GLOBAL_RULE, variable)+"\x00") {
 				id, name, _ := strings.Cut(string(entry.config), " ")
-				text := fmt.Sprintf(message, name, p.Name)
-				warn(text, hint)
-				c.warn(resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}, "plugins."+name, text, hint)
+				rule, text := resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}, fmt.Sprintf(message, name, p.Name)
+				if name != "cors" || !c.allowsAllOrigins(rule) {
+					warn(text, hint)
+					c.warn(rule, "plugins."+name, text, hint)
+				}
 			}
 		}
 		if (p.Name == "redirect" || p.Name == "mocking") && o.Preflight == "" {
@@ -224,11 +234,31 @@ func (c *routeCompiler) checkCombinations(configs []plugin.Configured, o *plugin
 			warn("the upstream hashes the connection's address; in APISIX it hashes the one from this plugin", "list the proxies in the group's settings under trusted_proxies instead")
 		case p.Name == "traffic-split" && c.route.GetTimeout().GetConnect() > 0 && slices.ContainsFunc(o.Splits, leavesRoute):
 			warn("the route's timeout.connect does not apply to the upstreams of this plugin", "set timeout.connect on each of them")
+		case p.Name == "proxy-mirror" && o.Rewrite.ChangesPath() && !strings.HasPrefix(p.Config.GetFields()["host"].GetStringValue(), "grpc"):
+			warn("the mirror gets the path that proxy-rewrite has made; in APISIX it gets the client's", "have the mirror accept the upstream's paths")
+		case p.Name == "api-breaker" && c.hasManyPaths():
+			warn("counts failures for the whole route, so one failing path closes the others; APISIX counts them for each URI", "give each URI its own route")
 		case p.Name == "limit-conn" && o.Tuning.MaxRequests > 0 && !strings.Contains(p.Config.GetFields()["key"].GetStringValue(), "route_") && c.shared(p.Origin):
 			warn("each route counts separately; in APISIX the routes that get the plugin from here share one counter", "set policy: group")
 		}
 	}
 	return parts
+}
+
+// allowsAllOrigins reports whether the cors of a global rule gives every response the same headers, also those of other plugins.
+func (c *routeCompiler) allowsAllOrigins(rule resource.Key) bool {
+	e, found := c.view.Get(rule)
+	if !found || !c.view.Level().Has(level.LiteralCORS) {
+		return false
+	}
+	fields := e.Served().GetGlobalRule().GetPlugins()["cors"].GetFields()
+	return fields["allow_origins_by_regex"] == nil && (fields["allow_origins"] == nil || fields["allow_origins"].GetStringValue() == "*")
+}
+
+// hasManyPaths reports whether the route matches more than one path.
+func (c *routeCompiler) hasManyPaths() bool {
+	uris := c.route.GetUris()
+	return len(uris) != 1 || !parsePattern("", uris[0]).exact
 }
 
 func leavesRoute(s plugin.Split) bool {

@@ -2,6 +2,7 @@ package compile
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -10,12 +11,28 @@ import (
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-// hashPolicy says what chash hashes. A request that has nothing to hash goes to
-// any node.
+// mayLackKey reports whether chash can find nothing to hash in a request. A cookie that data planes set is never missing.
+func mayLackKey(u *musterv1.Upstream, tuning plugin.Tuning) bool {
+	always := []string{"remote_addr", "uri", "request_uri", "host", "http_host", "scheme", "method", "request_method", "args", "query_string"}
+	return u.GetType() == "chash" && tuning.Cookie == nil && !slices.ContainsFunc(always, func(variable string) bool { return hashes(u, variable) })
+}
+
+// withFallback has a request without the key hashed by its address. A terminal policy ends the list if
+// it or an earlier one has found a value.
+func (u *upstream) withFallback(policies []*routev3.RouteAction_HashPolicy) []*routev3.RouteAction_HashPolicy {
+	if len(policies) == 0 || !mayLackKey(u.Upstream, u.tuning) || !u.level.Has(level.HashFallback) {
+		return policies
+	}
+	policies[len(policies)-1].Terminal = true
+	return append(policies, u.hashVariable("remote_addr")...)
+}
+
+// hashPolicy returns the policies for the key of chash.
 func (u *upstream) hashPolicy() []*routev3.RouteAction_HashPolicy {
 	key := u.GetKey()
 	if key == "" && u.GetHashOn() != "consumer" && u.GetHashOn() != "" && u.GetHashOn() != "vars" {

@@ -59,6 +59,7 @@ For a security fix, have apply warn of older gateways (server/admin/fixes.go).`)
 func TestPinned_Expressions(t *testing.T) {
 	texts := map[string][]byte{}
 	for name, text := range map[string]string{
+		"AbortedExpression":          wire.AbortedExpression,
 		"AddressExpression":          wire.AddressExpression,
 		"AnsweredExpression":         wire.AnsweredExpression,
 		"AnyCaseBasicExpression":     wire.AnyCaseBasicExpression,
@@ -90,6 +91,7 @@ func TestPinned_Expressions(t *testing.T) {
 		texts[name] = []byte(text)
 	}
 	checkPinned(t, texts, map[string]string{
+		"AbortedExpression":          "22e3e9ecd3dd9515",
 		"AddressExpression":          "0c1f27778a0da8dc",
 		"AnsweredExpression":         "6c446c59f1d7869f",
 		"AnyCaseBasicExpression":     "428f83c83e1ecdb4",

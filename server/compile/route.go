@@ -60,6 +60,8 @@ type routeCompiler struct {
 	clusters []string
 	// unclear are the requests that its conditions, and those of its plugins, cannot judge.
 	unclear map[string]*conditions
+	// responds is set once a variant has a plugin that responds. The first variant has all plugins.
+	responds bool
 
 	// index holds what global rules and consumers say about routes: see established.go.
 	index *iradix.Txn[part]
@@ -168,6 +170,7 @@ func pluginsOf(v state.View, service *musterv1.Service, route *musterv1.Route) [
 // upstream of its service, or of a shared one, has a copy of the cluster, for in Envoy that
 // timeout belongs to the cluster. So has one with plugins that count what happens there.
 func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, string, []Resource) {
+	c.responds = c.responds || output.Aborts || output.NewStatus || len(output.Answers) > 0
 	if output.Answered() {
 		return &musterv1.Upstream{}, "", nil
 	}
@@ -183,12 +186,9 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 			output.Answers = append(output.Answers, plugin.Answer{Status: 503})
 			return &musterv1.Upstream{}, "", nil
 		}
-		if up == nil && output.Preflight != "" && slices.Equal(c.route.GetMethods(), []string{"OPTIONS"}) {
-			return &musterv1.Upstream{}, missingCluster, nil
-		}
 		if up == nil {
-			c.problem("", resource.CodeRequired, "neither the route nor its service has an upstream", "give one of them an upstream with nodes")
-			return &musterv1.Upstream{}, "", nil
+			c.checkWithoutUpstream(output)
+			return &musterv1.Upstream{}, missingCluster, nil
 		}
 		if owner.ID == "" {
 			owner, cluster = resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: c.service.GetId()}, serviceCluster(c.service.GetId())
@@ -214,6 +214,18 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 	return up, routeCluster(c.route.GetId()), resources
 }
 
+// checkWithoutUpstream refuses a route without an upstream, unless a plugin responds. The other requests get 503.
+func (c *routeCompiler) checkWithoutUpstream(output *plugin.Output) {
+	hint := "give one of them an upstream with nodes"
+	switch {
+	case output.Preflight != "" && slices.Equal(c.route.GetMethods(), []string{"OPTIONS"}), c.responds && c.view.Level().Has(level.OptionalUpstreams):
+		return
+	case c.responds:
+		hint += ", or raise the group to " + level.OptionalUpstreams.String()
+	}
+	c.problem("", resource.CodeRequired, "neither the route nor its service has an upstream", hint)
+}
+
 func (c *routeCompiler) enablesWebSockets() bool {
 	return c.route.GetEnableWebsocket() || c.route.EnableWebsocket == nil && c.service.GetEnableWebsocket()
 }
@@ -232,7 +244,7 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 	}
 	limitIdle(action, up, c.idleTimeout(up))
 	switch {
-	case o.Rewrite.Host != "":
+	case o.Rewrite.Host != "" && !(choosesHost(up) && c.view.Level().Has(level.UpstreamHostFirst)):
 		action.HostRewriteSpecifier = &routev3.RouteAction_HostRewriteLiteral{HostRewriteLiteral: o.Rewrite.Host}
 	case up.GetPassHost() == "rewrite":
 		action.HostRewriteSpecifier = &routev3.RouteAction_HostRewriteLiteral{HostRewriteLiteral: up.GetUpstreamHost()}
@@ -260,6 +272,11 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 		RequestHeadersToRemove: append(removedByRoute(c.view.Level()), o.PrivateHeaders...),
 		ResponseHeadersToAdd:   o.ResponseHeaders,
 	}
+}
+
+// choosesHost reports whether an upstream replaces the request's Host.
+func choosesHost(u *musterv1.Upstream) bool {
+	return u.GetPassHost() == "rewrite" || u.GetPassHost() == "node"
 }
 
 // answers are the routes that answer a route's requests in place of its upstream.
@@ -532,7 +549,7 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 	}
 	action := route.GetRoute()
 	defer func() {
-		if action.GetPrefixRewrite() != "" || action.GetRegexRewrite() != nil {
+		if action.GetPrefixRewrite() != "" || action.GetRegexRewrite() != nil || rewrite.Computed {
 			if route.TypedPerFilterConfig == nil {
 				route.TypedPerFilterConfig = map[string]*anypb.Any{}
 			}
@@ -550,11 +567,12 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 		}
 	}
 	switch {
+	case rewrite.Computed && (rewrite.Path != "" || strip == ""):
 	case rewrite.Path != "" && p.exact:
 		action.PrefixRewrite = rewrite.Path
 	case rewrite.Path != "":
 		regexRewrite("^(?s:.*)$", strings.ReplaceAll(rewrite.Path, `\`, `\\`))
-	case len(rewrite.Regexes) > 0 && strip != "":
+	case rewrite.Computed, len(rewrite.Regexes) > 0 && strip != "":
 		return "a stripped path prefix cannot be combined with proxy-rewrite's regex_uri"
 	case len(rewrite.Regexes) > 0 && p.exact:
 		action.PrefixRewrite = rewrite.Regexes[0].Rewritten(p.literal)

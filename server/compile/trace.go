@@ -222,6 +222,10 @@ func (t *requestTrace) routed() error {
 		if t.rewritesWithSecret(service, route) {
 			r.UpstreamPath = masked
 		}
+		if a := r.Route.GetRoute(); r.Route.GetTypedPerFilterConfig()[wire.PathFilter] != nil && a.GetPrefixRewrite() == "" && a.GetRegexRewrite() == nil {
+			r.UpstreamPath = ""
+			t.note("The path for the upstream is not traced: proxy-rewrite computes it for each request, and responds with 400 if it has a segment . or .. in it.")
+		}
 		if err := t.addUpstreams(r); err != nil {
 			return err
 		}

@@ -101,7 +101,10 @@ func (c *routeCompiler) redirectEarly(output *plugin.Output, configs []plugin.Co
 	if len(output.Answers) == 0 || !c.view.Level().Has(level.APISIXOrder) {
 		return
 	}
-	earlier := slices.DeleteFunc(slices.Clone(configs), func(p plugin.Configured) bool { return catalog.PluginNamed(p.Name).Phase == catalog.Access })
+	earlier := slices.DeleteFunc(slices.Clone(configs), func(p plugin.Configured) bool {
+		// A computed path replaces the request's, from which the Location is made.
+		return catalog.PluginNamed(p.Name).Phase == catalog.Access || p.Name == proxyRewrite && output.Rewrite.Computed
+	})
 	early := output
 	if len(earlier) < len(configs) {
 		early, _ = c.plugins.CompileRoute(c.service, c.route, earlier) // all of them were compiled for output

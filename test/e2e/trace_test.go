@@ -53,7 +53,7 @@ func contradiction(e behaviour.Exchange, trace *musterv1.TraceRequestResponse) e
 		})
 	}
 	notes := strings.Join(trace.GetNotes(), " ")
-	explained := runs(catalog.Guard|catalog.Responds, "response-rewrite") ||
+	explained := runs(catalog.Guard|catalog.Responds, "response-rewrite") || e.Status == http.StatusBadRequest && strings.Contains(notes, "proxy-rewrite computes it") ||
 		e.Status == 0 && regexp.MustCompile("requires a client certificate|PROXY protocol|No listener has port").MatchString(notes) ||
 		e.Status == http.StatusMisdirectedRequest && strings.Contains(notes, "421")
 	switch forwarded := trace.GetOutcome() == musterv1.TraceOutcome_TRACE_OUTCOME_FORWARDED; {
@@ -65,7 +65,7 @@ func contradiction(e behaviour.Exchange, trace *musterv1.TraceRequestResponse) e
 		return errors.New("a backend responded")
 	case e.Status == http.StatusSwitchingProtocols:
 	case e.BackendPort != "":
-		anyPath := e.BackendPath == ""
+		anyPath := e.BackendPath == "" || strings.Contains(notes, "proxy-rewrite computes it")
 		if !slices.ContainsFunc(trace.GetUpstreams(), func(up *musterv1.TracedUpstream) bool {
 			return (anyPath || up.GetPath() == e.BackendPath) &&
 				slices.ContainsFunc(up.GetNodes(), func(n *musterv1.TracedNode) bool { return strings.HasSuffix(n.GetAddress(), ":"+e.BackendPort) })

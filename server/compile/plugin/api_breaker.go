@@ -23,7 +23,7 @@ services:
     plugins:
       api-breaker: {break_response_code: 503, unhealthy: {http_statuses: [500, 503], failures: 3}}
     routes:
-      - {name: orders, uris: [/orders/*]}`,
+      - {name: orders, uris: [/orders]}`,
 		Position: accessAt(210),
 		Schemas: onRequests(`{
 			"type": "object",

@@ -39,10 +39,12 @@ func cors() Plugin {
 		Text: `Enables cross-origin resource sharing (CORS): lets pages from other origins read responses, and responds to
 preflight requests.
 
-Where API7 sends "*", responses echo the origin, methods or headers that the browser requested, and carry
-"Vary: Origin". The gateway responds only to OPTIONS requests that are preflights, with Origin and
-Access-Control-Request-Method; API7 responds to every OPTIONS request. Responses to requests without Origin
-have no CORS headers. In a global rule, the plugin does not apply to the responses of redirect and mocking.`,
+With allow_origins *, every response has the same CORS headers. Otherwise only responses to an allowed origin have
+them, and all carry "Vary: Origin". For ** a preflight gets the methods or headers that it asked for.
+
+The gateway responds only to OPTIONS requests that are preflights, with Origin and Access-Control-Request-Method;
+APISIX responds to every OPTIONS request. In a global rule that lists origins, the plugin does not apply to the
+responses of redirect and mocking.`,
 		Example: `
 services:
   - name: shop
@@ -69,7 +71,7 @@ services:
 				"expose_headers": {"type": "string", "description": "Response headers that a page may read, separated by commas."},
 				"max_age": {"type": "integer", "default": 5, "minimum": -1, "maximum": 31536000, "description": "How long a browser may cache a preflight response, in seconds; -1 disables caching."},
 				"allow_credential": {"type": "boolean", "default": false, "description": "Whether pages may send cookies."},
-				"literal_wildcard": {"type": "boolean", "default": false, "description": "Whether responses have Access-Control-Allow-Origin: * instead of the request's origin, as in nginx. Needs allow_origins *. Browsers then let no page read with cookies, even with allow_credential."},
+				"literal_wildcard": {"type": "boolean", "default": false, "description": "Allows allow_origins * together with allow_credential, as nginx does. Browsers still let no page read with cookies."},
 				"allow_credentials": {"x-ignored": "the field is allow_credential"},
 				"allow_origins_by_metadata": {"x-unsupported": "origins in plugin metadata are not supported"},
 				"timing_allow_origins": {"x-unsupported": "Envoy's cors filter does not set Timing-Allow-Origin"},
@@ -199,39 +201,84 @@ func compileCors(out *Output, config Config) {
 		}
 	}
 	out.enable("cors", policy)
-	headers, origin := preflightHeaders(policy), "%REQ(origin)%"
+	out.Preflight = "cors"
+	literal := out.level.Has(level.LiteralCORS)
+	if literal && (c.allowsAll() || c.AllowMethods == "*" || c.AllowHeaders == "*") {
+		out.PreflightHeaders = corsHeaders // the cors filter would repeat what was asked for
+	}
+	if literal && c.allowsAll() {
+		out.enable(corsHeaders, c.headersForAll())
+		return
+	}
+	if c.allowsAll() && !c.LiteralWildcard {
+		out.warn("allow_origins", "responses name the request's origin; in APISIX and from "+level.LiteralCORS.String()+" they have *, with which browsers send no cookies",
+			"list the origins, or set literal_wildcard: true")
+	}
+	headers, origin := c.preflightHeaders(literal), "%REQ(origin)%"
 	if c.LiteralWildcard {
 		out.PreflightHeaders, origin = corsHeaders, "*"
 		headers.Mutations.ResponseMutations = append(headers.Mutations.ResponseMutations,
 			addition("access-control-allow-origin", origin, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
 	}
 	out.enable(corsHeaders, headers)
-	out.Preflight, out.Origins = "cors", originsOf(policy, origin)
+	out.Origins = originsOf(policy, origin)
 	// Every response names the site that asked: caches must keep them apart.
 	out.ResponseHeaders = append(out.ResponseHeaders, &corev3.HeaderValueOption{
 		Header: &corev3.HeaderValue{Key: "vary", Value: "Origin"}, AppendAction: corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD,
 	})
 }
 
+func (c *corsConfig) allowsAll() bool { return c.AllowOrigins == "*" && c.AllowOriginsByRegex == nil }
+
+// lists returns the headers that tell a browser what it may send.
+func (c *corsConfig) lists() []corsList {
+	all := []corsList{
+		{"access-control-allow-methods", oneLine(c.AllowMethods), c.AllowMethods == "**"},
+		{"access-control-allow-headers", oneLine(c.AllowHeaders), c.AllowHeaders == "**"},
+		{"access-control-max-age", strconv.Itoa(c.MaxAge), false},
+	}
+	return slices.DeleteFunc(all, func(l corsList) bool { return l.value == "" || resource.HeaderFault(l.value) != "" })
+}
+
+// corsList is a CORS header. If it is echoed, the cors filter gives a preflight what that asked for.
+type corsList struct {
+	header, value string
+	echoed        bool
+}
+
+// set returns the mutation that gives the header the value of a format.
+func (l corsList) set(format string, overwrite bool) *mutationrulesv3.HeaderMutation {
+	if overwrite && !l.echoed {
+		return addition(l.header, format, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
+	}
+	return addition(l.header, format, corev3.HeaderValueOption_ADD_IF_ABSENT)
+}
+
+// headersForAll gives every response the headers of a policy that allows all origins.
+func (c *corsConfig) headersForAll() *headermutationv3.HeaderMutationPerRoute {
+	all := append(c.lists(), corsList{header: "access-control-allow-origin", value: "*"})
+	if exposed := oneLine(c.ExposeHeaders); exposed != "" && resource.HeaderFault(exposed) == "" {
+		all = append(all, corsList{header: "access-control-expose-headers", value: exposed})
+	}
+	if c.AllowCredential {
+		all = append(all, corsList{header: "access-control-allow-credentials", value: "true"})
+	}
+	m := &headermutationv3.Mutations{}
+	for _, l := range all {
+		m.ResponseMutations = append(m.ResponseMutations, l.set(strings.ReplaceAll(l.value, "%", "%%"), true))
+	}
+	return &headermutationv3.HeaderMutationPerRoute{Mutations: m}
+}
+
 // preflightHeaders adds the headers of preflights to every response that allows an origin, as APISIX
 // does. Mutations have no conditions, so a private header exists only if the origin is allowed.
-func preflightHeaders(policy *corsv3.CorsPolicy) *headermutationv3.HeaderMutationPerRoute {
+func (c *corsConfig) preflightHeaders(overwrite bool) *headermutationv3.HeaderMutationPerRoute {
 	const value = wire.PrivateHeaderPrefix + "cors"
-	m := &headermutationv3.Mutations{}
-	add := func(name, format string, action corev3.HeaderValueOption_HeaderAppendAction) {
-		m.ResponseMutations = append(m.ResponseMutations, &mutationrulesv3.HeaderMutation{
-			Action: &mutationrulesv3.HeaderMutation_Append{Append: corsHeader(name, format, action)},
-		})
+	changes := []*mutationrulesv3.HeaderMutation{addition(value, "%RESP(access-control-allow-origin)%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)}
+	for _, l := range c.lists() {
+		changes = append(changes, addition(value, strings.ReplaceAll(l.value, "%", "%%"), corev3.HeaderValueOption_OVERWRITE_IF_EXISTS), l.set("%RESP("+value+")%", overwrite))
 	}
-	add(value, "%RESP(access-control-allow-origin)%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
-	for _, h := range [][2]string{{"allow-methods", policy.GetAllowMethods()}, {"allow-headers", policy.GetAllowHeaders()}, {"max-age", policy.GetMaxAge()}} {
-		if h[1] != "" && resource.HeaderFault(h[1]) == "" {
-			add(value, strings.ReplaceAll(h[1], "%", "%%"), corev3.HeaderValueOption_OVERWRITE_IF_EXISTS)
-			add("access-control-"+h[0], "%RESP("+value+")%", corev3.HeaderValueOption_ADD_IF_ABSENT)
-		}
-	}
-	m.ResponseMutations = append(m.ResponseMutations, &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Remove{Remove: value}})
-	return &headermutationv3.HeaderMutationPerRoute{Mutations: m}
+	return &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: append(changes, removal(value))}}
 }
 
 // originsOf translates a policy for routes that answer themselves, nil if it allows no origin. origin is

@@ -1,15 +1,22 @@
 package plugin
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 	"time"
 
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	faultcommonv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/common/fault/v3"
 	faultv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/fault/v3"
+	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
 )
 
 func faultInjection() Plugin {
@@ -23,7 +30,8 @@ func faultInjection() Plugin {
 
 A request is first delayed, then aborted. CORS preflight requests are exempt. The plugin runs before
 authentication and restrictions, so it also affects callers without credentials. With _meta.filter, both the
-filter and one of vars must match.`,
+filter and one of vars must match. A route with abort needs no upstream; without one, the requests that are not
+aborted get 503.`,
 		Example: `
 services:
   - name: shop
@@ -39,13 +47,16 @@ services:
 		ChangesStatus: true,
 		Inspects:      beforeRewrites,
 		Phase:         Early,
+		variables: func(c Config) []use {
+			return slices.DeleteFunc(variablesIn(catalog.InRequestHeaders, "abort")(c), func(u use) bool { return !strings.HasPrefix(u.path, "abort.headers") })
+		},
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
 				"abort": {"type": "object", "required": ["http_status"], "description": "Aborts requests with a fixed response.", "properties": {
 					"http_status": {"type": "integer", "minimum": 200, "maximum": 599, "description": "The status code."},
 					"body": {"type": "string", "description": "The response body, sent literally."},
-					"headers": {"x-unsupported": "Envoy would add them to the upstream's responses too"},
+					"headers": {"type": "object", "additionalProperties": {}, "description": "Response headers by name. Values may contain the variables of proxy-rewrite."},
 					"percentage": `+percentage+`,
 					"vars": `+vars+`
 				}},
@@ -70,7 +81,36 @@ func checkFault(config Config) resource.Problems {
 	if body := config.GetFields()["abort"].GetStructValue().GetFields()["body"].GetStringValue(); strings.Contains(body, "$") {
 		return problemAt("abort.body", resource.CodeUnsupported, "a $ begins a variable in API7, but muster sends the body literally", "remove it")
 	}
-	return nil
+	_, problems := abortHeaders(config)
+	return problems
+}
+
+// abortHeaders returns the formats of abort.headers, by their names in lower case.
+func abortHeaders(config Config) (formats map[string]string, problems resource.Problems) {
+	given := config.GetFields()["abort"].GetStructValue().GetFields()["headers"].GetStructValue().GetFields()
+	formats = map[string]string{}
+	for _, name := range sortedKeys(given) {
+		value, why := headerValue(given[name], catalog.InRequestHeaders)
+		if why = cmp.Or(badHeader(name), why, resource.HeaderFault(value)); why != "" {
+			problems = append(problems, problemAt(below("abort.headers", name), resource.CodeUnsupported, why, variablesHint(catalog.InRequestHeaders))...)
+		}
+		formats[strings.ToLower(name)] = value
+	}
+	return formats, problems
+}
+
+// setOnAborts sets headers on the responses of the fault filter only. Mutations have no conditions, so each
+// value passes through a private header that other responses lack.
+func (o *Output) setOnAborts(formats map[string]string) {
+	const value, set = wire.PrivateHeaderPrefix + "abort", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
+	changes := []*mutationrulesv3.HeaderMutation{removal(value), addition(value, "%CEL("+wire.AbortedExpression+")%", set)}
+	for _, name := range sortedKeys(formats) {
+		one := addition(value, o.answerValue(formats[name]), corev3.HeaderValueOption_OVERWRITE_IF_EXISTS)
+		one.GetAppend().KeepEmptyValue = true
+		changes = append(changes, one, addition(o.responseName("abort.headers", name), "%RESP("+value+")%", set))
+	}
+	// Responses pass that filter before response-rewrite.
+	o.enable(requestIDFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: append(changes, removal(value))}})
 }
 
 func compileFault(out *Output, config Config) {
@@ -99,6 +139,10 @@ func compileFault(out *Output, config Config) {
 	if c.Abort != nil {
 		fault.Abort = &faultv3.FaultAbort{ErrorType: &faultv3.FaultAbort_HttpStatus{HttpStatus: c.Abort.Status}, Percentage: share(c.Abort.sample)}
 		out.say("fault_filter_abort", c.Abort.Body)
+		out.Aborts = true
+		if formats, _ := abortHeaders(config); len(formats) > 0 {
+			out.setOnAborts(formats)
+		}
 	}
 	if c.Delay != nil {
 		fault.Delay = fixedDelay(c.Delay.Seconds, share(c.Delay.sample))

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -31,13 +32,43 @@ func (o *Output) requestMutations(headers *structpb.Struct) []*mutationrulesv3.H
 // responseMutations compiles a checked field `headers` for responses.
 func (o *Output) responseMutations(headers *structpb.Struct) []*mutationrulesv3.HeaderMutation {
 	changes, _ := mutations(headers, catalog.InResponseHeaders)
-	for _, m := range changes {
+	conditional, _ := conditionalMutations(headers, catalog.InResponseHeaders) // APISIX lacks them, so their names stay
+	for i, m := range changes {
 		if h := m.GetAppend().GetHeader(); h != nil {
-			h.Value = o.answerValue(h.Value)
+			if h.Value = o.answerValue(h.Value); i >= len(conditional) {
+				h.Key = o.responseName("headers", h.Key)
+			}
+		} else if name := o.responseName("headers", m.GetRemove()); name != m.GetRemove() {
+			changes[i] = removal(name)
 		}
 	}
 	return changes
 }
+
+// responseName returns the response header that a name in a field stands for. OpenResty reads _ as -.
+func (o *Output) responseName(field, name string) string {
+	dashed := strings.ReplaceAll(name, "_", "-")
+	if dashed != name && !o.level.Has(level.DashedResponseHeaders) {
+		o.warn(field, "the response header "+name+" is "+dashed+" in APISIX and from "+level.DashedResponseHeaders.String(), "write it with dashes")
+		return name
+	}
+	return dashed
+}
+
+// isKeptOnce reports whether nginx keeps one value of a header, so that adding to the header replaces it.
+func isKeptOnce(name string, place catalog.Places) bool {
+	if place == catalog.InResponseHeaders {
+		return slices.Contains(onceInResponses, catalog.Dashed(name))
+	}
+	return slices.Contains(onceInRequests, strings.ToLower(name))
+}
+
+var (
+	onceInRequests = strings.Fields(`accept-encoding authorization connection content-length content-type expect if-match if-modified-since
+		if-none-match if-range if-unmodified-since keep-alive range referer transfer-encoding upgrade user-agent via`)
+	onceInResponses = strings.Fields(`accept-ranges content-encoding content-length content-range content-type date etag expires last-modified
+		location refresh server`)
+)
 
 // changedHeaders lists the headers that mutations set or remove, and those that they add to.
 func changedHeaders(changes []*mutationrulesv3.HeaderMutation) (replaced, added []string) {
@@ -116,7 +147,7 @@ func mutations(headers *structpb.Struct, place catalog.Places) ([]*mutationrules
 		switch why = cmp.Or(why, badHeader(name)); {
 		case why != "":
 			problems = append(problems, problemAt(path, resource.CodeUnsupported, why, variablesHint(place))...)
-		case set:
+		case set, isKeptOnce(name, place):
 			hasText := v.GetStringValue() != "" && catalog.Expand(v.GetStringValue(), func(string) string { return "" }) != ""
 			out = append(out, replacement(strings.ToLower(name), value, hasText || value != "" && v.GetStringValue() == "", place)...)
 		default:
@@ -214,6 +245,22 @@ func mixedHeaders(config Config) resource.Problems {
 		return difference(below("headers", names[0]), "is set, although APISIX ignores names beside add, set and remove", "move it into set, or remove it")
 	}
 	return nil
+}
+
+// clientHeaders warns of changes to the headers that APISIX writes after all plugins, unless they end with the same address.
+func clientHeaders(config Config) (problems resource.Problems) {
+	changes, _ := mutations(config.GetFields()["headers"].GetStructValue(), catalog.InRequestHeaders)
+	last := map[string]string{}
+	for _, m := range changes {
+		last[changedHeader(m)] = m.GetAppend().GetHeader().GetValue()
+	}
+	if value, changed := last[realIPHeader]; changed && value != clientAddress {
+		problems = difference("headers", "changes the X-Real-IP that the upstream gets; in APISIX that is always the client's address", "to take the address from a header, use real-ip")
+	}
+	if value, changed := last["x-forwarded-for"]; changed && value != clientAddress {
+		problems = append(problems, difference("headers", "changes all of X-Forwarded-For; APISIX appends the client's address afterwards", "")...)
+	}
+	return problems
 }
 
 // checkHeaderLengths refuses headers that are too long for Envoy.

@@ -64,6 +64,14 @@ func (s *Plugins) newerVariables(plugin string, c Config) (problems resource.Pro
 	if plugin == "response-rewrite" && c.GetFields()["vars"] != nil && !s.level.Has(level.MoreConditions) {
 		refuse("vars", "needs "+level.MoreConditions.String())
 	}
+	if plugin == "proxy-rewrite" && !s.level.Has(level.ComputedRewrites) {
+		if field := computedField(c); field != "" {
+			refuse(field, "a query, or a variable other than $uri, needs "+level.ComputedRewrites.String()+" here")
+		}
+		if _, groups := withGroupHeaders(c); groups != nil {
+			refuse("headers", "a group of regex_uri needs "+level.ComputedRewrites.String()+" here")
+		}
+	}
 	if s.level.Has(level.MoreVariables) {
 		return problems
 	}

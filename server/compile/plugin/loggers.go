@@ -63,10 +63,11 @@ func storeLogger(p Plugin, schema string) Plugin {
 	}
 	checkNew := p.CheckNew
 	p.CheckNew = func(c Config) resource.Problems {
+		problems := append(checkLoggerVariables(c), warnOfLoggedStatuses(c)...)
 		if checkNew == nil {
-			return checkLoggerVariables(c)
+			return problems
 		}
-		return append(checkNew(c), checkLoggerVariables(c)...)
+		return append(checkNew(c), problems...)
 	}
 	p.Compile = func(out *Output, c Config) { out.log(p.Name, c) }
 	p.Defaults = func(c Config) Part { return Delivered(p.Name, wire.LoggerDefaults, c.withDefaults()) }
@@ -134,6 +135,18 @@ func loggerConditions(c Config) map[string]*structpb.ListValue {
 		all[fmt.Sprintf("match[%d]", i)] = vars.GetListValue()
 	}
 	return all
+}
+
+func warnOfLoggedStatuses(c Config) resource.Problems {
+	match := resource.Condition{Logic: "OR"}
+	for _, vars := range c.GetFields()["match"].GetListValue().GetValues() {
+		match.All = append(match.All, allOf(vars.GetListValue()))
+	}
+	problems := warnOfDownNodes("match", match)
+	for _, field := range []string{"include_req_body_expr", "include_resp_body_expr"} {
+		problems = append(problems, warnOfDownNodes(field, allOf(c.GetFields()[field].GetListValue()))...)
+	}
+	return problems
 }
 
 func checkLoggerConditions(c Config) resource.Problems {

@@ -53,9 +53,11 @@ services:
 		CheckNew: warnOfMockedBody,
 		Compile: func(out *Output, config Config) {
 			answer, _ := mockedAnswer(config)
-			for name, value := range answer.Headers {
-				answer.Headers[name] = out.answerValue(value)
+			headers := map[string]string{}
+			for _, name := range sortedKeys(answer.Headers) {
+				headers[out.responseName("response_headers", name)] = out.answerValue(answer.Headers[name])
 			}
+			answer.Headers = headers
 			out.Answers = append(out.Answers, answer)
 			if seconds := config.GetFields()["delay"].GetNumberValue(); seconds > 0 {
 				out.configure("fault-injection", &faultv3.HTTPFault{DisableDownstreamClusterStats: true, Delay: fixedDelay(seconds, &typev3.FractionalPercent{Numerator: 100})})

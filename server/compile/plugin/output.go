@@ -29,6 +29,8 @@ type Output struct {
 	// NewStatus reports whether all responses get another status. Without an upstream they are
 	// answers, too.
 	NewStatus bool
+	// Aborts reports whether a filter responds to some or all requests, so that the route needs no upstream.
+	Aborts bool
 	// ReplacesBody is set if clients get a body from the configuration in place of that of the upstream.
 	ReplacesBody bool
 	// Splits send some requests to other upstreams than the route's, the first whose
@@ -99,15 +101,21 @@ type Output struct {
 
 // Rewrite changes host and path of a request. The zero value changes nothing.
 type Rewrite struct {
-	// Host is sent upstream instead of what the upstream's pass_host says.
+	// Host is sent upstream, unless the upstream's pass_host chooses another.
 	Host string
 	// Path replaces the path. Without it the first of Regexes that matches changes it.
 	Path    string
 	Regexes []Regex
+	// Computed is set if package extension makes the path and the query. Regexes is then empty, and Path is a
+	// template, or "" if the new path depends on the old one.
+	Computed bool
 
 	// Deprecated: only [Plugins.Route] sets them. Use Regexes.
 	Pattern, Substitution string
 }
+
+// ChangesPath reports whether the upstream may get another path than the client sent.
+func (r Rewrite) ChangesPath() bool { return r.Path != "" || len(r.Regexes) > 0 || r.Computed }
 
 // Regex replaces the first match of a pattern in the path.
 type Regex struct{ Pattern, Substitution string }

@@ -22,7 +22,8 @@ func proxyMirror() Plugin {
 		Name: "proxy-mirror",
 		Text: `Mirrors all or a sample of requests to another server, whose responses are discarded.
 
-A mirrored request has the Host and the path of the upstream request. It times out after a minute, and no more
+A mirrored request has the Host, the path and the headers of the upstream request; in APISIX it has the client's
+path. It times out after a minute, and no more
 are sent while 1,000 are waiting for a response.`,
 		Example: `
 services:

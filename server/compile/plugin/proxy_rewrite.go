@@ -44,11 +44,20 @@ route's plugin has. Other callers can send such a header themselves, unless the 
 APISIX skips a consumer's plugin on a route that has its own, so that combination gets a warning. It is rejected
 if a later plugin, such as forward-auth, decides by a header that a consumer's plugin changes.
 
-Values of headers may contain [variables](variables.md). Setting a header to a value that is empty removes it.
+Values of headers may contain [variables](variables.md), and groups of regex_uri such as $1. Setting a header to a
+value that is empty removes it. add replaces a header that can have only one value, such as Authorization,
+Content-Type or User-Agent.
 Setting or removing X-Tenant also removes the client's x_tenant, which many upstreams take for the same header.
 
 X-Real-IP can be set, added to or removed like other headers. What the client sent in it is never kept, and
-the upstream does not get X-Envoy-External-Address unless the plugin is in a global rule.`,
+the upstream does not get X-Envoy-External-Address unless the plugin is in a global rule.
+
+uri and regex_uri may have a query, which the request's own follows. Groups and variables are escaped: in a
+parameter's value they cannot add another parameter, and a request that would put . or .. into the path gets 400.
+Afterwards, variables such as $args in logs and response headers have the new query.
+
+For a query, for variables in uri other than $uri, and for groups in headers, Envoy needs
+[an agent](../operate/agent-plugins.md); without one it responds with 503.`,
 		Example: `
 services:
   - name: shop
@@ -70,9 +79,9 @@ global_rules:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"uri": {"type": "string", "minLength": 1, "maxLength": 4096, "pattern": "^/", "description": "The path that is sent upstream, in which $uri is the request's. The query string is preserved."},
+				"uri": {"type": "string", "minLength": 1, "maxLength": 4096, "pattern": "^/", "description": "The path that is sent upstream, with an optional query. It may contain the variables of cache keys, such as $uri or $arg_id. The request's query is preserved."},
 				"regex_uri": {"type": "array", "minItems": 2, "items": {"type": "string"}, "description": "A regular expression and the replacement for its first match in the path; $1 is its first group. With several pairs, the first that matches applies."},
-				"host": {"type": "string", "pattern": "^[0-9a-zA-Z-._]+(:[0-9]{1,5})?$", "description": "The Host that is sent upstream."},
+				"host": {"type": "string", "pattern": "^[0-9a-zA-Z-._]+(:[0-9]{1,5})?$", "description": "The Host that is sent upstream, unless the upstream has pass_host rewrite or node."},
 				`+method+headers+`
 			}
 		}`).on(`{
@@ -95,7 +104,8 @@ global_rules:
 		}`, resource.WhereConsumer, resource.WhereConsumerGroup),
 		Check: checkProxyRewrite,
 		CheckNew: func(config Config) resource.Problems {
-			return slices.Concat(checkHeaderLengths(config), hostHeaders(config), mixedHeaders(config), escapedRegexes(config))
+			config, _ = withGroupHeaders(config)
+			return slices.Concat(checkHeaderLengths(config), hostHeaders(config), mixedHeaders(config), clientHeaders(config))
 		},
 		Filters: []Filter{
 			{Name: "proxy-rewrite", Config: &headermutationv3.HeaderMutation{}},
@@ -119,9 +129,7 @@ func checkProxyRewrite(config Config) resource.Problems {
 		problems = append(problems, problemAt("", resource.CodeRequired, "needs at least one field", "uri, regex_uri, host or headers")...)
 	}
 	uri := fields["uri"].GetStringValue()
-	if problems = append(problems, checkPath("uri", uri)...); strings.Contains(oldPath.ReplaceAllString(uri, ""), "$") {
-		problems = append(problems, problemAt("uri", resource.CodeUnsupported, "variables in the new path are not supported, except $uri: Envoy cannot escape them", "use regex_uri to reuse parts of the old path")...)
-	}
+	problems = slices.Concat(problems, checkPath("uri", uri), checkPathVariables(config))
 	if pair := fields["regex_uri"].GetListValue().GetValues(); pair != nil {
 		if fields["uri"] != nil {
 			problems = append(problems, problemAt("regex_uri", resource.CodeConflict, "has no effect when uri is set", "remove one of them")...)
@@ -133,7 +141,8 @@ func checkProxyRewrite(config Config) resource.Problems {
 			problems = append(problems, one.check("regex_uri", 2*i)...)
 		}
 	}
-	changes, found := mutations(fields["headers"].GetStructValue(), catalog.InRequestHeaders)
+	config, _ = withGroupHeaders(config)
+	changes, found := mutations(config.GetFields()["headers"].GetStructValue(), catalog.InRequestHeaders)
 	if config.where == resource.WhereConsumer || config.where == resource.WhereConsumerGroup {
 		found = append(found, checkConsumerHeaders(changes)...)
 	}
@@ -166,26 +175,9 @@ func checkPath(field, path string) resource.Problems {
 		if r <= ' ' || r >= 0x7f || r == '#' {
 			return problemAt(field, resource.CodeInvalid, fmt.Sprintf("%q is not allowed unescaped in a path", r), "escape it, for example a space as %20")
 		}
-		if r == '?' {
-			return problemAt(field, resource.CodeUnsupported, "a query string in the new path is not supported", "write the path alone; the request's query is kept")
-		}
 	}
 	return nil
 }
-
-// escapedRegexes warns of regular expressions for characters that a path carries escaped.
-func escapedRegexes(config Config) resource.Problems {
-	var problems resource.Problems
-	for i, r := range regexes(config.GetFields()["regex_uri"]) {
-		if needsDecoding.MatchString(r.Pattern) {
-			problems = append(problems, difference(fmt.Sprintf("regex_uri[%d]", 2*i),
-				"is applied to the escaped path, and in APISIX to the decoded one", "write characters as requests carry them, such as %20 for a space")...)
-		}
-	}
-	return problems
-}
-
-var needsDecoding = regexp.MustCompile(`[^!-~]|\\[sp]`)
 
 // maxGroups leaves three of the ten groups that a replacement can name.
 const maxGroups = 6
@@ -255,10 +247,15 @@ func (r Regex) Whole() (regex, replacement string) {
 // Rewritten is what becomes of a path that is known. It is never empty: Envoy would keep the old
 // one.
 func (r Regex) Rewritten(path string) string {
+	result, _ := r.replace(path)
+	return cmp.Or(result, "/")
+}
+
+func (r Regex) replace(path string) (result string, matched bool) {
 	re := regexp.MustCompile(r.Pattern)
 	at := re.FindStringSubmatchIndex(path)
 	if at == nil {
-		return path
+		return path, false
 	}
 	pairs := []string{`\\`, `\`}
 	for i := range len(at) / 2 {
@@ -269,7 +266,7 @@ func (r Regex) Rewritten(path string) string {
 		pairs = append(pairs, `\`+strconv.Itoa(i), text)
 	}
 	middle, _ := substitution(r.Substitution, re.NumSubexp(), 0)
-	return cmp.Or(path[:at[0]]+strings.NewReplacer(pairs...).Replace(middle)+path[at[1]:], "/")
+	return path[:at[0]] + strings.NewReplacer(pairs...).Replace(middle) + path[at[1]:], true
 }
 
 // methodFilter changes the method, which only a script can.
@@ -286,12 +283,18 @@ func methodScript(method string) *luav3.LuaPerRoute {
 func compileProxyRewrite(out *Output, config Config) {
 	fields := config.GetFields()
 	out.Rewrite.Host = fields["host"].GetStringValue()
-	out.Rewrite.Path = fields["uri"].GetStringValue()
-	if out.Rewrite.Path == "" {
-		out.Rewrite.Regexes = regexes(fields["regex_uri"])
-	} else if oldPath.MatchString(out.Rewrite.Path) {
-		out.Rewrite.Path, out.Rewrite.Regexes = "", []Regex{{"^.*$", oldPath.ReplaceAllLiteralString(out.Rewrite.Path, "${0}")}}
+	switch uri := fields["uri"].GetStringValue(); {
+	case computedField(config) != "":
+		out.computeTarget(config)
+	case uri == "":
+		out.Rewrite.Regexes = out.forEscapedPaths(regexes(fields["regex_uri"]))
+		out.warnOfEmptyPaths()
+	case oldPath.MatchString(uri):
+		out.Rewrite.Regexes = []Regex{{"^.*$", oldPath.ReplaceAllLiteralString(uri, "${0}")}}
+	default:
+		out.Rewrite.Path = uri
 	}
+	headers := out.captureGroups(config).GetFields()["headers"].GetStructValue()
 	switch method := fields["method"].GetStringValue(); {
 	case method == "":
 	case out.sharesExpressions():
@@ -300,8 +303,25 @@ func compileProxyRewrite(out *Output, config Config) {
 	default:
 		out.enable(methodFilter, methodScript(method))
 	}
-	if found := out.requestMutations(fields["headers"].GetStructValue()); len(found) > 0 {
+	if found := out.requestMutations(headers); len(found) > 0 {
 		out.enable("proxy-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{RequestMutations: out.keepRealIP(found)}})
+	}
+}
+
+// warnOfEmptyPaths warns if regex_uri leaves no path, or one without its slash, of the shortest path of one of the route's URIs.
+func (o *Output) warnOfEmptyPaths() {
+	for _, uri := range o.route.GetUris() {
+		path := strings.TrimSuffix(uri, "*")
+		for i, r := range o.Rewrite.Regexes {
+			if strings.HasPrefix(r.Substitution, "/") {
+				continue
+			}
+			if result, matched := r.replace(path); matched && !strings.HasPrefix(result, "/") {
+				o.warn(fmt.Sprintf("regex_uri[%d]", 2*i+1), "makes of "+path+" a path that does not begin with a slash, for which APISIX responds with an error; an empty one becomes / or stays unchanged here",
+					`begin it with a slash, as in ["^/api/?(.*)", "/$1"]`)
+				return
+			}
+		}
 	}
 }
 
@@ -310,6 +330,7 @@ func rewrittenVariables(c Config) (variables []string) {
 	if c.GetFields()["method"] != nil {
 		variables = []string{"request_method"}
 	}
+	c, _ = withGroupHeaders(c)
 	changes, _ := mutations(c.GetFields()["headers"].GetStructValue(), catalog.InRequestHeaders)
 	for _, m := range changes {
 		variables = append(variables, "http_"+changedHeader(m))

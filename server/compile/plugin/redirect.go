@@ -50,7 +50,7 @@ services:
 		}`).on(`{"x-unsupported": "use it on a service, for all its routes"}`, resource.WhereGlobalRule),
 		Check: checkRedirect,
 		CheckNew: func(config Config) resource.Problems {
-			problems := append(escapedRegexes(config), warnOfEncodedURI(config)...)
+			problems := warnOfEncodedURI(config)
 			if pair := regexes(config.GetFields()["regex_uri"]); pair != nil && !strings.HasPrefix(pair[0].Substitution, "http") {
 				problems = append(problems, difference("regex_uri[1]", "the Location also has the request's scheme and host; in APISIX it is the path alone",
 					"write the whole URL if clients use another host or port than the gateway sees")...)
@@ -68,7 +68,7 @@ func checkRedirect(config Config) resource.Problems {
 		}
 	}
 	if config.GetFields()["regex_uri"] != nil {
-		_, problems := regexRedirect(config)
+		_, problems := regexRedirect(config, regexes(config.GetFields()["regex_uri"])[0])
 		return problems
 	}
 	return nil
@@ -83,16 +83,18 @@ var redirectStatuses = map[uint32]routev3.RedirectAction_RedirectResponseCode{
 }
 
 // regexRedirect translates regex_uri.
-func regexRedirect(config Config) (Answer, resource.Problems) {
+func regexRedirect(config Config, pair Regex) (Answer, resource.Problems) {
 	var c redirectConfig
 	config.decode(&c)
-	pair := regexes(config.GetFields()["regex_uri"])[0]
 	parts := newAddress.FindStringSubmatch(pair.Substitution)
 	if parts == nil {
 		return Answer{}, problemAt("regex_uri[1]", resource.CodeUnsupported, "is not supported: it must be a path, or a URL with http:// or https:// and a fixed host", "for example https://new.example.com/$1")
 	}
 	pair.Substitution = cmp.Or(parts[4], "/")
 	problems := pair.check("regex_uri", 0)
+	if strings.Contains(pair.Substitution, "?") {
+		problems = append(problems, problemAt("regex_uri[1]", resource.CodeUnsupported, "a query string in the new path is not supported", "write the path alone, or use uri")...)
+	}
 	status, known := redirectStatuses[c.Status]
 	if !known {
 		problems = append(problems, problemAt("ret_code", resource.CodeUnsupported, "is not supported with regex_uri", "301, 302, 303, 307 and 308 can")...)
@@ -127,7 +129,7 @@ func compileRedirect(out *Output, config Config) {
 	var c redirectConfig
 	config.decode(&c)
 	if config.GetFields()["regex_uri"] != nil {
-		answer, _ := regexRedirect(config)
+		answer, _ := regexRedirect(config, out.forEscapedPaths(regexes(config.GetFields()["regex_uri"]))[0])
 		out.Answers = append([]Answer{answer}, out.Answers...)
 		return
 	}

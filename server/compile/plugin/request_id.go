@@ -17,7 +17,7 @@ const requestIDFilter = "request-id"
 func requestID() Plugin {
 	return Plugin{
 		Name: "request-id",
-		Text: `Adds an id to each request that has none, and returns it in the response.
+		Text: `Adds an id to each request that has none or an empty one, and returns it in the response.
 
 The id is a random UUID. Responses from other plugins, such as a 403, also carry it, except responses from
 global rules when the plugin is on a service or a route and the client sent no id.`,
@@ -72,14 +72,15 @@ func checkRequestID(config Config) resource.Problems {
 func compileRequestID(out *Output, config Config) {
 	var c requestIDConfig
 	config.decode(&c)
-	add := func(value string) []*mutationrulesv3.HeaderMutation {
-		return []*mutationrulesv3.HeaderMutation{{Action: &mutationrulesv3.HeaderMutation_Append{Append: &corev3.HeaderValueOption{
-			Header: &corev3.HeaderValue{Key: c.Header, Value: value}, AppendAction: corev3.HeaderValueOption_ADD_IF_ABSENT,
-		}}}}
-	}
-	m := &headermutationv3.Mutations{RequestMutations: add("%UNIQUE_ID%")}
+	// No mutation tells an empty header from a missing one, but copying an empty one adds nothing.
+	const id, absent = wire.PrivateHeaderPrefix + "id", corev3.HeaderValueOption_ADD_IF_ABSENT
+	given := "%REQ(" + c.Header + ")%"
+	m := &headermutationv3.Mutations{RequestMutations: []*mutationrulesv3.HeaderMutation{
+		addition(id, given, absent), addition(id, "%UNIQUE_ID%", absent),
+		addition(c.Header, "%REQ("+id+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD), removal(id),
+	}}
 	if c.InResponse {
-		m.ResponseMutations = add("%REQ(" + c.Header + ")%")
+		m.ResponseMutations = append(m.ResponseMutations, addition(out.responseName("header_name", c.Header), given, absent))
 	}
 	out.enable(requestIDFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: m})
 }

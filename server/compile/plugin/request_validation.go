@@ -1,7 +1,13 @@
 package plugin
 
 import (
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
 	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -10,8 +16,9 @@ func requestValidation() Plugin {
 		Name: "request-validation",
 		Text: `Validates request headers and bodies against JSON Schemas.
 
-A body is parsed as JSON, or as a form according to its Content-Type. It is sent upstream unchanged; JSON with
-a duplicate key in one object is rejected, and so is a form that looks like JSON. Schemas use draft 7 unless
+A body is parsed as JSON, or as a form according to its Content-Type. It is sent upstream unchanged, except that
+a missing property in JSON gets its default. JSON with a duplicate key in one object is rejected, and so is a form
+that looks like JSON. Schemas use draft 7 unless
 $schema specifies another, and can only refer to their own definitions. Patterns use RE2 syntax. Validation
 error messages differ from API7's.` + needsAgent,
 		Example: `
@@ -56,6 +63,45 @@ services:
 			return problems
 		},
 		CheckNew: warnOfBodySize,
-		Compile:  guardCall("request-validation", "body_schema"),
+		Compile:  compileRequestValidation,
 	}
+}
+
+func compileRequestValidation(out *Output, config Config) {
+	always, sometimes := schemaDefaults(config.GetFields()["body_schema"])
+	if sometimes {
+		out.warn("body_schema", "a default below anyOf, oneOf, not, if or another condition has no effect; APISIX may write it into the body", "move it to properties")
+	}
+	switch {
+	case !always:
+	case out.level.Has(level.SchemaDefaults):
+		// The data planes' field is not in the schema, so that users cannot write it.
+		schema := *config.schema
+		schema.Properties = maps.Clone(schema.Properties)
+		schema.Properties["fill_defaults"] = &Schema{Default: true}
+		config.schema = &schema
+	default:
+		out.warn("body_schema", "a default has no effect; APISIX writes it into the body, as muster does from "+level.SchemaDefaults.String(), "raise the group's level")
+	}
+	guardCall("request-validation", "body_schema")(out, config)
+}
+
+// schemaDefaults reports whether a schema has properties with a default where [settings.FillDefaults] finds them, and elsewhere.
+func schemaDefaults(schema *structpb.Value) (always, sometimes bool) {
+	for keyword, value := range schema.GetStructValue().GetFields() {
+		below := append([]*structpb.Value{value}, value.GetListValue().GetValues()...)
+		followed := slices.Contains([]string{"properties", "definitions", "$defs", "allOf"}, keyword) || keyword == "items" && len(below) == 1
+		switch keyword {
+		case "default", "const", "enum", "examples":
+			continue
+		case "properties", "patternProperties", "definitions", "$defs", "dependencies":
+			below = slices.Collect(maps.Values(value.GetStructValue().GetFields()))
+		}
+		for _, one := range below {
+			a, s := schemaDefaults(one)
+			a = a || keyword == "properties" && one.GetStructValue().GetFields()["default"] != nil
+			always, sometimes = always || a && followed, sometimes || s || a && !followed
+		}
+	}
+	return always, sometimes
 }

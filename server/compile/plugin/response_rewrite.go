@@ -20,7 +20,8 @@ func responseRewrite() Plugin {
 		Name: "response-rewrite",
 		Text: `Changes the status, headers and body of responses, including those from other plugins, such as a 403.
 
-Header values may contain [variables](variables.md); an empty value removes the header. While any route of the
+Header values may contain [variables](variables.md); an empty value removes the header. In a name, _ stands for -,
+and add replaces a header that can have only one value, such as Content-Type or Location. While any route of the
 group changes status or body, or has vars on the status, Envoy runs a Lua script for each response, which costs
 a few µs.
 
@@ -78,7 +79,8 @@ services:
 		}`),
 		Check: checkResponseRewrite,
 		CheckNew: func(config Config) resource.Problems {
-			return slices.Concat(checkHeaderLengths(config), mixedHeaders(config), warnOfFilteredSize(config))
+			return slices.Concat(checkHeaderLengths(config), mixedHeaders(config), warnOfFilteredSize(config),
+				warnOfDownNodes("vars", allOf(config.GetFields()["vars"].GetListValue())))
 		},
 		Filters: []Filter{{Name: "response-rewrite", Config: &headermutationv3.HeaderMutation{}}, responsesFilter()},
 		Compile: compileResponseRewrite,

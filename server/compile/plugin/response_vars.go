@@ -57,6 +57,30 @@ func checkResponseVars(config Config) resource.Problems {
 	return nil
 }
 
+// warnOfDownNodes warns if conditions at a field tell 502 from 503, of which APISIX gives the first for a node that is down.
+func warnOfDownNodes(field string, c resource.Condition) resource.Problems {
+	if !tells502From503(c) {
+		return nil
+	}
+	return difference(field, "treats the statuses 502 and 503 differently: a node that is down or drops the connection gives 503 here, and 502 in APISIX", "name both, or neither")
+}
+
+func tells502From503(c resource.Condition) bool {
+	if mentions(c, false) {
+		return slices.ContainsFunc(c.All, tells502From503)
+	}
+	holds := func(status string) bool {
+		return expr.Compile([]resource.Condition{c}).Hold(func(string) string { return status })
+	}
+	return holds("502") != holds("503")
+}
+
+// allOf joins checked vars into one condition.
+func allOf(vars *structpb.ListValue) resource.Condition {
+	all, _ := resource.ParseVars(vars)
+	return resource.Condition{Logic: "AND", All: all}
+}
+
 // statuses returns the first and the last status of each range for which the conditions hold, or
 // nil if they do not depend on the status.
 func (v responseVars) statuses() []any {
