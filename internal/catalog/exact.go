@@ -15,9 +15,6 @@ const exactPrefix = "exact_"
 // Exact returns the name under which a cookie or X-Forwarded-For has APISIX's value.
 func Exact(name string) string { return exactPrefix + name }
 
-// IsExact reports whether the variable was looked up by its [Exact] name.
-func (v Variable) IsExact() bool { return v.isExact }
-
 // IsForwardedFor reports whether the variable is `http_x_forwarded_for`, in any spelling.
 func (v Variable) IsForwardedFor() bool { return v.Header() == "x-forwarded-for" }
 
@@ -33,7 +30,6 @@ func (v Variable) exact() Variable {
 	default:
 		return Variable{}
 	}
-	v.isExact = true
 	return v
 }
 

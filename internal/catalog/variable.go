@@ -43,8 +43,7 @@ type Variable struct {
 	// as does NAME in CEL.
 	header, format, logged string
 	// value computes the variable in Go: for the agent, and for the same plugins in the gateway.
-	value   func(x *Exchange, param string) string
-	isExact bool
+	value func(x *Exchange, param string) string
 }
 
 // Variables returns the rows of the table, sorted by name.

@@ -55,23 +55,12 @@ func limitHint(place catalog.Places) string {
 func (o *Output) keyParts(c limitCountConfig) []string {
 	return c.partsOfKey(func(v catalog.Variable) string {
 		header := wire.PrivateHeaderPrefix + "by-" + markOf([]byte(v.String()))
-		if v.IsExact() {
-			o.rewrittenKeys = append(o.rewrittenKeys, o.keyCopy(header, v)...)
-		} else {
-			o.mutate("response-rewrite", o.keyCopy(header, v)...) // that filter precedes all limits
-		}
+		o.mutate("response-rewrite", o.keyCopy(header, v)...) // that filter precedes all limits
 		if !slices.Contains(o.PrivateHeaders, header) {
 			o.PrivateHeaders = append(o.PrivateHeaders, header)
 		}
 		return header
 	})
-}
-
-// copyRewrittenKeys copies the parts of headers by which limits count, after proxy-rewrite has changed the headers.
-func (o *Output) copyRewrittenKeys() {
-	if len(o.rewrittenKeys) > 0 {
-		o.mutate("proxy-rewrite", o.rewrittenKeys...)
-	}
 }
 
 // keyCopy returns the mutations that write a variable into a private header. Envoy cannot decode a path, or a plus

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	tracingv3 "github.com/envoyproxy/go-control-plane/envoy/type/tracing/v3"
@@ -98,8 +97,6 @@ type Output struct {
 	restricted bool
 	// conflict says what the plugin being compiled cannot do beside the others.
 	conflict resource.Problems
-	// rewrittenKeys are the mutations for copyRewrittenKeys.
-	rewrittenKeys []*mutationrulesv3.HeaderMutation
 }
 
 // Rewrite changes host and path of a request. The zero value changes nothing.

@@ -73,7 +73,7 @@ global_rules:
   proxy-rewrite: {headers: {set: {X-Gateway: muster}}}`,
 		Position:    rewriteAt(150),
 		Sets:        rewrittenVariables,
-		variables:   variablesIn(catalog.InRequestHeaders, "headers"),
+		variables:   rewriteVariables,
 		Environment: Environment{Needed: "host"},
 		Phase:       Rewriting,
 		Schemas: onRequests(`{

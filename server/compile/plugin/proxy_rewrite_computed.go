@@ -142,3 +142,14 @@ func (o *Output) captureGroups(config Config) Config {
 	}
 	return reading
 }
+
+// rewriteVariables is the Plugin.variables of proxy-rewrite.
+func rewriteVariables(c Config) []use {
+	all := variablesIn(catalog.InRequestHeaders, "headers")(c)
+	if computedField(c) == "uri" {
+		for _, name := range catalog.References(c.GetFields()["uri"].GetStringValue()) {
+			all = append(all, use{"uri", name, catalog.InCacheKeys})
+		}
+	}
+	return all
+}

@@ -270,7 +270,6 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 			out.require(RealIP)
 		}
 	}
-	out.copyRewrittenKeys()
 	out.requireState(needed)
 	out.guardLegacyCache()
 	return out, problems

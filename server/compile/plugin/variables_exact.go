@@ -30,33 +30,39 @@ var inexactName = regexp.MustCompile(`^(?:cookie_|(?i:http_x.forwarded.for))[\w.
 
 // withExactVariables returns the configuration with the variables that the level has, and warns of the others.
 func (o *Output) withExactVariables(p *Plugin, c Config) Config {
-	return p.withExactVariables(o.level, c, func(path, message string) { o.warn(path, message, "raise the group's level") })
+	if !p.hasVariablesAnywhere() && !slices.ContainsFunc(p.uses(c), func(u use) bool { return inexactName.MatchString(u.name) }) {
+		return c
+	}
+	// Log stores note the headers before any plugin runs.
+	rewritten := p.Name != "proxy-rewrite" && (!p.Watches || p.Name == FileLogger) && slices.ContainsFunc(o.configs, func(other Configured) bool {
+		return other.Name == "proxy-rewrite" && slices.Contains(o.set.sets(other), Canonical("http_x_forwarded_for"))
+	})
+	return p.withExactVariables(o.level, c, rewritten, func(path, message string) { o.warn(path, message, "raise the group's level") })
 }
 
 // metadata returns a plugin's checked metadata as it is compiled.
 func (s *Plugins) metadata(plugin string, metadata *structpb.Struct) Config {
-	return s.byName[plugin].withExactVariables(s.level, s.config(plugin, resource.WhereMetadata, metadata), func(string, string) {})
+	return s.byName[plugin].withExactVariables(s.level, s.config(plugin, resource.WhereMetadata, metadata), false, func(string, string) {})
 }
 
-func (p *Plugin) withExactVariables(at level.Level, c Config, warn func(path, message string)) Config {
-	// The strings of these plugins hold variables wherever one is named.
-	anywhere := p.Watches || p.Name == "auth-request"
-	uses := p.uses(c)
-	if !anywhere && !slices.ContainsFunc(uses, func(u use) bool { return inexactName.MatchString(u.name) }) {
-		return c
-	}
-	exact := c
+// hasVariablesAnywhere reports whether every string of the plugin that names a variable stands for it.
+func (p *Plugin) hasVariablesAnywhere() bool { return p.Watches || p.Name == "auth-request" }
+
+// withExactVariables renames the variables. If rewritten, proxy-rewrite has changed X-Forwarded-For, whose last entry then counts.
+func (p *Plugin) withExactVariables(at level.Level, c Config, rewritten bool, warn func(path, message string)) Config {
+	uses, exact := p.uses(c), c
 	exact.Struct, exact.cache = proto.CloneOf(c.Struct), &decoded{}
 	eachStringValue("", structpb.NewStructValue(exact.Struct), func(path string, v *structpb.Value) {
 		used := slices.ContainsFunc(uses, func(u use) bool { return path == u.path || strings.HasPrefix(path, u.path+"[") })
-		if !used && !anywhere {
+		if !used && !p.hasVariablesAnywhere() {
 			return
 		}
 		v.Kind = &structpb.Value_StringValue{StringValue: inexactName.ReplaceAllStringFunc(v.GetStringValue(), func(found string) string {
 			name := strings.TrimLeft(found, "${")
-			feature, without := Inexact(catalog.VariableNamed(name))
+			variable := catalog.VariableNamed(name)
+			feature, without := Inexact(variable)
 			switch {
-			case without == "", name == found && !namesVariable(path):
+			case without == "", rewritten && variable.IsForwardedFor(), name == found && !namesVariable(path):
 			case at.Has(feature):
 				return strings.TrimSuffix(found, name) + catalog.Exact(name)
 			default:
