@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -21,15 +20,29 @@ const apisixGroup = "apisix.apache.org"
 
 func (k *kubernetes) apisixRoute(m *manifest) {
 	s := k.begin(m)
+	k.useProxy(s, k.class(m.class()))
 	for _, rule := range m.get("spec", "http").items() {
+		k.current = rule
 		k.apisixRule(s, m, rule)
 	}
-	m.get("spec").ignore("ingressClassName")
-	if stream := m.get("spec", "stream"); stream != nil {
-		k.left(stream, "was not converted", "")
-		stream.plain()
+	rules := m.get("spec", "stream").items()
+	streams := make([]*musterv1.StreamRoute, len(rules))
+	for i, rule := range rules {
+		k.current = rule
+		k.uses(rule, m.value)
+		streams[i] = k.apisixStream(m, rule)
 	}
+	m.get("spec").ignore("ingressClassName")
 	k.refuse(s.GetPlugins(), resource.WhereService, unknownFields(m.get("spec")))
+	for i, r := range streams {
+		if r == nil {
+			continue
+		}
+		if r.Id, r.Name = k.free(musterv1.Kind_KIND_STREAM_ROUTE, r.GetName(), s.GetName()); closed.Is(s.GetPlugins()) {
+			r.Upstream.Nodes = nil
+		}
+		k.emit(&musterv1.Resource{Kind: &musterv1.Resource_StreamRoute{StreamRoute: r}}, rules[i])
+	}
 }
 
 func (k *kubernetes) apisixRule(s *kubeService, m *manifest, rule *value) {
@@ -38,14 +51,13 @@ func (k *kubernetes) apisixRule(s *kubeService, m *manifest, rule *value) {
 		Name: rule.get("name").text(), Uris: match.get("paths").texts(), Hosts: match.get("hosts").texts(),
 		Methods: match.get("methods").texts(), RemoteAddrs: match.get("remoteAddrs").texts(), Plugins: plugins{},
 	}}
-	if priority := rule.get("priority"); priority != nil && priority.number(0) != 0 {
-		r.Priority = proto.Int32(int32(priority.number(0)))
-	}
+	r.Priority = priorityOf(rule.get("priority").number(0))
 	if rule.get("websocket").is(false) {
 		r.EnableWebsocket = proto.Bool(true)
 	}
 	if t := rule.get("timeout"); t != nil {
-		r.Timeout = &musterv1.Timeout{Connect: durationOf(t.get("connect")), Send: durationOf(t.get("send")), Read: durationOf(t.get("read"))}
+		seconds := func(name string) float64 { return cmp.Or(durationOf(t.get(name)), 60) } // not the upstream's
+		r.Timeout = &musterv1.Timeout{Connect: seconds("connect"), Send: seconds("send"), Read: seconds("read")}
 	}
 	var vars []any
 	for _, e := range match.get("exprs").items() {
@@ -56,18 +68,19 @@ func (k *kubernetes) apisixRule(s *kubeService, m *manifest, rule *value) {
 	r.Vars = listOf(vars)
 	k.apisixPlugins(r.GetPlugins(), resource.WhereRoute, m, rule)
 	k.apisixAuthentication(r.GetPlugins(), rule.get("authentication"))
-	// A rule that lacks something stays: a wider one might take its requests, and have no guard.
-	if r.Upstream = k.apisixBackends(r, m, rule); r.Upstream == nil {
-		r.Upstream, r.Plugins["mocking"] = &musterv1.Upstream{}, closed.Config("it has no backend")
-	}
 	if name := rule.get("plugin_config_name"); name != nil {
 		if config := k.find("ApisixPluginConfig", cmp.Or(rule.get("plugin_config_namespace").text(), m.namespace), name.text()); config != nil {
-			r.PluginConfigId = k.pluginConfigID(config)
+			r.PluginConfigId, r.config = k.pluginConfigID(config), plugins{}
+			k.pluginsOfConfig(r.config, config)
 		} else {
 			k.close(r.GetPlugins(), resource.WhereRoute, "plugin_config_name", "the ApisixPluginConfig "+name.text()+" is not in the files", name)
 		}
 	}
 	rule.ignore("plugin_config_namespace")
+	// A rule that lacks something stays: a wider one might take its requests, and have no guard.
+	if !k.apisixBackends(s, r, m, rule) {
+		r.Upstream, r.Plugins[closed.Plugin] = &musterv1.Upstream{}, closed.Config("it has no backend")
+	}
 	k.refuse(r.GetPlugins(), resource.WhereRoute, unknownFields(rule))
 	s.routes = append(s.routes, r)
 }
@@ -103,116 +116,6 @@ func (k *kubernetes) apisixCondition(e *value) []any {
 	return append(condition, e.get("value").text())
 }
 
-// apisixBackends returns the nodes of a rule's Services and external ApisixUpstreams.
-func (k *kubernetes) apisixBackends(r *kubeRoute, m *manifest, rule *value) *musterv1.Upstream {
-	var nodes []*musterv1.Node
-	var weights []*value
-	var options *manifest
-	backends := rule.get("backends").items()
-	if one := rule.get("backend"); one != nil {
-		backends = append(backends, one)
-	}
-	for _, b := range backends {
-		b.ignore("resolveGranularity")
-		namespace, name := cmp.Or(b.get("namespace").text(), m.namespace), b.get("serviceName").text()
-		nodes, weights = append(nodes, k.node(namespace, name, b.get("servicePort"), b)), append(weights, b.get("weight"))
-		options = cmp.Or(options, k.find("ApisixUpstream", namespace, name))
-		k.refuse(r.GetPlugins(), resource.WhereRoute, k.serviceRefusals(namespace, name, b))
-	}
-	for _, u := range rule.get("upstreams").items() {
-		external, weight := k.find("ApisixUpstream", m.namespace, u.get("name").text()), u.get("weight")
-		if external == nil {
-			k.left(rule, "responds with 503: its ApisixUpstream "+u.get("name").text()+" is not in the files", "pass all manifests to muster convert at once")
-			return nil
-		}
-		options = cmp.Or(options, external)
-		for _, n := range external.get("spec", "externalNodes").items() {
-			node := &musterv1.Node{Host: n.get("name").text(), Port: int32(n.get("port").number(0))}
-			if n.get("type").text() == "Service" {
-				node = k.node(m.namespace, n.get("name").text(), n.get("port"), n)
-			}
-			nodes, weights = append(nodes, node), append(weights, cmp.Or(n.get("weight"), weight))
-		}
-	}
-	if len(nodes) == 0 {
-		k.left(rule, "responds with 503: it has no backend", "")
-		return nil
-	}
-	up := weighted(nodes, weights, 100)
-	if options != nil {
-		read := k.apisixUpstream(options)
-		read.Nodes = up.Nodes
-		return read
-	}
-	return up
-}
-
-// apisixNames are the fields of ApisixUpstream that API7 calls otherwise than by their
-// words with underscores between them.
-var apisixNames = map[string]string{
-	"healthCheck": "checks", "httpCodes": "http_statuses", "requestHeaders": "req_headers", "strictTLS": "https_verify_certificate",
-}
-
-var capital = regexp.MustCompile(`[A-Z]`)
-
-// apisixShape returns a value of ApisixUpstream in API7's shape.
-func apisixShape(v *value, name string) any {
-	if _, isObject := v.data.([]member); isObject {
-		object := map[string]any{}
-		for _, m := range v.members() {
-			to := cmp.Or(apisixNames[m.name], capital.ReplaceAllStringFunc(m.name, func(c string) string { return "_" + strings.ToLower(c) }))
-			object[to] = apisixShape(m.value, m.name)
-		}
-		return object
-	}
-	if slices.Contains([]string{"interval", "timeout", "connect", "send", "read"}, name) {
-		return durationOf(v)
-	}
-	return v.plain()
-}
-
-// apisixObject is apisixShape of an object, empty when there is none.
-func apisixObject(v *value) map[string]any {
-	if len(v.members()) == 0 {
-		return map[string]any{}
-	}
-	return apisixShape(v, "").(map[string]any)
-}
-
-// apisixUpstream returns how the nodes of an ApisixUpstream are to be reached.
-func (k *kubernetes) apisixUpstream(m *manifest) *musterv1.Upstream {
-	spec := m.get("spec")
-	spec.ignore("ingressClassName", "externalNodes")
-	object := map[string]any{}
-	for _, f := range spec.members() {
-		switch f.name {
-		case "ingressClassName", "externalNodes":
-		case "loadbalancer":
-			maps.Copy(object, apisixObject(f.value))
-		case "tlsSecret":
-			namespace, name := cmp.Or(f.get("namespace").text(), m.namespace), f.get("name").text()
-			cert, key := k.secret(namespace, name, "tls.crt", "cert"), k.secret(namespace, name, "tls.key", "key")
-			if cert == "" || key == "" {
-				k.left(f.value, "is skipped: the Secret "+name+" is not in the files", "pass the Secret to muster convert too")
-				continue
-			}
-			object["tls"] = map[string]any{"client_cert": cert, "client_key": key}
-		case "discovery", "portLevelSettings", "subsets":
-			k.left(f.value, "is skipped: it is not converted", "")
-			f.plain()
-		default:
-			object[cmp.Or(apisixNames[f.name], capital.ReplaceAllStringFunc(f.name, func(c string) string { return "_" + strings.ToLower(c) }))] = apisixShape(f.value, f.name)
-		}
-	}
-	object["nodes"] = []any{}
-	text, _ := json.Marshal(object) // of maps, lists and scalars
-	r, _, problems := resource.DecodeObject(musterv1.Kind_KIND_UPSTREAM, text)
-	for _, p := range problems {
-		k.left(spec, p.Path+" is skipped: "+p.Message, p.Hint)
-	}
-	return r.GetUpstream()
-}
-
 // apisixPlugins adds the plugins that a rule or an object lists.
 func (k *kubernetes) apisixPlugins(to plugins, where resource.Where, m *manifest, of *value) {
 	for _, p := range of.get("plugins").items() {
@@ -220,13 +123,26 @@ func (k *kubernetes) apisixPlugins(to plugins, where resource.Where, m *manifest
 	}
 }
 
+// skips reports whether a plugin of the object is disabled, and then passes over it.
+func (m *manifest) skips(p *value) bool {
+	field, usual := "enable", true
+	if m.kind == proxyKind {
+		field, usual = "enabled", false
+	}
+	// A GatewayProxy's plugin with enable is left unread, so that it closes the routes.
+	if flag := p.get(field); flag.is(usual) || flag.invalid() || !usual && p.has("enable") {
+		return false
+	}
+	p.plain()
+	return true
+}
+
 func (k *kubernetes) apisixPlugin(to plugins, where resource.Where, m *manifest, p *value) {
-	if !p.get("enable").is(true) {
-		p.plain()
+	if m.skips(p) {
 		return
 	}
 	name := p.get("name").text()
-	if config, whole := k.apisixConfig(m, p); whole || !IsGuard(name) {
+	if config, whole := k.apisixConfig(m, where, p); whole || !IsGuard(name) {
 		if k.add(to, where, name, config, p); where == resource.WhereRoute {
 			k.keepTarget(to, name, config, p)
 		}
@@ -236,28 +152,63 @@ func (k *kubernetes) apisixPlugin(to plugins, where resource.Where, m *manifest,
 }
 
 // apisixConfig returns the fields of a plugin with those of its Secret, and false if that is missing.
-func (k *kubernetes) apisixConfig(m *manifest, p *value) (config map[string]any, whole bool) {
-	config, secret := p.get("config").object(), k.secretRef(m, p.get("secretRef"))
-	maps.Copy(config, secret)
-	return config, secret != nil || p.get("secretRef") == nil || p.get("secretRef").empty()
+func (k *kubernetes) apisixConfig(m *manifest, where resource.Where, p *value) (config map[string]any, whole bool) {
+	config = p.get("config").object()
+	return config, k.addSecret(config, p.get("name").text(), where, m, p.get("secretRef"))
 }
 
-// secretRef returns the entries of a Secret, which are fields of a plugin.
-func (k *kubernetes) secretRef(m *manifest, ref *value) map[string]any {
-	if ref == nil {
-		return nil
+// addSecret adds the entries of a Secret to the fields of a plugin, and reports false if it is missing. A key with
+// dots is a nested field. An entry is text, unless the plugin wants another type there.
+func (k *kubernetes) addSecret(config map[string]any, plugin string, where resource.Where, m *manifest, ref *value) bool {
+	if ref == nil || ref.empty() {
+		return true
 	}
 	name := cmp.Or(ref.get("name").text(), ref.text())
-	found := k.find("Secret", m.namespace, name)
-	if found == nil {
+	secret := k.find("Secret", cmp.Or(ref.get("namespace").text(), m.namespace), name)
+	if secret == nil {
 		k.left(ref, "is skipped: the Secret "+name+" is not in the files", "pass the Secret to muster convert too")
-		return nil
+		return false
 	}
-	config := map[string]any{}
-	for _, entry := range slices.Concat(found.get("data").members(), found.get("stringData").members()) {
-		config[entry.name] = k.secret(m.namespace, name, entry.name)
+	entries := map[string]string{}
+	for _, entry := range slices.Concat(secret.get("data").members(), secret.get("stringData").members()) {
+		entries[entry.name] = secret.entry(entry.name)
 	}
-	return config
+	for _, key := range slices.Sorted(maps.Keys(entries)) {
+		setField(config, key, entries[key])
+	}
+	s, err := structpb.NewStruct(config)
+	if err != nil { // add reports it
+		return true
+	}
+	for _, p := range k.plugins.Check(plugin, where, s) {
+		if text, found := entries[p.Path]; found && p.Code == resource.CodeType {
+			setField(config, p.Path, typed(text))
+		}
+	}
+	return true
+}
+
+// setField sets a field by its path.
+func setField(object map[string]any, path string, v any) {
+	name, rest, nested := strings.Cut(path, ".")
+	if !nested {
+		object[name] = v
+		return
+	}
+	inner, isObject := object[name].(map[string]any)
+	if !isObject {
+		inner = map[string]any{}
+	}
+	object[name] = inner
+	setField(inner, rest, v)
+}
+
+// typed reads a text as JSON, or else as a list with commas or spaces.
+func typed(text string) (v any) {
+	if json.Unmarshal([]byte(text), &v) == nil && v != nil {
+		return v
+	}
+	return listsOf(strings.Fields(strings.ReplaceAll(text, ",", " ")))
 }
 
 // apisixAuth are the plugins behind the names in ApisixRoute and ApisixConsumer.
@@ -300,14 +251,14 @@ func (k *kubernetes) pluginsOfConfig(to plugins, m *manifest) {
 // apisixGlobalRule makes a global rule of each plugin. What a rule cannot have, every
 // service gets.
 func (k *kubernetes) apisixGlobalRule(m *manifest) {
+	k.global = append(k.global, m.value)
 	m.get("spec").ignore("ingressClassName")
 	for _, p := range m.get("spec", "plugins").items() {
 		one, name := plugins{}, p.get("name").text()
-		if !p.get("enable").is(true) {
-			p.plain()
+		if m.skips(p) {
 			continue
 		}
-		fields, whole := k.apisixConfig(m, p)
+		fields, whole := k.apisixConfig(m, resource.WhereGlobalRule, p)
 		config, err := structpb.NewStruct(fields)
 		refused, _ := k.plugins.Check(name, resource.WhereGlobalRule, config).Warnings()
 		_, taken := k.places[resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: name}]
@@ -394,7 +345,7 @@ func (k *kubernetes) apisixConsumer(m *manifest) {
 	k.emit(&musterv1.Resource{Kind: &musterv1.Resource_Consumer{Consumer: consumer}}, m.value)
 	add := func(plugin, name string, given, secret *value, from *value) {
 		config := apisixObject(given)
-		maps.Copy(config, k.secretRef(m, secret))
+		k.addSecret(config, plugin, resource.WhereCredential, m, secret)
 		into := plugins{}
 		if k.add(into, resource.WhereCredential, plugin, config, from); len(into) > 0 {
 			k.emit(&musterv1.Resource{Kind: &musterv1.Resource_Credential{Credential: &musterv1.Credential{

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -29,6 +31,25 @@ type Cluster struct {
 	// DefaultCertificate, if not nil, has the Cert and Key for hosts of Ingresses that need a certificate
 	// and have none.
 	DefaultCertificate *musterv1.Ssl
+	// Policies, if not nil, returns the names of APISIX's policies of a kind for an object of the namespace, the
+	// oldest first. Find returns them.
+	Policies func(kind, targetKind, targetName string) []string
+	// Class is the name of the objects' IngressClass, and Proxy the GatewayProxy of that or of their Gateway, if any.
+	Class string
+	Proxy File
+	// Level is the feature level of the group, 0 for the newest.
+	Level uint32
+}
+
+func (c Cluster) has(f level.Feature) bool { return c.Level == 0 || level.Level(c.Level).Has(f) }
+
+// ForAPISIX reports whether the paths of an Ingress with these annotations match as with APISIX's controller.
+func (c Cluster) ForAPISIX(annotations map[string]string) bool {
+	return c.forAPISIX(slices.ContainsFunc(slices.Collect(maps.Keys(annotations)), func(name string) bool { return isAnnotationOf(nginxDomain, name) }))
+}
+
+func (c Cluster) forAPISIX(hasNginxAnnotations bool) bool {
+	return c.has(level.APISIXIngressPaths) && (strings.Contains(c.Class, "apisix") || c.Proxy.Data != nil && !hasNginxAnnotations)
 }
 
 // Hosts returns what an Ingress asks of the hosts of its rules; "" is that of a rule without a host. It
@@ -102,7 +123,7 @@ func (c Cluster) Rule(kind string, data []byte, at Listener) Rule {
 		matches = []*value{nil}
 	}
 	for _, match := range matches {
-		r := &kubeRoute{Route: &musterv1.Route{Plugins: plugins{}, Priority: precedence(match)}}
+		r := &kubeRoute{Route: &musterv1.Route{Plugins: plugins{}, Priority: matchPriority(match)}}
 		k.filters(r, m, rule.get("filters"), k.match(r.Route, match), at)
 		out.Routes = append(out.Routes, r.Route)
 		for _, header := range match.get("headers").items() {
@@ -124,9 +145,32 @@ func (c Cluster) Rule(kind string, data []byte, at Listener) Rule {
 	return out
 }
 
-// precedence is the priority that orders the matches of one path as the Gateway API does: exact
+// Backend returns the settings, without nodes, with which a route of a kind reaches a port of a Service of the
+// namespace: those of its BackendTrafficPolicy or its appProtocol.
+func (c Cluster) Backend(kind, service, portName, appProtocol string) *musterv1.Upstream {
+	return newKubernetes(newConverter(c.Plugins), &c).routeBackend(kind, c.Namespace, service, portName, appProtocol)
+}
+
+// Extend gives a route of a rule what the HTTPRoutePolicies of its object and the GatewayProxy ask for. The route
+// must have its hosts and plugins. It reports whether it must be closed, and what was not applied.
+func (c Cluster) Extend(r *musterv1.Route, kind, name, rule string) (closes bool, problems resource.Problems) {
+	k, from := newKubernetes(newConverter(c.Plugins), &c), &value{}
+	route := &kubeRoute{Route: r, from: from}
+	s := &kubeService{Service: &musterv1.Service{Plugins: plugins{}}, from: from, routes: []*kubeRoute{route}}
+	k.applyRulePolicies(route, &manifest{kind: kind, namespace: c.Namespace, name: name}, rule)
+	k.useProxy(s, nil)
+	for _, shared := range s.shared {
+		k.share(s, shared)
+	}
+	for plugin, config := range s.GetPlugins() {
+		r.Plugins[plugin] = cmp.Or(r.Plugins[plugin], config)
+	}
+	return closed.Is(s.GetPlugins()) || closed.Is(r.GetPlugins()), slices.DeleteFunc(k.liveResult().Problems, func(p resource.Problem) bool { return p.File != "" })
+}
+
+// matchPriority orders the matches of one path as the Gateway API does: exact
 // before prefix, then with a method, then by the number of headers, then of query parameters.
-func precedence(match *value) *int32 {
+func matchPriority(match *value) *int32 {
 	n := 100*len(match.get("headers").items()) + len(match.get("queryParams").items())
 	if match.has("method") {
 		n += 10_000

@@ -2,6 +2,7 @@ package convert
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -77,10 +78,15 @@ func Files(files []File, o Options) (*Result, error) {
 		return nil, fmt.Errorf("unknown format %q; supported formats are %s", o.From, strings.Join(Formats(), ", "))
 	}
 	c := newConverter(o.Plugins)
+	c.notesWarnings = true
 	documents := make([][]*value, len(all))
 	var unknown []*value
+	texts := map[string][]byte{}
 	for _, file := range files {
 		read, problems := resource.Decoder{Env: o.Env}.Documents(file.Name, file.Data)
+		if texts[file.Name] = file.Data; len(problems) > 0 && len(read) == 0 && foreignFormat(file.Data) != "" {
+			problems[0].Hint = "this looks like " + foreignFormat(file.Data) + ", which is not converted"
+		}
 		c.problems = append(c.problems, problems...)
 		for _, d := range read {
 			document := newValue(file.Name, "", d)
@@ -98,9 +104,14 @@ func Files(files []File, o Options) (*Result, error) {
 	for _, document := range unknown {
 		if at := slices.Index(Formats(), "kong"); len(documents[at]) > 0 && continuesKong(document) {
 			documents[at] = append(documents[at], document)
-		} else {
-			c.left(document, "this is not in any of the formats "+strings.Join(Formats(), ", "), unknownHint(document))
+			continue
 		}
+		message, hint := "this is not in any of the formats "+strings.Join(Formats(), ", "), unknownHint(document)
+		if name := foreignFormat(texts[document.file]); name != "" {
+			message, hint = message+": it looks like "+name, "write its routes as a muster file"
+		}
+		c.apart(document)
+		c.left(document, message, hint)
 	}
 	c.withOpenAPI = len(documents[slices.Index(Formats(), "openapi")]) > 0
 	for i, f := range all {
@@ -110,7 +121,25 @@ func Files(files []File, o Options) (*Result, error) {
 		f.read(c, documents[i])
 		c.reportUnread(documents[i])
 	}
+	untie(c.resources, func(r *musterv1.Route) string { return c.ranks[r] })
 	return c.result(), nil
+}
+
+var (
+	nginxBlock     = regexp.MustCompile(`(?m)^\s*(?:http|server|events|upstream\s+\S+|location\s+[^{\n]+?)\s*\{`)
+	traefikSection = regexp.MustCompile(`(?m)^(?:(?:http|tcp):\s*$(?s:.*?)^\s+(?:routers|middlewares):|entryPoints:|\s*\[(?:(?:http|tcp)\.(?:routers|middlewares|services)|entryPoints)\b)`)
+)
+
+// foreignFormat names the configuration of a proxy that this package does not read, "" for any other text.
+func foreignFormat(data []byte) string {
+	const enough = 16 << 10
+	switch start := data[:min(len(data), enough)]; {
+	case nginxBlock.Match(start):
+		return "a configuration of nginx"
+	case traefikSection.Match(start):
+		return "a configuration of Traefik"
+	}
+	return ""
 }
 
 func unknownHint(document *value) string {

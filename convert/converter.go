@@ -1,11 +1,13 @@
 package convert
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
@@ -31,6 +33,10 @@ type converter struct {
 	repeated map[resource.Key]int
 	// omitted are the objects that were left out.
 	omitted []Outcome
+	// ranks order the routes that tie: see untie.
+	ranks map[*musterv1.Route]string
+	// notesWarnings reports the parts of plugins that have no effect. In a cluster a note would close an HTTPRoute's rule.
+	notesWarnings bool
 	// withOpenAPI is set if the files include OpenAPI documents. The global plugins of kongFiles apply to those too.
 	withOpenAPI bool
 	kongFiles   *kong
@@ -39,7 +45,7 @@ type converter struct {
 func newConverter(plugins resource.PluginSet) *converter {
 	return &converter{
 		plugins: plugins, places: map[resource.Key]resource.Problem{}, repeated: map[resource.Key]int{},
-		noted: map[resource.Problem]*value{}, made: map[*value][]resource.Key{}, users: map[*value][]*value{},
+		noted: map[resource.Problem]*value{}, made: map[*value][]resource.Key{}, users: map[*value][]*value{}, ranks: map[*musterv1.Route]string{},
 	}
 }
 
@@ -83,6 +89,9 @@ func (c *converter) left(v *value, message, hint string) {
 func (v *value) place() resource.Problem {
 	return resource.Problem{File: v.file, Line: v.line, Column: v.column, Path: v.path}
 }
+
+// position returns the file and the line, for a message.
+func (v *value) position() string { return v.file + ":" + strconv.Itoa(v.line) }
 
 // reportUnread reports what no reader asked for or could read, unless it has a note already.
 func (c *converter) reportUnread(documents []*value) {
@@ -129,6 +138,16 @@ func (c *converter) route(service *musterv1.Service, r *musterv1.Route, from *va
 	c.emit(&musterv1.Resource{Kind: &musterv1.Resource_Route{Route: r}}, from)
 }
 
+// keepRewrittenHost lets the host of a proxy-rewrite count for a route whose upstream has a pass_host only because
+// that is how the source sends the Host otherwise. pass_host would take precedence.
+func keepRewrittenHost(service *musterv1.Service, r *musterv1.Route) {
+	rewrite, up := cmp.Or(r.GetPlugins()["proxy-rewrite"], service.GetPlugins()["proxy-rewrite"]), cmp.Or(r.GetUpstream(), service.GetUpstream())
+	if rewrite.GetFields()["host"] != nil && cmp.Or(up.GetPassHost(), "pass") != "pass" {
+		r.Upstream = proto.CloneOf(up)
+		r.Upstream.PassHost, r.Upstream.UpstreamHost = "", ""
+	}
+}
+
 // free returns an id that no object has yet, and the name of which a file makes it.
 func (c *converter) free(kind musterv1.Kind, wanted string, parents ...string) (id, name string) {
 	name = wanted
@@ -169,8 +188,13 @@ func (c *converter) add(to plugins, where resource.Where, name string, config ma
 		return
 	}
 	for {
-		refused, _ := c.plugins.Check(name, where, s).Warnings()
+		refused, warnings := c.plugins.Check(name, where, s).Warnings()
 		if len(refused) == 0 {
+			for _, p := range warnings {
+				if c.notesWarnings && p.Code == resource.CodeUnsupported && strings.HasPrefix(p.Message, "has no effect") {
+					c.left(from, strings.TrimSuffix(name+"."+p.Path, ".")+" "+p.Message, p.Hint)
+				}
+			}
 			to[name] = s
 			return
 		}
@@ -244,6 +268,9 @@ func (c *converter) close(to plugins, where resource.Where, guard, reason string
 	case resource.WhereConsumerGroup:
 		c.lostGuards++
 		c.left(from, skipped+", and so are its consumer group and the members: "+reason, "remove or replace the plugin")
+	case resource.WhereStreamRoute:
+		c.lostGuards++
+		c.left(from, skipped+", and its stream route closes all connections: "+reason, "remove or replace it")
 	default:
 		c.lostGuards++
 		c.left(from, skipped+": "+reason, "")

@@ -29,12 +29,16 @@ func (k *kubernetes) httpRoute(m *manifest) {
 	}
 	at := k.attach(m)
 	s := k.begin(m)
-	s.EnableWebsocket = proto.Bool(true)
+	s.EnableWebsocket, s.age = proto.Bool(true), m.age()
+	for _, g := range at.gateways {
+		k.useProxy(s, g)
+	}
 	for _, rule := range m.get("spec").get("rules").items() {
 		if toHTTPSOnly(rule) {
 			k.plain = append(k.plain, plainHosts{service: s, rule: rule, hosts: at.hosts})
 			continue
 		}
+		k.current = rule
 		k.rule(s, m, rule, at.hosts)
 	}
 	at.splitByScheme(s)
@@ -84,7 +88,7 @@ func (k *kubernetes) redirectToHTTPS() {
 			served = served || found[host]
 		}
 		if !served { // whatever serves HTTPS is not in the files
-			r := &kubeRoute{from: p.rule, Route: &musterv1.Route{Name: "https", Hosts: p.hosts, Uris: []string{"/*"}, Plugins: plugins{}}}
+			r := &kubeRoute{from: p.rule, fallback: true, Route: &musterv1.Route{Name: "https", Hosts: p.hosts, Uris: []string{"/*"}, Plugins: plugins{}}}
 			k.add(r.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"uri": "https://$host$request_uri", "ret_code": 301.0}, p.rule)
 			p.service.routes = append(p.service.routes, r)
 		}
@@ -134,8 +138,7 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 		}
 	}
 	var refusals []refusal
-	var nodes []*musterv1.Node
-	var weights []*value
+	var backends []weightedUpstream
 	for _, ref := range rule.get("backendRefs").items() {
 		ref.ignore("group")
 		if kind := ref.get("kind").text(); kind != "" && kind != "Service" {
@@ -144,11 +147,16 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 			continue
 		}
 		namespace, name := cmp.Or(ref.get("namespace").text(), m.namespace), ref.get("name").text()
-		nodes, refusals = append(nodes, k.node(namespace, name, ref.get("port"), ref)), append(refusals, k.serviceRefusals(namespace, name, ref)...)
-		weights = append(weights, ref.get("weight"))
+		port := k.servicePort(namespace, name, ref.get("port"))
+		up := k.routeBackend(m.kind, namespace, name, port.get("name").text(), port.get("appProtocol").text())
+		up.Nodes, refusals = []*musterv1.Node{k.node(namespace, name, ref.get("port"), ref)}, append(refusals, k.serviceRefusals(namespace, name, ref)...)
+		if weight := ref.get("weight"); up.Nodes[0] != nil {
+			backends = append(backends, weightedUpstream{up, name, weight})
+		}
 	}
-	if shared.Upstream = weighted(nodes, weights, 1); shared.Upstream != nil && m.kind == "GRPCRoute" {
-		shared.Upstream.Scheme = "grpc"
+	var split map[string]any
+	if shared.Upstream = merge(backends, 1); shared.Upstream == nil && len(backends) > 0 {
+		shared.Upstream, split = s.split(backends, 1)
 	}
 	matches := rule.get("matches").items()
 	if len(matches) == 0 {
@@ -157,9 +165,13 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 	var routes []*kubeRoute
 	for _, match := range matches {
 		r := &kubeRoute{from: cmp.Or(match, rule), Route: proto.CloneOf(shared)}
-		r.Plugins, r.Priority = plugins{}, precedence(match)
+		r.Plugins, r.Priority = plugins{}, matchPriority(match)
 		path := k.match(r.Route, match)
 		k.filters(r, m, rule.get("filters"), path, Listener{})
+		k.applyRulePolicies(r, m, shared.Name)
+		if split != nil {
+			k.addOnce(r.GetPlugins(), "traffic-split", split, rule)
+		}
 		if r.Upstream == nil && r.Plugins["redirect"] == nil {
 			k.left(rule, "has no backend: its requests get 503", "")
 			r.Upstream = &musterv1.Upstream{}
@@ -275,7 +287,9 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 			if start := to.get("path", "replacePrefixMatch"); start != nil {
 				rewrite["regex_uri"] = replacePrefix(path, start.text())
 			}
-			to.get("path", "type")
+			if to.get("path", "type"); strings.Contains(to.get("path", "replaceFullPath").text()+to.get("path", "replacePrefixMatch").text(), "?") {
+				k.closeRoute(r.Route, "its new path cannot have a ?", f) // proxy-rewrite would take the rest for a query
+			}
 		case "CORS":
 			add("cors", corsFilter(f.get("cors")))
 		case "RequestMirror":

@@ -49,7 +49,7 @@ func (k *kubernetes) gateway(m *manifest) {
 	})
 	k.hasPublicGateway = k.hasPublicGateway || !g.internal
 	for _, v := range []*value{balancer, spec.get("infrastructure", "parametersRef"), spec.get("addresses"), spec.peek("tls").peek("backend"), spec.get("backendTLS")} {
-		if v != nil {
+		if v != nil && v != m.proxyRef() {
 			k.left(v, "was not converted", "")
 			v.plain()
 		}
@@ -138,6 +138,8 @@ type attachment struct {
 	// plain has those of them, "" for all, that are served without TLS too.
 	plain    map[string]bool
 	refusals []refusal
+	// gateways serve the route; nil stands for those that are not in the files.
+	gateways []*manifest
 }
 
 // isGatewayRef reports whether the parent of a route is a Gateway or some of its listeners.
@@ -169,7 +171,9 @@ func (k *kubernetes) attach(m *manifest) attachment {
 			private = true
 			continue
 		}
-		k.uses(m.value, g.value)
+		if k.uses(m.value, g.value); !slices.Contains(at.gateways, g.manifest) {
+			at.gateways = append(at.gateways, g.manifest)
+		}
 		at.refusals = slices.Concat(at.refusals, g.refusals, k.policiesFor("GatewayClass", g.get("spec", "gatewayClassName").text()))
 		for _, l := range g.listeners {
 			hosts := l.accepted(own)
@@ -188,6 +192,9 @@ func (k *kubernetes) attach(m *manifest) attachment {
 				at.refusals = append(at.refusals, refusal{"mTLS", "client certificates can be required only for a route with a host", parent})
 			}
 		}
+	}
+	if unknown {
+		at.gateways = append(at.gateways, nil)
 	}
 	switch {
 	case unknown && (len(own) > 0 || len(at.hosts) == 0):

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/precedence"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -26,6 +28,16 @@ type ingress struct {
 	forNginx bool
 	// annotated says that it has annotations with the prefix of current versions of ingress-nginx.
 	annotated bool
+	// apisix says that its paths match as with APISIX's controller.
+	apisix bool
+	// policies are its HTTPRoutePolicies.
+	policies []*manifest
+}
+
+// ingressClaim is what a path of an Ingress takes.
+type ingressClaim struct {
+	precedence.Claim
+	owner *manifest
 }
 
 // ingressPath is a path of a host that an Ingress has taken.
@@ -36,27 +48,38 @@ type ingressPath struct {
 	// routes are one for each name of the host.
 	routes    []*kubeRoute
 	hasCanary bool
+	// hasPolicy says that an HTTPRoutePolicy may leave some of its requests to the same path of another Ingress.
+	hasPolicy bool
 	// leavesExact is set for a Prefix path that is a regular expression only because of other Ingresses.
 	// ingress-nginx then gives it only what is below it, if the host has the same path as Exact.
 	leavesExact bool
 }
 
 func (k *kubernetes) newIngress(m *manifest) ingress {
-	i, class := ingress{manifest: m, annotations: m.get("metadata", "annotations"), annotated: m.hasNginxAnnotations()}, m.class()
+	i, class := ingress{manifest: m, annotations: m.get("metadata", "annotations"), annotated: m.hasAnnotations(nginxDomain)}, m.class()
+	if i.apisix = strings.Contains(class, "apisix") || k.isAPISIXClass(class, i.annotated); k.live != nil {
+		i.apisix = k.live.has(level.APISIXIngressPaths) && (i.apisix || k.live.forAPISIX(i.annotated))
+	}
+	i.policies = k.policiesOf(policyTarget{routePolicyKind, "Ingress", m.namespace, m.name})
 	i.forNginx = strings.Contains(class, "nginx") || i.annotated || k.live == nil && k.isNginxClass(class)
-	i.nginx = !strings.Contains(class, "apisix") && (i.forNginx || class == "" || k.live != nil)
+	i.nginx = !i.apisix && !strings.Contains(class, "apisix") && (i.forNginx || class == "" || k.live != nil)
 	return i
 }
 
-func (m *manifest) hasNginxAnnotations() bool {
-	return slices.ContainsFunc(m.peek("metadata").peek("annotations").fields(), func(a member) bool { return strings.HasPrefix(a.name, nginxDomain+"/") })
+func (m *manifest) hasAnnotations(domain string) bool {
+	return slices.ContainsFunc(m.peek("metadata").peek("annotations").fields(), func(a member) bool { return isAnnotationOf(domain, a.name) })
+}
+
+// isAnnotationOf reports whether the gateway of a domain has an annotation.
+func isAnnotationOf(domain, name string) bool {
+	return strings.HasPrefix(name, domain+"/") && rowOf(name).names != ""
 }
 
 // isNginxClass reports whether the files show that ingress-nginx serves a class: by its IngressClass or,
 // unless the name is that of another gateway, by one annotated Ingress or the ConfigMap.
 func (k *kubernetes) isNginxClass(class string) bool {
 	controller := k.find("IngressClass", "default", class).field("spec", "controller").text()
-	other := class == "" || class != "muster" && slices.Contains(usualClasses, class)
+	other := class == "" || class != "muster" && isUsualClass(class)
 	return strings.Contains(controller, "ingress-nginx") || !other && (k.annotatedClasses[class] || controller == "" && len(k.nginxSettings) > 0)
 }
 
@@ -66,6 +89,7 @@ func (i ingress) note(names ...string) (first *value) {
 		for _, domain := range []string{nginxDomain, apisixDomain, legacyDomain} {
 			switch v := i.annotations.peek(domain + "/" + name); {
 			case v == nil || v.empty():
+			case domain == nginxDomain && rowOf(domain+"/"+name).names == "": // only APISIX has it
 			case first == nil && domain == legacyDomain && i.ignoresLegacy(name, v):
 			case first == nil:
 				first, v.read = v, true
@@ -88,6 +112,9 @@ func (i ingress) ignoresLegacy(name string, v *value) bool {
 func (i ingress) flag(fallback bool, names ...string) bool {
 	v := i.note(names...)
 	b, err := strconv.ParseBool(strings.TrimSpace(v.text()))
+	if v.text() == "on" && strings.Contains(v.path, apisixDomain) {
+		return true
+	}
 	if err != nil {
 		v.expect("true or false")
 		return fallback
@@ -118,12 +145,12 @@ func (k *kubernetes) ingresses(manifests []*manifest) {
 		return strings.Compare(rank(a), rank(b))
 	})
 	for _, m := range manifests {
-		if m.hasNginxAnnotations() {
-			k.annotatedClasses[m.class()] = true
-		}
+		k.annotatedClasses[m.class()] = k.annotatedClasses[m.class()] || m.hasAnnotations(nginxDomain)
+		k.apisixClasses[m.class()] = k.apisixClasses[m.class()] || m.hasAnnotations(apisixDomain)
 	}
 	var mains, canaries []ingress
 	for _, m := range manifests {
+		k.current = m.value
 		i := k.newIngress(m)
 		if i.flag(false, "canary") {
 			canaries = append(canaries, i)
@@ -143,9 +170,11 @@ func (k *kubernetes) ingresses(manifests []*manifest) {
 	}
 	services := make([]*kubeService, len(mains))
 	for n, i := range mains {
+		k.current = i.value
 		services[n] = k.ingress(i)
 	}
 	for _, i := range canaries {
+		k.current = i.value
 		k.canary(i)
 	}
 	for n, i := range mains {
@@ -156,8 +185,12 @@ func (k *kubernetes) ingresses(manifests []*manifest) {
 func (k *kubernetes) ingress(i ingress) *kubeService {
 	spec, s := i.get("spec"), k.begin(i.manifest)
 	s.EnableWebsocket = proto.Bool(i.flag(false, "enable-websocket") || i.nginx)
+	k.useProxy(s, k.class(i.class()))
+	if v := i.note("svc-namespace"); v != nil && v.text() != k.backendNamespace(i) {
+		k.close(s.GetPlugins(), resource.WhereService, "svc-namespace", "backends must be in the Ingress's namespace", v)
+	}
 	k.ingressTLS(i)
-	shared := k.ingressPlugins(i, s.GetPlugins())
+	shared := k.ingressPlugins(i, s)
 	var hosts []string
 	for _, rule := range spec.get("rules").items() {
 		host := hostOf(rule)
@@ -170,6 +203,9 @@ func (k *kubernetes) ingress(i ingress) *kubeService {
 	if backend := cmp.Or(spec.get("defaultBackend"), spec.get("backend")); backend != nil {
 		if len(hosts) == 0 {
 			hosts = []string{""}
+		}
+		if i.apisix {
+			k.left(backend, "is served, although APISIX's controller ignores it", "")
 		}
 		slices.Sort(hosts)
 		for _, host := range slices.Compact(hosts) {
@@ -198,13 +234,14 @@ func (k *kubernetes) ingress(i ingress) *kubeService {
 func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host string, path, backend *value) {
 	from, h, key := cmp.Or(path, backend), k.host(host), k.pathKey(i, host, path)
 	kind := path.get("pathType").text()
-	taken := &ingressPath{from: from, owner: i.manifest, service: s, leavesExact: kind == "Prefix" && !i.usesRegex() && !strings.HasSuffix(pathOf(path), "/")}
+	taken := &ingressPath{from: from, owner: i.manifest, service: s, hasPolicy: len(i.policies) > 0, leavesExact: kind == "Prefix" && !i.usesRegex() && !strings.HasSuffix(pathOf(path), "/")}
 	besidePrefix := kind == "Exact" && k.paths[key] != nil && k.paths[key].leavesExact
 	if besidePrefix {
 		key += " Exact"
 	}
 	switch first := k.paths[key]; {
 	case i.repeated && path != nil: // its routes are closed, and take no path from another Ingress
+	case first != nil && (first.hasPolicy || taken.hasPolicy) && first.owner != i.manifest: // priorities decide
 	case first != nil:
 		k.losePath(i, from, first)
 		return
@@ -213,6 +250,9 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 	}
 	for _, name := range k.namesOf(host) {
 		r := hostRoute(host, name, from)
+		if i.apisix { // where a wildcard covers any number of labels
+			r.Vars = nil
+		}
 		k.ingressUpstream(i, r, shared.upstream, backend)
 		if path == nil {
 			r.Name, r.Priority = strings.TrimSpace(name+" default"), proto.Int32(defaultBackendPriority)
@@ -225,8 +265,17 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 			if r.Name = strings.TrimSpace(name + " " + r.Uris[0]); r.Vars != nil {
 				r.Name = strings.TrimSpace(name + " " + pathOf(path))
 			}
+			if !k.yield(i, r, name, path) {
+				continue
+			}
 		}
-		k.complete[host] = k.complete[host] || path == nil || pathOf(path) == "/" && r.Uris[0] == "/*"
+		k.complete[host] = k.complete[host] || !taken.hasPolicy && (path == nil || pathOf(path) == "/" && r.Uris[0] == "/*")
+		if priority := k.applyRoutePolicies(r, i.policies); priority != nil && path != nil {
+			if !i.byRegex(h, pathOf(path)) { // else the priority also stands for the length of the path
+				r.Priority = nil
+			}
+			r.Priority = priorityOf(float64(r.GetPriority()) + priority.number(0))
+		}
 		headers := maps.Clone(shared.headers)
 		k.inheritSnippet(i, h, headers, from)
 		// A certificate authority fetches its challenge over plain HTTP, without credentials.
@@ -248,11 +297,35 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 	k.addSlashRedirect(i, s, host, path)
 }
 
+// yield takes the URIs from a route with which it would get requests of the same path, of another type, in an older
+// Ingress of another namespace. It reports whether any is left. In a cluster that is up to the caller.
+func (k *kubernetes) yield(i ingress, r *kubeRoute, host string, path *value) bool {
+	if k.live != nil || i.created() == "" || len(i.policies) > 0 {
+		return true
+	}
+	r.Uris = slices.DeleteFunc(r.Uris, func(uri string) bool {
+		claim := precedence.ClaimOf(r.Route, uri, pathOf(path))
+		key := [2]string{host, claim.Path()}
+		for _, older := range k.claimed[key] {
+			if older.owner.namespace == i.namespace {
+				break
+			}
+			if older.owner.created() < i.created() && claim.Takes(older.Claim) {
+				k.left(path, "is skipped for "+host+uri+": the Ingress "+older.owner.namespace+"/"+older.owner.name+" is older and has the same path", "remove one of them")
+				return true
+			}
+		}
+		k.claimed[key] = append(k.claimed[key], ingressClaim{claim, i.manifest})
+		return false
+	})
+	return len(r.Uris) > 0
+}
+
 // losePath skips a path that another Ingress has taken. If the files do not say which is older, the
 // loser may be the one in force, so the path is closed unless it has the loser's access controls.
 func (k *kubernetes) losePath(i ingress, from *value, first *ingressPath) {
 	from.plain()
-	k.left(from, "is skipped: "+first.from.file+":"+strconv.Itoa(first.from.line)+" has the same host and path", "remove one of them")
+	k.left(from, "is skipped: "+first.from.position()+" has the same host and path", "remove one of them")
 	otherClass := i.class() != first.owner.class() && i.class() != "" && first.owner.class() != "" // none may be the default class
 	if k.live != nil || otherClass || i.created() != first.owner.created() && i.created() != "" {
 		return
@@ -271,6 +344,14 @@ func (k *kubernetes) losePath(i ingress, from *value, first *ingressPath) {
 
 // created returns the creationTimestamp of an object, which files from outside a cluster lack.
 func (m *manifest) created() string { return m.get("metadata", "creationTimestamp").text() }
+
+// age sorts the oldest object first. Those without a creationTimestamp come last, and are equal.
+func (m *manifest) age() string {
+	if m.created() == "" {
+		return "not yet"
+	}
+	return m.created() + " " + m.namespace + " " + m.name
+}
 
 // toHTTPS reports whether plain requests for a host are redirected. ingress-nginx does so by
 // default where there is a certificate.

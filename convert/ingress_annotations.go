@@ -1,6 +1,11 @@
 package convert
 
-import "strings"
+import (
+	"slices"
+	"strings"
+
+	"github.com/musterhq/muster/resource"
+)
 
 // treatment is what the conversion does with an annotation.
 type treatment int
@@ -46,8 +51,8 @@ type gatewayAnnotations struct {
 	rows    []annotation
 }
 
-// annotationTable has every annotation that is known. Others under these domains close their routes. For
-// those under other domains, see withCustomPrefix.
+// annotationTable has every annotation that is known. Others under these domains close their routes, but
+// see unknownToNginx. For those under other domains, see withCustomPrefix.
 var annotationTable = []gatewayAnnotations{
 	{"ingress-nginx", []string{nginxDomain}, nginxAnnotations},
 	{"APISIX", []string{apisixDomain}, apisixAnnotations},
@@ -134,15 +139,18 @@ var nginxAnnotations = []annotation{
 }
 
 var apisixAnnotations = []annotation{
-	{"use-regex rewrite-target enable-websocket http-to-https http-redirect http-redirect-code", carried, "", ""},
+	{"use-regex", carried, "", "`ImplementationSpecific` paths become regular expressions, which may match anywhere in the path."},
+	{"rewrite-target rewrite-target-regex rewrite-target-regex-template", carried, "", "`rewrite-target` takes precedence. What `proxy-rewrite` refuses closes the routes."},
+	{"enable-websocket http-to-https http-redirect http-redirect-code", carried, "", ""},
+	{"enable-response-rewrite response-rewrite-status-code response-rewrite-body response-rewrite-body-base64 response-rewrite-add-header response-rewrite-set-header response-rewrite-remove-header", carried, "", ""},
+	{"svc-namespace", carried, "", "In a cluster, another namespace than the Ingress's closes the routes."},
 	{"upstream-scheme upstream-retries upstream-connect-timeout upstream-read-timeout upstream-send-timeout", carried, "", ""},
 	{"enable-cors cors-allow-origin cors-allow-headers cors-allow-methods", carried, "", ""},
 	{"allowlist-source-range blocklist-source-range", guarding, "", ""},
 	{"auth-type auth-uri auth-ssl-verify auth-request-headers auth-upstream-headers auth-client-headers", guarding, "", ""},
 	{"plugin-config-name", guarding, "", "The ApisixPluginConfig must be in the Ingress's namespace."},
-	{"enable-response-rewrite response-rewrite-*", reported, "false", "Use response-rewrite in an ApisixPluginConfig."},
-	{"enable-csrf csrf-key http-allow-methods http-block-methods rewrite-target-regex rewrite-target-regex-template", closing, "false", "Use a plugin in an ApisixPluginConfig."},
-	{"svc-namespace", closing, "", "Backends must be in the Ingress's namespace."},
+	{"enable-csrf csrf-key", guarding, "", ""},
+	{"http-allow-methods http-block-methods", guarding, "", "Other methods get 405. With both, only the first applies."},
 }
 
 // rowOf returns the row of an annotation's full name. That of an unknown one has no names.
@@ -162,10 +170,41 @@ func rowOf(fullName string) annotation {
 			if row, found := rowIn(g.rows, name); found && exact {
 				return row
 			}
+			if domain == nginxDomain {
+				return unknownToNginx(name)
+			}
 			return annotation{treatment: closing, note: "It is unknown, and may restrict access."}
 		}
 	}
 	return annotation{treatment: harmless}
+}
+
+// unknownToNginx returns the row of a name that ingress-nginx does not have. It restricts nobody there, but closes its
+// routes if its author meant an access control: one of APISIX's, or one that it misspells, contains or reorders.
+func unknownToNginx(name string) annotation {
+	words := func(name string) []string {
+		return strings.FieldsFunc(name, func(c rune) bool { return c == '-' || c == '_' || c == '.' })
+	}
+	letters, sorted := strings.Join(words(name), ""), slices.Sorted(slices.Values(words(name)))
+	var guards []string
+	for _, row := range nginxAnnotations {
+		if row.treatment == guarding || row.treatment >= closing {
+			guards = append(guards, strings.Fields(row.names)...)
+		}
+	}
+	meant := resource.Nearest(name, guards)
+	for _, guard := range guards {
+		if parts := words(guard); meant == "" && (strings.Contains(letters, strings.Join(parts, "")) || slices.Equal(sorted, slices.Sorted(slices.Values(parts)))) {
+			meant = guard
+		}
+	}
+	if row, _ := rowIn(apisixAnnotations, name); row.treatment == guarding {
+		meant = apisixDomain + "/" + name
+	}
+	if meant != "" {
+		return annotation{treatment: closing, note: "It is unknown, and may be meant as " + meant + "."}
+	}
+	return annotation{treatment: reported, note: "This is not an annotation of ingress-nginx, which ignores it too."}
 }
 
 func rowIn(rows []annotation, name string) (annotation, bool) {

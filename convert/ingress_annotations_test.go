@@ -48,7 +48,24 @@ func TestTreatmentOf(t *testing.T) {
 		{"Ingress", "internal.example.com/enable-modsecurity", "false", harmless},
 		{"Ingress", "internal.example.com/rewrite-target", "/", reported},
 		{"Service", "monitoring.example.com/auth-type", "basic", harmless},
-		{"Ingress", "nginx.ingress.kubernetes.io/new", "", closing},
+		{"Ingress", "nginx.ingress.kubernetes.io/new", "", reported},
+		{"Ingress", "nginx.ingress.kubernetes.io/rate-limit", "100", reported},
+		{"Ingress", "nginx.ingress.kubernetes.io/rate-limit-window", "1m", reported},
+		{"Ingress", "nginx.ingress.kubernetes.io/health-check-path", "/", reported},
+		{"Ingress", "nginx.ingress.kubernetes.io/enable-hsts", "true", reported},
+		{"Ingress", "nginx.ingress.kubernetes.io/Proxy-Body-Size", "1m", reported},
+		{"Ingress", "nginx.ingress.kubernetes.io/whitelist-source-ranges", "x", closing},
+		{"Ingress", "nginx.ingress.kubernetes.io/whitelist_source_range", "x", closing},
+		{"Ingress", "nginx.ingress.kubernetes.io/whitlist-source-range", "x", closing},
+		{"Ingress", "nginx.ingress.kubernetes.io/blacklist-source-range", "x", closing},
+		{"Ingress", "nginx.ingress.kubernetes.io/source-range-allowlist", "x", closing},
+		{"Ingress", "nginx.ingress.kubernetes.io/global-auth-url", "x", closing},
+		{"Ingress", "nginx.ingress.kubernetes.io/authType", "basic", closing},
+		{"Ingress", "nginx.ingress.kubernetes.io/http-allow-methods", "GET", closing},
+		{"Ingress", "nginx.ingress.kubernetes.io/enable-mod-security", "true", closing},
+		{"Ingress", "internal.nginx.ingress.kubernetes.io/rate-limit", "100", closing},
+		{"Ingress", "k8s.apisix.apache.org/rate-limit", "100", closing},
+		{"Ingress", "nginx.org/rate-limit", "100", closing},
 		{"Ingress", "nginx.ingress.kubernetes.io/Auth-URL", "x", closing},
 		{"Ingress", "ingress.kubernetes.io/Auth-URL", "x", closing},
 		{"Ingress", "ingress.kubernetes.io/auth-url", "x", guarding},
@@ -139,7 +156,10 @@ What ` + "`muster convert`" + ` and the Kubernetes controller do with each annot
 | Reported | It is skipped with a note or an Event. The routes are served. |
 | Closes | The routes stay in place and respond with 503. |
 
-An annotation that has one of the prefixes below and is not listed closes its routes. Annotations with other prefixes belong to other tools and are harmless,
+An annotation that has one of the prefixes below and is not listed closes its routes. Under ` + "`nginx.ingress.kubernetes.io`" + ` it is only reported, since ingress-nginx
+ignores it too, unless its name is close to that of an access control, as ` + "`whitelist-source-ranges`" + ` is.
+
+Annotations with other prefixes belong to other tools and are harmless,
 unless an Ingress has one with a name of ingress-nginx, whose prefix is configurable: an access control then closes the routes, and the rest is reported.
 
 Annotations of ingress-nginx also work with its early prefix, ` + "`ingress.kubernetes.io`" + `. If an Ingress has both prefixes, only the access controls do.

@@ -29,7 +29,7 @@ func (k *kubernetes) canary(i ingress) {
 	add := func(host string, path, backend *value) {
 		t := target{k.paths[k.pathKey(i, host, path)], k.ingressNode(i, backend), cmp.Or(path, backend)}
 		service, _ := serviceOf(backend)
-		refusals = append(refusals, k.serviceRefusals(i.namespace, service, backend)...)
+		refusals = append(refusals, k.serviceRefusals(k.backendNamespace(i), service, backend)...)
 		if t.main == nil {
 			k.left(t.from, "is skipped: no other Ingress has the same host, path and path type", "pass all manifests to muster convert at once")
 			return
@@ -76,6 +76,7 @@ func (k *kubernetes) canary(i ingress) {
 			continue
 		}
 		t.main.hasCanary = true
+		k.uses(t.main.from, i.value)
 		for _, of := range t.main.routes {
 			t.main.service.routes = append(t.main.service.routes, k.split(i, of, t.node, t.from)...)
 		}

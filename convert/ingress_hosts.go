@@ -225,7 +225,7 @@ func (k *kubernetes) addRedirects(i ingress, s *kubeService, host string) {
 func (k *kubernetes) addSlashRedirect(i ingress, s *kubeService, host string, path *value) {
 	text, kind := pathOf(path), path.get("pathType").text()
 	dir, found := strings.CutSuffix(text, "/")
-	if !found || dir == "" || kind == "Prefix" || kind == "Exact" || !i.forNginx || k.host(host).Regex || !plainPath.MatchString(text) {
+	if !found || dir == "" || kind == "Prefix" || kind == "Exact" || !i.forNginx || i.apisix || k.host(host).Regex || !plainPath.MatchString(text) {
 		return
 	}
 	for _, name := range k.namesOf(host) {

@@ -45,6 +45,10 @@ func (k *kubernetes) pathKey(i ingress, host string, path *value) string {
 	switch {
 	case path == nil:
 		kind = "default"
+	case i.apisix:
+		if kind, text = i.apisixPath(path); kind == "Prefix" && text == "/" {
+			kind = "ImplementationSpecific"
+		}
 	case i.byRegex(k.host(host), text):
 		kind = "ImplementationSpecific"
 	case kind == "Prefix" && text != "/":
@@ -60,6 +64,9 @@ func (k *kubernetes) matchPath(i ingress, r *kubeRoute, h Host, path *value) {
 	text, kind := pathOf(path), oneOf(path.get("pathType"), "Prefix", "Exact", "ImplementationSpecific")
 	free, special := kind != "Exact" && kind != "Prefix", strings.ContainsAny(text, regexCharacters)
 	switch {
+	case i.apisix:
+		k.matchAPISIXPath(i, r, path)
+		return
 	case i.byRegex(h, text):
 		k.matchNginxRegex(i, r, path)
 		return
@@ -71,6 +78,7 @@ func (k *kubernetes) matchPath(i ingress, r *kubeRoute, h Host, path *value) {
 	case kind == "Prefix":
 		r.Uris = prefix(literalURI(text))
 	case !i.forNginx:
+		k.noteWiderPath(i, path)
 		r.Uris = []string{literalURI(strings.TrimSuffix(text, "*")) + "*"}
 		return
 	default:
@@ -245,6 +253,9 @@ func replaceVariables(text string, replace func(name string) (string, bool)) str
 // rewritePath adds rewrite-target to the configuration of proxy-rewrite. A target that cannot be
 // converted closes the route: the backend would get paths that the Ingress never sends to it.
 func (k *kubernetes) rewritePath(i ingress, r *kubeRoute, rewrite map[string]any, path *value) {
+	if k.rewriteAsAPISIX(i, r, rewrite) {
+		return
+	}
 	from, text := i.note("rewrite-target"), pathOf(path)
 	target := strings.TrimSpace(from.text())
 	if from == nil || path == nil || target == text {
@@ -280,7 +291,7 @@ func (k *kubernetes) rewritePath(i ingress, r *kubeRoute, rewrite map[string]any
 		plugin, change["ret_code"], change["append_query_string"] = "redirect", 302.0, true
 	}
 	switch {
-	case unknown || plugin != "redirect" && strings.Contains(target, "://") || !k.accepts(plugin, change):
+	case unknown || plugin != "redirect" && (strings.Contains(target, "://") || strings.Contains(target, "?")) || !k.accepts(plugin, change):
 		k.closeRoute(r.Route, "this rewrite-target is not supported: it must be a URL or a path without a query, with no variables but $1 to $9", from)
 	case plugin == "redirect":
 		k.add(r.GetPlugins(), resource.WhereRoute, plugin, change, from)

@@ -35,7 +35,8 @@ type pathPlugins struct {
 }
 
 // ingressPlugins gives a service the plugins that do what annotations ask for.
-func (k *kubernetes) ingressPlugins(i ingress, to plugins) pathPlugins {
+func (k *kubernetes) ingressPlugins(i ingress, s *kubeService) pathPlugins {
+	to := s.GetPlugins()
 	add := func(name string, config map[string]any, from *value) {
 		k.add(to, resource.WhereService, name, config, from)
 	}
@@ -58,8 +59,8 @@ func (k *kubernetes) ingressPlugins(i ingress, to plugins) pathPlugins {
 	for _, redirect := range []struct {
 		note string
 		code float64
-	}{{"permanent-redirect", 301}, {"temporal-redirect", 302}, {"http-redirect", 302}} {
-		if v := i.note(redirect.note); v != nil {
+	}{{"permanent-redirect", 301}, {"temporal-redirect", 302}, {"http-redirect", 301}} {
+		if v := i.note(redirect.note); v != nil && (redirect.note != "http-redirect" || !i.flag(false, "http-to-https")) {
 			config := map[string]any{"uri": i.expand(v.text(), nil), "ret_code": i.note(redirect.note + "-code").number(redirect.code)}
 			if !k.accepts("redirect", config) { // the backend was not to get these requests
 				k.close(to, resource.WhereService, redirect.note, "its target or status is not supported", v)
@@ -78,8 +79,9 @@ func (k *kubernetes) ingressPlugins(i ingress, to plugins) pathPlugins {
 	}
 	k.ingressAuth(i, to, &shared)
 	k.snippets(i, to, &shared)
+	k.apisixAnnotations(i, to)
 	k.pluginConfig(i, to)
-	spread := slices.ContainsFunc(k.everywhere, func(p sharedPlugins) bool { return p.plugins["proxy-rewrite"] != nil })
+	spread := slices.ContainsFunc(slices.Concat(k.everywhere, s.shared), func(p sharedPlugins) bool { return p.plugins["proxy-rewrite"] != nil })
 	if len(shared.forwarded) > 0 && to["proxy-rewrite"] == nil && !spread { // a service has only one
 		add("proxy-rewrite", map[string]any{"headers": i.headerChanges(shared.forwarded, nil)}, i.value)
 	}
@@ -121,11 +123,11 @@ func (k *kubernetes) cors(i ingress) map[string]any {
 	if slices.Contains(splitList(origins), "*") || slices.Contains(splitList(origins), "**") {
 		origins = "*"
 	}
-	config := map[string]any{
-		"allow_origins": origins,
-		"allow_methods": text("cors-allow-methods", "GET,PUT,POST,DELETE,PATCH,OPTIONS"),
-		"allow_headers": text("cors-allow-headers", "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization"),
+	methods, headers := "GET,PUT,POST,DELETE,PATCH,OPTIONS", "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization"
+	if i.apisix {
+		methods, headers = "*", "*"
 	}
+	config := map[string]any{"allow_origins": origins, "allow_methods": text("cors-allow-methods", methods), "allow_headers": text("cors-allow-headers", headers)}
 	if names := text("cors-expose-headers", ""); names != "" {
 		config["expose_headers"] = names
 	}

@@ -28,17 +28,33 @@ func (k *kubernetes) ingressNode(i ingress, backend *value) *musterv1.Node {
 		backend.plain()
 		return nil
 	}
-	return k.node(i.namespace, name, port, backend)
+	return k.node(k.backendNamespace(i), name, port, backend)
 }
 
 // ingressUpstream gives a route the upstream for a backend.
 func (k *kubernetes) ingressUpstream(i ingress, r *kubeRoute, settings *musterv1.Upstream, backend *value) {
-	r.Upstream = proto.CloneOf(settings)
+	service, port := serviceOf(backend)
+	namespace, appProtocol := k.backendNamespace(i), ""
+	if i.apisix {
+		appProtocol = k.servicePort(namespace, service, port).get("appProtocol").text()
+	}
+	if isWebSocket(appProtocol) {
+		r.EnableWebsocket = proto.Bool(true)
+	}
+	// Annotations take precedence. As in APISIX, a policy for one port does not apply to Ingresses.
+	r.Upstream = k.backendSettings(namespace, service, "", appProtocol)
+	timeout := proto.CloneOf(r.Upstream.GetTimeout())
+	if i.note("backend-protocol", "upstream-scheme") != nil {
+		r.Upstream.Scheme = ""
+	}
+	proto.Merge(r.Upstream, settings)
+	if timeout != nil && !slices.ContainsFunc([]string{"connect", "send", "read"}, func(of string) bool { return i.note("proxy-"+of+"-timeout", "upstream-"+of+"-timeout") != nil }) {
+		r.Upstream.Timeout = timeout
+	}
 	if node := k.ingressNode(i, backend); node != nil {
 		r.Upstream.Nodes = []*musterv1.Node{node}
 	}
-	service, _ := serviceOf(backend)
-	k.refuse(r.GetPlugins(), resource.WhereRoute, k.serviceRefusals(i.namespace, service, backend))
+	k.refuse(r.GetPlugins(), resource.WhereRoute, k.serviceRefusals(namespace, service, backend))
 	vhost := i.note("upstream-vhost")
 	switch host := i.expand(strings.TrimSpace(vhost.text()), backend); {
 	case slices.Contains([]string{"", "host", "http_host"}, strings.Trim(host, "${}")) && (host == "" || host[0] == '$'):

@@ -2,6 +2,8 @@ package convert
 
 import (
 	"cmp"
+	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -104,10 +106,15 @@ func (k *kong) writeRoute(service *musterv1.Service, r *kongRoute, keepsHost boo
 		if len(route.GetPlugins()) == 0 {
 			route.Plugins = nil
 		}
+		keepRewrittenHost(service, route)
+		// Kong prefers the older of two equal routes. Only dumps have the time.
+		created, _ := r.get("created_at").asNumber()
+		k.ranks[route] = fmt.Sprintf("%020.3f", cmp.Or(created, math.MaxUint32))
 		k.route(service, route, r.value)
 		p.copies(func(hosts, uris []string) {
 			other := proto.CloneOf(route)
 			other.Name, other.Hosts, other.Uris = route.GetName()+" on "+hosts[0], hosts, uris
+			k.ranks[other] = k.ranks[route]
 			k.route(service, other, r.value)
 		})
 	}
@@ -116,7 +123,7 @@ func (k *kong) writeRoute(service *musterv1.Service, r *kongRoute, keepsHost boo
 // pathChanges returns how the path changes on the way to the service, and the header that has the
 // stripped part.
 func (k *kong) pathChanges(r *kongRoute, p *kongPath) *requestChanges {
-	changes := &requestChanges{regexURI: r.rewriting.of(p)}
+	changes := &requestChanges{regexURI: r.rewriting.of(p), pathLost: strings.Contains(r.rewriting.base, "?")}
 	const header = "X-Forwarded-Prefix"
 	switch {
 	case !r.rewriting.strip || p.prefix == "/":

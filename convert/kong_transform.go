@@ -230,6 +230,9 @@ func (k *kong) transformRequest(p *kongPlugin, changes *requestChanges) {
 	if uri := c.get("replace", "uri"); strings.Contains(uri.text(), "$") {
 		k.left(uri, "is skipped: its template is not supported", "write it as regex_uri of proxy-rewrite")
 		changes.pathLost = true
+	} else if strings.Contains(uri.text(), "?") { // proxy-rewrite would take the rest for a query
+		k.left(uri, "is skipped: a path cannot have a ?", "write it as uri of proxy-rewrite")
+		changes.pathLost = true
 	} else if uri.text() != "" {
 		changes.regexURI, changes.uri = nil, uri.text()
 	}

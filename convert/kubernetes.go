@@ -3,12 +3,15 @@ package convert
 import (
 	"cmp"
 	"encoding/base64"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -27,7 +30,7 @@ type manifest struct {
 	private bool
 	// repeated says that an earlier object has the same name. Its routes are closed, and win where both match alike.
 	repeated bool
-	// applied says that a service is closed for lack of the object.
+	// applied says that the object, a policy, has changed or closed a route.
 	applied bool
 }
 
@@ -41,14 +44,21 @@ type kubernetes struct {
 	services  []*kubeService
 	// certificates are in the order in which they were first named.
 	certificates []*kubeCertificate
+	// current is what is being converted. The notes on each object that find returns count for it.
+	current *value
+	// global are the objects whose notes count for all services.
+	global []*value
 
 	// hosts are those of the rules of Ingresses, and paths their paths by pathKey.
 	hosts map[string]Host
 	paths map[string]*ingressPath
+	// claimed has what those paths take, by host and [precedence.Claim.Path], the oldest first.
+	claimed map[[2]string][]ingressClaim
 	// complete has the hosts with a route for every path.
 	complete map[string]bool
-	// annotatedClasses have an Ingress with annotations of ingress-nginx.
-	annotatedClasses map[string]bool
+	// annotatedClasses have an Ingress with annotations of ingress-nginx, apisixClasses one with those of APISIX.
+	annotatedClasses, apisixClasses map[string]bool
+	defaultClass                    *manifest
 	// nginxSettings are access controls in the ConfigMap of ingress-nginx.
 	nginxSettings []refusal
 
@@ -64,6 +74,11 @@ type kubernetes struct {
 	guards []Guard
 	// policies are objects that are not converted, by the kind and name of those that they apply to.
 	policies map[[2]string][]*manifest
+	// attached are APISIX's policies by their targets, the oldest first.
+	attached map[policyTarget][]*manifest
+	// globalProxy is the GatewayProxy of all routes. Without one, unnamedProxies are those that nothing names.
+	globalProxy    *manifest
+	unnamedProxies []*manifest
 }
 
 // sharedPlugins are what a plugin for all services has become.
@@ -78,6 +93,10 @@ type kubeService struct {
 	from     *value
 	routes   []*kubeRoute
 	repeated bool
+	// age orders it among the others, the oldest first.
+	age string
+	// shared are the plugins of its GatewayProxies.
+	shared []sharedPlugins
 }
 
 type kubeRoute struct {
@@ -85,10 +104,17 @@ type kubeRoute struct {
 	from *value
 	// httpsOnly says that all listeners of the route are for HTTPS.
 	httpsOnly bool
-	// fallback says that it takes what no path of an Ingress's host matches.
+	// fallback says that it takes what no other route of its host matches.
 	fallback bool
 	// literal is the path of an Ingress that is matched literally, though it is a valid regular expression.
 	literal string
+	// config are the plugins of its plugin config.
+	config plugins
+}
+
+// own returns a plugin that replaces that of the route's service, nil if there is none.
+func (r *kubeRoute) own(plugin string) *structpb.Struct {
+	return cmp.Or(r.Plugins[plugin], r.config[plugin])
 }
 
 // variant returns a copy of a route, with a word added to its name.
@@ -104,8 +130,12 @@ func newKubernetes(c *converter, live *Cluster) *kubernetes {
 	return &kubernetes{
 		converter: c, live: live, byName: map[[3]string]*manifest{}, gateways: map[string]*gateway{}, policies: map[[2]string][]*manifest{},
 		hosts: map[string]Host{}, paths: map[string]*ingressPath{}, complete: map[string]bool{}, annotatedClasses: map[string]bool{},
+		apisixClasses: map[string]bool{}, attached: map[policyTarget][]*manifest{}, claimed: map[[2]string][]ingressClaim{},
 	}
 }
+
+// has reports whether the group for which objects are converted has a feature. Files are for the newest level.
+func (k *kubernetes) has(f level.Feature) bool { return k.live == nil || k.live.has(f) }
 
 func readKubernetes(c *converter, documents []*value) { newKubernetes(c, nil).read(documents) }
 
@@ -117,19 +147,22 @@ func (k *kubernetes) read(documents []*value) {
 	ingress := func(m *manifest) { ingresses = append(ingresses, m) }
 	later := func(*manifest) {} // read for the routes that name it
 	readers := map[string]func(*manifest){
-		"extensions/Ingress":                   ingress,
-		"networking.k8s.io/Ingress":            ingress,
-		"gateway.networking.k8s.io/Gateway":    later,
-		"gateway.networking.k8s.io/GRPCRoute":  k.httpRoute,
-		"gateway.networking.k8s.io/HTTPRoute":  k.httpRoute,
-		"apisix.apache.org/ApisixConsumer":     k.apisixConsumer,
-		"apisix.apache.org/Consumer":           k.apisixConsumer,
-		"apisix.apache.org/ApisixGlobalRule":   k.apisixGlobalRule,
-		"apisix.apache.org/ApisixPluginConfig": k.apisixPluginConfig,
-		"apisix.apache.org/ApisixRoute":        k.apisixRoute,
-		"apisix.apache.org/ApisixTls":          k.apisixTLS,
-		"apisix.apache.org/ApisixUpstream":     later,
-		"apisix.apache.org/PluginConfig":       later,
+		"extensions/Ingress":                     ingress,
+		"networking.k8s.io/Ingress":              ingress,
+		"gateway.networking.k8s.io/Gateway":      later,
+		"gateway.networking.k8s.io/GRPCRoute":    k.httpRoute,
+		"gateway.networking.k8s.io/HTTPRoute":    k.httpRoute,
+		"apisix.apache.org/ApisixConsumer":       k.apisixConsumer,
+		"apisix.apache.org/Consumer":             k.apisixConsumer,
+		"apisix.apache.org/ApisixGlobalRule":     k.apisixGlobalRule,
+		"apisix.apache.org/ApisixPluginConfig":   k.apisixPluginConfig,
+		"apisix.apache.org/ApisixRoute":          k.apisixRoute,
+		"apisix.apache.org/ApisixTls":            k.apisixTLS,
+		"apisix.apache.org/ApisixUpstream":       later,
+		"apisix.apache.org/PluginConfig":         later,
+		"apisix.apache.org/GatewayProxy":         k.gatewayProxy,
+		"apisix.apache.org/HTTPRoutePolicy":      k.checkRoutePolicy,
+		"apisix.apache.org/BackendTrafficPolicy": func(m *manifest) { k.backendPolicy(m) },
 	}
 	var known []*manifest
 	for _, m := range k.manifests {
@@ -140,6 +173,8 @@ func (k *kubernetes) read(documents []*value) {
 		}
 	}
 	k.separateClasses(known)
+	k.indexPolicies(known)
+	k.indexProxies()
 	for _, m := range known {
 		if m.kind != "Ingress" { // whose annotations are read first
 			m.refusals = append(m.refusals, k.review(m)...)
@@ -150,9 +185,11 @@ func (k *kubernetes) read(documents []*value) {
 		}
 	}
 	for _, m := range known {
+		k.current = m.value
 		readers[m.group+"/"+m.kind](m)
 	}
 	k.ingresses(ingresses)
+	k.current = nil
 	k.serveGateways(known)
 	if k.live == nil { // else the caller does, who has the routes of all namespaces
 		k.closeUnverified()
@@ -164,6 +201,11 @@ func (k *kubernetes) read(documents []*value) {
 	for _, m := range skipped {
 		if !m.applied {
 			k.left(m.value, notConverted(m.kind), "")
+		}
+	}
+	for _, m := range known {
+		if (m.kind == backendPolicyKind || m.kind == routePolicyKind) && !m.applied && k.live == nil {
+			k.left(m.value, "is skipped: it applies to no Ingress, HTTPRoute or GRPCRoute in the files", "pass all manifests to muster convert at once")
 		}
 	}
 	k.writeCertificates()
@@ -189,6 +231,7 @@ func (k *kubernetes) gather(v *value, version, kind string) {
 		namespace: cmp.Or(v.get("metadata", "namespace").text(), "default"), name: v.get("metadata", "name").text(),
 	}
 	m.correctKind()
+	k.apart(v)
 	key := [3]string{m.kind, m.namespace, m.name}
 	if first := k.byName[key]; first != nil && first.group == m.group && m.name != "" {
 		k.repeat(first, m)
@@ -201,9 +244,20 @@ func (k *kubernetes) gather(v *value, version, kind string) {
 func (k *kubernetes) find(kind, namespace, name string) *manifest {
 	m := k.byName[[3]string{kind, namespace, name}]
 	if m == nil && k.live != nil {
-		return k.fetch(kind, namespace, name)
+		m = k.fetch(kind, namespace, name)
+	}
+	if m != nil {
+		k.uses(k.current, m.value)
 	}
 	return m
+}
+
+// class returns an IngressClass, or for "" the default one; nil when it is not in the files.
+func (k *kubernetes) class(name string) *manifest {
+	if name == "" {
+		return k.defaultClass
+	}
+	return k.byName[[3]string{"IngressClass", "default", name}]
 }
 
 // secret returns an entry of a Secret or ConfigMap.
@@ -239,7 +293,7 @@ func (k *kubernetes) begin(m *manifest) *kubeService {
 	if k.live != nil {
 		name = m.file
 	}
-	s := &kubeService{from: m.value, repeated: m.repeated, Service: &musterv1.Service{Name: name, Plugins: plugins{}}}
+	s := &kubeService{from: m.value, repeated: m.repeated, age: cmp.Or(m.created(), "not yet"), Service: &musterv1.Service{Name: name, Plugins: plugins{}}}
 	for _, label := range m.get("metadata", "labels").members() {
 		if !strings.Contains(label.name, "/") { // those of tools have a prefix
 			if s.Labels == nil {
@@ -262,13 +316,10 @@ func (k *kubernetes) node(namespace, name string, port, from *value) *musterv1.N
 	number, _ := port.asNumber()
 	node := &musterv1.Node{Host: name + "." + namespace + ".svc.cluster.local", Port: int32(number)}
 	m := k.find("Service", namespace, name)
-	ports := m.field("spec", "ports").items()
-	for _, p := range ports {
-		if port == nil && len(ports) == 1 || port != nil && (p.get("name").text() == port.text() || p.get("port").text() == port.text()) {
-			node.Port = int32(p.get("port").number(0))
-			if target, _ := p.get("targetPort").asNumber(); target != 0 && m.field("spec", "clusterIP").text() == "None" {
-				node.Port = int32(target) // a Service without an address leads to the pods themselves
-			}
+	if p := k.servicePort(namespace, name, port); p != nil {
+		node.Port = int32(p.get("port").number(0))
+		if target, _ := p.get("targetPort").asNumber(); target != 0 && m.field("spec", "clusterIP").text() == "None" {
+			node.Port = int32(target) // a Service without an address leads to the pods themselves
 		}
 	}
 	if external := m.field("spec", "externalName").text(); external != "" {
@@ -281,6 +332,18 @@ func (k *kubernetes) node(namespace, name string, port, from *value) *musterv1.N
 	return node
 }
 
+// servicePort returns a port of a Service by its number or name, nil if that is not known.
+func (k *kubernetes) servicePort(namespace, name string, port *value) (found *value) {
+	ports := k.find("Service", namespace, name).field("spec", "ports").items()
+	for _, p := range ports {
+		named := port == nil && len(ports) == 1 || port != nil && (p.get("name").text() == port.text() || p.get("port").text() == port.text())
+		if named && (found == nil || cmp.Or(p.get("protocol").text(), "TCP") == "TCP") {
+			found = p
+		}
+	}
+	return found
+}
+
 // field is get for an object that may be missing.
 func (m *manifest) field(names ...string) *value {
 	if m == nil {
@@ -289,13 +352,9 @@ func (m *manifest) field(names ...string) *value {
 	return m.get(names...)
 }
 
-// weighted returns an upstream of nodes with their shares, nil if there is none. A node
-// without a weight has the usual one when others have their own. Equal nodes add their weights.
-func weighted(nodes []*musterv1.Node, weights []*value, usual float64) *musterv1.Upstream {
-	if len(nodes) == 0 {
-		return nil
-	}
-	up := &musterv1.Upstream{}
+// weighted returns the nodes that are not nil, with their shares. A node without a weight has the usual
+// one when others have their own. Equal nodes add their weights.
+func weighted(nodes []*musterv1.Node, weights []*value, usual float64) (all []*musterv1.Node) {
 	given := len(nodes) > 1 && slices.ContainsFunc(weights, func(v *value) bool { return v != nil })
 	for i, n := range nodes {
 		given = given || n != nil && slices.ContainsFunc(nodes[:i], func(other *musterv1.Node) bool { return sameAddress(other, n) })
@@ -307,13 +366,13 @@ func weighted(nodes []*musterv1.Node, weights []*value, usual float64) *musterv1
 		if given {
 			n.Weight = proto.Int32(int32(weights[i].number(usual)))
 		}
-		if at := slices.IndexFunc(up.Nodes, func(other *musterv1.Node) bool { return sameAddress(other, n) }); at < 0 {
-			up.Nodes = append(up.Nodes, n)
+		if at := slices.IndexFunc(all, func(other *musterv1.Node) bool { return sameAddress(other, n) }); at < 0 {
+			all = append(all, n)
 		} else {
-			up.Nodes[at].Weight = proto.Int32(up.Nodes[at].GetWeight() + n.GetWeight())
+			all[at].Weight = proto.Int32(all[at].GetWeight() + n.GetWeight())
 		}
 	}
-	return up
+	return all
 }
 
 func sameAddress(a, b *musterv1.Node) bool {
@@ -336,18 +395,16 @@ func (k *kubernetes) write(s *kubeService) {
 			s.Upstream = r.Upstream
 		}
 	}
-	for _, p := range k.everywhere {
-		for name, config := range p.plugins {
-			if own := s.Plugins[name]; own == nil {
-				s.Plugins[name] = proto.CloneOf(config)
-			} else if IsGuard(name) && !proto.Equal(own, config) {
-				k.close(s.Plugins, resource.WhereService, name, s.Name+" has a different "+name, p.from)
-			}
-		}
+	for _, shared := range slices.Concat(k.everywhere, s.shared) {
+		k.share(s, shared)
+	}
+	for _, v := range k.global {
+		k.uses(s.from, v)
 	}
 	if len(s.GetPlugins()) == 0 {
 		s.Plugins = nil
 	}
+	position := len(k.resources)
 	k.service(s.Service, s.from)
 	for _, r := range s.routes {
 		if len(s.Hosts) > 0 {
@@ -361,6 +418,12 @@ func (k *kubernetes) write(s *kubeService) {
 		}
 		if s.repeated && !r.fallback && r.GetPriority() < math.MaxInt32 {
 			r.Priority = proto.Int32(r.GetPriority() + 1)
+		}
+		// The variants of an Ingress's path, such as its canary's, have more conditions.
+		if k.ranks[r.Route] = s.age + fmt.Sprintf(" %09d ", position); s.from.peek("kind").content() == "Ingress" {
+			k.ranks[r.Route] += byConditions(r.Route)
+		} else if r.fallback {
+			k.ranks[r.Route] = "~" + k.ranks[r.Route]
 		}
 		k.route(s.Service, r.Route, r.from)
 	}

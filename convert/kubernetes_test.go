@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -69,7 +70,7 @@ type addition struct {
 
 func additionsTo(object map[string]any) (all []addition) {
 	kind, _ := object["kind"].(string)
-	if !slices.Contains([]string{"Ingress", "HTTPRoute", "GRPCRoute", "Gateway", "ApisixRoute", "ApisixPluginConfig", "ApisixConsumer", "ApisixTls", "ApisixGlobalRule"}, kind) {
+	if !slices.Contains([]string{"Ingress", "HTTPRoute", "GRPCRoute", "Gateway", "ApisixRoute", "ApisixPluginConfig", "ApisixConsumer", "ApisixTls", "ApisixGlobalRule", "GatewayProxy"}, kind) {
 		return nil
 	}
 	metadata := object["metadata"].(map[string]any)
@@ -99,7 +100,7 @@ func additionsTo(object map[string]any) (all []addition) {
 					all = append(all, addition{v, name, append(slices.Clone(list), map[string]any{"name": novelty, "enable": true})})
 				}
 				// The plugin set checks the fields of plugins.
-				if !slices.Contains([]string{"config", "authParameter", "keyAuth", "jwtAuth"}, name) {
+				if !slices.Contains([]string{"config", "authParameter", "keyAuth", "jwtAuth", "provider", "pluginMetadata"}, name) {
 					visit(v[name])
 				}
 			}
@@ -160,6 +161,23 @@ func guardsByMatch(resources []*musterv1.Resource) map[string]string {
 	return guards
 }
 
+// byPosition replaces the priority in each match by its position among the equal matches: a canary lowers the
+// priorities of the routes behind it.
+func byPosition(guards map[string]string) map[string]string {
+	priorities, out := map[string][]int{}, map[string]string{}
+	for key := range guards {
+		at := strings.LastIndexByte(key, ' ')
+		priority, _ := strconv.Atoi(key[at+1:])
+		priorities[key[:at]] = append(priorities[key[:at]], priority)
+	}
+	for match, all := range priorities {
+		for position, priority := range slices.Sorted(slices.Values(all)) {
+			out[fmt.Sprint(match, " #", position)] = guards[fmt.Sprint(match, " ", priority)]
+		}
+	}
+	return out
+}
+
 // TestKubernetes_UnknownPartsAreReportedAndOpenNothing adds unknown annotations, directives, fields and
 // plugins, each alone and then in seeded combinations.
 func TestKubernetes_UnknownPartsAreReportedAndOpenNothing(t *testing.T) {
@@ -174,7 +192,7 @@ func TestKubernetes_UnknownPartsAreReportedAndOpenNothing(t *testing.T) {
 				additions = append(additions, additionsTo(object.(map[string]any))...)
 			}
 			base := convertObjects(t, objects)
-			before := guardsByMatch(base.Resources)
+			before := byPosition(guardsByMatch(base.Resources))
 			try := func(chosen ...addition) {
 				for _, a := range chosen {
 					was, had := a.to[a.name]
@@ -189,7 +207,7 @@ func TestKubernetes_UnknownPartsAreReportedAndOpenNothing(t *testing.T) {
 				if !strings.Contains(result.Problems.Error(), novelty) && !isSkipped(base, objects, chosen[0]) {
 					t.Errorf("%v is not reported", chosen[0].to)
 				}
-				after := guardsByMatch(result.Resources)
+				after := byPosition(guardsByMatch(result.Resources))
 				for match, guards := range after {
 					if guards != "closed" && guards != before[match] {
 						t.Errorf("with %v, %s has %s instead of %q", chosen[0].to, match, guards, before[match])
@@ -237,7 +255,7 @@ func isSkipped(base *convert.Result, objects []any, a addition) bool {
 		}
 		return false
 	}
-	return a.to["enable"] == false || find(objects, "items")
+	return a.to["enable"] == false || a.to["enabled"] == false || find(objects, "items")
 }
 
 func ingressJSON(name, host, path, annotations, spec string) convert.File {

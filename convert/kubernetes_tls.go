@@ -3,7 +3,6 @@ package convert
 import (
 	"cmp"
 	"slices"
-	"strconv"
 	"strings"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -98,7 +97,7 @@ func (k *kubernetes) writeCertificates() {
 			if owner == nil {
 				owners[host] = c
 			} else if c.secret != "" && c.secret != owner.secret || c.ca != "" && c.ca != owner.ca {
-				k.left(c.from, host+" is served with the TLS settings at "+owner.from.file+":"+strconv.Itoa(owner.from.line), "")
+				k.left(c.from, host+" is served with the TLS settings at "+owner.from.position(), "")
 			}
 			return owner != nil
 		})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/musterhq/muster/resource"
@@ -75,7 +74,7 @@ func (m *manifest) correctKind() {
 }
 
 // namedKinds are used by their name, so that there can be only one object of a name.
-var namedKinds = strings.Fields("ApisixConsumer ApisixPluginConfig ApisixUpstream ConfigMap Consumer Gateway IngressClass PluginConfig Secret Service")
+var namedKinds = strings.Fields("ApisixConsumer ApisixPluginConfig ApisixUpstream BackendTrafficPolicy ConfigMap Consumer Gateway GatewayProxy HTTPRoutePolicy IngressClass PluginConfig Secret Service")
 
 // repeat handles an object with the name of an earlier one. If they differ, either may be the one in
 // force: the routes of the second are closed, or those that use the first.
@@ -86,7 +85,7 @@ func (k *kubernetes) repeat(first, m *manifest) {
 	}, func(part func(*manifest) *value) bool {
 		return !reflect.DeepEqual(part(first).content(), part(m).content())
 	})
-	same := first.file + ":" + strconv.Itoa(first.line) + " is the same " + m.kind
+	same := first.position() + " is the same " + m.kind
 	conflict := refusal{"name", same + ", with other contents; pass only one environment's manifests", m.value}
 	if differ && !slices.Contains(namedKinds, m.kind) {
 		m.repeated, m.refusals = true, append(m.refusals, conflict)
@@ -133,7 +132,7 @@ var harmlessPolicies = []string{"DNSPolicy", "HealthCheckPolicy", "Observability
 // other handles an object that is not converted, and reports whether that needs a note.
 func (k *kubernetes) other(m *manifest) bool {
 	defer m.plain()
-	labels := m.get("metadata", "labels")
+	labels, notes := m.get("metadata", "labels"), len(k.problems)
 	if m.kind == "ConfigMap" && (labels.get("app.kubernetes.io/name").text() == "ingress-nginx" || strings.HasSuffix(m.name, "ingress-nginx-controller") ||
 		slices.ContainsFunc(slices.Concat(nginxAccessSettings, nginxSnippets), m.get("data").has)) {
 		k.nginxConfigMap(m)
@@ -145,28 +144,31 @@ func (k *kubernetes) other(m *manifest) bool {
 			}
 		}
 	}
-	guards := func(p *value) bool { return IsGuard(p.get("name").text()) && p.get("enabled").text() != "false" }
-	if (m.kind == "KongClusterPlugin" || m.kind == "KongPlugin") && labels.get("global").text() == "true" || m.kind == "GatewayProxy" && slices.ContainsFunc(m.get("spec", "plugins").items(), guards) {
+	if len(k.problems) > notes { // of ingress-nginx itself
+		k.global = append(k.global, m.value)
+	}
+	if (m.kind == "KongClusterPlugin" || m.kind == "KongPlugin") && labels.get("global").text() == "true" {
 		k.policies[[2]string{}] = append(k.policies[[2]string{}], m)
 	}
 	ofKubernetes := !strings.Contains(m.group, ".") || strings.HasSuffix(m.group, ".k8s.io") && m.group != gatewayAPI
 	if ofKubernetes || m.kind == "GatewayClass" || m.kind == "ReferenceGrant" {
 		return false
 	}
-	for _, ref := range slices.Concat(m.get("spec", "targetRefs").items(), m.get("spec", "targetRef").items(), m.get("spec", "targetSelectors").items()) {
-		if target := [2]string{ref.get("kind").text(), ref.get("name").text()}; target[0] != "" && !slices.Contains(harmlessPolicies, m.kind) {
+	for _, ref := range append(m.targetRefs(), m.get("spec", "targetSelectors").items()...) {
+		if target := [2]string{ref.get("kind").text(), ref.get("name").text()}; target[0] != "" {
 			k.policies[target] = append(k.policies[target], m)
 		}
 	}
 	return true
 }
 
-// policiesFor returns the objects that apply to one of a kind and name; one that selects by labels
+// policiesFor returns the objects that may restrict access to one of a kind and name; one that selects by labels
 // applies to the whole kind. Without a kind it returns those that apply to all routes.
 func (k *kubernetes) policiesFor(kind, name string) (refusals []refusal) {
 	for _, m := range slices.Concat(k.policies[[2]string{kind, name}], k.policies[[2]string{kind}]) {
-		m.applied = true
-		refusals = append(refusals, refusal{m.kind, "objects of this kind are not converted", m.value})
+		if k.uses(k.current, m.value); !slices.Contains(harmlessPolicies, m.kind) {
+			m.applied, refusals = true, append(refusals, refusal{m.kind, "objects of this kind are not converted", m.value})
+		}
 	}
 	return refusals
 }
@@ -233,8 +235,14 @@ func (m *manifest) class() string {
 	return cmp.Or(m.get("spec", "ingressClassName").text(), m.get("metadata", "annotations", "kubernetes.io/ingress.class").text())
 }
 
-// usualClasses are the names under which controllers are installed by default.
-var usualClasses = []string{"apisix", "haproxy", "kong", "muster", "nginx", "traefik"}
+// isUsualClass reports whether a controller is installed under this name by default.
+func isUsualClass(name string) bool {
+	return slices.Contains([]string{"apisix", "haproxy", "kong", "muster", "nginx", "traefik"}, name)
+}
+
+func (m *manifest) isDefaultClass() bool {
+	return m.field("metadata", "annotations", "ingressclass.kubernetes.io/is-default-class").text() == "true"
+}
 
 // separateClasses handles files with several IngressClasses. Each was served at an address of its own,
 // and all would share one now. A class with a name of its own may have been a private one, so its routes
@@ -256,10 +264,9 @@ func (k *kubernetes) separateClasses(manifests []*manifest) {
 	for _, m := range manifests {
 		class := classOf(m)
 		from := cmp.Or(m.peek("spec").peek("ingressClassName"), m.value)
-		isDefault := k.byName[[3]string{"IngressClass", "default", class}].field("metadata", "annotations", "ingressclass.kubernetes.io/is-default-class")
 		switch {
 		case class == "" || !several:
-		case !slices.Contains(usualClasses, class) && isDefault.text() != "true":
+		case !isUsualClass(class) && !k.class(class).isDefaultClass():
 			m.private, m.refusals = true, append(m.refusals, refusal{"ingressClassName", "the class " + class + " may be private, and the files have others; convert each class for a gateway group of its own", from})
 		case first == "":
 			first = class

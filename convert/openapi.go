@@ -228,6 +228,9 @@ func (o *openAPI) write() {
 		if len(r.GetPlugins()) == 0 {
 			r.Plugins = nil
 		}
+		if cmp.Or(r.GetUpstream(), o.service.GetUpstream()).GetPassHost() == "node" { // that of a server
+			keepRewrittenHost(o.service, r)
+		}
 		o.route(o.service, r, op.from)
 	}
 }

@@ -18,7 +18,7 @@ type State string
 
 // The states of an object.
 const (
-	// Exact objects have no notes, and neither has their service.
+	// Exact objects have no notes, and neither has anything that they refer to or were made of.
 	Exact State = "exact"
 	// Changed objects work, with the differences that the notes describe.
 	Changed State = "changed"
@@ -38,11 +38,11 @@ type Outcome struct {
 }
 
 // Outcomes returns one outcome for each of the resources, in order, then those of the objects that were
-// left out. A problem that concerns no object, such as an unknown section, is in none of them.
+// left out. A problem that concerns no object, such as a manifest of another kind, is in none of them.
 func (r *Result) Outcomes() []Outcome {
 	rest := maps.Clone(r.outcomes)
 	all := make([]Outcome, 0, len(r.Resources))
-	services := map[string]State{}
+	states := map[resource.Key]State{}
 	for _, object := range r.Resources {
 		key := resource.KeyOf(object)
 		o := Outcome{Key: key, Name: nameOf(object), State: Exact, Place: r.Places[key]}
@@ -50,18 +50,19 @@ func (r *Result) Outcomes() []Outcome {
 			o.State, o.Notes = known.State, known.Notes
 			delete(rest, key)
 		}
-		if closed.Is(object.GetService().GetPlugins()) || closed.Is(object.GetRoute().GetPlugins()) ||
+		if closed.Is(object.GetService().GetPlugins()) || closed.Is(object.GetRoute().GetPlugins()) || closed.Is(object.GetPluginConfig().GetPlugins()) ||
+			object.GetStreamRoute() != nil && len(object.GetStreamRoute().GetUpstream().GetNodes()) == 0 ||
 			proto.Equal(object.GetGlobalRule().GetPlugins()["ip-restriction"], closed.NoAddress()) {
 			o.State = Closed
 		}
-		if key.Kind == musterv1.Kind_KIND_SERVICE {
-			services[key.ID] = o.State
-		}
-		all = append(all, o)
+		states[key], all = o.State, append(all, o)
 	}
 	for i, object := range r.Resources {
-		if inherited := services[object.GetRoute().GetServiceId()]; inherited == Closed || inherited == Changed && all[i].State == Exact {
-			all[i].State = inherited
+		route := object.GetRoute()
+		for _, parent := range []resource.Key{{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}, {Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: route.GetPluginConfigId()}} {
+			if inherited := states[parent]; inherited == Closed || inherited == Changed && all[i].State == Exact {
+				all[i].State = inherited
+			}
 		}
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(rest), compareKeys) {
@@ -117,6 +118,7 @@ func (r *Result) Close(refused resource.Problems) bool {
 		r.outcomes[key], r.Problems = o, append(r.Problems, note)
 	}
 	r.Resources = kept
+	untie(kept, closedFirst)
 	r.Problems.Sort()
 	return len(done) > 0
 }
@@ -124,8 +126,15 @@ func (r *Result) Close(refused resource.Problems) bool {
 // uses records that the objects made of a value depend on a part that is not below it, so that the
 // notes on that part count for them.
 func (c *converter) uses(object, part *value) {
-	if users := c.users[part]; part != nil && (len(users) == 0 || users[len(users)-1] != object) {
+	if users := c.users[part]; object != nil && part != nil && (len(users) == 0 || users[len(users)-1] != object) {
 		c.users[part] = append(users, object)
+	}
+}
+
+// apart records that the notes on a value count only for the objects that are made of it or use it.
+func (c *converter) apart(v *value) {
+	if c.made[v] == nil {
+		c.made[v] = []resource.Key{}
 	}
 }
 
@@ -138,26 +147,44 @@ func (c *converter) omit(kind musterv1.Kind, name string, from *value) {
 	}
 }
 
-// outcomes gives each note to the objects that were made of its value or of the nearest one above it.
+// outcomes gives each note to the objects that were made of its value or of the nearest one above it, and to all
+// that use those. A note that nothing claims may concern any service of its file, so none of them is exact.
 func (c *converter) outcomes() map[resource.Key]*Outcome {
 	all := map[resource.Key]*Outcome{}
 	for i, o := range c.omitted {
 		all[o.Key] = &c.omitted[i]
 	}
-	for _, p := range c.problems {
-		v := c.noted[p]
-		for v != nil && c.made[v] == nil && c.users[v] == nil {
-			v = v.parent
+	change := func(key resource.Key) *Outcome {
+		if all[key] == nil {
+			all[key] = &Outcome{Key: key, State: Changed}
 		}
-		for _, source := range append([]*value{v}, c.users[v]...) {
-			for _, key := range c.made[source] {
-				if all[key] == nil {
-					all[key] = &Outcome{Key: key, State: Changed}
-				}
-				if notes := all[key].Notes; len(notes) == 0 || notes[len(notes)-1] != p {
-					all[key].Notes = append(notes, p)
+		return all[key]
+	}
+	unclaimed := map[string]bool{} // by file
+	for _, p := range c.problems {
+		seen := map[*value]bool{}
+		for todo := []*value{c.noted[p]}; len(todo) > 0; todo = todo[1:] {
+			v := todo[0]
+			for v != nil && c.made[v] == nil && c.users[v] == nil {
+				v = v.parent
+			}
+			if v == nil && todo[0] != nil {
+				unclaimed[todo[0].file] = true
+			}
+			if v == nil || seen[v] {
+				continue
+			}
+			seen[v], todo = true, append(todo, c.users[v]...)
+			for _, key := range c.made[v] {
+				if o := change(key); len(o.Notes) == 0 || o.Notes[len(o.Notes)-1] != p {
+					o.Notes = append(o.Notes, p)
 				}
 			}
+		}
+	}
+	for key, place := range c.places {
+		if key.Kind == musterv1.Kind_KIND_SERVICE && unclaimed[place.File] {
+			change(key)
 		}
 	}
 	return all
