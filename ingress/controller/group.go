@@ -22,10 +22,12 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// managedKinds are those that Kubernetes objects can become. The group's others stay as they are.
+// managedKinds are those that Kubernetes objects can become. The group's others stay as they are, and so
+// does plugin metadata that this leader has not planned.
 var managedKinds = []musterv1.Kind{
 	musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE, musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_LISTENER,
 	musterv1.Kind_KIND_SSL, musterv1.Kind_KIND_CONSUMER, musterv1.Kind_KIND_CREDENTIAL, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_GLOBAL_RULE,
+	musterv1.Kind_KIND_PLUGIN_METADATA,
 }
 
 // group writes plans to a muster group.
@@ -59,6 +61,9 @@ type group struct {
 func (g *group) write(ctx context.Context, plan *translate.Plan, keys []resource.Key) error {
 	if g.listed {
 		keys = slices.AppendSeq(slices.Collect(maps.Keys(plan.Items)), maps.Keys(g.digests))
+		keys = slices.DeleteFunc(keys, func(key resource.Key) bool {
+			return key.Kind == musterv1.Kind_KIND_PLUGIN_METADATA && plan.Items[key] == nil && g.namespaces[key] == ""
+		})
 		// These were planned and removed again while the group could not be written.
 		maps.DeleteFunc(g.namespaces, func(key resource.Key, _ string) bool { return plan.Items[key] == nil && g.digests[key] == "" })
 	}

@@ -154,7 +154,7 @@ type rig struct {
 
 func newRig(t testing.TB, cfg Config) *rig {
 	r := &rig{TB: t, kube: &fakeKube{statuses: map[string]any{}, events: map[string]string{}}, server: &fakeServer{
-		group:     &musterv1.Group{Id: "edge", Type: state.TypeIngressController, Level: 4},
+		group:     &musterv1.Group{Id: "edge", Type: state.TypeIngressController, Level: uint32(level.Newest)},
 		resources: map[resource.Key]*musterv1.Resource{}, refuses: func(*musterv1.Resource) string { return "" },
 	}}
 	cfg.Kube, cfg.Admin, cfg.Logger, cfg.Group, cfg.Namespace, cfg.Service = r.kube, r.server, slog.New(slog.DiscardHandler), "edge", "muster", "envoy"
@@ -350,6 +350,43 @@ func TestLeader_ADeletedClassCountsForAWhile(t *testing.T) {
 		after(classGrace/2, "a.test")
 		after(classGrace, "")
 	})
+}
+
+func TestLeader_RemovesOnlyThePluginMetadataOfGatewayProxies(t *testing.T) {
+	r := newRig(t, Config{})
+	manual := &musterv1.Resource{Kind: &musterv1.Resource_PluginMetadata{PluginMetadata: &musterv1.PluginMetadata{Id: "file-logger"}}}
+	r.server.resources[resource.KeyOf(manual)] = manual
+	r.inform(`{kind: IngressClass, metadata: {name: muster}, spec: {controller: github.com/musterhq/muster/edge,
+  parameters: {apiGroup: apisix.apache.org, kind: GatewayProxy, namespace: a, name: all}}}`)
+	for _, metadata := range []string{"http-logger: {log_format: {host: $host}}", ""} {
+		r.inform(`{kind: GatewayProxy, metadata: {namespace: a, name: all}, spec: {pluginMetadata: {` + metadata + `}}}`)
+		r.work()
+		written := r.server.resources[resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_METADATA, ID: "http-logger"}] != nil
+		if written != (metadata != "") || r.server.resources[resource.KeyOf(manual)] == nil {
+			t.Errorf("with %q the group has %v", metadata, sortedKeys(r.server.resources))
+		}
+	}
+}
+
+func TestLeader_ARefusedStreamRuleGetsNoConnections(t *testing.T) {
+	r := newRig(t, Config{})
+	r.namespace("a")
+	r.server.refuses = func(object *musterv1.Resource) string {
+		if len(object.GetStreamRoute().GetPlugins()) > 0 {
+			return "stream_route.plugins"
+		}
+		return ""
+	}
+	r.inform(`{kind: Service, metadata: {namespace: a, name: db}, spec: {type: ExternalName, externalName: db.test}}`)
+	for nodes, plugins := range []string{1: "", 0: "{name: ip-restriction, config: {whitelist: [10.0.0.1]}}"} {
+		r.inform(`{kind: ApisixRoute, metadata: {namespace: a, name: db}, spec: {ingressClassName: muster,
+  stream: [{name: db, protocol: TCP, match: {ingressPort: 3306}, backend: {serviceName: db, servicePort: 3306}, plugins: [` + plugins + `]}]}}`)
+		r.work()
+		keys := slices.DeleteFunc(sortedKeys(r.server.resources), func(key resource.Key) bool { return key.Kind != musterv1.Kind_KIND_STREAM_ROUTE })
+		if len(keys) != 1 || len(r.server.resources[keys[0]].GetStreamRoute().GetUpstream().GetNodes()) != nodes {
+			t.Errorf("with %q the group has %v", plugins, r.server.resources)
+		}
+	}
 }
 
 func TestLeader_WritesOnlyTheSettingsThatItIsGiven(t *testing.T) {

@@ -104,6 +104,10 @@ func (tx *transaction) offer(key resource.Key) (r *musterv1.Resource, keep bool)
 	case refused == 1 && r.GetConsumer() != nil && tx.lacks(key), // the old version may admit more
 		refused == 1 && r.GetCredential() != nil && (tx.lacks(key) || tx.lacks(resource.Key{Kind: musterv1.Kind_KIND_CONSUMER, ID: r.GetCredential().Consumer})):
 		return nil, false
+	case refused == 1 && r.GetStreamRoute().GetServerPort() != 0: // of an ApisixRoute; the old version may lack a guard
+		r = proto.CloneOf(r)
+		r.GetStreamRoute().Plugins, r.GetStreamRoute().Upstream = nil, &musterv1.Upstream{Scheme: "tcp"}
+		return r, false
 	case refused == 1 && r.GetListener() != nil: // the hosts with valid certificates are served
 		r = proto.CloneOf(r)
 		l := r.GetListener()

@@ -90,7 +90,10 @@ func upstreamResource(u *musterv1.Upstream) *musterv1.Resource {
 // same backends and settings share it, so a changed endpoint changes one object.
 func (t *translator) upstream(owner Key, settings *musterv1.Upstream, backends ...backend) string {
 	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(settings) // what cannot be encoded is not sent
-	first := backends[0]
+	var first backend
+	if len(backends) > 0 {
+		first = backends[0]
+	}
 	settings.Id = id(cmp.Or(first.service, owner), strconv.Itoa(int(first.port)), backends, string(encoded))
 	t.put(owner, upstreamResource(settings), backends...)
 	return settings.Id

@@ -23,7 +23,9 @@ type gateway struct {
 	listeners []*listener
 	// clientCert is the id of the ssl that backends are shown.
 	clientCert string
-	refused    *fault
+	// proxy is its GatewayProxy, if any.
+	proxy   *Object
+	refused *fault
 }
 
 // parent is what routes attach to: a Gateway or a ListenerSet.
@@ -81,7 +83,8 @@ func (t *translator) gateways() {
 		if !ours {
 			continue
 		}
-		g.refused = cmp.Or(class, unsupported(g.spec), unsupportedValue(o.unknownAt("listeners", -1)))
+		g.proxy, g.refused = t.proxyOf(o)
+		g.refused = cmp.Or(class, g.refused, unsupported(g.spec), unsupportedValue(o.unknownAt("listeners", -1)))
 		t.addParent(g, o, g.spec.Listeners)
 		for _, set := range sets {
 			t.listenerSet(g, set)
@@ -96,9 +99,6 @@ func (t *translator) gateways() {
 }
 
 func unsupported(spec *gatewayv1.GatewaySpec) *fault {
-	if spec.Infrastructure != nil && spec.Infrastructure.ParametersRef != nil {
-		return faultf("InvalidParameters", "muster has no parameters: remove infrastructure.parametersRef")
-	}
 	if slices.ContainsFunc(spec.Addresses, func(a gatewayv1.GatewaySpecAddress) bool { return a.Value != "" }) {
 		return faultf("UnsupportedAddress", "the address is that of the Gateway's Service: ask the load balancer for one in infrastructure.annotations")
 	}

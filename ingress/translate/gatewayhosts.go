@@ -23,11 +23,26 @@ func (t *translator) indexRoute(o *Object) {
 		for _, l := range listeners {
 			u.hosts = append(u.hosts, l.hostsOf(o)...)
 		}
+		if len(listeners) > 0 {
+			t.useRoutePolicies(o, parentKey(o, ref))
+		}
 	}
 	u.hosts = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(u.hosts))), func(host string) bool { return host == "" })
 	t.units[o.Key()], t.origin = u, originOf(o)
 	for _, host := range u.hosts {
 		t.state(Key{Kind: gatewayUsers, Name: host}, nil)
+	}
+}
+
+// useRoutePolicies states that the policies for a route and for the Services of its namespace apply at a parent.
+func (t *translator) useRoutePolicies(o *Object, parent Key) {
+	t.usePolicies(routePolicy, o.Key(), parent)
+	for _, rule := range body[route](o).Spec.Rules {
+		for _, ref := range rule.BackendRefs {
+			if text(ref.Namespace, o.Namespace) == o.Namespace {
+				t.usePolicies(backendPolicy, Key{text(ref.Kind, "Service"), o.Namespace, string(ref.Name)}, parent)
+			}
+		}
 	}
 }
 

@@ -7,8 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/types/known/structpb"
+
 	"github.com/musterhq/muster/convert"
 	"github.com/musterhq/muster/ingress/translate"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 func classed(kind, namespace, name, spec string) string {
@@ -30,10 +34,14 @@ func wantGuards(t *testing.T, plan *translate.Plan, want string) {
 		if rule := item.Resource.GetGlobalRule(); rule != nil {
 			lines = append(lines, "global "+rule.Id)
 		}
-		if r := item.Resource.GetRoute(); r.GetPlugins()["mocking"] != nil {
+		r, plugins := item.Resource.GetRoute(), map[string]*structpb.Struct{}
+		if service := plan.Items[resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetServiceId()}]; service != nil {
+			maps.Copy(plugins, service.Resource.GetService().Plugins)
+		}
+		if maps.Copy(plugins, r.GetPlugins()); plugins["mocking"] != nil {
 			lines = append(lines, r.Name+" closed")
 		} else if r != nil {
-			guards := slices.DeleteFunc(slices.Sorted(maps.Keys(r.Plugins)), func(name string) bool { return !convert.IsGuard(name) })
+			guards := slices.DeleteFunc(slices.Sorted(maps.Keys(plugins)), func(name string) bool { return !convert.IsGuard(name) })
 			lines = append(lines, strings.Join(append([]string{r.Name}, guards...), " "))
 		}
 	}

@@ -12,14 +12,18 @@ import (
 	"github.com/musterhq/muster/convert"
 )
 
-// classedKinds are those that select an IngressClass.
-var classedKinds = []string{"Ingress", "ApisixRoute", "ApisixTls", "ApisixConsumer", "ApisixPluginConfig", "ApisixGlobalRule"}
+// classedKinds are those that select an IngressClass, and Consumer, which selects a Gateway.
+var classedKinds = []string{"Ingress", "ApisixRoute", "ApisixTls", "ApisixConsumer", "ApisixPluginConfig", "ApisixGlobalRule", "Consumer"}
 
 // indexedKinds are those whose objects have steps of their own.
 var indexedKinds = slices.Concat(classedKinds, httpKinds)
 
 // The kinds of the topics of facts. Each comment gives the topic's namespace and name, then the value.
 const (
+	// Stated when targeting.
+	targets = "targets" // namespace, kinds of policy and target and the target's name; Key of the policy
+	// Stated when indexing, and by Ingresses when converting.
+	policyUsers = "policy users" // namespace, kind and name of the policy; Key of an IngressClass or Gateway
 	// Stated when indexing.
 	hostUsers     = "host users"     // -, host; nil
 	gatewayUsers  = "gateway users"  // -, host; nil
@@ -35,6 +39,9 @@ const (
 	claims        = "claims"         // namespace or - for all, host; claim
 	matches       = "matches"        // namespace or - for all Ingresses, host and match; nil
 	uriUsers      = "uri users"      // -, host and URI; uriUse
+	pathClaims    = "path claims"    // -, host and path; pathClaim
+	notFounds     = "not founds"     // -, host; nil
+	portUsers     = "port users"     // -, port; portUse
 	consumers     = "consumers"      // -, username; nil
 	pluginConfigs = "plugin configs" // -, id; *musterv1.PluginConfig
 	globalGuards  = "global guards"  // -, -; *guard
@@ -47,6 +54,7 @@ const (
 // An HTTPRoute or GRPCRoute is one with only hosts.
 type unit struct {
 	*Object
+	// class is the Gateway for a Consumer.
 	class *Object
 	// hosts are the names that it has routes for, or that an ApisixTls lists. They are sorted.
 	hosts []string
@@ -55,6 +63,9 @@ type unit struct {
 	// paths are those of an Ingress, by their place in it.
 	paths  map[string]path
 	canary bool
+	// byURI says that the paths of an Ingress compete by their URIs, as those of ApisixRoutes do. They are APISIX's,
+	// or an HTTPRoutePolicy gives them conditions and priorities.
+	byURI, hasPolicy bool
 
 	converted
 	// conflicts are the warnings about its certificates.
@@ -122,6 +133,9 @@ func (t *translator) classOf(o *Object) *Object {
 	if o == nil {
 		return nil
 	}
+	if o.Kind == "Consumer" {
+		return t.ourGateway(o)
+	}
 	name := cmp.Or(body[classed](o).Spec.IngressClassName, o.Annotations["kubernetes.io/ingress.class"])
 	for _, class := range t.all("IngressClass") {
 		isDefault := class.Annotations["ingressclass.kubernetes.io/is-default-class"] == "true"
@@ -133,7 +147,9 @@ func (t *translator) classOf(o *Object) *Object {
 }
 
 func (t *translator) indexIngress(u *unit, spec hostSpec) {
-	u.wants = t.converter(u.Namespace, nil).Hosts(fileOf(u.Object))
+	converter := t.converterFor(u, nil)
+	u.wants, u.hasPolicy = converter.Hosts(fileOf(u.Object)), len(t.policiesOf(routePolicy, u.Key())) > 0
+	u.byURI = u.hasPolicy || converter.ForAPISIX(u.Annotations)
 	for name, value := range u.Annotations {
 		on, _ := strconv.ParseBool(strings.TrimSpace(value))
 		u.canary = u.canary || on && strings.HasSuffix(name, "/canary") && len(u.wants) == 0
@@ -167,11 +183,18 @@ func (t *translator) indexIngress(u *unit, spec hostSpec) {
 	for _, p := range u.paths {
 		if u.canary {
 			t.state(p.topic(canaries, u.Namespace), u.Key())
-		} else {
-			t.state(p.topic(mains, u.Namespace), u.Key())
+			continue
+		}
+		if t.state(p.topic(mains, u.Namespace), u.Key()); u.byPath(p) {
 			t.state(p.topic(pathUsers, ""), p.written)
 		}
 	}
+}
+
+// byPath reports whether the conflicts of a route are those of an Ingress's path, which loses decides. from is the
+// path that it is made of, if any.
+func (u *unit) byPath(from path) bool {
+	return u.Kind == "Ingress" && (!u.byURI || from == path{} || from.kind == "default")
 }
 
 func (p path) topic(kind, namespace string) Key {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/ingress/translate"
 	"github.com/musterhq/muster/internal/level"
@@ -383,7 +384,11 @@ func randomObject(r *rand.Rand, namespaces ...string) string {
 	pick := func(choices ...string) string { return choices[r.IntN(len(choices))] }
 	namespace, minute := pick(namespaces...), 10+r.IntN(5)
 	name, host := namespace+"/"+pick("x", "y", "z"), pick("shop.test", "www.shop.test", "api.test", "*.test", "")
-	switch r.IntN(14) {
+	switch r.IntN(16) {
+	case 14:
+		return policy("HTTPRoutePolicy", name, minute, pick("Ingress/x", "Ingress/y", "HTTPRoute/route"), pick("priority: 9", "priority: -2", `vars: [[uri, "~~", "."]], priority: 99999999999`))
+	case 15:
+		return policy("BackendTrafficPolicy", name, minute, "Service/web", pick("scheme: https", "retries: 1"))
 	case 0:
 		return apisixTLS(name, minute, pick("shop.test", "*.test"), pick("tls", "gone"))
 	case 2:
@@ -403,7 +408,7 @@ func randomObject(r *rand.Rand, namespaces ...string) string {
 			options = append(options, option)
 		}
 	}
-	return ingress(name, minute, host+pick("/", "/p", "/q"), append(options, "canary-weight=10")...)
+	return strings.Replace(ingress(name, minute, host+pick("/", "/p", "/p/", "/q"), append(options, "canary-weight=10")...), "Prefix", pick("Prefix", "Prefix", "Exact", "ImplementationSpecific"), 1)
 }
 
 func summary(plan *translate.Plan) map[string]string {
@@ -429,7 +434,7 @@ func TestUpdate_EqualsATranslationFromScratch(t *testing.T) {
 		classed("ApisixConsumer", "a", "ann_b", "authParameter: {keyAuth: {value: {key: two}}}")))
 	for seed := range uint64(18) {
 		r, o := rand.New(rand.NewPCG(seed, 0)), withFallback()
-		o.Level, o.DefaultCertificate = uint32(2+seed%3), translate.Key{Kind: "Secret", Namespace: "c", Name: "tls"}
+		o.Level, o.DefaultCertificate = uint32(2+seed%4), translate.Key{Kind: "Secret", Namespace: "c", Name: "tls"}
 		cluster, present := translate.Cluster{}, map[translate.Key]*translate.Object{}
 		for _, object := range fixed {
 			cluster.Add(object)
@@ -493,7 +498,11 @@ func TestTranslate_YoungerNamespacesChangeNothingInAnOlderOne(t *testing.T) {
 		for key, item := range plan.Items {
 			// A host without a certificate may get one, and with it a route for what none of its own matches.
 			if item.Owners[0].Namespace == "a" && !strings.Contains(key.ID, "--api.test-") && !strings.HasPrefix(key.ID, "unmatched") {
-				all[key.String()] = fmt.Sprintf("%x", item.Digest)
+				r := proto.CloneOf(item.Resource)
+				if strings.HasSuffix(r.GetRoute().GetName(), "not found") { // it stays behind whatever is added
+					r.GetRoute().Priority = nil
+				}
+				all[key.String()] = fmt.Sprintf("%x", resource.Digest(r))
 			}
 			if r := item.Resource.GetRoute(); r != nil && item.Owners[0].Namespace != "a" && slices.Contains(r.ListenerIds, "http") {
 				for _, host := range r.Hosts {

@@ -29,7 +29,8 @@ type (
 
 // httpRoute adds a route for each match of an HTTPRoute or GRPCRoute, for the hosts but those in
 // except. It returns what is wrong with rules; their requests are answered 500.
-func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string) (invalid []string) {
+// For leads see extend.
+func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string, leads bool) (a attachment) {
 	converter := t.converter(o.Namespace, func(namespace, name, port string) (*musterv1.Node, error) {
 		return t.mirror(o.Key(), Key{"Service", namespace, name}, port), nil
 	})
@@ -38,11 +39,6 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string) (
 		converted := converter.Rule(o.Kind, rule.json, convert.Listener{Scheme: strings.ToLower(string(l.Protocol)), Port: l.Port})
 		unresolved, problem := t.missingExtension(o, rule) != nil, rule.problem(converted)
 		guard := cmp.Or(annotated, o.unknownAt("rules", i))
-		if problem != "" && !unresolved {
-			invalid = append(invalid, fmt.Sprintf("rules[%d].%s", i, problem))
-		} else if guard != "" {
-			invalid = append(invalid, fmt.Sprintf("rules[%d]: %s", i, guard))
-		}
 		upstream, more := t.forward(o, l.gateway, rule, converted.Headers)
 		for j, r := range converted.Routes {
 			r.Id, r.Name = routeID(o, fmt.Sprintf("%02d.%02d", i, j), l.id, l.host), o.Key().String()+"/"+strconv.Itoa(i)
@@ -54,6 +50,9 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string) (
 			for name, config := range more {
 				r.Plugins[name] = cmp.Or(r.Plugins[name], config)
 			}
+			name, _ := rule.Name.(string)
+			closes, warnings := t.extend(o, l.gateway, name, r, leads)
+			guard, a.warnings = cmp.Or(guard, closes), append(a.warnings, warnings...)
 			if upstream != "" {
 				r.EnableWebsocket = new(o.Kind == "HTTPRoute" && r.Plugins["client-control"] == nil)
 				forwardPort(r, l.Port)
@@ -64,8 +63,13 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string) (
 				t.put(o.Key(), routeResource(r))
 			}
 		}
+		if problem != "" && !unresolved {
+			a.invalid = append(a.invalid, fmt.Sprintf("rules[%d].%s", i, problem))
+		} else if guard != "" {
+			a.invalid = append(a.invalid, fmt.Sprintf("rules[%d]: %s", i, guard))
+		}
 	}
-	return invalid
+	return a
 }
 
 // problem says what of a rule cannot be served.
@@ -145,15 +149,13 @@ func (t *translator) httpUpstream(o *Object, g *gateway, r rule, ref gatewayv1.B
 	if f != nil {
 		return ""
 	}
-	u := &musterv1.Upstream{Scheme: "http"}
-	if o.Kind == "GRPCRoute" || b.appProtocol == "kubernetes.io/h2c" {
-		u.Scheme = "grpc" // HTTP/2
-	}
+	u := t.converter(b.service.Namespace, nil).Backend(o.Kind, b.service.Name, b.name, b.appProtocol)
+	u.Scheme = cmp.Or(u.Scheme, "http")
 	if p := t.policyFor(b.servicePort, g); p != nil {
 		if p.refused != nil {
 			return ""
 		}
-		u.Scheme, u.Tls = u.Scheme+"s", proto.CloneOf(p.tls)
+		u.Scheme, u.Tls = strings.TrimSuffix(u.Scheme, "s")+"s", proto.CloneOf(p.tls)
 		u.Tls.ClientCertId = g.clientCert
 	}
 	if r.Retry != nil {

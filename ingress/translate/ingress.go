@@ -3,6 +3,7 @@ package translate
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/musterhq/muster/convert"
+	"github.com/musterhq/muster/internal/precedence"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -27,7 +29,9 @@ type converted struct {
 	certificates map[string]certificate // by host
 	// contested are the matches and usernames that an older object may have too, with their descriptions.
 	contested map[Key]string
-	warnings  []string
+	// sources are the paths of an Ingress that its routes are made of, by their ids.
+	sources  map[string]path
+	warnings []string
 }
 
 // misplaced reports whether an object is a global rule outside the controller's namespace.
@@ -37,12 +41,12 @@ func (t *translator) misplaced(u *unit) bool {
 
 // convert converts an object. It can use only the Secrets, Services and canaries of its namespace.
 func (t *translator) convert(u *unit) {
-	u.converted = converted{certificates: map[string]certificate{}, contested: map[Key]string{}}
+	u.converted = converted{certificates: map[string]certificate{}, contested: map[Key]string{}, sources: map[string]path{}}
 	if t.misplaced(u) {
 		return
 	}
 	backends := map[string]backend{}
-	converter := t.converter(u.Namespace, func(namespace, name, port string) (*musterv1.Node, error) {
+	converter := t.converterFor(u, func(namespace, name, port string) (*musterv1.Node, error) {
 		if namespace != u.Namespace {
 			return nil, errors.New("the Service " + name + " is in another namespace")
 		}
@@ -57,6 +61,10 @@ func (t *translator) convert(u *unit) {
 	converter.DefaultCertificate = placeholderCertificate()
 	if u.Kind == "Ingress" {
 		converter.Plugins = levelPlugins{t.options}
+		converter.Policies = func(kind, targetKind, name string) []string {
+			t.usePolicies(kind, Key{targetKind, u.Namespace, name}, u.class.Key())
+			return t.policiesOf(kind, Key{targetKind, u.Namespace, name})
+		}
 	}
 	var files []convert.File
 	sources := map[string]*unit{}
@@ -66,7 +74,13 @@ func (t *translator) convert(u *unit) {
 	result := converter.Objects(files)
 
 	own := u.Key().String()
-	u.warnings = append(u.warnings, textsOf(slices.DeleteFunc(result.Problems, func(p resource.Problem) bool { return p.File != own }))...)
+	for _, p := range result.Problems {
+		if text := textsOf(resource.Problems{p})[0]; p.File == own {
+			u.warnings = append(u.warnings, text)
+		} else if strings.HasPrefix(p.File, "ApisixUpstream/") { // which has no status of its own
+			u.warnings = append(u.warnings, p.File+": "+text)
+		}
+	}
 	for _, g := range result.Guards {
 		if g.File == own {
 			t.state(Key{Kind: globalGuards}, &guard{g, u.Key()})
@@ -88,7 +102,10 @@ func (t *translator) convert(u *unit) {
 			continue
 		case r.GetService() != nil:
 			services[r.GetService().Id] = proto.CloneOf(r.GetService())
-			r.GetService().Upstream = nil
+			r.GetService().Upstream, r.GetService().Upstreams = nil, nil
+		case r.GetStreamRoute() != nil:
+			t.streamRule(u, r.GetStreamRoute(), backends)
+			continue
 		case r.GetPluginConfig() != nil:
 			t.state(Key{Kind: pluginConfigs, Name: r.GetPluginConfig().Id}, r.GetPluginConfig())
 		case r.GetConsumer() != nil:
@@ -115,23 +132,42 @@ func (t *translator) ingressRoute(u *unit, owner Key, from path, s *musterv1.Ser
 	if len(r.Hosts) == 0 {
 		r.Hosts = s.GetHosts() // for Closed, which has no service
 	}
-	if t.loses(u, from, r) {
+	if u.sources[r.Id] = from; u.byPath(from) && t.loses(u, from, r) {
 		return
 	}
 	if from != (path{}) || u.Kind != "Ingress" || r.GetPriority() == defaultBackendPriority {
 		match := digest(24, r.Uris, r.Methods, r.RemoteAddrs, r.GetVars().AsSlice(), r.GetPriority())
 		for _, host := range hostsOf(r) {
 			name, what := strings.ToLower(host)+" "+match, host+strings.Join(r.Uris[:min(1, len(r.Uris))], "")
-			if t.contest(u, Key{matches, u.Namespace, name}, what); u.Kind == "Ingress" {
+			if t.contest(u, Key{matches, u.Namespace, name}, what); u.byPath(from) {
 				t.contest(u, Key{Kind: matches, Name: name}, what)
 			}
 		}
 	}
+	if u.isNotFound(r) {
+		t.state(Key{Kind: notFounds, Name: hostsOf(r)[0]}, nil)
+	}
 	t.stateURIs(u, from, r)
 	t.putIngressListeners()
 	r.Upstream = proto.CloneOf(cmp.Or(r.Upstream, s.GetUpstream()))
-	var backends []backend
-	for _, n := range r.Upstream.GetNodes() {
+	if backends := backendsOf(r.Upstream, known); len(backends) > 0 {
+		r.Upstream.Nodes = nil
+		r.UpstreamId, r.Upstream = t.upstream(owner, r.Upstream, backends...), nil
+	}
+	t.splitUpstreams(owner, s, r, known)
+	t.put(owner, routeResource(r))
+	t.items[resource.KeyOf(routeResource(r))].rank = rankOf(u.Object, r, len(u.sources))
+}
+
+// isNotFound reports whether a route responds with 404 to what no path of its host matches. Each Ingress of the
+// host has one, and that of the oldest is served.
+func (u *unit) isNotFound(r *musterv1.Route) bool {
+	return u.Kind == "Ingress" && u.sources[r.Id] == path{} && r.GetPriority() == notFoundPriority
+}
+
+// backendsOf returns what the nodes of a converted upstream stand for.
+func backendsOf(up *musterv1.Upstream, known map[string]backend) (backends []backend) {
+	for _, n := range up.GetNodes() {
 		b, found := known[n.Host]
 		if !found { // of an ApisixUpstream
 			b = backend{external: n.Host, port: n.Port}
@@ -139,11 +175,24 @@ func (t *translator) ingressRoute(u *unit, owner Key, from path, s *musterv1.Ser
 		b.weight = ptr.Deref(n.Weight, 1)
 		backends = append(backends, b)
 	}
-	if len(backends) > 0 {
-		r.Upstream.Nodes = nil
-		r.UpstreamId, r.Upstream = t.upstream(owner, r.Upstream, backends...), nil
+	return backends
+}
+
+// splitUpstreams replaces the service's upstreams in a route's traffic-split by some of the group, with endpoints.
+func (t *translator) splitUpstreams(owner Key, s *musterv1.Service, r *musterv1.Route, known map[string]backend) {
+	for _, rule := range r.Plugins["traffic-split"].GetFields()["rules"].GetListValue().GetValues() {
+		for _, share := range rule.GetStructValue().GetFields()["weighted_upstreams"].GetListValue().GetValues() {
+			fields := share.GetStructValue().GetFields()
+			at := slices.IndexFunc(s.GetUpstreams(), func(up *musterv1.Upstream) bool { return up.Id == fields["upstream_id"].GetStringValue() })
+			if at < 0 {
+				continue
+			}
+			up := proto.CloneOf(s.Upstreams[at])
+			backends := backendsOf(up, known)
+			up.Id, up.Name, up.Nodes = "", "", nil
+			fields["upstream_id"] = structpb.NewStringValue(t.upstream(owner, up, backends...))
+		}
 	}
-	t.put(owner, routeResource(r))
 }
 
 func (t *translator) putIngressListeners() {
@@ -165,7 +214,7 @@ func (t *translator) loses(u *unit, from path, r *musterv1.Route) bool {
 	if from != (path{}) {
 		var first origin
 		users := t.stated(from.topic(pathUsers, ""))
-		at := slices.IndexFunc(users, func(f fact) bool { return f.value == from.written || !matchesByRegex(r) })
+		at := slices.IndexFunc(users, func(f fact) bool { return f.value == from.written || !precedence.ByRegex(r) })
 		found := at >= 0
 		if found {
 			first = users[at].origin
@@ -181,7 +230,7 @@ func (t *translator) loses(u *unit, from path, r *musterv1.Route) bool {
 		}
 		return lost
 	}
-	if u.Kind != "Ingress" || len(r.Hosts) == 0 {
+	if len(r.Hosts) == 0 {
 		return false
 	}
 	switch owner, named := t.owner(r.Hosts[0]); {
@@ -195,18 +244,10 @@ func (t *translator) loses(u *unit, from path, r *musterv1.Route) bool {
 	return false
 }
 
-// matchesByRegex reports whether a route has a condition on the path.
-func matchesByRegex(r *musterv1.Route) bool {
-	return slices.ContainsFunc(r.GetVars().GetValues(), func(condition *structpb.Value) bool {
-		parts := condition.GetListValue().GetValues()
-		return len(parts) > 0 && parts[0].GetStringValue() == "uri"
-	})
-}
-
 // displaced returns the literal paths all of whose subpaths a route takes, as /(.*) takes those of /.
 func displaced(host string, r *musterv1.Route) []path {
 	switch {
-	case matchesByRegex(r):
+	case precedence.ByRegex(r):
 	case slices.Contains(r.Uris, "/*"):
 		return []path{{host: host, text: "/", kind: "Prefix"}}
 	case len(r.Uris) == 1 && strings.HasSuffix(r.Uris[0], "*"):
@@ -235,6 +276,7 @@ func (t *translator) serve(u *unit) {
 	report.warn(u.warnings...)
 	report.warn(u.conflicts...)
 	items := u.items
+	var events []string // about what is served as written
 	for _, about := range slices.SortedFunc(maps.Keys(u.contested), func(a, b Key) int { return cmp.Compare(a.Name+a.Namespace, b.Name+b.Namespace) }) {
 		if first, _ := t.oldest(about); first != t.origin {
 			report.warn(lostTo(u.contested[about], first))
@@ -244,17 +286,25 @@ func (t *translator) serve(u *unit) {
 		}
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(items), func(a, b resource.Key) int { return cmp.Compare(a.ID, b.ID) }) {
-		if key.Kind == musterv1.Kind_KIND_ROUTE {
+		switch stream := items[key].Resource.GetStreamRoute(); {
+		case key.Kind == musterv1.Kind_KIND_ROUTE:
 			t.yield(u, *items[key])
-		} else {
+		case stream != nil && t.refusedStream(u, stream) != "":
+			report.warn(t.refusedStream(u, stream))
+		case stream != nil:
+			if exposed, _ := t.streamPort(stream.ServerPort); !exposed {
+				events = append(events, fmt.Sprintf("data planes open the port %d, but %s does not lead to it", stream.ServerPort, t.options.Service))
+			}
+			fallthrough
+		default:
 			t.add(*items[key])
 		}
 	}
 	t.guardRoutes()
 	t.guardHosts(u)
-	if body[classed](u.class).Spec.Parameters != nil { // APISIX's GatewayProxy, for one, has plugins for all routes
-		for _, item := range t.routes() {
-			t.close(item, "muster has no parameters, and those of another controller may restrict access: remove them from the IngressClass "+u.class.Name)
+	for _, item := range t.routes() {
+		if _, f := t.proxyOf(u.class); f != nil {
+			t.close(item, f.message)
 		}
 	}
 	if u.Kind == "Ingress" {
@@ -265,7 +315,7 @@ func (t *translator) serve(u *unit) {
 	if len(report.Warnings) > 0 {
 		f = faultf("InvalidSpec", "%s", strings.Join(report.Warnings, "; "))
 	}
-	report.Warnings, report.status.Conditions = nil, []metav1.Condition{condition("Accepted", f), condition("Programmed", f)}
+	report.Warnings, report.status.Conditions = events, []metav1.Condition{condition("Accepted", f), condition("Programmed", f)}
 }
 
 // guardHosts closes the routes of an object that would bypass a guard of one of their hosts.

@@ -10,6 +10,9 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
+// has reports whether the group's level has a feature.
+func (o Options) has(f level.Feature) bool { return o.Level == 0 || level.Level(o.Level).Has(f) }
+
 // lacks returns the first part of an object that the group's level does not allow, empty if there is none.
 func (o Options) lacks(r *musterv1.Resource) string {
 	if o.Level == 0 {

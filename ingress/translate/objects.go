@@ -29,11 +29,14 @@ type Kind struct {
 
 func of[T any]() any { return new(T) }
 
-// classed is an IngressClass, or an object that names one.
+// reference names an object.
+type reference struct{ APIGroup, Kind, Namespace, Name string }
+
+// classed is an IngressClass, an object that names one, or a Consumer, which names a Gateway.
 type classed struct {
 	Spec struct {
 		Controller, IngressClassName string
-		Parameters                   any
+		Parameters, GatewayRef       *reference
 	}
 }
 
@@ -41,7 +44,7 @@ type classed struct {
 func Kinds() []Kind {
 	const gateway = gatewayv1.GroupName
 	v1, v2, beta := []string{"v1"}, []string{"v2", "v2beta3"}, []string{"v1", "v1beta1", "v1alpha2"}
-	alpha := []string{"v1", "v1alpha3", "v1alpha2"}
+	alpha, v1alpha1 := []string{"v1", "v1alpha3", "v1alpha2"}, []string{"v1alpha1"}
 	return []Kind{
 		{"Namespace", "", "namespaces", v1, nil, false},
 		{"Service", "", "services", v1, of[corev1.Service], true},
@@ -65,7 +68,11 @@ func Kinds() []Kind {
 		{"ApisixPluginConfig", apisixGroup, "apisixpluginconfigs", v2, of[classed], true},
 		{"ApisixGlobalRule", apisixGroup, "apisixglobalrules", v2, of[classed], true},
 		{"ApisixUpstream", apisixGroup, "apisixupstreams", v2, nil, true},
-		{"PluginConfig", apisixGroup, "pluginconfigs", []string{"v1alpha1"}, nil, true},
+		{"PluginConfig", apisixGroup, "pluginconfigs", v1alpha1, nil, true},
+		{"Consumer", apisixGroup, "consumers", v1alpha1, of[classed], true},
+		{proxyKind, apisixGroup, "gatewayproxies", v1alpha1, nil, true},
+		{backendPolicy, apisixGroup, "backendtrafficpolicies", v1alpha1, of[apisixPolicy], true},
+		{routePolicy, apisixGroup, "httproutepolicies", v1alpha1, of[apisixPolicy], true},
 	}
 }
 

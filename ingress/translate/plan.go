@@ -11,6 +11,7 @@ import (
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
 	"github.com/musterhq/muster/convert"
+	"github.com/musterhq/muster/internal/precedence"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -49,6 +50,9 @@ type Plan struct {
 	holders map[resource.Key][]holder     // by age
 	users   map[Key]map[resource.Key]bool // by Service: the items with its endpoints
 	units   map[Key]*unit
+	// ranked are the routes, and places the keys of those whose priorities matter to each other.
+	ranked map[resource.Key]*ranked
+	places map[precedence.Place]map[resource.Key]bool
 	// memos hold while the grants and policies do, which routes read without get.
 	memos map[string]*memo
 	rules []*Object
@@ -62,6 +66,8 @@ type Item struct {
 	Owners []Key
 
 	backends []backend
+	// rank orders a route among those that it ties with. The default is its id.
+	rank string
 }
 
 // own adds owners. Those of one step are adjacent, so only the last can be a repetition.
@@ -105,12 +111,13 @@ func Translate(c Cluster, o Options, before *Plan) *Plan {
 		Items: map[resource.Key]*Item{}, Reports: map[Key]*Report{},
 		options: o, steps: map[stepID]*step{}, readers: map[Key]map[stepID]bool{}, topics: map[Key]topic{},
 		holders: map[resource.Key][]holder{}, users: map[Key]map[resource.Key]bool{}, units: map[Key]*unit{},
+		ranked: map[resource.Key]*ranked{}, places: map[precedence.Place]map[resource.Key]bool{},
 		memos: before.memos, rules: before.rules,
 	}
 	u := p.newUpdate(c)
-	for _, kind := range indexedKinds {
+	for _, kind := range slices.Concat(indexedKinds, policyKinds, []string{proxyKind}) {
 		for key := range c[Key{Kind: kind}] {
-			u.dirty[indexing][key] = true
+			u.start(key)
 		}
 	}
 	u.dirty[gatewayAPI][Key{}], u.dirty[certifying][Key{}] = true, true
@@ -122,6 +129,14 @@ func (t *translator) run(phase phase, key Key) {
 	switch u := t.units[key]; {
 	case phase == gatewayAPI:
 		t.gatewayAPI()
+	case phase == targeting:
+		t.target(key)
+	case key.Kind == proxyKind:
+		t.serveProxy(key)
+	case slices.Contains(policyKinds, key.Kind):
+		if phase == serving {
+			t.reportPolicy(key)
+		}
 	case phase == indexing:
 		t.index(key)
 	case phase == certifying && key == Key{}:
@@ -136,7 +151,7 @@ func (t *translator) run(phase phase, key Key) {
 func (t *translator) gatewayAPI() {
 	t.parents, t.grants, t.policies, t.ports = map[Key]*parent{}, map[string][]*gatewayv1.ReferenceGrant{}, map[servicePort][]*policy{}, map[int32]bool{}
 	t.Services, t.Obsolete = map[Key]*corev1.Service{}, nil
-	rules := append(t.all("ReferenceGrant"), t.all("BackendTLSPolicy")...)
+	rules := slices.Concat(t.all("ReferenceGrant"), t.all("BackendTLSPolicy"), t.all(backendPolicy), t.all(routePolicy))
 	if slices.EqualFunc(rules, t.rules, same) {
 		t.earlier = t.memos
 	}
@@ -199,12 +214,30 @@ func notPermitted(to Key) *fault {
 
 // converter returns package convert for a namespace.
 func (t *translator) converter(namespace string, node func(namespace, name, port string) (*musterv1.Node, error)) convert.Cluster {
-	return convert.Cluster{Namespace: namespace, Plugins: t.options.Plugins, Node: node, Find: func(kind, name string) []byte {
-		if o := t.get(Key{kind, namespace, name}); o != nil {
-			return o.json
+	return convert.Cluster{
+		Namespace: namespace, Plugins: t.options.Plugins, Level: t.options.Level, Node: node,
+		Find: func(kind, name string) []byte {
+			if o := t.get(Key{kind, namespace, name}); o != nil {
+				return o.json
+			}
+			return nil
+		},
+		Policies: func(kind, targetKind, name string) []string {
+			return t.policiesOf(kind, Key{targetKind, namespace, name})
+		},
+	}
+}
+
+// converterFor returns package convert for an Ingress or APISIX object.
+func (t *translator) converterFor(u *unit, node func(namespace, name, port string) (*musterv1.Node, error)) convert.Cluster {
+	c := t.converter(u.Namespace, node)
+	if u.Kind == "Ingress" || u.Kind == "ApisixRoute" {
+		if proxy, _ := t.proxyOf(u.class); proxy != nil { // serve closes the routes otherwise
+			c.Proxy = fileOf(proxy)
 		}
-		return nil
-	}}
+		c.Class = u.class.Name
+	}
+	return c
 }
 
 // digest distinguishes lists of values, in n characters.

@@ -25,6 +25,7 @@ type route struct {
 }
 
 type rule struct {
+	Name               any // of the wrong type it closes the rule
 	BackendRefs        []gatewayv1.BackendRef
 	Filters            []gatewayv1.HTTPRouteFilter
 	Timeouts           gatewayv1.HTTPRouteTimeouts
@@ -46,6 +47,8 @@ type attachment struct {
 	unserved *fault
 	// invalid has a text for each rule that is not served as it is written.
 	invalid []string
+	// warnings are about its policies and its GatewayProxy.
+	warnings []string
 }
 
 // route attaches a route to the listeners of its parents.
@@ -164,10 +167,14 @@ func (t *translator) attach(o *Object, l *listener) attachment {
 	case l.Protocol == "TLS" || l.Protocol == "TCP":
 		return attachment{unserved: t.streamRoute(o, l, hosts)}
 	}
-	invalid := remember(t, fmt.Sprintln(o.Key(), l.id, l.host, hosts, except), func() []string {
-		return t.httpRoute(t.get(o.Key()), l, hosts, except)
+	proxy, _ := proxyRef(l.gateway.Object)
+	leads := t.leads(o, l.gateway, hosts)
+	a := remember(t, fmt.Sprintln(o.Key(), l.id, l.host, hosts, except, proxy, leads), func() attachment {
+		return t.httpRoute(t.get(o.Key()), l, hosts, except, leads)
 	})
-	return attachment{unserved: t.blocked(o, hosts), invalid: invalid}
+	t.report(o).warn(a.warnings...)
+	a.unserved = t.blocked(o, hosts)
+	return a
 }
 
 // unresolved returns the first reference of a route that leads nowhere.

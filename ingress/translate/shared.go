@@ -9,6 +9,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/precedence"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -17,11 +19,43 @@ import (
 // conditions, but between namespaces age must decide.
 type uriUse struct {
 	namespace string
-	ingress   bool
+	// ingress is set if its conflicts with other such routes are up to loses.
+	ingress bool
 	// partial is set if the route takes only some of the requests. Only then do the other fields matter.
 	partial  bool
 	priority int32
 	methods  string
+}
+
+// pathClaim is what a path of an Ingress takes.
+type pathClaim struct {
+	namespace string
+	precedence.Claim
+}
+
+// claimOf returns the claim of a route for a host and URI, and its topic. It reports false unless the route is
+// made of a path of an Ingress, and takes all its requests.
+func claimOf(u *unit, from path, r *musterv1.Route, host, uri string) (_ precedence.Claim, topic Key, _ bool) {
+	claim := precedence.ClaimOf(r, uri, from.written)
+	return claim, Key{Kind: pathClaims, Name: strings.ToLower(host) + " " + claim.Path()}, from.written != "" && !u.hasPolicy
+}
+
+// pathOwner returns the older Ingress of another namespace from which a route would take requests for the same path.
+func (t *translator) pathOwner(u *unit, from path, r *musterv1.Route, host, uri string) (owner origin) {
+	claim, topic, _ := claimOf(u, from, r, host, uri)
+	if from.written == "" {
+		return origin{}
+	}
+	for _, f := range t.stated(topic) {
+		older := f.value.(pathClaim)
+		if older.namespace == u.Namespace || f.compare(t.origin) > 0 {
+			break
+		}
+		if claim.Takes(older.Claim) {
+			return f.origin
+		}
+	}
+	return origin{}
 }
 
 // parameterName matches the names in a URI, which do not affect what it matches.
@@ -37,19 +71,20 @@ func uriTopic(host, uri string) Key {
 	return Key{Kind: uriUsers, Name: strings.TrimSuffix(strings.ToLower(host), ".") + " " + uri}
 }
 
-func hasConditions(r *musterv1.Route) bool {
-	return len(r.Methods)+len(r.RemoteAddrs)+len(r.GetVars().GetValues()) > 0
-}
+func hasConditions(r *musterv1.Route) bool { return precedence.Conditions(r) > 0 }
 
 // stateURIs states which requests a route takes. from is the path of an Ingress that it is made of, if any.
 func (t *translator) stateURIs(u *unit, from path, r *musterv1.Route) {
-	whole := uriUse{namespace: u.Namespace, ingress: u.Kind == "Ingress"}
+	whole := uriUse{namespace: u.Namespace, ingress: u.byPath(from)}
 	if whole.ingress && r.GetPriority() < 0 { // it is for what no path matches
 		return
 	}
 	part := uriUse{whole.namespace, whole.ingress, true, r.GetPriority(), strings.Join(r.Methods, " ")}
 	for _, host := range hostsOf(r) {
 		for _, uri := range r.Uris {
+			if claim, topic, claims := claimOf(u, from, r, host, uri); claims {
+				t.state(topic, pathClaim{u.Namespace, claim})
+			}
 			if hasConditions(r) {
 				t.state(uriTopic(host, uri), part)
 			} else {
@@ -59,7 +94,7 @@ func (t *translator) stateURIs(u *unit, from path, r *musterv1.Route) {
 				t.state(uriTopic(host, literal+"*"), part)
 			}
 		}
-		if len(from.text) > 1 && from.kind != "Exact" && from.kind != "default" { // its URIs may be shorter
+		if whole.ingress && len(from.text) > 1 && from.kind != "Exact" && from.kind != "default" { // its URIs may be shorter
 			t.state(uriTopic(host, from.text), whole)
 			t.state(uriTopic(host, from.text+"/*"), whole)
 		}
@@ -67,8 +102,19 @@ func (t *translator) stateURIs(u *unit, from path, r *musterv1.Route) {
 }
 
 // rival returns an object of an older namespace with which a route conflicts at a host and URI, and
-// whether that leaves some of the requests. Conflicts between Ingresses are up to loses.
-func (t *translator) rival(u *unit, r *musterv1.Route, host, uri string) (winner origin, partial bool) {
+// whether that leaves some of the requests. behind says that the route is served only because it comes after
+// one of that namespace with its priority. Conflicts between the paths of Ingresses are up to loses.
+func (t *translator) rival(u *unit, r *musterv1.Route, host, uri string) (winner origin, partial, behind bool) {
+	from := u.sources[r.Id]
+	if owner := t.pathOwner(u, from, r, host, uri); owner != (origin{}) {
+		if t.options.has(level.OwnedIngressPaths) {
+			return owner, false, false
+		}
+		t.report(u.Object).warn(host + from.written + " takes requests of " + owner.String() + ", which is older and has it too; it loses them at feature " + level.OwnedIngressPaths.String())
+	}
+	if u.byPath(from) && precedence.ByRegex(r) {
+		return origin{}, false, false
+	}
 	_, parameters := resource.SplitURI(uri)
 	older, own := map[string]bool{}, false
 	for _, f := range t.stated(uriTopic(host, uri)) {
@@ -77,21 +123,23 @@ func (t *translator) rival(u *unit, r *musterv1.Route, host, uri string) (winner
 			older[use.namespace] = true
 		}
 		switch {
-		case !older[use.namespace], use.ingress && u.Kind == "Ingress":
+		case !older[use.namespace], use.ingress && u.byPath(from):
 		case !use.partial:
-			return f.origin, false
-		case r.GetPriority() < use.priority, r.GetPriority() == use.priority && !hasConditions(r) && parameters == "": // it comes later
+			return f.origin, false, false
+		case r.GetPriority() < use.priority:
+		case r.GetPriority() == use.priority && !hasConditions(r) && parameters == "":
+			behind = true
 		case use.methods != "" && len(r.Methods) > 0 && !slices.ContainsFunc(strings.Fields(use.methods), func(m string) bool { return slices.Contains(r.Methods, m) }):
 		case !partial:
 			winner, partial = f.origin, true
 		}
 	}
-	return winner, partial
+	return winner, partial, behind
 }
 
 // redirectsRoot reports whether a route is that of an Ingress's app-root.
 func redirectsRoot(u *unit, r *musterv1.Route) bool {
-	return u.Kind == "Ingress" && slices.Equal(r.Uris, []string{"/"}) && r.GetPriority() == appRootPriority
+	return u.Kind == "Ingress" && u.sources[r.Id] == path{} && slices.Equal(r.Uris, []string{"/"}) && r.GetPriority() == appRootPriority
 }
 
 // rootOwner returns the object of another namespace that keeps the path / of a host from an app-root. The
@@ -113,12 +161,17 @@ func (t *translator) rootOwner(u *unit, host string) (origin, bool) {
 	return owner, named && owner.Namespace != u.Namespace
 }
 
+// lostPriority is below all others, and leaves room for those that tie.
+const lostPriority = math.MinInt32 + 1<<20
+
 // yield adds a route without the hosts and URIs that older namespaces have. The requests that those leave
 // go to a closed route, since a wider one may lack this one's guards.
 func (t *translator) yield(u *unit, item Item) {
 	r := item.Resource.GetRoute()
-	if u.Kind == "Ingress" && (r.GetPriority() == notFoundPriority || matchesByRegex(r)) {
-		t.add(item)
+	if u.isNotFound(r) {
+		if first, _ := t.oldest(Key{Kind: notFounds, Name: hostsOf(r)[0]}); first == t.origin {
+			t.add(item)
+		}
 		return
 	}
 	if redirectsRoot(u, r) {
@@ -134,7 +187,7 @@ func (t *translator) yield(u *unit, item Item) {
 		part := routeResource(proto.CloneOf(r))
 		if closed {
 			part = Closed(r)
-			part.GetRoute().Priority = new(int32(math.MinInt32))
+			part.GetRoute().Priority = new(int32(lostPriority))
 		}
 		if part.GetRoute().Id, part.GetRoute().Uris = id, uris; len(r.Hosts) > 0 {
 			part.GetRoute().Hosts = hosts
@@ -146,7 +199,11 @@ func (t *translator) yield(u *unit, item Item) {
 	for _, host := range hostsOf(r) {
 		var kept, closed []string
 		for _, uri := range r.Uris {
-			switch winner, partial := t.rival(u, r, host, uri); {
+			winner, partial, behind := t.rival(u, r, host, uri)
+			if behind { // also of the younger routes of that namespace
+				item.rank = "~" + strings.TrimPrefix(item.rank, "~")
+			}
+			switch {
 			case winner == origin{}:
 				kept = append(kept, uri)
 			case partial:

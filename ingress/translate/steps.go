@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -14,10 +15,12 @@ import (
 // that other steps state under it. Facts are read only in later phases, so one pass is enough.
 type phase int
 
-// An Ingress or APISIX object has a step in each phase but the last, which is one step for the whole
-// Gateway API. An HTTPRoute or GRPCRoute is also indexed and certified, for its hosts.
+// An Ingress or APISIX object has a step in each phase from indexing to serving. The last is one step for the whole
+// Gateway API. An HTTPRoute or GRPCRoute is also indexed and certified, for its hosts. A policy has steps only for
+// targeting and serving, and a GatewayProxy only for serving.
 const (
-	indexing   phase = iota // which hosts and paths the object names
+	targeting  phase = iota // which objects a policy is for
+	indexing                // which hosts and paths the object names
 	converting              // what it converts to, given the settings of its hosts
 	certifying              // which of its certificates are served
 	serving                 // its routes with the guards of other objects, and its report
@@ -118,9 +121,7 @@ func (p *Plan) Update(c Cluster, changed []Key) Changes {
 		for _, about := range topicsOf(key) {
 			u.invalidate(about)
 		}
-		if slices.Contains(indexedKinds, key.Kind) {
-			u.dirty[indexing][key] = true
-		}
+		u.start(key)
 	}
 	u.run()
 	for _, key := range changed {
@@ -131,12 +132,25 @@ func (p *Plan) Update(c Cluster, changed []Key) Changes {
 	return u.changes
 }
 
+// start makes the first step of an object run, if it has steps.
+func (u *update) start(key Key) {
+	switch {
+	case slices.Contains(policyKinds, key.Kind):
+		u.dirty[targeting][key] = true
+	case slices.Contains(indexedKinds, key.Kind):
+		u.dirty[indexing][key] = true
+	case key.Kind == proxyKind:
+		u.dirty[serving][key] = true
+	}
+}
+
 // topicsOf returns the topics that an object is part of.
 func topicsOf(k Key) []Key { return []Key{k, {Kind: k.Kind, Namespace: k.Namespace}, {Kind: k.Kind}} }
 
 // Reads reports whether a change of an object can change the plan. For EndpointSlices there is Refresh.
 func (p *Plan) Reads(k Key) bool {
-	return slices.Contains(classedKinds, k.Kind) || slices.ContainsFunc(topicsOf(k), func(about Key) bool { return len(p.readers[about]) > 0 })
+	return slices.Contains(classedKinds, k.Kind) || slices.Contains(policyKinds, k.Kind) || k.Kind == proxyKind ||
+		slices.ContainsFunc(topicsOf(k), func(about Key) bool { return len(p.readers[about]) > 0 })
 }
 
 func (u *update) invalidate(about Key) {
@@ -162,6 +176,9 @@ func (u *update) run() {
 	}
 	for key := range u.held {
 		u.merge(key)
+	}
+	if u.options.has(level.OrderedKubernetesRoutes) {
+		u.untie()
 	}
 	u.changes.Services = len(u.dirty[gatewayAPI]) > 0
 }
@@ -267,7 +284,7 @@ func (u *update) replaceItems(phase phase, old, now *step) {
 
 // sameAs reports whether two items of steps are equal but for their owners.
 func (i *Item) sameAs(other *Item) bool {
-	return i.Digest == other.Digest && slices.Equal(i.backends, other.backends)
+	return i.Digest == other.Digest && i.rank == other.rank && slices.Equal(i.backends, other.backends)
 }
 
 // difference returns the keys that only one of the lists has.
@@ -312,14 +329,14 @@ func (u *update) merge(key resource.Key) {
 	}
 }
 
-func addTo[T comparable](sets map[Key]map[T]bool, key Key, member T) {
+func addTo[K, T comparable](sets map[K]map[T]bool, key K, member T) {
 	if sets[key] == nil {
 		sets[key] = map[T]bool{}
 	}
 	sets[key][member] = true
 }
 
-func removeFrom[T comparable](sets map[Key]map[T]bool, key Key, member T) {
+func removeFrom[K, T comparable](sets map[K]map[T]bool, key K, member T) {
 	if delete(sets[key], member); len(sets[key]) == 0 {
 		delete(sets, key)
 	}

@@ -76,7 +76,7 @@ func (t *translator) verifyClients(l *listener, config *gatewayv1.FrontendTLSCon
 		return
 	}
 	l.ssl.Client = &musterv1.SslClient{Depth: new(int32(10))}
-	if at := level.Level(t.options.Level); at == 0 || at.Has(level.RefusedPlainHTTP) { // the requirement is the listener's, and routes are bound to listeners
+	if t.options.has(level.RefusedPlainHTTP) { // the requirement is the listener's, and routes are bound to listeners
 		l.ssl.Client.AllowPlainHttp = new(true)
 	}
 	if l.ssl.Client.Ca, l.badCert = t.authorities(l.gateway.Key(), v.CACertificateRefs, "InvalidCACertificateKind"); l.badCert != nil {

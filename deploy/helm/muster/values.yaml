@@ -95,6 +95,8 @@ groupDefaults:
     loadBalancerClass: ""
     # Fixed node ports, such as {http: 30080, https: 30443}.
     nodePorts: {}
+    # Further TCP ports, for the stream rules of ApisixRoutes. They must be outside 10000 to 29999.
+    streamPorts: []
     ipFamilyPolicy: ""
 
 controller:

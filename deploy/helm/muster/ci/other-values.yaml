@@ -39,4 +39,5 @@ groups:
       loadBalancerIP: 192.0.2.1
       loadBalancerClass: example.org/balancer
       nodePorts: {http: 30080, https: 30443}
+      streamPorts: [3306]
       ipFamilyPolicy: PreferDualStack

@@ -65,10 +65,12 @@ rules:
     resources: [gatewayclasses/status, gateways/status, listenersets/status, httproutes/status, grpcroutes/status, tlsroutes/status, tcproutes/status, backendtlspolicies/status]
     verbs: [patch]
   - apiGroups: [apisix.apache.org]
-    resources: [apisixroutes, apisixtlses, apisixconsumers, apisixpluginconfigs, apisixglobalrules, apisixupstreams, pluginconfigs]
+    resources: [apisixroutes, apisixtlses, apisixconsumers, apisixpluginconfigs, apisixglobalrules, apisixupstreams, pluginconfigs,
+      consumers, gatewayproxies, backendtrafficpolicies, httproutepolicies]
     verbs: [list, watch]
   - apiGroups: [apisix.apache.org]
-    resources: [apisixroutes/status, apisixtlses/status, apisixconsumers/status, apisixpluginconfigs/status, apisixglobalrules/status]
+    resources: [apisixroutes/status, apisixtlses/status, apisixconsumers/status, apisixpluginconfigs/status, apisixglobalrules/status,
+      consumers/status, backendtrafficpolicies/status, httproutepolicies/status]
     verbs: [patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -33,4 +33,10 @@ spec:
     {{- range $name, $port := dict "http" 80 "https" 443 }}
     - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }}{{ with get ($service.nodePorts | default dict) $name }}, nodePort: {{ . }}{{ end }}}
     {{- end }}
+    {{- range $service.streamPorts }}
+    {{- if or (has (toString .) (concat (list "80" "443") (include "muster.ports" $g | fromYaml | values | toStrings))) (and (ge (int .) 10000) (lt (int .) 30000)) }}
+    {{- fail (printf "groups.%s.service.streamPorts cannot have %v: the pods need it for HTTP, metrics or Gateways" $id .) }}
+    {{- end }}
+    - {name: stream-{{ . }}, port: {{ . }}}
+    {{- end }}
 {{- end }}

@@ -1,0 +1,223 @@
+package translate_test
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/musterhq/muster/ingress/translate"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// policy returns one of APISIX's for KIND/NAME, created at a minute.
+func policy(kind, name string, minute int, target, spec string) string {
+	namespace, name, _ := strings.Cut(name, "/")
+	targetKind, target, _ := strings.Cut(target, "/")
+	return fmt.Sprintf(`- {kind: %s, metadata: {namespace: %s, name: %q, creationTimestamp: "2026-01-01T00:%02d:00Z"}, spec: {targetRefs: [{kind: %s, name: %q}], %s}}
+`, kind, namespace, name, minute, targetKind, target, spec)
+}
+
+// typed returns an Ingress for a path of shop.test, written as TYPE:PATH.
+func typed(name string, minute int, path string, options ...string) string {
+	kind, path, _ := strings.Cut(path, ":")
+	return strings.Replace(ingress(name, minute, "shop.test"+path, options...), "Prefix", strings.Replace(kind, "Specific", "ImplementationSpecific", 1), 1)
+}
+
+const apisixClass = "- {kind: IngressClass, metadata: {name: apisix}, spec: {controller: example.com/muster}}\n"
+
+func forAPISIX(object string) string {
+	return strings.Replace(object, "ClassName: muster", "ClassName: apisix", 1)
+}
+
+// order lists the routes with their objects and URIs, by priority, and then the objects with warnings.
+func order(plan *translate.Plan) string {
+	items := slices.DeleteFunc(slices.Collect(maps.Values(plan.Items)), func(item *translate.Item) bool {
+		return item.Resource.GetRoute() == nil || strings.HasSuffix(item.Resource.GetRoute().Name, "not found")
+	})
+	slices.SortFunc(items, func(a, b *translate.Item) int {
+		x, y := a.Resource.GetRoute(), b.Resource.GetRoute()
+		return cmp.Or(cmp.Compare(y.GetPriority(), x.GetPriority()), strings.Compare(x.Id, y.Id))
+	})
+	var lines []string
+	for _, item := range items {
+		r := item.Resource.GetRoute()
+		lines = append(lines, fmt.Sprint(item.Owners[0].Namespace, "/", item.Owners[0].Name, " ", r.GetPriority(), " ", r.Uris))
+	}
+	return strings.Join(append(lines, slices.DeleteFunc(strings.Split(describe(plan), "; "), func(line string) bool { return !strings.HasPrefix(line, "warned") })...), "; ")
+}
+
+func TestTranslate_TheOrderOfRoutes(t *testing.T) {
+	const shop = "hosts: [shop.test], paths: [/p]"
+	for _, c := range []struct {
+		name    string
+		level   uint32
+		objects []string
+		want    string
+	}{
+		{
+			"a younger Prefix takes nothing of the same path", 0,
+			[]string{typed("a/x", 1, "Specific:/p"), typed("b/x", 2, "Prefix:/p")},
+			"a/x 0 [/p*]; warned b/x",
+		},
+		{
+			"below the level it is warned", 4,
+			[]string{typed("a/x", 1, "Specific:/p"), typed("b/x", 2, "Prefix:/p")},
+			"a/x 0 [/p*]; b/x 0 [/p /p/*]; warned b/x",
+		},
+		{
+			"nor does an Exact path, with or without a slash", 0,
+			[]string{typed("a/x", 1, "Prefix:/p"), typed("b/x", 2, "Exact:/p"), typed("c/x", 2, "Exact:/p/")},
+			"a/x 0 [/p /p/*]; warned b/x; warned c/x",
+		},
+		{
+			"a wider type gets the rest", 0,
+			[]string{typed("a/x", 1, "Exact:/p"), typed("b/x", 2, "Prefix:/p"), typed("c/x", 3, "Specific:/p")},
+			"a/x 1 [/p]; b/x 0 [/p/*]; c/x 0 [/p*]; warned b/x",
+		},
+		{
+			"a longer regular expression for the same path loses", 0,
+			[]string{typed("a/x", 1, "Prefix:/p", "use-regex=true"), typed("b/x", 2, "Specific:/P(/|$)(.*)", "use-regex=true")},
+			"a/x 200402 [/*]; warned b/x",
+		},
+		{
+			"within a namespace the types keep their order", 0,
+			[]string{typed("a/x", 1, "Prefix:/p"), typed("a/y", 2, "Exact:/p")},
+			"a/y 1 [/p]; a/x 0 [/p /p/*]",
+		},
+		{
+			"APISIX's class matches exactly", 0,
+			[]string{apisixClass, forAPISIX(typed("a/x", 1, "Specific:/")), forAPISIX(typed("a/y", 2, "Prefix:/p/")), forAPISIX(typed("b/x", 3, "Specific:/*"))},
+			"a/x 1 [/]; a/y 0 [/p/ /p/*]; b/x 0 [/*]",
+		},
+		{
+			"but not below the level", 4,
+			[]string{apisixClass, forAPISIX(typed("a/x", 1, "Specific:/p"))},
+			"a/x 0 [/p*]; warned a/x",
+		},
+		{
+			"of equal ApisixRoutes the older wins", 0,
+			[]string{prioritized("a/z", 1, 0, shop), prioritized("a/y", 2, 0, shop+", methods: [GET]")},
+			"a/z 0 [/p]; a/y -1 [/p]",
+		},
+		{
+			"below the level they tie", 4,
+			[]string{prioritized("a/z", 1, 0, shop), prioritized("a/y", 2, 0, shop+", methods: [GET]")},
+			"a/z 0 [/p]; a/y 0 [/p]",
+		},
+		{
+			"another namespace stays behind the younger routes of the older one", 0,
+			[]string{prioritized("a/x", 1, 0, shop+", methods: [GET]"), prioritized("b/x", 2, 0, shop), prioritized("a/y", 3, 0, shop+", methods: [PUT]")},
+			"a/x 0 [/p]; a/y 0 [/p]; b/x -1 [/p]",
+		},
+		{
+			"a canary comes before its path", 0,
+			[]string{typed("a/x", 1, "Exact:/p"), typed("a/y", 2, "Exact:/p", "canary=true", "canary-by-header=x")},
+			"a/y 1 [/p]; a/x 0 [/p]",
+		},
+		{
+			"a policy lets two Ingresses share a path", 0,
+			[]string{typed("a/x", 1, "Prefix:/p"), typed("a/y", 2, "Prefix:/p"), policy("HTTPRoutePolicy", "a/p", 3, "Ingress/y", `priority: 5, vars: [[arg_v, "==", "2"]]`)},
+			"a/y 5 [/p /p/*]; a/x 0 [/p /p/*]",
+		},
+		{
+			"but takes none of another namespace, and reaches no Ingress there", 0,
+			[]string{typed("a/y", 1, "Prefix:/p"), typed("b/y", 2, "Prefix:/p"), policy("HTTPRoutePolicy", "b/p", 3, "Ingress/y", `priority: 5, vars: [[uri, "~~", "."]]`)},
+			"a/y 0 [/p /p/*]; warned b/y",
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			o := options()
+			o.Level = c.level
+			plan := translate.Translate(load(teams()+strings.Join(c.objects, "")), o, nil)
+			if got := order(plan); got != c.want {
+				t.Errorf("\n got %s\nwant %s\n%s", got, c.want, statusOf(plan))
+			}
+			groupOf(t, plan)
+		})
+	}
+}
+
+func TestUpdate_ANewObjectRewritesNoOtherRoute(t *testing.T) {
+	object := func(i, minute int) string {
+		return ingress(fmt.Sprint("a/i", i), minute, fmt.Sprintf("shop.test/app%d/(.*)", i), "rewrite-target=/$1")
+	}
+	list := teams()
+	for i := 101; i < 200; i++ {
+		list += object(i, 1)
+	}
+	cluster := load(list)
+	plan, added := translate.Translate(cluster, options(), nil), decode(object(100, 2))[0]
+	cluster.Add(added)
+	for _, key := range plan.Update(cluster, []translate.Key{added.Key()}).Items {
+		if !slices.Contains(plan.Owners(key), added.Key()) {
+			t.Errorf("%s has changed", key)
+		}
+	}
+	priorities := map[int32]bool{}
+	for key, item := range plan.Items {
+		if key.Kind == musterv1.Kind_KIND_ROUTE {
+			priorities[item.Resource.GetRoute().GetPriority()] = true
+		}
+	}
+	if len(priorities) != 101 { // with the 404
+		t.Errorf("the routes have %d different priorities", len(priorities))
+	}
+}
+
+func TestTranslate_APolicyPutsOnlyTheOwnersHTTPRouteFirst(t *testing.T) {
+	gateway := strings.Replace(httpRoute("a", 1, "shop.test", "muster"), "protocol: HTTP", "protocol: HTTP, allowedRoutes: {namespaces: {from: All}}", 1)
+	_, younger, _ := strings.Cut(httpRoute("b", 2, "shop.test", "muster"), "\n")
+	list := teams() + gateway + strings.Replace(younger, "{name: web}]", "{namespace: a, name: web}]", 1)
+	for of, want := range map[string]string{
+		"a/p": "a/route 501000000 [/gateway]; b/route 200000 [/gateway]",
+		"b/p": "a/route 200000 [/gateway]; b/route 199999 [/gateway]; warned b/route",
+	} {
+		if got := order(translate.Translate(load(list+policy("HTTPRoutePolicy", of, 3, "HTTPRoute/route", "priority: 999999999999")), options(), nil)); got != want {
+			t.Errorf("%s:\n got %s\nwant %s", of, got, want)
+		}
+	}
+}
+
+func TestTranslate_AGatewayProxyGuardsOrClosesItsRoutes(t *testing.T) {
+	const ref = "kind: GatewayProxy, name: all"
+	others := "- {kind: IngressClass, metadata: {name: muster}, spec: {controller: example.com/muster, parameters: {apiGroup: apisix.apache.org, namespace: shop, " + ref + "}}}\n" +
+		strings.Replace(routes(1), "listeners:", "infrastructure: {parametersRef: {group: apisix.apache.org, "+ref+"}}, listeners:", 1) +
+		apisixRoute("shop", "a", "", toOrders) + apisixRoute("shop", "own", "own.test", toOrders+", plugins: [{name: key-auth, config: {header: x}}]")
+	for spec, want := range map[string]string{
+		"plugins: [{name: key-auth, enabled: true}]":    "HTTPRoute/shop/r0/0 key-auth, a key-auth, own closed",
+		"plugins: [{name: key-auth}]":                   "HTTPRoute/shop/r0/0, a, own key-auth",
+		"plugins: [{name: company-sso, enabled: true}]": "HTTPRoute/shop/r0/0 closed, a closed, own closed",
+		"plugins: [{name: key-auth, enable: true}]":     "HTTPRoute/shop/r0/0 closed, a closed, own closed",
+	} {
+		plan := translate.Translate(load(others+"- {kind: GatewayProxy, metadata: {namespace: shop, name: all}, spec: {"+spec+"}}"), options(), nil)
+		wantGuards(t, plan, want)
+	}
+	wantGuards(t, translate.Translate(load(others), options(), nil), "a closed, own closed")
+}
+
+func TestTranslate_StreamPorts(t *testing.T) {
+	const named = "- {kind: Service, metadata: {namespace: muster, name: envoy}, spec: {ports: [{name: http, port: 80, targetPort: http}, {name: db, port: 3306}]}}\n"
+	stream := func(namespace, match string) string {
+		return classed("ApisixRoute", namespace, "db", "stream: [{name: db, protocol: TCP, match: {"+match+"}, backend: {serviceName: web, servicePort: 80}}]")
+	}
+	for objects, want := range map[string]string{
+		stream("a", "ingressPort: 3306"):                                                                                                                             "a",
+		stream("a", "ingressPort: 3306") + stream("b", "ingressPort: 3306"):                                                                                          "a",
+		stream("a", "ingressPort: 9901") + stream("b", "ingressPort: 10001") + stream("c", "ingressPort: 22"):                                                        "",
+		named + stream("a", "ingressPort: 8080") + stream("b", "ingressPort: 3306"):                                                                                  "b",
+		ingress("a/x", 1, "shop.test/", "tls=shop.test:tls") + stream("a", "ingressPort: 3306, host: shop.test") + stream("b", "ingressPort: 3307, host: shop.test"): "a",
+	} {
+		plan, got := translate.Translate(load(teams()+objects), options(), nil), ""
+		for key, item := range plan.Items {
+			if key.Kind == musterv1.Kind_KIND_STREAM_ROUTE {
+				got += item.Owners[0].Namespace
+			}
+		}
+		if groupOf(t, plan); got != want {
+			t.Errorf("%sserves the streams of %q, want %q\n%s", objects, got, want, statusOf(plan))
+		}
+	}
+}
