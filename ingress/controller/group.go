@@ -159,7 +159,12 @@ func (g *group) readSettings(ctx context.Context, revision uint64) error {
 		return fmt.Errorf("read the settings of the group %s: %w", g.id, err)
 	}
 	stored := cmp.Or(got.GetResource().GetResource().GetSettings(), &musterv1.Settings{})
-	if g.newSettings = g.settings(stored); revision > 0 && proto.Equal(g.newSettings.GetSettings(), stored) {
+	g.newSettings = g.settings(stored)
+	// Neither ingress-nginx nor the Gateway API changes a Content-Type.
+	if s := g.newSettings.GetSettings(); s.Charset == "" && level.Level(g.level).Has(level.DefaultCharset) {
+		s.Charset = "off"
+	}
+	if revision > 0 && proto.Equal(g.newSettings.GetSettings(), stored) {
 		g.newSettings = nil
 	}
 	return nil
