@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -49,7 +50,7 @@ func (c *routeCompiler) checkComparison(v resource.Condition, object resource.Ke
 		report(false, "below "+feature.String()+", "+v.Var+" "+without, "raise the group's level")
 	}
 	if odd := notAString(v); odd != nil {
-		report(exempts, text(odd)+" is compared as a string here; in APISIX the string \""+text(odd)+"\" does not match it", "write it in quotes")
+		report(exempts, fmt.Sprintf("%s without quotes matches the string %[1]q here, and no string in APISIX", text(odd)), "write it in quotes if it should match")
 	}
 	switch header := variable.Header(); {
 	case variable.Name == "http_host":
