@@ -21,7 +21,7 @@ func Unreadable(r *musterv1.Resource) Problems {
 	}
 	hosts := func(field string, hosts []string) {
 		for i, host := range hosts {
-			if reason, _ := hostFault(host, true); reason != "" {
+			if reason, _ := hostFault(host, true); reason != "" && host != "*" {
 				c.host(joinPath(field, indexSegment(i)), host, true)
 			}
 		}

@@ -280,13 +280,23 @@ func (c *checker) plugin(path, name string, where Where, config *structpb.Struct
 		return
 	}
 	problems := c.validator.Plugins.Check(name, where, config)
-	if len(problems) == 0 {
+	resolved := c.object.Kind != musterv1.Kind_KIND_STREAM_ROUTE && c.object.Kind != musterv1.Kind_KIND_PLUGIN_METADATA
+	if len(problems) == 0 && resolved {
 		return
 	}
 	secret, hints := secretPaths(config), map[string]string{}
+	if !resolved {
+		for _, at := range slices.Sorted(slices.Values(secret)) {
+			problems = append(problems, Problem{
+				Path: at, Code: CodeUnsupported, Warning: true,
+				Message: "is used literally: stream routes and plugin metadata cannot refer to secrets", Hint: "write the value, or ${NAME} with the flag --env",
+			})
+		}
+		secret = nil
+	}
 	eachString("", structpb.NewStructValue(config), func(path string, text *string) { hints[path] = unreplaced(*text) })
 	for _, p := range problems {
-		if slices.Contains(secret, p.Path) {
+		if slices.ContainsFunc(secret, func(field string) bool { return dependsOn(p, field) }) {
 			continue
 		}
 		if hint := hints[p.Path]; hint != "" && !p.Warning {
@@ -295,6 +305,14 @@ func (c *checker) plugin(path, name string, where Where, config *structpb.Struct
 		p.Object, p.Path = c.object, shownPath(joinPath(path, p.Path))
 		c.problems = append(c.problems, p)
 	}
+}
+
+// dependsOn reports whether the value of a plugin's field may have caused a problem: it is about the field, about the content of
+// a list or object that holds it, or about the replacement for a regular expression there.
+func dependsOn(p Problem, field string) bool {
+	rest, inside := strings.CutPrefix(field, p.Path)
+	return inside && (rest == "" || p.Path != "" && p.Code == CodeInvalid && strings.ContainsAny(rest[:1], ".[")) ||
+		strings.HasPrefix(field, "regex_uri[") && strings.HasPrefix(p.Path, "regex_uri[")
 }
 
 // unsupported reports a field of API7's that is set and cannot be honoured.

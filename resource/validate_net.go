@@ -10,10 +10,12 @@ import (
 	"unicode"
 )
 
-// hosts checks a list of exact and wildcard hosts.
+// hosts checks a list of exact and wildcard hosts, in which `*` is any host.
 func (c *checker) hosts(path string, hosts []string) {
 	for i, host := range hosts {
-		c.host(joinPath(path, indexSegment(i)), host, true)
+		if host != "*" {
+			c.host(joinPath(path, indexSegment(i)), host, true)
+		}
 	}
 	folded := make([]string, len(hosts))
 	for i, host := range hosts {
@@ -43,7 +45,7 @@ func hostFault(host string, wildcard bool) (reason, hint string) {
 	case host == "":
 		return "is not a valid host", "remove the empty entry"
 	case host == "*" && wildcard:
-		return "is not a valid host", "omit hosts to match every host"
+		return "is not a valid host", "omit the field to match every name"
 	case strings.HasPrefix(host, "*.") && wildcard:
 		name = host[2:]
 	case strings.Contains(host, "*"):

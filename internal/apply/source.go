@@ -20,8 +20,6 @@ var errFilesChanged = errors.New("the files changed while they were read; run th
 type Source struct {
 	Resources []*musterv1.Resource
 	Warnings  resource.Problems
-	// Uncompared is why the warnings omit overlaps with the group's routes, or nil.
-	Uncompared error
 
 	places   map[resource.Key]resource.Positions
 	revision uint64                // of the group that is compared; 0: the current one
@@ -114,6 +112,7 @@ func (r Reader) Read(args []string) (*Source, error) {
 	if now, err := r.Files.stateOf(args); err != nil || now != state {
 		return nil, errFilesChanged
 	}
+	s.resolveNames()
 	invalid = s.tolerate(invalid)
 	unread, _ := problems.Warnings()
 	problems, s.Warnings = InOrder(slices.Concat(problems, invalid, s.lateRedirects())).Warnings()

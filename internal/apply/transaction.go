@@ -83,9 +83,6 @@ func (d *Difference) Commit(ctx context.Context, g Group, req *musterv1.CommitRe
 	req.ExpectedRevision, req.Changes = &d.Revision, d.Changes()
 	warned := *d.src
 	warned.Warnings = slices.Concat(d.src.Warnings, d.warnings)
-	if err := d.warnOfOverlaps(ctx, g, &warned); err != nil {
-		return nil, err
-	}
 	resp, err := g.Transact(ctx, req, &warned)
 	if err == nil {
 		d.Complete(resp, req.GetDryRun())

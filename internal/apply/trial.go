@@ -2,8 +2,11 @@ package apply
 
 import (
 	"bytes"
+	"slices"
+	"strings"
 
 	"github.com/musterhq/muster/internal/plan"
+	"github.com/musterhq/muster/internal/secretref"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -11,8 +14,8 @@ import (
 // Compiler commits objects to an empty group and compiles it, like a server. It may modify the objects.
 type Compiler func(objects []*musterv1.Resource) (problems, warnings resource.Problems, err error)
 
-// Trial compiles the objects that need nothing outside the files. It modifies the objects: the group
-// sets their times.
+// Trial compiles the objects that need nothing outside the files, and finds the ties of most other routes. It
+// modifies the objects: the group sets their times.
 func (s *Source) Trial() (problems, warnings resource.Problems, err error) {
 	whole := make(map[resource.Key]*musterv1.Resource, len(s.Resources))
 	keys := make([]resource.Key, len(s.Resources))
@@ -27,16 +30,17 @@ func (s *Source) Trial() (problems, warnings resource.Problems, err error) {
 	}
 	keepWhole(whole)
 
-	var objects []*musterv1.Resource
-	for _, key := range keys {
-		if r := whole[key]; r != nil {
-			objects = append(objects, r)
-		}
-	}
+	objects := slices.DeleteFunc(slices.Clone(s.Resources), func(r *musterv1.Resource) bool { return whole[resource.KeyOf(r)] == nil })
 	refused, warnings, err := s.compile(objects)
 	if err != nil {
 		return nil, nil, err
 	}
+	if len(objects) < len(s.Resources) {
+		if warnings, err = s.withAllTies(warnings); err != nil {
+			return nil, nil, err
+		}
+	}
+	refused, warnings = s.decidable(refused), s.decidable(warnings)
 	for i, w := range warnings {
 		warnings[i] = at(w, s.places[w.Object], w.Object)
 	}
@@ -51,6 +55,27 @@ func (s *Source) Trial() (problems, warnings resource.Problems, err error) {
 	}
 	placed, _ = s.tolerate(placed).Warnings()
 	return InOrder(placed), warnings, nil
+}
+
+// decidable leaves out the problems that only a server can judge, because they depend on the value of a secret. A plugin that
+// does not compile with a reference in its place may cause any other problem in that plugin, and leave a route without a response.
+func (s *Source) decidable(problems resource.Problems) resource.Problems {
+	if len(problems) == 0 {
+		return nil
+	}
+	fields, undecided := map[resource.Key]secretref.Fields{}, map[resource.Key][]string{}
+	for _, r := range s.Resources {
+		fields[resource.KeyOf(r)] = secretref.In(r)
+	}
+	for _, p := range problems {
+		if segments := strings.SplitN(p.Path, ".", 3); fields[p.Object].Has(p.Path) {
+			undecided[p.Object] = append(undecided[p.Object], strings.Join(segments[:min(2, len(segments))], "."))
+		}
+	}
+	return slices.DeleteFunc(problems, func(p resource.Problem) bool {
+		return len(undecided) > 0 && p.Path == "" && p.Code == resource.CodeRequired ||
+			slices.ContainsFunc(undecided[p.Object], func(plugin string) bool { return secretref.Within(p.Path, plugin) })
+	})
 }
 
 // keepWhole drops the objects that refer to missing ones.
@@ -128,6 +153,7 @@ func (r Reader) Lint(name string, data []byte) (resource.Problems, error) {
 	s := &Source{compile: r.Compile, places: map[resource.Key]resource.Positions{}}
 	problems = append(problems, r.Validator.File(file)...)
 	problems = append(problems, s.add(file)...)
+	s.resolveNames()
 	if refused, _ := problems.Warnings(); len(refused) > 0 {
 		return refused, nil
 	}

@@ -196,7 +196,7 @@ func (w *widener) hosts(hosts []string) (out []string, anyHost bool) {
 		if !valid(&musterv1.Route{Hosts: []string{host}}) {
 			host, w.moved = coveringHost(host), true
 		}
-		if host == "" {
+		if host == "" || host == "*" && w.refused("hosts") { // older groups lack *
 			anyHost = true
 			continue
 		}

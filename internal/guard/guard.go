@@ -41,11 +41,15 @@ func Global(rules []*musterv1.Resource) Set {
 
 func (s Set) addOwn(r *musterv1.Resource) {
 	route, service, stream := r.GetRoute(), r.GetService(), r.GetStreamRoute()
+	hosts := slices.Concat(route.GetHosts(), service.GetHosts())
+	if slices.Contains(hosts, "*") {
+		delete(s, "hosts") // those of the service
+	}
 	for _, field := range []struct {
 		name string
 		set  bool
 	}{
-		{"hosts", len(route.GetHosts())+len(service.GetHosts()) > 0},
+		{"hosts", len(hosts) > 0 && !slices.Contains(hosts, "*")},
 		{"listener_ids", len(route.GetListenerIds())+len(service.GetListenerIds()) > 0},
 		{"remote_addrs", len(route.GetRemoteAddrs()) > 0},
 		{"remote_addr", stream.GetRemoteAddr() != ""},
@@ -102,8 +106,57 @@ func (s Set) Without(others ...Set) (names []string) {
 }
 
 // Uses reports whether the set has a guard, by itself or in its multi-auth.
-func (s Set) Uses(name string) bool {
-	_, has := s[name]
-	listed := s["multi-auth"].GetFields()["auth_plugins"].GetListValue().GetValues()
-	return has || slices.ContainsFunc(listed, func(v *structpb.Value) bool { return v.GetStructValue().GetFields()[name] != nil })
+func (s Set) Uses(name string) bool { return s.holder(name) != "" }
+
+// holder returns the name under which the set has a guard, "" if it has none.
+func (s Set) holder(name string) string {
+	if _, has := s[name]; has {
+		return name
+	}
+	if slices.ContainsFunc(alternatives(s[multiAuth]), func(v *structpb.Value) bool { return v.GetStructValue().GetFields()[name] != nil }) {
+		return multiAuth
+	}
+	return ""
+}
+
+const multiAuth = "multi-auth"
+
+func alternatives(config *structpb.Struct) []*structpb.Value {
+	return config.GetFields()["auth_plugins"].GetListValue().GetValues()
+}
+
+// AvoidedBy returns the names of the plugins that requests avoid on a route with other guards, sorted. A plugin that the
+// route has counts unless it is optional there and not in the set. One of the global rules must be configured alike, except for
+// authentication.
+func (s Set) AvoidedBy(route, global Set) (names []string) {
+	for name, config := range s {
+		enforces := func(other Set) bool {
+			holder := other.holder(name)
+			return holder != "" && (!optional(other[holder]) || optional(config))
+		}
+		if !enforces(route) && (!enforces(global) || !catalog.PluginNamed(name).Is(catalog.Credential) && !proto.Equal(global[name], config)) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Like reports whether [Set.AvoidedBy] cannot tell two sets apart.
+func (s Set) Like(other Set) bool {
+	return maps.EqualFunc(s, other, func(a, b *structpb.Struct) bool { return optional(a) == optional(b) })
+}
+
+// optional reports whether a client can pass a plugin without meeting its demands.
+func optional(config *structpb.Struct) bool {
+	for _, alternative := range alternatives(config) {
+		for _, own := range alternative.GetStructValue().GetFields() {
+			if optional(own.GetStructValue()) {
+				return true
+			}
+		}
+	}
+	fields := config.GetFields()
+	return len(fields["_meta"].GetStructValue().GetFields()["filter"].GetListValue().GetValues()) > 0 ||
+		fields["anonymous_consumer"] != nil || fields["unauth_action"].GetStringValue() == "pass"
 }

@@ -8,10 +8,12 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // Plugin is the name of the plugin.
@@ -74,14 +76,31 @@ func Derived(r *musterv1.Resource) []string {
 	return slices.DeleteFunc(open(config), func(name string) bool { return name == endSession }) // it is optional
 }
 
+// SecretURL begins what [DocumentURL] returns if the URL is a secret. The reference follows.
+const SecretURL = "http+"
+
 // DocumentURL returns the URL of the discovery document that would complete an object, or "". The state
-// machine indexes objects by it, so its results must not change.
+// machine indexes objects by it, so its results must not change, except for documents that only a new level can have.
 func DocumentURL(r *musterv1.Resource) string {
 	config := Config(r)
-	if at := config["discovery"].GetStringValue(); isURL(at) && len(open(config)) > 0 {
+	switch at := config["discovery"].GetStringValue(); {
+	case at == "" || len(open(config)) == 0:
+	case resource.IsSecretRef(at):
+		return SecretURL + at
+	case isURL(at):
 		return at
 	}
 	return ""
+}
+
+// Address returns where the document that [DocumentURL] names is read, "" if its secret is unknown or no URL.
+func Address(document string, secret func(ref string) (string, bool)) string {
+	if ref, isSecret := strings.CutPrefix(document, SecretURL); isSecret {
+		if document, _ = secret(ref); !isURL(document) {
+			return ""
+		}
+	}
+	return document
 }
 
 // Complete sets the fields that an object leaves open from a document that Summarize returned.

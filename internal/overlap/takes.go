@@ -1,6 +1,7 @@
 package overlap
 
 import (
+	"net/url"
 	"slices"
 	"strings"
 
@@ -117,4 +118,35 @@ func SameRequests(a *musterv1.Route, ofA *musterv1.Service, b *musterv1.Route, o
 		}
 	}
 	return proto.Equal(matching(a, ofA), matching(b, ofB))
+}
+
+// literalStart returns the decoded path before its first parameter or wildcard.
+func literalStart(service *musterv1.Service, uri string) string {
+	path := strings.TrimRight(service.GetPathPrefix(), "/") + uri
+	if i := strings.IndexAny(path, ":*"); i >= 0 {
+		path = path[:i]
+	}
+	if plain, err := url.PathUnescape(path); err == nil {
+		path = plain
+	}
+	start, _, _ := strings.Cut(path, ":") // it may have been encoded
+	return start
+}
+
+// canonicalHost is empty for any host.
+func canonicalHost(host string) string {
+	if host = strings.ToLower(strings.TrimSuffix(host, ".")); host == "*" {
+		return ""
+	}
+	return host
+}
+
+// firstOf returns the first list that is not empty, or else one empty string.
+func firstOf(lists ...[]string) []string {
+	for _, list := range lists {
+		if len(list) > 0 {
+			return list
+		}
+	}
+	return []string{""}
 }

@@ -3,6 +3,9 @@ package overlap
 import (
 	"fmt"
 	"testing"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // The most specific host takes precedence, and then the longest path.
@@ -38,4 +41,13 @@ func TestIndex_TakenBy(t *testing.T) {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}
+}
+
+func decode(t *testing.T, text string) []*musterv1.Resource {
+	t.Helper()
+	file, problems := resource.DecodeFile("routes.yaml", []byte(text))
+	if len(problems) > 0 {
+		t.Fatal(problems)
+	}
+	return file.Resources
 }

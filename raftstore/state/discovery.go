@@ -34,7 +34,8 @@ func (t viewTxn) withDocument(e *Entry) {
 
 // refusesDocument reports whether a reference is that of a document which the group cannot have.
 func (t viewTxn) refusesDocument(ref string) bool {
-	return strings.HasPrefix(ref, documentPrefix) && !level.OrOldest(t.level).Has(level.DiscoveryDocuments)
+	l := level.OrOldest(t.level)
+	return strings.HasPrefix(ref, documentPrefix) && !l.Has(level.DiscoveryDocuments) || strings.HasPrefix(ref, openid.SecretURL) && !l.Has(level.SecretDocuments)
 }
 
 // dropDocuments removes the documents of a group whose level is lowered.

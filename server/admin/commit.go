@@ -30,7 +30,7 @@ func (s *Service) Commit(ctx context.Context, req *musterv1.CommitRequest) (*mus
 	}
 	resp, err := s.write(ctx, tx)
 	s.noteCommit(ctx, tx, resp, err)
-	return s.withOverlaps(req, resp), toStatus(err)
+	return resp, toStatus(err)
 }
 
 // CommitInParts implements AdminService.

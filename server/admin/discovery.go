@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -27,18 +28,20 @@ const (
 )
 
 // unreadDocuments are the URLs of discovery documents that a transaction needs and has not tried to read.
-type unreadDocuments struct{ urls []string }
+type unreadDocuments struct {
+	urls map[string]string // by openid.DocumentURL
+}
 
 func (e *unreadDocuments) Error() string { return "discovery documents have not been read" }
 
 // documentRefusal returns why the leader does not read a new document for a group, or nil.
-func (s *Service) documentRefusal(v state.View, at string, used func() int) error {
-	switch {
+func (s *Service) documentRefusal(v state.View, document string, used func() int) error {
+	switch at := openid.Address(document, v.Secret); {
 	case at == "":
 		return errors.New("the field is not a plain URL")
 	case !discovery.Hosts(s.cfg.DiscoveryHosts).Allows(at):
 		return discovery.Hosts(s.cfg.DiscoveryHosts).NotAllowed(at)
-	case !v.Level().Has(level.DiscoveryDocuments):
+	case !v.Level().Has(level.DiscoveryDocuments), at != document && !v.Level().Has(level.SecretDocuments):
 		return fmt.Errorf("the group has level %s", v.Level())
 	case used() > maxDocuments:
 		return fmt.Errorf("the group uses more than %d documents", maxDocuments)
@@ -53,7 +56,7 @@ func documentCount(v state.View) func() int {
 
 // checkDocuments returns *unreadDocuments if changed objects use documents that should be read first.
 func (s *Service) checkDocuments(tx *transaction, after state.Outcome) error {
-	v, unread := after.Group.View(), &unreadDocuments{}
+	v, unread := after.Group.View(), &unreadDocuments{map[string]string{}}
 	used := documentCount(v)
 	for _, c := range after.Changes {
 		if c.After == nil {
@@ -65,7 +68,7 @@ func (s *Service) checkDocuments(tx *transaction, after state.Outcome) error {
 		}
 		_, tried := tx.documents[at]
 		if _, known := v.Secret(at); !known && !tried && s.documentRefusal(v, at, used) == nil {
-			unread.urls = append(unread.urls, at)
+			unread.urls[at] = openid.Address(at, v.Secret)
 		}
 	}
 	if len(unread.urls) > 0 {
@@ -85,11 +88,20 @@ func (s *Service) readDocuments(ctx context.Context, tx *transaction, unread *un
 	if tx.secrets == nil {
 		tx.secrets = map[string]string{}
 	}
-	for at, result := range discovery.Hosts(s.cfg.DiscoveryHosts).Read(ctx, unread.urls) {
-		if tx.documents[at] = result.Err; result.Err == nil {
-			tx.secrets[at] = result.Summary
+	results := discovery.Hosts(s.cfg.DiscoveryHosts).Read(ctx, slices.Collect(maps.Values(unread.urls)))
+	for document, at := range unread.urls {
+		if tx.documents[document] = readError(document, results[at].Err); results[at].Err == nil {
+			tx.secrets[document] = results[at].Summary
 		}
 	}
+}
+
+// readError returns the error of reading a document. That of a secret URL is replaced, since it may name the host.
+func readError(document string, err error) error {
+	if _, answered := errors.AsType[*openid.StatusError](err); err != nil && !answered && strings.HasPrefix(document, openid.SecretURL) {
+		return errors.New("the URL in the secret gives no valid document")
+	}
+	return err
 }
 
 // openIDWarnings warns of what depends on the servers and the group, which validation does not know.
@@ -145,14 +157,15 @@ func (s *Service) RefreshDocuments(ctx context.Context) error {
 	if _, _, leader := s.cfg.Store.Leader(); !leader {
 		return nil
 	}
-	type use struct{ group, url, stored string }
+	type use struct{ group, document, url, stored string }
 	var uses []use
 	var urls []string
 	for g := range s.cfg.Store.State().Groups() {
 		used := documentCount(g.View())
-		for _, at := range onBothSides(g, state.View.Documents) {
-			if stored, known := secretOf(g, at); known || s.documentRefusal(g.View(), at, used) == nil {
-				uses, urls = append(uses, use{g.ID(), at, stored}), append(urls, at)
+		for _, document := range onBothSides(g, state.View.Documents) {
+			at := openid.Address(document, func(ref string) (string, bool) { return secretOf(g, ref) })
+			if stored, known := secretOf(g, document); at != "" && (known || s.documentRefusal(g.View(), document, used) == nil) {
+				uses, urls = append(uses, use{g.ID(), document, at, stored}), append(urls, at)
 			}
 		}
 	}
@@ -160,21 +173,25 @@ func (s *Service) RefreshDocuments(ctx context.Context) error {
 	var errs []error
 	outcomes := map[[2]string]error{} // by group and origin
 	for _, u := range uses {
-		parsed, _ := url.Parse(u.url) // openid.DocumentURL has parsed it
+		parsed, _ := url.Parse(u.url) // package openid has parsed it
+		name, origin := parsed.Host, parsed.Scheme+"://"+parsed.Host
+		if ref, isSecret := strings.CutPrefix(u.document, openid.SecretURL); isSecret {
+			name, origin = ref, ref
+		}
 		result := results[u.url]
-		err := result.Err
+		err := readError(u.document, result.Err)
 		if err == nil && result.Summary != u.stored {
-			err = s.commitLearned(ctx, u.group, "new discovery document of "+parsed.Host, map[string]string{u.url: result.Summary})
+			err = s.commitLearned(ctx, u.group, "new discovery document of "+name, map[string]string{u.document: result.Summary})
 		}
 		if invalid, ok := errors.AsType[*invalidError](err); ok { // its message may quote a secret
 			err = fmt.Errorf("the new one is not valid for %s, keeping the old one", invalid.violations[0].field)
 		}
 		if err != nil {
 			err = fmt.Errorf("discovery document: %w", err)
-			errs = append(errs, fmt.Errorf("group %q: %s: %w", u.group, parsed.Host, err))
+			errs = append(errs, fmt.Errorf("group %q: %s: %w", u.group, name, err))
 		}
 		// Services are listed by host, so one document must not hide the failure of another.
-		host := [2]string{u.group, parsed.Scheme + "://" + parsed.Host}
+		host := [2]string{u.group, origin}
 		outcomes[host] = cmp.Or(outcomes[host], err)
 	}
 	for host, err := range outcomes {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -148,12 +149,15 @@ func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile
 	if err != nil {
 		return nil, err
 	}
+	var proxyless resource.Problems
 	if compiled != nil {
 		if compiled.LeftShards() && e.before.View().Level().Has(level.KeptKeyShards) && !e.commit.GetKeyShards() {
 			return nil, errLeavesShards
 		}
-		proxyless := compiled.ProxylessWarnings(ctx, after.Group.View(), keysOf(after.Changes), s.backend.hasGRPCClients(before.ID()))
-		for _, v := range violationsOf(slices.Concat(compiled.Warnings(), proxyless), e.commit.GetChanges()) {
+		proxyless = compiled.ProxylessWarnings(ctx, after.Group.View(), keysOf(after.Changes), s.backend.hasGRPCClients(before.ID()))
+	}
+	if len(problems) == 0 {
+		for _, v := range violationsOf(withoutSecrets(after.Group.View(), slices.Concat(e.warningsOf(compiled, before, after), proxyless)), e.commit.GetChanges()) {
 			e.warnings = append(e.warnings, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint})
 		}
 	}
@@ -168,7 +172,7 @@ func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compil
 		return nil, nil, err
 	}
 	if problems = append(problems, s.checkReferences(after.Group.View(), after.Changes)...); len(problems) > 0 {
-		return nil, problems, nil // the compiler would repeat them
+		return nil, withoutSecrets(after.Group.View(), problems), nil // the compiler would repeat them
 	}
 	limit := compile.Limit{Bytes: s.quotaOf(before.ID()).GetCompiledBytes(), Slack: e.tx.slack}
 	compiled, problems, err := s.backend.trial(ctx, limit, base, before, after.Group, after.Changes)
@@ -177,7 +181,35 @@ func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compil
 	} else if err != nil {
 		return nil, nil, e.tx.timedOut(ctx)
 	}
-	return compiled, problems, nil
+	if len(problems) == 0 && e.refusesBypasses() {
+		for _, p := range e.warningsOf(compiled, before, after) {
+			if overlap.IsBypass(p) {
+				problems = append(problems, p)
+			}
+		}
+	}
+	return compiled, withoutSecrets(after.Group.View(), problems), nil
+}
+
+// warningsOf returns the warnings of a trial. A program's own Compiler may return no compilation; the ties of routes are
+// then found only on request, at the cost of compiling the group.
+func (e *evaluation) warningsOf(compiled *compile.Compiled, before *state.Group, after state.Outcome) resource.Problems {
+	if compiled != nil {
+		return compiled.Warnings()
+	}
+	if !e.tx.forward.GetCommit().GetLint() {
+		return nil
+	}
+	compiled, _, _ = compile.Full(before.View())
+	compiled, _, _ = compiled.Next(after.Group.View(), after.Changes)
+	return slices.DeleteFunc(compiled.Warnings(), func(p resource.Problem) bool { return !overlap.IsTie(p) })
+}
+
+// refusesBypasses reports whether the transaction must not let requests avoid a guard by a tie of routes. A return to
+// earlier content must always be possible, and nobody could correct what a controller writes.
+func (e *evaluation) refusesBypasses() bool {
+	req := e.tx.forward.GetCommit()
+	return req != nil && req.GetManager() == "" && e.outcome.Group.View().Level().Has(level.RefusedBypasses)
 }
 
 // refuse returns problems as an error with paths in the request; nil if there are none.

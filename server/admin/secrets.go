@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/overlap"
+	"github.com/musterhq/muster/internal/secretref"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -68,7 +70,7 @@ func (s *Service) checkSecrets(after *state.Group, changes []state.Change, toler
 		}
 		for _, p := range validator.Resource(c.After.Served()) {
 			if !p.Warning && !hasProblem(old, p) {
-				p.Message = "with its secrets resolved: " + p.Message
+				p.Message = whenResolved + p.Message
 				problems = append(problems, p)
 			}
 		}
@@ -78,6 +80,34 @@ func (s *Service) checkSecrets(after *state.Group, changes []state.Change, toler
 	}
 	return problems, nil
 }
+
+// withoutSecrets returns problems so that they quote no secret to which their objects refer.
+func withoutSecrets(v state.View, problems resource.Problems) resource.Problems {
+	problems = slices.Clone(problems)
+	fields := map[resource.Key]secretref.Fields{}
+	for i, p := range problems {
+		e, found := v.Get(p.Object)
+		if !found || e.Served() == e.Resource || overlap.IsTie(p) {
+			continue
+		}
+		if fields[p.Object] == nil {
+			fields[p.Object] = secretref.In(e.Resource)
+		}
+		var secrets []string
+		for _, ref := range resource.SecretRefs(e.Resource) {
+			secret, _ := v.Secret(ref)
+			secrets = append(secrets, secret)
+		}
+		var resolved bool
+		p.Message, resolved = strings.CutPrefix(p.Message, whenResolved)
+		if problems[i] = fields[p.Object].Hide(p, secrets); resolved {
+			problems[i].Message = whenResolved + problems[i].Message
+		}
+	}
+	return problems
+}
+
+const whenResolved = "with its secrets resolved: "
 
 // lookUp adds the secrets to a transaction that it lacks. It is called while other
 // transactions of the group can go on.

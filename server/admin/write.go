@@ -238,18 +238,16 @@ func (s *Service) preview(ctx context.Context, tx *transaction) (*evaluation, er
 		defer turn.end()
 		return s.evaluate(ctx, tx, g, nil)
 	}
-	e, err := evaluate()
-	if unread, ok := errors.AsType[*unreadDocuments](err); ok {
-		s.readDocuments(ctx, tx, unread)
-		e, err = evaluate()
-	}
-	if unknown, ok := errors.AsType[*unknownSecrets](err); ok {
-		if err := s.lookUp(ctx, tx, g.ID(), unknown); err != nil {
+	for { // a document's URL may be a secret; each step is repeated only for what it has not tried
+		e, err := evaluate()
+		if unread, ok := errors.AsType[*unreadDocuments](err); ok {
+			s.readDocuments(ctx, tx, unread)
+		} else if unknown, ok := errors.AsType[*unknownSecrets](err); !ok || ctx.Err() != nil {
+			return e, err
+		} else if err := s.lookUp(ctx, tx, g.ID(), unknown); err != nil {
 			return nil, err
 		}
-		e, err = evaluate()
 	}
-	return e, err
 }
 
 // replay returns the first answer to a request that is repeated. It comes before validation,

@@ -34,7 +34,9 @@ func (c *routeCompiler) closed(compiled *conditions) []*placement {
 func (c *routeCompiler) closedWhere(conditions *conditions) []*placement {
 	hosts := slices.Clone(c.hosts())
 	for i, host := range hosts {
-		hosts[i] = coveringHost(host)
+		if hosts[i] = coveringHost(host); hosts[i] == "*" && host != "*" {
+			hosts[i] = "" // * would take the requests of all routes without hosts
+		}
 	}
 	var placements []*placement
 	for _, uri := range c.route.GetUris() {

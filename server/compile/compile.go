@@ -94,7 +94,7 @@ type findings struct {
 }
 
 // Warnings returns where the objects that Next or Full was given behave differently from APISIX because
-// of other plugins or the group's level. They refuse nothing.
+// of other plugins, other routes or the group's level. The compiler refuses nothing for them.
 func (c *Compiled) Warnings() resource.Problems { return c.warnings }
 
 // For returns the compilation as that of a view with the same content, such as the committed one after a
@@ -196,5 +196,7 @@ func (t *txn) compile(changes []state.Change) {
 	t.compileRoutes()
 	t.warnOfRewrites()
 	t.compileTree()
+	t.warnOfTies()
+	t.warnOfHiddenKeys()
 	t.compileShared()
 }

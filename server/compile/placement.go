@@ -10,18 +10,13 @@ import (
 )
 
 // A tier is a host as routes have it: exact (`api.example.com`), wildcard
-// (`*.example.com`) or none (""). Tiers are lower-cased.
+// (`*.example.com`, `*`) or none (""). Tiers are lower-cased.
 type tier = string
 
 // tierOf normalises a host of a resource.
-func tierOf(host string) tier {
-	if host == "*" {
-		return ""
-	}
-	return lower(strings.TrimSuffix(host, "."))
-}
+func tierOf(host string) tier { return lower(strings.TrimSuffix(host, ".")) }
 
-func isWildcard(l tier) bool { return strings.HasPrefix(l, "*.") }
+func isWildcard(l tier) bool { return strings.HasPrefix(l, "*") }
 
 // isExact reports whether a tier has virtual hosts of its own.
 func isExact(l tier) bool { return l != "" && !isWildcard(l) }
@@ -38,7 +33,7 @@ func tiersOf(host string) []tier {
 		rest = rest[dot+1:]
 		tiers = append(tiers, "*."+rest)
 	}
-	return append(tiers, "")
+	return append(tiers, "*", "")
 }
 
 // pattern is one URI of a route.
@@ -132,15 +127,7 @@ func (p *placement) equal(q *placement) bool {
 // length, which never match the same request, the path itself decides, so that
 // equal ones stand together.
 func orderOf(p pattern, priority int32, conditions int, id string) string {
-	b := make([]byte, 0, 11+len(id)+len(p.literal))
-	b = binary.BigEndian.AppendUint16(b, ^uint16(min(len(p.literal), 0xffff)))
-	b = append(b, p.literal...)
-	b = append(b, 0)
-	if p.exact {
-		b = append(b, 0)
-	} else {
-		b = append(b, 1)
-	}
+	b := appendPathOrder(make([]byte, 0, 11+len(id)+len(p.literal)), p)
 	b = binary.BigEndian.AppendUint32(b, ^(uint32(priority) ^ 1<<31))
 	if p.parameters != "" {
 		b = binary.BigEndian.AppendUint16(b, ^uint16(min(len(strings.TrimSuffix(p.parameters, "*")), 0xfffe)))
@@ -150,6 +137,16 @@ func orderOf(p pattern, priority int32, conditions int, id string) string {
 	}
 	b = append(b, ^uint8(min(conditions, 0xff)))
 	return string(append(b, id...))
+}
+
+// appendPathOrder appends the part of an order that precedes the priority.
+func appendPathOrder(b []byte, p pattern) []byte {
+	b = binary.BigEndian.AppendUint16(b, ^uint16(min(len(p.literal), 0xffff)))
+	b = append(append(b, p.literal...), 0)
+	if p.exact {
+		return append(b, 0)
+	}
+	return append(b, 1)
 }
 
 // openOrder is the precedence of a wildcard or hostless placement in the

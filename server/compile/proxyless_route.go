@@ -122,7 +122,7 @@ func (c *grpcCompiler) route(e *state.Entry) []grpcRoute {
 	if shared, found := c.view.Get(resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: r.GetPluginConfigId()}); found {
 		c.refusePlugins(shared)
 	}
-	if len(r.GetHosts()) > 0 {
+	if len(r.GetHosts()) > 0 && !slices.Contains(r.GetHosts(), "*") {
 		c.warn(e.Key, "hosts", "a proxyless gRPC client ignores hosts: it addresses the service by name", "")
 	}
 	whens := c.conditions(e.Key, r, all)

@@ -23,10 +23,7 @@ import (
 
 // Transact sends one transaction. Problems are reported with their places in src, which may be nil.
 func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, src *apply.Source) (*musterv1.CommitResponse, error) {
-	req.Group = c.Group
-	if src != nil && src.Uncompared != nil {
-		c.App.Say("The routes are not compared with those of the group: %s", cmdline.Message(src.Uncompared))
-	}
+	req.Group, req.Lint = c.Group, true
 	var aborted *musterv1.Rollout
 	if req.GetNow() && !req.GetDryRun() {
 		aborted, _ = c.RunningRollout(ctx) // only for the message

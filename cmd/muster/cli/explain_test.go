@@ -48,7 +48,7 @@ func (l *fieldLinter) lint(opened, field, value, closed string) string {
 	}
 	var found strings.Builder
 	for _, p := range problems {
-		if p.Line == 2 {
+		if p.Line == 2 && !strings.Contains(p.Message, "is not in the files") { // an example may refer to any object
 			fmt.Fprintf(&found, "%s: %s\n", p.Path, p.Message)
 		}
 	}

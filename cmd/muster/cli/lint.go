@@ -13,6 +13,7 @@ import (
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
+	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -21,21 +22,25 @@ import (
 
 func lintCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
+	var complete bool
 	cmd := &cobra.Command{
 		Use:   "lint FILE|DIR|- ...",
 		Short: "Check files without a server",
 		Long: `Check files like apply does, without a server: unknown fields and plugins, invalid values,
 invalid certificates, settings that no data plane supports, conflicts between objects. It
 lists every problem with its location and exits with 2 if there is one. An expired
-certificate is only a warning, as the group may already have it. References to objects that
-are not in the files are not checked, as the group may have these objects.
+certificate is only a warning, as the group may already have it. So is a reference to an object
+that is not in the files, or a masked secret, unless you pass --complete. Only a server can
+check the values of references to secrets.
 
-It warns when two routes match the same requests with the same conditions and priority.`,
+It warns when two routes with the same path and priority can match one request. That is a
+problem if the route that gets it lacks a guard of the other.`,
 		Example: `  muster lint shop.yaml
   muster lint config/ -o json`,
 		Args: cobra.ArbitraryArgs,
 	}
 	files.add(cmd)
+	cmd.Flags().BoolVar(&complete, "complete", false, "the files are the whole group: fail for all that an empty group refuses")
 	a.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		args = append(files.names, args...)
@@ -51,7 +56,13 @@ It warns when two routes match the same requests with the same conditions and pr
 		if err != nil && inv == nil {
 			return err
 		}
-		warnings = apply.InOrder(slices.Concat(src.Warnings, warnings, src.Overlaps()))
+		if inv == nil { // an invalid object may be the one that seems to be missing
+			warnings = append(warnings, src.Needs()...)
+		}
+		for i, p := range warnings {
+			warnings[i].Warning = !overlap.IsBypass(p) && (!complete || p.Code != resource.CodeReference && p.Code != resource.CodeTooLarge)
+		}
+		problems, warnings = apply.InOrder(slices.Concat(problems, warnings, src.Warnings)).Warnings()
 		cmdline.PrintProblems(a.Env.Stderr, warnings)
 		err = a.Print(problemsJSON(apply.InOrder(slices.Concat(problems, warnings))), func(t *cmdline.Table) {
 			if len(problems) > 0 {
@@ -72,15 +83,50 @@ It warns when two routes match the same requests with the same conditions and pr
 
 // compileAlone commits objects to an empty group and compiles it, like a server.
 func compileAlone(objects []*musterv1.Resource) (problems, warnings resource.Problems, err error) {
-	const id = "files"
-	st, result := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Name: id, Level: uint32(level.Newest)}}})
-	if result.Err != nil {
-		return nil, nil, fmt.Errorf("lint: %w", result.Err)
+	view, problems, err := viewOf(objects)
+	if err != nil {
+		return nil, nil, err
 	}
-	commit := &musterv1.CommitCommand{Group: id, Secrets: map[string]string{}}
 	var keys []resource.Key
 	for _, r := range objects {
 		keys = append(keys, resource.KeyOf(r))
+	}
+	compiled, _, refused := compile.Full(view)
+	if compiled.Size() > compiled.DefaultLimit() {
+		warnings = resource.Problems{{
+			Code: resource.CodeTooLarge, Warning: true, Hint: "see docs/reference/limits.md#compiled-size",
+			Message: fmt.Sprintf("the files compile to %d bytes, so apply fails unless the group's limit is above the default of %d", compiled.Size(), compiled.DefaultLimit()),
+		}}
+	}
+	return slices.Concat(problems, refused), slices.Concat(warnings, compiled.Warnings(), compiled.ProxylessWarnings(context.Background(), view, keys, false)), nil
+}
+
+// tiesOf warns of the ties that some objects have in a group, whether or not they are new. It modifies the group's objects.
+func tiesOf(written, group []*musterv1.Resource) (resource.Problems, error) {
+	view, _, err := viewOf(group)
+	if err != nil {
+		return nil, err
+	}
+	var changes []state.Change
+	for _, r := range written {
+		if e, found := view.Get(resource.KeyOf(r)); found {
+			changes = append(changes, state.Change{Key: e.Key, After: e})
+		}
+	}
+	compiled, _, _ := compile.Full(view)
+	compiled, _, _ = compiled.Next(view, changes)
+	return slices.DeleteFunc(compiled.Warnings(), func(p resource.Problem) bool { return !overlap.IsTie(p) }), nil
+}
+
+// viewOf commits objects to an empty group. The group stays empty if there are problems.
+func viewOf(objects []*musterv1.Resource) (view state.View, problems resource.Problems, err error) {
+	const id = "files"
+	st, result := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Name: id, Level: uint32(level.Newest)}}})
+	if result.Err != nil {
+		return view, nil, fmt.Errorf("lint: %w", result.Err)
+	}
+	commit := &musterv1.CommitCommand{Group: id, Secrets: map[string]string{}}
+	for _, r := range objects {
 		commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
 		if at := openid.DocumentURL(r); at != "" { // the servers may be able to read it
 			commit.Secrets[at] = openid.Placeholder
@@ -88,9 +134,8 @@ func compileAlone(objects []*musterv1.Resource) (problems, warnings resource.Pro
 	}
 	st, result = st.Take(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}})
 	if result.Err != nil && !errors.As(result.Err, &problems) {
-		return nil, nil, fmt.Errorf("lint: %w", result.Err)
+		return view, nil, fmt.Errorf("lint: %w", result.Err)
 	}
 	group, _ := st.Group(id)
-	compiled, _, refused := compile.Full(group.View())
-	return slices.Concat(problems, refused), slices.Concat(compiled.Warnings(), compiled.ProxylessWarnings(context.Background(), group.View(), keys, false)), nil
+	return group.View(), problems, nil
 }

@@ -140,12 +140,20 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	for _, key := range planned.Deletions {
 		req.Changes = append(req.Changes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
 	}
-	req.DryRun, req.CompareOnly, c.reviewed = true, true, planned.Problems
+	var after []*musterv1.Resource
+	for _, r := range planned.After {
+		after = append(after, proto.CloneOf(r))
+	}
+	ties, err := tiesOf(planned.Puts, after)
+	if err != nil {
+		return err
+	}
+	req.DryRun, req.CompareOnly, c.reviewed = true, true, slices.Concat(planned.Problems, ties)
 	resp, err := c.Transact(ctx, req, nil)
 	if err != nil {
 		return err
 	}
-	if err := p.review(resp.GetChanges(), planned, called); err != nil {
+	if err := p.review(resp.GetChanges(), planned, ties, called); err != nil {
 		return err
 	}
 	if !p.write.dryRun && different(nil, resp.GetChanges()) != nil {

@@ -2,8 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
@@ -14,7 +12,7 @@ import (
 )
 
 // review shows what to know before confirming: the diff, what will still differ, and the warnings.
-func (p *promotion) review(changes []*musterv1.ResourceChange, planned promote.Plan, called apply.Names) error {
+func (p *promotion) review(changes []*musterv1.ResourceChange, planned promote.Plan, ties resource.Problems, called apply.Names) error {
 	t := &cmdline.Table{Colour: p.Env.Colour()}
 	printDiff(t, changes)
 	p.listDifferences(t, planned.Differences, called)
@@ -24,8 +22,8 @@ func (p *promotion) review(changes []*musterv1.ResourceChange, planned promote.P
 	for _, warning := range planned.Problems {
 		p.Say("warning: %s", problemLine(warning, called.Of))
 	}
-	for _, overlap := range apply.OverlapsOf(planned.Puts, slices.Collect(maps.Values(planned.After))) {
-		p.Say("warning: %s", withHint(overlap.Message, overlap.Hint))
+	for _, tie := range ties {
+		p.Say("warning: %s", withHint(tie.Message, tie.Hint))
 	}
 	return nil
 }

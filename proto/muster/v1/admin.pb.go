@@ -615,7 +615,7 @@ type CommitRequest struct {
 	// agrees with the group's managed_by.
 	Manager string `protobuf:"bytes,7,opt,name=manager,proto3" json:"manager,omitempty"`
 	// Also warn of routes that match the same requests as a route that is put, as `muster lint` does.
-	// The HTTP API always sets it.
+	// The HTTP API always sets it. From level 5, servers with muster's own compiler do so unasked.
 	Lint bool `protobuf:"varint,20,opt,name=lint,proto3" json:"lint,omitempty"`
 	// A rollout plan such as `5%:2m,100%`, or `none` to change all data planes at once. Default: the group's.
 	// Consumers and credentials are never staged.

@@ -488,7 +488,7 @@ type Service struct {
 	// Example: stream
 	Type string `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
 	// Default hosts of the service's routes. `*.example.com` matches one or more labels before
-	// `.example.com`. Without hosts, routes match every host.
+	// `.example.com`. Without hosts, routes match every host. So does `*`, whose routes are tried first.
 	//
 	// Example: [api.example.com, "*.example.org"]
 	Hosts []string `protobuf:"bytes,6,rep,name=hosts,proto3" json:"hosts,omitempty"`
@@ -729,7 +729,7 @@ type Route struct {
 	// Also: uri, paths
 	// Example: [/orders, /orders/*, /orders/:id/lines]
 	Uris []string `protobuf:"bytes,6,rep,name=uris,proto3" json:"uris,omitempty"`
-	// The hosts to match, exact or `*.example.com`.
+	// The hosts to match: exact, `*.example.com`, or `*` for any. Routes for `*` are tried before those without hosts.
 	//
 	// Default: the service's
 	// Also: host

@@ -124,7 +124,7 @@ func (c *call) retry(ctx context.Context, build func(context.Context, *transacti
 func (c *call) attempt(ctx context.Context, s *series, build func(context.Context, *transaction) error) (*musterv1.CommitResponse, error) {
 	// The request id lets a server forward the commit again when the leader changes.
 	tx := &transaction{call: c, in: s, req: &musterv1.CommitRequest{Group: c.group, RequestId: uuid.NewString(), SeriesBase: s.base, Message: "Admin API", Rollout: noRollout}}
-	tx.req.Lint = c.tool != adc // it visits every route, and adc shows no warnings
+	tx.req.Lint = c.tool != adc // adc shows no warnings
 	if s.base > 0 {
 		tx.req.Message += fmt.Sprintf(", in a series after r%d", s.base)
 	}

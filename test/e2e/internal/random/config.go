@@ -66,7 +66,8 @@ func (w *writer) consumers() {
 }
 
 func (w *writer) route(name string) {
-	fmt.Fprintf(w, "  - name: %s-%%N\n    priority: %d\n", name, w.r.IntN(3))
+	// Priorities differ, because a tie is refused if its winner lacks a guard.
+	fmt.Fprintf(w, "  - name: %s-%%N\n    priority: %d\n", name, w.r.IntN(3)*1_000_000+w.Len())
 	w.field("    uris", "[/*]", "[/v1/*]", "[/v1/users]", "[/v1/users/*]", "[/v1/users/:id]", "[/v1/*/orders]", "[/v1, /v1/users/7]", "[/]")
 	w.field("    hosts", "", "", "", "", "", "[www.example.com]")
 	w.field("    methods", "", "", "", "[GET]", "[POST, PUT]", "[GET, OPTIONS]")

@@ -1,0 +1,299 @@
+package overlap
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/guard"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// Route is a route with what it inherits.
+type Route struct {
+	*musterv1.Route
+	// Written is set if the change is about the route, also through an object from which it inherits.
+	Written bool
+
+	match          match
+	guards, global guard.Set
+	// inert is set for a route that passes no request on: it is closed, or only responds to preflights.
+	inert bool
+}
+
+// NewRoute reads a route. get returns its service and plugin config, and global has the guards of the global rules.
+func NewRoute(r *musterv1.Resource, get func(resource.Key) *musterv1.Resource, global guard.Set) *Route {
+	route := r.GetRoute()
+	service := get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}).GetService()
+	config := get(resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: route.GetPluginConfigId()}).GetPluginConfig()
+	plugins := service.GetPlugins()
+	for _, nearer := range []*musterv1.PluginConfig{config, {Plugins: route.GetPlugins()}} {
+		if nearer.GetPlugins()[closed.Plugin] != nil {
+			plugins = nearer.GetPlugins()
+		}
+	}
+	preflights := slices.Equal(route.GetMethods(), []string{"OPTIONS"}) &&
+		route.GetUpstream() == nil && service.GetUpstream() == nil && route.GetUpstreamId()+service.GetUpstreamId() == ""
+	return &Route{Route: route, match: matchOf(route, service), guards: guard.Of(r, get).Plugins(), global: global, inert: preflights || closed.Is(plugins)}
+}
+
+// lacks returns the guards of another route that requests avoid by reaching this one.
+func (r *Route) lacks(other *Route) []string {
+	if r.inert {
+		return nil
+	}
+	return other.guards.AvoidedBy(r.guards, r.global)
+}
+
+// called returns what users know the route as: its name, if the id was derived from that.
+func (r *Route) called() string {
+	if len(r.GetId()) == len(resource.GeneratedID()) {
+		return "route/" + cmp.Or(r.GetName(), r.GetId())
+	}
+	return "route/" + r.GetId()
+}
+
+// Entry is a route at one host and path.
+type Entry struct {
+	*Route
+	// Order is the compiler's: the entry with the lower one is tried first.
+	Order string
+}
+
+// Tie is a finding about an entry.
+type Tie struct {
+	Entry
+	Message, Hint string
+	severity      int
+}
+
+// Severities of ties.
+const (
+	harmless = iota
+	unguarded
+	bypass
+)
+
+// The hints tell the problems of ties from others.
+const (
+	tieHint    = "give the route that should get them a higher priority"
+	bypassHint = tieHint + ", or add the guard"
+)
+
+// IsTie reports whether a problem has the hint of a [Tie].
+func IsTie(p resource.Problem) bool { return p.Hint == tieHint || IsBypass(p) }
+
+// IsBypass reports whether a problem is that of a [Tie] by which the change lets requests avoid a guard. Its object is
+// the route that gets them.
+func IsBypass(p resource.Problem) bool { return p.Hint == bypassHint }
+
+// Tolerated returns a tie's problem as one for which [IsBypass] does not hold.
+func Tolerated(p resource.Problem) resource.Problem {
+	p.Hint = tieHint
+	return p
+}
+
+// maxWork bounds the comparisons for one change to some 100 ms, because servers make them for tenants.
+const maxWork = 5_000_000
+
+// Finder collects the ties of one change, the most severe one for each route. The zero value is ready for use.
+type Finder struct {
+	ties map[string]Tie
+	// needed is the work for routes that may cause a bypass. The work for the others must not use it up.
+	needed, optional int
+}
+
+// Ties returns the findings in the order of the routes' ids.
+func (f *Finder) Ties() []Tie {
+	return slices.SortedFunc(maps.Values(f.ties), func(a, b Tie) int { return strings.Compare(a.GetId(), b.GetId()) })
+}
+
+// note keeps a finding unless its route has one that is as severe.
+func (f *Finder) note(at Entry, severity int, message func() string) {
+	if had, found := f.ties[at.GetId()]; found && had.severity >= severity {
+		return
+	}
+	if f.ties == nil {
+		f.ties = map[string]Tie{}
+	}
+	hint := tieHint
+	if severity == bypass {
+		hint = bypassHint
+	}
+	f.ties[at.GetId()] = Tie{at, message(), hint, severity}
+}
+
+// Compare finds the ties of the written routes at one host and path. before and after are all routes there, in order.
+func (f *Finder) Compare(before, after []Entry) {
+	past := pastOf(before, after)
+	for len(after) > 0 {
+		n := 1
+		for n < len(after) && after[n].GetPriority() == after[0].GetPriority() {
+			n++
+		}
+		if n > 1 && slices.ContainsFunc(after[:n], func(e Entry) bool { return e.Written }) {
+			f.compareEqual(after[:n], past)
+		}
+		after = after[n:]
+	}
+}
+
+// compareEqual is Compare for entries of one priority.
+func (f *Finder) compareEqual(entries []Entry, past past) {
+	mixed := slices.ContainsFunc(entries, func(e Entry) bool { return e.inert || !e.guards.Like(entries[0].guards) })
+	candidates := candidatesAmong(entries)
+	for _, e := range entries {
+		if !e.Written {
+			continue
+		}
+		work, severity := &f.optional, harmless
+		if mixed && !past.unchanged(e) {
+			work, severity = &f.needed, bypass
+		}
+		for other := range candidates(e) {
+			if *work += e.match.cost(&other.match); *work > maxWork {
+				f.note(e, severity, func() string {
+					return e.called() + " has the same host, path and priority as more routes than can be compared, and may get their requests"
+				})
+				break
+			}
+			if other.GetId() != e.GetId() && e.match.meets(&other.match) && f.judge(e, other, past, work) && !mixed {
+				break
+			}
+		}
+	}
+}
+
+// judge notes the tie of a written entry, and reports whether the finding is at that entry.
+func (f *Finder) judge(e, other Entry, past past, work *int) bool {
+	winner, loser := e, other
+	if other.Order < e.Order {
+		winner, loser = other, e
+	}
+	lacks, severity := winner.lacks(loser.Route), harmless
+	*work += 10 * len(loser.guards)
+	if len(lacks) > 0 {
+		if severity = unguarded; !past.exposed(winner, loser, lacks, work) {
+			severity = bypass
+		}
+	}
+	at, second := loser, winner
+	if severity == bypass || !loser.Written {
+		at, second = winner, loser
+	}
+	f.note(at, severity, func() string {
+		some, outcome := "some of ", "; APISIX tries the one that was written first"
+		if at.match.equal(&second.match) {
+			some = ""
+		}
+		if len(lacks) > 0 {
+			outcome = " without " + strings.Join(lacks, ", ")
+		}
+		return fmt.Sprintf("%s matches %sthe same requests as %s, and %s gets them%s", at.called(), some, second.called(), winner.called(), outcome)
+	})
+	return at == e
+}
+
+// candidatesAmong returns a function that yields at least the entries that one of them meets. It sorts them by the
+// variable with the most values, so that a route for each of many tenants is not compared with all others.
+func candidatesAmong(entries []Entry) func(Entry) iter.Seq[Entry] {
+	byValue := map[string]map[string][]Entry{}
+	for _, e := range entries {
+		for name, values := range e.match.values {
+			if byValue[name] == nil {
+				byValue[name] = map[string][]Entry{}
+			}
+			for _, value := range values {
+				byValue[name][value] = append(byValue[name][value], e)
+			}
+		}
+	}
+	var best string
+	for _, name := range slices.Sorted(maps.Keys(byValue)) {
+		if len(byValue[name]) > len(byValue[best]) {
+			best = name
+		}
+	}
+	free := slices.DeleteFunc(slices.Clone(entries), func(e Entry) bool { _, restricted := e.match.values[best]; return restricted })
+	return func(e Entry) iter.Seq[Entry] {
+		values, restricted := e.match.values[best]
+		if !restricted {
+			return slices.Values(entries)
+		}
+		lists := [][]Entry{free}
+		for _, value := range values {
+			lists = append(lists, byValue[best][value])
+		}
+		return func(yield func(Entry) bool) {
+			for _, list := range lists {
+				for _, other := range list {
+					if !yield(other) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// past has the entries of a host and path before a change.
+type past struct {
+	byID map[string][]Entry
+	// gone are those whose routes are no longer there.
+	gone []Entry
+}
+
+func pastOf(before, after []Entry) past {
+	p, stays := past{byID: map[string][]Entry{}}, map[string]bool{}
+	for _, e := range after {
+		stays[e.GetId()] = true
+	}
+	for _, e := range before {
+		if stays[e.GetId()] {
+			p.byID[e.GetId()] = append(p.byID[e.GetId()], e)
+		} else {
+			p.gone = append(p.gone, e)
+		}
+	}
+	return p
+}
+
+// forms returns what an entry may have been. A new one may replace another under a new id.
+func (p past) forms(e Entry) []Entry {
+	if own := p.byID[e.GetId()]; own != nil {
+		return own
+	}
+	return p.gone
+}
+
+// unchanged reports whether an entry has the requests and the place that it had, and at least the guards.
+func (p past) unchanged(e Entry) bool {
+	return slices.ContainsFunc(p.byID[e.GetId()], func(was Entry) bool {
+		return was.Order == e.Order && was.inert == e.inert && was.match.equal(&e.match) && len(e.lacks(was.Route)) == 0 && was.global.Equal(e.global)
+	})
+}
+
+// exposed reports whether the requests that two entries share avoided the same guards before the change.
+func (p past) exposed(winner, loser Entry, lacks []string, work *int) bool {
+	for _, was := range p.forms(winner) {
+		if *work += was.match.cost(&winner.match) + was.match.cost(&loser.match); *work > maxWork && was.GetId() != winner.GetId() {
+			return false
+		}
+		if !was.match.covers(&winner.match, &loser.match) || len(common(lacks, was.lacks(loser.Route))) < len(lacks) {
+			continue
+		}
+		protected := slices.ContainsFunc(p.forms(loser), func(first Entry) bool {
+			*work += first.match.cost(&winner.match)
+			return first.Order < was.Order && first.match.meets(&winner.match) && len(common(lacks, was.lacks(first.Route))) > 0
+		})
+		if !protected {
+			return true
+		}
+	}
+	return false
+}
