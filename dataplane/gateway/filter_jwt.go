@@ -18,7 +18,7 @@ var jwtType = filterType{
 	config: (*jwtv3.JwtAuthentication)(nil), perRoute: (*jwtv3.PerRouteConfig)(nil),
 	fields: `
 envoy.extensions.filters.http.jwt_authn.v3.JwtAuthentication: providers requirement_map
-envoy.extensions.filters.http.jwt_authn.v3.JwtProvider: issuer audiences remote_jwks local_jwks forward from_headers from_cookies forward_payload_header pad_forward_payload_header
+envoy.extensions.filters.http.jwt_authn.v3.JwtProvider: issuer audiences remote_jwks local_jwks forward from_headers from_cookies forward_payload_header pad_forward_payload_header header_in_metadata payload_in_metadata
 envoy.extensions.filters.http.jwt_authn.v3.JwtHeader: name value_prefix
 envoy.extensions.filters.http.jwt_authn.v3.RemoteJwks: http_uri async_fetch cache_duration
 envoy.extensions.filters.http.jwt_authn.v3.JwksAsyncFetch: fast_listener
@@ -49,6 +49,7 @@ type jwtProvider struct {
 	cookies   []string
 	payload   string // canonical name of the header for the claims; empty for none
 	pad       bool
+	noted     [2]string // the keys under which a token's header and claims are noted; empty for none
 	local     *jose.JSONWebKeySet
 	remote    *remoteKeys
 }
@@ -89,6 +90,7 @@ func newJWTFilter(m *jwtv3.JwtAuthentication, old *jwtFilter) (*jwtFilter, error
 
 func newJWTProvider(m *jwtv3.JwtProvider) (*jwtProvider, error) {
 	p := &jwtProvider{issuer: m.GetIssuer(), audiences: m.GetAudiences(), sources: m.GetFromHeaders(), cookies: m.GetFromCookies(), pad: m.GetPadForwardPayloadHeader()}
+	p.noted = [2]string{m.GetHeaderInMetadata(), m.GetPayloadInMetadata()}
 	if !m.GetForward() {
 		return nil, errors.New("only forward: true is supported")
 	}
@@ -231,6 +233,11 @@ func (p *jwtProvider) admit(x *exchange) error {
 	}
 	if err != nil {
 		return err
+	}
+	for i, key := range p.noted {
+		if key != "" {
+			x.noteToken(key, parts[i])
+		}
 	}
 	if p.payload != "" {
 		payload := parts[1]

@@ -92,7 +92,7 @@ func (tokenVerifier) request(x *exchange) *reply {
 	delete(x.in.Header, tokenHeader)
 	grace, err := strconv.ParseFloat(entry[2], 64)
 	if err != nil || !jwtauth.Timely(jwtauth.Claims(token), float64(x.gw.now().Unix()), grace) || !jwtauth.Signed(token, entry[1], entry[3]) {
-		return &reply{status: http.StatusUnauthorized, body: "Client authentication failed."}
+		return &reply{status: http.StatusUnauthorized, body: "Client authentication failed.", reason: byScript}
 	}
 	x.in.Header[consumerHeader] = []string{entry[0]}
 	return nil

@@ -14,7 +14,7 @@ var (
 	callbackPath   = regexp.MustCompile(`^request\.url_path( == |\.endsWith)\('([^']*)'\)`)
 )
 
-// loginExpression is newExpression for the expressions of package openid. It returns nil for others.
+// loginExpression is newExpression for the expressions of the plugins that authenticate. It returns nil for others.
 func loginExpression(text string) func(*exchange, http.Header) string {
 	switch text {
 	case openid.BearerExpression:
@@ -30,6 +30,11 @@ func loginExpression(text string) func(*exchange, http.Header) string {
 		return dropOldestFlow("state")
 	case openid.DropVerifierExpression:
 		return dropOldestFlow("verifier")
+	}
+	for _, recognize := range []func(string) func(*exchange, http.Header) string{tokenExpression, keyExpression} {
+		if f := recognize(text); f != nil {
+			return f
+		}
 	}
 	m := callbackPath.FindStringSubmatch(text)
 	if m == nil || text != fmt.Sprintf(openid.CallbackExpression, m[1], m[2]) {

@@ -64,6 +64,9 @@ func (c *filterChain) setReplies(m *hcmv3.LocalReplyConfig) error {
 		if cel.GetExpression() == openid.NoIDTokenExpression {
 			continue // loginFilter admits no session without an ID token
 		}
+		if cel.GetExpression() == openid.EndedExpression {
+			continue // see exchange.denied
+		}
 		if len(r.GetHeadersToAdd()) > 0 {
 			return fmt.Errorf("mappers[%d].headers_to_add: is not supported", i)
 		}
@@ -89,6 +92,10 @@ func (x *exchange) denied(policy *rbacPolicy) *reply {
 		return &reply{status: http.StatusForbidden, body: "RBAC: access denied", reason: "rbac_access_denied_matched_policy[none]"}
 	}
 	r := &reply{status: http.StatusForbidden, body: "RBAC: access denied", reason: "rbac_access_denied_matched_policy[" + policy.name + "]"}
+	if policy.name == openid.EndedPolicy {
+		cookies, _ := x.headerValue(headerName(openid.CookiesHeader))
+		return redirectTo(x.scheme+"://"+x.host+x.fullPath(), r.reason, []string{cookies + "session" + openid.Deleted, cookies + "refresh" + openid.Deleted})
+	}
 	for _, d := range x.chain.denials {
 		if !strings.HasPrefix(policy.name, d.policies) {
 			continue

@@ -2,17 +2,22 @@ package plugins
 
 import (
 	"iter"
+	"net/url"
+	"regexp"
 	"strings"
 
 	"github.com/musterhq/muster/extension"
 )
 
-// signedTargets lists at most limit request targets that a client may have signed, the likeliest first.
+// signedTargets lists at most limit+1 request targets that a client may have signed, the likeliest first.
 // Envoy normalizes the path before anything can read it, so there they are guessed. Each guess
-// normalizes to the path that goes upstream, so a signature never fits another resource.
+// decodes to the path that goes upstream, so a signature never fits another resource.
 func signedTargets(r *extension.Request, limit int) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if !yield(r.URI()) {
+			return
+		}
+		if path, ok := decodedPath(r.Path); ok && !yield(path+r.URI()[len(r.Path):]) {
 			return
 		}
 		if r.Target != "" {
@@ -25,6 +30,15 @@ func signedTargets(r *extension.Request, limit int) iter.Seq[string] {
 			}
 		}
 	}
+}
+
+// ambiguous matches what would make a decoded path the spelling of another target, or more lines of the signed text.
+var ambiguous = regexp.MustCompile(`%[[:xdigit:]]{2}|[?[:cntrl:]]`)
+
+// decodedPath returns a path as APISIX's clients sign it, if that is another text and stands for no other path.
+func decodedPath(path string) (string, bool) {
+	plain, err := url.PathUnescape(path)
+	return plain, err == nil && plain != path && !ambiguous.MatchString(plain)
 }
 
 // spellings lists a normalized path, and up to limit-1 ways in which clients commonly write it: with

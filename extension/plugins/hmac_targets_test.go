@@ -24,6 +24,20 @@ func TestSignedTargets(t *testing.T) {
 	}
 }
 
+func TestSignedTargets_HaveTheDecodedPathUnlessItIsAnotherTarget(t *testing.T) {
+	for path, want := range map[string]bool{
+		"/a%20b": true, "/ann%40b.test": true, "/caf%C3%A9": true, "/100%25": true,
+		"/a%252Fb": false, "/a%2541": false, "/a%3Fx=1": false, "/a%0Adate:%20x": false,
+	} {
+		plain, _ := url.PathUnescape(path) // it is valid
+		for _, target := range []string{"", path + "?q=%20"} {
+			if got := slices.Contains(slices.Collect(signedTargets(&extension.Request{Path: path, Query: "q=%20", Target: target}, 1)), plain+"?q=%20"); got != want {
+				t.Errorf("%s may be signed as %q: %t, want %t", path, plain, got, want)
+			}
+		}
+	}
+}
+
 func TestSpellings_AreBoundedAndMeanTheSamePath(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		path := "/" + strings.Join(rapid.SliceOf(rapid.SampledFrom([]string{"a", "b/", "~", "%7C", "%7B", "%252F", "%257C"})).Draw(t, "path"), "")

@@ -118,7 +118,7 @@ func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen tel
 		},
 	}
 	if at.Has(level.RepeatedLogins) && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it
-		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, loginAgain())
+		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, loginsAgain(at)...)
 	}
 	seen.trace(m)
 	return managerAt(at, m)

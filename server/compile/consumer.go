@@ -44,13 +44,13 @@ func (t *txn) consumerParts(key resource.Key) ([]plugin.Part, resource.Problems)
 			}
 		}
 	}
-	parts, problems := t.identify(key, c.GetUsername(), plugins)
+	parts, problems := t.identify(key, c.GetUsername(), c.GetLabels()["custom_id"], plugins)
 	if t.decidesByRewrite(plugins) {
 		parts = append(parts, plugin.Part{Name: setsPart(key.Kind, inspectedByConsumer), Unique: key.ID, Config: []byte(key.ID + " " + proxyRewrite)})
 	}
 	skipped, conflicts := t.checkGroupsRewrite(key, plugins)
 	parts, problems = append(parts, skipped...), append(problems, conflicts...)
-	if c.GetLabels()["custom_id"] != "" {
+	if id := c.GetLabels()["custom_id"]; id != "" && !t.view.Level().Has(level.CustomIDs) {
 		t.warn(key, resource.Problems{{
 			Object: key, Path: "labels.custom_id", Code: resource.CodeUnsupported, Warning: true,
 			Message: "is not sent upstream; API7 sends it in X-Consumer-Custom-ID", Hint: "set that header with proxy-rewrite on the consumer",
@@ -64,7 +64,7 @@ func (t *txn) consumerParts(key resource.Key) ([]plugin.Part, resource.Problems)
 
 // consumerGroup compiles a consumer group and its consumers.
 func (t *txn) consumerGroup(key resource.Key, g *musterv1.ConsumerGroup) {
-	parts, _ := t.identify(key, "", plugin.Of(key, resource.WhereConsumerGroup, g.GetPlugins()))
+	parts, _ := t.identify(key, "", "", plugin.Of(key, resource.WhereConsumerGroup, g.GetPlugins()))
 	t.share(key, parts)
 	for e := range t.view.Referrers(key) {
 		t.consumer(e.Key)
@@ -73,28 +73,47 @@ func (t *txn) consumerGroup(key resource.Key, g *musterv1.ConsumerGroup) {
 
 // credential compiles a credential, unless it or its consumer cannot be served.
 func (t *txn) credential(key resource.Key, c *musterv1.Credential) {
-	parts, problems := t.identify(key, c.GetConsumer(), plugin.Of(key, resource.WhereCredential, c.GetPlugins()))
+	parts, problems := t.identify(key, c.GetConsumer(), "", plugin.Of(key, resource.WhereCredential, c.GetPlugins()))
 	_, ofConsumer := t.consumerParts(resource.Key{Kind: musterv1.Kind_KIND_CONSUMER, ID: c.GetConsumer()})
 	if t.fail(key, closedConsumer, slices.Concat(t.obstacles(key), problems, ofConsumer)) {
 		parts = nil
 	}
 	t.share(key, parts)
+	// An id that is the name, or was derived from it, is there for muster and not for upstreams.
+	if id := c.GetId(); id != c.GetName() && len(id) != len(resource.GeneratedID()) && !t.setsHeader(c.GetConsumer(), "X-Credential-Identifier") {
+		t.warn(key, resource.Problems{{
+			Object: key, Path: "id", Code: resource.CodeUnsupported, Warning: true,
+			Message: "is not sent upstream; APISIX sends it in X-Credential-Identifier", Hint: "if an upstream reads that header, set it with proxy-rewrite on the consumer",
+		}})
+	}
+}
+
+// setsHeader reports whether a consumer's own proxy-rewrite names a header.
+func (t *txn) setsHeader(username, header string) bool {
+	e, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_CONSUMER, ID: username})
+	return found && strings.Contains(strings.ToLower(e.Resource.GetConsumer().GetPlugins()[proxyRewrite].String()), strings.ToLower(header))
 }
 
 // identify compiles the plugins of a consumer, a credential or a consumer group.
-func (t *txn) identify(key resource.Key, username string, plugins []plugin.Configured) ([]plugin.Part, resource.Problems) {
-	output, problems := t.plugins.Identify(key, username, plugins)
+func (t *txn) identify(key resource.Key, username, customID string, plugins []plugin.Configured) ([]plugin.Part, resource.Problems) {
+	output, problems := t.plugins.IdentifyWithID(key, username, customID, plugins)
 	if err := t.acceptance.parts(output.Parts); err != nil {
 		problems = append(problems, rejection(key, err))
 	}
 	t.problem(key, problems...)
 	t.warn(key, output.Warnings)
 	for _, p := range plugins {
-		if p.Origin == key && p.Disabled() && catalog.PluginNamed(p.Name).Phase == catalog.Access {
-			t.warn(key, resource.Problems{{
-				Object: key, Path: "plugins." + p.Name + "._meta.disable", Code: resource.CodeUnsupported, Warning: true,
-				Message: "the " + p.Name + " of routes and services still applies; APISIX disables that too", Hint: "to exempt a consumer, give it a configuration that allows its requests",
-			}})
+		if p.Origin != key || !p.Disabled() {
+			continue
+		}
+		warn := func(message, hint string) {
+			t.warn(key, resource.Problems{{Object: key, Path: "plugins." + p.Name + "._meta.disable", Code: resource.CodeUnsupported, Warning: true, Message: message, Hint: hint}})
+		}
+		switch row := catalog.PluginNamed(p.Name); {
+		case row.Is(catalog.Credential):
+			warn("the credential is not accepted; APISIX accepts a disabled one", "remove _meta.disable if clients use it")
+		case row.Phase == catalog.Access:
+			warn("the "+p.Name+" of routes and services still applies; APISIX disables that too", "to exempt a consumer, give it a configuration that allows its requests")
 		}
 	}
 	t.fail(key, withoutPlugin, output.Skipped)

@@ -141,7 +141,7 @@ func TestWarnings_OfAConsumersPlugins(t *testing.T) {
 	for plugins, want := range map[string][]string{
 		`limit-count: {count: 1, time_window: 1, _meta: {disable: true}}`: {"consumer/ann plugins.limit-count._meta.disable"},
 		`ip-restriction: {whitelist: [10.0.0.1], _meta: {disable: true}}`: {"consumer/ann plugins.ip-restriction._meta.disable"},
-		`key-auth: {key: k, _meta: {disable: true}}`:                      nil,
+		`key-auth: {key: k, _meta: {disable: true}}`:                      {"consumer/ann plugins.key-auth._meta.disable"},
 		`consumer-restriction: {type: service_id, blacklist: [s]}`:        nil,
 		`consumer-restriction: {type: service_id, whitelist: [s]}`:        nil,
 	} {

@@ -10,6 +10,7 @@ import (
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -36,12 +37,21 @@ func hasLogins(f *hcmv3.HttpFilter) bool {
 	return f.GetName() == plugin.LoginFilter && f.GetTypedConfig().MessageIs((*matchingv3.ExtensionWithMatcher)(nil))
 }
 
-// loginAgain ends a session that a refresh left without an ID token (OpenID Connect Core, section 12.2),
-// and has the browser repeat its request, which starts a new login.
-func loginAgain() *hcmv3.ResponseMapper {
+// loginsAgain end a session that a refresh left without an ID token (OpenID Connect Core, section 12.2), or whose
+// lifetime is over.
+func loginsAgain(l level.Level) []*hcmv3.ResponseMapper {
+	all := []*hcmv3.ResponseMapper{loginAgain(openid.NoIDTokenExpression)}
+	if l.Has(level.TokenChecks) {
+		all = append(all, loginAgain(openid.EndedExpression))
+	}
+	return all
+}
+
+// loginAgain ends the session of some refusals, and has the browser repeat its request, which starts a new login.
+func loginAgain(refusals string) *hcmv3.ResponseMapper {
 	const add = corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD
 	m := &hcmv3.ResponseMapper{
-		Filter: detailed(openid.NoIDTokenExpression), StatusCode: wrapperspb.UInt32(302),
+		Filter: detailed(refusals), StatusCode: wrapperspb.UInt32(302),
 		HeadersToAdd: []*corev3.HeaderValueOption{headerOption("location", "%REQ(:SCHEME)%://%REQ(:AUTHORITY)%%REQ(:PATH)%", add)},
 	}
 	for _, cookie := range []string{"session", "refresh"} {

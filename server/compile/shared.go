@@ -138,6 +138,9 @@ func (t *txn) globalRules() {
 	if removedByRoute(t.view.Level()) == nil {
 		private = append(private, wire.RouteKeyHeader, wire.BasicHeader)
 	}
+	if t.view.Level().Has(level.StrictKeys) {
+		private = append(private, wire.UnclearKeyHeader)
+	}
 	if t.plugins.UseLegacyScripts(perFilter) {
 		private = append(private, oldScriptsMark)
 	}

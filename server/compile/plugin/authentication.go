@@ -24,7 +24,6 @@ func consumerIdentity() []string {
 // Schemas of the fields that several authentication plugins have.
 const (
 	anonymousSchema = `{"type": "string", "pattern": "^[A-Za-z0-9_-]+$", "description": "The consumer used for callers without credentials. While it does not exist, they get 401. So do callers with invalid credentials; API7 treats them as this consumer too."}`
-	realmSchema     = `{"type": "string", "pattern": "` + realmPattern + `", "description": "The realm in the WWW-Authenticate header of rejections. Without it the header is not sent."}`
 	// realmPattern keeps a realm within its quotes, also those of Envoy's expressions.
 	realmPattern = `^[^'\"%\\\\\\x00-\\x1f\\x7f]*$`
 )

@@ -2,6 +2,8 @@ package plugin
 
 import (
 	"encoding/base64"
+	"slices"
+	"strings"
 
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
@@ -14,6 +16,8 @@ func basicAuth() Plugin {
 		Name: "basic-auth",
 		Text: `Requires a consumer's username and password, by HTTP basic authentication. Other requests get 401 with the
 body "Client authentication failed." From feature ` + level.AnyCaseBasic.String() + ` on, the word Basic may be in any case.
+The base64 may lack its padding, and may end in the line break that echo adds. APISIX also ignores other white
+space in it, and all that follows a second colon.
 
 The consumer's name, which may differ from the username, is sent upstream in X-Consumer-Username.`,
 		Example: `
@@ -50,7 +54,13 @@ consumers:
 			if resource.IsReference(config.GetFields()["password"].GetStringValue()) {
 				return unresolved("password")
 			}
-			return checkAnonymous(config)
+			problems := checkAnonymous(config)
+			for _, field := range []string{"username", "password"} {
+				if strings.ContainsAny(config.GetFields()[field].GetStringValue(), ": \t\n\v\f\r") {
+					problems = append(problems, difference(field, "has a colon or white space, with which APISIX never accepts the credential; here it works", "")...)
+				}
+			}
+			return problems
 		},
 		Compile: func(out *Output, config Config) {
 			var c basicAuthConfig
@@ -59,9 +69,24 @@ consumers:
 		},
 		Identify: func(out *Output, username string, config Config) {
 			user, password := config.GetFields()["username"].GetStringValue(), config.GetFields()["password"].GetStringValue()
-			out.credential(basicPrefix+"Basic "+base64.StdEncoding.EncodeToString([]byte(user+":"+password)), username, "basic-auth.username")
+			for _, encoded := range basicSpellings(out.level, user+":"+password) {
+				out.credential(basicPrefix+"Basic "+encoded, username, "basic-auth.username")
+			}
 		},
 	}
+}
+
+// basicSpellings returns the ways in which clients encode credentials. Envoy cannot decode base64 without a script,
+// so each is a key of its own.
+func basicSpellings(l level.Level, plain string) (all []string) {
+	if !l.Has(level.BasicSpellings) {
+		return []string{base64.StdEncoding.EncodeToString([]byte(plain))}
+	}
+	for _, end := range []string{"", "\n", "\r\n"} {
+		padded := base64.StdEncoding.EncodeToString([]byte(plain + end))
+		all = append(all, padded, strings.TrimRight(padded, "="))
+	}
+	return slices.Compact(all)
 }
 
 type basicAuthConfig struct {

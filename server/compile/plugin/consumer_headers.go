@@ -6,6 +6,7 @@ import (
 
 	matcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	"google.golang.org/protobuf/proto"
 
@@ -38,6 +39,11 @@ func compileConsumerHeaders(out *Output, username string, config Config) {
 	}
 	found := out.requestMutations(config.GetFields()["headers"].GetStructValue())
 	out.own.headers = append(out.own.headers, out.keepRealIP(found)...)
+}
+
+// customIDHeader tells upstreams a consumer's label custom_id, unless a proxy-rewrite has set the header.
+func customIDHeader(id string) *mutationrulesv3.HeaderMutation {
+	return addition("x-consumer-custom-id", strings.ReplaceAll(id, "%", "%%"), corev3.HeaderValueOption_ADD_IF_ABSENT)
 }
 
 // Refused is the part of a consumer that cannot be served. It responds with 401 to requests that

@@ -53,6 +53,25 @@ type credentials struct {
 	shared bool
 }
 
+// unclearKey returns the format of what spoils a key in the query: see wire.UnclearKeyHeader. The filter writes that header for
+// the route's parameter, so a global rule needs an expression of its own.
+func (c credentials) unclearKey() string {
+	if c.shared {
+		return "%REQ(" + wire.UnclearKeyHeader + ")%"
+	}
+	return "%CEL(request.query.matches(r'" + c.keys.unclearPattern() + "') ? '" + wire.UnclearKey + "' : '')%"
+}
+
+// usualKeySource is the configuration of key-source itself, which serves key-auth with its defaults.
+func usualKeySource(l level.Level) *headermutationv3.HeaderMutation {
+	m := credentials{keys: &keyAuthConfig{Header: usualKeyName, Query: usualKeyName}, shared: true}.source(l)
+	if l.Has(level.StrictKeys) {
+		unclear := addition(wire.UnclearKeyHeader, "%CEL("+wire.UnclearKeyExpression+")%", corev3.HeaderValueOption_ADD_IF_ABSENT)
+		m.RequestMutations = slices.Insert(m.RequestMutations, 0, unclear)
+	}
+	return &headermutationv3.HeaderMutation{Mutations: m}
+}
+
 // precedes reports whether order lists both plugins, a before b.
 func (c credentials) precedes(a, b string) bool {
 	at := slices.Index(c.order, a)
@@ -131,13 +150,20 @@ func (o *Output) shareExpressions(c credentials) {
 	if o.plugin == "basic-auth" && c.anonymous != "" { // chains of level 1 would take every caller for that consumer
 		o.requireState([]string{PortKey})
 	}
-	// An empty challenge is noted too where the expression would give its default.
-	if usual := c.basicOnly() && c.challenge == wire.BasicChallenge; !usual && (c.challenge != "" || c.basic != nil) {
+	if c.keys != nil && c.keys.Query != usualKeyName && o.level.Has(level.StrictKeys) {
+		o.note(wire.KeyQuery, map[string]*structpb.Value{"name": structpb.NewStringValue(c.keys.Query), "pattern": structpb.NewStringValue(c.keys.unclearPattern())})
+	}
+	// An empty challenge is noted too where the expression would give a default.
+	expression, usual := wire.RouteChallengeExpression, c.challenge == "" && c.basic == nil
+	if o.level.Has(level.APISIXChallenges) {
+		expression, usual = wire.RefusalChallengeExpression, c.challenge == wire.KeyChallenge && c.basic == nil
+	}
+	if !usual && (!c.basicOnly() || c.challenge != wire.BasicChallenge) {
 		o.note(wire.Credentials, map[string]*structpb.Value{wire.ChallengeKey: structpb.NewStringValue(c.challenge)})
 	}
 	if c.challenge != "" {
 		share(wire.ChallengeKey, &headermutationv3.Mutations{
-			ResponseMutations: []*mutationrulesv3.HeaderMutation{addition("www-authenticate", "%CEL("+wire.RouteChallengeExpression+")%", ifAbsent)},
+			ResponseMutations: []*mutationrulesv3.HeaderMutation{addition("www-authenticate", "%CEL("+expression+")%", ifAbsent)},
 		})
 	}
 }
@@ -178,8 +204,15 @@ func (c credentials) source(l level.Level) *headermutationv3.Mutations {
 	}
 	remove(plainHeader)
 	if c.keys != nil {
-		add(plainHeader, "%REQ("+strings.ToLower(c.keys.Header)+")%", ifAbsent)
-		add(plainHeader, "%QUERY_PARAM("+c.keys.Query+")%", ifAbsent)
+		header, parameter := strings.ToLower(c.keys.Header), "%QUERY_PARAM("+c.keys.Query+")%"
+		if l.Has(level.StrictKeys) { // the alternative counts only if the header is missing, not if it is empty
+			add(keyHeader, c.unclearKey()+parameter, ifAbsent)
+			add(plainHeader, "%REQ("+header+"?"+keyHeader+")%", ifAbsent)
+			remove(keyHeader)
+		} else {
+			add(plainHeader, "%REQ("+header+")%", ifAbsent)
+			add(plainHeader, parameter, ifAbsent)
+		}
 		switch key := "%REQ(" + plainHeader + ")%"; {
 		case c.basic == nil && c.jwt == nil && c.anonymous == "":
 			add(keyHeader, bearer+key, ifAbsent)
@@ -237,7 +270,11 @@ func (c credentials) source(l level.Level) *headermutationv3.Mutations {
 		add(keyHeader, bearer+anonymousPrefix+c.anonymous, ifAbsent)
 	}
 	if c.challenge != "" && !c.shared {
-		m.ResponseMutations = append(m.ResponseMutations, addition("www-authenticate", fmt.Sprintf(wire.ChallengeExpression, c.challenge), ifAbsent))
+		value := fmt.Sprintf(wire.ChallengeExpression, c.challenge)
+		if l.Has(level.APISIXChallenges) {
+			value = "%CEL(" + wire.Unauthenticated + " ? '" + c.challenge + "' : '')%"
+		}
+		m.ResponseMutations = append(m.ResponseMutations, addition("www-authenticate", value, ifAbsent))
 	}
 	return m
 }

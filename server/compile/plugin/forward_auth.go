@@ -30,7 +30,8 @@ func forwardAuth() Plugin {
 		Text: `Delegates authorization of each request to an external service. If the service responds with 2xx, the request
 goes upstream; otherwise the client gets the service's response.
 
-The service gets a GET with X-Forwarded-Proto, -Method, -Host, -Uri and -For.`,
+The service gets a GET with X-Forwarded-Proto, -Method, -Host, -Uri and -For. The path in X-Forwarded-Uri is
+normalized and keeps its other percent-escapes; APISIX decodes it.`,
 		Example: `
 services:
   - name: shop

@@ -19,9 +19,9 @@ The client sends Date, and Authorization: Signature
 keyId="...",algorithm="hmac-sha256",headers="@request-target date",signature="...". It signs the key's id,
 then "GET /path?query" or "name: value" for each word in headers, each followed by a newline.
 
-Envoy normalizes the path before the signature is checked. It accepts signatures of the normalized path and of
-its common spellings, such as %2F, %7E and |, but not of double slashes, dot segments or escaped letters. The
-embedded gateway accepts the normalized path and the one that was sent.
+The path may be signed decoded, as APISIX requires, unless it then has a ?, a control character or a percent-escape.
+It may also be signed as it is sent. Envoy normalizes it first, and accepts its common spellings, such as %2F, %7E
+and |, but not double slashes, dot segments or escaped letters.
 
 The consumer's name is sent upstream in X-Consumer-Username. Below feature ` + level.APISIXOrder.String() + `, restrictions and local limits
 of global rules run earlier and cannot use it.` + needsAgent,

@@ -1,10 +1,8 @@
 package plugin
 
 import (
+	"regexp"
 	"strings"
-
-	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
-	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
@@ -22,7 +20,7 @@ func keyAuth() Plugin {
 			"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the key is removed before the request goes upstream."},
 			"header_name": {"x-ignored": "the field is header"},
 			"anonymous_consumer": `+anonymousSchema+`,
-			"realm": `+realmSchema+`
+			"realm": {"type": "string", "default": "key", "pattern": "`+realmPattern+`", "description": "The realm in the WWW-Authenticate header of rejections. With an empty one the header is not sent."}
 		}
 	}`).on(`{
 		"type": "object",
@@ -31,15 +29,14 @@ func keyAuth() Plugin {
 		},
 		"required": ["key"]
 	}`, resource.WhereConsumer, resource.WhereCredential)
-	var usual keyAuthConfig
-	Config{Struct: &structpb.Struct{}, schema: schemas[resource.WhereRoute], where: resource.WhereRoute}.decode(&usual)
 	return Plugin{
 		Name: "key-auth",
 		Text: `Requires a consumer's API key. A request with a missing or invalid key gets 401 with the body "Client
 authentication failed."
 
 The consumer's name is sent upstream in X-Consumer-Username. The header takes precedence over the query
-parameter, and its whole value is the key. Of a repeated query parameter the first counts; APISIX responds with 401.`,
+parameter, also if it is empty, and its whole value is the key. A query parameter that is repeated or has an
+unescaped + gets 401.`,
 		Example: `
 services:
   - name: shop
@@ -60,27 +57,43 @@ consumers:
 		CheckNew: func(config Config) resource.Problems { return append(checkKey(config), checkAnonymous(config)...) },
 		Filters: []Filter{
 			{Name: "key-shards", Config: keyAnchor(), Anchor: true},
-			{Name: keySourceFilter, Config: &headermutationv3.HeaderMutation{Mutations: credentials{keys: &usual}.source(level.Oldest)}},
+			{Name: keySourceFilter, Config: usualKeySource(level.Newest)},
 			{Name: "key-auth"},
 			{Name: keyHideFilter, Config: scripted(), Common: keyHider(), When: wire.HideHeader},
 		},
-		Shared: keyResources(),
-		Compile: func(out *Output, config Config) {
-			var c keyAuthConfig
-			config.decode(&c)
-			if c == usual {
-				if out.authenticates() { // earlier releases accepted this, and checked only the other plugin
-					out.refuseBeside(level.ClosedSecondAuth, []string{"basic-auth", "jwt-auth", "multi-auth"}, "", twoAuthentications, "remove one")
-				}
-				out.enable("key-auth", nil)
-				out.enable(keySourceFilter, nil)
-				return
-			}
-			out.authenticate(credentials{keys: &c, anonymous: c.Anonymous, challenge: challenge("apikey", c.Realm)})
-		},
+		Shared:  keyResources(),
+		Compile: compileKeyAuth,
 		Identify: func(out *Output, username string, config Config) {
 			out.credential(config.GetFields()["key"].GetStringValue(), username, "key-auth.key")
 		},
+	}
+}
+
+// usualKeyName is the default of the header and of the query parameter.
+const usualKeyName = "apikey"
+
+func compileKeyAuth(out *Output, config Config) {
+	var c keyAuthConfig
+	config.decode(&c)
+	usual := keyAuthConfig{Header: usualKeyName, Query: usualKeyName}
+	challenges := out.level.Has(level.APISIXChallenges)
+	if challenges {
+		usual.Realm = "key"
+	} else if config.GetFields()["realm"] == nil {
+		c.Realm = ""
+	}
+	demanded := credentials{keys: &c, anonymous: c.Anonymous, challenge: challenge("apikey", c.Realm)}
+	if c != usual || challenges && out.global() {
+		out.authenticate(demanded)
+		return
+	}
+	if out.authenticates() { // earlier releases accepted this, and checked only the other plugin
+		out.refuseBeside(level.ClosedSecondAuth, []string{"basic-auth", "jwt-auth", "multi-auth"}, "", twoAuthentications, "remove one")
+	}
+	out.enable("key-auth", nil)
+	out.enable(keySourceFilter, nil)
+	if challenges {
+		out.shareExpressions(demanded)
 	}
 }
 
@@ -117,6 +130,8 @@ func checkKey(config Config) resource.Problems {
 		return problemAt("key", resource.CodeInvalid, fault, "")
 	case resource.IsReference(key):
 		return unresolved("key")
+	case strings.Contains(key, " "):
+		return difference("key", "has a space, which must be written %20 in a query; APISIX also accepts +", "send the key in a header, or choose one without spaces")
 	}
 	return nil
 }
@@ -127,4 +142,9 @@ type keyAuthConfig struct {
 	HideCredentials bool   `json:"hide_credentials"`
 	Anonymous       string `json:"anonymous_consumer"`
 	Realm           string `json:"realm"`
+}
+
+// unclearPattern is wire.UnclearKeyPattern for the query parameter.
+func (c *keyAuthConfig) unclearPattern() string {
+	return strings.ReplaceAll(wire.UnclearKeyPattern, usualKeyName, strings.ReplaceAll(regexp.QuoteMeta(c.Query), "'", `\x27`))
 }

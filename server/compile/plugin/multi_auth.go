@@ -24,7 +24,10 @@ func multiAuth() Plugin {
 
 If a caller sends several, only the one that is listed first is checked; API7 tries the next if it is invalid.
 Below feature ` + level.MultiAuthOrder.String() + ` the order is always that of the first sentence. Only the last plugin can have an
-anonymous_consumer.`,
+anonymous_consumer.
+
+A rejection has the WWW-Authenticate header of the last plugin. List basic-auth last if browsers are to ask for a
+password.`,
 		Example: `
 services:
   - name: shop
@@ -91,6 +94,7 @@ services:
 		},
 		Compile: func(out *Output, config Config) {
 			var c credentials
+			var last string // the challenge
 			for _, a := range alternatives(config) {
 				c.order = append(c.order, a.name)
 				own := Config{Struct: a.config.GetStructValue(), schema: one[a.name].Schemas[resource.WhereRoute], where: resource.WhereRoute}
@@ -98,15 +102,15 @@ services:
 				case "key-auth":
 					c.keys = &keyAuthConfig{}
 					own.decode(c.keys)
-					c.anonymous = cmp.Or(c.anonymous, c.keys.Anonymous)
+					c.anonymous, last = cmp.Or(c.anonymous, c.keys.Anonymous), challenge("apikey", c.keys.Realm)
 				case "basic-auth":
 					c.basic = &basicAuthConfig{}
 					own.decode(c.basic)
-					c.anonymous = cmp.Or(c.anonymous, c.basic.Anonymous)
+					c.anonymous, last = cmp.Or(c.anonymous, c.basic.Anonymous), challenge("Basic", c.basic.Realm)
 				case "jwt-auth":
 					c.jwt = &jwtAuthConfig{}
 					own.decode(c.jwt)
-					c.anonymous = cmp.Or(c.anonymous, c.jwt.Anonymous)
+					c.anonymous, last = cmp.Or(c.anonymous, c.jwt.Anonymous), challenge("Bearer", c.jwt.Realm)
 				}
 			}
 			if !out.level.Has(level.MultiAuthOrder) { // older gateways ignore the place of jwt-auth, and clients may rely on the old order
@@ -115,8 +119,12 @@ services:
 				}
 				c.order = nil
 			}
-			if c.basic != nil { // browsers ask for the password then
-				c.challenge = challenge("Basic", c.basic.Realm)
+			if out.level.Has(level.APISIXChallenges) {
+				c.challenge = last
+			} else if c.basic != nil {
+				if c.challenge = challenge("Basic", c.basic.Realm); c.challenge != last {
+					out.warn("auth_plugins", "from "+level.APISIXChallenges.String()+" a rejection has the challenge of the last plugin, as in APISIX, so browsers stop asking for a password", "list basic-auth last")
+				}
 			}
 			out.authenticate(c)
 			all := alternatives(config)

@@ -29,7 +29,7 @@ func (c openIDConfig) checkChecks(config Config) resource.Problems {
 		return problemAt("required_scopes", resource.CodeUnsupported, "only the provider knows the scopes of a session", "set introspect: true")
 	case !c.Introspect:
 		return nil
-	case c.ClientID == "" || c.Secret == "" || c.Endpoint == "" && parseURL(c.Discovery) == nil:
+	case c.ClientID == "" || c.Secret == "" || c.Endpoint == "" && parseURL(c.Discovery) == nil && !resource.IsSecretRef(c.Discovery):
 		return problemAt("introspect", resource.CodeRequired, "needs client_id, client_secret, and discovery or introspection_endpoint", "")
 	case c.Method != "client_secret_basic" && c.Method != "client_secret_post":
 		return problemAt("introspection_endpoint_auth_method", resource.CodeUnsupported, "data planes authenticate to the provider with the client secret", "write client_secret_basic or client_secret_post")

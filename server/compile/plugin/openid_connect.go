@@ -38,7 +38,10 @@ func openIDConnect() Plugin {
 			"session lasts as long as the provider refreshes its tokens. The upstream also gets the access token and the ID\n" +
 			"token, whose claims are those of X-Userinfo, as cookies. Tokens larger than 3 KB do not fit in a cookie. A\n" +
 			"token in the Authorization header does not count as a login: use a separate route for such requests, with\n" +
-			"`vars: [[http_authorization, \"~~\", \"^Bearer \"]]` and bearer_only.\n\n" +
+			"`vars: [[http_authorization, \"~~\", \"^Bearer \"]]`, a higher priority and bearer_only.\n\n" +
+			"A session with a timeout is not refreshed, so it also ends with its access token. To have it refreshed, set max_age in\n" +
+			"authorization_params to at most the timeout: it then counts from the claim auth_time, and users authenticate\n" +
+			"at the provider again when it has passed. Routes share a session only if they limit it in the same one of these ways, or not at all.\n\n" +
 			"For introspect, required_scopes and claim_schema, Envoy needs [an agent](../operate/agent-plugins.md); without one it\n" +
 			"responds with 503.",
 		Example: `
@@ -76,7 +79,7 @@ services:
 				"discovery": {"type": "string", "description": "The URL of the provider's discovery document."},
 				"jwks_uri": {"type": "string", "description": "The URL of the provider's keys (JWKS), from the discovery document. Specific to muster."},
 				"public_key": {"type": "string", "description": "The provider's public key or certificate, in PEM, instead of keys that are fetched."},
-				"token_signing_alg_values_expected": {"type": "string", "description": "The algorithm of public_key, such as RS256."},
+				"token_signing_alg_values_expected": {"type": "string", "description": "The algorithm that a token must have, such as RS256, with public_key, or with bearer_only and use_jwks."},
 				"bearer_only": {"type": "boolean", "default": false, "description": "Whether requests must have a token. Otherwise browsers log in."},
 				"client_id": {"type": "string", "description": "The gateway's client id at the provider, for a login. With match_with_client_id, a required audience of the token."},
 				"client_secret": {"type": "string", "x-secret": true, "description": "The secret for client_id, for a login."},
@@ -90,7 +93,7 @@ services:
 				"unauth_action": {"type": "string", "default": "auth", "description": "What happens to requests without a session: auth redirects them to the provider, deny responds with 401, pass lets them through. A session that the provider does not refresh is redirected to it."},
 				"logout_path": {"type": "string", "default": "/logout", "description": "The path that ends the session at the gateway and, if supported, at the provider."},
 				"post_logout_redirect_uri": {"type": "string", "description": "Where browsers are redirected after a logout. The default is / on the same host."},
-				"session": {"type": "object", "additionalProperties": {}, "properties": {
+				"session": {"type": "object", "description": "Besides secret, it can have absolute_timeout (or cookie.lifetime), idling_timeout and rolling_timeout, in seconds. The shortest ends a session, counted from the login.", "additionalProperties": {}, "properties": {
 					"secret": {"type": "string", "x-secret": true, "description": "The secret that encrypts and signs cookies. By default it is derived from client_secret."}
 				}},
 				"set_id_token_header": {"type": "boolean", "default": true, "description": "Whether the claims are also sent upstream in X-ID-Token, after a login with set_userinfo_header."},
@@ -172,6 +175,9 @@ type openIDConfig struct {
 	InAuthorization bool  `json:"access_token_in_authorization_header"`
 	Verify          bool  `json:"ssl_verify"`
 	Timeout         int64 `json:"timeout"`
+
+	// rule is set only while the plugin is compiled.
+	rule tokenRule
 }
 
 func openIDOf(config Config) (c openIDConfig) {
@@ -192,6 +198,8 @@ func checkOpenID(config Config) resource.Problems {
 	problems = append(problems, c.checkChecks(config)...)
 	switch {
 	case c.Introspect && c.BearerOnly:
+	case c.PublicKey != "" && resource.IsSecretRef(c.Algorithm):
+		add(algorithmField, resource.CodeInvalid, "is not a signing algorithm", "")
 	case c.PublicKey != "":
 		if _, err := publicKeys(c.PublicKey, c.Algorithm); err != nil {
 			add("public_key", resource.CodeInvalid, err.Error(), "provide a PEM RSA, EC or Ed25519 public key or certificate, and a matching algorithm")
@@ -260,6 +268,8 @@ func compileOpenID(out *Output, config Config) {
 			return
 		}
 	}
+	c.rule = c.tokenRule(config).enforceable(out)
+	c.Renew = c.Renew && c.rule.claim != issuedAt
 	c.clearTokenHeaders(out)
 	provider := &jwtv3.JwtProvider{
 		Forward: true,
@@ -278,6 +288,7 @@ func compileOpenID(out *Output, config Config) {
 	} else {
 		provider.FromCookies = []string{c.compileLogin(out, known)}
 	}
+	c.demand(out, provider)
 	if c.PublicKey != "" {
 		keys, _ := publicKeys(c.PublicKey, c.Algorithm)
 		provider.JwksSourceSpecifier = &jwtv3.JwtProvider_LocalJwks{LocalJwks: &corev3.DataSource{Specifier: &corev3.DataSource_InlineString{InlineString: keys}}}

@@ -51,12 +51,10 @@ func checkNewOpenID(config Config) resource.Problems {
 	default:
 		warn(introspected && c.JWKS == "", "bearer_only", unrevoked, choose)
 	}
-	const algorithm, anyAlgorithm = "token_signing_alg_values_expected", "a token may use any algorithm that the provider's keys allow"
-	restricts := c.BearerOnly && local // APISIX reads the field only when it verifies a bearer token itself
-	refuse(fetchesKeys && restricts && c.Algorithm != "", algorithm, "is supported only with public_key: "+anyAlgorithm, "remove it, and choose the algorithms at the provider")
-	ignored(fetchesKeys && !restricts, algorithm, anyAlgorithm)
+	problems = append(problems, c.checkTokenRule(config)...)
+	ignored(fetchesKeys && c.tokenRule(config).algorithm == "", algorithmField, "a token may use any algorithm that the provider's keys allow")
 	warn(login && (local || c.Endpoint != ""), "bearer_only", "is false, so a token in the Authorization header is not accepted in place of a login, as it is in APISIX",
-		"use a separate route with bearer_only for such requests")
+		"use a separate route with bearer_only and a higher priority for such requests")
 	warn(login && c.Unauthorized == "pass", "unauth_action", "a browser whose session cannot be refreshed is redirected to the provider; APISIX lets it pass", "")
 	warn(login && c.Schema != nil, "claim_schema", "user holds the claims of the ID token, not those of the userinfo endpoint", "have the provider put the claims into the ID token")
 	warn(login && c.ClientAuth == "client_secret_basic" && strings.ContainsAny(c.ClientID, "+%:"), "client_id",
@@ -72,21 +70,16 @@ func checkNewOpenID(config Config) resource.Problems {
 	ignored(login, "session_contents", "a session holds the access, ID and refresh tokens")
 	ignored(c.Introspect && fields["introspection_expiry_claim"].GetStringValue() != "exp", "introspection_expiry_claim", "results are cached until exp, or for introspection_interval")
 
-	const lasts, limitThere = "is not supported: a session lasts as long as the provider refreshes its tokens", "remove it, and limit the session at the provider"
+	const lasts, limitThere = "is not supported: a session lasts as long as the provider refreshes its tokens", "remove it, and set session.absolute_timeout"
 	for _, name := range []string{"force_reauthorize", "refresh_session_interval"} {
 		refuse(login && isSet(fields[name]), name, lasts, limitThere)
 	}
 	session := fields["session"].GetStructValue().GetFields()
 	for _, name := range sortedKeys(session) {
-		switch {
-		case name == "secret" || name == "storage":
-		case slices.Contains([]string{"absolute_timeout", "idling_timeout", "rolling_timeout"}, name):
-			refuse(login && isSet(session[name]), "session."+name, lasts, limitThere)
-		case name == "cookie" && isSet(session[name].GetStructValue().GetFields()["lifetime"]):
-			refuse(login, "session.cookie.lifetime", lasts, limitThere)
-		default:
-			warn(login, below("session", name), "has no effect: the names and attributes of the cookies are fixed", "remove it")
-		}
+		cookie := session[name].GetStructValue().GetFields()
+		known := slices.Contains([]string{"secret", "storage", "absolute_timeout", "idling_timeout", "rolling_timeout"}, name) ||
+			name == "cookie" && len(cookie) == 1 && cookie["lifetime"] != nil
+		warn(login && !known, below("session", name), "has no effect: the names and attributes of the cookies are fixed", "remove it")
 	}
 	return problems
 }

@@ -54,25 +54,36 @@ const returnSuffix = "/.apisix/redirect"
 
 // openIDLogin is what a login needs beyond a token.
 type openIDLogin struct {
-	Secret        string            `json:"client_secret"`
-	Authorize     string            `json:"authorization_endpoint"`
-	Token         string            `json:"token_endpoint"`
-	EndSession    string            `json:"end_session_endpoint"`
-	Scope         string            `json:"scope"`
-	RedirectURI   string            `json:"redirect_uri"`
-	LogoutPath    string            `json:"logout_path"`
-	AfterLogout   string            `json:"post_logout_redirect_uri"`
-	Unauthorized  string            `json:"unauth_action"`
-	IDToken       bool              `json:"set_id_token_header"`
-	RefreshToken  bool              `json:"set_refresh_token_header"`
-	Params        map[string]string `json:"authorization_params"`
-	ClientAuth    string            `json:"token_endpoint_auth_method"`
-	DefaultExpiry int64             `json:"access_token_expires_in"`
-	Renew         bool              `json:"renew_access_token_on_expiry"`
+	Secret        string         `json:"client_secret"`
+	Authorize     string         `json:"authorization_endpoint"`
+	Token         string         `json:"token_endpoint"`
+	EndSession    string         `json:"end_session_endpoint"`
+	Scope         string         `json:"scope"`
+	RedirectURI   string         `json:"redirect_uri"`
+	LogoutPath    string         `json:"logout_path"`
+	AfterLogout   string         `json:"post_logout_redirect_uri"`
+	Unauthorized  string         `json:"unauth_action"`
+	IDToken       bool           `json:"set_id_token_header"`
+	RefreshToken  bool           `json:"set_refresh_token_header"`
+	Params        map[string]any `json:"authorization_params"`
+	ClientAuth    string         `json:"token_endpoint_auth_method"`
+	DefaultExpiry int64          `json:"access_token_expires_in"`
+	Renew         bool           `json:"renew_access_token_on_expiry"`
 	Session       struct {
 		Secret  string `json:"secret"`
 		Storage string `json:"storage"`
 	} `json:"session"`
+}
+
+// parameter returns one of authorization_params as text, "" if it is missing or no scalar.
+func (c openIDLogin) parameter(name string) string {
+	switch value := c.Params[name].(type) {
+	case string, bool:
+		return fmt.Sprint(value)
+	case float64:
+		return number(value)
+	}
+	return ""
 }
 
 // loginPath is the path of a URI without a query, or that is only a path, "" if it is neither. Both
@@ -157,8 +168,16 @@ func (c openIDConfig) missingEndpoints(provider openIDProvider) (problems resour
 // loginCookies begins the names of the cookies of a client of a provider. Routes with the same one
 // share the session.
 func (c openIDConfig) loginCookies() string {
-	sum := sha256.Sum256([]byte(c.Discovery + "\n" + c.ClientID))
+	sum := sha256.Sum256([]byte(c.Discovery + "\n" + c.ClientID + c.sessionKind()))
 	return "login_" + hex.EncodeToString(sum[:4]) + "_"
+}
+
+// sessionKind separates the names and keys of sessions with a lifetime from those that another route could refresh.
+func (c openIDConfig) sessionKind() string {
+	if c.rule.claim == "" {
+		return ""
+	}
+	return " until " + c.rule.claim
 }
 
 // compileLogin has browsers log in. It returns the cookie that holds the ID token behind the filter.
@@ -169,6 +188,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 		sum := sha256.Sum256([]byte("muster session\n" + c.Secret))
 		secret = hex.EncodeToString(sum[:])
 	}
+	secret += c.sessionKind()
 	if c.ClientAuth == "client_secret_basic" && out.level.Has(level.EncodedClientSecret) {
 		c.Secret = strings.ReplaceAll(url.QueryEscape(c.Secret), "+", "%20") // RFC 6749, section 2.3.1; data planes send it as it is
 	}
@@ -180,8 +200,8 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 	}
 	authorize := parseURL(c.Authorize)
 	query := authorize.Query()
-	for name, value := range c.Params {
-		query.Set(name, value)
+	for name := range c.Params {
+		query.Set(name, c.parameter(name))
 	}
 	authorize.RawQuery = query.Encode()
 	redirect, back := c.RedirectURI, pathIs(loginPath(c.RedirectURI))

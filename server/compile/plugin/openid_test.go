@@ -26,18 +26,24 @@ func TestOpenID_NamesDifferencesAtTheirFields(t *testing.T) {
 		login + `use_pkce: true, use_nonce: false, force_reauthorize: false`: "",
 		bearer + `use_jwks: true, session: {absolute_timeout: 5}`:            "",
 		bearer + `realm: r`: "bearer_only",
-		bearer + `introspection_endpoint: "https://id.test/i"`:                                "introspection_endpoint!",
-		bearer + `introspection_endpoint: "https://id.test/i", use_jwks: true`:                "introspection_endpoint",
-		bearer + `token_signing_alg_values_expected: RS256, use_jwks: true`:                   "token_signing_alg_values_expected!",
-		login + `token_signing_alg_values_expected: RS256`:                                    "token_signing_alg_values_expected",
-		bearer + `use_jwks: true, proxy_opts: {http_proxy: "http://p"}, jwk_expires_in: soon`: "jwk_expires_in proxy_opts",
-		login + `use_jwks: true, unauth_action: pass`:                                         "bearer_only unauth_action",
-		login + `force_reauthorize: true, revoke_tokens_on_logout: true`:                      "force_reauthorize! revoke_tokens_on_logout",
-		login + `session: {idling_timeout: 5, cookie: {lifetime: 5}, cookie_name: s}`:         "session.cookie.lifetime! session.cookie_name session.idling_timeout!",
-		`discovery: "https://id.test/realms/r", client_id: "a+b", client_secret: b`:           "client_id",
-		`discovery: "http://keycloak:8080/realms/r", client_id: a, client_secret: b`:          "discovery",
-		`discovery: "https://id.test/am/oauth2/realms/root", client_id: a, client_secret: b`:  "discovery",
-		`discovery: "https://id.test", client_id: a, client_secret: b`:                        "discovery",
+		bearer + `introspection_endpoint: "https://id.test/i"`:                                                             "introspection_endpoint!",
+		bearer + `introspection_endpoint: "https://id.test/i", use_jwks: true`:                                             "introspection_endpoint",
+		bearer + `token_signing_alg_values_expected: RS256, use_jwks: true`:                                                "",
+		bearer + `token_signing_alg_values_expected: "RS256'", use_jwks: true`:                                             "token_signing_alg_values_expected!",
+		login + `session: {cookie: {lifetime: 5}}`:                                                                         "session.cookie.lifetime",
+		login + `session: {absolute_timeout: 5}, renew_access_token_on_expiry: false`:                                      "",
+		login + `session: {absolute_timeout: 5}, authorization_params: {max_age: 5}`:                                       "",
+		login + `session: {absolute_timeout: 5}, authorization_params: {max_age: "6"}`:                                     "session.absolute_timeout",
+		login + `session: {absolute_timeout: soon}`:                                                                        "session.absolute_timeout!",
+		login + `token_signing_alg_values_expected: RS256`:                                                                 "token_signing_alg_values_expected",
+		bearer + `use_jwks: true, proxy_opts: {http_proxy: "http://p"}, jwk_expires_in: soon`:                              "jwk_expires_in proxy_opts",
+		login + `use_jwks: true, unauth_action: pass`:                                                                      "bearer_only unauth_action",
+		login + `force_reauthorize: true, revoke_tokens_on_logout: true`:                                                   "force_reauthorize! revoke_tokens_on_logout",
+		login + `session: {idling_timeout: 4, cookie: {lifetime: 5}, cookie_name: s}, renew_access_token_on_expiry: false`: "session.cookie_name session.idling_timeout",
+		`discovery: "https://id.test/realms/r", client_id: "a+b", client_secret: b`:                                        "client_id",
+		`discovery: "http://keycloak:8080/realms/r", client_id: a, client_secret: b`:                                       "discovery",
+		`discovery: "https://id.test/am/oauth2/realms/root", client_id: a, client_secret: b`:                               "discovery",
+		`discovery: "https://id.test", client_id: a, client_secret: b`:                                                     "discovery",
 	} {
 		var got []string
 		for _, p := range Set().Check("openid-connect", resource.WhereRoute, config(t, "{"+fields+"}")) {
@@ -56,6 +62,22 @@ func TestOpenID_ALoginWithoutEndpointsDoesNotCompile(t *testing.T) {
 	_, problems := compileOpenIDAt(t, level.Newest, `discovery: "https://id.test", client_id: a, client_secret: b, authorization_endpoint: "https://id.test/a"`)
 	if len(problems) != 1 || problems[0].Path != "plugins.openid-connect.token_endpoint" {
 		t.Errorf("got %v", problems)
+	}
+}
+
+func TestOpenID_TokenRulesAreRefusedOnlyInChangesBelowTheirLevel(t *testing.T) {
+	for _, fields := range []string{
+		`bearer_only: true, use_jwks: true, token_signing_alg_values_expected: RS256`,
+		`client_id: a, client_secret: b, session: {cookie: {lifetime: 60}}`,
+	} {
+		fields += `, discovery: "https://id.test/realms/r"`
+		out, problems := compileOpenIDAt(t, level.TokenChecks.Level()-1, fields)
+		if len(problems) != 1 || !problems[0].Warning || out.PerFilter["openid-connect"] == nil {
+			t.Errorf("%s below the level: %v", fields, problems)
+		}
+		if _, problems := compileOpenIDAt(t, level.TokenChecks.Level(), fields); len(problems) > 0 {
+			t.Errorf("%s: %v", fields, problems)
+		}
 	}
 }
 

@@ -202,7 +202,15 @@ func (s *Plugins) CompileRoute(service *musterv1.Service, route *musterv1.Route,
 // Identify translates the plugins by which a consumer is known, which are its own or a
 // credential's.
 func (s *Plugins) Identify(object resource.Key, username string, configs []Configured) (*Output, resource.Problems) {
+	return s.IdentifyWithID(object, username, "", configs)
+}
+
+// IdentifyWithID is Identify for a consumer whose label custom_id upstreams are to get, unless it is empty.
+func (s *Plugins) IdentifyWithID(object resource.Key, username, customID string, configs []Configured) (*Output, resource.Problems) {
 	own := &ownPlugins{policies: map[string]*rbacconfigv3.Policy{}}
+	if customID != "" && s.level.Has(level.CustomIDs) && resource.HeaderFault(customID) == "" {
+		own.headers = append(own.headers, customIDHeader(customID))
+	}
 	out, problems := s.compile(object, configs, func(p *Plugin, out *Output, c Config) {
 		out.own = own
 		p.Identify(out, username, c)

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/oauth2"
 )
@@ -22,7 +23,11 @@ const (
 const clientSecret, oddSecret = "secret-of-the-shop", "a+b %41/c=:d"
 
 // grant is what the provider promised a client: by a code or by a refresh token, each good once.
-type grant struct{ client, back, challenge, scope string }
+type grant struct {
+	client, back, challenge, scope string
+	// authenticated is the time of the login if the client has asked for it with max_age, else 0.
+	authenticated int64
+}
 
 // visit has a browser ask the provider. Everybody is alice, and logged in. It returns where the provider
 // sends the browser.
@@ -35,10 +40,14 @@ func (p *idp) visit(u *url.URL) (*url.URL, error) {
 	return url.Parse(answer.Header().Get("Location"))
 }
 
-// logIn sends a browser back with a code. With the scope `refused` it says that alice may not.
+// logIn sends a browser back with a code. With the scope `refused` it says that alice may not, and with
+// `timeless` it ignores max_age.
 func (p *idp) logIn(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	g := grant{q.Get("client_id"), q.Get("redirect_uri"), q.Get("code_challenge"), q.Get("scope")}
+	g := grant{q.Get("client_id"), q.Get("redirect_uri"), q.Get("code_challenge"), q.Get("scope"), 0}
+	if q.Has("max_age") && !slices.Contains(strings.Fields(g.scope), "timeless") {
+		g.authenticated = time.Now().Unix()
+	}
 	back, err := url.Parse(g.back)
 	if err != nil || back.Host == "" || q.Get("response_type") != "code" || q.Get("code_challenge_method") != "S256" {
 		http.Error(w, "bad request: "+r.URL.RawQuery, http.StatusBadRequest)
@@ -99,7 +108,11 @@ func (p *idp) giveTokens(w http.ResponseWriter, r *http.Request) {
 		seconds = 2
 	}
 	access, err := p.token(fmt.Sprintf("sub=alice typ=access exp=%d", seconds))
-	id, err2 := p.token(fmt.Sprintf("sub=alice aud=%s exp=%d", client, seconds))
+	claims := fmt.Sprintf("sub=alice aud=%s iat=0 exp=%d", client, seconds)
+	if g.authenticated != 0 {
+		claims += fmt.Sprintf(" auth_time=%d", g.authenticated-time.Now().Unix())
+	}
+	id, err2 := p.token(claims)
 	if err != nil || err2 != nil {
 		http.Error(w, "no token", http.StatusInternalServerError)
 		return

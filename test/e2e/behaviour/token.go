@@ -53,7 +53,7 @@ func (p *idp) serveKeys(w http.ResponseWriter) {
 	_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: &p.key.PublicKey, KeyID: "1", Algorithm: "ES256", Use: "sig"}}})
 }
 
-// token signs a token with claims that are written `NAME=VALUE NAME=VALUE`. exp and nbf are in
+// token signs a token with claims that are written `NAME=VALUE NAME=VALUE`. exp, nbf, iat and auth_time are in
 // seconds from now; exp is 60 unless given, and `exp=` leaves it out. `secret` is no claim: the
 // token is signed with it by HS256. Nor is `rsa`, which has it signed by RS256.
 func (p *idp) token(text string) (string, error) {
@@ -75,7 +75,7 @@ func (p *idp) token(text string) (string, error) {
 			signing = jose.SigningKey{Algorithm: jose.RS256, Key: key}
 		case value == "":
 			delete(claims, name)
-		case name == "exp" || name == "nbf":
+		case name == "exp" || name == "nbf" || name == "iat" || name == "auth_time":
 			if err != nil {
 				return "", err
 			}
