@@ -144,7 +144,14 @@ type keyAuthConfig struct {
 	Realm           string `json:"realm"`
 }
 
-// unclearPattern is wire.UnclearKeyPattern for the query parameter.
+// unclearPattern is wire.UnclearKeyPattern for the query parameter. Envoy's expressions take only short patterns, so
+// a long name is recognized by its end.
 func (c *keyAuthConfig) unclearPattern() string {
-	return strings.ReplaceAll(wire.UnclearKeyPattern, usualKeyName, strings.ReplaceAll(regexp.QuoteMeta(c.Query), "'", `\x27`))
+	const longest = 20
+	pattern, name := wire.UnclearKeyPattern, c.Query
+	if len(name) > longest {
+		pattern = strings.NewReplacer(`(?:^|&)`, "", `(?:[!-~]*&)?`, `[!-~]*`).Replace(pattern)
+		name = strings.ToValidUTF8(name[len(name)-longest:], "")
+	}
+	return strings.ReplaceAll(pattern, usualKeyName, strings.ReplaceAll(regexp.QuoteMeta(name), "'", `\x27`))
 }
