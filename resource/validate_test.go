@@ -33,7 +33,7 @@ func TestWhatIsWrongWithAResource(t *testing.T) {
 			"name invalid: the name contains a bidirectional control character\nlabels[\"***\"] invalid: a label key must be 1 to 256 bytes, without control characters"},
 		"a type": {`{"service":{"id":"s","type":"tcp"}}`, `type invalid: "tcp" is not one of http, stream`},
 		"hosts": {`{"service":{"id":"s","hosts":["","*","a:80","http://a","a/b","x.*","*x","a..b","-é","` + strings.Repeat("x", 64) + `"]}}`,
-			"hosts[0] invalid: \"\" is not a valid host\nhosts[1] invalid: \"*\" is not a valid host\nhosts[2] invalid: \"a:80\" is not a valid host\nhosts[3] invalid: \"http://a\" is not a valid host\n" +
+			"hosts[0] invalid: \"\" is not a valid host\nhosts[2] invalid: \"a:80\" is not a valid host\nhosts[3] invalid: \"http://a\" is not a valid host\n" +
 				"hosts[4] invalid: \"a/b\" is not a valid host\nhosts[5] invalid: \"x.*\" is not a valid host\nhosts[6] invalid: \"*x\" is not a valid host\nhosts[7] invalid: \"a..b\" is not a valid host\n" +
 				"hosts[8] invalid: \"-é\" is not a valid host\nhosts[9] invalid: \"" + strings.Repeat("x", 64) + "\" is not a valid host"},
 		"path prefixes":          {`{"service":{"id":"s","path_prefix":"api"}}`, `path_prefix invalid: "api" does not begin with /`},

@@ -87,6 +87,11 @@ func TestPinned_Expressions(t *testing.T) {
 		"RefusalText":                wire.RefusalText,
 		"SchemeExpression":           wire.SchemeExpression,
 		"TokenExpression":            wire.TokenExpression,
+		"StrictPathExpression":       wire.StrictPathExpression,
+		"CharsetExpression":          wire.CharsetExpression,
+		"MatchingExtraction":         wire.MatchingExtraction,
+		"RefusalChallengeExpression": wire.RefusalChallengeExpression,
+		"UnclearKeyExpression":       wire.UnclearKeyExpression,
 	} {
 		texts[name] = []byte(text)
 	}
@@ -119,6 +124,11 @@ func TestPinned_Expressions(t *testing.T) {
 		"RefusalText":                "bdcf96b1351cccf8",
 		"SchemeExpression":           "cf93754787056bd0",
 		"TokenExpression":            "20c65e01ead7e7c1",
+		"StrictPathExpression":       "9b0369059990351d",
+		"UnclearKeyExpression":       "98fede0dcd415d52",
+		"RefusalChallengeExpression": "fe61bb0f258cb7a5",
+		"CharsetExpression":          "856fc17a8506bd92",
+		"MatchingExtraction":         "3c935e7f5b5179f3",
 	}, `The embedded gateway recognizes this CEL expression by its text and runs its own copy in Go. A gateway of
 feature level 2 would refuse the changed text, and a newer one would acknowledge it and run the unchanged copy.
 Keep this text for level 2 (in legacy.go), and add another constant with its own implementation in dataplane/gateway.`)

@@ -37,6 +37,8 @@ func filterAt(l level.Level, f Filter) (_ Filter, exists bool) {
 		return f, l.Has(level.StreamedBodyLimits)
 	case f.Name == realIPRecursion:
 		return f, l.Has(level.RecursiveRealIP)
+	case f.Name == keySourceFilter:
+		f.Config = usualKeySource(l)
 	case f.Name == realIPSource:
 		return f, l.Has(level.AddressesWithPorts)
 	case f.Name == RealIP && !l.Has(level.AddressesWithPorts):

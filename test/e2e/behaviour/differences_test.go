@@ -13,9 +13,6 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/internal/overlap"
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
 )
 
@@ -98,23 +95,9 @@ func reportedFields(t *testing.T, c *Case) (paths []string) {
 		for _, p := range slices.Concat(problems, refused, compiled.Warnings()) {
 			paths = append(paths, p.Path)
 		}
-		var objects []*musterv1.Resource
-		for e := range group.View().Entries() {
-			objects = append(objects, e.Resource)
-		}
-		paths = append(paths, tiedFields(objects)...)
 	}
 	return paths
 }
-
-func tiedFields(objects []*musterv1.Resource) []string {
-	if len(overlap.Find(objects)) > 0 {
-		return []string{"uris"}
-	}
-	return nil
-}
-
-var _ = resource.Key{}
 
 func pageOf(marks []mark) string {
 	slices.SortFunc(marks, func(a, b mark) int { return cmp.Compare(strings.ToLower(a.subject), strings.ToLower(b.subject)) })

@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -71,7 +72,9 @@ func findByKey(c *context, p *conf) *consumer {
 	header, argument := cmp.Or(p.Header, "apikey"), cmp.Or(p.Query, "apikey")
 	key, inHeader := c.Header[header]
 	if !inHeader {
-		key = c.variable("arg_" + argument)
+		if arguments, _ := url.ParseQuery(c.query); len(arguments[argument]) == 1 { // a repeated one is a table, and no key
+			key = arguments.Get(argument)
+		}
 	}
 	found := c.owner("key-auth", func(credential *conf) bool { return credential.Key == key })
 	if found != nil && !inHeader && p.HideCredentials {
@@ -85,9 +88,9 @@ func findByKey(c *context, p *conf) *consumer {
 
 func findByPassword(c *context, p *conf) *consumer {
 	scheme, encoded, _ := strings.Cut(c.Header["authorization"], " ")
-	decoded, _ := base64.StdEncoding.DecodeString(encoded)
+	decoded, _ := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
 	found := c.owner("basic-auth", func(credential *conf) bool {
-		return strings.EqualFold(scheme, "basic") && string(decoded) == credential.Username+":"+credential.Password
+		return strings.EqualFold(scheme, "basic") && strings.Join(strings.Fields(string(decoded)), "") == credential.Username+":"+credential.Password
 	})
 	if found != nil {
 		c.hide(p, "authorization")

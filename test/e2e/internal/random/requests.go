@@ -23,11 +23,11 @@ var parts = []part{
 	{":method", []string{"GET", "GET", "POST", "PUT", "OPTIONS", "HEAD", "DELETE"}},
 	{":host", []string{"api.example.com", "www.example.com", "other.test", "none.test", "API.example.com:8080"}},
 	{":path", []string{"/", "/v1", "/v1/", "/v1/users", "/v1/users/", "/v1/users/7", "/v1/users/8", "/v1/users/7/orders", "/v1/x/orders", "/v1//users", "/v1/%75sers", "/v1/../v1/users", "/v1/users%2F7"}},
-	{":query", []string{"", "", "?page=2", "?page=3", "?key=ann-key", "?apikey=bob-key", "?page=x&key=bad", "?jwt=" + jwt(`{"key":"bob","exp":4000000000}`, secret)}},
+	{":query", []string{"", "", "?page=2", "?page=3", "?key=ann-key", "?apikey=bob-key", "?apikey=bob-key&apikey=bad", "?page=x&key=bad", "?jwt=" + jwt(`{"key":"bob","exp":4000000000}`, secret)}},
 	{":client", []string{"127.0.0.1", "127.9.0.1"}},
 	{":body", []string{"", "short", `{"id":1}`, `{"id":"longer than ten"}`, `{"other":1}`}},
 	{"authorization", []string{
-		"", "Basic " + encoded("ann:pass"), "basic " + encoded("bob:pass"), "Basic " + encoded("ann:bad"),
+		"", "Basic " + encoded("ann:pass"), "basic " + encoded("bob:pass"), "Basic " + encoded("ann:bad"), "Basic " + strings.TrimRight(encoded("bob:pass\r\n"), "="),
 		"Bearer " + jwt(`{"key":"ann","exp":4000000000}`, secret), jwt(`{"key":"bob"}`, secret), "Bearer " + jwt(`{"key":"ann","exp":4000000000}`, "forged"),
 		"Bearer " + jwt(`{"key":"ann","plan":{"exp":4000000000},"exp":1000}`, secret), "Bearer " + jwt(`{"key":"ann","exp":"4000000000"}`, secret),
 		"Bearer " + jwt(`{"key":"ann","nbf":4000000000,"exp":4000000001}`, secret),
