@@ -41,6 +41,9 @@ func (k *kubernetes) apisixRoute(m *manifest) {
 		if r.Id, r.Name = k.free(musterv1.Kind_KIND_STREAM_ROUTE, r.GetName(), s.GetName()); closed.Is(s.GetPlugins()) {
 			r.Upstream.Nodes = nil
 		}
+		if r.Sni != "" {
+			k.streams[r] = rules[i]
+		}
 		k.emit(&musterv1.Resource{Kind: &musterv1.Resource_StreamRoute{StreamRoute: r}}, rules[i])
 	}
 }
@@ -359,6 +362,12 @@ func (k *kubernetes) apisixConsumer(m *manifest) {
 	}
 	for _, c := range spec.get("credentials").items() {
 		plugin := c.get("type").text()
-		add(plugin, cmp.Or(c.get("name").text(), strings.TrimSuffix(plugin, "-auth")), c.get("config"), c.get("secretRef"), c)
+		given := c.get("config")
+		if given != nil && c.get("secretRef") != nil { // APISIX's controller reads only the Secret
+			k.left(given, "is skipped: the credential has a secretRef", "remove one of them")
+			given.plain()
+			given = nil
+		}
+		add(plugin, cmp.Or(c.get("name").text(), strings.TrimSuffix(plugin, "-auth")), given, c.get("secretRef"), c)
 	}
 }

@@ -108,6 +108,9 @@ func (k *kubernetes) apisixBackends(s *kubeService, r *kubeRoute, m *manifest, r
 		r.Upstream = backends[0].Upstream
 	case !k.has(level.SeparateBackends) && merge(backends, apisixWeight) != nil:
 		r.Upstream = merge(backends, apisixWeight)
+		if used := slices.DeleteFunc(slices.Clone(r.Upstream.Nodes), func(n *musterv1.Node) bool { return n.Weight != nil && *n.Weight == 0 }); len(used) > 1 {
+			k.warn(rule, "its backends take over each other's requests; from feature "+level.SeparateBackends.String()+" each keeps its share, as in APISIX", "")
+		}
 	default:
 		var config map[string]any
 		if r.Upstream, config = s.split(backends, apisixWeight); config != nil {

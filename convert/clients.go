@@ -49,7 +49,14 @@ func (k *kubernetes) unverified() (names []string) {
 func (k *kubernetes) closeUnverified() {
 	// named finds a server name by itself, below by each wildcard that covers it.
 	named, below := map[string]string{}, map[string]string{}
-	for _, sni := range k.unverified() {
+	unverified := k.unverified()
+	for stream, rule := range k.streams {
+		if at := slices.IndexFunc(unverified, func(sni string) bool { return covers(sni, stream.Sni) || covers(stream.Sni, sni) }); at >= 0 {
+			k.close(nil, resource.WhereStreamRoute, "mTLS", "the certificates for "+unverified[at]+" are not in the files", rule)
+			stream.Upstream.Nodes = nil
+		}
+	}
+	for _, sni := range unverified {
 		named[strings.ToLower(sni)], below[""] = sni, sni
 		for _, wildcard := range wildcardsOver(sni) {
 			below[wildcard] = sni

@@ -94,7 +94,7 @@ func (c Cluster) Objects(files []File) *Result {
 	k.read(documents)
 	k.reportUnread(documents)
 	result := k.liveResult()
-	result.Guards, result.Unverified = k.guards, k.unverified()
+	result.Guards, result.Unverified, result.Warnings = k.guards, k.unverified(), k.warnings
 	return result
 }
 
@@ -109,8 +109,9 @@ type Rule struct {
 	// Routes are one for each match, without id, hosts and upstream.
 	Routes []*musterv1.Route
 	// Headers are those of traffic-split, by the index of the backend whose filter changes them.
-	Headers  map[int]any
-	Problems resource.Problems
+	Headers map[int]any
+	// Problems keep the rule from being served, and Warnings do not.
+	Problems, Warnings resource.Problems
 }
 
 // Rule converts a rule, in JSON, of a route of a kind.
@@ -141,7 +142,7 @@ func (c Cluster) Rule(kind string, data []byte, at Listener) Rule {
 			}
 		}
 	}
-	out.Problems = k.liveResult().Problems
+	out.Problems, out.Warnings = k.liveResult().Problems, k.warnings
 	return out
 }
 

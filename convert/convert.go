@@ -29,6 +29,8 @@ type Result struct {
 	Guards []Guard
 	// Unverified are server names whose clients cannot be verified. That caller closes their routes.
 	Unverified []string
+	// Warnings of [Cluster.Objects] name differences that leave an object valid. [Files] has them among Problems.
+	Warnings resource.Problems
 
 	// outcomes has the objects that are not exact, those that were left out included.
 	outcomes map[resource.Key]*Outcome

@@ -12,6 +12,7 @@ import (
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -82,6 +83,18 @@ func (c *converter) left(v *value, message, hint string) {
 	p.Code, p.Message, p.Hint = resource.CodeUnsupported, message, hint
 	if c.noted[p] == nil { // what many objects share is read for each
 		c.noted[p], c.problems = v, append(c.problems, p)
+	}
+}
+
+// noteUnderscores reports the response headers in the field headers of response-rewrite whose names it changes.
+func noteUnderscores(headers map[string]any, from *value, note func(v *value, message, hint string)) {
+	set, _ := headers["set"].(map[string]any)
+	added, _ := headers["add"].([]string)
+	removed, _ := headers["remove"].([]string)
+	for _, line := range slices.Concat(slices.Sorted(maps.Keys(set)), added, removed) {
+		if name, _, _ := strings.Cut(line, ":"); strings.Contains(name, "_") {
+			note(from, "the response header "+name+" stands for "+strings.ReplaceAll(name, "_", "-")+" from feature "+level.DashedResponseHeaders.String(), "write it with dashes")
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package convert
 
 import (
 	"cmp"
+	"encoding/json"
 	"regexp"
 	"slices"
 	"strconv"
@@ -9,6 +10,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -271,7 +274,9 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 		case "RequestHeaderModifier":
 			rewrite["headers"] = headerChanges(f.get("requestHeaderModifier"), false)
 		case "ResponseHeaderModifier":
-			add("response-rewrite", map[string]any{"headers": headerChanges(f.get("responseHeaderModifier"), true)})
+			headers := headerChanges(f.get("responseHeaderModifier"), true)
+			add("response-rewrite", map[string]any{"headers": headers})
+			noteUnderscores(headers, f, k.warn)
 		case "RequestRedirect":
 			config := redirectOf(f.get("requestRedirect"), path, at)
 			add("redirect", config)
@@ -287,11 +292,11 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 			if start := to.get("path", "replacePrefixMatch"); start != nil {
 				rewrite["regex_uri"] = replacePrefix(path, start.text())
 			}
-			if to.get("path", "type"); strings.Contains(to.get("path", "replaceFullPath").text()+to.get("path", "replacePrefixMatch").text(), "?") {
-				k.closeRoute(r.Route, "its new path cannot have a ?", f) // proxy-rewrite would take the rest for a query
+			if to.get("path", "type"); !isPlainPath(to.get("path", "replaceFullPath").text() + to.get("path", "replacePrefixMatch").text()) {
+				k.closeRoute(r.Route, "its new path must have %3F for ? and %24 for $", f)
 			}
 		case "CORS":
-			add("cors", corsFilter(f.get("cors")))
+			add("cors", k.corsFilter(f.get("cors")))
 		case "RequestMirror":
 			if config := k.mirror(m, f); config != nil {
 				mirrors = append(mirrors, config)
@@ -306,6 +311,9 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 			f.plain()
 		}
 	}
+	if headers, _ := json.Marshal(rewrite["headers"]); rewrite["regex_uri"] != nil && groupReference.Match(headers) {
+		k.closeRoute(r.Route, "beside replacePrefixMatch a header's value cannot have a $ before a digit", filters)
+	}
 	if len(rewrite) > 0 {
 		k.addOnce(r.GetPlugins(), "proxy-rewrite", rewrite, filters)
 		k.keepTarget(r.GetPlugins(), "proxy-rewrite", rewrite, filters)
@@ -317,6 +325,14 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 		}
 		k.addOnce(r.GetPlugins(), "proxy-mirror", config, filters)
 	}
+}
+
+// groupReference matches what proxy-rewrite takes for a group of regex_uri.
+var groupReference = regexp.MustCompile(`\$\{?\d`)
+
+// isPlainPath reports whether proxy-rewrite finds no query in a new path, and no variable but those for the old path.
+func isPlainPath(path string) bool {
+	return !strings.Contains(path, "?") && !slices.ContainsFunc(catalog.References(path), func(name string) bool { return name != "uri" && name != "0" })
 }
 
 // keepTarget closes a route whose proxy-rewrite or redirect was added without the new path. The backend would
@@ -448,12 +464,15 @@ func redirectOf(to *value, path string, at Listener) map[string]any {
 	return map[string]any{"uri": address + "$request_uri", "ret_code": code}
 }
 
-func corsFilter(v *value) map[string]any {
+func (k *kubernetes) corsFilter(v *value) map[string]any {
 	config := map[string]any{"allow_origins": "", "allow_methods": "", "allow_headers": ""} // the plugin's defaults allow all
 	for field, name := range map[string]string{"allowOrigins": "allow_origins", "allowMethods": "allow_methods", "allowHeaders": "allow_headers", "exposeHeaders": "expose_headers"} {
 		if names := v.get(field).texts(); len(names) > 0 {
 			config[name] = strings.Join(names, ",")
 		}
+	}
+	if config["allow_headers"] == "*" && k.has(level.LiteralCORS) { // for browsers a literal * does not include Authorization
+		config["allow_headers"] = "**"
 	}
 	if v.get("allowCredentials").is(false) {
 		allowCredentials(config)

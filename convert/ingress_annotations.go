@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -84,7 +85,7 @@ var annotationTable = []gatewayAnnotations{
 
 var nginxAnnotations = []annotation{
 	{"use-regex", carried, "", "All paths of the host become case-insensitive regular expressions, the longest first. One that RE2 rejects is closed, except for a negative look-ahead after literal text."},
-	{"rewrite-target", carried, "", "Implies `use-regex`. A URL redirects with 302. A path with a query, or variables other than `$1` to `$9`, close the route."},
+	{"rewrite-target", carried, "", "Implies `use-regex`. A URL redirects with 302. For a query in a path, Envoy needs an agent. A final `?`, or variables other than `$1` to `$9`, close the route."},
 	{"app-root server-alias x-forwarded-prefix", carried, "", "Aliases that are regular expressions are reported."},
 	{"upstream-vhost", carried, "", "May contain `$service_name`, `$service_port`, `$namespace` and `$ingress_name`."},
 	{"ssl-redirect force-ssl-redirect", carried, "", "GET and HEAD get 301, other methods 308. ACME challenges are exempt."},
@@ -180,7 +181,7 @@ func rowOf(fullName string) annotation {
 }
 
 // unknownToNginx returns the row of a name that ingress-nginx does not have. It restricts nobody there, but closes its
-// routes if its author meant an access control: one of APISIX's, or one that it misspells, contains or reorders.
+// routes if its author meant an access control: one of APISIX's, or one that it misspells, contains, reorders or abbreviates.
 func unknownToNginx(name string) annotation {
 	words := func(name string) []string {
 		return strings.FieldsFunc(name, func(c rune) bool { return c == '-' || c == '_' || c == '.' })
@@ -204,8 +205,14 @@ func unknownToNginx(name string) annotation {
 	if meant != "" {
 		return annotation{treatment: closing, note: "It is unknown, and may be meant as " + meant + "."}
 	}
+	if guardWord.MatchString(strings.Join(words(name), "-")) && !slices.Contains(words(name), "limit") { // a limit's list exempts clients
+		return annotation{treatment: closing, note: "It is unknown, and may be meant as an access control."}
+	}
 	return annotation{treatment: reported, note: "This is not an annotation of ingress-nginx, which ignores it too."}
 }
+
+// guardWord matches the words that tell ingress-nginx's access controls from its other annotations.
+var guardWord = regexp.MustCompile(`auth(?:\b|entic|oriz)|\bauth(?:[^o]|$)|(?:white|allow|deny|black|block)-?list|source-?range|modsecurity|owasp|snippet`)
 
 func rowIn(rows []annotation, name string) (annotation, bool) {
 	for _, row := range rows {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -290,9 +291,13 @@ func (k *kubernetes) rewritePath(i ingress, r *kubeRoute, rewrite map[string]any
 	if i.nginx && (strings.HasPrefix(target, "http://") || strings.HasPrefix(target, "https://")) {
 		plugin, change["ret_code"], change["append_query_string"] = "redirect", 302.0, true
 	}
+	// As in nginx the request's query follows that of the target, but there a final ? removes it.
+	start, _, hasQuery := strings.Cut(target, "?")
 	switch {
-	case unknown || plugin != "redirect" && (strings.Contains(target, "://") || strings.Contains(target, "?")) || !k.accepts(plugin, change):
-		k.closeRoute(r.Route, "this rewrite-target is not supported: it must be a URL or a path without a query, with no variables but $1 to $9", from)
+	case plugin != "redirect" && hasQuery && !k.has(level.ComputedRewrites):
+		k.closeRoute(r.Route, "a query in rewrite-target needs feature "+level.ComputedRewrites.String(), from)
+	case unknown || plugin != "redirect" && (strings.Contains(start, "://") || strings.HasSuffix(target, "?")) || !k.accepts(plugin, change):
+		k.closeRoute(r.Route, "this rewrite-target is not supported: it must be a URL, or a path that does not end with ?, with no variables but $1 to $9", from)
 	case plugin == "redirect":
 		k.add(r.GetPlugins(), resource.WhereRoute, plugin, change, from)
 	default:

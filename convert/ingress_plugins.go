@@ -348,6 +348,7 @@ func (k *kubernetes) snippets(i ingress, to plugins, shared *pathPlugins) {
 	}
 	if len(changes) > 0 {
 		k.add(to, resource.WhereService, "response-rewrite", map[string]any{"headers": changes}, from)
+		noteUnderscores(changes, from, k.warn)
 	}
 }
 

@@ -123,7 +123,7 @@ func (k *kong) writeRoute(service *musterv1.Service, r *kongRoute, keepsHost boo
 // pathChanges returns how the path changes on the way to the service, and the header that has the
 // stripped part.
 func (k *kong) pathChanges(r *kongRoute, p *kongPath) *requestChanges {
-	changes := &requestChanges{regexURI: r.rewriting.of(p), pathLost: strings.Contains(r.rewriting.base, "?")}
+	changes := &requestChanges{regexURI: r.rewriting.of(p), pathLost: strings.ContainsAny(r.rewriting.base, "?$")}
 	const header = "X-Forwarded-Prefix"
 	switch {
 	case !r.rewriting.strip || p.prefix == "/":

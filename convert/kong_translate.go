@@ -84,6 +84,7 @@ func (k *kong) translate(p *kongPlugin) (string, map[string]any) {
 		return k.termination(p)
 	case "response-transformer":
 		if headers := k.transformHeaders(c, headerChangeList{}, true).config(true); len(headers) > 0 {
+			noteUnderscores(headers, c, k.left)
 			return "response-rewrite", map[string]any{"headers": headers}
 		}
 	case "zipkin":
@@ -317,6 +318,9 @@ func (k *kong) cors(c *value) map[string]any {
 		list := c.get(name).texts()
 		if config[field] = strings.Join(list, ","); len(list) == 0 || slices.Contains(list, "*") {
 			config[field] = wild
+		}
+		if len(list) == 0 && name == "headers" { // Kong echoes them; for browsers * does not include Authorization
+			config[field] = "**"
 		}
 		if slices.Contains(list, "*") && wild != "*" {
 			k.left(c.get(name), "allows all "+name+" here; with credentials, browsers take Kong's * literally", "")

@@ -42,6 +42,8 @@ type kubernetes struct {
 	manifests []*manifest
 	byName    map[[3]string]*manifest // by kind, namespace and name
 	services  []*kubeService
+	// streams has the rule of each stream route with a server name.
+	streams map[*musterv1.StreamRoute]*value
 	// certificates are in the order in which they were first named.
 	certificates []*kubeCertificate
 	// current is what is being converted. The notes on each object that find returns count for it.
@@ -72,6 +74,8 @@ type kubernetes struct {
 	everywhere []sharedPlugins
 	// guards are those of Result.
 	guards []Guard
+	// warnings are [Result.Warnings].
+	warnings resource.Problems
 	// policies are objects that are not converted, by the kind and name of those that they apply to.
 	policies map[[2]string][]*manifest
 	// attached are APISIX's policies by their targets, the oldest first.
@@ -131,11 +135,24 @@ func newKubernetes(c *converter, live *Cluster) *kubernetes {
 		converter: c, live: live, byName: map[[3]string]*manifest{}, gateways: map[string]*gateway{}, policies: map[[2]string][]*manifest{},
 		hosts: map[string]Host{}, paths: map[string]*ingressPath{}, complete: map[string]bool{}, annotatedClasses: map[string]bool{},
 		apisixClasses: map[string]bool{}, attached: map[policyTarget][]*manifest{}, claimed: map[[2]string][]ingressClaim{},
+		streams: map[*musterv1.StreamRoute]*value{},
 	}
 }
 
 // has reports whether the group for which objects are converted has a feature. Files are for the newest level.
 func (k *kubernetes) has(f level.Feature) bool { return k.live == nil || k.live.has(f) }
+
+// warn is left for a difference that leaves an object valid. In a cluster a note would close an HTTPRoute's rule, and
+// make an ApisixRoute's status false.
+func (k *kubernetes) warn(v *value, message, hint string) {
+	if k.live == nil {
+		k.left(v, message, hint)
+		return
+	}
+	p := v.place()
+	p.Code, p.Message, p.Warning = resource.CodeUnsupported, message, true
+	k.warnings = append(k.warnings, p)
+}
 
 func readKubernetes(c *converter, documents []*value) { newKubernetes(c, nil).read(documents) }
 

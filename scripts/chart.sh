@@ -56,6 +56,7 @@ has 'loadBalancerSourceRanges: ["192.0.2.0/24"]' 'loadBalancerIP: "192.0.2.1"' '
   'kind: GatewayClass' is-default-class --default-certificate=edge/wildcard --trusted-proxies=10.0.0.0/8,fd00::/8 \
   --trusted-proxy-hops=2 --proxy-protocol=true 'maxReplicas: 20' stabilizationWindowSeconds \
   '"prometheus.io/port":"9902"' '"prometheus.io/port":"7086"' '"serverName":"muster-admin"' '"interval":"15s"' 'endPort: 9901'
+has 'name: stream-3306'
 render --show-only templates/envoy.yaml --set groups.default.autoscaling.enabled=true
 has HorizontalPodAutoscaler
 lacks ' replicas:'
@@ -84,6 +85,8 @@ refuses 'groups.default.pod.volumes[0].name=more' volumes
 refuses 'groups.default.pod.initContainers[0].name=more' 'has no effect'
 refuses 'server.pod.initContainers[0].name=more' 'has no effect'
 refuses groups.default.ports.http=9902 'different ports'
+refuses 'groups.default.service.streamPorts={10001}' streamPorts
+refuses 'groups.default.service.streamPorts={9902}' streamPorts
 refuses groups.second.ingressClass=muster 'one controller'
 refuses groups.UPPER.replicas=1 'lower-case letters'
 refuses 'groupDefaults.service.type=NodePort,groupDefaults.service.loadBalancerSourceRanges={192.0.2.0/24}' 'has no effect'

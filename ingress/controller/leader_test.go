@@ -39,7 +39,7 @@ type fakeServer struct {
 	grpc.ClientConnInterface
 	group     *musterv1.Group
 	resources map[resource.Key]*musterv1.Resource
-	// refuses returns the field for which an object is refused, if it is.
+	// refuses returns the field for which an object is refused, if it is; after a slash, that of a stored object.
 	refuses func(*musterv1.Resource) string
 	// down fails all calls, and readOnly those that write.
 	down, readOnly bool
@@ -84,7 +84,11 @@ func (s *fakeServer) commit(req *musterv1.CommitRequest) error {
 	bad := &errdetails.BadRequest{}
 	for i, c := range req.Changes {
 		if field := s.refuses(c.GetPut()); field != "" {
-			bad.FieldViolations = append(bad.FieldViolations, &errdetails.BadRequest_FieldViolation{Field: fmt.Sprintf("changes[%d].put.%s", i, field), Description: "is refused"})
+			path, stored := strings.CutPrefix(field, "/")
+			if !stored {
+				path = fmt.Sprintf("changes[%d].put.%s", i, field)
+			}
+			bad.FieldViolations = append(bad.FieldViolations, &errdetails.BadRequest_FieldViolation{Field: path, Description: "is refused"})
 		}
 	}
 	if len(bad.FieldViolations) > 0 {
@@ -407,6 +411,7 @@ func TestLeader_WritesOnlyTheSettingsThatItIsGiven(t *testing.T) {
 		"removed": {Config{TrustedProxies: &musterv1.TrustedProxies{}}, &musterv1.Settings{TrustedProxies: proxies}, &musterv1.Settings{}, 1},
 	} {
 		r := newRig(t, c.cfg)
+		r.server.group.Level = uint32(level.Fourth)
 		if c.stored != nil {
 			r.server.group.Revision, r.server.resources[resource.SettingsKey()] = 7, Config{}.settings(c.stored)
 		}
@@ -415,6 +420,78 @@ func TestLeader_WritesOnlyTheSettingsThatItIsGiven(t *testing.T) {
 		r.check(r.round(t.Context(), true))
 		if got := r.server.resources[resource.SettingsKey()].GetSettings(); !proto.Equal(got, c.want) || r.server.group.Revision-before != c.revisions {
 			t.Errorf("%s: %v, after %d revisions", name, got, r.server.group.Revision-before)
+		}
+	}
+}
+
+func TestLeader_SwitchesTheCharsetOffOnceTheLevelHasOne(t *testing.T) {
+	for stored, want := range map[string]string{"": "off", "iso-8859-1": "iso-8859-1"} {
+		for _, first := range []level.Level{level.Fourth, level.DefaultCharset.Level()} {
+			r := newRig(t, Config{})
+			r.server.resources[resource.SettingsKey()] = Config{}.settings(&musterv1.Settings{Charset: stored})
+			for _, at := range []level.Level{first, level.DefaultCharset.Level()} {
+				r.server.group.Level, r.server.group.Revision = uint32(at), r.server.group.Revision+1
+				r.check(r.round(t.Context(), true))
+				got := r.server.resources[resource.SettingsKey()].GetSettings().GetCharset()
+				if got != map[bool]string{true: want, false: stored}[at.Has(level.DefaultCharset)] {
+					t.Errorf("at level %s the charset %q became %q", at, stored, got)
+				}
+			}
+		}
+	}
+}
+
+// Servers find some faults of a plugin config only when a route uses it.
+func TestLeader_ARefusedConditionClosesOnlyItsRoute(t *testing.T) {
+	for name, rule := range map[string]string{
+		"in the match":              "match: {hosts: [a.test], paths: [/*], exprs: [{subject: {scope: Header, name: Connection}, op: Equal, value: close}]}",
+		"in a stored plugin config": "match: {hosts: [a.test], paths: [/*]}, plugin_config_name: keys",
+	} {
+		r := newRig(t, Config{})
+		r.server.refuses = func(put *musterv1.Resource) string {
+			if route := put.GetRoute(); route.GetPluginConfigId() != "" {
+				return "/plugin_config/a_keys.plugins.key-auth._meta.filter[0]"
+			} else if route.GetVars() != nil {
+				return "route.vars[0]"
+			}
+			return ""
+		}
+		r.namespace("a")
+		r.inform(`{kind: ApisixPluginConfig, metadata: {namespace: a, name: keys}, spec: {ingressClassName: muster,
+  plugins: [{name: key-auth, config: {_meta: {filter: [[arg_private, "==", true]]}}}]}}`)
+		r.work()
+		r.inform(`{kind: ApisixRoute, metadata: {namespace: a, name: route}, spec: {ingressClassName: muster,
+  http: [{name: r, backends: [{serviceName: web, servicePort: 80}], ` + rule + `}]}}`)
+		r.inform(ingress("a", "other", "b.test", "/", "", ""))
+		r.work()
+		if got, state := r.routes(), fmt.Sprint(r.kube.statuses["route"]); got != "a.test closed, b.test" || !strings.Contains(state, "is refused") {
+			t.Errorf("%s: %s; status %s", name, got, state)
+		}
+	}
+}
+
+func TestLeader_ARefusedClientCAClosesTheStreamsOfItsHost(t *testing.T) {
+	r := newRig(t, Config{})
+	r.namespace("a")
+	r.server.refuses = func(put *musterv1.Resource) string {
+		return map[bool]string{true: "ssl.client.depth"}[put.GetSsl().GetClient().GetDepth() == 5]
+	}
+	data, err := json.Marshal([]byte(r.options.FallbackCertificate.Cert))
+	r.check(err)
+	r.inform(`{kind: Secret, metadata: {namespace: a, name: ca}, data: {ca.crt: ` + string(data) + `}}`)
+	r.inform(`{kind: Service, metadata: {namespace: a, name: db}, spec: {type: ExternalName, externalName: db.test}}`)
+	r.inform(`{kind: ApisixRoute, metadata: {namespace: a, name: db}, spec: {ingressClassName: muster,
+  stream: [{name: db, protocol: TCP, match: {ingressPort: 3306, host: a.test}, backend: {serviceName: db, servicePort: 3306}}]}}`)
+	for _, c := range []struct{ depth, nodes int }{{2, 1}, {5, 0}, {3, 1}} {
+		r.inform(fmt.Sprintf(`{kind: ApisixTls, metadata: {namespace: a, name: tls, generation: %d}, spec: {ingressClassName: muster, hosts: [a.test], secret: {name: tls},
+  client: {caSecret: {name: ca}, depth: %[1]d}}}`, c.depth))
+		r.work()
+		nodes := 0
+		for _, stored := range r.server.resources {
+			nodes += len(stored.GetStreamRoute().GetUpstream().GetNodes())
+		}
+		if nodes != c.nodes {
+			t.Errorf("with the depth %d the stream has %d nodes", c.depth, nodes)
 		}
 	}
 }

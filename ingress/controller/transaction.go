@@ -237,13 +237,17 @@ func (tx *transaction) refuse(key resource.Key, why refusal) {
 }
 
 // closeGuarded closes the routes that would be served without the guards of refused objects. It comes
-// after the refusals of routes themselves, as a second one widens a route.
+// after the refusals of routes themselves, as a second one widens a route. An object that the group has as planned
+// is refused for a changed route that uses it, so only those are closed.
 func (tx *transaction) closeGuarded(refused []resource.Key) {
 	for _, key := range refused {
-		if !tx.lacks(key) {
-			continue
+		dependents := tx.plan.Guarded(key)
+		if tx.lacks(key) {
+			dependents = append(dependents, tx.credentialsOf(key)...)
+		} else {
+			dependents = slices.DeleteFunc(dependents, func(route resource.Key) bool { return !tx.lacks(route) })
 		}
-		for _, dependent := range append(tx.plan.Guarded(key), tx.credentialsOf(key)...) {
+		for _, dependent := range dependents {
 			if tx.refusals[dependent] == nil {
 				tx.refuse(dependent, tx.refusals[key][0])
 			}

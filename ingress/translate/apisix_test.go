@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -105,7 +106,12 @@ func TestTranslate_TheOrderOfRoutes(t *testing.T) {
 		{
 			"below the level they tie", 4,
 			[]string{prioritized("a/z", 1, 0, shop), prioritized("a/y", 2, 0, shop+", methods: [GET]")},
-			"a/z 0 [/p]; a/y 0 [/p]",
+			"a/z 0 [/p]; a/y 0 [/p]; warned a/y",
+		},
+		{
+			"without a warning where the level changes nothing", 4,
+			[]string{prioritized("a/z", 1, 0, shop+", methods: [GET]"), prioritized("a/y", 2, 0, shop+", methods: [PUT], remoteAddrs: [10.0.0.1]"), prioritized("a/x", 3, 0, shop)},
+			"a/z 0 [/p]; a/y 0 [/p]; a/x 0 [/p]",
 		},
 		{
 			"another namespace stays behind the younger routes of the older one", 0,
@@ -209,6 +215,8 @@ func TestTranslate_StreamPorts(t *testing.T) {
 		stream("a", "ingressPort: 9901") + stream("b", "ingressPort: 10001") + stream("c", "ingressPort: 22"):                                                        "",
 		named + stream("a", "ingressPort: 8080") + stream("b", "ingressPort: 3306"):                                                                                  "b",
 		ingress("a/x", 1, "shop.test/", "tls=shop.test:tls") + stream("a", "ingressPort: 3306, host: shop.test") + stream("b", "ingressPort: 3307, host: shop.test"): "a",
+		apisixTLS("a/x", 1, "shop.test", "tls") + stream("a", "ingressPort: 3306, host: shop.test"):                                                                  "a",
+		apisixTLS("a/x", 1, "shop.test", "gone") + stream("a", "ingressPort: 3306, host: shop.test"):                                                                 "",
 	} {
 		plan, got := translate.Translate(load(teams()+objects), options(), nil), ""
 		for key, item := range plan.Items {
@@ -218,6 +226,64 @@ func TestTranslate_StreamPorts(t *testing.T) {
 		}
 		if groupOf(t, plan); got != want {
 			t.Errorf("%sserves the streams of %q, want %q\n%s", objects, got, want, statusOf(plan))
+		}
+	}
+}
+
+func TestTranslate_WhatTheLevelChanges(t *testing.T) {
+	rule := func(more string) string { return apisixRoute("shop", "a", "", more) }
+	two := func(weight int) string {
+		return "- {kind: Service, metadata: {namespace: shop, name: more}, spec: {ports: [{port: 80}]}}\n" +
+			rule(fmt.Sprintf("backends: [{serviceName: orders, servicePort: 80}, {serviceName: more, servicePort: 80, weight: %d}]", weight))
+	}
+	rewriting := func(config string) string {
+		return rule(toOrders + ", plugins: [{name: proxy-rewrite, config: {" + config + "}}]")
+	}
+	filter := func(f string) string {
+		return strings.Replace(routes(1), "rules: [{", "rules: [{filters: ["+f+"], ", 1)
+	}
+	newPath := func(field, path string) string {
+		return fmt.Sprintf("{type: URLRewrite, urlRewrite: {path: {type: R%s, r%[1]s: %q}}}", field, path)
+	}
+	const closed, allHeaders = `"mocking"`, `{type: CORS, cors: {allowOrigins: ["*"], allowHeaders: ["*"]}}`
+	for _, c := range []struct {
+		level               uint32
+		objects, has, lacks string
+	}{
+		{4, two(10), "warning: spec.http[0]: its backends take over", "InvalidSpec"},
+		{4, two(0), "Accepted", "warning"},
+		{5, two(10), "traffic-split", "warning"},
+		{5, rewriting(`uri: "/new?v=$arg_v"`), `"uri":"/new?v=$arg_v"`, closed},
+		{4, rewriting(`uri: "/new?v=1"`), closed, "/new"},
+		{4, rewriting(`regex_uri: ["^/(.*)", /new/$1], headers: {set: {X-Id: $1, X-Kept: a}}`), `{"remove":["X-Id"],"set":{"X-Kept":"a"}}`, closed},
+		{5, apisixClass + forAPISIX(strings.ReplaceAll(ingress("a/x", 1, "shop.test/", "rewrite-target=/new?v=1"), "nginx.ingress.kubernetes.io", "k8s.apisix.apache.org")), `"uri":"/new?v=1"`, closed},
+		{5, ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new?v=$1"), `"/new?v=$1"]`, "warning"},
+		{4, ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new?v=$1"), "needs feature level 5", "/new"},
+		{5, ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new?"), "not supported", "/new"},
+		{5, ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new/$host"), "not supported", "/new"},
+		{5, ingress("a/x", 1, "shop.test/", "configuration-snippet=proxy_hide_header X_Secret;"), "X_Secret stands for X-Secret", "503"},
+		{5, filter(newPath("eplaceFullPath", "/new/$host")), closed, "/new"},
+		{5, filter(newPath("eplacePrefixMatch", "/new?a")), closed, "/new"},
+		{5, filter(newPath("eplacePrefixMatch", "/new") + ", {type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: price, value: $0}]}}"), closed, "/new"},
+		{5, filter("{type: ResponseHeaderModifier, responseHeaderModifier: {remove: [X_Secret]}}"), "warning: rules[0].filters[0]: the response header X_Secret", closed},
+		{5, filter(allHeaders), `"allow_headers":"**"`, closed},
+		{4, filter(allHeaders), `"allow_headers":"*"`, closed},
+	} {
+		o := options()
+		o.Level = c.level
+		plan := translate.Translate(load(teams()+c.objects), o, nil)
+		if got := string(statusOf(plan)) + string(groupOf(t, plan)); !strings.Contains(got, c.has) || strings.Contains(got, c.lacks) {
+			t.Errorf("at level %d\n%swant %s without %s:\n%s", c.level, c.objects, c.has, c.lacks, got)
+		}
+	}
+}
+
+func TestKinds_TheChartLetsTheControllerReadAndReportThem(t *testing.T) {
+	words := strings.FieldsFunc(string(must(os.ReadFile("../../deploy/helm/muster/templates/controller.yaml"))), func(c rune) bool { return strings.ContainsRune("[], \n", c) })
+	reported := []string{"Consumer", "BackendTrafficPolicy", "HTTPRoutePolicy", "ApisixRoute", "Ingress", "HTTPRoute"}
+	for _, kind := range translate.Kinds() {
+		if !slices.Contains(words, kind.Resource) || slices.Contains(reported, kind.Name) && !slices.Contains(words, kind.Resource+"/status") {
+			t.Errorf("the ClusterRole lacks %s or their status", kind.Resource)
 		}
 	}
 }

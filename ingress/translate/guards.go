@@ -101,7 +101,7 @@ func (d demand) unmet() string {
 	return "the namespace " + d.namespace + " requires client certificates for " + d.sni + ", and they cannot be verified"
 }
 
-// Guarded returns the routes that an item of the plan may keep callers out of.
+// Guarded returns the routes and stream routes that an item of the plan may keep callers out of.
 func (p *Plan) Guarded(key resource.Key) (routes []resource.Key) {
 	if key.Kind == musterv1.Kind_KIND_ROUTE { // many may be refused at once
 		return nil
@@ -116,6 +116,11 @@ func (p *Plan) Guarded(key resource.Key) (routes []resource.Key) {
 
 // Guards reports whether [Plan.Guarded] of an item includes a route.
 func (p *Plan) Guards(by, route resource.Key) bool {
+	if route.Kind == musterv1.Kind_KIND_STREAM_ROUTE {
+		ssl, stream := p.planned(by.Kind, by.ID).GetSsl(), p.planned(route.Kind, route.ID).GetStreamRoute()
+		return ssl.GetClient() != nil && ssl.Type != "listener" && stream.GetServerPort() != 0 && stream.Sni != "" &&
+			slices.ContainsFunc(ssl.Snis, func(sni string) bool { return p.servedAs(stream.Sni, sni) })
+	}
 	return route.Kind == musterv1.Kind_KIND_ROUTE && p.Items[by] != nil && p.Items[route] != nil && p.guards(p.Items[by], p.Items[route])
 }
 

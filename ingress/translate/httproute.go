@@ -39,6 +39,9 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string, l
 		converted := converter.Rule(o.Kind, rule.json, convert.Listener{Scheme: strings.ToLower(string(l.Protocol)), Port: l.Port})
 		unresolved, problem := t.missingExtension(o, rule) != nil, rule.problem(converted)
 		guard := cmp.Or(annotated, o.unknownAt("rules", i))
+		for _, text := range textsOf(converted.Warnings) {
+			a.warnings = append(a.warnings, fmt.Sprintf("rules[%d].%s", i, text))
+		}
 		upstream, more := t.forward(o, l.gateway, rule, converted.Headers)
 		for j, r := range converted.Routes {
 			r.Id, r.Name = routeID(o, fmt.Sprintf("%02d.%02d", i, j), l.id, l.host), o.Key().String()+"/"+strconv.Itoa(i)

@@ -30,8 +30,11 @@ type converted struct {
 	// contested are the matches and usernames that an older object may have too, with their descriptions.
 	contested map[Key]string
 	// sources are the paths of an Ingress that its routes are made of, by their ids.
-	sources  map[string]path
-	warnings []string
+	sources map[string]path
+	// warnings are about what is not served as written, and events about what is.
+	warnings, events []string
+	// ordered are its routes below [level.OrderedKubernetesRoutes].
+	ordered []*orderedRoute
 }
 
 // misplaced reports whether an object is a global rule outside the controller's namespace.
@@ -58,9 +61,8 @@ func (t *translator) convert(u *unit) {
 		return &musterv1.Node{Host: name + ":" + port}, nil
 	})
 	converter.Host = func(name string) convert.Host { return t.settings(u, name) }
-	converter.DefaultCertificate = placeholderCertificate()
+	converter.DefaultCertificate, converter.Plugins = placeholderCertificate(), levelPlugins{t.options}
 	if u.Kind == "Ingress" {
-		converter.Plugins = levelPlugins{t.options}
 		converter.Policies = func(kind, targetKind, name string) []string {
 			t.usePolicies(kind, Key{targetKind, u.Namespace, name}, u.class.Key())
 			return t.policiesOf(kind, Key{targetKind, u.Namespace, name})
@@ -81,6 +83,7 @@ func (t *translator) convert(u *unit) {
 			u.warnings = append(u.warnings, p.File+": "+text)
 		}
 	}
+	u.events = textsOf(slices.DeleteFunc(result.Warnings, func(p resource.Problem) bool { return p.File != own }))
 	for _, g := range result.Guards {
 		if g.File == own {
 			t.state(Key{Kind: globalGuards}, &guard{g, u.Key()})
@@ -148,6 +151,7 @@ func (t *translator) ingressRoute(u *unit, owner Key, from path, s *musterv1.Ser
 		t.state(Key{Kind: notFounds, Name: hostsOf(r)[0]}, nil)
 	}
 	t.stateURIs(u, from, r)
+	t.stateOrder(u, r)
 	t.putIngressListeners()
 	r.Upstream = proto.CloneOf(cmp.Or(r.Upstream, s.GetUpstream()))
 	if backends := backendsOf(r.Upstream, known); len(backends) > 0 {
@@ -276,7 +280,7 @@ func (t *translator) serve(u *unit) {
 	report.warn(u.warnings...)
 	report.warn(u.conflicts...)
 	items := u.items
-	var events []string // about what is served as written
+	events := append(slices.Clone(u.events), t.overtaken(u)...)
 	for _, about := range slices.SortedFunc(maps.Keys(u.contested), func(a, b Key) int { return cmp.Compare(a.Name+a.Namespace, b.Name+b.Namespace) }) {
 		if first, _ := t.oldest(about); first != t.origin {
 			report.warn(lostTo(u.contested[about], first))
@@ -308,6 +312,7 @@ func (t *translator) serve(u *unit) {
 		}
 	}
 	if u.Kind == "Ingress" {
+		report.warn(events...)
 		report.status.LoadBalancer.Ingress = addressesOf(t.get(t.options.Service))
 		return
 	}
@@ -315,7 +320,8 @@ func (t *translator) serve(u *unit) {
 	if len(report.Warnings) > 0 {
 		f = faultf("InvalidSpec", "%s", strings.Join(report.Warnings, "; "))
 	}
-	report.Warnings, report.status.Conditions = events, []metav1.Condition{condition("Accepted", f), condition("Programmed", f)}
+	report.Warnings, report.status.Conditions = nil, []metav1.Condition{condition("Accepted", f), condition("Programmed", f)}
+	report.warn(events...)
 }
 
 // guardHosts closes the routes of an object that would bypass a guard of one of their hosts.
@@ -325,18 +331,9 @@ func (t *translator) guardHosts(u *unit) {
 		for _, host := range r.Hosts {
 			host = strings.ToLower(host)
 			owner, named := t.owner(host)
-			s, own, wanted := t.served(host), u.certificates[host], t.demanded(u.Namespace, host)
-			if imposed := t.demanded(owner.Namespace, host); !wanted.demands() && imposed.host == host {
-				wanted = imposed
-			}
-			switch {
-			case !convert.NeedsClientCertificate(r, host, false): // a certificate authority's challenge
-			case s.rank == unverified:
-				t.close(item, demand{s.Namespace, s.host}.unmet())
-			case own.rank == verified && s.demands() && own.client != s.client:
-				t.close(item, "it requires other client certificates for "+host+" than "+s.String())
-			case wanted.demands() && (!s.demands() || s.Namespace != wanted.Namespace && s.client != wanted.client):
-				t.close(item, demand{wanted.Namespace, host}.unmet())
+			// A certificate authority's challenge needs none.
+			if why := t.unverifiedClients(u, host); why != "" && convert.NeedsClientCertificate(r, host, false) {
+				t.close(item, why)
 			}
 			// Package convert applies the settings of a host to Ingresses only.
 			if named && u.Kind != "Ingress" {
@@ -346,4 +343,22 @@ func (t *translator) guardHosts(u *unit) {
 			}
 		}
 	}
+}
+
+// unverifiedClients returns why a host would admit clients without the certificates that an object's routes need, or "".
+func (t *translator) unverifiedClients(u *unit, host string) string {
+	owner, _ := t.owner(host)
+	s, own, wanted := t.served(host), u.certificates[host], t.demanded(u.Namespace, host)
+	if imposed := t.demanded(owner.Namespace, host); !wanted.demands() && imposed.host == host {
+		wanted = imposed
+	}
+	switch {
+	case s.rank == unverified:
+		return demand{s.Namespace, s.host}.unmet()
+	case own.rank == verified && s.demands() && own.client != s.client:
+		return "it requires other client certificates for " + host + " than " + s.String()
+	case wanted.demands() && (!s.demands() || s.Namespace != wanted.Namespace && s.client != wanted.client):
+		return demand{wanted.Namespace, host}.unmet()
+	}
+	return ""
 }

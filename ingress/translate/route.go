@@ -47,7 +47,7 @@ type attachment struct {
 	unserved *fault
 	// invalid has a text for each rule that is not served as it is written.
 	invalid []string
-	// warnings are about its policies and its GatewayProxy.
+	// warnings are about rules that are served.
 	warnings []string
 }
 

@@ -44,8 +44,13 @@ func (t *translator) refusedStream(u *unit, r *musterv1.StreamRoute) string {
 			return lostTo(what, f.origin)
 		}
 	}
-	if s := t.served(r.Sni); r.Sni != "" && s.Namespace != u.Namespace {
-		return r.Sni + " is not served on " + what + ": the namespace has no certificate for it"
+	if r.Sni != "" {
+		if t.served(r.Sni).Namespace != u.Namespace {
+			return r.Sni + " is not served on " + what + ": the namespace has no certificate for it"
+		}
+		if why := t.unverifiedClients(u, r.Sni); why != "" { // a wider certificate would let everybody in
+			return r.Sni + " is not served on " + what + ": " + why
+		}
 	}
 	if exposed, free := t.streamPort(r.ServerPort); !exposed && !free {
 		return what + " is not served: it is reserved, or " + t.options.Service.String() + " must lead to it"

@@ -91,8 +91,8 @@ func Conditions(r *musterv1.Route) int {
 	return min(len(r.GetMethods()), 1) + min(len(r.GetRemoteAddrs()), 1) + len(r.GetVars().GetValues())
 }
 
-// excludes reports whether methods or == conditions keep any request from matching both routes.
-func (r *Route) excludes(other *Route) bool {
+// Excludes reports whether methods or == conditions keep any request from matching both routes.
+func (r *Route) Excludes(other *Route) bool {
 	for name, value := range r.equals {
 		if wanted, found := other.equals[name]; found && wanted != value {
 			return true
@@ -148,7 +148,7 @@ func Untie(routes []*Route) []int32 {
 					if limit > math.MinInt32 && (winner.priority != own.priority || winner.parameters == own.parameters) {
 						limit--
 					}
-					if limit < priorities[i] && !routes[i].excludes(routes[winner.index]) {
+					if limit < priorities[i] && !routes[i].Excludes(routes[winner.index]) {
 						priorities[i], changed = limit, true
 					}
 				}
