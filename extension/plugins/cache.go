@@ -157,6 +157,10 @@ func occurrences(r *extension.Request, variable string) (all []string) {
 		}
 	case "$arg":
 		return extension.Arguments(r.Query)[name]
+	case "$exact": // X-Forwarded-For has one spelling, and its variable has all lines
+		if !catalog.VariableNamed(name).IsForwardedFor() {
+			return occurrences(r, "$"+name)
+		}
 	case "$cookie":
 		for sent, value := range r.Cookies() {
 			if sent == name {
