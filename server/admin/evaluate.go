@@ -131,7 +131,7 @@ func deletesSecrets(commit *musterv1.CommitCommand) bool { return len(commit.Get
 func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile.Compiled, before *state.Group, after state.Outcome) (*compile.Compiled, error) {
 	if len(after.Changes) == 0 {
 		if e.commit.GetLevel() != 0 {
-			return nil, nil // the publisher compiles the whole group again
+			return nil, e.refuse(oversizedByLevel(before.View(), after.Group.View())) // the publisher compiles the whole group again
 		}
 		return base, nil
 	}

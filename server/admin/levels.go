@@ -12,6 +12,7 @@ import (
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/fleet"
 )
 
@@ -98,6 +99,21 @@ func checkGroupLevel(before, l level.Level, after state.Outcome) (problems resou
 	for _, c := range after.Changes {
 		if c.After != nil {
 			check(c.After, false)
+		}
+	}
+	return problems
+}
+
+// oversizedByLevel refuses a raise after which a resource would be too large for data planes.
+func oversizedByLevel(before, after state.View) resource.Problems {
+	if after.Level() <= before.Level() {
+		return nil
+	}
+	compiled, _, _ := compile.Full(after)
+	problems := compiled.Oversized()
+	if len(problems) > 0 {
+		if was, _, _ := compile.Full(before); len(was.Oversized()) >= len(problems) {
+			return nil
 		}
 	}
 	return problems

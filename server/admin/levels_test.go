@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"net"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -258,5 +259,26 @@ func TestLevelOfPlane(t *testing.T) {
 		if got := levelOfPlane(c.plane); got != c.want {
 			t.Errorf("%v: level %s, want %s", c.plane, got, c.want)
 		}
+	}
+}
+
+func TestUpdateGroup_RefusesALevelThatMakesAResourceTooLarge(t *testing.T) {
+	h := newHarness(t)
+	if _, err := h.admin.CreateGroup(h.as(adminKey), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "g", Level: 4}}); err != nil {
+		t.Fatal(err)
+	}
+	labelled := func(label string) (changes []*musterv1.Change) {
+		for i := range 7000 {
+			c := &musterv1.Consumer{Username: "c" + strconv.Itoa(i), Labels: map[string]string{label: strings.Repeat("i", 250)}}
+			changes = append(changes, put(&musterv1.Resource{Kind: &musterv1.Resource_Consumer{Consumer: c}}))
+		}
+		return changes
+	}
+	h.commit(labelled("custom_id")...)
+	_, err := h.setLevel(5, true)
+	wantText(t, err, "consumer-headers")
+	h.commit(labelled("crm_id")...)
+	if _, err := h.setLevel(5, false); err != nil {
+		t.Error(err)
 	}
 }

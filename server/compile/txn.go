@@ -464,6 +464,13 @@ func (r *Resource) maxSize() int {
 	return MaxResource
 }
 
+const tooLargeStart = "it makes the xDS resource"
+
+// Oversized returns a problem for each resource that is larger than data planes accept.
+func (c *Compiled) Oversized() resource.Problems {
+	return slices.DeleteFunc(slices.Clone(c.problems), func(p resource.Problem) bool { return !strings.HasPrefix(p.Message, tooLargeStart) })
+}
+
 // tooLarge reports a resource that is too large. If it grew, that is a problem of a changed
 // object that it was made from.
 func (t *txn) tooLarge(before, after *Resource) {
@@ -480,9 +487,12 @@ func (t *txn) tooLarge(before, after *Resource) {
 	if after.isListener() {
 		hint = "a listener can hold about 5,000 ssls with filter chains of their own (docs/reference/limits.md): combine several certificates in one, or spread them over several groups"
 	}
+	if object.Kind == musterv1.Kind_KIND_CONSUMER && after.Name == "consumer-headers" {
+		hint = "it holds the plugins of consumers and their label custom_id: rename that label where no upstream needs it, or spread the consumers over several groups"
+	}
 	problem := resource.Problem{
 		Code: resource.CodeInvalid,
-		Message: fmt.Sprintf("it makes the xDS resource %s %s grow to %d bytes, and data planes accept at most %d",
+		Message: fmt.Sprintf(tooLargeStart+" %s %s grow to %d bytes, and data planes accept at most %d",
 			after.TypeURL[strings.LastIndexByte(after.TypeURL, '.')+1:], after.Name, len(after.Body), after.maxSize()),
 		Hint: hint,
 	}
