@@ -25,6 +25,7 @@ type validation struct {
 	Status       int    `json:"rejected_code"`
 	Message      string `json:"rejected_msg"`
 	FillDefaults bool   `json:"fill_defaults"`
+	BareFields   bool   `json:"bare_fields"`
 
 	ofHeaders, ofBody *jsonschema.Schema
 	spellings         map[string][]string // of the headers that the schema names, by lower case
@@ -123,6 +124,8 @@ func (p *validation) checkForm(contentType string, body []byte) error {
 		return errors.New("the content type only resembles that of a form")
 	case json.Valid(body), bytes.HasPrefix(bytes.TrimLeft(body, "\ufeff \t\r\n"), []byte("{")):
 		return errors.New("the form looks like JSON")
+	case !p.BareFields:
+		return p.ofBody.Validate(argumentsOf(string(body)))
 	}
 	return p.ofBody.Validate(formOf(string(body)))
 }

@@ -15,6 +15,9 @@ const exactPrefix = "exact_"
 // Exact returns the name under which a cookie or X-Forwarded-For has APISIX's value.
 func Exact(name string) string { return exactPrefix + name }
 
+// IsExact reports whether a name has the form that [Exact] returns. Users cannot write these.
+func IsExact(name string) bool { return strings.HasPrefix(name, exactPrefix) }
+
 // IsForwardedFor reports whether the variable is `http_x_forwarded_for`, in any spelling.
 func (v Variable) IsForwardedFor() bool { return v.Header() == "x-forwarded-for" }
 

@@ -37,7 +37,8 @@ const (
 	// TokenChecks: `openid-connect` enforces the timeouts of a `session`, and `token_signing_alg_values_expected` with `use_jwks`.
 	// Below the level, new objects cannot have them, and stored ones are served without.
 	TokenChecks Feature = 5
-	// CustomIDs: Upstreams get a consumer's label `custom_id` in `X-Consumer-Custom-ID`. About 10,000 consumers of a group can have one.
+	// CustomIDs: Upstreams get a consumer's label `custom_id` in `X-Consumer-Custom-ID`. With more than about 8,000 such consumers
+	// the raise is refused; rename the label first.
 	CustomIDs Feature = 5
 	// APISIXIngressPaths: `muster ingress` matches the paths of [Ingresses for APISIX](kubernetes.md#ingresses-for-apisix) as
 	// APISIX's controller does. Below this level an `ImplementationSpecific` path is a prefix, and gets an Event.
@@ -70,7 +71,7 @@ const (
 	// LastCookie: `cookie_NAME` is the last cookie with the name instead of the first, except as the key of `chash`.
 	LastCookie Feature = 5
 	// BareArguments: Conditions read a query parameter without `=` as APISIX does: it equals no string, and a regular expression
-	// sees `true`.
+	// sees `true`. To `request-validation`, such a field of a form is `true` instead of an empty string.
 	BareArguments Feature = 5
 	// RefusedLineBreaks: A route responds with 400 if a regular expression with `$` would read a query parameter or path that ends
 	// in `%0A`. In APISIX `$` matches before that line break.

@@ -2,6 +2,7 @@ package compile
 
 import (
 	"regexp"
+	"slices"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
@@ -29,7 +30,7 @@ func (c *conditions) addCookie(name string, m matcher, negated bool, path, value
 	choices := []*conditions{once}
 	in := upTo(';', alternatives)
 	in.boundaries = true
-	if value, problem := m.inside(in, valuePath); problem == nil {
+	if value, problem := m.inside(in, valuePath); problem == nil && !c.oneCookie {
 		second := &conditions{}
 		second.header("cookie", twice, false)
 		second.header("cookie", matching(one+`;`+named+`[ \t]*(?:(?:`+value+`)|"(?:`+value+`)")(?:;.*)?`), negated)
@@ -44,4 +45,24 @@ func (c *conditions) addCookie(name string, m matcher, negated bool, path, value
 	unreadable.header("cookie", &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Contains{Contains: name}}, false)
 	c.unclear = append(c.unclear, ambiguous, unreadable)
 	return c.addChoice(path, choices...)
+}
+
+// compileFitting compiles the route. Each comparison of a cookie doubles its alternatives. If they become too many,
+// the route responds to repeated cookies with 400 instead.
+func (c *routeCompiler) compileFitting() (*conditions, compiledRoute) {
+	fresh := *c
+	all := c.conditions()
+	r := c.compile(all)
+	at := slices.IndexFunc(c.problems, hasTooManyAlternatives)
+	if at < 0 || !c.view.Level().Has(level.LastCookie) {
+		return all, r
+	}
+	p := c.problems[at]
+	*c = fresh
+	c.oneCookie = true
+	all = c.conditions()
+	if r = c.compile(all); !c.failed() {
+		c.warn(p.Object, p.Path, "with so many conditions, a request that repeats a compared cookie gets 400; APISIX compares the last one", p.Hint)
+	}
+	return all, r
 }

@@ -46,7 +46,7 @@ func (c *conditions) addOne(v resource.Condition, not bool) resource.Problems {
 	}
 	var choices []*conditions
 	for _, term := range v.All {
-		one := &conditions{level: c.level}
+		one := &conditions{level: c.level, oneCookie: c.oneCookie}
 		problems = append(problems, one.addOne(term, not)...)
 		c.unclear = append(c.unclear, one.unclear...)
 		if len(choices) <= maxChoices {
@@ -79,6 +79,11 @@ func (c *conditions) addChoice(path string, choices ...*conditions) *resource.Pr
 	return nil
 }
 
+// hasTooManyAlternatives reports whether a problem is that of maxChoices or maxVariants.
+func hasTooManyAlternatives(p resource.Problem) bool {
+	return strings.Contains(p.Message, " alternatives")
+}
+
 // each returns the alternatives, of which one must hold. They have no choices of their own.
 func (c *conditions) each() []*conditions {
 	if c.choices == nil {
@@ -102,7 +107,7 @@ func (c *conditions) and(more *conditions) *conditions {
 
 // when adds the conditions of a plugin, which are at a path of an object.
 func (c *routeCompiler) when(to *conditions, vars []resource.Condition, object resource.Key, path string) {
-	to.level = c.view.Level()
+	to.level, to.oneCookie = c.view.Level(), c.oneCookie
 	for _, p := range slices.Concat(to.addAll(vars), c.newerVars("", vars)) {
 		p.Object, p.Path = object, path+p.Path
 		c.problems = append(c.problems, p)

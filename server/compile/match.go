@@ -20,7 +20,10 @@ import (
 // conditions are those of a route beyond host and path.
 type conditions struct {
 	// level decides what variables mean.
-	level   level.Level
+	level level.Level
+	// oneCookie makes a repeated cookie unclear, so that a comparison needs no alternatives.
+	oneCookie bool
+
 	headers []*routev3.HeaderMatcher
 	query   []*routev3.QueryParameterMatcher
 	cookies []*routev3.CookieMatcher
@@ -113,6 +116,10 @@ func alternatives(values []string) string {
 // is left out, so the result matches at least the route's requests.
 func conditionsOf(at level.Level, r *musterv1.Route) (*conditions, resource.Problems) {
 	c := &conditions{level: at}
+	return c, c.addRoute(r)
+}
+
+func (c *conditions) addRoute(r *musterv1.Route) resource.Problems {
 	if methods := r.GetMethods(); len(methods) > 0 {
 		methods = slices.Clone(methods)
 		slices.Sort(methods)
@@ -132,7 +139,7 @@ func conditionsOf(at level.Level, r *musterv1.Route) (*conditions, resource.Prob
 		problems = append(problems, c.addAddresses("remote_addrs", r.GetRemoteAddrs())...)
 		c.n++
 	}
-	return c, problems
+	return problems
 }
 
 // parsed returns the conditions that have none of the problems of parsing, and turns the problems

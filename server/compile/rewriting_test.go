@@ -1,6 +1,8 @@
 package compile_test
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,6 +42,8 @@ func TestFull_SaysWhereRewritesAndUpstreamsDifferFromAPISIX(t *testing.T) {
 		{schema(`{properties: {a: {default: 1}}}`), "warned plugins.request-validation.body_schema", ""},
 		{schema(`{properties: {default: {type: string}}}`), "", ""},
 		{schema(`{anyOf: [{properties: {a: {default: 1}}}]}`), "warned plugins.request-validation.body_schema", "warned plugins.request-validation.body_schema"},
+		{up + `vars: [[exact_http_x_forwarded_for, "==", b]]`, "refused vars[0][0]", "refused vars[0][0]"},
+		{up + `plugins: {proxy-rewrite: {headers: {X-A: $exact_cookie_a}}}`, "refused " + at + "headers.X-A", "refused " + at + "headers.X-A"},
 		{`plugins: {fault-injection: {abort: {http_status: 200}}}`, "refused", ""},
 		{`plugins: {fault-injection: {delay: {duration: 1}}}`, "refused", "refused"},
 	} {
@@ -53,6 +57,38 @@ func TestFull_SaysWhereRewritesAndUpstreamsDifferFromAPISIX(t *testing.T) {
 			if strings.TrimSpace(strings.Join(got, " ")) != want {
 				t.Errorf("%s at level %d: got %q, want %q", c.route, level, got, want)
 			}
+		}
+	}
+}
+
+func TestFull_KeepsRoutesWithManyCookiesOpenAtEveryLevel(t *testing.T) {
+	cookies := func(name string, n int) (list string) {
+		for i := range n {
+			list += fmt.Sprintf(`[cookie_%s%d, "==", x], `, name, i)
+		}
+		return list
+	}
+	filter := func(name string) string { return `_meta: {filter: [` + cookies(name, 3) + `]}` }
+	for _, route := range []string{
+		`vars: [` + cookies("a", 7) + `]`,
+		`vars: [[OR, ` + cookies("a", 40) + `]]`,
+		`plugins: {key-auth: {` + filter("a") + `}, request-id: {` + filter("b") + `}}`,
+	} {
+		for _, level := range []uint32{4, 5} {
+			view, _ := storeOfLevel(t, level).commit(stored(t, `routes: [{id: r, uris: [/r], upstream: {nodes: []}, `+route+`}]`))
+			if compiled, _, problems := compile.Full(view); len(problems) > 0 || len(compiled.Warnings()) == 0 {
+				t.Errorf("%s at level %d: got the problems %v and the warnings %v, want only warnings", route, level, problems, compiled.Warnings())
+			}
+		}
+	}
+}
+
+func TestFull_ReadsFormsAsAPISIXFromLevel5(t *testing.T) {
+	for level, want := range map[uint32]bool{4: false, 5: true} {
+		view, _ := storeOfLevel(t, level).commit(stored(t, `routes: [{id: r, uris: [/r], upstream: {nodes: []}, plugins: {request-validation: {body_schema: {type: object}}}}]`))
+		_, delta, _ := compile.Full(view)
+		if got := slices.ContainsFunc(delta.Upsert, func(r compile.Resource) bool { return strings.Contains(string(r.Body), "bare_fields") }); got != want {
+			t.Errorf("level %d: data planes get bare_fields: %t", level, got)
 		}
 	}
 }

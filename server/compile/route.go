@@ -60,6 +60,8 @@ type routeCompiler struct {
 	clusters []string
 	// unclear are the requests that its conditions, and those of its plugins, cannot judge.
 	unclear map[string]*conditions
+	// oneCookie is that of all its conditions.
+	oneCookie bool
 	// responds is set once a variant has a plugin that responds. The first variant has all plugins.
 	responds bool
 
@@ -86,7 +88,8 @@ func (c *routeCompiler) failed() bool {
 
 // conditions returns those of the route's conditions that can be compiled.
 func (c *routeCompiler) conditions() *conditions {
-	conditions, problems := conditionsOf(c.view.Level(), c.route)
+	conditions := &conditions{level: c.view.Level(), oneCookie: c.oneCookie}
+	problems := conditions.addRoute(c.route)
 	if refused, _ := problems.Warnings(); len(refused) == 0 {
 		vars, _ := resource.ParseVars(c.route.GetVars())
 		problems = append(problems, c.newerVars("vars", vars)...)

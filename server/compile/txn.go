@@ -343,8 +343,7 @@ func (t *txn) route(key resource.Key) compiledRoute {
 			c.problem("service_id", resource.CodeReference, "there is no service "+id, "")
 		}
 	}
-	conditions := c.conditions()
-	r := c.compile(conditions)
+	conditions, r := c.compileFitting()
 	t.problem(key, c.problems...)
 	t.warn(key, c.warnings)
 	if len(t.obstacles(key)) > 0 {

@@ -123,7 +123,7 @@ func unsupported(path, message, hint string) *resource.Problem {
 // compare adds a matcher for the variable of a comparison.
 func (c *conditions) compare(v resource.Condition, m matcher, negated bool, valuePath string) *resource.Problem {
 	variable := catalog.VariableNamed(v.Var)
-	if !variable.UsableIn(catalog.InConditions) {
+	if !variable.UsableIn(catalog.InConditions) || catalog.IsExact(v.Var) {
 		return unsupported(v.Path+"[0]", fmt.Sprintf("the variable %q cannot be matched by Envoy's routes", v.Var),
 			"supported variables are "+catalog.VariablesIn(catalog.InConditions))
 	}

@@ -75,15 +75,23 @@ func compileRequestValidation(out *Output, config Config) {
 	switch {
 	case !always:
 	case out.level.Has(level.SchemaDefaults):
-		// The data planes' field is not in the schema, so that users cannot write it.
-		schema := *config.schema
-		schema.Properties = maps.Clone(schema.Properties)
-		schema.Properties["fill_defaults"] = &Schema{Default: true}
-		config.schema = &schema
+		config = withSwitch(config, "fill_defaults")
 	default:
 		out.warn("body_schema", "a default has no effect; APISIX writes it into the body, as muster does from "+level.SchemaDefaults.String(), "raise the group's level")
 	}
+	if config.GetFields()["body_schema"] != nil && out.level.Has(level.BareArguments) {
+		config = withSwitch(config, "bare_fields")
+	}
 	guardCall("request-validation", "body_schema")(out, config)
+}
+
+// withSwitch sets a field for data planes. It is not in the plugin's schema, so that users cannot write it.
+func withSwitch(config Config, field string) Config {
+	schema := *config.schema
+	schema.Properties = maps.Clone(schema.Properties)
+	schema.Properties[field] = &Schema{Default: true}
+	config.schema = &schema
+	return config
 }
 
 // schemaDefaults reports whether a schema has properties with a default where [settings.FillDefaults] finds them, and elsewhere.

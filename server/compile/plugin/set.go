@@ -160,7 +160,7 @@ func (s *Plugins) checked(plugin string, where resource.Where, config *structpb.
 		problems = append(problems, p.Check(c)...)
 	}
 	if len(problems) == 0 {
-		problems = s.newerVariables(plugin, c)
+		problems = append(s.newerVariables(plugin, c), p.privateVariables(c)...)
 	}
 	return c, problems
 }

@@ -28,6 +28,16 @@ func Inexact(v catalog.Variable) (level.Feature, string) {
 // inexactName finds the candidates for Inexact: a whole string, or a reference in one.
 var inexactName = regexp.MustCompile(`^(?:cookie_|(?i:http_x.forwarded.for))[\w.-]*$|\$\{?(?:cookie_|(?i:http_x_forwarded_for))\w*`)
 
+// privateVariables refuses the names that only the compiler writes: older data planes lack them.
+func (p *Plugin) privateVariables(c Config) (problems resource.Problems) {
+	for _, u := range p.uses(c) {
+		if catalog.IsExact(u.name) && catalog.VariableNamed(u.name).Name != "" {
+			problems = append(problems, problemAt(u.path, resource.CodeUnsupported, "the variable $"+u.name+" is not supported", variablesHint(u.place))...)
+		}
+	}
+	return problems
+}
+
 // withExactVariables returns the configuration with the variables that the level has, and warns of the others.
 func (o *Output) withExactVariables(p *Plugin, c Config) Config {
 	if !p.hasVariablesAnywhere() && !slices.ContainsFunc(p.uses(c), func(u use) bool { return inexactName.MatchString(u.name) }) {
