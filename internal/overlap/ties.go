@@ -118,14 +118,18 @@ func (f *Finder) note(at Entry, severity int, message func() string) {
 	if had, found := f.ties[at.GetId()]; found && had.severity >= severity {
 		return
 	}
-	if f.ties == nil {
-		f.ties = map[string]Tie{}
-	}
 	hint := tieHint
 	if severity == bypass {
 		hint = bypassHint
 	}
-	f.ties[at.GetId()] = Tie{at, message(), hint, severity}
+	f.keep(Tie{at, message(), hint, severity})
+}
+
+func (f *Finder) keep(t Tie) {
+	if f.ties == nil {
+		f.ties = map[string]Tie{}
+	}
+	f.ties[t.GetId()] = t
 }
 
 // Compare finds the ties of the written routes at one host and path. before and after are all routes there, in order.
@@ -140,6 +144,29 @@ func (f *Finder) Compare(before, after []Entry) {
 			f.compareEqual(after[:n], past)
 		}
 		after = after[n:]
+	}
+}
+
+// CompareHosts finds the routes for the host `*` that take requests from guarded ones without hosts, at one path. As in
+// APISIX they do so at any priority, so the finding is neither a tie nor a bypass for [IsTie] and [IsBypass].
+func (f *Finder) CompareHosts(anyHost, hostless []Entry) {
+	for _, winner := range anyHost {
+		for _, loser := range hostless {
+			if f.optional += winner.match.cost(&loser.match); f.optional > maxWork {
+				return
+			}
+			at := loser
+			if winner.Written {
+				at = winner
+			}
+			if _, found := f.ties[at.GetId()]; found || !at.Written || !winner.match.meets(&loser.match) {
+				continue
+			}
+			if lacks := winner.lacks(loser.Route); len(lacks) > 0 {
+				message := fmt.Sprintf("%s has the host *, so it gets requests of %s without %s", winner.called(), loser.called(), strings.Join(lacks, ", "))
+				f.keep(Tie{at, message, "add the guard, or remove the host * and use priorities", unguarded})
+			}
+		}
 	}
 }
 

@@ -195,3 +195,20 @@ func TestTies_AmongManyRoutes(t *testing.T) {
 		t.Error("routes that keep their requests were refused")
 	}
 }
+
+func TestFull_WarnsOfARouteForAnyHostThatLacksAGuard(t *testing.T) {
+	for route, warned := range map[string]bool{
+		`uris: [/a], hosts: ["*"]`:                          true,
+		`uris: [/a], hosts: ["*"], priority: -1`:            true,
+		`uris: [/a], hosts: ["*"], plugins: {key-auth: {}}`: false,
+		`uris: [/a], hosts: ["*"], methods: [POST]`:         false,
+		`uris: [/b], hosts: ["*"]`:                          false,
+		`uris: [/a], hosts: [a.test]`:                       false,
+	} {
+		view, _ := storeOfLevel(t, 5).commit(stored(t, `routes: [{id: k, uris: [/a], methods: [GET], upstream: {nodes: []}, plugins: {key-auth: {}}}, {id: o, upstream: {nodes: []}, `+route+`}]`))
+		compiled, _, _ := compile.Full(view)
+		if got := compiled.Warnings(); (len(got) == 1 && strings.Contains(got[0].Message, "without key-auth")) != warned || len(got) > 1 {
+			t.Errorf("%s: got %v", route, got)
+		}
+	}
+}
