@@ -53,7 +53,7 @@ services:
   - name: shop
     upstream: {nodes: [{host: 10.0.0.5, port: 8080}]}
     plugins:
-      real-ip: {source: http_cf_connecting_ip, trusted_addresses: [192.0.2.0/24]}
+      real-ip: {source: http_x_forwarded_for, trusted_addresses: [192.0.2.0/24], recursive: true}
       ip-restriction: {blacklist: [198.51.100.7]}
     routes:
       - {name: orders, uris: [/orders/*]}`,
@@ -88,6 +88,10 @@ services:
 			return problems
 		},
 		CheckNew: func(config Config) resource.Problems {
+			if header, _ := sourceHeader(config); config.where != resource.WhereGlobalRule && header != "x-forwarded-for" {
+				return difference("source", "the upstream gets the address in X-Real-IP only; APISIX also appends it to X-Forwarded-For",
+					"if the upstream reads that header, use trusted_proxies in the group's settings instead")
+			}
 			if config.where != resource.WhereGlobalRule || config.GetFields()["trusted_addresses"] != nil {
 				return nil
 			}
