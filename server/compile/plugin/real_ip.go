@@ -53,7 +53,7 @@ services:
   - name: shop
     upstream: {nodes: [{host: 10.0.0.5, port: 8080}]}
     plugins:
-      real-ip: {source: http_x_forwarded_for, trusted_addresses: [192.0.2.0/24], recursive: true}
+      real-ip: {source: http_x_forwarded_for, trusted_addresses: [192.0.2.0/24]}
       ip-restriction: {blacklist: [198.51.100.7]}
     routes:
       - {name: orders, uris: [/orders/*]}`,
