@@ -136,7 +136,7 @@ func TestGRPCStatus_UnsupportedSettingsAreWarnings(t *testing.T) {
 	s := newMesh(t)
 	ctx := t.Context()
 	a := startHealth(t, "a")
-	cookie := &musterv1.Route{Id: "cookie", ServiceId: "shop", Uris: []string{"/*"}, Vars: vars(t, `[["cookie_x", "==", "1"]]`)}
+	cookie := &musterv1.Route{Id: "cookie", ServiceId: "shop", Uris: []string{"/*"}, Priority: new(int32(1)), Vars: vars(t, `[["cookie_x", "==", "1"]]`)}
 	all := &musterv1.Route{Id: "all", ServiceId: "shop", Uris: []string{"/*"}, Plugins: keyAuth()}
 	if _, err := s.commit(ctx, mesh, grpcService("shop", a), route(cookie), route(all)); err != nil {
 		t.Fatal(err)

@@ -21,10 +21,17 @@ func TestUpgrade_BehaviourAtLevel3(t *testing.T) {
 	s.group(t, "trial")
 	all := loadCases(t)
 	cases := slices.DeleteFunc(slices.Clone(all), func(c *behaviour.Case) bool {
-		return slices.Contains(fixedAtLevel4(), c.Name) || s.namesALevel(t, c)
+		return slices.Contains(append(fixedAtLevel4(), fixedAtLevel5()...), c.Name) || s.namesALevel(t, c)
 	})
 	if len(cases) < len(all)*2/3 {
 		t.Errorf("only %d of %d cases are for level 3", len(cases), len(all))
+	}
+	for _, c := range cases {
+		for i, step := range c.Steps {
+			if step.BelowLevel5 != nil {
+				c.Steps[i].Expect = *step.BelowLevel5
+			}
+		}
 	}
 	runCasesAt(t, s, cases, configuredFirst)
 }
@@ -34,11 +41,18 @@ func fixedAtLevel4() []string {
 	return []string{
 		"agent_response_filters", "multi_auth_order", "response_rewrite_global", // the order of plugins
 		"basic_auth", "multi_auth", // the word Basic in any case
-		"error_bad_escape_before_guards",                             // an expression that older gateways reject
-		"gzip_ranges_and_types", "methods_custom", "upgrade_offered", // fields that older gateways reject
+		"error_bad_escape_before_guards",                                                 // an expression that older gateways reject
+		"gzip_ranges_and_types", "methods_custom", "request_oddities", "upgrade_offered", // fields that older gateways reject
 		"openid_login_unauth_action", "openid_login_unfinished", // the cookies of unfinished logins
 		"referer_restriction_case", // a case-sensitive whitelist
 		"ssl_shared",               // one counter for all certificates
+	}
+}
+
+// fixedAtLevel5 lists the cases that are about a feature of level 5, and whose configuration is valid at level 3.
+func fixedAtLevel5() []string {
+	return []string{
+		"basic_auth_spellings", "consumer_identity_headers", "key_auth_challenge", "key_auth_long_parameter", "refused_before_routing", "vars_bare_argument",
 	}
 }
 

@@ -88,6 +88,8 @@ type Step struct {
 	Eventually time.Duration `yaml:"eventually"`
 
 	Expect Expect `yaml:"expect"`
+	// BelowLevel5, if set, is what groups of a lower feature level give instead.
+	BelowLevel5 *Expect `yaml:"below_level_5"`
 }
 
 // Expect is the expected outcome of a request. Fields that are not set are not compared.
