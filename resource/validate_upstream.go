@@ -2,7 +2,6 @@ package resource
 
 import (
 	"fmt"
-	"maps"
 	"net"
 	"regexp"
 	"slices"
@@ -110,7 +109,7 @@ func (c *checker) nodes(path string, nodes []*musterv1.Node) {
 		port int32
 	}
 	seen := make(map[address]int, len(nodes))
-	priorities := map[int32]bool{} // whether a node of the priority has a weight
+	priorities := map[int32]bool{}
 	for i, node := range nodes {
 		at := joinPath(path, indexSegment(i))
 		host := node.GetHost()
@@ -127,16 +126,13 @@ func (c *checker) nodes(path string, nodes []*musterv1.Node) {
 		if node.Weight != nil {
 			c.within(at+".weight", float64(node.GetWeight()), 0, 1000000)
 		}
-		priorities[node.GetPriority()] = priorities[node.GetPriority()] || node.Weight == nil || node.GetWeight() != 0
+		priorities[node.GetPriority()] = true
 		key := address{strings.ToLower(strings.Trim(host, "[]")), node.GetPort()}
 		if first, taken := seen[key]; taken {
 			c.add(at, CodeDuplicate, fmt.Sprintf("the node is already in the list, at %s", indexSegment(first)), "remove one, and add their weights")
 			continue
 		}
 		seen[key] = i
-	}
-	if slices.Contains(slices.Collect(maps.Values(priorities)), false) {
-		c.warn(path, "nodes with weight 0 get no requests; in APISIX they do if all nodes of their priority have weight 0", "give one of them a weight, or remove them")
 	}
 	if len(priorities) > maxPriorities {
 		c.add(path, CodeUnsupported, fmt.Sprintf("the nodes have %d priorities; data planes accept at most %d", len(priorities), maxPriorities), "use fewer distinct priorities")

@@ -10,7 +10,7 @@ import (
 	"github.com/musterhq/muster/server/compile"
 )
 
-func TestNext_ReportsVariablesThatDifferFromAPISIX(t *testing.T) {
+func TestNext_ReportsWhatDiffersFromAPISIXAtTheField(t *testing.T) {
 	const silent, warned, refused = "silent", "warned", "refused"
 	route := func(fields string) string {
 		return `routes: [{id: r, uri: /a, upstream: {nodes: {"10.0.0.1:80": 1}}, ` + fields + `}]`
@@ -35,6 +35,8 @@ func TestNext_ReportsVariablesThatDifferFromAPISIX(t *testing.T) {
 		"a number that is equal":      {filter("key-auth", `[http_x_id, "==", 1]`), "", silent, silent},
 		"a hop-by-hop header":         {route(`vars: [[http_connection, "~*", upgrade]]`), "vars[0]", warned, refused},
 		"a header of the gateway":     {route(`vars: [[http_x_consumer_username, "==", ann]]`), "vars[0]", warned, refused},
+		"a priority without weight":   {`routes: [{id: r, uri: /a, upstream: {nodes: [{host: a, weight: 0}, {host: b, priority: -1}]}}]`, "upstream.nodes", warned, warned},
+		"a node without weight":       {`routes: [{id: r, uri: /a, upstream: {nodes: [{host: a, weight: 0}, {host: b}]}}]`, "", silent, silent},
 		"http_host":                   {route(`vars: [[http_host, "==", a.test]]`), "vars[0]", warned, warned},
 		"a host with capitals":        {route(`vars: [[host, in, [a.test, B.test]]]`), "vars[0]", warned, warned},
 		"a host":                      {route(`vars: [[host, "~~", '^\D+$']]`), "", silent, silent},

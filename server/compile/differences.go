@@ -19,7 +19,7 @@ import (
 // upstreamDifferences returns warnings of where a route's use of an upstream differs from APISIX's. The
 // upstream is defined in owner, at path.
 func upstreamDifferences(at level.Level, u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) resource.Problems {
-	var warnings resource.Problems
+	warnings := unweightedNodes(u, owner, path)
 	warn := func(field, message, hint string) {
 		warnings = append(warnings, resource.Problem{
 			Object: owner, Path: strings.TrimPrefix(path+"."+field, "."), Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true,
@@ -63,6 +63,21 @@ func upstreamDifferences(at level.Level, u *musterv1.Upstream, owner resource.Ke
 			"use a route without the plugin for streams")
 	}
 	return warnings
+}
+
+// unweightedNodes warns of a priority whose nodes all have weight 0.
+func unweightedNodes(u *musterv1.Upstream, owner resource.Key, path string) resource.Problems {
+	priorities := map[int32]bool{}
+	for _, n := range u.GetNodes() {
+		priorities[n.GetPriority()] = true
+	}
+	if len(priorities) == len(tierSizes(u)) {
+		return nil
+	}
+	return resource.Problems{{
+		Object: owner, Path: strings.TrimPrefix(path+".nodes", "."), Code: resource.CodeUnsupported, Warning: true,
+		Message: "nodes with weight 0 get no requests; in APISIX they do if all nodes of their priority have weight 0", Hint: "give one of them a weight, or remove them",
+	}}
 }
 
 // weightsOf returns the weights of the nodes that get requests.

@@ -194,7 +194,7 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 	if up.GetType() == "chash" {
 		return nil, nil, unsupported("", "its upstream hashes on a request attribute, which connections do not have", "use an upstream of type roundrobin or least_conn")
 	}
-	t.warn(key, streamDifferences(up, owner, path))
+	t.warn(key, append(unweightedNodes(up, owner, path), streamDifferences(up, owner, path)...))
 	idle := streamIdle
 	if timeout := max(up.GetTimeout().GetRead(), up.GetTimeout().GetSend()); timeout > 0 {
 		idle = seconds(timeout, streamIdle)
