@@ -140,12 +140,11 @@ func (g *group) read(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list the group %s: %w", g.id, err)
 	}
-	at := level.OrOldest(meta.GetLevel())
-	if err := g.readSettings(ctx, list.GetRevision(), at); err != nil {
+	if err := g.readSettings(ctx, list.GetRevision()); err != nil {
 		return err
 	}
 	g.digests, g.listed = map[resource.Key]string{}, true
-	g.epoch, g.revision, g.level = meta.GetEpoch(), list.GetRevision(), uint32(at)
+	g.epoch, g.revision, g.level = meta.GetEpoch(), list.GetRevision(), uint32(level.OrOldest(meta.GetLevel()))
 	for _, stored := range list.GetResources() {
 		g.digests[resource.KeyOf(stored.GetResource())] = string(stored.GetDigest())
 	}
@@ -154,18 +153,13 @@ func (g *group) read(ctx context.Context) error {
 
 // readSettings finds out whether the settings need a change. The first transaction always writes them:
 // data planes may wait for a revision, and the cluster may have nothing else to write.
-func (g *group) readSettings(ctx context.Context, revision uint64, at level.Level) error {
+func (g *group) readSettings(ctx context.Context, revision uint64) error {
 	got, err := g.admin.GetResource(ctx, &musterv1.GetResourceRequest{Group: g.id, Key: resource.SettingsKey().Proto()})
 	if err != nil && status.Code(err) != codes.NotFound {
 		return fmt.Errorf("read the settings of the group %s: %w", g.id, err)
 	}
 	stored := cmp.Or(got.GetResource().GetResource().GetSettings(), &musterv1.Settings{})
-	g.newSettings = g.settings(stored)
-	// Neither ingress-nginx nor the Gateway API changes a Content-Type.
-	if s := g.newSettings.GetSettings(); s.Charset == "" && at.Has(level.DefaultCharset) {
-		s.Charset = "off"
-	}
-	if revision > 0 && proto.Equal(g.newSettings.GetSettings(), stored) {
+	if g.newSettings = g.settings(stored); revision > 0 && proto.Equal(g.newSettings.GetSettings(), stored) {
 		g.newSettings = nil
 	}
 	return nil

@@ -424,19 +424,15 @@ func TestLeader_WritesOnlyTheSettingsThatItIsGiven(t *testing.T) {
 	}
 }
 
-func TestLeader_SwitchesTheCharsetOffOnceTheLevelHasOne(t *testing.T) {
-	for stored, want := range map[string]string{"": "off", "iso-8859-1": "iso-8859-1"} {
-		for _, first := range []level.Level{level.Fourth, level.DefaultCharset.Level()} {
-			r := newRig(t, Config{})
-			r.server.resources[resource.SettingsKey()] = Config{}.settings(&musterv1.Settings{Charset: stored})
-			for _, at := range []level.Level{first, level.DefaultCharset.Level()} {
-				r.server.group.Level, r.server.group.Revision = uint32(at), r.server.group.Revision+1
-				r.check(r.round(t.Context(), true))
-				got := r.server.resources[resource.SettingsKey()].GetSettings().GetCharset()
-				if got != map[bool]string{true: want, false: stored}[at.Has(level.DefaultCharset)] {
-					t.Errorf("at level %s the charset %q became %q", at, stored, got)
-				}
-			}
+// A charset that the controller wrote by itself would keep the level from being lowered.
+func TestLeader_LeavesTheCharsetAsItIs(t *testing.T) {
+	for _, stored := range []string{"", "iso-8859-1"} {
+		r := newRig(t, Config{})
+		r.server.resources[resource.SettingsKey()] = Config{}.settings(&musterv1.Settings{Charset: stored})
+		r.server.group.Level = uint32(level.DefaultCharset.Level())
+		r.check(r.round(t.Context(), true))
+		if got := r.server.resources[resource.SettingsKey()].GetSettings().GetCharset(); got != stored {
+			t.Errorf("the charset %q became %q", stored, got)
 		}
 	}
 }

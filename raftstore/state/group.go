@@ -90,7 +90,7 @@ func (g *Group) Mark() uint64 {
 // View is the group at its current revision.
 func (g *Group) View() View {
 	v := g.view
-	v.keyShards = g.meta.GetKeyShards()
+	v.keyShards, v.ingress = g.meta.GetKeyShards(), g.meta.GetType() == TypeIngressController
 	return v
 }
 
@@ -105,7 +105,7 @@ func (g *Group) At(revision uint64) (View, bool) {
 		return g.View(), true
 	}
 	v, found := g.history.at(revision)
-	v.keyShards = found && g.meta.GetKeyShards()
+	v.keyShards, v.ingress = found && g.meta.GetKeyShards(), found && g.meta.GetType() == TypeIngressController
 	return v, found
 }
 

@@ -49,9 +49,12 @@ type View struct {
 	secrets *iradix.Tree[string]
 	// level is the group's, as storedLevel returns it.
 	level uint32
-	// keyShards is the group's current one. Only the results of Group.View and Group.At have it.
-	keyShards bool
+	// keyShards and ingress are the group's current ones. Only the results of Group.View and Group.At have them.
+	keyShards, ingress bool
 }
+
+// Ingress reports whether the group is of type [TypeIngressController].
+func (v View) Ingress() bool { return v.ingress }
 
 // KeyShards reports whether API keys are compiled into shards, however few they are.
 func (v View) KeyShards() bool { return v.keyShards }

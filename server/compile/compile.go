@@ -63,6 +63,8 @@ type Compiled struct {
 	started bool
 	// level is that of the view that it was compiled from.
 	level uint32
+	// ingress is that of the view: it changes the default charset.
+	ingress bool
 	// manyKeys says whether API keys are spread over shards.
 	manyKeys bool
 	tree     tree
@@ -154,7 +156,7 @@ func Guards(r *musterv1.Resource) bool {
 // are those that the changes cause; Report has all. An object with a problem is closed or
 // left out, and everything else is compiled.
 func (c *Compiled) Next(v state.View, changes []state.Change) (*Compiled, Delta, resource.Problems) {
-	if c.started && c.level != uint32(v.Level()) {
+	if c.started && (c.level != uint32(v.Level()) || c.ingress != v.Ingress()) {
 		return c.recompile(v)
 	}
 	t := c.txn(v)

@@ -84,7 +84,7 @@ func (t *txn) globalRules() {
 	taken := map[string]resource.Key{}
 	perFilter := map[string]*anypb.Any{}
 	settings, _ := t.settings()
-	headers, hidden := responseDefaults(t.view.Level(), settings)
+	headers, hidden := responseDefaults(t.view, settings)
 	toUpstream := []*corev3.HeaderValueOption{resendHeader()}
 	var origins []resource.Key
 	var private []string

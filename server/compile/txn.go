@@ -403,7 +403,7 @@ func (t *txn) compileTree() {
 // commit finds out what differs.
 func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next := &Compiled{
-		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), manyKeys: t.manyKeys,
+		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), ingress: t.view.Ingress(), manyKeys: t.manyKeys,
 		tree: t.after, routes: t.routes.CommitOnly(), owned: t.owned.CommitOnly(),
 		parts: t.parts.CommitOnly(), partsOf: t.partsOf.CommitOnly(),
 		out: t.out.CommitOnly(), raw: t.raw.CommitOnly(), findings: &findings{leftShards: t.from.manyKeys && !t.manyKeys},

@@ -3,6 +3,7 @@ package publish
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -79,5 +80,22 @@ func TestPublisher_GroupsShareEncodedResources(t *testing.T) {
 	}
 	if &bodies[0][0] != &bodies[1][0] {
 		t.Error("each group has a copy of the listener")
+	}
+}
+
+func TestBlanks_OnlyGatewayGroupsHaveADefaultCharset(t *testing.T) {
+	all := newBlanks()
+	for typ, want := range map[string]bool{state.TypeGateway: true, state.TypeIngressController: false} {
+		meta := &musterv1.Group{Id: "g", Type: typ, Level: uint32(level.DefaultCharset.Level())}
+		st, result := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: meta}})
+		if result.Err != nil {
+			t.Fatal(result.Err)
+		}
+		g, _ := st.Group("g")
+		_, delta := all.full(g.View())
+		got := slices.ContainsFunc(delta.Upsert, func(r compile.Resource) bool { return bytes.Contains(r.Body, []byte("charset=utf-8")) })
+		if got != want {
+			t.Errorf("a group of type %s adds a charset: %t", typ, got)
+		}
 	}
 }

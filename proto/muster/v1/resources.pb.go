@@ -3642,7 +3642,8 @@ type Settings struct {
 	// Access log settings. Changing them drains connections, as does any change of the settings.
 	AccessLog *AccessLog `protobuf:"bytes,3,opt,name=access_log,json=accessLog,proto3" json:"access_log,omitempty"`
 	// The charset that is added to a response's Content-Type if that is HTML, plain text, XML or
-	// JavaScript without parameters, as in APISIX. `off` adds none.
+	// JavaScript without parameters, as in APISIX. `off` adds none, and is the default in a group of the
+	// Kubernetes controller.
 	//
 	// Default: utf-8
 	// Example: iso-8859-1
