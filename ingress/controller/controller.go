@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/rest"
 
 	"github.com/musterhq/muster/ingress/translate"
 	"github.com/musterhq/muster/internal/sleep"
@@ -46,6 +47,9 @@ type Config struct {
 	Admin  grpc.ClientConnInterface
 	Logger *slog.Logger
 	Group  string
+	// Discovery, if not nil, asks the API server which kinds it has. Without it the controller must be allowed
+	// to list all kinds that it knows, also those that the cluster lacks.
+	Discovery rest.Interface
 	// Namespace holds the Lease, the Service of the data planes and their workloads.
 	Namespace, Service string
 	// Workloads are deployment/NAME or daemonset/NAME.
@@ -82,7 +86,7 @@ func New(cfg Config) (*Controller, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make a self-signed certificate: %w", err)
 	}
-	c := &Controller{cfg: cfg, watcher: newWatcher(cfg.Kube, cfg.Logger), cluster: translate.Cluster{}, options: translate.Options{
+	c := &Controller{cfg: cfg, watcher: newWatcher(cfg), cluster: translate.Cluster{}, options: translate.Options{
 		Controller: "github.com/musterhq/muster/" + cfg.Group,
 		Service:    translate.Key{Kind: "Service", Namespace: cfg.Namespace, Name: cfg.Service},
 		Plugins:    plugin.Set(), FallbackCertificate: fallback,

@@ -2,7 +2,9 @@ package controller
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/musterhq/muster/ingress/translate"
@@ -28,8 +31,9 @@ const classGrace = 30 * time.Second
 
 // watcher holds the objects of the cluster. While the API server is away they stay as they were.
 type watcher struct {
-	kube dynamic.Interface
-	log  *slog.Logger
+	kube      dynamic.Interface
+	discovery rest.Interface
+	log       *slog.Logger
 	// changed is signalled when take has something.
 	changed chan struct{}
 
@@ -43,9 +47,9 @@ type watcher struct {
 	kinds map[string]schema.GroupVersionResource
 }
 
-func newWatcher(kube dynamic.Interface, log *slog.Logger) *watcher {
+func newWatcher(cfg Config) *watcher {
 	return &watcher{
-		kube: kube, log: log, changed: make(chan struct{}, 1), kinds: map[string]schema.GroupVersionResource{},
+		kube: cfg.Kube, discovery: cfg.Discovery, log: cfg.Logger, changed: make(chan struct{}, 1), kinds: map[string]schema.GroupVersionResource{},
 		objects: map[translate.Key]*translate.Object{}, before: map[translate.Key]*translate.Object{}, expiring: map[translate.Key]time.Time{},
 	}
 }
@@ -74,11 +78,30 @@ func (w *watcher) find(ctx context.Context, kind translate.Kind) (served schema.
 	defer cancel()
 	for _, version := range kind.Versions {
 		served = schema.GroupVersionResource{Group: kind.Group, Version: version, Resource: kind.Resource}
-		if _, err = w.kube.Resource(served).List(ctx, metav1.ListOptions{Limit: 1}); !apierrors.IsNotFound(err) {
+		_, err = w.kube.Resource(served).List(ctx, metav1.ListOptions{Limit: 1})
+		if apierrors.IsForbidden(err) && w.absent(ctx, served) {
+			err = apierrors.NewNotFound(served.GroupResource(), "")
+		}
+		if !apierrors.IsNotFound(err) {
 			break
 		}
 	}
 	return served, err
+}
+
+// absent reports whether the cluster is known to lack a resource. The API server checks permissions first, so
+// a role that was written for an earlier release gets Forbidden for newer kinds, installed or not. One that is
+// installed must be waited for: its objects may restrict routes.
+func (w *watcher) absent(ctx context.Context, r schema.GroupVersionResource) bool {
+	if w.discovery == nil || r.Group == "" {
+		return false
+	}
+	body, err := w.discovery.Get().AbsPath("/apis", r.Group, r.Version).DoRaw(ctx)
+	var list metav1.APIResourceList
+	if err != nil || json.Unmarshal(body, &list) != nil || list.GroupVersion == "" {
+		return apierrors.IsNotFound(err)
+	}
+	return !slices.ContainsFunc(list.APIResources, func(has metav1.APIResource) bool { return has.Name == r.Resource })
 }
 
 // inform watches a version of a kind until the cluster stops serving it, as after an upgrade of its

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
 
@@ -33,12 +34,13 @@ func main() {
 // run runs the controller until ctx ends.
 func run(ctx context.Context, cfg *profile.IngressFlags, admin *client.Client, group string, log *slog.Logger) error {
 	klog.SetSlogLogger(log)
-	kube, namespace, err := connect(cfg)
+	api, namespace, err := connect(cfg)
 	if err != nil {
 		return fmt.Errorf("find the Kubernetes cluster (see --kubeconfig): %w", err)
 	}
 	c, err := controller.New(controller.Config{
-		Kube: kube, Admin: admin, Logger: log, Group: group, Namespace: namespace, Service: cfg.Service, Workloads: cfg.Workloads,
+		Kube: dynamic.New(api), Discovery: api, Admin: admin, Logger: log,
+		Group: group, Namespace: namespace, Service: cfg.Service, Workloads: cfg.Workloads,
 		DefaultCertificate: cfg.DefaultCertificate, TrustedProxies: cfg.TrustedProxies, ProxyProtocol: cfg.ProxyProtocol,
 	})
 	if err != nil {
@@ -59,7 +61,7 @@ func run(ctx context.Context, cfg *profile.IngressFlags, admin *client.Client, g
 	return nil
 }
 
-func connect(cfg *profile.IngressFlags) (_ dynamic.Interface, namespace string, _ error) {
+func connect(cfg *profile.IngressFlags) (_ rest.Interface, namespace string, _ error) {
 	rules, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{}
 	rules.ExplicitPath, overrides.Context.Namespace = cfg.Kubeconfig, cfg.Namespace
 	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)
@@ -71,8 +73,8 @@ func connect(cfg *profile.IngressFlags) (_ dynamic.Interface, namespace string, 
 		return nil, "", err
 	}
 	config.QPS = -1 // the controller bounds its concurrent calls, and the API server their rate
-	kube, err := dynamic.NewForConfig(config)
-	return kube, namespace, err
+	api, err := rest.UnversionedRESTClientFor(dynamic.ConfigFor(config))
+	return api, namespace, err
 }
 
 func probes(c *controller.Controller) http.Handler {
