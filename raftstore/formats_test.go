@@ -75,6 +75,17 @@ func TestReadSnapshot_Format4(t *testing.T) {
 	}
 }
 
+func TestReadSnapshot_Forms(t *testing.T) {
+	all := examples()
+	written := all["commit_shared"]
+	written.GetCommit().Changes = written.GetCommit().GetChanges()[:1]
+	written.GetCommit().GetChanges()[0].Form = new("nodes:map")
+	g, _ := fixtureState(t, "forms.snap", all["create_group"], all["set_level5"], written).Group("prod")
+	if e, _ := g.View().Get(resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: "u"}); g.Form(e) != "nodes:map" {
+		t.Errorf("read the form %q", g.Form(e))
+	}
+}
+
 func TestReadSnapshot_RunningRollout(t *testing.T) {
 	all := examples()
 	stable := all["commit_shared"]

@@ -170,6 +170,9 @@ const (
 	OptionalUpstreams Feature = 5
 	// RecursiveRealIP: `real-ip` on routes and services can skip trusted addresses, with `recursive`.
 	RecursiveRealIP Feature = 5
+	// StoredForms: Objects that are written at the [base URL of APISIX's API](apisix-api.md#reading) read back as they were written. Below
+	// the level, `uri` comes back as `uris`, and Terraform never finds its plan empty.
+	StoredForms Feature = 5
 	// UniqueRevisions: After a restore or recovery, the group's next revision [skips a million numbers](../operate/backup.md#revisions-after-a-restore),
 	// so that an expected revision from before it does not match other content.
 	UniqueRevisions Feature = 5

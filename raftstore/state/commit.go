@@ -373,7 +373,8 @@ func (t *transaction) answer(bodies bool) []*musterv1.ResourceChange {
 
 // commit returns the group with the transaction as its next revision, or g if nothing changed.
 func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestamppb.Timestamp) *Group {
-	if len(t.differ) == 0 && t.view.level == g.view.level && t.staging == g.staging {
+	forms := t.formsAfter(g.forms, cmd.GetChanges())
+	if len(t.differ) == 0 && t.view.level == g.view.level && t.staging == g.staging && forms == g.forms {
 		return g
 	}
 	info := &musterv1.Revision{
@@ -394,7 +395,7 @@ func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestam
 	for _, c := range t.differ {
 		info.Changes = append(info.Changes, c.committed(true))
 	}
-	next := &Group{meta: proto.CloneOf(g.meta), view: t.view, staging: t.staging}
+	next := &Group{meta: proto.CloneOf(g.meta), view: t.view, staging: t.staging, forms: forms}
 	next.meta.Revision, next.meta.Level = t.stamp.revision, t.view.level
 	switch {
 	case !t.view.Level().Has(level.KeptKeyShards):

@@ -4,6 +4,8 @@ import (
 	"iter"
 	"slices"
 
+	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -24,6 +26,8 @@ type Group struct {
 	bytes uint64
 	// staging is nil without a running rollout.
 	staging *staging
+	// forms has the forms of the current resources, under the keys of view.entries. It is nil if there are none.
+	forms *iradix.Tree[string]
 }
 
 // Change is one resource's difference between two revisions. Before is nil

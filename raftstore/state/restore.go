@@ -119,6 +119,8 @@ func (b *builder) add(data []byte) error {
 		err = b.beginGroup(r.GetGroup())
 	case r.GetGroup() != nil:
 		err = b.grave(r.GetGroup())
+	case r.GetForm() != nil:
+		err = b.form(r.GetForm())
 	case r.GetRollout() != nil:
 		err = b.rollout(r.GetRollout())
 	case b.stable != nil && (r.GetSecret() != nil || r.GetResource() != nil || r.GetRevision() != nil):
@@ -343,6 +345,9 @@ func (b *builder) endGroup() error {
 				return fmt.Errorf("ends group %q, where %s lacks %s", g.ID(), e.Key, parent)
 			}
 		}
+	}
+	if err := g.checkForms(); err != nil {
+		return err
 	}
 	if b.stable != nil {
 		g.staging.stable, b.stable = b.stable.commit(), nil

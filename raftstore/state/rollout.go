@@ -66,7 +66,7 @@ func (g *Group) Candidate() *Group {
 	if g.staging == nil {
 		return g
 	}
-	return &Group{meta: g.meta, view: g.view, history: g.history, bytes: g.bytes}
+	return &Group{meta: g.meta, view: g.view, history: g.history, bytes: g.bytes, forms: g.forms}
 }
 
 // EndedRollouts yields the ended rollouts of the history with the revisions that ended them, the newest first.

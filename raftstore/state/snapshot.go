@@ -18,7 +18,7 @@ const SnapshotFormat = 1
 
 // Snapshot yields the state as records: the header, with the audit records; for each group by id its
 // description, the resources at the revision before its oldest kept one, and
-// the kept revisions; a group record without a prefix for each deleted group
+// the kept revisions and the forms; a group record without a prefix for each deleted group
 // whose last revision is remembered; the API keys; the remembered requests,
 // oldest first; the trailer. Equal states yield equal records.
 func (s *State) Snapshot() iter.Seq2[*musterv1.SnapshotRecord, error] {
@@ -122,7 +122,7 @@ func (s *State) records(needs level.Level, gaps bool) iter.Seq[*musterv1.Snapsho
 			return
 		}
 		for g := range s.Groups() {
-			if !g.yieldRecords(gaps, yield) {
+			if !g.yieldRecords(gaps, needs.Has(level.StoredForms), yield) {
 				return
 			}
 		}
@@ -156,7 +156,7 @@ func (s *State) records(needs level.Level, gaps bool) iter.Seq[*musterv1.Snapsho
 	}
 }
 
-func (g *Group) yieldRecords(gaps bool, yield func(*musterv1.SnapshotRecord) bool) bool {
+func (g *Group) yieldRecords(gaps, forms bool, yield func(*musterv1.SnapshotRecord) bool) bool {
 	if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Group{Group: g.meta}}) {
 		return false
 	}
@@ -189,6 +189,13 @@ func (g *Group) yieldRecords(gaps bool, yield func(*musterv1.SnapshotRecord) boo
 			return false
 		}
 		previous = r.revision()
+	}
+	if forms {
+		for r := range g.formRecords() {
+			if !yield(r) {
+				return false
+			}
+		}
 	}
 	for r := range g.stagingRecords() {
 		if !yield(r) {

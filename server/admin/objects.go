@@ -27,7 +27,7 @@ func (s *Service) prepareObjects(g *state.Group, changes []*musterv1.Change) ([]
 		put, restored, missing := c.GetPut(), []string(nil), []string(nil)
 		if hasMask(put) {
 			put, restored, missing = resource.Unmask(put, stored.before(put))
-			out[i] = &musterv1.Change{Action: &musterv1.Change_Put{Put: put}}
+			out[i] = &musterv1.Change{Action: &musterv1.Change_Put{Put: put}, Form: c.Form}
 		}
 		for _, path := range missing {
 			vs = append(vs, violationAt(at, resource.Problem{

@@ -38,12 +38,12 @@ func noteReveal(ctx context.Context, reveal bool, objects string) {
 	}
 }
 
-func stored(e *state.Entry, reveal bool) *musterv1.StoredResource {
+func stored(g *state.Group, e *state.Entry, reveal bool) *musterv1.StoredResource {
 	r := e.Resource
 	if !reveal {
 		r = resource.Redact(r)
 	}
-	return &musterv1.StoredResource{Resource: r, Revision: e.Revision, Author: e.Author, CreatedRevision: e.Created}
+	return &musterv1.StoredResource{Resource: r, Revision: e.Revision, Author: e.Author, CreatedRevision: e.Created, Form: g.Form(e)}
 }
 
 // digested returns a resource's key and digests, for callers who compare it with their own. One
@@ -87,7 +87,7 @@ func (s *Service) getResource(ctx context.Context, req *musterv1.GetResourceRequ
 	if err := checkReader(s.clientLevel(ctx), e.Resource); err != nil {
 		return nil, err
 	}
-	return &musterv1.GetResourceResponse{Resource: stored(e, req.GetRevealSecrets()), Revision: revision, Epoch: g.Epoch()}, nil
+	return &musterv1.GetResourceResponse{Resource: stored(g, e, req.GetRevealSecrets()), Revision: revision, Epoch: g.Epoch()}, nil
 }
 
 // ListResources implements AdminService.
@@ -149,7 +149,7 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 			if req.GetDigests() {
 				resp.Resources = append(resp.Resources, digested(e, secrets))
 			} else {
-				resp.Resources = append(resp.Resources, stored(e, req.GetRevealSecrets()))
+				resp.Resources = append(resp.Resources, stored(g, e, req.GetRevealSecrets()))
 			}
 			if err := checkReader(client, resp.Resources[len(resp.Resources)-1].GetResource()); err != nil {
 				return nil, err

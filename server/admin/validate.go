@@ -49,6 +49,9 @@ func checkShape(req *musterv1.CommitRequest) error {
 				continue
 			}
 			resource.Normalize(a.Put)
+			if len(c.GetForm()) > state.MaxForm {
+				vs = append(vs, violation{path + ".form", resource.CodeTooLarge, fmt.Sprintf("is longer than %d bytes", state.MaxForm), ""})
+			}
 		case *musterv1.Change_Delete:
 			key = resource.KeyFromProto(a.Delete)
 			if resource.KindName(key.Kind) == "unknown" || key.ID == "" {

@@ -1091,6 +1091,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Revocations
 	//	*SnapshotRecord_Readmission
 	//	*SnapshotRecord_Rollout
+	//	*SnapshotRecord_Form
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1250,6 +1251,15 @@ func (x *SnapshotRecord) GetRollout() *Rollout {
 	return nil
 }
 
+func (x *SnapshotRecord) GetForm() *SnapshotForm {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Form); ok {
+			return x.Form
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -1308,6 +1318,11 @@ type SnapshotRecord_Rollout struct {
 	Rollout *Rollout `protobuf:"bytes,42,opt,name=rollout,proto3,oneof"`
 }
 
+type SnapshotRecord_Form struct {
+	// Follows the revisions of its group. Only in snapshots of format 4 or later.
+	Form *SnapshotForm `protobuf:"bytes,50,opt,name=form,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Group) isSnapshotRecord_Record() {}
@@ -1333,6 +1348,8 @@ func (*SnapshotRecord_Revocations) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Readmission) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Rollout) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Form) isSnapshotRecord_Record() {}
 
 type SnapshotHeader struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1491,6 +1508,61 @@ func (x *SnapshotSecret) GetDeleted() bool {
 	return false
 }
 
+// SnapshotForm is the form of a current resource; see Change.
+type SnapshotForm struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The resource, in the group of the preceding records.
+	Key *ResourceKey `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// Never empty.
+	Form          string `protobuf:"bytes,2,opt,name=form,proto3" json:"form,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotForm) Reset() {
+	*x = SnapshotForm{}
+	mi := &file_muster_v1_command_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotForm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotForm) ProtoMessage() {}
+
+func (x *SnapshotForm) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_command_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotForm.ProtoReflect.Descriptor instead.
+func (*SnapshotForm) Descriptor() ([]byte, []int) {
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *SnapshotForm) GetKey() *ResourceKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *SnapshotForm) GetForm() string {
+	if x != nil {
+		return x.Form
+	}
+	return ""
+}
+
 type SnapshotResource struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1502,7 +1574,7 @@ type SnapshotResource struct {
 
 func (x *SnapshotResource) Reset() {
 	*x = SnapshotResource{}
-	mi := &file_muster_v1_command_proto_msgTypes[14]
+	mi := &file_muster_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +1586,7 @@ func (x *SnapshotResource) String() string {
 func (*SnapshotResource) ProtoMessage() {}
 
 func (x *SnapshotResource) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[14]
+	mi := &file_muster_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,7 +1599,7 @@ func (x *SnapshotResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResource.ProtoReflect.Descriptor instead.
 func (*SnapshotResource) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SnapshotResource) GetGroup() string {
@@ -1564,7 +1636,7 @@ type SnapshotRevision struct {
 
 func (x *SnapshotRevision) Reset() {
 	*x = SnapshotRevision{}
-	mi := &file_muster_v1_command_proto_msgTypes[15]
+	mi := &file_muster_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1576,7 +1648,7 @@ func (x *SnapshotRevision) String() string {
 func (*SnapshotRevision) ProtoMessage() {}
 
 func (x *SnapshotRevision) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[15]
+	mi := &file_muster_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1589,7 +1661,7 @@ func (x *SnapshotRevision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRevision.ProtoReflect.Descriptor instead.
 func (*SnapshotRevision) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SnapshotRevision) GetGroup() string {
@@ -1623,7 +1695,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_muster_v1_command_proto_msgTypes[16]
+	mi := &file_muster_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1635,7 +1707,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[16]
+	mi := &file_muster_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1648,7 +1720,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SnapshotRequest) GetRequestId() string {
@@ -1677,7 +1749,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_v1_command_proto_msgTypes[17]
+	mi := &file_muster_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1689,7 +1761,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[17]
+	mi := &file_muster_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1702,7 +1774,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -1801,7 +1873,7 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"_judged_on\".\n" +
 	"\x11RaiseEpochCommand\x12\x19\n" +
-	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\xde\x05\n" +
+	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\x8d\x06\n" +
 	"\x0eSnapshotRecord\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.muster.v1.SnapshotHeaderH\x00R\x06header\x12(\n" +
 	"\x05group\x18\x02 \x01(\v2\x10.muster.v1.GroupH\x00R\x05group\x129\n" +
@@ -1817,7 +1889,8 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	" \x01(\v2\x14.muster.v1.JoinTokenH\x00R\tjoinToken\x12:\n" +
 	"\vrevocations\x18\x1c \x01(\v2\x16.muster.v1.RevocationsH\x00R\vrevocations\x12:\n" +
 	"\vreadmission\x18) \x01(\v2\x16.muster.v1.ReadmissionH\x00R\vreadmission\x12.\n" +
-	"\arollout\x18* \x01(\v2\x12.muster.v1.RolloutH\x00R\arolloutB\b\n" +
+	"\arollout\x18* \x01(\v2\x12.muster.v1.RolloutH\x00R\arollout\x12-\n" +
+	"\x04form\x182 \x01(\v2\x17.muster.v1.SnapshotFormH\x00R\x04formB\b\n" +
 	"\x06record\"\xab\x01\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
@@ -1830,7 +1903,10 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1c\n" +
 	"\treference\x18\x02 \x01(\tR\treference\x12\x16\n" +
 	"\x06secret\x18\x03 \x01(\tR\x06secret\x12\x18\n" +
-	"\adeleted\x18\x14 \x01(\bR\adeleted\"\x85\x01\n" +
+	"\adeleted\x18\x14 \x01(\bR\adeleted\"L\n" +
+	"\fSnapshotForm\x12(\n" +
+	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12\x12\n" +
+	"\x04form\x18\x02 \x01(\tR\x04form\"\x85\x01\n" +
 	"\x10SnapshotResource\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x121\n" +
 	"\x06stored\x18\x02 \x01(\v2\x19.muster.v1.StoredResourceR\x06stored\x12(\n" +
@@ -1859,7 +1935,7 @@ func file_muster_v1_command_proto_rawDescGZIP() []byte {
 	return file_muster_v1_command_proto_rawDescData
 }
 
-var file_muster_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_muster_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_muster_v1_command_proto_goTypes = []any{
 	(*Command)(nil),               // 0: muster.v1.Command
 	(*ChangeJoiningCommand)(nil),  // 1: muster.v1.ChangeJoiningCommand
@@ -1875,79 +1951,82 @@ var file_muster_v1_command_proto_goTypes = []any{
 	(*SnapshotRecord)(nil),        // 11: muster.v1.SnapshotRecord
 	(*SnapshotHeader)(nil),        // 12: muster.v1.SnapshotHeader
 	(*SnapshotSecret)(nil),        // 13: muster.v1.SnapshotSecret
-	(*SnapshotResource)(nil),      // 14: muster.v1.SnapshotResource
-	(*SnapshotRevision)(nil),      // 15: muster.v1.SnapshotRevision
-	(*SnapshotRequest)(nil),       // 16: muster.v1.SnapshotRequest
-	(*SnapshotTrailer)(nil),       // 17: muster.v1.SnapshotTrailer
-	nil,                           // 18: muster.v1.CommitCommand.SecretsEntry
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
-	(*Group)(nil),                 // 20: muster.v1.Group
-	(*AuditBatch)(nil),            // 21: muster.v1.AuditBatch
-	(*Revocation)(nil),            // 22: muster.v1.Revocation
-	(*Readmission)(nil),           // 23: muster.v1.Readmission
-	(*ClusterAuthority)(nil),      // 24: muster.v1.ClusterAuthority
-	(*JoinToken)(nil),             // 25: muster.v1.JoinToken
-	(*ApiKey)(nil),                // 26: muster.v1.ApiKey
-	(*Quota)(nil),                 // 27: muster.v1.Quota
-	(*Change)(nil),                // 28: muster.v1.Change
-	(*RolloutTransition)(nil),     // 29: muster.v1.RolloutTransition
-	(*Revocations)(nil),           // 30: muster.v1.Revocations
-	(*Rollout)(nil),               // 31: muster.v1.Rollout
-	(*StoredResource)(nil),        // 32: muster.v1.StoredResource
+	(*SnapshotForm)(nil),          // 14: muster.v1.SnapshotForm
+	(*SnapshotResource)(nil),      // 15: muster.v1.SnapshotResource
+	(*SnapshotRevision)(nil),      // 16: muster.v1.SnapshotRevision
+	(*SnapshotRequest)(nil),       // 17: muster.v1.SnapshotRequest
+	(*SnapshotTrailer)(nil),       // 18: muster.v1.SnapshotTrailer
+	nil,                           // 19: muster.v1.CommitCommand.SecretsEntry
+	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
+	(*Group)(nil),                 // 21: muster.v1.Group
+	(*AuditBatch)(nil),            // 22: muster.v1.AuditBatch
+	(*Revocation)(nil),            // 23: muster.v1.Revocation
+	(*Readmission)(nil),           // 24: muster.v1.Readmission
+	(*ClusterAuthority)(nil),      // 25: muster.v1.ClusterAuthority
+	(*JoinToken)(nil),             // 26: muster.v1.JoinToken
+	(*ApiKey)(nil),                // 27: muster.v1.ApiKey
+	(*Quota)(nil),                 // 28: muster.v1.Quota
+	(*Change)(nil),                // 29: muster.v1.Change
+	(*RolloutTransition)(nil),     // 30: muster.v1.RolloutTransition
+	(*Revocations)(nil),           // 31: muster.v1.Revocations
+	(*Rollout)(nil),               // 32: muster.v1.Rollout
 	(*ResourceKey)(nil),           // 33: muster.v1.ResourceKey
-	(*Revision)(nil),              // 34: muster.v1.Revision
+	(*StoredResource)(nil),        // 34: muster.v1.StoredResource
+	(*Revision)(nil),              // 35: muster.v1.Revision
 }
 var file_muster_v1_command_proto_depIdxs = []int32{
-	19, // 0: muster.v1.Command.time:type_name -> google.protobuf.Timestamp
-	20, // 1: muster.v1.Command.create_group:type_name -> muster.v1.Group
-	20, // 2: muster.v1.Command.update_group:type_name -> muster.v1.Group
+	20, // 0: muster.v1.Command.time:type_name -> google.protobuf.Timestamp
+	21, // 1: muster.v1.Command.create_group:type_name -> muster.v1.Group
+	21, // 2: muster.v1.Command.update_group:type_name -> muster.v1.Group
 	8,  // 3: muster.v1.Command.delete_group:type_name -> muster.v1.DeleteGroupCommand
 	9,  // 4: muster.v1.Command.commit:type_name -> muster.v1.CommitCommand
 	10, // 5: muster.v1.Command.raise_epoch:type_name -> muster.v1.RaiseEpochCommand
 	6,  // 6: muster.v1.Command.change_group:type_name -> muster.v1.ChangeGroupCommand
 	2,  // 7: muster.v1.Command.change_api_keys:type_name -> muster.v1.ChangeApiKeysCommand
-	21, // 8: muster.v1.Command.add_audit:type_name -> muster.v1.AuditBatch
+	22, // 8: muster.v1.Command.add_audit:type_name -> muster.v1.AuditBatch
 	1,  // 9: muster.v1.Command.change_joining:type_name -> muster.v1.ChangeJoiningCommand
 	7,  // 10: muster.v1.Command.set_quota:type_name -> muster.v1.SetQuotaCommand
-	22, // 11: muster.v1.Command.revoke_certificates:type_name -> muster.v1.Revocation
-	23, // 12: muster.v1.Command.readmit:type_name -> muster.v1.Readmission
-	24, // 13: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
-	25, // 14: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
-	26, // 15: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
+	23, // 11: muster.v1.Command.revoke_certificates:type_name -> muster.v1.Revocation
+	24, // 12: muster.v1.Command.readmit:type_name -> muster.v1.Readmission
+	25, // 13: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
+	26, // 14: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
+	27, // 15: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
 	3,  // 16: muster.v1.ChangeApiKeysCommand.revoke:type_name -> muster.v1.RevokeApiKeysCommand
 	4,  // 17: muster.v1.ChangeApiKeysCommand.rotate:type_name -> muster.v1.RotateApiKeyCommand
 	5,  // 18: muster.v1.ChangeApiKeysCommand.used:type_name -> muster.v1.ApiKeysUsedCommand
-	19, // 19: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
-	19, // 20: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
-	19, // 21: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
-	20, // 22: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
-	19, // 23: muster.v1.ChangeGroupCommand.expected_updated_at:type_name -> google.protobuf.Timestamp
-	27, // 24: muster.v1.SetQuotaCommand.quota:type_name -> muster.v1.Quota
-	28, // 25: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
-	18, // 26: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
-	29, // 27: muster.v1.CommitCommand.rollout:type_name -> muster.v1.RolloutTransition
+	20, // 19: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
+	20, // 20: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
+	20, // 21: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
+	21, // 22: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
+	20, // 23: muster.v1.ChangeGroupCommand.expected_updated_at:type_name -> google.protobuf.Timestamp
+	28, // 24: muster.v1.SetQuotaCommand.quota:type_name -> muster.v1.Quota
+	29, // 25: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
+	19, // 26: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
+	30, // 27: muster.v1.CommitCommand.rollout:type_name -> muster.v1.RolloutTransition
 	12, // 28: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
-	20, // 29: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
-	14, // 30: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
-	15, // 31: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
-	16, // 32: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
-	17, // 33: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
+	21, // 29: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
+	15, // 30: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
+	16, // 31: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
+	17, // 32: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
+	18, // 33: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
 	13, // 34: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
-	26, // 35: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
-	24, // 36: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
-	25, // 37: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
-	30, // 38: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
-	23, // 39: muster.v1.SnapshotRecord.readmission:type_name -> muster.v1.Readmission
-	31, // 40: muster.v1.SnapshotRecord.rollout:type_name -> muster.v1.Rollout
-	21, // 41: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
-	32, // 42: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
-	33, // 43: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
-	34, // 44: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	27, // 35: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
+	25, // 36: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
+	26, // 37: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
+	31, // 38: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
+	24, // 39: muster.v1.SnapshotRecord.readmission:type_name -> muster.v1.Readmission
+	32, // 40: muster.v1.SnapshotRecord.rollout:type_name -> muster.v1.Rollout
+	14, // 41: muster.v1.SnapshotRecord.form:type_name -> muster.v1.SnapshotForm
+	22, // 42: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
+	33, // 43: muster.v1.SnapshotForm.key:type_name -> muster.v1.ResourceKey
+	34, // 44: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
+	33, // 45: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
+	35, // 46: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_command_proto_init() }
@@ -2002,6 +2081,7 @@ func file_muster_v1_command_proto_init() {
 		(*SnapshotRecord_Revocations)(nil),
 		(*SnapshotRecord_Readmission)(nil),
 		(*SnapshotRecord_Rollout)(nil),
+		(*SnapshotRecord_Form)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2009,7 +2089,7 @@ func file_muster_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_command_proto_rawDesc), len(file_muster_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

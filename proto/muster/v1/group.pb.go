@@ -602,7 +602,10 @@ type Change struct {
 	//
 	//	*Change_Put
 	//	*Change_Delete
-	Action        isChange_Action `protobuf_oneof:"action"`
+	Action isChange_Action `protobuf_oneof:"action"`
+	// With put: how the resource was written at the base URL of APISIX's API, which alone reads it. At most 2048 bytes.
+	// Without it, a put that changes the resource clears its form. Groups below level 5 ignore it.
+	Form          *string `protobuf:"bytes,50,opt,name=form,proto3,oneof" json:"form,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -660,6 +663,13 @@ func (x *Change) GetDelete() *ResourceKey {
 		}
 	}
 	return nil
+}
+
+func (x *Change) GetForm() string {
+	if x != nil && x.Form != nil {
+		return *x.Form
+	}
+	return ""
 }
 
 type isChange_Action interface {
@@ -889,7 +899,9 @@ type StoredResource struct {
 	// equal resources. Two versions of muster may give one resource different digests.
 	Digest []byte `protobuf:"bytes,5,opt,name=digest,proto3,oneof" json:"digest,omitempty"`
 	// The same for the resource with its secrets masked, if it has any.
-	MaskedDigest  []byte `protobuf:"bytes,6,opt,name=masked_digest,json=maskedDigest,proto3,oneof" json:"masked_digest,omitempty"`
+	MaskedDigest []byte `protobuf:"bytes,6,opt,name=masked_digest,json=maskedDigest,proto3,oneof" json:"masked_digest,omitempty"`
+	// As in Change. Only the current state of a resource has one.
+	Form          string `protobuf:"bytes,50,opt,name=form,proto3" json:"form,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -966,6 +978,13 @@ func (x *StoredResource) GetMaskedDigest() []byte {
 	return nil
 }
 
+func (x *StoredResource) GetForm() string {
+	if x != nil {
+		return x.Form
+	}
+	return ""
+}
+
 var File_muster_v1_group_proto protoreflect.FileDescriptor
 
 const file_muster_v1_group_proto_rawDesc = "" +
@@ -1028,11 +1047,13 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\x06_bytesB\x15\n" +
 	"\x13_changes_per_minuteB\x11\n" +
 	"\x0f_compiled_bytesB\x15\n" +
-	"\x13_deny_xds_resources\"m\n" +
+	"\x13_deny_xds_resources\"\x8f\x01\n" +
 	"\x06Change\x12'\n" +
 	"\x03put\x18\x01 \x01(\v2\x13.muster.v1.ResourceH\x00R\x03put\x120\n" +
-	"\x06delete\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyH\x00R\x06deleteB\b\n" +
-	"\x06action\"\xc3\x01\n" +
+	"\x06delete\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyH\x00R\x06delete\x12\x17\n" +
+	"\x04form\x182 \x01(\tH\x01R\x04form\x88\x01\x01B\b\n" +
+	"\x06actionB\a\n" +
+	"\x05_form\"\xc3\x01\n" +
 	"\x0eResourceChange\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12/\n" +
 	"\x06result\x18\x02 \x01(\x0e2\x17.muster.v1.ChangeResultR\x06result\x12+\n" +
@@ -1050,14 +1071,15 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\x05level\x18\b \x01(\rR\x05level\x12\x1f\n" +
 	"\vseries_base\x18\x1e \x01(\x04R\n" +
 	"seriesBase\x121\n" +
-	"\arollout\x18( \x01(\v2\x17.muster.v1.RolloutEventR\arollout\"\x84\x02\n" +
+	"\arollout\x18( \x01(\v2\x17.muster.v1.RolloutEventR\arollout\"\x98\x02\n" +
 	"\x0eStoredResource\x12/\n" +
 	"\bresource\x18\x01 \x01(\v2\x13.muster.v1.ResourceR\bresource\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
 	"\x06author\x18\x03 \x01(\tR\x06author\x12)\n" +
 	"\x10created_revision\x18\x04 \x01(\x04R\x0fcreatedRevision\x12\x1b\n" +
 	"\x06digest\x18\x05 \x01(\fH\x00R\x06digest\x88\x01\x01\x12(\n" +
-	"\rmasked_digest\x18\x06 \x01(\fH\x01R\fmaskedDigest\x88\x01\x01B\t\n" +
+	"\rmasked_digest\x18\x06 \x01(\fH\x01R\fmaskedDigest\x88\x01\x01\x12\x12\n" +
+	"\x04form\x182 \x01(\tR\x04formB\t\n" +
 	"\a_digestB\x10\n" +
 	"\x0e_masked_digest*\x9b\x01\n" +
 	"\fChangeResult\x12\x1d\n" +
