@@ -24,7 +24,7 @@ import (
 )
 
 // The tests of this file cover every operation of the OpenAPI document. The tenant has the group shop. The
-// other group is default, which the APISIX API uses when a request names none. What only its owners may know
+// other group is default, which the APISIX API uses when a request names none and its key has several. What only its owners may know
 // begins with "hidden-", and the secrets of both groups end with "-credential".
 
 // objectsOfTenant has objects with the id x.
@@ -143,7 +143,7 @@ func (op operation) in(group string) (e exchange, named bool) {
 		e.path["path"] = "labels/a"
 	}
 	switch {
-	case op.verb == http.MethodDelete && op.template == "/apisix/admin/services/{id}":
+	case op.verb == http.MethodDelete && strings.HasSuffix(op.template, "/apisix/admin/services/{id}"):
 		e.query.Set("force", "true")
 	case strings.HasSuffix(op.template, "/can-i"):
 		e.query.Set("verb", "read")
@@ -173,6 +173,11 @@ func (op operation) in(group string) (e exchange, named bool) {
 		}
 	}
 	return e, named
+}
+
+// implies reports whether a request of the operation leaves the choice of the group to its key.
+func (op operation) implies(e exchange) bool {
+	return strings.HasPrefix(op.template, "/apisix/") && !e.query.Has("gateway_group_id")
 }
 
 // allowed reports whether a key may call an operation in a group that it sees. For /v1 that is the decision
@@ -228,7 +233,10 @@ func TestHTTP_EveryRouteRoleAndGroup(t *testing.T) {
 				works := changed || code == http.StatusCreated ||
 					code == http.StatusConflict && op.verb == http.MethodDelete || // a group that has objects
 					code == http.StatusOK && (op.verb == http.MethodGet || strings.HasSuffix(op.template, "/validate"))
-				tenant := strings.HasSuffix(key, "-of-shop")
+				tenant, group := strings.HasSuffix(key, "-of-shop"), group
+				if tenant && op.implies(e) {
+					group = "shop"
+				}
 				var ok bool
 				switch refused := !changed && code >= 400 && code < 500; {
 				case key == "":
@@ -244,7 +252,7 @@ func TestHTTP_EveryRouteRoleAndGroup(t *testing.T) {
 				default:
 					ok = code != http.StatusUnauthorized && code != http.StatusForbidden && code != http.StatusInternalServerError
 				}
-				if !ok || leaks(key, header, body) {
+				if !ok || leaks(key, header, body) || tenant && (w.groups()[1] != before[1] || strings.Contains(body, "hidden-")) {
 					t.Errorf("%q: %s: %d %s (changed: %t)", key, e, code, body, changed)
 				}
 				if worked = worked || works; works && otherRefusal != "" {

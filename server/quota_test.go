@@ -88,6 +88,7 @@ func TestQuota_RefusesLargeRequestsBeforeDecoding(t *testing.T) {
 	for target, body := range map[string]string{
 		"POST /v1/groups/small/commit":                      `{"changes": [{"put": {"route": ` + route("r", 100_000) + `}}]}`,
 		"PUT /apisix/admin/routes/r?gateway_group_id=small": route("r", 100_000),
+		"PUT /groups/small/apisix/admin/routes/r":           route("r", 100_000),
 	} {
 		verb, path, _ := strings.Cut(target, " ")
 		req, err := http.NewRequestWithContext(t.Context(), verb, w.base+path, strings.NewReader(body))

@@ -31,7 +31,8 @@ type container struct {
 // OfJSON weighs the body of an HTTP request, whose path may name a field. It ignores what follows a syntax error,
 // where decoding stops too.
 func OfJSON(path string, body []byte) Weight {
-	free := strings.Contains(path, "/plugin_metadata/") || strings.HasPrefix(path, "/apisix/") && slices.ContainsFunc(strings.Split(path, "/"), freeForm)
+	_, object, _ := strings.Cut(path, "/apisix/admin/")
+	free := strings.HasPrefix(object, "plugin_metadata/") || slices.ContainsFunc(strings.Split(object, "/"), freeForm)
 	w := weighJSON(body, place{free: free})
 	if strings.HasSuffix(path, "/describe-changes") {
 		return w.half()

@@ -81,6 +81,7 @@ func TestOfJSON_ByPath(t *testing.T) {
 		{"/v1/groups/g/describe-changes", `[[], [], []]`, Weight{Bytes: 2, CompiledBytes: 2 * typedValue}},
 		{"/apisix/admin/routes/1/plugins/cors", `[[]]`, Weight{Bytes: 4, CompiledBytes: 2 * FreeValue}},
 		{"/apisix/admin/plugin_metadata/syslog", `[[]]`, Weight{Bytes: 4, CompiledBytes: 2 * FreeValue}},
+		{"/groups/shop/apisix/admin/routes/1/vars", `[[]]`, Weight{Bytes: 4, CompiledBytes: 2 * FreeValue}},
 	} {
 		if got := OfJSON(c.path, []byte(c.body)); got != c.want {
 			t.Errorf("%s weighs %+v, want %+v", c.path, got, c.want)

@@ -3,6 +3,7 @@ package apisixapi
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strconv"
@@ -13,14 +14,17 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/internal/httpapi"
 )
 
 const (
-	// writeTimeout bounds all attempts of one write.
+	// writeTimeout bounds the time in which a write begins attempts, and each attempt.
 	writeTimeout = 30 * time.Second
+	// The pause after a conflict is random, below a bound that doubles from minPause to maxPause.
+	minPause, maxPause = 20 * time.Millisecond, 640 * time.Millisecond
 	// patience is how long a write waits for a quota or a leader. The tools never retry, and adc gives up
 	// after 10 seconds.
 	patience = 8 * time.Second
@@ -35,6 +39,10 @@ type transaction struct {
 	req      *musterv1.CommitRequest
 	kept     []string // the fields that the request omitted and the object keeps
 	warnings []*musterv1.Warning
+	// stored is the resource under the request's address, or nil.
+	stored *musterv1.StoredResource
+	// form is the form of the request's object.
+	form string
 	// within is the path of the request's object inside the resource that is put.
 	within string
 }
@@ -52,28 +60,41 @@ func (tx *transaction) target(ctx context.Context, at address) (*musterv1.Resour
 	if err != nil {
 		return nil, err
 	}
-	holder, tag := resp.GetResource().GetResource(), ""
+	tx.stored = resp.GetResource()
+	holder, tag := tx.stored.GetResource(), ""
 	if at.in(holder) != nil {
 		tag = etag(resp.GetEpoch(), resp.GetResource().GetRevision())
 	}
 	return holder, tx.checkMatch(tag)
 }
 
+// put adds a resource to the transaction. Only writes below the base URL of a group store their form.
 func (tx *transaction) put(r *musterv1.Resource) {
-	tx.req.Changes = append(tx.req.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
+	change := &musterv1.Change{Action: &musterv1.Change_Put{Put: r}}
+	if tx.exact {
+		change.Form = new(tx.form)
+	}
+	tx.req.Changes = append(tx.req.Changes, change)
 }
 
 func (tx *transaction) delete(key resource.Key) {
 	tx.req.Changes = append(tx.req.Changes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
 }
 
-// commit stores the changes that build makes, and waits for the data planes if the request asks for that.
-func (c *call) commit(ctx context.Context, build func(context.Context, *transaction) error) (*musterv1.CommitResponse, error) {
+// groupKey is a resource of a group, which is given by its id or name.
+type groupKey struct {
+	group string
+	key   resource.Key
+}
+
+// commit stores the changes that build makes to the object at an address, and waits for the data planes if the request
+// asks for that.
+func (c *call) commit(ctx context.Context, at address, build func(context.Context, *transaction) error) (*musterv1.CommitResponse, error) {
 	wait, err := c.waitRequest()
 	if err != nil {
 		return nil, err
 	}
-	resp, err := c.retry(ctx, build)
+	resp, err := c.retry(ctx, at.key(), build)
 	if err != nil {
 		return nil, err
 	}
@@ -86,19 +107,27 @@ func (c *call) commit(ctx context.Context, build func(context.Context, *transact
 	return resp, err
 }
 
-// retry attempts a write until no other write interferes. It also waits briefly when the server asks for that.
-func (c *call) retry(ctx context.Context, build func(context.Context, *transaction) error) (*musterv1.CommitResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+// retry attempts a write of a resource until no other write interferes. It also waits briefly when the server asks for that.
+//
+// This server's writes of one resource take turns, so only those of other servers and APIs can interfere.
+func (c *call) retry(ctx context.Context, key resource.Key, build func(context.Context, *transaction) error) (*musterv1.CommitResponse, error) {
+	trying, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	patient, cancel := context.WithTimeout(ctx, patience)
+	patient, cancel := context.WithTimeout(trying, patience)
 	defer cancel()
-	s, err := c.currentSeries(ctx)
+	s, err := c.currentSeries(trying) // it fails for those who may not see the group, so they take no turn
 	if err != nil {
 		return nil, err
 	}
-	for queued := false; ; {
+	free, err := c.turns.Take(trying, groupKey{c.group, key})
+	if err != nil {
+		return nil, fail(http.StatusServiceUnavailable, "too many writes of %.300s are waiting, and this one changed nothing; retry it later", key.String())
+	}
+	defer free()
+	for queued, pause := false, minPause; ; {
 		resp, err := c.attempt(ctx, s, build)
-		if status.Code(err) == codes.Aborted && ctx.Err() == nil {
+		if status.Code(err) == codes.Aborted && sleep.For(trying, rand.N(pause)) {
+			pause = min(2*pause, maxPause)
 			continue
 		}
 		delay := retryDelay(err)
@@ -115,13 +144,15 @@ func (c *call) retry(ctx context.Context, build func(context.Context, *transacti
 				return nil, err
 			}
 		}
-		pause, stop := context.WithTimeout(ctx, delay)
-		<-pause.Done()
-		stop()
+		if !sleep.For(trying, delay) {
+			return nil, err
+		}
 	}
 }
 
 func (c *call) attempt(ctx context.Context, s *series, build func(context.Context, *transaction) error) (*musterv1.CommitResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
 	// The request id lets a server forward the commit again when the leader changes.
 	tx := &transaction{call: c, in: s, req: &musterv1.CommitRequest{Group: c.group, RequestId: uuid.NewString(), SeriesBase: s.base, Message: "Admin API", Rollout: noRollout}}
 	tx.req.Lint = c.tool != adc // adc shows no warnings
@@ -136,6 +167,11 @@ func (c *call) attempt(ctx context.Context, s *series, build func(context.Contex
 		return nil, tx.rejected(problems)
 	} else if err != nil {
 		return nil, err
+	}
+	if len(tx.kept) > 0 {
+		tx.warnings = slices.Insert(tx.warnings, 0, &musterv1.Warning{
+			Message: "these fields are kept from the stored object: " + strings.Join(tx.kept, ", "), Hint: "to remove one, set it to null",
+		})
 	}
 	resp.Warnings = slices.Concat(tx.warnings, resp.GetWarnings())
 	if s.plan != "" && slices.ContainsFunc(resp.GetChanges(), stageable) {

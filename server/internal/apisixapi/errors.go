@@ -25,6 +25,7 @@ type failure struct {
 	status  int
 	message string
 	errors  []object // for configs/validate
+	noKey   bool     // an object does not exist
 }
 
 func (f *failure) Error() string { return f.message }
@@ -46,8 +47,8 @@ func (c *call) failed(err error) reply {
 	}
 	switch detail[*errdetails.ErrorInfo](err).GetReason() {
 	case "GROUP_NOT_FOUND":
-		if !c.api7 && strings.HasPrefix(c.r.URL.Path, adminPath) {
-			f.message += "; select a group with " + groupParam + ", or run `muster group create default`"
+		if !c.api7 && c.group == "default" && strings.HasPrefix(c.r.URL.Path, adminPath) {
+			f.message += "; select a group with the base URL /groups/GROUP, or run `muster group create default`"
 		} else if c.tool == a7 { // after a 404, `a7 config dump` would write an empty file
 			f.status = http.StatusForbidden
 		}
@@ -65,6 +66,12 @@ func (c *call) failed(err error) reply {
 	body := object{"error_msg": f.message}
 	if f.errors != nil {
 		body["errors"] = f.errors
+	}
+	// APISIX has message instead of error_msg in a 404, and SDKs recognize a missing object by that field.
+	if f.noKey {
+		body["message"] = "Key not found"
+	} else if f.status == http.StatusNotFound {
+		body["message"] = f.message
 	}
 	return reply{f.status, body}
 }

@@ -47,15 +47,29 @@ func (c *call) putGlobalPlugin(ctx context.Context, at address, sent *musterv1.R
 	if err != nil {
 		return reply{}, err
 	}
-	return c.store(ctx, rule, func(_ *transaction, old *musterv1.Resource) (*musterv1.Resource, error) {
+	return c.store(ctx, rule, func(tx *transaction, old *musterv1.Resource) (*musterv1.Resource, error) {
 		r := proto.CloneOf(sent)
 		if len(old.GetGlobalRule().GetPlugins()) > 0 {
 			r = proto.CloneOf(old)
 			proto.Merge(r, sent) // replaces the plugin's entry
+			tx.kept = keptOfRule(old.GetGlobalRule(), sent.GetGlobalRule())
 		}
 		r.GetGlobalRule().Id = rule.id
 		return r, nil
 	})
+}
+
+// keptOfRule returns the fields of a rule that stay when another is merged into it.
+func keptOfRule(old, sent *musterv1.GlobalRule) (kept []string) {
+	if len(old.GetLabels()) > 0 {
+		kept = append(kept, "labels")
+	}
+	for _, name := range slices.Sorted(maps.Keys(old.GetPlugins())) {
+		if sent.GetPlugins()[name] == nil {
+			kept = append(kept, "plugins."+name)
+		}
+	}
+	return kept
 }
 
 func (tx *transaction) deleteGlobalPlugin(ctx context.Context, at address) error {

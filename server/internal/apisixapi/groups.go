@@ -76,7 +76,7 @@ func (c *call) readGroup() (g *musterv1.Group, mask []string, err error) {
 }
 
 func (c *call) listGroups(ctx context.Context) (reply, error) {
-	f, err := filterOf(c.query)
+	f, err := c.filter()
 	if err != nil {
 		return reply{}, err
 	}
@@ -87,7 +87,7 @@ func (c *call) listGroups(ctx context.Context) (reply, error) {
 	all := []gatewayGroup{}
 	for _, g := range resp.GetGroups() {
 		// The name must match exactly: adc writes to the first group of the list.
-		named := !c.query.Has("name") || f.name == g.GetName() || f.name == g.GetId()
+		named := !c.query.Has("name") || c.query.Get("name") == g.GetName() || c.query.Get("name") == g.GetId()
 		if named && f.finds(g.GetId(), g.GetName(), g.GetDescription()) && f.matchesLabels(g.GetLabels()) {
 			all = append(all, groupOf(g))
 		}

@@ -42,6 +42,7 @@ type testServer struct {
 	*server.Server
 	t      *testing.T
 	client *http.Client
+	conn   grpc.ClientConnInterface
 	admin  musterv1.AdminServiceClient
 	access musterv1.AccessServiceClient
 }
@@ -57,7 +58,7 @@ func start(t *testing.T) *testServer {
 	must(t, err)
 	conn, err := grpc.NewClient(srv.AdminAddr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(t, err)
-	s := &testServer{srv, t, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16}}, musterv1.NewAdminServiceClient(conn), musterv1.NewAccessServiceClient(conn)}
+	s := &testServer{srv, t, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16}}, conn, musterv1.NewAdminServiceClient(conn), musterv1.NewAccessServiceClient(conn)}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	done := make(chan error, 1)
 	go func() { done <- srv.Run(ctx) }()

@@ -35,14 +35,14 @@ func ownFields(kind musterv1.Kind) []string {
 }
 
 // lacking lists the fields of a kind that clients cannot send, beside those that only muster has.
-type lacking struct{ all, api7, adc, adcAPISIX, a7 []string }
+type lacking struct{ all, exact, api7, adc, adcAPISIX, a7 []string }
 
 func lackingOf(kind musterv1.Kind) lacking {
 	type fields = []string
 	switch kind {
 	case musterv1.Kind_KIND_SERVICE:
 		prefix := fields{"path_prefix", "strip_path_prefix"}
-		return lacking{all: fields{"type", "upstreams"}, api7: fields{"name"}, adc: fields{"upstream_id", "enable_websocket"}, adcAPISIX: prefix, a7: prefix}
+		return lacking{all: fields{"type", "upstreams"}, exact: prefix, api7: fields{"name"}, adc: fields{"upstream_id", "enable_websocket"}, adcAPISIX: prefix, a7: prefix}
 	case musterv1.Kind_KIND_ROUTE:
 		return lacking{
 			api7: fields{"name", "service_id", "remote_addrs", "plugin_config_id"},
@@ -70,6 +70,8 @@ func (c *call) unsendable(kind musterv1.Kind) []string {
 	paths := slices.Concat(lacks.all, map[tool][]string{adc: lacks.adc, adcAPISIX: lacks.adcAPISIX, a7: lacks.a7}[c.tool], ownFields(kind))
 	if c.api7 {
 		paths = append(paths, lacks.api7...)
+	} else if c.exact {
+		paths = append(paths, lacks.exact...)
 	}
 	return paths
 }
@@ -86,8 +88,8 @@ func (c *call) keep(r, old *musterv1.Resource, sent object) (kept []string) {
 		}
 		kept = append(kept, path)
 		// The CA and the names are checked only with verify.
-		if tls, field, found := strings.Cut(path, "tls."); found && field != "sni" {
-			keepField(messageOf(r), messageOf(old), sent, tls+"tls.verify")
+		if tls, field, found := strings.Cut(path, "tls."); found && field != "sni" && keepField(messageOf(r), messageOf(old), sent, tls+"tls.verify") {
+			kept = append(kept, tls+"tls.verify")
 		}
 	}
 	return kept

@@ -57,8 +57,16 @@ func (a address) in(holder *musterv1.Resource) *musterv1.Resource {
 	return nil
 }
 
+// form returns the form of the object, given the resource under its key. A named upstream has none.
+func (a address) form(holder *musterv1.StoredResource) string {
+	if a.named {
+		return ""
+	}
+	return holder.GetForm()
+}
+
 func (c *call) notFound(kind musterv1.Kind, id string) error {
-	return fail(http.StatusNotFound, "%s %.300q not found in group %q", resource.KindName(kind), id, c.group)
+	return &failure{status: http.StatusNotFound, noKey: true, message: fmt.Sprintf("%s %.300q not found in group %q", resource.KindName(kind), id, c.group)}
 }
 
 // messageOf returns the message of a resource's kind.
@@ -137,32 +145,44 @@ func parse(data []byte) any {
 	return value
 }
 
-// encode returns an object's fields in the request's dialect.
-func (c *call) encode(r *musterv1.Resource) (map[string]json.RawMessage, error) {
-	var fields map[string]json.RawMessage
+// encode returns an object's fields in the request's dialect, and below the base URL of a group in the object's form.
+func (c *call) encode(r *musterv1.Resource, form string) (object, error) {
+	var raw map[string]json.RawMessage
 	data, err := resource.EncodeObject(r)
 	if err == nil {
-		err = json.Unmarshal(data, &fields)
+		err = json.Unmarshal(data, &raw)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("encoding %s: %w", resource.KeyOf(r), err)
+	}
+	fields := object{}
+	for name, value := range raw {
+		if fields[name] = value; c.exact { // a raw value keeps the order of its fields
+			fields[name] = parse(value)
+		}
 	}
 	switch {
-	case err != nil:
-		return nil, fmt.Errorf("encoding %s: %w", resource.KeyOf(r), err)
 	case r.GetRoute() != nil && !c.api7:
 		fields["uris"] = fields["paths"]
 		delete(fields, "paths")
 	case r.GetPluginMetadata() != nil && c.api7:
 		delete(fields, "id")
+	case r.GetService() != nil && r.GetService().GetType() == "" && c.exact:
+		delete(fields, "type")
+	}
+	if c.exact {
+		applyForm(resource.KeyOf(r).Kind, fields, form)
 	}
 	return fields, nil
 }
 
 // show is encode for a response.
-func (c *call) show(r *musterv1.Resource) (map[string]json.RawMessage, error) {
+func (c *call) show(r *musterv1.Resource, form string) (object, error) {
 	if c.tool == adc {
 		r = proto.CloneOf(r)
 		hideOwnFields(r)
 	}
-	fields, err := c.encode(r)
+	fields, err := c.encode(r, form)
 	if err != nil {
 		return nil, err
 	}
@@ -170,12 +190,39 @@ func (c *call) show(r *musterv1.Resource) (map[string]json.RawMessage, error) {
 	if c.api7 && c.tool != a7 && fields["name"] == nil && (r.GetRoute() != nil || r.GetStreamRoute() != nil || r.GetCredential() != nil || r.GetService() != nil) {
 		fields["name"] = fields["id"]
 	}
+	if c.exact {
+		maskPrivateKeys(fields)
+		if r.GetSsl() != nil {
+			delete(fields, "key")
+			delete(fields, "keys")
+		}
+	}
 	return fields, nil
+}
+
+// maskPrivateKeys returns a JSON value with *** for each private key in it, and modifies its lists and objects.
+// Private keys are in PEM wherever muster reads them. resource.Redact masks the same strings, so writing *** back keeps them.
+func maskPrivateKeys(value any) any {
+	switch value := value.(type) {
+	case object:
+		for name, inner := range value {
+			value[name] = maskPrivateKeys(inner)
+		}
+	case []any:
+		for i, inner := range value {
+			value[i] = maskPrivateKeys(inner)
+		}
+	case string:
+		if strings.Contains(value, "PRIVATE KEY-----") {
+			return "***"
+		}
+	}
+	return value
 }
 
 // envelope wraps one object. a7 unwraps API7's envelope only if it has at most two fields.
 func (c *call) envelope(at address, r *musterv1.Resource, stored *musterv1.StoredResource) (object, error) {
-	value, err := c.show(r)
+	value, err := c.show(r, at.form(stored))
 	if c.api7 {
 		return object{"value": value}, err
 	}

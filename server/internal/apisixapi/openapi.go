@@ -18,19 +18,24 @@ const componentPrefix = "Apisix"
 
 // OpenAPI returns the paths and components of the API as an OpenAPI 3.0 document in JSON.
 func OpenAPI() []byte {
-	const tag = "API7 and APISIX"
+	const tag, exactTag = "API7 and APISIX", "APISIX"
 	paths := map[string]object{}
 	for _, r := range routes() {
 		if paths[r.path] == nil {
 			paths[r.path] = object{}
 		}
 		op := operation(r)
-		op["tags"] = []string{tag}
+		if op["tags"] = []string{tag}; strings.HasPrefix(r.path, basePath) {
+			op["tags"] = []string{exactTag}
+		}
 		paths[r.path][strings.ToLower(r.method)] = op
 	}
 	data, _ := json.Marshal(object{ // only strings, numbers, lists and maps
 		"openapi": "3.0.3", "info": object{"title": "The Admin API of " + tag, "version": api7Version},
-		"tags":  []object{{"name": tag, "description": "For curl, adc and a7. Requests with gateway_group_id get API7's dialect, and others APISIX's."}},
+		"tags": []object{
+			{"name": exactTag, "description": "APISIX's Admin API for one group, by its id or name."},
+			{"name": tag, "description": "For adc and a7. Requests with gateway_group_id get API7's dialect, and others APISIX's."},
+		},
 		"paths": paths, "components": object{"schemas": schemas()},
 	})
 	return data
@@ -43,7 +48,11 @@ var (
 
 func operation(r route) object {
 	id := componentPrefix
-	for _, word := range pathWord.FindAllString(strings.ToLower(r.method)+"/"+strings.TrimPrefix(r.path, adminPath), -1) {
+	path, exact := strings.CutPrefix(r.path, basePath)
+	if exact {
+		id += "Group"
+	}
+	for _, word := range pathWord.FindAllString(strings.ToLower(r.method)+"/"+strings.TrimPrefix(path, adminPath), -1) {
 		id += strings.ToUpper(word[:1]) + word[1:]
 	}
 	params := []object{}
@@ -95,11 +104,11 @@ func queryParam(name string) (description string, schema object) {
 		return "Where the plugin is configured.", object{"type": "string", "enum": []string{"route", "consumer", "metadata"}}
 	}
 	return map[string]string{
-		groupParam:   "The id or name of a group. Default: the group default, in APISIX's dialect.",
-		"name":       "Part of the name; for groups, the whole name or id.",
+		groupParam:   "The id or name of a group. Default: the key's only group, or else the group default, in APISIX's dialect.",
+		"name":       "Part of the name, below /groups as a regular expression; for groups, the whole name or id.",
 		"search":     "Part of the id, name or description, in any case.",
 		"label":      "The key of a label, or key:value. Parameters of the form labels[key]=value also work.",
-		"uri":        "Part of one of the route's URIs.",
+		"uri":        "Part of one of the route's URIs, below /groups as a regular expression.",
 		"service_id": "Only the routes of this service.",
 		"filter":     "A URL-encoded query of service_id and upstream_id.",
 	}[name], typed("string")
@@ -138,7 +147,7 @@ func schemas() object {
 	str, integer := typed("string"), typed("integer")
 	all := map[string]object{
 		"Error": objectOf(object{
-			"error_msg": str, "errors": arrayOf(objectOf(object{"resource_type": str, "index": integer, "resource_id": str, "error": str}, "error")),
+			"error_msg": str, "message": str, "errors": arrayOf(objectOf(object{"resource_type": str, "index": integer, "resource_id": str, "error": str}, "error")),
 		}, "error_msg"),
 		"Result": objectOf(object{"key": str, "deleted": str, "warnings": arrayOf(str)}),
 		"GatewayGroup": objectOf(object{

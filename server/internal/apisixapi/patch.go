@@ -3,6 +3,7 @@ package apisixapi
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"net/http"
@@ -11,6 +12,8 @@ import (
 	"strings"
 
 	jsonpatch "github.com/evanphx/json-patch/v5"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 const (
@@ -23,7 +26,7 @@ const (
 
 // patched applies a PATCH to an object's fields. With a path, the body replaces that field. Otherwise an
 // array is a JSON Patch (RFC 6902), as in API7, and an object a merge patch (RFC 7386), as in APISIX.
-func patched(fields map[string]json.RawMessage, path string, body []byte) ([]byte, error) {
+func (tx *transaction) patched(fields object, path string, body []byte) ([]byte, error) {
 	data, err := json.Marshal(fields)
 	if err != nil {
 		return nil, err
@@ -44,7 +47,7 @@ func patched(fields map[string]json.RawMessage, path string, body []byte) ([]byt
 	case []any:
 		return applyOperations(data, body)
 	case object:
-		replaceAliases(doc, patch)
+		tx.replaceAliases(doc, patch)
 		mergeNodes(doc, patch)
 		mergeNodes(descend(doc, []string{"upstream"}), descend(patch, []string{"upstream"}))
 		return json.Marshal(merged(doc, patch))
@@ -95,12 +98,19 @@ func merged(target, patch any) any {
 	return out
 }
 
-// replaceAliases removes the fields that the patch has under another name.
-func replaceAliases(doc, patch object) {
+// replaceAliases removes the fields that the patch sets under another name. As in APISIX, null removes only the field that
+// it names: a script that clears remote_addr must not open a route with remote_addrs.
+func (tx *transaction) replaceAliases(doc, patch object) {
 	for _, names := range [][]string{{"uri", "uris", "paths"}, {"host", "hosts"}, {"remote_addr", "remote_addrs"}, {"sni", "snis"}} {
-		if slices.ContainsFunc(names, func(name string) bool { _, has := patch[name]; return has }) {
-			for _, name := range names {
+		replaced := slices.ContainsFunc(names, func(name string) bool { return patch[name] != nil })
+		named := slices.IndexFunc(names, func(name string) bool { _, has := patch[name]; return has })
+		for _, name := range names {
+			if _, removed := patch[name]; replaced {
 				delete(doc, name)
+			} else if named >= 0 && !removed && doc[name] != nil {
+				tx.warnings = append(tx.warnings, &musterv1.Warning{
+					Message: fmt.Sprintf("null for %s changes nothing, because the object has %s", names[named], name), Hint: "to remove " + name + ", set it to null",
+				})
 			}
 		}
 	}

@@ -34,7 +34,7 @@ func (c *call) coreSchema(ctx context.Context) (reply, error) {
 
 // checkReader authorizes a request whose response is the same for all groups.
 func (c *call) checkReader(ctx context.Context) (err error) {
-	if c.api7 {
+	if c.api7 || c.exact {
 		_, err = c.admin.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.group})
 	} else {
 		_, err = c.admin.GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})

@@ -53,4 +53,11 @@ func TestWrite_SkipsTheGroupsPlanAndRespectsARollout(t *testing.T) {
 		s.checkAgainstDocument(got)
 	}
 	s.want(201, "PUT", services+"b", body)
+
+	// A form reaches no data plane, so even a staged object can get one.
+	const exact = "/groups/default" + services + "a"
+	s.want(200, "PUT", exact, `{"name": "a", "labels": {}, "upstream": {"nodes": [{"host": "10.0.1.2", "port": 80}]}}`)
+	if got := s.want(200, "GET", exact, ""); got.at("/value/labels") == nil {
+		t.Errorf("got %s", got.body)
+	}
 }

@@ -10,6 +10,7 @@ import (
 )
 
 const (
+	basePath   = "/groups/{group}"
 	adminPath  = "/apisix/admin/"
 	groupParam = "gateway_group_id"
 )
@@ -44,15 +45,28 @@ func routes() []route {
 		{http.MethodPut, oneGroup, "Create a gateway group, or change the given fields", nil, group, valueOf(group), (*call).putGroup},
 		{http.MethodDelete, oneGroup, "Delete a gateway group", []string{"force"}, nil, free, (*call).deleteGroup},
 		{http.MethodGet, oneGroup + "/instances", "List a group's data planes", []string{"page", "page_size"}, nil, listOf(ref("Instance")), (*call).listInstances},
+	}
+	all = append(all, adminRoutes(false)...)
+	for _, r := range adminRoutes(true) {
+		r.path, r.params = basePath+r.path, slices.DeleteFunc(slices.Clone(r.params), func(name string) bool { return name == groupParam })
+		all = append(all, r)
+	}
+	return all
+}
+
+// adminRoutes returns the routes under adminPath. If exact is set, their responses are only those of APISIX's dialect.
+func adminRoutes(exact bool) []route {
+	free := typed("object")
+	all := []route{
 		{http.MethodGet, adminPath + "plugins", "Get the schemas of all plugins", []string{groupParam, "subsystem", "all"}, nil, free, (*call).allPlugins},
 		{http.MethodGet, adminPath + "plugins/list", "List the names of the plugins", []string{groupParam, "subsystem"}, nil, arrayOf(typed("string")), (*call).pluginNames},
 		{http.MethodGet, adminPath + "plugins/{name}", "Get a plugin's schema", []string{groupParam, "subsystem", "schema_type"}, nil, free, (*call).pluginSchema},
 		{http.MethodPost, adminPath + "configs/validate", "Check objects without storing them", []string{groupParam}, ref("Configuration"), ref("Result"), (*call).validate},
 	}
 	for _, kind := range kinds() {
-		all = append(all, collection{kind: kind}.routes()...)
+		all = append(all, collection{kind: kind}.routes(exact)...)
 	}
-	return append(all, collection{kind: musterv1.Kind_KIND_UPSTREAM, named: true}.routes()...)
+	return append(all, collection{kind: musterv1.Kind_KIND_UPSTREAM, named: true}.routes(exact)...)
 }
 
 // collection is the objects of one kind under one path.
@@ -61,11 +75,14 @@ type collection struct {
 	named bool // the upstreams inside a service, instead of the group's
 }
 
-func (k collection) routes() []route {
+func (k collection) routes(exact bool) []route {
 	base, name, id := adminPath+resource.KindPlural(k.kind), resource.KindName(k.kind), "/{id}"
 	filters := append(listParams(), groupParam)
 	item := ref(schemaName(k.kind))
-	list := listOf(object{"anyOf": []any{item, valueOf(item)}})
+	list := listOf(valueOf(item))
+	if !exact { // generated clients take the first schema that fits, and a bare object has no required field
+		list = listOf(object{"anyOf": []any{valueOf(item), item}})
+	}
 	switch {
 	case k.named:
 		base, name = adminPath+"services/{parent}/upstreams", "upstream of a service"
@@ -75,7 +92,7 @@ func (k collection) routes() []route {
 		filters = append(filters, "service_id", "filter", "uri")
 	case k.kind == musterv1.Kind_KIND_STREAM_ROUTE:
 		filters = append(filters, "service_id", "filter")
-	case k.kind == musterv1.Kind_KIND_PLUGIN_METADATA:
+	case k.kind == musterv1.Kind_KIND_PLUGIN_METADATA && !exact:
 		list = object{"anyOf": []any{list, valueOf(typed("object"))}}
 	}
 	on := func(serve func(*call, context.Context, collection) (reply, error)) func(*call, context.Context) (reply, error) {
@@ -107,7 +124,7 @@ func (c *call) checkDialect(k collection) error {
 	switch k.kind {
 	case musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER_GROUP:
 		if c.api7 && !k.named {
-			return fail(http.StatusNotFound, "%s are not available with %s, as in API7; omit it for the group default, or use `muster apply` or /v1/groups/GROUP/commit",
+			return fail(http.StatusNotFound, "%s are not available with %s, as in API7; use the base URL /groups/GROUP instead, or `muster apply`",
 				resource.KindPlural(k.kind), groupParam)
 		}
 	default:

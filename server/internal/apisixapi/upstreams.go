@@ -77,7 +77,7 @@ func (tx *transaction) putUpstream(at address, holder *musterv1.Resource, u *mus
 	default:
 		service.Upstreams[i] = u
 	}
-	tx.within = fmt.Sprintf("upstreams[%d].", i)
+	tx.within, tx.form = fmt.Sprintf("upstreams[%d].", i), tx.stored.GetForm()
 	tx.put(holder)
 	return nil
 }

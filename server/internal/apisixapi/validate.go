@@ -31,8 +31,9 @@ func (c *call) validate(ctx context.Context) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	if c.tool == adc { // it does not send the named upstreams
-		if err := c.reserveAll(ctx, items); err != nil {
+	var warnings []string
+	if c.tool.isADC() || c.exact { // adc does not send the named upstreams, and APISIX checks no references here
+		if warnings, err = c.reserveAll(ctx, items); err != nil {
 			return reply{}, err
 		}
 	}
@@ -61,7 +62,6 @@ func (c *call) validate(ctx context.Context) (reply, error) {
 		return reply{}, c.invalidConfiguration(items, problems)
 	}
 	httpapi.Warn(c.w, resp.GetWarnings())
-	var warnings []string
 	for _, w := range resp.GetWarnings() {
 		p, prefix := problemAt(w.GetField(), w.GetMessage(), w.GetHint()), ""
 		if p.change >= 0 && p.change < len(itemOf) {
@@ -167,18 +167,25 @@ func nameAnonymous(r *musterv1.Resource, index int) {
 	_ = identify(r, at) // it has no other id
 }
 
-func (c *call) reserveAll(ctx context.Context, items []item) error {
+// reserveAll reserves the unknown upstreams that the items split traffic to, and returns a warning for each.
+func (c *call) reserveAll(ctx context.Context, items []item) (warnings []string, err error) {
 	services := map[string]*musterv1.Service{}
 	for _, it := range items { // services come before routes
 		id := it.object.GetRoute().GetServiceId()
 		if s := it.object.GetService(); s != nil {
 			id, services[s.GetId()] = s.GetId(), s
 		}
-		if _, err := c.reserve(ctx, services[id], it.object); err != nil {
-			return err
+		added, err := c.reserve(ctx, services[id], it.object)
+		if err != nil {
+			return nil, err
+		}
+		for _, w := range added {
+			if c.tool != adc { // it writes them that way too
+				warnings = append(warnings, fmt.Sprintf("%s[%d]: %s: the upstream does not exist yet; write it first", resource.KindPlural(it.kind), it.index, w.GetField()))
+			}
 		}
 	}
-	return nil
+	return warnings, nil
 }
 
 func (c *call) invalidConfiguration(items []item, problems []problem) error {

@@ -3,14 +3,18 @@ package apisixapi
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"maps"
 	"net/http"
 	"strings"
 
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/httpapi"
 )
 
 // put serves PUT and POST.
@@ -38,7 +42,7 @@ func (c *call) put(ctx context.Context, k collection) (reply, error) {
 			return nil, fail(http.StatusConflict, "%s %q already exists; replace it with PUT", resource.KindName(k.kind), at.id)
 		}
 		r := proto.CloneOf(sent)
-		tx.kept = c.keep(r, old, fields)
+		tx.kept, tx.form = c.keep(r, old, fields), c.formOf(at, fields)
 		if err := tx.checkPut(ctx, r, old, fields); err != nil {
 			return nil, err
 		}
@@ -48,15 +52,15 @@ func (c *call) put(ctx context.Context, k collection) (reply, error) {
 
 func (c *call) patch(ctx context.Context, k collection) (reply, error) {
 	at := c.address(k)
-	return c.store(ctx, at, func(_ *transaction, old *musterv1.Resource) (*musterv1.Resource, error) {
+	return c.store(ctx, at, func(tx *transaction, old *musterv1.Resource) (*musterv1.Resource, error) {
 		if old == nil {
 			return nil, c.notFound(at.kind, at.id)
 		}
-		fields, err := c.encode(old)
+		fields, err := c.encode(old, at.form(tx.stored))
 		if err != nil {
 			return nil, err
 		}
-		data, err := patched(fields, c.r.PathValue("path"), c.body)
+		data, err := tx.patched(fields, c.r.PathValue("path"), c.body)
 		if err != nil {
 			return nil, err
 		}
@@ -64,15 +68,27 @@ func (c *call) patch(ctx context.Context, k collection) (reply, error) {
 		if err != nil {
 			return nil, err
 		}
+		written, _ := parse(data).(object)
+		tx.form = c.formOf(at, written)
 		return r, identify(r, at)
 	})
+}
+
+// formOf returns the form of the request's object. As in APISIX, an id in the URL replaces that of the body.
+func (c *call) formOf(at address, written object) string {
+	if c.r.PathValue("id") != "" {
+		written = maps.Clone(written)
+		delete(written, "id")
+	}
+	return formOf(at.kind, written)
 }
 
 // store replaces the object at an address by what edit makes of it, and responds with the result.
 // The old object is nil if there is none. edit may run several times, and must not modify it.
 func (c *call) store(ctx context.Context, at address, edit func(tx *transaction, old *musterv1.Resource) (*musterv1.Resource, error)) (reply, error) {
 	var old, r *musterv1.Resource
-	resp, err := c.commit(ctx, func(ctx context.Context, tx *transaction) error {
+	var form string
+	resp, err := c.commit(ctx, at, func(ctx context.Context, tx *transaction) error {
 		holder, err := tx.target(ctx, at)
 		if err != nil {
 			return err
@@ -89,6 +105,7 @@ func (c *call) store(ctx context.Context, at address, edit func(tx *transaction,
 		if at.named {
 			return tx.putUpstream(at, holder, r.GetUpstream())
 		}
+		form = tx.form
 		if tx.put(r); r.GetPluginMetadata() != nil {
 			tx.within = "metadata"
 		}
@@ -104,14 +121,32 @@ func (c *call) store(ctx context.Context, at address, edit func(tx *transaction,
 		c.w.Header().Set("ETag", etag(now.GetEpoch(), now.GetResource().GetRevision()))
 		copyFields(messageOf(r), messageOf(stored), "create_time", "update_time")
 	}
-	body, err := c.envelope(at, r, now.GetResource())
+	written := &musterv1.StoredResource{Revision: now.GetResource().GetRevision(), CreatedRevision: now.GetResource().GetCreatedRevision(), Form: form}
+	body, err := c.envelope(at, r, written)
 	if err != nil {
 		return reply{}, err
+	}
+	if c.exact && form != "" && now.GetResource().GetForm() == "" {
+		c.warnOfLevel(ctx, resp)
 	}
 	if c.warn(body, resp); old == nil {
 		return reply{http.StatusCreated, body}, nil
 	}
 	return ok(body)
+}
+
+// warnOfLevel adds a warning to a commit's response if the group cannot store forms.
+func (c *call) warnOfLevel(ctx context.Context, resp *musterv1.CommitResponse) {
+	group, err := c.admin.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.group})
+	if err != nil || level.OrOldest(group.GetGroup().GetLevel()).Has(level.StoredForms) {
+		return
+	}
+	warning := &musterv1.Warning{
+		Message: fmt.Sprintf("the object will be read back in its long form, such as uris for uri, because the group is below %s", level.StoredForms),
+		Hint:    fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %d`", group.GetGroup().GetId(), level.StoredForms),
+	}
+	httpapi.Warn(c.w, []*musterv1.Warning{warning})
+	resp.Warnings = append(resp.Warnings, warning)
 }
 
 func (c *call) delete(ctx context.Context, k collection) (reply, error) {
@@ -120,7 +155,7 @@ func (c *call) delete(ctx context.Context, k collection) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	resp, err := c.commit(ctx, func(ctx context.Context, tx *transaction) error {
+	resp, err := c.commit(ctx, at, func(ctx context.Context, tx *transaction) error {
 		holder, err := tx.target(ctx, at)
 		switch {
 		case err != nil:
@@ -189,6 +224,9 @@ func (c *call) checkMatch(tag string) error {
 		return sent, found
 	}
 	if sent, found := matches("If-Match"); sent && !found {
+		if strings.HasPrefix(c.r.Header.Get("If-Match"), "W/") {
+			return fail(http.StatusPreconditionFailed, "If-Match has a weak ETag, which never matches; a proxy that compresses responses adds the W/, so remove it")
+		}
 		return fail(http.StatusPreconditionFailed, "If-Match does not match: the object has changed or does not exist; read it again")
 	}
 	if _, found := matches("If-None-Match"); found {

@@ -6,13 +6,17 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	"google.golang.org/grpc"
+
 	"github.com/musterhq/muster/dataplane"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/internal/apisixapi"
 )
 
 // concurrently calls f with 0 to n-1, ten at a time, as adc does.
@@ -56,6 +60,67 @@ func TestWrite_ConcurrentChangesOfOneServiceAreAllKept(t *testing.T) {
 	})
 	if won.Load() != 1 {
 		t.Errorf("%d writes with the same If-Match succeeded", won.Load())
+	}
+}
+
+// counting counts the commits on a connection.
+type counting struct {
+	grpc.ClientConnInterface
+	commits atomic.Int32
+}
+
+func (c *counting) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+	if method == musterv1.AdminService_Commit_FullMethodName {
+		c.commits.Add(1)
+	}
+	return c.ClientConnInterface.Invoke(ctx, method, req, reply, opts...)
+}
+
+// Each handler stands for a server of a cluster.
+func TestWrite_ConcurrentPatchesTakeTurns(t *testing.T) {
+	t.Parallel()
+	for servers, most := range map[int]int32{1: 100, 3: 200} {
+		s := start(t)
+		const upstream = "/groups/edge/apisix/admin/upstreams/u"
+		s.want(201, "PUT", upstream, `{"nodes": {}}`)
+		conn := &counting{ClientConnInterface: s.conn}
+		var handlers []http.Handler
+		for range servers {
+			handlers = append(handlers, apisixapi.New(conn, nil))
+		}
+		var patches sync.WaitGroup
+		for i := range 100 {
+			patches.Go(func() {
+				req := httptest.NewRequestWithContext(t.Context(), "PATCH", upstream, strings.NewReader(fmt.Sprintf(`{"nodes": {"10.0.0.%d:80": 1}}`, i)))
+				req.Header.Set("X-Api-Key", "admin")
+				got := httptest.NewRecorder()
+				if handlers[i%servers].ServeHTTP(got, req); got.Code != http.StatusOK {
+					t.Errorf("got %d %s", got.Code, got.Body)
+				}
+			})
+		}
+		patches.Wait()
+		nodes, _ := s.want(200, "GET", upstream, "").at("/value/nodes").(map[string]any)
+		t.Logf("%d servers: %d commits", servers, conn.commits.Load())
+		if len(nodes) != 100 || conn.commits.Load() > most {
+			t.Errorf("%d servers stored %d nodes with %d commits", servers, len(nodes), conn.commits.Load())
+		}
+	}
+}
+
+func TestWrite_WarnsIfTheGroupCannotStoreTheForm(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	_, err := s.admin.CreateGroup(s.asAdmin(), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "old", Level: 4}})
+	must(t, err)
+	const upstream = "/groups/old/apisix/admin/upstreams/u"
+	got := s.want(201, "PUT", upstream, `{"nodes": {"10.0.0.1:80": 1}}`)
+	if !match(map[string]any{"10.0.0.1:80": 1.0}, got.at("/value/nodes")) || !match("...`muster group update old --level 5`...", got.at("/warnings/0")) {
+		t.Errorf("got %s", got.body)
+	}
+	got = s.want(200, "PUT", upstream, `{"nodes": [{"host": "10.0.0.1", "port": 80, "weight": 1}]}`)
+	if got.at("/warnings") != nil || got.header.Get("Muster-Revision") != "1" {
+		t.Errorf("the long form got %s %v", got.body, got.header)
 	}
 }
 

@@ -64,11 +64,17 @@ func printable(s string) string {
 // it before work that strangers must not cause, such as reading a body. For a large body it
 // waits while the caller has too many others under way.
 func Authenticate(conn grpc.ClientConnInterface, r *http.Request) error {
+	_, err := Caller(conn, r)
+	return err
+}
+
+// Caller is [Authenticate] that also returns who the caller is.
+func Caller(conn grpc.ClientConnInterface, r *http.Request) (*musterv1.WhoAmIResponse, error) {
 	who, err := musterv1.NewAccessServiceClient(conn).WhoAmI(Outgoing(r), &musterv1.WhoAmIRequest{})
 	if admit, large := r.Context().Value(admitKey{}).(func(string) error); large && err == nil {
-		return admit(who.GetName())
+		err = admit(who.GetName())
 	}
-	return err
+	return who, err
 }
 
 // ReadBody returns the body of a request, or a gRPC status if it exceeds MaxBody or MaxDepth.

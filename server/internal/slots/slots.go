@@ -1,6 +1,7 @@
 package slots
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
@@ -16,6 +17,9 @@ const (
 
 // Pool has a semaphore for each owner that holds or waits for a slot. The zero value is ready for use.
 type Pool[Owner comparable] struct {
+	// Size is how many slots each owner has; 0 means PerOwner.
+	Size int
+
 	mu     sync.Mutex
 	owners map[Owner]*owned
 }
@@ -25,7 +29,7 @@ type owned struct {
 	calls int
 }
 
-// Take waits for a slot, and returns the function that frees it. The error is a gRPC status.
+// Take waits for a slot, in order of arrival, and returns the function that frees it. The error is a gRPC status.
 func (p *Pool[Owner]) Take(ctx context.Context, owner Owner) (free func(), err error) {
 	p.mu.Lock()
 	if p.owners == nil {
@@ -33,7 +37,7 @@ func (p *Pool[Owner]) Take(ctx context.Context, owner Owner) (free func(), err e
 	}
 	o := p.owners[owner]
 	if o == nil {
-		o = &owned{taken: make(chan struct{}, PerOwner)}
+		o = &owned{taken: make(chan struct{}, cmp.Or(p.Size, PerOwner))}
 		p.owners[owner] = o
 	}
 	o.calls++
