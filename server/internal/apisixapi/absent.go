@@ -19,7 +19,6 @@ func (c *call) absent() error {
 		"/apisix/admin/secret_providers": secrets,
 		"/apisix/admin/schema":           "this path is not supported; use /apisix/admin/configs/validate, /apisix/admin/plugins/NAME or `muster explain`",
 		"/apisix/admin/configs":          "the API of APISIX's standalone mode is not supported; use `muster sync` for a whole configuration, and the mode apisix in APISIX's ingress controller",
-		"/apisix/admin/ssl":              "this is a path of APISIX 2; use /apisix/admin/ssls",
 		"/api/services":                  templates,
 		"/api/tokens":                    "tokens are API keys; use `muster api-key create` or /v1/api-keys",
 		"/api/login":                     "there are no passwords; send an API key in X-API-KEY",

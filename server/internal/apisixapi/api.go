@@ -29,8 +29,12 @@ type api struct {
 	turns   slots.Pool[groupKey] // one write of a resource at a time
 }
 
-// baseURL matches the beginning of a path below the base URL of a group. Clients double the slash if the URL ends with one.
-var baseURL = regexp.MustCompile(`^(/groups/[^/]+)/+`)
+var (
+	// baseURL matches the beginning of a path below the base URL of a group. Clients double the slash if the URL ends with one.
+	baseURL = regexp.MustCompile(`^(/groups/[^/]+)/+`)
+	// oldSSLs matches APISIX 2's path of certificates, which one Terraform provider still uses.
+	oldSSLs = regexp.MustCompile(`^(/groups/[^/]+/apisix/admin/ssl)(/|$)`)
+)
 
 // New returns a handler that serves the paths under /api/, /apisix/ and /groups/ by calling conn, and passes all
 // others to next.
@@ -51,6 +55,7 @@ func New(conn grpc.ClientConnInterface, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// a7 doubles the first slash if the server's URL ends with one.
 		trimmed := baseURL.ReplaceAllString("/"+strings.Trim(r.URL.EscapedPath(), "/"), "$1/")
+		trimmed = oldSSLs.ReplaceAllString(trimmed, "${1}s$2")
 		switch {
 		case !strings.HasPrefix(trimmed, "/api/") && !strings.HasPrefix(trimmed, "/apisix/") && !strings.HasPrefix(trimmed, "/groups/"):
 			next.ServeHTTP(w, r)

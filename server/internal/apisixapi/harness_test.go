@@ -29,13 +29,17 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/musterhq/muster/internal/testseed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/internal/apisixapi"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testseed.SetRapid()
+	goleak.VerifyTestMain(m)
+}
 
 // testServer is a real server with the groups default and edge, and the keys admin and viewer.
 type testServer struct {

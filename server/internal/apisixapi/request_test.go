@@ -42,10 +42,10 @@ func TestRequest_AcceptsWhatAPISIXAndItsProxyAccept(t *testing.T) {
 	t.Parallel()
 	s := start(t)
 	cert, key := certificate(t)
-	for _, base := range []string{"", "/groups/edge", "/groups/edge/"} {
-		got := s.do("PUT", base+"/apisix/admin/ssls/", "{\n\t\"id\": 1, \"desc\": \"a\\\"\\\\\",\r\n\"sni\": \"a.example\", \"cert\": \""+cert+"\", \"key\": \""+key+"\"}", nil)
+	for _, url := range []string{"/apisix/admin/ssls/", "/groups/edge//apisix/admin/ssls", "/groups/edge/apisix/admin/ssl/1"} {
+		got := s.do("PUT", url, "{\n\t\"id\": 1, \"desc\": \"a\\\"\\\\\",\r\n\"sni\": \"a.example\", \"cert\": \""+cert+"\", \"key\": \""+key+"\"}", nil)
 		if got.at("/value/cert") != cert || got.at("/value/desc") != `a"\` {
-			t.Errorf("at %q: got %d %s", base, got.status, got.body)
+			t.Errorf("%s: got %d %s", url, got.status, got.body)
 		}
 	}
 	for _, body := range []string{"{\"desc\": \"a\\\n\"}", "{\"desc\": \"a\n}", "{\"desc\": \"a\n\\"} {

@@ -203,8 +203,9 @@ func TestWrite_WaitsForTheDataPlanes(t *testing.T) {
 	if applied.Load() != 2 {
 		t.Errorf("the response came while the data plane had revision %d", applied.Load())
 	}
+	s.want(200, "PUT", "/groups/default/apisix/admin/services/second?wait=acked&wait_timeout=120", service) // only its form changes
 	rejects.Store(true)
-	if got := s.want(424, "PUT", "/apisix/admin/services/third?wait=acked&wait_timeout=120", service); !match("...revision 3, but 1 of 1 data planes rejected it; gw: ...no room...", got.at("/error_msg")) {
+	if got := s.want(424, "PUT", "/apisix/admin/services/third?wait=acked&wait_timeout=120", service); !match("...revision 4, but 1 of 1 data planes rejected it; gw: ...no room...", got.at("/error_msg")) {
 		t.Errorf("got %s", got.body)
 	}
 }
