@@ -46,6 +46,17 @@ var notations = []notation{
 	{"empty", usesEmpty, toEmpty},
 	{"http", func(f field) bool { return f.is("Service.type") && f.value() == "http" }, toHTTP},
 	{"omitted", func(f field) bool { return f.value() == nil && f.isFilledIn() }, toOmitted},
+	checkDefault("http_method", "GET"),
+	checkDefault("http_req_body", ""),
+}
+
+// checkDefault is the notation of a field of active checks that muster accepts only with APISIX's default, and does not store.
+func checkDefault(name, value string) notation {
+	return notation{name, func(f field) bool { return f.is("Checks.active") && f.nested()[name] == value }, func(f field) {
+		if check := f.nested(); check != nil && f.is("Checks.active") {
+			check[name] = value
+		}
+	}}
 }
 
 // formOf returns the form of a valid object.

@@ -169,6 +169,8 @@ func (c *call) encode(r *musterv1.Resource, form string) (object, error) {
 		delete(fields, "id")
 	case r.GetService() != nil && r.GetService().GetType() == "" && c.exact:
 		delete(fields, "type")
+	case r.GetCredential() != nil && c.exact: // the URL has it
+		delete(fields, "consumer")
 	}
 	if c.exact {
 		applyForm(resource.KeyOf(r).Kind, fields, form)
