@@ -69,7 +69,7 @@ func ForConnections(l *musterv1.Listener) bool {
 }
 
 // PluginReferences returns the group's upstreams that the resource's plugins name. That they
-// exist is for the compiler to check: earlier versions' stores do not know these references,
+// exist is for the leader to check: earlier versions' stores do not know these references,
 // and all servers must judge a transaction alike.
 func PluginReferences(r *musterv1.Resource) []Reference {
 	var plugins map[string]*structpb.Struct

@@ -185,7 +185,7 @@ func memberKeys(e *Entry) [][]byte {
 	if service := parentService(e.Resource); service != "" {
 		keys = append(keys, append(memberPrefix(e.Key.Kind, service), e.Key.ID...))
 	}
-	for _, ref := range append(resource.References(e.Resource), resource.PluginReferences(e.Resource)...) {
+	for _, ref := range append(resource.References(e.Resource), resource.PluginReferences(e.Served())...) {
 		if isShared(ref.To.Kind) {
 			keys = append(keys, append(referrerPrefix(ref.To), e.Key.String()...))
 		}

@@ -171,6 +171,9 @@ func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compil
 	if err != nil {
 		return nil, nil, err
 	}
+	if e.commit.GetRollbackTo() == 0 { // a return to earlier content must always be possible
+		problems = append(problems, checkSplits(after.Group.View(), after.Changes)...)
+	}
 	if problems = append(problems, s.checkReferences(after.Group.View(), after.Changes)...); len(problems) > 0 {
 		return nil, withoutSecrets(after.Group.View(), problems), nil // the compiler would repeat them
 	}
