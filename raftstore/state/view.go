@@ -185,7 +185,11 @@ func memberKeys(e *Entry) [][]byte {
 	if service := parentService(e.Resource); service != "" {
 		keys = append(keys, append(memberPrefix(e.Key.Kind, service), e.Key.ID...))
 	}
-	for _, ref := range append(resource.References(e.Resource), resource.PluginReferences(e.Served())...) {
+	refs := append(resource.References(e.Resource), resource.PluginReferences(e.Resource)...)
+	if e.served != nil { // a secret can name an upstream
+		refs = append(refs, resource.PluginReferences(e.served)...)
+	}
+	for _, ref := range refs {
 		if isShared(ref.To.Kind) {
 			keys = append(keys, append(referrerPrefix(ref.To), e.Key.String()...))
 		}

@@ -18,7 +18,8 @@ func checkSplits(after state.View, diff []state.Change) resource.Problems {
 	var problems resource.Problems
 	reported := map[[2]string]bool{} // routes can share a plugin config
 	check := func(e *state.Entry, removed map[string]bool) {
-		for _, ref := range resource.PluginReferences(e.Served()) {
+		// What is served has the ids that secrets stand for, but lacks a split that needs a deleted secret.
+		for _, ref := range append(resource.PluginReferences(e.Resource), resource.PluginReferences(e.Served())...) {
 			place := [2]string{e.Key.String(), ref.Path}
 			if _, shared := after.Get(ref.To); !shared && !reported[place] && removed[ref.To.ID] {
 				reported[place] = true

@@ -104,6 +104,17 @@ func TestCommit_KeepsTheUpstreamThatASecretNames(t *testing.T) {
 	}
 }
 
+func TestCommit_KeepsTheUpstreamOfASplitWhoseSecretIsDeleted(t *testing.T) {
+	d := newDiscoveryTest(t, 5, false)
+	d.svc.cfg.Secrets = oneSecret("sesame")
+	d.commit(putsOf(t, "SEVEN, plugin_configs: [{id: p, plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream_id: 7, headers: {set: {x-a: '$env://A'}}}]}]}}}]")...)
+	d.stored(&musterv1.CommitCommand{DeletedSecrets: []string{"$env://A"}})
+	_, err := d.admin.Commit(d.as(editorKey), &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{del(musterv1.Kind_KIND_UPSTREAM, "7")}})
+	if err == nil || !strings.Contains(err.Error(), "plugin_config/p") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestRollback_MayReturnToADanglingSplit(t *testing.T) {
 	d := newDiscoveryTest(t, 5, false)
 	dangling := d.commit(putsOf(t, "plugin_configs: [{id: p, SPLIT}]")...)
