@@ -24,7 +24,7 @@ const SnapshotFormat = 1
 func (s *State) Snapshot() iter.Seq2[*musterv1.SnapshotRecord, error] {
 	return func(yield func(*musterv1.SnapshotRecord, error) bool) {
 		sum := newChecksum()
-		for r := range s.records(s.Level(), true) {
+		for r := range s.records(s.Level(), level.Newest) {
 			data, err := marshal.Marshal(r)
 			if err != nil {
 				yield(nil, err)
@@ -55,7 +55,7 @@ func (s *State) EncodedFor(reader level.Level) iter.Seq2[[]byte, error] {
 			needs = level.First
 		}
 		sum := newChecksum()
-		for r := range s.records(needs, needs.Has(level.ThinnedHistory)) {
+		for r := range s.records(needs, needs) {
 			data, err := marshal.Marshal(r)
 			if err != nil {
 				yield(nil, err)
@@ -76,7 +76,7 @@ func (s *State) Checksum() ([sha256.Size]byte, error) {
 	sum := newChecksum()
 	bare := s.At(0, 0).WithStale(false)
 	bare.audit = newAuditLog()
-	for r := range bare.records(level.First, true) {
+	for r := range bare.records(level.First, level.Newest) {
 		data, err := marshal.Marshal(r)
 		if err != nil {
 			return [sha256.Size]byte{}, err
@@ -113,16 +113,16 @@ func (c *checksum) trailer() *musterv1.SnapshotRecord {
 	}}
 }
 
-// records yields everything but the trailer, marked so that servers below a level refuse it. Without gaps,
-// each history begins after its last gap.
-func (s *State) records(needs level.Level, gaps bool) iter.Seq[*musterv1.SnapshotRecord] {
+// records yields everything but the trailer, marked so that servers below a level refuse it. It omits what a reader
+// of some level cannot have: the forms, or each history before its last gap.
+func (s *State) records(needs, reader level.Level) iter.Seq[*musterv1.SnapshotRecord] {
 	return func(yield func(*musterv1.SnapshotRecord) bool) {
 		header := &musterv1.SnapshotHeader{Format: needs.Release().Format, Epoch: s.epoch, Index: s.index, Term: s.term, Stale: s.stale, Audit: s.audit.all()}
 		if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Header{Header: header}}) {
 			return
 		}
 		for g := range s.Groups() {
-			if !g.yieldRecords(gaps, needs.Has(level.StoredForms), yield) {
+			if !g.yieldRecords(reader, yield) {
 				return
 			}
 		}
@@ -156,7 +156,7 @@ func (s *State) records(needs level.Level, gaps bool) iter.Seq[*musterv1.Snapsho
 	}
 }
 
-func (g *Group) yieldRecords(gaps, forms bool, yield func(*musterv1.SnapshotRecord) bool) bool {
+func (g *Group) yieldRecords(reader level.Level, yield func(*musterv1.SnapshotRecord) bool) bool {
 	if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Group{Group: g.meta}}) {
 		return false
 	}
@@ -164,7 +164,7 @@ func (g *Group) yieldRecords(gaps, forms bool, yield func(*musterv1.SnapshotReco
 		return false
 	}
 	h := g.history
-	if !gaps {
+	if !reader.Has(level.ThinnedHistory) {
 		h = h.consecutive()
 	}
 	for e := range h.base.Entries() {
@@ -190,7 +190,7 @@ func (g *Group) yieldRecords(gaps, forms bool, yield func(*musterv1.SnapshotReco
 		}
 		previous = r.revision()
 	}
-	if forms {
+	if reader.Has(level.StoredForms) {
 		for r := range g.formRecords() {
 			if !yield(r) {
 				return false

@@ -43,7 +43,11 @@ func stored(g *state.Group, e *state.Entry, reveal bool) *musterv1.StoredResourc
 	if !reveal {
 		r = resource.Redact(r)
 	}
-	return &musterv1.StoredResource{Resource: r, Revision: e.Revision, Author: e.Author, CreatedRevision: e.Created, Form: g.Form(e)}
+	out := &musterv1.StoredResource{Resource: r, Revision: e.Revision, Author: e.Author, CreatedRevision: e.Created}
+	if form := g.Form(e); form != "" {
+		out.Form = &form
+	}
+	return out
 }
 
 // digested returns a resource's key and digests, for callers who compare it with their own. One

@@ -603,7 +603,7 @@ type Change struct {
 	//	*Change_Put
 	//	*Change_Delete
 	Action isChange_Action `protobuf_oneof:"action"`
-	// With put: how the resource was written at the base URL of APISIX's API, which alone reads it. At most 2048 bytes.
+	// With put: how the resource was written in APISIX's API, which alone reads it. At most 2048 bytes.
 	// Without it, a put that changes the resource clears its form. Groups below level 5 ignore it.
 	Form          *string `protobuf:"bytes,50,opt,name=form,proto3,oneof" json:"form,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -901,7 +901,7 @@ type StoredResource struct {
 	// The same for the resource with its secrets masked, if it has any.
 	MaskedDigest []byte `protobuf:"bytes,6,opt,name=masked_digest,json=maskedDigest,proto3,oneof" json:"masked_digest,omitempty"`
 	// As in Change. Only the current state of a resource has one.
-	Form          string `protobuf:"bytes,50,opt,name=form,proto3" json:"form,omitempty"`
+	Form          *string `protobuf:"bytes,50,opt,name=form,proto3,oneof" json:"form,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -979,8 +979,8 @@ func (x *StoredResource) GetMaskedDigest() []byte {
 }
 
 func (x *StoredResource) GetForm() string {
-	if x != nil {
-		return x.Form
+	if x != nil && x.Form != nil {
+		return *x.Form
 	}
 	return ""
 }
@@ -1071,17 +1071,18 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\x05level\x18\b \x01(\rR\x05level\x12\x1f\n" +
 	"\vseries_base\x18\x1e \x01(\x04R\n" +
 	"seriesBase\x121\n" +
-	"\arollout\x18( \x01(\v2\x17.muster.v1.RolloutEventR\arollout\"\x98\x02\n" +
+	"\arollout\x18( \x01(\v2\x17.muster.v1.RolloutEventR\arollout\"\xa6\x02\n" +
 	"\x0eStoredResource\x12/\n" +
 	"\bresource\x18\x01 \x01(\v2\x13.muster.v1.ResourceR\bresource\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
 	"\x06author\x18\x03 \x01(\tR\x06author\x12)\n" +
 	"\x10created_revision\x18\x04 \x01(\x04R\x0fcreatedRevision\x12\x1b\n" +
 	"\x06digest\x18\x05 \x01(\fH\x00R\x06digest\x88\x01\x01\x12(\n" +
-	"\rmasked_digest\x18\x06 \x01(\fH\x01R\fmaskedDigest\x88\x01\x01\x12\x12\n" +
-	"\x04form\x182 \x01(\tR\x04formB\t\n" +
+	"\rmasked_digest\x18\x06 \x01(\fH\x01R\fmaskedDigest\x88\x01\x01\x12\x17\n" +
+	"\x04form\x182 \x01(\tH\x02R\x04form\x88\x01\x01B\t\n" +
 	"\a_digestB\x10\n" +
-	"\x0e_masked_digest*\x9b\x01\n" +
+	"\x0e_masked_digestB\a\n" +
+	"\x05_form*\x9b\x01\n" +
 	"\fChangeResult\x12\x1d\n" +
 	"\x19CHANGE_RESULT_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CHANGE_RESULT_CREATED\x10\x01\x12\x19\n" +

@@ -59,6 +59,7 @@ func New(conn grpc.ClientConnInterface, next http.Handler) http.Handler {
 		switch {
 		case !strings.HasPrefix(trimmed, "/api/") && !strings.HasPrefix(trimmed, "/apisix/") && !strings.HasPrefix(trimmed, "/groups/"):
 			next.ServeHTTP(w, r)
+		case r.Method == http.MethodHead && baseURL.ReplaceAllString(trimmed, "/")+"/" == adminPath: // APISIX's probe, which needs no key
 		case path.Clean(trimmed) != trimmed: // the mux would redirect the request to another object
 			unknown.ServeHTTP(w, r)
 		default:

@@ -68,10 +68,10 @@ func (tx *transaction) target(ctx context.Context, at address) (*musterv1.Resour
 	return holder, tx.checkMatch(tag)
 }
 
-// put adds a resource to the transaction. Only writes below the base URL of a group store their form.
+// put adds a resource to the transaction. Only below the base URL of a group does an empty form replace the stored one.
 func (tx *transaction) put(r *musterv1.Resource) {
 	change := &musterv1.Change{Action: &musterv1.Change_Put{Put: r}}
-	if tx.exact {
+	if tx.exact || tx.form != "" {
 		change.Form = new(tx.form)
 	}
 	tx.req.Changes = append(tx.req.Changes, change)
@@ -81,7 +81,7 @@ func (tx *transaction) delete(key resource.Key) {
 	tx.req.Changes = append(tx.req.Changes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
 }
 
-// groupKey is a resource of a group, which is given by its id or name.
+// groupKey is a resource of the group with an id.
 type groupKey struct {
 	group string
 	key   resource.Key
@@ -119,7 +119,7 @@ func (c *call) retry(ctx context.Context, key resource.Key, build func(context.C
 	if err != nil {
 		return nil, err
 	}
-	free, err := c.turns.Take(trying, groupKey{c.group, key})
+	free, err := c.turns.Take(trying, groupKey{s.group, key})
 	if err != nil {
 		return nil, fail(http.StatusServiceUnavailable, "too many writes of %.300s are waiting, and this one changed nothing; retry it later", key.String())
 	}

@@ -83,6 +83,20 @@ func formOf(kind musterv1.Kind, written object) string {
 	return strings.Join(marks, " ")
 }
 
+// scalarForm returns the form of a write on a path without /groups/GROUP, given which lists it wrote as one value. Such an
+// object reads back with lists everywhere. The form only lets a patch remove them under the name that wrote them.
+func scalarForm(kind musterv1.Kind, isScalar func(field) bool) string {
+	var marks []string
+	for _, name := range []string{"hosts", "remote_addrs", "snis"} {
+		if f, found := fieldAt(kind, object{}, name); found && f.shortName() != "" && isScalar(f) {
+			marks = append(marks, name+":scalar")
+		}
+	}
+	return strings.Join(marks, " ")
+}
+
+func hasMark(form, mark string) bool { return slices.Contains(strings.Fields(form), mark) }
+
 // applyForm rewrites a stored object in a form. It ignores the marks that it does not know.
 func applyForm(kind musterv1.Kind, stored object, form string) {
 	for mark := range strings.FieldsSeq(form) {
@@ -199,12 +213,12 @@ func toHTTP(f field) {
 
 // isFilledIn reports whether muster can give the field a value that was not written.
 func (f field) isFilledIn() bool {
-	return f.is("Upstream.nodes") || f.is("Upstream.scheme") && f.kind == musterv1.Kind_KIND_STREAM_ROUTE
+	return f.is("Service.type") || f.is("Upstream.nodes") || f.is("Upstream.scheme") && f.kind == musterv1.Kind_KIND_STREAM_ROUTE
 }
 
 func toOmitted(f field) {
 	nodes, isList := f.value().([]any)
-	if f.isFilledIn() && (f.value() == "tcp" || isList && len(nodes) == 0 && f.in["service_name"] != nil) {
+	if f.isFilledIn() && (f.value() == "tcp" || f.value() == "stream" || isList && len(nodes) == 0 && f.in["service_name"] != nil) {
 		delete(f.in, f.name())
 	}
 }

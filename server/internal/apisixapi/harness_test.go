@@ -172,7 +172,7 @@ func (s *testServer) checkAgainstDocument(got response) {
 	route, params, err := router.FindRoute(req)
 	if err != nil {
 		// OpenAPI cannot describe a path parameter with slashes.
-		if got.status < 400 && !strings.HasSuffix(req.URL.Path, "/upstream/nodes") && !strings.HasPrefix(req.URL.Path, "//") {
+		if got.status < 400 && !strings.HasSuffix(req.URL.Path, "/upstream/nodes") && !strings.HasSuffix(req.URL.Path, "/tls/ca") && !strings.HasPrefix(req.URL.Path, "//") {
 			s.t.Errorf("%s %s is not in the document: %v", req.Method, req.URL, err)
 		}
 		return

@@ -193,7 +193,7 @@ func (c *call) show(r *musterv1.Resource, form string) (object, error) {
 		fields["name"] = fields["id"]
 	}
 	if c.exact {
-		maskPrivateKeys(fields)
+		maskPrivateKeys(fields, "")
 		if r.GetSsl() != nil {
 			delete(fields, "key")
 			delete(fields, "keys")
@@ -202,20 +202,21 @@ func (c *call) show(r *musterv1.Resource, form string) (object, error) {
 	return fields, nil
 }
 
-// maskPrivateKeys returns a JSON value with *** for each private key in it, and modifies its lists and objects.
-// Private keys are in PEM wherever muster reads them. resource.Redact masks the same strings, so writing *** back keeps them.
-func maskPrivateKeys(value any) any {
+// maskPrivateKeys returns the JSON value at a path with *** for each private key in it, and modifies its lists and objects.
+// resource.Redact masks these strings too, so writing *** back keeps them.
+func maskPrivateKeys(value any, path string) any {
 	switch value := value.(type) {
 	case object:
 		for name, inner := range value {
-			value[name] = maskPrivateKeys(inner)
+			value[name] = maskPrivateKeys(inner, path+"."+name)
 		}
 	case []any:
 		for i, inner := range value {
-			value[i] = maskPrivateKeys(inner)
+			value[i] = maskPrivateKeys(inner, path)
 		}
 	case string:
-		if strings.Contains(value, "PRIVATE KEY-----") {
+		named := strings.HasPrefix(path, ".plugins.") && strings.HasSuffix(path, "private_key") && !strings.Contains(path, ".labels.")
+		if named && !resource.IsSecretRef(value) || strings.Contains(value, "PRIVATE KEY-----") {
 			return "***"
 		}
 	}

@@ -87,7 +87,7 @@ func queryParam(name string) (description string, schema object) {
 	count := func(most int) object { return object{"type": "integer", "minimum": 1, "maximum": most} }
 	switch name {
 	case "page":
-		return "The page, from 1. Without page and page_size, the list is complete.", count(1 << 30)
+		return "The page, from 1. Without page and page_size, the list is complete. Below /groups it needs both.", count(1 << 30)
 	case "page_size":
 		return "The number of objects on a page. Default 10.", count(maxPageSize)
 	case "wait":

@@ -1,6 +1,7 @@
 package apisixapi
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,19 +25,61 @@ const (
 	maxPathDepth = 32
 )
 
+func (c *call) patch(ctx context.Context, k collection) (reply, error) {
+	at := c.address(k)
+	return c.store(ctx, at, func(tx *transaction, old *musterv1.Resource) (*musterv1.Resource, error) {
+		if old == nil {
+			return nil, c.notFound(at.kind, at.id)
+		}
+		form := at.form(tx.stored)
+		fields, err := c.encode(old, form)
+		if err != nil {
+			return nil, err
+		}
+		data, patch, err := tx.patched(fields, c.r.PathValue("path"), c.body)
+		if err != nil {
+			return nil, err
+		}
+		r, err := c.decode(at.kind, data)
+		if err != nil {
+			return nil, err
+		}
+		if err := identify(r, at); err != nil {
+			return nil, err
+		}
+		written, _ := parse(data).(object)
+		if !c.exact {
+			tx.form = scalarForm(at.kind, func(f field) bool {
+				_, replaced := patch[f.name()]
+				return written[f.shortName()] != nil || patch != nil && !replaced && written[f.name()] != nil && hasMark(form, f.name()+":scalar")
+			})
+			return r, nil
+		}
+		tx.form = c.formOf(at, written)
+		if c.r.PathValue("path") != "" { // it replaces a field as a PUT does
+			tx.kept = slices.DeleteFunc(c.keep(r, old, patch), func(path string) bool { return path == "type" })
+		}
+		if _, named := patch["type"]; r.GetService() != nil && !named && fields["type"] == nil && written["type"] == nil && written["upstream"] == nil {
+			r.GetService().Type = old.GetService().GetType() // its form hides it
+		}
+		return r, c.inferType(ctx, r.GetService(), written, nil)
+	})
+}
+
 // patched applies a PATCH to an object's fields. With a path, the body replaces that field. Otherwise an
 // array is a JSON Patch (RFC 6902), as in API7, and an object a merge patch (RFC 7386), as in APISIX.
-func (tx *transaction) patched(fields object, path string, body []byte) ([]byte, error) {
+// It also returns the request as a merge patch, or nil for a JSON Patch.
+func (tx *transaction) patched(fields object, path string, body []byte) ([]byte, object, error) {
 	data, err := json.Marshal(fields)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	doc, _ := parse(data).(object)
 	patch := parse(body)
 	if path != "" {
 		names := strings.Split(path, "/")
 		if len(names) > maxPathDepth {
-			return nil, invalid("the field path has more than %d segments", maxPathDepth)
+			return nil, nil, invalid("the field path has more than %d segments", maxPathDepth)
 		}
 		delete(descend(doc, names[:len(names)-1]), names[len(names)-1])
 		for _, name := range slices.Backward(names) {
@@ -45,14 +88,16 @@ func (tx *transaction) patched(fields object, path string, body []byte) ([]byte,
 	}
 	switch patch := patch.(type) {
 	case []any:
-		return applyOperations(data, body)
+		data, err = applyOperations(data, body)
+		return data, nil, err
 	case object:
 		tx.replaceAliases(doc, patch)
 		mergeNodes(doc, patch)
 		mergeNodes(descend(doc, []string{"upstream"}), descend(patch, []string{"upstream"}))
-		return json.Marshal(merged(doc, patch))
+		data, err = json.Marshal(merged(doc, patch))
+		return data, patch, err
 	}
-	return nil, invalid("a patch is an object with the fields to change, or a list of JSON Patch operations")
+	return nil, nil, invalid("a patch is an object with the fields to change, or a list of JSON Patch operations")
 }
 
 func applyOperations(doc, body []byte) ([]byte, error) {
@@ -99,13 +144,14 @@ func merged(target, patch any) any {
 }
 
 // replaceAliases removes the fields that the patch sets under another name. As in APISIX, null removes only the field that
-// it names: a script that clears remote_addr must not open a route with remote_addrs.
+// it names, or that was written under its name: a script that clears remote_addr must not open a route with remote_addrs.
 func (tx *transaction) replaceAliases(doc, patch object) {
 	for _, names := range [][]string{{"uri", "uris", "paths"}, {"host", "hosts"}, {"remote_addr", "remote_addrs"}, {"sni", "snis"}} {
 		replaced := slices.ContainsFunc(names, func(name string) bool { return patch[name] != nil })
 		named := slices.IndexFunc(names, func(name string) bool { _, has := patch[name]; return has })
 		for _, name := range names {
-			if _, removed := patch[name]; replaced {
+			scalar := named >= 0 && !tx.exact && (hasMark(tx.stored.GetForm(), name+":scalar") || name != "uris" && hasMark(tx.stored.GetForm(), name+":single"))
+			if _, removed := patch[name]; replaced || scalar {
 				delete(doc, name)
 			} else if named >= 0 && !removed && doc[name] != nil {
 				tx.warnings = append(tx.warnings, &musterv1.Warning{

@@ -81,6 +81,10 @@ func (c *call) list(ctx context.Context, k collection) (reply, error) {
 			return cmp.Compare(a.GetCreatedRevision(), b.GetCreatedRevision())
 		})
 	}
+	if c.exact && (!c.query.Has("page") || !c.query.Has("page_size")) { // APISIX needs both
+		c.query.Del("page")
+		c.query.Del("page_size")
+	}
 	page, err := paged(c.query, all)
 	if err != nil {
 		return reply{}, err

@@ -48,6 +48,9 @@ func TestRequest_AcceptsWhatAPISIXAndItsProxyAccept(t *testing.T) {
 			t.Errorf("%s: got %d %s", url, got.status, got.body)
 		}
 	}
+	if got := s.do("HEAD", "/groups/edge/apisix/admin", "", http.Header{"Authorization": nil}); got.status != http.StatusOK {
+		t.Errorf("the probe got %d", got.status)
+	}
 	for _, body := range []string{"{\"desc\": \"a\\\n\"}", "{\"desc\": \"a\n}", "{\"desc\": \"a\n\\"} {
 		if got := s.want(400, "PUT", "/apisix/admin/consumers/a", body); !match("the request body is not valid JSON...", got.at("/error_msg")) {
 			t.Errorf("%q: got %s", body, got.body)

@@ -22,10 +22,11 @@ const (
 // series is the writes of one sync. The tools do not mark where a sync begins, but they list the group's
 // objects first. So a series is the writes by one key to one group, without such a list or a pause between them.
 type series struct {
-	base uint64        // the group's revision before the first write
-	plan string        // the group's rollout plan at that time
-	turn chan struct{} // held by the one write that waits for the quota
-	last time.Time     // guarded by allSeries.mu
+	group string        // its id
+	base  uint64        // the group's revision before the first write
+	plan  string        // the group's rollout plan at that time
+	turn  chan struct{} // held by the one write that waits for the quota
+	last  time.Time     // guarded by allSeries.mu
 	// safe is set once checkTakeover has passed.
 	safe atomic.Bool
 }
@@ -78,5 +79,5 @@ func (c *call) currentSeries(ctx context.Context) (*series, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.series.join(c.writer(), &series{base: resp.GetGroup().GetRevision(), plan: resp.GetGroup().GetRollout(), turn: make(chan struct{}, 1)}), nil
+	return c.series.join(c.writer(), &series{group: resp.GetGroup().GetId(), base: resp.GetGroup().GetRevision(), plan: resp.GetGroup().GetRollout(), turn: make(chan struct{}, 1)}), nil
 }

@@ -77,7 +77,9 @@ func (tx *transaction) putUpstream(at address, holder *musterv1.Resource, u *mus
 	default:
 		service.Upstreams[i] = u
 	}
-	tx.within, tx.form = fmt.Sprintf("upstreams[%d].", i), tx.stored.GetForm()
+	if tx.within, tx.form = fmt.Sprintf("upstreams[%d].", i), ""; tx.exact {
+		tx.form = tx.stored.GetForm()
+	}
 	tx.put(holder)
 	return nil
 }

@@ -50,32 +50,11 @@ func (c *call) put(ctx context.Context, k collection) (reply, error) {
 	})
 }
 
-func (c *call) patch(ctx context.Context, k collection) (reply, error) {
-	at := c.address(k)
-	return c.store(ctx, at, func(tx *transaction, old *musterv1.Resource) (*musterv1.Resource, error) {
-		if old == nil {
-			return nil, c.notFound(at.kind, at.id)
-		}
-		fields, err := c.encode(old, at.form(tx.stored))
-		if err != nil {
-			return nil, err
-		}
-		data, err := tx.patched(fields, c.r.PathValue("path"), c.body)
-		if err != nil {
-			return nil, err
-		}
-		r, err := c.decode(at.kind, data)
-		if err != nil {
-			return nil, err
-		}
-		written, _ := parse(data).(object)
-		tx.form = c.formOf(at, written)
-		return r, identify(r, at)
-	})
-}
-
 // formOf returns the form of the request's object. As in APISIX, an id in the URL replaces that of the body.
 func (c *call) formOf(at address, written object) string {
+	if !c.exact {
+		return scalarForm(at.kind, func(f field) bool { return written[f.shortName()] != nil })
+	}
 	if c.r.PathValue("id") != "" {
 		written = maps.Clone(written)
 		delete(written, "id")
@@ -121,7 +100,7 @@ func (c *call) store(ctx context.Context, at address, edit func(tx *transaction,
 		c.w.Header().Set("ETag", etag(now.GetEpoch(), now.GetResource().GetRevision()))
 		copyFields(messageOf(r), messageOf(stored), "create_time", "update_time")
 	}
-	written := &musterv1.StoredResource{Revision: now.GetResource().GetRevision(), CreatedRevision: now.GetResource().GetCreatedRevision(), Form: form}
+	written := &musterv1.StoredResource{Revision: now.GetResource().GetRevision(), CreatedRevision: now.GetResource().GetCreatedRevision(), Form: &form}
 	body, err := c.envelope(at, r, written)
 	if err != nil {
 		return reply{}, err
