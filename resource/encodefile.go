@@ -135,10 +135,11 @@ func (f *fileEncoder) upstreams(n *node, service *musterv1.Service) {
 }
 
 // nest puts a route into its service, or into the section when that is not in
-// the file or has the other type of routes.
+// the file. Only a service of type stream holds its stream routes: another may
+// have routes too.
 func (f *fileEncoder) nest(n *node, serviceID, id, name string, section *node, list func(*parentNode) *node) {
 	parent := f.parents[Key{musterv1.Kind_KIND_SERVICE, serviceID}]
-	if parent == nil || serviceID == "" {
+	if parent == nil || serviceID == "" || list(parent) == parent.streamRoutes && parent.resource.GetService().GetType() != "stream" {
 		if !f.ids && name != "" && id == GeneratedID(name) {
 			n.remove("id")
 		}

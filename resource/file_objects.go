@@ -52,9 +52,10 @@ func (d *fileDecoder) service(n *node, c *cursor) {
 }
 
 // derivedType is the type that a file's service has when none is written: adc
-// has no such field, it looks at the upstream.
+// has no such field, it looks at the upstream. An inline upstream decides alone,
+// because that of a stream service needs a scheme.
 func derivedType(service *musterv1.Service, hasStreamRoutes bool) string {
-	if isStreamScheme(service.GetUpstream().GetScheme()) || hasStreamRoutes {
+	if isStreamScheme(service.GetUpstream().GetScheme()) || hasStreamRoutes && service.GetUpstream() == nil {
 		return "stream"
 	}
 	return ""

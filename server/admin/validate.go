@@ -92,16 +92,18 @@ func keysOf(diff []state.Change) []resource.Key {
 	return keys
 }
 
-// referrers returns the routes of services that changed their type: their references may be
-// invalid now. The state machine checks all other references.
+// referrers returns the stream routes of changed services, and the routes of those that changed their
+// type: their references may be invalid now. The state machine checks all other references.
 func referrers(after state.View, diff []state.Change) []resource.Key {
 	var keys []resource.Key
 	for _, c := range diff {
-		if c.Before == nil || c.After == nil || c.Before.Resource.GetService().GetType() == c.After.Resource.GetService().GetType() {
+		if c.Before == nil || c.After == nil || c.Key.Kind != musterv1.Kind_KIND_SERVICE {
 			continue
 		}
-		for e := range after.RoutesOf(c.Key.ID) {
-			keys = append(keys, e.Key)
+		if c.Before.Resource.GetService().GetType() != c.After.Resource.GetService().GetType() {
+			for e := range after.RoutesOf(c.Key.ID) {
+				keys = append(keys, e.Key)
+			}
 		}
 		for e := range after.StreamRoutesOf(c.Key.ID) {
 			keys = append(keys, e.Key)

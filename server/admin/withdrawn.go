@@ -22,7 +22,7 @@ func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func(
 	checksOnce := sync.OnceValues(func() (envoys, gateways []string) { return checkingOnConnect(planes()) })
 	for i, c := range changes {
 		put := c.GetPut()
-		if put.GetSsl() == nil && put.GetStreamRoute() == nil && put.GetService().GetType() != "stream" {
+		if put.GetSsl() == nil && put.GetStreamRoute() == nil && !servesStreams(g, put.GetService()) {
 			continue
 		}
 		before, found := g.View().Get(resource.KeyOf(put))
@@ -51,6 +51,17 @@ func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func(
 		warn(keeping, "for as long as the client uses them")
 	}
 	return warnings
+}
+
+// servesStreams reports whether a service, which may be nil, may have open connections of stream routes.
+func servesStreams(g *state.Group, s *musterv1.Service) bool {
+	if s == nil {
+		return false
+	}
+	for range g.View().StreamRoutesOf(s.GetId()) {
+		return true
+	}
+	return s.GetType() == "stream"
 }
 
 // checkedOnConnect returns the field of a per-connection guard that may now admit fewer clients, or "", and

@@ -37,6 +37,7 @@ func TestWithdrawalWarnings(t *testing.T) {
 	}
 	mixed := append([]*musterv1.DataPlane{{Id: "envoy", UserAgent: "envoy/1.40.0"}, {Id: "old", Level: 3, UserAgent: "muster-gateway/0"}}, current...)
 	httpService := strings.Replace(service, "stream", "http", 1)
+	untyped := strings.Replace(httpService, `"a"`, `"used"`, 1)
 	for _, c := range []struct {
 		name                 string
 		level                uint32
@@ -51,6 +52,7 @@ func TestWithdrawalWarnings(t *testing.T) {
 		{"first restriction", 4, open, route, "new", mixed, "stream_route.plugins.ip-restriction", []string{drained, keptByOld}},
 		{"the service's restriction takes over", 4, route, inherits, "", mixed, "stream_route.plugins.ip-restriction", []string{keptByAll}},
 		{"service", 4, service, service, "new", mixed, "service.plugins.ip-restriction", []string{keptByAll}},
+		{"service without a type", 5, untyped, untyped, "new", mixed, "service.plugins.ip-restriction", []string{keptByAll}},
 		{"narrower source", 4, open, `{"stream_route": {"id": "a", "remote_addr": "10.0.0.0/8"}}`, "", mixed, "stream_route.remote_addr", []string{drained, keptByOld}},
 		{"first client CA, without stream routes", 4, `{"ssl": {"id": "a"}}`, ssl, "new", mixed, "", nil},
 		{"removed restriction", 4, route, open, "", mixed, "", nil},
@@ -59,6 +61,9 @@ func TestWithdrawalWarnings(t *testing.T) {
 		{"HTTP service", 4, httpService, httpService, "new", mixed, "", nil},
 	} {
 		stored := slices.Concat(with(strings.Replace(service, `"a"`, `"guarded"`, 1), "other"), with(c.before, "old"))
+		if c.before == untyped {
+			stored = append(stored, with(`{"stream_route": {"id": "a", "service_id": "used"}}`, "")...)
+		}
 		s, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: c.level}}})
 		s, _ = s.Apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Changes: stored}}})
 		g, _ := s.Group("g")

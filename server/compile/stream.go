@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -33,6 +34,14 @@ func (t *txn) streamRoute(key resource.Key, r *musterv1.StreamRoute) {
 		t.problem(key, problems...)
 	}
 	t.own(key, resources)
+}
+
+// streamsOf has the stream routes compiled if a service has any.
+func (t *txn) streamsOf(service string) {
+	for range t.view.StreamRoutesOf(service) {
+		t.streams = true
+		return
+	}
 }
 
 // streamListeners compiles the listeners for connections: those of the group and one for each port
@@ -174,6 +183,12 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 	var service *musterv1.Service
 	if e, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetServiceId()}); found {
 		service = e.Served().GetService()
+	}
+	if service != nil && service.GetType() != "stream" && !t.view.Level().Has(level.UntypedStreams) {
+		return nil, nil, &resource.Problem{
+			Path: "service_id", Code: resource.CodeReference, Message: fmt.Sprintf("service %q is not of type stream", service.GetId()),
+			Hint: "set the service's type to stream and its upstream's scheme to tcp, or raise the group to " + level.UntypedStreams.String(),
+		}
 	}
 	up, shared := upstreamOf(t.view, r.GetUpstream(), r.GetUpstreamId())
 	key := resource.Key{Kind: musterv1.Kind_KIND_STREAM_ROUTE, ID: r.GetId()}

@@ -226,9 +226,7 @@ func (t *txn) object(key resource.Key) {
 // service compiles the clusters of a service and schedules its routes.
 func (t *txn) service(key resource.Key, s *musterv1.Service) {
 	var resources []Resource
-	for range t.view.StreamRoutesOf(key.ID) {
-		t.streams = true
-	}
+	t.streamsOf(key.ID)
 	if s != nil {
 		resources = t.clusters(key, s)
 	}
@@ -275,7 +273,7 @@ func (t *txn) referrers(key resource.Key) {
 		case musterv1.Kind_KIND_STREAM_ROUTE:
 			t.streams = true
 		case musterv1.Kind_KIND_SERVICE:
-			t.streams = t.streams || e.Resource.GetService().GetType() == "stream"
+			t.streamsOf(e.Key.ID)
 		case musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_UPSTREAM:
 			t.referrers(e.Key)
 		}

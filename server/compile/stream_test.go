@@ -1,0 +1,44 @@
+package compile_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/server/compile"
+)
+
+const untypedStream = `{upstreams: [{id: u, nodes: []}], services: [{id: s, upstream_id: u}], stream_routes: [{id: r, server_port: 5, service_id: s}]}`
+
+func TestFull_StreamRouteOfAServiceWithoutTypeNeedsItsLevel(t *testing.T) {
+	atEachLevel(t, func(t *testing.T, at uint32) {
+		view, _ := storeOfLevel(t, at).commitYAML(untypedStream)
+		_, _, problems := compile.Full(view)
+		switch {
+		case at >= 5:
+			if len(problems) > 0 {
+				t.Errorf("got %v, want no problems", problems)
+			}
+		case len(problems) != 1 || problems[0].Path != "service_id" || !strings.Contains(problems[0].Hint, "raise the group to level 5"):
+			t.Errorf("got %v, want the advice to raise the level", problems)
+		}
+	})
+}
+
+func TestNext_StreamRouteFollowsAServiceWithoutType(t *testing.T) {
+	for change, want := range map[string]string{
+		`upstreams: [{id: u, scheme: https, nodes: []}]`:                 "is for HTTP requests",
+		`upstreams: [{id: u, type: chash, key: remote_addr, nodes: []}]`: "hashes on a request attribute",
+		`services: [{id: s, upstream_id: u, plugins: {key-auth: {}}}]`:   "cannot be used on a stream route",
+		`services: [{id: s}]`: "neither the route nor its service has an upstream",
+	} {
+		store := storeOfLevel(t, uint32(level.Newest))
+		compiled, _, problems := compile.Empty().Next(store.commitYAML(untypedStream))
+		if len(problems) > 0 {
+			t.Fatal(problems)
+		}
+		if _, _, problems = compiled.Next(store.commitYAML(change)); len(problems) != 1 || !strings.Contains(problems[0].Message, want) {
+			t.Errorf("%s: got %v, want %q", change, problems, want)
+		}
+	}
+}
