@@ -23,6 +23,7 @@ func trafficPages() []page {
 		{"docs/change/promotion.md", withStagingAndProduction, nil},
 		{"docs/change/notifications.md", withDev, []rule{{match: "curl", poll: true}}},
 		{"docs/moving/from-apisix.md", withDev, nil},
+		{"docs/moving/apisix-controller.md", withDev, []rule{{match: "kubectl", skip: "needs Kubernetes with APISIX's controller; server/internal/apisixapi replays its requests"}}},
 		{"docs/moving/from-kong.md", withDev, nil},
 		{"docs/moving/from-ingress-nginx.md", nil, nil},
 		{"docs/moving/convert.md", nil, ifInstalled("jq")},
