@@ -6,6 +6,8 @@ import musterv1 "github.com/musterhq/muster/proto/muster/v1"
 // The compiler checks the service's plugins, and the scheme of an upstream that it shares.
 func httpField(s *musterv1.Service) string {
 	switch scheme := s.GetUpstream().GetScheme(); {
+	case s.GetType() == "stream": // its own validation refuses these fields
+		return ""
 	case len(s.GetHosts()) > 0:
 		return "hosts"
 	case s.GetPathPrefix() != "":
