@@ -141,8 +141,8 @@ func mismatch(r *musterv1.Resource, to Key, target *musterv1.Resource) (message,
 		return fmt.Sprintf("ssl %q is not of type client", to.ID), "refer to an ssl of type client"
 	case r.GetRoute() != nil && target.GetService().GetType() == "stream":
 		return fmt.Sprintf("service %q is of type stream, which has stream routes only", to.ID), "make it a stream_route, or refer to a service of type http"
-	case r.GetStreamRoute() != nil && target.GetService() != nil && target.GetService().GetType() != "stream":
-		return fmt.Sprintf("service %q is not of type stream", to.ID), "set the service's type to stream, or refer to one that is"
+	case r.GetStreamRoute() != nil && httpField(target.GetService()) != "":
+		return fmt.Sprintf("service %q is not of type stream", to.ID), "only HTTP routes can use its " + httpField(target.GetService()) + ": remove the field, or give the stream route another service"
 	}
 	return "", ""
 }

@@ -168,6 +168,8 @@ const (
 	ComputedRewrites Feature = 5
 	// OptionalUpstreams: A route needs no upstream if its `fault-injection` aborts, or if a plugin that responds has a `_meta.filter`.
 	OptionalUpstreams Feature = 5
+	// UntypedStreams: A stream route can use a service without `type: stream`, as in APISIX.
+	UntypedStreams Feature = 5
 	// RecursiveRealIP: `real-ip` on routes and services can skip trusted addresses, with `recursive`.
 	RecursiveRealIP Feature = 5
 	// StoredForms: Objects that are written at the [base URL of APISIX's API](apisix-api.md#reading) read back as they were written. Below

@@ -130,8 +130,8 @@ func deletesSecrets(commit *musterv1.CommitCommand) bool { return len(commit.Get
 // and the result are what before and after compile to; nil if unknown.
 func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile.Compiled, before *state.Group, after state.Outcome) (*compile.Compiled, error) {
 	if len(after.Changes) == 0 {
-		if e.commit.GetLevel() != 0 {
-			return nil, e.refuse(oversizedByLevel(before.View(), after.Group.View())) // the publisher compiles the whole group again
+		if e.commit.GetLevel() != 0 { // the publisher compiles the whole group again
+			return nil, e.refuse(slices.Concat(oversizedByLevel(before.View(), after.Group.View()), closedByLevel(before.View(), after.Group.View())))
 		}
 		return base, nil
 	}

@@ -83,7 +83,7 @@ func (c *call) keep(r, old *musterv1.Resource, sent object) (kept []string) {
 		return nil
 	}
 	for _, path := range c.unsendable(resource.KeyOf(r).Kind) {
-		if replacesUpstream(path, sent) || !keepField(messageOf(r), messageOf(old), sent, path) {
+		if replacesUpstream(path, sent) || impliesType(path, sent) || !keepField(messageOf(r), messageOf(old), sent, path) {
 			continue
 		}
 		kept = append(kept, path)

@@ -73,17 +73,21 @@ func (c *call) list(ctx context.Context, k collection) (reply, error) {
 		return reply{}, err
 	}
 	all = slices.DeleteFunc(all, func(s *musterv1.StoredResource) bool { return !f.matches(s.GetResource()) })
-	if c.tool == adc && k.kind == musterv1.Kind_KIND_GLOBAL_RULE {
-		all = onePluginEach(all)
-	}
-	if c.exact { // so that a new object does not shift the pages
-		slices.SortStableFunc(all, func(a, b *musterv1.StoredResource) int {
+	switch {
+	case c.exact:
+		slices.SortStableFunc(all, func(a, b *musterv1.StoredResource) int { // so that a new object does not shift the pages
 			return cmp.Compare(a.GetCreatedRevision(), b.GetCreatedRevision())
 		})
-	}
-	if c.exact && (!c.query.Has("page") || !c.query.Has("page_size")) { // APISIX needs both
-		c.query.Del("page")
-		c.query.Del("page_size")
+		if !c.query.Has("page") || !c.query.Has("page_size") { // APISIX needs both
+			c.query.Del("page")
+			c.query.Del("page_size")
+		}
+	case c.tool == adc && k.kind == musterv1.Kind_KIND_GLOBAL_RULE:
+		all = onePluginEach(all)
+	case c.tool == adc && k.kind == musterv1.Kind_KIND_SERVICE:
+		if err := c.showStreamTypes(ctx, all); err != nil {
+			return reply{}, err
+		}
 	}
 	page, err := paged(c.query, all)
 	if err != nil {
