@@ -6,8 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -149,23 +148,29 @@ func (k *kubernetes) applyRulePolicies(r *kubeRoute, m *manifest, rule string) {
 	if len(policies) == 0 {
 		return
 	}
-	var exact, longest float64
+	var exact, longest int64
 	for _, host := range r.Hosts {
-		if longest = max(longest, float64(len(host))); !strings.Contains(host, "*") {
-			exact = max(exact, float64(len(host)))
+		if longest = max(longest, int64(len(host))); !strings.Contains(host, "*") {
+			exact = max(exact, int64(len(host)))
 		}
 	}
 	const span, before, behind = 500_000_000, 1_000_000, -600_000_000
-	usual, priority := exact*(1<<31)+longest*(1<<23)+2048, k.applyRoutePolicies(r, policies).number(0)
-	if r.Priority = priorityOf(behind + max(-span, min(priority, span))); priority > usual {
-		r.Priority = priorityOf(before + min(priority-usual, span))
+	reach := int64(span)
+	if k.has(level.WidePriorities) {
+		reach = math.MaxInt64
+	}
+	if usual, priority := exact<<31+longest<<23+2048, k.applyRoutePolicies(r, policies).integer(); priority > usual {
+		k.prioritize(r, before, min(priority-usual, reach))
+	} else {
+		k.prioritize(r, behind, max(-reach, min(priority, span)))
 	}
 }
 
-// priorityOf returns the nearest priority that a route can have, nil for 0.
-func priorityOf(n float64) *int32 {
-	if n == 0 {
-		return nil
+// prioritize gives a route the priority base+offset, or the nearest that the group allows.
+func (k *kubernetes) prioritize(r *kubeRoute, base, offset int64) {
+	priority := base + max(math.MinInt64-min(base, 0), min(offset, math.MaxInt64-max(base, 0)))
+	if !k.has(level.WidePriorities) {
+		priority = level.Oldest.NearestPriority(priority)
 	}
-	return proto.Int32(int32(max(math.MinInt32, min(n, math.MaxInt32))))
+	setPriority(r.Route, priority)
 }

@@ -274,7 +274,7 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 			if !i.byRegex(h, pathOf(path)) { // else the priority also stands for the length of the path
 				r.Priority = nil
 			}
-			r.Priority = priorityOf(float64(r.GetPriority()) + priority.number(0))
+			k.prioritize(r, resource.RoutePriority(r.Route), priority.integer())
 		}
 		headers := maps.Clone(shared.headers)
 		k.inheritSnippet(i, h, headers, from)

@@ -56,7 +56,7 @@ func (k *kubernetes) matchAPISIXPath(i ingress, r *kubeRoute, path *value) {
 		if strings.HasPrefix(text, "^") {
 			regex = "^" + regex
 		}
-		if r.Priority = priorityOf(float64(len(text))); strings.Trim(regex, "^/") != "" {
+		if setPriority(r.Route, int64(len(text))); strings.Trim(regex, "^/") != "" {
 			r.require("uri", "~~", regex)
 		}
 	default:

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/base64"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/precedence"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -433,8 +433,8 @@ func (k *kubernetes) write(s *kubeService) {
 		if len(r.GetPlugins()) == 0 {
 			r.Plugins = nil
 		}
-		if s.repeated && !r.fallback && r.GetPriority() < math.MaxInt32 {
-			r.Priority = proto.Int32(r.GetPriority() + 1)
+		if s.repeated && !r.fallback {
+			resource.SetRoutePriority(r.Route, precedence.Above(resource.RoutePriority(r.Route)))
 		}
 		// The variants of an Ingress's path, such as its canary's, have more conditions.
 		if k.ranks[r.Route] = s.age + fmt.Sprintf(" %09d ", position); s.from.peek("kind").content() == "Ingress" {

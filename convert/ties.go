@@ -8,6 +8,7 @@ import (
 	"github.com/musterhq/muster/internal/closed"
 	"github.com/musterhq/muster/internal/precedence"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // untie lowers priorities until no two routes with equal path and priority can match one request. The one with
@@ -32,9 +33,16 @@ func untie(resources []*musterv1.Resource, rankOf func(*musterv1.Route) string) 
 		described[i] = precedence.New(r.Route, services[r.GetServiceId()])
 	}
 	for i, priority := range precedence.Untie(described) {
-		if priority != routes[i].GetPriority() {
-			routes[i].Priority = priorityOf(float64(priority))
+		if priority != resource.RoutePriority(routes[i].Route) {
+			setPriority(routes[i].Route, priority)
 		}
+	}
+}
+
+// setPriority sets the priority of a route, and omits 0.
+func setPriority(r *musterv1.Route, priority int64) {
+	if resource.SetRoutePriority(r, priority); priority == 0 {
+		r.Priority = nil
 	}
 }
 

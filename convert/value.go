@@ -3,6 +3,7 @@ package convert
 import (
 	"encoding/json"
 	"math"
+	"math/big"
 	"slices"
 	"strconv"
 	"strings"
@@ -204,6 +205,15 @@ func (v *value) number(fallback float64) float64 {
 	}
 	v.expect("a number")
 	return fallback
+}
+
+// integer is number(0) as the nearest integer of 64 bits. Digits alone are read exactly.
+func (v *value) integer() int64 {
+	if n, err := strconv.ParseInt(v.text(), 10, 64); err == nil {
+		return n
+	}
+	n, _ := big.NewFloat(v.number(0)).Int64()
+	return n
 }
 
 // asNumber is number for a value that may also be something else, such as the name of a port.

@@ -4,12 +4,15 @@ import (
 	"encoding/base64"
 	"fmt"
 	"math"
+	"math/big"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // maxProblems bounds how many problems one text yields.
@@ -240,7 +243,7 @@ func (d *decoder) message(m protoreflect.Message, n *node, c *cursor, more extra
 // lookup finds the field that a name of the text means.
 func (d *decoder) lookup(desc protoreflect.MessageDescriptor, dialect dialect, name string) (protoreflect.FieldDescriptor, form) {
 	fields := desc.Fields()
-	if fd := fields.ByName(protoreflect.Name(name)); fd != nil {
+	if fd := fields.ByName(protoreflect.Name(name)); fd != nil && fd.FullName() != widePriorityField {
 		return fd, ownForm(fd)
 	}
 	if alias, known := dialect.aliases[name]; known && (d.file || !alias.fileOnly) {
@@ -271,7 +274,9 @@ func (d *decoder) unknown(desc protoreflect.MessageDescriptor, dialect dialect, 
 	}
 	var names []string
 	for i := range desc.Fields().Len() {
-		names = append(names, string(desc.Fields().Get(i).Name()))
+		if fd := desc.Fields().Get(i); fd.FullName() != widePriorityField {
+			names = append(names, string(fd.Name()))
+		}
 	}
 	for name, alias := range dialect.aliases {
 		if d.file || !alias.fileOnly {
@@ -300,6 +305,11 @@ func (d *decoder) field(m protoreflect.Message, fd protoreflect.FieldDescriptor,
 		}
 	case form == nodesForm && n.kind == mapNode:
 		d.nodeMap(m.Mutable(fd).List(), n, c)
+	case fd.FullName() == priorityField:
+		value, ok := d.scalar(m.Descriptor().Fields().ByName(widePriorityField.Name()), n, c, false)
+		if route, isRoute := m.Interface().(*musterv1.Route); ok && isRoute {
+			SetRoutePriority(route, value.Int())
+		}
 	case fd.IsMap():
 		d.mapField(m, fd, n, c)
 	case fd.IsList():
@@ -494,7 +504,15 @@ func (d *decoder) float(kind protoreflect.Kind, n *node, c *cursor, lenient bool
 	return protoreflect.ValueOfFloat64(value), true
 }
 
-// integer returns an integer of the field's width; `80.0` is one too.
+// exactNumber parses a number in the range of a double. It refuses a text that is too long to be cheap.
+func exactNumber(text string) (*big.Rat, bool) {
+	if len(text) > 100 {
+		return nil, false
+	}
+	return new(big.Rat).SetString(text)
+}
+
+// integer returns an integer of the field's width; `80.0` and `1.5e10` are such too.
 func (d *decoder) integer(kind protoreflect.Kind, n *node, c *cursor, lenient bool) (protoreflect.Value, bool) {
 	if n.kind != numberNode && !(lenient && n.kind == stringNode) {
 		d.mismatch(c, n, "an integer", n.secret)
@@ -511,11 +529,16 @@ func (d *decoder) integer(kind protoreflect.Kind, n *node, c *cursor, lenient bo
 	}
 	text := n.text
 	if value, err := strconv.ParseFloat(text, 64); err == nil && strings.ContainsAny(text, ".eE") {
-		if value != math.Trunc(value) {
+		whole := value == math.Trunc(value)
+		if math.Abs(value) <= math.MaxInt32 {
+			text = strconv.FormatFloat(value, 'f', 0, 64)
+		} else if exact, ok := exactNumber(text); ok { // a double would round it
+			whole, text = exact.IsInt(), exact.Num().String()
+		}
+		if !whole {
 			d.report(c, n.at, CodeType, "value must be an integer, not a fraction", "")
 			return protoreflect.Value{}, false
 		}
-		text = strconv.FormatFloat(value, 'f', 0, 64)
 	}
 	if unsigned {
 		if value, err := strconv.ParseUint(text, 10, bits); err == nil {

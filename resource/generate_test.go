@@ -170,6 +170,9 @@ func genResource() *rapid.Generator[*musterv1.Resource] {
 		r := &musterv1.Resource{}
 		m := r.ProtoReflect()
 		genMessage(t, m.Mutable(m.Descriptor().Fields().ByNumber(protoreflect.FieldNumber(kind))).Message())
+		if route := r.GetRoute(); route.GetWidePriority() != 0 {
+			resource.SetRoutePriority(route, route.GetWidePriority())
+		}
 		if raw := r.GetXdsResource(); raw != nil && raw.GetResource() == nil {
 			raw.Resource = genAny(t)
 		}

@@ -15,7 +15,8 @@ import (
 //
 // The one default that is dropped is the service type `http`: API7's tools
 // always send it and need it back, muster's files never have it. EncodeObject
-// always writes it. A route's URI `*` becomes `/*`.
+// always writes it. A route's URI `*` becomes `/*`, and a wide priority that
+// has no effect is removed.
 func Normalize(r *musterv1.Resource) {
 	if service := r.GetService(); service.GetType() == "http" {
 		service.Type = ""
@@ -24,6 +25,9 @@ func Normalize(r *musterv1.Resource) {
 		if uri == "*" {
 			r.GetRoute().Uris[i] = "/*"
 		}
+	}
+	if route := r.GetRoute(); route.GetWidePriority() != 0 && route.Priority != nil {
+		SetRoutePriority(route, RoutePriority(route))
 	}
 	if m := body(r); m != nil {
 		normalizeMessage(m)

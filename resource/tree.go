@@ -50,14 +50,18 @@ func (w writer) message(m protoreflect.Message) (*node, error) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		fd := fields.Get(i)
-		if !m.Has(fd) {
+		if !m.Has(fd) || fd.FullName() == widePriorityField {
 			// An upstream always says what its nodes are.
 			if fd.FullName() == "muster.v1.Upstream.nodes" {
 				out.add("nodes", newList())
 			}
 			continue
 		}
-		value, err := w.field(fd, m.Get(fd))
+		held := m.Get(fd)
+		if route, ok := m.Interface().(*musterv1.Route); ok && fd.FullName() == priorityField {
+			held = protoreflect.ValueOfInt64(RoutePriority(route))
+		}
+		value, err := w.field(fd, held)
 		if err != nil {
 			return nil, err
 		}

@@ -82,6 +82,9 @@ func (c *checker) route(r *musterv1.Route) {
 	c.parent(r.GetServiceId(), r.GetUpstream() != nil || r.GetUpstreamId() != "" || len(r.GetPlugins()) > 0 || r.GetPluginConfigId() != "")
 	c.upstreamID(r.GetUpstreamId(), r.GetUpstream())
 	c.ids("listener_ids", r.GetListenerIds())
+	if wide := r.GetWidePriority(); wide != 0 && r.Priority == nil {
+		c.add("priority", CodeRequired, "is required with wide_priority", fmt.Sprintf("set it to %d", narrow(wide)))
+	}
 	if r.GetPluginConfigId() != "" {
 		c.id("plugin_config_id", r.GetPluginConfigId())
 	}

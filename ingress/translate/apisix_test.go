@@ -11,6 +11,7 @@ import (
 
 	"github.com/musterhq/muster/ingress/translate"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // policy returns one of APISIX's for KIND/NAME, created at a minute.
@@ -40,12 +41,12 @@ func order(plan *translate.Plan) string {
 	})
 	slices.SortFunc(items, func(a, b *translate.Item) int {
 		x, y := a.Resource.GetRoute(), b.Resource.GetRoute()
-		return cmp.Or(cmp.Compare(y.GetPriority(), x.GetPriority()), strings.Compare(x.Id, y.Id))
+		return cmp.Or(cmp.Compare(resource.RoutePriority(y), resource.RoutePriority(x)), strings.Compare(x.Id, y.Id))
 	})
 	var lines []string
 	for _, item := range items {
 		r := item.Resource.GetRoute()
-		lines = append(lines, fmt.Sprint(item.Owners[0].Namespace, "/", item.Owners[0].Name, " ", r.GetPriority(), " ", r.Uris))
+		lines = append(lines, fmt.Sprint(item.Owners[0].Namespace, "/", item.Owners[0].Name, " ", resource.RoutePriority(r), " ", r.Uris))
 	}
 	return strings.Join(append(lines, slices.DeleteFunc(strings.Split(describe(plan), "; "), func(line string) bool { return !strings.HasPrefix(line, "warned") })...), "; ")
 }
@@ -102,6 +103,16 @@ func TestTranslate_TheOrderOfRoutes(t *testing.T) {
 			"of equal ApisixRoutes the older wins", 0,
 			[]string{prioritized("a/z", 1, 0, shop), prioritized("a/y", 2, 0, shop+", methods: [GET]")},
 			"a/z 0 [/p]; a/y -1 [/p]",
+		},
+		{
+			"priorities have 64 bits", 0,
+			[]string{prioritized("a/z", 1, 1<<53+1, shop), prioritized("a/y", 2, 1<<53+1, shop), prioritized("a/x", 3, -1<<40, shop)},
+			"a/z 9007199254740993 [/p]; a/y 9007199254740992 [/p]; a/x -1099511627776 [/p]",
+		},
+		{
+			"below the level they are clamped", 4,
+			[]string{prioritized("a/z", 1, 1<<40, shop), prioritized("a/x", 3, -1<<40, shop)},
+			"a/z 2147483647 [/p]; a/x -2147483648 [/p]",
 		},
 		{
 			"below the level they tie", 4,

@@ -94,7 +94,7 @@ func routeResource(r *musterv1.Route) *musterv1.Resource {
 // route would get them, which may let everybody in.
 func Closed(r *musterv1.Route) *musterv1.Resource {
 	return routeResource(&musterv1.Route{
-		Id: r.Id, Name: r.Name, ListenerIds: r.ListenerIds, Priority: r.Priority,
+		Id: r.Id, Name: r.Name, ListenerIds: r.ListenerIds, Priority: r.Priority, WidePriority: r.WidePriority,
 		Hosts: r.Hosts, Uris: r.Uris, Methods: r.Methods, Vars: r.Vars, RemoteAddrs: r.RemoteAddrs,
 		Plugins: answer(http.StatusInternalServerError),
 	})

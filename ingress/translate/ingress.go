@@ -138,8 +138,8 @@ func (t *translator) ingressRoute(u *unit, owner Key, from path, s *musterv1.Ser
 	if u.sources[r.Id] = from; u.byPath(from) && t.loses(u, from, r) {
 		return
 	}
-	if from != (path{}) || u.Kind != "Ingress" || r.GetPriority() == defaultBackendPriority {
-		match := digest(24, r.Uris, r.Methods, r.RemoteAddrs, r.GetVars().AsSlice(), r.GetPriority())
+	if from != (path{}) || u.Kind != "Ingress" || resource.RoutePriority(r) == defaultBackendPriority {
+		match := digest(24, r.Uris, r.Methods, r.RemoteAddrs, r.GetVars().AsSlice(), resource.RoutePriority(r))
 		for _, host := range hostsOf(r) {
 			name, what := strings.ToLower(host)+" "+match, host+strings.Join(r.Uris[:min(1, len(r.Uris))], "")
 			if t.contest(u, Key{matches, u.Namespace, name}, what); u.byPath(from) {
@@ -166,7 +166,7 @@ func (t *translator) ingressRoute(u *unit, owner Key, from path, s *musterv1.Ser
 // isNotFound reports whether a route responds with 404 to what no path of its host matches. Each Ingress of the
 // host has one, and that of the oldest is served.
 func (u *unit) isNotFound(r *musterv1.Route) bool {
-	return u.Kind == "Ingress" && u.sources[r.Id] == path{} && r.GetPriority() == notFoundPriority
+	return u.Kind == "Ingress" && u.sources[r.Id] == path{} && resource.RoutePriority(r) == notFoundPriority
 }
 
 // backendsOf returns what the nodes of a converted upstream stand for.
@@ -239,9 +239,9 @@ func (t *translator) loses(u *unit, from path, r *musterv1.Route) bool {
 	}
 	switch owner, named := t.owner(r.Hosts[0]); {
 	case !named:
-	case r.GetPriority() == notFoundPriority: // the rest of a host is up to its own namespace
+	case resource.RoutePriority(r) == notFoundPriority: // the rest of a host is up to its own namespace
 		return owner.Namespace != u.Namespace
-	case r.GetPriority() == defaultBackendPriority && r.Plugins["redirect"].GetFields()["uri"] != nil: // from-to-www-redirect
+	case resource.RoutePriority(r) == defaultBackendPriority && r.Plugins["redirect"].GetFields()["uri"] != nil: // from-to-www-redirect
 		u.warnings = append(u.warnings, r.Hosts[0]+" is not redirected: it is a host of "+owner.String())
 		return true
 	}

@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"math"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -12,6 +13,14 @@ import (
 
 // has reports whether the group's level has a feature.
 func (o Options) has(f level.Feature) bool { return o.Level == 0 || level.Level(o.Level).Has(f) }
+
+// lowestPriority returns the lowest priority that a route of the group can have.
+func (o Options) lowestPriority() int64 {
+	if o.has(level.WidePriorities) {
+		return math.MinInt64
+	}
+	return math.MinInt32
+}
 
 // lacks returns the first part of an object that the group's level does not allow, empty if there is none.
 func (o Options) lacks(r *musterv1.Resource) string {

@@ -79,15 +79,15 @@ func (u *update) untie() {
 }
 
 // prioritize gives a route of the plan a priority, in a copy of its item.
-func (u *update) prioritize(key resource.Key, priority int32) {
+func (u *update) prioritize(key resource.Key, priority int64) {
 	item := *u.Items[key]
-	if item.Resource.GetRoute().GetPriority() == priority {
+	if resource.RoutePriority(item.Resource.GetRoute()) == priority {
 		return
 	}
 	r := u.holders[key][0].item.Resource
-	if r.GetRoute().GetPriority() != priority {
+	if resource.RoutePriority(r.GetRoute()) != priority {
 		r = proto.CloneOf(r)
-		r.GetRoute().Priority = &priority
+		resource.SetRoutePriority(r.GetRoute(), priority)
 	}
 	item.set(r)
 	u.Items[key] = &item
@@ -111,7 +111,7 @@ func (t *translator) stateOrder(u *unit, r *musterv1.Route) {
 	route := &orderedRoute{Route: precedence.New(r, nil), id: r.Id, name: r.Name, conditions: precedence.Conditions(r)}
 	for _, host := range hostsOf(r) {
 		for _, uri := range r.Uris {
-			topic := Key{ties, u.Namespace, fmt.Sprint(uriTopic(host, uri).Name, " ", r.GetPriority())}
+			topic := Key{ties, u.Namespace, fmt.Sprint(uriTopic(host, uri).Name, " ", resource.RoutePriority(r))}
 			t.state(topic, route)
 			route.topics = append(route.topics, topic)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/musterhq/muster/convert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // APISIX's policies apply to objects of their own namespace, and package convert applies them.
@@ -120,8 +121,8 @@ func (t *translator) extend(o *Object, g *gateway, rule string, r *musterv1.Rout
 	if closed {
 		return cmp.Or(strings.Join(textsOf(problems), "; "), "an access control cannot be applied"), nil
 	}
-	if warnings = textsOf(problems); !leads && r.GetPriority() > ptr.Deref(usual, 0) {
-		r.Priority, warnings = usual, append(warnings, "the priority of its HTTPRoutePolicy is skipped: neither the Gateway nor its hosts belong to its namespace")
+	if warnings = textsOf(problems); !leads && resource.RoutePriority(r) > int64(ptr.Deref(usual, 0)) {
+		r.Priority, r.WidePriority, warnings = usual, 0, append(warnings, "the priority of its HTTPRoutePolicy is skipped: neither the Gateway nor its hosts belong to its namespace")
 	}
 	return "", warnings
 }

@@ -23,7 +23,7 @@ type uriUse struct {
 	ingress bool
 	// partial is set if the route takes only some of the requests. Only then do the other fields matter.
 	partial  bool
-	priority int32
+	priority int64
 	methods  string
 }
 
@@ -76,10 +76,10 @@ func hasConditions(r *musterv1.Route) bool { return precedence.Conditions(r) > 0
 // stateURIs states which requests a route takes. from is the path of an Ingress that it is made of, if any.
 func (t *translator) stateURIs(u *unit, from path, r *musterv1.Route) {
 	whole := uriUse{namespace: u.Namespace, ingress: u.byPath(from)}
-	if whole.ingress && r.GetPriority() < 0 { // it is for what no path matches
+	if whole.ingress && resource.RoutePriority(r) < 0 { // it is for what no path matches
 		return
 	}
-	part := uriUse{whole.namespace, whole.ingress, true, r.GetPriority(), strings.Join(r.Methods, " ")}
+	part := uriUse{whole.namespace, whole.ingress, true, resource.RoutePriority(r), strings.Join(r.Methods, " ")}
 	for _, host := range hostsOf(r) {
 		for _, uri := range r.Uris {
 			if claim, topic, claims := claimOf(u, from, r, host, uri); claims {
@@ -126,8 +126,8 @@ func (t *translator) rival(u *unit, r *musterv1.Route, host, uri string) (winner
 		case !older[use.namespace], use.ingress && u.byPath(from):
 		case !use.partial:
 			return f.origin, false, false
-		case r.GetPriority() < use.priority:
-		case r.GetPriority() == use.priority && !hasConditions(r) && parameters == "":
+		case resource.RoutePriority(r) < use.priority:
+		case resource.RoutePriority(r) == use.priority && !hasConditions(r) && parameters == "":
 			behind = true
 		case use.methods != "" && len(r.Methods) > 0 && !slices.ContainsFunc(strings.Fields(use.methods), func(m string) bool { return slices.Contains(r.Methods, m) }):
 		case !partial:
@@ -139,7 +139,7 @@ func (t *translator) rival(u *unit, r *musterv1.Route, host, uri string) (winner
 
 // redirectsRoot reports whether a route is that of an Ingress's app-root.
 func redirectsRoot(u *unit, r *musterv1.Route) bool {
-	return u.Kind == "Ingress" && u.sources[r.Id] == path{} && slices.Equal(r.Uris, []string{"/"}) && r.GetPriority() == appRootPriority
+	return u.Kind == "Ingress" && u.sources[r.Id] == path{} && slices.Equal(r.Uris, []string{"/"}) && resource.RoutePriority(r) == appRootPriority
 }
 
 // rootOwner returns the object of another namespace that keeps the path / of a host from an app-root. The
@@ -160,9 +160,6 @@ func (t *translator) rootOwner(u *unit, host string) (origin, bool) {
 	}
 	return owner, named && owner.Namespace != u.Namespace
 }
-
-// lostPriority is below all others, and leaves room for those that tie.
-const lostPriority = math.MinInt32 + 1<<20
 
 // yield adds a route without the hosts and URIs that older namespaces have. The requests that those leave
 // go to a closed route, since a wider one may lack this one's guards.
@@ -187,7 +184,7 @@ func (t *translator) yield(u *unit, item Item) {
 		part := routeResource(proto.CloneOf(r))
 		if closed {
 			part = Closed(r)
-			part.GetRoute().Priority = new(int32(lostPriority))
+			resource.SetRoutePriority(part.GetRoute(), t.options.lowestPriority()+1<<20) // leaves room for those that tie
 		}
 		if part.GetRoute().Id, part.GetRoute().Uris = id, uris; len(r.Hosts) > 0 {
 			part.GetRoute().Hosts = hosts

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/precedence"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -75,7 +75,7 @@ func (t Partial) Unread(problems resource.Problems) (resource.Problem, string) {
 			return p, UnknownMatch // the field may have more of its hosts or paths
 		case r.GetRoute() != nil && (field == ".filter_func" || strange):
 			// This may be a condition, without which it must still precede the other routes for its path.
-			r.GetRoute().Priority = proto.Int32(max(r.GetRoute().GetPriority(), r.GetRoute().GetPriority()+1))
+			resource.SetRoutePriority(r.GetRoute(), precedence.Above(resource.RoutePriority(r.GetRoute())))
 		}
 	}
 	return resource.Problem{}, ""

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/precedence"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -77,13 +79,17 @@ func Route(r *musterv1.Route, service *musterv1.Service, why string, problems ..
 	hosts, anyHost := w.hosts(either(r.GetHosts(), service.GetHosts()))
 	out.Hosts = hosts
 	// Among routes for one path, the priority decides before the number of conditions.
-	switch priority := r.GetPriority(); {
+	priority := resource.RoutePriority(r)
+	if slices.ContainsFunc(problems, func(p resource.Problem) bool { return p.Path == "priority" }) { // too wide for the group
+		priority = level.Oldest.NearestPriority(priority)
+	}
+	switch {
 	case w.moved:
-		out.Priority = proto.Int32(math.MaxInt32)
-	case w.dropped && priority < math.MaxInt32:
-		out.Priority = proto.Int32(priority + 1)
+		resource.SetRoutePriority(out, math.MaxInt32) // the compiler puts it before wider ones too
+	case w.dropped:
+		resource.SetRoutePriority(out, precedence.Above(priority))
 	case r.Priority != nil:
-		out.Priority = proto.Int32(priority)
+		resource.SetRoutePriority(out, priority)
 	}
 	if !anyHost || len(hosts) == 0 {
 		return []*musterv1.Route{out}

@@ -162,6 +162,8 @@ const (
 const (
 	// BasicSpellings: `basic-auth` accepts base64 without padding, and a line break after the password.
 	BasicSpellings Feature = 5
+	// WidePriorities: The `priority` of a route has 64 bits instead of 32.
+	WidePriorities Feature = 5
 	// SecretDocuments: Servers also read a discovery document whose URL is a secret.
 	SecretDocuments Feature = 5
 	// ComputedRewrites: `proxy-rewrite` can have a query in `uri` and `regex_uri`, variables in `uri`, and groups such as `$1` in headers.

@@ -3,6 +3,7 @@ package level
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 
@@ -32,6 +33,9 @@ func (l Level) Lacks(r *musterv1.Resource) string {
 	if path := w.message(r.ProtoReflect()); path != "" {
 		return path[1:]
 	}
+	if !l.Has(WidePriorities) && r.GetRoute().GetWidePriority() != 0 {
+		return WidePriority
+	}
 	if !l.Has(ComputedRewrites) {
 		if path := lackedRewrite(r); path != "" {
 			return w.kind + path
@@ -58,6 +62,17 @@ func (l Level) Lacks(r *musterv1.Resource) string {
 	return ""
 }
 
+// WidePriority is the result of [Level.Lacks] for a priority beyond 32 bits.
+const WidePriority = "route.priority"
+
+// NearestPriority returns the nearest priority that a route can have at the level.
+func (l Level) NearestPriority(priority int64) int64 {
+	if l.Has(WidePriorities) {
+		return priority
+	}
+	return max(math.MinInt32, min(priority, math.MaxInt32))
+}
+
 // SetAhead reports whether an object has `client.allow_plain_http`. Groups below [RefusedPlainHTTP] accept and ignore it, so that
 // raising them interrupts nothing. Servers need that level for it.
 func SetAhead(r *musterv1.Resource) bool {
@@ -80,7 +95,8 @@ func (l Level) GroupLacks(r *musterv1.Resource) string {
 }
 
 // Drops is [Level.Lacks] for protobuf fields only. These are what a command line of the level loses
-// when it reads the object and writes it back; it keeps plugins and values that it does not know.
+// when it reads the object and writes it back; it keeps plugins and values that it does not know. Servers keep a
+// wide priority for it.
 func (l Level) Drops(r *musterv1.Resource) string {
 	if l >= Newest {
 		return ""
@@ -107,7 +123,7 @@ type walk struct {
 func (w walk) message(m protoreflect.Message) string {
 	scope, fields := w.table.child(string(m.Descriptor().Name())), m.Descriptor().Fields()
 	for i := range fields.Len() {
-		if fd := fields.Get(i); m.Has(fd) {
+		if fd := fields.Get(i); m.Has(fd) && fd.Name() != "wide_priority" {
 			if rest, lacks := w.field(scope.child(string(fd.Name())), m, fd); lacks {
 				return "." + string(fd.Name()) + rest
 			}

@@ -114,7 +114,7 @@ func SameRequests(a *musterv1.Route, ofA *musterv1.Service, b *musterv1.Route, o
 	matching := func(r *musterv1.Route, s *musterv1.Service) *musterv1.Route {
 		return &musterv1.Route{
 			Uris: append([]string{s.GetPathPrefix()}, r.GetUris()...), Hosts: firstOf(r.GetHosts(), s.GetHosts()), ListenerIds: firstOf(r.GetListenerIds(), s.GetListenerIds()),
-			Methods: r.GetMethods(), RemoteAddrs: r.GetRemoteAddrs(), Vars: r.GetVars(), Priority: r.Priority, Status: r.Status,
+			Methods: r.GetMethods(), RemoteAddrs: r.GetRemoteAddrs(), Vars: r.GetVars(), Priority: r.Priority, WidePriority: r.GetWidePriority(), Status: r.Status,
 		}
 	}
 	return proto.Equal(matching(a, ofA), matching(b, ofB))

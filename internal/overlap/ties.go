@@ -137,7 +137,7 @@ func (f *Finder) Compare(before, after []Entry) {
 	past := pastOf(before, after)
 	for len(after) > 0 {
 		n := 1
-		for n < len(after) && after[n].GetPriority() == after[0].GetPriority() {
+		for n < len(after) && resource.RoutePriority(after[n].Route.Route) == resource.RoutePriority(after[0].Route.Route) {
 			n++
 		}
 		if n > 1 && slices.ContainsFunc(after[:n], func(e Entry) bool { return e.Written }) {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // Claim is what one URI of a route takes of the path of an Ingress. It is comparable.
@@ -17,7 +18,7 @@ type Claim struct {
 	open bool
 	// regex says that the route has the URI /*, and a condition on the path.
 	regex    bool
-	priority int32
+	priority int64
 }
 
 // ByRegex reports whether a route has a condition on the path.
@@ -35,10 +36,10 @@ var tail = regexp.MustCompile(`[.(\[$?*+][^\pL\pN]*$`)
 func ClaimOf(r *musterv1.Route, uri, path string) Claim {
 	if uri == "/*" && ByRegex(r) {
 		end := tail.FindString(path)
-		return Claim{strings.TrimSuffix(path, end), strings.TrimPrefix(end, "?") != "$", true, r.GetPriority()}
+		return Claim{strings.TrimSuffix(path, end), strings.TrimPrefix(end, "?") != "$", true, resource.RoutePriority(r)}
 	}
 	literal, open := strings.CutSuffix(uri, "*")
-	return Claim{literal, open, false, r.GetPriority()}
+	return Claim{literal, open, false, resource.RoutePriority(r)}
 }
 
 // Path is equal for the claims of one path, whatever its type, case and final slash.

@@ -22,19 +22,19 @@ func route(t *testing.T, fields string) *musterv1.Route {
 func TestUntie(t *testing.T) {
 	for _, c := range []struct {
 		name, routes string
-		want         []int32
+		want         []int64
 	}{
-		{"the earlier wins", `uri: /a; uri: /a, methods: [GET]; uri: /a`, []int32{0, -1, -2}},
-		{"other paths and hosts", `uri: /a; uri: /a*; uri: /a, host: a.test; uri: /b`, []int32{0, 0, 0, 0}},
-		{"spellings", `uri: /a, host: A.test; uri: /%61, host: a.test.`, []int32{0, -1}},
-		{"other listeners", `uri: /a, listener_ids: [x]; uri: /a, listener_ids: [z]`, []int32{0, 0}},
-		{"other methods", `uri: /a, methods: [GET]; uri: /a, methods: [PUT]; uri: /a, methods: [PUT, GET]`, []int32{0, 0, -1}},
-		{"other values", `uri: /a, vars: [[arg_v, "==", "1"]]; uri: /a, vars: [[arg_v, "==", "2"]]; uri: /a, vars: [[arg_v, "==", "2.0"]]`, []int32{0, 0, -1}},
-		{"a lower priority stays lower", `uri: /a, priority: -1; uri: /a; uri: /a; uri: /a, priority: -9`, []int32{-2, 0, -1, -9}},
-		{"through another URI", `uri: /a; uris: [/a, /b]; uri: /b, priority: -1`, []int32{0, -1, -2}},
-		{"parameters stay before a prefix", `uri: /a/*; uri: "/a/:x"; uri: "/a/:z"`, []int32{-1, 0, -1}},
-		{"a path twice in one route", `uris: [/a, /a]`, []int32{0}},
-		{"the lowest priority", `uri: /a, priority: -2147483648; uri: /a, priority: -2147483648`, []int32{-1 << 31, -1 << 31}},
+		{"the earlier wins", `uri: /a; uri: /a, methods: [GET]; uri: /a`, []int64{0, -1, -2}},
+		{"other paths and hosts", `uri: /a; uri: /a*; uri: /a, host: a.test; uri: /b`, []int64{0, 0, 0, 0}},
+		{"spellings", `uri: /a, host: A.test; uri: /%61, host: a.test.`, []int64{0, -1}},
+		{"other listeners", `uri: /a, listener_ids: [x]; uri: /a, listener_ids: [z]`, []int64{0, 0}},
+		{"other methods", `uri: /a, methods: [GET]; uri: /a, methods: [PUT]; uri: /a, methods: [PUT, GET]`, []int64{0, 0, -1}},
+		{"other values", `uri: /a, vars: [[arg_v, "==", "1"]]; uri: /a, vars: [[arg_v, "==", "2"]]; uri: /a, vars: [[arg_v, "==", "2.0"]]`, []int64{0, 0, -1}},
+		{"a lower priority stays lower", `uri: /a, priority: -1; uri: /a; uri: /a; uri: /a, priority: -9`, []int64{-2, 0, -1, -9}},
+		{"through another URI", `uri: /a; uris: [/a, /b]; uri: /b, priority: -1`, []int64{0, -1, -2}},
+		{"parameters stay before a prefix", `uri: /a/*; uri: "/a/:x"; uri: "/a/:z"`, []int64{-1, 0, -1}},
+		{"a path twice in one route", `uris: [/a, /a]`, []int64{0}},
+		{"the lowest priority", `uri: /a, priority: -2147483648; uri: /a, priority: -2147483648`, []int64{-1 << 31, -1 << 31}},
 	} {
 		var routes []*Route
 		for fields := range strings.SplitSeq(c.routes, ";") {

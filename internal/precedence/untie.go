@@ -27,7 +27,7 @@ type Route struct {
 
 	// parameters are the rest of the URI of each place, without names.
 	parameters []string
-	priority   int32
+	priority   int64
 	methods    []string
 	// equals are the values that conditions demand, by variable.
 	equals map[string]string
@@ -37,7 +37,7 @@ var parameterName = regexp.MustCompile(`([:*])[^/]+`)
 
 // New describes a route of a service, which may be nil.
 func New(r *musterv1.Route, service *musterv1.Service) *Route {
-	route := &Route{priority: r.GetPriority(), methods: r.GetMethods()}
+	route := &Route{priority: resource.RoutePriority(r), methods: r.GetMethods()}
 	for _, uri := range r.GetUris() {
 		literal, parameters := resource.SplitURI(uri)
 		literal, open := strings.CutSuffix(strings.TrimRight(service.GetPathPrefix(), "/")+literal, "*")
@@ -104,7 +104,7 @@ func (r *Route) Excludes(other *Route) bool {
 // entry is a route at a place.
 type entry struct {
 	index      int
-	priority   int32
+	priority   int64
 	parameters string
 }
 
@@ -114,6 +114,18 @@ func (a entry) compare(b entry) int {
 	return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(length(b), length(a)), strings.Compare(a.parameters, b.parameters), cmp.Compare(a.index, b.index))
 }
 
+// Above returns the next higher priority, or the same at the end of its width: a step must not raise the feature
+// level that a route needs.
+func Above(priority int64) int64 {
+	if priority == math.MaxInt32 || priority == math.MaxInt64 {
+		return priority
+	}
+	return priority + 1
+}
+
+// below is the opposite of [Above].
+func below(priority int64) int64 { return ^Above(^priority) }
+
 // maxPasses bounds Untie where routes with several URIs ask for contradictory orders. Without parameters one
 // pass is enough.
 const maxPasses = 8
@@ -122,8 +134,8 @@ const maxPasses = 8
 // request the earlier wins, and all others keep their order. It only lowers priorities, as little as it must: a
 // route that is added at the end changes none that comes before it. The time is quadratic in the number of
 // routes at one place.
-func Untie(routes []*Route) []int32 {
-	priorities, order, places := make([]int32, len(routes)), make([]int, len(routes)), map[Place][]entry{}
+func Untie(routes []*Route) []int64 {
+	priorities, order, places := make([]int64, len(routes)), make([]int, len(routes)), map[Place][]entry{}
 	for i, r := range routes {
 		priorities[i], order[i] = r.priority, i
 		for n, place := range r.Places {
@@ -145,8 +157,8 @@ func Untie(routes []*Route) []int32 {
 					if limit > priorities[i] || winner.index == i {
 						continue
 					}
-					if limit > math.MinInt32 && (winner.priority != own.priority || winner.parameters == own.parameters) {
-						limit--
+					if winner.priority != own.priority || winner.parameters == own.parameters {
+						limit = below(limit)
 					}
 					if limit < priorities[i] && !routes[i].Excludes(routes[winner.index]) {
 						priorities[i], changed = limit, true

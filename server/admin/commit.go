@@ -15,6 +15,9 @@ import (
 
 // Commit implements AdminService.
 func (s *Service) Commit(ctx context.Context, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
+	if err := s.keepWidePriorities(ctx, req); err != nil {
+		return nil, toStatus(err)
+	}
 	tx, err := s.commitOf(ctx, req)
 	if err == nil {
 		err = s.checkWriter(ctx, req)

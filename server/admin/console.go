@@ -110,6 +110,9 @@ func (s *Service) CheckText(ctx context.Context, req *musterv1.CheckTextRequest)
 		problems = append(problems, s.validateFile(file, g.View())...)
 		if refused, _ := problems.Warnings(); len(refused) == 0 {
 			for _, r := range file.Resources {
+				if route := r.GetRoute(); mayBeClamped(route) { // the text means this very value
+					route.WidePriority = int64(route.GetPriority())
+				}
 				resp.Changes = append(resp.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
 			}
 		}

@@ -85,10 +85,11 @@ func checkGroupLevel(before, l level.Level, after state.Outcome) (problems resou
 			if !stored {
 				hint = fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %s`", after.Group.ID(), needs)
 			}
-			problems = append(problems, resource.Problem{
-				Object: e.Key, Path: withoutKind(path), Code: resource.CodeUnsupported, Hint: hint,
-				Message: fmt.Sprintf("needs level %s, and group %q has level %s", needs, after.Group.ID(), l),
-			})
+			message := fmt.Sprintf("needs level %s, and group %q has level %s", needs, after.Group.ID(), l)
+			if path == level.WidePriority {
+				message = "a value beyond 32 bits " + message
+			}
+			problems = append(problems, resource.Problem{Object: e.Key, Path: withoutKind(path), Code: resource.CodeUnsupported, Message: message, Hint: hint})
 		}
 	}
 	if l < before {

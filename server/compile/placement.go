@@ -126,9 +126,9 @@ func (p *placement) equal(q *placement) bool {
 // prefix, higher priority, longest parameters, more conditions, id. Between different paths of one
 // length, which never match the same request, the path itself decides, so that
 // equal ones stand together.
-func orderOf(p pattern, priority int32, conditions int, id string) string {
-	b := appendPathOrder(make([]byte, 0, 11+len(id)+len(p.literal)), p)
-	b = binary.BigEndian.AppendUint32(b, ^(uint32(priority) ^ 1<<31))
+func orderOf(p pattern, priority int64, conditions int, id string) string {
+	b := appendPathOrder(make([]byte, 0, 15+len(id)+len(p.literal)), p)
+	b = binary.BigEndian.AppendUint64(b, ^(uint64(priority) ^ 1<<63))
 	if p.parameters != "" {
 		b = binary.BigEndian.AppendUint16(b, ^uint16(min(len(strings.TrimSuffix(p.parameters, "*")), 0xfffe)))
 		b = append(append(b, p.parameters...), 0)

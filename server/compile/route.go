@@ -414,13 +414,13 @@ func (c *routeCompiler) place(variants []variant, conditions *conditions) []*pla
 				routes = append(routes, preflight(first, all, p, one))
 			}
 		}
-		placements = append(placements, c.placed(c.hosts(), p, c.route.GetPriority(), conditions, routes)...)
+		placements = append(placements, c.placed(c.hosts(), p, priorityOf(c.view.Level(), c.route), conditions, routes)...)
 	}
 	return distinct(placements)
 }
 
 // placed returns the placements of the routes of one URI, one for each host.
-func (c *routeCompiler) placed(hosts []string, p pattern, priority int32, conditions *conditions, routes []*routev3.Route) []*placement {
+func (c *routeCompiler) placed(hosts []string, p pattern, priority int64, conditions *conditions, routes []*routev3.Route) []*placement {
 	var service resource.Key
 	if c.service != nil {
 		service = resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: c.service.GetId()}

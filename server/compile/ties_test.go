@@ -46,6 +46,14 @@ func tieRoutes(routes ...string) string {
 	return "routes:\n- {upstream_id: u, " + strings.Join(routes, "}\n- {upstream_id: u, ") + "}\n"
 }
 
+func TestTies_CompareAllBitsOfAPriority(t *testing.T) {
+	for priority, want := range map[string]int{"9007199254740992": 1, "9007199254740993": 0, "2147483647": 0} {
+		if got := tiesOf(t, tieObjects+tieRoutes("id: a, uris: [/a], priority: 9007199254740992", "id: b, uris: [/a], priority: "+priority)); min(len(got), 1) != want {
+			t.Errorf("priority %s: %v", priority, got)
+		}
+	}
+}
+
 func TestTies_AreFoundUnlessSomethingSeparatesTheRoutes(t *testing.T) {
 	const services = `services:
 - {id: shop, hosts: [shop.test]}

@@ -67,6 +67,9 @@ func (o *objects) add(name string, m protoreflect.MessageDescriptor, comments ma
 	inFiles := object.read(comments[string(m.Name())])
 	for i := range m.Fields().Len() {
 		fd := m.Fields().Get(i)
+		if fd.Name() == "wide_priority" { // in files it is part of priority
+			continue
+		}
 		f := &explained{Path: name + "." + string(fd.Name())}
 		f.Type, f.object = fieldType(fd)
 		f.read(comments[string(m.Name())+"."+string(fd.Name())])

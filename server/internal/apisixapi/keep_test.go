@@ -15,7 +15,7 @@ func TestOwnFields_AreAllThatAPISIXAndAPI7Lack(t *testing.T) {
 	const common = "id name desc labels plugins create_time update_time "
 	theirs := map[protoreflect.Name]string{
 		"Service":            common + "type hosts path_prefix strip_path_prefix upstream upstream_id upstreams enable_websocket",
-		"Route":              common + "service_id uris hosts methods remote_addrs vars priority timeout upstream upstream_id plugin_config_id enable_websocket status",
+		"Route":              common + "service_id uris hosts methods remote_addrs vars priority wide_priority timeout upstream upstream_id plugin_config_id enable_websocket status",
 		"StreamRoute":        common + "service_id server_addr server_port remote_addr sni upstream upstream_id",
 		"Consumer":           common + "username group_id",
 		"Credential":         common + "consumer",

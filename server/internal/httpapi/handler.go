@@ -114,7 +114,7 @@ func (op *operation) read(w http.ResponseWriter, r *http.Request, path map[strin
 
 func (op *operation) call(w http.ResponseWriter, r *http.Request, req proto.Message) error {
 	resp := op.response.New().Interface()
-	if err := op.conn.Invoke(Outgoing(r), op.fullMethod(), req, resp); err != nil {
+	if err := op.conn.Invoke(relayed(r), op.fullMethod(), req, resp); err != nil {
 		return err
 	}
 	text, err := encode(resp)
@@ -131,7 +131,7 @@ func (op *operation) call(w http.ResponseWriter, r *http.Request, req proto.Mess
 // stream writes a line for each message. It returns an error that precedes the first one; a later
 // error is the last line.
 func (op *operation) stream(w http.ResponseWriter, r *http.Request, req proto.Message) error {
-	ctx, cancel := context.WithCancel(Outgoing(r))
+	ctx, cancel := context.WithCancel(relayed(r))
 	defer cancel()
 	stream, err := op.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, op.fullMethod())
 	if err != nil {

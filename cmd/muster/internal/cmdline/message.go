@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -49,15 +50,19 @@ func writeMessage(b *bytes.Buffer, m protoreflect.Message, sparse bool) error {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		fd := fields.Get(i)
-		if !m.Has(fd) && (sparse || fd.HasPresence()) {
+		if !m.Has(fd) && (sparse || fd.HasPresence()) || fd.Name() == "wide_priority" {
 			continue
+		}
+		value := m.Get(fd)
+		if route, ok := m.Interface().(*musterv1.Route); ok && fd.Name() == "priority" { // one field, as in files
+			value = protoreflect.ValueOfInt64(resource.RoutePriority(route))
 		}
 		if !first {
 			b.WriteByte(',')
 		}
 		first = false
 		fmt.Fprintf(b, "%q:", fd.Name())
-		if err := writeField(b, fd, m.Get(fd), sparse); err != nil {
+		if err := writeField(b, fd, value, sparse); err != nil {
 			return fmt.Errorf("%s: %w", fd.FullName(), err)
 		}
 	}

@@ -23,7 +23,7 @@ func TestEveryFieldOfAnObjectIsCopiedOrKeptOnPurpose(t *testing.T) {
 	}{
 		{&musterv1.Service{}, common + "type path_prefix strip_path_prefix plugins enable_websocket", "hosts upstream upstreams upstream_id listener_ids"},
 		{
-			&musterv1.Route{}, common + "service_id uris methods remote_addrs vars priority timeout plugins enable_websocket status plugin_config_id",
+			&musterv1.Route{}, common + "service_id uris methods remote_addrs vars priority wide_priority timeout plugins enable_websocket status plugin_config_id",
 			"hosts upstream upstream_id listener_ids",
 		},
 		{&musterv1.PluginConfig{}, common + "plugins", ""},
