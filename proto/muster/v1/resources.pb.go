@@ -759,6 +759,7 @@ type Route struct {
 	// Among routes for the same host and path, the highest is tried first.
 	//
 	// Default: 0
+	// Values: an integer of 64 bits; gRPC and /v1 have one beyond 32 bits in `wide_priority`
 	// Example: 10
 	Priority *int32 `protobuf:"varint,11,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
 	// Timeouts of this route; unset ones default to the upstream's.
@@ -798,7 +799,12 @@ type Route struct {
 	//
 	// Default: the service's, else all listeners, `http` and `https` included
 	// Example: [internal]
-	ListenerIds   []string `protobuf:"bytes,21,rep,name=listener_ids,json=listenerIds,proto3" json:"listener_ids,omitempty"`
+	ListenerIds []string `protobuf:"bytes,21,rep,name=listener_ids,json=listenerIds,proto3" json:"listener_ids,omitempty"`
+	// The priority, if it needs more than 32 bits. `priority` then has the nearest value that fits,
+	// 2147483647 or -2147483648; with any other value this field is ignored. A write that omits this
+	// field and leaves `priority` unchanged keeps the stored value, so to replace it with exactly
+	// that nearest value, set both fields. Files and the APISIX API have only `priority`.
+	WidePriority  int64 `protobuf:"varint,22,opt,name=wide_priority,json=widePriority,proto3" json:"wide_priority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -978,6 +984,13 @@ func (x *Route) GetListenerIds() []string {
 		return x.ListenerIds
 	}
 	return nil
+}
+
+func (x *Route) GetWidePriority() int64 {
+	if x != nil {
+		return x.WidePriority
+	}
+	return 0
 }
 
 // StreamRoute sends TCP connections to an upstream, whose scheme is `tcp`, or `tls` to encrypt
@@ -3902,7 +3915,7 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.google.protobuf.StructR\x05value:\x028\x01B\x14\n" +
 	"\x12_strip_path_prefixB\x13\n" +
-	"\x11_enable_websocket\"\x9e\a\n" +
+	"\x11_enable_websocket\"\xc3\a\n" +
 	"\x05Route\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3929,7 +3942,8 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\vupstream_id\x18\x13 \x01(\tR\n" +
 	"upstreamId\x12(\n" +
 	"\x10plugin_config_id\x18\x14 \x01(\tR\x0epluginConfigId\x12!\n" +
-	"\flistener_ids\x18\x15 \x03(\tR\vlistenerIds\x1a9\n" +
+	"\flistener_ids\x18\x15 \x03(\tR\vlistenerIds\x12#\n" +
+	"\rwide_priority\x18\x16 \x01(\x03R\fwidePriority\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aS\n" +
