@@ -3,7 +3,6 @@ package translate
 import (
 	"cmp"
 	"maps"
-	"math"
 	"net/http"
 	"slices"
 	"strings"

@@ -1,7 +1,6 @@
 package translate
 
 import (
-	"math"
 	"net/url"
 	"regexp"
 	"slices"
