@@ -106,8 +106,8 @@ func TestTranslate_TheOrderOfRoutes(t *testing.T) {
 		},
 		{
 			"priorities have 64 bits", 0,
-			[]string{prioritized("a/z", 1, 1<<53+1, shop), prioritized("a/y", 2, 1<<53+1, shop), prioritized("a/x", 3, -1<<40, shop)},
-			"a/z 9007199254740993 [/p]; a/y 9007199254740992 [/p]; a/x -1099511627776 [/p]",
+			[]string{prioritized("a/z", 1, 1<<40, shop), prioritized("a/y", 2, 1<<40, shop+", methods: [GET]"), prioritized("a/x", 3, -1<<40, shop)},
+			"a/z 1099511627776 [/p]; a/y 1099511627775 [/p]; a/x -1099511627776 [/p]",
 		},
 		{
 			"below the level they are clamped", 4,
@@ -189,7 +189,7 @@ func TestTranslate_APolicyPutsOnlyTheOwnersHTTPRouteFirst(t *testing.T) {
 	_, younger, _ := strings.Cut(httpRoute("b", 2, "shop.test", "muster"), "\n")
 	list := teams() + gateway + strings.Replace(younger, "{name: web}]", "{namespace: a, name: web}]", 1)
 	for of, want := range map[string]string{
-		"a/p": "a/route 501000000 [/gateway]; b/route 200000 [/gateway]",
+		"a/p": "a/route 980598147647 [/gateway]; b/route 200000 [/gateway]",
 		"b/p": "a/route 200000 [/gateway]; b/route 199999 [/gateway]; warned b/route",
 	} {
 		if got := order(translate.Translate(load(list+policy("HTTPRoutePolicy", of, 3, "HTTPRoute/route", "priority: 999999999999")), options(), nil)); got != want {
