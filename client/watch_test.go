@@ -111,6 +111,31 @@ func TestWatch_LeavesAServerWithoutALeader(t *testing.T) {
 	t.Error("the watch ended")
 }
 
+// A server that knew the deadline could fail the stream a moment before the client's context ends.
+func TestWatch_EndsWithoutAnErrorAtItsDeadline(t *testing.T) {
+	t.Parallel()
+	c := dial(t, startFleet(t, func(stream summaryStream) error {
+		if _, told := stream.Context().Deadline(); told {
+			return status.Error(codes.DeadlineExceeded, "the server's clock is faster")
+		}
+		sendGroup(stream, 1, true)
+		<-stream.Context().Done()
+		return stream.Context().Err()
+	}))
+	for _, timeout := range []time.Duration{0, time.Millisecond, 200 * time.Millisecond} {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		for _, err := range c.Watch(ctx) {
+			if err != nil {
+				t.Errorf("after %s: %v", timeout, err)
+			}
+		}
+		if ctx.Err() == nil {
+			t.Errorf("the watch ended before %s", timeout)
+		}
+		cancel()
+	}
+}
+
 // An outage is reported and survived. An expired token is replaced, but a refusal of the new one is final.
 func TestWatch_Errors(t *testing.T) {
 	t.Parallel()

@@ -186,8 +186,13 @@ func Receive[T any](ctx context.Context, conn grpc.ClientConnInterface, open fun
 
 // receive reads one stream. It returns ErrSilent if the first message takes longer than wait, unless that is 0.
 func receive[T any](parent context.Context, wait time.Duration, open func(context.Context) (grpc.ServerStreamingClient[T], error), handle func(*T) error) (began bool, err error) {
-	ctx, cancel := context.WithCancel(parent)
+	if parent.Err() != nil {
+		return false, status.FromContextError(parent.Err()).Err()
+	}
+	// The server gets no deadline. Its copy could expire first, and fail the stream while parent has not ended.
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
 	defer cancel()
+	defer context.AfterFunc(parent, cancel)()
 	inTime := func() bool { return true }
 	if wait > 0 {
 		inTime = time.AfterFunc(wait, cancel).Stop
@@ -208,6 +213,9 @@ func receive[T any](parent context.Context, wait time.Duration, open func(contex
 	}
 	if errors.Is(err, io.EOF) {
 		return began, nil
+	}
+	if parent.Err() != nil && (status.Code(err) == codes.Canceled || errors.Is(err, context.Canceled)) {
+		return began, status.FromContextError(parent.Err()).Err()
 	}
 	return began, err
 }
