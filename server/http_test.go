@@ -60,7 +60,7 @@ type exchange struct {
 	verb, template string
 	path           map[string]string
 	query          url.Values
-	body           string
+	body, accept   string
 }
 
 func (e exchange) target() string {
@@ -79,6 +79,9 @@ func (w *web) input(key string, e exchange) *openapi3filter.RequestValidationInp
 		w.t.Fatal(err)
 	}
 	req.Header.Set("Content-Type", "application/json")
+	if e.accept != "" {
+		req.Header.Set("Accept", e.accept)
+	}
 	if key != "" {
 		req.Header.Set("Authorization", "Bearer "+key)
 	}

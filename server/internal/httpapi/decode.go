@@ -23,7 +23,7 @@ import (
 
 // decode fills a request from the body, the path and the query. It refuses whatever it would have
 // to ignore: a misspelt dry_run must not commit.
-func (rt route) decode(req protoreflect.Message, path map[string]string, rawQuery string, body []byte) error {
+func (rt route) decode(req protoreflect.Message, path map[string]string, query url.Values, body []byte) error {
 	if err := rt.decodeBody(req, body); err != nil {
 		return err
 	}
@@ -31,13 +31,12 @@ func (rt route) decode(req protoreflect.Message, path map[string]string, rawQuer
 		if path[name] == "" {
 			return invalid(name, "is required")
 		}
+		if r, ok := req.Interface().(*musterv1.UpdateGroupRequest); ok && r.GetGroup().GetId() != "" {
+			continue // the path may have the name; see completePatch
+		}
 		if err := setField(req, fieldOfPath(req.Descriptor(), name), path[name]); err != nil {
 			return err
 		}
-	}
-	query, err := url.ParseQuery(rawQuery)
-	if err != nil {
-		return invalid("", "the query is malformed: "+err.Error())
 	}
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		if field, _, _ := strings.Cut(name, "."); field == rt.body {
@@ -54,27 +53,6 @@ func (rt route) decode(req protoreflect.Message, path map[string]string, rawQuer
 		r.Lint = true
 	case *musterv1.ListResourcesRequest: // its default hides the newer kinds from old gRPC clients
 		r.Settings = r.GetSettings() || len(r.GetKinds()) == 0 && !query.Has("settings")
-	case *musterv1.UpdateGroupRequest:
-		return defaultMask(r, body)
-	}
-	return nil
-}
-
-// defaultMask makes a PATCH change the fields that it sends. An empty mask would clear the others.
-func defaultMask(r *musterv1.UpdateGroupRequest, body []byte) error {
-	if len(r.GetUpdateMask()) > 0 {
-		r.UpdateMask = strings.Split(strings.Join(r.GetUpdateMask(), ","), ",")
-		return nil
-	}
-	var sent map[string]json.RawMessage
-	_ = json.Unmarshal(body, &sent) // it is an object or empty
-	for _, name := range slices.Sorted(maps.Keys(sent)) {
-		if name != "id" {
-			r.UpdateMask = append(r.UpdateMask, string(fieldNamed(r.GetGroup().ProtoReflect().Descriptor(), name).Name()))
-		}
-	}
-	if len(r.GetUpdateMask()) == 0 {
-		return invalid("", "the body has no field to change")
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,8 @@ import (
 	"io"
 	"math"
 	"net/http"
+	"net/url"
+	"regexp"
 	"strconv"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -30,6 +33,9 @@ const (
 	typeStream = "application/x-ndjson"
 )
 
+// decodedSlash matches a path up to the slash in a credential's ID. Proxies that rewrite a path decode its %2F.
+var decodedSlash = regexp.MustCompile(`^(/v1/groups/[^/]+/resources/(?:credentials?|KIND_CREDENTIAL)/[^/%]+)/`)
+
 // New returns the handler of the paths below /v1/. It calls the services through conn.
 func New(conn grpc.ClientConnInterface) http.Handler {
 	mux := runtime.NewServeMux(
@@ -49,7 +55,7 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Without a RawPath the mux would unescape the path twice.
 		escaped := *r.URL
-		escaped.RawPath = r.URL.EscapedPath()
+		escaped.RawPath = decodedSlash.ReplaceAllString(r.URL.EscapedPath(), "$1%2F")
 		r = r.WithContext(r.Context())
 		r.URL = &escaped
 		mux.ServeHTTP(w, r)
@@ -73,13 +79,15 @@ type operation struct {
 }
 
 func (op *operation) serve(w http.ResponseWriter, r *http.Request, path map[string]string) {
-	req, err := op.read(w, r, path)
+	req, o, err := op.read(w, r, path)
 	switch {
 	case err != nil:
+	case o.once:
+		err = op.answerOnce(w, r, req)
 	case op.streams:
 		err = op.stream(w, r, req)
 	default:
-		err = op.call(w, r, req)
+		err = op.call(w, r, req, o.wait)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -88,7 +96,7 @@ func (op *operation) serve(w http.ResponseWriter, r *http.Request, path map[stri
 
 // read returns the gRPC request. Callers without valid credentials get no body read, and no other
 // error than that.
-func (op *operation) read(w http.ResponseWriter, r *http.Request, path map[string]string) (proto.Message, error) {
+func (op *operation) read(w http.ResponseWriter, r *http.Request, path map[string]string) (proto.Message, options, error) {
 	var body []byte
 	if r.ContentLength != 0 {
 		err := Authenticate(op.conn, r)
@@ -99,20 +107,42 @@ func (op *operation) read(w http.ResponseWriter, r *http.Request, path map[strin
 			err = CheckQuota(op.conn, r, path["group"], body)
 		}
 		if err != nil {
-			return nil, err
+			return nil, options{}, err
 		}
 	}
-	req := op.request.New()
-	if err := op.decode(req, path, r.URL.RawQuery, body); err != nil {
-		if refused := Authenticate(op.conn, r); refused != nil {
-			return nil, refused
-		}
-		return nil, err
+	req := op.request.New().Interface()
+	o, err := op.parse(r, req, path, body)
+	if err != nil {
+		err = cmp.Or(Authenticate(op.conn, r), err)
 	}
-	return req.Interface(), nil
+	return req, o, err
 }
 
-func (op *operation) call(w http.ResponseWriter, r *http.Request, req proto.Message) error {
+// parse fills the gRPC request, and returns the options.
+func (op *operation) parse(r *http.Request, req proto.Message, path map[string]string, body []byte) (options, error) {
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return options{}, invalid("", "the query is malformed: "+err.Error())
+	}
+	o, err := op.takeOptions(r.Header, path["group"], query)
+	if err == nil {
+		err = op.decode(req.ProtoReflect(), path, query, body)
+	}
+	if err != nil {
+		return o, err
+	}
+	switch req := req.(type) {
+	case *musterv1.UpdateGroupRequest:
+		err = completePatch(relayed(r), musterv1.NewAdminServiceClient(op.conn), req, path["group"], body)
+	case interface{ GetDryRun() bool }:
+		if req.GetDryRun() && o.wait != nil {
+			err = invalid("wait", "cannot be combined with dry_run, which stores nothing")
+		}
+	}
+	return o, err
+}
+
+func (op *operation) call(w http.ResponseWriter, r *http.Request, req proto.Message, wait *musterv1.WaitRequest) error {
 	resp := op.response.New().Interface()
 	if err := op.conn.Invoke(relayed(r), op.fullMethod(), req, resp); err != nil {
 		return err
@@ -124,8 +154,48 @@ func (op *operation) call(w http.ResponseWriter, r *http.Request, req proto.Mess
 	if warned, ok := resp.(interface{ GetWarnings() []*musterv1.Warning }); ok {
 		Warn(w, warned.GetWarnings())
 	}
+	if wait != nil {
+		if err := awaitResponse(relayed(r), musterv1.NewFleetServiceClient(op.conn), wait, resp); err != nil {
+			return err
+		}
+	}
 	writeJSON(w, http.StatusOK, text)
 	return nil
+}
+
+// answerOnce responds with one line of a stream: the last of a wait, and the first of a watch. It keeps the line's form,
+// so a program that asks for JSON and reads lines gets its result too.
+func (op *operation) answerOnce(w http.ResponseWriter, r *http.Request, req proto.Message) (err error) {
+	ctx, cancel := context.WithCancel(relayed(r))
+	defer cancel()
+	resp := op.response.New().Interface()
+	if wait, ok := req.(*musterv1.WaitRequest); ok {
+		resp, err = awaitOnce(ctx, musterv1.NewFleetServiceClient(op.conn), wait)
+	} else {
+		var stream grpc.ClientStream
+		if stream, err = op.open(ctx, req); err == nil {
+			err = stream.RecvMsg(resp)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	text, err := encode(resp)
+	if err == nil {
+		writeJSON(w, http.StatusOK, fmt.Appendf(nil, `{"result":%s}`, text))
+	}
+	return err
+}
+
+func (op *operation) open(ctx context.Context, req proto.Message) (grpc.ClientStream, error) {
+	stream, err := op.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, op.fullMethod())
+	if err != nil {
+		return nil, err
+	}
+	if err := stream.SendMsg(req); err != nil && !errors.Is(err, io.EOF) { // after EOF, RecvMsg has the error
+		return nil, err
+	}
+	return stream, nil
 }
 
 // stream writes a line for each message. It returns an error that precedes the first one; a later
@@ -133,11 +203,8 @@ func (op *operation) call(w http.ResponseWriter, r *http.Request, req proto.Mess
 func (op *operation) stream(w http.ResponseWriter, r *http.Request, req proto.Message) error {
 	ctx, cancel := context.WithCancel(relayed(r))
 	defer cancel()
-	stream, err := op.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, op.fullMethod())
+	stream, err := op.open(ctx, req)
 	if err != nil {
-		return err
-	}
-	if err := stream.SendMsg(req); err != nil && !errors.Is(err, io.EOF) { // after EOF, RecvMsg has the error
 		return err
 	}
 	for started := false; ; started = true {

@@ -148,16 +148,24 @@ func (d describer) operation(rt route) object {
 	method := rt.descriptor()
 	ok := object{"description": "Success.", "content": content(typeJSON, d.message(method.Output()))}
 	if method.IsStreamingServer() {
+		result, once := d.message(method.Output()), string(method.Name())+"Result"
+		d.schemas[once] = object{"type": "object", "required": []string{"result"}, "properties": object{"result": result}}
 		ok = object{
-			"description": "One JSON object on each line. An error can only be on the last.",
-			"content":     content(typeStream, object{"type": "object", "properties": object{"result": d.message(method.Output()), "error": ref("Status")}}),
+			"description": "A stream with one JSON object on each line, of which only the last can be an error. Or one such object, if a parameter asks for that.",
+			"content": object{
+				typeJSON:   object{"schema": ref(once)},
+				typeStream: object{"schema": object{"type": "object", "properties": object{"result": result, "error": ref("Status")}}},
+			},
 		}
 	}
-	op := d.described(object{
-		"summary": string(method.Name()), "x-grpc-method": rt.fullMethod(),
-		"responses": object{"200": ok, "default": object{"description": "An error.", "content": content(typeJSON, ref("Status"))}},
-	}, rt.method)
-	if parameters := d.parameters(rt, method.Input()); len(parameters) > 0 {
+	responses := object{"200": ok, "default": object{"description": "An error.", "content": content(typeJSON, ref("Status"))}}
+	if writesRevision[rt.method] || rt.method == waitMethod {
+		responses["424"] = object{
+			"description": "The revision is stored, but the data planes rejected it, were too slow, or are not connected.", "content": content(typeJSON, ref("Status")),
+		}
+	}
+	op := d.described(object{"summary": string(method.Name()), "x-grpc-method": rt.fullMethod(), "responses": responses}, rt.method)
+	if parameters := append(d.parameters(rt, method.Input()), optionParameters(rt)...); len(parameters) > 0 {
 		op["parameters"] = parameters
 	}
 	switch rt.body {
@@ -171,6 +179,26 @@ func (d describer) operation(rt route) object {
 		op["security"] = []object{}
 	}
 	return op
+}
+
+// optionParameters describes what [operation.takeOptions] reads.
+func optionParameters(rt route) []object {
+	parameter := func(name, in, description string, schema object) object {
+		return object{"name": name, "in": in, "description": description, "schema": schema}
+	}
+	switch {
+	case writesRevision[rt.method]:
+		return []object{
+			parameter("wait", "query", "Respond when all data planes, or with acked:N that percentage, have the change.", object{"type": "string", "pattern": WaitValue.String()}),
+			parameter("wait_timeout", "query", fmt.Sprintf("How many seconds to wait. Default %d.", defaultWait), object{"type": "integer", "minimum": 1, "maximum": MaxWait}),
+		}
+	case rt.method == waitMethod:
+		// Most generators ignore this parameter, and derive the header from the responses. Others accept */* without it.
+		return []object{parameter("Accept", "header", "With only application/json, respond once, when the wait ends.", object{"type": "string", "default": typeJSON})}
+	case rt.descriptor().IsStreamingServer():
+		return []object{parameter("once", "query", "Respond with the first message only. A client that cannot read streams must set it.", object{"type": "boolean"})}
+	}
+	return nil
 }
 
 func (d describer) parameters(rt route, request protoreflect.MessageDescriptor) (all []object) {
@@ -275,6 +303,9 @@ func (d describer) message(m protoreflect.MessageDescriptor) object {
 			schema := d.field(f)
 			if schema["$ref"] != nil { // a reference can have no description
 				schema = object{"allOf": []object{schema}}
+			}
+			if comment := d.comments[name+"."+string(f.Name())]; len(comment) > 0 && strings.HasPrefix(comment[0], "Set by the server") {
+				schema["readOnly"] = true
 			}
 			properties[string(f.Name())] = d.described(schema, string(f.FullName()))
 		}

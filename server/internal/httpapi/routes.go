@@ -42,7 +42,7 @@ var routes = []route{
 	{"GET", "/v1/groups/{group}/data-planes", "FleetService.ListDataPlanes", ""},
 	{"DELETE", "/v1/groups/{group}/data-planes", "FleetService.ForgetDataPlane", ""},
 	{"DELETE", "/v1/groups/{group}/data-planes/{id}", "FleetService.ForgetDataPlane", ""},
-	{"GET", "/v1/groups/{group}/wait", "FleetService.Wait", ""},
+	{"GET", "/v1/groups/{group}/wait", waitMethod, ""},
 	{"GET", "/v1/data-planes", "FleetService.ListDataPlanes", ""},
 	{"GET", "/v1/summaries", "FleetService.ListGroupSummaries", ""},
 	{"GET", "/v1/summaries/watch", "FleetService.WatchGroupSummaries", ""},
@@ -96,6 +96,13 @@ var grpcOnly = map[string]string{
 	"ClusterService.InspectSnapshot": "it streams a binary file; use `muster backup inspect`",
 	"ClusterService.RestoreSnapshot": "it streams a binary file; use `muster backup restore`",
 }
+
+// writesRevision holds the methods that can make a revision. They take the parameters of [ParseWait].
+var writesRevision = map[string]bool{
+	"AdminService.Commit": true, "AdminService.Rollback": true, "AdminService.UpdateGroup": true, "RolloutService.ChangeRollout": true,
+}
+
+const waitMethod = "FleetService.Wait"
 
 // keyless is the only method that needs no credentials.
 const keyless = "AccessService.GetIdentityProvider"

@@ -151,8 +151,11 @@ func invalid(field, problem string) error {
 }
 
 func failure(code codes.Code, reason, message string, details ...protoadapt.MessageV1) error {
-	st := status.New(code, message)
-	if with, err := st.WithDetails(append([]protoadapt.MessageV1{&errdetails.ErrorInfo{Domain: "muster", Reason: reason}}, details...)...); err == nil {
+	return withDetails(status.New(code, message), append([]protoadapt.MessageV1{&errdetails.ErrorInfo{Domain: "muster", Reason: reason}}, details...)...)
+}
+
+func withDetails(st *status.Status, details ...protoadapt.MessageV1) error {
+	if with, err := st.WithDetails(details...); err == nil {
 		st = with
 	}
 	return st.Err()
@@ -165,6 +168,8 @@ func Status(err error) int {
 		switch info, _ := detail.(*errdetails.ErrorInfo); info.GetReason() {
 		case reasonTooLarge:
 			return http.StatusRequestEntityTooLarge
+		case reasonNotAcked:
+			return http.StatusFailedDependency
 		case "DISK_FULL":
 			return http.StatusInsufficientStorage
 		}
