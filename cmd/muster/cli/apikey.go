@@ -204,8 +204,8 @@ func apiKeyCreateCommand(a *cmdline.App) *cobra.Command {
 A viewer can read everything except secrets, a secrets-reader can also read secrets, and an
 editor can also change groups. An admin of all groups can also operate the cluster and
 manage API keys. Groups outside a key's scope are invisible to its holder.`,
-		Example: `  muster api-key create shop-ci --role editor --group shop --expires 90d
-  muster api-key create router --role viewer --group shop --allow write:route,delete:route
+		Example: `  muster api-key create shop-team --role editor --group shop --expires 90d
+  muster api-key create shop-ci --role viewer --group shop --allow 'write:*,delete:*'
   muster api-key create ann --role admin --all-groups --data-dir /var/lib/muster`,
 		Args: cmdline.ExactArgs("NAME"),
 	}
