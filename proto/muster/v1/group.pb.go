@@ -140,7 +140,7 @@ type Group struct {
 	ChangedAt *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=changed_at,json=changedAt,proto3" json:"changed_at,omitempty"`
 	// Set by the server on reads: how many data planes are connected.
 	DataPlanes *uint32 `protobuf:"varint,15,opt,name=data_planes,json=dataPlanes,proto3,oneof" json:"data_planes,omitempty"`
-	// The group's resource limits. Only `muster group quota` sets it.
+	// Set by the server: the group's resource limits. Only `muster group quota` changes them.
 	Quota *Quota `protobuf:"bytes,20,opt,name=quota,proto3" json:"quota,omitempty"`
 	// The controller that has claimed the group and is the only writer of its resources. With
 	// `manual`, users can write and controllers are paused. It changes only when an update
