@@ -100,7 +100,10 @@ func (tx *transaction) offer(key resource.Key) (r *musterv1.Resource, keep bool)
 	case refused == 0:
 		return r, false
 	case refused < maxOffers && r.GetRoute() != nil:
-		return closedAfter(r.GetRoute(), tx.refusals[key]), false
+		if r = closedAfter(r.GetRoute(), tx.refusals[key]); refused > 1 {
+			tx.plan.KeepFirst(r.GetRoute())
+		}
+		return r, false
 	case refused == 1 && r.GetConsumer() != nil && tx.lacks(key), // the old version may admit more
 		refused == 1 && r.GetCredential() != nil && (tx.lacks(key) || tx.lacks(resource.Key{Kind: musterv1.Kind_KIND_CONSUMER, ID: r.GetCredential().Consumer})):
 		return nil, false

@@ -3,6 +3,7 @@ package controller
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -77,6 +78,16 @@ func TestTransaction_OffersLessOfWhatIsRefused(t *testing.T) {
 		if strings.Join(got, ", ") != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
+	}
+}
+
+func TestOffer_AWidenedRoutePrecedesWidePriorities(t *testing.T) {
+	file, _ := resource.DecodeFile("plan.yaml", []byte(`routes: [{id: r, host: a.test, uri: "/a/{id}"}]`))
+	key := resource.KeyOf(file.Resources[0])
+	tx := newTransaction(&translate.Plan{Items: map[resource.Key]*translate.Item{key: {Resource: file.Resources[0]}}}, nil, nil)
+	tx.refusals[key] = make([]refusal, 2)
+	if r, _ := tx.offer(key); fmt.Sprint(r.GetRoute().GetUris()) != "[/a/*]" || resource.RoutePriority(r.GetRoute()) != math.MaxInt64 {
+		t.Errorf("got %v", r)
 	}
 }
 

@@ -22,6 +22,14 @@ func (o Options) lowestPriority() int64 {
 	return math.MinInt32
 }
 
+// KeepFirst raises a closed route that has the highest priority of 32 bits to the highest that the group allows. Such
+// a route stands for a wider path than its own, and must precede the routes of that path. r may be nil.
+func (p *Plan) KeepFirst(r *musterv1.Route) {
+	if resource.RoutePriority(r) == math.MaxInt32 && p.options.has(level.WidePriorities) {
+		resource.SetRoutePriority(r, math.MaxInt64)
+	}
+}
+
 // lacks returns the first part of an object that the group's level does not allow, empty if there is none.
 func (o Options) lacks(r *musterv1.Resource) string {
 	if o.Level == 0 {
