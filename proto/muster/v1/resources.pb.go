@@ -458,7 +458,7 @@ func (*Resource_Listener) isResource_Kind() {}
 // In files also:
 //
 //	routes: list of route. The service's routes, without `service_id`.
-//	stream_routes: list of stream_route. The stream routes of a service of type `stream`.
+//	stream_routes: list of stream_route. The service's stream routes, without `service_id`.
 type Service struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unique in the group. In a file the default is a hash of the name, as with API7's adc.
@@ -1028,7 +1028,7 @@ type StreamRoute struct {
 	//
 	// Example: {team: storage}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The id of the route's service, of type `stream`.
+	// The id of the route's service. It cannot have hosts, a path prefix, listeners or plugins for HTTP.
 	//
 	// Example: databases
 	ServiceId string `protobuf:"bytes,5,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`

@@ -11,6 +11,7 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/httpapi"
 )
 
 // componentPrefix keeps the names apart from those of the document that this one is merged into.
@@ -91,9 +92,9 @@ func queryParam(name string) (description string, schema object) {
 	case "page_size":
 		return "The number of objects on a page. Default 10.", count(maxPageSize)
 	case "wait":
-		return "Respond when all data planes, or with acked:N that percentage, have the change.", object{"type": "string", "pattern": waitValue.String()}
+		return "Respond when all data planes, or with acked:N that percentage, have the change.", object{"type": "string", "pattern": httpapi.WaitValue.String()}
 	case "wait_timeout":
-		return "How many seconds to wait. Default 30.", count(maxWait)
+		return "How many seconds to wait. Default 30.", count(httpapi.MaxWait)
 	case "force":
 		return "Also delete a group's objects or a service's routes.", typed("boolean")
 	case "all":
@@ -191,6 +192,10 @@ func messageSchema(all map[string]object, m protoreflect.MessageDescriptor) obje
 			fd := m.Fields().Get(i)
 			properties[string(fd.Name())] = fieldSchema(all, fd)
 		}
+		if name == "Route" { // one field has all of its bits
+			properties["priority"] = object{"type": "integer", "format": "int64", "nullable": true}
+			delete(properties, "wide_priority")
+		}
 		all[name] = objectOf(properties)
 	}
 	return ref(string(m.Name()))
@@ -204,6 +209,8 @@ func fieldSchema(all map[string]object, fd protoreflect.FieldDescriptor) object 
 		schema = mapOf(valueSchema(all, fd.MapValue()))
 	case name == "nodes":
 		schema = object{"anyOf": []any{arrayOf(valueSchema(all, fd)), mapOf(typed("integer"))}}
+	case name == "create_time" || name == "update_time":
+		schema = object{"type": "integer", "readOnly": true}
 	case fd.IsList():
 		schema = arrayOf(valueSchema(all, fd))
 	case name == "id" || strings.HasSuffix(name, "_id"):

@@ -10,10 +10,6 @@ import (
 	"github.com/musterhq/muster/server/internal/httpapi"
 )
 
-const maxWait = httpapi.MaxWait
-
-var waitValue = httpapi.WaitValue
-
 // waitRequest reads the parameter wait. It returns nil if there is none.
 func (c *call) waitRequest() (*musterv1.WaitRequest, error) {
 	req, err := httpapi.ParseWait(c.group, c.query)
