@@ -162,13 +162,14 @@ func (k *kubernetes) applyRulePolicies(r *kubeRoute, m *manifest, rule string) {
 	if usual, priority := exact<<31+longest<<23+2048, k.applyRoutePolicies(r, policies).integer(); priority > usual {
 		k.prioritize(r, before, min(priority-usual, reach))
 	} else {
-		k.prioritize(r, behind, max(-reach, min(priority, span)))
+		k.prioritize(r, behind, max(-span, min(priority, span)))
 	}
 }
 
-// prioritize gives a route the priority base+offset, or the nearest that the group allows.
+// prioritize gives a route the priority base+offset, or the nearest that the group allows. Negative ones keep to 32 bits:
+// the controller's own last routes must come after them, and must not keep a group's level from being lowered.
 func (k *kubernetes) prioritize(r *kubeRoute, base, offset int64) {
-	priority := base + max(math.MinInt64-min(base, 0), min(offset, math.MaxInt64-max(base, 0)))
+	priority := base + max(math.MinInt32-base, min(offset, math.MaxInt64-max(base, 0)))
 	if !k.has(level.WidePriorities) {
 		priority = level.Oldest.NearestPriority(priority)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestFiles_KeepAllBitsOfAnApisixRoutesPriority(t *testing.T) {
-	for _, want := range []int64{1<<53 + 1, math.MaxInt64, math.MinInt64} {
+	for _, want := range []int64{1<<53 + 1, math.MaxInt64, math.MinInt32} {
 		result, err := convert.Files([]convert.File{{Name: "route", Data: fmt.Appendf(nil, `{"apiVersion": "apisix.apache.org/v2", "kind": "ApisixRoute", "metadata": {"name": "r"},
  "spec": {"http": [{"name": "a", "priority": %d, "match": {"paths": ["/a"]}, "backends": [{"serviceName": "web", "servicePort": 80}]}]}}`, want)}}, convert.Options{Plugins: lacking{}})
 		if err != nil {

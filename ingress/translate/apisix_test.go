@@ -105,9 +105,9 @@ func TestTranslate_TheOrderOfRoutes(t *testing.T) {
 			"a/z 0 [/p]; a/y -1 [/p]",
 		},
 		{
-			"priorities have 64 bits", 0,
+			"positive priorities have 64 bits", 0,
 			[]string{prioritized("a/z", 1, 1<<40, shop), prioritized("a/y", 2, 1<<40, shop+", methods: [GET]"), prioritized("a/x", 3, -1<<40, shop)},
-			"a/z 1099511627776 [/p]; a/y 1099511627775 [/p]; a/x -1099511627776 [/p]",
+			"a/z 1099511627776 [/p]; a/y 1099511627775 [/p]; a/x -2147483648 [/p]",
 		},
 		{
 			"below the level they are clamped", 4,

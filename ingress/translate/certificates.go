@@ -3,6 +3,7 @@ package translate
 import (
 	"cmp"
 	"maps"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -236,12 +237,10 @@ func (t *translator) putCertificate(u *unit, s served, given *musterv1.Ssl) {
 	}
 	// Requests that no route of the host takes must not reach those of a wildcard without its client certificates.
 	if above := t.served(wildcardAbove(s.host)); above.demands() && above.Namespace != s.Namespace && (above.client != s.client || !s.demands()) {
-		unmatched := &musterv1.Route{
-			Id: hostID("unmatched", s.host), Hosts: []string{s.host}, Uris: []string{"/*"},
+		t.put(u.Key(), routeResource(&musterv1.Route{
+			Id: hostID("unmatched", s.host), Hosts: []string{s.host}, Uris: []string{"/*"}, Priority: new(int32(math.MinInt32)),
 			ListenerIds: []string{"http", "https"}, Plugins: answer(http.StatusNotFound),
-		}
-		resource.SetRoutePriority(unmatched, t.options.lowestPriority())
-		t.put(u.Key(), routeResource(unmatched))
+		}))
 		t.putIngressListeners()
 	}
 }

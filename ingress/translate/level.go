@@ -14,14 +14,6 @@ import (
 // has reports whether the group's level has a feature.
 func (o Options) has(f level.Feature) bool { return o.Level == 0 || level.Level(o.Level).Has(f) }
 
-// lowestPriority returns the lowest priority that a route of the group can have.
-func (o Options) lowestPriority() int64 {
-	if o.has(level.WidePriorities) {
-		return math.MinInt64
-	}
-	return math.MinInt32
-}
-
 // KeepFirst raises a closed route that has the highest priority of 32 bits to the highest that the group allows. Such
 // a route stands for a wider path than its own, and must precede the routes of that path. r may be nil.
 func (p *Plan) KeepFirst(r *musterv1.Route) {

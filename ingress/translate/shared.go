@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"math"
 	"net/url"
 	"regexp"
 	"slices"
@@ -160,6 +161,9 @@ func (t *translator) rootOwner(u *unit, host string) (origin, bool) {
 	return owner, named && owner.Namespace != u.Namespace
 }
 
+// lostPriority is below all others, and leaves room for those that tie.
+const lostPriority = math.MinInt32 + 1<<20
+
 // yield adds a route without the hosts and URIs that older namespaces have. The requests that those leave
 // go to a closed route, since a wider one may lack this one's guards.
 func (t *translator) yield(u *unit, item Item) {
@@ -183,7 +187,7 @@ func (t *translator) yield(u *unit, item Item) {
 		part := routeResource(proto.CloneOf(r))
 		if closed {
 			part = Closed(r)
-			resource.SetRoutePriority(part.GetRoute(), t.options.lowestPriority()+1<<20) // leaves room for those that tie
+			resource.SetRoutePriority(part.GetRoute(), lostPriority)
 		}
 		if part.GetRoute().Id, part.GetRoute().Uris = id, uris; len(r.Hosts) > 0 {
 			part.GetRoute().Hosts = hosts
