@@ -202,7 +202,7 @@ func (g *group) commit(ctx context.Context, tx *transaction) error {
 			return nil
 		}
 		resp, err := g.client.Commit(ctx, &musterv1.CommitRequest{
-			Group: g.id, Manager: g.manager, Changes: changes, ExpectedRevision: &g.revision, Message: tx.message(changes),
+			Group: g.id, Manager: g.manager, Changes: changes, ExpectedRevision: &g.revision, Message: tx.message(changes), WholePriorities: true,
 		})
 		if err != nil && tx.learn(err, changes) {
 			continue

@@ -53,7 +53,7 @@ func TestDigest_SurvivesSnapshotOfAnOlderServer(t *testing.T) {
 	older := do(t, New(), &musterv1.Group{Id: "g", Level: 4, MinDataPlanes: 2})
 	upgraded, err := Restore(func(yield func(*musterv1.SnapshotRecord, error) bool) {
 		sum := newChecksum()
-		for r := range older.records(level.First, false) {
+		for r := range older.records(level.First, level.First) {
 			data, err := marshal.Marshal(r)
 			sum.add(data)
 			if !yield(r, err) {

@@ -136,7 +136,7 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 	forge := func(change func(*musterv1.SnapshotRecord) *musterv1.SnapshotRecord) [][]byte {
 		sum := newChecksum()
 		var out [][]byte
-		for r := range rich(t).records(level.First, false) {
+		for r := range rich(t).records(level.First, level.First) {
 			r = change(proto.CloneOf(r))
 			if r == nil {
 				continue

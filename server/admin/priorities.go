@@ -4,9 +4,6 @@ import (
 	"context"
 	"math"
 
-	"google.golang.org/grpc/metadata"
-
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -19,17 +16,15 @@ func mayBeClamped(r *musterv1.Route) bool {
 
 // keepWidePriorities completes, in place, the routes of a caller that may know only the clamped field of a
 // priority, and may or may not send back the wide one. If it leaves the clamped value as it is stored, the wide
-// one stays; if it clears the value, both go. A caller that states a level with wide priorities means what it sends.
+// one stays; if it clears the value, both go.
 //
 // It must precede [resource.Normalize], which removes a wide field that only repeats the clamped one: that is
-// how other callers replace a wide priority with its clamped value.
+// how the console's changes replace a wide priority with its clamped value.
 func (s *Service) keepWidePriorities(ctx context.Context, req *musterv1.CommitRequest) error {
-	stated := metadata.ValueFromIncomingContext(ctx, level.Header)
-	knows := len(stated) > 0 && level.Parse(stated[0]).Has(level.WidePriorities)
 	var g *state.Group
 	for _, c := range req.GetChanges() {
 		put := c.GetPut().GetRoute()
-		clamped := !knows && mayBeClamped(put)
+		clamped := !req.GetWholePriorities() && mayBeClamped(put)
 		cleared := put.GetWidePriority() != 0 && put.Priority == nil
 		if !clamped && !cleared {
 			continue

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"math"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc/metadata"
@@ -34,6 +35,7 @@ func TestCommit_KeepsAWidePriorityWhoseClampedValueIsUnchanged(t *testing.T) {
 		{"only the clamped field", "", wide, prioritized(most, 0), wide},
 		{"a negative one", "", -wide, prioritized(least, 0), -wide},
 		{"a released command line", "4", wide, prioritized(most, 0), wide},
+		{"a released program, built with this library", "5", wide, prioritized(most, 0), wide},
 		{"another value", "", wide, prioritized(proto.Int32(5), 0), 5},
 		{"another value beside the wide field", "4", wide, prioritized(proto.Int32(5), wide), 5},
 		{"the other end", "", wide, prioritized(least, 0), math.MinInt32},
@@ -54,7 +56,7 @@ func TestCommit_KeepsAWidePriorityWhoseClampedValueIsUnchanged(t *testing.T) {
 		if _, err := h.admin.GetResource(ctx, get); err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}
-		if _, err := h.admin.Commit(ctx, &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{c.sent}}); err != nil {
+		if _, err := h.admin.Commit(ctx, &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{c.sent}, WholePriorities: strings.HasSuffix(c.name, "from a file")}); err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}
 		got, err := h.admin.GetResource(ctx, get)

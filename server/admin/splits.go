@@ -54,6 +54,29 @@ func checkSplits(after state.View, diff []state.Change) resource.Problems {
 	return problems
 }
 
+// splitsToStaged reports each split of the stable side's changes that names an upstream which only the candidate has. An abort
+// would delete that upstream.
+func splitsToStaged(stable, candidate state.View, diff []state.Change) (problems resource.Problems) {
+	finds := func(v state.View, e *state.Entry, upstream resource.Key) bool {
+		_, shared := v.Get(upstream)
+		return shared || serviceProvides(v, e, upstream.ID)
+	}
+	for _, c := range diff {
+		if c.After == nil || c.Before != nil && c.Before.Resource == c.After.Resource { // or only a secret has changed
+			continue
+		}
+		for _, ref := range resource.PluginReferences(c.After.Served()) {
+			if !finds(stable, c.After, ref.To) && finds(candidate, c.After, ref.To) {
+				problems = append(problems, resource.Problem{
+					Object: c.Key, Path: ref.Path, Code: resource.CodeReference,
+					Message: "its upstream does not exist yet", Hint: "wait until the rollout has finished",
+				})
+			}
+		}
+	}
+	return problems
+}
+
 // splitTargets returns the ids of a service's upstreams, if a split can name them at the level of v.
 func splitTargets(v state.View, service *state.Entry) map[string]bool {
 	ids := map[string]bool{}

@@ -133,3 +133,10 @@ func TestNow_KeepsTheUpstreamOfASplitOnTheStableSide(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestCommit_RefusesASplitToAnUpstreamThatAnAbortWouldDelete(t *testing.T) {
+	d := newDiscoveryTest(t, 5, false)
+	d.stored(starting(putsOf(t, "SEVEN")...))
+	_, err := d.admin.Commit(d.as(editorKey), &musterv1.CommitRequest{Group: "g", Rollout: noRollout, Changes: putsOf(t, "plugin_configs: [{id: p, SPLIT}]")})
+	wantText(t, err, "on the stable side of rollout", "does not exist yet")
+}

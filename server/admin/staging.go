@@ -279,6 +279,9 @@ func (s *Service) checkStable(ctx context.Context, e *evaluation) error {
 	if err != nil {
 		return err
 	}
+	if len(problems) == 0 {
+		problems = splitsToStaged(stable.Group.View(), after.View(), stable.Changes)
+	}
 	for i := range problems {
 		problems[i].Message = fmt.Sprintf("on the stable side of rollout %d: %s", after.Rollout().GetId(), problems[i].Message)
 	}

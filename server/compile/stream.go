@@ -215,9 +215,11 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 		idle = seconds(timeout, streamIdle)
 	}
 	filters, problems := t.plugins.Streams(service, r)
+	problems, warnings := problems.Warnings()
 	if len(problems) > 0 {
 		return nil, nil, &problems[0]
 	}
+	t.warn(key, warnings)
 	chain := &listenerv3.FilterChain{
 		FilterChainMatch: streamMatch(r),
 		Filters: append(filters, &listenerv3.Filter{Name: "tcp", ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: packed(&tcpproxyv3.TcpProxy{

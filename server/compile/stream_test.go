@@ -42,3 +42,13 @@ func TestNext_StreamRouteFollowsAServiceWithoutType(t *testing.T) {
 		}
 	}
 }
+
+func TestNext_WarnsOfALoggerThatAStreamRouteLeavesOut(t *testing.T) {
+	store := storeOfLevel(t, uint32(level.Newest))
+	compiled, _, _ := compile.Empty().Next(store.commitYAML(untypedStream))
+	compiled, _, problems := compiled.Next(store.commitYAML(`services: [{id: s, upstream_id: u, plugins: {http-logger: {uri: "http://127.0.0.1:1/"}}}]`))
+	warnings := compiled.Warnings()
+	if len(problems) > 0 || len(warnings) != 1 || warnings[0].Path != "plugins.http-logger" || !strings.Contains(warnings[0].Message, "no effect on stream_route/r") {
+		t.Errorf("got %v and the warnings %v", problems, warnings)
+	}
+}

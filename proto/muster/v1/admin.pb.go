@@ -627,9 +627,11 @@ type CommitRequest struct {
 	UrgentOnly bool `protobuf:"varint,42,opt,name=urgent_only,json=urgentOnly,proto3" json:"urgent_only,omitempty"`
 	// With dry_run: show the difference from the candidate of a running rollout, even if the rollout or the group's
 	// plan would refuse the transaction. Servers below level 5 ignore it.
-	CompareOnly   bool `protobuf:"varint,43,opt,name=compare_only,json=compareOnly,proto3" json:"compare_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	CompareOnly bool `protobuf:"varint,43,opt,name=compare_only,json=compareOnly,proto3" json:"compare_only,omitempty"`
+	// The routes have their whole priorities, as those of a file do, so none keeps a stored `wide_priority`.
+	WholePriorities bool `protobuf:"varint,50,opt,name=whole_priorities,json=wholePriorities,proto3" json:"whole_priorities,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CommitRequest) Reset() {
@@ -756,6 +758,13 @@ func (x *CommitRequest) GetUrgentOnly() bool {
 func (x *CommitRequest) GetCompareOnly() bool {
 	if x != nil {
 		return x.CompareOnly
+	}
+	return false
+}
+
+func (x *CommitRequest) GetWholePriorities() bool {
+	if x != nil {
+		return x.WholePriorities
 	}
 	return false
 }
@@ -2127,7 +2136,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\"\x15\n" +
-	"\x13DeleteGroupResponse\"\xea\x03\n" +
+	"\x13DeleteGroupResponse\"\x95\x04\n" +
 	"\rCommitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -2145,7 +2154,8 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x03now\x18) \x01(\bR\x03now\x12\x1f\n" +
 	"\vurgent_only\x18* \x01(\bR\n" +
 	"urgentOnly\x12!\n" +
-	"\fcompare_only\x18+ \x01(\bR\vcompareOnlyB\x14\n" +
+	"\fcompare_only\x18+ \x01(\bR\vcompareOnly\x12)\n" +
+	"\x10whole_priorities\x182 \x01(\bR\x0fwholePrioritiesB\x14\n" +
 	"\x12_expected_revision\"T\n" +
 	"\fPrecondition\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12\x1a\n" +

@@ -802,8 +802,8 @@ type Route struct {
 	ListenerIds []string `protobuf:"bytes,21,rep,name=listener_ids,json=listenerIds,proto3" json:"listener_ids,omitempty"`
 	// The priority, if it needs more than 32 bits. `priority` then has the nearest value that fits,
 	// 2147483647 or -2147483648; with any other value this field is ignored. A write that omits this
-	// field and leaves `priority` unchanged keeps the stored value, so to replace it with exactly
-	// that nearest value, set both fields. Files and the APISIX API have only `priority`.
+	// field and leaves `priority` unchanged keeps the stored value, unless the commit has
+	// `whole_priorities`. Files and the APISIX API have only `priority`.
 	WidePriority  int64 `protobuf:"varint,22,opt,name=wide_priority,json=widePriority,proto3" json:"wide_priority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1028,7 +1028,8 @@ type StreamRoute struct {
 	//
 	// Example: {team: storage}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The id of the route's service. It cannot have hosts, a path prefix, listeners or plugins for HTTP.
+	// The id of the route's service. It cannot have hosts, a path prefix, listeners, or plugins for HTTP
+	// other than loggers and tracers, which do not see the connections.
 	//
 	// Example: databases
 	ServiceId string `protobuf:"bytes,5,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`

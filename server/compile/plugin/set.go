@@ -221,7 +221,7 @@ func (s *Plugins) IdentifyWithID(object resource.Key, username, customID string,
 }
 
 // Streams translates the plugins of a stream route, and those of its service that it does not
-// replace.
+// replace. The problems include a warning for each logger or tracer that is left out.
 func (s *Plugins) Streams(service *musterv1.Service, route *musterv1.StreamRoute) ([]*listenerv3.Filter, resource.Problems) {
 	configs := Of(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: service.GetId()}, resource.WhereStreamRoute, service.GetPlugins())
 	configs = slices.DeleteFunc(configs, func(c Configured) bool { return route.GetPlugins()[c.Name] != nil })
@@ -229,7 +229,11 @@ func (s *Plugins) Streams(service *musterv1.Service, route *musterv1.StreamRoute
 	configs = append(configs, Of(key, resource.WhereStreamRoute, route.GetPlugins())...)
 	slices.SortFunc(configs, func(a, b Configured) int { return strings.Compare(a.Name, b.Name) })
 	var filters []*listenerv3.Filter
-	_, problems := s.compile(key, configs, func(p *Plugin, _ *Output, c Config) { filters = append(filters, p.Stream(c)) })
+	out, problems := s.compile(key, configs, func(p *Plugin, _ *Output, c Config) { filters = append(filters, p.Stream(c)) })
+	for _, p := range out.Skipped {
+		p.Message, p.Warning = "has no effect on "+key.String()+": "+p.Message, true
+		problems = append(problems, p)
+	}
 	return filters, problems
 }
 

@@ -20,7 +20,7 @@ func trafficSplit() Plugin {
 
 The first matching rule applies. Its conditions are evaluated before any plugin runs, so a condition on something
 that an earlier plugin sets, such as a header from forward-auth, is rejected. The route's connect timeout applies
-only to the route's own upstream. An upstream that a rule names cannot be deleted, even while no route uses the rule.`,
+only to the route's own upstream. An upstream that a rule names cannot be deleted, even while no route uses the rule, except by a rollback.`,
 		Example: `
 upstreams:
   - {id: new, nodes: [{host: 10.0.0.6, port: 8080}]}

@@ -155,7 +155,7 @@ func (c *call) attempt(ctx context.Context, s *series, build func(context.Contex
 	defer cancel()
 	// The request id lets a server forward the commit again when the leader changes.
 	tx := &transaction{call: c, in: s, req: &musterv1.CommitRequest{Group: c.group, RequestId: uuid.NewString(), SeriesBase: s.base, Message: "Admin API", Rollout: noRollout}}
-	tx.req.Lint = c.tool != adc // adc shows no warnings
+	tx.req.Lint, tx.req.WholePriorities = c.tool != adc, true // adc shows no warnings
 	if s.base > 0 {
 		tx.req.Message += fmt.Sprintf(", in a series after r%d", s.base)
 	}

@@ -95,7 +95,11 @@ func scalarForm(kind musterv1.Kind, isScalar func(field) bool) string {
 	return strings.Join(marks, " ")
 }
 
-func hasMark(form, mark string) bool { return slices.Contains(strings.Fields(form), mark) }
+// wasScalar reports whether a form says that an optional list was written as one value, on whichever path.
+func wasScalar(form, list string) bool {
+	marks := strings.Fields(form)
+	return list != "uris" && (slices.Contains(marks, list+":scalar") || slices.Contains(marks, list+":single"))
+}
 
 // applyForm rewrites a stored object in a form. It ignores the marks that it does not know.
 func applyForm(kind musterv1.Kind, stored object, form string) {

@@ -50,8 +50,8 @@ func (c *call) patch(ctx context.Context, k collection) (reply, error) {
 		written, _ := parse(data).(object)
 		if !c.exact {
 			tx.form = scalarForm(at.kind, func(f field) bool {
-				_, replaced := patch[f.name()]
-				return written[f.shortName()] != nil || patch != nil && !replaced && written[f.name()] != nil && hasMark(form, f.name()+":scalar")
+				_, named := patch[f.name()]
+				return written[f.shortName()] != nil || !named && wasScalar(form, f.name()) && messageOf(r).Get(f.FieldDescriptor).Equal(messageOf(old).Get(f.FieldDescriptor))
 			})
 			return r, nil
 		}
@@ -150,7 +150,7 @@ func (tx *transaction) replaceAliases(doc, patch object) {
 		replaced := slices.ContainsFunc(names, func(name string) bool { return patch[name] != nil })
 		named := slices.IndexFunc(names, func(name string) bool { _, has := patch[name]; return has })
 		for _, name := range names {
-			scalar := named >= 0 && !tx.exact && (hasMark(tx.stored.GetForm(), name+":scalar") || name != "uris" && hasMark(tx.stored.GetForm(), name+":single"))
+			scalar := named >= 0 && !tx.exact && wasScalar(tx.stored.GetForm(), name)
 			if _, removed := patch[name]; replaced || scalar {
 				delete(doc, name)
 			} else if named >= 0 && !removed && doc[name] != nil {

@@ -37,7 +37,7 @@ func (c *call) validate(ctx context.Context) (reply, error) {
 			return reply{}, err
 		}
 	}
-	tx := &transaction{call: c, req: &musterv1.CommitRequest{Group: c.group, DryRun: true, Lint: true, Rollout: noRollout}}
+	tx := &transaction{call: c, req: &musterv1.CommitRequest{Group: c.group, DryRun: true, Lint: true, WholePriorities: true, Rollout: noRollout}}
 	var itemOf []int // by change
 	for i, it := range items {
 		if it.object != nil {

@@ -133,7 +133,7 @@ func (op *operation) parse(r *http.Request, req proto.Message, path map[string]s
 	}
 	switch req := req.(type) {
 	case *musterv1.UpdateGroupRequest:
-		err = completePatch(relayed(r), musterv1.NewAdminServiceClient(op.conn), req, path["group"], body)
+		err = completePatch(Outgoing(r), musterv1.NewAdminServiceClient(op.conn), req, path["group"], body)
 	case interface{ GetDryRun() bool }:
 		if req.GetDryRun() && o.wait != nil {
 			err = invalid("wait", "cannot be combined with dry_run, which stores nothing")
@@ -144,7 +144,7 @@ func (op *operation) parse(r *http.Request, req proto.Message, path map[string]s
 
 func (op *operation) call(w http.ResponseWriter, r *http.Request, req proto.Message, wait *musterv1.WaitRequest) error {
 	resp := op.response.New().Interface()
-	if err := op.conn.Invoke(relayed(r), op.fullMethod(), req, resp); err != nil {
+	if err := op.conn.Invoke(Outgoing(r), op.fullMethod(), req, resp); err != nil {
 		return err
 	}
 	text, err := encode(resp)
@@ -155,7 +155,7 @@ func (op *operation) call(w http.ResponseWriter, r *http.Request, req proto.Mess
 		Warn(w, warned.GetWarnings())
 	}
 	if wait != nil {
-		if err := awaitResponse(relayed(r), musterv1.NewFleetServiceClient(op.conn), wait, resp); err != nil {
+		if err := awaitResponse(Outgoing(r), musterv1.NewFleetServiceClient(op.conn), wait, resp); err != nil {
 			return err
 		}
 	}
@@ -166,7 +166,7 @@ func (op *operation) call(w http.ResponseWriter, r *http.Request, req proto.Mess
 // answerOnce responds with one line of a stream: the last of a wait, and the first of a watch. It keeps the line's form,
 // so a program that asks for JSON and reads lines gets its result too.
 func (op *operation) answerOnce(w http.ResponseWriter, r *http.Request, req proto.Message) (err error) {
-	ctx, cancel := context.WithCancel(relayed(r))
+	ctx, cancel := context.WithCancel(Outgoing(r))
 	defer cancel()
 	resp := op.response.New().Interface()
 	if wait, ok := req.(*musterv1.WaitRequest); ok {
@@ -201,7 +201,7 @@ func (op *operation) open(ctx context.Context, req proto.Message) (grpc.ClientSt
 // stream writes a line for each message. It returns an error that precedes the first one; a later
 // error is the last line.
 func (op *operation) stream(w http.ResponseWriter, r *http.Request, req proto.Message) error {
-	ctx, cancel := context.WithCancel(relayed(r))
+	ctx, cancel := context.WithCancel(Outgoing(r))
 	defer cancel()
 	stream, err := op.open(ctx, req)
 	if err != nil {

@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/protoadapt"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/weight"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/slots"
@@ -40,14 +39,8 @@ const (
 )
 
 // Outgoing returns the context for gRPC calls on behalf of a request. It carries the request's
-// credentials and the address of its connection, and no other header. It states this program's level, so it is
-// for handlers that build the messages themselves.
+// credentials and the address of its connection, and no other header.
 func Outgoing(r *http.Request) context.Context {
-	return metadata.AppendToOutgoingContext(relayed(r), level.Header, level.Newest.String())
-}
-
-// relayed is [Outgoing] for messages that the HTTP client wrote, whose level is unknown.
-func relayed(r *http.Request) context.Context {
 	md := metadata.Pairs(AddressKey, r.RemoteAddr)
 	for _, name := range []string{"x-api-key", "authorization"} {
 		if values := r.Header.Values(name); len(values) > 0 {
