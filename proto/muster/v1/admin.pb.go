@@ -22,6 +22,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// ListOrder is an order of resources for people.
+type ListOrder int32
+
+const (
+	// By kind and id. All pages are of the revision of the first.
+	ListOrder_LIST_ORDER_UNSPECIFIED ListOrder = 0
+	// By display name, ignoring case, with numbers in numeric order.
+	ListOrder_LIST_ORDER_NAME ListOrder = 1
+	// The certificate that expires first comes first. `kinds` must be `ssl`.
+	ListOrder_LIST_ORDER_EXPIRY ListOrder = 2
+)
+
+// Enum value maps for ListOrder.
+var (
+	ListOrder_name = map[int32]string{
+		0: "LIST_ORDER_UNSPECIFIED",
+		1: "LIST_ORDER_NAME",
+		2: "LIST_ORDER_EXPIRY",
+	}
+	ListOrder_value = map[string]int32{
+		"LIST_ORDER_UNSPECIFIED": 0,
+		"LIST_ORDER_NAME":        1,
+		"LIST_ORDER_EXPIRY":      2,
+	}
+)
+
+func (x ListOrder) Enum() *ListOrder {
+	p := new(ListOrder)
+	*p = x
+	return p
+}
+
+func (x ListOrder) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ListOrder) Descriptor() protoreflect.EnumDescriptor {
+	return file_muster_v1_admin_proto_enumTypes[0].Descriptor()
+}
+
+func (ListOrder) Type() protoreflect.EnumType {
+	return &file_muster_v1_admin_proto_enumTypes[0]
+}
+
+func (x ListOrder) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ListOrder.Descriptor instead.
+func (ListOrder) EnumDescriptor() ([]byte, []int) {
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{0}
+}
+
 type CreateGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1222,11 +1275,19 @@ type ListResourcesRequest struct {
 	Digests bool `protobuf:"varint,8,opt,name=digests,proto3" json:"digests,omitempty"`
 	// Without kinds, list the settings as well. Older clients cannot read them.
 	Settings bool `protobuf:"varint,9,opt,name=settings,proto3" json:"settings,omitempty"`
-	// Only resources whose id, name, description, hosts, paths, SNIs, upstream nodes, service id, plugin names or
-	// labels (as `name=value`) contain each of these words, in any case. Secrets are never searched.
+	// Only resources whose id, name, description, hosts, paths, SNIs, upstream nodes, plugin names or labels (as
+	// `name=value`) contain each of these words, in any case. A route also has the id, name, hosts and path prefix of
+	// its service. Secrets are never searched.
 	Search string `protobuf:"bytes,20,opt,name=search,proto3" json:"search,omitempty"`
 	// Return counts.
-	Counts        bool `protobuf:"varint,21,opt,name=counts,proto3" json:"counts,omitempty"`
+	Counts bool `protobuf:"varint,21,opt,name=counts,proto3" json:"counts,omitempty"`
+	// With an order, each page is of the current revision, and continues after the last resource of the page before.
+	// It cannot be combined with `revision` or `parent`. Servers below level 5 ignore this and the next two.
+	Order ListOrder `protobuf:"varint,50,opt,name=order,proto3,enum=muster.v1.ListOrder" json:"order,omitempty"`
+	// Reverse the order.
+	Descending bool `protobuf:"varint,51,opt,name=descending,proto3" json:"descending,omitempty"`
+	// Return a summary of each resource. It cannot be combined with `revision`.
+	Summaries     bool `protobuf:"varint,52,opt,name=summaries,proto3" json:"summaries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1345,6 +1406,27 @@ func (x *ListResourcesRequest) GetCounts() bool {
 	return false
 }
 
+func (x *ListResourcesRequest) GetOrder() ListOrder {
+	if x != nil {
+		return x.Order
+	}
+	return ListOrder_LIST_ORDER_UNSPECIFIED
+}
+
+func (x *ListResourcesRequest) GetDescending() bool {
+	if x != nil {
+		return x.Descending
+	}
+	return false
+}
+
+func (x *ListResourcesRequest) GetSummaries() bool {
+	if x != nil {
+		return x.Summaries
+	}
+	return false
+}
+
 type ListResourcesResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Resources []*StoredResource      `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty"`
@@ -1352,7 +1434,13 @@ type ListResourcesResponse struct {
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// If requested: how many resources match the search, by kind, such as `route`. It ignores kinds and pages.
-	Counts        map[string]uint32 `protobuf:"bytes,20,rep,name=counts,proto3" json:"counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Counts map[string]uint32 `protobuf:"bytes,20,rep,name=counts,proto3" json:"counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// With an order: requests the page before this one. Empty on the first page.
+	PreviousPageToken string `protobuf:"bytes,50,opt,name=previous_page_token,json=previousPageToken,proto3" json:"previous_page_token,omitempty"`
+	// With an order: how many matching resources precede this page.
+	Offset uint32 `protobuf:"varint,51,opt,name=offset,proto3" json:"offset,omitempty"`
+	// With an order: how many resources match, on all pages.
+	Total         uint32 `protobuf:"varint,52,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1413,6 +1501,27 @@ func (x *ListResourcesResponse) GetCounts() map[string]uint32 {
 		return x.Counts
 	}
 	return nil
+}
+
+func (x *ListResourcesResponse) GetPreviousPageToken() string {
+	if x != nil {
+		return x.PreviousPageToken
+	}
+	return ""
+}
+
+func (x *ListResourcesResponse) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ListResourcesResponse) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
 }
 
 type ListRevisionsRequest struct {
@@ -2183,7 +2292,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x13GetResourceResponse\x125\n" +
 	"\bresource\x18\x01 \x01(\v2\x19.muster.v1.StoredResourceR\bresource\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
-	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\"\xe6\x02\n" +
+	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\"\xd0\x03\n" +
 	"\x14ListResourcesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12%\n" +
 	"\x05kinds\x18\x02 \x03(\x0e2\x0f.muster.v1.KindR\x05kinds\x12\x16\n" +
@@ -2197,12 +2306,20 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\adigests\x18\b \x01(\bR\adigests\x12\x1a\n" +
 	"\bsettings\x18\t \x01(\bR\bsettings\x12\x16\n" +
 	"\x06search\x18\x14 \x01(\tR\x06search\x12\x16\n" +
-	"\x06counts\x18\x15 \x01(\bR\x06counts\"\x95\x02\n" +
+	"\x06counts\x18\x15 \x01(\bR\x06counts\x12*\n" +
+	"\x05order\x182 \x01(\x0e2\x14.muster.v1.ListOrderR\x05order\x12\x1e\n" +
+	"\n" +
+	"descending\x183 \x01(\bR\n" +
+	"descending\x12\x1c\n" +
+	"\tsummaries\x184 \x01(\bR\tsummaries\"\xf3\x02\n" +
 	"\x15ListResourcesResponse\x127\n" +
 	"\tresources\x18\x01 \x03(\v2\x19.muster.v1.StoredResourceR\tresources\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12D\n" +
-	"\x06counts\x18\x14 \x03(\v2,.muster.v1.ListResourcesResponse.CountsEntryR\x06counts\x1a9\n" +
+	"\x06counts\x18\x14 \x03(\v2,.muster.v1.ListResourcesResponse.CountsEntryR\x06counts\x12.\n" +
+	"\x13previous_page_token\x182 \x01(\tR\x11previousPageToken\x12\x16\n" +
+	"\x06offset\x183 \x01(\rR\x06offset\x12\x14\n" +
+	"\x05total\x184 \x01(\rR\x05total\x1a9\n" +
 	"\vCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc5\x01\n" +
@@ -2265,7 +2382,11 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x10\n" +
 	"\x03tls\x18\x02 \x01(\bR\x03tls\x12/\n" +
 	"\x13client_certificates\x18\x03 \x01(\bR\x12clientCertificates\x12+\n" +
-	"\x11cluster_addresses\x18\x04 \x03(\tR\x10clusterAddresses2\x80\b\n" +
+	"\x11cluster_addresses\x18\x04 \x03(\tR\x10clusterAddresses*S\n" +
+	"\tListOrder\x12\x1a\n" +
+	"\x16LIST_ORDER_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fLIST_ORDER_NAME\x10\x01\x12\x15\n" +
+	"\x11LIST_ORDER_EXPIRY\x10\x022\x80\b\n" +
 	"\fAdminService\x12L\n" +
 	"\vCreateGroup\x12\x1d.muster.v1.CreateGroupRequest\x1a\x1e.muster.v1.CreateGroupResponse\x12C\n" +
 	"\bGetGroup\x12\x1a.muster.v1.GetGroupRequest\x1a\x1b.muster.v1.GetGroupResponse\x12I\n" +
@@ -2294,107 +2415,110 @@ func file_muster_v1_admin_proto_rawDescGZIP() []byte {
 	return file_muster_v1_admin_proto_rawDescData
 }
 
+var file_muster_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_muster_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_muster_v1_admin_proto_goTypes = []any{
-	(*CreateGroupRequest)(nil),    // 0: muster.v1.CreateGroupRequest
-	(*CreateGroupResponse)(nil),   // 1: muster.v1.CreateGroupResponse
-	(*GetGroupRequest)(nil),       // 2: muster.v1.GetGroupRequest
-	(*GetGroupResponse)(nil),      // 3: muster.v1.GetGroupResponse
-	(*ListGroupsRequest)(nil),     // 4: muster.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),    // 5: muster.v1.ListGroupsResponse
-	(*UpdateGroupRequest)(nil),    // 6: muster.v1.UpdateGroupRequest
-	(*UpdateGroupResponse)(nil),   // 7: muster.v1.UpdateGroupResponse
-	(*DeleteGroupRequest)(nil),    // 8: muster.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),   // 9: muster.v1.DeleteGroupResponse
-	(*CommitRequest)(nil),         // 10: muster.v1.CommitRequest
-	(*Precondition)(nil),          // 11: muster.v1.Precondition
-	(*CommitInPartsRequest)(nil),  // 12: muster.v1.CommitInPartsRequest
-	(*CommitInPartsResponse)(nil), // 13: muster.v1.CommitInPartsResponse
-	(*CommitResponse)(nil),        // 14: muster.v1.CommitResponse
-	(*Warning)(nil),               // 15: muster.v1.Warning
-	(*GetResourceRequest)(nil),    // 16: muster.v1.GetResourceRequest
-	(*GetResourceResponse)(nil),   // 17: muster.v1.GetResourceResponse
-	(*ListResourcesRequest)(nil),  // 18: muster.v1.ListResourcesRequest
-	(*ListResourcesResponse)(nil), // 19: muster.v1.ListResourcesResponse
-	(*ListRevisionsRequest)(nil),  // 20: muster.v1.ListRevisionsRequest
-	(*ListRevisionsResponse)(nil), // 21: muster.v1.ListRevisionsResponse
-	(*DiffRevisionsRequest)(nil),  // 22: muster.v1.DiffRevisionsRequest
-	(*DiffRevisionsResponse)(nil), // 23: muster.v1.DiffRevisionsResponse
-	(*RollbackRequest)(nil),       // 24: muster.v1.RollbackRequest
-	(*RollbackResponse)(nil),      // 25: muster.v1.RollbackResponse
-	(*GetServerInfoRequest)(nil),  // 26: muster.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil), // 27: muster.v1.GetServerInfoResponse
-	(*XDSPort)(nil),               // 28: muster.v1.XDSPort
-	nil,                           // 29: muster.v1.ListResourcesResponse.CountsEntry
-	nil,                           // 30: muster.v1.ListRevisionsResponse.OmittedChangesEntry
-	(*Group)(nil),                 // 31: muster.v1.Group
-	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
-	(*Change)(nil),                // 33: muster.v1.Change
-	(*ResourceKey)(nil),           // 34: muster.v1.ResourceKey
-	(*ResourceChange)(nil),        // 35: muster.v1.ResourceChange
-	(*StoredResource)(nil),        // 36: muster.v1.StoredResource
-	(Kind)(0),                     // 37: muster.v1.Kind
-	(*Revision)(nil),              // 38: muster.v1.Revision
+	(ListOrder)(0),                // 0: muster.v1.ListOrder
+	(*CreateGroupRequest)(nil),    // 1: muster.v1.CreateGroupRequest
+	(*CreateGroupResponse)(nil),   // 2: muster.v1.CreateGroupResponse
+	(*GetGroupRequest)(nil),       // 3: muster.v1.GetGroupRequest
+	(*GetGroupResponse)(nil),      // 4: muster.v1.GetGroupResponse
+	(*ListGroupsRequest)(nil),     // 5: muster.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),    // 6: muster.v1.ListGroupsResponse
+	(*UpdateGroupRequest)(nil),    // 7: muster.v1.UpdateGroupRequest
+	(*UpdateGroupResponse)(nil),   // 8: muster.v1.UpdateGroupResponse
+	(*DeleteGroupRequest)(nil),    // 9: muster.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),   // 10: muster.v1.DeleteGroupResponse
+	(*CommitRequest)(nil),         // 11: muster.v1.CommitRequest
+	(*Precondition)(nil),          // 12: muster.v1.Precondition
+	(*CommitInPartsRequest)(nil),  // 13: muster.v1.CommitInPartsRequest
+	(*CommitInPartsResponse)(nil), // 14: muster.v1.CommitInPartsResponse
+	(*CommitResponse)(nil),        // 15: muster.v1.CommitResponse
+	(*Warning)(nil),               // 16: muster.v1.Warning
+	(*GetResourceRequest)(nil),    // 17: muster.v1.GetResourceRequest
+	(*GetResourceResponse)(nil),   // 18: muster.v1.GetResourceResponse
+	(*ListResourcesRequest)(nil),  // 19: muster.v1.ListResourcesRequest
+	(*ListResourcesResponse)(nil), // 20: muster.v1.ListResourcesResponse
+	(*ListRevisionsRequest)(nil),  // 21: muster.v1.ListRevisionsRequest
+	(*ListRevisionsResponse)(nil), // 22: muster.v1.ListRevisionsResponse
+	(*DiffRevisionsRequest)(nil),  // 23: muster.v1.DiffRevisionsRequest
+	(*DiffRevisionsResponse)(nil), // 24: muster.v1.DiffRevisionsResponse
+	(*RollbackRequest)(nil),       // 25: muster.v1.RollbackRequest
+	(*RollbackResponse)(nil),      // 26: muster.v1.RollbackResponse
+	(*GetServerInfoRequest)(nil),  // 27: muster.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil), // 28: muster.v1.GetServerInfoResponse
+	(*XDSPort)(nil),               // 29: muster.v1.XDSPort
+	nil,                           // 30: muster.v1.ListResourcesResponse.CountsEntry
+	nil,                           // 31: muster.v1.ListRevisionsResponse.OmittedChangesEntry
+	(*Group)(nil),                 // 32: muster.v1.Group
+	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
+	(*Change)(nil),                // 34: muster.v1.Change
+	(*ResourceKey)(nil),           // 35: muster.v1.ResourceKey
+	(*ResourceChange)(nil),        // 36: muster.v1.ResourceChange
+	(*StoredResource)(nil),        // 37: muster.v1.StoredResource
+	(Kind)(0),                     // 38: muster.v1.Kind
+	(*Revision)(nil),              // 39: muster.v1.Revision
 }
 var file_muster_v1_admin_proto_depIdxs = []int32{
-	31, // 0: muster.v1.CreateGroupRequest.group:type_name -> muster.v1.Group
-	31, // 1: muster.v1.CreateGroupResponse.group:type_name -> muster.v1.Group
-	15, // 2: muster.v1.CreateGroupResponse.warnings:type_name -> muster.v1.Warning
-	31, // 3: muster.v1.GetGroupResponse.group:type_name -> muster.v1.Group
-	31, // 4: muster.v1.ListGroupsResponse.groups:type_name -> muster.v1.Group
-	31, // 5: muster.v1.UpdateGroupRequest.group:type_name -> muster.v1.Group
-	32, // 6: muster.v1.UpdateGroupRequest.expected_updated_at:type_name -> google.protobuf.Timestamp
-	31, // 7: muster.v1.UpdateGroupResponse.group:type_name -> muster.v1.Group
-	15, // 8: muster.v1.UpdateGroupResponse.warnings:type_name -> muster.v1.Warning
-	33, // 9: muster.v1.CommitRequest.changes:type_name -> muster.v1.Change
-	11, // 10: muster.v1.CommitRequest.preconditions:type_name -> muster.v1.Precondition
-	34, // 11: muster.v1.Precondition.key:type_name -> muster.v1.ResourceKey
-	10, // 12: muster.v1.CommitInPartsRequest.part:type_name -> muster.v1.CommitRequest
-	14, // 13: muster.v1.CommitInPartsResponse.commit:type_name -> muster.v1.CommitResponse
-	35, // 14: muster.v1.CommitResponse.changes:type_name -> muster.v1.ResourceChange
-	15, // 15: muster.v1.CommitResponse.warnings:type_name -> muster.v1.Warning
-	34, // 16: muster.v1.GetResourceRequest.key:type_name -> muster.v1.ResourceKey
-	36, // 17: muster.v1.GetResourceResponse.resource:type_name -> muster.v1.StoredResource
-	37, // 18: muster.v1.ListResourcesRequest.kinds:type_name -> muster.v1.Kind
-	36, // 19: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
-	29, // 20: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
-	38, // 21: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
-	30, // 22: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
-	35, // 23: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
-	35, // 24: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
-	15, // 25: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
-	28, // 26: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
-	0,  // 27: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
-	2,  // 28: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
-	4,  // 29: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
-	6,  // 30: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
-	8,  // 31: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
-	10, // 32: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
-	12, // 33: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
-	16, // 34: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
-	18, // 35: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
-	20, // 36: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
-	22, // 37: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
-	24, // 38: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
-	26, // 39: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
-	1,  // 40: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
-	3,  // 41: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
-	5,  // 42: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
-	7,  // 43: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
-	9,  // 44: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
-	14, // 45: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
-	13, // 46: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
-	17, // 47: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
-	19, // 48: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
-	21, // 49: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
-	23, // 50: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
-	25, // 51: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
-	27, // 52: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
-	40, // [40:53] is the sub-list for method output_type
-	27, // [27:40] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	32, // 0: muster.v1.CreateGroupRequest.group:type_name -> muster.v1.Group
+	32, // 1: muster.v1.CreateGroupResponse.group:type_name -> muster.v1.Group
+	16, // 2: muster.v1.CreateGroupResponse.warnings:type_name -> muster.v1.Warning
+	32, // 3: muster.v1.GetGroupResponse.group:type_name -> muster.v1.Group
+	32, // 4: muster.v1.ListGroupsResponse.groups:type_name -> muster.v1.Group
+	32, // 5: muster.v1.UpdateGroupRequest.group:type_name -> muster.v1.Group
+	33, // 6: muster.v1.UpdateGroupRequest.expected_updated_at:type_name -> google.protobuf.Timestamp
+	32, // 7: muster.v1.UpdateGroupResponse.group:type_name -> muster.v1.Group
+	16, // 8: muster.v1.UpdateGroupResponse.warnings:type_name -> muster.v1.Warning
+	34, // 9: muster.v1.CommitRequest.changes:type_name -> muster.v1.Change
+	12, // 10: muster.v1.CommitRequest.preconditions:type_name -> muster.v1.Precondition
+	35, // 11: muster.v1.Precondition.key:type_name -> muster.v1.ResourceKey
+	11, // 12: muster.v1.CommitInPartsRequest.part:type_name -> muster.v1.CommitRequest
+	15, // 13: muster.v1.CommitInPartsResponse.commit:type_name -> muster.v1.CommitResponse
+	36, // 14: muster.v1.CommitResponse.changes:type_name -> muster.v1.ResourceChange
+	16, // 15: muster.v1.CommitResponse.warnings:type_name -> muster.v1.Warning
+	35, // 16: muster.v1.GetResourceRequest.key:type_name -> muster.v1.ResourceKey
+	37, // 17: muster.v1.GetResourceResponse.resource:type_name -> muster.v1.StoredResource
+	38, // 18: muster.v1.ListResourcesRequest.kinds:type_name -> muster.v1.Kind
+	0,  // 19: muster.v1.ListResourcesRequest.order:type_name -> muster.v1.ListOrder
+	37, // 20: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
+	30, // 21: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
+	39, // 22: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
+	31, // 23: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
+	36, // 24: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
+	36, // 25: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
+	16, // 26: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
+	29, // 27: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
+	1,  // 28: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
+	3,  // 29: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
+	5,  // 30: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
+	7,  // 31: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
+	9,  // 32: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
+	11, // 33: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
+	13, // 34: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
+	17, // 35: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
+	19, // 36: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
+	21, // 37: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
+	23, // 38: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
+	25, // 39: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
+	27, // 40: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
+	2,  // 41: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
+	4,  // 42: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
+	6,  // 43: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
+	8,  // 44: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
+	10, // 45: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
+	15, // 46: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
+	14, // 47: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
+	18, // 48: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
+	20, // 49: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
+	22, // 50: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
+	24, // 51: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
+	26, // 52: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
+	28, // 53: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
+	41, // [41:54] is the sub-list for method output_type
+	28, // [28:41] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_admin_proto_init() }
@@ -2412,13 +2536,14 @@ func file_muster_v1_admin_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_admin_proto_rawDesc), len(file_muster_v1_admin_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_muster_v1_admin_proto_goTypes,
 		DependencyIndexes: file_muster_v1_admin_proto_depIdxs,
+		EnumInfos:         file_muster_v1_admin_proto_enumTypes,
 		MessageInfos:      file_muster_v1_admin_proto_msgTypes,
 	}.Build()
 	File_muster_v1_admin_proto = out.File

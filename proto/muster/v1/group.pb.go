@@ -901,7 +901,11 @@ type StoredResource struct {
 	// The same for the resource with its secrets masked, if it has any.
 	MaskedDigest []byte `protobuf:"bytes,6,opt,name=masked_digest,json=maskedDigest,proto3,oneof" json:"masked_digest,omitempty"`
 	// As in Change. Only the current state of a resource has one.
-	Form          *string `protobuf:"bytes,50,opt,name=form,proto3,oneof" json:"form,omitempty"`
+	Form *string `protobuf:"bytes,50,opt,name=form,proto3,oneof" json:"form,omitempty"`
+	// As in ResourceKey.
+	DisplayName string `protobuf:"bytes,51,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
+	// Set in a listing with summaries.
+	Summary       *ObjectSummary `protobuf:"bytes,52,opt,name=summary,proto3" json:"summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -985,11 +989,25 @@ func (x *StoredResource) GetForm() string {
 	return ""
 }
 
+func (x *StoredResource) GetDisplayName() string {
+	if x != nil {
+		return x.DisplayName
+	}
+	return ""
+}
+
+func (x *StoredResource) GetSummary() *ObjectSummary {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
 var File_muster_v1_group_proto protoreflect.FileDescriptor
 
 const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xe9\a\n" +
+	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/objects.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xe9\a\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -1071,7 +1089,7 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\x05level\x18\b \x01(\rR\x05level\x12\x1f\n" +
 	"\vseries_base\x18\x1e \x01(\x04R\n" +
 	"seriesBase\x121\n" +
-	"\arollout\x18( \x01(\v2\x17.muster.v1.RolloutEventR\arollout\"\xa6\x02\n" +
+	"\arollout\x18( \x01(\v2\x17.muster.v1.RolloutEventR\arollout\"\xfd\x02\n" +
 	"\x0eStoredResource\x12/\n" +
 	"\bresource\x18\x01 \x01(\v2\x13.muster.v1.ResourceR\bresource\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -1079,7 +1097,9 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\x10created_revision\x18\x04 \x01(\x04R\x0fcreatedRevision\x12\x1b\n" +
 	"\x06digest\x18\x05 \x01(\fH\x00R\x06digest\x88\x01\x01\x12(\n" +
 	"\rmasked_digest\x18\x06 \x01(\fH\x01R\fmaskedDigest\x88\x01\x01\x12\x17\n" +
-	"\x04form\x182 \x01(\tH\x02R\x04form\x88\x01\x01B\t\n" +
+	"\x04form\x182 \x01(\tH\x02R\x04form\x88\x01\x01\x12!\n" +
+	"\fdisplay_name\x183 \x01(\tR\vdisplayName\x122\n" +
+	"\asummary\x184 \x01(\v2\x18.muster.v1.ObjectSummaryR\asummaryB\t\n" +
 	"\a_digestB\x10\n" +
 	"\x0e_masked_digestB\a\n" +
 	"\x05_form*\x9b\x01\n" +
@@ -1119,6 +1139,7 @@ var file_muster_v1_group_proto_goTypes = []any{
 	(*Resource)(nil),              // 11: muster.v1.Resource
 	(*ResourceKey)(nil),           // 12: muster.v1.ResourceKey
 	(*RolloutEvent)(nil),          // 13: muster.v1.RolloutEvent
+	(*ObjectSummary)(nil),         // 14: muster.v1.ObjectSummary
 }
 var file_muster_v1_group_proto_depIdxs = []int32{
 	9,  // 0: muster.v1.Group.labels:type_name -> muster.v1.Group.LabelsEntry
@@ -1139,11 +1160,12 @@ var file_muster_v1_group_proto_depIdxs = []int32{
 	6,  // 15: muster.v1.Revision.changes:type_name -> muster.v1.ResourceChange
 	13, // 16: muster.v1.Revision.rollout:type_name -> muster.v1.RolloutEvent
 	11, // 17: muster.v1.StoredResource.resource:type_name -> muster.v1.Resource
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	14, // 18: muster.v1.StoredResource.summary:type_name -> muster.v1.ObjectSummary
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_group_proto_init() }
@@ -1151,6 +1173,7 @@ func file_muster_v1_group_proto_init() {
 	if File_muster_v1_group_proto != nil {
 		return
 	}
+	file_muster_v1_objects_proto_init()
 	file_muster_v1_resources_proto_init()
 	file_muster_v1_rollout_proto_init()
 	file_muster_v1_group_proto_msgTypes[0].OneofWrappers = []any{}

@@ -119,7 +119,9 @@ type ResourceKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=muster.v1.Kind" json:"kind,omitempty"`
 	// The resource's id. A credential's is `<username>/<credential id>`.
-	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// Set by the server in responses if the id was derived: what people call the resource, in place of the id.
+	DisplayName   string `protobuf:"bytes,50,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -164,6 +166,13 @@ func (x *ResourceKey) GetKind() Kind {
 func (x *ResourceKey) GetId() string {
 	if x != nil {
 		return x.Id
+	}
+	return ""
+}
+
+func (x *ResourceKey) GetDisplayName() string {
+	if x != nil {
+		return x.DisplayName
 	}
 	return ""
 }
@@ -3863,10 +3872,11 @@ var File_muster_v1_resources_proto protoreflect.FileDescriptor
 
 const file_muster_v1_resources_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/v1/resources.proto\x12\tmuster.v1\x1a\x19google/protobuf/any.proto\x1a\x1cgoogle/protobuf/struct.proto\"B\n" +
+	"\x19muster/v1/resources.proto\x12\tmuster.v1\x1a\x19google/protobuf/any.proto\x1a\x1cgoogle/protobuf/struct.proto\"e\n" +
 	"\vResourceKey\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.muster.v1.KindR\x04kind\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\x92\x06\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12!\n" +
+	"\fdisplay_name\x182 \x01(\tR\vdisplayName\"\x92\x06\n" +
 	"\bResource\x12.\n" +
 	"\aservice\x18\x01 \x01(\v2\x12.muster.v1.ServiceH\x00R\aservice\x12(\n" +
 	"\x05route\x18\x02 \x01(\v2\x10.muster.v1.RouteH\x00R\x05route\x12;\n" +

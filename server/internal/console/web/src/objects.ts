@@ -73,9 +73,9 @@ export function keyOf(resource: Resource = {}): ResourceKey {
   return keyFrom(kind, kind === "settings" ? "group" : kind === "credential" ? `${consumer}/${id}` : (username ?? id));
 }
 
-/** Returns the id, or the name if the id is a hash of it. */
+/** Returns what people call an object. */
 export function labelOf(key: ResourceKey, name?: string): string {
-  const id = key.id ?? "";
+  const id = key.display_name ?? key.id ?? "";
   return id.replace(/[0-9a-f]{40}$/, (hash) => name ?? `${hash.slice(0, 8)}…`);
 }
 
