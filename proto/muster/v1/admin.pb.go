@@ -1533,10 +1533,14 @@ type ListRevisionsRequest struct {
 	Stale bool `protobuf:"varint,3,opt,name=stale,proto3" json:"stale,omitempty"`
 	// As returned with the previous page, which limit ended.
 	PageToken string `protobuf:"bytes,20,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Only revisions whose author, message or changed keys (as `route/pay`) contain each of these words, in any case.
+	// Only revisions whose author, message or changed keys (as `route/pay`, by id or display name) contain each of
+	// these words, in any case.
 	Search string `protobuf:"bytes,21,opt,name=search,proto3" json:"search,omitempty"`
 	// List at most this many changes of each revision. Absent: all.
-	MaxChanges    *uint32 `protobuf:"varint,22,opt,name=max_changes,json=maxChanges,proto3,oneof" json:"max_changes,omitempty"`
+	MaxChanges *uint32 `protobuf:"varint,22,opt,name=max_changes,json=maxChanges,proto3,oneof" json:"max_changes,omitempty"`
+	// Only revisions that changed the resource with this kind and id, each with that change alone. Servers below
+	// level 5 ignore it.
+	Object        *ResourceKey `protobuf:"bytes,50,opt,name=object,proto3" json:"object,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1613,12 +1617,19 @@ func (x *ListRevisionsRequest) GetMaxChanges() uint32 {
 	return 0
 }
 
+func (x *ListRevisionsRequest) GetObject() *ResourceKey {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
 type ListRevisionsResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Revisions []*Revision            `protobuf:"bytes,1,rep,name=revisions,proto3" json:"revisions,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// How many changes max_changes left out, by revision.
+	// How many changes max_changes or object left out, by revision.
 	OmittedChanges map[uint64]uint32 `protobuf:"bytes,21,rep,name=omitted_changes,json=omittedChanges,proto3" json:"omitted_changes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -2322,7 +2333,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x05total\x184 \x01(\rR\x05total\x1a9\n" +
 	"\vCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc5\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xf5\x01\n" +
 	"\x14ListRevisionsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x14\n" +
@@ -2331,7 +2342,8 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"page_token\x18\x14 \x01(\tR\tpageToken\x12\x16\n" +
 	"\x06search\x18\x15 \x01(\tR\x06search\x12$\n" +
 	"\vmax_changes\x18\x16 \x01(\rH\x00R\n" +
-	"maxChanges\x88\x01\x01B\x0e\n" +
+	"maxChanges\x88\x01\x01\x12.\n" +
+	"\x06object\x182 \x01(\v2\x16.muster.v1.ResourceKeyR\x06objectB\x0e\n" +
 	"\f_max_changes\"\x94\x02\n" +
 	"\x15ListRevisionsResponse\x121\n" +
 	"\trevisions\x18\x01 \x03(\v2\x13.muster.v1.RevisionR\trevisions\x12&\n" +
@@ -2482,43 +2494,44 @@ var file_muster_v1_admin_proto_depIdxs = []int32{
 	0,  // 19: muster.v1.ListResourcesRequest.order:type_name -> muster.v1.ListOrder
 	37, // 20: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
 	30, // 21: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
-	39, // 22: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
-	31, // 23: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
-	36, // 24: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
-	36, // 25: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
-	16, // 26: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
-	29, // 27: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
-	1,  // 28: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
-	3,  // 29: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
-	5,  // 30: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
-	7,  // 31: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
-	9,  // 32: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
-	11, // 33: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
-	13, // 34: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
-	17, // 35: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
-	19, // 36: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
-	21, // 37: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
-	23, // 38: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
-	25, // 39: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
-	27, // 40: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
-	2,  // 41: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
-	4,  // 42: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
-	6,  // 43: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
-	8,  // 44: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
-	10, // 45: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
-	15, // 46: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
-	14, // 47: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
-	18, // 48: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
-	20, // 49: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
-	22, // 50: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
-	24, // 51: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
-	26, // 52: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
-	28, // 53: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
-	41, // [41:54] is the sub-list for method output_type
-	28, // [28:41] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	35, // 22: muster.v1.ListRevisionsRequest.object:type_name -> muster.v1.ResourceKey
+	39, // 23: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
+	31, // 24: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
+	36, // 25: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
+	36, // 26: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
+	16, // 27: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
+	29, // 28: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
+	1,  // 29: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
+	3,  // 30: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
+	5,  // 31: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
+	7,  // 32: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
+	9,  // 33: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
+	11, // 34: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
+	13, // 35: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
+	17, // 36: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
+	19, // 37: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
+	21, // 38: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
+	23, // 39: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
+	25, // 40: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
+	27, // 41: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
+	2,  // 42: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
+	4,  // 43: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
+	6,  // 44: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
+	8,  // 45: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
+	10, // 46: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
+	15, // 47: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
+	14, // 48: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
+	18, // 49: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
+	20, // 50: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
+	22, // 51: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
+	24, // 52: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
+	26, // 53: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
+	28, // 54: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
+	42, // [42:55] is the sub-list for method output_type
+	29, // [29:42] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_admin_proto_init() }

@@ -173,7 +173,9 @@ type Expiration struct {
 	Group     string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// When its replacement is overdue.
-	WarningAt     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=warning_at,json=warningAt,proto3" json:"warning_at,omitempty"`
+	WarningAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=warning_at,json=warningAt,proto3" json:"warning_at,omitempty"`
+	// Set if `name` has a derived id: the same with the object's display name in its place.
+	DisplayName   string `protobuf:"bytes,50,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +243,13 @@ func (x *Expiration) GetWarningAt() *timestamppb.Timestamp {
 		return x.WarningAt
 	}
 	return nil
+}
+
+func (x *Expiration) GetDisplayName() string {
+	if x != nil {
+		return x.DisplayName
+	}
+	return ""
 }
 
 // GroupCost is the load that a group puts on the responding server.
@@ -765,7 +774,7 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"\bseverity\x18\x02 \x01(\x0e2\x13.muster.v1.SeverityR\bseverity\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xc0\x01\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xe3\x01\n" +
 	"\n" +
 	"Expiration\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -774,7 +783,8 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"\n" +
 	"expires_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x129\n" +
 	"\n" +
-	"warning_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\twarningAt\"\xd9\x01\n" +
+	"warning_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\twarningAt\x12!\n" +
+	"\fdisplay_name\x182 \x01(\tR\vdisplayName\"\xd9\x01\n" +
 	"\tGroupCost\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12%\n" +
 	"\x0ecompiled_bytes\x18\x02 \x01(\x04R\rcompiledBytes\x120\n" +

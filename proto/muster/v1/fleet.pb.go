@@ -658,9 +658,11 @@ type DownNode struct {
 	Address string     `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	Reason  DownReason `protobuf:"varint,3,opt,name=reason,proto3,enum=muster.v1.DownReason" json:"reason,omitempty"`
 	// When the data plane first reported it.
-	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	// Set by the server in responses if `cluster` has derived ids: the same with display names in their place.
+	ClusterDisplayName string `protobuf:"bytes,50,opt,name=cluster_display_name,json=clusterDisplayName,proto3" json:"cluster_display_name,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *DownNode) Reset() {
@@ -719,6 +721,13 @@ func (x *DownNode) GetSince() *timestamppb.Timestamp {
 		return x.Since
 	}
 	return nil
+}
+
+func (x *DownNode) GetClusterDisplayName() string {
+	if x != nil {
+		return x.ClusterDisplayName
+	}
+	return ""
 }
 
 // FailingDependency is an external service that fails, such as a Redis, a log store or a secret manager.
@@ -977,8 +986,10 @@ type Refusal struct {
 	At       *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=at,proto3" json:"at,omitempty"`
 	// The last good version that the data plane keeps serving; empty if none.
 	ServingVersion string `protobuf:"bytes,9,opt,name=serving_version,json=servingVersion,proto3" json:"serving_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set by the server in responses if `resource_name` has derived ids: the same with display names in their place.
+	ResourceDisplayName string `protobuf:"bytes,50,opt,name=resource_display_name,json=resourceDisplayName,proto3" json:"resource_display_name,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Refusal) Reset() {
@@ -1074,6 +1085,13 @@ func (x *Refusal) GetServingVersion() string {
 	return ""
 }
 
+func (x *Refusal) GetResourceDisplayName() string {
+	if x != nil {
+		return x.ResourceDisplayName
+	}
+	return ""
+}
+
 type ListDataPlanesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1089,8 +1107,8 @@ type ListDataPlanesRequest struct {
 	Relay *string `protobuf:"bytes,21,opt,name=relay,proto3,oneof" json:"relay,omitempty"`
 	// Only data planes with this user_agent, such as `envoy/1.40.0`.
 	Version string `protobuf:"bytes,22,opt,name=version,proto3" json:"version,omitempty"`
-	// Only data planes whose id, group, address, user agent, server, relays or refused objects (as `route/pay`)
-	// contain each of these words, in any case.
+	// Only data planes whose id, group, address, user agent, server, relays or refused objects (as `route/pay`,
+	// by id or display name) contain each of these words, in any case.
 	Search string `protobuf:"bytes,23,opt,name=search,proto3" json:"search,omitempty"`
 	// 0 is everything; else 1 to 10000. With pages and with compact, the response lists no agents among the relays.
 	PageSize uint32 `protobuf:"varint,24,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
@@ -2986,12 +3004,13 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"S\n" +
 	"\x0eUpstreamHealth\x12'\n" +
 	"\x04down\x18\x01 \x03(\v2\x13.muster.v1.DownNodeR\x04down\x12\x18\n" +
-	"\aomitted\x18\x02 \x01(\rR\aomitted\"\x9f\x01\n" +
+	"\aomitted\x18\x02 \x01(\rR\aomitted\"\xd1\x01\n" +
 	"\bDownNode\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12-\n" +
 	"\x06reason\x18\x03 \x01(\x0e2\x15.muster.v1.DownReasonR\x06reason\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x9f\x01\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x14cluster_display_name\x182 \x01(\tR\x12clusterDisplayName\"\x9f\x01\n" +
 	"\x11FailingDependency\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
@@ -3010,7 +3029,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x0eacked_revision\x18\x03 \x01(\x04R\rackedRevision\x12#\n" +
 	"\rsent_revision\x18\x04 \x01(\x04R\fsentRevision\x12$\n" +
 	"\rsubscriptions\x18\x05 \x01(\rR\rsubscriptions\x12\x1a\n" +
-	"\bwildcard\x18\x06 \x01(\bR\bwildcard\"\xb2\x02\n" +
+	"\bwildcard\x18\x06 \x01(\bR\bwildcard\"\xe6\x02\n" +
 	"\aRefusal\x12\x19\n" +
 	"\btype_url\x18\x01 \x01(\tR\atypeUrl\x12#\n" +
 	"\rresource_name\x18\x02 \x01(\tR\fresourceName\x12\x16\n" +
@@ -3020,7 +3039,8 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x06author\x18\x06 \x01(\tR\x06author\x12\x1a\n" +
 	"\brevision\x18\a \x01(\x04R\brevision\x12*\n" +
 	"\x02at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12'\n" +
-	"\x0fserving_version\x18\t \x01(\tR\x0eservingVersion\"\x8d\x03\n" +
+	"\x0fserving_version\x18\t \x01(\tR\x0eservingVersion\x122\n" +
+	"\x15resource_display_name\x182 \x01(\tR\x13resourceDisplayName\"\x8d\x03\n" +
 	"\x15ListDataPlanesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05types\x18\x02 \x01(\bR\x05types\x12\x10\n" +
