@@ -1053,9 +1053,11 @@ type Warning struct {
 	Field   string `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// What to do about it. May be empty.
-	Hint          string `protobuf:"bytes,3,opt,name=hint,proto3" json:"hint,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Hint string `protobuf:"bytes,3,opt,name=hint,proto3" json:"hint,omitempty"`
+	// Set if `field` begins with the key of an object with a derived id: the same with its display name.
+	FieldDisplayName string `protobuf:"bytes,50,opt,name=field_display_name,json=fieldDisplayName,proto3" json:"field_display_name,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Warning) Reset() {
@@ -1105,6 +1107,13 @@ func (x *Warning) GetMessage() string {
 func (x *Warning) GetHint() string {
 	if x != nil {
 		return x.Hint
+	}
+	return ""
+}
+
+func (x *Warning) GetFieldDisplayName() string {
+	if x != nil {
+		return x.FieldDisplayName
 	}
 	return ""
 }
@@ -2289,11 +2298,12 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\x12.\n" +
 	"\bwarnings\x18\x04 \x03(\v2\x12.muster.v1.WarningR\bwarnings\x12\x18\n" +
-	"\arollout\x18( \x01(\x04R\arollout\"M\n" +
+	"\arollout\x18( \x01(\x04R\arollout\"{\n" +
 	"\aWarning\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
-	"\x04hint\x18\x03 \x01(\tR\x04hint\"\xad\x01\n" +
+	"\x04hint\x18\x03 \x01(\tR\x04hint\x12,\n" +
+	"\x12field_display_name\x182 \x01(\tR\x10fieldDisplayName\"\xad\x01\n" +
 	"\x12GetResourceRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12(\n" +
 	"\x03key\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12\x1a\n" +
