@@ -2,30 +2,38 @@ package display
 
 import (
 	"cmp"
-	"regexp"
+	"maps"
+	"slices"
+	"strconv"
 	"strings"
+	"unicode"
+
+	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
-// derived matches the results of [resource.GeneratedID].
-var derived = regexp.MustCompile(`^[0-9a-f]{40}$`)
+// maxName bounds a display name, in bytes.
+const maxName = 120
 
-// Name returns what people call an object, without its kind. A credential's name begins with its consumer.
+// Name returns what people call an object, without its kind: its id, unless that is derived; then its name, or
+// else a description. A credential's name begins with its consumer. The result is one short line without control
+// characters or secrets, provided that r has its references to secrets and not their values. It need not be unique.
 func Name(r *musterv1.Resource) string {
-	id := resource.KeyOf(r).ID
-	at := strings.LastIndexByte(id, '/') + 1
-	if !derived.MatchString(id[at:]) {
-		return id
+	key := resource.KeyOf(r)
+	if !Derived(key) {
+		return key.ID
 	}
-	m := r.ProtoReflect()
-	body := m.Get(m.WhichOneof(m.Descriptor().Oneofs().Get(0))).Message().Interface()
-	var name string
-	if named, ok := body.(interface{ GetName() string }); ok {
-		name = named.GetName()
-	}
-	return id[:at] + cmp.Or(name, strings.Join(r.GetSsl().GetSnis(), ","), id[at:])
+	owner, id := split(key.ID)
+	return owner + shorten(printable(whole(r, id)))
+}
+
+// Is reports whether a text is an object's display name, as it is shown or unshortened.
+func Is(r *musterv1.Resource, text string) bool {
+	key := resource.KeyOf(r)
+	owner, id := split(key.ID)
+	return text == Name(r) || Derived(key) && text == owner+cmp.Or(Given(r), whole(r, id))
 }
 
 // Key returns an object's key for a response: with its display name, unless that is its id.
@@ -40,4 +48,119 @@ func Key(r *musterv1.Resource) *musterv1.ResourceKey {
 // Title returns the kind and display name of a key, such as `route/orders`.
 func Title(key *musterv1.ResourceKey) string {
 	return resource.KindName(key.GetKind()) + "/" + cmp.Or(key.GetDisplayName(), key.GetId())
+}
+
+// TitleOf is [Title] for an object.
+func TitleOf(r *musterv1.Resource) string { return Title(Key(r)) }
+
+// Given returns the name field of an object; "" if its kind has none.
+func Given(r *musterv1.Resource) string {
+	return cmp.Or(r.GetRoute().GetName(), r.GetService().GetName(), r.GetCredential().GetName(), r.GetUpstream().GetName(),
+		r.GetStreamRoute().GetName(), r.GetPluginConfig().GetName(), r.GetConsumerGroup().GetName(), r.GetListener().GetName(),
+		r.GetXdsResource().GetName())
+}
+
+// split separates an id from the consumer or service before it. owner ends with the slash.
+func split(path string) (owner, id string) {
+	at := strings.LastIndexByte(path, '/') + 1
+	return path[:at], path[at:]
+}
+
+// whole returns the name of an object with a derived id. It is not empty.
+func whole(r *musterv1.Resource, id string) string {
+	// Closed routes, and some clients, copy a derived id into the name.
+	name := strings.TrimSpace(Given(r))
+	if first, _, _ := strings.Cut(name, " "); name != "" && !derived(first) {
+		return name
+	}
+	if snis := r.GetSsl().GetSnis(); len(snis) > 0 {
+		return strings.Join(snis, ",")
+	}
+	if origin := kubernetesOrigin(id); origin != "" { // it is stable, whereas the nodes of an upstream are not
+		return origin
+	}
+	return cmp.Or(description(r), cmp.Or(r.GetSsl().GetType(), "unnamed")+"-"+id[:8])
+}
+
+// description tells an object from others of its kind by fields that hold no secrets. It may be empty.
+func description(r *musterv1.Resource) string {
+	switch kind := r.GetKind().(type) {
+	case *musterv1.Resource_Route:
+		return words(list(kind.Route.GetMethods()), list(kind.Route.GetHosts()), list(kind.Route.GetUris()))
+	case *musterv1.Resource_Service:
+		return cmp.Or(words(list(kind.Service.GetHosts()), kind.Service.GetPathPrefix()), nodes(kind.Service.GetUpstream()))
+	case *musterv1.Resource_StreamRoute:
+		s := kind.StreamRoute
+		return cmp.Or(words(s.GetSni(), address(s.GetServerAddr(), s.GetServerPort())), nodes(s.GetUpstream()))
+	case *musterv1.Resource_Upstream:
+		return nodes(kind.Upstream)
+	case *musterv1.Resource_Listener:
+		return address(kind.Listener.GetAddress(), kind.Listener.GetPort())
+	case *musterv1.Resource_PluginConfig:
+		return plugins(kind.PluginConfig.GetPlugins())
+	case *musterv1.Resource_ConsumerGroup:
+		return plugins(kind.ConsumerGroup.GetPlugins())
+	case *musterv1.Resource_GlobalRule:
+		return plugins(kind.GlobalRule.GetPlugins())
+	case *musterv1.Resource_Credential:
+		return plugins(kind.Credential.GetPlugins())
+	}
+	return ""
+}
+
+// list joins the first few values, and counts the others.
+func list(values []string) string {
+	const few = 3
+	if more := len(values) - few; more > 0 {
+		return strings.Join(values[:few], ",") + ",+" + strconv.Itoa(more)
+	}
+	return strings.Join(values, ",")
+}
+
+func words(parts ...string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), " ")
+}
+
+func address(host string, port int32) string {
+	if port == 0 {
+		return host
+	}
+	return host + ":" + strconv.Itoa(int(port))
+}
+
+// nodes describes an upstream by its first node.
+func nodes(u *musterv1.Upstream) string {
+	all := u.GetNodes()
+	if len(all) == 0 {
+		return u.GetServiceName()
+	}
+	first := address(all[0].GetHost(), all[0].GetPort())
+	if len(all) > 1 {
+		first += ",+" + strconv.Itoa(len(all)-1)
+	}
+	return first
+}
+
+func plugins(all map[string]*structpb.Struct) string { return list(slices.Sorted(maps.Keys(all))) }
+
+// printable replaces what a terminal would obey or hide. Some scripts need the two joiners.
+func printable(name string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case unicode.IsSpace(r):
+			return ' '
+		case unicode.IsPrint(r), r == '\u200c', r == '\u200d':
+			return r
+		}
+		return unicode.ReplacementChar
+	}, name)
+}
+
+// shorten cuts a name in the middle, because generated names tend to differ at their end.
+func shorten(name string) string {
+	if len(name) <= maxName {
+		return name
+	}
+	const dots, tail = "...", 30
+	return strings.ToValidUTF8(name[:maxName-len(dots)-tail]+dots+name[len(name)-tail:], "")
 }

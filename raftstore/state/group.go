@@ -53,10 +53,13 @@ func (c Change) Result() musterv1.ChangeResult {
 	return musterv1.ChangeResult_CHANGE_RESULT_UPDATED
 }
 
-// Proto returns the change as a message, with the bodies or without.
+// Proto returns the change as a message for a response, with the bodies or without. Its key has a display name.
 func (c Change) Proto(bodies bool) *musterv1.ResourceChange {
 	m := &musterv1.ResourceChange{Key: c.Key.Proto(), Result: c.Result()}
-	c.addBodies(m, bodies)
+	c.addBodies(m, true)
+	if m.Key = namedKey(m); !bodies {
+		m.Before, m.After = nil, nil
+	}
 	return m
 }
 

@@ -26,7 +26,7 @@ type history struct {
 
 // record is one kept revision.
 type record struct {
-	// info is the revision without the objects before and after.
+	// info is the revision without the objects before and after. Only its keys have display names.
 	info *musterv1.Revision
 	mark uint64
 	// whole is info with the objects, size its size in bytes, and view the group at the
@@ -47,7 +47,7 @@ func newRecord(whole *musterv1.Revision, view View, mark uint64) *record {
 	return &record{info: withoutBodies(whole), mark: mark, whole: whole, size: proto.Size(whole), view: view, endpoints: onlyEndpoints(whole)}
 }
 
-// withoutBodies copies a revision without the objects before and after.
+// withoutBodies copies a revision with display names in place of the objects before and after.
 func withoutBodies(rev *musterv1.Revision) *musterv1.Revision {
 	out := &musterv1.Revision{
 		Revision:    rev.GetRevision(),
@@ -62,7 +62,7 @@ func withoutBodies(rev *musterv1.Revision) *musterv1.Revision {
 		Changes:     make([]*musterv1.ResourceChange, len(rev.GetChanges())),
 	}
 	for i, c := range rev.GetChanges() {
-		out.Changes[i] = &musterv1.ResourceChange{Key: c.GetKey(), Result: c.GetResult()}
+		out.Changes[i] = &musterv1.ResourceChange{Key: namedKey(c), Result: c.GetResult()}
 	}
 	return out
 }
