@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/expiry"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -54,6 +55,11 @@ func (s *Server) clusterExpirations() (all expirations) {
 		}
 	}
 	s.stored.list(func(p expiry.Period, l ...string) { all.add(p, "stored_certificate", l[0], l[1]+"/"+l[2]) }, st)
+	for _, e := range all {
+		if g, found := st.Group(e.GetGroup()); found && e.GetKind() == "stored_certificate" {
+			e.DisplayName = display.Namer(g.DisplayName).Instead(e.GetName())
+		}
+	}
 	listAPIKeys(func(p expiry.Period, l ...string) { all.add(p, "api_key", "", l[0]) }, st, s.cfg.Keys, now)
 	listJoinTokens(func(p expiry.Period, l ...string) { all.add(p, "join_token", l[0], l[1]) }, st, now)
 	return all

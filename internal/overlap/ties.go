@@ -1,7 +1,6 @@
 package overlap
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
 	"maps"
@@ -9,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/guard"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -50,12 +50,9 @@ func (r *Route) lacks(other *Route) []string {
 	return other.guards.AvoidedBy(r.guards, r.global)
 }
 
-// called returns what users know the route as: its name, if the id was derived from that.
+// called returns what users know the route as.
 func (r *Route) called() string {
-	if len(r.GetId()) == len(resource.GeneratedID()) {
-		return "route/" + cmp.Or(r.GetName(), r.GetId())
-	}
-	return "route/" + r.GetId()
+	return display.TitleOf(&musterv1.Resource{Kind: &musterv1.Resource_Route{Route: r.Route}})
 }
 
 // Entry is a route at one host and path.

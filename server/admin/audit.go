@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -73,6 +74,7 @@ func (s *Service) ListAuditRecords(ctx context.Context, req *musterv1.ListAuditR
 			resp.Records = append(resp.Records, r)
 		}
 	}
+	nameRecords(st, resp.Records)
 	slices.Reverse(resp.Records)
 	// Batches of several servers overlap by a second or two.
 	slices.SortStableFunc(resp.Records, func(a, b *musterv1.AuditRecord) int { return a.GetAt().AsTime().Compare(b.GetAt().AsTime()) })
@@ -121,12 +123,9 @@ func (s *Service) noteCommit(ctx context.Context, tx *transaction, resp *musterv
 	change.Routine = err == nil && tx.forward.GetCommit().GetManager() != "" && s.onlyEndpoints(ctx, change.Group, change.Revision)
 	objects := objectList{}
 	for _, c := range resp.GetChanges() {
-		objects.add(c.GetResult(), resource.KeyFromProto(c.GetKey()))
+		objects.add(c.GetResult(), c.GetKey)
 	}
-	change.Objects = objects.String()
-	if event := s.rolloutEventOf(ctx, tx, resp); event != "" {
-		change.Objects = strings.TrimSuffix(event+"; "+change.Objects, "; ")
-	}
+	change.Objects, change.NamedObjects = objects.texts(s.rolloutEventOf(ctx, tx, resp))
 	if change.Objects != "" || err != nil {
 		auth.NoteChange(ctx, change)
 	}
@@ -175,13 +174,15 @@ func (s *Service) groupAt(ctx context.Context, group string, revision uint64) (*
 	return g, err
 }
 
-// objectsOf lists the objects of a group that is deleted.
-func objectsOf(g *state.Group) string {
+// deletionOf returns the change that deletes a group.
+func deletionOf(g *state.Group) auth.Change {
 	objects := objectList{}
 	for e := range g.View().Entries() {
-		objects.add(musterv1.ChangeResult_CHANGE_RESULT_DELETED, e.Key)
+		objects.add(musterv1.ChangeResult_CHANGE_RESULT_DELETED, func() *musterv1.ResourceKey { return display.Key(e.Resource) })
 	}
-	return objects.String()
+	change := auth.Change{Group: g.ID(), Revision: g.Revision()}
+	change.Objects, change.NamedObjects = objects.texts("")
+	return change
 }
 
 // maxListed is how many objects of a kind of change a record names. The rest is counted.
@@ -191,11 +192,12 @@ const maxListed = 10
 type objectList map[musterv1.ChangeResult]*listedObjects
 
 type listedObjects struct {
-	keys []string
+	keys []*musterv1.ResourceKey
 	more int
 }
 
-func (l objectList) add(result musterv1.ChangeResult, key resource.Key) {
+// add asks for the key only if it is listed.
+func (l objectList) add(result musterv1.ChangeResult, key func() *musterv1.ResourceKey) {
 	of := l[result]
 	if of == nil {
 		of = &listedObjects{}
@@ -205,12 +207,20 @@ func (l objectList) add(result musterv1.ChangeResult, key resource.Key) {
 		of.more++
 		return
 	}
-	of.keys = append(of.keys, key.String())
+	of.keys = append(of.keys, key())
 }
 
-// String returns `deleted route/a, route/b and 3 more; created service/c`.
-func (l objectList) String() string {
+// texts returns the list after an event, which may be empty: with ids, and with display names.
+func (l objectList) texts(event string) (ids, names string) {
+	return l.text(event, func(key *musterv1.ResourceKey) string { return resource.KeyFromProto(key).String() }), l.text(event, display.Title)
+}
+
+// text returns `EVENT; deleted route/a, route/b and 3 more; created service/c`.
+func (l objectList) text(event string, title func(*musterv1.ResourceKey) string) string {
 	var parts []string
+	if event != "" {
+		parts = append(parts, event)
+	}
 	for _, did := range []struct {
 		result musterv1.ChangeResult
 		word   string
@@ -220,7 +230,11 @@ func (l objectList) String() string {
 		{musterv1.ChangeResult_CHANGE_RESULT_UPDATED, "updated "},
 	} {
 		if of := l[did.result]; of != nil {
-			part := did.word + strings.Join(of.keys, ", ")
+			titles := make([]string, len(of.keys))
+			for i, key := range of.keys {
+				titles[i] = title(key)
+			}
+			part := did.word + strings.Join(titles, ", ")
 			if of.more > 0 {
 				part += fmt.Sprintf(" and %d more", of.more)
 			}

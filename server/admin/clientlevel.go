@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -50,7 +51,7 @@ func (s *Service) noteLegacyClient(ctx context.Context) {
 func checkReader(client level.Level, r *musterv1.Resource) error {
 	if path := client.Drops(r); path != "" {
 		return fmt.Errorf("%w: %s has %s, which this command line (level %s) does not know and would drop; upgrade the muster command",
-			raftstore.ErrRefused, resource.KeyOf(r), path, client)
+			raftstore.ErrRefused, display.TitleOf(r), path, client)
 	}
 	return nil
 }

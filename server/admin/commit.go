@@ -29,7 +29,7 @@ func (s *Service) Commit(ctx context.Context, req *musterv1.CommitRequest) (*mus
 		err = s.checkRolloutRequest(ctx, req)
 	}
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, namedStatus(s.namesWith(req.GetGroup(), req.GetChanges()), err)
 	}
 	resp, err := s.write(ctx, tx)
 	s.noteCommit(ctx, tx, resp, err)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/expiry"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -123,9 +124,10 @@ func (s *Service) CheckText(ctx context.Context, req *musterv1.CheckTextRequest)
 		}
 	}
 	problems.Sort()
+	names := s.namesWith(g.ID(), resp.GetChanges())
 	for _, p := range problems {
 		resp.Problems = append(resp.Problems, &musterv1.TextProblem{
-			Field: p.Path, Message: p.Message, Hint: p.Hint, Warning: p.Warning, Line: uint32(p.Line), Column: uint32(p.Column),
+			Field: names.In(p.Path), Message: names.In(p.Message), Hint: names.In(p.Hint), Warning: p.Warning, Line: uint32(p.Line), Column: uint32(p.Column),
 		})
 	}
 	return resp, nil
@@ -167,20 +169,21 @@ func (s *Service) DescribeChanges(ctx context.Context, req *musterv1.DescribeCha
 	if len(req.GetChanges()) > maxDescribed || proto.Size(req) > maxDescribedBytes {
 		return nil, toStatus(&state.InvalidError{Field: "changes", Reason: "has more than 100 changes or 4 MiB"})
 	}
-	if _, err := s.readGroup(ctx, req.GetGroup(), true); err != nil {
+	g, err := s.readGroup(ctx, req.GetGroup(), true)
+	if err != nil {
 		return nil, toStatus(err)
 	}
+	names := display.Changes(req.GetChanges()).Or(namesOf(g))
 	resp := &musterv1.DescribeChangesResponse{}
 	for i, c := range req.GetChanges() {
 		d := &musterv1.ChangeDescription{}
-		var err error
 		if d.Before, err = textOf(c.GetBefore()); err == nil {
 			d.After, err = textOf(c.GetAfter())
 		}
 		if err != nil {
 			return nil, toStatus(&state.InvalidError{Field: fmt.Sprintf("changes[%d]", i), Reason: err.Error()})
 		}
-		for _, f := range resource.DiffFields(c.GetBefore(), c.GetAfter()) {
+		for _, f := range names.Fields(c.GetBefore(), c.GetAfter()) {
 			d.Fields = append(d.Fields, &musterv1.FieldChange{Path: f.Path, Before: f.Before, After: f.After})
 		}
 		resp.Descriptions = append(resp.Descriptions, d)

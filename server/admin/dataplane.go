@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -43,6 +44,10 @@ func (s *inspector) GetDataPlane(ctx context.Context, req *musterv1.GetDataPlane
 	}
 	dp := planes[0]
 	dp.UpstreamHealth = s.publicHealth(g.ID(), dp.GetUpstreamHealth(), hasNewestUpstreams(g, dp))
+	names := namesOf(g)
+	for _, n := range dp.GetUpstreamHealth().GetDown() {
+		n.ClusterDisplayName = names.Instead(n.GetCluster())
+	}
 	resp := &musterv1.GetDataPlaneResponse{DataPlane: dp, Relays: relaysOnWay(dp, s.relaysOf(g)), Withheld: s.cfg.Compiler.Withheld(g.ID())}
 	resp.ServerVersion, _ = s.cfg.PeerInfo(dp.GetServer())
 	compareConfiguration(g, resp)
@@ -156,7 +161,7 @@ func renewedSince(revision uint64, then, now state.View) (keys []*musterv1.Resou
 		}
 		before, _ := then.Get(e.Key)
 		if (state.Change{Before: before, After: e}).Result() == musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED && len(resource.SecretRefs(e.Resource)) > 0 {
-			keys = append(keys, e.Key.Proto())
+			keys = append(keys, display.Key(e.Resource))
 		}
 	}
 	return keys

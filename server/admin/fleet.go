@@ -188,8 +188,16 @@ func (s *Service) Wait(req *musterv1.WaitRequest, stream grpc.ServerStreamingSer
 		return toStatus(raftstore.ErrNotReady)
 	}
 	s.cfg.Refresh(stream.Context())
+	current := func() *state.Group { // data planes may refuse objects that are newer than the wait
+		now, _ := s.groupOf(g.ID())
+		if now == nil || !now.ExistsSince().Equal(g.ExistsSince()) {
+			return g
+		}
+		return now
+	}
 	err = s.cfg.Fleet.Wait(ctx, g.ID(), fleet.WaitSpec{Version: target, Percent: percent, Min: max(least, g.Meta().GetMinDataPlanes())}, func(resp *musterv1.WaitResponse) error {
 		maskDependencies(g, resp.GetMissing())
+		namePlanes(current(), resp.GetMissing())
 		return stream.Send(resp)
 	})
 	if err != nil && errors.Is(context.Cause(ctx), errStopping) {
@@ -197,6 +205,7 @@ func (s *Service) Wait(req *musterv1.WaitRequest, stream grpc.ServerStreamingSer
 	}
 	if timedOut, ok := errors.AsType[*fleet.NotReachedError](err); ok {
 		maskDependencies(g, timedOut.Last.GetMissing())
+		namePlanes(current(), timedOut.Last.GetMissing())
 	}
 	return toStatus(err)
 }

@@ -221,7 +221,7 @@ func (s *Service) DeleteGroup(ctx context.Context, req *musterv1.DeleteGroupRequ
 	id := req.GetGroup()
 	if g, ok := st.Group(id); ok {
 		id = g.ID()
-		auth.NoteChange(ctx, auth.Change{Group: id, Revision: g.Revision(), Objects: objectsOf(g)})
+		auth.NoteChange(ctx, deletionOf(g))
 		s.cfg.Refresh(ctx)
 		if n := s.cfg.Fleet.Live(id); n > 0 && !req.GetForce() {
 			return nil, toStatus(&dataPlanesError{group: id, n: n})

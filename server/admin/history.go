@@ -8,10 +8,12 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/internal/listing"
 )
 
@@ -19,6 +21,10 @@ import (
 func (s *Service) ListRevisions(ctx context.Context, req *musterv1.ListRevisionsRequest) (*musterv1.ListRevisionsResponse, error) {
 	if err := checkList(req.GetSearch(), 0); err != nil {
 		return nil, toStatus(err)
+	}
+	object := resource.KeyFromProto(req.GetObject())
+	if req.Object != nil && (resource.KindName(object.Kind) == "unknown" || object.ID == "") {
+		return nil, toStatus(&state.InvalidError{Field: "object", Reason: "needs a known kind and an id"})
 	}
 	newest, err := strconv.ParseUint(req.GetPageToken(), 10, 64) // the first revision of the page
 	if req.GetPageToken() == "" {
@@ -33,7 +39,19 @@ func (s *Service) ListRevisions(ctx context.Context, req *musterv1.ListRevisions
 	resp := &musterv1.ListRevisionsResponse{OmittedChanges: map[uint64]uint32{}}
 	search := listing.NewSearch(req.GetSearch())
 	for rev := range g.Revisions() {
-		if rev.GetRevision() > newest || !search.Revision(rev) {
+		if rev.GetRevision() > newest {
+			continue
+		}
+		total := len(rev.GetChanges())
+		if req.Object != nil {
+			change := g.ChangeOf(rev.GetRevision(), object)
+			if change == nil {
+				continue
+			}
+			rev = shallowCopy(rev)
+			rev.Changes = []*musterv1.ResourceChange{change}
+		}
+		if !search.Revision(rev) {
 			continue
 		}
 		if n := req.GetLimit(); n > 0 && len(resp.Revisions) == int(n) {
@@ -41,8 +59,10 @@ func (s *Service) ListRevisions(ctx context.Context, req *musterv1.ListRevisions
 			break
 		}
 		if n := uint32(len(rev.GetChanges())); req.MaxChanges != nil && n > req.GetMaxChanges() {
-			resp.OmittedChanges[rev.GetRevision()] = n - req.GetMaxChanges()
 			rev = withFirstChanges(rev, int(req.GetMaxChanges()))
+		}
+		if omitted := total - len(rev.GetChanges()); omitted > 0 {
+			resp.OmittedChanges[rev.GetRevision()] = uint32(omitted)
 		}
 		resp.Revisions = append(resp.Revisions, rev)
 	}
@@ -51,13 +71,19 @@ func (s *Service) ListRevisions(ctx context.Context, req *musterv1.ListRevisions
 
 // withFirstChanges returns a shallow copy of a revision with at most n changes.
 func withFirstChanges(rev *musterv1.Revision, n int) *musterv1.Revision {
-	short := &musterv1.Revision{}
-	rev.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		short.ProtoReflect().Set(f, v)
-		return true
-	})
+	short := shallowCopy(rev)
 	short.Changes = rev.GetChanges()[:min(n, len(rev.GetChanges()))]
 	return short
+}
+
+// shallowCopy returns a message that shares the values of its fields with m.
+func shallowCopy[M proto.Message](m M) M {
+	copied := m.ProtoReflect().New()
+	m.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		copied.Set(f, v)
+		return true
+	})
+	return copied.Interface().(M)
 }
 
 // DiffRevisions implements AdminService.

@@ -58,6 +58,7 @@ func (s *Service) GetRollout(ctx context.Context, req *musterv1.GetRolloutReques
 			resp.Progress = p
 		}
 	}
+	nameRollout(g, resp)
 	return resp, nil
 }
 
@@ -102,8 +103,9 @@ func (s *Service) ChangeRollout(ctx context.Context, req *musterv1.ChangeRollout
 }
 
 // TransitionRollout commits the leader's decision on a group's rollout, in the name of the servers. The reason
-// may quote data planes.
+// may quote data planes, and is stored with the display names of objects.
 func (s *Service) TransitionRollout(ctx context.Context, group string, t *musterv1.RolloutTransition, reason string) error {
+	reason = s.namesWith(group, nil).In(reason)
 	reason = strings.Map(func(r rune) rune {
 		if resource.IsUnprintable(r) || r == '\n' {
 			return ' '

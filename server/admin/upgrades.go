@@ -23,6 +23,7 @@ func (s *Service) planesOf(g *state.Group, opts fleet.ListOptions) []*musterv1.D
 		dp.Level, dp.GroupLevel = uint32(levelOfPlane(dp)), uint32(g.View().Level())
 	}
 	maskDependencies(g, planes)
+	namePlanes(g, planes)
 	return markVersions(g.Meta(), planes)
 }
 
@@ -90,7 +91,10 @@ func upgradesOf(g *state.Group, planes []*musterv1.DataPlane, relays []*musterv1
 	if older := olderThan(l, planes, relays); older != "" {
 		lines = []string{fmt.Sprintf("Too old for group %s (level %s): %s. Upgrade them; see docs/reference/compatibility.md.", g.ID(), l, older)}
 	}
-	return append(lines, missingFixes(fixes(), g, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes, relays })...)
+	for _, line := range missingFixes(fixes(), g, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes, relays }) {
+		lines = append(lines, namesOf(g).In(line))
+	}
+	return lines
 }
 
 // withoutKind returns a path of package level relative to its object.

@@ -23,7 +23,7 @@ const (
 	maxViolations = 200
 )
 
-// checkShape checks a request without its group, and normalises its resources in place.
+// checkShape checks a request without its group, and normalises its changes in place.
 func checkShape(req *musterv1.CommitRequest) error {
 	var vs []violation
 	if len(req.GetMessage()) > state.MaxMessage {
@@ -57,6 +57,9 @@ func checkShape(req *musterv1.CommitRequest) error {
 			if resource.KindName(key.Kind) == "unknown" || key.ID == "" {
 				vs = append(vs, violation{path + ".delete", resource.CodeRequired, "needs a known kind and an id", ""})
 				continue
+			}
+			if a.Delete.GetDisplayName() != "" { // of an earlier response; it must not reach the log
+				a.Delete = key.Proto()
 			}
 		default:
 			vs = append(vs, violation{path, resource.CodeRequired, "neither put nor delete is set", ""})

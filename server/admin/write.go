@@ -46,7 +46,7 @@ type draft struct {
 }
 
 // write commits a transaction, or forwards it to the leader, which alone knows the pending
-// commits of the group.
+// commits of the group. The answer and the error have display names.
 func (s *Service) write(ctx context.Context, tx *transaction) (*musterv1.CommitResponse, error) {
 	ctx, cancel := withDeadline(ctx, commitTimeout)
 	defer cancel()
@@ -54,8 +54,9 @@ func (s *Service) write(ctx context.Context, tx *transaction) (*musterv1.CommitR
 		return nil, requiredField("group")
 	}
 	// Here as well as at the leader, which may be too old to check.
-	if err := s.checkServers(ctx, tx.forward.GetCommit().GetChanges()); err != nil {
-		return nil, err
+	changes := tx.forward.GetCommit().GetChanges()
+	if err := s.checkServers(ctx, changes); err != nil {
+		return nil, namedStatus(s.namesWith(tx.group, changes), err)
 	}
 	if g, err := s.groupOf(tx.group); err == nil {
 		tx.seen, tx.during = g.Revision(), g.Rollout().GetId()
@@ -69,7 +70,8 @@ func (s *Service) write(ctx context.Context, tx *transaction) (*musterv1.CommitR
 	if !tx.dryRun && errors.Is(err, raftstore.ErrNotLeader) {
 		resp, err = s.forward(ctx, tx)
 	}
-	return resp, s.blameTimeout(ctx, tx, err)
+	names := s.namesWith(tx.group, changes)
+	return namedAnswer(names, resp), namedStatus(names, s.blameTimeout(ctx, tx, err))
 }
 
 // blameTimeout corrects the error of a transaction that ran out of time although there is a leader.

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -19,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
@@ -134,24 +136,33 @@ func (l *Log) Add(ctx context.Context, call auth.Record) {
 	}
 	r := record(auth.ActionOf(call.Method), auth.ResultOK, "")
 	r.Group = l.groupID(call.Group)
+	var ids, names string
 	if c := call.Change; c != nil && call.Refusal == "" {
-		r.Group, r.Revision, r.Detail = cut(c.Group, maxGroup), c.Revision, cut(c.Objects, maxDetail)
+		r.Group, r.Revision, ids, names = cut(c.Group, maxGroup), c.Revision, c.Objects, cmp.Or(c.NamedObjects, c.Objects)
 	} else if len(call.Notes) > 0 {
-		r.Detail = cut(inWords(call.Notes), maxDetail)
+		ids = cut(inWords(call.Notes), maxDetail)
+		names = ids
+		if g, found := l.cfg.Store.State().Group(call.Group); found {
+			names = display.Namer(g.DisplayName).In(ids)
+		}
 	}
 	if call.Reveals {
 		r.Action = auth.ActionReveal
 	}
 	switch {
 	case call.Refusal != "":
-		r.Result, r.Detail = auth.ResultRefused, cut(call.Refusal, maxDetail)
+		r.Result, ids, names = auth.ResultRefused, call.Refusal, call.Refusal
 		meta := &musterv1.Group{Id: r.GetGroup()}
 		if g, found := l.cfg.Store.State().Group(call.Group); found {
 			meta = g.Meta()
 		}
 		r.Outsider = call.Group != "" && !call.Caller.Sees(meta)
 	case call.Code != codes.OK:
-		r.Result, r.Detail = auth.ResultFailed, cut(strings.TrimSpace(call.Code.String()+" "+r.Detail), maxDetail)
+		code := call.Code.String() + " "
+		r.Result, ids, names = auth.ResultFailed, strings.TrimSpace(code+ids), strings.TrimSpace(code+names)
+	}
+	if r.Detail = cut(names, maxDetail); names != ids {
+		r.DetailWithIds = cut(ids, maxDetail)
 	}
 	l.add(r, call.Change != nil && call.Change.Routine)
 }

@@ -41,6 +41,8 @@ type Change struct {
 	Revision uint64
 	// Objects are the keys of created, updated and deleted objects, in words.
 	Objects string
+	// NamedObjects is Objects with display names in place of derived ids. It may be empty.
+	NamedObjects string
 	// Routine marks a controller's change of endpoints, which the audit log summarizes.
 	Routine bool
 }

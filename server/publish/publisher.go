@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/failpoint"
 	"github.com/musterhq/muster/raftstore/state"
@@ -190,7 +191,7 @@ func (p *Publisher) publish(g *group, last *publication, next *state.Group) {
 	pub, report, err := p.compile(g, last, next, v)
 	p.report(g, next, report)
 	if err != nil {
-		g.withheld.Store(&withheld{err})
+		g.withheld.Store(&withheld{errors.New(display.Namer(next.DisplayName).In(err.Error()))})
 		p.metrics.failures.WithLabelValues(g.id).Inc()
 		p.cfg.Logger.Error("revision not served, the group stays at its last good one",
 			"group", g.id, "revision", next.Revision(), "error", err)

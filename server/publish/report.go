@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -25,6 +26,11 @@ func (p *Publisher) Report(id string) *musterv1.CompileReport {
 // report records the report on a state of a group and logs the new faults.
 func (p *Publisher) report(g *group, st *state.Group, report *musterv1.CompileReport) {
 	report.Group, report.Revision = g.id, st.Revision()
+	names := display.Namer(st.DisplayName)
+	report.Withheld = names.In(report.GetWithheld())
+	for _, f := range report.GetFaults() {
+		f.Object, f.Reason = names.Key(resource.KeyFromProto(f.GetObject())), names.In(f.GetReason())
+	}
 	if report.GetTotal() == 0 {
 		report = nil
 	}

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -20,7 +21,7 @@ import (
 func (tx *transaction) checkPut(ctx context.Context, r, old *musterv1.Resource, sent object) error {
 	switch {
 	case (tx.tool.isADC() || tx.tool == a7 && r.GetSsl() != nil) && disabled(old) && !disabled(r): // they send status 1 unasked
-		return tx.conflict("%s is disabled, and this tool would enable it. Enable it with PATCH first, or delete it", resource.KeyOf(old))
+		return tx.conflict("%s is disabled, and this tool would enable it. Enable it with PATCH first, or delete it", display.TitleOf(old))
 	case tx.tool != a7:
 		return nil
 	case old == nil:
@@ -133,7 +134,7 @@ func (tx *transaction) checkUnguarded(all ...*musterv1.Resource) error {
 	}
 	for _, r := range all {
 		if guard := tx.unseenGuard(r); guard != "" {
-			return tx.conflict("%s has %s, which this tool cannot see and would omit from a replacement. %s", resource.KeyOf(r), guard, advice)
+			return tx.conflict("%s has %s, which this tool cannot see and would omit from a replacement. %s", display.TitleOf(r), guard, advice)
 		}
 	}
 	return nil

@@ -25,7 +25,7 @@ func (f *Facts) expirations() []*musterv1.Expiration {
 
 // describe returns what expires, and how to replace it.
 func describe(e *musterv1.Expiration) (what, action string) {
-	switch name := e.GetName(); e.GetKind() {
+	switch name := cmp.Or(e.GetDisplayName(), e.GetName()); e.GetKind() {
 	case "certificate":
 		return "the certificate of " + name, "If it should renew itself, the server's log says why it cannot. Otherwise replace its files."
 	case "ca":

@@ -11,10 +11,10 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
 )
 
 // staleAfter is the lag at which a data plane is more than busy with a recent change.
@@ -232,8 +232,6 @@ func (f *Facts) unreachableRelays() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(loopback)), func(id string) bool { return !loopback[id] || used[id] })
 }
 
-func keyName(k *musterv1.ResourceKey) string { return resource.KindName(k.GetKind()) + "/" + k.GetId() }
-
 func (f *Facts) checkObjects(out *findings) string {
 	for _, r := range f.Fleet.GetCompileReports() {
 		action := "Fix the object, roll back, or upgrade the server; muster dp status -g " + r.GetGroup() + " has the reasons."
@@ -243,16 +241,16 @@ func (f *Facts) checkObjects(out *findings) string {
 		}
 		var names []string
 		for _, fault := range r.GetFaults()[:min(len(r.GetFaults()), maxNames)] {
-			names = append(names, keyName(fault.GetObject()))
+			names = append(names, display.Title(fault.GetObject()))
 		}
 		out.add(failure, r.GetGroup(), action, "%s cannot be served as stored: %s", count(int(r.GetTotal()), "object"), strings.Join(names, ", "))
 	}
 	refusing := affected{}
 	for _, dp := range f.Fleet.GetDataPlanes() {
 		for _, r := range dp.GetRefusals() {
-			what := r.GetResourceName()
+			what := cmp.Or(r.GetResourceDisplayName(), r.GetResourceName())
 			if len(r.GetObjects()) > 0 {
-				what = keyName(r.GetObjects()[0])
+				what = display.Title(r.GetObjects()[0])
 			}
 			if connected(dp) {
 				refusing.add(dp.GetId(), problem{

@@ -1,7 +1,6 @@
 package impact
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/guard"
 	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -83,7 +83,7 @@ func (d Difference) exposures(deleted []*state.Entry) (warnings resource.Problem
 			wider, _ := d.After.Get(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: id})
 			if lost := guardsOf(d.Before, route).Plugins().Without(guardsOf(d.After, wider), global); len(lost) > 0 {
 				warnings = append(warnings, resource.Problem{Object: route.Key, Warning: true, Message: fmt.Sprintf(
-					"is deleted, and its requests may go to %s, which is not restricted by %s", called(wider), strings.Join(lost, ", "))})
+					"is deleted, and its requests may go to %s, which is not restricted by %s", display.TitleOf(wider.Resource), strings.Join(lost, ", "))})
 				break
 			}
 		}
@@ -111,16 +111,12 @@ func (d Difference) Bypasses() (warnings resource.Problems) {
 		for _, other := range d.takenBy(guarded(), c.After) {
 			if lost := guardsOf(d.Before, other).Plugins().Without(guardsOf(d.After, c.After), global); len(lost) > 0 {
 				warnings = append(warnings, resource.Problem{Object: c.Key, Warning: true, Message: fmt.Sprintf(
-					"may take requests from %s, but is not restricted by %s", called(other), strings.Join(lost, ", "))})
+					"may take requests from %s, but is not restricted by %s", display.TitleOf(other.Resource), strings.Join(lost, ", "))})
 				break
 			}
 		}
 	}
 	return warnings
-}
-
-func called(route *state.Entry) string {
-	return "route/" + cmp.Or(route.Resource.GetRoute().GetName(), route.Key.ID)
 }
 
 // Migration is a consumer whose credential is replaced by one for another plugin, while routes move to that plugin.

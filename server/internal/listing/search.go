@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -31,6 +32,14 @@ func appendLabels(texts []string, labels map[string]string) []string {
 	return texts
 }
 
+// appendKey adds a key with its id, and with its display name if it has one.
+func appendKey(texts []string, key *musterv1.ResourceKey) []string {
+	if key.GetDisplayName() != "" {
+		texts = append(texts, display.Title(key))
+	}
+	return append(texts, resource.KeyFromProto(key).String())
+}
+
 // Revision reports whether a revision matches.
 func (s Search) Revision(r *musterv1.Revision) bool {
 	if len(s) == 0 {
@@ -38,7 +47,7 @@ func (s Search) Revision(r *musterv1.Revision) bool {
 	}
 	texts := []string{r.GetAuthor(), r.GetMessage()}
 	for _, c := range r.GetChanges() {
-		texts = append(texts, resource.KeyFromProto(c.GetKey()).String())
+		texts = appendKey(texts, c.GetKey())
 	}
 	return s.in(texts)
 }
@@ -54,7 +63,7 @@ func (s Search) DataPlane(dp *musterv1.DataPlane) bool {
 	}
 	for _, r := range dp.GetRefusals() {
 		for _, key := range r.GetObjects() {
-			texts = append(texts, resource.KeyFromProto(key).String())
+			texts = appendKey(texts, key)
 		}
 	}
 	return s.in(texts)

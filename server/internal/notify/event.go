@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"regexp"
@@ -8,6 +9,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -59,11 +61,13 @@ type rolloutFields struct {
 }
 
 type refusalFields struct {
-	Object     string `json:"object"`
-	Revision   uint64 `json:"revision"`
-	Author     string `json:"author,omitempty"`
-	Detail     string `json:"detail"`
-	DataPlanes uint32 `json:"data_planes"`
+	Object string `json:"object"`
+	// DisplayName is set if Object has a derived id: the same with a display name.
+	DisplayName string `json:"display_name,omitempty"`
+	Revision    uint64 `json:"revision"`
+	Author      string `json:"author,omitempty"`
+	Detail      string `json:"detail"`
+	DataPlanes  uint32 `json:"data_planes"`
 }
 
 // newEvent returns an event whose id is the same at every server. Revisions repeat after a restore and in a group
@@ -91,7 +95,7 @@ func eventOf(g *state.Group, rev *musterv1.Revision) *event {
 func rolloutEvent(g *state.Group, epoch uint64, name string, r *musterv1.Rollout, reason string, at time.Time) *event {
 	f := &rolloutFields{
 		ID: r.GetId(), Step: r.GetStep() + 1, Steps: len(r.GetPlan().GetSteps()),
-		Author: cut(r.GetAuthor()), Message: cut(r.GetMessage()), Reason: cut(reason),
+		Author: cut(r.GetAuthor()), Message: cut(r.GetMessage()), Reason: cut(display.Namer(g.DisplayName).In(reason)),
 	}
 	e := newEvent(g, epoch, name, fmt.Sprint(f.ID, f.Step), at)
 	e.Rollout = f
@@ -116,12 +120,16 @@ func rolloutEvent(g *state.Group, epoch uint64, name string, r *musterv1.Rollout
 func refusalEvent(g *state.Group, refusals []*musterv1.RefusalCount, at time.Time) *event {
 	e := newEvent(g, g.Epoch(), refused, fmt.Sprint(keyOf(refusals[0])), at)
 	e.RefusedObjects = len(refusals)
+	names := display.Namer(g.DisplayName)
 	lines := []string{fmt.Sprintf("Data planes of group `%s` refuse configuration (NACK).", e.Group)}
 	for _, c := range refusals[:min(len(refusals), maxListed)] {
 		r := c.GetRefusal()
-		f := refusalFields{Object: cut(objectOf(r)), Revision: r.GetRevision(), Author: cut(r.GetAuthor()), Detail: cut(r.GetDetail()), DataPlanes: c.GetDataPlanes()}
+		f := refusalFields{
+			Object: cut(objectOf(r)), DisplayName: cut(names.Instead(objectOf(r))), Revision: r.GetRevision(), Author: cut(r.GetAuthor()),
+			Detail: cut(names.In(r.GetDetail())), DataPlanes: c.GetDataPlanes(),
+		}
 		e.Refusals = append(e.Refusals, f)
-		lines = append(lines, fmt.Sprintf("%d refusing%s of r%d%s%s", f.DataPlanes, quoted(" ", f.Object), f.Revision, quoted(" by ", f.Author), quoted(": ", f.Detail)))
+		lines = append(lines, fmt.Sprintf("%d refusing%s of r%d%s%s", f.DataPlanes, quoted(" ", cmp.Or(f.DisplayName, f.Object)), f.Revision, quoted(" by ", f.Author), quoted(": ", f.Detail)))
 	}
 	if more := len(refusals) - maxListed; more > 0 {
 		lines = append(lines, fmt.Sprintf("And %d more.", more))
