@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -15,6 +16,21 @@ type InvalidError struct {
 	Problems resource.Problems
 	// Try suggests what to do, and may be empty.
 	Try string
+	// Names has the names of the objects that the problems mention, and may be nil.
+	Names display.Namer
+}
+
+// Names returns the names of the objects in the files. s may be nil.
+func (s *Source) Names() display.Namer {
+	if s == nil {
+		return nil
+	}
+	return display.Resources(s.Resources)
+}
+
+// invalid returns the error for problems of the files.
+func (s *Source) invalid(problems resource.Problems) *InvalidError {
+	return &InvalidError{Problems: InOrder(problems), Names: s.Names()}
 }
 
 func (e *InvalidError) Error() string {

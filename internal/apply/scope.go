@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -74,7 +75,7 @@ func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bo
 		}
 		for _, ref := range resource.References(r) {
 			if gone[ref.To] {
-				return fmt.Errorf("%s is not in the files, but %s needs it, which --selector and --kind exclude", ref.To, key)
+				return fmt.Errorf("%s is not in the files, but %s needs it, which --selector and --kind exclude", display.Stored(stored).Of(ref.To), display.TitleOf(r))
 			}
 		}
 		if _, declared := src.places[key]; !declared && s.Owns(r) && slices.Contains(s.Kinds, parentKind(r)) {
@@ -101,7 +102,7 @@ func (s *Scope) claim(ctx context.Context, g Group, src *Source, held map[resour
 				digests = plan.ByKey(stored)
 			}
 			if !plan.Holds(digests[key], r) {
-				return fmt.Errorf("%s exists without the labels of --selector: it has another owner; use a different id or name, or --take-over", key)
+				return fmt.Errorf("%s exists without the labels of --selector: it has another owner; use a different id or name, or --take-over", display.TitleOf(r))
 			}
 		}
 		if err := s.label(r); err != nil {
@@ -202,10 +203,10 @@ func (s *Scope) Owns(r *musterv1.Resource) bool {
 func (s *Scope) label(r *musterv1.Resource) error {
 	for name, want := range s.Labels {
 		if value, has := labelsIn(r)[name]; has && value != want {
-			return fmt.Errorf("%s has the label %s=%s, but --selector requires %s", resource.KeyOf(r), name, value, want)
+			return fmt.Errorf("%s has the label %s=%s, but --selector requires %s", display.TitleOf(r), name, value, want)
 		}
 		if !setLabel(r, name, want) {
-			return fmt.Errorf("%s has no labels: sync it without --selector", resource.KeyOf(r))
+			return fmt.Errorf("%s has no labels: sync it without --selector", display.TitleOf(r))
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -19,7 +20,7 @@ import (
 type skipping struct {
 	*Source
 	group  Group
-	called Names
+	called display.Namer
 	// held are the digests of the group at Source.revision.
 	held map[resource.Key]*musterv1.StoredResource
 	// services are the stored services of the files' routes, where the files do not have them.
@@ -40,7 +41,7 @@ func (s *Source) ApplyValid(ctx context.Context, g Group, opts Options) (*Result
 	}
 	s.revision = revision
 	run := &skipping{
-		Source: s, group: g, called: NamesOf(s.Resources), held: plan.ByKey(stored),
+		Source: s, group: g, called: display.Resources(slices.Clone(s.Resources)).Or(display.Stored(stored)), held: plan.ByKey(stored),
 		done: map[resource.Key]closed.Action{}, copies: map[resource.Key]bool{}, moved: map[resource.Key]bool{},
 	}
 	if err := run.fetchServices(ctx); err != nil {
@@ -52,7 +53,7 @@ func (s *Source) ApplyValid(ctx context.Context, g Group, opts Options) (*Result
 	}
 	for {
 		if len(run.Resources) == 0 && len(run.skipped) > 0 {
-			return nil, &InvalidError{Problems: InOrder(run.skipped)}
+			return nil, &InvalidError{Problems: InOrder(run.skipped), Names: run.called}
 		}
 		if err := run.checkCopies(ctx); err != nil {
 			return nil, err
@@ -60,11 +61,11 @@ func (s *Source) ApplyValid(ctx context.Context, g Group, opts Options) (*Result
 		result, err := run.try(ctx, opts)
 		var invalid *InvalidError
 		if errors.As(err, &invalid) {
-			run.skipped = append(run.skipped, invalid.Problems...)
+			run.skipped, run.called = append(run.skipped, invalid.Problems...), run.called.Or(invalid.Names)
 			if progress, err := run.skip(ctx, invalid.Problems); err != nil {
 				return nil, err
 			} else if !progress {
-				return nil, &InvalidError{Problems: InOrder(run.skipped)}
+				return nil, &InvalidError{Problems: InOrder(run.skipped), Names: run.called}
 			}
 			continue
 		}
@@ -72,6 +73,7 @@ func (s *Source) ApplyValid(ctx context.Context, g Group, opts Options) (*Result
 			return nil, err
 		}
 		result.Skipped, result.Problems, result.Closed = len(run.done), InOrder(run.skipped), run.closedKeys()
+		result.Names = result.Names.Or(run.called)
 		result.NoneValid = len(run.done) > 0 && len(run.done) >= written
 		return result, nil
 	}
@@ -224,7 +226,7 @@ func (s *skipping) checkCopies(ctx context.Context) error {
 func (s *Source) checkUnread(problems resource.Problems) error {
 	p, why := closed.Partial{Resources: s.Resources, Places: s.places}.Unread(problems)
 	if why == closed.Unidentified {
-		return &InvalidError{Problems: InOrder(s.skipped), Try: "fix " + p.File + " first: " + why}
+		return &InvalidError{Problems: InOrder(s.skipped), Try: "fix " + p.File + " first: " + why, Names: s.Names()}
 	}
 	return s.refuse(p.Object, why)
 }
@@ -238,7 +240,7 @@ func (s *Source) refuse(key resource.Key, why string) error {
 	s.skipped = append(s.skipped, at(resource.Problem{
 		Code: resource.CodeInvalid, Message: why + ": nothing is applied without it", Hint: "fix it, or remove it from the files",
 	}, s.places[key], key))
-	return &InvalidError{Problems: InOrder(s.skipped)}
+	return s.invalid(s.skipped)
 }
 
 // closedKeys returns the keys of the closed objects among the resources.

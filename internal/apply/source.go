@@ -121,7 +121,7 @@ func (r Reader) Read(args []string) (*Source, error) {
 		return s, s.checkUnread(unread)
 	}
 	if len(problems) > 0 {
-		return s, &InvalidError{Problems: InOrder(append(problems, s.further(problems, readWhole)...))}
+		return s, s.invalid(append(problems, s.further(problems, readWhole)...))
 	}
 	return s, nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -21,7 +22,7 @@ type Difference struct {
 	// stored are the digests of the group at that revision.
 	stored []*musterv1.StoredResource
 	// Names has the names of all these objects.
-	Names Names
+	Names display.Namer
 	// warnings are about what stays in the group although the files lack it.
 	warnings resource.Problems
 }
@@ -32,14 +33,11 @@ func (s *Source) Compare(ctx context.Context, g Group, deletions bool) (*Differe
 	if err != nil {
 		return nil, err
 	}
-	d := &Difference{src: s, Revision: revision, stored: stored, Names: NamesOf(s.Resources)}
+	d := &Difference{src: s, Revision: revision, stored: stored, Names: s.Names().Or(display.Stored(stored))}
 	var deleted []*musterv1.Change
 	if deletions {
 		deleted = s.deletions(stored)
 		held := plan.ByKey(stored)
-		for _, sr := range stored {
-			d.Names.Learn(sr.GetResource())
-		}
 		settings, none := resource.SettingsKey(), &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{}}}
 		if _, declared := s.places[settings]; !declared && !s.foreign[settings] && held[settings] != nil && !plan.Holds(held[settings], none) {
 			d.warnings = append(d.warnings, resource.Problem{
@@ -68,8 +66,8 @@ func (d *Difference) AbortRollout(ctx context.Context, g Group, prune *Scope) er
 		hasKind := prune.kindFilter(d.src)
 		for _, object := range deleted {
 			foreign[resource.KeyOf(object)] = !prune.Owns(object) || !hasKind(object)
-			d.Names.Learn(object)
 		}
+		d.Names = d.Names.Or(display.Resources(deleted))
 	}
 	d.Override(r, d.stored, func(key resource.Key) bool {
 		_, declared := d.src.places[key]
@@ -126,7 +124,7 @@ type Options struct {
 // Result is a committed transaction.
 type Result struct {
 	Response *musterv1.CommitResponse
-	Names    Names
+	Names    display.Namer
 
 	// The other fields are set only by [Source.ApplyValid].
 

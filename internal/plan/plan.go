@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -86,7 +87,7 @@ func (p *Plan) Override(r *musterv1.Rollout, stored []*musterv1.StoredResource, 
 	for _, k := range r.GetStaged() {
 		key := resource.KeyFromProto(k)
 		if staged[key] = true; held[key] == nil && !keep(key) {
-			p.Deletions = append(p.Deletions, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: k}})
+			p.Deletions = append(p.Deletions, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
 		}
 	}
 	for _, wanted := range p.wanted {
@@ -123,7 +124,7 @@ func (p *Plan) Complete(resp *musterv1.CommitResponse, dryRun bool) {
 		key := resource.KeyOf(r)
 		ch := did[key]
 		if ch == nil {
-			ch = &musterv1.ResourceChange{Key: key.Proto(), Result: musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED}
+			ch = &musterv1.ResourceChange{Key: display.Key(r), Result: musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED}
 			if dryRun {
 				ch.Before = resource.Redact(r)
 				resource.SetTimes(ch.Before, p.same[key])

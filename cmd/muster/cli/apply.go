@@ -82,7 +82,7 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 
 // printValid ends apply --skip-invalid. It prints what was done, what was closed and what was left out.
 func (c *client) printValid(ctx context.Context, done *apply.Result, w *writeFlags) error {
-	cmdline.PrintProblems(c.App.Env.Stderr, done.Problems)
+	cmdline.PrintProblems(c.App.Env.Stderr, done.Problems, done.Names)
 	answer, err := responseJSON(done.Response, struct {
 		Skipped []problemJSON `json:"skipped"`
 		Closed  []string      `json:"closed"`

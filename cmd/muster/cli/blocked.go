@@ -8,15 +8,14 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	musterclient "github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
 )
 
 // blockedError is a transaction that was refused because of a rollout.
@@ -29,28 +28,19 @@ type blockedError struct {
 // blocked returns the error for a transaction that a rollout has refused, after committing its urgent changes.
 func (c *client) blocked(ctx context.Context, req *musterv1.CommitRequest, refusal error) error {
 	r, _ := c.RunningRollout(ctx) // only for the names
-	called := apply.Names{}
-	for _, change := range req.GetChanges() {
-		if change.GetPut() != nil {
-			called.Learn(change.GetPut())
-		}
-	}
+	called := display.Objects(req.GetChanges(), (*musterv1.Change).GetPut)
 	if urgent := failover.UrgentPart(req, refusal); urgent != nil {
-		preview := proto.CloneOf(urgent)
-		preview.DryRun = true
-		named, _ := c.API.Commit(ctx, preview) // only for the names
-		called.LearnChanges(named.GetChanges())
 		resp, err := c.API.Commit(ctx, urgent)
 		if err != nil {
 			return c.conflict(ctx, fmt.Errorf("a rollout refuses the change, and its urgent part failed: %w", err), req.ExpectedRevision)
 		}
 		c.App.Say("The urgent part of the change reaches all data planes at once, as %s:", rev(resp.GetRevision()))
 		for _, change := range resp.GetChanges() {
-			c.App.Say("  %s %s", called.Of(resource.KeyFromProto(change.GetKey())), strings.ToLower(cmdline.EnumName(change.GetResult())))
+			c.App.Say("  %s %s", display.Title(change.GetKey()), strings.ToLower(cmdline.EnumName(change.GetResult())))
 		}
 	}
 	id, _ := strconv.ParseUint(failover.Info(refusal).GetMetadata()["rollout"], 10, 64) // 0 without one
-	text := c.namerWith(ctx, called)(r, strings.TrimSuffix(status.Convert(refusal).Message(), plan.UrgentNote))
+	text := called.Or(c.rolloutNamer(ctx, r)).In(strings.TrimSuffix(status.Convert(refusal).Message(), plan.UrgentNote))
 	return &cmdline.Failure{Err: blockedError{errors.New(text), id}, Code: cmdline.ExitConflict}
 }
 

@@ -3,14 +3,10 @@ package cli
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -102,32 +98,6 @@ func (c *client) Fetch(ctx context.Context, revision uint64, keys []resource.Key
 		found[key] = resp.GetResource()
 	}
 	return found, nil
-}
-
-// find returns an object by its id or its name.
-func (c *client) find(ctx context.Context, key resource.Key, revision uint64, reveal bool) (*musterv1.StoredResource, error) {
-	resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.Group, Key: key.Proto(), Revision: revision, RevealSecrets: reveal, Stale: c.stale})
-	if status.Code(err) != codes.NotFound {
-		return resp.GetResource(), err
-	}
-	stored, _, lerr := c.List(ctx, revision, reveal, key.Kind)
-	if lerr != nil {
-		return nil, err
-	}
-	var found []*musterv1.StoredResource
-	var keys []string
-	for _, sr := range stored {
-		if own := resource.KeyOf(sr.GetResource()); apply.NamesOf([]*musterv1.Resource{sr.GetResource()}).Of(own) == key.String() {
-			found, keys = append(found, sr), append(keys, own.String())
-		}
-	}
-	switch len(found) {
-	case 0:
-		return nil, err
-	case 1:
-		return found[0], nil
-	}
-	return nil, cmdline.Usagef("%s is ambiguous, %d objects have this name: %s", key, len(found), strings.Join(keys, ", "))
 }
 
 // revisionOf returns the group's current revision.

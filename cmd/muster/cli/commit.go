@@ -15,6 +15,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/admin"
@@ -30,7 +31,7 @@ func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, src 
 	}
 	resp, err := c.API.Commit(ctx, req)
 	if err == nil {
-		c.warn(cmp.Or(src, &apply.Source{}), resp, req.GetChanges())
+		c.warn(ctx, cmp.Or(src, &apply.Source{}), resp, req.GetChanges())
 		if aborted != nil {
 			c.App.Say("Rollout %d has ended, and this change goes to all data planes.", aborted.GetId())
 		}
@@ -40,7 +41,7 @@ func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, src 
 		return nil, c.blocked(ctx, req, err)
 	}
 	if src != nil {
-		err = explain(src, err, req.GetChanges())
+		err = c.explainTransaction(ctx, src, err, req.GetChanges())
 	}
 	return nil, c.conflict(ctx, err, req.ExpectedRevision)
 }
@@ -125,12 +126,13 @@ func summary(changes []*musterv1.ResourceChange) string {
 }
 
 // printChanges prints `route/foo created` for each change, the number of unchanged objects and the
-// group's revision.
-func printChanges(a *cmdline.App, group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) error {
+// group's revision. called has the names that servers below level 5 do not return.
+func printChanges(a *cmdline.App, group string, resp *musterv1.CommitResponse, called display.Namer, dryRun bool) error {
 	return a.Print(resp, changesTable(group, resp, called, dryRun))
 }
 
-func changesTable(group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) func(*cmdline.Table) {
+func changesTable(group string, resp *musterv1.CommitResponse, called display.Namer, dryRun bool) func(*cmdline.Table) {
+	called = display.Changes(resp.GetChanges()).Or(called)
 	return func(t *cmdline.Table) {
 		for _, ch := range resp.GetChanges() {
 			if ch.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {

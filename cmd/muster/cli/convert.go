@@ -12,6 +12,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/convert"
 	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -64,14 +65,14 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 		}
 		unread := []string{resource.CodeSyntax, resource.CodeTooLarge, resource.CodeReference}
 		if slices.ContainsFunc(converted.Problems, func(p resource.Problem) bool { return slices.Contains(unread, p.Code) }) {
-			cmdline.PrintProblems(a.Env.Stderr, apply.InOrder(converted.Problems))
+			cmdline.PrintProblems(a.Env.Stderr, apply.InOrder(converted.Problems), display.Resources(converted.Resources))
 			return cmdline.Usagef("a file cannot be read; nothing was written")
 		}
 		data, err := lintConverted(a.Env, converted)
 		if err != nil {
 			return err
 		}
-		cmdline.PrintProblems(a.Env.Stderr, apply.InOrder(converted.Problems))
+		cmdline.PrintProblems(a.Env.Stderr, apply.InOrder(converted.Problems), display.Resources(converted.Resources))
 		report := reportOf(converted)
 		if err := writeReport(a.Env, reportFile, report); err != nil {
 			return err
@@ -155,7 +156,7 @@ func lintConverted(env cmdline.Env, converted *convert.Result) ([]byte, error) {
 			return append([]byte("# Written by muster convert.\n"), data...), nil
 		}
 		if !converted.Close(problems) {
-			return nil, &apply.InvalidError{Problems: problems}
+			return nil, &apply.InvalidError{Problems: problems, Names: display.Resources(converted.Resources)}
 		}
 	}
 }

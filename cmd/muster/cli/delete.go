@@ -12,6 +12,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -81,9 +82,9 @@ func (c *client) deleteObjects(ctx context.Context, keys []resource.Key, args []
 	// A dry run lists the cascaded deletions.
 	preview, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, DryRun: true, CompareOnly: !w.dryRun, Rollout: w.rollout, Now: w.now}, nil)
 	if err != nil {
-		return explain(&apply.Source{}, err, changes)
+		return c.explainTransaction(ctx, &apply.Source{}, err, changes)
 	}
-	called := apply.Names{}.LearnChanges(preview.GetChanges())
+	called := display.Changes(preview.GetChanges())
 	if w.dryRun {
 		return printChanges(c.App, c.Group, preview, called, true)
 	}
@@ -104,7 +105,7 @@ func (c *client) deleteObjects(ctx context.Context, keys []resource.Key, args []
 	}
 	resp, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, Message: w.message, Rollout: w.rollout, Now: w.now}, nil)
 	if err != nil {
-		return explain(&apply.Source{}, err, changes)
+		return c.explainTransaction(ctx, &apply.Source{}, err, changes)
 	}
 	if err := printChanges(c.App, c.Group, resp, called, false); err != nil {
 		return err
@@ -134,7 +135,7 @@ func deleteArgs(args []string) ([]resource.Key, error) {
 	}
 	if _, err := resource.ParseKind(args[0]); err == nil && len(args) > 2 {
 		named := each(args[1:], func(id string) string {
-			if _, err := resource.ParseKey(id); err != nil {
+			if _, err := parseKey(id); err != nil {
 				id = args[0] + "/" + id
 			}
 			return cmdline.ShellQuote(id)

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -103,7 +103,7 @@ func diffRevisions(a *cmdline.App, cmd *cobra.Command, args []string) error {
 		return c.noRevision(err)
 	}
 	err = a.Print(resp, func(t *cmdline.Table) {
-		printDiff(t, resp.GetChanges())
+		printDiff(t, resp.GetChanges(), c.namer(cmd.Context(), c.Group, resp.GetTo(), resp.GetFrom()))
 		t.Text("%s from %s to %s in group %s", summary(resp.GetChanges()), rev(resp.GetFrom()), rev(resp.GetTo()), c.Group)
 	})
 	return different(err, resp.GetChanges())
@@ -133,7 +133,7 @@ func diffFiles(a *cmdline.App, cmd *cobra.Command, files *fileFlags, part *scope
 		return err
 	}
 	err = a.Print(resp, func(t *cmdline.Table) {
-		printDiff(t, resp.GetChanges())
+		printDiff(t, resp.GetChanges(), d.Names.Or(c.namer(ctx, c.Group)))
 		t.Text("%s in group %s at %s", summary(resp.GetChanges()), c.Group, rev(seen))
 	})
 	if err = different(err, resp.GetChanges()); errors.Is(err, cmdline.ErrDifferent) {
@@ -159,9 +159,10 @@ func different(err error, changes []*musterv1.ResourceChange) error {
 	return nil
 }
 
-// printDiff prints each changed object with its changed fields. The server masks secrets.
-func printDiff(t *cmdline.Table, changes []*musterv1.ResourceChange) {
-	called := apply.Names{}.LearnChanges(changes)
+// printDiff prints each changed object with its changed fields. The server masks secrets. others has the
+// names of the unchanged objects that they refer to.
+func printDiff(t *cmdline.Table, changes []*musterv1.ResourceChange, others display.Namer) {
+	called := display.Changes(changes).Or(others)
 	for _, ch := range changes {
 		sign, colour := "~", cmdline.Yellow
 		switch ch.GetResult() {
@@ -173,7 +174,7 @@ func printDiff(t *cmdline.Table, changes []*musterv1.ResourceChange) {
 			continue
 		}
 		t.Text("%s", t.Paint(colour, sign+" "+called.Of(resource.KeyFromProto(ch.GetKey()))))
-		for _, f := range resource.DiffFields(ch.GetBefore(), ch.GetAfter()) {
+		for _, f := range called.Fields(ch.GetBefore(), ch.GetAfter()) {
 			switch {
 			case f.Before == f.After: // a secret: both are masked
 				t.Text("%s", t.Paint(cmdline.Yellow, fmt.Sprintf("    ~ %s: changed (secret)", f.Path)))

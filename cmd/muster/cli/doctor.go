@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"time"
@@ -75,7 +76,7 @@ func diagnosisTable(t *cmdline.Table, d *musterv1.DiagnoseResponse) {
 		t.Header("EXPIRES", "KIND", "GROUP", "NAME")
 	}
 	for _, e := range d.GetExpirations() {
-		t.Row(e.GetExpiresAt().AsTime().Format(time.RFC3339), e.GetKind(), cmdline.OrDash(e.GetGroup()), e.GetName())
+		t.Row(e.GetExpiresAt().AsTime().Format(time.RFC3339), e.GetKind(), cmdline.OrDash(e.GetGroup()), cmp.Or(e.GetDisplayName(), e.GetName()))
 	}
 	if len(d.GetCosts()) > 0 {
 		t.Text("")

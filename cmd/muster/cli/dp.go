@@ -15,10 +15,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
 )
 
 func dpCommand(a *cmdline.App) *cobra.Command {
@@ -112,8 +111,9 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 	if err != nil {
 		return c.noGroup(err)
 	}
+	called := c.namers(ctx)
 	if why := resp.GetWithheld(); why != "" {
-		a.Say("Data planes are not receiving the newest revision of group %s: %s", c.Group, why)
+		a.Say("Data planes are not receiving the newest revision of group %s: %s", c.Group, called(c.Group).In(why))
 	}
 	dps := resp.GetDataPlanes()
 	if len(s.ids) > 0 && len(dps) == 0 {
@@ -133,7 +133,6 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 			return !slices.Contains(s.states, strings.ToLower(cmdline.EnumName(dp.GetState()))) && !slices.Contains(s.states, reasonName(dp.GetOfflineReason()))
 		})
 	}
-	called := c.refused(ctx, dps)
 	faults := c.showFaults(ctx, resp.GetCompileReports(), dps)
 	ofServers := serverDependencyLines(a.Env, resp.GetFailingDependencies())
 	err = a.Print(cmdline.Messages(dps), func(t *cmdline.Table) {
@@ -437,7 +436,7 @@ func typeTable(t *cmdline.Table, dp *musterv1.DataPlane) {
 }
 
 // remarkLines prints what data planes refused or do not support, once for all with the same remark.
-func remarkLines(t *cmdline.Table, dps []*musterv1.DataPlane, called apply.Names) {
+func remarkLines(t *cmdline.Table, dps []*musterv1.DataPlane, namers func(group string) display.Namer) {
 	var order []string
 	by := map[string][]string{} // ids
 	add := func(id, remark string) {
@@ -450,6 +449,7 @@ func remarkLines(t *cmdline.Table, dps []*musterv1.DataPlane, called apply.Names
 		if dp.GetLevel() != 0 && dp.GetLevel() < dp.GetGroupLevel() {
 			continue // it is too old, which explains all that it refuses
 		}
+		called := namers(dp.GetGroup())
 		for _, r := range dp.GetRefusals() {
 			remark := " refused " + refusalLine(r, called)
 			if r.GetServingVersion() != "" {
@@ -483,10 +483,11 @@ func several(ids []string) string {
 }
 
 // refusalLine describes a NACK: the object, then the xDS resource.
-func refusalLine(r *musterv1.Refusal, called apply.Names) string {
+func refusalLine(r *musterv1.Refusal, called display.Namer) string {
 	var b strings.Builder
+	xds := cmp.Or(r.GetResourceDisplayName(), r.GetResourceName())
 	if objects := r.GetObjects(); len(objects) > 0 {
-		b.WriteString(called.Of(resource.KeyFromProto(objects[0])))
+		b.WriteString(display.Title(objects[0]))
 		if r.GetField() != "" {
 			fmt.Fprintf(&b, " field %s", r.GetField())
 		}
@@ -494,12 +495,12 @@ func refusalLine(r *musterv1.Refusal, called apply.Names) string {
 		if r.GetAuthor() != "" {
 			fmt.Fprintf(&b, " by %s", r.GetAuthor())
 		}
-		fmt.Fprintf(&b, ", as %s %s)", shortType(r.GetTypeUrl()), r.GetResourceName())
+		fmt.Fprintf(&b, ", as %s %s)", shortType(r.GetTypeUrl()), xds)
 	} else {
-		fmt.Fprintf(&b, "%s %s (%s)", shortType(r.GetTypeUrl()), r.GetResourceName(), rev(r.GetRevision()))
+		fmt.Fprintf(&b, "%s %s (%s)", shortType(r.GetTypeUrl()), xds, rev(r.GetRevision()))
 	}
 	fmt.Fprintf(&b, ": %s", r.GetDetail())
-	return strings.Join(strings.Fields(b.String()), " ") // one line, so that it cannot look like other output
+	return strings.Join(strings.Fields(called.In(b.String())), " ") // one line, so that it cannot look like other output
 }
 
 // shortType returns Cluster for type.googleapis.com/envoy.config.cluster.v3.Cluster.

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/admin"
@@ -42,18 +42,17 @@ list what it refuses, its failing dependencies and the upstream nodes that are d
 		}
 		dps := []*musterv1.DataPlane{resp.GetDataPlane()}
 		return a.Print(resp, func(t *cmdline.Table) {
-			// The names of clusters mention objects as warnings do.
-			clusters := &musterv1.DataPlane{Warnings: each(dps[0].GetUpstreamHealth().GetDown(), (*musterv1.DownNode).GetCluster)}
-			called := c.refused(ctx, append(dps, clusters))
+			namers := c.namers(ctx)
+			called := namers(c.Group)
 			describeDataPlane(a.Env, t, resp, called)
-			configurationTable(t, resp)
+			configurationTable(t, resp, called)
 			if len(dps[0].GetTypes()) > 0 {
 				typeTable(t, dps[0])
 			}
-			remarkLines(t, dps, called)
+			remarkLines(t, dps, namers)
 			if len(resp.GetRefused()) > 0 {
 				t.Text("\nRefused changes:")
-				printDiff(t, resp.GetRefused())
+				printDiff(t, resp.GetRefused(), called)
 			}
 			for _, line := range dependencyLines(a.Env, dps) {
 				t.Text("\n%s", line)
@@ -63,7 +62,7 @@ list what it refuses, its failing dependencies and the upstream nodes that are d
 	return cmd
 }
 
-func describeDataPlane(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetDataPlaneResponse, called apply.Names) {
+func describeDataPlane(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetDataPlaneResponse, called display.Namer) {
 	dp := resp.GetDataPlane()
 	t.Row("ID:", dp.GetId())
 	t.Row("Group:", dp.GetGroup())
@@ -114,7 +113,7 @@ func describeDataPlane(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetData
 		t.Row(label, "none")
 	}
 	for _, n := range health.GetDown() {
-		t.Row(label, fmt.Sprintf("%s of %s: %s, since %s", cmp.Or(n.GetAddress(), "all"), called.In(n.GetCluster()), downReason(n.GetReason()), env.Ago(n.GetSince())))
+		t.Row(label, fmt.Sprintf("%s of %s: %s, since %s", cmp.Or(n.GetAddress(), "all"), called.In(cmp.Or(n.GetClusterDisplayName(), n.GetCluster())), downReason(n.GetReason()), env.Ago(n.GetSince())))
 		label = ""
 	}
 	if health.GetOmitted() > 0 {
@@ -130,7 +129,7 @@ func withLevel(version string, level uint32) string {
 }
 
 // configurationTable compares the objects of the acknowledged revision with the group's.
-func configurationTable(t *cmdline.Table, resp *musterv1.GetDataPlaneResponse) {
+func configurationTable(t *cmdline.Table, resp *musterv1.GetDataPlaneResponse, called display.Namer) {
 	for i, n := range resp.GetObjects() {
 		if i == 0 {
 			t.Text("")
@@ -146,20 +145,20 @@ func configurationTable(t *cmdline.Table, resp *musterv1.GetDataPlaneResponse) {
 		t.Text("\nIt is too old for the group, which has level %d. Upgrade it; see docs/reference/compatibility.md.", dp.GetGroupLevel())
 	}
 	if why := resp.GetWithheld(); why != "" {
-		t.Text("\nData planes are not receiving the newest revision: %s", why)
+		t.Text("\nData planes are not receiving the newest revision: %s", called.In(why))
 	}
 	if why := resp.GetNotComparable(); why != "" {
 		t.Text("\nIts configuration cannot be compared: %s", why)
 	}
 	if len(resp.GetPending()) > 0 {
 		t.Text("\nNot acknowledged yet:")
-		printDiff(t, resp.GetPending())
+		printDiff(t, resp.GetPending(), called)
 	}
 	if more := int(resp.GetPendingTotal()) - len(resp.GetPending()); more > 0 {
 		dp := resp.GetDataPlane()
 		t.Text("and %d more; see muster diff %s -g %s", more, rev(dp.GetRevision()), cmdline.ShellQuote(dp.GetGroup()))
 	}
 	if keys := resp.GetPendingSecrets(); len(keys) > 0 {
-		t.Text("\nIt may still have previous secrets of %s.", firstFew(each(keys, func(k *musterv1.ResourceKey) string { return sourceName(k, "") })))
+		t.Text("\nIt may still have previous secrets of %s.", called.In(firstFew(each(keys, display.Title))))
 	}
 }

@@ -14,7 +14,7 @@ func TestConfigurationTable_ExplainsWhatTheDiffLacks(t *testing.T) {
 		"previous secrets of route/r.":             {PendingSecrets: []*musterv1.ResourceKey{{Kind: musterv1.Kind_KIND_ROUTE, Id: "r"}}},
 	} {
 		out := &cmdline.Table{}
-		configurationTable(out, resp)
+		configurationTable(out, resp, nil)
 		var text strings.Builder
 		if err := out.Flush(&text); err != nil || !strings.Contains(text.String(), want) {
 			t.Errorf("want %q in %q", want, text.String())

@@ -11,10 +11,12 @@ import (
 	"os/signal"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
@@ -75,7 +77,7 @@ it is saved in a file.`,
 		} else if err := os.Remove(file); err != nil {
 			return fmt.Errorf("remove the edited file: %w", err)
 		}
-		if err := printChanges(a, c.Group, resp, apply.NamesOf([]*musterv1.Resource{before.GetResource()}), w.dryRun); err != nil {
+		if err := printChanges(a, c.Group, resp, display.Resources([]*musterv1.Resource{before.GetResource()}), w.dryRun); err != nil {
 			return err
 		}
 		return w.waitFor(cmd.Context(), c, resp)
@@ -90,7 +92,7 @@ func editFile(ctx context.Context, a *cmdline.App, group string, r *musterv1.Res
 	if err != nil {
 		return "", err
 	}
-	text = fmt.Appendf(nil, "# %s of group %s. Muster applies this file when you save it and quit.\n%s", resource.KeyOf(r), group, text)
+	text = fmt.Appendf(nil, "# %s of group %s. Muster applies this file when you save it and quit.\n%s", display.TitleOf(r), group, text)
 	f, err := os.CreateTemp(a.Env.Getenv("TMPDIR"), "muster-*.yaml")
 	if err != nil {
 		return "", fmt.Errorf("create a file to edit: %w", err)
@@ -130,21 +132,24 @@ func runEditor(ctx context.Context, env cmdline.Env, file string) error {
 
 // applyEdited commits the edited object, unless somebody else has changed it since before.
 func applyEdited(ctx context.Context, env cmdline.Env, c *client, file string, before *musterv1.StoredResource, reveal bool, w *writeFlags) (*musterv1.CommitResponse, error) {
-	key := resource.KeyOf(before.GetResource())
+	key, title := resource.KeyOf(before.GetResource()), display.TitleOf(before.GetResource())
 	src, err := newReader(env).Read([]string{file})
 	if err != nil {
 		return nil, err
 	}
 	if len(src.Resources) != 1 || resource.KeyOf(src.Resources[0]) != key {
-		return nil, cmdline.Usagef("the file must declare only %s, with the same id", key)
+		return nil, cmdline.Usagef("the file must declare only %s, with the same id", title)
 	}
 	now, seen, err := c.listOne(ctx, key, 0, reveal)
+	if failure, ok := errors.AsType[*cmdline.Failure](err); ok && status.Code(failure.Err) == codes.NotFound {
+		failure.Err = errors.New(display.Resources(src.Resources).In(failure.Error()))
+	}
 	if err != nil {
 		return nil, err
 	}
 	// Revisions alone do not tell: a restore reuses their numbers.
 	if at := now[0]; !proto.Equal(at, before) {
-		return nil, &cmdline.Failure{Code: cmdline.ExitConflict, Err: fmt.Errorf("%s was changed by %s at %s while you edited it; nothing was overwritten", key, cmdline.OrDash(at.GetAuthor()), rev(at.GetRevision()))}
+		return nil, &cmdline.Failure{Code: cmdline.ExitConflict, Err: fmt.Errorf("%s was changed by %s at %s while you edited it; nothing was overwritten", title, cmdline.OrDash(at.GetAuthor()), rev(at.GetRevision()))}
 	}
 	expected, err := w.base(seen)
 	if err != nil {

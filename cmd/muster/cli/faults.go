@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -19,7 +21,7 @@ const fewFaults = 10
 func faultLines(r *musterv1.CompileReport, limit int) []string {
 	var lines []string
 	for _, f := range r.GetFaults()[:min(len(r.GetFaults()), limit)] {
-		lines = append(lines, fmt.Sprintf("%s %s: %s", resource.KeyFromProto(f.GetObject()), f.GetEffect(), f.GetReason()))
+		lines = append(lines, fmt.Sprintf("%s %s: %s", display.Title(f.GetObject()), f.GetEffect(), f.GetReason()))
 	}
 	if len(lines) == 0 && r.GetWithheld() != "" {
 		return []string{r.GetWithheld()}
@@ -36,9 +38,7 @@ func faultSummary(r *musterv1.CompileReport) string {
 
 // faultText returns a report as a paragraph, with names in place of generated ids.
 func (c *client) faultText(ctx context.Context, r *musterv1.CompileReport, limit int) string {
-	lines := faultLines(r, limit)
-	called := c.refused(ctx, []*musterv1.DataPlane{{Group: r.GetGroup(), Warnings: lines}})
-	return "The " + faultSummary(r) + ":\n  " + called.In(strings.Join(lines, "\n  "))
+	return "The " + faultSummary(r) + ":\n  " + c.namer(ctx, cmp.Or(r.GetGroup(), c.Group)).In(strings.Join(faultLines(r, limit), "\n  "))
 }
 
 // showFaults adds the reports to the output of dp status. It returns the paragraphs for the table.

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -23,8 +23,8 @@ func historyCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "history [KIND ID | KIND/ID]",
 		Short: "List a group's revisions, newest first",
-		Long: `List a group's revisions, newest first, or only those that changed one object. An object
-that no longer exists is found by its id only.`,
+		Long: `List a group's revisions, newest first, or only those that changed one object, by its
+id or name. The object may have been renamed or deleted since.`,
 		Example:           "  muster history -g edge\n  muster history route/orders\n  muster history --limit 5 -o json",
 		Args:              cobra.MaximumNArgs(2),
 		ValidArgsFunction: completeResources(a),
@@ -38,8 +38,8 @@ that no longer exists is found by its id only.`,
 			return err
 		}
 		req := &musterv1.ListRevisionsRequest{Group: c.Group, Limit: limit}
-		if one {
-			req.Limit = 0
+		if one { // only to tell which revisions are retained
+			req.Limit, req.MaxChanges = 0, new(uint32)
 		} else if len(args) > 0 {
 			return &cmdline.UsageError{Err: fmt.Errorf("%q is not an object, such as route/orders", args[0]), Try: "muster history --help"}
 		}
@@ -49,12 +49,13 @@ that no longer exists is found by its id only.`,
 		}
 		shown := resp.GetRevisions()
 		if one {
-			if shown, err = c.revisionsOf(cmd.Context(), key, shown, int(limit)); err != nil {
+			if shown, err = c.revisionsOf(cmd.Context(), key, int(limit)); err != nil {
 				return err
 			}
 		}
 		return a.Print(cmdline.Messages(shown), func(t *cmdline.Table) {
-			named := c.rolloutNamer(cmd.Context())
+			naming, cancel := context.WithTimeout(cmd.Context(), 2*lookupTimeout)
+			defer cancel()
 			t.Header("REVISION", "WHEN", "AUTHOR", "CHANGES", "MESSAGE")
 			for _, r := range shown {
 				msg := r.GetMessage()
@@ -62,7 +63,7 @@ that no longer exists is found by its id only.`,
 					msg = fmt.Sprintf("(rollback to %s) %s", rev(r.GetRollbackTo()), msg)
 				}
 				if r.GetRollout() != nil {
-					msg = fmt.Sprintf("(%s) %s", rolloutEvent(r.GetRollout()), named(r.GetRollout().GetRollout(), msg))
+					msg = fmt.Sprintf("(%s) %s", rolloutEvent(r.GetRollout()), c.rolloutNamer(naming, r.GetRollout().GetRollout()).In(msg))
 				}
 				t.Row(rev(r.GetRevision()), a.Env.Ago(r.GetCommittedAt()), cmdline.OrDash(r.GetAuthor()), summary(r.GetChanges()), msg)
 			}
@@ -78,25 +79,74 @@ that no longer exists is found by its id only.`,
 }
 
 // revisionsOf returns up to limit (0: all) of the revisions that changed an object, each with only that change.
-func (c *client) revisionsOf(ctx context.Context, key resource.Key, all []*musterv1.Revision, limit int) (of []*musterv1.Revision, err error) {
+func (c *client) revisionsOf(ctx context.Context, key resource.Key, limit int) ([]*musterv1.Revision, error) {
 	found, missing := c.find(ctx, key, 0, false)
 	if missing == nil {
-		key = resource.KeyOf(found.GetResource())
+		return c.revisionsWithID(ctx, resource.KeyOf(found.GetResource()), limit)
 	} else if status.Code(missing) != codes.NotFound {
 		return nil, missing
 	}
-	want := key.Proto()
-	for _, r := range all {
-		i := slices.IndexFunc(r.GetChanges(), func(change *musterv1.ResourceChange) bool { return proto.Equal(change.GetKey(), want) })
+	if of, err := c.revisionsWithID(ctx, key, limit); err != nil || len(of) > 0 {
+		return of, err
+	}
+	found, err := c.findFormer(ctx, key, c.noResource(missing, key))
+	if err != nil {
+		return nil, err
+	}
+	return c.revisionsWithID(ctx, resource.KeyOf(found.GetResource()), limit)
+}
+
+// revisionsWithID is revisionsOf for an id. Servers below level 5 ignore the filter, so they must not apply the limit.
+func (c *client) revisionsWithID(ctx context.Context, key resource.Key, limit int) (of []*musterv1.Revision, _ error) {
+	resp, err := c.ListRevisions(ctx, &musterv1.ListRevisionsRequest{Group: c.Group, Object: key.Proto()})
+	for _, r := range resp.GetRevisions() {
+		i := slices.IndexFunc(r.GetChanges(), func(change *musterv1.ResourceChange) bool { return resource.KeyFromProto(change.GetKey()) == key })
 		if i >= 0 && (limit == 0 || len(of) < limit) {
 			r.Changes = r.GetChanges()[i : i+1]
 			of = append(of, r)
 		}
 	}
-	if len(of) == 0 && missing != nil {
-		return nil, c.noResource(missing, key)
+	return of, err
+}
+
+// findFormer finds an object by a name that it had in a retained revision. If there is none, it returns notFound.
+func (c *client) findFormer(ctx context.Context, key resource.Key, notFound error) (*musterv1.StoredResource, error) {
+	resp, err := c.ListRevisions(ctx, &musterv1.ListRevisionsRequest{Group: c.Group})
+	if err != nil {
+		return nil, err
 	}
-	return of, nil
+	var former []*musterv1.StoredResource
+	var names display.Namer
+	seen := map[resource.Key]bool{}
+	for _, r := range resp.GetRevisions() {
+		at := map[uint64][]resource.Key{} // the revision that has the object
+		for _, change := range r.GetChanges() {
+			changed, name := resource.KeyFromProto(change.GetKey()), change.GetKey().GetDisplayName()
+			deleted := change.GetResult() == musterv1.ChangeResult_CHANGE_RESULT_DELETED
+			// Servers below level 5 send no names, so any deleted object may be the one.
+			if changed.Kind != key.Kind || seen[changed] || !display.Derived(changed) || name == "" && !deleted || !strings.HasSuffix(key.ID, name) {
+				continue
+			}
+			revision := r.GetRevision()
+			if seen[changed] = true; deleted {
+				revision--
+			}
+			at[revision] = append(at[revision], changed)
+		}
+		for revision, keys := range at {
+			stored, err := c.Fetch(ctx, revision, keys)
+			if err != nil && status.Code(err) != codes.OutOfRange {
+				return nil, err
+			}
+			for _, changed := range keys {
+				if stored[changed] != nil {
+					former = append(former, stored[changed])
+				}
+			}
+			names = names.Or(c.namer(ctx, c.Group, revision))
+		}
+	}
+	return choose(key, former, c.namer(ctx, c.Group).Or(names), notFound)
 }
 
 // missingBetween returns how many revisions a list, newest first, lacks between its first and last.

@@ -63,11 +63,11 @@ problem if the route that gets it lacks a guard of the other.`,
 			warnings[i].Warning = !overlap.IsBypass(p) && (!complete || p.Code != resource.CodeReference && p.Code != resource.CodeTooLarge)
 		}
 		problems, warnings = apply.InOrder(slices.Concat(problems, warnings, src.Warnings)).Warnings()
-		cmdline.PrintProblems(a.Env.Stderr, warnings)
+		cmdline.PrintProblems(a.Env.Stderr, warnings, src.Names())
 		err = a.Print(problemsJSON(apply.InOrder(slices.Concat(problems, warnings))), func(t *cmdline.Table) {
 			if len(problems) > 0 {
 				var b strings.Builder
-				cmdline.PrintProblems(&b, problems)
+				cmdline.PrintProblems(&b, problems, src.Names())
 				t.Text("%s", strings.TrimSuffix(b.String(), "\n"))
 				return
 			}

@@ -2,8 +2,10 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"slices"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -11,6 +13,7 @@ import (
 	musterclient "github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -80,15 +83,30 @@ func explain(src *apply.Source, err error, changes []*musterv1.Change) error {
 	return &apply.InvalidError{Problems: apply.InOrder(problems)}
 }
 
+// explainTransaction is explain, with the names of the objects in the problems.
+func (c *client) explainTransaction(ctx context.Context, src *apply.Source, err error, changes []*musterv1.Change) error {
+	err = explain(src, err, changes)
+	if invalid, ok := errors.AsType[*apply.InvalidError](err); ok && invalid.Names == nil {
+		invalid.Names = c.namerOf(ctx, src, changes, nil)
+		cmdline.PrintProblems(io.Discard, invalid.Problems, invalid.Names) // asks for them while the connection is open
+	}
+	return err
+}
+
+// namerOf returns the names for messages about a transaction: from its files, changes and results, or else the server.
+func (c *client) namerOf(ctx context.Context, src *apply.Source, changes []*musterv1.Change, results []*musterv1.ResourceChange) display.Namer {
+	return display.Changes(results).Or(display.Objects(changes, (*musterv1.Change).GetPut)).Or(src.Names()).Or(c.namer(ctx, c.Group))
+}
+
 // warn prints the warnings of this program and of the server that the last transaction did not have.
-func (c *client) warn(src *apply.Source, resp *musterv1.CommitResponse, changes []*musterv1.Change) {
+func (c *client) warn(ctx context.Context, src *apply.Source, resp *musterv1.CommitResponse, changes []*musterv1.Change) {
 	warnings := src.MergeWarnings(resp, changes)
 	fresh := slices.DeleteFunc(slices.Clone(warnings), func(p resource.Problem) bool {
 		return slices.Contains(c.warned, p) || slices.ContainsFunc(c.reviewed, func(q resource.Problem) bool {
 			return q.Message == p.Message && (q.Object == p.Object || q.Object.String() == p.Path)
 		})
 	})
-	cmdline.PrintProblems(c.App.Env.Stderr, apply.InOrder(fresh))
+	cmdline.PrintProblems(c.App.Env.Stderr, apply.InOrder(fresh), c.namerOf(ctx, src, changes, resp.GetChanges()))
 	c.warned = warnings
 }
 

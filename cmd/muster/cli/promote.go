@@ -14,7 +14,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/promote"
-	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -120,7 +120,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	if err != nil {
 		return err
 	}
-	called := apply.NamesOf(slices.Concat(p.given, slices.Collect(maps.Values(target)), slices.Collect(maps.Values(source))))
+	called := display.Resources(slices.Concat(p.given, slices.Collect(maps.Values(target)), slices.Collect(maps.Values(source))))
 	named, err := p.named(ctx, c, sourceRevision, seen)
 	if err != nil {
 		return err
@@ -191,7 +191,7 @@ func (p *promotion) command() string {
 func (p *promotion) named(ctx context.Context, c *client, sourceRevision, targetRevision uint64) (keys []resource.Key, _ error) {
 	defer func() { c.Group = p.to }()
 	for _, text := range p.only {
-		key, err := resource.ParseKey(text)
+		key, err := parseKey(text)
 		if err != nil {
 			return nil, cmdline.Usagef("--only: %s", err)
 		}

@@ -6,15 +6,15 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/promote"
-	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
 // review shows what to know before confirming: the diff, what will still differ, and the warnings.
-func (p *promotion) review(changes []*musterv1.ResourceChange, planned promote.Plan, ties resource.Problems, called apply.Names) error {
+func (p *promotion) review(changes []*musterv1.ResourceChange, planned promote.Plan, ties resource.Problems, called display.Namer) error {
 	t := &cmdline.Table{Colour: p.Env.Colour()}
-	printDiff(t, changes)
+	printDiff(t, changes, called)
 	p.listDifferences(t, planned.Differences, called)
 	if err := t.Flush(p.Env.Stderr); err != nil {
 		return err
@@ -33,7 +33,7 @@ func problemLine(problem resource.Problem, name func(resource.Key) string) strin
 }
 
 // listDifferences names all selected objects, and the first others of each kind and state.
-func (p *promotion) listDifferences(t *cmdline.Table, differences []promote.Difference, called apply.Names) {
+func (p *promotion) listDifferences(t *cmdline.Table, differences []promote.Difference, called display.Namer) {
 	const most = 20
 	if len(differences) > 0 {
 		t.Text("Still different after the promotion:")
@@ -53,7 +53,7 @@ func (p *promotion) listDifferences(t *cmdline.Table, differences []promote.Diff
 	}
 }
 
-func (p *promotion) describe(d promote.Difference, called apply.Names) string {
+func (p *promotion) describe(d promote.Difference, called display.Namer) string {
 	switch {
 	case d.State == promote.Differs:
 		return "differs in " + firstFew(d.Fields)
@@ -68,7 +68,7 @@ func (p *promotion) describe(d promote.Difference, called apply.Names) string {
 }
 
 // report prints the result of the transaction.
-func (p *promotion) report(resp *musterv1.CommitResponse, differences []promote.Difference, called apply.Names) error {
+func (p *promotion) report(resp *musterv1.CommitResponse, differences []promote.Difference, called display.Namer) error {
 	type differenceJSON struct {
 		Object   string   `json:"object"`
 		Name     string   `json:"name"`

@@ -7,6 +7,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -57,8 +58,8 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		if err != nil {
 			return c.conflict(ctx, c.noRevision(err), expected)
 		}
-		called := apply.Names{}.LearnChanges(preview.GetChanges())
-		c.warn(&apply.Source{}, rolledBack(preview), nil)
+		called := display.Changes(preview.GetChanges())
+		c.warn(ctx, &apply.Source{}, rolledBack(preview), nil)
 		if w.dryRun {
 			return printChanges(a, c.Group, rolledBack(preview), called, true)
 		}
@@ -73,7 +74,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		}
 		if !yes {
 			t := &cmdline.Table{Colour: a.Env.Colour()}
-			printDiff(t, preview.GetChanges())
+			printDiff(t, preview.GetChanges(), c.namer(ctx, c.Group))
 			if err := t.Flush(a.Env.Stderr); err != nil {
 				return err
 			}

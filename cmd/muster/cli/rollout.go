@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -167,7 +168,7 @@ func (c *client) steeredRollout(ctx context.Context, args []string) (*musterv1.R
 	case len(args) == 0:
 		err = fmt.Errorf("group %s has no running rollout", c.Group)
 	default:
-		err = fmt.Errorf("rollout %d has ended, so nothing was changed: %s in %s: %s", r.GetId(), rolloutState(r), rev(r.GetEndedRevision()), cmdline.OrDash(c.rolloutNamer(ctx)(r, r.GetReason())))
+		err = fmt.Errorf("rollout %d has ended, so nothing was changed: %s in %s: %s", r.GetId(), rolloutState(r), rev(r.GetEndedRevision()), cmdline.OrDash(c.rolloutNamer(ctx, r).In(r.GetReason())))
 	}
 	return nil, &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster rollout status -g " + cmdline.ShellQuote(c.Group)}
 }
@@ -279,7 +280,7 @@ func (c *client) outcome(ctx context.Context, r *musterv1.Rollout) error {
 		return nil
 	}
 	return &cmdline.Failure{
-		Err:  fmt.Errorf("rollout %d was %s in %s: %s", r.GetId(), rolloutState(r), rev(r.GetEndedRevision()), cmdline.OrDash(c.rolloutNamer(ctx)(r, r.GetReason()))),
+		Err:  fmt.Errorf("rollout %d was %s in %s: %s", r.GetId(), rolloutState(r), rev(r.GetEndedRevision()), cmdline.OrDash(c.rolloutNamer(ctx, r).In(r.GetReason()))),
 		Code: cmdline.ExitReverted, Try: fmt.Sprintf("muster rollout status %d -g %s", r.GetId(), cmdline.ShellQuote(c.Group)),
 	}
 }
@@ -331,12 +332,12 @@ func replacementsIn(revisions []*musterv1.Revision, id uint64) (replaces, replac
 }
 
 // fillWait adds why a running rollout needs an approval, and when it runs out of time.
-func fillWait(t *cmdline.Table, r *musterv1.Rollout, p *musterv1.RolloutProgress, now time.Time, named func(*musterv1.Rollout, string) string) {
+func fillWait(t *cmdline.Table, r *musterv1.Rollout, p *musterv1.RolloutProgress, now time.Time, named display.Namer) {
 	if r.GetEndedRevision() != 0 {
 		return
 	}
 	if r.GetHeld() != "" && !r.GetApproved() {
-		t.Row("held", named(r, r.GetHeld()))
+		t.Row("held", named.In(r.GetHeld()))
 	}
 	if (r.GetHeld() != "" || p.GetWaitsForApproval()) && !r.GetApproved() {
 		t.Row("needs", fmt.Sprint("muster rollout approve ", r.GetId()))
@@ -350,7 +351,7 @@ func fillWait(t *cmdline.Table, r *musterv1.Rollout, p *musterv1.RolloutProgress
 const noCohort = "none yet; the traffic before the first step is being counted"
 
 func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *musterv1.GetRolloutResponse) {
-	r, p, named := resp.GetRollout(), resp.GetProgress(), c.rolloutNamer(ctx)
+	r, p, named := resp.GetRollout(), resp.GetProgress(), c.rolloutNamer(ctx, resp.GetRollout())
 	t.Row("rollout", fmt.Sprintf("%d, %s", r.GetId(), rolloutState(r)))
 	t.Row("started", strings.TrimSuffix(fmt.Sprintf("%s by %s: %s", c.App.Env.Ago(r.GetStartedAt()), cmdline.OrDash(r.GetAuthor()), r.GetMessage()), ": "))
 	replaces, replacedBy := c.replacements(ctx, r)
@@ -364,15 +365,15 @@ func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *muster
 	t.Row("step", fmt.Sprintf("%d of %d, %s", r.GetStep()+1, len(r.GetPlan().GetSteps()), describeStep(r)))
 	switch {
 	case r.GetEndedRevision() != 0:
-		t.Row("ended", rev(r.GetEndedRevision())+": "+cmdline.OrDash(named(r, r.GetReason())))
+		t.Row("ended", rev(r.GetEndedRevision())+": "+cmdline.OrDash(named.In(r.GetReason())))
 	case p == nil:
 		t.Row("status", "unknown: no leader has looked at this step yet")
 		t.Row("cohort", cmp.Or(firstFew(r.GetCohort()), noCohort))
 	case len(r.GetCohort()) == 0:
-		t.Row("status", p.GetStatus())
+		t.Row("status", named.In(p.GetStatus()))
 		t.Row("cohort", noCohort)
 	default:
-		t.Row("status", p.GetStatus())
+		t.Row("status", named.In(p.GetStatus()))
 		t.Row("cohort", fmt.Sprintf("%d of %d have acknowledged: %s", p.GetAcked(), p.GetCohort(), firstFew(r.GetCohort())))
 		rest := cmdline.Plural(int(p.GetRest()), "data plane")
 		if n := p.GetIneligible(); n > 0 {
@@ -382,7 +383,7 @@ func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *muster
 	}
 	fillWait(t, r, p, c.App.Env.Now(), named)
 	if staged := r.GetStaged(); len(staged) > 0 {
-		t.Row("staged", named(r, firstFew(each(staged, func(k *musterv1.ResourceKey) string { return resource.KeyFromProto(k).String() }))))
+		t.Row("staged", named.In(firstFew(each(staged, display.Title))))
 	}
 	if len(p.GetOffline()) > 0 {
 		t.Row("offline", firstFew(p.GetOffline())+"; they keep what they have until they reconnect")

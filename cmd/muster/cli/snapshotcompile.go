@@ -7,11 +7,10 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
-	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
 )
 
@@ -60,12 +59,7 @@ func groupLines(g *state.Group, r *musterv1.CompileReport) []string {
 	default:
 		head += cmdline.Plural(int(r.GetTotal()), "object") + " cannot be compiled"
 	}
-	called := apply.Names{}
-	for _, f := range r.GetFaults() {
-		if e, found := g.View().Get(resource.KeyFromProto(f.GetObject())); found {
-			called.Learn(e.Resource)
-		}
-	}
+	called := display.Namer(g.DisplayName)
 	lines := []string{head}
 	for _, line := range faultLines(r, math.MaxInt) {
 		lines = append(lines, "  "+called.In(line))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -99,7 +100,7 @@ func (c *client) trace(ctx context.Context, req *musterv1.TraceRequestRequest, s
 	}
 	resp, err := musterv1.NewInspectServiceClient(c.Servers).TraceRequest(ctx, req)
 	if err != nil && src != nil {
-		err = explain(src, err, req.GetChanges())
+		err = c.explainTransaction(ctx, src, err, req.GetChanges())
 	}
 	return resp, c.inspectError(ctx, err, "muster trace")
 }
@@ -112,9 +113,9 @@ func (c *client) inspectError(ctx context.Context, err error, command string) er
 	return c.noGroup(err)
 }
 
-// idOrName returns what users call an object: its id, unless that was generated from its name.
+// idOrName returns what users call an object in a trace: its id, unless that is derived and it has a name.
 func idOrName(id, name string) string {
-	if name != "" && apply.IsGenerated(id) {
+	if name != "" && display.Derived(resource.Key{ID: id}) {
 		return name
 	}
 	return id
@@ -124,12 +125,12 @@ func sourceName(key *musterv1.ResourceKey, name string) string {
 	if key == nil {
 		return "-"
 	}
-	return resource.KindName(key.GetKind()) + "/" + idOrName(key.GetId(), name)
+	return resource.KindName(key.GetKind()) + "/" + cmp.Or(key.GetDisplayName(), idOrName(key.GetId(), name))
 }
 
-// upstreamName is the name of a cluster, with the name of its object in place of a generated id.
+// upstreamName is the name of a cluster, with the name of its object in place of a derived id.
 func upstreamName(cluster string, source *musterv1.ResourceKey, name string) string {
-	return strings.Replace(cluster, source.GetId(), idOrName(source.GetId(), name), 1)
+	return strings.Replace(cluster, source.GetId(), cmp.Or(source.GetDisplayName(), idOrName(source.GetId(), name)), 1)
 }
 
 func traceTable(t *cmdline.Table, req *musterv1.TraceRequestRequest, resp *musterv1.TraceRequestResponse) {

@@ -126,7 +126,7 @@ func (c *client) notAcknowledged(ctx context.Context, last *musterv1.WaitRespons
 	if offline := offlineNote(last); offline != "" {
 		lines = append(lines, "  "+offline)
 	}
-	called := c.refused(ctx, last.GetMissing())
+	called := c.namer(ctx, c.Group)
 	for _, dp := range last.GetMissing() {
 		lines = append(lines, fmt.Sprintf("  %s %s at %s", dp.GetId(), cmdline.EnumName(dp.GetState()), rev(dp.GetRevision())))
 		for _, r := range dp.GetRefusals() {

@@ -56,7 +56,7 @@ func (a *App) Report(ctx context.Context, err error) int {
 	}
 	var inv *apply.InvalidError
 	if errors.As(err, &inv) {
-		PrintProblems(a.Env.Stderr, inv.Problems)
+		PrintProblems(a.Env.Stderr, inv.Problems, inv.Names)
 		fmt.Fprintf(a.Env.Stderr, "Error: %s\n", inv.Error())
 	} else {
 		fmt.Fprintf(a.Env.Stderr, "Error: %s\n", Shown(Message(err)))

@@ -21,7 +21,7 @@ import (
 // MessageJSON returns an API message as the command line's stable JSON. Unlike protojson it has the
 // proto's field names in the proto's order, 64-bit numbers as numbers, and enum values without
 // their type's prefix. A message about resources (a group, a data plane, ...) has every scalar and
-// list field even if it is empty; a resource has only the fields that are set, as in API7's JSON.
+// list field even if it is empty, except display names; a resource has only the fields that are set, as in API7's JSON.
 func MessageJSON(m proto.Message) ([]byte, error) {
 	var b bytes.Buffer
 	if err := writeMessage(&b, m.ProtoReflect(), false); err != nil {
@@ -50,7 +50,7 @@ func writeMessage(b *bytes.Buffer, m protoreflect.Message, sparse bool) error {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		fd := fields.Get(i)
-		if !m.Has(fd) && (sparse || fd.HasPresence()) || fd.Name() == "wide_priority" {
+		if !m.Has(fd) && (sparse || fd.HasPresence() || strings.HasSuffix(string(fd.Name()), "display_name")) || fd.Name() == "wide_priority" {
 			continue
 		}
 		value := m.Get(fd)

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -113,8 +114,8 @@ func (a *App) Watch(ctx context.Context, every time.Duration, show func() error)
 }
 
 // PrintProblems writes each problem as `routes.yaml:14:9: path: message (hint)`,
-// followed by the text it is about.
-func PrintProblems(w io.Writer, ps resource.Problems) {
+// followed by the text it is about. names may be nil.
+func PrintProblems(w io.Writer, ps resource.Problems, names display.Namer) {
 	for _, p := range ps {
 		var b strings.Builder
 		switch {
@@ -135,7 +136,7 @@ func PrintProblems(w io.Writer, ps resource.Problems) {
 		if p.Hint != "" {
 			fmt.Fprintf(&b, " (%s)", p.Hint)
 		}
-		fmt.Fprintln(w, b.String())
+		fmt.Fprintln(w, names.In(b.String()))
 		if excerpt := strings.Trim(p.Excerpt, "\n"); excerpt != "" {
 			fmt.Fprintln(w, excerpt)
 		}
