@@ -55,6 +55,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 			continue
 		}
 		visible[g.ID()], f.Relays[g.ID()] = true, relaysOf(g.ID())
+		f.Upstreams = append(f.Upstreams, s.upstreamFacts(g.ID()))
 		f.SharedTLS[g.ID()] = s.pub.Compiled(g.ID()).SharesTLS()
 		f.SecretsUnchecked = f.SecretsUnchecked || !secretsChecked && refersToSecrets(g)
 		if r := g.Rollout(); r != nil {

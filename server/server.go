@@ -141,7 +141,7 @@ func New(cfg Config) (_ *Server, err error) {
 	s.metrics.MustRegister(s.expiryCollectors()...)
 	s.backups, s.rollouts = s.scheduleBackups(), &rollouts{s: s}
 	s.notifier = s.newNotifier()
-	s.metrics.MustRegister(newRolloutCollector(s.store.State), s.notifier)
+	s.metrics.MustRegister(newRolloutCollector(s.store.State), newUpstreamCollector(s), s.notifier)
 	if s.records, err = audit.New(audit.Config{
 		ServerID: cfg.ServerID, Store: s.store, File: cfg.AuditFile, Now: time.Now, Logger: cfg.Logger,
 		OTLP: cfg.AuditOTLP, OTLPHeadersFile: cfg.AuditOTLPHeadersFile,

@@ -26,6 +26,7 @@ func (c *cluster) appendDown(down []*musterv1.DownNode) []*musterv1.DownNode {
 	if c.cfg.check == nil && c.cfg.outlier == nil {
 		return down
 	}
+	first := len(down)
 	for _, e := range c.resolved {
 		switch h := c.hosts[e.hostKey]; {
 		case c.cfg.check != nil && (h.failed.Load() || h.pending()):
@@ -34,5 +35,6 @@ func (c *cluster) appendDown(down []*musterv1.DownNode) []*musterv1.DownNode {
 			down = append(down, &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: node.Passive})
 		}
 	}
+	node.SetHealthy(down[first:], len(c.resolved)-len(down[first:]))
 	return down
 }

@@ -33,7 +33,7 @@ const (
 func NextHealth(previous *musterv1.UpstreamHealth, down []*musterv1.DownNode, now time.Time) *musterv1.UpstreamHealth {
 	slices.SortFunc(down, compare)
 	down = slices.CompactFunc(down, func(a, b *musterv1.DownNode) bool { return compare(a, b) == 0 })
-	next := &musterv1.UpstreamHealth{Down: slices.Clone(down[:min(len(down), maxDown)]), Omitted: uint32(max(0, len(down)-maxDown))}
+	next := &musterv1.UpstreamHealth{Down: mostTelling(down), Omitted: uint32(max(0, len(down)-maxDown))}
 	for _, n := range next.Down {
 		n.Since = timestamppb.New(now)
 		if at, found := slices.BinarySearchFunc(previous.GetDown(), n, compare); found {
@@ -41,6 +41,30 @@ func NextHealth(previous *musterv1.UpstreamHealth, down []*musterv1.DownNode, no
 		}
 	}
 	return next
+}
+
+// mostTelling returns at most maxDown of the sorted nodes, in their order. It prefers one node of each upstream, and
+// of these the upstreams without a healthy node, so that a large upstream cannot hide the failure of another.
+func mostTelling(down []*musterv1.DownNode) []*musterv1.DownNode {
+	var dead, degraded, others []*musterv1.DownNode
+	for i, n := range down {
+		switch {
+		case n.GetAddress() == "" || i > 0 && down[i-1].GetCluster() == n.GetCluster():
+			others = append(others, n)
+		case n.GetHealthyNodes() == 0:
+			dead = append(dead, n)
+		default:
+			degraded = append(degraded, n)
+		}
+	}
+	return slices.SortedFunc(slices.Values(slices.Concat(dead, degraded, others)[:min(len(down), maxDown)]), compare)
+}
+
+// SetHealthy records in the down nodes of one cluster how many of its nodes are up.
+func SetHealthy(down []*musterv1.DownNode, healthy int) {
+	for _, n := range down {
+		n.HealthyNodes = new(uint32(healthy))
+	}
 }
 
 // compare puts upstreams without an address last: many may be empty on purpose, and must not displace failures.
@@ -61,6 +85,7 @@ func SanitizeHealth(reported *musterv1.UpstreamHealth) *musterv1.UpstreamHealth 
 		if len(kept.Down) < maxDown && valid(n) && !slices.ContainsFunc(kept.Down, func(o *musterv1.DownNode) bool { return compare(n, o) == 0 }) {
 			kept.Down = append(kept.Down, &musterv1.DownNode{
 				Cluster: n.GetCluster(), Address: n.GetAddress(), Reason: n.GetReason(), Since: timestamppb.New(n.GetSince().AsTime()),
+				HealthyNodes: n.HealthyNodes,
 			})
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/health"
 )
 
 // The interfaces in Config are released and cannot grow, so further methods are optional.
@@ -84,6 +85,7 @@ type backend struct {
 	resetDependencies   func()
 	failingDependencies func() map[string][]*musterv1.FailingDependency // of all servers, by group
 	hasGRPCClients      func(group string) bool
+	healthReports       func(group string) []health.Report
 
 	// These have no fallback and may be nil. A call then omits their data, or is unimplemented.
 	atRest        keyRotator
@@ -119,7 +121,7 @@ func newBackend(cfg Config) backend {
 	if r, ok := cfg.Fleet.(*fleet.Registry); ok {
 		b.summarize, b.relayLister, b.forgetOffline = r.Summarize, r.RelayLister, r.ForgetOffline
 		b.reportDependency, b.resetDependencies, b.failingDependencies = r.Dependencies().Report, r.Dependencies().Reset, r.ServerDependencies
-		b.hasGRPCClients = r.HasGRPCClients
+		b.hasGRPCClients, b.healthReports = r.HasGRPCClients, r.HealthReports
 	}
 	return b
 }
@@ -151,5 +153,6 @@ func fallbacks(cfg Config) backend {
 		resetDependencies:   func() {},
 		failingDependencies: func() map[string][]*musterv1.FailingDependency { return nil },
 		hasGRPCClients:      func(string) bool { return false },
+		healthReports:       func(string) []health.Report { return nil },
 	}
 }

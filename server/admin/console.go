@@ -6,15 +6,13 @@ import (
 	"iter"
 	"regexp"
 	"strconv"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/expiry"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/listing"
 )
 
 // The limits that console.proto states.
@@ -49,13 +47,7 @@ func (s *Service) GetObjectText(ctx context.Context, req *musterv1.GetObjectText
 			resp.Referrers = append(resp.Referrers, resource.Stub(r.Resource))
 		}
 	}
-	if ssl := e.Resource.GetSsl(); ssl != nil {
-		for _, cert := range expiry.Find([]byte(ssl.GetCert() + "\n" + strings.Join(ssl.GetCerts(), "\n"))) {
-			if resp.ExpiresAt == nil || cert.NotAfter.Before(resp.GetExpiresAt().AsTime()) {
-				resp.ExpiresAt = timestamppb.New(cert.NotAfter)
-			}
-		}
-	}
+	resp.ExpiresAt = listing.Expiry(e)
 	return resp, nil
 }
 

@@ -54,7 +54,7 @@ func pageOfGroups(ctx context.Context, st *state.State, req groupQuery) (page []
 func countResources(view state.View, search listing.Search) map[string]uint32 {
 	counts := map[string]uint32{}
 	for e := range view.Entries() {
-		if search.Resource(e.Resource) {
+		if search.Resource(view, e.Resource) {
 			counts[resource.KindName(e.Key.Kind)]++
 		}
 	}

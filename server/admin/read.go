@@ -1,16 +1,20 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"sync"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/internal/health"
 	"github.com/musterhq/muster/server/internal/listing"
 )
 
@@ -43,7 +47,7 @@ func stored(g *state.Group, e *state.Entry, reveal bool) *musterv1.StoredResourc
 	if !reveal {
 		r = resource.Redact(r)
 	}
-	out := &musterv1.StoredResource{Resource: r, Revision: e.Revision, Author: e.Author, CreatedRevision: e.Created}
+	out := &musterv1.StoredResource{Resource: r, Revision: e.Revision, Author: e.Author, CreatedRevision: e.Created, DisplayName: display.Key(e.Resource).GetDisplayName()}
 	if form := g.Form(e); form != "" {
 		out.Form = &form
 	}
@@ -109,59 +113,86 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 	if err := checkList(req.GetSearch(), req.GetPageSize()); err != nil {
 		return nil, err
 	}
-	page, err := parsePageToken(req.GetPageToken())
-	if err != nil {
-		return nil, err
+	if req.GetRevision() != 0 && (req.GetOrder() != musterv1.ListOrder_LIST_ORDER_UNSPECIFIED || req.GetSummaries()) {
+		return nil, &state.InvalidError{Field: "revision", Reason: "cannot be combined with order or summaries"}
 	}
 	g, err := s.readGroup(ctx, req.GetGroup(), req.GetStale())
-	if err != nil {
-		return nil, err
-	}
-	// Later pages read the revision of the first, so the list is consistent.
-	at := req.GetRevision()
-	if page.revision != 0 {
-		at = page.revision
-	}
-	view, revision, err := viewAt(g, at)
 	if err != nil {
 		return nil, err
 	}
 	if req.GetSettings() {
 		s.noteLegacyClient(ctx)
 	}
+	list := s.pageInOrder
+	if req.GetOrder() == musterv1.ListOrder_LIST_ORDER_UNSPECIFIED {
+		list = pageByID
+	}
+	resp := &musterv1.ListResourcesResponse{Revision: g.Revision()}
+	view, entries, err := list(g, kinds, req, resp)
+	if err != nil {
+		return nil, err
+	}
 	client := s.clientLevel(ctx)
-	resp := &musterv1.ListResourcesResponse{Revision: revision}
+	caller, _ := auth.FromContext(ctx)
+	upstreams := sync.OnceValue(func() *health.Group { return s.healthOf(g.ID()) })
+	var secrets bool
+	for i, e := range entries {
+		var r *musterv1.StoredResource
+		if req.GetDigests() {
+			if i == 0 || e.Key.Kind != entries[i-1].Key.Kind {
+				secrets = caller.Allows(auth.Action{Verb: auth.Reveal, Kind: resource.KindName(e.Key.Kind)}, g.Meta())
+			}
+			r = digested(e, secrets)
+		} else {
+			r = stored(g, e, req.GetRevealSecrets())
+		}
+		if err := checkReader(client, r.GetResource()); err != nil {
+			return nil, err
+		}
+		if req.GetSummaries() {
+			r.Summary = summaryOf(view, e, upstreams())
+		}
+		resp.Resources = append(resp.Resources, r)
+	}
+	return resp, nil
+}
+
+// pageByID returns a page in the default order, and the view that has it. It sets the revision, counts and token of resp.
+func pageByID(g *state.Group, kinds []musterv1.Kind, req *musterv1.ListResourcesRequest, resp *musterv1.ListResourcesResponse) (state.View, []*state.Entry, error) {
+	page, err := parsePageToken(req.GetPageToken())
+	if err != nil {
+		return state.View{}, nil, err
+	}
+	if req.GetDescending() {
+		return state.View{}, nil, &state.InvalidError{Field: "descending", Reason: "needs an order"}
+	}
+	// Later pages read the revision of the first, so the list is consistent.
+	view, revision, err := viewAt(g, cmp.Or(page.revision, req.GetRevision()))
+	if err != nil {
+		return view, nil, err
+	}
+	resp.Revision = revision
 	search := listing.NewSearch(req.GetSearch())
 	if req.GetCounts() {
 		resp.Counts = countResources(view, search)
 	}
-	caller, _ := auth.FromContext(ctx)
-	var last resource.Key
+	var entries []*state.Entry
 	for _, kind := range kinds {
 		if kind < page.after.Kind {
 			continue
 		}
-		secrets := req.GetDigests() && caller.Allows(auth.Action{Verb: auth.Reveal, Kind: resource.KindName(kind)}, g.Meta())
 		for e := range listed(view, kind, req.GetParent()) {
-			if kind == page.after.Kind && e.Key.ID <= page.after.ID || !search.Resource(e.Resource) {
+			if kind == page.after.Kind && e.Key.ID <= page.after.ID || !search.Resource(view, e.Resource) {
 				continue
 			}
-			if n := req.GetPageSize(); n > 0 && len(resp.Resources) == int(n) {
-				resp.NextPageToken = pageToken{revision: revision, after: last}.String()
-				return resp, nil
+			if n := req.GetPageSize(); n > 0 && len(entries) == int(n) {
+				resp.NextPageToken = pageToken{revision: revision, after: entries[n-1].Key}.String()
+				return view, entries, nil
 			}
-			if req.GetDigests() {
-				resp.Resources = append(resp.Resources, digested(e, secrets))
-			} else {
-				resp.Resources = append(resp.Resources, stored(g, e, req.GetRevealSecrets()))
-			}
-			if err := checkReader(client, resp.Resources[len(resp.Resources)-1].GetResource()); err != nil {
-				return nil, err
-			}
-			last = e.Key
+			entries = append(entries, e)
 		}
 	}
-	return resp, nil
+	return view, entries, nil
 }
 
 // kindsOf returns the requested kinds in the order of the enum, which pages follow. By

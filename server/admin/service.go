@@ -21,6 +21,7 @@ import (
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/listing"
 )
 
 // Store is the replicated store.
@@ -149,6 +150,8 @@ type Service struct {
 	dryRuns pipelines
 	rates   changeRates
 	watches watches
+	// indexes holds the orders of recently listed groups.
+	indexes *lru.Cache[indexKey, *listing.Index]
 	// legacyClients holds the connections that noteLegacyClient recorded.
 	legacyClients *lru.Cache[net.Addr, struct{}]
 
@@ -168,6 +171,7 @@ func New(cfg Config) *Service {
 	cfg.useOldFields()
 	s := &Service{cfg: cfg, backend: newBackend(cfg)}
 	s.legacyClients, _ = lru.New[net.Addr, struct{}](rememberedConnections) // fails only for a size below 1
+	s.indexes, _ = lru.New[indexKey, *listing.Index](maxIndexes)
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s
 }

@@ -67,6 +67,13 @@ func (s *Service) summarize(groups []*state.Group) []*musterv1.GroupSummary {
 			summary.LastChange, summary.ChangedObjects = withFirstChanges(info, summaryChanges), uint32(len(info.GetChanges()))
 		}
 		summary.UncompiledObjects = s.backend.report(g.ID()).GetTotal()
+		for _, u := range s.healthOf(g.ID()).Unhealthy() {
+			if u.GetHealth() == musterv1.Health_HEALTH_DOWN {
+				summary.DownUpstreams++
+			} else {
+				summary.DegradedUpstreams++
+			}
+		}
 		summaries[i] = summary
 	}
 	s.backend.summarize(summaries)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -12,7 +13,9 @@ import (
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/server/internal/health"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -68,8 +71,28 @@ func (s *inspector) trace(ctx context.Context, req *musterv1.TraceRequestRequest
 	} else if err != nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "the request cannot be traced, because the embedded gateway does not support this configuration: %v", err)
 	}
+	s.addHealth(resp, req, health.Side{Group: g, Compiled: compiled}, basis.revision)
 	resp.Revision, resp.Notes = basis.revision, append(resp.Notes, basis.texts...)
 	return resp, nil
+}
+
+// addHealth adds what the data planes of the traced side report. Nothing is known about an upstream whose object
+// changes after the revision, as those of a trace with changes do.
+func (s *inspector) addHealth(resp *musterv1.TraceRequestResponse, req *musterv1.TraceRequestRequest, traced health.Side, revision uint64) {
+	reports := s.backend.healthReports(traced.Group.ID())
+	if running := health.Served(s.backend.published, traced.Group.ID())[0].Group; running != nil && running.Rollout() != nil {
+		reports = slices.DeleteFunc(reports, func(r health.Report) bool { return r.GetsCandidate(running) == req.GetStable() })
+	}
+	reported, unreported := health.Of(health.Sides{traced, traced}, reports), health.Of(health.Sides{traced, traced}, nil)
+	for _, up := range resp.GetUpstreams() {
+		judge := reported
+		if e, found := traced.Group.View().Get(resource.KeyFromProto(up.GetSource())); found && e.Revision > revision {
+			judge = unreported
+		}
+		if note := judge.Describe(up); note != "" {
+			resp.Notes = append(resp.Notes, note)
+		}
+	}
 }
 
 // traceBasis says which revision a trace is based on, and how that differs from what data planes get.

@@ -9,6 +9,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/health"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -30,6 +31,8 @@ func (s *inspector) GetUpstreamStatus(ctx context.Context, req *musterv1.GetUpst
 	planes := s.cfg.Fleet.List(g.ID(), fleet.ListOptions{Health: true})
 	resp := upstreamStatus(planes)
 	resp.CheckedUpstreams, resp.UncheckedUpstreams = compiled.CountUpstreams()
+	unhealthy := s.healthOf(g.ID()).Unhealthy()
+	resp.Unhealthy = unhealthy[:min(len(unhealthy), maxDownNodes)]
 	current := map[[2]string]bool{}
 	for _, dp := range planes {
 		if hasNewestUpstreams(g, dp) {
@@ -44,23 +47,28 @@ func (s *inspector) GetUpstreamStatus(ctx context.Context, req *musterv1.GetUpst
 	return resp, nil
 }
 
+// healthOf judges the upstreams that this server serves for a group.
+func (s *Service) healthOf(group string) *health.Group {
+	return health.Of(health.Served(s.backend.published, group), s.backend.healthReports(group))
+}
+
 // upstreamStatus merges the reports of data planes, which are sorted by id.
 func upstreamStatus(planes []*musterv1.DataPlane) *musterv1.GetUpstreamStatusResponse {
 	resp := &musterv1.GetUpstreamStatusResponse{}
 	nodes := map[[2]string]*musterv1.DownNodeStatus{}
 	for _, dp := range planes {
-		health := dp.GetUpstreamHealth()
+		report := dp.GetUpstreamHealth()
 		switch {
 		case dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE:
 			resp.Offline++
 			continue
-		case health == nil, health.GetOmitted() > 0, !hasCurrentUpstreams(dp):
+		case report == nil, report.GetOmitted() > 0, !hasRevision(dp), refusesUpstream(dp, func(name string) bool { return name == "" }):
 			resp.Unknown++
 			resp.UnknownIds = appendID(resp.UnknownIds, dp)
 		default:
 			resp.Reporting++
 		}
-		for _, down := range health.GetDown() {
+		for _, down := range report.GetDown() {
 			key := [2]string{down.GetCluster(), down.GetAddress()}
 			n := nodes[key]
 			if n == nil {
@@ -84,17 +92,21 @@ func upstreamStatus(planes []*musterv1.DataPlane) *musterv1.GetUpstreamStatusRes
 	return resp
 }
 
-// hasCurrentUpstreams reports whether a data plane checks the nodes that the group has now.
-func hasCurrentUpstreams(dp *musterv1.DataPlane) bool {
-	return dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_STALE && dp.GetRevision() == dp.GetGroupRevision() &&
-		!slices.ContainsFunc(dp.GetRefusals(), func(r *musterv1.Refusal) bool {
-			return r.GetTypeUrl() == wire.ClusterType || r.GetTypeUrl() == wire.EndpointType
-		})
+func hasRevision(dp *musterv1.DataPlane) bool {
+	return dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_STALE && dp.GetRevision() == dp.GetGroupRevision()
 }
 
-// hasNewestUpstreams is hasCurrentUpstreams, but false on the stable side of a rollout.
+// refusesUpstream reports whether a data plane refuses a cluster, or its endpoints, whose name matches. The name is
+// empty if the refusal could not be traced to one.
+func refusesUpstream(dp *musterv1.DataPlane, matches func(name string) bool) bool {
+	return slices.ContainsFunc(dp.GetRefusals(), func(r *musterv1.Refusal) bool {
+		return (r.GetTypeUrl() == wire.ClusterType || r.GetTypeUrl() == wire.EndpointType) && matches(r.GetResourceName())
+	})
+}
+
+// hasNewestUpstreams reports whether a data plane checks all nodes that the group, or its candidate, has now.
 func hasNewestUpstreams(g *state.Group, dp *musterv1.DataPlane) bool {
-	return hasCurrentUpstreams(dp) && (g.Rollout() == nil || getsCandidate(g, dp))
+	return hasRevision(dp) && !refusesUpstream(dp, func(string) bool { return true }) && (g.Rollout() == nil || getsCandidate(g, dp))
 }
 
 func appendID(ids []string, dp *musterv1.DataPlane) []string {

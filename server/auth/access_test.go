@@ -170,6 +170,7 @@ JoinTokenService/ReadmitCertificates admin admin
 JoinTokenService/ListRevocations  admin admin
 InspectService/TraceRequest       viewer viewer
 InspectService/GetDataPlane       viewer viewer
+InspectService/DescribeObject     viewer viewer
 InspectService/GetUpstreamStatus  viewer viewer
 `
 

@@ -54,6 +54,7 @@ var needs = map[string]need{
 	"/muster.v1.FleetService/WatchGroupSummaries": {inAny, Action{Read, KindGroup}},
 	"/muster.v1.InspectService/TraceRequest":      {inGroup, Action{Read, KindAny}},
 	"/muster.v1.InspectService/GetDataPlane":      {inGroup, Action{Read, KindAny}},
+	"/muster.v1.InspectService/DescribeObject":    {inGroup, Action{Read, KindAny}},
 	"/muster.v1.InspectService/GetUpstreamStatus": {inGroup, Action{Read, KindDataPlane}},
 
 	"/muster.v1.ClusterService/ListPeers":        {inAny, Action{Read, KindServer}},

@@ -19,6 +19,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -60,6 +61,7 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 		return nil, err
 	}
 	t.out.Ssl, t.out.Path = strings.TrimPrefix(t.match.Certificate, sslSecret("")), t.match.Path
+	t.out.SslKey = shownKey(v, resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: t.out.GetSsl()})
 	if t.match.ProxyProtocol {
 		t.note("The connection must begin with a PROXY protocol header.")
 	}
@@ -124,7 +126,7 @@ func (t *requestTrace) listener() (*Resource, error) {
 	t.out.Listener = cmp.Or(id, scheme)
 	l := defaultListener(t.out.Listener)
 	if e, found := t.view.Get(listenerKey(t.out.Listener)); found {
-		l = e.Resource.GetListener()
+		l, t.out.ListenerKey = e.Resource.GetListener(), display.Key(e.Resource)
 	} else if l.GetPort() == 0 {
 		return nil, &routing.FieldError{Field: "listener", Reason: "must be http, https or the id of one of the group's listeners"}
 	}
@@ -181,7 +183,7 @@ func (t *requestTrace) routed() error {
 	raw := len(vhost.Origins) > 0 && vhost.Origins[0].Kind == musterv1.Kind_KIND_XDS_RESOURCE
 	if p := t.placementOf(vhost, first.Route); p != nil {
 		service, route = t.served(p.route.ID)
-		t.out.Route = tracedRoute(service, route, p.pattern)
+		t.out.Route = t.tracedRoute(service, route, p.pattern)
 	} else if raw {
 		t.note("The request is routed by %s. Its filters are not listed.", vhost.Origins[0])
 	}
@@ -276,8 +278,12 @@ func (t *requestTrace) served(id string) (service *musterv1.Service, route *must
 	return service, route
 }
 
-func tracedRoute(service *musterv1.Service, route *musterv1.Route, p pattern) *musterv1.TracedRoute {
-	return &musterv1.TracedRoute{Id: route.GetId(), Name: route.GetName(), ServiceId: service.GetId(), ServiceName: service.GetName(), Uri: p.String()}
+func (t *requestTrace) tracedRoute(service *musterv1.Service, route *musterv1.Route, p pattern) *musterv1.TracedRoute {
+	return &musterv1.TracedRoute{
+		Id: route.GetId(), Name: route.GetName(), ServiceId: service.GetId(), ServiceName: service.GetName(), Uri: p.String(),
+		Key:        shownKey(t.view, resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()}),
+		ServiceKey: shownKey(t.view, resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: service.GetId()}),
+	}
 }
 
 // anyPath returns a match of conditions alone.
@@ -317,7 +323,8 @@ func (t *requestTrace) addUpstream(name string, share float64, path string) (err
 	}
 	up.Source, up.SourceName = sourceOf(t.view, found)
 	if up.Nodes, err = t.publicNodes(t.view, found); len(up.Nodes) == 0 {
-		t.note("The upstream %s has no nodes, so the response is 503.", name)
+		u, _ := t.Upstream(t.view, name)
+		t.note("The upstream %s has no nodes, so the response is 503.", cmp.Or(u.Title, name))
 	}
 	return err
 }
@@ -353,7 +360,15 @@ func sourceOf(v state.View, r *Resource) (*musterv1.ResourceKey, string) {
 	if len(r.Origins) == 0 {
 		return nil, ""
 	}
-	return r.Origins[0].Proto(), nameOf(v, r.Origins[0])
+	return cmp.Or(shownKey(v, r.Origins[0]), r.Origins[0].Proto()), nameOf(v, r.Origins[0])
+}
+
+// shownKey returns a key with its display name; nil if the view lacks the object.
+func shownKey(v state.View, key resource.Key) *musterv1.ResourceKey {
+	if e, found := v.Get(key); found {
+		return display.Key(e.Resource)
+	}
+	return nil
 }
 
 // nameOf returns the name of an object that has plugins or an upstream; "" if it has none.

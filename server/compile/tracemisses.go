@@ -61,7 +61,7 @@ func (t *requestTrace) nearMisses() []*musterv1.TracedRoute {
 		if c.misses > all[0].misses+1 || c.misses == 2 && all[0].misses < 2 {
 			break
 		}
-		r := tracedRoute(c.service, c.route, c.pattern)
+		r := t.tracedRoute(c.service, c.route, c.pattern)
 		if r.Mismatches = t.mismatches(c); len(r.Mismatches) > 0 {
 			out, rank[r] = append(out, r), c.misses
 		}

@@ -37,10 +37,10 @@ func compareRuns(a, b plugin.Configured) int {
 	return cmp.Or(cmp.Compare(stepA, stepB), cmp.Compare(rankA, rankB), catalog.CompareOrder(a.Name, b.Name))
 }
 
-// listPlugins lists the plugins of global rules and of a route, which may be nil. matched is its Envoy route.
-func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Route, matched *routev3.Route) {
-	var all []plugin.Configured
-	sources := []resource.Key{
+// orderedPlugins returns the plugins of global rules, a service and its route, in the order in which they run, and
+// the objects that can have such plugins. The service and the route may be nil.
+func (t *requestTrace) orderedPlugins(service *musterv1.Service, route *musterv1.Route) (all []plugin.Configured, sources []resource.Key) {
+	sources = []resource.Key{
 		{Kind: musterv1.Kind_KIND_SERVICE, ID: service.GetId()}, {Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: route.GetPluginConfigId()},
 		{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()},
 	}
@@ -48,10 +48,14 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 		sources = append(sources, e.Key)
 		all = append(all, plugin.Of(e.Key, resource.WhereGlobalRule, e.Served().GetGlobalRule().GetPlugins())...)
 	}
-	if route != nil {
-		all = append(all, pluginsOf(t.view, service, route)...)
-	}
+	all = append(all, pluginsOf(t.view, service, route)...)
 	slices.SortStableFunc(all, compareRuns)
+	return all, sources
+}
+
+// listPlugins lists the plugins of global rules and of a route, which may be nil. matched is its Envoy route.
+func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Route, matched *routev3.Route) {
+	all, sources := t.orderedPlugins(service, route)
 	// Envoy's cors filter ignores routes that respond themselves.
 	preflight := matched.GetRoute() != nil && t.match.Meets(anyPath((&conditions{}).preflight()))
 	authenticates := false
@@ -77,6 +81,10 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 	if authenticates {
 		t.note("Credentials are not checked. Plugins of the consumer and its group are not listed; they replace the route's of the same name.")
 	}
+	t.noteOlderOrder(all)
+}
+
+func (t *requestTrace) noteOlderOrder(all []plugin.Configured) {
 	if len(all) > 1 && !t.view.Level().Has(level.APISIXOrder) {
 		t.note("The group is below %s, where plugins run in an older order than listed; see docs/operate/agent-plugins.md.", level.APISIXOrder)
 	}
@@ -84,7 +92,7 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 
 func (t *requestTrace) addPlugin(c plugin.Configured, skipped string) {
 	t.out.Plugins = append(t.out.Plugins, &musterv1.TracedPlugin{
-		Name: c.Name, Source: c.Origin.Proto(), SourceName: nameOf(t.view, c.Origin), Config: t.publicConfig(c), Skipped: skipped,
+		Name: c.Name, Source: shownKey(t.view, c.Origin), SourceName: nameOf(t.view, c.Origin), Config: t.publicConfig(c), Skipped: skipped,
 	})
 }
 
@@ -109,6 +117,21 @@ func pluginsIn(r *musterv1.Resource) map[string]*structpb.Struct {
 	return r.GetGlobalRule().GetPlugins()
 }
 
+// neverRuns returns why a plugin sees no request; "" if it may see some.
+func (t *requestTrace) neverRuns(c plugin.Configured) string {
+	switch {
+	case c.Disabled():
+		return "it is disabled"
+	case !catalog.PluginNamed(c.Name).Present():
+		return "muster does not implement it"
+	case slices.ContainsFunc(t.faults, func(f fault) bool {
+		return f.effect == withoutPlugin && f.cause.Object == c.Origin && strings.HasPrefix(f.cause.Path+".", "plugins."+c.Name+".")
+	}):
+		return "it cannot be compiled"
+	}
+	return ""
+}
+
 // skipped returns why a plugin does not see the request; "" if it does.
 func (t *requestTrace) skipped(c plugin.Configured, matched *routev3.Route, preflight bool) string {
 	row, global := catalog.PluginNamed(c.Name), c.Where == resource.WhereGlobalRule
@@ -116,17 +139,11 @@ func (t *requestTrace) skipped(c plugin.Configured, matched *routev3.Route, pref
 	early := matched.GetTypedPerFilterConfig()[plugin.GlobalPrefix+wire.AccessFilter] != nil
 	callsService := c.Name == "forward-auth" || row.Agent == catalog.Always || c.IsSharedLimit()
 	onlyCors := preflight && !global && matched.GetRoute().GetCluster() == missingCluster && matched.GetTypedPerFilterConfig()["cors"] != nil
-	switch {
-	case c.Disabled():
-		return "it is disabled"
-	case !row.Present():
-		return "muster does not implement it"
+	switch why := t.neverRuns(c); {
+	case why != "":
+		return why
 	case early && row.Phase == catalog.Access && (!global || callsService):
 		return "the route responds before it"
-	case slices.ContainsFunc(t.faults, func(f fault) bool {
-		return f.effect == withoutPlugin && f.cause.Object == c.Origin && strings.HasPrefix(f.cause.Path+".", "plugins."+c.Name+".")
-	}):
-		return "it cannot be compiled"
 	case t.preflighted && c.Position().Step != 0, onlyCors && c.Name != "cors":
 		return "cors responds before it"
 	case onlyCors:

@@ -23,24 +23,32 @@ const (
 // CountUpstreams counts the clusters with and without health checks, active or passive.
 func (c *Compiled) CountUpstreams() (checked, unchecked uint32) {
 	visit := func(_ []byte, r *Resource) bool {
-		for rest := r.Body; len(rest) > 0; {
-			number, _, size := protowire.ConsumeField(rest)
-			if size < 0 {
-				break
-			}
-			if number == clusterHealthChecks || number == clusterOutlierDetection {
-				checked++
-				return false
-			}
-			rest = rest[size:]
+		if hasField(r.Body, clusterHealthChecks, clusterOutlierDetection) {
+			checked++
+		} else {
+			unchecked++
 		}
-		unchecked++
 		return false
 	}
 	prefix := outKey(Key{TypeURL: wire.ClusterType})
 	c.out.Root().WalkPrefix(prefix, visit)
 	c.raw.Root().WalkPrefix(prefix, visit)
 	return checked, unchecked
+}
+
+// hasField reports whether an encoded message has one of the fields.
+func hasField(body []byte, numbers ...protowire.Number) bool {
+	for len(body) > 0 {
+		number, _, size := protowire.ConsumeField(body)
+		if size < 0 {
+			break
+		}
+		if slices.Contains(numbers, number) {
+			return true
+		}
+		body = body[size:]
+	}
+	return false
 }
 
 // DescribeNode sets the source of a node's cluster, and masks the address if it may come from a secret. v must be

@@ -93,18 +93,19 @@ func (a admin) downNodes(ctx context.Context, calls outcomes) ([]*musterv1.DownN
 func parseClusters(r io.Reader, calls outcomes) ([]*musterv1.DownNode, error) {
 	var down []*musterv1.DownNode
 	var cluster string
-	empty := false
+	var first, healthy int // where the cluster's nodes begin in down, and how many others it has
 	end := func() {
-		if empty {
+		node.SetHealthy(down[first:], healthy)
+		if cluster != "" && first == len(down) && healthy == 0 {
 			down = append(down, &musterv1.DownNode{Cluster: cluster, Reason: node.NoAddress})
 		}
-		cluster, empty = "", false
+		cluster, first, healthy = "", len(down), 0
 	}
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
 		if name, dynamic, found := bytes.Cut(lines.Bytes(), []byte("::added_via_api::")); found {
 			if end(); string(dynamic) == "true" {
-				cluster, empty = string(name), true
+				cluster = string(name)
 			}
 		}
 		calls.addNode(cluster, lines.Bytes())
@@ -112,7 +113,6 @@ func parseClusters(r io.Reader, calls outcomes) ([]*musterv1.DownNode, error) {
 		if !found || cluster == "" {
 			continue
 		}
-		empty = false
 		n := &musterv1.DownNode{Cluster: cluster, Address: string(bytes.TrimPrefix(host, []byte(cluster+"::")))}
 		switch {
 		case bytes.Contains(flags, []byte("/failed_active_hc")):
@@ -120,6 +120,7 @@ func parseClusters(r io.Reader, calls outcomes) ([]*musterv1.DownNode, error) {
 		case bytes.Contains(flags, []byte("/failed_outlier_check")):
 			n.Reason = node.Passive
 		default:
+			healthy++
 			continue
 		}
 		down = append(down, n)

@@ -28,7 +28,7 @@ type ListOrder int32
 const (
 	// By kind and id. All pages are of the revision of the first.
 	ListOrder_LIST_ORDER_UNSPECIFIED ListOrder = 0
-	// By display name, ignoring case, with numbers in numeric order.
+	// By kind, then by display name, ignoring case, with numbers in numeric order.
 	ListOrder_LIST_ORDER_NAME ListOrder = 1
 	// The certificate that expires first comes first. `kinds` must be `ssl`.
 	ListOrder_LIST_ORDER_EXPIRY ListOrder = 2
@@ -1282,7 +1282,7 @@ type ListResourcesRequest struct {
 	// Return counts.
 	Counts bool `protobuf:"varint,21,opt,name=counts,proto3" json:"counts,omitempty"`
 	// With an order, each page is of the current revision, and continues after the last resource of the page before.
-	// It cannot be combined with `revision` or `parent`. Servers below level 5 ignore this and the next two.
+	// It cannot be combined with `revision`. Servers below level 5 ignore this and the next two.
 	Order ListOrder `protobuf:"varint,50,opt,name=order,proto3,enum=muster.v1.ListOrder" json:"order,omitempty"`
 	// Reverse the order.
 	Descending bool `protobuf:"varint,51,opt,name=descending,proto3" json:"descending,omitempty"`

@@ -658,7 +658,10 @@ type DownNode struct {
 	Address string     `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	Reason  DownReason `protobuf:"varint,3,opt,name=reason,proto3,enum=muster.v1.DownReason" json:"reason,omitempty"`
 	// When the data plane first reported it.
-	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	// How many other nodes of the cluster are up. Absent from gateways and agents, and through relays and servers,
+	// below level 5.
+	HealthyNodes  *uint32 `protobuf:"varint,5,opt,name=healthy_nodes,json=healthyNodes,proto3,oneof" json:"healthy_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -719,6 +722,13 @@ func (x *DownNode) GetSince() *timestamppb.Timestamp {
 		return x.Since
 	}
 	return nil
+}
+
+func (x *DownNode) GetHealthyNodes() uint32 {
+	if x != nil && x.HealthyNodes != nil {
+		return *x.HealthyNodes
+	}
+	return 0
 }
 
 // FailingDependency is an external service that fails, such as a Redis, a log store or a secret manager.
@@ -1708,6 +1718,10 @@ type GroupSummary struct {
 	Relays uint32 `protobuf:"varint,9,opt,name=relays,proto3" json:"relays,omitempty"`
 	// How many are not.
 	OfflineRelays uint32 `protobuf:"varint,10,opt,name=offline_relays,json=offlineRelays,proto3" json:"offline_relays,omitempty"`
+	// How many upstreams have no healthy node for some data plane.
+	DownUpstreams uint32 `protobuf:"varint,11,opt,name=down_upstreams,json=downUpstreams,proto3" json:"down_upstreams,omitempty"`
+	// How many others have nodes that are down.
+	DegradedUpstreams uint32 `protobuf:"varint,12,opt,name=degraded_upstreams,json=degradedUpstreams,proto3" json:"degraded_upstreams,omitempty"`
 	// The running rollout, without its cohort and staged objects.
 	Rollout       *Rollout `protobuf:"bytes,40,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1810,6 +1824,20 @@ func (x *GroupSummary) GetRelays() uint32 {
 func (x *GroupSummary) GetOfflineRelays() uint32 {
 	if x != nil {
 		return x.OfflineRelays
+	}
+	return 0
+}
+
+func (x *GroupSummary) GetDownUpstreams() uint32 {
+	if x != nil {
+		return x.DownUpstreams
+	}
+	return 0
+}
+
+func (x *GroupSummary) GetDegradedUpstreams() uint32 {
+	if x != nil {
+		return x.DegradedUpstreams
 	}
 	return 0
 }
@@ -2986,12 +3014,14 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"S\n" +
 	"\x0eUpstreamHealth\x12'\n" +
 	"\x04down\x18\x01 \x03(\v2\x13.muster.v1.DownNodeR\x04down\x12\x18\n" +
-	"\aomitted\x18\x02 \x01(\rR\aomitted\"\x9f\x01\n" +
+	"\aomitted\x18\x02 \x01(\rR\aomitted\"\xdb\x01\n" +
 	"\bDownNode\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12-\n" +
 	"\x06reason\x18\x03 \x01(\x0e2\x15.muster.v1.DownReasonR\x06reason\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x9f\x01\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12(\n" +
+	"\rhealthy_nodes\x18\x05 \x01(\rH\x00R\fhealthyNodes\x88\x01\x01B\x10\n" +
+	"\x0e_healthy_nodes\"\x9f\x01\n" +
 	"\x11FailingDependency\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
@@ -3085,7 +3115,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x06server\x18\x03 \x01(\tR\x06server\x12\x10\n" +
 	"\x03ids\x18\x04 \x03(\tR\x03ids\x12\x16\n" +
 	"\x06states\x18\x05 \x01(\tR\x06states\x12$\n" +
-	"\x0eacked_after_ms\x18\x06 \x03(\x11R\fackedAfterMs\"\xe8\x03\n" +
+	"\x0eacked_after_ms\x18\x06 \x03(\x11R\fackedAfterMs\"\xbe\x04\n" +
 	"\fGroupSummary\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12;\n" +
 	"\vdata_planes\x18\x02 \x01(\v2\x1a.muster.v1.DataPlaneCountsR\n" +
@@ -3099,7 +3129,9 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x12uncompiled_objects\x18\b \x01(\rR\x11uncompiledObjects\x12\x16\n" +
 	"\x06relays\x18\t \x01(\rR\x06relays\x12%\n" +
 	"\x0eoffline_relays\x18\n" +
-	" \x01(\rR\rofflineRelays\x12,\n" +
+	" \x01(\rR\rofflineRelays\x12%\n" +
+	"\x0edown_upstreams\x18\v \x01(\rR\rdownUpstreams\x12-\n" +
+	"\x12degraded_upstreams\x18\f \x01(\rR\x11degradedUpstreams\x12,\n" +
 	"\arollout\x18( \x01(\v2\x12.muster.v1.RolloutR\arollout\"o\n" +
 	"\x19ListGroupSummariesRequest\x12\x16\n" +
 	"\x06search\x18\x01 \x01(\tR\x06search\x12\x1b\n" +
@@ -3370,6 +3402,7 @@ func file_muster_v1_fleet_proto_init() {
 	file_muster_v1_group_proto_init()
 	file_muster_v1_resources_proto_init()
 	file_muster_v1_rollout_proto_init()
+	file_muster_v1_fleet_proto_msgTypes[3].OneofWrappers = []any{}
 	file_muster_v1_fleet_proto_msgTypes[8].OneofWrappers = []any{}
 	file_muster_v1_fleet_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}

@@ -214,7 +214,10 @@ type TraceRequestResponse struct {
 	// With NO_ROUTE: the routes that come closest, the closest first; 5 at most.
 	NearMisses []*TracedRoute `protobuf:"bytes,11,rep,name=near_misses,json=nearMisses,proto3" json:"near_misses,omitempty"`
 	// What else may affect the request, for people.
-	Notes         []string `protobuf:"bytes,12,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,12,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The objects that `listener` and `ssl` name. Absent for the default listeners.
+	ListenerKey   *ResourceKey `protobuf:"bytes,13,opt,name=listener_key,json=listenerKey,proto3" json:"listener_key,omitempty"`
+	SslKey        *ResourceKey `protobuf:"bytes,14,opt,name=ssl_key,json=sslKey,proto3" json:"ssl_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -333,6 +336,20 @@ func (x *TraceRequestResponse) GetNotes() []string {
 	return nil
 }
 
+func (x *TraceRequestResponse) GetListenerKey() *ResourceKey {
+	if x != nil {
+		return x.ListenerKey
+	}
+	return nil
+}
+
+func (x *TraceRequestResponse) GetSslKey() *ResourceKey {
+	if x != nil {
+		return x.SslKey
+	}
+	return nil
+}
+
 // TracedRoute is a route that matches a request, or nearly does.
 type TracedRoute struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -343,7 +360,10 @@ type TracedRoute struct {
 	// The URI that matches or comes closest, with the service's path_prefix.
 	Uri string `protobuf:"bytes,5,opt,name=uri,proto3" json:"uri,omitempty"`
 	// Why it does not match.
-	Mismatches    []*TraceMismatch `protobuf:"bytes,6,rep,name=mismatches,proto3" json:"mismatches,omitempty"`
+	Mismatches []*TraceMismatch `protobuf:"bytes,6,rep,name=mismatches,proto3" json:"mismatches,omitempty"`
+	// The objects that `id` and `service_id` name.
+	Key           *ResourceKey `protobuf:"bytes,7,opt,name=key,proto3" json:"key,omitempty"`
+	ServiceKey    *ResourceKey `protobuf:"bytes,8,opt,name=service_key,json=serviceKey,proto3" json:"service_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -416,6 +436,20 @@ func (x *TracedRoute) GetUri() string {
 func (x *TracedRoute) GetMismatches() []*TraceMismatch {
 	if x != nil {
 		return x.Mismatches
+	}
+	return nil
+}
+
+func (x *TracedRoute) GetKey() *ResourceKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *TracedRoute) GetServiceKey() *ResourceKey {
+	if x != nil {
+		return x.ServiceKey
 	}
 	return nil
 }
@@ -566,8 +600,13 @@ type TracedUpstream struct {
 	// Its share of such requests, from 0 to 100.
 	Percent float64 `protobuf:"fixed64,4,opt,name=percent,proto3" json:"percent,omitempty"`
 	// The path that it receives, without the query.
-	Path          string        `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`
-	Nodes         []*TracedNode `protobuf:"bytes,6,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Path   string        `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`
+	Nodes  []*TracedNode `protobuf:"bytes,6,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Health Health        `protobuf:"varint,7,opt,name=health,proto3,enum=muster.v1.Health" json:"health,omitempty"`
+	// How many data planes have no healthy node, or if it is degraded, how many report nodes as down.
+	AffectedDataPlanes uint32 `protobuf:"varint,8,opt,name=affected_data_planes,json=affectedDataPlanes,proto3" json:"affected_data_planes,omitempty"`
+	// What people call it, such as `service/orders`, or `service/orders (canary)` for one of several.
+	Title         string `protobuf:"bytes,9,opt,name=title,proto3" json:"title,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -644,6 +683,27 @@ func (x *TracedUpstream) GetNodes() []*TracedNode {
 	return nil
 }
 
+func (x *TracedUpstream) GetHealth() Health {
+	if x != nil {
+		return x.Health
+	}
+	return Health_HEALTH_UNSPECIFIED
+}
+
+func (x *TracedUpstream) GetAffectedDataPlanes() uint32 {
+	if x != nil {
+		return x.AffectedDataPlanes
+	}
+	return 0
+}
+
+func (x *TracedUpstream) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
 // TracedNode is a node that can receive requests.
 type TracedNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -651,7 +711,10 @@ type TracedNode struct {
 	Address string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
 	Weight  uint32 `protobuf:"varint,2,opt,name=weight,proto3" json:"weight,omitempty"`
 	// Whether it is used only while all nodes of higher priorities are down.
-	Backup        bool `protobuf:"varint,3,opt,name=backup,proto3" json:"backup,omitempty"`
+	Backup bool `protobuf:"varint,3,opt,name=backup,proto3" json:"backup,omitempty"`
+	// DOWN if any data plane reports the node as down. Data planes report IP addresses, so the health of a DNS name is
+	// UNKNOWN while some addresses of the upstream are down.
+	Health        Health `protobuf:"varint,4,opt,name=health,proto3,enum=muster.v1.Health" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -705,6 +768,13 @@ func (x *TracedNode) GetBackup() bool {
 		return x.Backup
 	}
 	return false
+}
+
+func (x *TracedNode) GetHealth() Health {
+	if x != nil {
+		return x.Health
+	}
+	return Health_HEALTH_UNSPECIFIED
 }
 
 type GetDataPlaneRequest struct {
@@ -1020,7 +1090,7 @@ type GetUpstreamStatusResponse struct {
 	// The connected data planes whose reports are complete.
 	Reporting uint32 `protobuf:"varint,3,opt,name=reporting,proto3" json:"reporting,omitempty"`
 	// The connected data planes that do not report, report only some of the nodes that are down, or lack the
-	// current upstreams of their side of a rollout, or of the group.
+	// current revision.
 	Unknown uint32 `protobuf:"varint,4,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	// The first 20 of them by id.
 	UnknownIds []string `protobuf:"bytes,5,rep,name=unknown_ids,json=unknownIds,proto3" json:"unknown_ids,omitempty"`
@@ -1030,8 +1100,10 @@ type GetUpstreamStatusResponse struct {
 	CheckedUpstreams uint32 `protobuf:"varint,7,opt,name=checked_upstreams,json=checkedUpstreams,proto3" json:"checked_upstreams,omitempty"`
 	// The number of those without. Data planes do not know whether their nodes are down.
 	UncheckedUpstreams uint32 `protobuf:"varint,8,opt,name=unchecked_upstreams,json=uncheckedUpstreams,proto3" json:"unchecked_upstreams,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The upstreams that are down, then the degraded ones, each by name; 1000 at most.
+	Unhealthy     []*UnhealthyUpstream `protobuf:"bytes,9,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetUpstreamStatusResponse) Reset() {
@@ -1120,6 +1192,104 @@ func (x *GetUpstreamStatusResponse) GetUncheckedUpstreams() uint32 {
 	return 0
 }
 
+func (x *GetUpstreamStatusResponse) GetUnhealthy() []*UnhealthyUpstream {
+	if x != nil {
+		return x.Unhealthy
+	}
+	return nil
+}
+
+// UnhealthyUpstream is an upstream with nodes that are down.
+type UnhealthyUpstream struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of its xDS cluster.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The object that defines it.
+	Source *ResourceKey `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	// As in TracedUpstream.
+	Title string `protobuf:"bytes,3,opt,name=title,proto3" json:"title,omitempty"`
+	// DOWN or DEGRADED.
+	Health Health `protobuf:"varint,4,opt,name=health,proto3,enum=muster.v1.Health" json:"health,omitempty"`
+	// As in TracedUpstream.
+	AffectedDataPlanes uint32 `protobuf:"varint,5,opt,name=affected_data_planes,json=affectedDataPlanes,proto3" json:"affected_data_planes,omitempty"`
+	// The earliest time among the reports.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnhealthyUpstream) Reset() {
+	*x = UnhealthyUpstream{}
+	mi := &file_muster_v1_inspect_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnhealthyUpstream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnhealthyUpstream) ProtoMessage() {}
+
+func (x *UnhealthyUpstream) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_inspect_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnhealthyUpstream.ProtoReflect.Descriptor instead.
+func (*UnhealthyUpstream) Descriptor() ([]byte, []int) {
+	return file_muster_v1_inspect_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *UnhealthyUpstream) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *UnhealthyUpstream) GetSource() *ResourceKey {
+	if x != nil {
+		return x.Source
+	}
+	return nil
+}
+
+func (x *UnhealthyUpstream) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *UnhealthyUpstream) GetHealth() Health {
+	if x != nil {
+		return x.Health
+	}
+	return Health_HEALTH_UNSPECIFIED
+}
+
+func (x *UnhealthyUpstream) GetAffectedDataPlanes() uint32 {
+	if x != nil {
+		return x.AffectedDataPlanes
+	}
+	return 0
+}
+
+func (x *UnhealthyUpstream) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
 // DownNodeStatus is an upstream node that is down for some data planes.
 type DownNodeStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1143,7 +1313,7 @@ type DownNodeStatus struct {
 
 func (x *DownNodeStatus) Reset() {
 	*x = DownNodeStatus{}
-	mi := &file_muster_v1_inspect_proto_msgTypes[12]
+	mi := &file_muster_v1_inspect_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1325,7 @@ func (x *DownNodeStatus) String() string {
 func (*DownNodeStatus) ProtoMessage() {}
 
 func (x *DownNodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_inspect_proto_msgTypes[12]
+	mi := &file_muster_v1_inspect_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1338,7 @@ func (x *DownNodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownNodeStatus.ProtoReflect.Descriptor instead.
 func (*DownNodeStatus) Descriptor() ([]byte, []int) {
-	return file_muster_v1_inspect_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_inspect_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DownNodeStatus) GetCluster() string {
@@ -1227,11 +1397,180 @@ func (x *DownNodeStatus) GetDataPlaneIds() []string {
 	return nil
 }
 
+type DescribeObjectRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id or name.
+	Group         string       `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Key           *ResourceKey `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeObjectRequest) Reset() {
+	*x = DescribeObjectRequest{}
+	mi := &file_muster_v1_inspect_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeObjectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeObjectRequest) ProtoMessage() {}
+
+func (x *DescribeObjectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_inspect_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeObjectRequest.ProtoReflect.Descriptor instead.
+func (*DescribeObjectRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_inspect_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *DescribeObjectRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *DescribeObjectRequest) GetKey() *ResourceKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+type DescribeObjectResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// With its display name.
+	Key     *ResourceKey   `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Summary *ObjectSummary `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
+	// Of a route: its methods. None means all.
+	Methods []string `protobuf:"bytes,3,rep,name=methods,proto3" json:"methods,omitempty"`
+	// Of a route: how many conditions it has beyond hosts, paths and methods.
+	Conditions uint32 `protobuf:"varint,4,opt,name=conditions,proto3" json:"conditions,omitempty"`
+	// Of a route or service: its plugins and those that it inherits, in the order in which they see a request.
+	Plugins []*TracedPlugin `protobuf:"bytes,5,rep,name=plugins,proto3" json:"plugins,omitempty"`
+	// Where it sends requests; 20 at most. `percent` and `path` are not set.
+	Upstreams []*TracedUpstream `protobuf:"bytes,6,rep,name=upstreams,proto3" json:"upstreams,omitempty"`
+	// The objects that it belongs to or refers to; 100 at most.
+	Uses []*ResourceKey `protobuf:"bytes,7,rep,name=uses,proto3" json:"uses,omitempty"`
+	// Of a route, or a service with routes: a request to trace, with a host, path and method of the route.
+	Example *TraceRequestRequest `protobuf:"bytes,8,opt,name=example,proto3" json:"example,omitempty"`
+	// Why it is not served as it is written, for people.
+	Notes         []string `protobuf:"bytes,9,rep,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeObjectResponse) Reset() {
+	*x = DescribeObjectResponse{}
+	mi := &file_muster_v1_inspect_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeObjectResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeObjectResponse) ProtoMessage() {}
+
+func (x *DescribeObjectResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_inspect_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeObjectResponse.ProtoReflect.Descriptor instead.
+func (*DescribeObjectResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_inspect_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DescribeObjectResponse) GetKey() *ResourceKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *DescribeObjectResponse) GetSummary() *ObjectSummary {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
+func (x *DescribeObjectResponse) GetMethods() []string {
+	if x != nil {
+		return x.Methods
+	}
+	return nil
+}
+
+func (x *DescribeObjectResponse) GetConditions() uint32 {
+	if x != nil {
+		return x.Conditions
+	}
+	return 0
+}
+
+func (x *DescribeObjectResponse) GetPlugins() []*TracedPlugin {
+	if x != nil {
+		return x.Plugins
+	}
+	return nil
+}
+
+func (x *DescribeObjectResponse) GetUpstreams() []*TracedUpstream {
+	if x != nil {
+		return x.Upstreams
+	}
+	return nil
+}
+
+func (x *DescribeObjectResponse) GetUses() []*ResourceKey {
+	if x != nil {
+		return x.Uses
+	}
+	return nil
+}
+
+func (x *DescribeObjectResponse) GetExample() *TraceRequestRequest {
+	if x != nil {
+		return x.Example
+	}
+	return nil
+}
+
+func (x *DescribeObjectResponse) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
 var File_muster_v1_inspect_proto protoreflect.FileDescriptor
 
 const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/inspect.proto\x12\tmuster.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x19muster/v1/resources.proto\"\xf7\x01\n" +
+	"\x17muster/v1/inspect.proto\x12\tmuster.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x17muster/v1/objects.proto\x1a\x19muster/v1/resources.proto\"\xf7\x01\n" +
 	"\x13TraceRequestRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x10\n" +
@@ -1240,7 +1579,7 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\x0eclient_address\x18\x05 \x01(\tR\rclientAddress\x12\x1a\n" +
 	"\blistener\x18\x06 \x01(\tR\blistener\x12+\n" +
 	"\achanges\x18\a \x03(\v2\x11.muster.v1.ChangeR\achanges\x12\x16\n" +
-	"\x06stable\x18\b \x01(\bR\x06stable\"\xc0\x03\n" +
+	"\x06stable\x18\b \x01(\bR\x06stable\"\xac\x04\n" +
 	"\x14TraceRequestResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x121\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x17.muster.v1.TraceOutcomeR\aoutcome\x12\x16\n" +
@@ -1255,7 +1594,9 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	" \x03(\v2\x19.muster.v1.TracedUpstreamR\tupstreams\x127\n" +
 	"\vnear_misses\x18\v \x03(\v2\x16.muster.v1.TracedRouteR\n" +
 	"nearMisses\x12\x14\n" +
-	"\x05notes\x18\f \x03(\tR\x05notes\"\xbf\x01\n" +
+	"\x05notes\x18\f \x03(\tR\x05notes\x129\n" +
+	"\flistener_key\x18\r \x01(\v2\x16.muster.v1.ResourceKeyR\vlistenerKey\x12/\n" +
+	"\assl_key\x18\x0e \x01(\v2\x16.muster.v1.ResourceKeyR\x06sslKey\"\xa2\x02\n" +
 	"\vTracedRoute\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -1265,7 +1606,10 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\x03uri\x18\x05 \x01(\tR\x03uri\x128\n" +
 	"\n" +
 	"mismatches\x18\x06 \x03(\v2\x18.muster.v1.TraceMismatchR\n" +
-	"mismatches\"=\n" +
+	"mismatches\x12(\n" +
+	"\x03key\x18\a \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x127\n" +
+	"\vservice_key\x18\b \x01(\v2\x16.muster.v1.ResourceKeyR\n" +
+	"serviceKey\"=\n" +
 	"\rTraceMismatch\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xbe\x01\n" +
@@ -1275,7 +1619,7 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\vsource_name\x18\x03 \x01(\tR\n" +
 	"sourceName\x12/\n" +
 	"\x06config\x18\x04 \x01(\v2\x17.google.protobuf.StructR\x06config\x12\x18\n" +
-	"\askipped\x18\x05 \x01(\tR\askipped\"\xd6\x01\n" +
+	"\askipped\x18\x05 \x01(\tR\askipped\"\xc9\x02\n" +
 	"\x0eTracedUpstream\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12.\n" +
 	"\x06source\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x06source\x12\x1f\n" +
@@ -1283,12 +1627,16 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"sourceName\x12\x18\n" +
 	"\apercent\x18\x04 \x01(\x01R\apercent\x12\x12\n" +
 	"\x04path\x18\x05 \x01(\tR\x04path\x12+\n" +
-	"\x05nodes\x18\x06 \x03(\v2\x15.muster.v1.TracedNodeR\x05nodes\"V\n" +
+	"\x05nodes\x18\x06 \x03(\v2\x15.muster.v1.TracedNodeR\x05nodes\x12)\n" +
+	"\x06health\x18\a \x01(\x0e2\x11.muster.v1.HealthR\x06health\x120\n" +
+	"\x14affected_data_planes\x18\b \x01(\rR\x12affectedDataPlanes\x12\x14\n" +
+	"\x05title\x18\t \x01(\tR\x05title\"\x81\x01\n" +
 	"\n" +
 	"TracedNode\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x16\n" +
 	"\x06weight\x18\x02 \x01(\rR\x06weight\x12\x16\n" +
-	"\x06backup\x18\x03 \x01(\bR\x06backup\";\n" +
+	"\x06backup\x18\x03 \x01(\bR\x06backup\x12)\n" +
+	"\x06health\x18\x04 \x01(\x0e2\x11.muster.v1.HealthR\x06health\";\n" +
 	"\x13GetDataPlaneRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\x99\x04\n" +
@@ -1312,7 +1660,7 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\bexpected\x18\x02 \x01(\rR\bexpected\x12\"\n" +
 	"\facknowledged\x18\x03 \x01(\rR\facknowledged\"0\n" +
 	"\x18GetUpstreamStatusRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xba\x02\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xf6\x02\n" +
 	"\x19GetUpstreamStatusResponse\x12-\n" +
 	"\x04down\x18\x01 \x03(\v2\x19.muster.v1.DownNodeStatusR\x04down\x12\x1d\n" +
 	"\n" +
@@ -1323,7 +1671,15 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"unknownIds\x12\x18\n" +
 	"\aoffline\x18\x06 \x01(\rR\aoffline\x12+\n" +
 	"\x11checked_upstreams\x18\a \x01(\rR\x10checkedUpstreams\x12/\n" +
-	"\x13unchecked_upstreams\x18\b \x01(\rR\x12uncheckedUpstreams\"\xbf\x02\n" +
+	"\x13unchecked_upstreams\x18\b \x01(\rR\x12uncheckedUpstreams\x12:\n" +
+	"\tunhealthy\x18\t \x03(\v2\x1c.muster.v1.UnhealthyUpstreamR\tunhealthy\"\x82\x02\n" +
+	"\x11UnhealthyUpstream\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12.\n" +
+	"\x06source\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x06source\x12\x14\n" +
+	"\x05title\x18\x03 \x01(\tR\x05title\x12)\n" +
+	"\x06health\x18\x04 \x01(\x0e2\x11.muster.v1.HealthR\x06health\x120\n" +
+	"\x14affected_data_planes\x18\x05 \x01(\rR\x12affectedDataPlanes\x120\n" +
+	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xbf\x02\n" +
 	"\x0eDownNodeStatus\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12.\n" +
 	"\x06source\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x06source\x12\x1f\n" +
@@ -1334,17 +1690,33 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1f\n" +
 	"\vdata_planes\x18\a \x01(\rR\n" +
 	"dataPlanes\x12$\n" +
-	"\x0edata_plane_ids\x18\b \x03(\tR\fdataPlaneIds*\x9f\x01\n" +
+	"\x0edata_plane_ids\x18\b \x03(\tR\fdataPlaneIds\"W\n" +
+	"\x15DescribeObjectRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12(\n" +
+	"\x03key\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\"\x98\x03\n" +
+	"\x16DescribeObjectResponse\x12(\n" +
+	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x122\n" +
+	"\asummary\x18\x02 \x01(\v2\x18.muster.v1.ObjectSummaryR\asummary\x12\x18\n" +
+	"\amethods\x18\x03 \x03(\tR\amethods\x12\x1e\n" +
+	"\n" +
+	"conditions\x18\x04 \x01(\rR\n" +
+	"conditions\x121\n" +
+	"\aplugins\x18\x05 \x03(\v2\x17.muster.v1.TracedPluginR\aplugins\x127\n" +
+	"\tupstreams\x18\x06 \x03(\v2\x19.muster.v1.TracedUpstreamR\tupstreams\x12*\n" +
+	"\x04uses\x18\a \x03(\v2\x16.muster.v1.ResourceKeyR\x04uses\x128\n" +
+	"\aexample\x18\b \x01(\v2\x1e.muster.v1.TraceRequestRequestR\aexample\x12\x14\n" +
+	"\x05notes\x18\t \x03(\tR\x05notes*\x9f\x01\n" +
 	"\fTraceOutcome\x12\x1d\n" +
 	"\x19TRACE_OUTCOME_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17TRACE_OUTCOME_FORWARDED\x10\x01\x12\x1b\n" +
 	"\x17TRACE_OUTCOME_RESPONDED\x10\x02\x12\x1a\n" +
 	"\x16TRACE_OUTCOME_NO_ROUTE\x10\x03\x12\x1a\n" +
-	"\x16TRACE_OUTCOME_REJECTED\x10\x042\x92\x02\n" +
+	"\x16TRACE_OUTCOME_REJECTED\x10\x042\xe9\x02\n" +
 	"\x0eInspectService\x12O\n" +
 	"\fTraceRequest\x12\x1e.muster.v1.TraceRequestRequest\x1a\x1f.muster.v1.TraceRequestResponse\x12O\n" +
 	"\fGetDataPlane\x12\x1e.muster.v1.GetDataPlaneRequest\x1a\x1f.muster.v1.GetDataPlaneResponse\x12^\n" +
-	"\x11GetUpstreamStatus\x12#.muster.v1.GetUpstreamStatusRequest\x1a$.muster.v1.GetUpstreamStatusResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\x11GetUpstreamStatus\x12#.muster.v1.GetUpstreamStatusRequest\x1a$.muster.v1.GetUpstreamStatusResponse\x12U\n" +
+	"\x0eDescribeObject\x12 .muster.v1.DescribeObjectRequest\x1a!.muster.v1.DescribeObjectResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_inspect_proto_rawDescOnce sync.Once
@@ -1359,7 +1731,7 @@ func file_muster_v1_inspect_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_inspect_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_inspect_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_muster_v1_inspect_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_muster_v1_inspect_proto_goTypes = []any{
 	(TraceOutcome)(0),                 // 0: muster.v1.TraceOutcome
 	(*TraceRequestRequest)(nil),       // 1: muster.v1.TraceRequestRequest
@@ -1374,51 +1746,75 @@ var file_muster_v1_inspect_proto_goTypes = []any{
 	(*ObjectCount)(nil),               // 10: muster.v1.ObjectCount
 	(*GetUpstreamStatusRequest)(nil),  // 11: muster.v1.GetUpstreamStatusRequest
 	(*GetUpstreamStatusResponse)(nil), // 12: muster.v1.GetUpstreamStatusResponse
-	(*DownNodeStatus)(nil),            // 13: muster.v1.DownNodeStatus
-	(*Change)(nil),                    // 14: muster.v1.Change
-	(*ResourceKey)(nil),               // 15: muster.v1.ResourceKey
-	(*structpb.Struct)(nil),           // 16: google.protobuf.Struct
-	(*DataPlane)(nil),                 // 17: muster.v1.DataPlane
-	(*Relay)(nil),                     // 18: muster.v1.Relay
-	(*ResourceChange)(nil),            // 19: muster.v1.ResourceChange
-	(Kind)(0),                         // 20: muster.v1.Kind
-	(DownReason)(0),                   // 21: muster.v1.DownReason
-	(*timestamppb.Timestamp)(nil),     // 22: google.protobuf.Timestamp
+	(*UnhealthyUpstream)(nil),         // 13: muster.v1.UnhealthyUpstream
+	(*DownNodeStatus)(nil),            // 14: muster.v1.DownNodeStatus
+	(*DescribeObjectRequest)(nil),     // 15: muster.v1.DescribeObjectRequest
+	(*DescribeObjectResponse)(nil),    // 16: muster.v1.DescribeObjectResponse
+	(*Change)(nil),                    // 17: muster.v1.Change
+	(*ResourceKey)(nil),               // 18: muster.v1.ResourceKey
+	(*structpb.Struct)(nil),           // 19: google.protobuf.Struct
+	(Health)(0),                       // 20: muster.v1.Health
+	(*DataPlane)(nil),                 // 21: muster.v1.DataPlane
+	(*Relay)(nil),                     // 22: muster.v1.Relay
+	(*ResourceChange)(nil),            // 23: muster.v1.ResourceChange
+	(Kind)(0),                         // 24: muster.v1.Kind
+	(*timestamppb.Timestamp)(nil),     // 25: google.protobuf.Timestamp
+	(DownReason)(0),                   // 26: muster.v1.DownReason
+	(*ObjectSummary)(nil),             // 27: muster.v1.ObjectSummary
 }
 var file_muster_v1_inspect_proto_depIdxs = []int32{
-	14, // 0: muster.v1.TraceRequestRequest.changes:type_name -> muster.v1.Change
+	17, // 0: muster.v1.TraceRequestRequest.changes:type_name -> muster.v1.Change
 	0,  // 1: muster.v1.TraceRequestResponse.outcome:type_name -> muster.v1.TraceOutcome
 	3,  // 2: muster.v1.TraceRequestResponse.route:type_name -> muster.v1.TracedRoute
 	5,  // 3: muster.v1.TraceRequestResponse.plugins:type_name -> muster.v1.TracedPlugin
 	6,  // 4: muster.v1.TraceRequestResponse.upstreams:type_name -> muster.v1.TracedUpstream
 	3,  // 5: muster.v1.TraceRequestResponse.near_misses:type_name -> muster.v1.TracedRoute
-	4,  // 6: muster.v1.TracedRoute.mismatches:type_name -> muster.v1.TraceMismatch
-	15, // 7: muster.v1.TracedPlugin.source:type_name -> muster.v1.ResourceKey
-	16, // 8: muster.v1.TracedPlugin.config:type_name -> google.protobuf.Struct
-	15, // 9: muster.v1.TracedUpstream.source:type_name -> muster.v1.ResourceKey
-	7,  // 10: muster.v1.TracedUpstream.nodes:type_name -> muster.v1.TracedNode
-	17, // 11: muster.v1.GetDataPlaneResponse.data_plane:type_name -> muster.v1.DataPlane
-	18, // 12: muster.v1.GetDataPlaneResponse.relays:type_name -> muster.v1.Relay
-	10, // 13: muster.v1.GetDataPlaneResponse.objects:type_name -> muster.v1.ObjectCount
-	19, // 14: muster.v1.GetDataPlaneResponse.pending:type_name -> muster.v1.ResourceChange
-	19, // 15: muster.v1.GetDataPlaneResponse.refused:type_name -> muster.v1.ResourceChange
-	15, // 16: muster.v1.GetDataPlaneResponse.pending_secrets:type_name -> muster.v1.ResourceKey
-	20, // 17: muster.v1.ObjectCount.kind:type_name -> muster.v1.Kind
-	13, // 18: muster.v1.GetUpstreamStatusResponse.down:type_name -> muster.v1.DownNodeStatus
-	15, // 19: muster.v1.DownNodeStatus.source:type_name -> muster.v1.ResourceKey
-	21, // 20: muster.v1.DownNodeStatus.reasons:type_name -> muster.v1.DownReason
-	22, // 21: muster.v1.DownNodeStatus.since:type_name -> google.protobuf.Timestamp
-	1,  // 22: muster.v1.InspectService.TraceRequest:input_type -> muster.v1.TraceRequestRequest
-	8,  // 23: muster.v1.InspectService.GetDataPlane:input_type -> muster.v1.GetDataPlaneRequest
-	11, // 24: muster.v1.InspectService.GetUpstreamStatus:input_type -> muster.v1.GetUpstreamStatusRequest
-	2,  // 25: muster.v1.InspectService.TraceRequest:output_type -> muster.v1.TraceRequestResponse
-	9,  // 26: muster.v1.InspectService.GetDataPlane:output_type -> muster.v1.GetDataPlaneResponse
-	12, // 27: muster.v1.InspectService.GetUpstreamStatus:output_type -> muster.v1.GetUpstreamStatusResponse
-	25, // [25:28] is the sub-list for method output_type
-	22, // [22:25] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	18, // 6: muster.v1.TraceRequestResponse.listener_key:type_name -> muster.v1.ResourceKey
+	18, // 7: muster.v1.TraceRequestResponse.ssl_key:type_name -> muster.v1.ResourceKey
+	4,  // 8: muster.v1.TracedRoute.mismatches:type_name -> muster.v1.TraceMismatch
+	18, // 9: muster.v1.TracedRoute.key:type_name -> muster.v1.ResourceKey
+	18, // 10: muster.v1.TracedRoute.service_key:type_name -> muster.v1.ResourceKey
+	18, // 11: muster.v1.TracedPlugin.source:type_name -> muster.v1.ResourceKey
+	19, // 12: muster.v1.TracedPlugin.config:type_name -> google.protobuf.Struct
+	18, // 13: muster.v1.TracedUpstream.source:type_name -> muster.v1.ResourceKey
+	7,  // 14: muster.v1.TracedUpstream.nodes:type_name -> muster.v1.TracedNode
+	20, // 15: muster.v1.TracedUpstream.health:type_name -> muster.v1.Health
+	20, // 16: muster.v1.TracedNode.health:type_name -> muster.v1.Health
+	21, // 17: muster.v1.GetDataPlaneResponse.data_plane:type_name -> muster.v1.DataPlane
+	22, // 18: muster.v1.GetDataPlaneResponse.relays:type_name -> muster.v1.Relay
+	10, // 19: muster.v1.GetDataPlaneResponse.objects:type_name -> muster.v1.ObjectCount
+	23, // 20: muster.v1.GetDataPlaneResponse.pending:type_name -> muster.v1.ResourceChange
+	23, // 21: muster.v1.GetDataPlaneResponse.refused:type_name -> muster.v1.ResourceChange
+	18, // 22: muster.v1.GetDataPlaneResponse.pending_secrets:type_name -> muster.v1.ResourceKey
+	24, // 23: muster.v1.ObjectCount.kind:type_name -> muster.v1.Kind
+	14, // 24: muster.v1.GetUpstreamStatusResponse.down:type_name -> muster.v1.DownNodeStatus
+	13, // 25: muster.v1.GetUpstreamStatusResponse.unhealthy:type_name -> muster.v1.UnhealthyUpstream
+	18, // 26: muster.v1.UnhealthyUpstream.source:type_name -> muster.v1.ResourceKey
+	20, // 27: muster.v1.UnhealthyUpstream.health:type_name -> muster.v1.Health
+	25, // 28: muster.v1.UnhealthyUpstream.since:type_name -> google.protobuf.Timestamp
+	18, // 29: muster.v1.DownNodeStatus.source:type_name -> muster.v1.ResourceKey
+	26, // 30: muster.v1.DownNodeStatus.reasons:type_name -> muster.v1.DownReason
+	25, // 31: muster.v1.DownNodeStatus.since:type_name -> google.protobuf.Timestamp
+	18, // 32: muster.v1.DescribeObjectRequest.key:type_name -> muster.v1.ResourceKey
+	18, // 33: muster.v1.DescribeObjectResponse.key:type_name -> muster.v1.ResourceKey
+	27, // 34: muster.v1.DescribeObjectResponse.summary:type_name -> muster.v1.ObjectSummary
+	5,  // 35: muster.v1.DescribeObjectResponse.plugins:type_name -> muster.v1.TracedPlugin
+	6,  // 36: muster.v1.DescribeObjectResponse.upstreams:type_name -> muster.v1.TracedUpstream
+	18, // 37: muster.v1.DescribeObjectResponse.uses:type_name -> muster.v1.ResourceKey
+	1,  // 38: muster.v1.DescribeObjectResponse.example:type_name -> muster.v1.TraceRequestRequest
+	1,  // 39: muster.v1.InspectService.TraceRequest:input_type -> muster.v1.TraceRequestRequest
+	8,  // 40: muster.v1.InspectService.GetDataPlane:input_type -> muster.v1.GetDataPlaneRequest
+	11, // 41: muster.v1.InspectService.GetUpstreamStatus:input_type -> muster.v1.GetUpstreamStatusRequest
+	15, // 42: muster.v1.InspectService.DescribeObject:input_type -> muster.v1.DescribeObjectRequest
+	2,  // 43: muster.v1.InspectService.TraceRequest:output_type -> muster.v1.TraceRequestResponse
+	9,  // 44: muster.v1.InspectService.GetDataPlane:output_type -> muster.v1.GetDataPlaneResponse
+	12, // 45: muster.v1.InspectService.GetUpstreamStatus:output_type -> muster.v1.GetUpstreamStatusResponse
+	16, // 46: muster.v1.InspectService.DescribeObject:output_type -> muster.v1.DescribeObjectResponse
+	43, // [43:47] is the sub-list for method output_type
+	39, // [39:43] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_inspect_proto_init() }
@@ -1428,6 +1824,7 @@ func file_muster_v1_inspect_proto_init() {
 	}
 	file_muster_v1_fleet_proto_init()
 	file_muster_v1_group_proto_init()
+	file_muster_v1_objects_proto_init()
 	file_muster_v1_resources_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1435,7 +1832,7 @@ func file_muster_v1_inspect_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_inspect_proto_rawDesc), len(file_muster_v1_inspect_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   13,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

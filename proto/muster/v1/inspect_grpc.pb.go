@@ -22,6 +22,7 @@ const (
 	InspectService_TraceRequest_FullMethodName      = "/muster.v1.InspectService/TraceRequest"
 	InspectService_GetDataPlane_FullMethodName      = "/muster.v1.InspectService/GetDataPlane"
 	InspectService_GetUpstreamStatus_FullMethodName = "/muster.v1.InspectService/GetUpstreamStatus"
+	InspectService_DescribeObject_FullMethodName    = "/muster.v1.InspectService/DescribeObject"
 )
 
 // InspectServiceClient is the client API for InspectService service.
@@ -38,6 +39,8 @@ type InspectServiceClient interface {
 	GetDataPlane(ctx context.Context, in *GetDataPlaneRequest, opts ...grpc.CallOption) (*GetDataPlaneResponse, error)
 	// GetUpstreamStatus returns the upstream nodes that data planes report as down.
 	GetUpstreamStatus(ctx context.Context, in *GetUpstreamStatusRequest, opts ...grpc.CallOption) (*GetUpstreamStatusResponse, error)
+	// DescribeObject returns how an object serves requests, and what it uses. During a rollout it describes the candidate.
+	DescribeObject(ctx context.Context, in *DescribeObjectRequest, opts ...grpc.CallOption) (*DescribeObjectResponse, error)
 }
 
 type inspectServiceClient struct {
@@ -78,6 +81,16 @@ func (c *inspectServiceClient) GetUpstreamStatus(ctx context.Context, in *GetUps
 	return out, nil
 }
 
+func (c *inspectServiceClient) DescribeObject(ctx context.Context, in *DescribeObjectRequest, opts ...grpc.CallOption) (*DescribeObjectResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeObjectResponse)
+	err := c.cc.Invoke(ctx, InspectService_DescribeObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // InspectServiceServer is the server API for InspectService service.
 // All implementations must embed UnimplementedInspectServiceServer
 // for forward compatibility.
@@ -92,6 +105,8 @@ type InspectServiceServer interface {
 	GetDataPlane(context.Context, *GetDataPlaneRequest) (*GetDataPlaneResponse, error)
 	// GetUpstreamStatus returns the upstream nodes that data planes report as down.
 	GetUpstreamStatus(context.Context, *GetUpstreamStatusRequest) (*GetUpstreamStatusResponse, error)
+	// DescribeObject returns how an object serves requests, and what it uses. During a rollout it describes the candidate.
+	DescribeObject(context.Context, *DescribeObjectRequest) (*DescribeObjectResponse, error)
 	mustEmbedUnimplementedInspectServiceServer()
 }
 
@@ -110,6 +125,9 @@ func (UnimplementedInspectServiceServer) GetDataPlane(context.Context, *GetDataP
 }
 func (UnimplementedInspectServiceServer) GetUpstreamStatus(context.Context, *GetUpstreamStatusRequest) (*GetUpstreamStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetUpstreamStatus not implemented")
+}
+func (UnimplementedInspectServiceServer) DescribeObject(context.Context, *DescribeObjectRequest) (*DescribeObjectResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeObject not implemented")
 }
 func (UnimplementedInspectServiceServer) mustEmbedUnimplementedInspectServiceServer() {}
 func (UnimplementedInspectServiceServer) testEmbeddedByValue()                        {}
@@ -186,6 +204,24 @@ func _InspectService_GetUpstreamStatus_Handler(srv interface{}, ctx context.Cont
 	return interceptor(ctx, in, info, handler)
 }
 
+func _InspectService_DescribeObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InspectServiceServer).DescribeObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: InspectService_DescribeObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InspectServiceServer).DescribeObject(ctx, req.(*DescribeObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // InspectService_ServiceDesc is the grpc.ServiceDesc for InspectService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -204,6 +240,10 @@ var InspectService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetUpstreamStatus",
 			Handler:    _InspectService_GetUpstreamStatus_Handler,
+		},
+		{
+			MethodName: "DescribeObject",
+			Handler:    _InspectService_DescribeObject_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -50,6 +50,8 @@ type Facts struct {
 	RelayStates []*musterv1.RelayState
 	// SharedTLS has the groups in which several ssls share a connection manager.
 	SharedTLS map[string]bool
+	// Upstreams has each group, by id.
+	Upstreams []Upstreams
 	// Rollouts has the running rollout and the ended ones in the history, by group.
 	Rollouts map[string][]*musterv1.Rollout
 	// Expirations leaves out those in the servers' reports.
@@ -89,6 +91,7 @@ func Diagnose(f *Facts) *musterv1.DiagnoseResponse {
 		{"versions", f.Fleet != nil, cmp.Or(gap.fleet, gap.versions), f.checkVersions},
 		{"addresses", f.Fleet != nil && !f.Tenant, gap.fleet, f.checkAddresses},
 		{"objects", f.Fleet != nil, gap.fleet, f.checkObjects},
+		{"upstreams", f.Fleet != nil, gap.fleet, f.checkUpstreams},
 		{"rollouts", len(f.Rollouts) > 0, cmp.Or(gap.state, gap.fleet), f.checkRollouts},
 		{"secrets", f.Fleet != nil, gap.secrets, f.checkSecrets},
 		{"dependencies", f.Fleet != nil, cmp.Or(gap.fleet, gap.reports), f.checkDependencies},

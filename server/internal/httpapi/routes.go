@@ -80,6 +80,7 @@ var routes = []route{
 	{"POST", "/v1/groups/{group}/trace", "InspectService.TraceRequest", wholeRequest},
 	{"GET", "/v1/groups/{group}/data-planes/{id}", "InspectService.GetDataPlane", ""},
 	{"GET", "/v1/groups/{group}/upstream-status", "InspectService.GetUpstreamStatus", ""},
+	{"GET", "/v1/groups/{group}/resources/{kind}/{id}/description", "InspectService.DescribeObject", ""},
 
 	{"GET", "/v1/groups/{group}/resources/{kind}/{id}/text", "ConsoleService.GetObjectText", ""},
 	{"POST", "/v1/groups/{group}/check-text", "ConsoleService.CheckText", wholeRequest},

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 )
 
 func parse[M proto.Message](t *testing.T, m M, text string) M {
@@ -30,7 +31,7 @@ func TestSearch_Resource(t *testing.T) {
 		"": true, "CHECK": true, "op.exa": true, "/cart": true, "team=pay": true, "csrf": true, "0.7:8080": true, "wiki": true, "cart shop": true,
 		"cart blog": false, "team=shop": false, "topsecret": false, "hunter": false, "r1checkout": false,
 	} {
-		if got := NewSearch(query).Resource(route); got != want {
+		if got := NewSearch(query).Resource(state.View{}, route); got != want {
 			t.Errorf("%q: %t", query, got)
 		}
 	}

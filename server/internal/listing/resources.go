@@ -3,18 +3,39 @@ package listing
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
 
-// Resource reports whether a resource matches. Its secrets make no difference, so that a search
+// minIDWord is the shortest word that is looked up in derived ids. A shorter one, such as `db` or `42`, occurs in
+// many hashes by chance.
+const minIDWord = 8
+
+// Resource reports whether a resource of a view matches. Its secrets make no difference, so that a search
 // cannot test guesses of them.
-func (s Search) Resource(r *musterv1.Resource) bool {
+func (s Search) Resource(view state.View, r *musterv1.Resource) bool {
+	if len(s) == 0 {
+		return true
+	}
+	texts, ids := []string{display.Name(r)}, resource.KeyOf(r).ID
+	if parent := parentOf(view, r); parent.GetService() != nil {
+		service := parent.GetService()
+		ids += "\n" + service.GetId()
+		texts = append(texts, display.Name(parent), service.GetName())
+		if route := r.GetRoute(); route != nil {
+			texts = slices.Concat(texts, hostsOf(service, route), pathsOf(service, route))
+		}
+	}
+	ids = strings.ToLower(ids)
+	s = slices.DeleteFunc(slices.Clone(s), func(word string) bool { return len(word) >= minIDWord && strings.Contains(ids, word) })
 	// Redacting is the expensive part.
-	return len(s) == 0 || s.in(appendTexts(nil, r.ProtoReflect())) && s.in(appendTexts(nil, resource.Redact(r).ProtoReflect()))
+	return s.in(appendTexts(texts, r.ProtoReflect())) && s.in(appendTexts(texts, resource.Redact(r).ProtoReflect()))
 }
 
 // appendTexts appends what a search covers of a resource, its body or an upstream.
@@ -45,7 +66,7 @@ func appendTexts(texts []string, m protoreflect.Message) []string {
 			for i := range v.List().Len() {
 				texts = append(texts, v.List().Get(i).String())
 			}
-		case slices.Contains([]protoreflect.Name{"id", "name", "desc", "username", "consumer", "sni", "path_prefix", "service_id"}, name):
+		case name == "id" && !display.IsDerived(v.String()), slices.Contains([]protoreflect.Name{"name", "desc", "sni", "path_prefix"}, name):
 			texts = append(texts, v.String())
 		}
 		return true
