@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/extension/limits/lease"
@@ -141,7 +142,7 @@ func New(cfg Config) (_ *Server, err error) {
 	s.metrics.MustRegister(s.expiryCollectors()...)
 	s.backups, s.rollouts = s.scheduleBackups(), &rollouts{s: s}
 	s.notifier = s.newNotifier()
-	s.metrics.MustRegister(newRolloutCollector(s.store.State), s.notifier)
+	s.metrics.MustRegister(newRolloutCollector(s.store.State), newUpstreamCollector(s), s.notifier)
 	if s.records, err = audit.New(audit.Config{
 		ServerID: cfg.ServerID, Store: s.store, File: cfg.AuditFile, Now: time.Now, Logger: cfg.Logger,
 		OTLP: cfg.AuditOTLP, OTLPHeadersFile: cfg.AuditOTLPHeadersFile,

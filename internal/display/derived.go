@@ -25,10 +25,11 @@ var mention = regexp.MustCompile(`\b(?:[0-9a-f]{40}|[0-9a-f]{8}(?:-[0-9a-f]{4}){
 // Derived reports whether a key has a derived id. A username never is one.
 func Derived(key resource.Key) bool {
 	_, id := split(key.ID)
-	return key.Kind != musterv1.Kind_KIND_CONSUMER && derived(id)
+	return key.Kind != musterv1.Kind_KIND_CONSUMER && IsDerived(id)
 }
 
-func derived(id string) bool {
+// IsDerived reports whether an id, without a consumer before it, has the form of a derived one.
+func IsDerived(id string) bool {
 	return len(id) == hashLength && isHex(id) || isUUID(id) || kubernetesOrigin(id) != ""
 }
 

@@ -18,7 +18,7 @@ var ownID = regexp.MustCompile(`^(upstreams\[\d+\]\.)?id$`)
 // with its object is left out. A reference keeps its ids if it moves between objects of the same name.
 func (n Namer) Fields(before, after *musterv1.Resource) []resource.FieldDiff {
 	fields := slices.DeleteFunc(resource.DiffFields(before, after), func(f resource.FieldDiff) bool {
-		return (f.Before == "" || f.After == "") && derived(strings.Trim(f.Before+f.After, `"`)) && ownID.MatchString(f.Path)
+		return (f.Before == "" || f.After == "") && IsDerived(strings.Trim(f.Before+f.After, `"`)) && ownID.MatchString(f.Path)
 	})
 	for i, f := range fields {
 		if was, is := n.value(before, f.Path, f.Before), n.value(after, f.Path, f.After); was != is {
@@ -31,7 +31,7 @@ func (n Namer) Fields(before, after *musterv1.Resource) []resource.FieldDiff {
 // value returns the JSON of a field of r, with a display name if the field refers to an object.
 func (n Namer) value(r *musterv1.Resource, path, text string) string {
 	id := strings.Trim(text, `"`)
-	if !derived(id) {
+	if !IsDerived(id) {
 		return text
 	}
 	var name string

@@ -70,7 +70,7 @@ func split(path string) (owner, id string) {
 func whole(r *musterv1.Resource, id string) string {
 	// Closed routes, and some clients, copy a derived id into the name.
 	name := strings.TrimSpace(Given(r))
-	if first, _, _ := strings.Cut(name, " "); name != "" && !derived(first) {
+	if first, _, _ := strings.Cut(name, " "); name != "" && !IsDerived(first) {
 		return name
 	}
 	if snis := r.GetSsl().GetSnis(); len(snis) > 0 {
