@@ -78,7 +78,7 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 		if src != nil && len(req.GetChanges()) == 0 {
 			resp.Notes = append(resp.Notes, "The files change nothing.")
 		}
-		return a.Print(resp, func(t *cmdline.Table) { traceTable(t, req, resp) })
+		return a.Print(resp, func(t *cmdline.Table) { traceTable(t, req, resp, src.Names().Or(c.namer(cmd.Context(), c.Group))) })
 	}
 	return cmd
 }
@@ -113,30 +113,34 @@ func (c *client) inspectError(ctx context.Context, err error, command string) er
 	return c.noGroup(err)
 }
 
-// idOrName returns what users call an object in a trace: its id, unless that is derived and it has a name.
-func idOrName(id, name string) string {
-	if name != "" && display.Derived(resource.Key{ID: id}) {
-		return name
+// tracedName returns the display name in a key of a trace. Servers below level 5 send only an id and the object's name.
+func tracedName(key *musterv1.ResourceKey, id, name string) string {
+	if !display.IsDerived(id) {
+		return id
 	}
-	return id
+	return cmp.Or(key.GetDisplayName(), name, id)
+}
+
+func routeNames(r *musterv1.TracedRoute) (route, service string) {
+	return tracedName(r.GetKey(), r.GetId(), r.GetName()), tracedName(r.GetServiceKey(), r.GetServiceId(), r.GetServiceName())
 }
 
 func sourceName(key *musterv1.ResourceKey, name string) string {
 	if key == nil {
 		return "-"
 	}
-	return resource.KindName(key.GetKind()) + "/" + cmp.Or(key.GetDisplayName(), idOrName(key.GetId(), name))
+	return resource.KindName(key.GetKind()) + "/" + tracedName(key, key.GetId(), name)
 }
 
 // upstreamName is the name of a cluster, with the name of its object in place of a derived id.
 func upstreamName(cluster string, source *musterv1.ResourceKey, name string) string {
-	return strings.Replace(cluster, source.GetId(), cmp.Or(source.GetDisplayName(), idOrName(source.GetId(), name)), 1)
+	return strings.Replace(cluster, source.GetId(), tracedName(source, source.GetId(), name), 1)
 }
 
-func traceTable(t *cmdline.Table, req *musterv1.TraceRequestRequest, resp *musterv1.TraceRequestResponse) {
+func traceTable(t *cmdline.Table, req *musterv1.TraceRequestRequest, resp *musterv1.TraceRequestResponse, names display.Namer) {
 	result, colour := "forwarded, unless a plugin rejects it", cmdline.Green
 	if resp.GetOutcome() != musterv1.TraceOutcome_TRACE_OUTCOME_FORWARDED {
-		result, colour = resp.GetReason(), cmdline.Yellow
+		result, colour = names.In(resp.GetReason()), cmdline.Yellow
 	}
 	if resp.GetStatus() != 0 {
 		result = fmt.Sprintf("%d, %s", resp.GetStatus(), result)
@@ -147,34 +151,36 @@ func traceTable(t *cmdline.Table, req *musterv1.TraceRequestRequest, resp *muste
 		basis += " with " + cmdline.Plural(n, "change") + ", not applied"
 	}
 	t.Row("Group:", req.GetGroup()+", "+basis)
+	route, service := routeNames(resp.GetRoute())
 	for _, row := range [][2]string{
-		{"Listener:", resp.GetListener()}, {"Certificate:", resp.GetSsl()}, {"Path:", resp.GetPath()},
-		{"Service:", idOrName(resp.GetRoute().GetServiceId(), resp.GetRoute().GetServiceName())},
-		{"Route:", idOrName(resp.GetRoute().GetId(), resp.GetRoute().GetName())}, {"URI:", resp.GetRoute().GetUri()},
+		{"Listener:", cmp.Or(resp.GetListenerKey().GetDisplayName(), names.Name(resource.Key{Kind: musterv1.Kind_KIND_LISTENER, ID: resp.GetListener()}))},
+		{"Certificate:", cmp.Or(resp.GetSslKey().GetDisplayName(), names.Name(resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: resp.GetSsl()}))},
+		{"Path:", resp.GetPath()}, {"Service:", service}, {"Route:", route}, {"URI:", resp.GetRoute().GetUri()},
 	} {
 		if row[1] != "" {
 			t.Row(row[:]...)
 		}
 	}
-	pluginTable(t, resp.GetPlugins())
-	upstreamTable(t, resp.GetUpstreams())
+	pluginTable(t, resp.GetPlugins(), names)
+	upstreamTable(t, resp.GetUpstreams(), names)
 	for i, r := range resp.GetNearMisses() {
 		if i == 0 {
 			t.Text("")
 			t.Header("NEAREST ROUTE", "SERVICE", "FIELD", "WHY NOT")
 		}
-		route, service := idOrName(r.GetId(), r.GetName()), cmdline.OrDash(idOrName(r.GetServiceId(), r.GetServiceName()))
+		route, service := routeNames(r)
+		service = cmdline.OrDash(service)
 		for _, m := range r.GetMismatches() {
-			t.Row(route, service, m.GetField(), oneLine(m.GetReason()))
+			t.Row(route, service, m.GetField(), oneLine(names.In(m.GetReason())))
 			route, service = "", ""
 		}
 	}
 	for _, note := range resp.GetNotes() {
-		t.Text("\n%s", note)
+		t.Text("\n%s", names.In(note))
 	}
 }
 
-func pluginTable(t *cmdline.Table, plugins []*musterv1.TracedPlugin) {
+func pluginTable(t *cmdline.Table, plugins []*musterv1.TracedPlugin, names display.Namer) {
 	if len(plugins) == 0 {
 		return
 	}
@@ -182,7 +188,7 @@ func pluginTable(t *cmdline.Table, plugins []*musterv1.TracedPlugin) {
 	t.Header("ORDER", "PLUGIN", "SET ON", "CONFIGURATION")
 	runs := 0
 	for _, p := range plugins {
-		order, config := "-", "skipped: "+p.GetSkipped()
+		order, config := "-", "skipped: "+names.In(p.GetSkipped())
 		if p.GetSkipped() == "" {
 			runs++
 			text, _ := json.Marshal(p.GetConfig().AsMap()) // AsMap has only JSON values
@@ -192,14 +198,14 @@ func pluginTable(t *cmdline.Table, plugins []*musterv1.TracedPlugin) {
 	}
 }
 
-func upstreamTable(t *cmdline.Table, upstreams []*musterv1.TracedUpstream) {
+func upstreamTable(t *cmdline.Table, upstreams []*musterv1.TracedUpstream, names display.Namer) {
 	const most = 20
 	for i, up := range upstreams {
 		if i == 0 {
 			t.Text("")
 			t.Header("UPSTREAM", "SHARE", "PATH", "NODE", "WEIGHT")
 		}
-		cells := []string{upstreamName(up.GetCluster(), up.GetSource(), up.GetSourceName()), fmt.Sprintf("%g%%", up.GetPercent()), up.GetPath()}
+		cells := []string{cmp.Or(up.GetTitle(), names.In(up.GetCluster())), fmt.Sprintf("%g%%", up.GetPercent()), up.GetPath()}
 		nodes := up.GetNodes()
 		for _, n := range nodes[:min(len(nodes), most)] {
 			weight := strconv.FormatUint(uint64(n.GetWeight()), 10)
