@@ -128,6 +128,15 @@ groups:
 
   - name: muster dependencies
     rules:
+      # Every server exports what all data planes report.
+      - alert: MusterUpstreamDown
+        expr: max by (job, group, upstream) (muster_upstream_unhealthy_data_planes{state="down"}) > 0
+        for: 1m
+        labels: {severity: critical}
+      - alert: MusterUpstreamDegraded
+        expr: max by (job, group, upstream) (muster_upstream_unhealthy_data_planes{state="degraded"}) > 0
+        for: 10m
+        labels: {severity: warning}
       # From servers, agents and embedded gateways.
       - alert: MusterDependencyFailing
         expr: max by (job, group, kind, address) (muster_dependency_failing{kind!="secret"}) > 0

@@ -40,6 +40,20 @@ func TestNext_FailuresPrecedeEmptyUpstreams(t *testing.T) {
 	}
 }
 
+func TestNext_ALargeUpstreamHidesNoOther(t *testing.T) {
+	var nodes []*musterv1.DownNode
+	for i := range 200 {
+		nodes = append(nodes, down("a", fmt.Sprintf("10.0.0.%d:80", i)), down(fmt.Sprint("b", i), "10.0.1.1:80"))
+	}
+	SetHealthy(nodes, 1)
+	dead := []*musterv1.DownNode{down("z", "10.0.2.1:80")}
+	SetHealthy(dead, 0)
+	got := SanitizeHealth(NextHealth(nil, append(nodes, dead...), time.Unix(1, 0))).GetDown()
+	if last := got[len(got)-1]; len(got) != maxDown || got[1].GetCluster() == "a" || got[1].GetHealthyNodes() != 1 || last.GetCluster() != "z" || last.HealthyNodes == nil {
+		t.Errorf("got %v", got)
+	}
+}
+
 func TestSanitize_CountsWhatItDrops(t *testing.T) {
 	if SanitizeHealth(nil) != nil {
 		t.Error("an unknown health became known")

@@ -44,6 +44,7 @@ func TestUpstreamStatus_OtherUpstreamsAreUnknown(t *testing.T) {
 		"of an older epoch": {&musterv1.DataPlane{State: musterv1.DataPlaneState_DATA_PLANE_STATE_STALE}, 1},
 		"refuses a cluster": {&musterv1.DataPlane{Refusals: []*musterv1.Refusal{{TypeUrl: wire.ClusterType}}}, 1},
 		"refuses nodes":     {&musterv1.DataPlane{Refusals: []*musterv1.Refusal{{TypeUrl: wire.EndpointType}}}, 1},
+		"refuses one":       {&musterv1.DataPlane{Refusals: []*musterv1.Refusal{{TypeUrl: wire.ClusterType, ResourceName: "service/s"}}}, 0},
 		"refuses a secret":  {&musterv1.DataPlane{Refusals: []*musterv1.Refusal{{TypeUrl: wire.SecretType}}}, 0},
 	} {
 		c.dp.UpstreamHealth = &musterv1.UpstreamHealth{}

@@ -105,6 +105,15 @@ func upstreamStatusTable(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetUp
 		if more := int(resp.GetDownTotal()) - len(resp.GetDown()); more > 0 {
 			t.Text("and %d more", more)
 		}
+		var dead []string
+		for _, u := range resp.GetUnhealthy() {
+			if u.GetHealth() == musterv1.Health_HEALTH_DOWN {
+				dead = append(dead, u.GetTitle())
+			}
+		}
+		if len(dead) > 0 {
+			t.Text("\nWithout a healthy node: %s", someOf(dead, uint32(len(dead))))
+		}
 	case resp.GetReporting() > 0:
 		t.Text("No node is reported down.")
 	default:

@@ -70,6 +70,9 @@ service/last::added_via_api::true
 		"service/a 10.0.0.3:80 DOWN_REASON_PASSIVE_CHECK", "service/last  DOWN_REASON_NO_ADDRESS",
 	}
 	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %q, %v; want %q", got, err, want)
+		t.Fatalf("got %q, %v; want %q", got, err, want)
+	}
+	if down[1].GetHealthyNodes() != 1 || down[2].GetHealthyNodes() != 1 {
+		t.Errorf("got %v, want one healthy node of service/a", down)
 	}
 }

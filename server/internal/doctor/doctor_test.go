@@ -279,12 +279,12 @@ func TestDiagnose_NeverPassesWhatItCouldNotCheck(t *testing.T) {
 		want   string
 	}{
 		{"healthy", func(*doctor.Facts) {}, ""},
-		{"a server is down", func(f *doctor.Facts) { down(&f.Servers[1]) }, "disks clocks backups api-keys expiry data-planes versions addresses objects dependencies"},
+		{"a server is down", func(f *doctor.Facts) { down(&f.Servers[1]) }, "disks clocks backups api-keys expiry data-planes versions addresses objects upstreams dependencies"},
 		{"an older server", func(f *doctor.Facts) { f.Servers[1].Report = nil }, "disks clocks backups api-keys expiry dependencies"},
 		{"an unknown version", func(f *doctor.Facts) { f.Servers[1].Version = "" }, "versions"},
 		{"unknown free space", func(f *doctor.Facts) { f.Servers[1].Report.FreeBytes = 0 }, "disks"},
-		{"no quorum", noQuorum, "disks clocks backups api-keys expiry data-planes versions addresses objects secrets dependencies cost"},
-		{"a tenant without a quorum", func(f *doctor.Facts) { noQuorum(f); f.Tenant = true }, "expiry data-planes versions objects secrets dependencies cost"},
+		{"no quorum", noQuorum, "disks clocks backups api-keys expiry data-planes versions addresses objects upstreams secrets dependencies cost"},
+		{"a tenant without a quorum", func(f *doctor.Facts) { noQuorum(f); f.Tenant = true }, "expiry data-planes versions objects upstreams secrets dependencies cost"},
 		{"a new leader", func(f *doctor.Facts) { f.SecretsUnchecked = true }, "secrets"},
 		{"a server that is behind", func(f *doctor.Facts) {
 			lostAt(5, time.Minute, musterv1.RolloutState_ROLLOUT_STATE_REVERTED)(f)

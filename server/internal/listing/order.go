@@ -82,7 +82,7 @@ func (s sorted) page(view state.View, kinds []musterv1.Kind, req *musterv1.ListR
 		}
 		maps.DeleteFunc(resp.Counts, func(_ string, n uint32) bool { return n == 0 })
 	}
-	l := list{descending: req.GetDescending()}
+	l := sequence{descending: req.GetDescending()}
 	for _, kind := range kinds {
 		l.parts, l.len = append(l.parts, s[kind]), l.len+len(s[kind])
 	}
@@ -120,14 +120,14 @@ func (s sorted) page(view state.View, kinds []musterv1.Kind, req *musterv1.ListR
 	return entries, nil
 }
 
-// list is the concatenation of ascending parts, read forwards or backwards.
-type list struct {
+// sequence is the concatenation of ascending parts, read forwards or backwards.
+type sequence struct {
 	parts      [][]position
 	len        int
 	descending bool
 }
 
-func (l list) at(i int) position {
+func (l sequence) at(i int) position {
 	if l.descending {
 		i = l.len - 1 - i
 	}
@@ -141,7 +141,7 @@ func (l list) at(i int) position {
 }
 
 // after returns the index of the first position that follows p, which need not be in the list.
-func (l list) after(p position) (index int) {
+func (l sequence) after(p position) (index int) {
 	for _, part := range l.parts {
 		i, found := slices.BinarySearch(part, p)
 		if index += i; found && !l.descending {

@@ -174,6 +174,16 @@ tests:
       - {alertname: MusterConnectionsBreak, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, reason: dead_peer}]}
   - interval: 1m
     input_series:
+      - {series: 'muster_upstream_unhealthy_data_planes{instance="a", upstream="service/till", state="down"}', values: _x10 5x9}
+      - {series: 'muster_upstream_unhealthy_data_planes{instance="b", upstream="service/till", state="down"}', values: _x10 5x9}
+      - {series: 'muster_upstream_unhealthy_data_planes{instance="a", upstream="service/shop", state="degraded"}', values: 1x19}
+    alert_rule_test:
+      - {alertname: MusterUpstreamDown, eval_time: 9m}
+      - {alertname: MusterUpstreamDown, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical, upstream: service/till}]}
+      - {alertname: MusterUpstreamDegraded, eval_time: 9m}
+      - {alertname: MusterUpstreamDegraded, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, upstream: service/shop}]}
+  - interval: 1m
+    input_series:
       - {series: 'muster_dependency_failing{kind="redis"}', values: _x10 1x9}
     alert_rule_test:
       - {alertname: MusterDependencyFailing, eval_time: 9m}

@@ -43,19 +43,18 @@ export const kinds: Record<string, { title: string; example?: string }> = {
 };
 
 /** The fields that objects are recognized by. Each kind has some of them. */
-interface Body {
+export interface Body {
   id?: string;
   name?: string;
   desc?: string;
   username?: string;
   consumer?: string;
-  hosts?: string[];
   snis?: string[];
   methods?: string[];
-  uris?: string[];
-  path_prefix?: string;
-  service_id?: string;
-  upstream_id?: string;
+  type?: string;
+  protocol?: string;
+  port?: number;
+  server_port?: number;
   upstream?: Upstream;
   nodes?: Upstream["nodes"];
   status?: number;
@@ -84,12 +83,10 @@ export const nameOf = (resource?: Resource) => bodyOf(resource).name ?? bodyOf(r
 /** Returns `route/pay`. */
 export const titleOf = (key: ResourceKey, name?: string) => `${kindOf(key)}/${labelOf(key, name)}`;
 
-const few = (values: string[] = []) => values.slice(0, 3).join(", ") + (values.length > 3 ? ` +${values.length - 3}` : "");
+export const sameKey = (a?: ResourceKey, b?: ResourceKey) => Boolean(a && b) && a?.kind === b?.kind && a?.id === b?.id;
 
-/** Returns which requests an object matches. */
-export function matchOf(body: Body): string {
-  return [body.methods?.join(","), few(body.hosts ?? body.snis), body.path_prefix, few(body.uris)].filter(Boolean).join(" ");
-}
+/** Returns the first values of a list, and how many follow. */
+export const few = (values: string[] = [], total = values.length) => values.slice(0, 2).join(", ") + (total > 2 ? ` +${total - 2}` : "");
 
 /** Returns the addresses of an object's own nodes. */
 export function nodesOf(body: Body): string {

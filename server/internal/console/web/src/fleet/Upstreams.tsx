@@ -1,8 +1,8 @@
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import { command, enumWord, every, number, plural } from "../format";
-import { titleOf } from "../objects";
-import { objectUrl } from "../router";
+import { HealthMark } from "../objects/Health";
+import { ObjectLink } from "../objects/ObjectLink";
 import { Command, Empty, Loaded, Panel, Time } from "../ui/Page";
 import { Status } from "../ui/Status";
 import { Table } from "../ui/Table";
@@ -11,14 +11,39 @@ export function Upstreams({ group }: { group: string }) {
   const query = useQuery([group], () => api.upstreamStatus(group), { refresh: every(5) });
   return (
     <>
+      {query.data?.unhealthy && (
+        <Panel title="Unhealthy upstreams">
+          <Table
+            steady
+            label="Unhealthy upstreams"
+            rows={query.data.unhealthy}
+            id={({ cluster = "" }) => cluster}
+            columns={[
+              {
+                title: "Upstream",
+                cell: ({ source, title }) => (
+                  <ObjectLink group={group} of={source}>
+                    {title}
+                  </ObjectLink>
+                ),
+              },
+              { title: "Health", cell: ({ health }) => <HealthMark of={health} /> },
+              { title: "Since", class: "optional", cell: ({ since }) => <Time at={since} /> },
+              { title: "Affects", class: "fill", cell: (upstream) => plural(upstream.affected_data_planes, "data plane") },
+            ]}
+          />
+        </Panel>
+      )}
       <Panel title="Nodes that are down">
         <Loaded query={query}>
-          {({ down, down_total = 0, reporting, unknown, checked_upstreams, unchecked_upstreams }) => (
+          {({ down, down_total = 0, reporting = 0, unknown = 0, checked_upstreams, unchecked_upstreams }) => (
             <>
               <p class="toolbar muted">
-                Reported by {plural(reporting, "data plane")}, for {plural(checked_upstreams, "upstream")} with health checks.
-                {unknown && ` Missing or incomplete: the reports of ${plural(unknown, "data plane")}.`}
-                {unchecked_upstreams && ` Unknown: the health of ${plural(unchecked_upstreams, "upstream")} without checks.`}
+                {unknown > 0
+                  ? `Of ${plural(reporting + unknown, "data plane")}, ${number(unknown)} sent no report or an incomplete one,`
+                  : `Reported by ${plural(reporting, "data plane")},`}{" "}
+                for {plural(checked_upstreams, "upstream")} with health checks.
+                {unchecked_upstreams && ` Not checked: ${plural(unchecked_upstreams, "upstream")}.`}
                 {down && down_total > down.length && ` ${number(down_total - down.length)} more nodes are down.`}
               </p>
               {down ? (
@@ -30,8 +55,7 @@ export function Upstreams({ group }: { group: string }) {
                   columns={[
                     {
                       title: "Upstream",
-                      cell: ({ source, source_name, cluster }) =>
-                        source ? <a href={objectUrl(group, source)}>{titleOf(source, source_name)}</a> : cluster,
+                      cell: ({ source, cluster }) => (source ? <ObjectLink group={group} of={source} /> : cluster),
                     },
                     { title: "Node", cell: (node) => <code>{node.address}</code> },
                     {
@@ -43,7 +67,7 @@ export function Upstreams({ group }: { group: string }) {
                     { title: "Since", class: "optional", cell: (node) => <Time at={node.since} /> },
                     {
                       title: "Seen from",
-                      class: "text fill",
+                      class: "text fill line",
                       cell: (node) => `${plural(node.data_planes, "data plane")}: ${node.data_plane_ids?.join(", ")}`,
                     },
                   ]}

@@ -1,20 +1,23 @@
-// One object: its text, and what happens when somebody else changes it meanwhile.
+// One object: how it serves, its text, and what happens when somebody else changes it meanwhile.
 import { useEffect, useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import { Code, hasCode } from "../api/http";
 import { readOnly } from "../api/live";
-import type { CommitResponse, ObjectText } from "../api/types";
+import type { CommitResponse, ObjectDescription, ObjectText } from "../api/types";
 import { RefusalBanner, useRefusals } from "../fleet/Refusals";
-import { command, number, rev } from "../format";
-import { keyFrom, keyOf, kinds, nameOf, titleOf } from "../objects";
+import { capitalize, command, plural, rev } from "../format";
+import { keyFrom, kinds, sameKey, titleOf } from "../objects";
+import { HealthMark, toneOf } from "../objects/Health";
+import { Details, Members, OwnHistory } from "../objects/Relations";
+import { Serving } from "../objects/Serving";
 import { mayReplace, rolloutUrl, useStagedIn } from "../rollout/marks";
-import { groupUrl, navigate, objectUrl, param, revisionUrl, unsaved } from "../router";
-import { Banner, Command, Facts, Loaded, Panel, Time, Warnings } from "../ui/Page";
+import { groupUrl, navigate, objectUrl, pageUrl, param, revisionUrl, unsaved } from "../router";
+import { Banner, Command, Loaded, Panel, useTitle, Warnings } from "../ui/Page";
 import { TextDiff } from "./Changes";
 import { Draft } from "./Draft";
 import { Review } from "./Review";
-import { useRestriction, versionOf } from "./state";
+import { healthVersionOf, useRestriction, versionOf } from "./state";
 
 export function NewObject({ group }: { group: string }) {
   const kind = param("kind") ?? "service";
@@ -45,13 +48,15 @@ export function ObjectPage({ group, kind, id }: { group: string; kind: string; i
   const stored = useQuery([group, kind, id], () => api.objectText(group, kind, id), { refresh: versionOf(group) });
   const editable = useRestriction(group, "write", kind) === "";
   const deleted = hasCode(stored.error, Code.NotFound) && stored.data;
+  const title = stored.data?.key && titleOf(stored.data.key);
+  useTitle(title);
   return (
     <>
       {deleted && <Banner tone="bad">This object was deleted. To restore it, copy its text into a new object.</Banner>}
       <Loaded query={deleted ? { ...stored, error: undefined } : stored}>
         {(latest) => <StoredObject group={group} kind={kind} id={id} latest={latest} reload={stored.reload} />}
       </Loaded>
-      <Command text={command(editable ? "edit" : "get", `${kind}/${id}`, ["-g", group], !editable && ["-o", "yaml"])} />
+      {title && <Command text={command(editable ? "edit" : "get", title, ["-g", group], !editable && ["-o", "yaml"])} />}
     </>
   );
 }
@@ -66,6 +71,11 @@ interface Props {
 
 function StoredObject({ group, kind, id, latest, reload }: Props) {
   const key = keyFrom(kind, id);
+  const title = titleOf(latest.key ?? key);
+  // It is missing while the group's newest revision is not published. The text can be edited all the same.
+  const { data: description } = useQuery([group, kind, id], () => api.describeObject(group, kind, id), {
+    refresh: healthVersionOf(group),
+  });
   // base is the version that the text was derived from. Publishing requires that it is still the stored one.
   // original is its text, or the text that was just published.
   const fresh = { base: latest, original: latest.text ?? "", text: latest.text ?? "" };
@@ -83,7 +93,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
   });
 
   function onPublished({ revision, rollout, warnings, changes = [] }: CommitResponse) {
-    const own = changes.some((c) => c.key?.kind === key.kind && c.key?.id === id && c.result !== "CHANGE_RESULT_UNCHANGED");
+    const own = changes.some((c) => sameKey(c.key, key) && c.result !== "CHANGE_RESULT_UNCHANGED");
     // What was typed while the request ran stays.
     setDraft((draft) => (own ? { ...draft, original: text } : draft.text === text ? { ...draft, text: draft.original } : draft));
     setPublished({ revision, rollout, warnings });
@@ -92,26 +102,30 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
 
   const stagedIn = useStagedIn(group, key);
   const replaceable = mayReplace(group);
-  const refusals = useRefusals(group).filter(({ refusal }) => refusal?.objects?.some((o) => o.kind === key.kind && o.id === id));
+  const allRefusals = useRefusals(group);
+  const refusals = allRefusals.filter(({ refusal }) => refusal?.objects?.some((o) => sameKey(o, key)));
+  const example = description?.example;
   return (
     <>
-      {published && !edited && (
-        <Banner
-          tone="ok"
-          actions={
-            published.rollout ? (
-              <a href={rolloutUrl(group, published.rollout)}>Follow the rollout</a>
-            ) : (
-              <a href={`/console/topology?group=${encodeURIComponent(group)}`}>Watch it spread</a>
-            )
-          }
-        >
-          {published.rollout
-            ? `Staged as ${rev(published.revision)}. This only started a rollout: the change reaches all data planes if that finishes.`
-            : `Published as ${rev(published.revision)}.`}
-        </Banner>
-      )}
-      {!edited && <Warnings of={published?.warnings} />}
+      <div class="header object-title">
+        <div class="inline">
+          <h2>{title}</h2>
+          <HealthMark of={description?.summary?.health} />
+        </div>
+        <div class="actions">
+          {example && (
+            <a class="button" href={groupUrl(group, "/trace", { url: example.url, method: example.method })}>
+              Trace a request
+            </a>
+          )}
+          {mayDelete && (
+            <button type="button" disabled={edited || deleting || Boolean(readOnly.value)} onClick={() => setDeleting(true)}>
+              Delete…
+            </button>
+          )}
+        </div>
+      </div>
+      {description && <Findings group={group} of={description} />}
       {stagedIn && (
         <Banner tone="warn" actions={<a href={rolloutUrl(group, stagedIn)}>Show the rollout</a>}>
           This object is staged in rollout {stagedIn}. Only the cohort has this version.
@@ -121,6 +135,39 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
       {refusals.map(({ refusal, data_planes }) => (
         <RefusalBanner key={refusal?.resource_name} group={group} refusal={refusal} count={data_planes} />
       ))}
+      {deleting && (
+        <Review
+          group={group}
+          title={`Delete ${title}`}
+          submit="Delete"
+          danger
+          wholeGroup
+          send={(options) => api.commit(group, { ...options, changes: [{ delete: key }] })}
+          onCancel={() => setDeleting(false)}
+          onDone={({ rollout }) => navigate(rollout ? rolloutUrl(group) : groupUrl(group))}
+        />
+      )}
+      {description && <Serving group={group} of={description} />}
+      <Members group={group} of={key} text={latest} refusals={allRefusals} />
+      <div class="columns wide-first">
+        <div class="stack">
+      {published && !edited && (
+        <Banner
+          tone="ok"
+          actions={
+            published.rollout ? (
+              <a href={rolloutUrl(group, published.rollout)}>Follow the rollout</a>
+            ) : (
+              <a href={pageUrl("topology", { group })}>Watch it spread</a>
+            )
+          }
+        >
+          {published.rollout
+            ? `Staged as ${rev(published.revision)}. This only started a rollout: the change reaches all data planes if that finishes.`
+            : `Published as ${rev(published.revision)}.`}
+        </Banner>
+      )}
+      {!edited && <Warnings of={published?.warnings} />}
       {outdated && edited && (
         <Banner tone="warn">
           <strong>
@@ -138,23 +185,9 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
           </div>
         </Banner>
       )}
-      {deleting && (
-        <Review
-          group={group}
-          title={`Delete ${titleOf(key)}`}
-          submit="Delete"
-          danger
-          wholeGroup
-          send={(options) => api.commit(group, { ...options, changes: [{ delete: key }] })}
-          onCancel={() => setDeleting(false)}
-          onDone={({ rollout }) => navigate(rollout ? rolloutUrl(group) : groupUrl(group))}
-        />
-      )}
-      <div class="columns wide-first">
-        <div class="stack">
           <Draft
             group={group}
-            title={titleOf(key)}
+            title="Definition"
             editing={{ key, revision: base.revision }}
             original={original}
             text={text}
@@ -164,47 +197,34 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
             onPublished={onPublished}
           />
         </div>
-        <Panel
-          title="Details"
-          actions={
-            mayDelete && (
-              <button type="button" disabled={edited || deleting || Boolean(readOnly.value)} onClick={() => setDeleting(true)}>
-                Delete…
-              </button>
-            )
-          }
-        >
-          <Details group={group} name={`${kind}/${id}`} of={latest} />
-        </Panel>
+        <div class="stack">
+          <Panel title="Details">
+            <Details group={group} text={latest} description={description} />
+          </Panel>
+          <OwnHistory group={group} of={key} />
+        </div>
       </div>
     </>
   );
 }
 
-function Details({ group, name, of }: { group: string; name: string; of: ObjectText }) {
-  const { referrers = [], referrer_count = 0 } = of;
+/** What keeps an object from serving as it should. */
+function Findings({ group, of: { upstreams = [], notes = [] } }: { group: string; of: ObjectDescription }) {
   return (
-    <Facts
-      of={{
-        "Last change": (
-          <>
-            <a href={revisionUrl(group, of.revision)}>{rev(of.revision)}</a> by {of.author}
-          </>
-        ),
-        History: <a href={groupUrl(group, "/history", { q: name })}>Revisions of this object</a>,
-        Expires: of.expires_at && <Time at={of.expires_at} />,
-        "Used by": referrers.length > 0 && (
-          <>
-            {referrers.map((r) => (
-              <div key={objectUrl(group, keyOf(r))}>
-                <a href={objectUrl(group, keyOf(r))}>{titleOf(keyOf(r), nameOf(r))}</a>
-              </div>
-            ))}
-            {referrer_count > referrers.length && `and ${number(referrer_count - referrers.length)} more`}
-          </>
-        ),
-        Secrets: of.text?.includes("***") && "*** keeps the stored value",
-      }}
-    />
+    <>
+      {upstreams
+        .filter((upstream) => upstream.affected_data_planes)
+        .map(({ cluster, title, health, affected_data_planes }) => (
+          <Banner key={cluster} tone={toneOf(health)} actions={<a href={groupUrl(group, "/upstreams")}>Show the reports</a>}>
+            The upstream of {title} {health === "HEALTH_DOWN" ? "has no healthy node" : "has nodes that are down"} on{" "}
+            {plural(affected_data_planes, "data plane")}.
+          </Banner>
+        ))}
+      {notes.map((note) => (
+        <Banner key={note} tone="warn">
+          {capitalize(note)}
+        </Banner>
+      ))}
+    </>
   );
 }

@@ -1,20 +1,15 @@
-import * as api from "../api/calls";
-import { useQuery } from "../api/hooks";
-import type { RefusalCount, Resources } from "../api/types";
 import { RefusalBanners, useRefusals } from "../fleet/Refusals";
-import { command, rev } from "../format";
-import { bodyOf, keyFrom, keyOf, kindOf, kinds, labelOf, matchOf, nameOf, nodesOf, titleOf } from "../objects";
-import { groupUrl, objectUrl, param, revisionUrl } from "../router";
+import { command } from "../format";
+import { kinds } from "../objects";
+import { ObjectList, useObjects } from "../objects/ObjectList";
+import { groupUrl, param } from "../router";
 import { Facet, Search } from "../ui/Filters";
-import { Command, Empty, Loaded, Panel, Tags } from "../ui/Page";
-import { Status } from "../ui/Status";
-import { Pager, pageSize, Table } from "../ui/Table";
-import { summaryOf, useRestriction, versionOf } from "./state";
+import { Command, Empty, Loaded, Panel } from "../ui/Page";
+import { summaryOf, useRestriction } from "./state";
 
 export function Objects({ group }: { group: string }) {
   const [kind, search] = [param("kind"), param("q")];
-  const query = { kinds: kind, search, settings: true, counts: true, page_size: pageSize, page_token: param("page") };
-  const list = useQuery([group, query], () => api.resources(group, query), { refresh: versionOf(group), keep: true });
+  const list = useObjects(group, kind, { search });
   const refusals = useRefusals(group);
   const counts = list.data?.counts ?? {};
   const total = Object.values(counts).reduce((a, b) => a + b, 0);
@@ -44,14 +39,11 @@ export function Objects({ group }: { group: string }) {
           )}
         </nav>
         <Loaded query={list}>
-          {({ resources, next_page_token }) =>
-            resources ? (
-              <>
-                <ObjectTable group={group} rows={resources} refusals={refusals} />
-                <Pager shown={resources.length} total={kind ? counts[kind] : total} next={next_page_token} />
-              </>
+          {(page) =>
+            page.total ? (
+              <ObjectList group={group} label="Objects" kind={kind} list={page} refusals={refusals} />
             ) : search ? (
-              <Empty title="No object matches">Every word must occur in an id, name, host, path, node, plugin or label.</Empty>
+              <Empty title="No object matches">Every word must occur in a name, host, path, node, plugin or label.</Empty>
             ) : !create ? (
               <Empty title="Nothing here yet" />
             ) : (
@@ -66,62 +58,7 @@ export function Objects({ group }: { group: string }) {
           }
         </Loaded>
       </Panel>
-      <Command text={command("get", kind, ["-g", group])} />
+      <Command text={command("get", kind, ["--search", search], ["-g", group])} />
     </>
-  );
-}
-
-interface TableProps {
-  group: string;
-  rows: NonNullable<Resources["resources"]>;
-  refusals: RefusalCount[];
-}
-
-function ObjectTable({ group, rows, refusals }: TableProps) {
-  const refused = refusals.flatMap(({ refusal }) => refusal?.objects?.slice(0, 1) ?? []);
-  return (
-    <Table
-      label="Objects"
-      rows={rows.map((row) => ({ ...row, key: keyOf(row.resource), body: bodyOf(row.resource) }))}
-      id={({ key }) => `${key.kind}/${key.id}`}
-      columns={[
-        {
-          title: "Name",
-          cell: ({ key, body, resource }) => (
-            <span class="inline">
-              <a class="name" href={objectUrl(group, key)}>
-                {labelOf(key, nameOf(resource))}
-              </a>
-              {refused.some(({ kind, id }) => kind === key.kind && id === key.id) && <Status tone="bad">refused</Status>}
-              {body.status === 0 && <Status tone="off">disabled</Status>}
-            </span>
-          ),
-        },
-        { title: "Kind", cell: ({ key }) => kindOf(key) },
-        { title: "Matches", cell: ({ body }) => <code>{matchOf(body)}</code> },
-        {
-          title: "Sends to",
-          class: "optional",
-          cell: ({ body }) => {
-            const target = body.upstream_id ? keyFrom("upstream", body.upstream_id) : keyFrom("service", body.service_id);
-            return nodesOf(body) ? (
-              <code>{nodesOf(body)}</code>
-            ) : (
-              target.id && <a href={objectUrl(group, target)}>{titleOf(target)}</a>
-            );
-          },
-        },
-        { title: "Plugins", class: "optional text fill", cell: ({ body }) => <Tags of={Object.keys(body.plugins ?? {})} /> },
-        {
-          title: "Changed",
-          class: "optional",
-          cell: ({ revision, author }) => (
-            <>
-              <a href={revisionUrl(group, revision)}>{rev(revision)}</a> <span class="muted">{author}</span>
-            </>
-          ),
-        },
-      ]}
-    />
   );
 }

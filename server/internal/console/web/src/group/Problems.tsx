@@ -13,18 +13,23 @@ interface Problem {
   text: string;
   /** Selects the data planes that have it. */
   state?: string;
+  /** The view that explains it, if that is not the data planes. */
+  view?: string;
 }
 
 /** Returns every kind of problem, worst first, also those with a count of 0. */
 function candidates(summary: Summary): Problem[] {
   const { nacked = 0, stale = 0 } = summary.data_planes ?? {};
   const { uncompiled_objects: uncompiled = 0, offline_relays: relays = 0 } = summary;
+  const { down_upstreams: down = 0, degraded_upstreams: degraded = 0 } = summary;
   const missing = Math.max(0, (summary.group?.min_data_planes ?? 0) - connectedOf(summary.data_planes));
   return [
     { tone: "bad", count: summary.withheld ? 1 : 0, text: "not published" },
+    { tone: "bad", count: down, text: `${plural(down, "upstream")} down`, view: "/upstreams" },
     { tone: "bad", count: nacked, text: `${number(nacked)} refusing`, state: "nacked" },
     { tone: "bad", count: uncompiled, text: `${plural(uncompiled, "object")} not compiled` },
     { tone: "bad", count: missing, text: `${number(missing)} below the minimum` },
+    { tone: "warn", count: degraded, text: `${plural(degraded, "upstream")} degraded`, view: "/upstreams" },
     { tone: "warn", count: stale, text: `${number(stale)} stale`, state: "stale" },
     { tone: "off", count: lostOf(summary), text: `${number(lostOf(summary))} lost`, state: "offline" },
     { tone: "off", count: relays, text: `${plural(relays, "relay")} offline` },
@@ -44,8 +49,8 @@ export function worstFirst(a: Summary, b: Summary): number {
 export function Problems({ of: summary }: { of: Summary }) {
   return (
     <span class="inline">
-      {problemsOf(summary).map(({ tone, text, state }) => (
-        <a key={text} href={groupUrl(summary.group?.id, "/data-planes", { state })}>
+      {problemsOf(summary).map(({ tone, text, state, view = "/data-planes" }) => (
+        <a key={text} href={groupUrl(summary.group?.id, view, { state })}>
           <Status tone={tone}>{text}</Status>
         </a>
       ))}

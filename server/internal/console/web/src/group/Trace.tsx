@@ -1,16 +1,17 @@
-import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import type { ResourceKey, Trace } from "../api/types";
 import { type Argument, capitalize, command, rev } from "../format";
-import { keyFrom, titleOf } from "../objects";
-import { objectUrl, param, setParams } from "../router";
+import { UpstreamNodes } from "../objects/Health";
+import { ObjectLink } from "../objects/ObjectLink";
+import { Step } from "../objects/Serving";
+import { param, setParams } from "../router";
 import { Facet } from "../ui/Filters";
 import { valuesOf } from "../ui/Form";
 import { Banner, Command, Empty, Loaded, Panel } from "../ui/Page";
 import { Table } from "../ui/Table";
-import { summaryOf, versionOf } from "./state";
+import { healthVersionOf, summaryOf } from "./state";
 
 export function TracePage({ group }: { group: string }) {
   const [url, method = "GET"] = [param("url"), param("method")];
@@ -19,7 +20,7 @@ export function TracePage({ group }: { group: string }) {
   const staged = Boolean(summaryOf(group)?.rollout);
   const stable = staged && param("side") === "stable";
   const request = { url, method, headers, stable };
-  const trace = useQuery([group, request], async () => url && api.trace(group, request), { refresh: versionOf(group) });
+  const trace = useQuery([group, request], async () => url && api.trace(group, request), { refresh: healthVersionOf(group) });
   return (
     <>
       <Panel>
@@ -82,24 +83,17 @@ export function TracePage({ group }: { group: string }) {
   );
 }
 
-function Step({ title, children }: { title: string; children: ComponentChildren }) {
-  return (
-    <li class="panel">
-      <span class="label">{title}</span>
-      {children}
-    </li>
-  );
-}
-
 function Result({ group, trace }: { group: string; trace: Trace }) {
   const { route, plugins = [], upstreams = [], near_misses: misses, outcome } = trace;
-  const link = (key?: ResourceKey, name?: string) => key?.id && <a href={objectUrl(group, key)}>{titleOf(key, name)}</a>;
+  const link = (key?: ResourceKey) => key && <ObjectLink group={group} of={key} />;
   const forwarded = outcome === "TRACE_OUTCOME_FORWARDED";
   const running = plugins.filter((plugin) => !plugin.skipped);
+  const down = upstreams.some(({ health, nodes }) => health === "HEALTH_DOWN" || !nodes);
+  const fine = forwarded || (outcome === "TRACE_OUTCOME_RESPONDED" && (trace.status ?? 0) < 400);
   return (
     <>
-      <Banner tone={forwarded || (outcome === "TRACE_OUTCOME_RESPONDED" && (trace.status ?? 0) < 400) ? "ok" : "warn"}>
-        <strong>{forwarded ? "Forwarded" : trace.status ? `Status ${trace.status}` : "Rejected"}</strong> at {rev(trace.revision)}
+      <Banner tone={down ? "bad" : fine && !upstreams.some((upstream) => upstream.affected_data_planes) ? "ok" : "warn"}>
+        <strong>{forwarded ? (down ? "Forwarded to an upstream that is down" : "Forwarded") : trace.status ? `Status ${trace.status}` : "Rejected"}</strong> at {rev(trace.revision)}
         {forwarded && running.length > 0 && ", unless a plugin refuses it"}. {capitalize(trace.reason ?? "")}
         {trace.notes?.map((note) => (
           <div key={note}>{capitalize(note)}</div>
@@ -107,14 +101,14 @@ function Result({ group, trace }: { group: string; trace: Trace }) {
       </Banner>
       <ol class="flow" aria-label="Path of the request">
         <Step title="Listener">
-          <strong>{trace.listener || "None"}</strong>
-          {link(keyFrom("ssl", trace.ssl))}
+          <strong>{link(trace.listener_key) || trace.listener || "None"}</strong>
+          {link(trace.ssl_key)}
           <code>{trace.path}</code>
         </Step>
         <Step title="Route">
-          <strong>{link(keyFrom("route", route?.id), route?.name) || "None"}</strong>
+          <strong>{link(route?.key) || "None"}</strong>
           <code>{route?.uri}</code>
-          {link(keyFrom("service", route?.service_id), route?.service_name)}
+          {link(route?.service_key)}
         </Step>
         <Step title="Plugins">
           {running.length === 0 && <strong>None</strong>}
@@ -126,16 +120,13 @@ function Result({ group, trace }: { group: string; trace: Trace }) {
         </Step>
         <Step title="Upstream">
           {upstreams.length === 0 && <strong>None</strong>}
-          {upstreams.map(({ cluster, source, source_name, percent, path, nodes = [] }) => (
-            <div key={cluster}>
-              <strong>{link(source, source_name) || cluster}</strong>{" "}
-              {upstreams.length > 1 && `${Number(percent ?? 0).toFixed(0)} %`}
-              {nodes.map(({ address, backup }) => (
-                <div key={address}>
-                  <code>{address}</code> {backup && "(backup)"}
-                </div>
-              ))}
-              <span class="muted">receives</span> <code>{path}</code>
+          {upstreams.map((upstream) => (
+            <div key={upstream.cluster} class="section">
+              <UpstreamNodes group={group} of={upstream} />
+              <span>
+                <span class="muted">receives {upstreams.length > 1 && `${Number(upstream.percent ?? 0).toFixed(0)} % as`}</span>{" "}
+                <code>{upstream.path}</code>
+              </span>
             </div>
           ))}
         </Step>
@@ -148,10 +139,10 @@ function Result({ group, trace }: { group: string; trace: Trace }) {
             id={(_, index) => `${index}`}
             columns={[
               { title: "Plugin", cell: (p) => p.name },
-              { title: "Set in", cell: (p) => link(p.source, p.source_name) },
+              { title: "Set in", cell: (p) => link(p.source) },
               {
                 title: "Configuration",
-                class: "text fill",
+                class: "text fill line",
                 cell: (p) => (p.skipped ? `Does not run: ${p.skipped}` : <code>{JSON.stringify(p.config)}</code>),
               },
             ]}
@@ -165,11 +156,11 @@ function Result({ group, trace }: { group: string; trace: Trace }) {
             rows={misses}
             id={(r) => r.id ?? ""}
             columns={[
-              { title: "Route", cell: (r) => link(keyFrom("route", r.id), r.name) },
+              { title: "Route", cell: (r) => link(r.key) },
               { title: "URI", cell: (r) => <code>{r.uri}</code> },
               {
                 title: "Why it does not match",
-                class: "text fill",
+                class: "text fill line",
                 cell: (r) =>
                   r.mismatches?.map(({ field, reason }) => (
                     <div key={field}>

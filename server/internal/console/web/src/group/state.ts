@@ -1,6 +1,7 @@
 // What the views of a group need from its live summary.
 import { useCan } from "../api/hooks";
 import { summaries } from "../api/live";
+import { every } from "../format";
 
 export const summaryOf = (group: string) => summaries.value?.get(group);
 
@@ -8,6 +9,12 @@ export const summaryOf = (group: string) => summaries.value?.get(group);
 export function versionOf(group: string): string {
   const { epoch, revision } = summaryOf(group)?.group ?? {};
   return `${epoch}.${revision}`;
+}
+
+/** Returns a value to refresh a query by whose result has the health of upstreams, which changes without a revision. */
+export function healthVersionOf(group: string): unknown {
+  const { down_upstreams, degraded_upstreams } = summaryOf(group) ?? {};
+  return [versionOf(group), down_upstreams, degraded_upstreams, every(5)];
 }
 
 /** Returns why the caller cannot change objects of a kind: empty if they can, undefined while that is unknown. */

@@ -1,6 +1,5 @@
 import type { ComponentChildren } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { number } from "../format";
 import { param, withParams } from "../router";
 
 export const pageSize = 100;
@@ -10,6 +9,8 @@ export interface Column<T> {
   cell: (row: T) => ComponentChildren;
   /** `optional` columns are hidden on narrow screens, and `text` columns wrap. */
   class?: string;
+  /** The value of the URL's parameter `sort` that orders the list by this column; with a minus before it, backwards. */
+  sort?: string;
 }
 
 interface Props<T> {
@@ -32,14 +33,18 @@ export function Table<T>({ label, rows, id, columns, steady }: Props<T>) {
     keyed.sort((a, b) => place(a.key) - place(b.key));
   }
   places.current = new Map(keyed.map(({ key }, index) => [key, index]));
+  const descending = param("sort")?.startsWith("-");
+  const direction = descending ? "descending" : "ascending";
+  const sorts = shown.flatMap(({ sort }) => sort ?? []);
+  const sortedBy = sorts.find((sort) => param("sort")?.endsWith(sort)) ?? sorts[0];
   return (
     <div class="table">
       <table aria-label={label}>
         <thead>
           <tr>
-            {shown.map((column) => (
-              <th key={column.title} class={column.class}>
-                {column.title}
+            {shown.map(({ title, class: classes, sort }) => (
+              <th key={title} class={classes} aria-sort={sort && sort === sortedBy ? direction : undefined}>
+                {sort ? <a href={withParams({ sort: sort === sortedBy && !descending ? `-${sort}` : sort })}>{title}</a> : title}
               </th>
             ))}
           </tr>
@@ -61,26 +66,6 @@ export function Table<T>({ label, rows, id, columns, steady }: Props<T>) {
           ))}
         </tbody>
       </table>
-    </div>
-  );
-}
-
-/** Links to the next and the first page. The page is the URL's parameter `page`. */
-export function Pager({ next, shown, total }: { next?: string; shown: number; total?: number }) {
-  if (!next && !param("page")) return null;
-  return (
-    <div class="pager">
-      <span class="muted">{total ? `${number(shown)} of ${number(total)}` : ""}</span>
-      {param("page") && (
-        <a class="button" href={withParams({})}>
-          First page
-        </a>
-      )}
-      {next && (
-        <a class="button" href={withParams({ page: next })}>
-          Next page
-        </a>
-      )}
     </div>
   );
 }
