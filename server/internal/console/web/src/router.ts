@@ -35,10 +35,10 @@ export function useUnsaved(edited: boolean) {
 export const mayDiscard = () => !unsaved.value || confirm("Discard your unpublished changes?");
 const mayLeave = (to: URL) => to.pathname === url.value.pathname || mayDiscard();
 
-export function navigate(href: string, { replace = false } = {}) {
+export function navigate(href: string, { replace = false, state = null as unknown } = {}) {
   const to = new URL(href, location.href);
   if (!mayLeave(to)) return;
-  history[replace ? "replaceState" : "pushState"](null, "", to);
+  history[replace ? "replaceState" : "pushState"](state, "", to);
   url.value = to;
 }
 

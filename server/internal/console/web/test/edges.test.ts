@@ -329,8 +329,8 @@ test("the next page starts at its top, and a long review with its totals", async
   const services = Array.from({ length: 250 }, (_, n) => service(`s${n}`).services).flat();
   await muster.apply("many", { services }, "Fill", "dev");
   await open("groups/many");
-  await link(page, "Next page").click();
-  await link(page, "First page").waitFor();
+  await link(page, "Next").click();
+  await link(page, "Previous").waitFor();
   await page.waitForFunction(() => scrollY === 0);
 
   await open("groups/many/history/rollback?to=1");

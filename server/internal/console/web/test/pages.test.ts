@@ -240,7 +240,7 @@ test("a request is traced", async () => {
 test("data planes are filtered, and a refusal leads to its object and revision", async () => {
   await open("data-planes");
   await see(page, "100 of 141");
-  await link(page, "Next page").click();
+  await link(page, "Next").click();
   await see(page, "41 of 141");
   await page.getByLabel("Version").selectOption({ label: "simulated/1.37.0 (3)" });
   await eventually(async () => assert.equal(await rows(page, "Data planes").count(), 3));

@@ -7,8 +7,9 @@ import { useSides } from "../rollout/marks";
 import { dataPlaneUrl, groupUrl, param } from "../router";
 import { Facet, GroupSelect, Search, Select } from "../ui/Filters";
 import { Banner, Command, Empty, Loaded, Panel, Tags, Time } from "../ui/Page";
+import { Pager } from "../ui/Pager";
 import { DataPlaneStatus, Status, states } from "../ui/Status";
-import { Pager, pageSize, Table } from "../ui/Table";
+import { pageSize, Table } from "../ui/Table";
 import { RefusalBanners, RefusedObject } from "./Refusals";
 import { milliseconds } from "./relays";
 

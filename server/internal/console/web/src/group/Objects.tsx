@@ -7,8 +7,9 @@ import { bodyOf, keyFrom, keyOf, kindOf, kinds, labelOf, matchOf, nameOf, nodesO
 import { groupUrl, objectUrl, param, revisionUrl } from "../router";
 import { Facet, Search } from "../ui/Filters";
 import { Command, Empty, Loaded, Panel, Tags } from "../ui/Page";
+import { Pager } from "../ui/Pager";
 import { Status } from "../ui/Status";
-import { Pager, pageSize, Table } from "../ui/Table";
+import { pageSize, Table } from "../ui/Table";
 import { summaryOf, useRestriction, versionOf } from "./state";
 
 export function Objects({ group }: { group: string }) {

@@ -5,8 +5,9 @@ import { command, every, listItem, number, rev } from "../format";
 import { param, revisionUrl, withParams } from "../router";
 import { GroupSelect, Search, Select } from "../ui/Filters";
 import { Command, Empty, Header, Loaded, Panel } from "../ui/Page";
+import { Pager } from "../ui/Pager";
 import { Status } from "../ui/Status";
-import { Pager, pageSize, Table } from "../ui/Table";
+import { pageSize, Table } from "../ui/Table";
 
 const pairs = (values: string[]) => values.map((value): [string, string] => [value, value]);
 

@@ -8,8 +8,9 @@ import { RolloutMark } from "../rollout/marks";
 import { groupUrl, param, revisionUrl } from "../router";
 import { Search } from "../ui/Filters";
 import { Command, Empty, Header, Loading, Panel, Time } from "../ui/Page";
+import { Pager } from "../ui/Pager";
 import { connectedOf, Share, Status, type Tone } from "../ui/Status";
-import { Pager, pageSize, Table } from "../ui/Table";
+import { pageSize, Table } from "../ui/Table";
 import { ClusterPanels, Stat, useCluster } from "./Cluster";
 
 export function Overview() {
@@ -140,6 +141,8 @@ function Groups({ groups }: { groups: Summary[] }) {
       <Pager
         shown={rows.length}
         total={found.length}
+        offset={start}
+        previous={start > 0 ? `${Math.max(0, start - groupsPerPage)}` : undefined}
         next={start + rows.length < found.length ? `${start + rows.length}` : undefined}
       />
     </>

@@ -1,7 +1,5 @@
 import type { ComponentChildren } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { number } from "../format";
-import { param, withParams } from "../router";
 
 export const pageSize = 100;
 
@@ -61,26 +59,6 @@ export function Table<T>({ label, rows, id, columns, steady }: Props<T>) {
           ))}
         </tbody>
       </table>
-    </div>
-  );
-}
-
-/** Links to the next and the first page. The page is the URL's parameter `page`. */
-export function Pager({ next, shown, total }: { next?: string; shown: number; total?: number }) {
-  if (!next && !param("page")) return null;
-  return (
-    <div class="pager">
-      <span class="muted">{total ? `${number(shown)} of ${number(total)}` : ""}</span>
-      {param("page") && (
-        <a class="button" href={withParams({})}>
-          First page
-        </a>
-      )}
-      {next && (
-        <a class="button" href={withParams({ page: next })}>
-          Next page
-        </a>
-      )}
     </div>
   );
 }
