@@ -606,6 +606,563 @@ func (x *FieldChange) GetAfter() string {
 	return ""
 }
 
+type GetSchemaRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id or name.
+	Group         string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSchemaRequest) Reset() {
+	*x = GetSchemaRequest{}
+	mi := &file_muster_v1_console_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSchemaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSchemaRequest) ProtoMessage() {}
+
+func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_console_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
+func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *GetSchemaRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+type GetSchemaResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first is a whole file. Fields refer to the others by their index.
+	Objects []*SchemaObject `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
+	// By name.
+	Plugins       []*PluginDescription `protobuf:"bytes,2,rep,name=plugins,proto3" json:"plugins,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSchemaResponse) Reset() {
+	*x = GetSchemaResponse{}
+	mi := &file_muster_v1_console_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSchemaResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSchemaResponse) ProtoMessage() {}
+
+func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_console_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
+func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *GetSchemaResponse) GetObjects() []*SchemaObject {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+func (x *GetSchemaResponse) GetPlugins() []*PluginDescription {
+	if x != nil {
+		return x.Plugins
+	}
+	return nil
+}
+
+// SchemaObject is a mapping with known keys.
+type SchemaObject struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Fields []*SchemaField         `protobuf:"bytes,1,rep,name=fields,proto3" json:"fields,omitempty"`
+	// Set if the keys are plugins: the kind that has them, such as `route`.
+	PluginsOf     string `protobuf:"bytes,2,opt,name=plugins_of,json=pluginsOf,proto3" json:"plugins_of,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SchemaObject) Reset() {
+	*x = SchemaObject{}
+	mi := &file_muster_v1_console_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SchemaObject) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SchemaObject) ProtoMessage() {}
+
+func (x *SchemaObject) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_console_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SchemaObject.ProtoReflect.Descriptor instead.
+func (*SchemaObject) Descriptor() ([]byte, []int) {
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SchemaObject) GetFields() []*SchemaField {
+	if x != nil {
+		return x.Fields
+	}
+	return nil
+}
+
+func (x *SchemaObject) GetPluginsOf() string {
+	if x != nil {
+		return x.PluginsOf
+	}
+	return ""
+}
+
+// SchemaField is a key of a mapping.
+type SchemaField struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Other names of the field.
+	Aliases []string `protobuf:"bytes,2,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	// As `muster explain` and `muster plugin show` print it, such as `list of string`.
+	Type string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
+	// What it means. That of a plugin is in its PluginDescription.
+	Text     string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	Required bool   `protobuf:"varint,5,opt,name=required,proto3" json:"required,omitempty"`
+	// The default, for people to read.
+	DefaultValue string `protobuf:"bytes,6,opt,name=default_value,json=defaultValue,proto3" json:"default_value,omitempty"`
+	// The allowed values, for people to read.
+	Values string `protobuf:"bytes,7,opt,name=values,proto3" json:"values,omitempty"`
+	// The values to choose from, as JSON; of a list, those of its items.
+	Choices []string `protobuf:"bytes,8,rep,name=choices,proto3" json:"choices,omitempty"`
+	// The index of the object that describes the value, if that is a mapping; 0 for none.
+	Object uint32 `protobuf:"varint,9,opt,name=object,proto3" json:"object,omitempty"`
+	// The same for the items of a list.
+	Items uint32 `protobuf:"varint,10,opt,name=items,proto3" json:"items,omitempty"`
+	// If set, the value is that of one field of `object`, and the sibling with this name says of which.
+	SelectedBy string `protobuf:"bytes,11,opt,name=selected_by,json=selectedBy,proto3" json:"selected_by,omitempty"`
+	// A value, as YAML. That of a plugin is JSON, and valid at this place.
+	Example       string `protobuf:"bytes,12,opt,name=example,proto3" json:"example,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SchemaField) Reset() {
+	*x = SchemaField{}
+	mi := &file_muster_v1_console_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SchemaField) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SchemaField) ProtoMessage() {}
+
+func (x *SchemaField) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_console_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SchemaField.ProtoReflect.Descriptor instead.
+func (*SchemaField) Descriptor() ([]byte, []int) {
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *SchemaField) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SchemaField) GetAliases() []string {
+	if x != nil {
+		return x.Aliases
+	}
+	return nil
+}
+
+func (x *SchemaField) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *SchemaField) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *SchemaField) GetRequired() bool {
+	if x != nil {
+		return x.Required
+	}
+	return false
+}
+
+func (x *SchemaField) GetDefaultValue() string {
+	if x != nil {
+		return x.DefaultValue
+	}
+	return ""
+}
+
+func (x *SchemaField) GetValues() string {
+	if x != nil {
+		return x.Values
+	}
+	return ""
+}
+
+func (x *SchemaField) GetChoices() []string {
+	if x != nil {
+		return x.Choices
+	}
+	return nil
+}
+
+func (x *SchemaField) GetObject() uint32 {
+	if x != nil {
+		return x.Object
+	}
+	return 0
+}
+
+func (x *SchemaField) GetItems() uint32 {
+	if x != nil {
+		return x.Items
+	}
+	return 0
+}
+
+func (x *SchemaField) GetSelectedBy() string {
+	if x != nil {
+		return x.SelectedBy
+	}
+	return ""
+}
+
+func (x *SchemaField) GetExample() string {
+	if x != nil {
+		return x.Example
+	}
+	return ""
+}
+
+// PluginDescription is a plugin, wherever it is used.
+type PluginDescription struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// What it does, first in one sentence.
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// Whether Envoy needs an agent for it: `No`, `Yes` or a condition. Empty for a plugin that the manual lacks.
+	Agent         string `protobuf:"bytes,3,opt,name=agent,proto3" json:"agent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PluginDescription) Reset() {
+	*x = PluginDescription{}
+	mi := &file_muster_v1_console_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PluginDescription) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PluginDescription) ProtoMessage() {}
+
+func (x *PluginDescription) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_console_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PluginDescription.ProtoReflect.Descriptor instead.
+func (*PluginDescription) Descriptor() ([]byte, []int) {
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *PluginDescription) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PluginDescription) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *PluginDescription) GetAgent() string {
+	if x != nil {
+		return x.Agent
+	}
+	return ""
+}
+
+type GetNamesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id or name.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// 1,000 at most.
+	Ids           []string `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetNamesRequest) Reset() {
+	*x = GetNamesRequest{}
+	mi := &file_muster_v1_console_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetNamesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetNamesRequest) ProtoMessage() {}
+
+func (x *GetNamesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_console_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetNamesRequest.ProtoReflect.Descriptor instead.
+func (*GetNamesRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *GetNamesRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *GetNamesRequest) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+type GetNamesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By id, for the objects that the group has or a kept revision changed.
+	Names         map[string]string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetNamesResponse) Reset() {
+	*x = GetNamesResponse{}
+	mi := &file_muster_v1_console_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetNamesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetNamesResponse) ProtoMessage() {}
+
+func (x *GetNamesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_console_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetNamesResponse.ProtoReflect.Descriptor instead.
+func (*GetNamesResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *GetNamesResponse) GetNames() map[string]string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+type CheckRollbacksRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id or name.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// 1,000 at most.
+	Revisions     []uint64 `protobuf:"varint,2,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRollbacksRequest) Reset() {
+	*x = CheckRollbacksRequest{}
+	mi := &file_muster_v1_console_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRollbacksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRollbacksRequest) ProtoMessage() {}
+
+func (x *CheckRollbacksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_console_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRollbacksRequest.ProtoReflect.Descriptor instead.
+func (*CheckRollbacksRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *CheckRollbacksRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *CheckRollbacksRequest) GetRevisions() []uint64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return nil
+}
+
+type CheckRollbacksResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why a rollback is refused, by revision.
+	Refusals      map[uint64]string `protobuf:"bytes,1,rep,name=refusals,proto3" json:"refusals,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRollbacksResponse) Reset() {
+	*x = CheckRollbacksResponse{}
+	mi := &file_muster_v1_console_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRollbacksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRollbacksResponse) ProtoMessage() {}
+
+func (x *CheckRollbacksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_console_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRollbacksResponse.ProtoReflect.Descriptor instead.
+func (*CheckRollbacksResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *CheckRollbacksResponse) GetRefusals() map[uint64]string {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
 // ConsoleSessionRequest asks the server that holds a console session about it.
 type ConsoleSessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -621,7 +1178,7 @@ type ConsoleSessionRequest struct {
 
 func (x *ConsoleSessionRequest) Reset() {
 	*x = ConsoleSessionRequest{}
-	mi := &file_muster_v1_console_proto_msgTypes[9]
+	mi := &file_muster_v1_console_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -633,7 +1190,7 @@ func (x *ConsoleSessionRequest) String() string {
 func (*ConsoleSessionRequest) ProtoMessage() {}
 
 func (x *ConsoleSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[9]
+	mi := &file_muster_v1_console_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -646,7 +1203,7 @@ func (x *ConsoleSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleSessionRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleSessionRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{9}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ConsoleSessionRequest) GetId() string {
@@ -681,7 +1238,7 @@ type ConsoleSessionResponse struct {
 
 func (x *ConsoleSessionResponse) Reset() {
 	*x = ConsoleSessionResponse{}
-	mi := &file_muster_v1_console_proto_msgTypes[10]
+	mi := &file_muster_v1_console_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -693,7 +1250,7 @@ func (x *ConsoleSessionResponse) String() string {
 func (*ConsoleSessionResponse) ProtoMessage() {}
 
 func (x *ConsoleSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[10]
+	mi := &file_muster_v1_console_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -706,7 +1263,7 @@ func (x *ConsoleSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleSessionResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleSessionResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{10}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ConsoleSessionResponse) GetSecret() string {
@@ -759,17 +1316,65 @@ const file_muster_v1_console_proto_rawDesc = "" +
 	"\vFieldChange\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\tR\x05after\"O\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\"(\n" +
+	"\x10GetSchemaRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"~\n" +
+	"\x11GetSchemaResponse\x121\n" +
+	"\aobjects\x18\x01 \x03(\v2\x17.muster.v1.SchemaObjectR\aobjects\x126\n" +
+	"\aplugins\x18\x02 \x03(\v2\x1c.muster.v1.PluginDescriptionR\aplugins\"]\n" +
+	"\fSchemaObject\x12.\n" +
+	"\x06fields\x18\x01 \x03(\v2\x16.muster.v1.SchemaFieldR\x06fields\x12\x1d\n" +
+	"\n" +
+	"plugins_of\x18\x02 \x01(\tR\tpluginsOf\"\xbf\x02\n" +
+	"\vSchemaField\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aaliases\x18\x02 \x03(\tR\aaliases\x12\x12\n" +
+	"\x04type\x18\x03 \x01(\tR\x04type\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x12\x1a\n" +
+	"\brequired\x18\x05 \x01(\bR\brequired\x12#\n" +
+	"\rdefault_value\x18\x06 \x01(\tR\fdefaultValue\x12\x16\n" +
+	"\x06values\x18\a \x01(\tR\x06values\x12\x18\n" +
+	"\achoices\x18\b \x03(\tR\achoices\x12\x16\n" +
+	"\x06object\x18\t \x01(\rR\x06object\x12\x14\n" +
+	"\x05items\x18\n" +
+	" \x01(\rR\x05items\x12\x1f\n" +
+	"\vselected_by\x18\v \x01(\tR\n" +
+	"selectedBy\x12\x18\n" +
+	"\aexample\x18\f \x01(\tR\aexample\"Q\n" +
+	"\x11PluginDescription\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x14\n" +
+	"\x05agent\x18\x03 \x01(\tR\x05agent\"9\n" +
+	"\x0fGetNamesRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
+	"\x03ids\x18\x02 \x03(\tR\x03ids\"\x8a\x01\n" +
+	"\x10GetNamesResponse\x12<\n" +
+	"\x05names\x18\x01 \x03(\v2&.muster.v1.GetNamesResponse.NamesEntryR\x05names\x1a8\n" +
+	"\n" +
+	"NamesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"K\n" +
+	"\x15CheckRollbacksRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1c\n" +
+	"\trevisions\x18\x02 \x03(\x04R\trevisions\"\xa2\x01\n" +
+	"\x16CheckRollbacksResponse\x12K\n" +
+	"\brefusals\x18\x01 \x03(\v2/.muster.v1.CheckRollbacksResponse.RefusalsEntryR\brefusals\x1a;\n" +
+	"\rRefusalsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"O\n" +
 	"\x15ConsoleSessionRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\bR\x03end\"0\n" +
 	"\x16ConsoleSessionResponse\x12\x16\n" +
-	"\x06secret\x18\x01 \x01(\tR\x06secret2\x86\x02\n" +
+	"\x06secret\x18\x01 \x01(\tR\x06secret2\xea\x03\n" +
 	"\x0eConsoleService\x12R\n" +
 	"\rGetObjectText\x12\x1f.muster.v1.GetObjectTextRequest\x1a .muster.v1.GetObjectTextResponse\x12F\n" +
 	"\tCheckText\x12\x1b.muster.v1.CheckTextRequest\x1a\x1c.muster.v1.CheckTextResponse\x12X\n" +
-	"\x0fDescribeChanges\x12!.muster.v1.DescribeChangesRequest\x1a\".muster.v1.DescribeChangesResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\x0fDescribeChanges\x12!.muster.v1.DescribeChangesRequest\x1a\".muster.v1.DescribeChangesResponse\x12F\n" +
+	"\tGetSchema\x12\x1b.muster.v1.GetSchemaRequest\x1a\x1c.muster.v1.GetSchemaResponse\x12C\n" +
+	"\bGetNames\x12\x1a.muster.v1.GetNamesRequest\x1a\x1b.muster.v1.GetNamesResponse\x12U\n" +
+	"\x0eCheckRollbacks\x12 .muster.v1.CheckRollbacksRequest\x1a!.muster.v1.CheckRollbacksResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_console_proto_rawDescOnce sync.Once
@@ -783,7 +1388,7 @@ func file_muster_v1_console_proto_rawDescGZIP() []byte {
 	return file_muster_v1_console_proto_rawDescData
 }
 
-var file_muster_v1_console_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_muster_v1_console_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_muster_v1_console_proto_goTypes = []any{
 	(*GetObjectTextRequest)(nil),    // 0: muster.v1.GetObjectTextRequest
 	(*GetObjectTextResponse)(nil),   // 1: muster.v1.GetObjectTextResponse
@@ -794,35 +1399,57 @@ var file_muster_v1_console_proto_goTypes = []any{
 	(*DescribeChangesResponse)(nil), // 6: muster.v1.DescribeChangesResponse
 	(*ChangeDescription)(nil),       // 7: muster.v1.ChangeDescription
 	(*FieldChange)(nil),             // 8: muster.v1.FieldChange
-	(*ConsoleSessionRequest)(nil),   // 9: muster.v1.ConsoleSessionRequest
-	(*ConsoleSessionResponse)(nil),  // 10: muster.v1.ConsoleSessionResponse
-	(*ResourceKey)(nil),             // 11: muster.v1.ResourceKey
-	(*Resource)(nil),                // 12: muster.v1.Resource
-	(*timestamppb.Timestamp)(nil),   // 13: google.protobuf.Timestamp
-	(*Change)(nil),                  // 14: muster.v1.Change
-	(*ResourceChange)(nil),          // 15: muster.v1.ResourceChange
+	(*GetSchemaRequest)(nil),        // 9: muster.v1.GetSchemaRequest
+	(*GetSchemaResponse)(nil),       // 10: muster.v1.GetSchemaResponse
+	(*SchemaObject)(nil),            // 11: muster.v1.SchemaObject
+	(*SchemaField)(nil),             // 12: muster.v1.SchemaField
+	(*PluginDescription)(nil),       // 13: muster.v1.PluginDescription
+	(*GetNamesRequest)(nil),         // 14: muster.v1.GetNamesRequest
+	(*GetNamesResponse)(nil),        // 15: muster.v1.GetNamesResponse
+	(*CheckRollbacksRequest)(nil),   // 16: muster.v1.CheckRollbacksRequest
+	(*CheckRollbacksResponse)(nil),  // 17: muster.v1.CheckRollbacksResponse
+	(*ConsoleSessionRequest)(nil),   // 18: muster.v1.ConsoleSessionRequest
+	(*ConsoleSessionResponse)(nil),  // 19: muster.v1.ConsoleSessionResponse
+	nil,                             // 20: muster.v1.GetNamesResponse.NamesEntry
+	nil,                             // 21: muster.v1.CheckRollbacksResponse.RefusalsEntry
+	(*ResourceKey)(nil),             // 22: muster.v1.ResourceKey
+	(*Resource)(nil),                // 23: muster.v1.Resource
+	(*timestamppb.Timestamp)(nil),   // 24: google.protobuf.Timestamp
+	(*Change)(nil),                  // 25: muster.v1.Change
+	(*ResourceChange)(nil),          // 26: muster.v1.ResourceChange
 }
 var file_muster_v1_console_proto_depIdxs = []int32{
-	11, // 0: muster.v1.GetObjectTextRequest.key:type_name -> muster.v1.ResourceKey
-	12, // 1: muster.v1.GetObjectTextResponse.referrers:type_name -> muster.v1.Resource
-	13, // 2: muster.v1.GetObjectTextResponse.expires_at:type_name -> google.protobuf.Timestamp
+	22, // 0: muster.v1.GetObjectTextRequest.key:type_name -> muster.v1.ResourceKey
+	23, // 1: muster.v1.GetObjectTextResponse.referrers:type_name -> muster.v1.Resource
+	24, // 2: muster.v1.GetObjectTextResponse.expires_at:type_name -> google.protobuf.Timestamp
 	4,  // 3: muster.v1.CheckTextRequest.reported:type_name -> muster.v1.TextProblem
-	14, // 4: muster.v1.CheckTextResponse.changes:type_name -> muster.v1.Change
+	25, // 4: muster.v1.CheckTextResponse.changes:type_name -> muster.v1.Change
 	4,  // 5: muster.v1.CheckTextResponse.problems:type_name -> muster.v1.TextProblem
-	15, // 6: muster.v1.DescribeChangesRequest.changes:type_name -> muster.v1.ResourceChange
+	26, // 6: muster.v1.DescribeChangesRequest.changes:type_name -> muster.v1.ResourceChange
 	7,  // 7: muster.v1.DescribeChangesResponse.descriptions:type_name -> muster.v1.ChangeDescription
 	8,  // 8: muster.v1.ChangeDescription.fields:type_name -> muster.v1.FieldChange
-	0,  // 9: muster.v1.ConsoleService.GetObjectText:input_type -> muster.v1.GetObjectTextRequest
-	2,  // 10: muster.v1.ConsoleService.CheckText:input_type -> muster.v1.CheckTextRequest
-	5,  // 11: muster.v1.ConsoleService.DescribeChanges:input_type -> muster.v1.DescribeChangesRequest
-	1,  // 12: muster.v1.ConsoleService.GetObjectText:output_type -> muster.v1.GetObjectTextResponse
-	3,  // 13: muster.v1.ConsoleService.CheckText:output_type -> muster.v1.CheckTextResponse
-	6,  // 14: muster.v1.ConsoleService.DescribeChanges:output_type -> muster.v1.DescribeChangesResponse
-	12, // [12:15] is the sub-list for method output_type
-	9,  // [9:12] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	11, // 9: muster.v1.GetSchemaResponse.objects:type_name -> muster.v1.SchemaObject
+	13, // 10: muster.v1.GetSchemaResponse.plugins:type_name -> muster.v1.PluginDescription
+	12, // 11: muster.v1.SchemaObject.fields:type_name -> muster.v1.SchemaField
+	20, // 12: muster.v1.GetNamesResponse.names:type_name -> muster.v1.GetNamesResponse.NamesEntry
+	21, // 13: muster.v1.CheckRollbacksResponse.refusals:type_name -> muster.v1.CheckRollbacksResponse.RefusalsEntry
+	0,  // 14: muster.v1.ConsoleService.GetObjectText:input_type -> muster.v1.GetObjectTextRequest
+	2,  // 15: muster.v1.ConsoleService.CheckText:input_type -> muster.v1.CheckTextRequest
+	5,  // 16: muster.v1.ConsoleService.DescribeChanges:input_type -> muster.v1.DescribeChangesRequest
+	9,  // 17: muster.v1.ConsoleService.GetSchema:input_type -> muster.v1.GetSchemaRequest
+	14, // 18: muster.v1.ConsoleService.GetNames:input_type -> muster.v1.GetNamesRequest
+	16, // 19: muster.v1.ConsoleService.CheckRollbacks:input_type -> muster.v1.CheckRollbacksRequest
+	1,  // 20: muster.v1.ConsoleService.GetObjectText:output_type -> muster.v1.GetObjectTextResponse
+	3,  // 21: muster.v1.ConsoleService.CheckText:output_type -> muster.v1.CheckTextResponse
+	6,  // 22: muster.v1.ConsoleService.DescribeChanges:output_type -> muster.v1.DescribeChangesResponse
+	10, // 23: muster.v1.ConsoleService.GetSchema:output_type -> muster.v1.GetSchemaResponse
+	15, // 24: muster.v1.ConsoleService.GetNames:output_type -> muster.v1.GetNamesResponse
+	17, // 25: muster.v1.ConsoleService.CheckRollbacks:output_type -> muster.v1.CheckRollbacksResponse
+	20, // [20:26] is the sub-list for method output_type
+	14, // [14:20] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_console_proto_init() }
@@ -838,7 +1465,7 @@ func file_muster_v1_console_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_console_proto_rawDesc), len(file_muster_v1_console_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

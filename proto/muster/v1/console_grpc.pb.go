@@ -22,6 +22,9 @@ const (
 	ConsoleService_GetObjectText_FullMethodName   = "/muster.v1.ConsoleService/GetObjectText"
 	ConsoleService_CheckText_FullMethodName       = "/muster.v1.ConsoleService/CheckText"
 	ConsoleService_DescribeChanges_FullMethodName = "/muster.v1.ConsoleService/DescribeChanges"
+	ConsoleService_GetSchema_FullMethodName       = "/muster.v1.ConsoleService/GetSchema"
+	ConsoleService_GetNames_FullMethodName        = "/muster.v1.ConsoleService/GetNames"
+	ConsoleService_CheckRollbacks_FullMethodName  = "/muster.v1.ConsoleService/CheckRollbacks"
 )
 
 // ConsoleServiceClient is the client API for ConsoleService service.
@@ -38,6 +41,13 @@ type ConsoleServiceClient interface {
 	CheckText(ctx context.Context, in *CheckTextRequest, opts ...grpc.CallOption) (*CheckTextResponse, error)
 	// DescribeChanges turns the changes of a dry run or of DiffRevisions into differences of fields.
 	DescribeChanges(ctx context.Context, in *DescribeChangesRequest, opts ...grpc.CallOption) (*DescribeChangesResponse, error)
+	// GetSchema describes what a file of the group may hold, for completion and help in an editor. It leaves out what
+	// the server rejects or sets itself, and what the group's feature level lacks.
+	GetSchema(ctx context.Context, in *GetSchemaRequest, opts ...grpc.CallOption) (*GetSchemaResponse, error)
+	// GetNames returns the display names of derived ids, for texts that quote them, such as a data plane's errors.
+	GetNames(ctx context.Context, in *GetNamesRequest, opts ...grpc.CallOption) (*GetNamesResponse, error)
+	// CheckRollbacks says to which revisions the group cannot return, without the cost of a dry run for each.
+	CheckRollbacks(ctx context.Context, in *CheckRollbacksRequest, opts ...grpc.CallOption) (*CheckRollbacksResponse, error)
 }
 
 type consoleServiceClient struct {
@@ -78,6 +88,36 @@ func (c *consoleServiceClient) DescribeChanges(ctx context.Context, in *Describe
 	return out, nil
 }
 
+func (c *consoleServiceClient) GetSchema(ctx context.Context, in *GetSchemaRequest, opts ...grpc.CallOption) (*GetSchemaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetSchemaResponse)
+	err := c.cc.Invoke(ctx, ConsoleService_GetSchema_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *consoleServiceClient) GetNames(ctx context.Context, in *GetNamesRequest, opts ...grpc.CallOption) (*GetNamesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetNamesResponse)
+	err := c.cc.Invoke(ctx, ConsoleService_GetNames_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *consoleServiceClient) CheckRollbacks(ctx context.Context, in *CheckRollbacksRequest, opts ...grpc.CallOption) (*CheckRollbacksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckRollbacksResponse)
+	err := c.cc.Invoke(ctx, ConsoleService_CheckRollbacks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ConsoleServiceServer is the server API for ConsoleService service.
 // All implementations must embed UnimplementedConsoleServiceServer
 // for forward compatibility.
@@ -92,6 +132,13 @@ type ConsoleServiceServer interface {
 	CheckText(context.Context, *CheckTextRequest) (*CheckTextResponse, error)
 	// DescribeChanges turns the changes of a dry run or of DiffRevisions into differences of fields.
 	DescribeChanges(context.Context, *DescribeChangesRequest) (*DescribeChangesResponse, error)
+	// GetSchema describes what a file of the group may hold, for completion and help in an editor. It leaves out what
+	// the server rejects or sets itself, and what the group's feature level lacks.
+	GetSchema(context.Context, *GetSchemaRequest) (*GetSchemaResponse, error)
+	// GetNames returns the display names of derived ids, for texts that quote them, such as a data plane's errors.
+	GetNames(context.Context, *GetNamesRequest) (*GetNamesResponse, error)
+	// CheckRollbacks says to which revisions the group cannot return, without the cost of a dry run for each.
+	CheckRollbacks(context.Context, *CheckRollbacksRequest) (*CheckRollbacksResponse, error)
 	mustEmbedUnimplementedConsoleServiceServer()
 }
 
@@ -110,6 +157,15 @@ func (UnimplementedConsoleServiceServer) CheckText(context.Context, *CheckTextRe
 }
 func (UnimplementedConsoleServiceServer) DescribeChanges(context.Context, *DescribeChangesRequest) (*DescribeChangesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeChanges not implemented")
+}
+func (UnimplementedConsoleServiceServer) GetSchema(context.Context, *GetSchemaRequest) (*GetSchemaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetSchema not implemented")
+}
+func (UnimplementedConsoleServiceServer) GetNames(context.Context, *GetNamesRequest) (*GetNamesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetNames not implemented")
+}
+func (UnimplementedConsoleServiceServer) CheckRollbacks(context.Context, *CheckRollbacksRequest) (*CheckRollbacksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckRollbacks not implemented")
 }
 func (UnimplementedConsoleServiceServer) mustEmbedUnimplementedConsoleServiceServer() {}
 func (UnimplementedConsoleServiceServer) testEmbeddedByValue()                        {}
@@ -186,6 +242,60 @@ func _ConsoleService_DescribeChanges_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ConsoleService_GetSchema_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetSchemaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConsoleServiceServer).GetSchema(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ConsoleService_GetSchema_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConsoleServiceServer).GetSchema(ctx, req.(*GetSchemaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ConsoleService_GetNames_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetNamesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConsoleServiceServer).GetNames(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ConsoleService_GetNames_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConsoleServiceServer).GetNames(ctx, req.(*GetNamesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ConsoleService_CheckRollbacks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckRollbacksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConsoleServiceServer).CheckRollbacks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ConsoleService_CheckRollbacks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConsoleServiceServer).CheckRollbacks(ctx, req.(*CheckRollbacksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ConsoleService_ServiceDesc is the grpc.ServiceDesc for ConsoleService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -204,6 +314,18 @@ var ConsoleService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DescribeChanges",
 			Handler:    _ConsoleService_DescribeChanges_Handler,
+		},
+		{
+			MethodName: "GetSchema",
+			Handler:    _ConsoleService_GetSchema_Handler,
+		},
+		{
+			MethodName: "GetNames",
+			Handler:    _ConsoleService_GetNames_Handler,
+		},
+		{
+			MethodName: "CheckRollbacks",
+			Handler:    _ConsoleService_CheckRollbacks_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
