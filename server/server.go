@@ -32,6 +32,7 @@ import (
 	"github.com/musterhq/muster/server/internal/backup"
 	"github.com/musterhq/muster/server/internal/console"
 	"github.com/musterhq/muster/server/internal/notify"
+	"github.com/musterhq/muster/server/internal/schema"
 	"github.com/musterhq/muster/server/joinapi"
 	"github.com/musterhq/muster/server/ops"
 	"github.com/musterhq/muster/server/publish"
@@ -169,7 +170,7 @@ func New(cfg Config) (_ *Server, err error) {
 		PeerInfo: s.present.peerInfo,
 		Refresh:  s.present.Refresh, WaitReady: s.pub.WaitReady,
 		Forward:  s.forward,
-		Plugins:  plugin.Set(),
+		Plugins:  schema.NewSet(plugin.Set()),
 		Matcher:  gateway.MatchRequest,
 		Secrets:  secrets.Managers{File: cfg.SecretsFile},
 		Now:      time.Now,

@@ -158,6 +158,9 @@ DoctorService/GetDebugInfo     admin   -
 ConsoleService/GetObjectText   viewer  viewer
 ConsoleService/CheckText       viewer  viewer
 ConsoleService/DescribeChanges viewer  viewer
+ConsoleService/GetSchema       viewer  viewer
+ConsoleService/GetNames        viewer  viewer
+ConsoleService/CheckRollbacks  viewer  viewer
 AccessService/GetQuota         viewer  viewer
 AccessService/SetQuota         admin   -
 AccessService/CanI             viewer  viewer

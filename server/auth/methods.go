@@ -94,6 +94,9 @@ var needs = map[string]need{
 	"/muster.v1.ConsoleService/GetObjectText":   {inGroup, Action{Read, KindAny}},
 	"/muster.v1.ConsoleService/CheckText":       {inGroup, Action{Read, KindAny}},
 	"/muster.v1.ConsoleService/DescribeChanges": {inGroup, Action{Read, KindAny}},
+	"/muster.v1.ConsoleService/GetSchema":       {inGroup, Action{Read, KindAny}},
+	"/muster.v1.ConsoleService/GetNames":        {inGroup, Action{Read, KindAny}},
+	"/muster.v1.ConsoleService/CheckRollbacks":  {inGroup, Action{Read, KindAny}},
 
 	"/muster.v1.AuthorityService/GetAuthorityStatus": {inAll, Action{Read, kindCA}},
 	"/muster.v1.AuthorityService/RotateAuthority":    {inAll, Action{Write, kindCA}},

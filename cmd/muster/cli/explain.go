@@ -2,12 +2,14 @@ package cli
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/reference"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -34,14 +36,14 @@ server is needed.`,
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		objects := readObjects()
 		if len(args) == 0 {
-			return a.Print(objects.list, func(t *cmdline.Table) {
+			return a.Print(objects.List, func(t *cmdline.Table) {
 				t.Header("OBJECT", "IN A FILE", "MEANING")
-				for _, o := range objects.list {
+				for _, o := range objects.List {
 					section := "-"
 					if kind, err := resource.ParseKind(o.Path); err == nil {
 						section = resource.KindPlural(kind)
 					}
-					t.Row(o.Path, section, o.summary())
+					t.Row(o.Path, section, firstSentence(o))
 				}
 			})
 		}
@@ -49,13 +51,13 @@ server is needed.`,
 		if err != nil {
 			return err
 		}
-		return a.Print(found, func(t *cmdline.Table) { found.table(t) })
+		return a.Print(found, func(t *cmdline.Table) { writeExplained(t, found) })
 	}
 	return cmd
 }
 
-// table writes the object or field for a terminal.
-func (e *explained) table(t *cmdline.Table) {
+// writeExplained writes the object or field for a terminal.
+func writeExplained(t *cmdline.Table, e *reference.Entry) {
 	t.Text("%s: %s\n\n%s\n", e.Path, e.Type, plainText(e.Text))
 	for _, line := range [][2]string{{"Default", e.Default}, {"Values", e.Values}, {"Also written", strings.Join(e.Also, ", ")}} {
 		if line[1] != "" {
@@ -72,33 +74,46 @@ func (e *explained) table(t *cmdline.Table) {
 	}
 	t.Header("FIELD", "TYPE", "DEFAULT", "MEANING")
 	for _, f := range e.Fields {
-		t.Row(f.name(), f.Type, cmdline.OrDash(plainText(f.Default)), f.summary())
+		t.Row(f.Name(), f.Type, cmdline.OrDash(plainText(f.Default)), firstSentence(f))
 	}
 }
 
 func plainText(s string) string { return strings.ReplaceAll(s, "`", "") }
 
+// firstSentence returns the first sentence.
+func firstSentence(e *reference.Entry) string {
+	first, _, _ := strings.Cut(strings.Join(strings.Fields(plainText(e.Text)), " "), ". ")
+	return strings.TrimSuffix(first, ".")
+}
+
+// objects finds the reference of an object or field by its path.
+type objects struct{ *reference.Objects }
+
+func readObjects() *objects { return &objects{reference.Read()} }
+
+var listIndex = regexp.MustCompile(`\[\d+\]`)
+
 // find returns what stands at a path such as `route.timeout.connect`.
-func (o *objects) find(path string) (*explained, error) {
+func (o *objects) find(path string) (*reference.Entry, error) {
 	// Problems name list items as well: `upstream.nodes[0].port`.
 	segments := strings.Split(listIndex.ReplaceAllString(path, ""), ".")
 	name := strings.ReplaceAll(strings.ToLower(segments[0]), "-", "_")
 	if kind, err := resource.ParseKind(name); err == nil {
 		name = resource.KindName(kind)
 	}
-	found := o.byName[name]
+	found := o.ByName[name]
 	if found == nil {
-		found = o.byName[strings.TrimSuffix(name, "s")] // `upstreams`
+		found = o.ByName[strings.TrimSuffix(name, "s")] // `upstreams`
 	}
 	if found == nil {
-		return nil, unexplained("object", segments[0], o.list, "muster explain")
+		return nil, unexplained("object", segments[0], o.List, "muster explain")
 	}
 	at := found.Path
 	for _, segment := range segments[1:] {
-		fields := o.fieldsOf(found)
-		i := slices.IndexFunc(fields, func(f *explained) bool { return f.name() == segment || slices.Contains(f.Also, segment) })
+		fields := o.FieldsOf(found)
+		i := slices.IndexFunc(fields, func(f *reference.Entry) bool { return f.Name() == segment || slices.Contains(f.Also, segment) })
 		switch {
-		case found.name() == "plugins":
+		case found.Name() == "plugins":
 			return nil, &cmdline.UsageError{Err: fmt.Errorf("%s contains plugin configuration", at), Try: "muster plugin show " + segment}
 		case len(fields) == 0 && strings.HasPrefix(found.Type, "map of"):
 			return nil, &cmdline.UsageError{Err: fmt.Errorf("%s has user-defined keys", at), Try: "muster explain " + at}
@@ -108,21 +123,21 @@ func (o *objects) find(path string) (*explained, error) {
 			return nil, unexplained("field", segment, fields, "muster explain "+at)
 		}
 		found = fields[i]
-		at += "." + found.name()
+		at += "." + found.Name()
 	}
 	whole := *found
-	whole.Path, whole.Fields = at, o.fieldsOf(found)
-	if held := o.byName[found.object]; held != nil && held != found {
+	whole.Path, whole.Fields = at, o.FieldsOf(found)
+	if held := o.ByName[found.Object]; held != nil && held != found {
 		whole.Text += "\n\n" + held.Text
 	}
 	return &whole, nil
 }
 
 // unexplained says that there is no such object or field, and which was probably meant.
-func unexplained(what, name string, known []*explained, try string) error {
+func unexplained(what, name string, known []*reference.Entry, try string) error {
 	names := &cobra.Command{SuggestionsMinimumDistance: 2}
 	for _, k := range known {
-		names.AddCommand(&cobra.Command{Use: k.name(), Run: func(*cobra.Command, []string) {}})
+		names.AddCommand(&cobra.Command{Use: k.Name(), Run: func(*cobra.Command, []string) {}})
 	}
 	err := fmt.Errorf("there is no %s %q", what, name)
 	if near := names.SuggestionsFor(name); len(near) > 0 {
@@ -133,7 +148,7 @@ func unexplained(what, name string, known []*explained, try string) error {
 
 // complete returns the paths that go on where the typed one ends.
 func (o *objects) complete(typed string) []string {
-	parent, known := "", o.list
+	parent, known := "", o.List
 	if i := strings.LastIndexByte(typed, '.'); i >= 0 {
 		found, err := o.find(typed[:i])
 		if err != nil {
@@ -143,8 +158,8 @@ func (o *objects) complete(typed string) []string {
 	}
 	var paths []string
 	for _, k := range known {
-		if path := parent + k.name(); strings.HasPrefix(path, typed) {
-			paths = append(paths, path+"\t"+k.summary())
+		if path := parent + k.Name(); strings.HasPrefix(path, typed) {
+			paths = append(paths, path+"\t"+firstSentence(k))
 		}
 	}
 	return paths

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/reference"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/test/e2e/pki"
 )
@@ -56,7 +57,7 @@ func (l *fieldLinter) lint(opened, field, value, closed string) string {
 }
 
 // object checks the fields of an object, then the objects that they hold.
-func (l *fieldLinter) object(o *explained, opened, closed string) {
+func (l *fieldLinter) object(o *reference.Entry, opened, closed string) {
 	if l.seen[o.Path] {
 		return
 	}
@@ -64,18 +65,18 @@ func (l *fieldLinter) object(o *explained, opened, closed string) {
 	for _, f := range o.Fields {
 		before := opened
 		for _, c := range companions[o.Path] {
-			if name, _, _ := strings.Cut(c, ":"); f.name() != name && f.name() != name+"_id" {
+			if name, _, _ := strings.Cut(c, ":"); f.Name() != name && f.Name() != name+"_id" {
 				before += c + ", "
 			}
 		}
-		switch held := l.objects.byName[f.object]; {
+		switch held := l.objects.ByName[f.Object]; {
 		case f.Text == "":
 			l.Errorf("%s has no comment in its .proto file", f.Path)
 		case strings.HasSuffix(f.Text, "In files only."):
 		case held != nil && strings.HasPrefix(f.Type, "list of "):
-			l.object(held, before+f.name()+": [{", "}]"+closed)
+			l.object(held, before+f.Name()+": [{", "}]"+closed)
 		case held != nil:
-			l.object(held, before+f.name()+": {", "}"+closed)
+			l.object(held, before+f.Name()+": {", "}"+closed)
 		case f.Example != "":
 			l.field(f, before, closed)
 		case !strings.HasPrefix(f.Text, "Set by the server") && !strings.HasPrefix(f.Text, "Refused") && !strings.Contains(f.Text, "PEM") && !strings.Contains(f.Text, "Secret."):
@@ -89,8 +90,8 @@ var (
 	valueRange = regexp.MustCompile(`^(\d+) to (\d+)$`)
 )
 
-func (l *fieldLinter) field(f *explained, opened, closed string) {
-	for _, name := range append([]string{f.name()}, f.Also...) {
+func (l *fieldLinter) field(f *reference.Entry, opened, closed string) {
+	for _, name := range append([]string{f.Name()}, f.Also...) {
 		value := f.Example
 		if f.Type == "list of string" && !strings.HasSuffix(name, "s") {
 			value, _, _ = strings.Cut(strings.Trim(value, "[]"), ",") // `host` has one of the `hosts`
@@ -114,7 +115,7 @@ func (l *fieldLinter) field(f *explained, opened, closed string) {
 		if strings.HasPrefix(f.Type, "list of ") {
 			text = "[" + value + "]"
 		}
-		problem := l.lint(opened, f.name(), text, closed)
+		problem := l.lint(opened, f.Name(), text, closed)
 		// A value that has no effect is accepted with a warning.
 		if i < len(accepted) && problem != "" && !strings.Contains(problem, "has no effect") {
 			l.Errorf("lint refuses %s, a value of %s: %s", value, f.Path, problem)
@@ -128,14 +129,14 @@ func TestExplain_FieldsAreAsLintTakesThem(t *testing.T) {
 	l := &fieldLinter{T: t, objects: readObjects(), dir: t.TempDir(), seen: map[string]bool{
 		"group": true, "quota": true, "notifications": true, "notification_cursor": true, "plugin_metadata": true,
 	}}
-	for _, o := range l.objects.list {
+	for _, o := range l.objects.List {
 		if kind, err := resource.ParseKind(o.Path); o.Path == "settings" {
 			l.object(o, "{settings: {", "}}")
 		} else if err == nil {
 			l.object(o, "{"+resource.KindPlural(kind)+": [{", "}]}")
 		}
 	}
-	for _, o := range l.objects.list {
+	for _, o := range l.objects.List {
 		if !l.seen[o.Path] {
 			t.Errorf("%s was not checked", o.Path)
 		}
@@ -153,7 +154,7 @@ func TestExplain_ExamplesPassLint(t *testing.T) {
 	}
 	pem := regexp.MustCompile(`( *)-----BEGIN (.*)-----\n.*\n.*-----END .*-----`)
 	dir := t.TempDir()
-	for _, o := range readObjects().list {
+	for _, o := range readObjects().List {
 		if _, err := resource.ParseKind(o.Path); err == nil && o.Example == "" && o.Path != "stream_route" && o.Path != "plugin_metadata" {
 			t.Errorf("%s has no example", o.Path)
 		}

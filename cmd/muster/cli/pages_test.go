@@ -41,7 +41,7 @@ service, and credentials in their consumer. Sections whose names begin with ` + 
 can use them for YAML anchors.
 
 `)
-	list := readObjects().list
+	list := readObjects().List
 	for _, o := range list {
 		section := ""
 		if kind, err := resource.ParseKind(o.Path); err == nil {
@@ -57,8 +57,8 @@ can use them for YAML anchors.
 		b.WriteString("\n| Field | Type | Default | Meaning |\n| --- | --- | --- | --- |\n")
 		for _, f := range o.Fields {
 			kind, text := f.Type, strings.Join(strings.Fields(f.Text), " ")
-			if f.object != "" && f.object != "object" && f.object != "string" {
-				kind = strings.Replace(kind, f.object, "["+f.object+"](#"+f.object+")", 1)
+			if f.Object != "" && f.Object != "object" && f.Object != "string" {
+				kind = strings.Replace(kind, f.Object, "["+f.Object+"](#"+f.Object+")", 1)
 			}
 			if f.Values != "" {
 				text += " Values: " + strings.TrimSuffix(f.Values, ".") + "."
@@ -69,7 +69,7 @@ can use them for YAML anchors.
 			if f.Example != "" {
 				text += " Example: `" + f.Example + "`"
 			}
-			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", f.name(), kind, f.Default, strings.ReplaceAll(text, "|", "\\|"))
+			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", f.Name(), kind, f.Default, strings.ReplaceAll(text, "|", "\\|"))
 		}
 	}
 	return b.String()

@@ -84,6 +84,9 @@ var routes = []route{
 	{"GET", "/v1/groups/{group}/resources/{kind}/{id}/text", "ConsoleService.GetObjectText", ""},
 	{"POST", "/v1/groups/{group}/check-text", "ConsoleService.CheckText", wholeRequest},
 	{"POST", "/v1/groups/{group}/describe-changes", "ConsoleService.DescribeChanges", wholeRequest},
+	{"GET", "/v1/groups/{group}/schema", "ConsoleService.GetSchema", ""},
+	{"POST", "/v1/groups/{group}/names", "ConsoleService.GetNames", wholeRequest},
+	{"POST", "/v1/groups/{group}/check-rollbacks", "ConsoleService.CheckRollbacks", wholeRequest},
 
 	{"GET", "/v1/doctor", "DoctorService.Diagnose", ""},
 	{"GET", "/v1/debug", "DoctorService.GetDebugInfo", ""},

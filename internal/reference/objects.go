@@ -1,4 +1,4 @@
-package cli
+package reference
 
 import (
 	"regexp"
@@ -10,41 +10,37 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// explained is an object or a field with its reference, which is the comment in the .proto
+// Entry is an object or a field with its reference, which is the comment in the .proto
 // file: text, then lines of the form `Default: 60`.
-type explained struct {
+type Entry struct {
 	// Path is `route`, or `route.timeout.connect`.
-	Path    string       `json:"path"`
-	Type    string       `json:"type"`
-	Text    string       `json:"text"`
-	Default string       `json:"default,omitempty"`
-	Values  string       `json:"values,omitempty"`
-	Also    []string     `json:"also,omitempty"` // other names of a field
-	Example string       `json:"example,omitempty"`
-	Fields  []*explained `json:"fields,omitempty"`
+	Path    string   `json:"path"`
+	Type    string   `json:"type"`
+	Text    string   `json:"text"`
+	Default string   `json:"default,omitempty"`
+	Values  string   `json:"values,omitempty"`
+	Also    []string `json:"also,omitempty"` // other names of a field
+	Example string   `json:"example,omitempty"`
+	Fields  []*Entry `json:"fields,omitempty"`
 
-	object string // the object that a field holds, or a list of which
+	// Object names the object that a field holds, or a list of which.
+	Object string `json:"-"`
+	// Field is nil for an object, and for a field that only files have.
+	Field protoreflect.FieldDescriptor `json:"-"`
 }
 
-func (e *explained) name() string { return e.Path[strings.LastIndexByte(e.Path, '.')+1:] }
+// Name is the last part of the path.
+func (e *Entry) Name() string { return e.Path[strings.LastIndexByte(e.Path, '.')+1:] }
 
-// summary is the first sentence.
-func (e *explained) summary() string {
-	text := strings.Join(strings.Fields(plainText(e.Text)), " ")
-	if i := strings.Index(text, ". "); i >= 0 {
-		text = text[:i]
-	}
-	return strings.TrimSuffix(text, ".")
+// Objects are all that can be explained: the kinds, group, and what they consist of.
+type Objects struct {
+	List   []*Entry
+	ByName map[string]*Entry
 }
 
-// objects are all that can be explained: the kinds, group, and what they consist of.
-type objects struct {
-	list   []*explained
-	byName map[string]*explained
-}
-
-func readObjects() *objects {
-	o := &objects{byName: map[string]*explained{}}
+// Read returns the objects of this program.
+func Read() *Objects {
+	o := &Objects{ByName: map[string]*Entry{}}
 	comments := protodoc.Comments("resources.proto", "group.proto")
 	var todo []protoreflect.MessageDescriptor
 	kinds := (&musterv1.Resource{}).ProtoReflect().Descriptor().Fields()
@@ -53,7 +49,7 @@ func readObjects() *objects {
 	}
 	todo = append(todo, (&musterv1.Group{}).ProtoReflect().Descriptor())
 	for ; len(todo) > 0; todo = todo[1:] {
-		if name := messageName(todo[0]); o.byName[name] == nil {
+		if name := messageName(todo[0]); o.ByName[name] == nil {
 			todo = append(todo, o.add(name, todo[0], comments)...)
 		}
 	}
@@ -61,36 +57,36 @@ func readObjects() *objects {
 }
 
 // add adds a message, and returns those that its fields hold.
-func (o *objects) add(name string, m protoreflect.MessageDescriptor, comments map[string][]string) (held []protoreflect.MessageDescriptor) {
-	object := &explained{Path: name, Type: "object", object: name}
-	o.list, o.byName[name] = append(o.list, object), object
+func (o *Objects) add(name string, m protoreflect.MessageDescriptor, comments map[string][]string) (held []protoreflect.MessageDescriptor) {
+	object := &Entry{Path: name, Type: "object", Object: name}
+	o.List, o.ByName[name] = append(o.List, object), object
 	inFiles := object.read(comments[string(m.Name())])
 	for i := range m.Fields().Len() {
 		fd := m.Fields().Get(i)
 		if fd.Name() == "wide_priority" { // in files it is part of priority
 			continue
 		}
-		f := &explained{Path: name + "." + string(fd.Name())}
-		f.Type, f.object = fieldType(fd)
+		f := &Entry{Path: name + "." + string(fd.Name()), Field: fd}
+		f.Type, f.Object = fieldType(fd)
 		f.read(comments[string(m.Name())+"."+string(fd.Name())])
 		object.Fields = append(object.Fields, f)
-		if f.object != "" {
+		if f.Object != "" {
 			held = append(held, fd.Message())
 		}
 	}
 	for _, line := range inFiles {
 		field, rest, _ := strings.Cut(line, ": ")
 		kind, text, _ := strings.Cut(rest, ". ")
-		object.Fields = append(object.Fields, &explained{
-			Path: name + "." + field, Type: kind, Text: text + " In files only.", object: strings.TrimPrefix(kind, "list of "),
+		object.Fields = append(object.Fields, &Entry{
+			Path: name + "." + field, Type: kind, Text: text + " In files only.", Object: strings.TrimPrefix(kind, "list of "),
 		})
 	}
 	return held
 }
 
-// fieldsOf returns the fields of an object, or of what a field holds.
-func (o *objects) fieldsOf(e *explained) []*explained {
-	if object := o.byName[e.object]; object != nil {
+// FieldsOf returns the fields of an object, or of what a field holds.
+func (o *Objects) FieldsOf(e *Entry) []*Entry {
+	if object := o.ByName[e.Object]; object != nil {
 		return object.Fields
 	}
 	return nil
@@ -128,7 +124,7 @@ func fieldType(fd protoreflect.FieldDescriptor) (name, object string) {
 
 // read takes what a comment says. Lines that are indented belong to the heading above them:
 // an example, or fields that only files have, which are returned.
-func (e *explained) read(comment []string) (inFiles []string) {
+func (e *Entry) read(comment []string) (inFiles []string) {
 	var text, example []string
 	block := &text
 	for _, line := range comment {
@@ -161,10 +157,7 @@ func (e *explained) read(comment []string) (inFiles []string) {
 	return inFiles
 }
 
-var (
-	listIndex = regexp.MustCompile(`\[\d+\]`)
-	capital   = regexp.MustCompile(`(\w)([A-Z])`)
-)
+var capital = regexp.MustCompile(`(\w)([A-Z])`)
 
 // messageName is the message's name as files write names: `upstream_tls`.
 func messageName(m protoreflect.MessageDescriptor) string {
