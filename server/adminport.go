@@ -20,6 +20,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/internal/apisixapi"
+	"github.com/musterhq/muster/server/internal/console"
 	"github.com/musterhq/muster/server/internal/httpapi"
 	"github.com/musterhq/muster/server/ops"
 )
@@ -89,18 +90,13 @@ func (s *Server) httpHandler(conn grpc.ClientConnInterface) http.Handler {
 		return mux
 	}
 	v1 := httpapi.New(conn)
-	console := s.console.Handler(conn, v1)
-	mux.Handle("/console/", console) // for the redirect of /console
-	mux.Handle("GET /{$}", http.RedirectHandler("/console/", http.StatusFound))
 	mux.Handle("GET /openapi.yaml", httpapi.OpenAPI(apisixapi.OpenAPI()))
+	others := console.Mount(s.cfg.ConsolePathPrefix, s.console.Handler(conn, v1), mux)
 	return httpapi.Guard(apisixapi.New(conn, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch { // the mux would redirect an empty segment or .. to another operation
-		case strings.HasPrefix(r.URL.Path, "/v1/"):
+		if strings.HasPrefix(r.URL.Path, "/v1/") { // the mux would redirect an empty segment or .. to another operation
 			v1.ServeHTTP(w, r)
-		case strings.HasPrefix(r.URL.Path, "/console/"):
-			console.ServeHTTP(w, r)
-		default:
-			mux.ServeHTTP(w, r)
+		} else {
+			others.ServeHTTP(w, r)
 		}
 	})))
 }

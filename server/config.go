@@ -15,6 +15,7 @@ import (
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/internal/console"
 	"github.com/musterhq/muster/server/internal/discovery"
 	"github.com/musterhq/muster/server/secrets"
 	"github.com/musterhq/muster/server/xds"
@@ -43,6 +44,8 @@ type Config struct {
 	// XDSAdvertise is the host:port that data planes and relays learn for this server. Default: XDSAddr, with
 	// the host of RaftAdvertise if it listens on all addresses.
 	XDSAdvertise string
+	// ConsolePathPrefix, such as /muster, also serves the console below that path, for a proxy that does not remove it.
+	ConsolePathPrefix string
 	// RaftAddr is the address for the other servers. Empty means a single server without a
 	// raft port.
 	RaftAddr string
@@ -210,6 +213,9 @@ func (c Config) validate() error {
 	}
 	if host, port, _ := net.SplitHostPort(c.XDSAdvertise); c.XDSAdvertise != "" && (host == "" || port == "" || strings.Contains(c.XDSAdvertise, ",")) {
 		errs = append(errs, fmt.Errorf("the advertised xDS address %q is not one host:port", c.XDSAdvertise))
+	}
+	if err := console.CheckPrefix(c.ConsolePathPrefix); err != nil {
+		errs = append(errs, err)
 	}
 	if c.CertificateLifetime < 10*time.Second {
 		errs = append(errs, errors.New("certificates must be valid for at least 10s"))

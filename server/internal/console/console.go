@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"net"
 	"net/http"
 	"strings"
@@ -19,9 +20,10 @@ import (
 )
 
 const (
-	root         = "/console/"
-	callbackPath = root + "callback"
-	tokenHeader  = "X-Console-Token"
+	root        = "/console/"
+	tokenHeader = "X-Console-Token"
+	// lostHeader marks a response that failed because the server that holds the session did not confirm it.
+	lostHeader = "X-Console-Session-Lost"
 
 	// policy allows only the console's own files. The editor draws its marks with data URLs.
 	policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
@@ -35,7 +37,10 @@ const (
 	peerTimeout = 15 * time.Second
 )
 
-var errNoSession = status.Error(codes.Unauthenticated, "the session has ended; sign in again")
+var (
+	errNoSession = status.Error(codes.Unauthenticated, "the session has ended; sign in again")
+	errLost      = status.Error(codes.Unavailable, "the server that holds the session cannot confirm it; wait, or sign in again")
+)
 
 // Config configures a Console.
 type Config struct {
@@ -134,8 +139,12 @@ func (h *handler) methods(http.ResponseWriter, *http.Request) (fields, error) {
 
 // beginAtProvider returns the provider's sign-in page, and what the browser keeps until it comes back.
 func (h *handler) beginAtProvider(_ http.ResponseWriter, r *http.Request) (fields, error) {
+	at, err := rootOf(r)
+	if err != nil {
+		return nil, err
+	}
 	state, verifier := rand.Text(), oauth2.GenerateVerifier()
-	page, err := h.provider.authorizationURL(r.Context(), r.Header.Get("Origin"), state, verifier)
+	page, err := h.provider.authorizationURL(r.Context(), callbackURL(r, at), state, verifier)
 	return fields{"url": page, "state": state, "verifier": verifier}, err
 }
 
@@ -146,6 +155,10 @@ func (h *handler) signIn(w http.ResponseWriter, r *http.Request) (fields, error)
 	if body, err := httpapi.ReadBody(w, r); err != nil || json.Unmarshal(body, &req) != nil {
 		return nil, status.Error(codes.InvalidArgument, "the body is not a JSON object of at most 16 KiB")
 	}
+	at, err := rootOf(r)
+	if err != nil {
+		return nil, err
+	}
 	c := apiKey(req.Key)
 	switch {
 	case req.Link != "":
@@ -155,9 +168,8 @@ func (h *handler) signIn(w http.ResponseWriter, r *http.Request) (fields, error)
 		}
 		c = link.credential
 	case req.Code != "":
-		var err error
 		address, _, _ := net.SplitHostPort(r.RemoteAddr)
-		if c, err = h.provider.exchange(r.Context(), address, r.Header.Get("Origin"), req.Code, req.Verifier); err != nil {
+		if c, err = h.provider.exchange(r.Context(), address, callbackURL(r, at), req.Code, req.Verifier); err != nil {
 			return nil, err
 		}
 	}
@@ -170,7 +182,7 @@ func (h *handler) signIn(w http.ResponseWriter, r *http.Request) (fields, error)
 		return nil, err
 	}
 	s := h.sessions.start(who.GetName(), c)
-	http.SetCookie(w, cookie(r, s.id, 0))
+	http.SetCookie(w, cookie(r, at, s.id, 0))
 	return fields{"token": s.token}, nil
 }
 
@@ -190,8 +202,12 @@ func (h *handler) link(_ http.ResponseWriter, r *http.Request) (fields, error) {
 }
 
 func (h *handler) signOut(w http.ResponseWriter, r *http.Request) (fields, error) {
-	http.SetCookie(w, cookie(r, "", -1))
-	_, err := h.secretOf(r, true)
+	at, err := rootOf(r)
+	if err != nil {
+		return nil, err
+	}
+	http.SetCookie(w, cookie(r, at, "", -1))
+	_, err = h.secretOf(r, true)
 	return fields{}, err
 }
 
@@ -200,6 +216,9 @@ func (h *handler) forward(w http.ResponseWriter, r *http.Request) {
 	secret, err := h.secretOf(r, false)
 	if err == nil && secret == "" {
 		err = errNoSession
+	}
+	if errors.Is(err, errLost) {
+		w.Header().Set(lostHeader, "true")
 	}
 	if err != nil {
 		respond(w, nil, err)
@@ -231,7 +250,7 @@ func (h *handler) secretOf(r *http.Request, end bool) (string, error) {
 	defer cancel()
 	resp, err := h.cfg.AskPeer(ctx, server, req)
 	if err != nil { // its text has addresses, and the caller may be a stranger
-		return "", status.Error(codes.Unavailable, "the server that holds the session cannot confirm it; if this lasts, reload and sign in again")
+		return "", errLost
 	}
 	return resp.GetSecret(), nil
 }
@@ -250,9 +269,9 @@ func cookieName(r *http.Request) string {
 	return strings.TrimSuffix("muster-session-"+port, "-")
 }
 
-func cookie(r *http.Request, value string, maxAge int) *http.Cookie {
+func cookie(r *http.Request, path, value string, maxAge int) *http.Cookie {
 	return &http.Cookie{
-		Name: cookieName(r), Value: value, Path: root, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Name: cookieName(r), Value: value, Path: path, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
 		// A proxy may have terminated TLS.
 		Secure: r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https:"),
 	}

@@ -61,12 +61,18 @@ func (all files) asset(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// page serves the one HTML page, which shows the view that its URL names.
-func (all files) page(w http.ResponseWriter, r *http.Request) { all["index.html"]().serve(w, r) }
+// page serves the one HTML page, which shows the view that its URL names. Its links are relative, so that they
+// work below whatever path a proxy gives the console.
+func (all files) page(w http.ResponseWriter, r *http.Request) {
+	page := *all["index.html"]()
+	up := strings.Repeat("../", strings.Count(strings.TrimPrefix(r.URL.EscapedPath(), root), "/"))
+	page.plain, page.gzipped = bytes.ReplaceAll(page.plain, []byte(root), []byte(up)), nil
+	page.serve(w, r)
+}
 
 func (f *file) serve(w http.ResponseWriter, r *http.Request) {
 	body, tag := f.plain, f.hash
-	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+	if f.gzipped != nil && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		body, tag = f.gzipped, f.hash+"-gzip"
 		w.Header().Set("Content-Encoding", "gzip")
 	}

@@ -53,8 +53,8 @@ func newProvider(settings func() *musterv1.GetIdentityProviderResponse, now func
 	return p
 }
 
-// discover returns a client whose redirect URL is the console at origin, or a gRPC status.
-func (p *provider) discover(ctx context.Context, origin string) (signin.Client, error) {
+// discover returns a client with a redirect URL, or a gRPC status.
+func (p *provider) discover(ctx context.Context, callback string) (signin.Client, error) {
 	if p.settings == nil {
 		return signin.Client{}, status.Error(codes.FailedPrecondition, "this server has no identity provider: use an API key, or set its oidc_file")
 	}
@@ -71,7 +71,7 @@ func (p *provider) discover(ctx context.Context, origin string) (signin.Client, 
 		return signin.Client{}, signInFailure(p.err)
 	}
 	client := *p.client
-	client.Config.RedirectURL, client.Options = origin+callbackPath, slices.Clone(client.Options)
+	client.Config.RedirectURL, client.Options = callback, slices.Clone(client.Options)
 	return client, nil
 }
 
@@ -90,8 +90,8 @@ func refused(err error) (*oauth2.RetrieveError, bool) {
 }
 
 // authorizationURL returns the provider's sign-in page.
-func (p *provider) authorizationURL(ctx context.Context, origin, state, verifier string) (string, error) {
-	c, err := p.discover(ctx, origin)
+func (p *provider) authorizationURL(ctx context.Context, callback, state, verifier string) (string, error) {
+	c, err := p.discover(ctx, callback)
 	if err != nil {
 		return "", err
 	}
@@ -103,8 +103,8 @@ func (p *provider) authorizationURL(ctx context.Context, origin, state, verifier
 }
 
 // exchange redeems an authorization code for the client at an IP address.
-func (p *provider) exchange(ctx context.Context, address, origin, code, verifier string) (credential, error) {
-	c, err := p.discover(ctx, origin)
+func (p *provider) exchange(ctx context.Context, address, callback, code, verifier string) (credential, error) {
+	c, err := p.discover(ctx, callback)
 	if err != nil {
 		return nil, err
 	}

@@ -44,6 +44,7 @@ func ServerSettings() []Setting {
 		{Key: "data_dir", Help: "directory for all server data (required)"},
 		{Key: "bootstrap", Help: "create a new cluster if data_dir is new and all addresses in servers report that they are not in one", Fallback: "false", kind: boolSetting},
 		{Section: "Addresses", Key: "admin_addr", Help: "host:port of the admin API", Fallback: server.DefaultAdminAddr},
+		{Key: "console_path_prefix", Help: "path, such as /muster, below which the console is also served, for a proxy that does not remove it"},
 		{Key: "xds_addr", Help: "host:port for data planes", Fallback: server.DefaultXDSAddr},
 		{Key: "xds_advertise", Help: "host:port that join tokens, data planes and relays get for this server (default: xds_addr, with the host of raft_advertise if that listens on all addresses)"},
 		{Key: "raft_addr", Help: "host:port for the other servers; empty runs a single server without a raft port"},
@@ -179,6 +180,8 @@ func serverConfig(a *cmdline.App, v settingValues) (cfg server.Config, firstKey 
 		XDSAdvertise:  v["xds_advertise"],
 		JoinToken:     v["join_token"],
 		Hosts:         v.list("tls_hosts"),
+
+		ConsolePathPrefix: v["console_path_prefix"],
 
 		DiscoveryHosts:      v.list("discovery_hosts"),
 		RolloutWebhookHosts: v.list("rollout_webhook_hosts"),
