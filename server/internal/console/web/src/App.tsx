@@ -2,29 +2,32 @@
 import { effect, signal } from "@preact/signals";
 import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
 import { useAction } from "./api/hooks";
-import { token } from "./api/http";
+import { root, token } from "./api/http";
 import { asOf, connected, hasLeader, summaries } from "./api/live";
-import { caller, signedIn, signInError, signOut } from "./api/session";
+import { caller, sessionLost, signedIn, signInError, signOut } from "./api/session";
 import { DataPlanes } from "./fleet/DataPlanes";
 import { Topology } from "./fleet/Topology";
+import { clockTime } from "./format";
 import { GroupPage } from "./group/GroupPage";
 import { NewGroup } from "./group/Settings";
 import { Access } from "./pages/Access";
 import { Audit } from "./pages/Audit";
 import { Overview } from "./pages/Overview";
 import { SignIn } from "./pages/SignIn";
-import { param, segments, url } from "./router";
+import { sections } from "./places";
+import { groupUrl, pageUrl, param, segments, url } from "./router";
+import { Breadcrumbs, ManualLink } from "./ui/Breadcrumbs";
 import { Banner, Empty, Failure, Header } from "./ui/Page";
 import { Status } from "./ui/Status";
 
-/** The entries of the navigation: path, title, and the outline of an icon. */
-const sections = [
-  ["", "Overview", "M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z"],
-  ["data-planes", "Data planes", "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1"],
-  ["topology", "Topology", "M6 2h4v3.5H6zM1.5 10.5h4V14h-4zM10.5 10.5h4V14h-4zM8 5.5V8M3.5 10.5V8h9v2.5"],
-  ["access", "Access", "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2M8 9.5v2"],
-  ["audit", "Audit", "M3 2h10v12H3zM5.5 5h5M5.5 8h5M5.5 11h3"],
-] as const;
+/** The entries of the navigation, each with the outline of its icon. */
+const icons = {
+  "": "M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z",
+  "data-planes": "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1",
+  topology: "M6 2h4v3.5H6zM1.5 10.5h4V14h-4zM10.5 10.5h4V14h-4zM8 5.5V8M3.5 10.5V8h9v2.5",
+  access: "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2M8 9.5v2",
+  audit: "M3 2h10v12H3zM5.5 5h5M5.5 8h5M5.5 11h3",
+};
 
 const themeKey = "muster-console-theme";
 const theme = signal(localStorage.getItem(themeKey));
@@ -42,7 +45,9 @@ function focusSearch(event: KeyboardEvent) {
   const typing = event
     .composedPath()
     .some((e) => e instanceof HTMLElement && e.matches("input, textarea, select, [contenteditable]"));
-  const search = document.querySelector<HTMLInputElement>("input[type=search]");
+  const search = document.querySelector<HTMLInputElement>(
+    document.querySelector("dialog[open]") ? "dialog input" : "input[type=search]",
+  );
   if (event.key !== "/" || typing || !search) return;
   event.preventDefault();
   search.focus();
@@ -51,7 +56,7 @@ function focusSearch(event: KeyboardEvent) {
 export function App() {
   return (
     <>
-      {!signedIn.value && (!token.value || Boolean(signInError.value)) && <SignIn />}
+      {!signedIn.value && (!token.value || sessionLost.value || Boolean(signInError.value)) && <SignIn />}
       {caller.value && (
         <div hidden={!signedIn.value}>
           <Frame />
@@ -80,8 +85,7 @@ function Frame() {
     addEventListener("keydown", focusSearch);
     return () => removeEventListener("keydown", focusSearch);
   }, []);
-  const section = segments.value[0] === "groups" ? "" : (segments.value[0] ?? "");
-  const time = asOf.value && new Date(asOf.value).toLocaleTimeString();
+  const time = asOf.value && clockTime(asOf.value);
 
   return (
     <div class="frame">
@@ -92,11 +96,13 @@ function Frame() {
         <button type="button" class="menu" aria-expanded={menu} onClick={() => setMenu(!menu)}>
           Menu
         </button>
-        <a class="brand" href="/console/">
-          <img src="/console/assets/icon.svg" alt="" width={22} height={22} />
+        <a class="brand" href={pageUrl("")}>
+          <img src={`${root}assets/icon.svg`} alt="" width={22} height={22} />
           muster
         </a>
+        <Breadcrumbs />
         {!connected.value ? <Status tone="warn">Not live</Status> : summaries.value && <Status tone="ok">Live</Status>}
+        <ManualLink />
         <span class="who">{caller.value?.name}</span>
         <button type="button" class="icon" aria-label="Switch between light and dark" onClick={toggleTheme}>
           <svg viewBox="0 0 16 16" aria-hidden="true">
@@ -107,19 +113,7 @@ function Frame() {
           Sign out
         </button>
       </header>
-      <nav class={menu ? "side open" : "side"} aria-label="Main">
-        {sections.map(([path, title, icon]) => (
-          <a key={path} href={`/console/${path}`} aria-current={path === section ? "page" : undefined}>
-            <svg viewBox="0 0 16 16" aria-hidden="true">
-              <path d={icon} />
-            </svg>
-            {title}
-          </a>
-        ))}
-        <a class="licences" href="/console/assets/licenses.txt" target="_blank" rel="noopener">
-          Licences
-        </a>
-      </nav>
+      <Navigation open={menu} />
       <main ref={main} tabIndex={-1}>
         <Failure error={leaving.error} />
         {!connected.value && (
@@ -136,6 +130,34 @@ function Frame() {
         <View key={pathname} />
       </main>
     </div>
+  );
+}
+
+function Navigation({ open }: { open: boolean }) {
+  const [section = "", id] = segments.value;
+  const group = section === "groups" && id ? summaries.value?.get(id)?.group : undefined;
+  return (
+    <nav class={open ? "side open" : "side"} aria-label="Main">
+      {Object.entries(icons).map(([path, icon]) => [
+        <a key={path} href={pageUrl(path)} aria-current={path === section ? "page" : undefined}>
+          <svg viewBox="0 0 16 16" aria-hidden="true">
+            <path d={icon} />
+          </svg>
+          {sections.get(path)?.title}
+        </a>,
+        path === "" && group && (
+          <a key="group" href={groupUrl(group.id)} aria-current="true">
+            <svg viewBox="0 0 16 16" aria-hidden="true">
+              <path d="M5 2v7h8M10.5 6.5L13 9l-2.5 2.5" />
+            </svg>
+            <span>{group.name}</span>
+          </a>
+        ),
+      ])}
+      <a class="licences" href={`${root}assets/licenses.txt`} target="_blank" rel="noopener">
+        Licences
+      </a>
+    </nav>
   );
 }
 
@@ -166,7 +188,7 @@ function View() {
   return (
     <>
       <Header title="Not found" />
-      <Empty title="There is no such page" action={<a href="/console/">Go to the overview</a>} />
+      <Empty title="There is no such page" action={<a href={pageUrl("")}>Go to the overview</a>} />
     </>
   );
 }

@@ -34,6 +34,24 @@ export function relativeTime(time: string): string {
   return ms > 0 ? `${duration(ms)} ago` : `in ${duration(-ms)}`;
 }
 
+/** Returns `2030-01-31 22:22:00 UTC+9`, in the browser's time zone. */
+export function absoluteTime(time: string | number): string {
+  const date = new Date(time);
+  const offset = -date.getTimezoneOffset();
+  const [hours, minutes] = [Math.floor(Math.abs(offset) / 60), Math.abs(offset) % 60];
+  const zone = offset ? `${offset > 0 ? "+" : "-"}${hours}${minutes ? `:${minutes}` : ""}` : "";
+  return `${date.toLocaleString("sv")} UTC${zone}`;
+}
+
+/** Returns `22:22:00 UTC+9`. */
+export const clockTime = (time: string | number) => absoluteTime(time).replace(/^\S+ /, "");
+
+/** Returns `1.5 MiB`. */
+export function bytes(n: number): string {
+  const power = Math.min(3, Math.floor(Math.log2(Math.max(1, n)) / 10));
+  return `${Number((n / 1024 ** power).toFixed(1))} ${["B", "KiB", "MiB", "GiB"][power]}`;
+}
+
 /** Quotes a word for a POSIX shell. Control characters are escaped, because a terminal would obey them on pasting. */
 function quote(word: string): string {
   if (/^[\w@%+=:,./-]+$/.test(word)) return word;

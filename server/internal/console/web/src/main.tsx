@@ -6,6 +6,9 @@ import { startRouter } from "./router";
 
 const root = document.getElementById("app") as HTMLElement;
 
+// The browser resolves a relative link anew after each navigation.
+for (const link of document.querySelectorAll<HTMLLinkElement>("link[rel=icon]")) link.setAttribute("href", link.href);
+
 if (isSecureContext) {
   startRouter();
   await startSession();

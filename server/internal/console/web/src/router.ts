@@ -1,14 +1,14 @@
 // The URL is the state of the console: its path selects the view, and its query holds the filters.
 import { computed, signal } from "@preact/signals";
 import { useLayoutEffect } from "preact/hooks";
-import { path, type Query, queryString } from "./api/http";
+import { path, type Query, queryString, root } from "./api/http";
 import type { ResourceKey } from "./api/types";
 import { kindOf } from "./objects";
 
 export const url = signal(new URL(location.href));
 
-/** The decoded segments of the path after /console/. */
-export const segments = computed(() => url.value.pathname.split("/").slice(2).filter(Boolean).map(decode));
+/** The decoded segments of the path after the root. */
+export const segments = computed(() => url.value.pathname.slice(root.length).split("/").filter(Boolean).map(decode));
 
 function decode(segment: string): string {
   try {
@@ -49,7 +49,8 @@ export function withParams(params: Query): string {
 
 export const setParams = (params: Query) => navigate(withParams(params), { replace: true });
 
-export const groupUrl = (group?: string, rest = "", query?: Query) => path`/console/groups/${group}` + rest + queryString(query);
+export const pageUrl = (page: string, query?: Query) => root + page + queryString(query);
+export const groupUrl = (group?: string, rest = "", query?: Query) => pageUrl(path`groups/${group}` + rest, query);
 export const objectUrl = (group: string | undefined, key: ResourceKey) =>
   groupUrl(group, path`/objects/${kindOf(key)}/${key.id}`);
 export const dataPlaneUrl = (group?: string, id?: string) => groupUrl(group, path`/data-planes/${id}`);
@@ -68,7 +69,7 @@ export function startRouter() {
     const link = event.target instanceof Element && event.target.closest("a");
     if (!link || link.target || event.defaultPrevented || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey)
       return;
-    if (!link.getAttribute("href")?.startsWith("/console/")) return;
+    if (!link.getAttribute("href")?.startsWith(root)) return;
     event.preventDefault();
     navigate(link.href);
   });

@@ -33,6 +33,10 @@ export const checkText = (group: string, text: string, reported?: t.TextProblem[
   post<t.CheckedText>(path`groups/${group}/check-text`, { text, reported });
 export const describe = (group: string, changes: t.ResourceChange[]) =>
   post<t.Descriptions>(path`groups/${group}/describe-changes`, { changes });
+export const schema = (group: string) => get<t.Schema>(path`groups/${group}/schema`);
+export const names = (group: string, ids: string[]) => post<t.Names>(path`groups/${group}/names`, { ids });
+export const checkRollbacks = (group: string, revisions: string[]) =>
+  post<t.RollbackRefusals>(path`groups/${group}/check-rollbacks`, { revisions });
 export const commit = (group: string, req: t.CommitRequest) => post<t.CommitResponse>(path`groups/${group}/commit`, req);
 export const rollback = (group: string, req: t.RollbackRequest) => post<t.CommitResponse>(path`groups/${group}/rollback`, req);
 export const rollout = (group: string, id?: string) => get<t.RolloutStatus>(path`groups/${group}/rollout`, { id });

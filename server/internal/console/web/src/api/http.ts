@@ -2,13 +2,20 @@
 import { signal } from "@preact/signals";
 import type { TextProblem } from "./types";
 
-const tokenKey = "muster-console-token";
+/** The console's path, with a trailing slash. A proxy may have chosen it; this script is in its assets/. */
+export const root = new URL("..", import.meta.url).pathname;
+
+/** The consoles of several clusters may share an origin. */
+const tokenKey = `muster-console-token${root === "/console/" ? "" : root}`;
 
 /** The session's CSRF token, shared by all tabs. It is useless without the session's cookie. */
 export const token = signal(localStorage.getItem(tokenKey));
 addEventListener("storage", () => {
   token.value = localStorage.getItem(tokenKey);
 });
+
+/** The token of a session that its server has stopped confirming. That may be over soon, or be for good. */
+export const lostToken = signal<string | null | undefined>(undefined);
 
 export function setToken(value: string | null) {
   if (value) localStorage.setItem(tokenKey, value);
@@ -55,12 +62,12 @@ export interface Options {
   signal?: AbortSignal;
 }
 
-/** Sends a request to a path below /console/. It throws an ApiError unless the response is a success. */
+/** Sends a request to a path below the root. It throws an ApiError unless the response is a success. */
 export async function send(method: string, path: string, { query, body, signal }: Options = {}): Promise<Response> {
   // The browser would resolve such an id, and so address another object.
   if (/\/\.\.?(\/|$)/.test(path)) throw new ApiError({ message: "This id cannot be part of a URL. Use the command line." });
   const sent = token.peek();
-  const response = await fetch(`/console/${path}${queryString(query)}`, {
+  const response = await fetch(`${root}${path}${queryString(query)}`, {
     method,
     signal,
     headers: { "Content-Type": "application/json", "X-Console-Token": sent ?? "" },
@@ -68,6 +75,10 @@ export async function send(method: string, path: string, { query, body, signal }
   }).catch(() => {
     throw new ApiError({ code: Code.Unavailable, message: "The server cannot be reached." });
   });
+  if (path.startsWith("api/") && sent === token.peek()) {
+    if (response.headers.has("X-Console-Session-Lost")) lostToken.value = sent;
+    else if (response.ok) lostToken.value = undefined;
+  }
   if (response.ok) return response;
   // Another tab may have signed in since.
   if (response.status === 401 && path.startsWith("api/") && sent === localStorage.getItem(tokenKey)) setToken(null);

@@ -44,6 +44,12 @@ export type ChangeDescription = Api<text.ChangeDescriptionJson>;
 export type CheckedText = Api<text.CheckTextResponseJson>;
 export type Descriptions = Api<text.DescribeChangesResponseJson>;
 export type ObjectText = Api<text.GetObjectTextResponseJson>;
+export type Names = Api<text.GetNamesResponseJson>;
+export type PluginDescription = Api<text.PluginDescriptionJson>;
+export type RollbackRefusals = Api<text.CheckRollbacksResponseJson>;
+export type Schema = Api<text.GetSchemaResponseJson>;
+export type SchemaField = Api<text.SchemaFieldJson>;
+export type SchemaObject = Api<text.SchemaObjectJson>;
 export type TextProblem = Api<text.TextProblemJson>;
 
 export type Block = Api<fleet.DataPlaneBlockJson>;

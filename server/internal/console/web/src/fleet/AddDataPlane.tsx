@@ -6,11 +6,16 @@ import { type Argument, command } from "../format";
 import { Field, Form, type Values } from "../ui/Form";
 import { Banner, Command, Loaded, Panel, Time } from "../ui/Page";
 
-/** Proposes the addresses at which another machine reaches the xDS ports, for the user to correct. */
+/**
+ * Proposes the addresses at which another machine reaches the xDS ports, for the user to correct. The browser's host
+ * may be a proxy for the console only, so it is the last resort, for a port that listens on all addresses.
+ */
 function xdsAddresses({ address = "", cluster_addresses = [] }: ServerInfo["xds"] = {}): string {
-  const loopback = (hostport: string) => /^(127\.|localhost:|\[::1\])/.test(hostport);
-  const own = location.hostname + address.slice(address.lastIndexOf(":"));
-  return [...new Set([own, ...cluster_addresses.filter((other) => loopback(own) || !loopback(other))])].join(",");
+  const everywhere = /^(0\.0\.0\.0|\[::\])?:\d+$/.test(address);
+  const known = cluster_addresses.length > 0 || everywhere ? cluster_addresses : [address];
+  const remote = known.filter((hostport) => !/^(127\.|localhost:|\[::1\])/.test(hostport));
+  if (remote.length === 0 && everywhere) return location.hostname + address.slice(address.lastIndexOf(":"));
+  return [...new Set(remote.length > 0 ? remote : known)].join(",");
 }
 
 export function AddDataPlane({ group }: { group: string }) {
@@ -73,7 +78,7 @@ function WithToken({ group, servers }: { group: string; servers: string }) {
         name="addresses"
         required
         initial={servers}
-        hint="The xDS ports of servers or relays, as the new machine reaches them."
+        hint="The xDS ports of servers or relays, as the new machine reaches them. A server's setting xds_advertise sets its own."
       />
       <Field
         label="Valid for"

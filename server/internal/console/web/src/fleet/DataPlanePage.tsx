@@ -7,7 +7,8 @@ import { kindOf, kinds, titleOf } from "../objects";
 import { useSides } from "../rollout/marks";
 import { groupUrl, navigate } from "../router";
 import { ConfirmButton } from "../ui/Form";
-import { Banner, Command, Facts, Loaded, Panel, Time } from "../ui/Page";
+import { useNames } from "../ui/names";
+import { Banner, Command, Facts, Loaded, Panel, Time, useTitle } from "../ui/Page";
 import { DataPlaneStatus } from "../ui/Status";
 import { Table } from "../ui/Table";
 import { fleetVersion, Labels } from "./DataPlanes";
@@ -15,6 +16,7 @@ import { RefusalBanner } from "./Refusals";
 
 export function DataPlanePage({ group, id }: { group: string; id: string }) {
   const query = useQuery([group, id], () => api.dataPlane(group, id), { refresh: fleetVersion(group) });
+  useTitle(id);
   return (
     <>
       <Loaded query={query}>{(details) => <Details group={group} id={id} details={details} />}</Loaded>
@@ -42,6 +44,7 @@ function Details({ group, id, details }: { group: string; id: string; details: D
     ...(details.pending_secrets ?? []).map((key) => `It may still have previous secrets of ${titleOf(key)}`),
     ...(plane.upstream_health?.down ?? []).map(({ cluster, address = "every node" }) => `${cluster}: ${address} is down`),
   ];
+  const named = useNames(group, warnings);
   return (
     <>
       {[...refusals].map(([key, refusal]) => (
@@ -50,7 +53,7 @@ function Details({ group, id, details }: { group: string; id: string; details: D
       {warnings.length > 0 && (
         <Banner tone="warn">
           {warnings.map((warning) => (
-            <div key={warning}>{warning}</div>
+            <div key={warning}>{named(warning)}</div>
           ))}
         </Banner>
       )}

@@ -6,6 +6,7 @@ import { command, duration, every, number, plural, rev } from "../format";
 import { useSides } from "../rollout/marks";
 import { dataPlaneUrl, groupUrl, param } from "../router";
 import { Facet, GroupSelect, Search, Select } from "../ui/Filters";
+import { useNames } from "../ui/names";
 import { Banner, Command, Empty, Loaded, Panel, Tags, Time } from "../ui/Page";
 import { Pager } from "../ui/Pager";
 import { DataPlaneStatus, Status, states } from "../ui/Status";
@@ -112,7 +113,7 @@ function DataPlaneTable({ rows, group: only }: { rows: DataPlane[]; group?: stri
         rows.some((plane) => plane.labels) && { title: "Labels", class: "optional text", cell: (plane) => <Labels of={plane} /> },
         { title: "Version", class: "optional", cell: (plane) => plane.user_agent },
         { title: "Via", class: "optional", cell: ({ hops = [], agent, server }) => hops.at(agent ? -2 : -1)?.relay ?? server },
-        { title: "Detail", class: "optional fill", cell: (plane) => <Detail of={plane} /> },
+        { title: "Detail", class: "fill line", cell: (plane) => <Detail of={plane} /> },
       ]}
     />
   );
@@ -124,6 +125,7 @@ export const Labels = ({ of: { labels = {} } }: { of: DataPlane }) => (
 
 function Detail({ of: plane }: { of: DataPlane }) {
   const [refusal] = plane.refusals ?? [];
+  const named = useNames(plane.group, plane.warnings?.[0]);
   if (plane.state === "DATA_PLANE_STATE_OFFLINE") {
     return (
       <span class="muted">
@@ -133,5 +135,6 @@ function Detail({ of: plane }: { of: DataPlane }) {
   }
   if (refusal) return <RefusedObject group={plane.group} refusal={refusal} />;
   const lag = milliseconds(plane.lag);
-  return <span class="muted">{lag ? `${duration(lag)} behind ${rev(plane.group_revision)}` : plane.warnings?.[0]}</span>;
+  const note = lag ? `${duration(lag)} behind ${rev(plane.group_revision)}` : named(plane.warnings?.[0]);
+  return note ? <span class="muted">{note}</span> : null;
 }

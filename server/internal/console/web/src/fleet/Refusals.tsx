@@ -4,7 +4,8 @@ import type { Refusal, RefusalCount } from "../api/types";
 import { plural, rev } from "../format";
 import { summaryOf } from "../group/state";
 import { titleOf } from "../objects";
-import { groupUrl, objectUrl, revisionUrl } from "../router";
+import { groupUrl, objectUrl, pageUrl, revisionUrl } from "../router";
+import { useNames } from "../ui/names";
 import { Banner } from "../ui/Page";
 
 /** Returns what a group's data planes refuse. Its summary has only the first few. */
@@ -31,7 +32,7 @@ export function RefusalBanners({ of = [], total = 0, nameGroup }: { of?: Refusal
           <summary>{plural(more, "more refused object")}</summary>
           <div class="stack">
             {banners.slice(mostBanners)}
-            {total > of.length && <a href="/console/data-planes?state=nacked">See the others with their data planes</a>}
+            {total > of.length && <a href={pageUrl("data-planes", { state: "nacked" })}>See the others with their data planes</a>}
           </div>
         </details>
       )}
@@ -42,9 +43,10 @@ export function RefusalBanners({ of = [], total = 0, nameGroup }: { of?: Refusal
 /** Names what was refused, with links to the object, its author and its revision. */
 export function RefusedObject({ group, refusal }: { group?: string; refusal: Refusal }) {
   const { objects: [key] = [], author, revision } = refusal;
+  const named = useNames(group, key ? undefined : refusal.resource_name);
   return (
     <>
-      {key ? <a href={objectUrl(group, key)}>{titleOf(key)}</a> : <code>{refusal.resource_name}</code>}
+      {key ? <a href={objectUrl(group, key)}>{titleOf(key)}</a> : <code>{named(refusal.resource_name)}</code>}
       {author && (
         <>
           , changed by <a href={groupUrl(group, "/history", { q: author })}>{author}</a>
@@ -69,6 +71,7 @@ interface Props {
 }
 
 export function RefusalBanner({ group, refusal = {}, count, nameGroup }: Props) {
+  const named = useNames(group, refusal.detail, refusal.objects);
   return (
     <Banner tone="bad">
       {count ? (
@@ -78,7 +81,7 @@ export function RefusalBanner({ group, refusal = {}, count, nameGroup }: Props) 
       )}
       {nameGroup && ` of ${group}`} {(count ?? 1) === 1 ? "refuses" : "refuse"} <RefusedObject group={group} refusal={refusal} />
       <div>
-        <code>{refusal.detail}</code>
+        <code>{named(refusal.detail)}</code>
       </div>
     </Banner>
   );

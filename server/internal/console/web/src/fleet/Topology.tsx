@@ -1,10 +1,9 @@
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
-import { queryString } from "../api/http";
 import { summaries } from "../api/live";
 import type { Block, DataPlanes } from "../api/types";
 import { command, number, plural } from "../format";
-import { param } from "../router";
+import { pageUrl, param } from "../router";
 import { GroupSelect } from "../ui/Filters";
 import { Command, Empty, Header, Loaded, Panel } from "../ui/Page";
 import { Status, states } from "../ui/Status";
@@ -91,7 +90,7 @@ function SiteBlock({ group, site: { name, isRelay, relay, tiles }, cell }: { gro
   const counts = states
     .map((state) => ({ ...state, count: tiles.filter((tile) => tile.digit === state.digit).length }))
     .filter((s) => s.count);
-  const table = `/console/data-planes${queryString({ group, relay: isRelay ? name : "" })}`;
+  const table = pageUrl("data-planes", { group, relay: isRelay ? name : "" });
   return (
     <section class="site" aria-label={`${isRelay ? "Relay" : "Server"} ${name}`}>
       <div class="inline">

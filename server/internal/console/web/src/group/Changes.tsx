@@ -3,21 +3,23 @@ import { diffLines } from "diff";
 import { useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
-import type { ChangeDescription, ResourceChange } from "../api/types";
+import type { ChangeDescription, ResourceChange, ResourceKey } from "../api/types";
 import { enumWord, number } from "../format";
-import { nameOf, titleOf } from "../objects";
+import { titleOf } from "../objects";
 import { objectUrl } from "../router";
+import { useNames } from "../ui/names";
 import { Loaded } from "../ui/Page";
 
 export const changesPerPage = 20;
 
 export function Changes({ group, changes }: { group: string; changes: ResourceChange[] }) {
   const [pages, setPages] = useState(1);
+  const keys = changes.map(({ key }) => key);
   const rest = changes.length - pages * changesPerPage;
   return (
     <>
       {Array.from({ length: pages }, (_, page) => page * changesPerPage).map((start) => (
-        <ChangePage key={start} group={group} changes={changes.slice(start, start + changesPerPage)} />
+        <ChangePage key={start} group={group} changes={changes.slice(start, start + changesPerPage)} keys={keys} />
       ))}
       {rest > 0 && (
         <div class="pager">
@@ -31,8 +33,14 @@ export function Changes({ group, changes }: { group: string; changes: ResourceCh
   );
 }
 
-function ChangePage({ group, changes }: { group: string; changes: ResourceChange[] }) {
+/** A line of YAML with a derived id, and the indentation of the key that follows it in the same mapping. */
+const derivedIdLine = /^( *(?:- )?)id: "?[0-9a-f]{40}"?\n( *)(?=\w)/gm;
+const withoutId = (line: string, start: string, next: string) => (start.length === next.length ? start : line);
+
+/** `keys` are those of all pages, because a change may refer to an object that another one creates. */
+function ChangePage({ group, changes, keys }: { group: string; changes: ResourceChange[]; keys: (ResourceKey | undefined)[] }) {
   const query = useQuery([group, changes], () => api.describe(group, changes));
+  const named = useNames(group, query.data, keys);
   return (
     <Loaded query={query}>
       {({ descriptions = [] }) =>
@@ -42,6 +50,7 @@ function ChangePage({ group, changes }: { group: string; changes: ResourceChange
             group={group}
             change={change}
             description={descriptions[index] ?? {}}
+            named={named}
           />
         ))
       }
@@ -49,11 +58,19 @@ function ChangePage({ group, changes }: { group: string; changes: ResourceChange
   );
 }
 
-function Change({ group, change, description }: { group: string; change: ResourceChange; description: ChangeDescription }) {
+interface Props {
+  group: string;
+  change: ResourceChange;
+  description: ChangeDescription;
+  named: (text?: string) => string;
+}
+
+function Change({ group, change, description, named }: Props) {
   const result = enumWord(change.result, "CHANGE_RESULT_");
   const [yaml, setYaml] = useState(result !== "updated");
   const { key = {} } = change;
-  const title = titleOf(key, nameOf(change.after ?? change.before));
+  const title = titleOf(key);
+  const shown = (text = "") => named(text.replace(derivedIdLine, withoutId));
   return (
     <div class="change">
       <div class="inline">
@@ -64,12 +81,13 @@ function Change({ group, change, description }: { group: string; change: Resourc
         </button>
       </div>
       {yaml ? (
-        <TextDiff before={description.before} after={description.after} />
+        <TextDiff before={shown(description.before)} after={shown(description.after)} />
       ) : (
         <ul class="fields">
           {description.fields?.map(({ path, before, after }) => (
             <li key={path}>
-              <span>{path}</span> {before && <del>{before}</del>} {before && after && "→"} {after && <ins>{after}</ins>}
+              <span>{path}</span> {before && <del>{named(before)}</del>} {before && after && "→"}{" "}
+              {after && <ins>{named(after)}</ins>}
             </li>
           ))}
         </ul>

@@ -1,14 +1,17 @@
 // A text on its way to a revision: checked while it is typed, then reviewed, then published.
 import { useEffect, useState } from "preact/hooks";
 import * as api from "../api/calls";
-import { ApiError, token } from "../api/http";
+import { ApiError } from "../api/http";
 import { readOnly } from "../api/live";
+import { signedIn } from "../api/session";
 import type { CommitResponse, ResourceKey, TextProblem } from "../api/types";
 import { keyOf, titleOf } from "../objects";
 import { useUnsaved } from "../router";
+import type { Editor } from "../ui/editor";
 import { Failure, Panel } from "../ui/Page";
 import { Status } from "../ui/Status";
 import { YamlEditor } from "../ui/YamlEditor";
+import { AddPlugin, useSchema } from "./Plugins";
 import { Review, type SendOptions } from "./Review";
 
 interface Props {
@@ -31,12 +34,14 @@ export function Draft({ group, title, editing, original, text, onInput, restrict
   const [checked, setChecked] = useState<{ text?: string; problems?: TextProblem[]; error?: unknown }>({});
   const [reviewed, setReviewed] = useState<string>();
   const edited = text !== original;
-  const signedIn = Boolean(token.value);
+  const schema = useSchema(group);
+  const [editor, setEditor] = useState<Editor>();
+  const [adding, setAdding] = useState(false);
 
   useUnsaved(edited);
 
   useEffect(() => {
-    let current = signedIn;
+    let current = signedIn.value;
     const timer = setTimeout(async () => {
       if (!current) return;
       const result = await api.checkText(group, text).catch((error) => ({ error }));
@@ -46,7 +51,7 @@ export function Draft({ group, title, editing, original, text, onInput, restrict
       current = false;
       clearTimeout(timer);
     };
-  }, [group, text, signedIn]);
+  }, [group, text, signedIn.value]);
 
   async function send(options: SendOptions): Promise<CommitResponse> {
     const { changes, problems } = await api.checkText(group, text);
@@ -79,6 +84,9 @@ export function Draft({ group, title, editing, original, text, onInput, restrict
         actions={
           restriction === "" && (
             <>
+              <button type="button" disabled={!editor || !schema.data} aria-haspopup="dialog" onClick={() => setAdding(true)}>
+                Add a plugin…
+              </button>
               <button type="button" disabled={!edited} onClick={() => onInput(original)}>
                 Reset
               </button>
@@ -94,6 +102,8 @@ export function Draft({ group, title, editing, original, text, onInput, restrict
           text={text}
           problems={checked.text === text ? checked.problems : undefined}
           readOnly={restriction !== ""}
+          schema={schema.data}
+          onReady={setEditor}
           onInput={onInput}
           onSubmit={review}
         />
@@ -113,7 +123,17 @@ export function Draft({ group, title, editing, original, text, onInput, restrict
             <li class="muted">{checked.text === text ? "No problems found" : "Checking…"}</li>
           )}
         </ul>
+        {restriction === "" && (
+          <p class="hint muted optional">
+            {schema.data || !schema.error
+              ? "Ctrl+Space lists the fields, plugins or values at the cursor, with their help."
+              : "Completion is unavailable: the server did not send its schema."}
+          </p>
+        )}
       </Panel>
+      {adding && editor && schema.data && (
+        <AddPlugin schema={schema.data} editor={editor} text={text} onClose={() => setAdding(false)} />
+      )}
       {reviewing && (
         <Review
           key={editing?.revision}

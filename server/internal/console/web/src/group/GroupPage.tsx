@@ -7,27 +7,21 @@ import { DataPlanePage } from "../fleet/DataPlanePage";
 import { DataPlanes } from "../fleet/DataPlanes";
 import { Upstreams } from "../fleet/Upstreams";
 import { rev } from "../format";
+import { groupViews, tabPath } from "../places";
 import { RolloutMark } from "../rollout/marks";
 import { RolloutPage } from "../rollout/RolloutPage";
-import { groupUrl, revisionUrl, unsaved } from "../router";
-import { Banner, Empty, Header, Loading, Tags, useTitle } from "../ui/Page";
+import { groupUrl, pageUrl, revisionUrl, unsaved } from "../router";
+import { Banner, Empty, Header, Loading, Tags } from "../ui/Page";
 import { Share } from "../ui/Status";
 import { History, RevisionDiff, Rollback } from "./History";
 import { NewObject, ObjectPage } from "./ObjectPage";
 import { Objects } from "./Objects";
+import { Plugins } from "./Plugins";
 import { Problems } from "./Problems";
 import { Settings } from "./Settings";
 import { TracePage } from "./Trace";
 
-const tabs = [
-  ["objects", "Objects"],
-  ["history", "History"],
-  ["rollout", "Rollout"],
-  ["data-planes", "Data planes"],
-  ["upstreams", "Upstream health"],
-  ["trace", "Trace"],
-  ["settings", "Settings"],
-] as const;
+const tabs = [...groupViews].filter(([, { below }]) => !below);
 
 export function GroupPage({ id, path }: { id: string; path: string[] }) {
   // A group that disappears stays on the page for as long as that has unpublished text.
@@ -36,14 +30,13 @@ export function GroupPage({ id, path }: { id: string; path: string[] }) {
   known.current = live ?? (unsaved.value ? { group: known.current?.group } : undefined);
   const summary = known.current;
   const [view = "objects"] = path;
-  const tab = { new: "objects", "add-data-plane": "data-planes" }[view] ?? view;
-  useTitle([path.at(-1), summary?.group?.name ?? id].filter(Boolean).join(" · "));
+  const tab = groupViews.get(view)?.below ?? view;
   if (!summaries.value) return <Loading />;
   if (!summary?.group) {
     return (
       <>
-        <Header title={id} />
-        <Empty title="There is no such group" action={<a href="/console/">Go to the overview</a>}>
+        <Header title="Not found" />
+        <Empty title="There is no such group" action={<a href={pageUrl("")}>Go to the overview</a>}>
           It may have been deleted, or you have no role in it.
         </Empty>
       </>
@@ -74,12 +67,8 @@ export function GroupPage({ id, path }: { id: string; path: string[] }) {
         </div>
       </div>
       <nav class="tabs" aria-label="Group">
-        {tabs.map(([name, title]) => (
-          <a
-            key={name}
-            href={groupUrl(id, name === "objects" ? "" : `/${name}`)}
-            aria-current={name === tab ? "page" : undefined}
-          >
+        {tabs.map(([name, { title }]) => (
+          <a key={name} href={groupUrl(id, tabPath(name))} aria-current={name === tab ? "page" : undefined}>
             {title}
           </a>
         ))}
@@ -97,6 +86,8 @@ function View({ id, group, path: [view = "objects", first, second] }: { id: stri
       return first && second ? <ObjectPage group={id} kind={first} id={second} /> : <Objects group={id} />;
     case "new":
       return <NewObject group={id} />;
+    case "plugins":
+      return <Plugins group={id} />;
     case "history":
       return first === "diff" ? (
         <RevisionDiff group={id} />

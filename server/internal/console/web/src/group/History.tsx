@@ -6,7 +6,7 @@ import { RolloutEventLink } from "../rollout/marks";
 import { groupUrl, navigate, param, revisionUrl } from "../router";
 import { Search } from "../ui/Filters";
 import { valuesOf } from "../ui/Form";
-import { Banner, Command, Empty, Loaded, Panel, Time } from "../ui/Page";
+import { Banner, Command, Empty, Loaded, Panel, Time, useTitle } from "../ui/Page";
 import { Pager } from "../ui/Pager";
 import { pageSize, Table } from "../ui/Table";
 import { Changes, changesPerPage } from "./Changes";
@@ -19,6 +19,19 @@ const rollbackUrl = (group: string, to?: string) => groupUrl(group, "/history/ro
 
 const useMayRollBack = (group: string) =>
   [useRestriction(group, "write", "*"), useRestriction(group, "delete", "*")].every((restriction) => restriction === "");
+
+/** Returns why the server refuses a rollback, by revision. If it cannot say, the rollback's review will. */
+const refusalsOf = async (group: string, revisions: string[]) =>
+  (await api.checkRollbacks(group, revisions).catch(() => undefined))?.refusals ?? {};
+
+function RollbackLink({ group, to, refusal }: { group: string; to: string; refusal?: string }) {
+  if (!refusal) return <a href={rollbackUrl(group, to)}>Roll back to {rev(to)}</a>;
+  return (
+    <span class="muted" title={refusal}>
+      {rev(to)} cannot be restored
+    </span>
+  );
+}
 
 /** A form that leads to the diff of any two revisions. */
 function Compare({ group, from, to }: { group: string; from: string; to: string }) {
@@ -43,7 +56,11 @@ function Compare({ group, from, to }: { group: string; from: string; to: string 
 
 export function History({ group }: { group: string }) {
   const query = { search: param("q"), limit: pageSize, max_changes: 3, page_token: param("page") };
-  const list = useQuery([group, query], () => api.revisions(group, query), { refresh: versionOf(group), keep: true });
+  async function load() {
+    const page = await api.revisions(group, query);
+    return { ...page, refusals: await refusalsOf(group, page.revisions?.flatMap((r) => r.revision ?? []) ?? []) };
+  }
+  const list = useQuery([group, query], load, { refresh: versionOf(group), keep: true });
   const mayRollBack = useMayRollBack(group);
   const current = currentOf(group);
   return (
@@ -54,7 +71,7 @@ export function History({ group }: { group: string }) {
           <Compare group={group} from={previous(current)} to={current} />
         </div>
         <Loaded query={list}>
-          {({ revisions, omitted_changes = {}, next_page_token }) =>
+          {({ revisions, omitted_changes = {}, next_page_token, refusals }) =>
             revisions ? (
               <>
                 <Table
@@ -71,11 +88,11 @@ export function History({ group }: { group: string }) {
                         </a>
                       ),
                     },
-                    { title: "Time", class: "optional", cell: (r) => <Time at={r.committed_at} /> },
+                    { title: "Time", cell: (r) => <Time at={r.committed_at} /> },
                     { title: "Author", cell: (r) => r.author },
                     {
                       title: "Message",
-                      class: "text message",
+                      class: "text message line",
                       cell: (r) =>
                         [
                           r.rollout && <RolloutEventLink key="rollout" group={group} event={r.rollout} />,
@@ -87,18 +104,19 @@ export function History({ group }: { group: string }) {
                     },
                     {
                       title: "Objects",
-                      class: "optional fill muted",
+                      class: "fill muted line",
                       cell: ({ revision = "", changes = [] }) =>
                         changes.map(({ key = {} }) => titleOf(key)).join(", ") +
                         (omitted_changes[revision] ? ` and ${number(omitted_changes[revision])} more` : ""),
                     },
                     mayRollBack && {
                       title: "Action",
-                      cell: ({ revision }) =>
+                      class: "end",
+                      cell: ({ revision = "" }) =>
                         revision === current ? (
                           <span class="muted">Current</span>
                         ) : (
-                          <a href={rollbackUrl(group, revision)}>Roll back to {rev(revision)}</a>
+                          <RollbackLink group={group} to={revision} refusal={refusals[revision]} />
                         ),
                     },
                   ]}
@@ -136,7 +154,9 @@ export function RevisionDiff({ group }: { group: string }) {
   const to = param("to") ?? currentOf(group);
   const from = param("from") ?? previous(to);
   const query = { from, to, page_size: changesPerPage, page_token: param("page") };
-  const diff = useQuery([group, query], () => api.diff(group, query), { refresh: versionOf(group) });
+  const load = async () => ({ ...(await api.diff(group, query)), refusals: await refusalsOf(group, [from]) });
+  useTitle(from === previous(to) ? rev(to) : `${rev(from)} to ${rev(to)}`);
+  const diff = useQuery([group, query], load, { refresh: versionOf(group) });
   const mayRollBack = useMayRollBack(group);
   return (
     <>
@@ -145,13 +165,13 @@ export function RevisionDiff({ group }: { group: string }) {
         actions={<Compare key={`${from} ${to}`} group={group} from={from} to={to} />}
       >
         <Loaded query={diff}>
-          {({ changes, total, next_page_token }) =>
+          {({ changes, total, next_page_token, refusals }) =>
             changes ? (
               <>
                 <div class="toolbar">
                   <span class="muted">{plural(total, "object")}</span>
                   {from === previous(to) && <Origin group={group} revision={to} />}
-                  {mayRollBack && from !== "0" && <a href={rollbackUrl(group, from)}>Roll back to {rev(from)}</a>}
+                  {mayRollBack && from !== "0" && <RollbackLink group={group} to={from} refusal={refusals[from]} />}
                 </div>
                 <Changes group={group} changes={changes} />
                 <Pager shown={changes.length} total={total} next={next_page_token} />
@@ -170,6 +190,7 @@ export function RevisionDiff({ group }: { group: string }) {
 export function Rollback({ group }: { group: string }) {
   const to = param("to");
   const running = summaryOf(group)?.rollout;
+  useTitle(`Roll back to ${rev(to)}`);
   return (
     <>
       {running && <Banner tone="warn">This also aborts rollout {running.id}. A rollback reaches all data planes at once.</Banner>}

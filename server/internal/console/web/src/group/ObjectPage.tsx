@@ -9,7 +9,7 @@ import { RefusalBanner, useRefusals } from "../fleet/Refusals";
 import { command, number, rev } from "../format";
 import { keyFrom, keyOf, kinds, nameOf, titleOf } from "../objects";
 import { mayReplace, rolloutUrl, useStagedIn } from "../rollout/marks";
-import { groupUrl, navigate, objectUrl, param, revisionUrl, unsaved } from "../router";
+import { groupUrl, navigate, objectUrl, pageUrl, param, revisionUrl, unsaved } from "../router";
 import { Banner, Command, Facts, Loaded, Panel, Time, Warnings } from "../ui/Page";
 import { TextDiff } from "./Changes";
 import { Draft } from "./Draft";
@@ -102,7 +102,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
             published.rollout ? (
               <a href={rolloutUrl(group, published.rollout)}>Follow the rollout</a>
             ) : (
-              <a href={`/console/topology?group=${encodeURIComponent(group)}`}>Watch it spread</a>
+              <a href={pageUrl("topology", { group })}>Watch it spread</a>
             )
           }
         >

@@ -5,7 +5,7 @@ import { useCan } from "../api/hooks";
 import { summaries } from "../api/live";
 import type { Group, UpdatedGroup } from "../api/types";
 import { type Argument, command, listItem, number, plural } from "../format";
-import { groupUrl, navigate, unsaved, useUnsaved } from "../router";
+import { groupUrl, navigate, pageUrl, unsaved, useUnsaved } from "../router";
 import { Field, Form, type Values } from "../ui/Form";
 import { Banner, Command, Facts, Header, Panel, Time, Warnings } from "../ui/Page";
 
@@ -225,7 +225,7 @@ function DeleteGroup({ group: { id = "", resources = "0", data_planes } }: { gro
     if (confirmation !== id) throw new Error(`That is not the group's ID, ${id}.`);
     await api.deleteGroup(id, true);
     unsaved.value = false;
-    navigate("/console/");
+    navigate(pageUrl(""));
   }
   return (
     <Panel title="Delete this group">

@@ -16,7 +16,7 @@ function grantColumns<T>(grantOf: (row: T) => Grant | undefined): Column<T>[] {
     [enumWord(role, "ROLE_"), ...rules.map((r) => `${r.verb}:${r.kind}`)].join(" + ");
   return [
     { title: "Role", cell: (row) => role(grantOf(row)) },
-    { title: "Groups", class: "text fill", cell: (row) => scope(grantOf(row)) },
+    { title: "Groups", class: "text fill line", cell: (row) => scope(grantOf(row)) },
   ];
 }
 
@@ -120,7 +120,7 @@ function ApiKeys() {
               },
               { title: "Last used (to the hour)", class: "optional", cell: (key) => <Time at={key.used_at} /> },
               { title: "Expires", class: "optional", cell: (key) => (key.expires_at ? <Time at={key.expires_at} /> : "never") },
-              { title: "Action", class: "text", cell: revoke },
+              { title: "Action", class: "text end", cell: revoke },
             ]}
           />
         )}

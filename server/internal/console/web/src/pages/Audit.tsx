@@ -1,7 +1,7 @@
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import { summaries } from "../api/live";
-import { command, every, listItem, number, rev } from "../format";
+import { absoluteTime, command, every, listItem, number, rev } from "../format";
 import { param, revisionUrl, withParams } from "../router";
 import { GroupSelect, Search, Select } from "../ui/Filters";
 import { Command, Empty, Header, Loaded, Panel } from "../ui/Page";
@@ -41,7 +41,7 @@ export function Audit() {
                   rows={records.toReversed()}
                   id={(_, index) => `${index}`}
                   columns={[
-                    { title: "Time", cell: ({ at = "" }) => <time dateTime={at}>{new Date(at).toLocaleString("sv")}</time> },
+                    { title: "Time", class: "line first", cell: ({ at = "" }) => <time dateTime={at}>{absoluteTime(at)}</time> },
                     { title: "Author", cell: ({ author }) => author && <a href={withParams({ author })}>{author}</a> },
                     { title: "Action", cell: ({ action, times = 1 }) => `${action}${times > 1 ? ` × ${number(times)}` : ""}` },
                     {
@@ -59,8 +59,8 @@ export function Audit() {
                         <Status tone={result === "ok" ? "ok" : result === "failed" ? "warn" : "bad"}>{result}</Status>
                       ),
                     },
-                    { title: "Address", class: "optional", cell: ({ address }) => address },
-                    { title: "Detail", class: "text fill detail", cell: ({ detail }) => detail },
+                    { title: "Address", class: "muted", cell: ({ address }) => address },
+                    { title: "Detail", class: "text fill line", cell: ({ detail }) => detail },
                   ]}
                 />
                 <Pager shown={records.length} next={next_page_token} />

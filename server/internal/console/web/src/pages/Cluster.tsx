@@ -5,10 +5,11 @@ import { useQuery } from "../api/hooks";
 import type { Diagnosis, Peer } from "../api/types";
 import { mergeRelays, RelayStatus } from "../fleet/relays";
 import { every, number, plural } from "../format";
-import { groupUrl } from "../router";
+import { groupUrl, pageUrl } from "../router";
 import { Loaded, Panel } from "../ui/Page";
 import { Status } from "../ui/Status";
 import { Table } from "../ui/Table";
+import { Costs, Expirations, Safeguards } from "./OnCall";
 
 export function Stat({
   title,
@@ -63,9 +64,13 @@ const mostRelays = 10;
 export function ClusterPanels({ cluster: { peers, relays, diagnosis } }: { cluster: ReturnType<typeof useCluster> }) {
   return (
     <div class="columns">
-      <Panel title="Doctor">
-        <Loaded query={diagnosis}>{(data) => <Findings diagnosis={data} />}</Loaded>
-      </Panel>
+      <div class="stack">
+        <Panel title="Doctor">
+          <Loaded query={diagnosis}>{(data) => <Findings diagnosis={data} />}</Loaded>
+        </Panel>
+        <Safeguards of={diagnosis.data?.findings} />
+        <Expirations of={diagnosis.data?.expirations} />
+      </div>
       <div class="stack">
         <Panel title="Servers">
           <Loaded query={peers}>
@@ -85,7 +90,7 @@ export function ClusterPanels({ cluster: { peers, relays, diagnosis } }: { clust
           </Loaded>
         </Panel>
         {relays.data?.length !== 0 && (
-          <Panel title="Relays" actions={<a href="/console/topology">Topology</a>}>
+          <Panel title="Relays" actions={<a href={pageUrl("topology")}>Topology</a>}>
             <Loaded query={relays}>
               {(rows) => (
                 <>
@@ -96,7 +101,7 @@ export function ClusterPanels({ cluster: { peers, relays, diagnosis } }: { clust
                     columns={[
                       {
                         title: "Relay",
-                        cell: ({ id }) => <a href={`/console/data-planes?relay=${encodeURIComponent(id)}`}>{id}</a>,
+                        cell: ({ id }) => <a href={pageUrl("data-planes", { relay: id })}>{id}</a>,
                       },
                       { title: "State", cell: (relay) => <RelayStatus of={relay} /> },
                       { title: "Data planes", cell: (relay) => number(relay.dataPlanes) },
@@ -109,6 +114,7 @@ export function ClusterPanels({ cluster: { peers, relays, diagnosis } }: { clust
             </Loaded>
           </Panel>
         )}
+        <Costs of={diagnosis.data?.costs} />
       </div>
     </div>
   );
@@ -142,11 +148,14 @@ function Findings({ diagnosis: { findings = [] } }: { diagnosis: Diagnosis }) {
           <summary>
             <Status tone="ok">{plural(passed.length, "check")} passed</Status>
           </summary>
-          {passed.map(({ check, message }) => (
-            <div key={`${check} ${message}`}>
-              {check}: <span class="muted">{message}</span>
-            </div>
-          ))}
+          <dl class="facts">
+            {passed.map(({ check, message }) => (
+              <div key={`${check} ${message}`}>
+                <dt>{check}</dt>
+                <dd>{message}</dd>
+              </div>
+            ))}
+          </dl>
         </details>
       </li>
     </ul>

@@ -5,8 +5,9 @@ import { RefusalBanners } from "../fleet/Refusals";
 import { command, number, plural, rev } from "../format";
 import { lostOf, Problems, problemsOf, worstFirst } from "../group/Problems";
 import { RolloutMark } from "../rollout/marks";
-import { groupUrl, param, revisionUrl } from "../router";
+import { groupUrl, pageUrl, param, revisionUrl } from "../router";
 import { Search } from "../ui/Filters";
+import { groupMatches } from "../ui/GroupSwitcher";
 import { Command, Empty, Header, Loading, Panel, Time } from "../ui/Page";
 import { Pager } from "../ui/Pager";
 import { connectedOf, Share, Status, type Tone } from "../ui/Status";
@@ -16,7 +17,7 @@ import { ClusterPanels, Stat, useCluster } from "./Cluster";
 export function Overview() {
   const mayCreate = useCan("write", "group");
   const create = mayCreate && (
-    <a class="button primary" href="/console/new-group">
+    <a class="button primary" href={pageUrl("new-group")}>
       New group
     </a>
   );
@@ -30,7 +31,7 @@ export function Overview() {
 
 const stateLink = (state: string, tone: Tone, count: number, word: string) =>
   count > 0 && (
-    <a href={`/console/data-planes?state=${state}`}>
+    <a href={pageUrl("data-planes", { state })}>
       <Status tone={tone}>
         {number(count)} {word}
       </Status>
@@ -72,7 +73,7 @@ function Content({ groups, mayCreate }: { groups: Summary[]; mayCreate?: boolean
             action={mayCreate && <Command text={command("group create", "edge")} label="Command that creates a group" />}
           >
             A group is a set of data planes that share one configuration.{" "}
-            {mayCreate ? <a href="/console/new-group">Create the first one.</a> : "Ask an admin for a role in one."}
+            {mayCreate ? <a href={pageUrl("new-group")}>Create the first one.</a> : "Ask an admin for a role in one."}
           </Empty>
         )}
       </Panel>
@@ -82,17 +83,11 @@ function Content({ groups, mayCreate }: { groups: Summary[]; mayCreate?: boolean
   );
 }
 
-function matches({ group = {} }: Summary, search: string): boolean {
-  const labels = Object.entries(group.labels ?? {}).map(([name, value]) => `${name}=${value}`);
-  const text = [group.id, group.name, group.description, ...labels].join(" ").toLowerCase();
-  return search.split(" ").every((word) => text.includes(word.toLowerCase()));
-}
-
 /** Fewer than on other pages, so that the panels below the table stay in reach. */
 const groupsPerPage = pageSize / 4;
 
 function Groups({ groups }: { groups: Summary[] }) {
-  const found = groups.filter((summary) => matches(summary, param("q") ?? ""));
+  const found = groups.filter((summary) => groupMatches(summary.group, param("q") ?? ""));
   const start = Number(param("page")) || 0;
   const rows = found.slice(start, start + groupsPerPage);
   if (found.length === 0) return <Empty title="No group matches">Search by id, name, description or label.</Empty>;
@@ -116,7 +111,7 @@ function Groups({ groups }: { groups: Summary[] }) {
           { title: "Acknowledged", cell: ({ data_planes }) => <Share counts={data_planes} /> },
           {
             title: "Problems",
-            class: "text",
+            class: "text line",
             cell: (summary) => (
               <>
                 <Problems of={summary} />

@@ -1,6 +1,6 @@
 // The traffic of the cohort beside that of the rest, over time. An interval without requests is a gap, never a zero.
 import type { RolloutPoint, RouteTraffic } from "../api/types";
-import { duration, plural } from "../format";
+import { clockTime, duration, plural } from "../format";
 import { Empty } from "../ui/Page";
 import { useWidth } from "../ui/useWidth";
 
@@ -68,7 +68,6 @@ export function Charts({ points }: { points: RolloutPoint[] }) {
 }
 
 const [height, left, right, top, bottom] = [150, 56, 12, 10, 24];
-const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 
 function Chart({ points, measure: { title, of, tops, text } }: { points: RolloutPoint[]; measure: Measure }) {
   const [box, width] = useWidth();
@@ -100,10 +99,10 @@ function Chart({ points, measure: { title, of, tops, text } }: { points: Rollout
           </g>
         ))}
         <text x={left} y={height - 4}>
-          {clock.format(first)}
+          {clockTime(first)}
         </text>
         <text x={width - right} y={height - 4} text-anchor="end">
-          {clock.format(last)}
+          {clockTime(last)}
         </text>
         {series.map(({ side, values }) => (
           <g key={side}>

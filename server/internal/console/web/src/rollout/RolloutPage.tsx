@@ -8,8 +8,9 @@ import { caller } from "../api/session";
 import type { Rollout, RolloutChange, RolloutGate, RolloutProgress, RolloutStep } from "../api/types";
 import { capitalize, command, duration, number, plural, rev } from "../format";
 import { versionOf } from "../group/state";
-import { kindOf, labelOf, nameOf } from "../objects";
+import { kindOf, titleOf } from "../objects";
 import { dataPlaneUrl, groupUrl, param, revisionUrl } from "../router";
+import { useNames } from "../ui/names";
 import { Banner, Command, Empty, Facts, Failure, Loaded, Panel, Tags, Time } from "../ui/Page";
 import { Status, type Tone } from "../ui/Status";
 import { Table } from "../ui/Table";
@@ -55,16 +56,9 @@ interface Props {
   progress?: RolloutProgress;
 }
 
-/** Returns a function that replaces generated ids in a text by the names of the rollout's first objects. */
-function useNames(group: string, { id = "1" }: Rollout) {
-  const { data } = useQuery([group, id], () => api.diff(group, { from: Number(id) - 1, to: id, page_size: 100 }));
-  const names = new Map(data?.changes?.map(({ key, before, after }) => [key?.id, nameOf(after ?? before)]));
-  return (text: string) => text.replace(/\b[0-9a-f]{40}\b/g, (hash) => labelOf({ id: hash }, names.get(hash)));
-}
-
 function Details({ group, rollout, progress }: Props) {
   const { ended_revision: ended, reason, plan = {}, cohort = [], staged = [] } = rollout;
-  const named = useNames(group, rollout);
+  const named = useNames(group, [reason, rollout.held, progress?.status, progress?.gates, staged.slice(0, maxNames)], staged);
   const { replaces, replacedBy } = useReplacements(group, rollout);
   const other = (id?: string) => id && <a href={rolloutUrl(group, id)}>Rollout {id}</a>;
   const planes = (ids: string[]) => <Some of={ids}>{(id) => <a href={dataPlaneUrl(group, id)}>{id}</a>}</Some>;
@@ -74,7 +68,7 @@ function Details({ group, rollout, progress }: Props) {
         <strong>
           Rollout {rollout.id} {ended ? `${stateOf(rollout)} in ${rev(ended)}` : `is ${stateOf(rollout)}`}, at {stepOf(rollout)}.
         </strong>{" "}
-        {ended ? capitalize(named(reason ?? "")) : <Waiting rollout={rollout} progress={progress} />}
+        {ended ? capitalize(named(reason ?? "")) : <Waiting rollout={rollout} status={named(progress?.status)} />}
       </Banner>
       {needsApproval(rollout, progress) && !plan.steps?.[rollout.step ?? 0]?.approve && (
         <Banner tone="warn">
@@ -99,7 +93,7 @@ function Details({ group, rollout, progress }: Props) {
               ),
               Replaces: other(replaces),
               "Replaced by": other(replacedBy),
-              Staged: staged.length > 0 && <Some of={staged.map((key) => `${kindOf(key)}/${key.id}`)}>{named}</Some>,
+              Staged: staged.length > 0 && <Some of={staged.map((key) => titleOf(key))}>{named}</Some>,
               Plan: <code>{plan.text}</code>,
               Deadline: !ended && rollout.deadline && (
                 <>
@@ -124,7 +118,10 @@ function Details({ group, rollout, progress }: Props) {
       {progress?.gates && (
         <>
           <Panel title={ended ? "Gates at the end" : "Gates of this step"}>
-            <Gates rollout={rollout} gates={progress.gates} />
+            <Gates
+              rollout={rollout}
+              gates={progress.gates.map((gate) => ({ ...gate, route: gate.route && named(gate.route) }))}
+            />
           </Panel>
           <Panel title="Cohort against rest, on all routes">
             <Charts points={progress.points ?? []} />
@@ -135,10 +132,10 @@ function Details({ group, rollout, progress }: Props) {
   );
 }
 
-function Waiting({ rollout, progress }: Omit<Props, "group">) {
-  if (!progress?.status) return <>No leader has looked at this step yet.</>;
+function Waiting({ rollout, status }: { rollout: Rollout; status: string }) {
+  if (!status) return <>No leader has looked at this step yet.</>;
   if (stateOf(rollout) === "paused") return <>It can still revert itself.</>;
-  return progress.status === "paused" ? null : <>{capitalize(progress.status)}.</>;
+  return status === "paused" ? null : <>{capitalize(status)}.</>;
 }
 
 /** Lists the first names, and counts the others. */

@@ -1,19 +1,24 @@
 // The parts that most views consist of.
 import type { ComponentChildren } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import type { Result } from "../api/hooks";
 import { ApiError } from "../api/http";
 import type { CommitResponse } from "../api/types";
-import { capitalize, relativeTime } from "../format";
+import { absoluteTime, capitalize, relativeTime } from "../format";
+import { ownTitle } from "../places";
 import { Status, type Tone } from "./Status";
 
 interface Children {
   children?: ComponentChildren;
 }
 
-export function useTitle(title: string) {
-  useEffect(() => {
-    document.title = `${title} · muster`;
+/** Names the view, in the title of the browser's tab and as the last breadcrumb. */
+export function useTitle(title?: string) {
+  useLayoutEffect(() => {
+    ownTitle.value = title || undefined;
+    return () => {
+      ownTitle.value = undefined;
+    };
   }, [title]);
 }
 
@@ -133,7 +138,7 @@ export function Command({
 export function Time({ at }: { at?: string }) {
   if (!at) return null;
   return (
-    <time dateTime={at} title={at}>
+    <time dateTime={at} title={absoluteTime(at)}>
       {relativeTime(at)}
     </time>
   );

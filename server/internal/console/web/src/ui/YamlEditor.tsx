@@ -1,5 +1,5 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { TextProblem } from "../api/types";
+import type { Schema, TextProblem } from "../api/types";
 import type { Editor } from "./editor";
 import { Failure } from "./Page";
 
@@ -8,6 +8,8 @@ interface Props {
   /** The problems of exactly this text. */
   problems?: TextProblem[];
   readOnly: boolean;
+  schema?: Schema;
+  onReady: (editor?: Editor) => void;
   onInput: (text: string) => void;
   onSubmit: () => void;
 }
@@ -32,6 +34,8 @@ export function YamlEditor(props: Props) {
     }, setError);
   }, []);
   useEffect(() => editor?.destroy, [editor]);
+  useEffect(() => props.onReady(editor), [editor]);
+  useLayoutEffect(() => editor?.setSchema(props.schema), [editor, props.schema]);
   // Before the next keystroke, which a later effect would undo.
   useLayoutEffect(() => editor?.setText(props.text), [editor, props.text]);
   useLayoutEffect(() => editor?.setReadOnly(props.readOnly), [editor, props.readOnly]);

@@ -1,4 +1,5 @@
 // CodeMirror, set up for YAML.
+import { acceptCompletion } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap, isolateHistory } from "@codemirror/commands";
 import { yaml } from "@codemirror/lang-yaml";
 import { HighlightStyle, syntaxHighlighting } from "@codemirror/language";
@@ -6,7 +7,9 @@ import { type Diagnostic, setDiagnostics } from "@codemirror/lint";
 import { Compartment, EditorState, type Text, Transaction } from "@codemirror/state";
 import { EditorView, highlightSpecialChars, keymap, lineNumbers } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
-import type { TextProblem } from "../api/types";
+import type { Schema, TextProblem } from "../api/types";
+import { assistance } from "./completion";
+import { type Change, placesOf } from "./insertion";
 
 const theme = EditorView.theme({
   "&": { color: "var(--text)" },
@@ -16,7 +19,36 @@ const theme = EditorView.theme({
   ".cm-line": { paddingLeft: "12px" },
   ".cm-gutters": { background: "var(--page)", color: "var(--muted)", borderColor: "var(--line)" },
   ".cm-lineNumbers .cm-gutterElement": { minWidth: "40px", paddingRight: "8px" },
-  ".cm-tooltip": { background: "var(--panel)", borderColor: "var(--edge)" },
+  ".cm-tooltip": {
+    background: "var(--panel)",
+    border: "1px solid var(--line)",
+    borderRadius: "6px",
+    boxShadow: "var(--shadow)",
+  },
+  ".cm-tooltip.cm-tooltip-autocomplete > ul": { font: "13px/20px var(--mono)", maxHeight: "248px", padding: "4px" },
+  ".cm-tooltip.cm-tooltip-autocomplete > ul > li": {
+    display: "flex",
+    padding: "2px 8px",
+    borderRadius: "4px",
+    lineHeight: "20px",
+  },
+  ".cm-tooltip.cm-tooltip-autocomplete > ul > li[aria-selected]": {
+    background: "color-mix(in srgb, var(--link) 12%, var(--panel))",
+    color: "inherit",
+  },
+  ".cm-completionMatchedText": { color: "var(--link)", fontWeight: "600", textDecoration: "none" },
+  ".cm-completionDetail": {
+    marginLeft: "auto",
+    paddingLeft: "24px",
+    color: "var(--muted)",
+    fontSize: "12px",
+    fontStyle: "normal",
+  },
+  ".cm-tooltip.cm-completionInfo": { padding: "0", whiteSpace: "normal" },
+  ".help": { boxSizing: "border-box", maxWidth: "min(400px, 94vw)", padding: "8px 12px", fontSize: "13px" },
+  ".help p": { margin: "4px 0" },
+  ".help div": { color: "var(--muted)" },
+  ".help code": { font: "12px var(--mono)" },
   ".cm-lintRange-error": { backgroundColor: "color-mix(in srgb, var(--bad) 10%, transparent)" },
 });
 
@@ -46,7 +78,7 @@ export function createEditor(
 ) {
   // In a shadow root CodeMirror adopts style sheets. Elsewhere it adds a style element, which the CSP forbids.
   const root = host.attachShadow({ mode: "open" });
-  const readOnly = new Compartment();
+  const [readOnly, help] = [new Compartment(), new Compartment()];
   let [replacing, typed] = [false, false];
   const submit = () => {
     onSubmit();
@@ -62,9 +94,10 @@ export function createEditor(
       yaml(),
       syntaxHighlighting(highlighting),
       theme,
-      // Tab is left to the browser, so that the keyboard can leave the editor.
-      keymap.of([{ key: "Mod-Enter", run: submit }, ...defaultKeymap, ...historyKeymap]),
+      // Unless it accepts a completion, Tab is left to the browser, so that the keyboard can leave the editor.
+      keymap.of([{ key: "Mod-Enter", run: submit }, { key: "Tab", run: acceptCompletion }, ...defaultKeymap, ...historyKeymap]),
       readOnly.of([]),
+      help.of([]),
       EditorView.lineWrapping,
       EditorView.contentAttributes.of({ "aria-label": "YAML" }),
       EditorView.updateListener.of((update) => {
@@ -91,6 +124,14 @@ export function createEditor(
           problems.flatMap((problem) => diagnosticOf(view.state.doc, problem)),
         ),
       ),
+    setSchema: (schema?: Schema) => view.dispatch({ effects: help.reconfigure(schema ? assistance(schema) : []) }),
+    places: (schema: Schema, text: string) => placesOf(schema, text, view.state.selection.main.head),
+    /** Makes a change that one undo takes back, and continues after it. */
+    apply(change: Change) {
+      const selection = { anchor: change.from + change.insert.length };
+      view.focus();
+      view.dispatch({ changes: change, selection, annotations: isolateHistory.of("full"), scrollIntoView: true });
+    },
     destroy: () => view.destroy(),
   };
 }
