@@ -66,15 +66,20 @@ func split(path string) (owner, id string) {
 	return path[:at], path[at:]
 }
 
-// whole returns the name of an object with a derived id. It is not empty.
-func whole(r *musterv1.Resource, id string) string {
+// ownName returns the name of an object, or the server names of an ssl. It may be empty.
+func ownName(r *musterv1.Resource) string {
 	// Closed routes, and some clients, copy a derived id into the name.
 	name := strings.TrimSpace(Given(r))
 	if first, _, _ := strings.Cut(name, " "); name != "" && !IsDerived(first) {
 		return name
 	}
-	if snis := r.GetSsl().GetSnis(); len(snis) > 0 {
-		return strings.Join(snis, ",")
+	return strings.Join(r.GetSsl().GetSnis(), ",")
+}
+
+// whole returns the unshortened display name of an object with a derived id. It is not empty.
+func whole(r *musterv1.Resource, id string) string {
+	if name := ownName(r); name != "" {
+		return name
 	}
 	if origin := kubernetesOrigin(id); origin != "" { // it is stable, whereas the nodes of an upstream are not
 		return origin

@@ -75,14 +75,16 @@ func Changes(all []*musterv1.ResourceChange) Namer {
 		Or(Objects(all, (*musterv1.ResourceChange).GetAfter)).Or(Objects(all, (*musterv1.ResourceChange).GetBefore))
 }
 
-// Stored returns the Namer of listed objects. One in a listing with digests has too few fields for a description,
-// so the server's name comes first.
+// Stored returns the Namer of listed objects. A listing with digests has too few fields to describe an object
+// without a name, so that one stays unknown.
 func Stored(all []*musterv1.StoredResource) Namer {
-	return Keys(all, func(sr *musterv1.StoredResource) *musterv1.ResourceKey {
-		key := resource.KeyOf(sr.GetResource()).Proto()
-		key.DisplayName = sr.GetDisplayName()
-		return key
-	}).Or(Objects(all, (*musterv1.StoredResource).GetResource))
+	return Objects(all, func(sr *musterv1.StoredResource) *musterv1.Resource {
+		r := sr.GetResource()
+		if (sr.GetDigest() != nil || sr.GetMaskedDigest() != nil) && ownName(r) == "" {
+			return nil
+		}
+		return r
+	})
 }
 
 // Or returns a Namer that asks next for what n does not know.

@@ -42,6 +42,7 @@ type fakeServer struct {
 	rival    string // what another operator commits before the next write
 	withheld string // why the newest revision is not served
 	level1   bool   // responds like a server of commit 68ca236
+	level4   bool   // knows no display names, summaries or filter of revisions
 	old      bool   // knows no digests
 	sent     int    // how many changes the last transaction had
 }
@@ -105,6 +106,8 @@ func (s *fakeServer) option(name string) error {
 		s.losses = 1
 	case "level-1":
 		s.level1 = true
+	case "level-4":
+		s.level4 = true
 	case "rival":
 		s.rival = "bob"
 	case "withhold":
@@ -122,6 +125,9 @@ func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnarySer
 			s.mu.Unlock()
 			return resp, err
 		}
+	}
+	if s.level4 {
+		next = asLevel4(next)
 	}
 	fail := s.failures > 0
 	if fail {

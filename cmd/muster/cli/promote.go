@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -150,7 +151,9 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	}
 	req.DryRun, req.CompareOnly, c.reviewed = true, true, slices.Concat(planned.Problems, ties)
 	resp, err := c.Transact(ctx, req, nil)
-	if err != nil {
+	if status.Code(err) == codes.InvalidArgument { // the target has no name for what it lacks
+		return &cmdline.Failure{Err: errors.New(called.In(cmdline.Message(err))), Code: cmdline.ExitInvalid}
+	} else if err != nil {
 		return err
 	}
 	if err := p.review(resp.GetChanges(), planned, ties, called); err != nil {

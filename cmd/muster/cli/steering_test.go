@@ -96,7 +96,7 @@ func TestRollout_StatusSaysWhyAndHowLongItWaits(t *testing.T) {
 		{&musterv1.Rollout{Held: "a guard was removed", Deadline: deadline, EndedRevision: 9}, nil, ""},
 	} {
 		table, out := &cmdline.Table{}, &strings.Builder{}
-		fillWait(table, c.rollout, c.progress, now, func(_ *musterv1.Rollout, text string) string { return text })
+		fillWait(table, c.rollout, c.progress, now, nil)
 		if err := table.Flush(out); err != nil || strings.Join(strings.Fields(out.String()), " ") != c.want {
 			t.Errorf("%v: got %q, %v; want %q", c.rollout, out, err, c.want)
 		}

@@ -132,6 +132,7 @@ func (s *syncing) sync(ctx context.Context, c *client, src *apply.Source, how ap
 	if err != nil {
 		return 0, err
 	}
+	d.Names = d.Names.Or(c.namer(ctx, c.Group, d.Revision))
 	if _, err := s.write.base(d.Revision); err != nil { // before any question
 		return 0, err
 	}

@@ -46,7 +46,7 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 	fl.StringVarP(&req.Method, "method", "X", "GET", "HTTP method")
 	fl.StringArrayVarP(&req.Headers, "header", "H", nil, "request header as 'Name: value'; may be repeated")
 	fl.StringVar(&req.ClientAddress, "client-address", "", "IP address that the connection comes from (default 192.0.2.1)")
-	fl.StringVar(&req.Listener, "listener", "", "id of the listener (default: the one with the URL's port, else http or https)")
+	fl.StringVar(&req.Listener, "listener", "", "id or name of the listener (default: the one with the URL's port, else http or https)")
 	fl.BoolVar(&req.Stable, "stable", false, "during a rollout, answer for the data planes outside its cohort")
 	files.add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("stable", "file")
@@ -86,6 +86,12 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 // trace traces a request, with the changes that src would apply unless it is nil.
 func (c *client) trace(ctx context.Context, req *musterv1.TraceRequestRequest, src *apply.Source) (*musterv1.TraceRequestResponse, error) {
 	req.Group = c.Group
+	if id := req.GetListener(); id != "" && id != "http" && id != "https" { // the server says if there is no such listener
+		local := &client{Conn: c.Conn, stale: true} // a trace needs no quorum
+		if found, err := local.find(ctx, resource.Key{Kind: musterv1.Kind_KIND_LISTENER, ID: id}, 0, false); err == nil {
+			req.Listener = found.GetResource().GetListener().GetId()
+		}
+	}
 	if src != nil {
 		d, err := src.Compare(ctx, c, false)
 		if err != nil {
@@ -161,7 +167,7 @@ func traceTable(t *cmdline.Table, req *musterv1.TraceRequestRequest, resp *muste
 			t.Row(row[:]...)
 		}
 	}
-	pluginTable(t, resp.GetPlugins(), names)
+	pluginTable(t, resp.GetPlugins(), inConfiguration(names, resp.GetRoute().GetServiceId()))
 	upstreamTable(t, resp.GetUpstreams(), names)
 	for i, r := range resp.GetNearMisses() {
 		if i == 0 {
@@ -180,6 +186,19 @@ func traceTable(t *cmdline.Table, req *musterv1.TraceRequestRequest, resp *muste
 	}
 }
 
+// inConfiguration also names the ids in the plugins of a service's route, which do not say their kind.
+func inConfiguration(names display.Namer, service string) display.Namer {
+	return names.Or(func(key resource.Key) string {
+		name := strings.TrimPrefix(names.Key(resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: service + "/" + key.ID}).GetDisplayName(), service+"/")
+		for _, kind := range []musterv1.Kind{musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_CONSUMER_GROUP, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE} {
+			if name == "" {
+				name = names.Key(resource.Key{Kind: kind, ID: key.ID}).GetDisplayName()
+			}
+		}
+		return name
+	})
+}
+
 func pluginTable(t *cmdline.Table, plugins []*musterv1.TracedPlugin, names display.Namer) {
 	if len(plugins) == 0 {
 		return
@@ -192,7 +211,7 @@ func pluginTable(t *cmdline.Table, plugins []*musterv1.TracedPlugin, names displ
 		if p.GetSkipped() == "" {
 			runs++
 			text, _ := json.Marshal(p.GetConfig().AsMap()) // AsMap has only JSON values
-			order, config = strconv.Itoa(runs), oneLine(string(text))
+			order, config = strconv.Itoa(runs), oneLine(names.In(string(text)))
 		}
 		t.Row(order, p.GetName(), sourceName(p.GetSource(), p.GetSourceName()), config)
 	}
