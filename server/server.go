@@ -14,7 +14,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/extension/limits/lease"

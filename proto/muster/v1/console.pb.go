@@ -96,7 +96,10 @@ type GetObjectTextResponse struct {
 	// How many objects refer to it.
 	ReferrerCount uint32 `protobuf:"varint,5,opt,name=referrer_count,json=referrerCount,proto3" json:"referrer_count,omitempty"`
 	// Of an ssl: when the first of its certificates expires.
-	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	// The keys of the object and of `referrers`, with their display names.
+	Key           *ResourceKey   `protobuf:"bytes,7,opt,name=key,proto3" json:"key,omitempty"`
+	ReferrerKeys  []*ResourceKey `protobuf:"bytes,8,rep,name=referrer_keys,json=referrerKeys,proto3" json:"referrer_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -169,6 +172,20 @@ func (x *GetObjectTextResponse) GetReferrerCount() uint32 {
 func (x *GetObjectTextResponse) GetExpiresAt() *timestamppb.Timestamp {
 	if x != nil {
 		return x.ExpiresAt
+	}
+	return nil
+}
+
+func (x *GetObjectTextResponse) GetKey() *ResourceKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *GetObjectTextResponse) GetReferrerKeys() []*ResourceKey {
+	if x != nil {
+		return x.ReferrerKeys
 	}
 	return nil
 }
@@ -1281,7 +1298,7 @@ const file_muster_v1_console_proto_rawDesc = "" +
 	"\x14GetObjectTextRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12(\n" +
 	"\x03key\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12\x14\n" +
-	"\x05stale\x18\x03 \x01(\bR\x05stale\"\xf4\x01\n" +
+	"\x05stale\x18\x03 \x01(\bR\x05stale\"\xdb\x02\n" +
 	"\x15GetObjectTextResponse\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -1289,7 +1306,9 @@ const file_muster_v1_console_proto_rawDesc = "" +
 	"\treferrers\x18\x04 \x03(\v2\x13.muster.v1.ResourceR\treferrers\x12%\n" +
 	"\x0ereferrer_count\x18\x05 \x01(\rR\rreferrerCount\x129\n" +
 	"\n" +
-	"expires_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\"p\n" +
+	"expires_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12(\n" +
+	"\x03key\x18\a \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12;\n" +
+	"\rreferrer_keys\x18\b \x03(\v2\x16.muster.v1.ResourceKeyR\freferrerKeys\"p\n" +
 	"\x10CheckTextRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x122\n" +
@@ -1422,34 +1441,36 @@ var file_muster_v1_console_proto_depIdxs = []int32{
 	22, // 0: muster.v1.GetObjectTextRequest.key:type_name -> muster.v1.ResourceKey
 	23, // 1: muster.v1.GetObjectTextResponse.referrers:type_name -> muster.v1.Resource
 	24, // 2: muster.v1.GetObjectTextResponse.expires_at:type_name -> google.protobuf.Timestamp
-	4,  // 3: muster.v1.CheckTextRequest.reported:type_name -> muster.v1.TextProblem
-	25, // 4: muster.v1.CheckTextResponse.changes:type_name -> muster.v1.Change
-	4,  // 5: muster.v1.CheckTextResponse.problems:type_name -> muster.v1.TextProblem
-	26, // 6: muster.v1.DescribeChangesRequest.changes:type_name -> muster.v1.ResourceChange
-	7,  // 7: muster.v1.DescribeChangesResponse.descriptions:type_name -> muster.v1.ChangeDescription
-	8,  // 8: muster.v1.ChangeDescription.fields:type_name -> muster.v1.FieldChange
-	11, // 9: muster.v1.GetSchemaResponse.objects:type_name -> muster.v1.SchemaObject
-	13, // 10: muster.v1.GetSchemaResponse.plugins:type_name -> muster.v1.PluginDescription
-	12, // 11: muster.v1.SchemaObject.fields:type_name -> muster.v1.SchemaField
-	20, // 12: muster.v1.GetNamesResponse.names:type_name -> muster.v1.GetNamesResponse.NamesEntry
-	21, // 13: muster.v1.CheckRollbacksResponse.refusals:type_name -> muster.v1.CheckRollbacksResponse.RefusalsEntry
-	0,  // 14: muster.v1.ConsoleService.GetObjectText:input_type -> muster.v1.GetObjectTextRequest
-	2,  // 15: muster.v1.ConsoleService.CheckText:input_type -> muster.v1.CheckTextRequest
-	5,  // 16: muster.v1.ConsoleService.DescribeChanges:input_type -> muster.v1.DescribeChangesRequest
-	9,  // 17: muster.v1.ConsoleService.GetSchema:input_type -> muster.v1.GetSchemaRequest
-	14, // 18: muster.v1.ConsoleService.GetNames:input_type -> muster.v1.GetNamesRequest
-	16, // 19: muster.v1.ConsoleService.CheckRollbacks:input_type -> muster.v1.CheckRollbacksRequest
-	1,  // 20: muster.v1.ConsoleService.GetObjectText:output_type -> muster.v1.GetObjectTextResponse
-	3,  // 21: muster.v1.ConsoleService.CheckText:output_type -> muster.v1.CheckTextResponse
-	6,  // 22: muster.v1.ConsoleService.DescribeChanges:output_type -> muster.v1.DescribeChangesResponse
-	10, // 23: muster.v1.ConsoleService.GetSchema:output_type -> muster.v1.GetSchemaResponse
-	15, // 24: muster.v1.ConsoleService.GetNames:output_type -> muster.v1.GetNamesResponse
-	17, // 25: muster.v1.ConsoleService.CheckRollbacks:output_type -> muster.v1.CheckRollbacksResponse
-	20, // [20:26] is the sub-list for method output_type
-	14, // [14:20] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	22, // 3: muster.v1.GetObjectTextResponse.key:type_name -> muster.v1.ResourceKey
+	22, // 4: muster.v1.GetObjectTextResponse.referrer_keys:type_name -> muster.v1.ResourceKey
+	4,  // 5: muster.v1.CheckTextRequest.reported:type_name -> muster.v1.TextProblem
+	25, // 6: muster.v1.CheckTextResponse.changes:type_name -> muster.v1.Change
+	4,  // 7: muster.v1.CheckTextResponse.problems:type_name -> muster.v1.TextProblem
+	26, // 8: muster.v1.DescribeChangesRequest.changes:type_name -> muster.v1.ResourceChange
+	7,  // 9: muster.v1.DescribeChangesResponse.descriptions:type_name -> muster.v1.ChangeDescription
+	8,  // 10: muster.v1.ChangeDescription.fields:type_name -> muster.v1.FieldChange
+	11, // 11: muster.v1.GetSchemaResponse.objects:type_name -> muster.v1.SchemaObject
+	13, // 12: muster.v1.GetSchemaResponse.plugins:type_name -> muster.v1.PluginDescription
+	12, // 13: muster.v1.SchemaObject.fields:type_name -> muster.v1.SchemaField
+	20, // 14: muster.v1.GetNamesResponse.names:type_name -> muster.v1.GetNamesResponse.NamesEntry
+	21, // 15: muster.v1.CheckRollbacksResponse.refusals:type_name -> muster.v1.CheckRollbacksResponse.RefusalsEntry
+	0,  // 16: muster.v1.ConsoleService.GetObjectText:input_type -> muster.v1.GetObjectTextRequest
+	2,  // 17: muster.v1.ConsoleService.CheckText:input_type -> muster.v1.CheckTextRequest
+	5,  // 18: muster.v1.ConsoleService.DescribeChanges:input_type -> muster.v1.DescribeChangesRequest
+	9,  // 19: muster.v1.ConsoleService.GetSchema:input_type -> muster.v1.GetSchemaRequest
+	14, // 20: muster.v1.ConsoleService.GetNames:input_type -> muster.v1.GetNamesRequest
+	16, // 21: muster.v1.ConsoleService.CheckRollbacks:input_type -> muster.v1.CheckRollbacksRequest
+	1,  // 22: muster.v1.ConsoleService.GetObjectText:output_type -> muster.v1.GetObjectTextResponse
+	3,  // 23: muster.v1.ConsoleService.CheckText:output_type -> muster.v1.CheckTextResponse
+	6,  // 24: muster.v1.ConsoleService.DescribeChanges:output_type -> muster.v1.DescribeChangesResponse
+	10, // 25: muster.v1.ConsoleService.GetSchema:output_type -> muster.v1.GetSchemaResponse
+	15, // 26: muster.v1.ConsoleService.GetNames:output_type -> muster.v1.GetNamesResponse
+	17, // 27: muster.v1.ConsoleService.CheckRollbacks:output_type -> muster.v1.CheckRollbacksResponse
+	22, // [22:28] is the sub-list for method output_type
+	16, // [16:22] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_console_proto_init() }

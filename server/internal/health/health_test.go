@@ -48,7 +48,7 @@ func sideOf(t *testing.T, text string) health.Side {
 	}
 	st := state.New()
 	for _, cmd := range []*musterv1.Command{
-		{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.CreateGroupCommand{Group: &musterv1.Group{Id: "g", Name: "g", Level: uint32(level.Newest)}}}},
+		{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: uint32(level.Newest)}}},
 		{Command: &musterv1.Command_Commit{Commit: commit}},
 	} {
 		var result state.Result

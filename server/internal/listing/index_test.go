@@ -42,7 +42,7 @@ func (x *indexed) apply(cmd *musterv1.Command) {
 }
 
 func (x *indexed) create() {
-	x.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.CreateGroupCommand{Group: &musterv1.Group{Id: "g", Name: "g", HistoryLimit: 5}}}})
+	x.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", HistoryLimit: 5}}})
 }
 
 func (x *indexed) commit(changes ...*musterv1.Change) {
@@ -134,7 +134,7 @@ func TestIndex_EqualsAFreshSortAfterAnyChanges(t *testing.T) {
 		_, exists := x.group().View().Get(resource.KeyFromProto(removal(seed).GetDelete()))
 		switch n := random.IntN(50); {
 		case n == 0:
-			x.apply(&musterv1.Command{Command: &musterv1.Command_DeleteGroup{DeleteGroup: &musterv1.DeleteGroupCommand{Group: "g", Force: true}}})
+			x.apply(&musterv1.Command{Command: &musterv1.Command_DeleteGroup{DeleteGroup: &musterv1.DeleteGroupCommand{Id: "g", Force: true}}})
 			x.create()
 		case n < 15 && exists:
 			x.commit(removal(seed))

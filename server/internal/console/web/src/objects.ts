@@ -86,7 +86,8 @@ export const titleOf = (key: ResourceKey, name?: string) => `${kindOf(key)}/${la
 export const sameKey = (a?: ResourceKey, b?: ResourceKey) => Boolean(a && b) && a?.kind === b?.kind && a?.id === b?.id;
 
 /** Returns the first values of a list, and how many follow. */
-export const few = (values: string[] = [], total = values.length) => values.slice(0, 2).join(", ") + (total > 2 ? ` +${total - 2}` : "");
+export const few = (values: string[] = [], total = values.length) =>
+  values.slice(0, 2).join(", ") + (total > 2 ? ` +${total - 2}` : "");
 
 /** Returns the addresses of an object's own nodes. */
 export function nodesOf(body: Body): string {

@@ -42,6 +42,8 @@ export const rollback = (group: string, req: t.RollbackRequest) => post<t.Commit
 export const rollout = (group: string, id?: string) => get<t.RolloutStatus>(path`groups/${group}/rollout`, { id });
 export const changeRollout = (group: string, req: t.RolloutChange) => post(path`groups/${group}/rollout`, req);
 export const trace = (group: string, req: t.TraceRequest) => post<t.Trace>(path`groups/${group}/trace`, req);
+export const describeObject = (group: string, kind: string, id: string) =>
+  get<t.ObjectDescription>(path`groups/${group}/resources/${kind}/${id}/description`);
 export const upstreamStatus = (group: string) => get<t.UpstreamStatus>(path`groups/${group}/upstream-status`);
 
 /** Lists the data planes of a group, or of all groups. */

@@ -9,6 +9,7 @@ import type * as fleet from "../gen/muster/v1/fleet_pb";
 import type * as group from "../gen/muster/v1/group_pb";
 import type * as inspect from "../gen/muster/v1/inspect_pb";
 import type * as join from "../gen/muster/v1/join_pb";
+import type * as objects from "../gen/muster/v1/objects_pb";
 import type * as resources from "../gen/muster/v1/resources_pb";
 import type * as rollout from "../gen/muster/v1/rollout_pb";
 
@@ -66,6 +67,9 @@ export type Group = Api<group.GroupJson>;
 export type ResourceChange = Api<group.ResourceChangeJson>;
 
 export type DataPlaneDetails = Api<inspect.GetDataPlaneResponseJson>;
+export type ObjectDescription = Api<inspect.DescribeObjectResponseJson>;
+export type TracedPlugin = Api<inspect.TracedPluginJson>;
+export type TracedUpstream = Api<inspect.TracedUpstreamJson>;
 export type Trace = Api<inspect.TraceRequestResponseJson>;
 export type TraceRequest = Api<inspect.TraceRequestRequestJson>;
 export type UpstreamStatus = Api<inspect.GetUpstreamStatusResponseJson>;
@@ -83,6 +87,9 @@ export type RolloutProgress = Api<rollout.RolloutProgressJson>;
 export type RolloutStatus = Api<rollout.GetRolloutResponseJson>;
 export type RolloutStep = Api<rollout.RolloutStepJson>;
 export type RouteTraffic = Api<rollout.RouteTrafficJson>;
+
+export type Health = objects.HealthJson;
+export type ObjectSummary = Api<objects.ObjectSummaryJson>;
 
 export type Resource = Api<resources.ResourceJson>;
 export type ResourceKey = Api<resources.ResourceKeyJson>;

@@ -55,7 +55,8 @@ function Compare({ group, from, to }: { group: string; from: string; to: string 
 }
 
 export function History({ group }: { group: string }) {
-  const query = { search: param("q"), limit: pageSize, max_changes: 3, page_token: param("page") };
+  const object = { "object.kind": param("kind"), "object.id": param("id") };
+  const query = { ...object, search: param("q"), limit: pageSize, max_changes: 3, page_token: param("page") };
   async function load() {
     const page = await api.revisions(group, query);
     return { ...page, refusals: await refusalsOf(group, page.revisions?.flatMap((r) => r.revision ?? []) ?? []) };
@@ -68,6 +69,11 @@ export function History({ group }: { group: string }) {
       <Panel>
         <div class="toolbar">
           <Search label="Search author, message or object" />
+          {object["object.id"] && (
+            <span class="muted">
+              Revisions of one object. <a href={groupUrl(group, "/history")}>Show all</a>
+            </span>
+          )}
           <Compare group={group} from={previous(current)} to={current} />
         </div>
         <Loaded query={list}>

@@ -12,7 +12,7 @@ import { HealthMark, toneOf } from "../objects/Health";
 import { Details, Members, OwnHistory } from "../objects/Relations";
 import { Serving } from "../objects/Serving";
 import { mayReplace, rolloutUrl, useStagedIn } from "../rollout/marks";
-import { groupUrl, navigate, objectUrl, pageUrl, param, revisionUrl, unsaved } from "../router";
+import { groupUrl, navigate, pageUrl, param, revisionUrl, unsaved } from "../router";
 import { Banner, Command, Loaded, Panel, useTitle, Warnings } from "../ui/Page";
 import { TextDiff } from "./Changes";
 import { Draft } from "./Draft";
@@ -151,40 +151,40 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
       <Members group={group} of={key} text={latest} refusals={allRefusals} />
       <div class="columns wide-first">
         <div class="stack">
-      {published && !edited && (
-        <Banner
-          tone="ok"
-          actions={
-            published.rollout ? (
-              <a href={rolloutUrl(group, published.rollout)}>Follow the rollout</a>
-            ) : (
-              <a href={pageUrl("topology", { group })}>Watch it spread</a>
-            )
-          }
-        >
-          {published.rollout
-            ? `Staged as ${rev(published.revision)}. This only started a rollout: the change reaches all data planes if that finishes.`
-            : `Published as ${rev(published.revision)}.`}
-        </Banner>
-      )}
-      {!edited && <Warnings of={published?.warnings} />}
-      {outdated && edited && (
-        <Banner tone="warn">
-          <strong>
-            {latest.author} changed this object in {rev(latest.revision)} while you were editing.
-          </strong>{" "}
-          Nothing was overwritten. Their change:
-          <TextDiff before={base.text} after={latest.text} />
-          <div class="inline">
-            <button type="button" onClick={discard}>
-              Discard my text
-            </button>
-            <button type="button" onClick={() => setDraft({ ...fresh, text })}>
-              Keep my text and compare it with {rev(latest.revision)}
-            </button>
-          </div>
-        </Banner>
-      )}
+          {published && !edited && (
+            <Banner
+              tone="ok"
+              actions={
+                published.rollout ? (
+                  <a href={rolloutUrl(group, published.rollout)}>Follow the rollout</a>
+                ) : (
+                  <a href={pageUrl("topology", { group })}>Watch it spread</a>
+                )
+              }
+            >
+              {published.rollout
+                ? `Staged as ${rev(published.revision)}. This only started a rollout: the change reaches all data planes if that finishes.`
+                : `Published as ${rev(published.revision)}.`}
+            </Banner>
+          )}
+          {!edited && <Warnings of={published?.warnings} />}
+          {outdated && edited && (
+            <Banner tone="warn">
+              <strong>
+                {latest.author} changed this object in {rev(latest.revision)} while you were editing.
+              </strong>{" "}
+              Nothing was overwritten. Their change:
+              <TextDiff before={base.text} after={latest.text} />
+              <div class="inline">
+                <button type="button" onClick={discard}>
+                  Discard my text
+                </button>
+                <button type="button" onClick={() => setDraft({ ...fresh, text })}>
+                  Keep my text and compare it with {rev(latest.revision)}
+                </button>
+              </div>
+            </Banner>
+          )}
           <Draft
             group={group}
             title="Definition"

@@ -93,7 +93,16 @@ function Result({ group, trace }: { group: string; trace: Trace }) {
   return (
     <>
       <Banner tone={down ? "bad" : fine && !upstreams.some((upstream) => upstream.affected_data_planes) ? "ok" : "warn"}>
-        <strong>{forwarded ? (down ? "Forwarded to an upstream that is down" : "Forwarded") : trace.status ? `Status ${trace.status}` : "Rejected"}</strong> at {rev(trace.revision)}
+        <strong>
+          {forwarded
+            ? down
+              ? "Forwarded to an upstream that is down"
+              : "Forwarded"
+            : trace.status
+              ? `Status ${trace.status}`
+              : "Rejected"}
+        </strong>{" "}
+        at {rev(trace.revision)}
         {forwarded && running.length > 0 && ", unless a plugin refuses it"}. {capitalize(trace.reason ?? "")}
         {trace.notes?.map((note) => (
           <div key={note}>{capitalize(note)}</div>

@@ -14,7 +14,11 @@ import { Expiry, HealthMark } from "./Health";
 import { ObjectLink } from "./ObjectLink";
 
 /** Loads the page and order that the URL names. */
-export function useObjects(group: string, kind: string | undefined, more: { search?: string; parent?: string; page_size?: number }) {
+export function useObjects(
+  group: string,
+  kind: string | undefined,
+  more: { search?: string; parent?: string; page_size?: number },
+) {
   const sort = param("sort") ?? "name";
   const query = {
     kinds: kind,
@@ -78,8 +82,19 @@ export function ObjectList({ group, label, kind, list, refusals, members }: Prop
   };
   return (
     <>
-      <Table label={label} rows={rows} id={({ key }) => `${key.kind}/${key.id}`} columns={[name, ...columnsOf(group, kind, members), changed]} />
-      <Pager shown={rows.length} total={list.total} offset={list.offset ?? 0} next={list.next_page_token} previous={list.previous_page_token} />
+      <Table
+        label={label}
+        rows={rows}
+        id={({ key }) => `${key.kind}/${key.id}`}
+        columns={[name, ...columnsOf(group, kind, members), changed]}
+      />
+      <Pager
+        shown={rows.length}
+        total={list.total}
+        offset={list.offset ?? 0}
+        next={list.next_page_token}
+        previous={list.previous_page_token}
+      />
     </>
   );
 }
@@ -114,7 +129,8 @@ function columnsOf(group: string, kind: string | undefined, members = false): (C
   const target = (title: string, more = ""): Column<Row> => ({
     title,
     class: `optional ${more}`,
-    cell: ({ key, body, summary: { upstream } }) => code(nodesOf(body)) || (!sameKey(upstream, key) && <ObjectLink group={group} of={upstream} />),
+    cell: ({ key, body, summary: { upstream } }) =>
+      code(nodesOf(body)) || (!sameKey(upstream, key) && <ObjectLink group={group} of={upstream} />),
   });
   const text = (title: string, of: (body: Body) => string | number | undefined, classes = "optional"): Column<Row> => ({
     title,
@@ -152,7 +168,10 @@ function columnsOf(group: string, kind: string | undefined, members = false): (C
     case "consumer":
     case "consumer_group":
     case "plugin_config":
-      return [{ ...plugins, class: "text fill" }, { ...description, class: "optional muted" }];
+      return [
+        { ...plugins, class: "text fill" },
+        { ...description, class: "optional muted" },
+      ];
     case "global_rule":
       return [{ ...plugins, class: "text fill" }];
   }

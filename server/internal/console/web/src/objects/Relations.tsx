@@ -12,20 +12,43 @@ import { ObjectLink } from "./ObjectLink";
 import { ObjectList, useObjects } from "./ObjectList";
 
 /** Reports whether an object is listed on the page of another one, to which it belongs. */
-const isMember = (key: ResourceKey, of: ResourceKey) => ["service", "consumer"].includes(kindOf(of)) && kindOf(key) !== kindOf(of);
+const isMember = (key: ResourceKey, of: ResourceKey) =>
+  ["service", "consumer"].includes(kindOf(of)) && kindOf(key) !== kindOf(of);
 
 /** The routes of a service, or the credentials of a consumer. */
-export function Members({ group, of, text, refusals }: { group: string; of: ResourceKey; text: ObjectText; refusals: RefusalCount[] }) {
+export function Members({
+  group,
+  of,
+  text,
+  refusals,
+}: {
+  group: string;
+  of: ResourceKey;
+  text: ObjectText;
+  refusals: RefusalCount[];
+}) {
   const first = text.referrer_keys?.find((key) => isMember(key, of));
   return first ? <MemberList group={group} kind={kindOf(first)} parent={of.id} refusals={refusals} /> : null;
 }
 
-function MemberList({ group, kind, parent, refusals }: { group: string; kind: string; parent?: string; refusals: RefusalCount[] }) {
+function MemberList({
+  group,
+  kind,
+  parent,
+  refusals,
+}: {
+  group: string;
+  kind: string;
+  parent?: string;
+  refusals: RefusalCount[];
+}) {
   const list = useObjects(group, kind, { parent, page_size: 20 });
   const title = kinds[kind]?.title ?? kind;
   return (
     <Panel title={title}>
-      <Loaded query={list}>{(list) => <ObjectList members group={group} label={title} kind={kind} list={list} refusals={refusals} />}</Loaded>
+      <Loaded query={list}>
+        {(list) => <ObjectList members group={group} label={title} kind={kind} list={list} refusals={refusals} />}
+      </Loaded>
     </Panel>
   );
 }
@@ -68,7 +91,9 @@ export function Details({ group, text, description }: { group: string; text: Obj
 export function OwnHistory({ group, of }: { group: string; of: ResourceKey }) {
   const query = { "object.kind": kindOf(of), "object.id": of.id, limit: 5 };
   const list = useQuery([group, query], () => api.revisions(group, query), { refresh: versionOf(group) });
-  const more = list.data?.next_page_token && <a href={groupUrl(group, "/history", { kind: kindOf(of), id: of.id })}>All revisions</a>;
+  const more = list.data?.next_page_token && (
+    <a href={groupUrl(group, "/history", { kind: kindOf(of), id: of.id })}>All revisions</a>
+  );
   return (
     <Panel title="History" actions={more}>
       <Loaded query={list}>
@@ -79,7 +104,8 @@ export function OwnHistory({ group, of }: { group: string; of: ResourceKey }) {
                 <li key={revision}>
                   <div class="spread">
                     <span>
-                      <a href={revisionUrl(group, revision)}>{rev(revision)}</a> {enumWord(changes?.[0]?.result, "CHANGE_RESULT_")} by {author}
+                      <a href={revisionUrl(group, revision)}>{rev(revision)}</a>{" "}
+                      {enumWord(changes?.[0]?.result, "CHANGE_RESULT_")} by {author}
                     </span>
                     <span class="muted">
                       <Time at={committed_at} />
