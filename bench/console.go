@@ -79,17 +79,17 @@ func (r *runner) loadTimes(ctx context.Context, empty, large *groupServer) error
 	if err := json.Unmarshal(out, &times); err != nil {
 		return err
 	}
-	r.compare("Overview, until the groups are shown (baseline: an empty cluster)", "ms", times[1].Groups, times[0].Groups, 3)
-	r.compare("Overview, with servers, relays and findings", "ms", times[1].Complete, times[0].Complete, 3)
+	r.compare("console", "Overview, until the groups are shown (baseline: an empty cluster)", "ms", times[1].Groups, times[0].Groups, 3)
+	r.compare("console", "Overview, with servers, relays and findings", "ms", times[1].Complete, times[0].Complete, 3)
 	return nil
 }
 
-func (r *runner) compare(what, unit string, got, baseline []float64, limit float64) {
+func (r *runner) compare(table, what, unit string, got, baseline []float64, limit float64) {
 	ratio := median(got) / median(baseline)
-	r.report.set("console", what, "Measured", unit, got)
-	r.report.set("console", what, "Baseline", unit, baseline)
-	r.report.set("console", what, "Ratio", "", []float64{ratio})
-	r.report.gate("console", what+", ratio", ratio, limit)
+	r.report.set(table, what, "Measured", unit, got)
+	r.report.set(table, what, "Baseline", unit, baseline)
+	r.report.set(table, what, "Ratio", "", []float64{ratio})
+	r.report.gate(table, what+", ratio", ratio, limit)
 }
 
 // watchedPushes alternates rounds with and without watches. The first two warm up.
@@ -104,7 +104,7 @@ func (r *runner) watchedPushes(f *ackingFleet, pid int) error {
 			cpu[round%2] = append(cpu[round%2], perPush*1e6)
 		}
 	}
-	r.compare("Server CPU per push and data plane, with ten watches (baseline: none)", "µs", cpu[1], cpu[0], 1.25)
+	r.compare("console", "Server CPU per push and data plane, with ten watches (baseline: none)", "µs", cpu[1], cpu[0], 1.25)
 	return nil
 }
 

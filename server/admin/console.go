@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -49,7 +50,9 @@ func (s *Service) GetObjectText(ctx context.Context, req *musterv1.GetObjectText
 			resp.ReferrerKeys = append(resp.ReferrerKeys, display.Key(r.Resource))
 		}
 	}
-	resp.ExpiresAt = listing.Expiry(e)
+	if end := listing.Life(e).End; !end.IsZero() {
+		resp.ExpiresAt = timestamppb.New(end)
+	}
 	return resp, nil
 }
 

@@ -22,8 +22,8 @@ func positionOf(order musterv1.ListOrder, e *state.Entry) position {
 	by := display.SortKey(display.Name(e.Resource))
 	if order == musterv1.ListOrder_LIST_ORDER_EXPIRY {
 		expires := "never"
-		if at := Expiry(e); at != nil {
-			expires = at.AsTime().Format(time.RFC3339)
+		if at := Life(e).End; !at.IsZero() {
+			expires = at.UTC().Format(time.RFC3339)
 		}
 		by = expires + by
 	}

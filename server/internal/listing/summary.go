@@ -28,7 +28,10 @@ func Summary(view state.View, e *state.Entry) *musterv1.ObjectSummary {
 		hosts = strings.Fields(r.GetStreamRoute().GetSni())
 	}
 	s := &musterv1.ObjectSummary{
-		Hosts: hosts[:min(len(hosts), maxSummarized)], HostCount: uint32(len(hosts)), Paths: paths[:min(len(paths), maxSummarized)], ExpiresAt: Expiry(e),
+		Hosts: hosts[:min(len(hosts), maxSummarized)], HostCount: uint32(len(hosts)), Paths: paths[:min(len(paths), maxSummarized)],
+	}
+	if life := Life(e); !life.End.IsZero() {
+		s.ExpiresAt, s.WarningAt = timestamppb.New(life.End), timestamppb.New(life.Warning())
 	}
 	if parent != nil {
 		s.Parent = display.Key(parent)
@@ -64,15 +67,16 @@ func pathsOf(service *musterv1.Service, route *musterv1.Route) (paths []string) 
 	return paths
 }
 
-// Expiry returns when the first certificate of an ssl expires, also if it comes from a secret. It is nil for other kinds.
-func Expiry(e *state.Entry) (first *timestamppb.Timestamp) {
+// Life returns the validity of the certificate of an ssl that expires first, also if it comes from a secret. It is
+// zero for other kinds.
+func Life(e *state.Entry) (first expiry.Period) {
 	ssl := e.Served().GetSsl()
 	if ssl == nil {
-		return nil
+		return first
 	}
 	for _, cert := range expiry.Find([]byte(ssl.GetCert() + "\n" + strings.Join(ssl.GetCerts(), "\n"))) {
-		if first == nil || cert.NotAfter.Before(first.AsTime()) {
-			first = timestamppb.New(cert.NotAfter)
+		if first.End.IsZero() || cert.NotAfter.Before(first.End) {
+			first = expiry.Of(cert)
 		}
 	}
 	return first

@@ -48,7 +48,7 @@ function serviceOf(name: string, index: number, echo: number) {
               name: `${name}-write`,
               methods: ["POST", "PUT"],
               uris: ["/v1/:id"],
-              plugins: { "client-control": { max_body_size: 65536 } },
+              plugins: { "ip-restriction": { whitelist: ["10.0.0.0/8"] } },
             },
           ]
         : []),
@@ -81,9 +81,8 @@ async function look(name: string) {
   ] as const) {
     await page.setViewportSize({ width, height: 900 });
     await inspect(page, name + suffix);
-    // The editor and diffs show files, which have ids.
-    const text = `${await page.title()} ${await page.locator("body").innerText()}`;
-    assert.doesNotMatch(text.replace(/^[\s+-]*(\w+_)?id: .*$/gm, ""), /[0-9a-f]{40}|[0-9a-f]{8}…/, name);
+    const text = `${await page.title()} ${await page.locator("body, .cm-content").allInnerTexts()}`;
+    assert.doesNotMatch(text, /[0-9a-f]{40}|[0-9a-f]{8}…/, name);
   }
 }
 
@@ -199,7 +198,7 @@ test("a route's page shows its way to the nodes, and traces it", async () => {
   const steps = (await flow().getByRole("listitem").allInnerTexts()).map((text) => text.replace(/\s+/g, " "));
   assert.deepEqual(steps, [
     "Host and path billing.example.com POST, PUT /api/v1/:id",
-    "Plugins, in order 1 request-id global_rule/request-id 2 cors service/billing-api 3 client-control this route 4 limit-count service/billing-api",
+    "Plugins, in order 1 request-id global_rule/request-id 2 cors service/billing-api 3 ip-restriction this route 4 limit-count service/billing-api",
     "Upstream service/billing-api down 127.0.0.1:1 down 127.0.0.1:2 down",
   ]);
   assert.match(await page.title(), /^route\/billing-api-write/);
@@ -225,6 +224,21 @@ test("a service's page has its nodes, routes and history", async () => {
   await look("service-deletion");
 });
 
+test("the editor shows derived ids as names, and keeps them", async () => {
+  await open("groups/default?kind=route&q=media-web");
+  await link(page, "media-web-read").click();
+  const editor = page.getByRole("textbox", { name: "YAML" });
+  await see(editor, /service_id: media-web$/);
+  await button(page, "Review changes").waitFor();
+  await editor.getByText("name: media-web-read").click();
+  await page.keyboard.press("End");
+  await page.keyboard.insertText("-all");
+  await button(page, "Review changes").click();
+  await button(page, "Publish").click();
+  await page.getByRole("heading", { name: "route/media-web-read-all", exact: true }).waitFor();
+  assert.equal(await processes.shell("muster get routes --search media-web | grep -c ^route/"), "1");
+});
+
 test("a consumer's page has its credentials", async () => {
   await open("groups/default/objects/consumer/mobile-app");
   await link(rows(page, "Credentials"), "mobile-app/ios").click();
@@ -236,7 +250,8 @@ test("history and audit name a deleted service", async () => {
   await open("groups/default/history?q=search-notes");
   await see(rows(page, "Revisions").first(), "service/search-notes");
   await look("apis-history");
-  await open("groups/default/history/diff");
+  await rows(page, "Revisions").first().getByRole("link").first().click();
+  await page.waitForURL(/diff/);
   await see(page, "service/search-notes");
   await look("apis-diff");
   await open("audit");

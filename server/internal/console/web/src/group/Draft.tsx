@@ -19,6 +19,8 @@ interface Props {
   title: string;
   /** The stored object that the text replaces. Any other object in the text must be new. */
   editing?: { key: ResourceKey; revision?: string };
+  /** The objects whose ids the text may have. */
+  mentioned?: ResourceKey[];
   original: string;
   text: string;
   onInput: (text: string) => void;
@@ -30,7 +32,7 @@ interface Props {
 
 const checkAfterMs = 300;
 
-export function Draft({ group, title, editing, original, text, onInput, restriction, blocked, onPublished }: Props) {
+export function Draft({ group, title, editing, mentioned = [], original, text, onInput, restriction, blocked, onPublished }: Props) {
   const [checked, setChecked] = useState<{ text?: string; problems?: TextProblem[]; error?: unknown }>({});
   const [reviewed, setReviewed] = useState<string>();
   const edited = text !== original;
@@ -103,6 +105,7 @@ export function Draft({ group, title, editing, original, text, onInput, restrict
           problems={checked.text === text ? checked.problems : undefined}
           readOnly={restriction !== ""}
           schema={schema.data}
+          names={Object.fromEntries(mentioned.flatMap(({ id = "", display_name }) => (display_name ? [[id.split("/").at(-1), display_name]] : [])))}
           onReady={setEditor}
           onInput={onInput}
           onSubmit={review}

@@ -189,6 +189,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
             group={group}
             title="Definition"
             editing={{ key, revision: base.revision }}
+            mentioned={[latest.key ?? key, ...(description?.uses ?? [])]}
             original={original}
             text={text}
             onInput={(text) => setDraft((draft) => ({ ...draft, text }))}

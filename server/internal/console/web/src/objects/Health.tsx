@@ -1,5 +1,5 @@
 // The health of upstreams and their nodes, and the expiry of certificates.
-import type { Health, TracedUpstream } from "../api/types";
+import type { Health, ObjectSummary, TracedUpstream } from "../api/types";
 import { absoluteTime, now, plural, relativeTime } from "../format";
 import { Status, type Tone } from "../ui/Status";
 import { ObjectLink } from "./ObjectLink";
@@ -33,7 +33,7 @@ export function UpstreamNodes({ group, of }: { group: string; of: TracedUpstream
   const nodes = (of.nodes ?? []).toSorted((a, b) => isDown(b) - isDown(a));
   return (
     <>
-      <div class="spread">
+      <div class="pair">
         <strong>
           <ObjectLink group={group} of={source}>
             {title}
@@ -43,7 +43,7 @@ export function UpstreamNodes({ group, of }: { group: string; of: TracedUpstream
         <HealthMark of={health} />
       </div>
       {nodes.slice(0, mostNodes).map((node, index) => (
-        <div key={index} class="spread">
+        <div key={index} class="pair">
           <span>
             <code>{node.address}</code> {node.backup && <span class="muted">backup</span>}
           </span>
@@ -56,17 +56,15 @@ export function UpstreamNodes({ group, of }: { group: string; of: TracedUpstream
   );
 }
 
-/** Certificates are marked this long before they expire, as in the alerts. */
-const soonMs = 14 * 86_400_000;
-
-export function Expiry({ at }: { at?: string }) {
-  if (!at) return null;
-  const left = Date.parse(at) - now.value;
+/** When a certificate expires. It is marked from the time at which doctor and the alerts warn. */
+export function Expiry({ of: { expires_at: at, warning_at = at } }: { of: ObjectSummary }) {
+  if (!at || !warning_at) return null;
+  const expired = Date.parse(at) < now.value;
   const text = (
     <time dateTime={at} title={absoluteTime(at)}>
-      {left < 0 && "expired "}
+      {expired && "expired "}
       {relativeTime(at)}
     </time>
   );
-  return left < soonMs ? <Status tone={left < 0 ? "bad" : "warn"}>{text}</Status> : text;
+  return Date.parse(warning_at) < now.value ? <Status tone={expired ? "bad" : "warn"}>{text}</Status> : text;
 }

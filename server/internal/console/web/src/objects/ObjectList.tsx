@@ -157,7 +157,7 @@ function columnsOf(group: string, kind: string | undefined, members = false): (C
       return [health, { title: "Nodes", class: "line", cell: ({ body }) => code(nodesOf(body)) }, description];
     case "ssl":
       return [
-        { title: "Expires", sort: "expiry", cell: ({ summary }) => <Expiry at={summary.expires_at} /> },
+        { title: "Expires", sort: "expiry", cell: ({ summary }) => <Expiry of={summary} /> },
         { title: "Hosts", class: "text fill", cell: ({ summary }) => code(hostsOf(summary)) },
         text("Type", (body) => body.type ?? "server"),
       ];

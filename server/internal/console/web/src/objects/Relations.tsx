@@ -74,7 +74,7 @@ export function Details({ group, text, description }: { group: string; text: Obj
             <a href={revisionUrl(group, text.revision)}>{rev(text.revision)}</a> by {text.author}
           </>
         ),
-        Expires: text.expires_at && <Expiry at={text.expires_at} />,
+        Expires: text.expires_at && <Expiry of={{ expires_at: text.expires_at, warning_at: description?.summary?.warning_at }} />,
         Uses: description?.uses && links(description.uses),
         "Used by": users.length > 0 && (
           <>
@@ -102,7 +102,7 @@ export function OwnHistory({ group, of }: { group: string; of: ResourceKey }) {
             <ul class="list" aria-label="Revisions of this object">
               {revisions.map(({ revision, author, message, committed_at, changes }) => (
                 <li key={revision}>
-                  <div class="spread">
+                  <div class="pair">
                     <span>
                       <a href={revisionUrl(group, revision)}>{rev(revision)}</a>{" "}
                       {enumWord(changes?.[0]?.result, "CHANGE_RESULT_")} by {author}

@@ -53,7 +53,7 @@ export function Serving({ group, of }: { group: string; of: ObjectDescription })
         <Step title="Plugins, in order">
           {plugins.length === 0 && <span>None</span>}
           {plugins.map((plugin, index) => (
-            <div key={index} class="spread">
+            <div key={index} class="pair">
               <span class={plugin.skipped ? "muted" : undefined}>
                 <span class="ordinal">{index + 1}</span> {plugin.name}
               </span>

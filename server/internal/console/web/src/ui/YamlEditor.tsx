@@ -9,6 +9,8 @@ interface Props {
   problems?: TextProblem[];
   readOnly: boolean;
   schema?: Schema;
+  /** Display names by derived id. */
+  names: Record<string, string>;
   onReady: (editor?: Editor) => void;
   onInput: (text: string) => void;
   onSubmit: () => void;
@@ -36,6 +38,7 @@ export function YamlEditor(props: Props) {
   useEffect(() => editor?.destroy, [editor]);
   useEffect(() => props.onReady(editor), [editor]);
   useLayoutEffect(() => editor?.setSchema(props.schema), [editor, props.schema]);
+  useLayoutEffect(() => editor?.setNames(props.names), [editor, JSON.stringify(props.names)]);
   // Before the next keystroke, which a later effect would undo.
   useLayoutEffect(() => editor?.setText(props.text), [editor, props.text]);
   useLayoutEffect(() => editor?.setReadOnly(props.readOnly), [editor, props.readOnly]);

@@ -9,6 +9,7 @@ import { EditorView, highlightSpecialChars, keymap, lineNumbers } from "@codemir
 import { tags } from "@lezer/highlight";
 import type { Schema, TextProblem } from "../api/types";
 import { assistance } from "./completion";
+import { derivedIds } from "./derivedIds";
 import { type Change, placesOf } from "./insertion";
 
 const theme = EditorView.theme({
@@ -78,7 +79,7 @@ export function createEditor(
 ) {
   // In a shadow root CodeMirror adopts style sheets. Elsewhere it adds a style element, which the CSP forbids.
   const root = host.attachShadow({ mode: "open" });
-  const [readOnly, help] = [new Compartment(), new Compartment()];
+  const [readOnly, help, ids] = [new Compartment(), new Compartment(), new Compartment()];
   let [replacing, typed] = [false, false];
   const submit = () => {
     onSubmit();
@@ -98,6 +99,7 @@ export function createEditor(
       keymap.of([{ key: "Mod-Enter", run: submit }, { key: "Tab", run: acceptCompletion }, ...defaultKeymap, ...historyKeymap]),
       readOnly.of([]),
       help.of([]),
+      ids.of([]),
       EditorView.lineWrapping,
       EditorView.contentAttributes.of({ "aria-label": "YAML" }),
       EditorView.updateListener.of((update) => {
@@ -124,6 +126,7 @@ export function createEditor(
           problems.flatMap((problem) => diagnosticOf(view.state.doc, problem)),
         ),
       ),
+    setNames: (names: Record<string, string>) => view.dispatch({ effects: ids.reconfigure(derivedIds(names)) }),
     setSchema: (schema?: Schema) => view.dispatch({ effects: help.reconfigure(schema ? assistance(schema) : []) }),
     places: (schema: Schema, text: string) => placesOf(schema, text, view.state.selection.main.head),
     /** Makes a change that one undo takes back, and continues after it. */
