@@ -301,6 +301,10 @@ logs-measure: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Send 1,00
 bench: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure against the floor and go-control-plane, and write bench/README.md.
 	$(GO) -C bench run . run -tls both -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
+.PHONY: bench-pages
+bench-pages: build ## Measure what the console's pages cost the server with 10,000 services, and write it into bench/README.md.
+	$(GO) -C bench run . run -only pages -muster $(CURDIR)/bin/muster -out $(CURDIR)/bench/README.md
+
 .PHONY: bench-tree
 bench-tree: ## Put 50,000 simulated data planes below ten relays, which takes 8 GB, and write it into bench/README.md.
 	$(GO) -C bench run . run -only tree -samples 5 -out $(CURDIR)/bench/README.md

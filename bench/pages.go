@@ -27,7 +27,7 @@ func pageCalls() [][]string {
 		{
 			"/resources/service/" + id + "/text?stale=true", "/resources/service/" + id + "/description",
 			list + "&kinds=route&page_size=20&parent=" + id, "/revisions?stale=true&limit=5&object.kind=service&object.id=" + id,
-			"/traffic?key.kind=service&key.id=" + id,
+			"/traffic?limit=1&service=" + id,
 		},
 	}
 }
@@ -87,7 +87,7 @@ type pageLoader struct {
 func unnamedService(n int, port int32) []*musterv1.Change {
 	name := fmt.Sprint("service-", n)
 	service := &musterv1.Service{Id: resource.GeneratedID(name), Name: name, Hosts: []string{name + ".example.com"}, Upstream: &musterv1.Upstream{
-		Nodes: []*musterv1.Node{{Host: "127.0.0.1", Port: port}}, Checks: &musterv1.HealthChecks{Active: &musterv1.ActiveCheck{}},
+		Nodes: []*musterv1.Node{{Host: "127.0.0.1", Port: port}}, Checks: &musterv1.Checks{Active: &musterv1.ActiveCheck{}},
 	}}
 	route := &musterv1.Route{Id: resource.GeneratedID(name, name), Name: name, ServiceId: service.GetId(), Uris: []string{"/*"}}
 	return []*musterv1.Change{

@@ -103,7 +103,9 @@ type ObjectSummary struct {
 	// The health of that upstream.
 	Health Health `protobuf:"varint,6,opt,name=health,proto3,enum=muster.v1.Health" json:"health,omitempty"`
 	// Of an ssl: when the first of its certificates expires.
-	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	// From when its replacement is overdue, as in Expiration.
+	WarningAt     *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=warning_at,json=warningAt,proto3" json:"warning_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -187,11 +189,18 @@ func (x *ObjectSummary) GetExpiresAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ObjectSummary) GetWarningAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.WarningAt
+	}
+	return nil
+}
+
 var File_muster_v1_objects_proto protoreflect.FileDescriptor
 
 const file_muster_v1_objects_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/objects.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\xa4\x02\n" +
+	"\x17muster/v1/objects.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\xdf\x02\n" +
 	"\rObjectSummary\x12\x14\n" +
 	"\x05hosts\x18\x01 \x03(\tR\x05hosts\x12\x1d\n" +
 	"\n" +
@@ -201,7 +210,9 @@ const file_muster_v1_objects_proto_rawDesc = "" +
 	"\bupstream\x18\x05 \x01(\v2\x16.muster.v1.ResourceKeyR\bupstream\x12)\n" +
 	"\x06health\x18\x06 \x01(\x0e2\x11.muster.v1.HealthR\x06health\x129\n" +
 	"\n" +
-	"expires_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt*\x86\x01\n" +
+	"expires_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x129\n" +
+	"\n" +
+	"warning_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\twarningAt*\x86\x01\n" +
 	"\x06Health\x12\x16\n" +
 	"\x12HEALTH_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12HEALTH_NOT_CHECKED\x10\x01\x12\x12\n" +
@@ -235,11 +246,12 @@ var file_muster_v1_objects_proto_depIdxs = []int32{
 	2, // 1: muster.v1.ObjectSummary.upstream:type_name -> muster.v1.ResourceKey
 	0, // 2: muster.v1.ObjectSummary.health:type_name -> muster.v1.Health
 	3, // 3: muster.v1.ObjectSummary.expires_at:type_name -> google.protobuf.Timestamp
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	3, // 4: muster.v1.ObjectSummary.warning_at:type_name -> google.protobuf.Timestamp
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_objects_proto_init() }
