@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -42,13 +43,16 @@ func (s *Service) GetObjectText(ctx context.Context, req *musterv1.GetObjectText
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	resp := &musterv1.GetObjectTextResponse{Text: text, Revision: e.Revision, Author: e.Author}
+	resp := &musterv1.GetObjectTextResponse{Text: text, Revision: e.Revision, Author: e.Author, Key: display.Key(e.Resource)}
 	for r := range dependents(g.View(), key) {
 		if resp.ReferrerCount++; resp.GetReferrerCount() <= maxReferrers {
 			resp.Referrers = append(resp.Referrers, resource.Stub(r.Resource))
+			resp.ReferrerKeys = append(resp.ReferrerKeys, display.Key(r.Resource))
 		}
 	}
-	resp.ExpiresAt = listing.Expiry(e)
+	if end := listing.Life(e).End; !end.IsZero() {
+		resp.ExpiresAt = timestamppb.New(end)
+	}
 	return resp, nil
 }
 
