@@ -126,7 +126,7 @@ func (b bulkRun) sample(ctx context.Context, dir string) (got bulkSample, err er
 		return got, err
 	}
 	return got, serve(func(server *os.Process) error {
-		if _, _, err := b.run(ctx, b.muster, "get", "service/s1"); err != nil {
+		if _, _, err := b.run(ctx, b.muster, "get", "service/s1", "-o", "json"); err != nil {
 			return err
 		}
 		got.start, err = settled(ctx, server)

@@ -85,10 +85,10 @@ func TestName_IsOneShortPrintableLine(t *testing.T) {
 
 const shop = `
 services:
-  - {name: shop, upstreams: [{name: canary}], routes: [{name: orders}]}
+  - {name: shop, upstreams: [{name: canary, nodes: []}], routes: [{name: orders}]}
   - {name: db, stream_routes: [{name: postgres}]}
 credentials: [{consumer: route, name: laptop}]
-upstreams: [{id: UUID, name: pool}, {id: web--a--80-3fa85f6457b1}]`
+upstreams: [{id: UUID, name: pool, nodes: []}, {id: web--a--80-3fa85f6457b1, nodes: []}]`
 
 func TestNamer_In(t *testing.T) {
 	names := Resources(decode(t, shop))
@@ -121,7 +121,7 @@ func TestNamer_Fields(t *testing.T) {
 		resource.GeneratedID("shop"), resource.GeneratedID("shop.canary"))
 	for _, c := range []struct{ before, after, want string }{
 		{"", split, `[{name  "r"} {service_id  "shop"} {plugins.traffic-split.rules[0].weighted_upstreams[0].upstream_id  "canary"}]`},
-		{"services: [{name: s, upstreams: [{name: u}]}]", "", `[{name "s" } {upstreams[0].name "u" }]`},
+		{"services: [{name: s, upstreams: [{name: u, nodes: []}]}]", "", `[{name "s" } {upstreams[0].name "u" } {upstreams[0].nodes [] }]`},
 		{"routes: [{id: r, desc: a}]", "routes: [{id: r, desc: UUID, upstream_id: UUID}]", `[{desc "a" "` + uuid + `"} {upstream_id  "pool"}]`},
 		{"routes: [{id: r, plugin_config_id: UUID}]", "routes: [{id: r, plugin_config_id: " + twin + "}]", `[{plugin_config_id "` + uuid + `" "` + twin + `"}]`},
 	} {
