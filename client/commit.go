@@ -81,8 +81,8 @@ func withChanges(req *musterv1.CommitRequest, changes []*musterv1.Change) *muste
 	return out
 }
 
-// List returns all pages of a listing as one response. They are of one revision, even if others are
-// committed meanwhile. The default page size is 1,000.
+// List returns all pages of a listing as one response. In the default order they are of one revision, even if
+// others are committed meanwhile. The default page size is 1,000.
 func (c *Client) List(ctx context.Context, req *musterv1.ListResourcesRequest) (*musterv1.ListResourcesResponse, error) {
 	page := &musterv1.ListResourcesRequest{PageSize: 1000}
 	proto.Merge(page, req)
@@ -97,6 +97,6 @@ func (c *Client) List(ctx context.Context, req *musterv1.ListResourcesRequest) (
 			resp.Resources = all
 			return resp, nil
 		}
-		page.Revision, page.PageToken = resp.GetRevision(), resp.GetNextPageToken()
+		page.PageToken = resp.GetNextPageToken() // it names the revision
 	}
 }
