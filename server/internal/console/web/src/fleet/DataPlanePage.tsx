@@ -42,7 +42,9 @@ function Details({ group, id, details }: { group: string; id: string; details: D
     ...(plane.warnings ?? []),
     ...(plane.failing_dependencies ?? []).map(({ kind, address, cause }) => `${kind} at ${address} is failing: ${cause}`),
     ...(details.pending_secrets ?? []).map((key) => `It may still have previous secrets of ${titleOf(key)}`),
-    ...(plane.upstream_health?.down ?? []).map(({ cluster, address = "every node" }) => `${cluster}: ${address} is down`),
+    ...(plane.upstream_health?.down ?? []).map(
+      ({ cluster, cluster_display_name: name = cluster, address = "every node" }) => `${name}: ${address} is down`,
+    ),
   ];
   const named = useNames(group, warnings);
   return (

@@ -43,10 +43,13 @@ export function RefusalBanners({ of = [], total = 0, nameGroup }: { of?: Refusal
 /** Names what was refused, with links to the object, its author and its revision. */
 export function RefusedObject({ group, refusal }: { group?: string; refusal: Refusal }) {
   const { objects: [key] = [], author, revision } = refusal;
-  const named = useNames(group, key ? undefined : refusal.resource_name);
   return (
     <>
-      {key ? <a href={objectUrl(group, key)}>{titleOf(key)}</a> : <code>{named(refusal.resource_name)}</code>}
+      {key ? (
+        <a href={objectUrl(group, key)}>{titleOf(key)}</a>
+      ) : (
+        <code>{refusal.resource_display_name ?? refusal.resource_name}</code>
+      )}
       {author && (
         <>
           , changed by <a href={groupUrl(group, "/history", { q: author })}>{author}</a>

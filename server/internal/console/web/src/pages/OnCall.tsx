@@ -70,7 +70,7 @@ export function Expirations({ of: rows }: { of: Diagnosis["expirations"] }) {
             ),
           },
           { title: "Kind", cell: ({ kind = "" }) => expiring[kind] ?? kind },
-          { title: "Name", class: "text fill line", cell: ({ name }) => name },
+          { title: "Name", class: "text fill line", cell: ({ name, display_name }) => display_name ?? name },
           rows.some(({ group }) => group) && { title: "Group", cell: ({ group }) => groupLink(group) },
         ]}
       />

@@ -19,8 +19,12 @@ export function useNames(group: string | undefined, source: unknown, keys: (Reso
       .match(derived),
   );
   const ids = [...quoted].filter((id) => !known.get(id)).slice(0, mostIds);
-  const { data, error, superseded } = useQuery([group, ids], async (): Promise<Names> => (group && ids.length ? api.names(group, ids) : {}), {
-    keep: true,
-  });
+  const { data, error, superseded } = useQuery(
+    [group, ids],
+    async (): Promise<Names> => (group && ids.length ? api.names(group, ids) : {}),
+    {
+      keep: true,
+    },
+  );
   return (text = "") => text.replace(derived, (id) => known.get(id) ?? data?.names?.[id] ?? (superseded && !error ? "…" : id));
 }
