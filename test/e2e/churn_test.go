@@ -400,7 +400,8 @@ func exampleOf(round int) []*musterv1.Resource {
 			s.Hosts = []string{"examples.example.com"}
 		}
 	}
-	return file.Resources
+	// A stream route would listen on a fixed port.
+	return slices.DeleteFunc(file.Resources, func(r *musterv1.Resource) bool { return r.GetStreamRoute() != nil })
 }
 
 // replaced returns the changes that put objects in place of others.

@@ -31,7 +31,13 @@ services:
     plugins:
       limit-conn: {conn: 50, burst: 0, default_conn_delay: 0.1, key: remote_addr, policy: group}
     routes:
-      - {name: orders, uris: [/orders/*]}`,
+      - {name: orders, uris: [/orders/*]}
+stream_routes:
+  - name: mysql
+    server_port: 3306
+    upstream: {nodes: [{host: 10.0.0.6, port: 3306}]}
+    plugins:
+      limit-conn: {conn: 100, burst: 0, default_conn_delay: 0.1, key: server_addr}`,
 		Position:      accessAt(200),
 		ChangesStatus: true,
 		Inspects:      countedVariables,

@@ -46,7 +46,7 @@ func describe(plugins pluginSet, l level.Level) *musterv1.GetSchemaResponse {
 // section describes the key of a file that has the objects of a kind.
 func (b *builder) section(name string) *musterv1.SchemaField {
 	kind, _ := resource.ParseKind(name) // it is a field of Resource
-	f := &musterv1.SchemaField{Name: resource.KindPlural(kind), Type: "object", Text: b.explained.ByName[name].Text}
+	f := &musterv1.SchemaField{Name: resource.KindPlural(kind), Type: "object", Text: withoutLinks(b.explained.ByName[name].Text)}
 	switch name {
 	case "settings":
 		f.Object = b.object(name)
@@ -95,11 +95,16 @@ func (b *builder) object(name string) uint32 {
 	})
 }
 
+var link = regexp.MustCompile(`\[([^\]]+)\]\([^)\s]+\)`)
+
+// withoutLinks replaces the links of Markdown, which are relative to the manual, by their words.
+func withoutLinks(text string) string { return link.ReplaceAllString(text, "$1") }
+
 // choice matches a value in a line such as "`http`, or `https` with a `scheme` that uses TLS; `tcp`".
 var choice = regexp.MustCompile("(?:^|[,;] |or )`([^`]+)`")
 
 func (b *builder) field(object string, e *reference.Entry) *musterv1.SchemaField {
-	f := &musterv1.SchemaField{Name: e.Name(), Aliases: e.Also, Type: e.Type, Text: e.Text, DefaultValue: e.Default, Values: e.Values, Example: e.Example}
+	f := &musterv1.SchemaField{Name: e.Name(), Aliases: e.Also, Type: e.Type, Text: withoutLinks(e.Text), DefaultValue: e.Default, Values: e.Values, Example: e.Example}
 	switch {
 	case e.Name() == "plugins":
 		f.Object = b.pluginsOf(object)

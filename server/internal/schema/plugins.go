@@ -49,7 +49,7 @@ func (b *builder) readPlugins() {
 func (b *builder) listPlugins() {
 	for _, p := range b.plugins {
 		if p.usable {
-			b.Plugins = append(b.Plugins, &musterv1.PluginDescription{Name: p.Name, Text: p.Text, Agent: catalog.PluginNamed(p.Name).Agent})
+			b.Plugins = append(b.Plugins, &musterv1.PluginDescription{Name: p.Name, Text: withoutLinks(p.Text), Agent: withoutLinks(catalog.PluginNamed(p.Name).Agent)})
 		}
 	}
 }
@@ -114,25 +114,46 @@ func (u use) properties(s *plugin.Schema, path string) *musterv1.SchemaObject {
 		return o
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
-		// Levels restrict the values of lists only by their items, so an empty one stands for any value.
 		ref, p := u.reference[path+name], s.Properties[name]
+		// An empty list passes any restriction of values, so only the field itself counts.
 		if ref.Type == "" || u.lacks(with(nil, ref.Name, []any{})) != "" {
 			continue
 		}
 		f := fieldOf(name, ref)
 		f.Object, f.Items = u.add(u.properties(p, ref.Name+".")), u.add(u.properties(p.Items, ref.Name+"[]."))
-		for _, value := range choicesOf(p) {
-			if u.lacks(with(nil, ref.Name, value)) == "" {
+		if name == "upstream" && f.GetObject() == 0 && p.Type == "object" {
+			f.Object = u.object(name)
+		}
+		choices := choicesOf(p)
+		for _, value := range choices {
+			if u.lacks(with(nil, ref.Name, value)) == "" && !u.unsupported(ref, value) {
 				f.Choices = append(f.Choices, asJSON(value))
 			}
 		}
-		o.Fields = append(o.Fields, f)
+		// A switch that cannot be turned on is of no use.
+		if len(choices) == 0 || len(f.GetChoices()) > 0 && !slices.Equal(f.GetChoices(), []string{"false"}) {
+			o.Fields = append(o.Fields, f)
+		}
 	}
 	return o
 }
 
+// unsupported reports whether the check refuses a value here but not on a route, which a schema that both share
+// cannot say. A value that both refuse depends on other fields.
+func (u use) unsupported(ref plugin.Field, value any) bool {
+	if strings.HasPrefix(ref.Type, "list") {
+		value = []any{value}
+	}
+	refused := func(where resource.Where) bool {
+		return slices.ContainsFunc(u.set.Check(u.plugin.Name, where, structOf(with(u.example, ref.Name, value))), func(p resource.Problem) bool {
+			return !p.Warning && p.Code == resource.CodeUnsupported && strings.HasPrefix(p.Path, ref.Name)
+		})
+	}
+	return refused(u.where) && !refused(resource.WhereRoute)
+}
+
 func fieldOf(name string, ref plugin.Field) *musterv1.SchemaField {
-	return &musterv1.SchemaField{Name: name, Type: ref.Type, Text: ref.Text, Required: ref.Required, DefaultValue: ref.Default, Values: ref.Values}
+	return &musterv1.SchemaField{Name: name, Type: ref.Type, Text: withoutLinks(ref.Text), Required: ref.Required, DefaultValue: ref.Default, Values: ref.Values}
 }
 
 func choicesOf(s *plugin.Schema) []any {
@@ -195,9 +216,9 @@ func (u use) findExample() config {
 		switch {
 		case found == nil:
 		case u.plugin.Schemas[whereOf(string(fd.Name()))] == u.plugin.Schemas[u.where]:
-			own = append(own, found.AsMap())
+			own = append(own, u.plugin.selfContained(found))
 		default:
-			others = append(others, found.AsMap())
+			others = append(others, u.plugin.selfContained(found))
 		}
 	}
 	for _, c := range slices.Concat(own, others, []config{{}}) {
@@ -213,6 +234,23 @@ func (u use) findExample() config {
 		}
 	}
 	return nil
+}
+
+// selfContained returns a configuration of the example, with its upstreams in place of references to them.
+func (d *described) selfContained(s *structpb.Struct) config {
+	text := asJSON(s.AsMap())
+	for _, r := range d.examples {
+		if upstream := r.GetUpstream(); upstream != nil {
+			var nodes []config
+			for _, node := range upstream.GetNodes() {
+				nodes = append(nodes, config{"host": node.GetHost(), "port": node.GetPort()})
+			}
+			text = strings.ReplaceAll(text, `"upstream_id":`+asJSON(upstream.GetId()), `"upstream":`+asJSON(config{"nodes": nodes}))
+		}
+	}
+	var c config
+	_ = json.Unmarshal([]byte(text), &c) // one member was replaced by another
+	return c
 }
 
 // fault returns the top field of a configuration that is invalid, ineffective or beyond the level: "." for the whole,

@@ -101,8 +101,8 @@ function Frame() {
           muster
         </a>
         <Breadcrumbs />
-        {!connected.value ? <Status tone="warn">Not live</Status> : summaries.value && <Status tone="ok">Live</Status>}
         <ManualLink />
+        {!connected.value ? <Status tone="warn">Not live</Status> : summaries.value && <Status tone="ok">Live</Status>}
         <span class="who">{caller.value?.name}</span>
         <button type="button" class="icon" aria-label="Switch between light and dark" onClick={toggleTheme}>
           <svg viewBox="0 0 16 16" aria-hidden="true">

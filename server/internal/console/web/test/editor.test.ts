@@ -142,10 +142,10 @@ test("a group of a lower level is not offered what it lacks", async () => {
   await muster.api("POST", "groups", { id: "old", level: 4 });
   for (const [group, has] of Object.entries({ default: true, old: false })) {
     await openEditor(group);
-    await write("routes: [{plugins: {a¦}}]");
+    await write("routes: [{plugins: {fault-injection: {abort: {¦}}}}]");
     await page.keyboard.press("Control+Space");
-    await page.getByRole("option", { name: "api-breaker" }).waitFor();
-    assert.equal((await offered()).includes("affinity-cookie"), has);
+    await page.getByRole("option", { name: "http_status" }).waitFor();
+    assert.equal((await offered()).includes("headers"), has);
   }
 });
 

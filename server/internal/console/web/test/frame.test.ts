@@ -141,7 +141,7 @@ test("no view shows a derived id", async () => {
   for (const { key } of [route, made]) await muster.api("POST", "groups/past/commit", { changes: [{ delete: key }] });
   await open("groups/past/history/diff?to=2");
   await see(page, "route/list-carts");
-  await see(page, "service_id: carts");
+  await see(page, /service_id: "?carts/);
 });
 
 test("nothing is cut off in a narrow window", async () => {

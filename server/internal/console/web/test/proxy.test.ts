@@ -76,6 +76,8 @@ for (const prefix of ["/tools/removed", "/kept"]) {
   test(`the console works below ${prefix}`, async () => {
     const root = `${origin}${prefix}/console/`;
     const strays: string[] = [];
+    await page.close();
+    page = await profile.context.newPage();
     page.on("request", (sent) => sent.url().startsWith(root) || strays.push(sent.url()));
     await page.goto(root + credential);
     await signIn(page, key);

@@ -32,7 +32,18 @@ interface Props {
 
 const checkAfterMs = 300;
 
-export function Draft({ group, title, editing, mentioned = [], original, text, onInput, restriction, blocked, onPublished }: Props) {
+export function Draft({
+  group,
+  title,
+  editing,
+  mentioned = [],
+  original,
+  text,
+  onInput,
+  restriction,
+  blocked,
+  onPublished,
+}: Props) {
   const [checked, setChecked] = useState<{ text?: string; problems?: TextProblem[]; error?: unknown }>({});
   const [reviewed, setReviewed] = useState<string>();
   const edited = text !== original;
@@ -105,7 +116,9 @@ export function Draft({ group, title, editing, mentioned = [], original, text, o
           problems={checked.text === text ? checked.problems : undefined}
           readOnly={restriction !== ""}
           schema={schema.data}
-          names={Object.fromEntries(mentioned.flatMap(({ id = "", display_name }) => (display_name ? [[id.split("/").at(-1), display_name]] : [])))}
+          names={Object.fromEntries(
+            mentioned.flatMap(({ id = "", display_name }) => (display_name ? [[id.split("/").at(-1), display_name]] : [])),
+          )}
           onReady={setEditor}
           onInput={onInput}
           onSubmit={review}

@@ -62,14 +62,15 @@ export function useCluster() {
 const mostRelays = 10;
 
 export function ClusterPanels({ cluster: { peers, relays, diagnosis } }: { cluster: ReturnType<typeof useCluster> }) {
+  // What could not be refreshed is unknown.
+  const report = diagnosis.error ? undefined : diagnosis.data;
   return (
     <div class="columns">
       <div class="stack">
         <Panel title="Doctor">
           <Loaded query={diagnosis}>{(data) => <Findings diagnosis={data} />}</Loaded>
         </Panel>
-        <Safeguards of={diagnosis.data?.findings} />
-        <Expirations of={diagnosis.data?.expirations} />
+        <Expirations of={report?.expirations} />
       </div>
       <div class="stack">
         <Panel title="Servers">
@@ -114,7 +115,8 @@ export function ClusterPanels({ cluster: { peers, relays, diagnosis } }: { clust
             </Loaded>
           </Panel>
         )}
-        <Costs of={diagnosis.data?.costs} />
+        <Safeguards of={report?.findings} />
+        <Costs of={report?.costs} />
       </div>
     </div>
   );

@@ -42,6 +42,9 @@ export function Safeguards({ of: findings = [] }: { of: Diagnosis["findings"] })
   );
 }
 
+/** As many as the server reports. */
+const mostExpirations = 10;
+
 const expiring: Record<string, string> = {
   certificate: "Server certificate",
   ca: "CA",
@@ -55,7 +58,7 @@ export function Expirations({ of: rows }: { of: Diagnosis["expirations"] }) {
   if (!rows) return null;
   const past = (time?: string) => Date.parse(time ?? "") <= now.value;
   return (
-    <Panel title="Expires next">
+    <Panel title="Expires next" actions={rows.length >= mostExpirations && <span class="muted">The first {rows.length}</span>}>
       <Table
         label="Expires next"
         rows={rows}

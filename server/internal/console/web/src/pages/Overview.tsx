@@ -108,7 +108,7 @@ function Groups({ groups }: { groups: Summary[] }) {
             ),
           },
           { title: "Revision", class: "optional", cell: ({ group }) => rev(group?.revision) },
-          { title: "Acknowledged", cell: ({ data_planes }) => <Share counts={data_planes} /> },
+          { title: "Acknowledged", class: "end", cell: ({ data_planes }) => <Share counts={data_planes} /> },
           {
             title: "Problems",
             class: "text line",

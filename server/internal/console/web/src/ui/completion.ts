@@ -17,10 +17,7 @@ import { inline, Outline, ownerOf } from "./outline";
 /** Adds text in which backticks mark code. */
 function append(parent: HTMLElement, tag: string, text: string) {
   const element = parent.appendChild(document.createElement(tag));
-  for (const [index, part] of text
-    .replace(/\[([^\]]+)\]\([^)\s]+\)/g, "$1")
-    .split("`")
-    .entries())
+  for (const [index, part] of text.split("`").entries())
     (index % 2 ? element.appendChild(document.createElement("code")) : element).append(part);
 }
 

@@ -41,7 +41,12 @@ export function derivedIds(names: Record<string, string>) {
     plugin,
     EditorView.atomicRanges.of((view) => view.plugin(plugin)?.marks ?? Decoration.none),
     EditorView.theme({
-      ".derived": { padding: "1px 6px", borderRadius: "4px", background: "color-mix(in srgb, var(--muted) 12%, var(--panel))", color: "var(--text)" },
+      ".derived": {
+        padding: "1px 6px",
+        borderRadius: "4px",
+        background: "color-mix(in srgb, var(--muted) 12%, var(--panel))",
+        color: "var(--text)",
+      },
     }),
   ];
 }
