@@ -2,9 +2,7 @@ package admin
 
 import (
 	"context"
-	"strings"
 
-	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -32,36 +30,16 @@ func (s *Service) GetNames(ctx context.Context, req *musterv1.GetNamesRequest) (
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	names, missing := map[string]string{}, map[string]bool{}
+	resp := &musterv1.GetNamesResponse{Names: map[string]string{}}
 	for _, id := range req.GetIds() {
-		missing[id] = true
-	}
-	found := func(id, name string) { // those of a credential begin with its consumer
-		consumer := id[:strings.LastIndexByte(id, '/')+1]
-		if id, name = id[len(consumer):], strings.TrimPrefix(name, consumer); missing[id] && name != "" && name != id {
-			names[id] = name
-			delete(missing, id)
-		}
-	}
-	for _, id := range req.GetIds() {
-		for kind := range musterv1.Kind_name {
-			if e, ok := g.View().Get(resource.Key{Kind: musterv1.Kind(kind), ID: id}); ok {
-				found(id, display.Name(e.Resource))
-				for _, upstream := range e.Resource.GetService().GetUpstreams() {
-					found(upstream.GetId(), upstream.GetName())
-				}
+		for kind := range len(musterv1.Kind_name) { // in order, since kinds can share an id
+			if name := g.DisplayName(resource.Key{Kind: musterv1.Kind(kind), ID: id}); name != "" && name != id {
+				resp.Names[id] = name
+				break
 			}
 		}
 	}
-	for rev := range g.Revisions() {
-		if len(missing) == 0 {
-			break
-		}
-		for _, c := range rev.GetChanges() {
-			found(c.GetKey().GetId(), c.GetKey().GetDisplayName())
-		}
-	}
-	return &musterv1.GetNamesResponse{Names: names}, nil
+	return resp, nil
 }
 
 // CheckRollbacks implements ConsoleService.

@@ -7,7 +7,6 @@ import { kindOf, kinds, titleOf } from "../objects";
 import { useSides } from "../rollout/marks";
 import { groupUrl, navigate } from "../router";
 import { ConfirmButton } from "../ui/Form";
-import { useNames } from "../ui/names";
 import { Banner, Command, Facts, Loaded, Panel, Time, useTitle } from "../ui/Page";
 import { DataPlaneStatus } from "../ui/Status";
 import { Table } from "../ui/Table";
@@ -46,7 +45,6 @@ function Details({ group, id, details }: { group: string; id: string; details: D
       ({ cluster, cluster_display_name: name = cluster, address = "every node" }) => `${name}: ${address} is down`,
     ),
   ];
-  const named = useNames(group, warnings);
   return (
     <>
       {[...refusals].map(([key, refusal]) => (
@@ -55,7 +53,7 @@ function Details({ group, id, details }: { group: string; id: string; details: D
       {warnings.length > 0 && (
         <Banner tone="warn">
           {warnings.map((warning) => (
-            <div key={warning}>{named(warning)}</div>
+            <div key={warning}>{warning}</div>
           ))}
         </Banner>
       )}

@@ -6,7 +6,6 @@ import { command, duration, every, number, plural, rev } from "../format";
 import { useSides } from "../rollout/marks";
 import { dataPlaneUrl, groupUrl, param } from "../router";
 import { Facet, GroupSelect, Search, Select } from "../ui/Filters";
-import { useNames } from "../ui/names";
 import { Banner, Command, Empty, Loaded, Panel, Tags, Time } from "../ui/Page";
 import { Pager } from "../ui/Pager";
 import { DataPlaneStatus, Status, states } from "../ui/Status";
@@ -125,7 +124,6 @@ export const Labels = ({ of: { labels = {} } }: { of: DataPlane }) => (
 
 function Detail({ of: plane }: { of: DataPlane }) {
   const [refusal] = plane.refusals ?? [];
-  const named = useNames(plane.group, plane.warnings?.[0]);
   if (plane.state === "DATA_PLANE_STATE_OFFLINE") {
     return (
       <span class="muted">
@@ -135,6 +133,6 @@ function Detail({ of: plane }: { of: DataPlane }) {
   }
   if (refusal) return <RefusedObject group={plane.group} refusal={refusal} />;
   const lag = milliseconds(plane.lag);
-  const note = lag ? `${duration(lag)} behind ${rev(plane.group_revision)}` : named(plane.warnings?.[0]);
+  const note = lag ? `${duration(lag)} behind ${rev(plane.group_revision)}` : plane.warnings?.[0];
   return note ? <span class="muted">{note}</span> : null;
 }

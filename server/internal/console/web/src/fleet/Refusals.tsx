@@ -5,7 +5,6 @@ import { plural, rev } from "../format";
 import { summaryOf } from "../group/state";
 import { titleOf } from "../objects";
 import { groupUrl, objectUrl, pageUrl, revisionUrl } from "../router";
-import { useNames } from "../ui/names";
 import { Banner } from "../ui/Page";
 
 /** Returns what a group's data planes refuse. Its summary has only the first few. */
@@ -74,7 +73,6 @@ interface Props {
 }
 
 export function RefusalBanner({ group, refusal = {}, count, nameGroup }: Props) {
-  const named = useNames(group, refusal.detail, refusal.objects);
   return (
     <Banner tone="bad">
       {count ? (
@@ -84,7 +82,7 @@ export function RefusalBanner({ group, refusal = {}, count, nameGroup }: Props) 
       )}
       {nameGroup && ` of ${group}`} {(count ?? 1) === 1 ? "refuses" : "refuse"} <RefusedObject group={group} refusal={refusal} />
       <div>
-        <code>{named(refusal.detail)}</code>
+        <code>{refusal.detail}</code>
       </div>
     </Banner>
   );

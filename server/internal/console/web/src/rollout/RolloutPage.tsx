@@ -10,7 +10,6 @@ import { capitalize, command, duration, number, plural, rev } from "../format";
 import { versionOf } from "../group/state";
 import { kindOf, titleOf } from "../objects";
 import { dataPlaneUrl, groupUrl, param, revisionUrl } from "../router";
-import { useNames } from "../ui/names";
 import { Banner, Command, Empty, Facts, Failure, Loaded, Panel, Tags, Time } from "../ui/Page";
 import { Status, type Tone } from "../ui/Status";
 import { Table } from "../ui/Table";
@@ -58,7 +57,6 @@ interface Props {
 
 function Details({ group, rollout, progress }: Props) {
   const { ended_revision: ended, reason, plan = {}, cohort = [], staged = [] } = rollout;
-  const named = useNames(group, [reason, rollout.held, progress?.status, progress?.gates, staged.slice(0, maxNames)], staged);
   const { replaces, replacedBy } = useReplacements(group, rollout);
   const other = (id?: string) => id && <a href={rolloutUrl(group, id)}>Rollout {id}</a>;
   const planes = (ids: string[]) => <Some of={ids}>{(id) => <a href={dataPlaneUrl(group, id)}>{id}</a>}</Some>;
@@ -68,11 +66,11 @@ function Details({ group, rollout, progress }: Props) {
         <strong>
           Rollout {rollout.id} {ended ? `${stateOf(rollout)} in ${rev(ended)}` : `is ${stateOf(rollout)}`}, at {stepOf(rollout)}.
         </strong>{" "}
-        {ended ? capitalize(named(reason ?? "")) : <Waiting rollout={rollout} status={named(progress?.status)} />}
+        {ended ? capitalize(reason ?? "") : <Waiting rollout={rollout} progress={progress} />}
       </Banner>
       {needsApproval(rollout, progress) && !plan.steps?.[rollout.step ?? 0]?.approve && (
         <Banner tone="warn">
-          <strong>This step needs an approval.</strong> {capitalize(named(rollout.held ?? ""))}
+          <strong>This step needs an approval.</strong> {capitalize(rollout.held ?? "")}
         </Banner>
       )}
       {progress?.offline && (
@@ -93,7 +91,7 @@ function Details({ group, rollout, progress }: Props) {
               ),
               Replaces: other(replaces),
               "Replaced by": other(replacedBy),
-              Staged: staged.length > 0 && <Some of={staged.map((key) => titleOf(key))}>{named}</Some>,
+              Staged: staged.length > 0 && <Some of={staged.map((key) => titleOf(key))}>{(title) => title}</Some>,
               Plan: <code>{plan.text}</code>,
               Deadline: !ended && rollout.deadline && (
                 <>
@@ -118,10 +116,7 @@ function Details({ group, rollout, progress }: Props) {
       {progress?.gates && (
         <>
           <Panel title={ended ? "Gates at the end" : "Gates of this step"}>
-            <Gates
-              rollout={rollout}
-              gates={progress.gates.map((gate) => ({ ...gate, route: gate.route && named(gate.route) }))}
-            />
+            <Gates rollout={rollout} gates={progress.gates} />
           </Panel>
           <Panel title="Cohort against rest, on all routes">
             <Charts points={progress.points ?? []} />
@@ -132,10 +127,10 @@ function Details({ group, rollout, progress }: Props) {
   );
 }
 
-function Waiting({ rollout, status }: { rollout: Rollout; status: string }) {
-  if (!status) return <>No leader has looked at this step yet.</>;
+function Waiting({ rollout, progress }: Omit<Props, "group">) {
+  if (!progress?.status) return <>No leader has looked at this step yet.</>;
   if (stateOf(rollout) === "paused") return <>It can still revert itself.</>;
-  return status === "paused" ? null : <>{capitalize(status)}.</>;
+  return progress.status === "paused" ? null : <>{capitalize(progress.status)}.</>;
 }
 
 /** Lists the first names, and counts the others. */

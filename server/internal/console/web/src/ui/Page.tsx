@@ -76,7 +76,7 @@ export function Failure({ error, actions }: { error: unknown; actions?: Componen
 export function Warnings({ of: warnings = [] }: { of: CommitResponse["warnings"] }) {
   return (
     <>
-      {warnings.map(({ field = "", message, hint }) => (
+      {warnings.map(({ field: path = "", field_display_name: field = path, message, hint }) => (
         <Banner key={`${field} ${message}`} tone="warn">
           {field && <code>{field.replace(/^changes\[\d+\]\.put\./, "")}: </code>}
           {message} {hint && `(${hint})`}

@@ -11,7 +11,7 @@ const mostIds = 1000;
  * Returns a function that replaces the derived ids that occur anywhere in `source`. The server is asked for those
  * that are not among `keys`. Digits that name no object stay, because they may be a commit or a fingerprint.
  */
-export function useNames(group: string | undefined, source: unknown, keys: (ResourceKey | undefined)[] = []) {
+export function useNames(group: string, source: unknown, keys: (ResourceKey | undefined)[]) {
   const known = new Map(keys.map((key) => [key?.id?.split("/").at(-1), key?.display_name]));
   const quoted = new Set(
     JSON.stringify(source ?? "")
@@ -21,7 +21,7 @@ export function useNames(group: string | undefined, source: unknown, keys: (Reso
   const ids = [...quoted].filter((id) => !known.get(id)).slice(0, mostIds);
   const { data, error, superseded } = useQuery(
     [group, ids],
-    async (): Promise<Names> => (group && ids.length ? api.names(group, ids) : {}),
+    async (): Promise<Names> => (ids.length ? api.names(group, ids) : {}),
     {
       keep: true,
     },
