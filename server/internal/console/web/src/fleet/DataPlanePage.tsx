@@ -7,7 +7,6 @@ import { kindOf, kinds, titleOf } from "../objects";
 import { useSides } from "../rollout/marks";
 import { groupUrl, navigate } from "../router";
 import { ConfirmButton } from "../ui/Form";
-import { useNames } from "../ui/names";
 import { Banner, Command, Facts, Loaded, Panel, Time, useTitle } from "../ui/Page";
 import { DataPlaneStatus } from "../ui/Status";
 import { Table } from "../ui/Table";
@@ -42,9 +41,10 @@ function Details({ group, id, details }: { group: string; id: string; details: D
     ...(plane.warnings ?? []),
     ...(plane.failing_dependencies ?? []).map(({ kind, address, cause }) => `${kind} at ${address} is failing: ${cause}`),
     ...(details.pending_secrets ?? []).map((key) => `It may still have previous secrets of ${titleOf(key)}`),
-    ...(plane.upstream_health?.down ?? []).map(({ cluster, address = "every node" }) => `${cluster}: ${address} is down`),
+    ...(plane.upstream_health?.down ?? []).map(
+      ({ cluster, cluster_display_name: name = cluster, address = "every node" }) => `${name}: ${address} is down`,
+    ),
   ];
-  const named = useNames(group, warnings);
   return (
     <>
       {[...refusals].map(([key, refusal]) => (
@@ -53,7 +53,7 @@ function Details({ group, id, details }: { group: string; id: string; details: D
       {warnings.length > 0 && (
         <Banner tone="warn">
           {warnings.map((warning) => (
-            <div key={warning}>{named(warning)}</div>
+            <div key={warning}>{warning}</div>
           ))}
         </Banner>
       )}

@@ -5,7 +5,6 @@ import { plural, rev } from "../format";
 import { summaryOf } from "../group/state";
 import { titleOf } from "../objects";
 import { groupUrl, objectUrl, pageUrl, revisionUrl } from "../router";
-import { useNames } from "../ui/names";
 import { Banner } from "../ui/Page";
 
 /** Returns what a group's data planes refuse. Its summary has only the first few. */
@@ -43,10 +42,13 @@ export function RefusalBanners({ of = [], total = 0, nameGroup }: { of?: Refusal
 /** Names what was refused, with links to the object, its author and its revision. */
 export function RefusedObject({ group, refusal }: { group?: string; refusal: Refusal }) {
   const { objects: [key] = [], author, revision } = refusal;
-  const named = useNames(group, key ? undefined : refusal.resource_name);
   return (
     <>
-      {key ? <a href={objectUrl(group, key)}>{titleOf(key)}</a> : <code>{named(refusal.resource_name)}</code>}
+      {key ? (
+        <a href={objectUrl(group, key)}>{titleOf(key)}</a>
+      ) : (
+        <code>{refusal.resource_display_name ?? refusal.resource_name}</code>
+      )}
       {author && (
         <>
           , changed by <a href={groupUrl(group, "/history", { q: author })}>{author}</a>
@@ -71,7 +73,6 @@ interface Props {
 }
 
 export function RefusalBanner({ group, refusal = {}, count, nameGroup }: Props) {
-  const named = useNames(group, refusal.detail, refusal.objects);
   return (
     <Banner tone="bad">
       {count ? (
@@ -81,7 +82,7 @@ export function RefusalBanner({ group, refusal = {}, count, nameGroup }: Props) 
       )}
       {nameGroup && ` of ${group}`} {(count ?? 1) === 1 ? "refuses" : "refuse"} <RefusedObject group={group} refusal={refusal} />
       <div>
-        <code>{named(refusal.detail)}</code>
+        <code>{refusal.detail}</code>
       </div>
     </Banner>
   );
