@@ -1444,6 +1444,9 @@ type PeerMessage struct {
 	//	*PeerMessage_RolloutProgressRequest
 	//	*PeerMessage_RolloutProgress
 	//	*PeerMessage_RolloutTraffic
+	//	*PeerMessage_WatchedTraffic
+	//	*PeerMessage_TrafficRequest
+	//	*PeerMessage_TrafficResponse
 	Message       isPeerMessage_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1603,6 +1606,33 @@ func (x *PeerMessage) GetRolloutTraffic() *RolloutTraffic {
 	return nil
 }
 
+func (x *PeerMessage) GetWatchedTraffic() *WatchedTraffic {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_WatchedTraffic); ok {
+			return x.WatchedTraffic
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetTrafficRequest() *GetTrafficRequest {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_TrafficRequest); ok {
+			return x.TrafficRequest
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetTrafficResponse() *GetTrafficResponse {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_TrafficResponse); ok {
+			return x.TrafficResponse
+		}
+	}
+	return nil
+}
+
 type isPeerMessage_Message interface {
 	isPeerMessage_Message()
 }
@@ -1660,6 +1690,19 @@ type PeerMessage_RolloutTraffic struct {
 	RolloutTraffic *RolloutTraffic `protobuf:"bytes,42,opt,name=rollout_traffic,json=rolloutTraffic,proto3,oneof"`
 }
 
+type PeerMessage_WatchedTraffic struct {
+	// Likewise.
+	WatchedTraffic *WatchedTraffic `protobuf:"bytes,43,opt,name=watched_traffic,json=watchedTraffic,proto3,oneof"`
+}
+
+type PeerMessage_TrafficRequest struct {
+	TrafficRequest *GetTrafficRequest `protobuf:"bytes,44,opt,name=traffic_request,json=trafficRequest,proto3,oneof"`
+}
+
+type PeerMessage_TrafficResponse struct {
+	TrafficResponse *GetTrafficResponse `protobuf:"bytes,45,opt,name=traffic_response,json=trafficResponse,proto3,oneof"`
+}
+
 func (*PeerMessage_PresenceRequest) isPeerMessage_Message() {}
 
 func (*PeerMessage_PresenceResponse) isPeerMessage_Message() {}
@@ -1685,6 +1728,12 @@ func (*PeerMessage_RolloutProgressRequest) isPeerMessage_Message() {}
 func (*PeerMessage_RolloutProgress) isPeerMessage_Message() {}
 
 func (*PeerMessage_RolloutTraffic) isPeerMessage_Message() {}
+
+func (*PeerMessage_WatchedTraffic) isPeerMessage_Message() {}
+
+func (*PeerMessage_TrafficRequest) isPeerMessage_Message() {}
+
+func (*PeerMessage_TrafficResponse) isPeerMessage_Message() {}
 
 // WriteRequest asks the leader to validate and commit a transaction that another server received and
 // authorised.
@@ -2002,9 +2051,11 @@ type PresenceResponse struct {
 	// The external services that fail for the server itself.
 	FailingDependencies []*FailingDependency `protobuf:"bytes,11,rep,name=failing_dependencies,json=failingDependencies,proto3" json:"failing_dependencies,omitempty"`
 	// Only if the request has `accepts_cohorts`.
-	Cohorts       *Cohorts `protobuf:"bytes,12,opt,name=cohorts,proto3" json:"cohorts,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cohorts *Cohorts `protobuf:"bytes,12,opt,name=cohorts,proto3" json:"cohorts,omitempty"`
+	// The groups whose traffic is watched. Only the leader has any.
+	TrafficWatches []*TrafficWatch `protobuf:"bytes,13,rep,name=traffic_watches,json=trafficWatches,proto3" json:"traffic_watches,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PresenceResponse) Reset() {
@@ -2128,6 +2179,13 @@ func (x *PresenceResponse) GetCohorts() *Cohorts {
 	return nil
 }
 
+func (x *PresenceResponse) GetTrafficWatches() []*TrafficWatch {
+	if x != nil {
+		return x.TrafficWatches
+	}
+	return nil
+}
+
 // RememberedFleet is what a server keeps on disk of its data planes.
 type RememberedFleet struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2193,7 +2251,7 @@ var File_muster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x17muster/v1/rollout.proto\"\x8c\x04\n" +
+	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x17muster/v1/rollout.proto\x1a\x13muster/v1/top.proto\x1a\x17muster/v1/traffic.proto\"\x8c\x04\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -2292,7 +2350,7 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\tmin_epoch\x18\x02 \x01(\x04R\bminEpoch\"b\n" +
 	"\x17RestoreSnapshotResponse\x12+\n" +
 	"\x04info\x18\x01 \x01(\v2\x17.muster.v1.SnapshotInfoR\x04info\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xed\a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xc8\t\n" +
 	"\vPeerMessage\x12G\n" +
 	"\x10presence_request\x18\x01 \x01(\v2\x1a.muster.v1.PresenceRequestH\x00R\x0fpresenceRequest\x12J\n" +
 	"\x11presence_response\x18\x02 \x01(\v2\x1b.muster.v1.PresenceResponseH\x00R\x10presenceResponse\x12>\n" +
@@ -2306,7 +2364,10 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\rserver_report\x18\x0e \x01(\v2\x17.muster.v1.ServerReportH\x00R\fserverReport\x12X\n" +
 	"\x18rollout_progress_request\x18( \x01(\v2\x1c.muster.v1.GetRolloutRequestH\x00R\x16rolloutProgressRequest\x12G\n" +
 	"\x10rollout_progress\x18) \x01(\v2\x1a.muster.v1.RolloutProgressH\x00R\x0frolloutProgress\x12D\n" +
-	"\x0frollout_traffic\x18* \x01(\v2\x19.muster.v1.RolloutTrafficH\x00R\x0erolloutTrafficB\t\n" +
+	"\x0frollout_traffic\x18* \x01(\v2\x19.muster.v1.RolloutTrafficH\x00R\x0erolloutTraffic\x12D\n" +
+	"\x0fwatched_traffic\x18+ \x01(\v2\x19.muster.v1.WatchedTrafficH\x00R\x0ewatchedTraffic\x12G\n" +
+	"\x0ftraffic_request\x18, \x01(\v2\x1c.muster.v1.GetTrafficRequestH\x00R\x0etrafficRequest\x12J\n" +
+	"\x10traffic_response\x18- \x01(\v2\x1d.muster.v1.GetTrafficResponseH\x00R\x0ftrafficResponseB\t\n" +
 	"\amessage\"\xa5\x02\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x122\n" +
@@ -2324,7 +2385,7 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x122\n" +
 	"\tforgotten\x18\x03 \x03(\v2\x14.muster.v1.DataPlaneR\tforgotten\x12'\n" +
 	"\x0faccepts_cohorts\x18\x04 \x01(\bR\x0eacceptsCohorts\x121\n" +
-	"\aunknown\x18\x05 \x03(\v2\x17.muster.v1.DataPlaneSetR\aunknown\"\x8e\x04\n" +
+	"\aunknown\x18\x05 \x03(\v2\x17.muster.v1.DataPlaneSetR\aunknown\"\xd0\x04\n" +
 	"\x10PresenceResponse\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x125\n" +
@@ -2342,7 +2403,8 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\vxds_address\x18) \x01(\tR\n" +
 	"xdsAddress\x12O\n" +
 	"\x14failing_dependencies\x18\v \x03(\v2\x1c.muster.v1.FailingDependencyR\x13failingDependencies\x12,\n" +
-	"\acohorts\x18\f \x01(\v2\x12.muster.v1.CohortsR\acohorts\"\xa3\x01\n" +
+	"\acohorts\x18\f \x01(\v2\x12.muster.v1.CohortsR\acohorts\x12@\n" +
+	"\x0ftraffic_watches\x18\r \x03(\v2\x17.muster.v1.TrafficWatchR\x0etrafficWatches\"\xa3\x01\n" +
 	"\x0fRememberedFleet\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x125\n" +
 	"\vdata_planes\x18\x02 \x03(\v2\x14.muster.v1.DataPlaneR\n" +
@@ -2413,18 +2475,22 @@ var file_muster_v1_cluster_proto_goTypes = []any{
 	(*GetRolloutRequest)(nil),        // 36: muster.v1.GetRolloutRequest
 	(*RolloutProgress)(nil),          // 37: muster.v1.RolloutProgress
 	(*RolloutTraffic)(nil),           // 38: muster.v1.RolloutTraffic
-	(*CommitRequest)(nil),            // 39: muster.v1.CommitRequest
-	(*RollbackRequest)(nil),          // 40: muster.v1.RollbackRequest
-	(*UpdateGroupRequest)(nil),       // 41: muster.v1.UpdateGroupRequest
-	(*ChangeRolloutRequest)(nil),     // 42: muster.v1.ChangeRolloutRequest
-	(*CommitResponse)(nil),           // 43: muster.v1.CommitResponse
-	(*DataPlane)(nil),                // 44: muster.v1.DataPlane
-	(*DataPlaneSet)(nil),             // 45: muster.v1.DataPlaneSet
-	(*RelayState)(nil),               // 46: muster.v1.RelayState
-	(*TurnedAway)(nil),               // 47: muster.v1.TurnedAway
-	(*FailingDependency)(nil),        // 48: muster.v1.FailingDependency
-	(*Cohorts)(nil),                  // 49: muster.v1.Cohorts
-	(*timestamppb.Timestamp)(nil),    // 50: google.protobuf.Timestamp
+	(*WatchedTraffic)(nil),           // 39: muster.v1.WatchedTraffic
+	(*GetTrafficRequest)(nil),        // 40: muster.v1.GetTrafficRequest
+	(*GetTrafficResponse)(nil),       // 41: muster.v1.GetTrafficResponse
+	(*CommitRequest)(nil),            // 42: muster.v1.CommitRequest
+	(*RollbackRequest)(nil),          // 43: muster.v1.RollbackRequest
+	(*UpdateGroupRequest)(nil),       // 44: muster.v1.UpdateGroupRequest
+	(*ChangeRolloutRequest)(nil),     // 45: muster.v1.ChangeRolloutRequest
+	(*CommitResponse)(nil),           // 46: muster.v1.CommitResponse
+	(*DataPlane)(nil),                // 47: muster.v1.DataPlane
+	(*DataPlaneSet)(nil),             // 48: muster.v1.DataPlaneSet
+	(*RelayState)(nil),               // 49: muster.v1.RelayState
+	(*TurnedAway)(nil),               // 50: muster.v1.TurnedAway
+	(*FailingDependency)(nil),        // 51: muster.v1.FailingDependency
+	(*Cohorts)(nil),                  // 52: muster.v1.Cohorts
+	(*TrafficWatch)(nil),             // 53: muster.v1.TrafficWatch
+	(*timestamppb.Timestamp)(nil),    // 54: google.protobuf.Timestamp
 }
 var file_muster_v1_cluster_proto_depIdxs = []int32{
 	27, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
@@ -2450,44 +2516,48 @@ var file_muster_v1_cluster_proto_depIdxs = []int32{
 	36, // 20: muster.v1.PeerMessage.rollout_progress_request:type_name -> muster.v1.GetRolloutRequest
 	37, // 21: muster.v1.PeerMessage.rollout_progress:type_name -> muster.v1.RolloutProgress
 	38, // 22: muster.v1.PeerMessage.rollout_traffic:type_name -> muster.v1.RolloutTraffic
-	39, // 23: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
-	40, // 24: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
-	41, // 25: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
-	42, // 26: muster.v1.WriteRequest.change_rollout:type_name -> muster.v1.ChangeRolloutRequest
-	43, // 27: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
-	44, // 28: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
-	45, // 29: muster.v1.PresenceRequest.unknown:type_name -> muster.v1.DataPlaneSet
-	44, // 30: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
-	46, // 31: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
-	47, // 32: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
-	48, // 33: muster.v1.PresenceResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
-	49, // 34: muster.v1.PresenceResponse.cohorts:type_name -> muster.v1.Cohorts
-	50, // 35: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
-	44, // 36: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
-	46, // 37: muster.v1.RememberedFleet.relays:type_name -> muster.v1.RelayState
-	1,  // 38: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
-	3,  // 39: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
-	8,  // 40: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
-	10, // 41: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
-	12, // 42: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
-	15, // 43: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
-	17, // 44: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
-	19, // 45: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
-	5,  // 46: muster.v1.ClusterService.RotateAtRestKey:input_type -> muster.v1.RotateAtRestKeyRequest
-	2,  // 47: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
-	4,  // 48: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
-	9,  // 49: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
-	11, // 50: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
-	13, // 51: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
-	16, // 52: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
-	18, // 53: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
-	20, // 54: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
-	6,  // 55: muster.v1.ClusterService.RotateAtRestKey:output_type -> muster.v1.RotateAtRestKeyResponse
-	47, // [47:56] is the sub-list for method output_type
-	38, // [38:47] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	39, // 23: muster.v1.PeerMessage.watched_traffic:type_name -> muster.v1.WatchedTraffic
+	40, // 24: muster.v1.PeerMessage.traffic_request:type_name -> muster.v1.GetTrafficRequest
+	41, // 25: muster.v1.PeerMessage.traffic_response:type_name -> muster.v1.GetTrafficResponse
+	42, // 26: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
+	43, // 27: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
+	44, // 28: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
+	45, // 29: muster.v1.WriteRequest.change_rollout:type_name -> muster.v1.ChangeRolloutRequest
+	46, // 30: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
+	47, // 31: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
+	48, // 32: muster.v1.PresenceRequest.unknown:type_name -> muster.v1.DataPlaneSet
+	47, // 33: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
+	49, // 34: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
+	50, // 35: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
+	51, // 36: muster.v1.PresenceResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
+	52, // 37: muster.v1.PresenceResponse.cohorts:type_name -> muster.v1.Cohorts
+	53, // 38: muster.v1.PresenceResponse.traffic_watches:type_name -> muster.v1.TrafficWatch
+	54, // 39: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
+	47, // 40: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
+	49, // 41: muster.v1.RememberedFleet.relays:type_name -> muster.v1.RelayState
+	1,  // 42: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
+	3,  // 43: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
+	8,  // 44: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
+	10, // 45: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
+	12, // 46: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
+	15, // 47: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
+	17, // 48: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
+	19, // 49: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
+	5,  // 50: muster.v1.ClusterService.RotateAtRestKey:input_type -> muster.v1.RotateAtRestKeyRequest
+	2,  // 51: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
+	4,  // 52: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
+	9,  // 53: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
+	11, // 54: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
+	13, // 55: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
+	16, // 56: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
+	18, // 57: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
+	20, // 58: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
+	6,  // 59: muster.v1.ClusterService.RotateAtRestKey:output_type -> muster.v1.RotateAtRestKeyResponse
+	51, // [51:60] is the sub-list for method output_type
+	42, // [42:51] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_cluster_proto_init() }
@@ -2504,6 +2574,8 @@ func file_muster_v1_cluster_proto_init() {
 	file_muster_v1_peer_proto_init()
 	file_muster_v1_relay_proto_init()
 	file_muster_v1_rollout_proto_init()
+	file_muster_v1_top_proto_init()
+	file_muster_v1_traffic_proto_init()
 	file_muster_v1_cluster_proto_msgTypes[16].OneofWrappers = []any{
 		(*SaveSnapshotResponse_Chunk)(nil),
 		(*SaveSnapshotResponse_Info)(nil),
@@ -2522,6 +2594,9 @@ func file_muster_v1_cluster_proto_init() {
 		(*PeerMessage_RolloutProgressRequest)(nil),
 		(*PeerMessage_RolloutProgress)(nil),
 		(*PeerMessage_RolloutTraffic)(nil),
+		(*PeerMessage_WatchedTraffic)(nil),
+		(*PeerMessage_TrafficRequest)(nil),
+		(*PeerMessage_TrafficResponse)(nil),
 	}
 	file_muster_v1_cluster_proto_msgTypes[22].OneofWrappers = []any{
 		(*WriteRequest_Commit)(nil),

@@ -1086,9 +1086,11 @@ type AttendResponse struct {
 	AcceptsCohorts bool `protobuf:"varint,6,opt,name=accepts_cohorts,json=acceptsCohorts,proto3" json:"accepts_cohorts,omitempty"`
 	// With `received`: members of the report's cohorts that the sender does not know. The relay reports
 	// them singly.
-	Unknown       []*DataPlaneSet `protobuf:"bytes,7,rep,name=unknown,proto3" json:"unknown,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Unknown []*DataPlaneSet `protobuf:"bytes,7,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	// The watches of the relay's groups that began or were renewed.
+	TrafficWatches []*TrafficWatch `protobuf:"bytes,8,rep,name=traffic_watches,json=trafficWatches,proto3" json:"traffic_watches,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AttendResponse) Reset() {
@@ -1173,6 +1175,13 @@ func (x *AttendResponse) GetAcceptsCohorts() bool {
 func (x *AttendResponse) GetUnknown() []*DataPlaneSet {
 	if x != nil {
 		return x.Unknown
+	}
+	return nil
+}
+
+func (x *AttendResponse) GetTrafficWatches() []*TrafficWatch {
+	if x != nil {
+		return x.TrafficWatches
 	}
 	return nil
 }
@@ -1391,7 +1400,7 @@ var File_muster_v1_relay_proto protoreflect.FileDescriptor
 
 const file_muster_v1_relay_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/relay.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\x1a\x14muster/v1/join.proto\"\x84\x01\n" +
+	"\x15muster/v1/relay.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\x1a\x14muster/v1/join.proto\x1a\x17muster/v1/traffic.proto\"\x84\x01\n" +
 	"\x18ReportCertificateRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12>\n" +
@@ -1466,7 +1475,7 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\x0eRelayedVersion\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"\xe9\x02\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\"\xab\x03\n" +
 	"\x0eAttendResponse\x120\n" +
 	"\x06groups\x18\x01 \x01(\v2\x18.muster.v1.RelayedGroupsR\x06groups\x12\x1a\n" +
 	"\breceived\x18\x02 \x01(\x04R\breceived\x12\x16\n" +
@@ -1475,7 +1484,8 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\vrevocations\x18\x1c \x03(\v2\x15.muster.v1.RevocationR\vrevocations\x12/\n" +
 	"\x05newer\x18\x05 \x03(\v2\x19.muster.v1.RelayedVersionR\x05newer\x12'\n" +
 	"\x0faccepts_cohorts\x18\x06 \x01(\bR\x0eacceptsCohorts\x121\n" +
-	"\aunknown\x18\a \x03(\v2\x17.muster.v1.DataPlaneSetR\aunknown\"s\n" +
+	"\aunknown\x18\a \x03(\v2\x17.muster.v1.DataPlaneSetR\aunknown\x12@\n" +
+	"\x0ftraffic_watches\x18\b \x03(\v2\x17.muster.v1.TrafficWatchR\x0etrafficWatches\"s\n" +
 	"\n" +
 	"RelayRoute\x12\x17\n" +
 	"\acut_off\x18\x01 \x01(\bR\x06cutOff\x12\x16\n" +
@@ -1549,6 +1559,7 @@ var file_muster_v1_relay_proto_goTypes = []any{
 	(*TurnedAway)(nil),                 // 27: muster.v1.TurnedAway
 	(*timestamppb.Timestamp)(nil),      // 28: google.protobuf.Timestamp
 	(*Revocation)(nil),                 // 29: muster.v1.Revocation
+	(*TrafficWatch)(nil),               // 30: muster.v1.TrafficWatch
 }
 var file_muster_v1_relay_proto_depIdxs = []int32{
 	22, // 0: muster.v1.ReportCertificateRequest.certificate:type_name -> muster.v1.ClientCertificate
@@ -1575,25 +1586,26 @@ var file_muster_v1_relay_proto_depIdxs = []int32{
 	29, // 21: muster.v1.AttendResponse.revocations:type_name -> muster.v1.Revocation
 	15, // 22: muster.v1.AttendResponse.newer:type_name -> muster.v1.RelayedVersion
 	13, // 23: muster.v1.AttendResponse.unknown:type_name -> muster.v1.DataPlaneSet
-	19, // 24: muster.v1.RelayedGroups.groups:type_name -> muster.v1.RelayedGroup
-	19, // 25: muster.v1.RelayedGroups.pending:type_name -> muster.v1.RelayedGroup
-	21, // 26: muster.v1.RelayedGroup.labels:type_name -> muster.v1.RelayedGroup.LabelsEntry
-	28, // 27: muster.v1.RelayedGroup.created_at:type_name -> google.protobuf.Timestamp
-	8,  // 28: muster.v1.RelayService.Attend:input_type -> muster.v1.AttendRequest
-	0,  // 29: muster.v1.DataPlaneService.ReportCertificate:input_type -> muster.v1.ReportCertificateRequest
-	2,  // 30: muster.v1.DataPlaneService.ReportDependencies:input_type -> muster.v1.ReportDependenciesRequest
-	4,  // 31: muster.v1.DataPlaneService.ReportHealth:input_type -> muster.v1.ReportHealthRequest
-	6,  // 32: muster.v1.SourceService.Probe:input_type -> muster.v1.ProbeRequest
-	16, // 33: muster.v1.RelayService.Attend:output_type -> muster.v1.AttendResponse
-	1,  // 34: muster.v1.DataPlaneService.ReportCertificate:output_type -> muster.v1.ReportCertificateResponse
-	3,  // 35: muster.v1.DataPlaneService.ReportDependencies:output_type -> muster.v1.ReportDependenciesResponse
-	5,  // 36: muster.v1.DataPlaneService.ReportHealth:output_type -> muster.v1.ReportHealthResponse
-	7,  // 37: muster.v1.SourceService.Probe:output_type -> muster.v1.ProbeResponse
-	33, // [33:38] is the sub-list for method output_type
-	28, // [28:33] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	30, // 24: muster.v1.AttendResponse.traffic_watches:type_name -> muster.v1.TrafficWatch
+	19, // 25: muster.v1.RelayedGroups.groups:type_name -> muster.v1.RelayedGroup
+	19, // 26: muster.v1.RelayedGroups.pending:type_name -> muster.v1.RelayedGroup
+	21, // 27: muster.v1.RelayedGroup.labels:type_name -> muster.v1.RelayedGroup.LabelsEntry
+	28, // 28: muster.v1.RelayedGroup.created_at:type_name -> google.protobuf.Timestamp
+	8,  // 29: muster.v1.RelayService.Attend:input_type -> muster.v1.AttendRequest
+	0,  // 30: muster.v1.DataPlaneService.ReportCertificate:input_type -> muster.v1.ReportCertificateRequest
+	2,  // 31: muster.v1.DataPlaneService.ReportDependencies:input_type -> muster.v1.ReportDependenciesRequest
+	4,  // 32: muster.v1.DataPlaneService.ReportHealth:input_type -> muster.v1.ReportHealthRequest
+	6,  // 33: muster.v1.SourceService.Probe:input_type -> muster.v1.ProbeRequest
+	16, // 34: muster.v1.RelayService.Attend:output_type -> muster.v1.AttendResponse
+	1,  // 35: muster.v1.DataPlaneService.ReportCertificate:output_type -> muster.v1.ReportCertificateResponse
+	3,  // 36: muster.v1.DataPlaneService.ReportDependencies:output_type -> muster.v1.ReportDependenciesResponse
+	5,  // 37: muster.v1.DataPlaneService.ReportHealth:output_type -> muster.v1.ReportHealthResponse
+	7,  // 38: muster.v1.SourceService.Probe:output_type -> muster.v1.ProbeResponse
+	34, // [34:39] is the sub-list for method output_type
+	29, // [29:34] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_relay_proto_init() }
@@ -1603,6 +1615,7 @@ func file_muster_v1_relay_proto_init() {
 	}
 	file_muster_v1_fleet_proto_init()
 	file_muster_v1_join_proto_init()
+	file_muster_v1_traffic_proto_init()
 	file_muster_v1_relay_proto_msgTypes[8].OneofWrappers = []any{
 		(*AttendRequest_Hello)(nil),
 		(*AttendRequest_Report)(nil),

@@ -29,7 +29,9 @@ type ReportTrafficRequest struct {
 	// Whether the caller is a relay or agent.
 	Relay bool `protobuf:"varint,2,opt,name=relay,proto3" json:"relay,omitempty"`
 	// Its group is as the caller names it in xDS.
-	Traffic       *RolloutTraffic `protobuf:"bytes,3,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	Traffic *RolloutTraffic `protobuf:"bytes,3,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	// In place of traffic. Its group is also as the caller names it in xDS.
+	Watched       *WatchedTraffic `protobuf:"bytes,4,opt,name=watched,proto3" json:"watched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -85,6 +87,13 @@ func (x *ReportTrafficRequest) GetTraffic() *RolloutTraffic {
 	return nil
 }
 
+func (x *ReportTrafficRequest) GetWatched() *WatchedTraffic {
+	if x != nil {
+		return x.Watched
+	}
+	return nil
+}
+
 type ReportTrafficResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -121,16 +130,249 @@ func (*ReportTrafficResponse) Descriptor() ([]byte, []int) {
 	return file_muster_v1_traffic_proto_rawDescGZIP(), []int{1}
 }
 
+// TrafficWatch asks the data planes of a group to count requests. It goes from the leader to the other servers, and
+// on to relays and agents. Each of them drops it 25 s after `renewal` last changed.
+type TrafficWatch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// One in so many data planes counts.
+	Sample uint32 `protobuf:"varint,2,opt,name=sample,proto3" json:"sample,omitempty"`
+	// Changes with each renewal, and is never 0.
+	Renewal       uint64 `protobuf:"varint,3,opt,name=renewal,proto3" json:"renewal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrafficWatch) Reset() {
+	*x = TrafficWatch{}
+	mi := &file_muster_v1_traffic_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrafficWatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrafficWatch) ProtoMessage() {}
+
+func (x *TrafficWatch) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_traffic_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrafficWatch.ProtoReflect.Descriptor instead.
+func (*TrafficWatch) Descriptor() ([]byte, []int) {
+	return file_muster_v1_traffic_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TrafficWatch) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *TrafficWatch) GetSample() uint32 {
+	if x != nil {
+		return x.Sample
+	}
+	return 0
+}
+
+func (x *TrafficWatch) GetRenewal() uint64 {
+	if x != nil {
+		return x.Renewal
+	}
+	return 0
+}
+
+// WatchedTraffic is the requests that the data planes of a watched group served since their last report.
+type WatchedTraffic struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Group  string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Routes []*WatchedRoute        `protobuf:"bytes,2,rep,name=routes,proto3" json:"routes,omitempty"`
+	// The requests of the routes that did not fit.
+	Omitted *WatchedRoute `protobuf:"bytes,3,opt,name=omitted,proto3" json:"omitted,omitempty"`
+	// Hashes of the ids of the data planes that count, also of idle ones. The server, relay or agent that a data plane
+	// is connected to adds it.
+	DataPlanes    []uint32 `protobuf:"fixed32,4,rep,packed,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchedTraffic) Reset() {
+	*x = WatchedTraffic{}
+	mi := &file_muster_v1_traffic_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchedTraffic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchedTraffic) ProtoMessage() {}
+
+func (x *WatchedTraffic) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_traffic_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchedTraffic.ProtoReflect.Descriptor instead.
+func (*WatchedTraffic) Descriptor() ([]byte, []int) {
+	return file_muster_v1_traffic_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *WatchedTraffic) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *WatchedTraffic) GetRoutes() []*WatchedRoute {
+	if x != nil {
+		return x.Routes
+	}
+	return nil
+}
+
+func (x *WatchedTraffic) GetOmitted() *WatchedRoute {
+	if x != nil {
+		return x.Omitted
+	}
+	return nil
+}
+
+func (x *WatchedTraffic) GetDataPlanes() []uint32 {
+	if x != nil {
+		return x.DataPlanes
+	}
+	return nil
+}
+
+// WatchedRoute counts the requests of a route.
+type WatchedRoute struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names, or the ids of objects without one. Both are empty for requests without a route.
+	Service string `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	Route   string `protobuf:"bytes,2,opt,name=route,proto3" json:"route,omitempty"`
+	// As in TrafficFigures.
+	Errors       uint64 `protobuf:"varint,3,opt,name=errors,proto3" json:"errors,omitempty"`
+	ClientErrors uint64 `protobuf:"varint,4,opt,name=client_errors,json=clientErrors,proto3" json:"client_errors,omitempty"`
+	// All requests, as in RouteTraffic.latency.
+	Latency       []uint64 `protobuf:"varint,5,rep,packed,name=latency,proto3" json:"latency,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchedRoute) Reset() {
+	*x = WatchedRoute{}
+	mi := &file_muster_v1_traffic_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchedRoute) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchedRoute) ProtoMessage() {}
+
+func (x *WatchedRoute) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_traffic_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchedRoute.ProtoReflect.Descriptor instead.
+func (*WatchedRoute) Descriptor() ([]byte, []int) {
+	return file_muster_v1_traffic_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WatchedRoute) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *WatchedRoute) GetRoute() string {
+	if x != nil {
+		return x.Route
+	}
+	return ""
+}
+
+func (x *WatchedRoute) GetErrors() uint64 {
+	if x != nil {
+		return x.Errors
+	}
+	return 0
+}
+
+func (x *WatchedRoute) GetClientErrors() uint64 {
+	if x != nil {
+		return x.ClientErrors
+	}
+	return 0
+}
+
+func (x *WatchedRoute) GetLatency() []uint64 {
+	if x != nil {
+		return x.Latency
+	}
+	return nil
+}
+
 var File_muster_v1_traffic_proto protoreflect.FileDescriptor
 
 const file_muster_v1_traffic_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/traffic.proto\x12\tmuster.v1\x1a\x17muster/v1/rollout.proto\"u\n" +
+	"\x17muster/v1/traffic.proto\x12\tmuster.v1\x1a\x17muster/v1/rollout.proto\"\xaa\x01\n" +
 	"\x14ReportTrafficRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05relay\x18\x02 \x01(\bR\x05relay\x123\n" +
-	"\atraffic\x18\x03 \x01(\v2\x19.muster.v1.RolloutTrafficR\atraffic\"\x17\n" +
-	"\x15ReportTrafficResponse2d\n" +
+	"\atraffic\x18\x03 \x01(\v2\x19.muster.v1.RolloutTrafficR\atraffic\x123\n" +
+	"\awatched\x18\x04 \x01(\v2\x19.muster.v1.WatchedTrafficR\awatched\"\x17\n" +
+	"\x15ReportTrafficResponse\"V\n" +
+	"\fTrafficWatch\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
+	"\x06sample\x18\x02 \x01(\rR\x06sample\x12\x18\n" +
+	"\arenewal\x18\x03 \x01(\x04R\arenewal\"\xab\x01\n" +
+	"\x0eWatchedTraffic\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12/\n" +
+	"\x06routes\x18\x02 \x03(\v2\x17.muster.v1.WatchedRouteR\x06routes\x121\n" +
+	"\aomitted\x18\x03 \x01(\v2\x17.muster.v1.WatchedRouteR\aomitted\x12\x1f\n" +
+	"\vdata_planes\x18\x04 \x03(\aR\n" +
+	"dataPlanes\"\x95\x01\n" +
+	"\fWatchedRoute\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
+	"\x05route\x18\x02 \x01(\tR\x05route\x12\x16\n" +
+	"\x06errors\x18\x03 \x01(\x04R\x06errors\x12#\n" +
+	"\rclient_errors\x18\x04 \x01(\x04R\fclientErrors\x12\x18\n" +
+	"\alatency\x18\x05 \x03(\x04R\alatency2d\n" +
 	"\x0eTrafficService\x12R\n" +
 	"\rReportTraffic\x12\x1f.muster.v1.ReportTrafficRequest\x1a .muster.v1.ReportTrafficResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
@@ -146,21 +388,27 @@ func file_muster_v1_traffic_proto_rawDescGZIP() []byte {
 	return file_muster_v1_traffic_proto_rawDescData
 }
 
-var file_muster_v1_traffic_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_muster_v1_traffic_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_muster_v1_traffic_proto_goTypes = []any{
 	(*ReportTrafficRequest)(nil),  // 0: muster.v1.ReportTrafficRequest
 	(*ReportTrafficResponse)(nil), // 1: muster.v1.ReportTrafficResponse
-	(*RolloutTraffic)(nil),        // 2: muster.v1.RolloutTraffic
+	(*TrafficWatch)(nil),          // 2: muster.v1.TrafficWatch
+	(*WatchedTraffic)(nil),        // 3: muster.v1.WatchedTraffic
+	(*WatchedRoute)(nil),          // 4: muster.v1.WatchedRoute
+	(*RolloutTraffic)(nil),        // 5: muster.v1.RolloutTraffic
 }
 var file_muster_v1_traffic_proto_depIdxs = []int32{
-	2, // 0: muster.v1.ReportTrafficRequest.traffic:type_name -> muster.v1.RolloutTraffic
-	0, // 1: muster.v1.TrafficService.ReportTraffic:input_type -> muster.v1.ReportTrafficRequest
-	1, // 2: muster.v1.TrafficService.ReportTraffic:output_type -> muster.v1.ReportTrafficResponse
-	2, // [2:3] is the sub-list for method output_type
-	1, // [1:2] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	5, // 0: muster.v1.ReportTrafficRequest.traffic:type_name -> muster.v1.RolloutTraffic
+	3, // 1: muster.v1.ReportTrafficRequest.watched:type_name -> muster.v1.WatchedTraffic
+	4, // 2: muster.v1.WatchedTraffic.routes:type_name -> muster.v1.WatchedRoute
+	4, // 3: muster.v1.WatchedTraffic.omitted:type_name -> muster.v1.WatchedRoute
+	0, // 4: muster.v1.TrafficService.ReportTraffic:input_type -> muster.v1.ReportTrafficRequest
+	1, // 5: muster.v1.TrafficService.ReportTraffic:output_type -> muster.v1.ReportTrafficResponse
+	5, // [5:6] is the sub-list for method output_type
+	4, // [4:5] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_traffic_proto_init() }
@@ -175,7 +423,7 @@ func file_muster_v1_traffic_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_traffic_proto_rawDesc), len(file_muster_v1_traffic_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

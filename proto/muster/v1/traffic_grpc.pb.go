@@ -26,8 +26,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// TrafficService carries the counts that the gates of a rollout compare towards the leader. Servers and relays
-// serve it on their xDS ports.
+// TrafficService carries the counts of requests towards the leader, for the gates of a rollout and for watchers. Servers
+// and relays serve it on their xDS ports.
 type TrafficServiceClient interface {
 	// ReportTraffic adds requests to the running rollout. Those of another rollout are ignored. A failed call is
 	// not repeated.
@@ -56,8 +56,8 @@ func (c *trafficServiceClient) ReportTraffic(ctx context.Context, in *ReportTraf
 // All implementations must embed UnimplementedTrafficServiceServer
 // for forward compatibility.
 //
-// TrafficService carries the counts that the gates of a rollout compare towards the leader. Servers and relays
-// serve it on their xDS ports.
+// TrafficService carries the counts of requests towards the leader, for the gates of a rollout and for watchers. Servers
+// and relays serve it on their xDS ports.
 type TrafficServiceServer interface {
 	// ReportTraffic adds requests to the running rollout. Those of another rollout are ignored. A failed call is
 	// not repeated.
