@@ -8,6 +8,7 @@ import (
 	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
 	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
 	bootstrapv3 "github.com/envoyproxy/go-control-plane/envoy/config/bootstrap/v3"
+	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	metricsv3 "github.com/envoyproxy/go-control-plane/envoy/config/metrics/v3"
 	inputsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/matching/common_inputs/stats/v3"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/wire"
 )
@@ -25,7 +27,33 @@ import (
 // layer that comes later.
 const layerTimeout = 500 * time.Millisecond
 
-// reportTraffic adds what the gates of rollouts need: a runtime layer that switches the counting of requests, and a
+const (
+	// exportRetries is enough to reach the one that is left of five servers.
+	exportRetries = 4
+	// trafficCluster is for exports, and exportPause is how long it avoids a server that has failed.
+	trafficCluster, exportPause = "muster_traffic", 5 * time.Minute
+)
+
+// exportCluster returns the name of the cluster for exports, and adds one if there may be several servers. Exports go to
+// each in turn, so one that is down must be ejected. The xDS stream must not avoid a server that is back.
+func exportCluster(b *bootstrapv3.Bootstrap) string {
+	for _, c := range b.GetStaticResources().GetClusters() {
+		if all := c.GetLoadAssignment().GetEndpoints(); c.GetName() != xdsCluster || len(c.GetHealthChecks()) > 0 ||
+			c.GetType() == clusterv3.Cluster_STATIC && len(all[0].GetLbEndpoints()) == 1 {
+			continue
+		}
+		c = proto.CloneOf(c)
+		c.Name, c.LoadAssignment.ClusterName = trafficCluster, trafficCluster
+		c.OutlierDetection = &clusterv3.OutlierDetection{
+			Consecutive_5Xx: wrapperspb.UInt32(1), BaseEjectionTime: durationpb.New(exportPause), MaxEjectionPercent: wrapperspb.UInt32(100),
+		}
+		b.StaticResources.Clusters = append(b.StaticResources.Clusters, c)
+		return trafficCluster
+	}
+	return xdsCluster
+}
+
+// reportTraffic adds what rollouts and watches need: a runtime layer that switches the counting of requests, and a
 // sink that sends these counts, and no other statistics, to the xDS port. Envoy's default buckets include
 // wire.TrafficBounds.
 func (e Envoy) reportTraffic(b *bootstrapv3.Bootstrap) error {
@@ -51,7 +79,9 @@ func (e Envoy) reportTraffic(b *bootstrapv3.Bootstrap) error {
 	}
 	sink := pack(&sinkv3.SinkConfig{
 		ProtocolSpecifier: &sinkv3.SinkConfig_GrpcService{GrpcService: &corev3.GrpcService{
-			TargetSpecifier: &corev3.GrpcService_EnvoyGrpc_{EnvoyGrpc: &corev3.GrpcService_EnvoyGrpc{ClusterName: xdsCluster}},
+			TargetSpecifier: &corev3.GrpcService_EnvoyGrpc_{EnvoyGrpc: &corev3.GrpcService_EnvoyGrpc{ClusterName: exportCluster(b)}},
+			// These failures count nothing twice. Envoy repeats only exports of up to 64 KiB.
+			RetryPolicy: &corev3.RetryPolicy{RetryOn: "connect-failure,refused-stream,unavailable", NumRetries: wrapperspb.UInt32(exportRetries)},
 		}},
 		ResourceDetectors: []*corev3.TypedExtensionConfig{{
 			Name: "envoy.tracers.opentelemetry.resource_detectors.static_config",
