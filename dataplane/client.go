@@ -149,6 +149,9 @@ func nodeOf(cfg *Config) (*corev3.Node, error) {
 			node.ClientFeatures = append(node.ClientFeatures, wire.Stageable)
 		}
 	}
+	if cfg.TrafficWatched != nil {
+		node.ClientFeatures = append(node.ClientFeatures, wire.TrafficNotices)
+	}
 	node.ClientFeatures = append(node.ClientFeatures, level.Newest.Feature())
 	return node, nil
 }

@@ -136,6 +136,9 @@ type Config struct {
 	// unknown. The client reports changes, and the machine's hostname, for `muster upstream status` and
 	// `muster dp show`. It must not block.
 	UpstreamHealth func() *musterv1.UpstreamHealth
+	// TrafficWatched, when set, is called about every 10 s while somebody watches the group's traffic. The data plane
+	// then reports its requests to TrafficService, until wire.TrafficLease after the last call. It must not block.
+	TrafficWatched func()
 
 	// Timing holds waiting times; zero values mean the defaults.
 	Timing Timing

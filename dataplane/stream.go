@@ -208,6 +208,10 @@ func (c *Client) converse(ctx context.Context, w openStream, responses <-chan re
 				r.err = in.err
 				return r
 			}
+			if in.resp.GetTypeUrl() == wire.TrafficNoticeType && c.cfg.TrafficWatched != nil {
+				c.cfg.TrafficWatched()
+				continue
+			}
 			if first.IsZero() {
 				c.stopSearch()
 				first = time.Now()

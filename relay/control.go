@@ -60,6 +60,8 @@ type control struct {
 	groups   *subscriptions
 	reports  reporter
 	log      *slog.Logger
+	// watchTraffic gets the watches that the upstream begins or renews.
+	watchTraffic func([]*musterv1.TrafficWatch)
 
 	// instance tells this process from other relays with its id.
 	instance uint64
@@ -251,7 +253,7 @@ func (c *control) connect(ctx context.Context, server string) (answered bool, er
 	}
 }
 
-// receive applies what the upstream says about its route to a server, revocations and groups.
+// receive applies what the upstream says about its route to a server, revocations, groups and watches.
 func (c *control) receive(server string, resp *musterv1.AttendResponse) {
 	c.server.Store(&server)
 	c.revoke(resp.GetRevocations())
@@ -272,6 +274,7 @@ func (c *control) receive(server string, resp *musterv1.AttendResponse) {
 			c.upstream.Leave(at) // the groups follow the control stream
 		}
 		c.cutOff = ""
+		c.watchTraffic(resp.GetTrafficWatches()) // relays that follow each other must not keep a watch alive
 	}
 	if resp.GetReceived() != 0 {
 		c.noteLag(resp.GetNewer(), route.GetBehind())

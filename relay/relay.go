@@ -98,11 +98,12 @@ func open(cfg Config, mkdirAll func(string, os.FileMode) error) (_ *Relay, err e
 	r.leases = lease.NewService(r.leaseUpstream, func() bool { return false }, cfg.Logger)
 	r.traffic = traffic.NewCollector(r.trafficUpstream, cfg.Logger)
 	r.xds = xdsport.New(xdsport.Config{
-		Listener: r.ln, TLS: r.certs, TrustDomain: cfg.TrustDomain, Leases: r.leases, Traffic: r.traffic.Add,
+		Listener: r.ln, TLS: r.certs, TrustDomain: cfg.TrustDomain, Leases: r.leases, Traffic: r.traffic.Add, WatchedTraffic: r.watchedUpstream,
 		Groups: r.groups, Fleet: r.fleet, Observer: secrets, Route: r.control.offeredRoute, Serves: func() error { return nil }, Ready: r.Ready,
 		Join: r.control.joinService(), Cluster: cfg.cluster(), Revoked: r.control.revoked.Load, CheckRevoked: r.control.checkRevoked,
 		Agent: cfg.Agent, Limits: cfg.Limits, Timing: cfg.Timing, Metrics: r.metrics.registry, Logger: cfg.Logger,
 	})
+	r.control.watchTraffic = r.xds.WatchTraffic
 	r.groups.reconnect = func(group string) {
 		r.xds.XDS().DisconnectGroup(group, "the group was deleted, and another group now has its name")
 	}

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -101,5 +103,32 @@ func TestTraffic_AnAgentOutsideTheCohortDoesNotCountForIt(t *testing.T) {
 			t.Fatalf("counted for the cohort: %v", gates[0])
 		}
 		return len(gates) > 0 && gates[0].GetRestRequests() > 0
+	})
+}
+
+func TestTraffic_AnAgentSpeaksOnlyForItsDataPlaneInAWatch(t *testing.T) {
+	t.Parallel()
+	c := newCentre(t)
+	c.group("edge", nil)
+	revision := c.service("edge", "a", 80)
+	for _, id := range []string{"one", "two", "three"} { // none of them can count
+		testwait.Until(t, "it is served", newPlane(t, id, "edge", []string{c.addr()}).at(revision))
+	}
+	client := musterv1.NewTrafficServiceClient(dialWithCertificate(t, c, "edge"))
+	admin, err := grpc.NewClient(c.srv.AdminAddr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = admin.Close() })
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer key")
+	testwait.Until(t, "the leader has a report", func() bool {
+		_, _ = client.ReportTraffic(t.Context(), &musterv1.ReportTrafficRequest{
+			Node: "gw", Relay: true, Watched: &musterv1.WatchedTraffic{Group: "edge", DataPlanes: []uint32{1, 2, 3}},
+		})
+		resp, _ := musterv1.NewTopServiceClient(admin).GetTraffic(ctx, &musterv1.GetTrafficRequest{Group: "edge"})
+		if resp.GetCoveredDataPlanes() > 1 {
+			t.Fatalf("the agent vouched for others: %v", resp)
+		}
+		return resp.GetCoveredDataPlanes() == 1
 	})
 }

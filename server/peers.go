@@ -9,6 +9,7 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
+	"github.com/musterhq/muster/server/internal/top"
 )
 
 // peerMessages answers the messages of other servers.
@@ -19,6 +20,7 @@ type peerMessages struct {
 	report   func(*musterv1.ServerReportRequest) (*musterv1.ServerReport, error)
 	session  func(context.Context, *musterv1.ConsoleSessionRequest) (*musterv1.ConsoleSessionResponse, error)
 	rollouts *rollouts
+	top      *top.Board
 }
 
 // handle is for raftstore.Config.Handle.
@@ -58,6 +60,11 @@ func (p peerMessages) handle(ctx context.Context, message []byte) ([]byte, error
 	case *musterv1.PeerMessage_RolloutTraffic:
 		p.rollouts.AddTraffic(q.RolloutTraffic)
 		answer.Message = &musterv1.PeerMessage_RolloutTraffic{RolloutTraffic: &musterv1.RolloutTraffic{}}
+	case *musterv1.PeerMessage_WatchedTraffic:
+		p.top.Add(q.WatchedTraffic)
+		answer.Message = &musterv1.PeerMessage_WatchedTraffic{WatchedTraffic: &musterv1.WatchedTraffic{}}
+	case *musterv1.PeerMessage_TrafficRequest:
+		answer.Message = &musterv1.PeerMessage_TrafficResponse{TrafficResponse: p.top.Get(q.TrafficRequest)}
 	case *musterv1.PeerMessage_RolloutProgressRequest:
 		answer.Message = &musterv1.PeerMessage_RolloutProgress{RolloutProgress: p.rollouts.progressHere(q.RolloutProgressRequest.GetGroup())}
 	default:

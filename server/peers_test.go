@@ -9,7 +9,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/top"
 )
 
 func FuzzPeerMessage(f *testing.F) {
@@ -43,6 +45,7 @@ func FuzzPeerMessage(f *testing.F) {
 			return &musterv1.ConsoleSessionResponse{}, nil
 		},
 		&rollouts{},
+		top.New(top.Config{Group: func(string) (*state.Group, bool) { return nil, false }}),
 	}
 	f.Fuzz(func(t *testing.T, message []byte) {
 		response, err := messages.handle(t.Context(), message)

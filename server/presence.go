@@ -69,6 +69,9 @@ type presence struct {
 	// has. Until then the fleet skips reports.
 	awaitGroups func(context.Context) bool
 	loaded      sync.Once
+	// ownWatches returns the traffic watches that this server leads, and watchTraffic gets those of the others.
+	ownWatches   func() []*musterv1.TrafficWatch
+	watchTraffic func([]*musterv1.TrafficWatch)
 
 	mu    sync.Mutex
 	peers map[string]*peerPresence // the other servers of the cluster
@@ -97,6 +100,7 @@ func newPresence(store peerStore, registry *fleet.Registry, dataDir, version, ad
 	return &presence{
 		store: store, fleet: registry, instance: rand.Text(), version: version, admin: adminAddr,
 		file: filepath.Join(dataDir, fleetFile), logger: logger, now: time.Now, peers: map[string]*peerPresence{},
+		ownWatches: func() []*musterv1.TrafficWatch { return nil }, watchTraffic: func([]*musterv1.TrafficWatch) {},
 	}
 }
 
@@ -114,7 +118,7 @@ func (p *presence) answer(req *musterv1.PresenceRequest) *musterv1.PresenceRespo
 		Instance: p.instance, Until: report.Until, More: report.More, DataPlanes: report.DataPlanes, Cohorts: report.Cohorts,
 		Version: p.version, AdminAddress: p.admin,
 		Relays: p.fleet.RelayStates(), TurnedAway: p.fleet.TurnedAwayHere(), NewestEntry: raftstore.NewestEntry, Level: uint32(level.Newest),
-		XdsAddress: p.xds, FailingDependencies: p.fleet.Dependencies().Failing(),
+		XdsAddress: p.xds, FailingDependencies: p.fleet.Dependencies().Failing(), TrafficWatches: p.ownWatches(),
 	}
 }
 
@@ -228,6 +232,7 @@ func (p *presence) exchangeWith(caller context.Context, peer *peerPresence) {
 			return
 		}
 		peer.answered(resp, p.now())
+		p.watchTraffic(resp.GetTrafficWatches())
 		p.fleet.MergePeerRelays(peer.id, resp.GetRelays())
 		p.fleet.MergePeerTurnedAway(peer.id, resp.GetTurnedAway())
 		p.fleet.MergePeerDependencies(peer.id, resp.GetFailingDependencies())

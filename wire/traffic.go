@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"strings"
+	"time"
 )
 
 // During a rollout a sample of the data planes counts requests by route. An embedded gateway learns that from
@@ -34,6 +35,18 @@ const (
 	TrafficGRPCStatus, TrafficFlags = "grpc", "flags"
 	// TrafficNode is the resource attribute with the node's id. [MetadataGroup] is the one with its group.
 	TrafficNode = "muster.node"
+)
+
+// While somebody watches a group, a sample of its data planes counts requests too. That is no part of a revision. An
+// Envoy gets the layer [TrafficLayer] with a TTL, and an embedded gateway a notice.
+const (
+	// TrafficNotices is the client feature of a data plane that takes responses of [TrafficNoticeType].
+	TrafficNotices = "muster.traffic_notices"
+	// TrafficNoticeType has no resources, and nobody subscribes to it. A response of it is not acknowledged, and
+	// asks the data plane to count requests for [TrafficLease].
+	TrafficNoticeType = TypePrefix + "muster.v1.TrafficWatch"
+	// TrafficLease is how long each program keeps a watch that is not renewed.
+	TrafficLease = 25 * time.Second
 )
 
 // MaxTrafficRoute is the longest result of [TrafficRoute], in bytes.

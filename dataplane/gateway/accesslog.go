@@ -263,8 +263,8 @@ func appendText(b []byte, s string) []byte {
 
 // log writes the request to the access logs.
 func (x *exchange) log() {
-	if x.table != nil && x.table.rollout.id != 0 {
-		x.countForRollout()
+	if x.table != nil && (x.table.rollout.id != 0 || len(x.gw.meter.Watches()) > 0) {
+		x.countTraffic()
 	}
 	if x.chain == nil { // refused before a chain was looked up
 		if l := x.gw.table.Load().listeners[x.on.name]; l != nil {

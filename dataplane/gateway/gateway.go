@@ -107,6 +107,7 @@ type Gateway struct {
 	writers       writers
 	plugins       *extension.Host
 	traffic       *traffic.Collector
+	meter         *traffic.Meter
 
 	ctx    context.Context // ends clusters, names and checks
 	cancel context.CancelFunc
@@ -155,11 +156,12 @@ func New(cfg Config) (*Gateway, error) {
 		Hooks: cfg.Hooks, Timing: cfg.Timing, Logger: cfg.Logger, Handler: g,
 		FailingDependencies: func() []*musterv1.FailingDependency { return g.plugins.FailingDependencies() },
 		UpstreamHealth:      g.upstreamHealth,
+		TrafficWatched:      g.renewWatch,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
-	g.client, g.traffic = client, traffic.NewCollector(g.reportTraffic, g.log)
+	g.client, g.traffic, g.meter = client, traffic.NewCollector(g.reportTraffic, g.log), traffic.NewMeter(g.reportWatched, g.log)
 	g.metrics.registry.MustRegister(expiry.Ports(map[string]func() *x509.Certificate{
 		"upstream": func() *x509.Certificate { return cmp.Or(expiry.Current(cfg.RenewTLS), expiry.Leaf(cfg.TLS)) },
 	}))
@@ -189,6 +191,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	defer stop(nil)
 	group, serving := errgroup.WithContext(serving)
 	group.Go(func() error { return g.traffic.Run(g.ctx) })
+	group.Go(func() error { g.meter.Run(g.ctx, nil); return nil })
 	group.Go(func() error { g.sweepMetrics(g.ctx); return nil })
 	if g.cfg.StatusAddr != "" {
 		group.Go(func() error { return g.serveStatus(g.ctx) }) // until the last request has ended

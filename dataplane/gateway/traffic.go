@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/internal/traffic"
@@ -45,18 +46,31 @@ func (g *Gateway) rolloutOf(s *dataplane.State) rolloutSide {
 	return rolloutSide{id, s.Candidate()}
 }
 
-// countForRollout counts a request for the side that routed it.
-func (x *exchange) countForRollout() {
-	var route string
+// countTraffic counts a request for a watch, and for the side of a rollout that routed it.
+func (x *exchange) countTraffic() {
+	var service, route string
 	if x.route != nil {
-		route = wire.TrafficRoute(x.route.metadata[wire.AboutRoute].GetFields()["service"].GetStringValue(), x.route.name)
+		service, route = x.route.metadata[wire.AboutRoute].GetFields()["service"].GetStringValue(), x.route.name
 	}
 	h := x.w.Header()
 	o := traffic.Outcome{Status: x.status, GRPCStatus: cmp.Or(h.Get("Grpc-Status"), h.Get(http.TrailerPrefix+"Grpc-Status")), Truncated: x.truncated}
 	if x.status == statusClientGone && x.flags == failureFlags[errClient] { // only the log has this status
 		o.Status = 0
 	}
-	x.gw.traffic.Count(x.gw.cfg.Group, x.table.rollout.id, x.table.rollout.candidate, route, o, x.gw.now().Sub(x.started))
+	took := x.gw.now().Sub(x.started)
+	if side := x.table.rollout; side.id != 0 {
+		x.gw.traffic.Count(x.gw.cfg.Group, side.id, side.candidate, wire.TrafficRoute(service, route), o, took)
+	}
+	x.gw.meter.Count(x.gw.cfg.Group, service, route, o, took)
+}
+
+// renewWatch is for dataplane.Config.TrafficWatched.
+func (g *Gateway) renewWatch() {
+	g.meter.Renew(&musterv1.TrafficWatch{Group: g.cfg.Group, Sample: 1, Renewal: uint64(time.Now().UnixNano())})
+}
+
+func (g *Gateway) reportWatched(ctx context.Context, t *musterv1.WatchedTraffic) error {
+	return traffic.Report(ctx, g.client.Conn, &musterv1.ReportTrafficRequest{Node: g.cfg.NodeID, Watched: t})
 }
 
 func (g *Gateway) reportTraffic(ctx context.Context, t *musterv1.RolloutTraffic) error {

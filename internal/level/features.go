@@ -160,6 +160,9 @@ const (
 
 // A group at the level also gets these:
 const (
+	// TrafficWatches: `muster top` and the console show the group's [live traffic](../traffic/observability.md#live-traffic). Gateways below the
+	// level do not count for it, and neither do the data planes of such agents and relays.
+	TrafficWatches Feature = 5
 	// BasicSpellings: `basic-auth` accepts base64 without padding, and a line break after the password.
 	BasicSpellings Feature = 5
 	// WidePriorities: The `priority` of a route has 64 bits instead of 32.

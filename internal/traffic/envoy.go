@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"iter"
 	"maps"
 	"math"
 	"slices"
@@ -26,21 +27,17 @@ func Sender(export *metricsv1.ResourceMetrics) (group, node string) {
 
 // FromEnvoy returns the requests in an Envoy's export, without a group and rollout.
 func FromEnvoy(export *metricsv1.ResourceMetrics) *musterv1.RolloutTraffic {
-	cohort, rest, covered := side{}, side{}, defaultFlush
-	sides := map[string]side{wire.TrafficPrefix + "." + wire.TrafficCohort: cohort, wire.TrafficPrefix + "." + wire.TrafficRest: rest}
-	for _, scope := range export.GetScopeMetrics() {
-		for _, m := range scope.GetMetrics() {
-			h := m.GetHistogram()
-			if s := sides[m.GetName()]; s != nil && h.GetAggregationTemporality() == metricsv1.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA {
-				for _, point := range h.GetDataPoints() {
-					s.addPoint(point)
-					if from, to := point.GetStartTimeUnixNano(), point.GetTimeUnixNano(); from != 0 && from < to && to-from < uint64(maxFlush) {
-						covered = time.Duration(to - from)
-					}
-				}
-			}
+	sides, covered := map[string]side{wire.TrafficCohort: {}, wire.TrafficRest: {}}, defaultFlush
+	for name, point := range points(export) {
+		service, route, o := describe(point)
+		for milliseconds, n := range durations(point) {
+			sides[name].count(wire.TrafficRoute(service, route), o, milliseconds, n)
+		}
+		if from, to := point.GetStartTimeUnixNano(), point.GetTimeUnixNano(); from != 0 && from < to && to-from < uint64(maxFlush) {
+			covered = time.Duration(to - from)
 		}
 	}
+	cohort, rest := sides[wire.TrafficCohort], sides[wire.TrafficRest]
 	if len(cohort) > 0 && len(rest) > 0 { // it changed sides at an unknown time
 		covered /= 2
 	}
@@ -52,22 +49,48 @@ func FromEnvoy(export *metricsv1.ResourceMetrics) *musterv1.RolloutTraffic {
 	return &musterv1.RolloutTraffic{Cohort: slices.Collect(maps.Values(cohort)), Rest: slices.Collect(maps.Values(rest))}
 }
 
-func (s side) addPoint(point *metricsv1.HistogramDataPoint) {
-	tags, bounds := point.GetAttributes(), point.GetExplicitBounds()
-	route := wire.TrafficRoute(tag(tags, wire.TrafficService), tag(tags, wire.TrafficRouteName))
+// points yields the series of an export that count requests, each with the name of its side.
+func points(export *metricsv1.ResourceMetrics) iter.Seq2[string, *metricsv1.HistogramDataPoint] {
+	return func(yield func(string, *metricsv1.HistogramDataPoint) bool) {
+		for _, scope := range export.GetScopeMetrics() {
+			for _, m := range scope.GetMetrics() {
+				name, ours := strings.CutPrefix(m.GetName(), wire.TrafficPrefix+".")
+				if !ours || name != wire.TrafficCohort && name != wire.TrafficRest ||
+					m.GetHistogram().GetAggregationTemporality() != metricsv1.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA {
+					continue
+				}
+				for _, point := range m.GetHistogram().GetDataPoints() {
+					if !yield(name, point) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// describe returns what the requests of a series have in common.
+func describe(point *metricsv1.HistogramDataPoint) (service, route string, o Outcome) {
+	tags := point.GetAttributes()
 	status, _ := strconv.Atoi(tag(tags, wire.TrafficStatus)) // 0 without a response
-	o := Outcome{
+	return tag(tags, wire.TrafficService), tag(tags, wire.TrafficRouteName), Outcome{
 		Status:     status,
 		GRPCStatus: strings.Trim(attribute(tags, wire.TrafficGRPCStatus), "-"),
 		Truncated:  slices.ContainsFunc(strings.Split(attribute(tags, wire.TrafficFlags), ","), truncates),
 	}
-	for i, n := range point.GetBucketCounts() {
-		bound := math.Inf(1)
-		if i < len(bounds) {
-			bound = bounds[i]
-		}
-		if n > 0 {
-			s.count(route, o, bound, n)
+}
+
+// durations yields the buckets of a series that have requests: the upper bound in milliseconds, and their number.
+func durations(point *metricsv1.HistogramDataPoint) iter.Seq2[float64, uint64] {
+	return func(yield func(float64, uint64) bool) {
+		for i, n := range point.GetBucketCounts() {
+			bound := math.Inf(1)
+			if i < len(point.GetExplicitBounds()) {
+				bound = point.GetExplicitBounds()[i]
+			}
+			if n > 0 && !yield(bound, n) {
+				return
+			}
 		}
 	}
 }

@@ -38,10 +38,16 @@ func addTrafficLoggers(m *hcmv3.HttpConnectionManager) {
 
 // TrafficLayer returns the runtime layer that switches on the logger of wire.TrafficCohort or wire.TrafficRest,
 // or none for an empty side.
-func TrafficLayer(side string) []byte {
-	layer := &structpb.Struct{}
+func TrafficLayer(side string) []byte { return RenewedTrafficLayer(side, 0) }
+
+// RenewedTrafficLayer is TrafficLayer with other bytes for each renewal, so that it is sent again.
+func RenewedTrafficLayer(side string, renewal uint8) []byte {
+	layer := &structpb.Struct{Fields: map[string]*structpb.Value{}}
 	if side != "" {
-		layer.Fields = map[string]*structpb.Value{wire.TrafficPrefix + "." + side: structpb.NewNumberValue(100)}
+		layer.Fields[wire.TrafficPrefix+"."+side] = structpb.NewNumberValue(100)
+	}
+	if renewal != 0 {
+		layer.Fields[wire.TrafficPrefix+".renewal"] = structpb.NewNumberValue(float64(renewal))
 	}
 	return marshal(&runtimev3.Runtime{Name: wire.TrafficLayer, Layer: layer})
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/slowlink"
+	"github.com/musterhq/muster/internal/traffic"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -46,7 +47,7 @@ type pendingGroups interface {
 	Pending() []*musterv1.RelayedGroup
 }
 
-// Config configures a Service. All fields except Revoked, Served, ReceivedAt and Logger are required.
+// Config configures a Service. All fields except Revoked, Served, ReceivedAt, TrafficWatches and Logger are required.
 type Config struct {
 	// Authorize checks that the peer is the relay, and returns what the relay may do.
 	Authorize func(ctx context.Context, relay string) (auth.RelayScope, error)
@@ -60,7 +61,9 @@ type Config struct {
 	Served func(group string) wire.Version
 	// ReceivedAt returns when data last arrived on a call's connection at the rate that extends timeouts.
 	ReceivedAt func(context.Context) time.Time
-	Logger     *slog.Logger
+	// TrafficWatches returns the watches by group. It is called often, and the map is never changed.
+	TrafficWatches func() map[string]*musterv1.TrafficWatch
+	Logger         *slog.Logger
 }
 
 // Limits of what a relay can ask for.
@@ -160,15 +163,16 @@ type control struct {
 	// replaced is closed when another relay with the same id and scope connects.
 	replaced <-chan struct{}
 
-	groups  *musterv1.RelayedGroups    // that the relay wants and may follow
-	unsent  bool                       // the relay does not have groups yet
-	allowed map[string]bool            // by id: whether the relay may report on a group
-	newer   []*musterv1.RelayedVersion // than those of the last report, until they are sent
-	unknown []*musterv1.DataPlaneSet   // members of the last report's batches, until they are sent
-	refusal error                      // why relays can follow no group
-	urgent  bool                       // as last sent
-	route   *musterv1.RelayRoute       // as last sent
-	revoked *revoked.List              // as last sent
+	groups  *musterv1.RelayedGroups           // that the relay wants and may follow
+	unsent  bool                              // the relay does not have groups yet
+	allowed map[string]bool                   // by id: whether the relay may report on a group
+	newer   []*musterv1.RelayedVersion        // than those of the last report, until they are sent
+	unknown []*musterv1.DataPlaneSet          // members of the last report's batches, until they are sent
+	refusal error                             // why relays can follow no group
+	urgent  bool                              // as last sent
+	route   *musterv1.RelayRoute              // as last sent
+	revoked *revoked.List                     // as last sent
+	watches map[string]*musterv1.TrafficWatch // those of all groups at the last send
 }
 
 func (c *control) begin(hello *musterv1.RelayHello) (err error) {
@@ -330,11 +334,30 @@ func (c *control) send(received uint64) error {
 		resp.Groups = c.groups // the route decides whether the list counts as complete
 	}
 	resp.Revocations = c.revocations(resp.Groups != nil)
-	if resp.Groups == nil && resp.Route == nil && resp.Revocations == nil && received == 0 && resp.Urgent == c.urgent {
+	resp.TrafficWatches = c.renewedWatches()
+	if resp.Groups == nil && resp.Route == nil && resp.Revocations == nil && resp.TrafficWatches == nil && received == 0 && resp.Urgent == c.urgent {
 		return nil
 	}
 	c.urgent = resp.Urgent
 	return c.stream.Send(resp)
+}
+
+// renewedWatches returns the watches of the relay's groups that it has not been sent. An agent gets them only if
+// its data plane is in the sample.
+func (c *control) renewedWatches() (out []*musterv1.TrafficWatch) {
+	if c.cfg.TrafficWatches == nil || c.groups == nil {
+		return nil
+	}
+	sent := c.watches
+	if c.watches = c.cfg.TrafficWatches(); len(c.watches) == 0 {
+		return nil
+	}
+	for _, g := range c.groups.GetGroups() {
+		if w := c.watches[g.GetId()]; w != nil && w != sent[g.GetId()] && (!c.hello.GetAgent() || traffic.InSample(w, wire.Draw(c.hello.GetRelay()))) {
+			out = append(out, w)
+		}
+	}
+	return out
 }
 
 // revocations returns those of whoever could connect to the relay, if they or its groups have changed.

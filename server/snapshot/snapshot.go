@@ -58,6 +58,8 @@ type View struct {
 	Listen compile.ListenOptions
 	// Draw is wire.Draw of an Envoy that can report the traffic of rollouts, and 0 for other clients.
 	Draw uint32
+	// Watch is 0 unless that Envoy is to count for a watcher. Then it alternates between 1 and 2 with each renewal.
+	Watch uint8
 	// Relay: the client is a relay, which gets the resources of all views as wire.RelayedType.
 	Relay bool
 	// Sources is where the data plane asks for resources that others refer to, if it does

@@ -63,52 +63,96 @@ func (s *Snapshot) sample() wire.Sample {
 	return wire.SampleOf(s.cohort.dataPlanes - len(s.cohort.nodes))
 }
 
-// countsFor returns the side for which an Envoy counts requests; empty if it does not count.
+// countsFor returns the side for which an Envoy counts requests for a rollout; empty if it does not.
 func (s *Snapshot) countsFor(draw uint32) string {
-	switch rollout, candidate := s.Side(); {
-	case rollout == 0 || !s.sample().Has(rollout, draw) && !slices.Contains(s.cohort.watched, draw):
+	if rollout, _ := s.Side(); rollout == 0 || !s.sample().Has(rollout, draw) && !slices.Contains(s.cohort.watched, draw) {
 		return ""
-	case candidate:
+	}
+	return s.logger()
+}
+
+// CountsForRollout reports whether the running rollout wants the requests of an Envoy on this side. s may be nil.
+func (s *Snapshot) CountsForRollout(node string) bool { return s.countsFor(wire.Draw(node)) != "" }
+
+// logger returns the name of the logger for this side.
+func (s *Snapshot) logger() string {
+	if _, candidate := s.Side(); candidate {
 		return wire.TrafficCohort
 	}
 	return wire.TrafficRest
 }
 
-// trafficVariant is the key of the raw runtime layers with the layer of a side.
-type trafficVariant struct{ side string }
+// trafficVariant selects a runtime layer, and is the key of the raw runtime layers with it. The zero value counts
+// nothing, and a layer with a renewal expires.
+type trafficVariant struct {
+	side    string
+	renewal uint8
+}
+
+// wanted is the one rule for whether an Envoy counts requests: if a rollout or a watcher wants them. A rollout's layer
+// serves the watcher too, and must not expire.
+func (s *Snapshot) wanted(view View) trafficVariant {
+	if side := s.countsFor(view.Draw); side != "" || view.Watch == 0 {
+		return trafficVariant{side: side}
+	}
+	return trafficVariant{s.logger(), view.Watch}
+}
+
+// CountsRequests reports whether a set of runtime layers makes an Envoy count requests. t may be nil.
+func (t *Set) CountsRequests() bool {
+	if t == nil {
+		return false
+	}
+	held, _ := t.Get(wire.TrafficLayer)
+	for v, set := range trafficLayers() {
+		if layer, _ := set.Get(wire.TrafficLayer); layer.SameContent(held) {
+			return v.side != ""
+		}
+	}
+	return false
+}
 
 // runtimeLayers returns the group's raw runtime layers, and the one that switches an Envoy's counting unless
 // a raw one has its name.
 func (s *Snapshot) runtimeLayers(view View) *Set {
-	side, k := s.countsFor(view.Draw), s.types[wire.RuntimeType]
+	wanted, k := s.wanted(view), s.types[wire.RuntimeType]
 	if k == nil {
-		return trafficLayers()[side]
+		return trafficLayers()[wanted]
 	}
 	raw := k.view(view.Client)
 	if _, taken := raw.Get(wire.TrafficLayer); taken {
 		return raw
 	}
-	return raw.variants.get(trafficVariant{side}, func() *Set {
+	return raw.variants.get(wanted, func() *Set {
 		empty := newSet(&lineage{}, raw.version.Epoch) // its own lineage, because the side changes without a revision of raw
 		e := empty.edit(raw.version)
 		for r := range raw.All() {
 			e.index(r, r.Rev)
 		}
-		layer, _ := trafficLayers()[side].Get(wire.TrafficLayer)
+		layer, _ := trafficLayers()[wanted].Get(wire.TrafficLayer)
 		e.index(layer, layer.Rev)
 		e.dirty = true
 		return e.commit(empty)
 	})
 }
 
-// trafficLayers returns constant sets, by side. They belong to no revision, so a new one sends none of them again.
-var trafficLayers = sync.OnceValue(func() map[string]*Set {
-	sets := map[string]*Set{}
-	for _, side := range []string{"", wire.TrafficCohort, wire.TrafficRest} {
+// trafficLayers returns constant sets. They belong to no revision, so a new one sends none of them again.
+var trafficLayers = sync.OnceValue(func() map[trafficVariant]*Set {
+	sets := map[trafficVariant]*Set{}
+	add := func(v trafficVariant) {
+		layer := newResource(wire.RuntimeType, wire.TrafficLayer, "", wire.Version{}, compile.RenewedTrafficLayer(v.side, v.renewal), nil, compile.ViewAll)
+		if v.renewal != 0 {
+			layer.head = ttlField(wire.TrafficLease)
+		}
 		empty := newSet(&lineage{}, 0)
 		e := empty.edit(wire.Version{})
-		e.put(newResource(wire.RuntimeType, wire.TrafficLayer, "", wire.Version{}, compile.TrafficLayer(side), nil, compile.ViewAll))
-		sets[side] = e.commit(empty)
+		e.put(layer)
+		sets[v] = e.commit(empty)
+	}
+	add(trafficVariant{})
+	for renewal := range uint8(3) {
+		add(trafficVariant{wire.TrafficCohort, renewal})
+		add(trafficVariant{wire.TrafficRest, renewal})
 	}
 	return sets
 })

@@ -57,6 +57,7 @@ func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
 	features := node.GetClientFeatures()
 	c.TTL = slices.Contains(features, "xds.config.supports-resource-ttl")
 	c.Wrapped = slices.Contains(features, "xds.config.resource-in-sotw")
+	c.TrafficNotices = delta && slices.Contains(features, wire.TrafficNotices)
 	var err error
 	if c.View.Listen, err = listenOf(node); err != nil {
 		return c, err

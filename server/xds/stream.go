@@ -55,6 +55,7 @@ type stream struct {
 	movable atomic.Bool
 	// The group's revision and the synced one, for metrics.
 	newest, synced atomic.Uint64
+	watch          streamWatch
 
 	mu      sync.Mutex
 	info    *Stream // as client
@@ -256,6 +257,7 @@ func (st *stream) begin(b []byte) error {
 	}
 	st.mu.Lock()
 	st.info, st.feed = info, feed
+	st.watch.identify(c, info.Node)
 	st.client.Store(info)
 	st.movable.Store(st.only == "" && !info.Relay && !info.Proxyless && !slices.Contains(node.GetClientFeatures(), wire.ChoosesServer))
 	// Read it again, with the lock held: a wake-up before this moment found no session.
@@ -359,6 +361,7 @@ func (st *stream) step() (held bool) {
 	}
 	err := st.admit(current)
 	if err == nil {
+		st.sess.WatchTraffic(st.watch.renewal.Load())
 		err = st.sess.Update(now, current)
 	}
 	if err == nil && !st.timerAt.IsZero() && !now.Before(st.timerAt) {
@@ -416,6 +419,7 @@ func (st *stream) flush(wait bool) (done bool) {
 	if effects == nil {
 		effects = st.sess.Effects()
 	}
+	st.watch.counts.Store(st.sess.CountsForWatch())
 	ahead := st.sess.Unanswered()
 	if was := st.owed.Load(); was >= 0 && st.owed.CompareAndSwap(was, int64(ahead)) {
 		st.outbound.Backlog(ahead - int(was))
@@ -463,6 +467,7 @@ func (st *stream) send(e *session.Effect, mayBlock bool) error {
 func (st *stream) observe(e *session.Effect) {
 	o, m := st.srv.cfg.Observer, st.srv.metrics
 	switch {
+	case e.ForWatch:
 	case e.Frame != nil:
 		m.sent(e.Sent)
 		o.Sent(st.info, e.Sent)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/extension/limits/lease"
+	"github.com/musterhq/muster/internal/traffic"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -57,6 +58,8 @@ type Config struct {
 	Leases *lease.Service
 	// Traffic, if set, gets the requests that data planes and relays report for a running rollout.
 	Traffic func(*musterv1.RolloutTraffic)
+	// WatchedTraffic, if set with Traffic, sends the requests that were counted for [Port.WatchTraffic] towards the leader.
+	WatchedTraffic func(context.Context, *musterv1.WatchedTraffic) error
 	// Route returns the route to a server that receives changes.
 	Route func() *musterv1.RelayRoute
 	// Serves returns why nobody can be served at the moment, nil if that is not so.
@@ -91,6 +94,7 @@ type Port struct {
 	grpc   *grpc.Server
 	watch  *clusterWatch
 	open   holders
+	meter  *traffic.Meter
 }
 
 // New returns a Port. It accepts no connection before Serve.
@@ -98,14 +102,14 @@ func New(cfg Config) *Port {
 	if cfg.Observer == nil {
 		cfg.Observer = cfg.Fleet
 	}
-	p := &Port{cfg: cfg, open: holders{certs: map[net.Conn]*holder{}}}
+	p := &Port{cfg: cfg, open: holders{certs: map[net.Conn]*holder{}}, meter: traffic.NewMeter(cfg.WatchedTraffic, cfg.Logger)}
 	p.xds = xds.NewServer(xds.Config{
 		Source: cfg.Groups, Observer: cfg.Observer, Authorize: p.authorizeDataPlane, Admit: admit, TurnedAway: p.turnedAway,
 		Agent: cfg.Agent, Limits: cfg.Limits, Timing: cfg.Timing, Metrics: cfg.Metrics, Logger: cfg.Logger,
 	})
 	p.relays = relayapi.New(relayapi.Config{
 		Authorize: p.authorizeRelay, Groups: cfg.Groups, Fleet: cfg.Fleet, Route: cfg.Route, Revoked: cfg.Revoked, Served: p.served,
-		ReceivedAt: p.xds.ReceivedAt, Logger: cfg.Logger,
+		ReceivedAt: p.xds.ReceivedAt, TrafficWatches: p.meter.Watches, Logger: cfg.Logger,
 	})
 	opts := p.xds.ServerOptions()
 	if cfg.TLS != nil {
@@ -145,6 +149,9 @@ func (p *Port) Serve() error {
 	defer watching.Wait()
 	defer p.watch.stop()
 	watching.Go(p.watch.run)
+	metering, stop := context.WithCancel(context.Background())
+	defer stop()
+	watching.Go(func() { p.meter.Run(metering, p.xds.WatchTraffic) })
 	if p.cfg.TLS != nil && p.cfg.CheckRevoked != nil {
 		var sweeping sync.WaitGroup
 		defer sweeping.Wait()

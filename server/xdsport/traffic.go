@@ -1,6 +1,7 @@
 package xdsport
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -20,7 +21,15 @@ import (
 // of a rollout's first moments may hold requests of the one before.
 const envoyFlush = 6 * time.Second
 
-// trafficService takes the traffic of a group's rollout from whoever may subscribe to the group.
+// WatchTraffic begins or renews watches: the port's data planes and relays count the requests of these groups for
+// wire.TrafficLease. It does nothing without Config.WatchedTraffic.
+func (p *Port) WatchTraffic(watches []*musterv1.TrafficWatch) {
+	if p.cfg.WatchedTraffic != nil {
+		p.meter.Renew(watches...)
+	}
+}
+
+// trafficService takes the traffic of a group's rollout or watch from whoever may subscribe to the group.
 type trafficService struct {
 	musterv1.UnimplementedTrafficServiceServer
 	collectorv1.UnimplementedMetricsServiceServer
@@ -30,7 +39,7 @@ type trafficService struct {
 // ReportTraffic implements musterv1.TrafficServiceServer.
 func (s trafficService) ReportTraffic(ctx context.Context, req *musterv1.ReportTrafficRequest) (*musterv1.ReportTrafficResponse, error) {
 	t := req.GetTraffic()
-	node := &corev3.Node{Id: req.GetNode(), Cluster: t.GetGroup()}
+	node := &corev3.Node{Id: req.GetNode(), Cluster: cmp.Or(t.GetGroup(), req.GetWatched().GetGroup())}
 	if req.GetRelay() {
 		node.UserAgentName = wire.RelayAgent
 	}
@@ -46,6 +55,17 @@ func (s trafficService) ReportTraffic(ctx context.Context, req *musterv1.ReportT
 		}
 		if scope.IsAgent() { // it has the certificate of one data plane, and so that one's side
 			snap, relay = snap.For(req.GetNode()), false
+		}
+	}
+	if w := req.GetWatched(); w != nil && snap != nil {
+		switch {
+		case relay:
+			s.port.meter.Add(snap.Group(), w)
+		case s.port.meter.Wants(snap.Group(), req.GetNode()):
+			if len(w.GetDataPlanes()) > 0 { // an agent speaks only for its Envoy
+				w.DataPlanes = []uint32{wire.Draw(req.GetNode())}
+			}
+			s.port.meter.Add(snap.Group(), w)
 		}
 	}
 	if rollout, _ := snap.Side(); rollout == t.GetId() {
@@ -69,8 +89,12 @@ func (s trafficService) Export(ctx context.Context, req *collectorv1.ExportMetri
 		if err != nil {
 			return nil, err
 		}
-		if time.Since(snap.RolloutStarted()).Abs() > envoyFlush {
+		// An Envoy counts once for both uses, and each takes only the data planes of its own sample.
+		if snap.CountsForRollout(node) && time.Since(snap.RolloutStarted()).Abs() > envoyFlush {
 			s.add(snap, t, node, false)
+		}
+		if snap != nil && s.port.meter.Wants(snap.Group(), node) {
+			s.port.meter.AddEnvoy(snap.Group(), export)
 		}
 	}
 	return &collectorv1.ExportMetricsServiceResponse{}, nil

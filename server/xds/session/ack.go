@@ -51,7 +51,9 @@ func (s *Session) accepted(now time.Time, t *typeState, f *inFlight) {
 	if t.acked.snapshot != nil {
 		a.Version = t.acked.snapshot.Version()
 	}
-	s.report(Effect{Acked: a})
+	if !f.forWatch {
+		s.report(Effect{Acked: a})
+	}
 }
 
 // clearAccepted ends the exceptions that an accepted response replaced, and returns the names

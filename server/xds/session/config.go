@@ -97,6 +97,8 @@ type Client struct {
 	// TTL and Wrapped: the client takes resources that expire, and in the
 	// state-of-the-world protocol resources with a name and version.
 	TTL, Wrapped bool
+	// TrafficNotices: the client has the feature wire.TrafficNotices.
+	TrafficNotices bool
 }
 
 // Limit names a limit of a session.

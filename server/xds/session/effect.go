@@ -15,6 +15,8 @@ type Effect struct {
 	Frame *snapshot.Frame
 	Nonce uint64
 	Sent  Sent
+	// ForWatch: the response only serves a watch of the traffic, and is no event of the data plane's status.
+	ForWatch bool
 	// RefusedType is the type of a refused response. A Nacked follows when it is known which
 	// of its resources are bad.
 	RefusedType string

@@ -35,6 +35,8 @@ type inFlight struct {
 	response
 	nonce uint64
 	sent  time.Time
+	// forWatch is Effect.ForWatch.
+	forWatch bool
 }
 
 // composition collects the content of the next responses.

@@ -46,6 +46,8 @@ type Session struct {
 	atomic bool
 	pinned *snapshot.Snapshot
 
+	watch watch
+
 	effects []Effect
 	fault   error // why the stream ends, found while something was to be sent
 }
@@ -400,12 +402,13 @@ func (s *Session) send(now time.Time, t *typeState, r response) {
 	}
 	s.nonce++
 	t.lastNonce = s.nonce
-	t.inFlight = append(t.inFlight, inFlight{response: r, nonce: s.nonce, sent: now})
+	forWatch := s.onlyForWatch(t)
+	t.inFlight = append(t.inFlight, inFlight{response: r, nonce: s.nonce, sent: now, forWatch: forWatch})
 	to := t.push.snapshot
 	if to == nil {
 		to = s.newest
 	}
-	e := Effect{Frame: r.frame, Nonce: s.nonce, Sent: Sent{
+	e := Effect{Frame: r.frame, Nonce: s.nonce, ForWatch: forWatch, Sent: Sent{
 		TypeURL: t.typeURL, To: to.Version(),
 		Resources: len(r.frame.Upserts), Removed: len(r.frame.Removed), Bytes: len(r.frame.Bytes),
 	}}

@@ -36,6 +36,7 @@ type API struct {
 	Peers    musterv1.ClusterServiceClient
 	Inspect  musterv1.InspectServiceClient
 	Rollouts musterv1.RolloutServiceClient
+	Top      musterv1.TopServiceClient
 	conn     *grpc.ClientConn
 }
 
@@ -68,6 +69,7 @@ func dial(api API) (*API, error) {
 	api.Peers = musterv1.NewClusterServiceClient(api.conn)
 	api.Inspect = musterv1.NewInspectServiceClient(api.conn)
 	api.Rollouts = musterv1.NewRolloutServiceClient(api.conn)
+	api.Top = musterv1.NewTopServiceClient(api.conn)
 	return &api, nil
 }
 
