@@ -33,6 +33,7 @@ import (
 	"github.com/musterhq/muster/server/internal/console"
 	"github.com/musterhq/muster/server/internal/notify"
 	"github.com/musterhq/muster/server/internal/schema"
+	"github.com/musterhq/muster/server/internal/top"
 	"github.com/musterhq/muster/server/joinapi"
 	"github.com/musterhq/muster/server/ops"
 	"github.com/musterhq/muster/server/publish"
@@ -57,6 +58,7 @@ type Server struct {
 	notifier *notify.Notifier
 	leases   *lease.Service
 	traffic  *traffic.Collector
+	top      *top.Board
 	xds      *xdsport.Port
 	admin    *admin.Service
 	auth     *auth.Authenticator
@@ -153,13 +155,14 @@ func New(cfg Config) (_ *Server, err error) {
 	s.traffic = traffic.NewCollector(s.trafficToLeader, cfg.Logger)
 	joins, cluster := s.joinService()
 	s.xds = xdsport.New(xdsport.Config{
-		Listener: s.xdsLn, TLS: s.xdsTLS, TrustDomain: s.cfg.TrustDomain, Leases: s.leases, Traffic: s.traffic.Add,
+		Listener: s.xdsLn, TLS: s.xdsTLS, TrustDomain: s.cfg.TrustDomain, Leases: s.leases, Traffic: s.traffic.Add, WatchedTraffic: s.watchedToLeader,
 		Groups: servedGroups{s}, Fleet: s.fleet, Route: s.route, Serves: s.serves, ServesEarly: s.servesEarly, Ready: s.Ready,
 		Revoked:      func() *revoked.List { return s.store.State().Revoked() },
 		CheckRevoked: func(cert *x509.Certificate) error { return joinapi.CheckRevoked(s.store.State(), cert) },
 
 		Join: joins, Cluster: cluster, Limits: cfg.XDSLimits, Timing: cfg.XDSTiming, Metrics: s.metrics, Logger: cfg.Logger,
 	})
+	s.top = s.newBoard()
 	// Pass the store, publisher and fleet unwrapped: admin looks for optional methods on them (admin/backend.go).
 	s.admin = admin.New(admin.Config{
 		Store:    s.store,
@@ -191,6 +194,7 @@ func New(cfg Config) (_ *Server, err error) {
 		CertificateLifetime: cfg.CertificateLifetime,
 		RolloutWebhookHosts: cfg.RolloutWebhookHosts,
 		RolloutProgress:     s.rollouts.progress,
+		Traffic:             s.trafficFromLeader,
 		APISIXAPI:           cfg.HTTP == nil,
 	})
 	guard.Store, guard.Quota = accessStore{s.store}, s.admin.GetQuota
@@ -246,7 +250,7 @@ func (s *Server) openStore() (err error) {
 
 		Serves: func() bool { return s.serves() == nil && !s.publisherBehind.Load() },
 		Handle: func(ctx context.Context, _ string, message []byte) ([]byte, error) {
-			return peerMessages{s.present, s.admin.CommitForwarded, s.leaseToPeer, s.report, s.console.Session, s.rollouts}.handle(ctx, message)
+			return peerMessages{s.present, s.admin.CommitForwarded, s.leaseToPeer, s.report, s.console.Session, s.rollouts, s.top}.handle(ctx, message)
 		},
 		TLS:      s.cfg.RaftTLS,
 		AtRest:   s.cfg.AtRest,

@@ -40,6 +40,9 @@ func (s *inspector) DescribeObject(ctx context.Context, req *musterv1.DescribeOb
 	if route := e.Resource.GetRoute(); route != nil {
 		resp.Methods, resp.Conditions = route.GetMethods(), uint32(len(route.GetVars().GetValues())+min(1, len(route.GetRemoteAddrs())))
 	}
+	for i, note := range resp.GetNotes() {
+		resp.Notes[i] = namesOf(g).In(note)
+	}
 	clusters := compiled.ClustersOf(view, key)
 	for _, cluster := range clusters[:min(len(clusters), maxDescribedUpstreams)] {
 		u, _ := compiled.Upstream(view, cluster)

@@ -153,14 +153,12 @@ func nameRecords(st *state.State, records []*musterv1.AuditRecord) {
 	names := map[string]display.Namer{}
 	for _, r := range records {
 		g, found := st.Group(r.GetGroup())
-		if !found || g.ID() != r.GetGroup() || r.GetDetailWithIds() != "" {
+		if !found || g.ID() != r.GetGroup() || r.GetDisplayDetail() != "" {
 			continue
 		}
 		if names[g.ID()] == nil {
 			names[g.ID()] = namesOf(g)
 		}
-		if named := names[g.ID()].Instead(r.GetDetail()); named != "" {
-			r.Detail, r.DetailWithIds = named, r.GetDetail()
-		}
+		r.DisplayDetail = names[g.ID()].Instead(r.GetDetail())
 	}
 }

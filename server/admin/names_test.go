@@ -152,7 +152,7 @@ func TestNameRecords_NamesThoseOfOlderVersions(t *testing.T) {
 	detail := "deleted " + shop.String()
 	records := []*musterv1.AuditRecord{{Group: "g", Detail: detail}, {Group: "other", Detail: detail}}
 	nameRecords(h.store.State(), records)
-	if records[0].GetDetail() != "deleted service/shop" || records[0].GetDetailWithIds() != detail || records[1].GetDetail() != detail {
+	if records[0].GetDisplayDetail() != "deleted service/shop" || records[0].GetDetail() != detail || records[1].GetDisplayDetail() != "" {
 		t.Errorf("got %v", records)
 	}
 }

@@ -94,6 +94,8 @@ type Config struct {
 	RolloutWebhookHosts []string
 	// RolloutProgress returns the leader's view of a group's rollout, or nil. It may be nil.
 	RolloutProgress func(ctx context.Context, group string) *musterv1.RolloutProgress
+	// Traffic renews the watch of a group, by id, at the leader and returns its figures. It may be nil.
+	Traffic func(context.Context, *musterv1.GetTrafficRequest) (*musterv1.GetTrafficResponse, error)
 	// APISIXAPI says that the server has the APISIX Admin API, whose writes no plan stages.
 	APISIXAPI bool
 	// Now is the clock for revisions and for the validity of certificates.
@@ -191,6 +193,7 @@ func (s *Service) Register(r grpc.ServiceRegistrar) {
 	musterv1.RegisterJoinTokenServiceServer(r, s)
 	musterv1.RegisterAuthorityServiceServer(r, s)
 	musterv1.RegisterRolloutServiceServer(r, s)
+	musterv1.RegisterTopServiceServer(r, topService{s: s})
 }
 
 // command returns an empty command of the caller.

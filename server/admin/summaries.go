@@ -77,7 +77,8 @@ func (s *Service) summarize(groups []*state.Group) []*musterv1.GroupSummary {
 		summaries[i] = summary
 	}
 	s.backend.summarize(summaries)
-	for _, summary := range summaries {
+	for i, summary := range summaries {
+		nameSummary(groups[i], summary)
 		c := summary.GetDataPlanes()
 		summary.Group.DataPlanes = proto.Uint32(c.GetSynced() + c.GetStale() + c.GetNacked())
 	}

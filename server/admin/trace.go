@@ -42,7 +42,15 @@ func (s *inspector) TraceRequest(ctx context.Context, req *musterv1.TraceRequest
 	if field, ok := errors.AsType[*routing.FieldError](err); ok {
 		err = &state.InvalidError{Field: field.Field, Reason: field.Reason}
 	}
-	return resp, toStatus(err)
+	names := s.namesWith(req.GetGroup(), req.GetChanges())
+	if err != nil {
+		return nil, namedStatus(names, err)
+	}
+	resp.Reason = names.In(resp.GetReason())
+	for i, note := range resp.GetNotes() {
+		resp.Notes[i] = names.In(note)
+	}
+	return resp, nil
 }
 
 func (s *inspector) trace(ctx context.Context, req *musterv1.TraceRequestRequest) (*musterv1.TraceRequestResponse, error) {

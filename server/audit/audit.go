@@ -161,8 +161,8 @@ func (l *Log) Add(ctx context.Context, call auth.Record) {
 		code := call.Code.String() + " "
 		r.Result, ids, names = auth.ResultFailed, strings.TrimSpace(code+ids), strings.TrimSpace(code+names)
 	}
-	if r.Detail = cut(names, maxDetail); names != ids {
-		r.DetailWithIds = cut(ids, maxDetail)
+	if r.Detail = cut(ids, maxDetail); names != ids {
+		r.DisplayDetail = cut(names, maxDetail)
 	}
 	l.add(r, call.Change != nil && call.Change.Routine)
 }

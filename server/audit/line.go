@@ -19,8 +19,8 @@ type Entry struct {
 	Detail   string    `json:"detail,omitempty"`
 	Times    uint32    `json:"times,omitempty"`
 	Server   string    `json:"server,omitempty"`
-	// DetailWithIDs is set if Detail has display names in place of ids.
-	DetailWithIDs string `json:"detail_with_ids,omitempty"`
+	// DisplayDetail is Detail with display names, if that has derived ids.
+	DisplayDetail string `json:"display_detail,omitempty"`
 }
 
 // EntryOf returns a record as JSON has it.
@@ -28,7 +28,7 @@ func EntryOf(r *musterv1.AuditRecord) Entry {
 	return Entry{
 		At: r.GetAt().AsTime(), Author: r.GetAuthor(), Address: r.GetAddress(), Action: r.GetAction(), Group: r.GetGroup(),
 		Revision: r.GetRevision(), Result: r.GetResult(), Detail: r.GetDetail(), Times: r.GetTimes(), Server: r.GetServer(),
-		DetailWithIDs: r.GetDetailWithIds(),
+		DisplayDetail: r.GetDisplayDetail(),
 	}
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -92,7 +93,7 @@ func recordTable(t *cmdline.Table, header bool, records []*musterv1.AuditRecord)
 		if r.GetRevision() > 0 {
 			revision = rev(r.GetRevision())
 		}
-		detail := r.GetDetail()
+		detail := cmp.Or(r.GetDisplayDetail(), r.GetDetail())
 		if r.GetTimes() > 1 {
 			detail = fmt.Sprintf("%d times: %s", r.GetTimes(), detail)
 		}

@@ -31,6 +31,9 @@ func asLevel1(req any, method string) (any, error) {
 	if strings.HasPrefix(method, "/muster.v1.AccessService/") {
 		return nil, status.Error(codes.Unimplemented, "unknown service muster.v1.AccessService")
 	}
+	if strings.HasPrefix(method, "/muster.v1.TopService/") {
+		return nil, status.Error(codes.Unimplemented, "unknown service muster.v1.TopService")
+	}
 	if strings.HasPrefix(method, "/muster.v1.InspectService/") {
 		return nil, status.Error(codes.Unimplemented, "unknown service muster.v1.InspectService")
 	}

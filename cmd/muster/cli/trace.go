@@ -138,11 +138,6 @@ func sourceName(key *musterv1.ResourceKey, name string) string {
 	return resource.KindName(key.GetKind()) + "/" + tracedName(key, key.GetId(), name)
 }
 
-// upstreamName is the name of a cluster, with the name of its object in place of a derived id.
-func upstreamName(cluster string, source *musterv1.ResourceKey, name string) string {
-	return strings.Replace(cluster, source.GetId(), tracedName(source, source.GetId(), name), 1)
-}
-
 func traceTable(t *cmdline.Table, req *musterv1.TraceRequestRequest, resp *musterv1.TraceRequestResponse, names display.Namer) {
 	result, colour := "forwarded, unless a plugin rejects it", cmdline.Green
 	if resp.GetOutcome() != musterv1.TraceOutcome_TRACE_OUTCOME_FORWARDED {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -50,7 +51,7 @@ of an upstream without health checks.`,
 		if err != nil {
 			return c.inspectError(cmd.Context(), err, "muster upstream status")
 		}
-		return a.Print(resp, func(t *cmdline.Table) { upstreamStatusTable(a.Env, t, resp) })
+		return a.Print(resp, func(t *cmdline.Table) { upstreamStatusTable(a.Env, t, resp, c.namer(cmd.Context(), c.Group)) })
 	})
 	return cmd
 }
@@ -88,18 +89,19 @@ func (c *client) showAllUpstreams(ctx context.Context) error {
 				t.Text("")
 			}
 			t.Text("Group %s:", r.Group)
-			upstreamStatusTable(c.App.Env, t, r.resp)
+			upstreamStatusTable(c.App.Env, t, r.resp, c.namer(ctx, r.Group))
 		}
 	})
 }
 
-func upstreamStatusTable(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetUpstreamStatusResponse) {
+func upstreamStatusTable(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetUpstreamStatusResponse, names display.Namer) {
+	names = display.Keys(resp.GetDown(), (*musterv1.DownNodeStatus).GetSource).Or(names)
 	connected := resp.GetReporting() + resp.GetUnknown()
 	switch {
 	case len(resp.GetDown()) > 0:
 		t.Header("UPSTREAM", "NODE", "REASON", "SINCE", "DOWN FOR", "DATA PLANES")
 		for _, n := range resp.GetDown() {
-			t.Row(upstreamName(n.GetCluster(), n.GetSource(), n.GetSourceName()), cmdline.OrDash(n.GetAddress()), strings.Join(each(n.GetReasons(), downReason), ", "),
+			t.Row(names.In(n.GetCluster()), cmdline.OrDash(n.GetAddress()), strings.Join(each(n.GetReasons(), downReason), ", "),
 				env.Ago(n.GetSince()), fmt.Sprintf("%d/%d", n.GetDataPlanes(), connected), someOf(n.GetDataPlaneIds(), n.GetDataPlanes()))
 		}
 		if more := int(resp.GetDownTotal()) - len(resp.GetDown()); more > 0 {

@@ -39,7 +39,7 @@ type AuditRecord struct {
 	Revision uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	// `ok`, `refused` (the caller may not) or `failed`.
 	Result string `protobuf:"bytes,7,opt,name=result,proto3" json:"result,omitempty"`
-	// What was changed, or why not. Objects appear by the display names that they had then.
+	// What was changed, or why not.
 	Detail string `protobuf:"bytes,8,opt,name=detail,proto3" json:"detail,omitempty"`
 	// How many equal calls the record stands for; 0 is one.
 	Times uint32 `protobuf:"varint,9,opt,name=times,proto3" json:"times,omitempty"`
@@ -47,8 +47,8 @@ type AuditRecord struct {
 	Server string `protobuf:"bytes,10,opt,name=server,proto3" json:"server,omitempty"`
 	// The call was refused, and its author may not see the group. Only callers who see all groups get the record.
 	Outsider bool `protobuf:"varint,11,opt,name=outsider,proto3" json:"outsider,omitempty"`
-	// Set if `detail` has display names: the same with the objects' ids.
-	DetailWithIds string `protobuf:"bytes,50,opt,name=detail_with_ids,json=detailWithIds,proto3" json:"detail_with_ids,omitempty"`
+	// Set if `detail` has derived ids: the same with the display names that the objects had then.
+	DisplayDetail string `protobuf:"bytes,50,opt,name=display_detail,json=displayDetail,proto3" json:"display_detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -160,9 +160,9 @@ func (x *AuditRecord) GetOutsider() bool {
 	return false
 }
 
-func (x *AuditRecord) GetDetailWithIds() string {
+func (x *AuditRecord) GetDisplayDetail() string {
 	if x != nil {
-		return x.DetailWithIds
+		return x.DisplayDetail
 	}
 	return ""
 }
@@ -457,7 +457,7 @@ var File_muster_v1_audit_proto protoreflect.FileDescriptor
 
 const file_muster_v1_audit_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/audit.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd7\x02\n" +
+	"\x15muster/v1/audit.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd6\x02\n" +
 	"\vAuditRecord\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x16\n" +
 	"\x06author\x18\x02 \x01(\tR\x06author\x12\x18\n" +
@@ -470,8 +470,8 @@ const file_muster_v1_audit_proto_rawDesc = "" +
 	"\x05times\x18\t \x01(\rR\x05times\x12\x16\n" +
 	"\x06server\x18\n" +
 	" \x01(\tR\x06server\x12\x1a\n" +
-	"\boutsider\x18\v \x01(\bR\boutsider\x12&\n" +
-	"\x0fdetail_with_ids\x182 \x01(\tR\rdetailWithIds\"@\n" +
+	"\boutsider\x18\v \x01(\bR\boutsider\x12%\n" +
+	"\x0edisplay_detail\x182 \x01(\tR\rdisplayDetail\"@\n" +
 	"\fAuditRecords\x120\n" +
 	"\arecords\x18\x01 \x03(\v2\x16.muster.v1.AuditRecordR\arecords\"R\n" +
 	"\n" +

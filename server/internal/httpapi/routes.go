@@ -81,6 +81,7 @@ var routes = []route{
 	{"GET", "/v1/groups/{group}/data-planes/{id}", "InspectService.GetDataPlane", ""},
 	{"GET", "/v1/groups/{group}/upstream-status", "InspectService.GetUpstreamStatus", ""},
 	{"GET", "/v1/groups/{group}/resources/{kind}/{id}/description", "InspectService.DescribeObject", ""},
+	{"GET", "/v1/groups/{group}/traffic", "TopService.GetTraffic", ""},
 
 	{"GET", "/v1/groups/{group}/resources/{kind}/{id}/text", "ConsoleService.GetObjectText", ""},
 	{"POST", "/v1/groups/{group}/check-text", "ConsoleService.CheckText", wholeRequest},

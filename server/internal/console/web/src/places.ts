@@ -24,6 +24,7 @@ export const sections = new Map<string, Place>([
 export const groupViews = new Map<string, Place>([
   ["objects", { title: "Objects", manual: "docs/reference/objects.md" }],
   ["new", { title: "New objects", manual: "docs/change/console.md#editing", below: "objects" }],
+  ["traffic", { title: "Traffic", manual: "docs/traffic/observability.md#live-traffic" }],
   ["plugins", { title: "Plugins", manual: "docs/reference/plugins.md" }],
   ["history", { title: "History", manual: "docs/reference/cli.md#muster-history" }],
   ["rollout", { title: "Rollout", manual: "docs/change/rollouts.md" }],

@@ -114,6 +114,8 @@ before(async () => {
   page = await profile.context.newPage();
   await open("");
   await signIn(page, muster.keys.dev ?? "");
+  // Data planes count from the first request for figures on.
+  await muster.api("GET", "groups/default/traffic");
 });
 
 afterEach(() => assert.deepEqual(profile.faults.splice(0), []));
@@ -215,6 +217,8 @@ test("a service's page has its nodes, routes and history", async () => {
   await link(page, "catalog-api").click();
   await see(flow(), "degraded");
   await eventually(async () => assert.deepEqual(await cells("Routes", 1), ["catalog-api-read", "catalog-api-write"]));
+  await see(page, /Counting since .* on 1 of 1 connected data plane/);
+  await see(page.locator(".measure").first(), /[1-9][\d,]* requests/);
   await look("service");
   await link(page, "catalog-api-read").click();
   await link(page.getByRole("definition"), "service/catalog-api").click();
@@ -222,6 +226,12 @@ test("a service's page has its nodes, routes and history", async () => {
   await see(page, "Delete service/catalog-api");
   await see(page, "route/catalog-api-read");
   await look("service-deletion");
+});
+
+test("the traffic of the group names the service that fails", async () => {
+  await open("groups/default/traffic");
+  await see(rows(page, "Traffic of services").filter({ hasText: "billing-api" }), "100");
+  await look("apis-traffic");
 });
 
 test("the editor shows derived ids as names, and keeps them", async () => {

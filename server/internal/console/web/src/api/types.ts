@@ -18,7 +18,7 @@ type SnakeCase<S> = S extends `${infer C}${infer Rest}`
   : S;
 
 /** The generated types name fields in camel case, the API as the protos do. */
-type Api<T> = T extends (infer E)[] ? Api<E>[] : T extends object ? { [K in keyof T as SnakeCase<K>]: Api<T[K]> } : T;
+export type Api<T> = T extends (infer E)[] ? Api<E>[] : T extends object ? { [K in keyof T as SnakeCase<K>]: Api<T[K]> } : T;
 
 export type ApiKey = Api<access.ApiKeyJson>;
 export type ApiKeys = Api<access.ListApiKeysResponseJson>;

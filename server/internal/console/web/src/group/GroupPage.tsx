@@ -11,6 +11,7 @@ import { groupViews, tabPath } from "../places";
 import { RolloutMark } from "../rollout/marks";
 import { RolloutPage } from "../rollout/RolloutPage";
 import { groupUrl, pageUrl, revisionUrl, unsaved } from "../router";
+import { TrafficPage } from "../traffic/TrafficPage";
 import { Banner, Empty, Header, Loading, Tags } from "../ui/Page";
 import { Share } from "../ui/Status";
 import { History, RevisionDiff, Rollback } from "./History";
@@ -104,6 +105,8 @@ function View({ id, group, path: [view = "objects", first, second] }: { id: stri
       return <AddDataPlane group={id} />;
     case "upstreams":
       return <Upstreams group={id} />;
+    case "traffic":
+      return <TrafficPage group={id} />;
     case "trace":
       return <TracePage group={id} />;
     case "settings":

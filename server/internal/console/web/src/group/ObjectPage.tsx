@@ -13,6 +13,7 @@ import { Details, Members, OwnHistory } from "../objects/Relations";
 import { Serving } from "../objects/Serving";
 import { mayReplace, rolloutUrl, useStagedIn } from "../rollout/marks";
 import { groupUrl, navigate, pageUrl, param, revisionUrl, unsaved } from "../router";
+import { TrafficPanel } from "../traffic/TrafficPanel";
 import { Banner, Command, Loaded, Panel, useTitle, Warnings } from "../ui/Page";
 import { TextDiff } from "./Changes";
 import { Draft } from "./Draft";
@@ -148,6 +149,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
         />
       )}
       {description && <Serving group={group} of={description} />}
+      {description?.example && <TrafficPanel group={group} of={key} />}
       <Members group={group} of={key} text={latest} refusals={allRefusals} />
       <div class="columns wide-first">
         <div class="stack">

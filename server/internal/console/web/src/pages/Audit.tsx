@@ -60,7 +60,7 @@ export function Audit() {
                       ),
                     },
                     { title: "Address", class: "muted", cell: ({ address }) => address },
-                    { title: "Detail", class: "text fill line", cell: ({ detail }) => detail },
+                    { title: "Detail", class: "text fill line", cell: ({ detail, display_detail }) => display_detail ?? detail },
                   ]}
                 />
                 <Pager shown={records.length} next={next_page_token} />

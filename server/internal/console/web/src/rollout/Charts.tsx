@@ -1,8 +1,8 @@
 // The traffic of the cohort beside that of the rest, over time. An interval without requests is a gap, never a zero.
 import type { RolloutPoint, RouteTraffic } from "../api/types";
-import { clockTime, duration, plural } from "../format";
+import { duration, plural } from "../format";
+import { Chart } from "../ui/Chart";
 import { Empty } from "../ui/Page";
-import { useWidth } from "../ui/useWidth";
 
 const sides = ["cohort", "rest"] as const;
 
@@ -51,7 +51,7 @@ export function Charts({ points }: { points: RolloutPoint[] }) {
   return (
     <div class="compare">
       {measures.map((measure) => (
-        <Chart key={measure.title} points={points} measure={measure} />
+        <Sides key={measure.title} points={points} measure={measure} />
       ))}
       <p class="inline legend chart">
         {sides.map((side, index) => (
@@ -67,50 +67,13 @@ export function Charts({ points }: { points: RolloutPoint[] }) {
   );
 }
 
-const [height, left, right, top, bottom] = [150, 56, 12, 10, 24];
-
-function Chart({ points, measure: { title, of, tops, text } }: { points: RolloutPoint[]; measure: Measure }) {
-  const [box, width] = useWidth();
-  const times = points.map(({ at = "" }) => Date.parse(at));
-  const [first = 0, last = 0] = [times[0], times.at(-1)];
-  const series = sides.map((side) => {
-    const traffic = points.map((point) => point[side] ?? {});
-    return { side, values: traffic.map((t) => of([t])), overall: of(traffic) };
+function Sides({ points, measure: { of, ...measure } }: { points: RolloutPoint[]; measure: Measure }) {
+  const series = sides.map((name) => {
+    const traffic = points.map((point) => point[name] ?? {});
+    return { name, values: traffic.map((t) => of([t])), overall: of(traffic) };
   });
-  const highest = Math.max(...series.flatMap(({ values }) => values.map((value) => value ?? 0)));
-  const max = tops.find((candidate) => candidate >= highest) ?? highest;
-  const x = (time = 0) => Math.round(left + ((width - left - right) * (time - first)) / Math.max(1, last - first));
-  const y = (value: number) => height - bottom - ((height - top - bottom) * value) / max;
-  const path = (values: (number | undefined)[], command: (index: number) => string, suffix = "") =>
-    values
-      .map((value, index) => (value === undefined ? "" : `${command(index)}${x(times[index])} ${y(value)}${suffix}`))
-      .join("");
-  const summary = series.map(({ side, overall }) => `${side} ${overall === undefined ? "without requests" : text(overall)}`);
-  return (
-    <div ref={box} class="chart">
-      <h3>{title}</h3>
-      <svg width={width} height={height} role="img" aria-label={`${title}: ${summary.join(", ")}`}>
-        {[0, max / 2, max].map((value) => (
-          <g key={value}>
-            <path class="grid" d={`M${left} ${y(value)}H${width - right}`} />
-            <text x={left - 8} y={y(value) + 4} text-anchor="end">
-              {text(value)}
-            </text>
-          </g>
-        ))}
-        <text x={left} y={height - 4}>
-          {clockTime(first)}
-        </text>
-        <text x={width - right} y={height - 4} text-anchor="end">
-          {clockTime(last)}
-        </text>
-        {series.map(({ side, values }) => (
-          <g key={side}>
-            <path class={`line ${side}`} d={path(values, (index) => (values[index - 1] === undefined ? "M" : "L"))} />
-            <path class={`line dots ${side}`} d={path(values, () => "M", "h0")} />
-          </g>
-        ))}
-      </svg>
-    </div>
+  const summary = series.map(
+    ({ name, overall }) => `${name} ${overall === undefined ? "without requests" : measure.text(overall)}`,
   );
+  return <Chart {...measure} summary={summary.join(", ")} times={points.map(({ at = "" }) => Date.parse(at))} series={series} />;
 }
