@@ -34,6 +34,9 @@ const (
 	// MetadataMaxSeries is how many counters, and how many histograms, of request metrics an Envoy keeps. It
 	// also says that the bootstrap's eviction interval suits these metrics.
 	MetadataMaxSeries = "muster.max_series"
+	// MetadataSlowStats is true for an Envoy that exports its statistics less often than every 5 seconds, and so
+	// too late for the figures of a watch.
+	MetadataSlowStats = "muster.slow_stats"
 	// MetadataClient is [ClientGRPC] for a proxyless gRPC client: not every such client
 	// has a user agent that says gRPC.
 	MetadataClient = "muster.client"

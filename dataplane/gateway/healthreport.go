@@ -26,15 +26,18 @@ func (c *cluster) appendDown(down []*musterv1.DownNode) []*musterv1.DownNode {
 	if c.cfg.check == nil && c.cfg.outlier == nil {
 		return down
 	}
-	first := len(down)
+	first, unprobed := len(down), 0
 	for _, e := range c.resolved {
 		switch h := c.hosts[e.hostKey]; {
 		case c.cfg.check != nil && (h.failed.Load() || h.pending()):
 			down = append(down, &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: node.Active})
+			if h.pending() {
+				unprobed++
+			}
 		case h.ejected.Load():
 			down = append(down, &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: node.Passive})
 		}
 	}
-	node.SetHealthy(down[first:], len(c.resolved)-len(down[first:]))
+	node.SetHealthy(down[first:], len(c.resolved)-len(down[first:])+unprobed)
 	return down
 }

@@ -60,7 +60,7 @@ func mostTelling(down []*musterv1.DownNode) []*musterv1.DownNode {
 	return slices.SortedFunc(slices.Values(slices.Concat(dead, degraded, others)[:min(len(down), maxDown)]), compare)
 }
 
-// SetHealthy records in the down nodes of one cluster how many of its nodes are up.
+// SetHealthy records in the down nodes of one cluster how many of its nodes are up, or await their first probe.
 func SetHealthy(down []*musterv1.DownNode, healthy int) {
 	for _, n := range down {
 		n.HealthyNodes = new(uint32(healthy))

@@ -23,7 +23,9 @@ func (c *Compiled) Describe(v state.View, e *state.Entry) *musterv1.DescribeObje
 	resp := &musterv1.DescribeObjectResponse{}
 	service, route := e.Served().GetService(), e.Served().GetRoute()
 	if route != nil {
-		service, _ = t.served(route.GetId())
+		if service, _ = t.served(route.GetId()); !enabled(route.Status) {
+			t.note("It is disabled, and matches no request.")
+		}
 		resp.Example = example(v, e.Resource.GetRoute())
 	} else if service != nil {
 		for r := range v.RoutesOf(e.Key.ID) {

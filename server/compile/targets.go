@@ -13,6 +13,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -21,7 +22,8 @@ const splitPrefix = "traffic-split/"
 
 // Upstream describes a cluster that serves requests or connections.
 type Upstream struct {
-	// Original is the name of the cluster, or of the cluster of which it is a route's copy.
+	// Original is the name of the cluster, or of the cluster of which it is a route's copy. A copy has the same nodes
+	// and active checks, but may eject nodes by itself.
 	Original string
 	// Source defines the nodes. It has its display name.
 	Source *musterv1.ResourceKey
@@ -44,7 +46,9 @@ func (c *Compiled) Upstream(v state.View, cluster string) (Upstream, bool) {
 	case strings.HasPrefix(cluster, splitPrefix):
 		variant = " (traffic-split)"
 	case cluster == routeCluster(source.ID):
-		u.Original, source = mainCluster(v, source)
+		if u.Original, source = mainCluster(v, source); u.Original != cluster {
+			variant = " (for " + display.Title(shownKey(v, r.Origins[0])) + ")"
+		}
 	case strings.HasPrefix(cluster, namedCluster(source.ID, "")):
 		variant = " (" + namedUpstream(v, source, strings.TrimPrefix(cluster, namedCluster(source.ID, ""))) + ")"
 	case source.Kind == musterv1.Kind_KIND_XDS_RESOURCE:
@@ -98,9 +102,14 @@ func (c *Compiled) ClustersOf(v state.View, key resource.Key) []string {
 	main, _ := mainCluster(v, key)
 	var clusters []string
 	if key.Kind == musterv1.Kind_KIND_ROUTE {
-		clusters = c.routedClusters(key.ID)
+		clusters = c.routedClusters(v, key.ID)
 	} else {
 		clusters = []string{main}
+		if e, found := v.Get(key); found && key.Kind == musterv1.Kind_KIND_SERVICE {
+			for _, ref := range resource.PluginReferences(e.Served()) {
+				clusters = append(clusters, upstreamCluster(ref.To.ID))
+			}
+		}
 		owned, _ := c.owned.Get([]byte(key.String()))
 		for _, k := range owned {
 			if k.TypeURL == wire.ClusterType {
@@ -120,10 +129,14 @@ func (c *Compiled) ClustersOf(v state.View, key resource.Key) []string {
 }
 
 // routedClusters returns the clusters of a compiled route, with duplicates. All its placements have the same ones.
-func (c *Compiled) routedClusters(id string) (clusters []string) {
+func (c *Compiled) routedClusters(v state.View, id string) (clusters []string) {
 	placed, _ := c.routes.Get([]byte(id))
 	vhost := &routev3.VirtualHost{}
 	if len(placed.placements) == 0 || proto.Unmarshal(placed.placements[0].body, vhost) != nil {
+		return nil
+	}
+	service, route := (&requestTrace{view: v}).served(id)
+	if slices.ContainsFunc(pluginsOf(v, service, route), abortsAll) { // a filter responds, so the Envoy route still has a cluster
 		return nil
 	}
 	for _, r := range vhost.GetRoutes() {
@@ -132,11 +145,19 @@ func (c *Compiled) routedClusters(id string) (clusters []string) {
 	return clusters
 }
 
-// InUse reports whether a route sends requests or connections to a cluster, which the object source defines.
+// abortsAll reports whether a plugin is a fault-injection that responds to every request.
+func abortsAll(p plugin.Configured) bool {
+	abort := p.Config.GetFields()["abort"].GetStructValue().GetFields()
+	return p.Name == "fault-injection" && abort != nil && p.Config.GetFields()["_meta"] == nil && abort["vars"] == nil &&
+		(abort["percentage"] == nil || abort["percentage"].GetNumberValue() >= 100)
+}
+
+// InUse reports whether a route sends requests or connections to a cluster, which the object source defines. Raw
+// routes are not considered.
 func (c *Compiled) InUse(v state.View, source resource.Key, cluster string) bool {
 	users := []iter.Seq[*state.Entry]{v.Referrers(source)}
 	switch source.Kind {
-	case musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE, musterv1.Kind_KIND_XDS_RESOURCE:
+	case musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE:
 		return slices.Contains(c.ClustersOf(v, source), cluster)
 	case musterv1.Kind_KIND_SERVICE:
 		users = append(users, v.RoutesOf(source.ID), v.StreamRoutesOf(source.ID))

@@ -1,9 +1,14 @@
 package fleet
 
 import (
+	"time"
+
 	"github.com/musterhq/muster/server/internal/health"
 	"github.com/musterhq/muster/wire"
 )
+
+// reportDelay is how long after a change data planes have usually reported the first results of its health checks.
+const reportDelay = 3 * time.Second
 
 // HealthReports returns what each connected data plane of a group, at any server, says about its upstreams.
 func (r *Registry) HealthReports(groupID string) []health.Report {
@@ -14,7 +19,7 @@ func (r *Registry) HealthReports(groupID string) []health.Report {
 	r.expireRelays(r.cfg.Now())
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	planes := g.all()
+	planes, settled := g.all(), g.timeline.asOf(r.cfg.Now().Add(-reportDelay))
 	reports := make([]health.Report, 0, len(planes))
 	for _, p := range planes {
 		if !p.live() {
@@ -22,7 +27,7 @@ func (r *Registry) HealthReports(groupID string) []health.Report {
 		}
 		report := health.Report{DataPlane: p.id, Stageable: p.info.Stageable, Health: p.self.health}
 		if p.startedUp() && g.versionExists(p.newest()) {
-			report.Has = p.acked
+			report.Has = older(p.acked, settled)
 		}
 		for _, refused := range p.refusals {
 			if refused.typeURL == wire.ClusterType || refused.typeURL == wire.EndpointType {

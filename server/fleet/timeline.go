@@ -40,3 +40,16 @@ func (t *timeline) since(v Version) (at time.Time, first, ok bool) {
 	}
 	return t.entries[i].at, i == 0, true
 }
+
+// asOf returns the version that was the newest at a time. Before the first entry it returns the revision before that.
+func (t *timeline) asOf(at time.Time) Version {
+	if len(t.entries) == 0 {
+		return Version{}
+	}
+	i := sort.Search(len(t.entries), func(i int) bool { return t.entries[i].at.After(at) })
+	if i > 0 {
+		return t.entries[i-1].version
+	}
+	first := t.entries[0].version
+	return Version{Epoch: first.Epoch, Revision: max(first.Revision, 1) - 1}
+}

@@ -257,7 +257,7 @@ func (st *stream) begin(b []byte) error {
 	}
 	st.mu.Lock()
 	st.info, st.feed = info, feed
-	st.watch.identify(c, info.Node)
+	st.watch.identify(c, node)
 	st.client.Store(info)
 	st.movable.Store(st.only == "" && !info.Relay && !info.Proxyless && !slices.Contains(node.GetClientFeatures(), wire.ChoosesServer))
 	// Read it again, with the lock held: a wake-up before this moment found no session.

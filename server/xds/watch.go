@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+
 	"github.com/musterhq/muster/internal/traffic"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds/session"
@@ -15,18 +17,20 @@ const firstExport = 5 * time.Second
 
 // streamWatch is a stream's part in the watch of its group's traffic.
 type streamWatch struct {
-	// draw is the data plane's wire.Draw, or 0 if it cannot count. It and envoy are set before stream.client.
-	draw  uint32
-	envoy bool
+	// draw is the data plane's wire.Draw, or 0 if it cannot count. slow is set if its counts arrive too late to call
+	// it covered. These fields are set before stream.client.
+	draw        uint32
+	envoy, slow bool
 
 	renewal atomic.Uint64 // for Session.WatchTraffic
 	counts  atomic.Bool   // from Session.CountsForWatch
 	since   time.Time     // when WatchTraffic first saw counts; guarded by Server.mu
 }
 
-func (w *streamWatch) identify(c session.Client, node string) {
+func (w *streamWatch) identify(c session.Client, node *corev3.Node) {
+	w.slow = node.GetMetadata().GetFields()[wire.MetadataSlowStats].GetBoolValue()
 	if w.draw, w.envoy = c.View.Draw, c.View.Envoy; c.TrafficNotices {
-		w.draw = wire.Draw(node)
+		w.draw = wire.Draw(node.GetId())
 	}
 }
 
@@ -49,7 +53,7 @@ func (s *Server) WatchTraffic(watches map[string]*musterv1.TrafficWatch) map[str
 		if w.renewal.Swap(renewal) != renewal {
 			st.wake()
 		}
-		if renewal == 0 || !w.counts.Load() {
+		if renewal == 0 || w.slow || !w.counts.Load() {
 			w.since = time.Time{}
 			continue
 		}

@@ -89,6 +89,9 @@ func (s trafficService) Export(ctx context.Context, req *collectorv1.ExportMetri
 		if err != nil {
 			return nil, err
 		}
+		if s.port.cfg.Route().GetCutOff() { // Envoy then tries its next address
+			return nil, status.Error(codes.Unavailable, "there is no route to a leader")
+		}
 		// An Envoy counts once for both uses, and each takes only the data planes of its own sample.
 		if snap.CountsForRollout(node) && time.Since(snap.RolloutStarted()).Abs() > envoyFlush {
 			s.add(snap, t, node, false)

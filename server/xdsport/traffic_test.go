@@ -49,6 +49,8 @@ func TestExport_ARolloutAndAWatchTakeOnlyTheirOwnSamples(t *testing.T) {
 			cfg:   Config{Groups: hubGroups{hub: hub}, Serves: func() error { return nil }, Traffic: func(*musterv1.RolloutTraffic) { gates++ }},
 			meter: traffic.NewMeter(func(_ context.Context, r *musterv1.WatchedTraffic) error { reports <- r; return nil }, slog.New(slog.DiscardHandler)),
 		}
+		route := &musterv1.RelayRoute{}
+		p.cfg.Route = func() *musterv1.RelayRoute { return route }
 		p.meter.Renew(watch)
 		for i := range 60 {
 			node, req := fmt.Sprint("envoy-", i), &collectorv1.ExportMetricsServiceRequest{}
@@ -58,8 +60,10 @@ func TestExport_ARolloutAndAWatchTakeOnlyTheirOwnSamples(t *testing.T) {
 				wire.MetadataGroup, wire.TrafficNode, node), req); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := (trafficService{port: p}).Export(peer.NewContext(t.Context(), &peer.Peer{}), req); err != nil {
-				t.Fatal(err)
+			for _, route.CutOff = range []bool{true, false} { // what is refused is not counted
+				if _, err := (trafficService{port: p}).Export(peer.NewContext(t.Context(), &peer.Peer{}), req); (err != nil) != route.GetCutOff() {
+					t.Fatalf("with the route %v: %v", route, err)
+				}
 			}
 			if wire.SampleOf(600).Has(1, wire.Draw(node)) {
 				wantGates++

@@ -38,6 +38,9 @@ func (e Envoy) boundStats(b *bootstrapv3.Bootstrap) {
 	if ownFlush == 0 && e.StatsFlushInterval > 0 {
 		b.StatsFlushInterval = durationpb.New(e.StatsFlushInterval)
 	}
+	if cmp.Or(ownFlush, e.StatsFlushInterval) > defaultFlush {
+		b.Node.Metadata.Fields[wire.MetadataSlowStats] = structpb.NewBoolValue(true)
+	}
 	if own["stats_eviction_interval"] != nil || own["statsEvictionInterval"] != nil {
 		return
 	}

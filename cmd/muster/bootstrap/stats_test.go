@@ -3,6 +3,8 @@ package bootstrap
 import (
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/wire"
 )
 
 // Envoy does not start unless the eviction interval is a multiple of the flush interval.
@@ -22,6 +24,10 @@ func TestEnvoy_EvictionFitsTheFlushInterval(t *testing.T) {
 	} {
 		c.e.Group, c.e.NodeID, c.e.Servers = "g", "n", []string{"127.0.0.1:7943"}
 		b := read(t, c.e)
+		_, slow := b.GetNode().GetMetadata().GetFields()[wire.MetadataSlowStats]
+		if slow != (c.evict > time.Hour) { // in these cases, only a long flush interval makes it so
+			t.Errorf("%+v: slow is %t", c.e, slow)
+		}
 		if flush, evict := b.GetStatsFlushInterval().AsDuration(), b.GetStatsEvictionInterval().AsDuration(); flush != c.flush || evict != c.evict {
 			t.Errorf("%+v: flush %v and eviction %v, want %v and %v", c.e, flush, evict, c.flush, c.evict)
 		}

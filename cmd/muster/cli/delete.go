@@ -69,6 +69,9 @@ func (c *client) deleteObjects(ctx context.Context, keys []resource.Key, args []
 		if err != nil {
 			return c.noResource(err, key)
 		}
+		if resource.KeyOf(found.GetResource()) == key {
+			c.warnOfNamesakes(ctx, key)
+		}
 		changes[i] = &musterv1.Change{Action: &musterv1.Change_Delete{Delete: resource.KeyOf(found.GetResource()).Proto()}}
 	}
 	seen, err := c.revisionOf(ctx)

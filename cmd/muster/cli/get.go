@@ -13,7 +13,6 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -95,7 +94,11 @@ is sorted by name, JSON and YAML by id. Secrets are shown as *** unless you ask 
 			a.Say("Group %s has %s.", c.Group, what)
 		}
 		return a.Print(cmdline.Messages(stored), func(t *cmdline.Table) {
-			resourceTable(t, stored, a.Env.Now(), c.namer(cmd.Context(), c.Group, at))
+			var all []*musterv1.StoredResource
+			if filtered { // a label must not select an object that the filter hides
+				all, _, _ = c.List(cmd.Context(), at, false, kinds...)
+			}
+			resourceTable(t, stored, all, a.Env.Now(), c.namer(cmd.Context(), c.Group, at))
 		})
 	}
 	return cmd
@@ -110,7 +113,7 @@ func getOne(ctx context.Context, a *cmdline.App, c *client, key resource.Key, re
 		if revision == 0 {
 			found.Summary = c.summaryOf(ctx, resource.KeyOf(found.GetResource()))
 		}
-		resourceTable(t, []*musterv1.StoredResource{found}, a.Env.Now(), c.namer(ctx, c.Group, revision))
+		resourceTable(t, []*musterv1.StoredResource{found}, nil, a.Env.Now(), c.namer(ctx, c.Group, revision))
 	})
 }
 
@@ -119,8 +122,10 @@ func (c *client) summaryOf(ctx context.Context, key resource.Key) *musterv1.Obje
 	if !hasHealth(key.Kind) && key.Kind != musterv1.Kind_KIND_SSL {
 		return nil
 	}
-	stored, _, _ := c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Kinds: []musterv1.Kind{key.Kind}, Search: key.ID, PageSize: listPage, Summaries: true})
-	return plan.ByKey(stored)[key].GetSummary()
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	resp, _ := musterv1.NewInspectServiceClient(c.Servers).DescribeObject(ctx, &musterv1.DescribeObjectRequest{Group: c.Group, Key: key.Proto()})
+	return resp.GetSummary()
 }
 
 // noResource adds to "not found" how to see what there is.
@@ -191,7 +196,7 @@ func completeResources(a *cmdline.App) cobra.CompletionFunc {
 		return a.Complete(func(c *cmdline.Conn) ([]string, error) {
 			server := &client{Conn: c}
 			stored, _, err := server.List(cmd.Context(), 0, false, kind)
-			return each(resourceRows(stored, server.namer(cmd.Context(), c.Group)), func(row resourceRow) string {
+			return each(resourceRows(stored, nil, server.namer(cmd.Context(), c.Group)), func(row resourceRow) string {
 				if withKind {
 					return name + "/" + row.label
 				}

@@ -28,13 +28,20 @@ type resourceRow struct {
 }
 
 // resourceRows returns objects by kind and display name. Routes that share a name are labelled with their services too.
-func resourceRows(stored []*musterv1.StoredResource, names display.Namer) []resourceRow {
+// If stored is a selection, all has the objects that it was selected from.
+func resourceRows(stored, all []*musterv1.StoredResource, names display.Namer) []resourceRow {
 	rows := make([]resourceRow, len(stored))
 	uses, ids := map[resource.Key]int{}, map[resource.Key]bool{}
 	for i, sr := range stored {
 		rows[i] = resourceRow{StoredResource: sr, key: resource.KeyOf(sr.GetResource()), label: display.Name(sr.GetResource())}
-		uses[resource.Key{Kind: rows[i].key.Kind, ID: rows[i].label}]++
-		ids[rows[i].key] = true
+	}
+	if all == nil {
+		all = stored
+	}
+	for _, sr := range all {
+		key := resource.KeyOf(sr.GetResource())
+		uses[resource.Key{Kind: key.Kind, ID: display.Name(sr.GetResource())}]++
+		ids[key] = true
 	}
 	for i := range rows {
 		row := &rows[i]
@@ -62,12 +69,12 @@ func hasHealth(kind musterv1.Kind) bool {
 
 // resourceTable lists objects. others has the names of those that they refer to. Scripts may rely on the places of
 // the first five columns; the rest appear with the kinds that have them.
-func resourceTable(t *cmdline.Table, stored []*musterv1.StoredResource, now time.Time, others display.Namer) {
+func resourceTable(t *cmdline.Table, stored, all []*musterv1.StoredResource, now time.Time, others display.Namer) {
 	names := display.Stored(stored).
 		Or(display.Keys(stored, func(sr *musterv1.StoredResource) *musterv1.ResourceKey { return sr.GetSummary().GetParent() })).
 		Or(display.Keys(stored, func(sr *musterv1.StoredResource) *musterv1.ResourceKey { return sr.GetSummary().GetUpstream() })).
 		Or(others)
-	rows := resourceRows(stored, names)
+	rows := resourceRows(stored, all, names)
 	health := slices.ContainsFunc(rows, func(row resourceRow) bool { return hasHealth(row.key.Kind) })
 	expiry := slices.ContainsFunc(rows, func(row resourceRow) bool { return row.key.Kind == musterv1.Kind_KIND_SSL })
 	add := func(healthCell, expiryCell string, cells ...string) {

@@ -92,6 +92,20 @@ func (c *client) find(ctx context.Context, key resource.Key, revision uint64, re
 	return choose(key, stored, c.namer(ctx, c.Group, revision), err)
 }
 
+// warnOfNamesakes says so if the id that selected an object is also the name of another one. Scripts rely on the id
+// taking precedence, so that is no error.
+func (c *client) warnOfNamesakes(ctx context.Context, key resource.Key) {
+	if display.Derived(key) {
+		return
+	}
+	stored, _, _ := c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Kinds: []musterv1.Kind{key.Kind}, Search: key.ID, PageSize: listPage})
+	for _, sr := range stored {
+		if other := resource.KeyOf(sr.GetResource()); other != key && display.Is(sr.GetResource(), key.ID) {
+			c.App.Say("Warning: %s selects the object with this id. For the other one with this name, write %s.", key, other)
+		}
+	}
+}
+
 // choose returns the one object whose display name is the key's id; a route's may follow that of its service. If
 // there is none it returns notFound.
 func choose(key resource.Key, among []*musterv1.StoredResource, names display.Namer, notFound error) (*musterv1.StoredResource, error) {

@@ -95,7 +95,7 @@ func (c *client) showAllUpstreams(ctx context.Context) error {
 }
 
 func upstreamStatusTable(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetUpstreamStatusResponse, names display.Namer) {
-	names = display.Keys(resp.GetDown(), (*musterv1.DownNodeStatus).GetSource).Or(names)
+	names = display.Keys(resp.GetDown(), (*musterv1.DownNodeStatus).GetSource).Or(display.Keys(resp.GetUnhealthy(), (*musterv1.UnhealthyUpstream).GetSource)).Or(names)
 	connected := resp.GetReporting() + resp.GetUnknown()
 	switch {
 	case len(resp.GetDown()) > 0:

@@ -93,7 +93,7 @@ func (a admin) downNodes(ctx context.Context, calls outcomes) ([]*musterv1.DownN
 func parseClusters(r io.Reader, calls outcomes) ([]*musterv1.DownNode, error) {
 	var down []*musterv1.DownNode
 	var cluster string
-	var first, healthy int // where the cluster's nodes begin in down, and how many others it has
+	var first, healthy int // where the cluster's nodes begin in down, and how many have not failed
 	end := func() {
 		node.SetHealthy(down[first:], healthy)
 		if cluster != "" && first == len(down) && healthy == 0 {
@@ -116,7 +116,9 @@ func parseClusters(r io.Reader, calls outcomes) ([]*musterv1.DownNode, error) {
 		n := &musterv1.DownNode{Cluster: cluster, Address: string(bytes.TrimPrefix(host, []byte(cluster+"::")))}
 		switch {
 		case bytes.Contains(flags, []byte("/failed_active_hc")):
-			n.Reason = node.Active
+			if n.Reason = node.Active; bytes.Contains(flags, []byte("/pending_active_hc")) {
+				healthy++
+			}
 		case bytes.Contains(flags, []byte("/failed_outlier_check")):
 			n.Reason = node.Passive
 		default:

@@ -72,6 +72,10 @@ service/last::added_via_api::true
 	if err != nil || !slices.Equal(got, want) {
 		t.Fatalf("got %q, %v; want %q", got, err, want)
 	}
+	fresh, _ := parseClusters(strings.NewReader("new::added_via_api::true\nnew::10.0.0.1:80::health_flags::/failed_active_hc/pending_active_hc\n"), outcomes{})
+	if len(fresh) != 1 || fresh[0].GetHealthyNodes() != 1 {
+		t.Errorf("got %v, want a node that has not failed yet", fresh)
+	}
 	if down[1].GetHealthyNodes() != 1 || down[2].GetHealthyNodes() != 1 {
 		t.Errorf("got %v, want one healthy node of service/a", down)
 	}

@@ -30,7 +30,7 @@ func TestMount_IgnoresHeadersOfProxies(t *testing.T) {
 		}
 		w := httptest.NewRecorder()
 		Mount(tc.prefix, newCluster(t, nil).handlers["a"], http.NotFoundHandler()).ServeHTTP(w, r)
-		got := w.Result().Status + " " + w.Header().Get("Location") //nolint:bodyclose // it is a buffer
+		got := w.Result().Status + " " + w.Header().Get("Location")
 		if m := script.FindStringSubmatch(w.Body.String()); m != nil {
 			got += m[1]
 		}

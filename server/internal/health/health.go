@@ -36,7 +36,7 @@ type Report struct {
 	Stageable bool
 	// Health is nil if the data plane does not report.
 	Health *musterv1.UpstreamHealth
-	// Has is the version that it serves; zero if that is not known.
+	// Has is the newest version that it has served for long enough to report on; zero if that is not known.
 	Has wire.Version
 	// Refused names the clusters that it refuses, or whose endpoints. An empty name stands for any.
 	Refused []string
@@ -135,7 +135,7 @@ func Of(sides Sides, reports []Report) *Group {
 }
 
 // newTrouble returns nil for a cluster whose failure affects no request: one that was deleted, that only plugins call,
-// or that has neither nodes nor routes.
+// or that has neither nodes nor routes. A raw cluster without nodes may choose its addresses for each request.
 func (g *Group) newTrouble(cluster string) *trouble {
 	for _, side := range g.sides {
 		view := side.Group.View()
@@ -183,38 +183,25 @@ func (t *trouble) add(nodes []*musterv1.DownNode) {
 	}
 }
 
-// Unhealthy returns the upstreams that are down, then the degraded ones, each by name. The copies that routes have
-// of an upstream count as that upstream.
+// Unhealthy returns the upstreams that are down, then the degraded ones, each by name. A route's copy of an
+// upstream is listed only if it is worse than that upstream.
 func (g *Group) Unhealthy() []*musterv1.UnhealthyUpstream {
 	var all []*musterv1.UnhealthyUpstream
-	for _, t := range g.troubles {
-		u := &musterv1.UnhealthyUpstream{Cluster: t.Original, Source: t.Source, Title: t.Title, Since: t.since}
+	for cluster, t := range g.troubles {
+		if original := g.troubles[t.Original]; original != nil && original != t && (original.dead > 0 || t.dead == 0) {
+			continue
+		}
+		u := &musterv1.UnhealthyUpstream{Cluster: cluster, Source: t.Source, Title: t.Title, Since: t.since}
 		u.Health, u.AffectedDataPlanes = t.state()
 		all = append(all, u)
 	}
 	slices.SortFunc(all, func(a, b *musterv1.UnhealthyUpstream) int {
 		return cmp.Or(
 			cmp.Compare(rank(b.GetHealth()), rank(a.GetHealth())), cmp.Compare(display.SortKey(a.GetTitle()), display.SortKey(b.GetTitle())),
-			cmp.Compare(a.GetCluster(), b.GetCluster()), cmp.Compare(b.GetAffectedDataPlanes(), a.GetAffectedDataPlanes()),
-			a.GetSince().AsTime().Compare(b.GetSince().AsTime()),
+			cmp.Compare(a.GetCluster(), b.GetCluster()),
 		)
 	})
-	seen := map[string]bool{}
-	return slices.DeleteFunc(all, func(u *musterv1.UnhealthyUpstream) bool {
-		again := seen[u.GetCluster()]
-		seen[u.GetCluster()] = true
-		return again
-	})
-}
-
-// worstTrouble returns the trouble of a cluster or of one of its copies, or nil.
-func (g *Group) worstTrouble(cluster string) (worst *trouble) {
-	for name, t := range g.troubles {
-		if (name == cluster || t.Original == cluster) && (worst == nil || cmp.Or(cmp.Compare(t.dead, worst.dead), cmp.Compare(t.reporting, worst.reporting)) > 0) {
-			worst = t
-		}
-	}
-	return worst
+	return all
 }
 
 // untroubled returns the health of a cluster of the newest side that nobody reports.
@@ -235,7 +222,7 @@ func (g *Group) untroubled(cluster string, u compile.Upstream) musterv1.Health {
 }
 
 // Object returns the worst health among the upstreams of an object, and what defines the first of them. Both are
-// zero if the object has none.
+// zero if the object has none. A further upstream that is unhealthy counts only if a route sends requests to it.
 func (g *Group) Object(key resource.Key) (worst musterv1.Health, source *musterv1.ResourceKey) {
 	side := g.sides[0]
 	if side.Compiled == nil {
@@ -244,8 +231,10 @@ func (g *Group) Object(key resource.Key) (worst musterv1.Health, source *musterv
 	for _, cluster := range side.Compiled.ClustersOf(side.Group.View(), key) {
 		u, _ := side.Compiled.Upstream(side.Group.View(), cluster)
 		var h musterv1.Health
-		if t := g.worstTrouble(cluster); t != nil {
-			h, _ = t.state()
+		if t := g.troubles[cluster]; t != nil {
+			if h, _ = t.state(); source != nil && !side.Compiled.InUse(side.Group.View(), key, cluster) {
+				continue
+			}
 		} else {
 			h = g.untroubled(cluster, u)
 		}
@@ -264,10 +253,15 @@ func (g *Group) Describe(up *musterv1.TracedUpstream) string {
 	if !found {
 		return ""
 	}
-	t, rest := g.worstTrouble(up.GetCluster()), g.untroubled(up.GetCluster(), u)
+	t, rest := g.troubles[up.GetCluster()], g.untroubled(up.GetCluster(), u)
 	up.Health, up.Title = rest, u.Title
 	for _, n := range up.GetNodes() {
-		n.Health = rest
+		// Data planes do not report a name that fails to resolve while the upstream has other addresses.
+		if _, notIP := netip.ParseAddrPort(n.GetAddress()); notIP != nil && rest == healthy && len(up.GetNodes()) > 1 {
+			n.Health = unknown
+		} else {
+			n.Health = rest
+		}
 	}
 	if t == nil {
 		return ""

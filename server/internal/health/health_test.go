@@ -34,6 +34,13 @@ services:
 - {id: pooled, upstream_id: pool, routes: [{id: swim, uris: [/swim]}]}
 - {id: idle, upstream: {nodes: []}, routes: [{id: away, uris: [/away], plugins: {redirect: {uri: /cart}}}]}
 - {id: empty, upstream: {nodes: []}, routes: [{id: void, uris: [/void]}]}
+- {id: stub, upstream: {nodes: []}, routes: [{id: stub, uris: [/stub], plugins: {fault-injection: {abort: {http_status: 200}}}}]}
+- id: halves
+  upstream: {nodes: [{host: 10.0.3.1, port: 80}], checks: {active: {}}}
+  plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream_id: pool, weight: 1}, {weight: 1}]}]}}
+  routes: [{id: half, uris: [/half]}]
+xds_resources:
+- {id: raw, resource: {"@type": type.googleapis.com/envoy.config.cluster.v3.Cluster, name: passthrough, type: ORIGINAL_DST, lb_policy: CLUSTER_PROVIDED}}
 `
 
 func sideOf(t *testing.T, text string) health.Side {
@@ -96,8 +103,8 @@ func TestUnhealthy(t *testing.T) {
 		"the only address":     {[][]string{{dns + " 10.5.0.1:80 0"}}, "service/dns DOWN 1"},
 		"unresolved":           {[][]string{{dns + " - -"}}, "service/dns DOWN 1"},
 		"a route's copy":       {[][]string{{"route/slow 10.0.0.1:80 1", "service/shop 10.0.0.1:80 1"}}, "service/shop DEGRADED 1"},
-		"ejected":              {[][]string{{"route/breaker 10.0.2.1:80 0"}}, "service/plain DOWN 1"},
-		"empty":                {[][]string{{"service/empty - -", "service/idle - -"}}, "service/empty DOWN 1"},
+		"ejected":              {[][]string{{"route/breaker 10.0.2.1:80 0"}}, "service/plain (for route/breaker) DOWN 1"},
+		"empty":                {[][]string{{"service/empty - -", "service/idle - -", "service/stub - -", "passthrough - -"}}, "service/empty DOWN 1"},
 		"deleted, or a mirror": {[][]string{{"service/gone 10.0.0.1:80 0", "proxy-mirror/route/mirrored/host - -"}}, ""},
 		"down comes first": {
 			[][]string{{"service/shop 10.0.0.1:80 1", "service/shop/" + resource.GeneratedID("shop", "canary") + " 10.0.0.3:80 0", "upstream/pool 10.0.1.1:80 0"}},
@@ -128,7 +135,9 @@ func TestObject_IsHealthyOnlyByACompleteReport(t *testing.T) {
 		"checked":             {"route/cart", nil, "HEALTHY service/shop"},
 		"a route's copy":      {"route/slow", nil, "HEALTHY service/shop"},
 		"without checks":      {"service/plain", nil, "NOT_CHECKED service/plain"},
-		"only api-breaker":    {"route/breaker", nil, "NOT_CHECKED service/plain"},
+		"its breaker is open": {"route/breaker", nil, "DOWN service/plain"},
+		"a split's target":    {"service/halves", nil, "DOWN service/halves"},
+		"an unused upstream":  {"service/shop", nil, "HEALTHY service/shop"},
 		"shared":              {"service/pooled", nil, "DOWN upstream/pool"},
 		"shared, inherited":   {"route/swim", nil, "DOWN upstream/pool"},
 		"responds itself":     {"route/moved", nil, "UNSPECIFIED"},
@@ -139,7 +148,7 @@ func TestObject_IsHealthyOnlyByACompleteReport(t *testing.T) {
 		"refuses it":          {"route/cart", func(r *health.Report) { r.Refused = []string{"service/shop"} }, "UNKNOWN service/shop"},
 		"refuses another one": {"route/cart", func(r *health.Report) { r.Refused = []string{"service/plain"} }, "HEALTHY service/shop"},
 	} {
-		report := reportOf(side, "upstream/pool 10.0.1.1:80 0")
+		report := reportOf(side, "upstream/pool 10.0.1.1:80 0", "route/breaker 10.0.2.1:80 0", "service/shop/"+resource.GeneratedID("shop", "canary")+" 10.0.0.3:80 0")
 		if c.change != nil {
 			c.change(&report)
 		}

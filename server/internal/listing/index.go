@@ -32,14 +32,23 @@ type Index struct {
 // be ascending, and all requests must have the same order. The only error is [ErrToken].
 func (x *Index) Page(g *state.Group, kinds []musterv1.Kind, req *musterv1.ListResourcesRequest, resp *musterv1.ListResourcesResponse) ([]*state.Entry, error) {
 	x.mu.Lock()
-	defer x.mu.Unlock()
 	if keys, known := x.changed(g); known {
 		x.edit(req.GetOrder(), g.View(), keys)
 		x.revision = max(x.revision, g.Revision()) // a concurrent call may have had a newer state
 	} else {
 		x.rebuild(req.GetOrder(), g)
 	}
-	return x.sorted.page(g.View(), kinds, req, resp)
+	all := x.sorted
+	if req.GetSearch() == "" {
+		defer x.mu.Unlock()
+	} else { // a search reads every resource, and must not delay other pages
+		all = sorted{}
+		for kind, positions := range x.sorted {
+			all[kind] = slices.Clone(positions)
+		}
+		x.mu.Unlock()
+	}
+	return all.page(g.View(), kinds, req, resp)
 }
 
 // changed returns the keys whose positions may be outdated. It is false if they are unknown, or too many.

@@ -156,7 +156,7 @@ func TestBoard_SaysWhatItCovers(t *testing.T) {
 		want                             string
 	}{
 		{2, 2, 1, "2 of 2, sample 1, partial false"},
-		{0, 0, 1, "0 of 0, sample 1, partial false"},
+		{0, 0, 1, "0 of 0, sample 1, partial true"},
 		{3, 2, 10, "2 of 3, sample 1, partial true"},
 		{1, 0, 10, "0 of 1, sample 1, partial true"},
 		{1000, 190, 10, "190 of 1000, sample 5, partial true"},

@@ -2,7 +2,7 @@
 // the group, and run in order.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { get } from "node:http";
+import { request } from "node:http";
 import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import type { Browser, Page } from "playwright-core";
@@ -33,6 +33,7 @@ function serviceOf(name: string, index: number, echo: number) {
     name,
     hosts: [`${area}.example.com`],
     path_prefix: `/${part}`,
+    labels: name === "media-web" ? { "commit-id": "c".repeat(40) } : {},
     plugins:
       part === "api"
         ? { cors: {}, "limit-count": { count: 100000, time_window: 60 } }
@@ -48,7 +49,7 @@ function serviceOf(name: string, index: number, echo: number) {
               name: `${name}-write`,
               methods: ["POST", "PUT"],
               uris: ["/v1/:id"],
-              plugins: { "ip-restriction": { whitelist: ["10.0.0.0/8"] } },
+              plugins: { "ip-restriction": { whitelist: ["127.0.0.0/8"] } },
             },
           ]
         : []),
@@ -105,9 +106,10 @@ before(async () => {
   let sent = 0;
   clients = setInterval(() => {
     const area = areas[[4, 1, 4, 0, 1, 4, 6, 2][sent++ % 8] ?? 0];
-    get({ host: "127.0.0.1", port: port(9080), path: "/api/v1/17", headers: { Host: `${area}.example.com` } }, (response) =>
-      response.resume(),
-    ).on("error", () => {});
+    const headers = { Host: `${area}.example.com` };
+    request({ host: "127.0.0.1", port: port(9080), method: sent % 3 ? "GET" : "POST", path: "/api/v1/17", headers }, (response) => response.resume())
+      .on("error", () => {})
+      .end();
   }, 40);
   browser = await launch();
   profile = await newProfile(browser, { viewport: { width: 1440, height: 900 } });
@@ -205,6 +207,7 @@ test("a route's page shows its way to the nodes, and traces it", async () => {
   ]);
   assert.match(await page.title(), /^route\/billing-api-write/);
   await see(page.getByRole("list", { name: "Revisions of this object" }), "Import the APIs");
+  await see(page.locator(".measure").nth(1), "100 %");
   await look("route");
   await link(page, "Trace a request").click();
   await see(page.getByRole("alert"), "Forwarded to an upstream that is down");
@@ -247,6 +250,8 @@ test("the editor shows derived ids as names, and keeps them", async () => {
   await button(page, "Publish").click();
   await page.getByRole("heading", { name: "route/media-web-read-all", exact: true }).waitFor();
   assert.equal(await processes.shell("muster get routes --search media-web | grep -c ^route/"), "1");
+  await link(page.getByRole("definition"), "service/media-web").click();
+  await see(editor, `commit-id: ${"c".repeat(40)}`);
 });
 
 test("a consumer's page has its credentials", async () => {

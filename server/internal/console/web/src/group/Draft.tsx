@@ -136,7 +136,7 @@ export function Draft({
             </li>
           ))}
           {problems.length === 0 && !checked.error && (
-            <li class="muted">{checked.text === text ? "No problems found" : "Checking…"}</li>
+            <li class="muted">{checked.text === text ? "No problems found in this text" : "Checking…"}</li>
           )}
         </ul>
         {restriction === "" && (

@@ -22,7 +22,7 @@ class Name extends WidgetType {
 export function derivedIds(names: Record<string, string>) {
   const known = new Map(Object.entries(names));
   const decorator = new MatchDecorator({
-    regexp: /(\bid: )?("?)([\w.-]{16,})\2(?!:)/g,
+    regexp: /((?<![\w.-])id: )?("?)([\w.-]{16,})\2(?!:)/g,
     decorate(add, from, to, [, key = "", , id = ""]) {
       const name = known.get(id) ?? (key && /^[0-9a-f]{40}$/.test(id) ? "derived" : "");
       if (name) add(from + key.length, to, Decoration.replace({ widget: new Name(key ? "derived" : name) }));

@@ -52,6 +52,9 @@ function placeOf(outline: Outline, mapping: SyntaxNode, key: string, kind: strin
   // Plugins that come from an alias or a merge key would be lost, and a credential has only one.
   if (value && !plugins && !/^(null|~)$/.test(outline.scalar(value))) return undefined;
   if (!pair && outline.pair(mapping, "<<")) return undefined;
+  // An insertion would displace the anchor or comment of an empty value, or the blank lines that a block scalar keeps.
+  if (pair && !plugins && /[&!#]/.test(outline.text.slice(pair.from, pair.to))) return undefined;
+  if (/:\s+[|>]\d?\+/.test(outline.text.slice(mapping.from, mapping.to))) return undefined;
   if (kind === "credential" && (has.length > 0 || outline.pair(mapping, "type"))) return undefined;
   const names = ["name", "username", "id", "uris", "uri"].map((field) => outline.scalar(valueIn(outline.pair(mapping, field))));
   const line = `in line ${outline.text.slice(0, mapping.from).split("\n").length}`;
