@@ -323,8 +323,7 @@ func (t *requestTrace) addUpstream(name string, share float64, path string) (err
 	}
 	up.Source, up.SourceName = sourceOf(t.view, found)
 	if up.Nodes, err = t.publicNodes(t.view, found); len(up.Nodes) == 0 {
-		u, _ := t.Upstream(t.view, name)
-		t.note("The upstream %s has no nodes, so the response is 503.", cmp.Or(u.Title, name))
+		t.note("The upstream %s has no nodes, so the response is 503.", name)
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -124,8 +125,12 @@ func (c *client) summaryOf(ctx context.Context, key resource.Key) *musterv1.Obje
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	resp, _ := musterv1.NewInspectServiceClient(c.Servers).DescribeObject(ctx, &musterv1.DescribeObjectRequest{Group: c.Group, Key: key.Proto()})
-	return resp.GetSummary()
+	if resp, err := musterv1.NewInspectServiceClient(c.Servers).DescribeObject(ctx, &musterv1.DescribeObjectRequest{Group: c.Group, Key: key.Proto()}); err == nil {
+		return resp.GetSummary()
+	}
+	// A search reads the whole kind, but also finds an object that is not published.
+	stored, _, _ := c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Kinds: []musterv1.Kind{key.Kind}, Search: key.ID, PageSize: listPage, Summaries: true})
+	return plan.ByKey(stored)[key].GetSummary()
 }
 
 // noResource adds to "not found" how to see what there is.

@@ -659,8 +659,8 @@ type DownNode struct {
 	Reason  DownReason `protobuf:"varint,3,opt,name=reason,proto3,enum=muster.v1.DownReason" json:"reason,omitempty"`
 	// When the data plane first reported it.
 	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
-	// How many other nodes of the cluster are up. Absent from gateways and agents, and through relays and servers,
-	// below level 5.
+	// How many nodes of the cluster are up, or await their first probe. Absent from gateways and agents, and through
+	// relays and servers, below level 5.
 	HealthyNodes *uint32 `protobuf:"varint,5,opt,name=healthy_nodes,json=healthyNodes,proto3,oneof" json:"healthy_nodes,omitempty"`
 	// Set by the server in responses if `cluster` has derived ids: the same with display names in their place.
 	ClusterDisplayName string `protobuf:"bytes,50,opt,name=cluster_display_name,json=clusterDisplayName,proto3" json:"cluster_display_name,omitempty"`

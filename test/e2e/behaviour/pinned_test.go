@@ -155,8 +155,30 @@ func (d digests) add(t *testing.T, l level.Level, config string, steps []Step) {
 		method, url, _ := strings.Cut(s.Send, " ")
 		if req, err := routing.Parse(&musterv1.TraceRequestRequest{Method: method, Url: url}); err == nil {
 			trace, err := compiled.Trace(group.View(), req, gateway.MatchRequest)
-			encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(trace)
+			encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(withoutNames(trace))
 			fmt.Fprintln(d.traces, encoded, err)
 		}
 	}
+}
+
+// withoutNames removes the fields of a trace that only name its objects, and that the releases lack.
+func withoutNames(trace *musterv1.TraceRequestResponse) *musterv1.TraceRequestResponse {
+	if trace == nil {
+		return nil
+	}
+	trace.ListenerKey, trace.SslKey = nil, nil
+	for _, r := range append(trace.GetNearMisses(), trace.GetRoute()) {
+		if r != nil {
+			r.Key, r.ServiceKey = nil, nil
+		}
+	}
+	for _, p := range trace.GetPlugins() {
+		p.Source.DisplayName = ""
+	}
+	for _, u := range trace.GetUpstreams() {
+		if u.GetSource() != nil {
+			u.Source.DisplayName = ""
+		}
+	}
+	return trace
 }

@@ -107,7 +107,9 @@ before(async () => {
   clients = setInterval(() => {
     const area = areas[[4, 1, 4, 0, 1, 4, 6, 2][sent++ % 8] ?? 0];
     const headers = { Host: `${area}.example.com` };
-    request({ host: "127.0.0.1", port: port(9080), method: sent % 3 ? "GET" : "POST", path: "/api/v1/17", headers }, (response) => response.resume())
+    request({ host: "127.0.0.1", port: port(9080), method: sent % 3 ? "GET" : "POST", path: "/api/v1/17", headers }, (response) =>
+      response.resume(),
+    )
       .on("error", () => {})
       .end();
   }, 40);
