@@ -75,13 +75,13 @@ const row = (table: string, name: string) =>
 const flow = () => page.getByRole("list", { name: /^Path of/ });
 
 /** Inspects a page on a wide and a narrow screen. */
-async function look(name: string) {
+async function look(name: string, fullPage = true) {
   for (const [suffix, width] of [
     ["-narrow", 390],
     ["", 1440],
   ] as const) {
     await page.setViewportSize({ width, height: 900 });
-    await inspect(page, name + suffix);
+    await inspect(page, name + suffix, fullPage);
     const text = `${await page.title()} ${await page.locator("body, .cm-content").allInnerTexts()}`;
     assert.doesNotMatch(text, /[0-9a-f]{40}|[0-9a-f]{8}…/, name);
   }
@@ -153,7 +153,7 @@ test("services are in the order of their names, with their health", async () => 
   await see(row("Objects", "billing-archive"), "not checked");
   const sorted = [...names, "echo"].sort();
   assert.deepEqual(await cells("Objects", 1), sorted.slice(0, 100));
-  await look("services");
+  await look("services", false);
   await link(page, "Name").click();
   await eventually(async () => assert.deepEqual(await cells("Objects", 1), sorted.toReversed().slice(0, 100)));
 });
@@ -176,7 +176,7 @@ test("routes show the host and service that they inherit, and are found by them"
   await see(row("Objects", "billing-api-read"), "billing.example.com");
   await see(row("Objects", "billing-api-read"), "GET /api/v1/*");
   await see(row("Objects", "billing-api-read"), /^billing-api$/);
-  await look("routes");
+  await look("routes", false);
   await page.getByRole("searchbox").fill("orders.example.com /api");
   await eventually(async () => assert.deepEqual(await cells("Objects", 1), ["orders-api-read", "orders-api-write"]));
 });

@@ -53,12 +53,12 @@ export const see = (within: Page | Locator, text: string | RegExp) =>
 const axe = readFileSync(new URL("../node_modules/axe-core/axe.min.js", import.meta.url), "utf8");
 
 /** Checks a page's accessibility and width, and takes its screenshot. */
-export async function inspect(page: Page, name: string) {
+export async function inspect(page: Page, name: string, fullPage = true) {
   await page.getByText("Loading…").first().waitFor({ state: "hidden" });
   await page.mouse.move(0, 0);
   const dir = setting("SCREENSHOTS");
   mkdirSync(dir, { recursive: true });
-  await page.screenshot({ path: join(dir, `${name}.png`), fullPage: true });
+  await page.screenshot({ path: join(dir, `${name}.png`), fullPage });
 
   if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe);
   const { violations }: AxeResults = await page.evaluate("axe.run({ resultTypes: ['violations'] })");

@@ -158,7 +158,7 @@ function columnsOf(group: string, kind: string | undefined, members = false): (C
     case "ssl":
       return [
         { title: "Expires", sort: "expiry", cell: ({ summary }) => <Expiry of={summary} /> },
-        { title: "Hosts", class: "text fill", cell: ({ summary }) => code(hostsOf(summary)) },
+        { title: "Hosts", class: "optional text fill", cell: ({ summary }) => code(hostsOf(summary)) },
         text("Type", (body) => body.type ?? "server"),
       ];
     case "credential":
