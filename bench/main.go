@@ -65,6 +65,7 @@ func runCommand(ctx context.Context, args []string) error {
 	nginx := fs.String("nginx", "", "an nginx binary, for proxies and requests; without it proxies leaves nginx out")
 	caddy := fs.String("caddy", "", "a Caddy binary, for proxies; without it Caddy is left out")
 	muster := fs.String("muster", "", "a muster binary, for B17, plugins and routes; without it B17 is left out")
+	released := fs.String("released", "", "the muster binary of the last release, for the rows that compare with it")
 	tlsModes := fs.String("tls", "plain", "plain, mtls or both")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -81,7 +82,7 @@ func runCommand(ctx context.Context, args []string) error {
 	for _, mode := range []struct{ name, suffix string }{{"plain", ""}, {"mtls", " (mutual TLS)"}} {
 		if *tlsModes == "both" || *tlsModes == mode.name {
 			rep.suffix = mode.suffix
-			r := &runner{smoke: *smoke, tls: mode.name == "mtls", samples: *samples, envoy: *envoy, muster: *muster, nginx: *nginx, caddy: *caddy, report: rep}
+			r := &runner{smoke: *smoke, tls: mode.name == "mtls", samples: *samples, envoy: *envoy, muster: *muster, released: *released, nginx: *nginx, caddy: *caddy, report: rep}
 			all = errors.Join(all, r.run(ctx, names))
 		}
 	}

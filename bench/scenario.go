@@ -12,14 +12,15 @@ import (
 
 // runner holds what all scenarios of one run share.
 type runner struct {
-	smoke   bool
-	tls     bool
-	samples int
-	envoy   string // a binary, for B16
-	muster  string // a binary, for B17
-	nginx   string // binaries, for proxies
-	caddy   string
-	report  *report
+	smoke    bool
+	tls      bool
+	samples  int
+	envoy    string // a binary, for B16
+	muster   string // a binary, for B17
+	released string // the binary of the last release
+	nginx    string // binaries, for proxies
+	caddy    string
+	report   *report
 }
 
 // sizes returns the full size or, for a smoke run, the small one.
