@@ -38,6 +38,7 @@ func (s *Session) answered(now time.Time, t *typeState, nonce uint64, r *Request
 // accepted works on an ACK.
 func (s *Session) accepted(now time.Time, t *typeState, f *inFlight) {
 	a := &Acked{TypeURL: t.typeURL, After: now.Sub(f.sent), Cleared: t.clearAccepted(f)}
+	s.timeAnswer(now, t, a.After)
 	for _, r := range f.changed {
 		if t.accepted != nil {
 			t.accepted[r.Name] = true

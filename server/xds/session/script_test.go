@@ -37,6 +37,7 @@ import (
 //
 //	publish [epoch=N] [rev=N]     the lines below make the next revision:
 //	                              TYPE NAME CONTENT, or - TYPE NAME to remove
+//	publish [rollout=N|0]         and with one more revision that rollout begins, or the running one ends
 //	replace                       the lines are all there is at the next revision
 //	connect delta|sotw [envoy|grpc|muster|other] [fresh] [only=TYPE] [cluster=NAME] [wrapped] [listen=PORT] [ttl] [errors]
 //	                              the stream is a minute old unless it is fresh
@@ -152,6 +153,12 @@ func (c *conversation) publish(t *testing.T, d *datadriven.TestData) {
 		c.snap = c.snap.Replace(c.version, up)
 	} else {
 		c.snap = c.snap.Apply(c.version, up, remove)
+	}
+	if rollout := (&musterv1.Rollout{}); d.MaybeScanArgs(t, "rollout", &rollout.Id) {
+		if c.version.Revision++; rollout.GetId() == 0 {
+			rollout = nil
+		}
+		c.snap = c.snap.NextStaged(c.version, compile.Delta{}, compile.Delta{}, rollout)
 	}
 	for _, client := range []compile.View{compile.ViewDelta, compile.ViewSotW, compile.ViewGRPC} {
 		for _, typeURL := range c.snap.Types() {

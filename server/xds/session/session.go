@@ -47,6 +47,7 @@ type Session struct {
 	pinned *snapshot.Snapshot
 
 	watch watch
+	rest  rest
 
 	effects []Effect
 	fault   error // why the stream ends, found while something was to be sent
@@ -159,6 +160,10 @@ func (s *Session) Deadline() time.Time {
 		at(t.warmUp.deadline)
 		at(t.warmUp.ready)
 		if !t.idle() {
+			continue
+		}
+		if s.rest.waiting && s.rests(t) {
+			at(s.rest.until)
 			continue
 		}
 		if r := s.nextRetry(t); r != nil && s.sendable(t) != nil {
@@ -317,6 +322,7 @@ func (s *Session) advance(now time.Time) error {
 	if s.atomic && !slices.ContainsFunc(s.types, (*typeState).busy) {
 		s.pinned = s.newest
 	}
+	s.rest.waiting = false
 	for _, t := range s.types {
 		if t.phase == phaseRoutes && s.ordered() {
 			s.updateClustersReady(now)
@@ -345,6 +351,10 @@ func (s *Session) advanceType(now time.Time, t *typeState) {
 	if t.idle() {
 		to := s.sendable(t)
 		if to == nil {
+			return
+		}
+		if s.mustRest(now, t, to) {
+			s.rest.waiting = true
 			return
 		}
 		set := to.Set(t.typeURL, s.client.View)
