@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ListOrder is an order of resources for people.
+// ListOrder is an order of resources.
 type ListOrder int32
 
 const (
@@ -32,6 +32,10 @@ const (
 	ListOrder_LIST_ORDER_NAME ListOrder = 1
 	// The certificate that expires first comes first. `kinds` must be `ssl`.
 	ListOrder_LIST_ORDER_EXPIRY ListOrder = 2
+	// By kind and id, with the offsets and the total that only an order has.
+	ListOrder_LIST_ORDER_ID ListOrder = 3
+	// By kind, then by the revision that created the resource, then by id.
+	ListOrder_LIST_ORDER_CREATED ListOrder = 4
 )
 
 // Enum value maps for ListOrder.
@@ -40,11 +44,15 @@ var (
 		0: "LIST_ORDER_UNSPECIFIED",
 		1: "LIST_ORDER_NAME",
 		2: "LIST_ORDER_EXPIRY",
+		3: "LIST_ORDER_ID",
+		4: "LIST_ORDER_CREATED",
 	}
 	ListOrder_value = map[string]int32{
 		"LIST_ORDER_UNSPECIFIED": 0,
 		"LIST_ORDER_NAME":        1,
 		"LIST_ORDER_EXPIRY":      2,
+		"LIST_ORDER_ID":          3,
+		"LIST_ORDER_CREATED":     4,
 	}
 )
 
@@ -1296,7 +1304,14 @@ type ListResourcesRequest struct {
 	// Reverse the order.
 	Descending bool `protobuf:"varint,51,opt,name=descending,proto3" json:"descending,omitempty"`
 	// Return a summary of each resource. It cannot be combined with `revision`.
-	Summaries     bool `protobuf:"varint,52,opt,name=summaries,proto3" json:"summaries,omitempty"`
+	Summaries bool `protobuf:"varint,52,opt,name=summaries,proto3" json:"summaries,omitempty"`
+	// With an order and without a page token: how many matching resources precede the page.
+	Offset uint32 `protobuf:"varint,53,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Only resources with one of these ids or `names`, at most 1,000 in all. Such a list does not take longer in a
+	// large group. Neither can be combined with `parent`. Servers below level 5 ignore both.
+	Ids []string `protobuf:"bytes,54,rep,name=ids,proto3" json:"ids,omitempty"`
+	// Display names, as they are shown or unshortened.
+	Names         []string `protobuf:"bytes,55,rep,name=names,proto3" json:"names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1434,6 +1449,27 @@ func (x *ListResourcesRequest) GetSummaries() bool {
 		return x.Summaries
 	}
 	return false
+}
+
+func (x *ListResourcesRequest) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ListResourcesRequest) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *ListResourcesRequest) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
 }
 
 type ListResourcesResponse struct {
@@ -2313,7 +2349,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x13GetResourceResponse\x125\n" +
 	"\bresource\x18\x01 \x01(\v2\x19.muster.v1.StoredResourceR\bresource\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
-	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\"\xd0\x03\n" +
+	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\"\x90\x04\n" +
 	"\x14ListResourcesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12%\n" +
 	"\x05kinds\x18\x02 \x03(\x0e2\x0f.muster.v1.KindR\x05kinds\x12\x16\n" +
@@ -2332,7 +2368,10 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"descending\x183 \x01(\bR\n" +
 	"descending\x12\x1c\n" +
-	"\tsummaries\x184 \x01(\bR\tsummaries\"\xf3\x02\n" +
+	"\tsummaries\x184 \x01(\bR\tsummaries\x12\x16\n" +
+	"\x06offset\x185 \x01(\rR\x06offset\x12\x10\n" +
+	"\x03ids\x186 \x03(\tR\x03ids\x12\x14\n" +
+	"\x05names\x187 \x03(\tR\x05names\"\xf3\x02\n" +
 	"\x15ListResourcesResponse\x127\n" +
 	"\tresources\x18\x01 \x03(\v2\x19.muster.v1.StoredResourceR\tresources\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12&\n" +
@@ -2404,11 +2443,13 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x10\n" +
 	"\x03tls\x18\x02 \x01(\bR\x03tls\x12/\n" +
 	"\x13client_certificates\x18\x03 \x01(\bR\x12clientCertificates\x12+\n" +
-	"\x11cluster_addresses\x18\x04 \x03(\tR\x10clusterAddresses*S\n" +
+	"\x11cluster_addresses\x18\x04 \x03(\tR\x10clusterAddresses*~\n" +
 	"\tListOrder\x12\x1a\n" +
 	"\x16LIST_ORDER_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fLIST_ORDER_NAME\x10\x01\x12\x15\n" +
-	"\x11LIST_ORDER_EXPIRY\x10\x022\x80\b\n" +
+	"\x11LIST_ORDER_EXPIRY\x10\x02\x12\x11\n" +
+	"\rLIST_ORDER_ID\x10\x03\x12\x16\n" +
+	"\x12LIST_ORDER_CREATED\x10\x042\x80\b\n" +
 	"\fAdminService\x12L\n" +
 	"\vCreateGroup\x12\x1d.muster.v1.CreateGroupRequest\x1a\x1e.muster.v1.CreateGroupResponse\x12C\n" +
 	"\bGetGroup\x12\x1a.muster.v1.GetGroupRequest\x1a\x1b.muster.v1.GetGroupResponse\x12I\n" +
