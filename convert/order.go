@@ -8,8 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
+	"github.com/musterhq/muster/internal/radix"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -55,14 +54,14 @@ type occupants struct {
 // routeIndex finds positions by their paths, for a host and all hosts that it covers.
 type routeIndex struct {
 	all    map[position]*occupants
-	byHost map[string]*iradix.Txn[[]*occupants]
+	byHost map[string]*radix.Txn[[]*occupants]
 }
 
 // keepOrder sets the results of the routes. The time is linear in the number of routes and of the pairs
 // that muster would order differently.
 func keepOrder(routes []*ordered) {
 	routes = slices.SortedStableFunc(slices.Values(routes), func(a, b *ordered) int { return strings.Compare(a.rank, b.rank) })
-	index := routeIndex{all: map[position]*occupants{}, byHost: map[string]*iradix.Txn[[]*occupants]{}}
+	index := routeIndex{all: map[position]*occupants{}, byHost: map[string]*radix.Txn[[]*occupants]{}}
 	first := 0 // of the current rank; the index has the lower ones
 	for i, r := range routes {
 		for ; routes[first].rank != r.rank && first < i; first++ {
@@ -100,7 +99,7 @@ func (x routeIndex) occupy(at position, r *ordered) {
 		x.all[at] = o
 		for _, host := range coveringHosts(at.host) {
 			if x.byHost[host] == nil {
-				x.byHost[host] = iradix.New[[]*occupants]().Txn()
+				x.byHost[host] = radix.New[[]*occupants]().Txn()
 			}
 			others, _ := x.byHost[host].Get([]byte(at.literal))
 			x.byHost[host].Insert([]byte(at.literal), append(others, o))

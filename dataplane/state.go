@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
 )
@@ -30,7 +30,7 @@ type State struct {
 }
 
 type typeState struct {
-	tree   *iradix.Tree[*Resource]
+	tree   *radix.Tree[*Resource]
 	digest wire.Digest
 }
 
@@ -92,7 +92,7 @@ func (s *State) with(typeURL string, upsert []*Resource, remove []string) *State
 	}
 	t, ok := s.types[typeURL]
 	if !ok {
-		t.tree = iradix.New[*Resource]()
+		t.tree = radix.New[*Resource]()
 	}
 	txn := t.tree.Txn()
 	for _, name := range remove {

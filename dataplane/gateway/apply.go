@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/radix"
 )
 
 // warmUp bounds the wait for new clusters: their names are resolved and their hosts
@@ -117,7 +117,7 @@ func eachDecoded[T any](c *change, typeURL string, decode func(*anypb.Any) (T, e
 const decodeBatch = 64
 
 // tree returns one of the table's trees with the added and changed resources of the update.
-func tree[T, D any](c *change, typeURL string, from *iradix.Tree[T], decode func(*anypb.Any) (D, error), compile func(name string, decoded D, previous T) (T, error)) *iradix.Tree[T] {
+func tree[T, D any](c *change, typeURL string, from *radix.Tree[T], decode func(*anypb.Any) (D, error), compile func(name string, decoded D, previous T) (T, error)) *radix.Tree[T] {
 	txn := from.Txn()
 	eachDecoded(c, typeURL, decode, func(name string, decoded D) error {
 		previous, _ := txn.Get([]byte(name))

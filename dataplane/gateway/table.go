@@ -4,8 +4,9 @@ import (
 	"fmt"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/musterhq/muster/internal/radix"
 )
 
 // table is the configuration that serves requests. An update replaces it as a whole. It is
@@ -14,11 +15,11 @@ type table struct {
 	listeners    map[string]*listenerConfig
 	streams      map[string]*streamConfig
 	routeConfigs map[string]*routeConfig
-	vhosts       *iradix.Tree[*virtualHost] // those of VHDS, by resource name
-	domains      map[string]*domains        // by name of the route configuration
-	clusters     *iradix.Tree[*cluster]
-	extensions   *iradix.Tree[*extensionConfig]
-	secrets      *iradix.Tree[*secret]
+	vhosts       *radix.Tree[*virtualHost] // those of VHDS, by resource name
+	domains      map[string]*domains       // by name of the route configuration
+	clusters     *radix.Tree[*cluster]
+	extensions   *radix.Tree[*extensionConfig]
+	secrets      *radix.Tree[*secret]
 	rollout      rolloutSide
 	consumers    func() map[string]bool // their usernames, found on demand
 }
@@ -26,8 +27,8 @@ type table struct {
 func emptyTable() *table {
 	return &table{
 		listeners: map[string]*listenerConfig{}, streams: map[string]*streamConfig{}, routeConfigs: map[string]*routeConfig{},
-		vhosts: iradix.New[*virtualHost](), domains: map[string]*domains{},
-		clusters: iradix.New[*cluster](), extensions: iradix.New[*extensionConfig](), secrets: iradix.New[*secret](),
+		vhosts: radix.New[*virtualHost](), domains: map[string]*domains{},
+		clusters: radix.New[*cluster](), extensions: radix.New[*extensionConfig](), secrets: radix.New[*secret](),
 		consumers: func() map[string]bool { return nil },
 	}
 }

@@ -6,8 +6,9 @@ import (
 	"strings"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/musterhq/muster/internal/radix"
 )
 
 // virtualHost is a compiled VirtualHost. It is immutable.
@@ -72,13 +73,13 @@ func (v *virtualHost) match(x *exchange) *route {
 // domains finds the virtual host of a request: exactly, then by the longest `*suffix`, then
 // by the longest `prefix*`, then `*`. It is immutable, and changed versions share structure.
 type domains struct {
-	exact, suffix, prefix *iradix.Tree[*virtualHost] // suffixes are stored reversed
+	exact, suffix, prefix *radix.Tree[*virtualHost] // suffixes are stored reversed
 	any                   *virtualHost
 }
 
 func newDomains() *domains {
 	return &domains{
-		exact: iradix.New[*virtualHost](), suffix: iradix.New[*virtualHost](), prefix: iradix.New[*virtualHost](),
+		exact: radix.New[*virtualHost](), suffix: radix.New[*virtualHost](), prefix: radix.New[*virtualHost](),
 	}
 }
 
@@ -104,7 +105,7 @@ func (d *domains) find(key string) *virtualHost {
 
 // domainsTxn changes domains.
 type domainsTxn struct {
-	exact, suffix, prefix *iradix.Txn[*virtualHost]
+	exact, suffix, prefix *radix.Txn[*virtualHost]
 	any                   *virtualHost
 }
 
@@ -117,7 +118,7 @@ func (t *domainsTxn) commit() *domains {
 }
 
 // tree returns the tree and the key of a domain, nil for `*`.
-func (t *domainsTxn) tree(domain string) (*iradix.Txn[*virtualHost], []byte) {
+func (t *domainsTxn) tree(domain string) (*radix.Txn[*virtualHost], []byte) {
 	switch {
 	case domain == "*":
 		return nil, nil

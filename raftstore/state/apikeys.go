@@ -6,10 +6,10 @@ import (
 	"iter"
 	"time"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -37,7 +37,7 @@ func APIKeyWorks(k *musterv1.ApiKey, now time.Time) bool {
 
 // keysTxn changes the API keys.
 type keysTxn struct {
-	*iradix.Txn[*musterv1.ApiKey]
+	*radix.Txn[*musterv1.ApiKey]
 	before *State
 	now    time.Time
 }
@@ -62,7 +62,7 @@ func (s *State) changeAPIKeys(c *musterv1.ChangeApiKeysCommand, cmd *musterv1.Co
 		return s, Result{Err: err}
 	}
 	next := *s
-	next.apiKeys = tx.CommitOnly()
+	next.apiKeys = tx.Commit()
 	return &next, Result{}
 }
 

@@ -6,8 +6,7 @@ import (
 	"slices"
 	"time"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -27,23 +26,19 @@ const (
 
 // auditLog holds the audit records in batches, by position.
 type auditLog struct {
-	batches *iradix.Tree[*musterv1.AuditBatch]
-	shares  *iradix.Tree[auditShare] // by AuditOwner
+	batches *radix.Tree[*musterv1.AuditBatch]
+	shares  *radix.Tree[auditShare] // by AuditOwner
 	bytes   int
 }
 
 func newAuditLog() auditLog {
-	return auditLog{batches: iradix.New[*musterv1.AuditBatch](), shares: iradix.New[auditShare]()}
+	return auditLog{batches: radix.New[*musterv1.AuditBatch](), shares: radix.New[auditShare]()}
 }
 
 // Audit yields the batches of audit records, the newest first. They are shared; do not modify them.
 func (s *State) Audit() iter.Seq[*musterv1.AuditBatch] {
 	return func(yield func(*musterv1.AuditBatch) bool) {
-		for it := s.audit.batches.Root().ReverseIterator(); ; {
-			if _, b, ok := it.Previous(); !ok || !yield(b) {
-				return
-			}
-		}
+		s.audit.batches.Root().WalkBackwards(func(_ []byte, b *musterv1.AuditBatch) bool { return !yield(b) })
 	}
 }
 
@@ -90,7 +85,7 @@ func (l auditLog) with(b *musterv1.AuditBatch, perOwner bool) auditLog {
 			continue
 		}
 		if !found || oldest == b || excess <= 0 && !expired {
-			return auditLog{t.batches.CommitOnly(), t.shares.CommitOnly(), t.bytes}
+			return auditLog{t.batches.Commit(), t.shares.Commit(), t.bytes}
 		}
 		t.delete(oldest)
 	}

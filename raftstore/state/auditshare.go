@@ -3,9 +3,9 @@ package state
 import (
 	"iter"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -88,8 +88,8 @@ func recordsOf(b *musterv1.AuditBatch) iter.Seq2[string, []byte] {
 
 // auditTxn edits an auditLog.
 type auditTxn struct {
-	batches *iradix.Txn[*musterv1.AuditBatch]
-	shares  *iradix.Txn[auditShare]
+	batches *radix.Txn[*musterv1.AuditBatch]
+	shares  *radix.Txn[auditShare]
 	bytes   int
 }
 

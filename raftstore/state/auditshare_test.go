@@ -83,7 +83,7 @@ func TestJoinTokens_AreLimitedPerGroup(t *testing.T) {
 	}
 	for groupLevel, perGroup := range map[uint32]bool{0: false, 3: false, 4: true} {
 		s := do(t, New(), &musterv1.Group{Id: "g", Level: groupLevel})
-		s.joining.tokens = tokens.CommitOnly()
+		s.joining.tokens = tokens.Commit()
 		for i, c := range []struct {
 			group    string
 			accepted bool

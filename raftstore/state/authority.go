@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"iter"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/radix"
 	"github.com/musterhq/muster/internal/rotation"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -41,11 +41,11 @@ func (s *State) tokensUnder(ca *musterv1.ClusterAuthority) iter.Seq[*musterv1.Jo
 
 // withTokens returns the state with exactly these join tokens.
 func (s *State) withTokens(tokens iter.Seq[*musterv1.JoinToken]) *State {
-	txn := iradix.New[*musterv1.JoinToken]().Txn()
+	txn := radix.New[*musterv1.JoinToken]().Txn()
 	for t := range tokens {
 		txn.Insert(t.GetSha256(), t)
 	}
 	next := *s
-	next.joining.tokens = txn.CommitOnly()
+	next.joining.tokens = txn.Commit()
 	return &next
 }

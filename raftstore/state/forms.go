@@ -4,9 +4,8 @@ import (
 	"fmt"
 	"iter"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -34,7 +33,7 @@ func (g *Group) Form(e *Entry) string {
 
 // formsAfter returns the forms after the transaction of some changes: before itself if they are the same, and nil if
 // there are none.
-func (t *transaction) formsAfter(before *iradix.Tree[string], changes []*musterv1.Change) *iradix.Tree[string] {
+func (t *transaction) formsAfter(before *radix.Tree[string], changes []*musterv1.Change) *radix.Tree[string] {
 	if !t.view.Level().Has(level.StoredForms) {
 		return nil
 	}
@@ -53,7 +52,7 @@ func (t *transaction) formsAfter(before *iradix.Tree[string], changes []*musterv
 }
 
 // withForm sets a form in a tree, or removes it if it is empty. A nil tree is empty.
-func withForm(forms *iradix.Tree[string], key resource.Key, form string) *iradix.Tree[string] {
+func withForm(forms *radix.Tree[string], key resource.Key, form string) *radix.Tree[string] {
 	old := ""
 	if forms != nil {
 		old, _ = forms.Get(entryKey(key))
@@ -62,7 +61,7 @@ func withForm(forms *iradix.Tree[string], key resource.Key, form string) *iradix
 	case form == old:
 	case form != "":
 		if forms == nil {
-			forms = iradix.New[string]()
+			forms = radix.New[string]()
 		}
 		forms, _, _ = forms.Insert(entryKey(key), form)
 	case forms.Len() == 1:

@@ -4,8 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -27,7 +26,7 @@ type Group struct {
 	// staging is nil without a running rollout.
 	staging *staging
 	// forms has the forms of the current resources, under the keys of view.entries. It is nil if there are none.
-	forms *iradix.Tree[string]
+	forms *radix.Tree[string]
 }
 
 // Change is one resource's difference between two revisions. Before is nil

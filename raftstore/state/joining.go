@@ -8,9 +8,9 @@ import (
 	"iter"
 	"time"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/radix"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -23,7 +23,7 @@ const maxJoinTokens = 10_000
 type joining struct {
 	// authority signs their certificates; nil until the cluster has one.
 	authority  *musterv1.ClusterAuthority
-	tokens     *iradix.Tree[*musterv1.JoinToken] // by SHA-256
+	tokens     *radix.Tree[*musterv1.JoinToken] // by SHA-256
 	revoked    *revoked.List
 	readmitted *[]*musterv1.Readmission // immutable; a pointer keeps State comparable
 }
@@ -105,7 +105,7 @@ func hashOf(b []byte) (hash [sha256.Size]byte) {
 }
 
 // withToken returns the tokens with a new one, and without those that no longer work.
-func (j joining) withToken(t *musterv1.JoinToken, now time.Time, perGroup bool) (*iradix.Tree[*musterv1.JoinToken], error) {
+func (j joining) withToken(t *musterv1.JoinToken, now time.Time, perGroup bool) (*radix.Tree[*musterv1.JoinToken], error) {
 	if len(t.GetSha256()) != sha256.Size || t.ExpiresAt == nil {
 		return nil, &InvalidError{"token", "has no hash or no expiry time"}
 	}
@@ -122,7 +122,7 @@ func (j joining) withToken(t *musterv1.JoinToken, now time.Time, perGroup bool) 
 		return false
 	})
 	txn.Insert(t.GetSha256(), t)
-	tokens := txn.CommitOnly()
+	tokens := txn.Commit()
 	if counted >= maxJoinTokens {
 		return nil, &InvalidError{"token", fmt.Sprintf("there are already %d join tokens: revoke some", maxJoinTokens)}
 	}
@@ -131,7 +131,7 @@ func (j joining) withToken(t *musterv1.JoinToken, now time.Time, perGroup bool) 
 
 // withoutGroup returns the tokens without those of a deleted group: a new one with the id is another
 // group.
-func (j joining) withoutGroup(id string) *iradix.Tree[*musterv1.JoinToken] {
+func (j joining) withoutGroup(id string) *radix.Tree[*musterv1.JoinToken] {
 	txn := j.tokens.Txn()
 	j.tokens.Root().Walk(func(hash []byte, t *musterv1.JoinToken) bool {
 		if t.GetGroup() == id {
@@ -139,7 +139,7 @@ func (j joining) withoutGroup(id string) *iradix.Tree[*musterv1.JoinToken] {
 		}
 		return false
 	})
-	return txn.CommitOnly()
+	return txn.Commit()
 }
 
 // records yields what a snapshot keeps.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -24,8 +24,8 @@ const (
 // requests remembers the answers to the latest successful commands that
 // carried a request_id.
 type requests struct {
-	byKey *iradix.Tree[*remembered]
-	bySeq *iradix.Tree[*remembered]
+	byKey *radix.Tree[*remembered]
+	bySeq *radix.Tree[*remembered]
 	next  uint64
 	bytes int
 }
@@ -38,7 +38,7 @@ type remembered struct {
 }
 
 func newRequests() requests {
-	return requests{byKey: iradix.New[*remembered](), bySeq: iradix.New[*remembered]()}
+	return requests{byKey: radix.New[*remembered](), bySeq: radix.New[*remembered]()}
 }
 
 // requestKey scopes a request id to the group, the verb and the author, so that two callers with
@@ -118,20 +118,19 @@ func (r requests) remember(key string, result Result) requests {
 		byKey.Delete([]byte(oldest.key))
 		bytes -= oldest.bytes
 	}
-	return requests{byKey.CommitOnly(), bySeq.CommitOnly(), r.next + 1, bytes}
+	return requests{byKey.Commit(), bySeq.Commit(), r.next + 1, bytes}
 }
 
 // forget drops the requests of a deleted group: a new one with the id is another group.
 func (r requests) forget(group string) requests {
 	byKey, bySeq, bytes := r.byKey.Txn(), r.bySeq.Txn(), r.bytes
-	prefix := []byte(group + "\x00")
-	r.byKey.Root().WalkPrefix(prefix, func(_ []byte, m *remembered) bool {
+	r.byKey.Root().WalkPrefix([]byte(group+"\x00"), func(key []byte, m *remembered) bool {
+		byKey.Delete(key)
 		bySeq.Delete(sequenceKey(m.seq))
 		bytes -= m.bytes
 		return false
 	})
-	byKey.DeletePrefix(prefix)
-	return requests{byKey.CommitOnly(), bySeq.CommitOnly(), r.next, bytes}
+	return requests{byKey.Commit(), bySeq.Commit(), r.next, bytes}
 }
 
 func sequenceKey(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, seq) }

@@ -3,9 +3,8 @@ package state
 import (
 	"hash/crc32"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/radix"
 )
 
 // A revision number must not stand for two contents of a group's id, because callers and data planes compare by it.
@@ -43,7 +42,7 @@ func (g *Group) Skipped(revision uint64) bool {
 
 // withGrave returns the graves with that of a group of the state. At the limit it drops others, which the id selects:
 // their ages would have to be stored, and older servers would lose them.
-func (s *State) withGrave(g *Group) *iradix.Tree[uint64] {
+func (s *State) withGrave(g *Group) *radix.Tree[uint64] {
 	graves, id := s.graves, []byte(g.ID())
 	// Dropping two shrinks a state that is above the limit.
 	for n := 0; n < 2 && graves.Len() >= maxGraves && s.anyGroupHas(level.BoundedGraves); n++ {

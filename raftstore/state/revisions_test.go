@@ -81,7 +81,7 @@ func TestDeleteGroup_BoundsTheGraves(t *testing.T) {
 		for i := range maxGraves + 3 {
 			graves.Insert([]byte("old-"+itoa(i)), 1)
 		}
-		s.graves = graves.CommitOnly()
+		s.graves = graves.Commit()
 		for i := range 10 {
 			id := "review-" + itoa(i)
 			s = do(t, s, &musterv1.Group{Id: id, Level: l}, commit(id, put(service("a", ""))), &musterv1.DeleteGroupCommand{Id: id, Force: true})

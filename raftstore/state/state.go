@@ -3,9 +3,9 @@ package state
 import (
 	"iter"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -17,13 +17,13 @@ type State struct {
 	stale bool
 	// groups holds the groups by id, names their ids by name, and prefixes
 	// their ids by `<control_plane_key_prefix>/`.
-	groups   *iradix.Tree[*Group]
-	names    *iradix.Tree[string]
-	prefixes *iradix.Tree[string]
+	groups   *radix.Tree[*Group]
+	names    *radix.Tree[string]
+	prefixes *radix.Tree[string]
 	// graves remembers the last revision of deleted groups, so that a group
 	// made again under the same id never goes back in revision.
-	graves   *iradix.Tree[uint64]
-	apiKeys  *iradix.Tree[*musterv1.ApiKey] // by SHA-256
+	graves   *radix.Tree[uint64]
+	apiKeys  *radix.Tree[*musterv1.ApiKey] // by SHA-256
 	audit    auditLog
 	joining  joining
 	requests requests
@@ -56,13 +56,13 @@ type Result struct {
 func New() *State {
 	return &State{
 		epoch:    1,
-		groups:   iradix.New[*Group](),
-		names:    iradix.New[string](),
-		prefixes: iradix.New[string](),
-		graves:   iradix.New[uint64](),
-		apiKeys:  iradix.New[*musterv1.ApiKey](),
+		groups:   radix.New[*Group](),
+		names:    radix.New[string](),
+		prefixes: radix.New[string](),
+		graves:   radix.New[uint64](),
+		apiKeys:  radix.New[*musterv1.ApiKey](),
 		audit:    newAuditLog(),
-		joining:  joining{tokens: iradix.New[*musterv1.JoinToken]()},
+		joining:  joining{tokens: radix.New[*musterv1.JoinToken]()},
 		requests: newRequests(),
 	}
 }
@@ -108,7 +108,7 @@ func (s *State) WithEpoch(epoch uint64) *State {
 		raised.meta.Epoch = epoch
 		groups.Insert([]byte(g.ID()), &raised)
 	}
-	next.groups = groups.CommitOnly()
+	next.groups = groups.Commit()
 	return &next
 }
 

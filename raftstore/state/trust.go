@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -97,8 +97,8 @@ func (m trustMerge) remains(group string) bool {
 	return group == "" || m.backup.sameGroup(m.current, group)
 }
 
-func (m trustMerge) keys(now time.Time) *iradix.Tree[*musterv1.ApiKey] {
-	keys := iradix.New[*musterv1.ApiKey]().Txn()
+func (m trustMerge) keys(now time.Time) *radix.Tree[*musterv1.ApiKey] {
+	keys := radix.New[*musterv1.ApiKey]().Txn()
 	for k := range m.backup.APIKeys() {
 		if m.imports {
 			k = proto.CloneOf(k)
@@ -125,7 +125,7 @@ func (m trustMerge) keys(now time.Time) *iradix.Tree[*musterv1.ApiKey] {
 			keys.Insert(k.GetSha256(), k)
 		}
 	}
-	return keys.CommitOnly()
+	return keys.Commit()
 }
 
 func (m trustMerge) tokens(ca *musterv1.ClusterAuthority) iter.Seq[*musterv1.JoinToken] {

@@ -4,9 +4,8 @@ import (
 	"iter"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/musterhq/muster/internal/openid"
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -41,12 +40,12 @@ func (e *Entry) Served() *musterv1.Resource {
 // group; copying is cheap.
 type View struct {
 	// entries holds every resource at `<kind>/<id>`.
-	entries *iradix.Tree[*Entry]
+	entries *radix.Tree[*Entry]
 	// members indexes routes and stream routes by their service, and all resources that
 	// refer to a shared one or to a secret by that.
-	members *iradix.Tree[*Entry]
+	members *radix.Tree[*Entry]
 	// secrets holds what references to secrets stand for.
-	secrets *iradix.Tree[string]
+	secrets *radix.Tree[string]
 	// level is the group's, as storedLevel returns it.
 	level uint32
 	// keyShards and ingress are the group's current ones. Only the results of Group.View and Group.At have them.
@@ -133,7 +132,7 @@ func (v View) Len() int {
 	return v.entries.Len()
 }
 
-func scan(tree *iradix.Tree[*Entry], prefix []byte) iter.Seq[*Entry] {
+func scan(tree *radix.Tree[*Entry], prefix []byte) iter.Seq[*Entry] {
 	return func(yield func(*Entry) bool) {
 		if tree == nil {
 			return
@@ -234,14 +233,14 @@ const maxID = 1024
 
 // viewTxn changes a View.
 type viewTxn struct {
-	entries, members *iradix.Txn[*Entry]
-	secrets          *iradix.Txn[string]
+	entries, members *radix.Txn[*Entry]
+	secrets          *radix.Txn[string]
 	level            uint32
 }
 
 func (v View) txn() viewTxn {
 	if v.entries == nil {
-		v = View{entries: iradix.New[*Entry](), members: iradix.New[*Entry](), secrets: iradix.New[string](), level: v.level}
+		v = View{entries: radix.New[*Entry](), members: radix.New[*Entry](), secrets: radix.New[string](), level: v.level}
 	}
 	return viewTxn{v.entries.Txn(), v.members.Txn(), v.secrets.Txn(), v.level}
 }
@@ -298,5 +297,5 @@ func (t viewTxn) children(key resource.Key) []resource.Key {
 }
 
 func (t viewTxn) commit() View {
-	return View{entries: t.entries.CommitOnly(), members: t.members.CommitOnly(), secrets: t.secrets.CommitOnly(), level: t.level}
+	return View{entries: t.entries.Commit(), members: t.members.Commit(), secrets: t.secrets.Commit(), level: t.level}
 }

@@ -19,6 +19,6 @@ func (c *Compiled) WithBodies(bodies map[Key][]byte) *Compiled {
 		}
 	}
 	next := *c
-	next.out = out.CommitOnly()
+	next.out = out.Commit()
 	return &next
 }

@@ -3,8 +3,7 @@ package compile
 import (
 	"context"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -69,15 +68,15 @@ type Compiled struct {
 	manyKeys bool
 	tree     tree
 	// routes holds the placements of each route, by id.
-	routes *iradix.Tree[placedRoute]
+	routes *radix.Tree[placedRoute]
 	// owned lists the xDS resources that an object has to itself, by key.
-	owned *iradix.Tree[[]Key]
+	owned *radix.Tree[[]Key]
 	// parts holds what objects add to configurations that plugins share (see partAt),
 	// partsOf where each object's stand.
-	parts   *iradix.Tree[part]
-	partsOf *iradix.Tree[[]string]
+	parts   *radix.Tree[part]
+	partsOf *radix.Tree[[]string]
 	// out holds what was compiled, raw the xds_resources also by their ids.
-	out, raw  *iradix.Tree[*Resource]
+	out, raw  *radix.Tree[*Resource]
 	*findings // a pointer keeps Compiled comparable
 	usage     usage
 }
@@ -122,12 +121,12 @@ func emptyWith(f *fixed) *Compiled {
 		findings: &findings{},
 		fixed:    f,
 		tree:     newTree(),
-		routes:   iradix.New[placedRoute](),
-		owned:    iradix.New[[]Key](),
-		parts:    iradix.New[part](),
-		partsOf:  iradix.New[[]string](),
-		out:      iradix.New[*Resource](),
-		raw:      iradix.New[*Resource](),
+		routes:   radix.New[placedRoute](),
+		owned:    radix.New[[]Key](),
+		parts:    radix.New[part](),
+		partsOf:  radix.New[[]string](),
+		out:      radix.New[*Resource](),
+		raw:      radix.New[*Resource](),
 	}
 }
 

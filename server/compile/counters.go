@@ -7,9 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -22,7 +21,7 @@ var localLimitParts = []string{
 	"limit-count\x00limit-count", "limit-count\x00" + plugin.GlobalPrefix + "limit-count", "limit-count\x00consumer-limit-count", "limit-count\x00own-limit-",
 }
 
-func hasLocalLimits(parts *iradix.Node[part]) bool {
+func hasLocalLimits(parts *radix.Node[part]) bool {
 	return slices.ContainsFunc(localLimitParts, func(prefix string) bool { return holds(parts, prefix) })
 }
 
@@ -39,7 +38,7 @@ type managers struct {
 // managerKinds are the kinds of objects that can add a connection manager.
 var managerKinds = []musterv1.Kind{musterv1.Kind_KIND_SSL, musterv1.Kind_KIND_LISTENER, musterv1.Kind_KIND_SETTINGS, musterv1.Kind_KIND_GLOBAL_RULE}
 
-func managersOf(v state.View, parts *iradix.Node[part]) managers {
+func managersOf(v state.View, parts *radix.Node[part]) managers {
 	settings, found := v.Get(resource.SettingsKey())
 	m := managers{proxies: found && settings.Resource.GetSettings().GetTrustedProxies() != nil || holds(parts, proxyParts)}
 	all := map[string]*musterv1.Listener{ListenerHTTP: defaultListener(ListenerHTTP), ListenerHTTPS: defaultListener(ListenerHTTPS)}

@@ -6,10 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -104,7 +103,7 @@ func (t *txn) scheduleReaders() {
 }
 
 // firstPart returns the content of the first index entry with a name, "" if there is none.
-func firstPart(parts *iradix.Node[part], name string) (content string) {
+func firstPart(parts *radix.Node[part], name string) (content string) {
 	parts.WalkPrefix([]byte("\x00"+name+"\x00"), func(_ []byte, p part) bool { content = string(p.config); return true })
 	return content
 }

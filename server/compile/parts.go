@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/radix"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -121,7 +121,7 @@ func (t *txn) checkUnique() {
 }
 
 // holds reports whether a part stands below a prefix.
-func holds(parts *iradix.Node[part], prefix string) bool {
+func holds(parts *radix.Node[part], prefix string) bool {
 	found := false
 	parts.WalkPrefix([]byte(prefix), func([]byte, part) bool { found = true; return true })
 	return found
@@ -131,7 +131,7 @@ func holds(parts *iradix.Node[part], prefix string) bool {
 // not just while an object needs it, but also while the filter has parts, or the plugin if the
 // filter has none of its own. If it went with the last route that needs it, requests of that route
 // could pass without.
-func (t *txn) common(parts *iradix.Node[part]) []plugin.Filter {
+func (t *txn) common(parts *radix.Node[part]) []plugin.Filter {
 	var out []plugin.Filter
 	for _, p := range t.plugins.All() {
 		for _, f := range p.Filters {
@@ -185,7 +185,7 @@ func (t *txn) compileParts() {
 
 // use reports whether objects add to a plugin's shared configurations. For the plugin that has
 // another form for few keys, it returns the parts instead, unless manyKeys is set.
-func use(parts *iradix.Node[part], p *plugin.Plugin, manyKeys bool) (used bool, few []part) {
+func use(parts *radix.Node[part], p *plugin.Plugin, manyKeys bool) (used bool, few []part) {
 	prefix := p.Name + "\x00"
 	if !slices.ContainsFunc(p.Shared, func(s plugin.Shared) bool { return s.Few != nil }) {
 		return holds(parts, prefix), nil
@@ -197,7 +197,7 @@ func use(parts *iradix.Node[part], p *plugin.Plugin, manyKeys bool) (used bool, 
 }
 
 // exceedsFew reports whether the parts below a prefix are longer than plugin.FewBytes.
-func exceedsFew(parts *iradix.Node[part], prefix string) bool {
+func exceedsFew(parts *radix.Node[part], prefix string) bool {
 	length := 0
 	parts.WalkPrefix([]byte(prefix), func(_ []byte, p part) bool {
 		length += len(p.config)
@@ -208,7 +208,7 @@ func exceedsFew(parts *iradix.Node[part], prefix string) bool {
 
 // partsAt lists the parts below a prefix. Of objects with the same value where it must
 // be unique, which Envoy would refuse, the first has it.
-func partsAt(parts *iradix.Node[part], prefix string) []part {
+func partsAt(parts *radix.Node[part], prefix string) []part {
 	var out []part
 	var last []byte
 	parts.WalkPrefix([]byte(prefix), func(at []byte, p part) bool {

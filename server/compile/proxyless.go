@@ -10,8 +10,8 @@ import (
 	faultv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/fault/v3"
 	routerv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/router/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -26,11 +26,11 @@ type Proxyless struct {
 	// base holds what was compiled, and the raw xDS resources.
 	base *Compiled
 	// services holds the compiled services, by id.
-	services *iradix.Tree[*grpcService]
+	services *radix.Tree[*grpcService]
 	// serviceOf is the service of each route, by the route's id.
-	serviceOf *iradix.Tree[string]
+	serviceOf *radix.Tree[string]
 	// named are the ids of services by name and id, for clients that ask by name.
-	named *iradix.Tree[string]
+	named *radix.Tree[string]
 	// rules are the warnings about the global rules.
 	rules resource.Problems
 }
@@ -45,7 +45,7 @@ type grpcService struct {
 
 // EmptyProxyless is the compilation of a group that has never been compiled.
 func EmptyProxyless() *Proxyless {
-	return &Proxyless{base: Empty(), services: iradix.New[*grpcService](), serviceOf: iradix.New[string](), named: iradix.New[string]()}
+	return &Proxyless{base: Empty(), services: radix.New[*grpcService](), serviceOf: radix.New[string](), named: radix.New[string]()}
 }
 
 // FullProxyless compiles a whole view; the Delta holds everything.
@@ -105,7 +105,7 @@ func (t *grpcTxn) compile(changes []state.Change) {
 
 func (t *grpcTxn) finish() (*Proxyless, Delta) {
 	base, delta, _ := t.commit()
-	return &Proxyless{base, t.services.CommitOnly(), t.serviceOf.CommitOnly(), t.named.CommitOnly(), t.rules}, delta
+	return &Proxyless{base, t.services.Commit(), t.serviceOf.Commit(), t.named.Commit(), t.rules}, delta
 }
 
 // Warnings returns what gRPC clients cannot honour of the service with a listener's name and
@@ -140,8 +140,8 @@ const grpcNone = grpcPrefix + "none"
 // grpcTxn makes the next Proxyless.
 type grpcTxn struct {
 	*txn
-	services         *iradix.Txn[*grpcService]
-	serviceOf, named *iradix.Txn[string]
+	services         *radix.Txn[*grpcService]
+	serviceOf, named *radix.Txn[string]
 	// dirty are the services to compile, by id, and names the listener names that
 	// may stand for another service.
 	dirty, names map[string]struct{}
@@ -251,7 +251,7 @@ var askable = regexp.MustCompile(`^[a-zA-Z0-9_.-]{1,256}$`)
 
 func namedKey(name, id string) []byte { return []byte(name + "\x00" + id) }
 
-func firstNamed(root *iradix.Node[string], name string) (id string, found bool) {
+func firstNamed(root *radix.Node[string], name string) (id string, found bool) {
 	root.WalkPrefix(namedKey(name, ""), func(_ []byte, v string) bool {
 		id, found = v, true
 		return true

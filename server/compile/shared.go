@@ -9,12 +9,12 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -47,7 +47,7 @@ func (t *txn) sslProblems(s *musterv1.Ssl) resource.Problems {
 }
 
 // realIPFormat is the value of X-Real-IP in the route configuration, "" for none.
-func realIPFormat(parts *iradix.Node[part]) string {
+func realIPFormat(parts *radix.Node[part]) string {
 	return plugin.RealIPFormat(func(name string) bool { return holds(parts, "\x00"+name+"\x00") })
 }
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
+	"github.com/musterhq/muster/internal/radix"
 )
 
 // tree holds the routes of a group by host and path. It is immutable. Keys have a NUL between
@@ -14,15 +14,15 @@ import (
 type tree struct {
 	// exact holds the nodes of exact hosts by reversed host and path, byPath the
 	// same nodes by path and reversed host.
-	exact, byPath *iradix.Tree[*node]
+	exact, byPath *radix.Tree[*node]
 	// open holds the nodes of wildcard hosts and of none by tier and path.
-	open *iradix.Tree[*node]
+	open *radix.Tree[*node]
 	// catchAll holds every placement of open in the order of the catch-all.
-	catchAll *iradix.Tree[*placement]
+	catchAll *radix.Tree[*placement]
 }
 
 func newTree() tree {
-	return tree{iradix.New[*node](), iradix.New[*node](), iradix.New[*node](), iradix.New[*placement]()}
+	return tree{radix.New[*node](), radix.New[*node](), radix.New[*node](), radix.New[*placement]()}
 }
 
 func exactKey(host, path string) []byte { return []byte(reversed(host) + "\x00" + path) }
@@ -94,13 +94,13 @@ func (t *treeTxn) commit() (after tree, dirty map[place]struct{}, catchAll bool)
 			}
 		}
 	}
-	after = tree{exact.CommitOnly(), byPath.CommitOnly(), open.CommitOnly(), all.CommitOnly()}
+	after = tree{exact.Commit(), byPath.Commit(), open.Commit(), all.Commit()}
 	dirty, catchAll = t.reach(after)
 	return after, dirty, catchAll
 }
 
 // change edits one node and returns it, nil when nothing is left of it.
-func change(txn *iradix.Txn[*node], key []byte, at place, edits map[string]*placement) *node {
+func change(txn *radix.Txn[*node], key []byte, at place, edits map[string]*placement) *node {
 	n, found := txn.Get(key)
 	if !found {
 		n = &node{host: at.tier, path: at.path}

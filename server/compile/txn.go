@@ -7,8 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -25,12 +24,12 @@ type txn struct {
 
 	tree    *treeTxn
 	after   tree
-	routes  *iradix.Txn[placedRoute]
-	owned   *iradix.Txn[[]Key]
-	parts   *iradix.Txn[part]
-	partsOf *iradix.Txn[[]string]
-	out     *iradix.Txn[*Resource]
-	raw     *iradix.Txn[*Resource]
+	routes  *radix.Txn[placedRoute]
+	owned   *radix.Txn[[]Key]
+	parts   *radix.Txn[part]
+	partsOf *radix.Txn[[]string]
+	out     *radix.Txn[*Resource]
+	raw     *radix.Txn[*Resource]
 
 	acceptance acceptance
 
@@ -402,9 +401,9 @@ func (t *txn) compileTree() {
 func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next := &Compiled{
 		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), ingress: t.view.Ingress(), manyKeys: t.manyKeys,
-		tree: t.after, routes: t.routes.CommitOnly(), owned: t.owned.CommitOnly(),
-		parts: t.parts.CommitOnly(), partsOf: t.partsOf.CommitOnly(),
-		out: t.out.CommitOnly(), raw: t.raw.CommitOnly(), findings: &findings{leftShards: t.from.manyKeys && !t.manyKeys},
+		tree: t.after, routes: t.routes.Commit(), owned: t.owned.Commit(),
+		parts: t.parts.Commit(), partsOf: t.partsOf.Commit(),
+		out: t.out.Commit(), raw: t.raw.Commit(), findings: &findings{leftShards: t.from.manyKeys && !t.manyKeys},
 		usage: usage{t.view, t.allowance, t.meter.size, t.expansion()},
 	}
 	for _, key := range t.from.large {

@@ -49,7 +49,7 @@ func (t *Set) withHTTPS(hasInternal bool) *Set {
 			e.gone.Insert([]byte(wire.InternalTLS), rev)
 			e.byRev.Insert(revKey(rev, wire.InternalTLS), change{name: wire.InternalTLS})
 		}
-		e.set.byName, e.set.byRev, e.set.gone = e.byName.CommitOnly(), e.byRev.CommitOnly(), e.gone.CommitOnly()
+		e.set.byName, e.set.byRev, e.set.gone = e.byName.Commit(), e.byRev.Commit(), e.gone.Commit()
 		return e.set
 	})
 }

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
+	"github.com/musterhq/muster/internal/radix"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/wire"
 )
@@ -21,9 +20,9 @@ type Set struct {
 	version wire.Version // of the last change
 	lineage *lineage     // sets of one lineage number their changes alike
 
-	byName *iradix.Tree[*Resource]
-	byRev  *iradix.Tree[change] // by revision, then name; one entry per name, except those of first
-	gone   *iradix.Tree[uint64] // tombstones: the revision by name
+	byName *radix.Tree[*Resource]
+	byRev  *radix.Tree[change] // by revision, then name; one entry per name, except those of first
+	gone   *radix.Tree[uint64] // tombstones: the revision by name
 	// floor is the newest revision of a dropped tombstone: byRev does not have all changes
 	// since an earlier one.
 	floor uint64
@@ -74,9 +73,9 @@ func newSet(l *lineage, epoch uint64) *Set {
 	return &Set{
 		version: wire.Version{Epoch: epoch},
 		lineage: l,
-		byName:  iradix.New[*Resource](),
-		byRev:   iradix.New[change](),
-		gone:    iradix.New[uint64](),
+		byName:  radix.New[*Resource](),
+		byRev:   radix.New[change](),
+		gone:    radix.New[uint64](),
 
 		variants: &variants{},
 	}
@@ -338,9 +337,9 @@ func revKey(rev uint64, name string) []byte {
 type edit struct {
 	set       *Set
 	to        wire.Version
-	byName    *iradix.Txn[*Resource]
-	byRev     *iradix.Txn[change]
-	gone      *iradix.Txn[uint64]
+	byName    *radix.Txn[*Resource]
+	byRev     *radix.Txn[change]
+	gone      *radix.Txn[uint64]
 	dirty     bool
 	versioned bool // some resource has the edit's version
 }
@@ -459,12 +458,12 @@ func (e *edit) commit(before *Set) *Set {
 	}
 	s := e.set
 	s.version = e.to
-	s.byName, s.gone = e.byName.CommitOnly(), e.gone.CommitOnly()
+	s.byName, s.gone = e.byName.Commit(), e.gone.Commit()
 	if s.gone.Len() > max(minTombstones, s.byName.Len()) {
 		e.compact()
-		s.gone = e.gone.CommitOnly()
+		s.gone = e.gone.Commit()
 	}
-	s.byRev = e.byRev.CommitOnly()
+	s.byRev = e.byRev.Commit()
 	if before.version == e.to { // of a rebase: the set before was never published
 		s.past = nil
 		return s

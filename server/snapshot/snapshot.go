@@ -393,7 +393,7 @@ func (e *typeEdit) branch(view compile.View) *edit {
 	set.variants = &variants{}
 	e.views[view] = &edit{
 		set: &set, to: e.to, dirty: true,
-		byName: base.byName.Clone(), byRev: base.byRev.Clone(), gone: base.gone.Clone(),
+		byName: base.byName.Commit().Txn(), byRev: base.byRev.Commit().Txn(), gone: base.gone.Commit().Txn(),
 	}
 	e.split[view] = true
 	return e.views[view]

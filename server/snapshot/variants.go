@@ -149,7 +149,7 @@ func (t *Set) derive(to wire.Version, body func(*Resource) ([]byte, uint64)) *Se
 	}
 	s := e.set
 	s.version = to
-	s.byName, s.byRev, s.gone = e.byName.CommitOnly(), e.byRev.CommitOnly(), e.gone.CommitOnly()
+	s.byName, s.byRev, s.gone = e.byName.Commit(), e.byRev.Commit(), e.gone.Commit()
 	return s
 }
 
