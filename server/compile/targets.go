@@ -6,8 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -19,6 +18,11 @@ import (
 
 // splitPrefix begins the names of the clusters that traffic-split defines.
 const splitPrefix = "traffic-split/"
+
+const (
+	routeActionField   protowire.Number = 2 // Route.route
+	actionClusterField protowire.Number = 1 // RouteAction.cluster
+)
 
 // Upstream describes a cluster that serves requests or connections.
 type Upstream struct {
@@ -131,18 +135,43 @@ func (c *Compiled) ClustersOf(v state.View, key resource.Key) []string {
 // routedClusters returns the clusters of a compiled route, with duplicates. All its placements have the same ones.
 func (c *Compiled) routedClusters(v state.View, id string) (clusters []string) {
 	placed, _ := c.routes.Get([]byte(id))
-	vhost := &routev3.VirtualHost{}
-	if len(placed.placements) == 0 || proto.Unmarshal(placed.placements[0].body, vhost) != nil {
+	if len(placed.placements) == 0 {
 		return nil
 	}
 	service, route := (&requestTrace{view: v}).served(id)
 	if slices.ContainsFunc(pluginsOf(v, service, route), abortsAll) { // a filter responds, so the Envoy route still has a cluster
 		return nil
 	}
-	for _, r := range vhost.GetRoutes() {
-		clusters = append(clusters, r.GetRoute().GetCluster())
+	for cluster := range valuesAt(placed.placements[0].body, virtualHostRoutesField, routeActionField, actionClusterField) {
+		clusters = append(clusters, string(cluster))
 	}
 	return clusters
+}
+
+// valuesAt yields the strings or messages at a path of fields in an encoded message. That takes a fraction of the
+// time of decoding it.
+func valuesAt(body []byte, path ...protowire.Number) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		if len(path) == 0 {
+			yield(body)
+			return
+		}
+		for rest := body; len(rest) > 0; {
+			number, _, n := protowire.ConsumeField(rest)
+			if n < 0 {
+				return
+			}
+			if number == path[0] {
+				field, _ := protowire.ConsumeBytes(rest[protowire.SizeTag(number):n])
+				for value := range valuesAt(field, path[1:]...) {
+					if !yield(value) {
+						return
+					}
+				}
+			}
+			rest = rest[n:]
+		}
+	}
 }
 
 // abortsAll reports whether a plugin is a fault-injection that responds to every request.
