@@ -19,12 +19,16 @@ func (r *runner) tree(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.report.gate("tree", "server CPU per change, five times the data planes", large/small, 1.5)
+	r.report.gate("tree", "server CPU per change, five times the data planes", large.change/small.change, 1.5)
+	r.report.gate("tree", "server CPU per change with a wait, beyond that at rest, five times the data planes", large.wait/small.wait, 2)
 	return nil
 }
 
-// treeOf measures one column, and returns the server's median CPU per change.
-func (r *runner) treeOf(ctx context.Context, edges int) (float64, error) {
+// treeCost is the server's median CPU for a change, and what a change with a wait adds to the CPU at rest.
+type treeCost struct{ change, wait float64 }
+
+// treeOf measures one column.
+func (r *runner) treeOf(ctx context.Context, edges int) (treeCost, error) {
 	const (
 		perProcess = 5000 // of edges, for the sake of open files
 		// window is the time over which a change is measured, unless its delivery takes longer.
@@ -34,16 +38,16 @@ func (r *runner) treeOf(ctx context.Context, edges int) (float64, error) {
 	relays, resources := r.size(10, 2), 100 // more would only lengthen the initial sync
 	t, err := startTree(ctx, resources, relays)
 	if err != nil {
-		return 0, err
+		return treeCost{}, err
 	}
 	defer t.stop()
 	empty, err := t.memory()
 	if err != nil {
-		return 0, err
+		return treeCost{}, err
 	}
 	began := time.Now()
 	if err := t.connect(ctx, edges, max(1, edges/perProcess), resources); err != nil {
-		return 0, err
+		return treeCost{}, err
 	}
 	connected := time.Since(began)
 	var half, last, known, core, idle, waiting, below, idleBelow []float64
@@ -55,7 +59,7 @@ func (r *runner) treeOf(ctx context.Context, edges int) (float64, error) {
 			return err
 		})
 		if err != nil {
-			return 0, err
+			return treeCost{}, err
 		}
 		if s > 0 {
 			known, waiting = append(known, synced.Wall), append(waiting, used)
@@ -63,7 +67,7 @@ func (r *runner) treeOf(ctx context.Context, edges int) (float64, error) {
 	}
 	full, err := t.memory()
 	if err != nil {
-		return 0, err
+		return treeCost{}, err
 	}
 	time.Sleep(2 * quietTime)
 	for s := range r.samples {
@@ -74,19 +78,24 @@ func (r *runner) treeOf(ctx context.Context, edges int) (float64, error) {
 			return err
 		})
 		if err != nil {
-			return 0, err
+			return treeCost{}, err
 		}
 		core, below = append(core, used), append(below, usedBelow)
 	}
 	for range min(r.samples, 3) {
 		used, usedBelow, err := t.cpuDuring(window, func() error { return nil })
 		if err != nil {
-			return 0, err
+			return treeCost{}, err
 		}
 		idle, idleBelow = append(idle, used), append(idleBelow, usedBelow)
 	}
 	if err := oracle(t.pairs("tree")); err != nil {
-		return 0, err
+		return treeCost{}, err
+	}
+	// A larger fleet takes longer to acknowledge, and meanwhile the server uses CPU for other things.
+	added := make([]float64, len(waiting))
+	for i := range added {
+		added[i] = waiting[i] - known[i]*median(idle)/window.Seconds()
 	}
 	row := func(what, unit string, v ...float64) {
 		r.report.set("tree", what, fmt.Sprintf("%d data planes", edges), unit, v)
@@ -98,6 +107,7 @@ func (r *runner) treeOf(ctx context.Context, edges int) (float64, error) {
 	row(fmt.Sprintf("Server CPU per change, over %v", window), "ms", scale(core, 1e3)...)
 	row(fmt.Sprintf("Server CPU without a change, over %v", window), "ms", scale(idle, 1e3)...)
 	row("Server CPU per change with a wait, until it ends", "ms", scale(waiting, 1e3)...)
+	row("The same, less the CPU without a change for that time", "ms", scale(added, 1e3)...)
 	row(fmt.Sprintf("CPU of all relays per change, over %v", window), "ms", scale(below, 1e3)...)
 	row(fmt.Sprintf("CPU of all relays without a change, over %v", window), "ms", scale(idleBelow, 1e3)...)
 	const mb = 1 << 20
@@ -106,7 +116,7 @@ func (r *runner) treeOf(ctx context.Context, edges int) (float64, error) {
 	row("RSS per relay", "MB", full.relays/float64(relays)/mb)
 	row("Relay RSS per data plane", "KB", (full.relays-empty.relays)/float64(edges)/1024)
 	row("RSS of all simulated data planes", "MB", full.edges/mb)
-	return median(core), nil
+	return treeCost{median(core), median(added)}, nil
 }
 
 // cpuDuring returns the CPU time of the server and of all relays while f runs, and for at least

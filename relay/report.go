@@ -23,6 +23,9 @@ const (
 	reportInterval = 250 * time.Millisecond
 	reportUrgent   = 25 * time.Millisecond
 	reportIdle     = 5 * time.Second
+	// reportPerPlane lengthens reportUrgent, up to reportInterval, by the data planes of the largest group. Their
+	// acknowledgements take longer to arrive, and would otherwise cost the upstream more reports.
+	reportPerPlane = 25 * time.Microsecond
 	// selfCheckInterval is how often the relay checks its certificate and its dependencies for changes.
 	selfCheckInterval = 2 * time.Second
 	// goodbyeTimeout is how long a relay that stops waits until the upstream knows.
@@ -50,6 +53,7 @@ type reporter struct {
 	number      uint64                        // of the last report
 	pending     bool                          // the upstream has not confirmed it yet
 	urgent      bool
+	planes      int    // of the largest group, at the last report
 	batches     bool   // reports have batches; the upstream's first response decides
 	since       uint64 // the upstream has the fleet's changes up to here
 	until       uint64 // the pending report has those up to here
@@ -113,7 +117,7 @@ func (r *reporter) due(answered bool, now time.Time) *musterv1.RelayReport {
 	}
 	wait := reportInterval
 	if r.urgent {
-		wait = reportUrgent
+		wait = min(wait, max(reportUrgent, time.Duration(r.planes)*reportPerPlane))
 	}
 	published := r.groups.published.Load()
 	renewed, stopping := false, r.goodbye.wanted.Load()
@@ -130,7 +134,10 @@ func (r *reporter) due(answered bool, now time.Time) *musterv1.RelayReport {
 	case r.changed.IsZero() || now.Sub(r.changed) < wait:
 		return nil
 	}
-	r.changed, r.stopped = time.Time{}, stopping
+	r.changed, r.stopped, r.planes = time.Time{}, stopping, 0
+	for _, v := range r.groups.versions() {
+		r.planes = max(r.planes, r.fleet.LiveHere(v.GetGroup()))
+	}
 	report := r.fleet.Report(r.since, r.batches)
 	r.number++
 	r.pending, r.until, r.more, r.served, r.last = true, report.Until, report.More, published, now

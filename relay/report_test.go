@@ -92,3 +92,19 @@ func TestStatus_BatchesPassThroughNestedRelays(t *testing.T) {
 		})
 	}
 }
+
+func TestReporter_CollectsLongerForAWaitWithManyDataPlanes(t *testing.T) {
+	for planes, want := range map[int]time.Duration{2: reportUrgent, 1000: reportUrgent, 3000: 3 * reportUrgent} {
+		r, sub := newReporting(true), &subscription{id: "g"}
+		sub.served.Store(new(wire.NewVersion(1, 1)))
+		r.groups.groups = map[string]*subscription{"g": sub}
+		for i := len(r.streams); i < planes; i++ {
+			r.fleet.Connected(&xds.Stream{ID: uint64(i + 1), Group: "g", Node: fmt.Sprint("dp-", i)})
+		}
+		r.answered(&musterv1.AttendResponse{Urgent: true, Received: r.next().GetNumber()})
+		before := r.now
+		if r.next(); r.now.Sub(before) != want {
+			t.Errorf("%d data planes: a report after %v, want %v", planes, r.now.Sub(before), want)
+		}
+	}
+}

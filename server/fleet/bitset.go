@@ -41,6 +41,21 @@ func (s bitset) intersection(o bitset) bitset {
 	return out
 }
 
+// union adds the elements of o and returns the result, like append.
+func (s bitset) union(o bitset) bitset {
+	for i := range min(len(s), len(o)) {
+		s[i] |= o[i]
+	}
+	return append(s, o[min(len(s), len(o)):]...)
+}
+
+func (s bitset) len() (n int) {
+	for _, w := range s {
+		n += bits.OnesCount64(w)
+	}
+	return n
+}
+
 func (s bitset) all() iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for i, w := range s {

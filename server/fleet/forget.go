@@ -197,10 +197,7 @@ func (g *group) removeOffline(id string, since time.Time) {
 			// A data plane that stopped may also have older reports as lost.
 			meant := p.id == id || id == everyOffline || id == everyStopped && best[p.id].stopped
 			if meant && !p.live() && !p.seen.After(since) {
-				delete(planes, p.id)
-				if p.element != nil {
-					g.changes.Remove(p.element)
-				}
+				g.remove(planes, p)
 			}
 		}
 	}

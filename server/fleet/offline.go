@@ -55,7 +55,7 @@ func (rs rejections) reason(key holderKey, stopped bool, seen time.Time) musterv
 // adopt makes a data plane an offline one of this server, when the relay or server that reported
 // it is gone. If it was connected, it was so until lastSeen.
 func (r *Registry) adopt(g *group, p *plane, lastSeen time.Time) {
-	g.unenroll(p)
+	g.removeReport(p)
 	if p.elsewhere && p.seen.Before(lastSeen) {
 		p.seen = lastSeen
 	}
@@ -101,10 +101,16 @@ func (g *group) removeExpiredFrom(planes map[string]*plane, now time.Time, cfg C
 	slices.SortFunc(gone, func(a, b *plane) int { return cmp.Or(trueFirst(a.stopped, b.stopped), a.seen.Compare(b.seen)) })
 	for i, p := range gone {
 		if cfg.expired(p.seen, p.certificate, now) || len(gone)-i > cfg.RememberOffline {
-			delete(planes, p.id)
-			if p.element != nil {
-				g.changes.Remove(p.element)
-			}
+			g.remove(planes, p)
 		}
+	}
+}
+
+// remove removes an offline data plane from those of its source.
+func (g *group) remove(planes map[string]*plane, p *plane) {
+	delete(planes, p.id)
+	g.removeReport(p)
+	if p.element != nil {
+		g.changes.Remove(p.element)
 	}
 }

@@ -155,11 +155,15 @@ func (p *plane) offlineReason(g *group, rejected rejections) musterv1.OfflineRea
 // gateway acknowledge nothing before they have subscribed to all they need.
 func (p *plane) startedUp() bool {
 	envoy := isEnvoy(p.info.UserAgent)
-	enough := func(t typeState) bool { return !envoy || t.url == wire.ListenerType }
 	if p.elsewhere {
-		return slices.ContainsFunc(p.lastTypes, enough)
+		return coversAll(p.lastTypes, envoy)
 	}
-	return slices.ContainsFunc(p.streams, func(s *stream) bool { return slices.ContainsFunc(s.types, enough) })
+	return slices.ContainsFunc(p.streams, func(s *stream) bool { return coversAll(s.types, envoy) })
+}
+
+// coversAll reports whether a data plane with these subscriptions has started up.
+func coversAll(types []typeState, envoy bool) bool {
+	return slices.ContainsFunc(types, func(t typeState) bool { return !envoy || t.url == wire.ListenerType })
 }
 
 func (p *plane) stream(id uint64) *stream {
@@ -272,7 +276,7 @@ func (p *plane) findRefusal(typeURL, name string) (int, bool) {
 // Refusals of earlier revisions do not count, so that they do not block the author of target.
 // One that is ahead of the control plane has not reached it.
 func (p *plane) reached(target Version, g *group) bool {
-	return p.startedUp() && !p.acked.Less(target) && g.versionExists(p.newest()) && !p.refusesContentOf(target)
+	return p.standing().reached(target, g) && !p.refusesContentOf(target)
 }
 
 // refusesContentOf reports whether the data plane refuses something that target changed, or a

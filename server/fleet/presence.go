@@ -62,7 +62,7 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 				complete = false
 				continue
 			}
-			g.unenroll(of[m.GetId()])
+			g.removeReport(of[m.GetId()])
 			if r.isForgotten(m) {
 				delete(of, m.GetId())
 				continue
@@ -90,7 +90,7 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 // removePeer removes the data planes that another server reported.
 func (g *group) removePeer(server string) {
 	for _, p := range g.remote[server] {
-		g.unenroll(p)
+		g.removeReport(p)
 	}
 	delete(g.remote, server)
 }

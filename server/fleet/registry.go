@@ -107,6 +107,11 @@ type group struct {
 	dropped       bool
 	hadGRPCClient bool
 
+	// reports has the data planes of viaRelays and then those of remote, by id.
+	reports map[string][]*plane
+	// irregular has the ids in reports that a roster cannot count.
+	irregular map[string]struct{}
+
 	rosters   map[uint64]*roster    // of this server and its relays, by id
 	reported  map[rosterKey]*roster // of relays and other servers
 	open      *roster               // for the next data plane that connects here; may be nil
@@ -162,7 +167,7 @@ func (r *Registry) Created(groupID string, at time.Time) {
 		for _, of := range g.viaRelays {
 			for _, p := range of {
 				g.changes.Remove(p.element)
-				g.unenroll(p)
+				g.removeReport(p)
 			}
 		}
 		clear(g.viaRelays)
@@ -324,23 +329,26 @@ func merge(planes map[string]*plane, others map[string]map[string]*plane) map[st
 }
 
 // findLocal returns a data plane of this server or its relays.
-func (g *group) findLocal(id string) *plane { return preferred(g.planes[id], g.viaRelays, id) }
+func (g *group) findLocal(id string) *plane {
+	reports := g.reports[id]
+	if i := slices.IndexFunc(reports, func(p *plane) bool { return p.relayStream == 0 }); i >= 0 {
+		reports = reports[:i]
+	}
+	return preferred(g.planes[id], reports)
+}
 
-func preferred(p *plane, others map[string]map[string]*plane, id string) *plane {
-	for _, planes := range others {
-		if o := planes[id]; o != nil {
-			if o.catchUp(); p == nil || o.preferredTo(p) {
-				p = o
-			}
+// preferred returns the best of p, which may be nil, and the reports.
+func preferred(p *plane, reports []*plane) *plane {
+	for _, o := range reports {
+		if o.catchUp(); p == nil || o.preferredTo(p) {
+			p = o
 		}
 	}
 	return p
 }
 
 // find is like all, for one data plane.
-func (g *group) find(id string) *plane {
-	return preferred(g.findLocal(id), g.remote, id)
-}
+func (g *group) find(id string) *plane { return preferred(g.planes[id], g.reports[id]) }
 
 // Counts are the data planes of a group by state.
 type Counts struct{ Synced, Stale, Nacked, Offline int }
@@ -429,6 +437,7 @@ func (r *Registry) findOrAdd(id string) *group {
 			id: id, warnings: r.cfg.Warnings, committedAt: r.cfg.CommittedAt, planes: map[string]*plane{}, changes: list.New(),
 			viaRelays: map[string]map[string]*plane{}, relayVersions: map[string]Version{},
 			remote: map[string]map[string]*plane{}, waiters: map[chan struct{}]struct{}{},
+			reports: map[string][]*plane{}, irregular: map[string]struct{}{},
 			rosters: map[uint64]*roster{}, reported: map[rosterKey]*roster{},
 		}
 		r.groups[id] = g

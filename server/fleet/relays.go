@@ -191,7 +191,7 @@ func (r *Registry) mergePlanes(g *group, via *musterv1.RelayState, stream uint64
 		if before != nil {
 			p.element, p.seq = before.element, before.seq
 			p.element.Value = p
-			g.unenroll(before)
+			g.removeReport(before)
 		}
 		of[p.id] = p
 		g.noteKind(p)

@@ -25,6 +25,7 @@ type roster struct {
 	members bitset         // the keys of planes
 	// batches are disjoint, oldest first. The state of a batch is newer than that of its members.
 	batches []*batch
+	census  // empty for data planes that are connected here
 }
 
 // rosterKey identifies a roster that a relay or another server reports.
@@ -75,7 +76,7 @@ func (p *plane) number() uint64 {
 }
 
 func (r *Registry) newRoster(g *group, key rosterKey) *roster {
-	ro := &roster{key: key, planes: map[int]*plane{}}
+	ro := &roster{key: key, planes: map[int]*plane{}, census: census{standings: map[standing]bitset{}}}
 	if key.from.server == "" {
 		ro.id = r.lastRoster.Add(1)
 		g.rosters[ro.id] = ro
@@ -100,29 +101,35 @@ func (r *Registry) enroll(g *group, p *plane) {
 	g.nextPlace++
 }
 
-// enrollReported records the number under which a data plane was reported, if any.
+// enrollReported records a reported data plane, with its number if it has one.
 func (r *Registry) enrollReported(g *group, p *plane, from reporter, number uint64) {
+	defer g.addReport(p)
 	if number == 0 || !p.live() {
 		return
 	}
 	key, place := rosterKey{from, number / rosterSize}, int(number%rosterSize)
-	if ro := g.reported[key]; ro != nil {
-		g.unenroll(ro.planes[place]) // only a faulty reporter uses a number twice
+	if ro := g.reported[key]; ro != nil && ro.planes[place] != nil { // only a faulty reporter uses a number twice
+		other := ro.planes[place]
+		g.removeReport(other)
+		g.addReport(other)
 	}
 	if g.reported[key] == nil {
 		g.reported[key] = r.newRoster(g, key)
 	}
 	g.reported[key].add(p, place)
+	g.reported[key].countIn(p)
 }
 
-// unenroll takes a data plane, which may be nil, out of its roster. It keeps its newest state.
+// unenroll takes a data plane out of its roster. It keeps its newest state.
 func (g *group) unenroll(p *plane) {
-	if p == nil || p.roster == nil {
+	if p.roster == nil {
 		return
 	}
 	p.catchUp()
 	ro := p.roster
-	p.roster = nil
+	if p.roster = nil; ro.key != (rosterKey{}) {
+		ro.countOut(p)
+	}
 	delete(ro.planes, p.place)
 	ro.members.remove(p.place)
 	for _, c := range ro.batches {
@@ -149,6 +156,7 @@ func (r *Registry) mergeBatches(g *group, from reporter, reported []*musterv1.Co
 		if ro.id != 0 {
 			c.seq = r.seq.Add(rosterSize)
 		}
+		ro.countBatch(c)
 		for _, older := range ro.batches {
 			older.members.removeAll(c.members)
 		}

@@ -1,7 +1,6 @@
 package fleet
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,11 +13,11 @@ import (
 // missingLimit bounds the data planes named by a wait's progress.
 const missingLimit = 20
 
-// progressInterval is the shortest time between two checks of one wait. Each costs O(group),
-// and thousands of data planes acknowledge in a burst.
+// progressInterval is the shortest time between two checks of one wait. Each visits the data
+// planes that are connected here, and thousands of data planes acknowledge in a burst.
 const progressInterval = 20 * time.Millisecond
 
-// progressPerPlane lengthens progressInterval in large groups, whose checks would otherwise hold
+// progressPerPlane lengthens progressInterval for each visit of a check, which would otherwise hold
 // the group's lock most of the time.
 const progressPerPlane = 2 * time.Microsecond
 
@@ -108,7 +107,7 @@ func (r *Registry) Wait(ctx context.Context, groupID string, spec WaitSpec, prog
 			case <-recheck.C:
 				due = true
 			}
-			pause.Reset(max(progressInterval, time.Duration(now.GetConnected())*progressPerPlane))
+			pause.Reset(max(progressInterval, time.Duration(g.visits())*progressPerPlane))
 			select {
 			case <-ctx.Done():
 				due = true
@@ -127,55 +126,6 @@ func (g *group) anyMissing(ids []string, v Version) bool {
 		p := g.find(id)
 		return p != nil && p.live() && !p.reached(v, g)
 	})
-}
-
-// progress counts the data planes. sample has the ids of some missing ones. It follows the random order
-// of a map, so most others acknowledge before the last of them does.
-func (g *group) progress(spec WaitSpec, rejected rejections, now time.Time) (_ *musterv1.WaitResponse, sample []string, dropped bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	resp := &musterv1.WaitResponse{Revision: spec.Version.Revision, MinDataPlanes: spec.Min}
-	var missing []*plane
-	var live uint32
-	for _, p := range g.all() {
-		if p.live() {
-			live++
-		} else if !p.awaited(now) || !p.acked.Less(spec.Version) {
-			if p.offlineReason(g, rejected) == reasonStopped {
-				resp.Stopped++
-			} else {
-				resp.Offline++
-			}
-			continue
-		}
-		resp.Connected++
-		if p.reached(spec.Version, g) {
-			resp.Acked++
-			if len(p.refusals) > 0 {
-				resp.AckedRefusing++
-			}
-		} else {
-			if i, _ := slices.BinarySearchFunc(missing, p, refusingFirst); i < missingLimit {
-				missing = slices.Insert(missing[:min(len(missing), missingLimit-1)], i, p)
-			}
-			if len(sample) < missingLimit {
-				sample = append(sample, p.id)
-			}
-			if p.refusesContentOf(spec.Version) {
-				resp.Refused++
-			}
-		}
-	}
-	resp.Done = live >= spec.Min && uint64(resp.Acked)*100 >= uint64(resp.Connected)*uint64(spec.Percent)
-	for _, p := range missing {
-		resp.Missing = append(resp.Missing, p.message(g, now, ListOptions{}))
-	}
-	return resp, sample, g.dropped
-}
-
-// refusingFirst orders missing data planes. Those that refuse come first: waiting does not help them.
-func refusingFirst(a, b *plane) int {
-	return cmp.Or(cmp.Compare(len(b.refusals), len(a.refusals)), cmp.Compare(a.id, b.id))
 }
 
 func sameMissing(a, b *musterv1.WaitResponse) bool {
