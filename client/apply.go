@@ -104,7 +104,11 @@ func (c *Client) converge(ctx context.Context, group string, objects []*musterv1
 
 func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*musterv1.Resource, keep func(resource.Key) bool, opts Options, why purpose, last bool) (*musterv1.CommitResponse, error) {
 	prune := why != applying
-	stored, err := c.List(ctx, plan.Digests(group, 0))
+	digests := plan.Digests(group, 0)
+	if !prune {
+		digests = plan.Digests(group, 0, wanted...)
+	}
+	stored, err := c.List(ctx, digests)
 	if err != nil {
 		return nil, err
 	}

@@ -42,7 +42,11 @@ func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bo
 			Code: resource.CodeConflict, Warning: true, Message: fmt.Sprintf("--kind ignores %s of the files", count(n, "resource")),
 		})
 	}
-	stored, revision, err := g.List(ctx, 0, false)
+	of := src.Resources
+	if deletions {
+		of = nil
+	}
+	stored, revision, err := g.Versions(ctx, of...)
 	if err != nil {
 		return err
 	}
@@ -95,7 +99,7 @@ func (s *Scope) claim(ctx context.Context, g Group, src *Source, held map[resour
 	for _, r := range src.Resources {
 		if key := resource.KeyOf(r); held[key] != nil && !s.mayReplace(held[key].GetResource()) {
 			if digests == nil {
-				stored, _, err := g.Digests(ctx, src.revision)
+				stored, _, err := g.Digests(ctx, src.revision, src.Resources...)
 				if err != nil {
 					return err
 				}

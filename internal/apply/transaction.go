@@ -19,7 +19,7 @@ type Difference struct {
 	*plan.Plan
 	src      *Source
 	Revision uint64
-	// stored are the digests of the group at that revision.
+	// stored are digests at that revision: of the whole group with deletions, else at least of the objects of the files.
 	stored []*musterv1.StoredResource
 	// Names has the names of all these objects.
 	Names display.Namer
@@ -29,7 +29,11 @@ type Difference struct {
 
 // Compare returns the difference between files and the group, optionally with deletions.
 func (s *Source) Compare(ctx context.Context, g Group, deletions bool) (*Difference, error) {
-	stored, revision, err := g.Digests(ctx, s.revision)
+	of := s.Resources
+	if deletions {
+		of = nil
+	}
+	stored, revision, err := g.Digests(ctx, s.revision, of...)
 	if err != nil {
 		return nil, err
 	}
@@ -98,10 +102,12 @@ func (s *Source) deletions(stored []*musterv1.StoredResource) []*musterv1.Change
 
 // Group is the group that files are compared with and committed to. Revision 0 is the current one.
 type Group interface {
-	// Digests lists the names and digests of all objects, and returns their revision.
-	Digests(ctx context.Context, revision uint64) ([]*musterv1.StoredResource, uint64, error)
+	// Digests lists the names and digests of at least some objects (none: all), and returns their revision.
+	Digests(ctx context.Context, revision uint64, of ...*musterv1.Resource) ([]*musterv1.StoredResource, uint64, error)
 	// List returns the objects of some kinds (none: all) and their revision. Secrets are masked unless reveal is set.
 	List(ctx context.Context, revision uint64, reveal bool, kinds ...musterv1.Kind) ([]*musterv1.StoredResource, uint64, error)
+	// Versions is List for at least the stored versions of some objects (none: all), with masked secrets.
+	Versions(ctx context.Context, of ...*musterv1.Resource) ([]*musterv1.StoredResource, uint64, error)
 	// Fetch returns objects that exist at a revision, with masked secrets.
 	Fetch(ctx context.Context, revision uint64, keys []resource.Key) (map[resource.Key]*musterv1.StoredResource, error)
 	Level(context.Context) (level.Level, error)

@@ -30,10 +30,16 @@ func Name(r *musterv1.Resource) string {
 }
 
 // Is reports whether a text is an object's display name, as it is shown or unshortened.
-func Is(r *musterv1.Resource, text string) bool {
+func Is(r *musterv1.Resource, text string) bool { return slices.Contains(Names(r), text) }
+
+// Names returns an object's display name, and its unshortened form if that differs.
+func Names(r *musterv1.Resource) []string {
 	key := resource.KeyOf(r)
+	if !Derived(key) {
+		return []string{key.ID}
+	}
 	owner, id := split(key.ID)
-	return text == Name(r) || Derived(key) && text == owner+cmp.Or(Given(r), whole(r, id))
+	return slices.Compact([]string{Name(r), owner + cmp.Or(Given(r), whole(r, id))})
 }
 
 // Key returns an object's key for a response: with its display name, unless that is its id.

@@ -1,6 +1,7 @@
 package overlap
 
 import (
+	"cmp"
 	"net/url"
 	"slices"
 	"strings"
@@ -12,6 +13,9 @@ import (
 
 // maxTaken bounds the result of [Index.TakenBy].
 const maxTaken = 100
+
+// maxReach bounds the bytes of a [Reach].
+const maxReach = 8 << 20
 
 // Index tells which routes may lose requests to another route. It ignores conditions and priorities, and so errs
 // towards reporting a route. The zero value is empty.
@@ -55,7 +59,9 @@ func (x *Index) Add(route *musterv1.Route, service *musterv1.Service, leaving bo
 func (x *Index) TakenBy(route *musterv1.Route, service *musterv1.Service) []string {
 	if !x.sorted {
 		for _, patterns := range x.hosts {
-			slices.SortFunc(patterns, func(a, b pattern) int { return strings.Compare(a.start, b.start) })
+			slices.SortFunc(patterns, func(a, b pattern) int {
+				return cmp.Or(strings.Compare(a.start, b.start), strings.Compare(a.route.GetId(), b.route.GetId()))
+			})
 		}
 		x.sorted = true
 	}
@@ -70,7 +76,7 @@ func (x *Index) TakenBy(route *musterv1.Route, service *musterv1.Service) []stri
 			}
 		}
 	}
-	hasParameter := slices.ContainsFunc(route.GetUris(), func(uri string) bool { return strings.ContainsAny(uri, ":%") })
+	parameter := hasParameter(route)
 	for _, host := range firstOf(route.GetHosts(), service.GetHosts()) {
 		// The most specific host takes precedence, and then the longest path.
 		for i, wider := range hostAndWider(canonicalHost(host)) {
@@ -81,13 +87,56 @@ func (x *Index) TakenBy(route *musterv1.Route, service *musterv1.Service) []stri
 				}
 				if !own.exact {
 					take(x.hosts[wider], own.start,
-						func(p pattern) bool { return strings.HasPrefix(p.start, own.start) }, func(p pattern) bool { return i > 0 || hasParameter || p.leaving })
+						func(p pattern) bool { return strings.HasPrefix(p.start, own.start) }, func(p pattern) bool { return i > 0 || parameter || p.leaving })
 				}
 			}
 		}
 	}
 	slices.Sort(ids)
 	return ids
+}
+
+func hasParameter(route *musterv1.Route) bool {
+	return slices.ContainsFunc(route.GetUris(), func(uri string) bool { return strings.ContainsAny(uri, ":%") })
+}
+
+// Places returns a text for each host and path of a route. service may be nil.
+func Places(route *musterv1.Route, service *musterv1.Service) (places []string) {
+	for _, p := range patternsOf(route, service) {
+		for _, host := range firstOf(route.GetHosts(), service.GetHosts()) {
+			places = append(places, canonicalHost(host)+"\x00"+p.start+"\x00")
+		}
+	}
+	return places
+}
+
+// Reach collects prefixes of [Places]. For the added routes, [Index.TakenBy] has the same result if the index lacks
+// routes that are not leaving and have no place with one of the prefixes. The zero value is empty.
+type Reach struct {
+	Prefixes []string
+	size     int
+}
+
+// Add adds a route. It returns false if the prefixes would take too much memory, and are incomplete.
+func (r *Reach) Add(route *musterv1.Route, service *musterv1.Service) bool {
+	patterns, parameter := patternsOf(route, service), hasParameter(route)
+	for _, host := range firstOf(route.GetHosts(), service.GetHosts()) {
+		for i, wider := range hostAndWider(canonicalHost(host)) {
+			for _, own := range patterns {
+				below := wider + "\x00" + own.start
+				if r.size += (len(own.start) + 2) * (len(below) + 16); r.size > maxReach {
+					return false
+				}
+				for n := len(wider) + 1; n <= len(below); n++ {
+					r.Prefixes = append(r.Prefixes, below[:n]+"\x00")
+				}
+				if !own.exact && (i > 0 || parameter) {
+					r.Prefixes = append(r.Prefixes, below)
+				}
+			}
+		}
+	}
+	return true
 }
 
 // hostAndWider returns a canonical host, and then the less specific ones that match all its requests.

@@ -26,9 +26,23 @@ type Plan struct {
 	same map[resource.Key]*musterv1.Resource
 }
 
-// Digests returns the request for what New compares with, at a revision (0: the current one).
-func Digests(group string, revision uint64) *musterv1.ListResourcesRequest {
-	return &musterv1.ListResourcesRequest{Group: group, Settings: true, Revision: revision, PageSize: 10000, Digests: true}
+// MaxSelected is how many ids and names a list request may have.
+const MaxSelected = 1000
+
+// Digests returns the request for what New compares with, at a revision (0: the current one). Its response has at
+// least the stored versions of some objects, or the whole group if none are given.
+func Digests(group string, revision uint64, of ...*musterv1.Resource) *musterv1.ListResourcesRequest {
+	return &musterv1.ListResourcesRequest{Group: group, Settings: true, Revision: revision, PageSize: 10000, Digests: true, Ids: IDs(of)}
+}
+
+// IDs returns the ids for a list request that must return these objects; none if they are too many.
+func IDs(objects []*musterv1.Resource) (ids []string) {
+	if len(objects) <= MaxSelected {
+		for _, r := range objects {
+			ids = append(ids, resource.KeyOf(r).ID)
+		}
+	}
+	return ids
 }
 
 // New normalizes the wanted objects in place and compares them with the stored digests. A server of level 1

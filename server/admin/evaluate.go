@@ -72,7 +72,7 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 		return nil, err
 	}
 	if tx.forward.GetCommit().GetManager() == "" { // a controller shows them to nobody
-		e.warnings = append(e.warnings, guardWarnings(e)...)
+		e.warnings = append(e.warnings, s.guardWarnings(e)...)
 	}
 	if req := tx.forward.GetCommit(); req != nil {
 		e.warnings = append(e.warnings, rolloutWarnings(g, req, e.outcome)...)
@@ -82,8 +82,8 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 }
 
 // guardWarnings names the objects that lose a guard. With an abort, that is against the side that most data planes serve.
-func guardWarnings(e *evaluation) (warnings []*musterv1.Warning) {
-	d := impact.Difference{Before: e.before.View(), After: e.outcome.Group.View(), Changes: e.outcome.Changes}
+func (s *Service) guardWarnings(e *evaluation) (warnings []*musterv1.Warning) {
+	d := impact.Difference{Before: e.before.View(), After: e.outcome.Group.View(), Changes: e.outcome.Changes, Find: s.routesAfter(e)}
 	if e.before.Rollout() != nil && e.outcome.Group.Rollout() == nil {
 		d.Before, d.Changes = e.before.Stable().View(), e.outcome.Group.StableChanges(e.before)
 	}

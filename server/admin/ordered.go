@@ -8,39 +8,26 @@ import (
 	"github.com/musterhq/muster/server/internal/listing"
 )
 
-// maxIndexes bounds the ordered lists that a server keeps. Others are sorted again when they are requested.
-const maxIndexes = 64
-
-type indexKey struct {
-	group string
-	order musterv1.ListOrder
-}
-
 // pageInOrder is pageByID for a request with an order.
 func (s *Service) pageInOrder(g *state.Group, kinds []musterv1.Kind, req *musterv1.ListResourcesRequest, resp *musterv1.ListResourcesResponse) (state.View, []*state.Entry, error) {
 	view, order := g.View(), req.GetOrder()
 	switch {
-	case order == musterv1.ListOrder_LIST_ORDER_NAME:
-	case order != musterv1.ListOrder_LIST_ORDER_EXPIRY:
-		return view, nil, &state.InvalidError{Field: "order", Reason: "must be name or expiry"}
-	case !slices.Equal(kinds, []musterv1.Kind{musterv1.Kind_KIND_SSL}):
+	case order < 0 || order > musterv1.ListOrder_LIST_ORDER_CREATED:
+		return view, nil, &state.InvalidError{Field: "order", Reason: "must be name, expiry, id or created"}
+	case order == musterv1.ListOrder_LIST_ORDER_EXPIRY && !slices.Equal(kinds, []musterv1.Kind{musterv1.Kind_KIND_SSL}):
 		return view, nil, &state.InvalidError{Field: "order", Reason: "can be expiry only if kinds is ssl"}
+	case req.GetOffset() > 0 && req.GetPageToken() != "":
+		return view, nil, &state.InvalidError{Field: "offset", Reason: "cannot be combined with a page token"}
 	}
 	var entries []*state.Entry
 	var err error
-	if parent := req.GetParent(); parent != "" {
+	if req.GetParent() != "" || selectsSingly(req) {
 		for _, kind := range kinds {
-			entries = slices.AppendSeq(entries, listed(view, kind, parent))
+			entries = slices.AppendSeq(entries, s.selected(g, view, g.Revision(), kind, req, ""))
 		}
 		entries, err = listing.InOrder(view, slices.Values(entries), kinds, req, resp)
 	} else {
-		key := indexKey{g.ID(), order}
-		index, found := s.indexes.Get(key)
-		if !found {
-			index = &listing.Index{}
-			s.indexes.Add(key, index)
-		}
-		entries, err = index.Page(g, kinds, req, resp)
+		entries, err = s.indexesOf(g).orders[order].Page(g, kinds, req, resp)
 	}
 	if err != nil {
 		return view, nil, errPageToken()

@@ -113,6 +113,9 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 	if err := checkList(req.GetSearch(), req.GetPageSize()); err != nil {
 		return nil, err
 	}
+	if err := checkSelection(req); err != nil {
+		return nil, err
+	}
 	if req.GetRevision() != 0 && (req.GetOrder() != musterv1.ListOrder_LIST_ORDER_UNSPECIFIED || req.GetSummaries()) {
 		return nil, &state.InvalidError{Field: "revision", Reason: "cannot be combined with order or summaries"}
 	}
@@ -125,7 +128,7 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 	}
 	list := s.pageInOrder
 	if req.GetOrder() == musterv1.ListOrder_LIST_ORDER_UNSPECIFIED {
-		list = pageByID
+		list = s.pageByID
 	}
 	resp := &musterv1.ListResourcesResponse{Revision: g.Revision()}
 	view, entries, err := list(g, kinds, req, resp)
@@ -158,13 +161,16 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 }
 
 // pageByID returns a page in the default order, and the view that has it. It sets the revision, counts and token of resp.
-func pageByID(g *state.Group, kinds []musterv1.Kind, req *musterv1.ListResourcesRequest, resp *musterv1.ListResourcesResponse) (state.View, []*state.Entry, error) {
+func (s *Service) pageByID(g *state.Group, kinds []musterv1.Kind, req *musterv1.ListResourcesRequest, resp *musterv1.ListResourcesResponse) (state.View, []*state.Entry, error) {
 	page, err := parsePageToken(req.GetPageToken())
 	if err != nil {
 		return state.View{}, nil, err
 	}
 	if req.GetDescending() {
 		return state.View{}, nil, &state.InvalidError{Field: "descending", Reason: "needs an order"}
+	}
+	if req.GetOffset() > 0 {
+		return state.View{}, nil, &state.InvalidError{Field: "offset", Reason: "needs an order"}
 	}
 	// Later pages read the revision of the first, so the list is consistent.
 	view, revision, err := viewAt(g, cmp.Or(page.revision, req.GetRevision()))
@@ -181,8 +187,12 @@ func pageByID(g *state.Group, kinds []musterv1.Kind, req *musterv1.ListResources
 		if kind < page.after.Kind {
 			continue
 		}
-		for e := range listed(view, kind, req.GetParent()) {
-			if kind == page.after.Kind && e.Key.ID <= page.after.ID || !search.Resource(view, e.Resource) {
+		var after string
+		if kind == page.after.Kind {
+			after = page.after.ID
+		}
+		for e := range s.selected(g, view, revision, kind, req, after) {
+			if !search.Resource(view, e.Resource) {
 				continue
 			}
 			if n := req.GetPageSize(); n > 0 && len(entries) == int(n) {

@@ -21,7 +21,6 @@ import (
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/fleet"
-	"github.com/musterhq/muster/server/internal/listing"
 )
 
 // Store is the replicated store.
@@ -152,8 +151,8 @@ type Service struct {
 	dryRuns pipelines
 	rates   changeRates
 	watches watches
-	// indexes holds the orders of recently listed groups.
-	indexes *lru.Cache[indexKey, *listing.Index]
+	// indexes holds the indexes of recently used groups, by id.
+	indexes *lru.Cache[string, *groupIndexes]
 	// legacyClients holds the connections that noteLegacyClient recorded.
 	legacyClients *lru.Cache[net.Addr, struct{}]
 
@@ -173,7 +172,7 @@ func New(cfg Config) *Service {
 	cfg.useOldFields()
 	s := &Service{cfg: cfg, backend: newBackend(cfg)}
 	s.legacyClients, _ = lru.New[net.Addr, struct{}](rememberedConnections) // fails only for a size below 1
-	s.indexes, _ = lru.New[indexKey, *listing.Index](maxIndexes)
+	s.indexes, _ = lru.New[string, *groupIndexes](maxIndexes)
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s
 }

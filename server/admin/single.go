@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -40,19 +39,4 @@ func checkPreconditions(g *state.Group, preconditions []*musterv1.Precondition) 
 		}
 	}
 	return nil
-}
-
-// listed yields the resources of a kind by id: all of them, or those that belong to a parent.
-func listed(view state.View, kind musterv1.Kind, parent string) iter.Seq[*state.Entry] {
-	switch {
-	case parent == "":
-		return view.All(kind)
-	case kind == musterv1.Kind_KIND_ROUTE:
-		return view.RoutesOf(parent)
-	case kind == musterv1.Kind_KIND_STREAM_ROUTE:
-		return view.StreamRoutesOf(parent)
-	case kind == musterv1.Kind_KIND_CREDENTIAL:
-		return view.Credentials(parent)
-	}
-	return state.View{}.All(kind)
 }

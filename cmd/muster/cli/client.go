@@ -71,9 +71,14 @@ func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) 
 	return resp.GetResources(), resp.GetRevision(), nil
 }
 
-// Digests lists the names and digests of the group's objects at a revision (0: the current one).
-func (c *client) Digests(ctx context.Context, revision uint64) ([]*musterv1.StoredResource, uint64, error) {
-	return c.pages(ctx, plan.Digests(c.Group, revision))
+// Digests lists the names and digests of at least some objects (none: all) at a revision (0: the current one).
+func (c *client) Digests(ctx context.Context, revision uint64, of ...*musterv1.Resource) ([]*musterv1.StoredResource, uint64, error) {
+	return c.pages(ctx, plan.Digests(c.Group, revision, of...))
+}
+
+// Versions lists at least the stored versions of some objects (none: all), with masked secrets.
+func (c *client) Versions(ctx context.Context, of ...*musterv1.Resource) ([]*musterv1.StoredResource, uint64, error) {
+	return c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Settings: true, PageSize: listPage, Stale: c.stale, Ids: plan.IDs(of)})
 }
 
 // Fetch returns objects that exist at a revision, with masked secrets.

@@ -85,7 +85,15 @@ func (c *client) find(ctx context.Context, key resource.Key, revision uint64, re
 	if status.Code(err) != codes.NotFound {
 		return resp.GetResource(), err
 	}
-	stored, _, lerr := c.List(ctx, revision, reveal, key.Kind)
+	names := []string{key.ID} // and what may follow the name of a service
+	for rest, found := key.ID, true; found && len(names) < plan.MaxSelected; {
+		if _, rest, found = strings.Cut(rest, "/"); found {
+			names = append(names, rest)
+		}
+	}
+	stored, _, lerr := c.pages(ctx, &musterv1.ListResourcesRequest{
+		Group: c.Group, Kinds: []musterv1.Kind{key.Kind}, Names: names, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale,
+	})
 	if lerr != nil {
 		return nil, err
 	}
@@ -98,7 +106,9 @@ func (c *client) warnOfNamesakes(ctx context.Context, key resource.Key) {
 	if display.Derived(key) {
 		return
 	}
-	stored, _, _ := c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Kinds: []musterv1.Kind{key.Kind}, Search: key.ID, PageSize: listPage})
+	stored, _, _ := c.pages(ctx, &musterv1.ListResourcesRequest{ // the search is for servers that ignore names
+		Group: c.Group, Kinds: []musterv1.Kind{key.Kind}, Names: []string{key.ID}, Search: key.ID, PageSize: listPage,
+	})
 	for _, sr := range stored {
 		if other := resource.KeyOf(sr.GetResource()); other != key && display.Is(sr.GetResource(), key.ID) {
 			c.App.Say("Warning: %s selects the object with this id. For the other one with this name, write %s.", key, other)

@@ -168,7 +168,7 @@ func asLevel4(next grpc.UnaryHandler) grpc.UnaryHandler {
 		stripped := proto.Clone(m.(proto.Message))
 		_ = protorange.Range(stripped.ProtoReflect(), func(p protopath.Values) error {
 			if last := p.Index(-1); last.Step.Kind() == protopath.FieldAccessStep {
-				if f := last.Step.FieldDescriptor(); f.Number() >= 50 && regexp.MustCompile(`display_name$|^(summaries|object)$`).MatchString(string(f.Name())) {
+				if f := last.Step.FieldDescriptor(); f.Number() >= 50 && regexp.MustCompile(`display_name$|^(summaries|object|ids|names)$`).MatchString(string(f.Name())) {
 					p.Index(-2).Value.Message().Clear(f)
 				}
 			}

@@ -88,6 +88,11 @@ func (c *call) filter() (f filter, err error) {
 	return f, nil
 }
 
+// isEmpty reports whether the filter has no condition.
+func (f filter) isEmpty() bool {
+	return f.search == "" && f.name == nil && f.uri == nil && len(f.fields)+len(f.labels) == 0 && f.hasLabel == ""
+}
+
 func (f filter) matches(r *musterv1.Resource) bool {
 	for name, value := range f.fields {
 		if text(r, name) != value {
@@ -119,21 +124,29 @@ func (f filter) finds(texts ...string) bool {
 	return strings.Contains(strings.ToLower(strings.Join(texts, "\n")), strings.ToLower(f.search))
 }
 
-// paged returns the requested page, or everything if the query asks for none.
-func paged[T any](query url.Values, all []T) ([]T, error) {
+// paging is a requested page. A size of 0 requests everything.
+type paging struct{ offset, size int64 }
+
+func pagingOf(query url.Values) (paging, error) {
 	if !query.Has("page") && !query.Has("page_size") {
-		return all, nil
+		return paging{}, nil
 	}
 	page, err := number(query, "page", 1, 1<<30)
 	if err != nil {
-		return nil, err
+		return paging{}, err
 	}
 	size, err := number(query, "page_size", defaultPageSize, maxPageSize)
-	if err != nil {
-		return nil, err
+	return paging{(page - 1) * size, size}, err
+}
+
+// paged returns the requested page, or everything if the query asks for none.
+func paged[T any](query url.Values, all []T) ([]T, error) {
+	p, err := pagingOf(query)
+	if err != nil || p.size == 0 {
+		return all, err
 	}
 	n := int64(len(all))
-	return all[min((page-1)*size, n):min(page*size, n)], nil
+	return all[min(p.offset, n):min(p.offset+p.size, n)], nil
 }
 
 // number reads a positive integer from the query.

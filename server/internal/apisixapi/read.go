@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"math"
 	"slices"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -64,32 +65,10 @@ func (c *call) get(ctx context.Context, k collection) (reply, error) {
 
 func (c *call) list(ctx context.Context, k collection) (reply, error) {
 	at := c.address(k)
-	f, err := c.filter()
-	if err != nil {
-		return reply{}, err
+	page, total, err := c.page(ctx, at)
+	if err == nil && !c.exact && c.tool == adc && k.kind == musterv1.Kind_KIND_SERVICE {
+		err = c.showStreamTypes(ctx, page)
 	}
-	all, err := c.members(ctx, at, f.fields["service_id"])
-	if err != nil {
-		return reply{}, err
-	}
-	all = slices.DeleteFunc(all, func(s *musterv1.StoredResource) bool { return !f.matches(s.GetResource()) })
-	switch {
-	case c.exact:
-		slices.SortStableFunc(all, func(a, b *musterv1.StoredResource) int { // so that a new object does not shift the pages
-			return cmp.Compare(a.GetCreatedRevision(), b.GetCreatedRevision())
-		})
-		if !c.query.Has("page") || !c.query.Has("page_size") { // APISIX needs both
-			c.query.Del("page")
-			c.query.Del("page_size")
-		}
-	case c.tool == adc && k.kind == musterv1.Kind_KIND_GLOBAL_RULE:
-		all = onePluginEach(all)
-	case c.tool == adc && k.kind == musterv1.Kind_KIND_SERVICE:
-		if err := c.showStreamTypes(ctx, all); err != nil {
-			return reply{}, err
-		}
-	}
-	page, err := paged(c.query, all)
 	if err != nil {
 		return reply{}, err
 	}
@@ -107,15 +86,52 @@ func (c *call) list(ctx context.Context, k collection) (reply, error) {
 	if c.api7 && k.kind == musterv1.Kind_KIND_PLUGIN_METADATA {
 		return ok(object{"value": byID})
 	}
-	return ok(object{"list": list, "total": len(all)})
+	return ok(object{"list": list, "total": total})
 }
 
-// members returns the objects of a collection, of one service if that is not empty.
-func (c *call) members(ctx context.Context, at address, service string) ([]*musterv1.StoredResource, error) {
-	if at.named {
-		return c.namedUpstreams(ctx, at)
+// page returns the requested page of a collection, and how many of its objects match the filter. Below the base URL
+// of a group they are in the order of their creation, so that a new object does not shift the pages.
+func (c *call) page(ctx context.Context, at address) (page []*musterv1.StoredResource, total int, err error) {
+	f, err := c.filter()
+	if err != nil {
+		return nil, 0, err
 	}
-	req := &musterv1.ListResourcesRequest{Group: c.group, Kinds: []musterv1.Kind{at.kind}, Parent: at.parent + service}
+	if c.exact && (!c.query.Has("page") || !c.query.Has("page_size")) { // APISIX needs both
+		c.query.Del("page")
+		c.query.Del("page_size")
+	}
+	splitsRules := !c.exact && c.tool == adc && at.kind == musterv1.Kind_KIND_GLOBAL_RULE
+	req := &musterv1.ListResourcesRequest{Group: c.group, Kinds: []musterv1.Kind{at.kind}, Parent: at.parent + f.fields["service_id"]}
+	if p, err := pagingOf(c.query); err == nil && p.size > 0 && f.isEmpty() && !at.named && !splitsRules { // the server can cut the page
+		req.Order, req.Offset, req.PageSize = musterv1.ListOrder_LIST_ORDER_ID, uint32(min(p.offset, math.MaxUint32)), uint32(p.size)
+		if c.exact {
+			req.Order = musterv1.ListOrder_LIST_ORDER_CREATED
+		}
+		resp, err := c.members(ctx, at, req)
+		return resp.GetResources(), int(resp.GetTotal()), err
+	}
+	resp, err := c.members(ctx, at, req)
+	if err != nil {
+		return nil, 0, err
+	}
+	all := slices.DeleteFunc(resp.GetResources(), func(s *musterv1.StoredResource) bool { return !f.matches(s.GetResource()) })
+	if c.exact {
+		slices.SortStableFunc(all, func(a, b *musterv1.StoredResource) int {
+			return cmp.Compare(a.GetCreatedRevision(), b.GetCreatedRevision())
+		})
+	} else if splitsRules {
+		all = onePluginEach(all)
+	}
+	page, err = paged(c.query, all)
+	return page, len(all), err
+}
+
+// members lists objects of a collection, with their secrets if the caller may read them.
+func (c *call) members(ctx context.Context, at address, req *musterv1.ListResourcesRequest) (*musterv1.ListResourcesResponse, error) {
+	if at.named {
+		all, err := c.namedUpstreams(ctx, at)
+		return &musterv1.ListResourcesResponse{Resources: all}, err
+	}
 	resp, err := c.admin.ListResources(ctx, req)
 	if err != nil {
 		return nil, err
@@ -124,12 +140,12 @@ func (c *call) members(ctx context.Context, at address, service string) ([]*must
 		c.series.end(c.writer())
 	}
 	if at.parent != "" && len(resp.GetResources()) == 0 {
-		return nil, c.checkParent(ctx, at)
+		return resp, c.checkParent(ctx, at)
 	}
 	if req.RevealSecrets, err = c.reveals(ctx, at.kind, resp); req.GetRevealSecrets() {
-		resp, err = c.admin.ListResources(ctx, req)
+		return c.admin.ListResources(ctx, req)
 	}
-	return resp.GetResources(), err
+	return resp, err
 }
 
 func (c *call) checkParent(ctx context.Context, at address) error {

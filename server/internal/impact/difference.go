@@ -2,6 +2,7 @@ package impact
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"github.com/musterhq/muster/internal/guard"
@@ -15,6 +16,31 @@ import (
 type Difference struct {
 	Before, After state.View
 	Changes       []state.Change
+	// Find may be nil. It yields at least the entries of After of whose [Places] one has one of the prefixes, each once.
+	Find func(prefixes []string) iter.Seq[*state.Entry]
+}
+
+// Places returns the [overlap.Places] of a route, and none for other entries.
+func Places(view state.View, e *state.Entry) []string {
+	if e.Key.Kind != musterv1.Kind_KIND_ROUTE {
+		return nil
+	}
+	return overlap.Places(e.Resource.GetRoute(), serviceOf(view, e))
+}
+
+// near yields at least the routes of After whose requests some routes of Before may take.
+func (d Difference) near(routes []*state.Entry) iter.Seq[*state.Entry] {
+	all := d.After.All(musterv1.Kind_KIND_ROUTE)
+	if d.Find == nil {
+		return all
+	}
+	var reach overlap.Reach
+	for _, e := range routes {
+		if !reach.Add(e.Resource.GetRoute(), serviceOf(d.Before, e)) {
+			return all
+		}
+	}
+	return d.Find(reach.Prefixes)
 }
 
 // routes returns the routes and stream routes that change, also through the objects that they use. follow selects

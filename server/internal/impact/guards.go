@@ -17,7 +17,8 @@ import (
 )
 
 // LostGuards returns a warning for each object that loses a guard. It costs O(changes), plus the routes of the
-// services and plugin configs whose guards change, and O(routes of the group) if a guarded route is deleted.
+// services and plugin configs whose guards change, and the routes that overlap a deleted guarded one; without
+// Find, all routes of the group.
 func (d Difference) LostGuards() (warnings resource.Problems) {
 	global := sync.OnceValue(func() guard.Set { return globalGuards(d.After) })
 	warn := func(key resource.Key, text string, had, has guard.Set) {
@@ -72,8 +73,8 @@ func (d Difference) exposures(deleted []*state.Entry) (warnings resource.Problem
 		return nil
 	}
 	var staying overlap.Index
-	for e := range d.After.All(musterv1.Kind_KIND_ROUTE) {
-		if get(d.Before, e.Key) != nil {
+	for e := range d.near(deleted) {
+		if e.Key.Kind == musterv1.Kind_KIND_ROUTE && get(d.Before, e.Key) != nil {
 			staying.Add(e.Resource.GetRoute(), serviceOf(d.After, e), false)
 		}
 	}

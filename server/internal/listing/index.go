@@ -1,29 +1,23 @@
 package listing
 
 import (
+	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
 
-// maxEdits is how many changed resources an index takes one by one. Each moves a part of a slice, so that
-// sorting again is faster for many.
-const maxEdits = 1000
-
 // Index keeps the resources of one group in one order. It follows the group when a page is requested, so commits do
 // no work for it, and a page costs as much as the changes since the last one. It holds names and ids, but no
 // resources. The zero value is ready, and safe for concurrent use.
 type Index struct {
-	mu sync.Mutex
-	// created and epoch identify the line of revisions that revision belongs to.
-	created         time.Time
-	epoch, revision uint64
-	sorted          sorted
-	positions       map[resource.Key]position
+	mu        sync.Mutex
+	at        cursor
+	sorted    sorted
+	positions map[resource.Key]position
 	// fromSecrets has the certificates whose expiry can change while the ssl does not.
 	fromSecrets map[resource.Key]struct{}
 }
@@ -32,12 +26,11 @@ type Index struct {
 // be ascending, and all requests must have the same order. The only error is [ErrToken].
 func (x *Index) Page(g *state.Group, kinds []musterv1.Kind, req *musterv1.ListResourcesRequest, resp *musterv1.ListResourcesResponse) ([]*state.Entry, error) {
 	x.mu.Lock()
-	if keys, known := x.changed(g); known {
-		x.edit(req.GetOrder(), g.View(), keys)
-		x.revision = max(x.revision, g.Revision()) // a concurrent call may have had a newer state
-	} else {
-		x.rebuild(req.GetOrder(), g)
+	if x.at.isAhead(g) {
+		x.mu.Unlock()
+		return InOrder(g.View(), g.View().Entries(), kinds, req, resp)
 	}
+	x.follow(req.GetOrder(), g)
 	all := x.sorted
 	if req.GetSearch() == "" {
 		defer x.mu.Unlock()
@@ -51,26 +44,13 @@ func (x *Index) Page(g *state.Group, kinds []musterv1.Kind, req *musterv1.ListRe
 	return all.page(g.View(), kinds, req, resp)
 }
 
-// changed returns the keys whose positions may be outdated. It is false if they are unknown, or too many.
-func (x *Index) changed(g *state.Group) (keys []resource.Key, known bool) {
-	if x.sorted == nil || x.epoch != g.Epoch() || !x.created.Equal(g.Meta().GetCreatedAt().AsTime()) {
-		return nil, false
+func (x *Index) follow(order musterv1.ListOrder, g *state.Group) {
+	if keys, known := x.at.changed(g); !known {
+		x.rebuild(order, g)
+	} else if x.at.revision < g.Revision() {
+		x.edit(order, g.View(), slices.AppendSeq(keys, maps.Keys(x.fromSecrets)))
 	}
-	for revision := x.revision + 1; revision <= g.Revision(); revision++ {
-		info, kept := g.RevisionInfo(revision)
-		if !kept || len(keys)+len(info.GetChanges()) > maxEdits {
-			return nil, false
-		}
-		for _, c := range info.GetChanges() {
-			keys = append(keys, resource.KeyFromProto(c.GetKey()))
-		}
-	}
-	if x.revision < g.Revision() {
-		for key := range x.fromSecrets {
-			keys = append(keys, key)
-		}
-	}
-	return keys, true
+	x.at = cursorOf(g)
 }
 
 func (x *Index) edit(order musterv1.ListOrder, view state.View, keys []resource.Key) {
@@ -101,7 +81,6 @@ func (x *Index) add(order musterv1.ListOrder, e *state.Entry) position {
 }
 
 func (x *Index) rebuild(order musterv1.ListOrder, g *state.Group) {
-	x.created, x.epoch, x.revision = g.Meta().GetCreatedAt().AsTime(), g.Epoch(), g.Revision()
 	x.positions, x.fromSecrets = make(map[resource.Key]position, g.View().Len()), map[resource.Key]struct{}{}
 	x.sorted = sortEntries(g.View().Entries(), func(e *state.Entry) position { return x.add(order, e) })
 }

@@ -189,3 +189,15 @@ func TestSearch_FindsWhatARouteInherits(t *testing.T) {
 		}
 	}
 }
+
+func TestIndex_APageOfAnOlderStateIsComplete(t *testing.T) {
+	x := newIndexed(t)
+	x.commit(service("a", "a"), service("b", "b"))
+	older := x.state
+	x.commit(removal("a"), service("c", "c"), service("d", "d"))
+	x.page(&musterv1.ListResourcesRequest{})
+	x.state = older
+	if got, resp := x.page(&musterv1.ListResourcesRequest{}); got != "a b" || resp.GetTotal() != 2 {
+		t.Errorf("got %q of %d", got, resp.GetTotal())
+	}
+}

@@ -2,6 +2,7 @@ package listing
 
 import (
 	"encoding/base64"
+	"encoding/binary"
 	"iter"
 	"maps"
 	"slices"
@@ -19,13 +20,19 @@ import (
 type position string
 
 func positionOf(order musterv1.ListOrder, e *state.Entry) position {
-	by := display.SortKey(display.Name(e.Resource))
-	if order == musterv1.ListOrder_LIST_ORDER_EXPIRY {
-		expires := "never"
+	var by string
+	switch order {
+	case musterv1.ListOrder_LIST_ORDER_ID:
+	case musterv1.ListOrder_LIST_ORDER_CREATED:
+		by = string(binary.BigEndian.AppendUint64(nil, e.Created))
+	case musterv1.ListOrder_LIST_ORDER_EXPIRY:
+		by = "never"
 		if at := Life(e).End; !at.IsZero() {
-			expires = at.UTC().Format(time.RFC3339)
+			by = at.UTC().Format(time.RFC3339)
 		}
-		by = expires + by
+		fallthrough
+	default:
+		by += display.SortKey(display.Name(e.Resource))
 	}
 	return position(string(rune(e.Key.Kind)) + by + "\x00" + e.Key.ID)
 }
@@ -90,7 +97,7 @@ func (s sorted) page(view state.View, kinds []musterv1.Kind, req *musterv1.ListR
 	if size == 0 {
 		size = l.len
 	}
-	order, start := byte(req.GetOrder()), 0
+	order, start := byte(req.GetOrder()), int(min(req.GetOffset(), uint32(l.len)))
 	if req.GetPageToken() != "" {
 		token, err := base64.RawURLEncoding.DecodeString(req.GetPageToken())
 		if err != nil || len(token) < 3 || token[0] != pageAfter && token[0] != pageEnding || token[1] != order {
