@@ -172,6 +172,8 @@ func processState(r request) (reply, error) {
 	switch r.Do {
 	case "cpu":
 		return reply{CPU: cpuSeconds()}, nil
+	case "allocated":
+		return allocatedAtRest(), nil
 	case "usage":
 		runtime.GC()
 		debug.FreeOSMemory()
