@@ -55,6 +55,17 @@ func (r *Relay) HasRevision() bool {
 	return false
 }
 
+// Served returns the configuration of the agent's data plane, or nil, and whether a rollout or a watch wants its
+// requests counted.
+func (r *Relay) Served() (snap *snapshot.Snapshot, counts bool) {
+	if len(r.cfg.Groups) == 0 {
+		return nil, false
+	}
+	group, _, _ := r.groups.find(r.cfg.Groups[0], false)
+	snap = r.groups.hub.Current(group, r.cfg.ID)
+	return snap, snap.CountsForRollout(r.cfg.ID) || r.xds.Watches(group, r.cfg.ID)
+}
+
 // listenUnix opens a socket for the process's user and group. It replaces one that a killed agent has left.
 func listenUnix(path string) (net.Listener, error) {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {

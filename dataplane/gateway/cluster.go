@@ -65,14 +65,15 @@ type cluster struct {
 
 	set atomic.Pointer[hostSet]
 
-	mu       sync.Mutex
-	current  *assignment       // with DNS names
-	resolved []endpoint        // with addresses
-	hosts    map[hostKey]*host // guarded by mu, replaced whole
-	checkers map[hostKey]context.CancelFunc
-	sweeping bool
-	ready    chan struct{} // closed when waiting is 0
-	waiting  int           // names and hosts without a first result
+	mu         sync.Mutex
+	current    *assignment       // with DNS names
+	resolved   []endpoint        // with addresses
+	unresolved []string          // NAME:port of the endpoints without any
+	hosts      map[hostKey]*host // guarded by mu, replaced whole
+	checkers   map[hostKey]context.CancelFunc
+	sweeping   bool
+	ready      chan struct{} // closed when waiting is 0
+	waiting    int           // names and hosts without a first result
 }
 
 func (g *Gateway) decodeCluster(body *anypb.Any) (*clusterConfig, error) {

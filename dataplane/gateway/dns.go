@@ -123,8 +123,10 @@ func (c *cluster) useResolved(endpoints []endpoint, known map[string][]netip.Add
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var out []endpoint
+	c.unresolved = nil
 	for _, e := range endpoints {
 		addrs, ok := known[e.resolvable]
+		port, before := strconv.FormatUint(uint64(e.port), 10), len(out)
 		switch {
 		case e.resolvable == "":
 			out = append(out, e)
@@ -137,9 +139,12 @@ func (c *cluster) useResolved(endpoints []endpoint, known map[string][]netip.Add
 		default:
 			for _, a := range addrs {
 				at := e
-				at.address = net.JoinHostPort(a.String(), strconv.FormatUint(uint64(e.port), 10))
+				at.address = net.JoinHostPort(a.String(), port)
 				out = append(out, at)
 			}
+		}
+		if len(out) == before {
+			c.unresolved = append(c.unresolved, net.JoinHostPort(e.resolvable, port))
 		}
 	}
 	c.setResolved(out)

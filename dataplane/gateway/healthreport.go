@@ -20,13 +20,10 @@ func (g *Gateway) upstreamHealth() *musterv1.UpstreamHealth {
 func (c *cluster) appendDown(down []*musterv1.DownNode) []*musterv1.DownNode {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.hosts) == 0 {
-		return append(down, &musterv1.DownNode{Cluster: c.cfg.name, Reason: node.NoAddress})
-	}
-	if c.cfg.check == nil && c.cfg.outlier == nil {
-		return down
-	}
 	first, unprobed := len(down), 0
+	if c.cfg.check == nil && c.cfg.outlier == nil {
+		return node.Complete(down, first, c.cfg.name, len(c.resolved), c.unresolved)
+	}
 	for _, e := range c.resolved {
 		switch h := c.hosts[e.hostKey]; {
 		case c.cfg.check != nil && (h.failed.Load() || h.pending()):
@@ -38,6 +35,5 @@ func (c *cluster) appendDown(down []*musterv1.DownNode) []*musterv1.DownNode {
 			down = append(down, &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: node.Passive})
 		}
 	}
-	node.SetHealthy(down[first:], len(c.resolved)-len(down[first:])+unprobed)
-	return down
+	return node.Complete(down, first, c.cfg.name, len(c.resolved)-len(down[first:])+unprobed, c.unresolved)
 }

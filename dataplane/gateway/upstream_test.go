@@ -604,6 +604,9 @@ func TestDNS_FollowsChanges(t *testing.T) {
 	if s := l.do("GET", "/auto").seen; s.Host != "a.test" {
 		t.Errorf("auto_host_rewrite: %q", s.Host)
 	}
+	if down := l.gw.upstreamHealth().GetDown(); len(down) != 1 || down[0].GetAddress() != fmt.Sprint("b.test:", portOf(b)) || down[0].GetHealthyNodes() != 1 {
+		t.Errorf("down: %v, want the name without an address", down)
+	}
 	names.set("b.test", "127.0.0.1")
 	testwait.Until(t, "the second name is followed", func() bool { return l.shares(6, "/")["b"] == 3 })
 	names.fail.Store(true)

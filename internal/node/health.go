@@ -17,7 +17,7 @@ import (
 const (
 	// maxDown bounds the nodes of one report.
 	maxDown = 64
-	// maxName bounds the name of a cluster, in bytes.
+	// maxName bounds the name of a cluster or a node, in bytes.
 	maxName = 512
 )
 
@@ -49,7 +49,7 @@ func mostTelling(down []*musterv1.DownNode) []*musterv1.DownNode {
 	var dead, degraded, others []*musterv1.DownNode
 	for i, n := range down {
 		switch {
-		case n.GetAddress() == "" || i > 0 && down[i-1].GetCluster() == n.GetCluster():
+		case n.GetAddress() == "" && n.HealthyNodes == nil || i > 0 && down[i-1].GetCluster() == n.GetCluster():
 			others = append(others, n)
 		case n.GetHealthyNodes() == 0:
 			dead = append(dead, n)
@@ -65,6 +65,22 @@ func SetHealthy(down []*musterv1.DownNode, healthy int) {
 	for _, n := range down {
 		n.HealthyNodes = new(uint32(healthy))
 	}
+}
+
+// Complete finishes the nodes of a cluster, which are down[first:]. healthy is as for SetHealthy, and unresolved has
+// NAME:port of each node whose name has no address. A cluster without any address gets one entry for all its nodes.
+func Complete(down []*musterv1.DownNode, first int, cluster string, healthy int, unresolved []string) []*musterv1.DownNode {
+	if len(down) == first && healthy == 0 {
+		if down = append(down, &musterv1.DownNode{Cluster: cluster, Reason: NoAddress}); len(unresolved) == 0 {
+			return down // without a count, because it may be empty on purpose
+		}
+		unresolved = nil
+	}
+	for _, address := range unresolved {
+		down = append(down, &musterv1.DownNode{Cluster: cluster, Address: address, Reason: NoAddress})
+	}
+	SetHealthy(down[first:], healthy)
+	return down
 }
 
 // compare puts upstreams without an address last: many may be empty on purpose, and must not displace failures.
@@ -95,6 +111,10 @@ func SanitizeHealth(reported *musterv1.UpstreamHealth) *musterv1.UpstreamHealth 
 
 func valid(n *musterv1.DownNode) bool {
 	address, err := netip.ParseAddrPort(n.GetAddress())
-	return n.GetSince().IsValid() && (n.GetAddress() == "" || err == nil && address.Addr().Zone() == "") &&
-		len(n.GetCluster()) <= maxName && !strings.ContainsFunc(n.GetCluster(), func(r rune) bool { return !unicode.IsPrint(r) })
+	isName := n.GetReason() == NoAddress && printable(n.GetAddress())
+	return n.GetSince().IsValid() && (n.GetAddress() == "" || isName || err == nil && address.Addr().Zone() == "") && printable(n.GetCluster())
+}
+
+func printable(name string) bool {
+	return len(name) <= maxName && !strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) })
 }

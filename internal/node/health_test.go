@@ -74,3 +74,18 @@ func TestSanitize_CountsWhatItDrops(t *testing.T) {
 		t.Errorf("%d nodes were kept and %d omitted", len(got.GetDown()), got.GetOmitted())
 	}
 }
+
+func TestComplete_NamesWithoutAnAddressOutrankEmptyUpstreams(t *testing.T) {
+	var nodes []*musterv1.DownNode
+	for i := range maxDown {
+		nodes = Complete(nodes, len(nodes), fmt.Sprint("empty", i), 0, nil)
+	}
+	nodes = Complete(nodes, len(nodes), "fine", 1, nil)
+	nodes = Complete(nodes, len(nodes), "none", 0, []string{"a.test:80", "b.test:80"})
+	nodes = Complete(nodes, len(nodes), "some", 2, []string{"a.test:80"})
+	report := SanitizeHealth(NextHealth(nil, nodes, time.Unix(1, 0)))
+	some, none := report.GetDown()[0], report.GetDown()[maxDown-1]
+	if some.GetAddress() != "a.test:80" || some.GetHealthyNodes() != 2 || none.GetCluster() != "none" || none.GetAddress() != "" || report.GetOmitted() != 2 {
+		t.Errorf("got %v and %v, with %d omitted", some, none, report.GetOmitted())
+	}
+}

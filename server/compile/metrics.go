@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 
@@ -12,6 +13,7 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -54,6 +56,10 @@ func metricLoggers(disabled disabledLabels) []*accesslogv3.AccessLog {
 		metricLogger(answered, &statsv3.Config{Histograms: []*statsv3.Config_Histogram{disabled.latency("upstream", nodeDuration)}}),
 	}
 }
+
+// EnablesMetrics reports whether an encoded virtual host or route configuration may switch on request metrics. It looks
+// for the filter's name as the key of a map, which the tag of the value follows.
+func EnablesMetrics(body []byte) bool { return bytes.Contains(body, []byte(plugin.Prometheus+"\x12")) }
 
 // noted passes the requests in whose metadata a filter has written a value.
 func noted(namespace, key string, value *matcherv3.ValueMatcher) *accesslogv3.AccessLogFilter {

@@ -93,13 +93,18 @@ func (h *Hub) Subscribe(group string, node *corev3.Node, wake func()) (Feed, err
 
 // Side returns the id of a group's rollout, or 0, and whether a data plane is in its cohort.
 func (h *Hub) Side(group, node string) (rollout uint64, candidate bool) {
+	return h.Current(group, node).Side()
+}
+
+// Current returns a data plane's side of a group's newest snapshot, or nil.
+func (h *Hub) Current(group, node string) *snapshot.Snapshot {
 	h.mu.Lock()
 	g := h.groups[group]
 	h.mu.Unlock()
 	if g == nil {
-		return 0, false
+		return nil
 	}
-	return g.current.Load().For(node).Side()
+	return g.current.Load().For(node)
 }
 
 func (g *hubGroup) wake() {

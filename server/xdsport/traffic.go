@@ -29,6 +29,9 @@ func (p *Port) WatchTraffic(watches []*musterv1.TrafficWatch) {
 	}
 }
 
+// Watches reports whether a group is watched, with a data plane in the sample.
+func (p *Port) Watches(group, node string) bool { return p.meter.Wants(group, node) }
+
 // trafficService takes the traffic of a group's rollout or watch from whoever may subscribe to the group.
 type trafficService struct {
 	musterv1.UnimplementedTrafficServiceServer

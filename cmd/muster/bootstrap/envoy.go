@@ -87,6 +87,8 @@ type Envoy struct {
 	MetricsMaxSeries int
 	// StatsFlushInterval is Envoy's stats_flush_interval; 0 leaves its default.
 	StatsFlushInterval time.Duration
+	// Supervised is for an Envoy whose agent has its admin interface. See FlushesOnAdmin.
+	Supervised bool
 	// ConfigYAML is the --config-yaml that Envoy will merge into the bootstrap, if it is known.
 	ConfigYAML string
 }

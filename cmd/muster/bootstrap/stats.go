@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	bootstrapv3 "github.com/envoyproxy/go-control-plane/envoy/config/bootstrap/v3"
@@ -23,6 +24,23 @@ const defaultFlush = 5 * time.Second
 // certificate for as long as the listener.
 const certificateGauges = `listener\..*\.ssl\.certificate\..*`
 
+// FlushesOnAdmin reports whether Envoy flushes its statistics only when its admin interface is asked for some, which
+// its agent must then do. An interval or a sink of the operator's keeps Envoy's timer.
+func (e Envoy) FlushesOnAdmin() bool {
+	for key := range e.ownConfig() {
+		switch strings.ToLower(strings.ReplaceAll(key, "_", "")) {
+		case "statsflushinterval", "statsevictioninterval", "statssinks":
+			return false
+		}
+	}
+	return e.Supervised && e.StatsFlushInterval == 0
+}
+
+func (e Envoy) ownConfig() (own map[string]any) {
+	_ = yaml.Unmarshal([]byte(e.ConfigYAML), &own) // Envoy says what is wrong with it
+	return own
+}
+
 // boundStats makes Envoy drop idle series of request metrics and rollouts, and asks for a limit on the former.
 func (e Envoy) boundStats(b *bootstrapv3.Bootstrap) {
 	b.Node.Metadata.Fields[wire.MetadataMaxSeries] = structpb.NewNumberValue(float64(cmp.Or(e.MetricsMaxSeries, node.MetricsMaxSeries)))
@@ -31,9 +49,11 @@ func (e Envoy) boundStats(b *bootstrapv3.Bootstrap) {
 			MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: certificateGauges}},
 		}}},
 	}}}
+	if e.FlushesOnAdmin() {
+		b.StatsFlush = &bootstrapv3.Bootstrap_StatsFlushOnAdmin{StatsFlushOnAdmin: true}
+	}
 	// Envoy merges the seconds and the nanoseconds of two durations separately, so only one side may have each.
-	var own map[string]any
-	_ = yaml.Unmarshal([]byte(e.ConfigYAML), &own) // Envoy says what is wrong with it
+	own := e.ownConfig()
 	ownFlush := durationOf(own["stats_flush_interval"]) + durationOf(own["statsFlushInterval"])
 	if ownFlush == 0 && e.StatsFlushInterval > 0 {
 		b.StatsFlushInterval = durationpb.New(e.StatsFlushInterval)

@@ -33,3 +33,23 @@ func TestEnvoy_EvictionFitsTheFlushInterval(t *testing.T) {
 		}
 	}
 }
+
+func TestEnvoy_HasNoTimerBelowAnAgentUnlessTheOperatorWantsOne(t *testing.T) {
+	for _, c := range []struct {
+		e     Envoy
+		timer bool
+	}{
+		{Envoy{}, true},
+		{Envoy{Supervised: true}, false},
+		{Envoy{Supervised: true, ConfigYAML: "{stats_config: {use_all_default_tags: true}}"}, false},
+		{Envoy{Supervised: true, StatsFlushInterval: 5 * time.Second}, true},
+		{Envoy{Supervised: true, ConfigYAML: `{"statsFlushInterval": "5s"}`}, true},
+		{Envoy{Supervised: true, ConfigYAML: "{stats_eviction_interval: 60s}"}, true},
+		{Envoy{Supervised: true, ConfigYAML: "{stats_sinks: [{name: envoy.stat_sinks.statsd}]}"}, true},
+	} {
+		c.e.Group, c.e.NodeID, c.e.Servers = "g", "n", []string{"127.0.0.1:7943"}
+		if got := !read(t, c.e).GetStatsFlushOnAdmin(); got != c.timer {
+			t.Errorf("%+v: timer is %t", c.e, got)
+		}
+	}
+}

@@ -4,10 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/wire"
@@ -48,12 +47,26 @@ func (o outcomes) addNode(cluster string, line []byte) {
 	}
 }
 
-// addKeyFetches adds the fetches of key sets, which can also fail with a status below 500.
-func (a admin) addKeyFetches(ctx context.Context, to outcomes) error {
+// keysPauseFactor is ten times clustersPauseFactor, because reading the fetches of key sets causes a flush as well.
+const keysPauseFactor = 500
+
+// addKeyFetches adds the fetches of key sets, which can also fail with a status below 500. Until the next reading is
+// due, it repeats those of before.
+func (s *Supervisor) addKeyFetches(ctx context.Context, to, before outcomes) error {
+	began := time.Now()
+	if began.Before(s.keysDue) {
+		if last, found := before[signingKeys()]; found {
+			to[signingKeys()] = last
+		}
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, clustersTimeout)
 	defer cancel()
-	body, err := a.do(ctx, http.MethodGet, "/stats?usedonly&type=Counters&filter="+url.QueryEscape(`^http\..*\.jwt_authn\.jwks_fetch_`))
-	for line := range strings.Lines(string(body)) {
+	body, err := s.stats(ctx, "Counters", `^http\..*\.jwt_authn\.jwks_fetch_`)
+	if s.cfg.FlushOnAdmin && err == nil {
+		s.keysDue = began.Add(min(max(flushInterval, keysPauseFactor*time.Since(began)), maxClustersPause))
+	}
+	for line := range strings.Lines(body) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		to.add(signingKeys(), name, value, "_failed", "_success")
 	}

@@ -49,11 +49,17 @@ func probeLogDir(dir string) string {
 	return resolved
 }
 
-// openFiles counts the descriptors that a process has for files in a directory. Only Linux tells.
+// descriptors returns the directory that lists a process's descriptors, and its entries. Only Linux has one.
+func descriptors(pid int) (table string, open []os.DirEntry) {
+	table = fmt.Sprintf("/proc/%d/fd", pid)
+	open, _ = os.ReadDir(table)
+	return table, open
+}
+
+// openFiles counts the descriptors that a process has for files in a directory.
 func openFiles(pid int, dir string) (n int) {
-	table := fmt.Sprintf("/proc/%d/fd", pid)
-	descriptors, _ := os.ReadDir(table)
-	for _, d := range descriptors {
+	table, open := descriptors(pid)
+	for _, d := range open {
 		if file, err := os.Readlink(filepath.Join(table, d.Name())); err == nil && filepath.Dir(file) == dir {
 			n++
 		}

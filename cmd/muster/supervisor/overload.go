@@ -2,15 +2,15 @@ package supervisor
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 )
 
 const (
-	// overloadInterval is how often Envoy is asked whether it sheds load. Each call reads all its gauges.
+	// overloadInterval is how often Envoy is asked whether it sheds load.
 	overloadInterval = 10 * time.Second
 	// sheddingGauge is 1 while the overload manager responds to all requests with 503.
 	sheddingGauge = "overload.envoy.overload_actions.stop_accepting_requests.active"
@@ -41,12 +41,15 @@ func (s *Supervisor) Overloaded() (Overload, bool) {
 func (s *Supervisor) checkOverload(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	body, err := s.admin.do(ctx, http.MethodGet, "/stats?usedonly&type=Gauges&filter="+url.QueryEscape("^("+sheddingGauge+"|"+connectionsGauge+")$"))
+	if s.overloaded.Load() == nil && s.farFromLimits(ctx) {
+		return
+	}
+	body, err := s.stats(ctx, "Gauges", "^("+sheddingGauge+"|"+connectionsGauge+")$")
 	if err != nil {
 		return
 	}
 	now := Overload{Since: time.Now()}
-	switch gauges := strings.Split(string(body), "\n"); {
+	switch gauges := strings.Split(body, "\n"); {
 	case slices.Contains(gauges, sheddingGauge+": 1"):
 		now.Resource, now.Cause = "memory", "Envoy is overloaded and responds to requests with 503; raise --max-heap, or make the group smaller"
 	case slices.Contains(gauges, connectionsGauge+": 100"), slices.Contains(gauges, connectionsGauge+": 99"):
@@ -59,4 +62,25 @@ func (s *Supervisor) checkOverload(ctx context.Context) {
 		s.overloaded.Store(&now)
 		s.cfg.Logger.Error("Envoy sheds load", "cause", now.Cause)
 	}
+}
+
+// farFromLimits reports whether Envoy is known to use less than four fifths of each limit. That is cheap to find out,
+// whereas a request for two gauges makes Envoy visit all statistics.
+func (s *Supervisor) farFromLimits(ctx context.Context) bool {
+	if s.cfg.MaxConnections == 0 {
+		return false
+	}
+	// Each connection has a descriptor.
+	if _, open := descriptors(s.current.pid); len(open) == 0 || len(open) >= s.cfg.MaxConnections*4/5 {
+		return false
+	}
+	if s.cfg.MaxHeapMB == 0 {
+		return true
+	}
+	var heap struct {
+		Size     int64 `json:"heap_size,string"`
+		Unmapped int64 `json:"pageheap_unmapped,string"`
+	}
+	body, err := s.admin.do(ctx, http.MethodGet, "/memory")
+	return err == nil && json.Unmarshal(body, &heap) == nil && heap.Size-heap.Unmapped < int64(s.cfg.MaxHeapMB)<<20*4/5
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -60,6 +61,14 @@ type Config struct {
 	// ReportDependency, if set, gets the outcome of recent calls that Envoy made to an external service; err is
 	// nil after a success.
 	ReportDependency func(kind, address string, err error)
+
+	// Served, if set, returns the configuration that Envoy is to have, or nil, and whether a rollout or a watch wants
+	// its requests counted. Envoy is then asked only about clusters that can fail.
+	Served func() (snap *snapshot.Snapshot, counts bool)
+	// FlushOnAdmin says that the bootstrap has stats_flush_on_admin. The supervisor then causes the flushes that are needed.
+	FlushOnAdmin bool
+	// MaxConnections and MaxHeapMB are the bootstrap's limits. With MaxConnections, Envoy's gauges are read only near them.
+	MaxConnections, MaxHeapMB int
 }
 
 // DefaultDrainTime is the default of Config.DrainTime.
@@ -94,8 +103,13 @@ type Supervisor struct {
 	stopping   atomic.Bool
 	configured atomic.Bool
 	health     atomic.Pointer[musterv1.UpstreamHealth]
-	standIn    atomic.Pointer[standIn]  // nil outside a hot restart
-	overloaded atomic.Pointer[Overload] // nil if Envoy is not
+	standIn    atomic.Pointer[standIn]   // nil outside a hot restart
+	overloaded atomic.Pointer[Overload]  // nil if Envoy is not
+	flushed    atomic.Pointer[time.Time] // when Envoy was last asked for statistics
+
+	// These belong to watchUpstreams.
+	fallible fallible
+	keysDue  time.Time // when the fetches of key sets may be read again
 
 	// The remaining fields belong to Run.
 	current, parent *process    // parent is the predecessor in a hot restart, or nil
@@ -116,6 +130,9 @@ type standIn struct {
 // New returns a supervisor. It starts nothing before Run.
 func New(cfg Config) *Supervisor {
 	cfg.DrainTime = cmp.Or(cfg.DrainTime, DefaultDrainTime)
+	if cfg.Served == nil {
+		cfg.Served = func() (*snapshot.Snapshot, bool) { return nil, false }
+	}
 	metrics := promauto.With(cfg.Metrics)
 	s := &Supervisor{
 		cfg: cfg, pause: minPause, disk: disk.New(cfg.Dir), logDisk: disk.New(cfg.LogDir),
@@ -131,6 +148,7 @@ func New(cfg Config) *Supervisor {
 	}
 	s.files, s.logDir = s.disk.Files(), s.logDisk.Files()
 	s.socket.Store(&cfg.AdminSocket)
+	s.flushed.Store(new(time.Time))
 	s.admin = newAdmin(s.adminSocket)
 	return s
 }
@@ -166,6 +184,7 @@ func (s *Supervisor) Run(ctx context.Context) (err error) {
 	}
 	defer s.stopAll()
 	defer s.watchUpstreams(ctx)()
+	defer s.flushWhileWanted(ctx)()
 	ticker := time.NewTicker(fileInterval)
 	defer ticker.Stop()
 	overload := time.NewTicker(overloadInterval)

@@ -6,7 +6,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -61,22 +66,45 @@ func (s *Supervisor) watchUpstreams(ctx context.Context) (stop func()) {
 // poll returns the nodes that are down. It reports the calls that Envoy made since before, which it updates.
 func (s *Supervisor) poll(ctx context.Context, before *outcomes) ([]*musterv1.DownNode, error) {
 	calls := outcomes{}
-	down, err := s.admin.downNodes(ctx, calls)
-	if err == nil && s.cfg.ReportDependency != nil && (len(calls) == 0 || s.admin.addKeyFetches(ctx, calls) == nil) {
+	down, err := s.downNodes(ctx, calls)
+	if err == nil && s.cfg.ReportDependency != nil && (len(calls) == 0 || s.addKeyFetches(ctx, calls, *before) == nil) {
 		calls.reportSince(*before, s.cfg.ReportDependency)
 		*before = calls
 	}
 	return down, err
 }
 
-func (a admin) downNodes(ctx context.Context, calls outcomes) ([]*musterv1.DownNode, error) {
+// maxFilter bounds the regular expression that names clusters, in bytes. Envoy compiles it for each request.
+const maxFilter = 16 << 10
+
+// clustersPath returns the request that lists at least the clusters that can fail.
+func (s *Supervisor) clustersPath() string {
+	snap, _ := s.cfg.Served()
+	if snap == nil {
+		return "/clusters"
+	}
+	s.fallible.update(snap)
+	names := slices.AppendSeq(slices.Collect(maps.Keys(s.fallible.clusters.found)), maps.Keys(s.fallible.empty.found))
+	if len(names) == 0 {
+		return "/memory" // lists none, but shows that Envoy responds
+	}
+	for i, name := range names {
+		names[i] = regexp.QuoteMeta(name)
+	}
+	if filter := url.QueryEscape("^(?:" + strings.Join(names, "|") + ")$"); len(filter) <= maxFilter {
+		return "/clusters?filter=" + filter
+	}
+	return "/clusters"
+}
+
+func (s *Supervisor) downNodes(ctx context.Context, calls outcomes) ([]*musterv1.DownNode, error) {
 	ctx, cancel := context.WithTimeout(ctx, clustersTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://envoy/clusters", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://envoy"+s.clustersPath(), nil)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := a.transport.RoundTrip(req)
+	resp, err := s.admin.transport.RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}
@@ -84,22 +112,23 @@ func (a admin) downNodes(ctx context.Context, calls outcomes) ([]*musterv1.DownN
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("GET /clusters: status %d", resp.StatusCode)
 	}
-	return parseClusters(resp.Body, calls)
+	return parseClusters(resp.Body, calls, s.fallible.clusters.found)
 }
 
 // parseClusters reads the text form of /clusters, which unlike JSON can be read line by line. Each cluster has a
 // line NAME::added_via_api::BOOL, and after it a line NAME::ADDRESS::health_flags::FLAGS for each node. Clusters
-// of the bootstrap are no upstreams. It adds the calls that plugins had Envoy make to calls.
-func parseClusters(r io.Reader, calls outcomes) ([]*musterv1.DownNode, error) {
+// of the bootstrap are no upstreams. It adds the calls that plugins had Envoy make to calls. A node of names, which
+// is by cluster, is down if Envoy lists no address for it.
+func parseClusters(r io.Reader, calls outcomes, names map[string]*dnsNodes) ([]*musterv1.DownNode, error) {
 	var down []*musterv1.DownNode
 	var cluster string
-	var first, healthy int // where the cluster's nodes begin in down, and how many have not failed
+	var first, healthy int             // where the cluster's nodes begin in down, and how many have not failed
+	var unresolved map[string][]string // of the cluster, as in dnsNodes
 	end := func() {
-		node.SetHealthy(down[first:], healthy)
-		if cluster != "" && first == len(down) && healthy == 0 {
-			down = append(down, &musterv1.DownNode{Cluster: cluster, Reason: node.NoAddress})
+		if cluster != "" {
+			down = node.Complete(down, first, cluster, healthy, slices.Concat(slices.Collect(maps.Values(unresolved))...))
 		}
-		cluster, first, healthy = "", len(down), 0
+		cluster, first, healthy, unresolved = "", len(down), 0, nil
 	}
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
@@ -107,6 +136,12 @@ func parseClusters(r io.Reader, calls outcomes) ([]*musterv1.DownNode, error) {
 			if end(); string(dynamic) == "true" {
 				cluster = string(name)
 			}
+			if nodes := names[cluster]; nodes != nil && nodes.settled {
+				unresolved = maps.Clone(nodes.addresses)
+			}
+		}
+		if _, name, found := bytes.Cut(lines.Bytes(), []byte("::hostname::")); found {
+			delete(unresolved, string(name))
 		}
 		calls.addNode(cluster, lines.Bytes())
 		host, flags, found := bytes.Cut(lines.Bytes(), []byte("::health_flags::"))

@@ -19,7 +19,7 @@ func TestWatchUpstreams_PausesOnlyForAnEnvoyThatStaysSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var envoy sync.WaitGroup
 		delays, asked, start := []time.Duration{0, 10 * time.Second, 0, time.Second, time.Second, 0}, make(chan time.Duration, 10), time.Now()
-		s := &Supervisor{cfg: Config{AdminSocket: "admin"}}
+		s := New(Config{AdminSocket: "admin"})
 		s.admin.transport = &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
 			client, server := net.Pipe()
 			delay := delays[min(len(asked), len(delays)-1)]
@@ -60,7 +60,7 @@ service/a::10.0.0.1:80::health_flags::healthy
 service/a::[::1]:80::health_flags::/failed_active_hc/failed_outlier_check/active_hc_timeout
 service/a::10.0.0.3:80::health_flags::/failed_outlier_check
 service/last::added_via_api::true
-`), outcomes{})
+`), outcomes{}, nil)
 	var got []string
 	for _, n := range down {
 		got = append(got, fmt.Sprint(n.GetCluster(), " ", n.GetAddress(), " ", n.GetReason()))
@@ -72,7 +72,7 @@ service/last::added_via_api::true
 	if err != nil || !slices.Equal(got, want) {
 		t.Fatalf("got %q, %v; want %q", got, err, want)
 	}
-	fresh, _ := parseClusters(strings.NewReader("new::added_via_api::true\nnew::10.0.0.1:80::health_flags::/failed_active_hc/pending_active_hc\n"), outcomes{})
+	fresh, _ := parseClusters(strings.NewReader("new::added_via_api::true\nnew::10.0.0.1:80::health_flags::/failed_active_hc/pending_active_hc\n"), outcomes{}, nil)
 	if len(fresh) != 1 || fresh[0].GetHealthyNodes() != 1 {
 		t.Errorf("got %v, want a node that has not failed yet", fresh)
 	}

@@ -149,7 +149,7 @@ const (
 	DownReason_DOWN_REASON_ACTIVE_CHECK DownReason = 1
 	// It was ejected after failed requests.
 	DownReason_DOWN_REASON_PASSIVE_CHECK DownReason = 2
-	// The upstream has no nodes, or none of their names resolves.
+	// The node's name does not resolve, or the upstream has no nodes.
 	DownReason_DOWN_REASON_NO_ADDRESS DownReason = 3
 )
 
@@ -654,7 +654,7 @@ type DownNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the xDS cluster.
 	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// IP:port. Empty with NO_ADDRESS.
+	// IP:port. With NO_ADDRESS it is NAME:port, or empty if the upstream has no address at all.
 	Address string     `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	Reason  DownReason `protobuf:"varint,3,opt,name=reason,proto3,enum=muster.v1.DownReason" json:"reason,omitempty"`
 	// When the data plane first reported it.

@@ -1298,7 +1298,7 @@ type DownNodeStatus struct {
 	// The object that defines the upstream. Absent if the group no longer has it.
 	Source     *ResourceKey `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
 	SourceName string       `protobuf:"bytes,3,opt,name=source_name,json=sourceName,proto3" json:"source_name,omitempty"`
-	// IP:port. Empty with NO_ADDRESS.
+	// IP:port. With NO_ADDRESS it is NAME:port, or empty if the upstream has no address at all.
 	Address string       `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	Reasons []DownReason `protobuf:"varint,5,rep,packed,name=reasons,proto3,enum=muster.v1.DownReason" json:"reasons,omitempty"`
 	// The earliest time among the reports.

@@ -94,6 +94,8 @@ type trouble struct {
 	// planes know.
 	literals map[netip.AddrPort]bool
 	down     map[netip.AddrPort]bool
+	// unresolved has NAME:port of the nodes whose name has no address.
+	unresolved map[string]bool
 	// reporting counts the data planes that report a node, and dead those among them without a healthy one.
 	reporting, dead uint32
 	since           *timestamppb.Timestamp
@@ -147,7 +149,7 @@ func (g *Group) newTrouble(cluster string) *trouble {
 		if len(nodes) == 0 && !side.Compiled.InUse(view, resource.KeyFromProto(u.Source), cluster) {
 			continue
 		}
-		t := &trouble{Upstream: u, literals: map[netip.AddrPort]bool{}, down: map[netip.AddrPort]bool{}}
+		t := &trouble{Upstream: u, literals: map[netip.AddrPort]bool{}, down: map[netip.AddrPort]bool{}, unresolved: map[string]bool{}}
 		for _, n := range nodes {
 			address, err := netip.ParseAddrPort(n.GetAddress())
 			if t.literals[address] = true; err != nil {
@@ -164,7 +166,10 @@ func (g *Group) newTrouble(cluster string) *trouble {
 func (t *trouble) add(nodes []*musterv1.DownNode) {
 	configured := 0
 	for _, n := range nodes {
-		address, _ := netip.ParseAddrPort(n.GetAddress())
+		address, notIP := netip.ParseAddrPort(n.GetAddress())
+		if notIP != nil {
+			t.unresolved[n.GetAddress()] = true
+		}
 		if t.down[address] = true; t.literals[address] {
 			configured++
 		}
@@ -256,7 +261,7 @@ func (g *Group) Describe(up *musterv1.TracedUpstream) string {
 	t, rest := g.troubles[up.GetCluster()], g.untroubled(up.GetCluster(), u)
 	up.Health, up.Title = rest, u.Title
 	for _, n := range up.GetNodes() {
-		// Data planes do not report a name that fails to resolve while the upstream has other addresses.
+		// Older data planes do not report a name that fails to resolve while the upstream has other addresses.
 		if _, notIP := netip.ParseAddrPort(n.GetAddress()); notIP != nil && rest == healthy && len(up.GetNodes()) > 1 {
 			n.Health = unknown
 		} else {
@@ -269,7 +274,7 @@ func (g *Group) Describe(up *musterv1.TracedUpstream) string {
 	up.Health, up.AffectedDataPlanes = t.state()
 	for _, n := range up.GetNodes() {
 		switch address, notIP := netip.ParseAddrPort(n.GetAddress()); {
-		case notIP == nil && t.down[address], notIP != nil && t.dead > 0:
+		case notIP == nil && t.down[address], notIP != nil && (t.dead > 0 || t.unresolved[n.GetAddress()]):
 			n.Health = down
 		case notIP != nil:
 			n.Health = unknown

@@ -181,6 +181,7 @@ func TestDescribe_MarksNodes(t *testing.T) {
 	for node, want := range map[string]string{
 		"service/shop 10.0.0.2:80 1": "HEALTHY DOWN The upstream of service/shop has nodes that are down on 1 of 2 data planes.",
 		dns + " 10.5.0.1:80 1":       "UNKNOWN The upstream of service/dns has nodes that are down on 1 of 2 data planes.",
+		dns + " dns.test:80 1":       "DOWN The upstream of service/dns has nodes that are down on 1 of 2 data planes.",
 		dns + " 10.5.0.1:80 0":       "DOWN The upstream of service/dns has no healthy node on 1 of 2 data planes.",
 	} {
 		up := &musterv1.TracedUpstream{Cluster: strings.Fields(node)[0]}

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,6 +91,7 @@ func socketDir(dataDir string) (dir string, remove func(), err error) {
 func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config, host *extension.Host) *supervisor.Supervisor {
 	e.Group, e.NodeID, e.Servers = cfg.Groups[0], cfg.ID, []string{cfg.Addr}
 	e.ConfigYAML, _ = supervisor.Argument(e.args, "--config-yaml")
+	e.Supervised = true
 	if strings.Contains(e.path, "/") {
 		e.path = env.Path(e.path)
 	}
@@ -107,6 +109,7 @@ func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config,
 		AdminSocket: e.AdminSocket, SetAdminSocket: func(path string) { e.AdminSocket = path },
 		Rejected: r.ListenerRejected, Configured: configured, Metrics: r.Metrics(), ReportDependency: host.ReportDependency,
 		ShutdownDelay: e.shutdownDelay, DrainTime: e.drainTime,
+		Served: r.Served, FlushOnAdmin: e.FlushesOnAdmin(), MaxConnections: cmp.Or(e.MaxConnections, bootstrap.DefaultMaxConnections), MaxHeapMB: e.MaxHeapMB,
 	})
 }
 

@@ -37,7 +37,7 @@ func EnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
 	fl.IntVar(&e.MaxHeapMB, "max-heap", bootstrap.DefaultMaxHeapMB, "megabytes of memory at which requests are refused; 0 is no limit")
 	fl.BoolVar(&e.SeparateSSLs, "separate-ssls", false, "give each ssl its own connection manager, with a copy of all API keys and local limits; an agent does so by itself for an Envoy before 1.40")
 	fl.BoolVar(&e.SharedSSLs, "shared-ssls", false, "below an agent, let the ssls share a connection manager even before Envoy 1.40, where clients can then use up the heap")
-	fl.DurationVar(&e.StatsFlushInterval, "stats-flush-interval", 0, "Envoy's stats_flush_interval, below 5m; 0s leaves its default of 5s")
+	fl.DurationVar(&e.StatsFlushInterval, "stats-flush-interval", 0, "Envoy's stats_flush_interval, below 5m; 0s is 5s, and below an agent only while statistics are wanted")
 	metricsFlags(fl, &e.MetricsIdleTime, &e.MetricsMaxSeries, "how long a series of request metrics is kept without a request; it ends before twice that time")
 }
 

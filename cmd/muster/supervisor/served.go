@@ -1,0 +1,105 @@
+package supervisor
+
+import (
+	"cmp"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
+	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/server/snapshot"
+	"github.com/musterhq/muster/wire"
+)
+
+// selection follows the resources of one type that a function selects. An update costs as much as what has changed.
+type selection[V any] struct {
+	set   *snapshot.Set
+	found map[string]V // by name
+}
+
+func (s *selection[V]) update(snap *snapshot.Snapshot, typeURL string, selects func(*snapshot.Resource) (V, bool)) {
+	if s.found == nil {
+		s.found = map[string]V{}
+	}
+	next := snap.Set(typeURL, snapshot.View{Client: compile.ViewDelta})
+	for name, r := range next.Changes(s.set) {
+		if delete(s.found, name); r != nil {
+			if v, selected := selects(r); selected {
+				s.found[name] = v
+			}
+		}
+	}
+	s.set = next
+}
+
+// metered follows whether a group has request metrics.
+type metered struct{ rules, routes selection[struct{}] }
+
+func (m *metered) update(snap *snapshot.Snapshot) bool {
+	enables := func(r *snapshot.Resource) (struct{}, bool) { return struct{}{}, compile.EnablesMetrics(r.Body) }
+	m.rules.update(snap, wire.RouteConfigurationType, enables)
+	m.routes.update(snap, wire.VirtualHostType, enables)
+	return len(m.rules.found)+len(m.routes.found) > 0
+}
+
+// fallible follows the clusters about which Envoy can have something to report. The others have fixed addresses, and
+// no checks.
+type fallible struct {
+	clusters selection[*dnsNodes]
+	empty    selection[struct{}]
+}
+
+// dnsNodes are the nodes of a cluster that have a DNS name.
+type dnsNodes struct {
+	// addresses has NAME:port, by the hostname under which Envoy lists the name's addresses.
+	addresses map[string][]string
+	// settled is false at first, because Envoy may still have the cluster's previous version.
+	settled bool
+}
+
+func (f *fallible) update(snap *snapshot.Snapshot) {
+	for _, nodes := range f.clusters.found {
+		nodes.settled = true
+	}
+	f.clusters.update(snap, wire.ClusterType, func(r *snapshot.Resource) (*dnsNodes, bool) {
+		c := &clusterv3.Cluster{}
+		fixed := proto.Unmarshal(r.Body, c) == nil && c.GetType() == clusterv3.Cluster_EDS && c.GetEdsClusterConfig().GetServiceName() == "" &&
+			len(c.GetHealthChecks()) == 0 && c.GetOutlierDetection() == nil
+		_, hasEndpoints := snap.Set(wire.EndpointType, snapshot.View{Client: compile.ViewDelta}).Get(r.Name)
+		return dnsNodesOf(c), !fixed || !hasEndpoints || strings.HasPrefix(r.Name, wire.CalloutPrefix)
+	})
+	f.empty.update(snap, wire.EndpointType, func(r *snapshot.Resource) (struct{}, bool) {
+		assignment := &endpointv3.ClusterLoadAssignment{}
+		if proto.Unmarshal(r.Body, assignment) == nil {
+			for _, locality := range assignment.GetEndpoints() {
+				if len(locality.GetLbEndpoints()) > 0 {
+					return struct{}{}, false
+				}
+			}
+		}
+		return struct{}{}, true
+	})
+}
+
+func dnsNodesOf(c *clusterv3.Cluster) *dnsNodes {
+	nodes := &dnsNodes{}
+	if c.GetType() != clusterv3.Cluster_STRICT_DNS {
+		return nodes
+	}
+	nodes.addresses = map[string][]string{}
+	for _, locality := range c.GetLoadAssignment().GetEndpoints() {
+		for _, e := range locality.GetLbEndpoints() {
+			socket := e.GetEndpoint().GetAddress().GetSocketAddress()
+			if _, notIP := netip.ParseAddr(socket.GetAddress()); notIP != nil {
+				listed := cmp.Or(e.GetEndpoint().GetHostname(), socket.GetAddress())
+				nodes.addresses[listed] = append(nodes.addresses[listed], net.JoinHostPort(socket.GetAddress(), strconv.Itoa(int(socket.GetPortValue()))))
+			}
+		}
+	}
+	return nodes
+}
