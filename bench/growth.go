@@ -178,14 +178,14 @@ type user struct {
 func (u *user) muster(ctx context.Context, stdin string, args ...string) error {
 	env := map[string]string{
 		"MUSTER_ADDR": u.addr, "MUSTER_API_KEY": benchKey, "XDG_CONFIG_HOME": u.dir, "TMPDIR": u.dir,
-		"EDITOR": fmt.Sprintf(`sed -i 's/desc: .*/desc: edit %d/'`, u.n),
+		"EDITOR": fmt.Sprintf(`sed -i 's/\(desc[a-z]*\): .*/\1: edit %d/'`, u.n),
 	}
 	var out bytes.Buffer
 	code := cli.Run(ctx, append(args, "-g", u.group), cli.Env{
 		Stdin: strings.NewReader(stdin), Stdout: &out, Stderr: &out, Now: time.Now,
 		LookupEnv: func(name string) (string, bool) { return env[name], env[name] != "" },
 	})
-	if code != 0 {
+	if code != 0 || strings.Contains(out.String(), "Nothing was changed") {
 		return fmt.Errorf("exit code %d: %s", code, &out)
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -34,7 +35,7 @@ func layouts() []layout {
 // fill creates the group. Each service has a route with a limit, and a guarded one whose id is derived from its name.
 // No two have the same settings. There is a consumer and a shared upstream for every ten services.
 func (u *user) fill(ctx context.Context) error {
-	req := &musterv1.CommitRequest{Group: u.group}
+	var changes []*musterv1.Change
 	route := func(r *musterv1.Route, plugin string, values map[string]any) *musterv1.Change {
 		r.Desc, r.Plugins = "new", map[string]*structpb.Struct{plugin: config(values)}
 		return put(&musterv1.Resource{Kind: &musterv1.Resource_Route{Route: r}})
@@ -43,21 +44,23 @@ func (u *user) fill(ctx context.Context) error {
 		nodes, name := []*musterv1.Node{{Host: "127.0.0.1", Port: int32(1 + i)}}, fmt.Sprint("guarded-", i)
 		s := &musterv1.Service{Id: serviceID(i), Upstream: &musterv1.Upstream{Nodes: nodes}}
 		u.layout.place(s)
-		req.Changes = append(req.Changes, put(&musterv1.Resource{Kind: &musterv1.Resource_Service{Service: s}}),
+		changes = append(changes, put(&musterv1.Resource{Kind: &musterv1.Resource_Service{Service: s}}),
 			route(&musterv1.Route{Id: fmt.Sprint("r", i), ServiceId: s.GetId(), Uris: []string{"/a/*"}},
 				"limit-count", map[string]any{"count": 100 + i, "time_window": 60}),
 			route(&musterv1.Route{Id: resource.GeneratedID(name), Name: name, ServiceId: s.GetId(), Uris: []string{"/b/*"}},
 				"ip-restriction", map[string]any{"whitelist": []any{fmt.Sprintf("10.0.%d.%d", i/256, i%256)}}))
 		if i%10 == 0 {
 			shared := &musterv1.Upstream{Id: fmt.Sprint("u", i), Nodes: nodes}
-			req.Changes = append(req.Changes, keyed(i, fmt.Sprint("key-", i)), put(&musterv1.Resource{Kind: &musterv1.Resource_Upstream{Upstream: shared}}))
+			changes = append(changes, keyed(i, fmt.Sprint("key-", i)), put(&musterv1.Resource{Kind: &musterv1.Resource_Upstream{Upstream: shared}}))
 		}
 	}
 	if _, err := u.api.CreateGroup(asBench(ctx), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: u.group}}); err != nil {
 		return err
 	}
-	if _, err := u.api.Commit(asBench(ctx), req); err != nil {
-		return err
+	for part := range slices.Chunk(changes, 3000) { // so that none times out on a busy machine
+		if _, err := u.api.Commit(asBench(ctx), &musterv1.CommitRequest{Group: u.group, Changes: part}); err != nil {
+			return err
+		}
 	}
 	// All routes but the last ten, in two pages.
 	list := &musterv1.ListResourcesRequest{Group: u.group, Kinds: []musterv1.Kind{musterv1.Kind_KIND_ROUTE}, PageSize: uint32(u.services - 5), Digests: true}
