@@ -183,7 +183,7 @@ func (s *session) stage(h *pendingResponse, resp *discoveryv3.DeltaDiscoveryResp
 		} else {
 			s.upstream.other = true
 		}
-		upsert = append(upsert, &Resource{Name: r.GetName(), Version: r.GetVersion(), Body: r.GetResource()})
+		upsert = append(upsert, resourceOf(r))
 		h.names = append(h.names, r.GetName())
 	}
 	touched := s.touched[h.typeURL]

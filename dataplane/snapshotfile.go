@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"unique"
 
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
 )
 
 // chunkBytes is about the size of a frame of resources in a base file.
@@ -107,10 +109,19 @@ func wireResource(r *Resource) *discoveryv3.Resource {
 	return &discoveryv3.Resource{Name: r.Name, Version: r.Version, Resource: r.Body}
 }
 
+// resourceOf returns a resource for a State. Resources of one type share the memory of their type URL.
+func resourceOf(r *discoveryv3.Resource) *Resource {
+	body := r.GetResource()
+	if body != nil {
+		body = &anypb.Any{TypeUrl: unique.Make(body.GetTypeUrl()).Value(), Value: body.GetValue()}
+	}
+	return &Resource{Name: r.GetName(), Version: r.GetVersion(), Body: body}
+}
+
 func applyChange(s *State, change *discoveryv3.DeltaDiscoveryResponse) *State {
 	upsert := make([]*Resource, 0, len(change.GetResources()))
 	for _, r := range change.GetResources() {
-		upsert = append(upsert, &Resource{Name: r.GetName(), Version: r.GetVersion(), Body: r.GetResource()})
+		upsert = append(upsert, resourceOf(r))
 	}
 	return s.with(change.GetTypeUrl(), upsert, change.GetRemovedResources())
 }

@@ -128,5 +128,5 @@ func (h *revisionHandler) add(up []snapshot.Upsert, name, version string, body *
 		h.log.Warn("cannot serve a resource of an unknown view; is this relay older than its upstream?", "name", name)
 		return up
 	}
-	return append(up, snapshot.Upsert{Key: key, Version: version, Body: body.GetValue(), View: view})
+	return append(up, snapshot.Upsert{Key: key, Version: version, Body: body.GetValue(), Shared: true, View: view})
 }

@@ -1,6 +1,9 @@
 package wire
 
-import "strings"
+import (
+	"strings"
+	"unique"
+)
 
 // Views, as names of relayed resources have them: for which clients a resource is.
 const (
@@ -23,7 +26,7 @@ func ParseRelayedName(s string) (view, typeURL, name string, ok bool) {
 		return "", "", "", false
 	}
 	if !strings.Contains(typeURL, "/") {
-		typeURL = TypePrefix + typeURL
+		typeURL = unique.Make(TypePrefix + typeURL).Value() // callers keep it for each resource
 	}
 	return view, typeURL, name, true
 }

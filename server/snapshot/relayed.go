@@ -101,9 +101,10 @@ func relayedResource(r *Resource) *Resource {
 	name := relayedName(r.view, compile.Key{TypeURL: r.TypeURL, Name: r.Name})
 	head := appendString(nil, resourceVersion, r.Version)
 	head = appendString(head, resourceName, name)
+	inHead, rest := r.tail()
 	return &Resource{
 		Name: name, TypeURL: wire.RelayedType, Version: r.Version, Rev: r.Rev,
-		head: head, versionGiven: true, Encoded: r.tail(), Body: r.Body, Origins: r.Origins,
+		head: append(head, inHead...), versionGiven: true, Encoded: rest, Body: r.Body, Origins: r.Origins,
 		anyLen: r.anyLen, view: r.view, content: r.content,
 		fingerprint: fingerprintOf(name, r.content),
 		digest:      wire.DigestOf(name, r.content),

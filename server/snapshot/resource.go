@@ -3,6 +3,7 @@ package snapshot
 import (
 	"crypto/sha256"
 	"encoding/base64"
+	"slices"
 	"sync/atomic"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -22,7 +23,7 @@ type Resource struct {
 	// Rev is the revision that last changed the resource.
 	Rev uint64
 	// Encoded is the resource as an envoy.service.discovery.v3.Resource message; for
-	// wire.RelayedType and what Snapshot.Sharing shares, the end of that, after head.
+	// wire.RelayedType and what Snapshot.Sharing or Upsert.Shared shares, the end of that, after head.
 	Encoded []byte
 	// Body is the encoded message: the value of the Any inside Encoded.
 	Body []byte
@@ -31,7 +32,7 @@ type Resource struct {
 
 	head         []byte // goes before Encoded
 	versionGiven bool   // the version came from upstream
-	anyLen       int    // the Any is the last anyLen bytes of Encoded
+	anyLen       int    // the Any is the last anyLen bytes of head and Encoded
 	view         compile.View
 	content      string // the content part of wire.Version
 	fingerprint  fingerprint
@@ -42,11 +43,23 @@ type Resource struct {
 }
 
 // Any returns the encoded google.protobuf.Any of the resource.
-func (r *Resource) Any() []byte { return r.Encoded[len(r.Encoded)-r.anyLen:] }
+func (r *Resource) Any() []byte {
+	head, rest := r.last(r.anyLen)
+	if len(head) == 0 {
+		return rest
+	}
+	return slices.Concat(head, rest)
+}
 
 // tail returns the last field of the message, which depends on the type and the body only.
-func (r *Resource) tail() []byte {
-	return r.Encoded[len(r.Encoded)-sizeOf(resourceResource, r.anyLen):]
+func (r *Resource) tail() (head, rest []byte) { return r.last(sizeOf(resourceResource, r.anyLen)) }
+
+// last returns the last n bytes of the message: those in head, and those in Encoded.
+func (r *Resource) last(n int) (head, rest []byte) {
+	if n <= len(r.Encoded) {
+		return nil, r.Encoded[len(r.Encoded)-n:]
+	}
+	return r.head[r.size()-n:], r.Encoded
 }
 
 // size is the length of the encoded message.
@@ -103,6 +116,12 @@ func NewResource(typeURL, name string, v wire.Version, body []byte) *Resource {
 
 // newResource encodes a resource. An empty version is replaced by one of v and the content.
 func newResource(typeURL, name, version string, v wire.Version, body []byte, origins []resource.Key, view compile.View) *Resource {
+	return encodeResource(Upsert{Key: compile.Key{TypeURL: typeURL, Name: name}, Version: version, Body: body, Origins: origins, View: view}, v)
+}
+
+// encodeResource is newResource for an Upsert.
+func encodeResource(u Upsert, v wire.Version) *Resource {
+	typeURL, name, version, body := u.TypeURL, u.Name, u.Version, u.Body
 	var content string
 	if version == "" {
 		buf := v.Append(make([]byte, 0, 48))
@@ -119,6 +138,9 @@ func newResource(typeURL, name, version string, v wire.Version, body []byte, ori
 	size := protowire.SizeTag(resourceVersion) + protowire.SizeBytes(len(version)) +
 		protowire.SizeTag(resourceName) + protowire.SizeBytes(len(name)) +
 		protowire.SizeTag(resourceResource) + protowire.SizeBytes(anyLen)
+	if u.Shared {
+		size -= bodyLen
+	}
 	b := make([]byte, 0, size)
 	b = appendString(b, resourceVersion, version)
 	b = appendString(b, resourceName, name)
@@ -127,14 +149,20 @@ func newResource(typeURL, name, version string, v wire.Version, body []byte, ori
 	b = protowire.AppendVarint(b, uint64(anyLen))
 	b = appendString(b, anyTypeURL, typeURL)
 	b = protowire.AppendTag(b, anyValue, protowire.BytesType)
-	b = protowire.AppendBytes(b, body)
-	return &Resource{
-		Name: name, TypeURL: typeURL, Version: version, Rev: v.Revision,
-		Encoded: b, Body: b[len(b)-bodyLen : len(b) : len(b)], Origins: origins,
-		anyLen: anyLen, view: view, content: content,
+	b = protowire.AppendVarint(b, uint64(bodyLen))
+	r := &Resource{
+		Name: name, TypeURL: typeURL, Version: version, Rev: v.Revision, Origins: u.Origins,
+		anyLen: anyLen, view: u.View, content: content,
 		fingerprint: fingerprintOf(name, content),
 		digest:      wire.DigestOf(name, content),
 	}
+	if u.Shared {
+		r.head, r.Encoded = b, body
+	} else {
+		r.Encoded = append(b, body...)
+	}
+	r.Body = slices.Clip(r.Encoded[len(r.Encoded)-bodyLen:])
+	return r
 }
 
 func appendString(b []byte, num protowire.Number, s string) []byte {

@@ -172,6 +172,9 @@ type Upsert struct {
 	Body    []byte
 	Origins []resource.Key
 	View    compile.View
+	// Shared makes the snapshot refer to Body instead of copying it, for a caller that keeps Body anyway.
+	// It must never be modified.
+	Shared bool
 }
 
 // Apply is Next for resources that may have versions already.
@@ -247,14 +250,12 @@ func (s *Snapshot) Sharing(common *Snapshot) *Snapshot {
 
 // resourceOf encodes a resource that changes at v.
 func (s *Snapshot) resourceOf(u Upsert, v wire.Version) *Resource {
-	r := newResource(u.TypeURL, u.Name, u.Version, v, u.Body, u.Origins, u.View)
 	if s.common != nil && s.common.types[u.TypeURL] != nil {
 		if same, ok := s.common.types[u.TypeURL].view(u.View).Get(u.Name); ok && bytes.Equal(same.Body, u.Body) {
-			r.head = bytes.Clone(r.Encoded[:len(r.Encoded)-len(r.tail())])
-			r.Encoded, r.Body = same.tail(), same.Body
+			u.Body, u.Shared = same.Body, true
 		}
 	}
-	return r
+	return encodeResource(u, v)
 }
 
 // rebase returns the snapshot in a new lineage, where everything changed at v. Resources

@@ -128,7 +128,11 @@ func (c Config) withDefaults() Config {
 	c.Limits = c.Limits.withDefaults()
 	c.Timing = c.Timing.WithDefaults()
 	if c.Encoder == nil {
-		c.Encoder = snapshot.NewEncoder(snapshot.EncoderConfig{})
+		var bounds snapshot.EncoderConfig
+		if c.Agent { // no other data plane will need its responses
+			bounds.MaxBytes = 64 << 10
+		}
+		c.Encoder = snapshot.NewEncoder(bounds)
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))

@@ -212,9 +212,10 @@ func (s *Session) partialSotW(t *typeState, set *snapshot.Set, c *composition) [
 	for _, upserts := range steps {
 		size, from := 0, 0
 		for i, r := range upserts {
-			if size += len(r.Encoded); size > maxPartial && i > from {
+			n := len(r.Name) + len(r.Version) + len(r.TypeURL) + len(r.Body)
+			if size += n; size > maxPartial && i > from {
 				add(upserts[from:i:i])
-				size, from = len(r.Encoded), i
+				size, from = n, i
 			}
 		}
 		if from < len(upserts) {
