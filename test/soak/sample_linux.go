@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -41,7 +42,7 @@ func (p *process) sample(ctx context.Context) (sample, error) {
 	}
 	m.values[series] = float64(len(metrics))
 	if goal, ok := metrics["go_memstats_next_gc_bytes"]; ok {
-		m.values[heap] = goal / 2 // with the default GOGC; it includes the stacks
+		m.values[heap] = goal / (1 + cmp.Or(metrics["go_gc_gogc_percent"], 100)/100) // it includes the stacks
 	}
 	if err := m.atRest(ctx, p.cmd.Process.Pid, func() error {
 		metrics, err := scrape(ctx, p.ops, "/metrics")

@@ -16,6 +16,7 @@ import (
 	"github.com/musterhq/muster/extension/agent"
 	"github.com/musterhq/muster/extension/builtin"
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/gctune"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
@@ -101,6 +102,7 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 		cfg.DataDir, cfg.CacheKey, cfg.ManifestKeys, cfg.FallbackStore = a.Env.Path(cfg.DataDir), p.cacheKey, p.manifestKeys, p.store
 		cfg.Agent, cfg.RebalanceAfter = true, -1 // there is no other address to try
 		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
+		defer gctune.Start(gctune.Agent())()
 		return runAgent(a, cmd, cfg, p.keeper, e)
 	}
 	return cmd, settings

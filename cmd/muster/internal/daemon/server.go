@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/gctune"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/server"
 )
@@ -41,6 +42,7 @@ config print" lists all settings.`,
 			return err
 		}
 		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
+		defer gctune.Start(gctune.Server())()
 		srv, err := server.New(cfg)
 		if err != nil {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: "muster config print --resolved"}
