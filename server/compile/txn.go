@@ -417,12 +417,7 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 		if after == nil {
 			after = next.effective(key)
 		}
-		switch {
-		case after == nil && before != nil:
-			delta.Remove = append(delta.Remove, key)
-		case after != nil && (before == nil || string(before.Body) != string(after.Body) || before.View != after.View):
-			delta.Upsert = append(delta.Upsert, *after)
-		}
+		delta.add(key, before, after)
 		if next.raw.Len() > 0 {
 			t.clashes(next, key)
 		}
@@ -431,8 +426,7 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 			t.tooLarge(before, after)
 		}
 	}
-	slices.SortFunc(delta.Upsert, func(a, b Resource) int { return compareKeys(a.Key, b.Key) })
-	slices.SortFunc(delta.Remove, compareKeys)
+	delta.sort()
 	next.faults, next.problems = t.settle()
 	next.warnings = sortedProblems(t.warnings)
 	return next, delta, t.caused(next.faults, next.problems)

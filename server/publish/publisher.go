@@ -68,12 +68,12 @@ type group struct {
 	id        string
 	current   atomic.Pointer[publication]
 	withheld  atomic.Pointer[withheld]               // nil when the newest state is served
-	trial     atomic.Pointer[trial]                  // the latest trial that is not published yet
 	report    atomic.Pointer[musterv1.CompileReport] // of the newest state; nil without faults
 	proxyless proxylessGroup
 	compiling prometheus.Counter // kept here, so that a late trial does not revive a deleted group's series
 
 	mu     sync.Mutex
+	trials []*trial       // those that are not published yet; each builds on the one before
 	recent []*publication // without snapshots, which trials do not need; oldest first, the current one last
 }
 
@@ -245,8 +245,7 @@ func (p *Publisher) compile(g *group, last *publication, next *state.Group, v wi
 		compiled, delta = p.blanks.full(next.View())
 		snap = p.emptySnapshot(next)
 	} else {
-		if t := g.takeTrial(last, next); t != nil {
-			compiled, delta = t.compiled, t.delta
+		if compiled, delta = g.takeTrials(last, next); compiled != nil {
 			if next.View().Len() > 2*last.group.View().Len() {
 				// The trial's view shares little with the committed one. Otherwise the pointer is worth
 				// more, as pending trials have it as their base.

@@ -254,8 +254,59 @@ func TestTrial_ResultIsPublished(t *testing.T) {
 				t.Error("the new service is not served")
 			}
 			pg := p.pub.group("g")
-			if taken := pg.current.Load().compiled == tried; taken != c.taken || pg.trial.Load() != nil {
-				t.Errorf("taken: %v; kept: %v", taken, pg.trial.Load())
+			if taken := pg.current.Load().compiled == tried; taken != c.taken || len(pg.trials) > 0 {
+				t.Errorf("taken: %v; kept: %v", taken, pg.trials)
+			}
+		})
+	}
+}
+
+// Concurrent writers build on pending commits, of which the publisher sees several at once.
+func TestTrial_ResultsOfPendingCommitsArePublishedTogether(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		first uint64 // the mark of the revision before the trials
+		lost  bool   // another leader replaces the last commit
+		taken bool
+	}{{"all are committed", 1, false, true}, {"the start has no mark", 0, false, false}, {"the last is lost", 1, true, false}} {
+		t.Run(c.name, func(t *testing.T) {
+			p := newHarness(t)
+			p.run()
+			p.ready()
+			start := commit("g", put(serviceOf("a", 1)), put(serviceOf("b", 1)), put(serviceOf("c", 1)))
+			start.GetCommit().Mark = c.first
+			p.apply(createGroup("g", 0), start)
+			p.snap("g", 1, 1)
+			pending := []*musterv1.Command{
+				commit("g", put(serviceOf("a", 2)), put(serviceOf("brief", 1))),
+				commit("g", del(musterv1.Kind_KIND_SERVICE, "b"), put(serviceOf("d", 1))),
+				commit("g", put(serviceOf("a", 1)), del(musterv1.Kind_KIND_SERVICE, "brief")),
+			}
+			g, _ := p.store.State().Group("g")
+			var tried *compile.Compiled
+			for i, tx := range pending {
+				tx.GetCommit().Mark = uint64(10 + i)
+				out, err := state.Preview(g, tx.GetCommit(), "ann", timestamppb.Now())
+				if err != nil {
+					t.Fatal(err)
+				}
+				tried, _ = p.pub.Trial(tried, g, out.Group, out.Changes)
+				g = out.Group
+			}
+			want := "service/a service/c service/d"
+			if c.lost {
+				pending[2], want = commit("g", put(serviceOf("a", 1))), "service/a service/brief service/c service/d"
+			}
+			p.apply(pending...)
+			snap := p.snap("g", 1, 4)
+			if got := clusters(snap); got != want {
+				t.Errorf("clusters: %s, want %s", got, want)
+			}
+			if r, _ := snap.Set(wire.EndpointType, snapshot.View{}).Get("service/a"); r.Rev != 1 {
+				t.Errorf("endpoints that changed back have revision %d", r.Rev)
+			}
+			if pg := p.pub.group("g"); (pg.current.Load().compiled == tried) != c.taken || len(pg.trials) > 0 {
+				t.Errorf("taken is not %v, or trials are kept: %v", c.taken, pg.trials)
 			}
 		})
 	}

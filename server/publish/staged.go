@@ -86,9 +86,7 @@ func compileCandidate(g *group, last *publication, next *state.Group) (compiled 
 			err = fmt.Errorf("the compiler failed: %v", r)
 		}
 	}()
-	if t := g.takeTrial(last, next); t != nil {
-		compiled, delta = t.compiled, t.delta
-	} else {
+	if compiled, delta = g.takeTrials(last, next); compiled == nil {
 		compiled, delta, _ = last.compiled.Next(next.View(), changesBetween(last.source(), next))
 	}
 	if why := compiled.Report(1).GetWithheld(); why != "" {

@@ -15,8 +15,11 @@ import (
 type trial struct {
 	base, compiled *compile.Compiled
 	delta          compile.Delta
-	group          *state.Group
+	before, group  *state.Group
 }
+
+// maxTrials bounds the trials that a group keeps for its pending commits.
+const maxTrials = 1024
 
 // Trial compiles a transaction before it is committed: changes lead from the state before
 // to after. base is what before compiles to; nil lets the publisher start from the nearest
@@ -52,7 +55,7 @@ func (p *Publisher) TrialWithin(ctx context.Context, limit compile.Limit, base *
 	}
 	compiled, delta, problems, err := base.NextWithin(ctx, after.View(), changes, limit)
 	if err == nil && g != nil && after.Mark() != 0 && len(problems) == 0 {
-		g.trial.Store(&trial{base, compiled, delta, after})
+		g.keepTrial(&trial{base, compiled, delta, before, after})
 	}
 	return compiled, problems, err
 }
@@ -72,18 +75,50 @@ func (p *Publisher) compiledOf(st *state.Group) (compiled *compile.Compiled) {
 	return compiled
 }
 
-// takeTrial returns the trial of the transaction that leads from last to next, or nil. Equal
-// marks prove equal content.
-func (g *group) takeTrial(last *publication, next *state.Group) *trial {
-	t := g.trial.Load()
-	if t == nil || t.group.Revision() > next.Revision() {
-		return nil
+// keepTrial adds a trial to those on which it builds, and drops all others.
+func (g *group) keepTrial(t *trial) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	n := len(g.trials)
+	for n > 0 && g.trials[n-1].compiled != t.base {
+		n--
 	}
-	g.trial.CompareAndSwap(t, nil)
-	if t.base != last.compiled || t.group.Mark() != next.Mark() {
-		return nil
+	if n == maxTrials {
+		n = 0
 	}
-	return t
+	g.trials = append(slices.Delete(g.trials, n, len(g.trials)), t)
+}
+
+// takeTrials returns what next compiles to and the delta from last, if trials lead from one to the other; otherwise nil.
+// It drops the trials up to next. Equal marks prove equal content.
+func (g *group) takeTrials(last *publication, next *state.Group) (*compile.Compiled, compile.Delta) {
+	g.mu.Lock()
+	n := 0
+	for n < len(g.trials) && g.trials[n].group.Revision() <= next.Revision() {
+		n++
+	}
+	taken := slices.Clone(g.trials[:n])
+	g.trials = slices.Delete(g.trials, 0, n)
+	g.mu.Unlock()
+	if n == 0 || taken[n-1].group.Mark() != next.Mark() {
+		return nil, compile.Delta{}
+	}
+	first, end := taken[0], taken[n-1]
+	if end.base == last.compiled {
+		return end.compiled, end.delta
+	}
+	// During a rollout, a mark stands for two contents.
+	if last.staged != nil || next.Rollout() != nil || first.before.Mark() == 0 || first.before.Mark() != last.group.Mark() {
+		return nil, compile.Delta{}
+	}
+	steps := make([]compile.Delta, n)
+	for i, t := range taken {
+		if t.before.Rollout() != nil {
+			return nil, compile.Delta{}
+		}
+		steps[i] = t.delta
+	}
+	return end.compiled, end.compiled.DeltaFrom(last.compiled, steps)
 }
 
 // nearest returns the newest publication that is not newer than the state, or the oldest
