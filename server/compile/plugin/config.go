@@ -1,8 +1,6 @@
 package plugin
 
 import (
-	"cmp"
-	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -23,7 +21,6 @@ type Config struct {
 // decoded caches what is derived from a Config, because many checks and the translation each read it.
 // A Config that has one is for a single goroutine.
 type decoded struct {
-	json  []byte
 	limit *limitCountConfig
 }
 
@@ -48,15 +45,6 @@ func (c Config) withDefaults() map[string]any {
 		}
 	}
 	return fields
-}
-
-// decode reads a configuration that was found good, with the schema's defaults.
-func (c Config) decode(into any) {
-	cache := cmp.Or(c.cache, &decoded{})
-	if cache.json == nil {
-		cache.json, _ = json.Marshal(c.withDefaults()) // nil on an error, which decodes to nothing
-	}
-	_ = json.Unmarshal(cache.json, into) // its schema made sure of the types
 }
 
 func problemAt(path, code, message, hint string) resource.Problems {
