@@ -37,6 +37,8 @@ func networkOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.Creds(auth.CutAtExpiry(completedHandshake{})),
 		grpc.MaxConcurrentStreams(maxAdminStreams),
+		// A new goroutine would grow its stack several times in each write. Calls beyond this number still get one.
+		grpc.NumStreamWorkers(maxAdminStreams),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 10 * time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: 20 * time.Second}),
 	}

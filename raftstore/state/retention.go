@@ -20,6 +20,9 @@ const burstPause = time.Minute
 func (h history) thinned() history {
 	drop, ends := 0, h.seriesEnds()
 	for i := 1; i < len(h.records)/2; i++ { // the oldest anchors the base
+		if drop != 0 && !h.records[i].endpoints {
+			continue
+		}
 		if _, base := ends[h.records[i].revision()]; base || boundsRollout(h.records[i].info) {
 			continue
 		}

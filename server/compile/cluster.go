@@ -105,6 +105,9 @@ func (s scheme) port() int32 {
 // With problems of the kind that would mislead, nothing is returned.
 func clusterOf(at level.Level, name, path string, u *musterv1.Upstream, connect time.Duration, tuning plugin.Tuning) ([]Resource, resource.Problems) {
 	c := &upstream{Upstream: u, name: name, path: path, connect: connect, tuning: tuning, level: at}
+	if resources := c.compilePlain(); resources != nil {
+		return resources, nil
+	}
 	resources := c.compile()
 	if len(c.problems) > 0 {
 		return nil, c.problems

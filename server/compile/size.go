@@ -217,8 +217,14 @@ func (t *txn) countObjects(changes []state.Change) {
 
 // jsonValues counts the values in the free-form fields of a message, such as plugins and vars.
 func jsonValues(m protoreflect.Message) (n int64) {
-	if _, is := m.Interface().(*structpb.Value); is {
+	switch m := m.Interface().(type) {
+	case *structpb.Value:
 		n++
+	case *structpb.Struct: // a shortcut: reading a map by reflection allocates for each entry
+		for _, member := range m.GetFields() {
+			n += jsonValues(member.ProtoReflect())
+		}
+		return n
 	}
 	protowalk.Nested(m, func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
