@@ -113,6 +113,10 @@ func (r *runner) commits(ctx context.Context) error {
 		if m.writers == 1 {
 			r.report.gate("B8", "latency of one writer / bare Raft", median(ratios(p50s(store), p50s(bare))), 1.3)
 		} else {
+			r.report.row("B8", what+", CPU per commit through the API", "µs", scale(cpus(api), 1e6), nil, scale(cpus(etcd), 1e6))
+			if len(etcd) > 0 {
+				r.report.gateMin("B8", "CPU per commit of etcd / through the API", median(ratios(cpus(etcd), cpus(api))), 0.55)
+			}
 			r.report.gateMin("B8", "throughput of many writers / bare Raft", median(ratios(rates(store), rates(bare))), throughput)
 		}
 	}
@@ -120,6 +124,7 @@ func (r *runner) commits(ctx context.Context) error {
 }
 
 func rates(ss []sample) []float64 { return values(ss, func(s sample) float64 { return s.rate }) }
+func cpus(ss []sample) []float64  { return values(ss, func(s sample) float64 { return s.cpu }) }
 func p50s(ss []sample) []float64  { return values(ss, func(s sample) float64 { return s.p50 }) }
 
 func values(ss []sample, of func(sample) float64) []float64 {

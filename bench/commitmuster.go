@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/musterhq/muster/internal/gctune"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/server"
@@ -117,6 +118,7 @@ type musterAPI struct {
 	conn   *grpc.ClientConn
 	admin  musterv1.AdminServiceClient
 	shared bool
+	untune func()
 }
 
 const benchKey = "mst-bench"
@@ -125,7 +127,9 @@ const benchKey = "mst-bench"
 const apiGroups = 128
 
 func startMusterAPI(ctx context.Context, dir string, shared bool) (committer, error) {
-	c := &musterAPI{shared: shared}
+	policy := gctune.Server() // as `muster server` does, but this heap holds three servers
+	policy.Extra *= 3
+	c := &musterAPI{shared: shared, untune: gctune.Start(policy)}
 	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	c.cancel = cancel
 	var first *server.Server
@@ -190,4 +194,5 @@ func (c *musterAPI) commit(ctx context.Context, writer, n int) error {
 func (c *musterAPI) close() {
 	_ = c.conn.Close()
 	c.running.close()
+	c.untune()
 }
