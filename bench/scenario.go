@@ -465,10 +465,10 @@ func (r *runner) slowReader(ctx context.Context) error {
 }
 
 // plainOnly are scenarios that are the same with TLS, or are not measured with it.
-var plainOnly = []string{"console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "requests", "plugins", "routes", "logs", "memory", "groups", "certificates", "tree", "rollouts", "rolloutcost"}
+var plainOnly = []string{"agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "requests", "plugins", "routes", "logs", "memory", "groups", "certificates", "tree", "rollouts", "rolloutcost"}
 
 // namedOnly are scenarios that take gigabytes or minutes, or need other software.
-var namedOnly = []string{"console", "certificates", "tree", "proxies", "requests", "plugins", "routes", "logs", "rollouts", "rolloutcost"}
+var namedOnly = []string{"agent", "console", "certificates", "tree", "proxies", "requests", "plugins", "routes", "logs", "rollouts", "rolloutcost"}
 
 func (r *runner) run(ctx context.Context, only []string) error {
 	var all error
@@ -502,6 +502,7 @@ func (r *runner) run(ctx context.Context, only []string) error {
 		{[]string{"routes"}, r.routes},
 		{[]string{"logs"}, r.logs},
 		{[]string{"memory"}, r.groupMemory},
+		{[]string{"agent"}, r.agentMemory},
 		{[]string{"groups"}, r.manyGroups},
 		{[]string{"console"}, r.console},
 		{[]string{"pages"}, r.pages},
