@@ -317,6 +317,11 @@ bench-rollouts: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Count t
 bench-rollout-cost: ## Measure a rollout to 10,000 simulated data planes beside a plain push, and write it into bench/README.md.
 	$(GO) -C bench run . run -only rolloutcost -samples 3 -out $(CURDIR)/bench/README.md
 
+.PHONY: bench-idle
+bench-idle: build envoy-newest .tmp/$(lastword $(RELEASES))/muster ## Measure a large Envoy while idle and during a burst of writes, and write it into bench/README.md.
+	$(GO) -C bench run . run -only idle -muster $(CURDIR)/bin/muster -released $(CURDIR)/$(lastword $^) \
+		-envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -samples 1 -out $(CURDIR)/bench/README.md
+
 .PHONY: bench-certificates
 bench-certificates: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure Envoy with up to 10,000 certificates, which takes 3 GB, and write it into bench/README.md.
 	$(GO) -C bench run . run -only certificates -samples 3 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
@@ -349,6 +354,14 @@ bench-cluster: ## Measure clusters of three alone: commits, API to last ACK, the
 bench-smoke: ## Measure in small and fail when a ratio is far off; for CI.
 	$(GO) -C bench test ./...
 	$(GO) -C bench run . run -smoke
+
+# Every target that runs the benchmark program.
+bench_targets = $(filter-out bench-smoke,$(shell awk -F: '/^[a-z-]+:/ {target = $$1} /^\t.*-C bench run [.]/ {print target}' Makefile | uniq))
+
+.PHONY: bench-trial
+bench-trial: ## Run every benchmark target once at a tiny size, without judging or writing its figures; for CI.
+	@scripts/debian.sh nginx:nginx-light chromium:chromium
+	MUSTER_BENCH_TRIAL=1 $(MAKE) --keep-going $(bench_targets)
 
 # The tests that read the flag -timed, and their packages.
 timed_tests    = $(shell git grep -hp '\*timed\b' -- '*_test.go' | sed -n 's/^func \(Test[[:alnum:]_]*\).*/\1/p' | paste -sd '|' -)

@@ -19,6 +19,10 @@ import (
 	"time"
 )
 
+// trialEnv names the variable that turns any run into a check that it still works: it takes one sample at the smallest
+// sizes, judges no figure, and leaves the page as it is.
+const trialEnv = "MUSTER_BENCH_TRIAL"
+
 func main() { os.Exit(run(os.Args[1:])) }
 
 func run(args []string) int {
@@ -32,6 +36,9 @@ func run(args []string) int {
 	case "run":
 		err = runCommand(ctx, args[1:])
 	case "commit":
+		if os.Getenv(trialEnv) != "" {
+			args = append(args, "-rounds", "1", "-for", "100ms")
+		}
 		err = commitCommand(ctx, args[1:])
 	case "commit-arm":
 		err = commitArmProcess(ctx, args[1:])
@@ -70,6 +77,10 @@ func runCommand(ctx context.Context, args []string) error {
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
+	trial := os.Getenv(trialEnv) != ""
+	if trial {
+		*smoke, *samples = true, 1
+	}
 	var names []string
 	if *only != "" {
 		names = strings.Split(*only, ",")
@@ -90,13 +101,13 @@ func runCommand(ctx context.Context, args []string) error {
 		text := rep.markdown(t, conditions(*samples))
 		fmt.Printf("%s\n\n%s\n", t.id, text)
 		if *out != "" {
-			all = errors.Join(all, writeTable(*out, t.id, text))
+			all = errors.Join(all, writeTable(*out, t.id, text, trial))
 		}
 	}
 	for _, g := range rep.gates {
 		fmt.Println(g.outcome())
 	}
-	if *smoke {
+	if *smoke && !trial {
 		for _, g := range rep.failed(1.5) {
 			all = errors.Join(all, fmt.Errorf("%s: measured %s, but the target is %s (with a slack of 1.5)", g.id, number(g.got), g.target()))
 		}

@@ -17,13 +17,14 @@ func replaceTable(page, id, text string) (string, error) {
 	return before + begin + text + end + after, nil
 }
 
-func writeTable(file, id, text string) error {
+// writeTable replaces a table in a file. A trial only checks that the file has a place for it.
+func writeTable(file, id, text string, trial bool) error {
 	old, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
 	page, err := replaceTable(string(old), id, text)
-	if err != nil {
+	if err != nil || trial {
 		return err
 	}
 	return os.WriteFile(file, []byte(page), 0o644)

@@ -465,10 +465,10 @@ func (r *runner) slowReader(ctx context.Context) error {
 }
 
 // plainOnly are scenarios that are the same with TLS, or are not measured with it.
-var plainOnly = []string{"agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "requests", "plugins", "routes", "logs", "memory", "groups", "certificates", "tree", "rollouts", "rolloutcost"}
+var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "requests", "plugins", "routes", "logs", "memory", "groups", "certificates", "tree", "rollouts", "rolloutcost"}
 
 // namedOnly are scenarios that take gigabytes or minutes, or need other software.
-var namedOnly = []string{"agent", "console", "certificates", "tree", "proxies", "requests", "plugins", "routes", "logs", "rollouts", "rolloutcost"}
+var namedOnly = []string{"idle", "agent", "console", "certificates", "tree", "proxies", "requests", "plugins", "routes", "logs", "rollouts", "rolloutcost"}
 
 func (r *runner) run(ctx context.Context, only []string) error {
 	var all error
@@ -496,6 +496,7 @@ func (r *runner) run(ctx context.Context, only []string) error {
 		{[]string{"B17"}, r.bulk},
 		{[]string{"certificates"}, r.certificates},
 		{[]string{"B18"}, r.changes},
+		{[]string{"idle"}, r.mainThreadCost},
 		{[]string{"proxies"}, r.proxies},
 		{[]string{"requests"}, r.requests},
 		{[]string{"plugins"}, r.plugins},
