@@ -318,8 +318,8 @@ bench-rollout-cost: ## Measure a rollout to 10,000 simulated data planes beside 
 	$(GO) -C bench run . run -only rolloutcost -samples 3 -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-idle
-bench-idle: build envoy-newest .tmp/$(lastword $(RELEASES))/muster ## Measure a large Envoy while idle and during a burst of writes, and write it into bench/README.md.
-	$(GO) -C bench run . run -only idle -muster $(CURDIR)/bin/muster -released $(CURDIR)/$(lastword $^) \
+bench-idle: build envoy-newest .tmp/$(lastword $(RELEASES))/muster ## Measure a large Envoy and its agent beside the last release's, and write it into bench/README.md.
+	$(GO) -C bench run . run -only idle,agent -muster $(CURDIR)/bin/muster -released $(CURDIR)/$(lastword $^) \
 		-envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -samples 1 -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-certificates
