@@ -68,7 +68,7 @@ func (r *runner) agentGrowth(ctx context.Context, binary string, few, many int) 
 		}
 		err := until(ctx, "Envoy has the routes", func() bool {
 			status, err := dev.CLI(ctx, "", "dp", "status")
-			return err == nil && strings.Count(status, " SYNCED ") == 2 // with the embedded gateway
+			return err == nil && strings.Contains(status, " SYNCED ")
 		})
 		if err != nil {
 			return 0, fmt.Errorf("%w: %s", err, agent.Output())
