@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/musterhq/muster/test/e2e/control"
@@ -18,11 +19,26 @@ import (
 type routeLab struct {
 	dev   *control.Dev
 	envoy *proxy
+	admin string // Envoy's address
 }
 
-// routes measures what kinds of requests cost Envoy, and what other routes add to a change of one.
+// routes measures what kinds of requests cost Envoy, what other routes add to a change of one, and local limits.
 func (r *runner) routes(ctx context.Context) error {
-	if r.muster == "" || r.envoy == "" {
+	err := r.withRouteLab(ctx, r.muster, func(lab routeLab) error {
+		if err := r.requestKinds(lab); err != nil {
+			return err
+		}
+		return r.neighbours(ctx, lab)
+	})
+	if err != nil {
+		return err
+	}
+	return r.limits(ctx)
+}
+
+// withRouteLab calls measure with a lab whose server is the given muster binary.
+func (r *runner) withRouteLab(ctx context.Context, muster string, measure func(routeLab) error) error {
+	if muster == "" || r.envoy == "" {
 		return errors.New("it needs -muster and -envoy")
 	}
 	dir, err := os.MkdirTemp("", "muster-bench-")
@@ -38,8 +54,12 @@ routes:
 - {id: key, host: %[2]s, uri: /key, upstream_id: u, plugins: {key-auth: {}}}
 - {id: address, host: %[2]s, uri: /address, upstream_id: u, plugins: {ip-restriction: {blacklist: [127.0.0.0/8]}}}
 `, node.Listener.Addr(), gatewayHost)
-	var lab routeLab
-	if lab.dev, err = control.StartDev(ctx, control.DevConfig{Binary: r.muster, DataDir: filepath.Join(dir, "dev")}); err != nil {
+	admin, err := freePort()
+	if err != nil {
+		return err
+	}
+	lab := routeLab{admin: loopback(admin)}
+	if lab.dev, err = control.StartDev(ctx, control.DevConfig{Binary: muster, DataDir: filepath.Join(dir, "dev")}); err != nil {
 		return err
 	}
 	defer lab.dev.Close()
@@ -48,7 +68,7 @@ routes:
 	}
 	lab.envoy, err = startProxy(ctx, filepath.Join(dir, "envoy.out"), r.envoy, func(port int) ([]string, error) {
 		text, err := lab.dev.CLI(ctx, "", "bootstrap", "envoy", "--node-id", "envoy", "--servers", lab.dev.XDSAddr(),
-			"--http-addr", loopback(port), "--admin-port", "0")
+			"--http-addr", loopback(port), "--admin-port", strconv.Itoa(admin))
 		if err != nil {
 			return nil, err
 		}
@@ -58,10 +78,7 @@ routes:
 		return err
 	}
 	defer lab.envoy.stop()
-	if err := r.requestKinds(lab); err != nil {
-		return err
-	}
-	return r.neighbours(ctx, lab)
+	return measure(lab)
 }
 
 // alternate takes samples of n measurements in turn, after one round that warms up.
@@ -142,54 +159,56 @@ func (r *runner) requestKinds(lab routeLab) error {
 	return nil
 }
 
-// applyServices applies services with one route each, and waits for the data planes.
+// applyServices applies services with one route each, and waits for the data planes. A # in plugins stands for
+// the service's number.
 func (l routeLab) applyServices(ctx context.Context, from, to int, plugins string) error {
 	var b strings.Builder
 	b.WriteString("services:\n")
 	for i := from; i < to; i++ {
-		fmt.Fprintf(&b, "- {name: n%d, hosts: [%s], upstream_id: u, routes: [{name: r, uris: [/n%[1]d/*], plugins: {%[3]s}}]}\n", i, gatewayHost, plugins)
+		fmt.Fprintf(&b, "- {name: n%d, hosts: [%s], upstream_id: u, routes: [{name: r, uris: [/n%[1]d/*], plugins: {%[3]s}}]}\n", i, gatewayHost, strings.ReplaceAll(plugins, "#", strconv.Itoa(i)))
 	}
 	_, err := l.dev.CLI(ctx, b.String(), "apply", "--wait", "--timeout", "5m", "-f", "-")
 	return err
 }
 
+// changeRoute returns the CPU time in milliseconds that Envoy takes for a change of one route.
+func (l routeLab) changeRoute(ctx context.Context, round int) (float64, error) {
+	got, err := l.spent(func() error {
+		return l.applyServices(ctx, 0, 1, fmt.Sprintf("proxy-rewrite: {uri: /%d}", round))
+	})
+	return got * 1e3, err
+}
+
 func (r *runner) neighbours(ctx context.Context, lab routeLab) error {
+	const cors = `cors: {allow_origins: "https://n#.example.com", allow_headers: x-n#, max_age: #}, `
 	few := r.size(1000, 200)
-	var keys float64
+	medians := map[string]float64{}
 	for _, row := range []struct {
-		routes         int
-		plugin, config string
+		routes        int
+		name, plugins string
+		against       string // the row that the target refers to
+		limit         float64
 	}{
-		{few, "key-auth", "{}"},
-		{few, "basic-auth", "{}"},
-		{few, "jwt-auth", "{}"},
-		{few, "real-ip", "{source: http_x_client}"},
-		{few, "proxy-rewrite", "{method: POST}"},
-		{few, "redirect", "{http_to_https: true}"},
-		{5 * few, "", ""},
+		{few, "key-auth", "key-auth: {}", "", 0},
+		{few, "basic-auth", "basic-auth: {}", "key-auth", 1.7},
+		{few, "jwt-auth", "jwt-auth: {}", "key-auth", 1.7},
+		{few, "real-ip", "real-ip: {source: http_x_client}", "key-auth", 1.7},
+		{few, "proxy-rewrite", "proxy-rewrite: {method: POST}", "key-auth", 1.7},
+		{few, "redirect", "redirect: {http_to_https: true}", "key-auth", 1.7},
+		{5 * few, "no plugin", "", "", 0},
+		{5 * few, "cors and a regex_uri that replaces a prefix", cors + `proxy-rewrite: {regex_uri: ["^/n#/(.*)", "/v#/$1"]}`, "no plugin", 2},
+		{5 * few, "cors and a regex_uri that swaps segments", cors + `proxy-rewrite: {regex_uri: ["^/n#/([^/]+)/(.*)", "/$2/$1"]}`, "no plugin", 2},
 	} {
-		name, plugins := "no plugin", ""
-		if row.plugin != "" {
-			name, plugins = row.plugin, row.plugin+": "+row.config
-		}
-		if err := lab.applyServices(ctx, 1, row.routes, plugins); err != nil {
+		if err := lab.applyServices(ctx, 1, row.routes, row.plugins); err != nil {
 			return err
 		}
-		cpu, err := r.alternate(1, func(_, round int) (float64, error) {
-			got, err := lab.spent(func() error {
-				return lab.applyServices(ctx, 0, 1, fmt.Sprintf("proxy-rewrite: {uri: /%d}", round))
-			})
-			return got * 1e3, err
-		})
+		cpu, err := r.alternate(1, func(_, round int) (float64, error) { return lab.changeRoute(ctx, round) })
 		if err != nil {
 			return err
 		}
-		r.report.set("neighbours", fmt.Sprintf("%d routes with %s", row.routes, name), "muster", "ms", cpu[0])
-		switch {
-		case row.plugin == "key-auth":
-			keys = median(cpu[0])
-		case row.plugin != "":
-			r.report.gate("neighbours", name+" / key-auth", median(cpu[0])/keys, 1.7)
+		r.report.set("neighbours", fmt.Sprintf("%d routes with %s", row.routes, row.name), "muster", "ms", cpu[0])
+		if medians[row.name] = median(cpu[0]); row.against != "" {
+			r.report.gate("neighbours", row.name+" / "+row.against, medians[row.name]/medians[row.against], row.limit)
 		}
 	}
 	return nil

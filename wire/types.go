@@ -24,4 +24,9 @@ const (
 	KeyFilter = "key-auth"
 	// KeyShardPrefix begins the names of those that KeyFilter refers to in a group with many keys.
 	KeyShardPrefix = KeyFilter + "/"
+	// LimitShardPrefix begins the names of the extension configurations that hold the local limits of routes.
+	LimitShardPrefix = "limits/"
 )
+
+// CORS is the key of the route metadata that holds the values of CORS response headers, by their names.
+const CORS = "cors"

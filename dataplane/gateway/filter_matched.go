@@ -39,15 +39,12 @@ xds.core.v3.TypedExtensionConfig: name typed_config
 envoy.type.matcher.v3.HttpRequestHeaderMatchInput: header_name
 envoy.extensions.matching.input_matchers.consistent_hashing.v3.ConsistentHashing: threshold modulo
 envoy.extensions.filters.http.composite.v3.Composite:
-envoy.extensions.filters.http.composite.v3.ExecuteFilterAction: typed_config dynamic_config
+envoy.extensions.filters.http.composite.v3.ExecuteFilterAction: typed_config dynamic_config filter_chain
+envoy.extensions.filters.http.composite.v3.FilterChainConfiguration: typed_config
 envoy.extensions.filters.http.composite.v3.DynamicConfig: name config_discovery
 `,
 	newFilter: func(g *Gateway, m proto.Message, previous httpFilter) (httpFilter, error) {
-		var old map[string]choice
-		if f, ok := previous.(*matchedFilter); ok {
-			old = f.choice.matcher.exact
-		}
-		return g.newMatchedFilter(m.(*matchingv3.ExtensionWithMatcher), old)
+		return g.newMatchedFilter(m.(*matchingv3.ExtensionWithMatcher), previous)
 	},
 }
 
@@ -77,21 +74,24 @@ type branch struct {
 
 type predicate func(x *exchange) bool
 
-// newMatchedFilter compiles a composite. old are its choices by exact value before the change, whose
-// counters live on.
-func (g *Gateway) newMatchedFilter(m *matchingv3.ExtensionWithMatcher, old map[string]choice) (*matchedFilter, error) {
+// newMatchedFilter compiles a composite. previous is the filter before the change, whose counters live on.
+func (g *Gateway) newMatchedFilter(m *matchingv3.ExtensionWithMatcher, previous httpFilter) (*matchedFilter, error) {
 	if !m.GetExtensionConfig().GetTypedConfig().MessageIs((*compositev3.Composite)(nil)) {
 		return nil, errors.New("only a composite can have a matcher")
 	}
-	root, err := g.newRequestMatcher(m.GetXdsMatcher(), old)
+	root, err := g.newRequestMatcher(m.GetXdsMatcher(), previous)
 	if err != nil {
 		return nil, err
 	}
 	return &matchedFilter{choice{matcher: root}}, nil
 }
 
-func (g *Gateway) newRequestMatcher(m *xdsmatcherv3.Matcher, old map[string]choice) (*requestMatcher, error) {
-	none, err := g.newChoice(m.GetOnNoMatch(), nil)
+func (g *Gateway) newRequestMatcher(m *xdsmatcherv3.Matcher, previous httpFilter) (*requestMatcher, error) {
+	var old map[string]choice
+	if f, ok := previous.(*matchedFilter); ok {
+		old, previous = f.choice.matcher.exact, f.choice.matcher.none.filter
+	}
+	none, err := g.newChoice(m.GetOnNoMatch(), previous)
 	if err != nil {
 		return nil, fmt.Errorf("on_no_match: %w", err)
 	}
@@ -228,6 +228,10 @@ func (g *Gateway) newChoice(m *xdsmatcherv3.Matcher_OnMatch, previous httpFilter
 	}
 	a := &compositev3.ExecuteFilterAction{}
 	if err := config.UnmarshalTo(a); err != nil {
+		return c, err
+	}
+	if chain := a.GetFilterChain(); chain != nil {
+		c.filter, err = g.newFilterSequence(chain, previous)
 		return c, err
 	}
 	config = a.GetTypedConfig().GetTypedConfig()

@@ -23,14 +23,33 @@ envoy.extensions.common.ratelimit.v3.LocalRateLimitDescriptor: entries token_buc
 envoy.extensions.common.ratelimit.v3.RateLimitDescriptor.Entry: key value
 `,
 	newFilter: func(g *Gateway, m proto.Message, previous httpFilter) (httpFilter, error) {
-		old, _ := previous.(*rateLimitFilter) // its buckets live on
-		return newRateLimitFilter(m.(*localratelimitv3.LocalRateLimit), old, g.now)
+		limits := m.(*localratelimitv3.LocalRateLimit)
+		return newRateLimitFilter(limits, predecessor(previous, limits.GetStatPrefix()), g.now)
 	},
+}
+
+// predecessor finds the filter whose buckets live on, nil if there is none. Among the several of a
+// composite it is the one with the name.
+func predecessor(previous httpFilter, name string) *rateLimitFilter {
+	switch f := previous.(type) {
+	case *rateLimitFilter:
+		return f
+	case *matchedFilter:
+		return predecessor(f.choice.matcher.none.filter, name)
+	case filterSequence:
+		for _, one := range f {
+			if limits, ok := one.(*rateLimitFilter); ok && limits.name == name {
+				return limits
+			}
+		}
+	}
+	return nil
 }
 
 // rateLimitFilter counts requests in token buckets, by the descriptors that the
 // route's rate_limits (or the filter's own) make of a request.
 type rateLimitFilter struct {
+	name     string // its stat_prefix
 	status   int
 	added    mutations // to refusals
 	headers  bool      // add x-ratelimit-* headers to responses
@@ -52,6 +71,7 @@ func newRateLimitFilter(m *localratelimitv3.LocalRateLimit, old *rateLimitFilter
 		return nil, err
 	}
 	f := &rateLimitFilter{
+		name:    m.GetStatPrefix(),
 		status:  int(m.GetStatus().GetCode()),
 		headers: m.GetEnableXRatelimitHeaders() != 0,
 		always:  m.GetAlwaysConsumeDefaultTokenBucket() == nil || m.GetAlwaysConsumeDefaultTokenBucket().GetValue(),
@@ -242,10 +262,11 @@ func (f *rateLimitFilter) find(entries []descriptorEntry) *bucket {
 	return nil
 }
 
-func (r *rateLimitRequest) response(_ *exchange, h http.Header) {
-	if r.bucket == nil || !r.filter.headers {
+func (r *rateLimitRequest) response(x *exchange, h http.Header) {
+	if r.bucket == nil || !r.filter.headers || x.quotaShown {
 		return
 	}
+	x.quotaShown = true
 	remaining, reset := r.bucket.remaining()
 	h.Set("X-Ratelimit-Limit", strconv.Itoa(int(r.bucket.max)))
 	h.Set("X-Ratelimit-Remaining", strconv.Itoa(remaining))

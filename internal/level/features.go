@@ -90,6 +90,9 @@ const (
 	DefaultCharset Feature = 5
 	// PlainLimitKeys: A local limit by `uri` or `arg_NAME` counts the spellings of a value together, such as `a+b` and `a%20b`.
 	PlainLimitKeys Feature = 5
+	// LimitShards: A changed local limit of a route or service resets about one in 64 of Envoy's other counters instead of all. After the level is
+	// lowered, draining connections get 403 on routes with such a limit.
+	LimitShards Feature = 5
 	// RefusedPlainHTTP: A host whose `ssl` requires [client certificates](../traffic/https.md#client-certificates) responds to plain HTTP
 	// with 403, except for ACME challenges and redirects to HTTPS. `client.allow_plain_http` opts out.
 	RefusedPlainHTTP Feature = 5
@@ -163,6 +166,8 @@ const (
 	// TrafficWatches: `muster top` and the console show the group's [live traffic](../traffic/observability.md#live-traffic). Gateways below the
 	// level do not count for it, and neither do the data planes of such agents and relays.
 	TrafficWatches Feature = 5
+	// LightRewrites: `regex_uri` and `cors` need fewer regular expressions and header changes, so that Envoy rebuilds their routes faster.
+	LightRewrites Feature = 5
 	// BasicSpellings: `basic-auth` accepts base64 without padding, and a line break after the password.
 	BasicSpellings Feature = 5
 	// WidePriorities: The `priority` of a route has 64 bits instead of 32.

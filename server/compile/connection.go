@@ -11,6 +11,7 @@ import (
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	matchingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/matching/v3"
 	filterstatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/common/set_filter_state/v3"
 	routerv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/router/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
@@ -173,6 +174,9 @@ func httpFilters(chain []plugin.ChainFilter) []*hcmv3.HttpFilter {
 		filter := &hcmv3.HttpFilter{Name: f.Name, ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: f.Config}}
 		if f.Discovered {
 			filter = discoveredFilter(f.Name, f.Config.GetTypeUrl())
+		}
+		if plugin.IsLimitShard(f.Name) { // it is a composite while it has limits of both statuses
+			filter.GetConfigDiscovery().TypeUrls = []string{shortened(f.Config).GetTypeUrl(), shortened(packed(&matchingv3.ExtensionWithMatcher{})).GetTypeUrl()}
 		}
 		filter.Disabled = true
 		filters = append(filters, filter)

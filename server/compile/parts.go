@@ -167,10 +167,12 @@ func (t *txn) compileParts() {
 		usedBefore, fewBefore := use(t.from.parts.Root(), &p, t.from.manyKeys)
 		all := t.start || used != usedBefore || !slices.EqualFunc(few, fewBefore, part.equal)
 		for _, s := range p.Shared {
-			if _, stale := t.stale[s.Name]; !stale && !all {
+			if !all && !t.isStale(s.Name) && !slices.ContainsFunc(s.Sections, t.isStale) {
 				continue
 			}
-			if s.Few != nil && few != nil {
+			if s.Join != nil {
+				t.put(fromSections(parts, p.Name, s))
+			} else if s.Few != nil && few != nil {
 				r := extension(s.Name, s.Few(joined(nil, few)), nil)
 				r.Origins = originsOf(few)
 				t.put(r)
@@ -181,6 +183,25 @@ func (t *txn) compileParts() {
 			}
 		}
 	}
+}
+
+// isStale reports whether the transaction changes a part with the name.
+func (t *txn) isStale(name string) bool {
+	_, stale := t.stale[name]
+	return stale
+}
+
+// fromSections compiles a shared configuration of a plugin that has sections.
+func fromSections(parts *radix.Node[part], of string, s plugin.Shared) Resource {
+	var sections [][]byte
+	var origins []resource.Key
+	for _, name := range s.Sections {
+		section := partsAt(parts, of+"\x00"+name+"\x00")
+		sections, origins = append(sections, joined(nil, section)), append(origins, originsOf(section)...)
+	}
+	r := extension(s.Name, s.Join(sections), nil)
+	r.Origins = origins
+	return r
 }
 
 // use reports whether objects add to a plugin's shared configurations. For the plugin that has

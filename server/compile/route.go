@@ -580,8 +580,12 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 		return "a stripped path prefix cannot be combined with proxy-rewrite's regex_uri"
 	case len(rewrite.Regexes) > 0 && p.exact:
 		action.PrefixRewrite = rewrite.Regexes[0].Rewritten(p.literal)
-	case len(rewrite.Regexes) > 0:
+	case len(rewrite.Regexes) > 0 && !c.view.Level().Has(level.LightRewrites):
 		regexRewrite(rewrite.Regexes[0].Whole())
+	case len(rewrite.Regexes) > 0:
+		if action.PrefixRewrite = rewrite.Regexes[0].NewPrefix(route.Match.GetPrefix()); action.PrefixRewrite == "" {
+			regexRewrite(rewrite.Regexes[0].Shortest())
+		}
 	case strip == "":
 	case !p.exact && (p.parameters != "" || hasSpellings(p.literal)):
 		regexRewrite("^"+spellings(strip), "")

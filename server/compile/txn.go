@@ -438,7 +438,7 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 const MaxResource = 4<<20 - 128<<10
 
 // maxListener is how large listeners may be, which gRPC clients do not get. A filter chain with its
-// own filters takes 13 KB. The limit grows with the chain, so that 5,000 of them still fit.
+// own filters takes 13 KB at level 2 and 26 KB at level 5. All releases must agree on the limit.
 const maxListener = 66 << 20
 
 // isListener reports whether the resource is a listener of data planes other than gRPC clients.

@@ -21,7 +21,7 @@ const maxVariants = 64
 // elsewhere, have other files, or do not use ADS.
 type variants struct {
 	mu   sync.Mutex
-	sets map[any]*Set // by compile.ListenOptions, compile.Sources, envoyVariant, httpsVariant, trafficVariant and file of roots
+	sets map[any]*Set // by compile.ListenOptions, compile.Sources, envoyVariant, httpsVariant, limitsVariant, trafficVariant and file of roots
 	// newest is the result of Set.Newest; nil before the first call.
 	newest []*Resource
 	// crossings are results of Set.crossing.
@@ -77,7 +77,7 @@ type envoyVariant struct{}
 
 // forEnvoy returns the set of extension configs for Envoys.
 func (t *Set) forEnvoy() *Set {
-	return t.replacedForEnvoy(compile.ClientCertificates, compile.ClientCertificatesForEnvoy)
+	return t.replacedForEnvoy(compile.ClientCertificates, compile.ClientCertificatesForEnvoy).withUnshardedLimits()
 }
 
 // withCurrentScripts returns the set of route configurations for Envoys.

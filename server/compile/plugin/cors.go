@@ -25,6 +25,14 @@ import (
 // corsHeaders is the filter that completes the CORS headers of responses other than preflights.
 const corsHeaders = "cors-headers"
 
+const (
+	corsOrigin         = "access-control-allow-origin"
+	corsMethods        = "access-control-allow-methods"
+	corsAllowedHeaders = "access-control-allow-headers"
+	corsMaxAge         = "access-control-max-age"
+	corsExposed        = "access-control-expose-headers"
+)
+
 // Origins are the origins that may read a route's responses.
 type Origins struct {
 	// Match selects their requests.
@@ -82,7 +90,7 @@ services:
 		CheckNew: func(config Config) resource.Problems {
 			return append(checkCorsLists(config), checkCorsWildcards(config)...)
 		},
-		Filters: []Filter{{Name: corsHeaders, Config: &headermutationv3.HeaderMutation{}}, {Name: "cors", Config: &corsv3.Cors{}}},
+		Filters: append(sharedCorsFilters(), Filter{Name: corsHeaders, Config: &headermutationv3.HeaderMutation{}}, Filter{Name: "cors", Config: &corsv3.Cors{}}),
 		Compile: compileCors,
 	}
 }
@@ -200,28 +208,34 @@ func compileCors(out *Output, config Config) {
 			policy.AllowOriginStringMatch = append(policy.AllowOriginStringMatch, &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: o}})
 		}
 	}
+	origin := "%REQ(origin)%"
+	if c.LiteralWildcard {
+		origin = "*"
+	}
+	origins := originsOf(policy, origin)
+	if c.AllowOriginsByRegex == nil && (c.AllowOrigins == "*" || c.AllowOrigins == "**") && out.level.Has(level.LightRewrites) {
+		// Envoy allows every origin if a matcher takes an asterisk.
+		policy.AllowOriginStringMatch = []*matcherv3.StringMatcher{{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: "*"}}}
+	}
 	out.enable("cors", policy)
 	out.Preflight = "cors"
 	literal := out.level.Has(level.LiteralCORS)
-	if literal && (c.allowsAll() || c.AllowMethods == "*" || c.AllowHeaders == "*") {
-		out.PreflightHeaders = corsHeaders // the cors filter would repeat what was asked for
+	filter := out.shareCors(&c)
+	if filter == "" {
+		filter = corsHeaders
+		out.enable(filter, &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: c.mutations(literal)}})
+	}
+	if c.LiteralWildcard || literal && (c.allowsAll() || c.AllowMethods == "*" || c.AllowHeaders == "*") {
+		out.PreflightHeaders = filter // the cors filter would repeat what was asked for
 	}
 	if literal && c.allowsAll() {
-		out.enable(corsHeaders, c.headersForAll())
 		return
 	}
 	if c.allowsAll() && !c.LiteralWildcard {
 		out.warn("allow_origins", "responses name the request's origin; in APISIX and from "+level.LiteralCORS.String()+" they have *, with which browsers send no cookies",
 			"list the origins, or set literal_wildcard: true")
 	}
-	headers, origin := c.preflightHeaders(literal), "%REQ(origin)%"
-	if c.LiteralWildcard {
-		out.PreflightHeaders, origin = corsHeaders, "*"
-		headers.Mutations.ResponseMutations = append(headers.Mutations.ResponseMutations,
-			addition("access-control-allow-origin", origin, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
-	}
-	out.enable(corsHeaders, headers)
-	out.Origins = originsOf(policy, origin)
+	out.Origins = origins
 	// Every response names the site that asked: caches must keep them apart.
 	out.ResponseHeaders = append(out.ResponseHeaders, &corev3.HeaderValueOption{
 		Header: &corev3.HeaderValue{Key: "vary", Value: "Origin"}, AppendAction: corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD,
@@ -233,9 +247,9 @@ func (c *corsConfig) allowsAll() bool { return c.AllowOrigins == "*" && c.AllowO
 // lists returns the headers that tell a browser what it may send.
 func (c *corsConfig) lists() []corsList {
 	all := []corsList{
-		{"access-control-allow-methods", oneLine(c.AllowMethods), c.AllowMethods == "**"},
-		{"access-control-allow-headers", oneLine(c.AllowHeaders), c.AllowHeaders == "**"},
-		{"access-control-max-age", strconv.Itoa(c.MaxAge), false},
+		{corsMethods, oneLine(c.AllowMethods), c.AllowMethods == "**"},
+		{corsAllowedHeaders, oneLine(c.AllowHeaders), c.AllowHeaders == "**"},
+		{corsMaxAge, strconv.Itoa(c.MaxAge), false},
 	}
 	return slices.DeleteFunc(all, func(l corsList) bool { return l.value == "" || resource.HeaderFault(l.value) != "" })
 }
@@ -254,31 +268,47 @@ func (l corsList) set(format string, overwrite bool) *mutationrulesv3.HeaderMuta
 	return addition(l.header, format, corev3.HeaderValueOption_ADD_IF_ABSENT)
 }
 
-// headersForAll gives every response the headers of a policy that allows all origins.
-func (c *corsConfig) headersForAll() *headermutationv3.HeaderMutationPerRoute {
-	all := append(c.lists(), corsList{header: "access-control-allow-origin", value: "*"})
-	if exposed := oneLine(c.ExposeHeaders); exposed != "" && resource.HeaderFault(exposed) == "" {
-		all = append(all, corsList{header: "access-control-expose-headers", value: exposed})
+// mutations returns those of the filter corsHeaders. literal is set with [level.LiteralCORS].
+func (c *corsConfig) mutations(literal bool) []*mutationrulesv3.HeaderMutation {
+	lists, forAll := c.lists(), literal && c.allowsAll()
+	if forAll {
+		lists = append(lists, corsList{header: corsOrigin, value: "*"})
+		if exposed := oneLine(c.ExposeHeaders); exposed != "" && resource.HeaderFault(exposed) == "" {
+			lists = append(lists, corsList{header: corsExposed, value: exposed})
+		}
+		if c.AllowCredential {
+			lists = append(lists, corsList{header: "access-control-allow-credentials", value: "true"})
+		}
 	}
-	if c.AllowCredential {
-		all = append(all, corsList{header: "access-control-allow-credentials", value: "true"})
+	for i, l := range lists {
+		lists[i].value = strings.ReplaceAll(l.value, "%", "%%")
 	}
-	m := &headermutationv3.Mutations{}
-	for _, l := range all {
-		m.ResponseMutations = append(m.ResponseMutations, l.set(strings.ReplaceAll(l.value, "%", "%%"), true))
+	switch {
+	case forAll:
+		return forEveryOrigin(lists)
+	case c.LiteralWildcard:
+		return append(forAllowedOrigins(lists, literal), addition(corsOrigin, "*", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
 	}
-	return &headermutationv3.HeaderMutationPerRoute{Mutations: m}
+	return forAllowedOrigins(lists, literal)
 }
 
-// preflightHeaders adds the headers of preflights to every response that allows an origin, as APISIX
-// does. Mutations have no conditions, so a private header exists only if the origin is allowed.
-func (c *corsConfig) preflightHeaders(overwrite bool) *headermutationv3.HeaderMutationPerRoute {
-	const value = wire.PrivateHeaderPrefix + "cors"
-	changes := []*mutationrulesv3.HeaderMutation{addition(value, "%RESP(access-control-allow-origin)%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)}
-	for _, l := range c.lists() {
-		changes = append(changes, addition(value, strings.ReplaceAll(l.value, "%", "%%"), corev3.HeaderValueOption_OVERWRITE_IF_EXISTS), l.set("%RESP("+value+")%", overwrite))
+// forEveryOrigin gives every response the headers. Their values are formats.
+func forEveryOrigin(lists []corsList) (changes []*mutationrulesv3.HeaderMutation) {
+	for _, l := range lists {
+		changes = append(changes, l.set(l.value, true))
 	}
-	return &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: append(changes, removal(value))}}
+	return changes
+}
+
+// forAllowedOrigins adds the headers of preflights to every response that allows an origin, as APISIX does. Their
+// values are formats. Mutations have no conditions, so a private header exists only if the origin is allowed.
+func forAllowedOrigins(lists []corsList, overwrite bool) []*mutationrulesv3.HeaderMutation {
+	const value = wire.PrivateHeaderPrefix + "cors"
+	changes := []*mutationrulesv3.HeaderMutation{addition(value, "%RESP("+corsOrigin+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)}
+	for _, l := range lists {
+		changes = append(changes, addition(value, l.value, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS), l.set("%RESP("+value+")%", overwrite))
+	}
+	return append(changes, removal(value))
 }
 
 // originsOf translates a policy for routes that answer themselves, nil if it allows no origin. origin is
@@ -294,13 +324,13 @@ func originsOf(policy *corsv3.CorsPolicy, origin string) *Origins {
 	const set = corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
 	o := &Origins{
 		Match:   &routev3.HeaderMatcher{Name: "origin", HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: regexMatcher(strings.Join(regexes, "|"))}},
-		Headers: []*corev3.HeaderValueOption{corsHeader("access-control-allow-origin", origin, set)},
+		Headers: []*corev3.HeaderValueOption{corsHeader(corsOrigin, origin, set)},
 	}
 	if policy.GetAllowCredentials().GetValue() {
 		o.Headers = append(o.Headers, corsHeader("access-control-allow-credentials", "true", set))
 	}
 	if exposed := policy.GetExposeHeaders(); exposed != "" && resource.HeaderFault(exposed) == "" {
-		o.Headers = append(o.Headers, corsHeader("access-control-expose-headers", strings.ReplaceAll(exposed, "%", "%%"), set))
+		o.Headers = append(o.Headers, corsHeader(corsExposed, strings.ReplaceAll(exposed, "%", "%%"), set))
 	}
 	return o
 }

@@ -82,7 +82,7 @@ func Rewritten(pattern, template, path string) string {
 // Deprecated: use [Plugins.Chain].
 func Chain() []Filter {
 	var all []Filter
-	for _, c := range Set().Chain() {
+	for _, c := range Set().AtLevel(level.LimitShards.Level() - 1).Chain() { // an Effect enables no shard
 		if c.Anchor {
 			continue // see KeyAnchor
 		}

@@ -37,7 +37,7 @@ var unmarkedFilters = strings.Fields(`
 // FilterKey returns the filter state by which a chain says that it has a filter, "" for the filters
 // that need none.
 func FilterKey(filter string) string {
-	if filter = strings.TrimPrefix(filter, GlobalPrefix); slices.Contains(unmarkedFilters, filter) {
+	if filter = strings.TrimPrefix(filter, GlobalPrefix); slices.Contains(unmarkedFilters, filter) || IsLimitShard(filter) {
 		return ""
 	}
 	return "muster.filter." + filter

@@ -71,7 +71,7 @@ func keyResources() []Shared {
 		}
 		return keyRefuser()
 	}
-	all := []Shared{{"key-auth", filter, HoldingKeys}, {GlobalPrefix + "key-auth", filter, HoldingKeys}}
+	all := []Shared{{Name: "key-auth", Config: filter, Few: HoldingKeys}, {Name: GlobalPrefix + "key-auth", Config: filter, Few: HoldingKeys}}
 	for shard := range byte(keyShards) {
 		all = append(all, Shared{Name: shardName(shard), Config: func(used bool) proto.Message {
 			if used {

@@ -21,11 +21,22 @@ func pluginsAt(l level.Level, plugins []Plugin) []Plugin {
 				plugins[i].Filters = append(plugins[i].Filters, f)
 			}
 		}
-		plugins[i].Shared = slices.DeleteFunc(slices.Clone(p.Shared), func(s Shared) bool {
-			return strings.HasPrefix(s.Name, ownPrefix) && !l.Has(level.ConsumerPlugins)
-		})
+		plugins[i].Shared = slices.DeleteFunc(slices.Clone(p.Shared), func(s Shared) bool { return !sharedAt(l, s.Name) })
 	}
 	return plugins
+}
+
+// sharedAt reports whether a level has a shared configuration.
+func sharedAt(l level.Level, name string) bool {
+	switch {
+	case strings.HasPrefix(name, ownPrefix):
+		return l.Has(level.ConsumerPlugins)
+	case IsLimitShard(name):
+		return l.Has(level.LimitShards)
+	case slices.Contains(limitFilters, name):
+		return !l.Has(level.LimitShards)
+	}
+	return true
 }
 
 // filterAt returns the form that a filter has at a level, and whether the level has the filter.
@@ -35,6 +46,8 @@ func filterAt(l level.Level, f Filter) (_ Filter, exists bool) {
 		return f, l.Has(level.ConsumerPlugins)
 	case f.Name == StreamedBodyLimit:
 		return f, l.Has(level.StreamedBodyLimits)
+	case f.Name == corsForAll, f.Name == corsForListed:
+		return f, l.Has(level.LightRewrites)
 	case f.Name == realIPRecursion:
 		return f, l.Has(level.RecursiveRealIP)
 	case f.Name == keySourceFilter:

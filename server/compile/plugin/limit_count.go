@@ -41,8 +41,9 @@ and refills evenly, by count per time_window; API7's resets at the end of a wind
 X-RateLimit-Limit, -Remaining and -Reset.
 
 Envoy keeps separate counters for each listener, for connections from trusted proxies and for each ssl that
-has its own connection manager (docs/reference/limits.md), and resets them when any limit of the group changes. The
-embedded gateway uses one counter for all of these, and keeps the counters of unchanged limits.`,
+has its own connection manager (docs/reference/limits.md), and resets them when the limit changes. That also
+resets about one in 64 of the other limits on routes and services; a limit of a consumer resets those of other consumers.
+The embedded gateway uses one counter for all of these, and keeps the counters of unchanged limits.`,
 		Example: `
 services:
   - name: shop
@@ -93,10 +94,10 @@ services:
 		},
 		// The status of a refusal stands in the filter.
 		Filters: append(consumerLimitFilters(), Filter{Name: "limit-count"}, Filter{Name: "limit-count-429"}),
-		Shared: append(consumerLimits(),
-			rateLimit("limit-count"), rateLimit("limit-count-429"),
-			rateLimit(GlobalPrefix+"limit-count"), rateLimit(GlobalPrefix+"limit-count-429"),
-		),
+		Shared: slices.Concat(consumerLimits(), limitResources(), []Shared{
+			rateLimit("limit-count"), rateLimit("limit-count-429"), // in place of the shards: see sharedAt
+			rateLimit(GlobalPrefix + "limit-count"), rateLimit(GlobalPrefix + "limit-count-429"),
+		}),
 		Compile:  compileLimitCount,
 		Identify: compileConsumerLimit,
 	}
@@ -253,10 +254,9 @@ func namedCounter(name string) descriptor {
 	}, "generic_key", name)
 }
 
-// compile adds a limit to the filters, which count all limits.
+// compile adds a limit to the filter that counts it.
 func (c limitCountConfig) compile(out *Output, first descriptor, bucket *typev3.TokenBucket) {
-	name := c.filter()
-	out.enable(name, nil)
+	name := out.enableLimit(c)
 	limits := &localratelimitv3.LocalRateLimit{}
 	for _, d := range first.by(out.keyParts(c)) {
 		action := &routev3.RateLimit{Actions: out.counted(d.actions)}
@@ -272,7 +272,7 @@ func (c limitCountConfig) compile(out *Output, first descriptor, bucket *typev3.
 	if out.global() {
 		limits.ResponseHeadersToAdd = out.textInHeader(c.RejectedText)
 	}
-	part := Part{Plugin: "limit-count", Name: out.filter(name), Config: packed(limits).Value}
+	part := Part{Plugin: "limit-count", Name: name, Config: packed(limits).Value}
 	if c.Group != "" {
 		part.Unique, part.Field, part.Alike = first.entries[0].Value, "limit-count.group", true
 	}

@@ -95,6 +95,8 @@ type Output struct {
 	realIP bool
 	// restricted reports whether a plugin keeps requests out after package extension has seen them.
 	restricted bool
+	// limitShard is the shard that holds the object's latest local limit.
+	limitShard string
 	// conflict says what the plugin being compiled cannot do beside the others.
 	conflict resource.Problems
 }

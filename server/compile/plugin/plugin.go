@@ -207,6 +207,9 @@ type Shared struct {
 	// Few, if set, is the resource while all that objects add to the plugin's resources is at
 	// most FewBytes long. It holds all of that; resources without it are then as if unused.
 	Few func(all []byte) proto.Message
+	// Join, if set, makes the resource from what objects add under each of the names in Sections.
+	Join     func(sections [][]byte) proto.Message
+	Sections []string
 }
 
 // FewBytes is how long the parts of a plugin with few of them are.

@@ -1,0 +1,152 @@
+package plugin
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+	matcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
+	matchingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/matching/v3"
+	compositev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/composite/v3"
+	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
+	localratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/local_ratelimit/v3"
+	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/wire"
+)
+
+// Envoy resets all counters of a filter whose configuration changes. So the local limits of routes are
+// spread over shards, each a filter of the chain, and a route enables those that hold its limits.
+
+// limitShards is the number of shards. Each costs every request some 120 instructions, and every filter chain
+// 150 bytes. Another number would move limits to shards that routes do not enable yet.
+const limitShards = 64
+
+// limitFilters are the names of the rate limit filters, one for each status. A shard has a section for each.
+var limitFilters = []string{"limit-count", "limit-count-429"}
+
+func limitShardName(shard uint64) string { return fmt.Sprintf("%s%02x", wire.LimitShardPrefix, shard) }
+
+// IsLimitShard reports whether a filter is a shard of limits.
+func IsLimitShard(name string) bool { return strings.HasPrefix(name, wire.LimitShardPrefix) }
+
+// limitSection is the name of the parts that a filter has in a shard.
+func limitSection(filter, shard string) string { return filter + "/" + shard }
+
+// limitResources returns the shards.
+func limitResources() []Shared {
+	empty := limitShard([][]byte{nil, nil})
+	all := make([]Shared, limitShards)
+	for i := range all {
+		all[i] = Shared{Name: limitShardName(uint64(i)), Config: func(bool) proto.Message { return empty }, Join: limitShard}
+		for _, filter := range limitFilters {
+			all[i].Sections = append(all[i].Sections, limitSection(filter, all[i].Name))
+		}
+	}
+	return all
+}
+
+// limitShard returns a shard with the encoded descriptors of each of limitFilters. Only one with both statuses
+// needs a composite.
+func limitShard(descriptors [][]byte) proto.Message {
+	switch {
+	case len(descriptors[1]) == 0:
+		return limitsWith(limitFilters[0], descriptors[0])
+	case len(descriptors[0]) == 0:
+		return limitsWith(limitFilters[1], descriptors[1])
+	}
+	both := &compositev3.FilterChainConfiguration{}
+	for i, filter := range limitFilters {
+		both.TypedConfig = append(both.TypedConfig, &corev3.TypedExtensionConfig{Name: filter, TypedConfig: packed(limitsWith(filter, descriptors[i]))})
+	}
+	return choosing(&matcherv3.Matcher{OnNoMatch: execute(&compositev3.ExecuteFilterAction{FilterChain: both})})
+}
+
+// limitsWith returns a filter whose encoding ends with the descriptors.
+func limitsWith(filter string, descriptors []byte) *localratelimitv3.LocalRateLimit {
+	limits := rateLimitOf(filter)
+	limits.ProtoReflect().SetUnknown(descriptors)
+	return limits
+}
+
+// withLimitShards puts the shards behind limitFilters, which then refuse the routes of lower levels: those enable
+// no shard. Other routes lift the refusal.
+func withLimitShards(chain []ChainFilter) []ChainFilter {
+	var behind int
+	for i, f := range chain {
+		if slices.Contains(limitFilters, f.Name) {
+			chain[i], behind = ChainFilter{Name: f.Name, Config: packed(&rbacv3.RBAC{Rules: &rbacconfigv3.RBAC{}})}, i+1
+		}
+	}
+	shards := make([]ChainFilter, limitShards)
+	for i := range shards {
+		shards[i] = ChainFilter{Name: limitShardName(uint64(i)), Config: &anypb.Any{TypeUrl: packed(&localratelimitv3.LocalRateLimit{}).TypeUrl}, Discovered: true}
+	}
+	return slices.Insert(chain, behind, shards...)
+}
+
+// enableLimit enables the filter that counts a limit, and returns the name of the limit's part. The shard
+// depends only on what also names the counter, so no change of a limit's settings moves it.
+func (o *Output) enableLimit(c limitCountConfig) string {
+	if o.global() || !o.level.Has(level.LimitShards) {
+		o.enable(c.filter(), nil)
+		return o.filter(c.filter())
+	}
+	counter := o.owner.String()
+	if c.Group != "" {
+		counter = "group/" + c.Group
+	}
+	shard := limitShardName(xxhash.Sum64String(counter) % limitShards)
+	if o.limitShard != "" && o.limitShard != shard {
+		o.enable("response-rewrite", oneQuota())
+	}
+	o.limitShard = shard
+	o.enable(shard, nil)
+	// In a draining chain of a lower level this enables the rate limit filter, which ignores the foreign type.
+	o.enable(c.filter(), &rbacv3.RBACPerRoute{})
+	return limitSection(c.filter(), shard)
+}
+
+// oneQuota keeps the X-RateLimit headers of the last filter that has counted a request.
+func oneQuota() proto.Message {
+	var changes []*mutationrulesv3.HeaderMutation
+	for _, m := range withoutQuota {
+		changes = append(changes, addition(m.GetRemove(), "%RESP("+m.GetRemove()+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
+	}
+	return &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: changes}}
+}
+
+// UnshardedLimits returns the filters of the levels below [level.LimitShards], by name, with the limits of the shards.
+func UnshardedLimits(shards []*anypb.Any) map[string]proto.Message {
+	var configs []*anypb.Any
+	for _, shard := range shards {
+		composite, action := &matchingv3.ExtensionWithMatcher{}, &compositev3.ExecuteFilterAction{}
+		if !shard.MessageIs(composite) {
+			configs = append(configs, shard)
+		} else if shard.UnmarshalTo(composite) == nil && composite.GetXdsMatcher().GetOnNoMatch().GetAction().GetTypedConfig().UnmarshalTo(action) == nil {
+			for _, f := range action.GetFilterChain().GetTypedConfig() {
+				configs = append(configs, f.GetTypedConfig())
+			}
+		}
+	}
+	all := map[string]proto.Message{}
+	for _, filter := range limitFilters {
+		base := packed(rateLimitOf(filter)).Value
+		var found [][]byte
+		for _, config := range configs {
+			if descriptors, is := bytes.CutPrefix(config.GetValue(), base); is {
+				found = append(found, descriptors)
+			}
+		}
+		all[filter] = limitsWith(filter, slices.Concat(found...))
+	}
+	return all
+}
