@@ -41,6 +41,21 @@ func (p Policy) percent(live, allocated uint64) int {
 	return max(p.Least, int(percent)/step*step)
 }
 
+// burst is the number of quiet seconds after which a burst of allocations is over; 0 outside a burst.
+type burst int
+
+// ended takes the figures of one second, and reports whether a burst ended with it. A large change comes in several
+// parts, with pauses in which the data plane applies them.
+func (b *burst) ended(live, allocated uint64) bool {
+	if allocated > 1<<20+live/10 {
+		*b = 3
+		return false
+	}
+	was := *b
+	*b = max(0, was-1)
+	return was == 1
+}
+
 // Start applies a policy until stop is called.
 func Start(p Policy) (stop func()) {
 	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
@@ -58,6 +73,7 @@ func (p Policy) run(done <-chan struct{}) {
 	defer tick.Stop()
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(samples)
+	var burst burst
 	for current := defaultPercent; ; {
 		select {
 		case <-done:
@@ -66,12 +82,12 @@ func (p Policy) run(done <-chan struct{}) {
 		}
 		before := samples[1].Value.Uint64()
 		metrics.Read(samples)
-		next := p.percent(samples[0].Value.Uint64(), samples[1].Value.Uint64()-before)
-		if next == current {
-			continue
+		live, allocated := samples[0].Value.Uint64(), samples[1].Value.Uint64()-before
+		if next := p.percent(live, allocated); next != current {
+			debug.SetGCPercent(next)
+			current = next
 		}
-		debug.SetGCPercent(next)
-		if current = next; next == p.Least && next < defaultPercent {
+		if burst.ended(live, allocated) && p.Least < defaultPercent {
 			runtime.GC() // a sync.Pool keeps its buffers through one collection
 			debug.FreeOSMemory()
 		}

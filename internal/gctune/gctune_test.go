@@ -31,6 +31,15 @@ func TestPercent(t *testing.T) {
 	}
 }
 
+func TestBurst_EndsOnceAfterItsLastPart(t *testing.T) {
+	var b burst
+	for second, megabytes := range []uint64{0, 2, 50, 0, 0, 9, 0, 2, 0, 0, 0, 0} {
+		if ended := b.ended(30<<20, megabytes<<20); ended != (second == 8) {
+			t.Errorf("in second %d: ended is %t", second, ended)
+		}
+	}
+}
+
 func TestStart_YieldsToTheOperator(t *testing.T) {
 	gogc := func() uint64 {
 		sample := []metrics.Sample{{Name: "/gc/gogc:percent"}}

@@ -38,7 +38,7 @@ const (
 // EncoderConfig bounds an Encoder. The zero value means the defaults.
 type EncoderConfig struct {
 	// MaxBytes bounds the responses that are kept, in bytes. Dropped ones are encoded again when
-	// needed. Default 128 MiB.
+	// needed. Default 128 MiB; if negative, none are kept.
 	MaxBytes int64
 	// MaxFrame is the size above which a response is split, in bytes. A resource
 	// larger than that goes alone. Default 4 MiB less 64 KiB: grpc-go clients
@@ -213,6 +213,10 @@ func (e *Encoder) EncodeHeartbeat(typeURL, version string, rs []*Resource, delta
 
 // get returns the frames of a key that lead to a set. The first caller encodes them, others wait for it.
 func (e *Encoder) get(to *Set, key encodeKey, encode func() []*Frame) []*Frame {
+	if e.maxBytes < 0 {
+		e.misses.Add(1)
+		return encode()
+	}
 	key.to = weak.Make(to)
 	e.mu.Lock()
 	el, ok := e.entries[key]

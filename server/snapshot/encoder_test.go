@@ -186,3 +186,11 @@ func TestEncoder_SotWHoldsAllResources(t *testing.T) {
 		}
 	}
 }
+
+func TestEncoder_NegativeMaxBytesKeepsNothing(t *testing.T) {
+	e := NewEncoder(EncoderConfig{MaxBytes: -1})
+	set := Empty("g", 1).Apply(wire.NewVersion(1, 1), []Upsert{put(wire.ClusterType, "c", "x")}, nil).Set(wire.ClusterType, View{})
+	if frames := e.Delta(wire.ClusterType, nil, set, PartBoth); len(decode(t, frames[0]).GetResources()) != 1 || len(e.entries) > 0 {
+		t.Errorf("the response is %v, and %d are kept", decode(t, frames[0]), len(e.entries))
+	}
+}

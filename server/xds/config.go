@@ -130,7 +130,7 @@ func (c Config) withDefaults() Config {
 	if c.Encoder == nil {
 		var bounds snapshot.EncoderConfig
 		if c.Agent { // no other data plane will need its responses
-			bounds.MaxBytes = 64 << 10
+			bounds.MaxBytes = -1
 		}
 		c.Encoder = snapshot.NewEncoder(bounds)
 	}
