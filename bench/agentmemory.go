@@ -19,12 +19,12 @@ func (r *runner) agentMemory(ctx context.Context) error {
 	}
 	routes := r.size(5000, 300)
 	var perRoute [2][]float64
-	for i, binary := range []string{r.muster, r.released} {
-		bytes, err := r.agentGrowth(ctx, binary, 50, routes)
+	for sample := range 2 * r.size(max(r.samples/3, 1), 1) {
+		bytes, err := r.agentGrowth(ctx, []string{r.muster, r.released}[sample%2], 50, routes)
 		if err != nil {
 			return err
 		}
-		perRoute[i] = []float64{bytes / 1024 / float64(routes-50)}
+		perRoute[sample%2] = append(perRoute[sample%2], bytes/1024/float64(routes-50))
 	}
 	what := fmt.Sprintf("An agent's memory per route, %d plain routes", routes)
 	if r.smoke { // so few routes take less than the noise
