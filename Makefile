@@ -331,7 +331,7 @@ bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure 
 	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-routes
-bench-routes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy $(RELEASES))/muster ## Measure Envoy's CPU by kind of request, per route change and for limits, and write it into bench/README.md.
+bench-routes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy .tmp/$(lastword $(RELEASES))/muster ## Measure Envoy's CPU by kind of request, per route change and for limits, and write it into bench/README.md.
 	$(GO) -C bench run . run -only routes -muster $(CURDIR)/bin/muster -released $(CURDIR)/$(lastword $^) \
 		-envoy $(CURDIR)/$(word 2,$^) -out $(CURDIR)/bench/README.md
 
