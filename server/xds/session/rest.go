@@ -55,7 +55,9 @@ func (s *Session) mustRest(now time.Time, t *typeState, to *snapshot.Snapshot) b
 	if !now.Before(s.rest.until) || !s.rests(t) || from == nil {
 		return false
 	}
-	same := func(typeURL string) bool { return from.Set(typeURL, s.client.View).Same(to.Set(typeURL, s.client.View)) }
+	same := func(typeURL string) bool {
+		return from.Set(typeURL, s.client.View).Same(to.Set(typeURL, s.client.View))
+	}
 	fromRollout, fromCandidate := from.Side()
 	toRollout, toCandidate := to.Side()
 	switch {
