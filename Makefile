@@ -332,7 +332,7 @@ bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure 
 
 .PHONY: bench-routes
 bench-routes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy .tmp/$(lastword $(RELEASES))/muster ## Measure Envoy's CPU by kind of request, per route change and for limits, and write it into bench/README.md.
-	$(GO) -C bench run . run -only routes -muster $(CURDIR)/bin/muster -released $(CURDIR)/$(lastword $^) \
+	$(GO) -C bench run . run -only routes,limits -muster $(CURDIR)/bin/muster -released $(CURDIR)/$(lastword $^) \
 		-envoy $(CURDIR)/$(word 2,$^) -out $(CURDIR)/bench/README.md
 
 # nginx is the machine's own: `apt-get install nginx-light`.

@@ -22,18 +22,14 @@ type routeLab struct {
 	admin string // Envoy's address
 }
 
-// routes measures what kinds of requests cost Envoy, what other routes add to a change of one, and local limits.
+// routes measures what kinds of requests cost Envoy, and what other routes add to a change of one.
 func (r *runner) routes(ctx context.Context) error {
-	err := r.withRouteLab(ctx, r.muster, func(lab routeLab) error {
+	return r.withRouteLab(ctx, r.muster, func(lab routeLab) error {
 		if err := r.requestKinds(lab); err != nil {
 			return err
 		}
 		return r.neighbours(ctx, lab)
 	})
-	if err != nil {
-		return err
-	}
-	return r.limits(ctx)
 }
 
 // withRouteLab calls measure with a lab whose server is the given muster binary.
