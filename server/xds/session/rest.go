@@ -68,6 +68,6 @@ func (s *Session) mustRest(now time.Time, t *typeState, to *snapshot.Snapshot) b
 	case fromRollout != toRollout || fromCandidate != toCandidate: // an abort is urgent, and gates count from the switch
 		return false
 	}
-	// Listeners and route configurations go first, and older routes may need filters that they no longer have.
-	return same(wire.ListenerType) && (!s.client.Delta || same(wire.RouteConfigurationType))
+	// These go first, and only the routes of the same revision are sure to match them.
+	return same(wire.ExtensionConfigType) && same(wire.ListenerType) && (!s.client.Delta || same(wire.RouteConfigurationType))
 }
