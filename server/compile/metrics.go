@@ -61,6 +61,12 @@ func metricLoggers(disabled disabledLabels) []*accesslogv3.AccessLog {
 // for the filter's name as the key of a map, which the tag of the value follows.
 func EnablesMetrics(body []byte) bool { return bytes.Contains(body, []byte(plugin.Prometheus+"\x12")) }
 
+// FetchesKeys reports whether an encoded extension config may make Envoy fetch a key set: it checks tokens, and names
+// the cluster of a URL.
+func FetchesKeys(body []byte) bool {
+	return bytes.Contains(body, []byte(".JwtAuthentication")) && bytes.Contains(body, []byte(wire.CalloutPrefix))
+}
+
 // noted passes the requests in whose metadata a filter has written a value.
 func noted(namespace, key string, value *matcherv3.ValueMatcher) *accesslogv3.AccessLogFilter {
 	return &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_MetadataFilter{MetadataFilter: &accesslogv3.MetadataFilter{

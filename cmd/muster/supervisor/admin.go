@@ -49,6 +49,16 @@ func (a admin) call(ctx context.Context, method, path string) (status int, body 
 	return resp.StatusCode, body, err
 }
 
+// pid returns Envoy's process ID, or 0. Below a wrapper script it is not that of the process that was started.
+func (a admin) pid(ctx context.Context) int {
+	conn, err := a.transport.DialContext(ctx, "", "")
+	if err != nil {
+		return 0
+	}
+	defer conn.Close()
+	return listenerPID(conn.(*net.UnixConn))
+}
+
 // notListening reports whether a call failed because no Envoy has the socket open.
 func notListening(err error) bool {
 	return errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED)

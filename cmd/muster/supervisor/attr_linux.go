@@ -1,7 +1,22 @@
 package supervisor
 
-import "syscall"
+import (
+	"net"
+	"syscall"
+)
 
 // endWithSupervisor stops the process when the supervisor is killed. Envoy arranges that itself, but not
 // with --disable-hot-restart or below a wrapper script; it would then share its ports with the next one.
 func endWithSupervisor(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGTERM }
+
+// listenerPID returns the process that listens at the other end of a Unix socket, or 0.
+func listenerPID(conn *net.UnixConn) (pid int) {
+	if raw, err := conn.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			if peer, err := syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED); err == nil {
+				pid = int(peer.Pid)
+			}
+		})
+	}
+	return pid
+}

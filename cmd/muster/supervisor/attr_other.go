@@ -2,6 +2,11 @@
 
 package supervisor
 
-import "syscall"
+import (
+	"net"
+	"syscall"
+)
 
 func endWithSupervisor(*syscall.SysProcAttr) {}
+
+func listenerPID(*net.UnixConn) int { return 0 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/openid"
+	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -53,6 +55,12 @@ const keysPauseFactor = 500
 // addKeyFetches adds the fetches of key sets, which can also fail with a status below 500. Until the next reading is
 // due, it repeats those of before.
 func (s *Supervisor) addKeyFetches(ctx context.Context, to, before outcomes) error {
+	if snap, _ := s.cfg.Served(); snap != nil {
+		s.keySets.update(snap, wire.ExtensionConfigType, func(r *snapshot.Resource) (struct{}, bool) { return struct{}{}, compile.FetchesKeys(r.Body) })
+		if len(s.keySets.found) == 0 {
+			return nil
+		}
+	}
 	began := time.Now()
 	if began.Before(s.keysDue) {
 		if last, found := before[signingKeys()]; found {

@@ -7,6 +7,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	jwtv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/jwt_authn/v3"
+	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/musterhq/muster/server/snapshot"
+	"github.com/musterhq/muster/wire"
 )
 
 func TestPoll_ReportsEnvoysOwnCalls(t *testing.T) {
@@ -55,6 +62,28 @@ service/a::10.0.0.2:80::rq_error::7
 		}
 		if slices.Sort(got); strings.Join(got, ", ") != step.want {
 			t.Errorf("%s: %q, want %q", step.name, got, step.want)
+		}
+	}
+}
+
+func TestKeyFetches_AreReadOnlyForAGroupWithKeySets(t *testing.T) {
+	remote := &jwtv3.JwtProvider{JwksSourceSpecifier: &jwtv3.JwtProvider_RemoteJwks{RemoteJwks: &jwtv3.RemoteJwks{HttpUri: &corev3.HttpUri{
+		HttpUpstreamType: &corev3.HttpUri_Cluster{Cluster: wire.CalloutPrefix + "https://id.test"},
+	}}}}
+	var group *snapshot.Snapshot
+	var reads atomic.Int32
+	s := withAdmin(t, Config{Served: func() (*snapshot.Snapshot, bool) { return group, false }}, func(http.ResponseWriter, *http.Request) { reads.Add(1) })
+	for _, step := range []struct {
+		provider *jwtv3.JwtProvider
+		want     int32
+	}{{&jwtv3.JwtProvider{}, 0}, {remote, 1}, {&jwtv3.JwtProvider{}, 0}} {
+		config, err := anypb.New(&jwtv3.JwtAuthentication{Providers: map[string]*jwtv3.JwtProvider{"p": step.provider}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		group = with(t, group, wire.ExtensionConfigType, "tokens", &corev3.TypedExtensionConfig{TypedConfig: config})
+		if err := s.addKeyFetches(t.Context(), outcomes{}, nil); err != nil || reads.Swap(0) != step.want {
+			t.Errorf("provider %v: error %v, or not %d reads", step.provider, err, step.want)
 		}
 	}
 }

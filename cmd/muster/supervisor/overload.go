@@ -71,7 +71,7 @@ func (s *Supervisor) farFromLimits(ctx context.Context) bool {
 		return false
 	}
 	// Each connection has a descriptor.
-	if _, open := descriptors(s.current.pid); len(open) == 0 || len(open) >= s.cfg.MaxConnections*4/5 {
+	if _, open := descriptors(s.admin.pid(ctx)); len(open) == 0 || len(open) >= s.cfg.MaxConnections*4/5 {
 		return false
 	}
 	if s.cfg.MaxHeapMB == 0 {

@@ -17,7 +17,7 @@ func (s *Supervisor) ReadOnlyAdmin() http.Handler {
 	transport := newAdmin(s.adminSocket).transport // its own, so that slow scrapers do not delay Ready
 	mux := http.NewServeMux()
 	for _, path := range paths {
-		var proxy http.Handler = &httputil.ReverseProxy{
+		proxy := httputil.ReverseProxy{
 			Transport: transport,
 			Rewrite: func(r *httputil.ProxyRequest) {
 				r.Out.URL = &url.URL{Scheme: "http", Host: "envoy", Path: path, RawQuery: r.In.URL.RawQuery}
@@ -29,9 +29,10 @@ func (s *Supervisor) ReadOnlyAdmin() http.Handler {
 			ErrorLog: slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 		}
 		if strings.HasPrefix(path, "/stats") {
-			proxy = s.flushFirst(proxy)
+			mux.Handle("GET "+path, s.flushFirst(proxy))
+		} else {
+			mux.Handle("GET "+path, &proxy)
 		}
-		mux.Handle("GET "+path, proxy)
 	}
 	mux.HandleFunc("GET /ready", func(w http.ResponseWriter, _ *http.Request) {
 		switch err := s.Ready(); {

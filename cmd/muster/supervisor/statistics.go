@@ -3,6 +3,7 @@ package supervisor
 import (
 	"context"
 	"net/http"
+	"net/http/httputil"
 	"net/url"
 	"sync"
 	"time"
@@ -61,15 +62,20 @@ func (s *Supervisor) flushWhileWanted(ctx context.Context) (stop func()) {
 	return func() { cancel(); task.Wait() }
 }
 
-// flushFirst makes a handler of Envoy's statistics show histograms and gauges as recent as with a timer. Envoy responds
-// before the flush that the request causes.
-func (s *Supervisor) flushFirst(next http.Handler) http.Handler {
+// flushFirst makes a proxy of Envoy's statistics show histograms and gauges as recent as with a timer. Envoy responds
+// before the flush that the request causes, and does not flush for a request that it refuses.
+func (s *Supervisor) flushFirst(next httputil.ReverseProxy) http.Handler {
+	next.ModifyResponse = func(resp *http.Response) error {
+		if resp.StatusCode == http.StatusOK {
+			s.flushed.Store(new(time.Now()))
+		}
+		return nil
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if s.cfg.FlushOnAdmin && s.untilFlush() < -mergeTime {
 			s.flush(r.Context())
 			sleep.For(r.Context(), mergeTime)
 		}
-		s.flushed.Store(new(time.Now()))
 		next.ServeHTTP(w, r)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
 	"os"
 	"slices"
 	"strings"
@@ -23,6 +24,12 @@ import (
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/wire"
 )
+
+type respondsWith int
+
+func (status respondsWith) RoundTrip(*http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: int(status), Header: http.Header{}, Body: http.NoBody}, nil
+}
 
 func TestFlush_OnlyWhileStatisticsAreWanted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -49,7 +56,11 @@ func TestFlush_OnlyWhileStatisticsAreWanted(t *testing.T) {
 				group.Store(with(t, group.Load(), wire.VirtualHostType, "host", host))
 			}
 		}
-		scrape := func() { s.flushFirst(http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), new(http.Request)) }
+		scrapeWith := func(status int) func() {
+			proxy := s.flushFirst(httputil.ReverseProxy{Rewrite: func(*httputil.ProxyRequest) {}, Transport: respondsWith(status)})
+			return func() { proxy.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/stats", nil)) }
+		}
+		scrape := scrapeWith(http.StatusOK)
 		for _, step := range []struct {
 			name  string
 			do    func()
@@ -64,7 +75,8 @@ func TestFlush_OnlyWhileStatisticsAreWanted(t *testing.T) {
 			{"a scrape", scrape, 61, "[51s]"},
 			{"metrics", route("prometheus"), 72, "[1m1.05s 1m6.05s 1m11.05s]"},
 			{"a scrape takes the place of a flush", scrape, 81, "[1m17s]"},
-			{"their removal", route("cors"), 120, "[1m22s]"},
+			{"a refused scrape does not", scrapeWith(http.StatusBadRequest), 83, "[1m22s]"},
+			{"their removal", route("cors"), 120, "[1m27s]"},
 		} {
 			step.do()
 			time.Sleep(time.Until(start.Add(step.until * time.Second)))
@@ -97,7 +109,7 @@ func TestOverloaded_ReadsGaugesOnlyNearALimit(t *testing.T) {
 			read.CompareAndSwap(false, slices.Contains(strings.Split(r.URL.Path, "/"), "stats"))
 			fmt.Fprint(w, c.memory)
 		})
-		s.current = &process{pid: os.Getpid()}
+		s.current = &process{pid: -1} // a wrapper script says nothing about Envoy
 		if s.checkOverload(t.Context()); read.Load() != c.wantsTheGauges {
 			t.Errorf("%s: the gauges were read: %t", c.name, read.Load())
 		}

@@ -109,7 +109,8 @@ type Supervisor struct {
 
 	// These belong to watchUpstreams.
 	fallible fallible
-	keysDue  time.Time // when the fetches of key sets may be read again
+	keySets  selection[struct{}] // the filters that fetch key sets
+	keysDue  time.Time           // when the fetches of key sets may be read again
 
 	// The remaining fields belong to Run.
 	current, parent *process    // parent is the predecessor in a hot restart, or nil
