@@ -25,6 +25,8 @@ func checkSelection(req *musterv1.ListResourcesRequest) error {
 		return &state.InvalidError{Field: "ids", Reason: fmt.Sprintf("and names must be at most %d in all", plan.MaxSelected)}
 	case selectsSingly(req) && req.GetParent() != "":
 		return &state.InvalidError{Field: "parent", Reason: "cannot be combined with ids or names"}
+	case selectsSingly(req) && req.GetCounts():
+		return &state.InvalidError{Field: "counts", Reason: "cannot be combined with ids or names"}
 	}
 	return nil
 }

@@ -63,6 +63,7 @@ func TestListResources_SelectsAndOrders(t *testing.T) {
 	for _, req := range []*musterv1.ListResourcesRequest{
 		{Ids: make([]string, plan.MaxSelected), Names: []string{"a"}},
 		{Ids: []string{"a"}, Parent: "s"},
+		{Names: []string{"a"}, Counts: true},
 		{Offset: 1},
 		{Offset: 1, Order: byID, PageToken: "PgMDAGc"},
 		{Order: byCreation + 1},
