@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -75,6 +76,23 @@ type chainFilter struct {
 	name     string
 	disabled bool       // unless a route, virtual host or route configuration says otherwise
 	filter   httpFilter // nil if ECDS delivers it
+}
+
+// filterIndex has the places of a chain's filters.
+type filterIndex struct {
+	enabled []int // without a perFilter
+	byName  map[string][]int
+}
+
+func newFilterIndex(filters []chainFilter) filterIndex {
+	index := filterIndex{byName: make(map[string][]int, len(filters))}
+	for i, f := range filters {
+		index.byName[f.name] = append(index.byName[f.name], i)
+		if !f.disabled {
+			index.enabled = append(index.enabled, i)
+		}
+	}
+	return index
 }
 
 // perFilter is an entry of typed_per_filter_config.
@@ -205,14 +223,18 @@ func (g *Gateway) newExtensionConfig(body *anypb.Any, previous *extensionConfig)
 // selectFilters finds the filters that are on for a request. The most specific of
 // route, virtual host and route configuration decides.
 func (x *exchange) selectFilters() {
-	plain := len(x.route.perFilter)+len(x.vhost.perFilter)+len(x.routeConfig.perFilter) == 0
-	for i := range x.chain.filters {
-		cf := &x.chain.filters[i]
-		if plain && cf.disabled {
-			continue
+	// A chain has over a hundred filters, of which a request uses a few.
+	places := append(make([]int, 0, 32), x.chain.index.enabled...)
+	for _, configured := range [...]map[string]perFilter{x.route.perFilter, x.vhost.perFilter, x.routeConfig.perFilter} {
+		for name := range configured {
+			places = append(places, x.chain.index.byName[name]...)
 		}
-		per, configured := x.perFilter(cf.name)
-		if per.disabled || !configured && cf.disabled {
+	}
+	slices.Sort(places)
+	for _, i := range slices.Compact(places) {
+		cf := &x.chain.filters[i]
+		per, _ := x.perFilter(cf.name)
+		if per.disabled {
 			continue
 		}
 		f := cf.filter

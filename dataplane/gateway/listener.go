@@ -61,6 +61,7 @@ type filterChain struct {
 	nameKeys  []string          // filter state keys that hold the chain's name
 	state     map[string]string // further filter state, by key
 	filters   []chainFilter
+	index     filterIndex
 	router    *router
 
 	routeConfigName string
@@ -408,6 +409,7 @@ func (g *Gateway) setConnectionManager(c *filterChain, m *hcmv3.HttpConnectionMa
 	if c.filters, c.router, err = g.newHTTPFilters(m.GetHttpFilters(), previous); err != nil {
 		return err
 	}
+	c.index = newFilterIndex(c.filters)
 	return c.setRoutes(m)
 }
 
