@@ -20,11 +20,11 @@ func (r *runner) tree(ctx context.Context) error {
 		return err
 	}
 	r.report.gate("tree", "server CPU per change, five times the data planes", large.change/small.change, 1.5)
-	r.report.gate("tree", "server CPU per change with a wait, beyond that at rest, five times the data planes", large.wait/small.wait, 2)
+	r.report.gate("tree", "server CPU per change with a wait, five times the data planes", large.wait/small.wait, 2)
 	return nil
 }
 
-// treeCost is the server's median CPU for a change, and what a change with a wait adds to the CPU at rest.
+// treeCost is the server's median CPU for a change, without and with a wait.
 type treeCost struct{ change, wait float64 }
 
 // treeOf measures one column.
@@ -92,11 +92,6 @@ func (r *runner) treeOf(ctx context.Context, edges int) (treeCost, error) {
 	if err := oracle(t.pairs("tree")); err != nil {
 		return treeCost{}, err
 	}
-	// A larger fleet takes longer to acknowledge, and meanwhile the server uses CPU for other things.
-	added := make([]float64, len(waiting))
-	for i := range added {
-		added[i] = waiting[i] - known[i]*median(idle)/window.Seconds()
-	}
 	row := func(what, unit string, v ...float64) {
 		r.report.set("tree", what, fmt.Sprintf("%d data planes", edges), unit, v)
 	}
@@ -107,7 +102,6 @@ func (r *runner) treeOf(ctx context.Context, edges int) (treeCost, error) {
 	row(fmt.Sprintf("Server CPU per change, over %v", window), "ms", scale(core, 1e3)...)
 	row(fmt.Sprintf("Server CPU without a change, over %v", window), "ms", scale(idle, 1e3)...)
 	row("Server CPU per change with a wait, until it ends", "ms", scale(waiting, 1e3)...)
-	row("The same, less the CPU without a change for that time", "ms", scale(added, 1e3)...)
 	row(fmt.Sprintf("CPU of all relays per change, over %v", window), "ms", scale(below, 1e3)...)
 	row(fmt.Sprintf("CPU of all relays without a change, over %v", window), "ms", scale(idleBelow, 1e3)...)
 	const mb = 1 << 20
@@ -116,7 +110,7 @@ func (r *runner) treeOf(ctx context.Context, edges int) (treeCost, error) {
 	row("RSS per relay", "MB", full.relays/float64(relays)/mb)
 	row("Relay RSS per data plane", "KB", (full.relays-empty.relays)/float64(edges)/1024)
 	row("RSS of all simulated data planes", "MB", full.edges/mb)
-	return treeCost{median(core), median(added)}, nil
+	return treeCost{median(core), median(waiting)}, nil
 }
 
 // cpuDuring returns the CPU time of the server and of all relays while f runs, and for at least
