@@ -26,6 +26,10 @@ const (
 	KeyShardPrefix = KeyFilter + "/"
 	// LimitShardPrefix begins the names of the extension configurations that hold the local limits of routes.
 	LimitShardPrefix = "limits/"
+	// LimitFilter begins the names of the extension configurations that hold these limits at levels without shards.
+	LimitFilter = "limit-count"
+	// AllLimits is the shard in which a filter chain counts routes of such levels, after the group's level was lowered.
+	AllLimits = LimitShardPrefix + "all"
 )
 
 // CORS is the key of the route metadata that holds the values of CORS response headers, by their names.

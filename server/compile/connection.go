@@ -178,7 +178,7 @@ func httpFilters(chain []plugin.ChainFilter) []*hcmv3.HttpFilter {
 		if plugin.IsLimitShard(f.Name) { // it is a composite while it has limits of both statuses
 			filter.GetConfigDiscovery().TypeUrls = []string{shortened(f.Config).GetTypeUrl(), shortened(packed(&matchingv3.ExtensionWithMatcher{})).GetTypeUrl()}
 		}
-		filter.Disabled = true
+		filter.Disabled = f.Name != wire.AllLimits // routes of lower levels do not enable it, so the route configuration disables it
 		filters = append(filters, filter)
 	}
 	return append(filters, &hcmv3.HttpFilter{

@@ -11,14 +11,13 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-// UnshardedLimits returns the extension configs by which filter chains without shards count the limits that
-// the given shards hold. Envoy needs them while it drains such chains after a group's level was raised.
-// Bodies that are not shards are ignored.
-func UnshardedLimits(shards [][]byte) []Resource {
+// UnshardedLimits returns the extension configs that hold all limits of the given bodies. An Envoy counts in them
+// on the filter chains that it drains after a group's level has changed. Bodies of other filters are ignored.
+func UnshardedLimits(bodies [][]byte) []Resource {
 	var configs []*anypb.Any
-	for _, body := range shards {
-		if shard := (&corev3.TypedExtensionConfig{}); proto.Unmarshal(body, shard) == nil {
-			configs = append(configs, shard.GetTypedConfig())
+	for _, body := range bodies {
+		if filter := (&corev3.TypedExtensionConfig{}); proto.Unmarshal(body, filter) == nil {
+			configs = append(configs, filter.GetTypedConfig())
 		}
 	}
 	var out []Resource

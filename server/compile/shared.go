@@ -142,6 +142,9 @@ func (t *txn) globalRules() {
 	if t.view.Level().Has(level.StrictKeys) {
 		private = append(private, wire.UnclearKeyHeader)
 	}
+	if t.view.Level().Has(level.LimitShards) {
+		perFilter[wire.AllLimits] = packed(&routev3.FilterConfig{Disabled: true})
+	}
 	if t.plugins.UseLegacyScripts(perFilter) {
 		private = append(private, oldScriptsMark)
 	}

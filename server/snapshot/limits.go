@@ -8,21 +8,32 @@ import (
 // limitsVariant is the key of the result of withUnshardedLimits.
 type limitsVariant struct{}
 
-// withUnshardedLimits adds to a set of extension configs those of [compile.UnshardedLimits]. Only an Envoy with
-// a filter chain of a lower level subscribes to them. They change at the revisions of the shards.
-func (t *Set) withUnshardedLimits() *Set {
+// ShardsLimits reports whether the group's level spreads local limits over shards.
+func (s *Snapshot) ShardsLimits() bool {
+	_, found := s.Set(wire.ExtensionConfigType, View{}).Get(wire.AllLimits)
+	return found
+}
+
+// withUnshardedLimits adds the missing ones of [compile.UnshardedLimits] to a set of extension configs, if the Envoy has
+// filter chains of another level. That takes time in proportion to all limits, for each change of the set.
+func (t *Set) withUnshardedLimits(view View) *Set {
+	if _, sharded := t.Get(wire.AllLimits); sharded && !view.UnshardedChains || !sharded && !view.ShardedChains {
+		return t
+	}
 	return t.variants.get(limitsVariant{}, func() *Set {
-		var shards [][]byte
+		var limits [][]byte
 		var rev uint64
-		for r := range t.Under(wire.LimitShardPrefix) {
-			shards, rev = append(shards, r.Body), max(rev, r.Rev)
+		for _, prefix := range []string{wire.LimitShardPrefix, wire.LimitFilter} {
+			for r := range t.Under(prefix) {
+				limits, rev = append(limits, r.Body), max(rev, r.Rev)
+			}
 		}
-		if shards == nil {
+		if limits == nil {
 			return t
 		}
 		e := t.edit(t.version)
-		for _, r := range compile.UnshardedLimits(shards) {
-			if _, taken := t.Get(r.Name); taken { // by a raw resource
+		for _, r := range compile.UnshardedLimits(limits) {
+			if _, taken := t.Get(r.Name); taken { // by the level, or by a raw resource
 				continue
 			}
 			if gone, was := e.gone.Delete([]byte(r.Name)); was {

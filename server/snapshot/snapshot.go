@@ -72,6 +72,8 @@ type View struct {
 	Envoy bool
 	// InternalTLS: the Envoy's bootstrap has wire.InternalTLSCluster.
 	InternalTLS bool
+	// ShardedChains and UnshardedChains: the Envoy has filter chains with, and without, shards of limits.
+	ShardedChains, UnshardedChains bool
 }
 
 // Empty returns a group's snapshot without resources, at revision 0.
@@ -322,7 +324,7 @@ func (s *Snapshot) Set(typeURL string, view View) *Set {
 		view.Sources = compile.Sources{}
 		return s.Set(typeURL, view).withSources(typeURL, from)
 	case typeURL == wire.ExtensionConfigType && view.Envoy:
-		return set.forEnvoy()
+		return set.forEnvoy(view)
 	case typeURL == wire.ClusterType && view.Roots != "":
 		return set.withRoots(view.Roots)
 	case typeURL == wire.ListenerType && view.Envoy:

@@ -76,8 +76,8 @@ func (t *Set) withRoots(roots string) *Set {
 type envoyVariant struct{}
 
 // forEnvoy returns the set of extension configs for Envoys.
-func (t *Set) forEnvoy() *Set {
-	return t.replacedForEnvoy(compile.ClientCertificates, compile.ClientCertificatesForEnvoy).withUnshardedLimits()
+func (t *Set) forEnvoy(view View) *Set {
+	return t.replacedForEnvoy(compile.ClientCertificates, compile.ClientCertificatesForEnvoy).withUnshardedLimits(view)
 }
 
 // withCurrentScripts returns the set of route configurations for Envoys.

@@ -152,7 +152,9 @@ func TestLocalLimits_HoldWhileTheLevelChanges(t *testing.T) {
 	expect("a new connection", raised, 1, "429 [2]", "429 [2]")
 
 	l.run("", "group", "update", "shop", "--level", below.String())
-	l.sync(plugins[:1]...)
-	expect("a draining connection after the level was lowered", raised, 0, "403 []", counted)
+	l.sync(plugins[0], countOf(3, 429), "")
+	expect("a draining connection after the level was lowered", raised, 0, counted, counted)
+	expect("a new limit on that connection", raised, 1, "429 [3]", "429 [3]")
+	expect("a route without a limit on that connection", raised, 2, "200 []", "200 []")
 	expect("a new connection after the level was lowered", oneConnection(t), 0, counted, counted)
 }

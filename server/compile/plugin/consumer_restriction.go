@@ -26,13 +26,18 @@ func InGroup(username, group string) Part {
 
 // groupIs matches callers of consumer groups.
 func groupIs(match *matcherv3.StringMatcher) *rbacconfigv3.Permission {
-	noted := &matcherv3.MetadataMatcher{
-		Filter: "envoy.filters.http.rbac",
-		Path:   []*matcherv3.MetadataMatcher_PathSegment{{Segment: &matcherv3.MetadataMatcher_PathSegment_Key{Key: consumerGroup + "_shadow_effective_policy_id"}}},
+	return noted("envoy.filters.http.rbac", consumerGroup+"_shadow_effective_policy_id", match)
+}
+
+// noted matches requests by a string in their dynamic metadata.
+func noted(namespace, key string, match *matcherv3.StringMatcher) *rbacconfigv3.Permission {
+	metadata := &matcherv3.MetadataMatcher{
+		Filter: namespace,
+		Path:   []*matcherv3.MetadataMatcher_PathSegment{{Segment: &matcherv3.MetadataMatcher_PathSegment_Key{Key: key}}},
 		Value:  &matcherv3.ValueMatcher{MatchPattern: &matcherv3.ValueMatcher_StringMatch{StringMatch: match}},
 	}
 	//lint:ignore SA1019 Envoy 1.37 knows no other matcher of metadata
-	return &rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_Metadata{Metadata: noted}}
+	return &rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_Metadata{Metadata: metadata}}
 }
 
 // NamedPrefix begins the parts by which consumers' restrictions name a route or service. Its key follows.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
-	matcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
+	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
@@ -16,8 +16,11 @@ import (
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	localratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/local_ratelimit/v3"
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
+	setmetadatav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/set_metadata/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/wire"
@@ -31,7 +34,7 @@ import (
 const limitShards = 64
 
 // limitFilters are the names of the rate limit filters, one for each status. A shard has a section for each.
-var limitFilters = []string{"limit-count", "limit-count-429"}
+var limitFilters = []string{wire.LimitFilter, wire.LimitFilter + "-429"}
 
 func limitShardName(shard uint64) string { return fmt.Sprintf("%s%02x", wire.LimitShardPrefix, shard) }
 
@@ -43,15 +46,16 @@ func limitSection(filter, shard string) string { return filter + "/" + shard }
 
 // limitResources returns the shards.
 func limitResources() []Shared {
-	empty := limitShard([][]byte{nil, nil})
+	none := limitShard([][]byte{nil, nil})
+	empty := func(bool) proto.Message { return none }
 	all := make([]Shared, limitShards)
 	for i := range all {
-		all[i] = Shared{Name: limitShardName(uint64(i)), Config: func(bool) proto.Message { return empty }, Join: limitShard}
+		all[i] = Shared{Name: limitShardName(uint64(i)), Config: empty, Join: limitShard}
 		for _, filter := range limitFilters {
 			all[i].Sections = append(all[i].Sections, limitSection(filter, all[i].Name))
 		}
 	}
-	return all
+	return append(all, Shared{Name: wire.AllLimits, Config: empty})
 }
 
 // limitShard returns a shard with the encoded descriptors of each of limitFilters. Only one with both statuses
@@ -63,11 +67,17 @@ func limitShard(descriptors [][]byte) proto.Message {
 	case len(descriptors[0]) == 0:
 		return limitsWith(limitFilters[1], descriptors[1])
 	}
-	both := &compositev3.FilterChainConfiguration{}
+	return limitSequence(descriptors)
+}
+
+// limitSequence returns a composite that runs each of limitFilters with its descriptors, and then the other filters.
+func limitSequence(descriptors [][]byte, others ...*corev3.TypedExtensionConfig) proto.Message {
+	var filters []*corev3.TypedExtensionConfig
 	for i, filter := range limitFilters {
-		both.TypedConfig = append(both.TypedConfig, &corev3.TypedExtensionConfig{Name: filter, TypedConfig: packed(limitsWith(filter, descriptors[i]))})
+		filters = append(filters, &corev3.TypedExtensionConfig{Name: filter, TypedConfig: packed(limitsWith(filter, descriptors[i]))})
 	}
-	return choosing(&matcherv3.Matcher{OnNoMatch: execute(&compositev3.ExecuteFilterAction{FilterChain: both})})
+	sequence := &compositev3.FilterChainConfiguration{TypedConfig: append(filters, others...)}
+	return choosing(&xdsmatcherv3.Matcher{OnNoMatch: execute(&compositev3.ExecuteFilterAction{FilterChain: sequence})})
 }
 
 // limitsWith returns a filter whose encoding ends with the descriptors.
@@ -77,20 +87,26 @@ func limitsWith(filter string, descriptors []byte) *localratelimitv3.LocalRateLi
 	return limits
 }
 
-// withLimitShards puts the shards behind limitFilters, which then refuse the routes of lower levels: those enable
-// no shard. Other routes lift the refusal.
+// The metadata by which [wire.AllLimits] says that it has counted a request.
+const countedNamespace, countedKey = "muster.limits", "counted"
+
+// withLimitShards puts the shards before limitFilters. A route of a lower level enables those filters and no shard,
+// so they refuse its requests unless [wire.AllLimits] has counted them. Other routes lift the refusal.
 func withLimitShards(chain []ChainFilter) []ChainFilter {
-	var behind int
-	for i, f := range chain {
+	counted := &rbacv3.RBAC{Rules: &rbacconfigv3.RBAC{Policies: map[string]*rbacconfigv3.Policy{
+		countedKey: anyClient(noted(countedNamespace, countedKey, &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: "1"}})),
+	}}}
+	var first int
+	for i, f := range slices.Backward(chain) {
 		if slices.Contains(limitFilters, f.Name) {
-			chain[i], behind = ChainFilter{Name: f.Name, Config: packed(&rbacv3.RBAC{Rules: &rbacconfigv3.RBAC{}})}, i+1
+			chain[i], first = ChainFilter{Name: f.Name, Config: packed(counted)}, i
 		}
 	}
-	shards := make([]ChainFilter, limitShards)
-	for i := range shards {
-		shards[i] = ChainFilter{Name: limitShardName(uint64(i)), Config: &anypb.Any{TypeUrl: packed(&localratelimitv3.LocalRateLimit{}).TypeUrl}, Discovered: true}
+	var shards []ChainFilter
+	for _, s := range limitResources() {
+		shards = append(shards, ChainFilter{Name: s.Name, Config: &anypb.Any{TypeUrl: packed(&localratelimitv3.LocalRateLimit{}).TypeUrl}, Discovered: true})
 	}
-	return slices.Insert(chain, behind, shards...)
+	return slices.Insert(chain, first, shards...)
 }
 
 // enableLimit enables the filter that counts a limit, and returns the name of the limit's part. The shard
@@ -124,7 +140,7 @@ func oneQuota() proto.Message {
 	return &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: changes}}
 }
 
-// UnshardedLimits returns the filters of the levels below [level.LimitShards], by name, with the limits of the shards.
+// UnshardedLimits returns limitFilters and [wire.AllLimits], by name, with the limits of the given shards or limitFilters.
 func UnshardedLimits(shards []*anypb.Any) map[string]proto.Message {
 	var configs []*anypb.Any
 	for _, shard := range shards {
@@ -137,8 +153,8 @@ func UnshardedLimits(shards []*anypb.Any) map[string]proto.Message {
 			}
 		}
 	}
-	all := map[string]proto.Message{}
-	for _, filter := range limitFilters {
+	all, sections := map[string]proto.Message{}, make([][]byte, len(limitFilters))
+	for i, filter := range limitFilters {
 		base := packed(rateLimitOf(filter)).Value
 		var found [][]byte
 		for _, config := range configs {
@@ -146,7 +162,12 @@ func UnshardedLimits(shards []*anypb.Any) map[string]proto.Message {
 				found = append(found, descriptors)
 			}
 		}
-		all[filter] = limitsWith(filter, slices.Concat(found...))
+		sections[i] = slices.Concat(found...)
+		all[filter] = limitsWith(filter, sections[i])
 	}
+	note := &setmetadatav3.Config{Metadata: []*setmetadatav3.Metadata{{
+		MetadataNamespace: countedNamespace, Value: &structpb.Struct{Fields: map[string]*structpb.Value{countedKey: structpb.NewStringValue("1")}},
+	}}}
+	all[wire.AllLimits] = limitSequence(sections, &corev3.TypedExtensionConfig{Name: countedKey, TypedConfig: packed(note)})
 	return all
 }

@@ -44,7 +44,7 @@ func (s *Session) sendable(t *typeState) *snapshot.Snapshot {
 			to = s.order.extensionsSent
 		}
 	}
-	if to == nil || t.acked.floor != nil && to.Version().Less(t.acked.floor.Version()) {
+	if to == nil || t.acked.floor != nil && to.Version().Less(t.acked.floor.Version()) || s.awaitsShardedRoutes(t, to) {
 		return nil
 	}
 	return to

@@ -249,6 +249,7 @@ func (c *conversation) connect(t *testing.T, d *datadriven.TestData) string {
 		case "delta", "sotw":
 			c.delta = arg.Key == "delta"
 		case "envoy":
+			cl.View.Envoy = true
 		case "grpc":
 			cl.Family = GRPC
 		case "grpc-go":

@@ -225,6 +225,7 @@ func (s *Session) apply(now time.Time, r *Request) error {
 	if err != nil {
 		return err
 	}
+	s.followChains(t)
 	if first && (r.initial > 0 || len(r.version) > 0) {
 		s.order.returning = true
 	}
@@ -294,6 +295,7 @@ func (s *Session) subscribe(t *typeState, name []byte) (added bool, err error) {
 	} else {
 		t.sub.names.add(string(name))
 	}
+	s.followChains(t)
 	return true, s.checkSubscriptions()
 }
 
