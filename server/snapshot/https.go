@@ -44,7 +44,9 @@ func (t *Set) withHTTPS(hasInternal bool) *Set {
 			rev = max(rev, before)
 		}
 		if internal != nil {
-			e.index(newResource(wire.ListenerType, wire.InternalTLS, "", wire.NewVersion(t.version.Epoch, rev), internal, https.Origins, https.view), rev)
+			r := newResource(wire.ListenerType, wire.InternalTLS, "", wire.NewVersion(t.version.Epoch, rev), internal, https.Origins, https.view)
+			r.follows = true
+			e.index(r, rev)
 		} else {
 			e.gone.Insert([]byte(wire.InternalTLS), rev)
 			e.byRev.Insert(revKey(rev, wire.InternalTLS), change{name: wire.InternalTLS})

@@ -53,6 +53,7 @@ func TestSet_InternalListenerFollowsHTTPS(t *testing.T) {
 	}{
 		{name: "no certificate", upsert: []Upsert{put(listeners, "http", "1")}, current: "+http", older: "+http", count: 1},
 		{name: "certificates", upsert: []Upsert{compactHTTPS(t, "a", "b")}, current: "+https +muster_tls", older: "+https", count: 3},
+		{name: "one more", upsert: []Upsert{compactHTTPS(t, "a", "b", "c")}, current: "+https", older: "+https", count: 3},
 		{name: "another listener", upsert: []Upsert{put(listeners, "http", "2")}, current: "+http", older: "+http", count: 3},
 		{name: "level 2", upsert: []Upsert{put(listeners, "https", "full")}, current: "+https -muster_tls", older: "+https", count: 2},
 		{name: "a raw listener takes the name", upsert: []Upsert{put(listeners, wire.InternalTLS, "raw")}, current: "+muster_tls", older: "+muster_tls", count: 3},

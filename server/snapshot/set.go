@@ -230,8 +230,13 @@ func (t *Set) Changes(from *Set) iter.Seq2[string, *Resource] {
 		}
 	}
 	if from.ranges(t) {
-		seq, _ := t.ChangedSince(from.version.Revision)
-		return seq
+		return func(yield func(string, *Resource) bool) {
+			for _, c := range t.changesFrom(from.version.Revision + 1) {
+				if !from.hasFollower(c.resource) && !yield(c.name, c.resource) {
+					return
+				}
+			}
+		}
 	}
 	if from.lineage == t.lineage {
 		return t.compare(from)
@@ -243,6 +248,15 @@ func (t *Set) Changes(from *Set) iter.Seq2[string, *Resource] {
 			}
 		}
 	}
+}
+
+// hasFollower reports whether r, which may be nil, has a new revision only because the resource that it follows has.
+func (t *Set) hasFollower(r *Resource) bool {
+	if r == nil || !r.follows {
+		return false
+	}
+	before, _ := t.Get(r.Name)
+	return r.SameContent(before)
 }
 
 // ranges reports whether the changes from t to a later set are a range read.
