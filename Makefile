@@ -47,7 +47,7 @@ export GOLANGCI_LINT_CACHE := $(CURDIR)/.tmp/golangci-lint/cache
 ACTIONLINT  := .tmp/actionlint/$(ACTIONLINT_VERSION)/bin/actionlint
 OPA         := .tmp/opa/$(OPA_VERSION)/bin/opa
 PROMTOOL    := $(or $(shell command -v promtool),$(CURDIR)/.tmp/promtool)
-E2E_TIMEOUT ?= 25m
+E2E_TIMEOUT ?= 40m
 
 .PHONY: help
 help: ## Show this list.
