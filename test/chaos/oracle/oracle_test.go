@@ -130,6 +130,21 @@ func TestResourcesOfADataPlaneDoNotGoBack(t *testing.T) {
 	}
 }
 
+func TestOnlyAForgottenDataPlaneMayStartFromOlderResources(t *testing.T) {
+	p := NewPlanes([]string{"alpha"})
+	receive := func(version string) {
+		for _, plane := range []string{"new", "old"} {
+			p.Received(plane, "alpha", Resource{"type", "service/alpha-0", version, []byte(version)})
+		}
+	}
+	receive("1.5.hx")
+	p.Forget("new")
+	receive("1.4.hy")
+	if v := p.Take(); len(v) != 1 || !strings.Contains(v[0], "data plane old went from 1.5") {
+		t.Fatalf("violations %q, want one of the data plane old", v)
+	}
+}
+
 func TestAContentThatIsNotThatOfTheAcknowledgedWriteIsNoticed(t *testing.T) {
 	p := NewPlanes([]string{"alpha"})
 	p.Saw(Snapshot{Plane: "p", Group: "alpha", At: Version{1, 4}, Endpoints: Values{0, 7}, Routes: Values{0, 7}})

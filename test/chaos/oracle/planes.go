@@ -49,7 +49,7 @@ type Planes struct {
 	// at is each plane's newest version, named each plane's newest version of a
 	// resource.
 	at    map[string]Version
-	named map[string]held
+	named map[string]map[string]held
 	// contents is the one content of a version of a group, bodies that of a
 	// version of a resource.
 	contents map[string]content
@@ -88,7 +88,7 @@ func short(body string) string { sum, _, _ := strings.Cut(body, " "); return sum
 // NewPlanes returns a record of the data planes of some groups, whose names are
 // part of the names of all that belongs to them.
 func NewPlanes(groups []string) *Planes {
-	return &Planes{groups: groups, at: map[string]Version{}, named: map[string]held{}, contents: map[string]content{}, bodies: map[string][sha256.Size]byte{}}
+	return &Planes{groups: groups, at: map[string]Version{}, named: map[string]map[string]held{}, contents: map[string]content{}, bodies: map[string][sha256.Size]byte{}}
 }
 
 func (p *Planes) violate(format string, args ...any) {
@@ -133,11 +133,14 @@ func (p *Planes) Received(plane, group string, r Resource) {
 		p.violate("I2: data plane %s received %s %q of version %q", plane, r.TypeURL, r.Name, r.Version)
 		return
 	}
-	key := plane + " " + r.TypeURL + " " + r.Name
-	if was := p.named[key]; v.Below(was.Version) && hash != was.hash && !p.upgrading {
+	if p.named[plane] == nil {
+		p.named[plane] = map[string]held{}
+	}
+	key := r.TypeURL + " " + r.Name
+	if was := p.named[plane][key]; v.Below(was.Version) && hash != was.hash && !p.upgrading {
 		p.violate("I2: data plane %s went from %s of %s %q back to %s", plane, was.Version, r.TypeURL, r.Name, v)
 	}
-	p.named[key] = held{v, hash}
+	p.named[plane][key] = held{v, hash}
 }
 
 // body checks that a resource is of the group, and has one content a version.
@@ -184,6 +187,7 @@ func (p *Planes) Forget(plane string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.at, plane)
+	delete(p.named, plane)
 }
 
 // At returns a plane's newest version.
