@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -222,6 +223,43 @@ func TestTop_EnvoyStopsCountingWithoutItsRelay(t *testing.T) {
 	w.awaitIdleEnvoys(t)
 	if status, _, err := w.planes[0].get(t.Context(), "shop.test/ok"); status != 200 {
 		t.Errorf("after the layer expired: %d, %v", status, err)
+	}
+}
+
+// An Envoy exports to each address of its bootstrap in turn, also to a relay that has no route to a server.
+func TestTop_ARelayThatIsCutOffLosesNoRequests(t *testing.T) {
+	if len(envoys) == 0 {
+		t.Skip("needs an Envoy")
+	}
+	t.Parallel()
+	s := newSite(t, 0)
+	upper := startRelay(t, func() (*control.Relay, error) { return control.StartRelay(muster, t.TempDir(), "upper", s.XDSAddr()) })
+	edge := startRelay(t, func() (*control.Relay, error) { return control.StartRelay(muster, t.TempDir(), "edge", upper.XDSAddr) })
+	w := newWatched(t, s, "g", watchedShop(startBackend(t, "a")), func(string) []*plane { return nil })
+	edgeServes := func(t *testing.T) {
+		p := s.below(edge).startGateway(t, w.id)
+		if err := eventually(t.Context(), 30*time.Second, func() error { return p.answers(t.Context(), "shop.test/ok", 200) }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Run("the relay stores the group", edgeServes)
+
+	// The relay is down while Envoy starts, so that the xDS stream goes to the server.
+	if err := errors.Join(edge.Stop(), upper.Stop()); err != nil {
+		t.Fatal(err)
+	}
+	both := s.below(edge)
+	both.XDSAddrs = append(both.XDSAddrs, s.XDSAddr())
+	w.planes = []*plane{both.startEnvoy(t, w.id, envoys[0])}
+	w.await(t, "1 of 1: 0 unrouted")
+	if err := edge.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Run("the relay serves the group while it is cut off", edgeServes)
+
+	for round := 1; round <= 2; round++ { // one export for each address
+		w.request(t)
+		w.await(t, w.after(round))
 	}
 }
 
