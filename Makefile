@@ -356,8 +356,10 @@ bench-smoke: ## Measure in small and fail when a ratio is far off; for CI.
 	$(GO) -C bench test ./...
 	$(GO) -C bench run . run -smoke
 
-# Every target that runs the benchmark program.
-bench_targets = $(filter-out bench-smoke,$(shell awk -F: '/^[a-z-]+:/ {target = $$1} /^\t.*-C bench run [.]/ {print target}' Makefile | uniq))
+# Every target that runs the benchmark program or has a tiny size of its own. ingress-measure needs a cluster, so .ci/run tries it separately.
+bench_targets = $(filter-out bench-smoke ingress-measure,$(shell awk -F: '/^[a-z-]+:/ {target = $$1} /^\t.*(-C bench run [.]|call sized)/ {print target}' Makefile | uniq))
+# The flags of a test that measures: $(1), or -short during bench-trial.
+sized = $(if $(MUSTER_BENCH_TRIAL),-short,$(1))
 
 .PHONY: bench-trial
 bench-trial: ## Run every benchmark target once at a tiny size, without judging or writing its figures; for CI.
@@ -435,7 +437,7 @@ $(HELM)/helm:
 
 .PHONY: ingress-measure
 ingress-measure: build envoy kubernetes ## Measure the Kubernetes controller with 1,000 HTTPRoutes.
-	$(CLUSTER_TEST) -v -run TestScale
+	$(CLUSTER_TEST) -v -run TestScale $(call sized)
 
 .PHONY: kubernetes
 kubernetes: chaos-tools $(KUBERNETES)/bin/kube-apiserver ## Install Kubernetes from conda-forge under .tmp/, with micromamba.
@@ -451,13 +453,13 @@ redis: ## Install Debian's redis-server, without which the tests of limits in Re
 
 .PHONY: limits-measure
 limits-measure: envoy ## Measure how exact limits with policy group are, and what their leases cost.
-	$(GO) test -count 1 -v -run TestSimulation_Keeps ./extension/limits/lease -large
+	$(GO) test -count 1 -v -run TestSimulation_Keeps ./extension/limits/lease $(call sized,-large)
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" \
-		$(GO) test -tags e2e -count 1 -timeout 30m -v -run TestLimits_Measure ./test/e2e -limits.measure
+		$(GO) test -tags e2e -count 1 -timeout 30m -v -run TestLimits_Measure ./test/e2e -limits.measure $(call sized)
 
 .PHONY: relay-measure
 relay-measure: ## Measure what a relay takes from the core and adds in time, with 2,000 data planes below four.
-	$(GO) test -count 1 -timeout 20m -v -run TestRelay_Costs ./relay -edges 2000 -services 100 -changes 30 | grep -v level=
+	$(GO) test -count 1 -timeout 20m -v -run TestRelay_Costs ./relay $(call sized,-edges 2000 -services 100 -changes 30) | grep -v level=
 
 .PHONY: relay-faults
 relay-faults: ## Let each fault of relays happen a hundred times: kills, stalls, disks set back and damaged, partitions, moves.

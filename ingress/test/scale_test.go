@@ -16,10 +16,17 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-const routes, services, samples = 1000, 100, 21
+// sized returns n, or tiny with -short, which only shows that the measurements still run.
+func sized(n, tiny int) int {
+	if testing.Short() {
+		return tiny
+	}
+	return n
+}
 
 // TestScale measures the controller with 1,000 HTTPRoutes to 100 Services.
 func TestScale(t *testing.T) {
+	routes, services, changes := sized(1000, 4), sized(100, 2), sized(2000, 4)
 	c := newShop(t)
 	pods := strings.Fields(c.kubectl(t, "", "get", "pods", "-o", "jsonpath={range .items[*]}{.status.podIP} {.metadata.name} {end}"))
 	point := func(service, pod int) error {
@@ -33,13 +40,13 @@ func TestScale(t *testing.T) {
 		check(t, c.put(t, "api/v1", fmt.Sprint("services/s", i), fmt.Sprintf(`{apiVersion: v1, kind: Service, metadata: {name: s%d}, spec: {clusterIP: None, ports: [{port: 80}]}}`, i)))
 		check(t, point(i, 0))
 	}
-	c.phase(t, "1,000 routes, until all are Programmed", func() {
+	c.phase(t, fmt.Sprint(routes, " routes, until all are Programmed"), func() {
 		for i := range routes {
 			check(t, route(fmt.Sprint("r", i), i%services))
 		}
 		c.await(t, "httproutes", `{.items[*].status.parents[0].conditions[?(@.type=="Programmed")].status} `, strings.TrimSpace(strings.Repeat("True ", routes+1)))
 	})
-	c.phase(t, "idle", func() { time.Sleep(10 * time.Second) })
+	c.phase(t, "idle", func() { time.Sleep(time.Duration(sized(10, 1)) * time.Second) })
 	c.latency(t, "one more route, from the start of kubectl apply", func(i int) (string, string) {
 		c.kubectl(t, "---\n"+httpRoute(fmt.Sprint("k", i), "s0"), "apply", "-f", "-")
 		return fmt.Sprint("k", i, ".test/"), "200 OK"
@@ -48,11 +55,11 @@ func TestScale(t *testing.T) {
 		check(t, route(fmt.Sprint("a", i), 0))
 		return fmt.Sprint("a", i, ".test/"), "200 OK"
 	})
-	c.phase(t, "2,000 changes of endpoints, 100 a second", func() {
+	c.phase(t, fmt.Sprint(changes, " changes of endpoints, 100 a second"), func() {
 		var churn errgroup.Group
 		for worker := range 4 {
 			churn.Go(func() (err error) {
-				for i, start := worker, time.Now(); i < 2000 && err == nil; i += 4 {
+				for i, start := worker, time.Now(); i < changes && err == nil; i += 4 {
 					time.Sleep(time.Until(start.Add(time.Duration(i) * 10 * time.Millisecond)))
 					err = point(1+i%(services-1), 1+i/(services-1))
 				}
@@ -73,15 +80,15 @@ func TestScaleOfIngresses(t *testing.T) {
 	add := func(name string) {
 		check(t, c.put(t, "apis/networking.k8s.io/v1", "ingresses/"+name, ingressOf("default", name, name+".test", "/", "", "")))
 	}
-	have := 0
-	for _, others := range []int{10, 1000} {
+	have, times := 0, sized(100, 1)
+	for _, others := range []int{10, sized(1000, 11)} {
 		for ; have < others; have++ {
 			add(fmt.Sprint("i", have))
 		}
 		address := c.await(t, "ingress/i0", "{.status.loadBalancer.ingress[0].ip}", ".")
 		c.await(t, "ingresses", "{.items[*].status.loadBalancer.ingress[0].ip} ", strings.TrimSpace(strings.Repeat(address+" ", others)))
-		c.phase(t, fmt.Sprint("100 times one more Ingress beside ", others, ", served and deleted"), func() {
-			for range 100 {
+		c.phase(t, fmt.Sprint(times, " times one more Ingress beside ", others, ", served and deleted"), func() {
+			for range times {
 				add("more")
 				answers(t, address, "more.test/", "200 OK")
 				check(t, c.kube.NetworkingV1().Ingresses("default").Delete(t.Context(), "more", metav1.DeleteOptions{}))
@@ -98,6 +105,7 @@ func (c *shop) put(t *testing.T, api, name, manifest string) error {
 // latency logs how long it takes from the start of a change until a target gives the wanted answer.
 func (c *shop) latency(t *testing.T, what string, change func(sample int) (target, want string)) {
 	var all []time.Duration
+	samples := sized(21, 1)
 	c.phase(t, what, func() {
 		for i := range samples {
 			time.Sleep(500 * time.Millisecond)

@@ -21,6 +21,14 @@ import (
 
 var measureLimits = flag.Bool("limits.measure", false, "measure limits with policy group, for ten minutes")
 
+// sized returns full, or tiny with -short, which only shows that the measurements still run.
+func sized[T any](full, tiny T) T {
+	if testing.Short() {
+		return tiny
+	}
+	return full
+}
+
 // limitedSite is a cluster of three servers with a group that allows 1,000 requests for each X-Key.
 type limitedSite struct {
 	*site
@@ -135,12 +143,13 @@ func TestLimits_MeasureAccuracy(t *testing.T) {
 	if !*measureLimits {
 		t.Skip("run make limits-measure")
 	}
-	s := newLimitedSite(t, time.Minute)
+	window := sized(time.Minute, 2*time.Second)
+	s := newLimitedSite(t, window)
 	planes, relay := s.tenPlanes(t)
 	// The pause keeps the next window's requests out of the count.
 	minute := func(key string, perSecond, low, high int) {
-		next := time.After(time.Minute + 100*time.Millisecond)
-		passedBetween(t, key, unevenLoad(t, planes, key, perSecond, 59*time.Second), low, high)
+		next := time.After(window + 100*time.Millisecond)
+		passedBetween(t, key, unevenLoad(t, planes, key, perSecond, window-time.Second), sized(low, 1), high)
 		<-next
 	}
 	var all sync.WaitGroup
@@ -155,7 +164,7 @@ func TestLimits_MeasureAccuracy(t *testing.T) {
 
 	withFault := func(what string, fault func(), low, high int) {
 		all.Go(func() { minute(what, 50, low, high) })
-		time.Sleep(10 * time.Second)
+		time.Sleep(window / 6)
 		fault()
 		all.Wait()
 	}

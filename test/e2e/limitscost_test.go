@@ -29,23 +29,24 @@ func TestLimits_MeasureCost(t *testing.T) {
 		t.Skip("run make limits-measure")
 	}
 	s := newLimitedSite(t, time.Minute)
-	for _, keys := range []uint64{1, 1000, 10_000} {
-		t.Run(fmt.Sprintf("servers, 10 relays, 10000 data planes, %d keys", keys), func(t *testing.T) {
+	perRelay := sized(1000, 2)
+	for _, keys := range sized([]uint64{1, 1000, 10_000}, []uint64{1}) {
+		t.Run(fmt.Sprintf("servers, 10 relays, %d data planes, %d keys", 10*perRelay, keys), func(t *testing.T) {
 			m := newLeaseMeter(t, s.cluster.Members[0].Pid(), s.cluster.Members[1].Pid(), s.cluster.Members[2].Pid())
 			for i := range 10 {
 				relay := lease.NewService(m.dial(s.XDSAddrs[i%3]), func() bool { return false }, slog.New(slog.DiscardHandler))
 				m.running.Go(func() { _ = relay.Run(t.Context()) })
-				for range 1000 {
+				for range perRelay {
 					m.addReporter(relay)
 				}
 			}
 			m.measure(keys)
 		})
 	}
-	t.Run("relay, 1000 data planes, 1 key", func(t *testing.T) {
+	t.Run(fmt.Sprintf("relay, %d data planes, 1 key", perRelay), func(t *testing.T) {
 		relay := s.relay(t, 1)
 		m := newLeaseMeter(t, relay.Pid())
-		for range 1000 {
+		for range perRelay {
 			m.add(m.dial(relay.XDSAddr))
 		}
 		m.measure(1)
@@ -64,9 +65,9 @@ type leaseMeter struct {
 func newLeaseMeter(t *testing.T, pids ...int) *leaseMeter {
 	m := &leaseMeter{t: t, pids: pids}
 	t.Cleanup(m.running.Wait)
-	before := m.cpu()
-	time.Sleep(10 * time.Second)
-	t.Logf("before: %v of CPU a second", (m.cpu()-before)/10)
+	before, seconds := m.cpu(), sized[time.Duration](10, 1)
+	time.Sleep(seconds * time.Second)
+	t.Logf("before: %v of CPU a second", (m.cpu()-before)/seconds)
 	return m
 }
 
@@ -109,15 +110,15 @@ func (m *leaseMeter) addReporter(relay *lease.Service) {
 
 // measure gives each data plane a request a second, against a budget of ten for each in an hour.
 func (m *leaseMeter) measure(keys uint64) {
-	const seconds = 30
-	time.Sleep(8 * time.Second)
+	seconds := sized(30, 3)
+	time.Sleep(sized(8*time.Second, time.Second))
 	m.calls.Store(0)
 	m.bytes.Store(0)
 	size := int64(10*len(m.planes)) / int64(keys)
 	before, began := m.cpu(), time.Now()
 	for i := range seconds * len(m.planes) {
 		time.Sleep(time.Duration(i)*time.Second/time.Duration(len(m.planes)) - time.Since(began))
-		if time.Since(began) > seconds*1100*time.Millisecond {
+		if time.Since(began) > time.Duration(seconds)*1100*time.Millisecond {
 			m.t.Fatal("the machine is too busy to simulate the data planes")
 		}
 		m.planes[i%len(m.planes)](lease.Budget{ID: rand.N(keys), Size: size, Refill: size, Period: time.Hour})
