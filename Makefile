@@ -351,6 +351,11 @@ bench-commit: ## Commit against bare hashicorp/raft and, where it is installed, 
 bench-cluster: ## Measure clusters of three alone: commits, API to last ACK, the leader killed.
 	$(GO) -C bench run . run -only B8,B9,B15
 
+# Not part of lint: in a fresh checkout it analyses all dependencies, which takes a minute.
+.PHONY: bench-staticcheck
+bench-staticcheck: $(GOLANGCI) ## Run staticcheck on the new code of the benchmarks.
+	cd bench && ../$(GOLANGCI) run --enable-only staticcheck,unused
+
 .PHONY: bench-smoke
 bench-smoke: ## Measure in small and fail when a ratio is far off; for CI.
 	$(GO) -C bench test ./...
@@ -423,7 +428,7 @@ HELM := .tmp/helm/$(HELM_VERSION)/bin
 
 .PHONY: chart
 chart: $(HELM)/helm ## Lint the Helm chart, and check what it renders and refuses.
-	for release in $(wordlist 2,$(words $(RELEASES)),$(RELEASES)); do PATH="$(CURDIR)/$(HELM):$$PATH" scripts/chart.sh $$release || exit; done
+	PATH="$(CURDIR)/$(HELM):$$PATH" scripts/chart.sh $(wordlist 2,$(words $(RELEASES)),$(RELEASES))
 
 .PHONY: chart-e2e
 chart-e2e: build envoy kubernetes $(HELM)/helm ## Upgrade, roll back and reinstall the Helm chart in a cluster. Needs root on Linux.
@@ -483,7 +488,7 @@ lint: $(GOLANGCI) ## Check formatting, vet, staticcheck, the house rules, and go
 	staticcheck="$$($(GO) tool -modfile=tools/go.mod -n staticcheck)"; cd ingress && "$$staticcheck" -tags cluster ./...
 	$(GOLANGCI) run
 	cd ingress && ../$(GOLANGCI) run
-	cd bench && ../$(GOLANGCI) run --enable staticcheck,unused
+	cd bench && ../$(GOLANGCI) run
 
 # Not part of lint: on a cold cache each system takes minutes.
 .PHONY: vet-platforms

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lints the Helm chart, and checks what it renders and which values it refuses. Needs helm, but no cluster.
-# Usage: scripts/chart.sh RELEASE, the commit whose values must still work.
+# Usage: scripts/chart.sh RELEASE..., the commits whose values must still work.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -99,15 +99,17 @@ refuses groupDefaults.defaultIngressClass=true,groups.second.ingressClass=second
 
 # With --reuse-values, the released values.yaml replaces this chart's.
 template >"$work/defaults"
-git show "$1:$chart/ci/other-values.yaml" >"$work/other.yaml"
 cp -r "$chart" "$work/chart"
-git show "$1:$chart/values.yaml" >"$work/chart/values.yaml"
-chart=$work/chart
-cmp <(template) "$work/defaults" || fail "the released values render differently from the defaults"
-render --values "$work/other.yaml"
-has 'kind: DaemonSet'
-render --set groupDefaults.autoscaling.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true
-has 'minReplicas: 2' PodMonitor NetworkPolicy
+committed=$chart chart=$work/chart
+for release in "${@:?the commits of releases}"; do
+  git show "$release:$committed/ci/other-values.yaml" >"$work/$release.yaml"
+  git show "$release:$committed/values.yaml" >"$chart/values.yaml"
+  cmp <(template) "$work/defaults" || fail "the values of $release render differently from the defaults"
+  render --values "$work/$release.yaml"
+  has 'kind: DaemonSet'
+  render --set groupDefaults.autoscaling.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true
+  has 'minReplicas: 2' PodMonitor NetworkPolicy
+done
 
 ((!failed)) || exit 1
 echo "chart: it renders as expected"

@@ -13,10 +13,10 @@ import (
 	"time"
 )
 
-// Build compiles cmd/muster into dir and returns the binary's path.
+// Build compiles cmd/muster into dir and returns the binary's path. It omits DWARF, which takes a third of the time.
 func Build(ctx context.Context, dir string) (string, error) {
 	binary := filepath.Join(dir, "muster")
-	cmd := exec.CommandContext(ctx, "go", "build", "-o", binary, "github.com/musterhq/muster/cmd/muster")
+	cmd := exec.CommandContext(ctx, "go", "build", "-ldflags=-w", "-o", binary, "github.com/musterhq/muster/cmd/muster")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build muster: %w\n%s", err, out)
 	}
