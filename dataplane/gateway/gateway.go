@@ -55,6 +55,13 @@ type Config struct {
 	MetricsIdleTime time.Duration
 	// MetricsMaxSeries bounds the counters of request metrics, and their histograms. Default: 50,000.
 	MetricsMaxSeries int
+	// MaxConnections is how many client connections may be open, on all listeners together. 0 is no limit.
+	MaxConnections int
+	// MaxHeapMB is the memory of the whole process, in megabytes, near which the gateway refuses requests
+	// and connections. 0 is no limit. The caller should set Go's memory limit to MemoryLimit.
+	MaxHeapMB int
+	// Listen opens the sockets of all listeners and of StatusAddr. Default: net.Listen.
+	Listen func(network, address string) (net.Listener, error)
 
 	// The fields of dataplane.Config of the same name.
 	Servers        []string
@@ -86,6 +93,9 @@ type Config struct {
 	// Deprecated: use WriteFallbackStore.
 	KeepInSecondHome bool
 }
+
+// MemoryLimit returns the soft limit for debug.SetMemoryLimit that suits MaxHeapMB, in bytes.
+func (c Config) MemoryLimit() int64 { return int64(c.MaxHeapMB) << 20 * 9 / 10 }
 
 // Gateway is an HTTP gateway. Its methods are safe for concurrent use.
 type Gateway struct {
@@ -136,6 +146,9 @@ func New(cfg Config) (*Gateway, error) {
 	}
 	if cfg.DrainTimeout <= 0 {
 		cfg.DrainTimeout = 10 * time.Second
+	}
+	if cfg.Listen == nil {
+		cfg.Listen = net.Listen
 	}
 	cfg.Disk = cmp.Or(cfg.Disk, disk.New(cfg.CacheDir))
 	g := &Gateway{

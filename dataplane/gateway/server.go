@@ -64,7 +64,7 @@ func (g *Gateway) bind(l *listenerConfig) (*listenerServer, error) {
 	if addr == "" {
 		return nil, nil
 	}
-	socket, err := net.Listen("tcp", addr)
+	socket, err := g.cfg.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("it cannot be bound: %w", err)
 	}

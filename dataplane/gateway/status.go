@@ -34,7 +34,7 @@ type statusReport struct {
 
 // serveStatus serves the status listener until ctx ends.
 func (g *Gateway) serveStatus(ctx context.Context) error {
-	socket, err := net.Listen("tcp", g.cfg.StatusAddr)
+	socket, err := g.cfg.Listen("tcp", g.cfg.StatusAddr)
 	if err != nil {
 		return err
 	}

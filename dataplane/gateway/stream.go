@@ -196,7 +196,7 @@ func (g *Gateway) bindStream(name string, at *corev3.SocketAddress) (*streamServ
 	if err != nil {
 		return nil, err
 	}
-	socket, err := net.Listen("tcp", addr)
+	socket, err := g.cfg.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("it cannot be bound: %w", err)
 	}
