@@ -31,6 +31,7 @@ func gatewayCommand(a *cmdline.App) (*cobra.Command, []Setting) {
 	var cfg gateway.Config
 	var f planeFlags
 	var labels map[string]string
+	var limits gatewayLimits
 	cmd := &cobra.Command{
 		Use:   "gateway",
 		Short: "Run the embedded gateway as a data plane of a group",
@@ -57,6 +58,7 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 	fl.StringVar(&f.manifestFile, "fallback-store-manifest-key-file", "", "PEM file of public keys; configurations in the fallback store must be signed with one of them")
 	fl.BoolVar(&cfg.WriteFallbackStore, "fallback-store-write", false, "write the active configuration to the fallback store, as a backup gateway")
 	metricsFlags(fl, &cfg.MetricsIdleTime, &cfg.MetricsMaxSeries, "how long a series of request metrics is kept without a request, if its consumer is not one of the group")
+	limits.add(fl)
 	LabelFlag(fl, &labels)
 	f.add(a, cmd, "gateway")
 	settings := boundSettings(fl, map[string]string{"data_dir": "cache_dir", "ops_addr": "status_addr"})
@@ -70,6 +72,9 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 			return err
 		}
 		if err := checkMetricsFlags(cfg.MetricsIdleTime, cfg.MetricsMaxSeries); err != nil {
+			return err
+		}
+		if err := limits.check(); err != nil {
 			return err
 		}
 		if !cmd.Flags().Changed("servers") && f.joining(cfg.CacheDir).joins(a.Env) {
@@ -99,6 +104,8 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 		if cfg.LogDir != "" {
 			cfg.LogDir = a.Env.Path(cfg.LogDir)
 		}
+		cfg.MaxHeapMB, cfg.MaxConnections = limits.on(thisMachine(), p.log)
+		defer limitMemory(a.Env, cfg)()
 		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
 		g, err := gateway.New(cfg)
 		if err != nil {
