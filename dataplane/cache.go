@@ -200,6 +200,13 @@ func (c *cache) close() error {
 	return errors.Join(err, c.lock.Close())
 }
 
+// release leaves the files to another process, until claimLate.
+func (c *cache) release() error {
+	err := c.close()
+	c.lock, c.frames, c.scanned = nil, nil, false
+	return err
+}
+
 func (c *cache) path(suffix string) string { return filepath.Join(c.dir, c.prefix+"."+suffix) }
 
 func (c *cache) basePath(generation uint64) string {

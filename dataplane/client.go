@@ -36,6 +36,8 @@ type Client struct {
 	log      *slog.Logger
 	disk     *disk.Disk
 
+	suspensions chan suspension
+
 	// Used from the goroutine of Run.
 	picker      *picker
 	fingerprint string // of the upstream, before the last attempt
@@ -55,6 +57,7 @@ type Client struct {
 	// disk though they are not in service.
 	unserved, retained *State
 
+	resumed     bool         // from a suspension, since the last stream began
 	reached     bool         // the last server answered, so news of it from other clients does not matter
 	searching   *storeSearch // nil unless the fallback store is being searched
 	nextSearch  time.Time
@@ -113,6 +116,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{cfg: cfg, upstream: cfg.Upstream, log: cfg.Logger, retained: emptyState(), disk: cmp.Or(cfg.Disk, disk.New(cfg.CacheDir))}
+	c.suspensions = make(chan suspension)
 	if c.upstream == nil {
 		c.upstream, err = NewUpstream(UpstreamConfig{
 			Servers: cfg.Servers, CurrentServers: cfg.CurrentServers, TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, Compress: cfg.Compress,
@@ -165,6 +169,9 @@ func (c *Client) nodeAt(v version) *corev3.Node {
 	}
 	if len(c.picker.servers) > 1 || c.cfg.Timing.Rebalance < 0 {
 		node.ClientFeatures = append(node.ClientFeatures, wire.ChoosesServer)
+	}
+	if c.cfg.Successor && c.Status().Since.IsZero() {
+		node.ClientFeatures = append(node.ClientFeatures, wire.Successor)
 	}
 	return node
 }
@@ -246,6 +253,7 @@ func (c *Client) Run(ctx context.Context) error {
 		server, moveTo = cmp.Or(moveTo, server), ""
 		var result streamResult
 		if kept == nil {
+			c.resumed = false
 			result = c.stream(ctx, server, fresh, byName)
 			kept = result.fromStore
 		}
@@ -268,6 +276,9 @@ func (c *Client) Run(ctx context.Context) error {
 		}
 		if errors.Is(result.err, errRecovered) || errors.Is(result.err, errPinged) {
 			continue
+		}
+		if c.resumed && status.Code(result.err) == codes.Aborted {
+			continue // a successor that failed had replaced the stream
 		}
 		if c.upstream.refusedCompression(server, result.err) {
 			c.log.Warn("the upstream cannot decompress, retrying without compression", "server", server)
@@ -300,6 +311,10 @@ func (c *Client) waitWhilePaused(ctx context.Context) bool {
 		select {
 		case <-c.saveDue():
 			c.saveAgain()
+		case s := <-c.suspensions:
+			if !c.suspend(ctx, s) {
+				return false
+			}
 		default:
 		}
 	}

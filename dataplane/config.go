@@ -107,6 +107,9 @@ type Config struct {
 	// Paused, when set, reports whether the caller knows that asking for the group is of no use. Meanwhile
 	// the client opens no new stream and does not read the fallback store. It must not block.
 	Paused func() bool
+	// Successor says that another process of this data plane has called Client.Suspend for this one.
+	// Servers then do not take the first stream for that of a second data plane with the same NodeID.
+	Successor bool
 	// Impatient makes Run wait three seconds, not a minute, for a CacheDir that hangs at its start.
 	Impatient bool
 

@@ -193,6 +193,10 @@ func (c *Client) waitToRetry(ctx context.Context, wait time.Duration) (*State, b
 			return nil, true
 		case <-c.saveDue():
 			c.saveAgain()
+		case s := <-c.suspensions:
+			if !c.suspend(ctx, s) {
+				return nil, false
+			}
 		case <-check.C:
 			if c.resetIfChanged(ctx) {
 				return nil, ctx.Err() == nil

@@ -151,6 +151,9 @@ func (c *Client) recordWrite(s *State, w CacheWritten) {
 
 // closeCache makes a last attempt to save. If the disk hangs, that happens when it returns.
 func (c *Client) closeCache() {
+	if c.cache == nil {
+		return // a successor has it
+	}
 	c.saveAgain()
 	last, number := c.unsaved.state, c.writes
 	err := c.files.Close(func() error {

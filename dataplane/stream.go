@@ -67,7 +67,7 @@ func (c *Client) stream(ctx context.Context, server string, fresh, byName bool) 
 		})
 	}()
 
-	ads, kept, err := c.open(call.ctx, cancel, discoveryv3.NewAggregatedDiscoveryServiceClient(conn), &tasks)
+	ads, kept, err := c.open(run, call, cancel, discoveryv3.NewAggregatedDiscoveryServiceClient(conn), &tasks)
 	if kept != nil || err != nil {
 		return streamResult{err: err, fromStore: kept}
 	}
@@ -91,7 +91,7 @@ func (c *Client) stream(ctx context.Context, server string, fresh, byName bool) 
 }
 
 // open opens a stream within Timing.Connect, unless the fallback store is faster.
-func (c *Client) open(ctx context.Context, cancel context.CancelFunc, at discoveryv3.AggregatedDiscoveryServiceClient, opening *sync.WaitGroup) (adsStream, *State, error) {
+func (c *Client) open(run context.Context, call *call, cancel context.CancelFunc, at discoveryv3.AggregatedDiscoveryServiceClient, opening *sync.WaitGroup) (adsStream, *State, error) {
 	type opened struct {
 		ads adsStream
 		err error
@@ -99,7 +99,7 @@ func (c *Client) open(ctx context.Context, cancel context.CancelFunc, at discove
 	result := make(chan opened, 1)
 	giveUp := time.AfterFunc(c.cfg.Timing.Connect, cancel)
 	opening.Go(func() {
-		ads, err := at.DeltaAggregatedResources(ctx)
+		ads, err := at.DeltaAggregatedResources(call.ctx)
 		result <- opened{ads, err}
 	})
 	for {
@@ -111,6 +111,11 @@ func (c *Client) open(ctx context.Context, cancel context.CancelFunc, at discove
 			return o.ads, nil, c.upstream.explain(o.err)
 		case <-c.saveDue():
 			c.saveAgain()
+		case s := <-c.suspensions:
+			if !c.suspend(run, s) {
+				giveUp.Stop()
+				return nil, nil, run.Err()
+			}
 		case kept := <-c.searchResult():
 			c.searchDone()
 			if kept != nil {
@@ -190,6 +195,12 @@ func (c *Client) converse(ctx context.Context, w openStream, responses <-chan re
 		case <-c.saveDue():
 			c.saveAgain()
 			continue
+		case asked := <-c.suspensions:
+			if c.suspend(ctx, asked) {
+				continue
+			}
+			r.err = ctx.Err()
+			return r
 		case <-silence.C:
 			if s.expectsResponse() && p.enough(wait) {
 				silence.Reset(wait) // a message is on its way

@@ -80,3 +80,7 @@ func GroupOf(node Node) string {
 // ChoosesServer is the client feature of a data plane that balances itself over its servers, so that
 // a server need not ask it to move.
 const ChoosesServer = "muster.chooses-server"
+
+// Successor is the client feature of the first stream of a process that takes over from another one of the
+// same data plane. That it replaces the other's stream is no sign of a duplicate node id.
+const Successor = "muster.successor"

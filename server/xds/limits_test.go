@@ -276,6 +276,22 @@ func TestServer_NewestStreamOfNodeWins(t *testing.T) {
 	recv(t, third) // the one that was there stays
 }
 
+func TestServer_SuccessorsAreNoDuplicates(t *testing.T) {
+	f := serve(t, Config{Limits: Limits{Replacements: 1}})
+	f.publish(wire.ListenerType, map[string]string{"l": "1"})
+	var last deltaStream
+	for _, features := range [][]string{nil, {wire.Successor}, {wire.Successor}, nil, {wire.Successor}} {
+		n, s := testNode("same"), f.delta(f.dial())
+		n.ClientFeatures = features
+		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: n, TypeUrl: wire.ListenerType})
+		recv(t, s)
+		if last != nil {
+			wantEnd(t, last, codes.Aborted, "newer stream")
+		}
+		last = s
+	}
+}
+
 func TestServer_DuplicateNodeIDIsLogged(t *testing.T) {
 	var log logged
 	f := serve(t, Config{Limits: Limits{Replacements: 1}, Logger: slog.New(slog.NewTextHandler(&log, nil))})

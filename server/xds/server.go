@@ -196,22 +196,23 @@ func (s *Server) admit(st *stream) error {
 	return nil
 }
 
-// claimNode makes a stream the live one of its data plane. The newest stream wins.
-func (s *Server) claimNode(st *stream, info *Stream, f session.Family) error {
+// claimNode makes a stream the live one of its data plane. The newest stream wins. The caller
+// ends the one that it has replaced, if any.
+func (s *Server) claimNode(st *stream, info *Stream, f session.Family) (replaced *stream, err error) {
 	if f == session.GRPC || !info.Sole() {
-		return nil // has a stream per target or resource, of one node id
+		return nil, nil // has a stream per target or resource, of one node id
 	}
-	other, err := s.claimNodeLocked(st, info)
+	replaced, other, err := s.claimNodeLocked(st, info)
 	if other != "" {
 		s.cfg.Logger.Warn("two data planes have the same node id; the later one is refused",
 			"node", info.Node, "group", info.Group, "served", other, "refused", info.Address)
 	}
-	return err
+	return replaced, err
 }
 
 // claimNodeLocked returns the address of another data plane that keeps the node id, when
 // that is to be logged.
-func (s *Server) claimNodeLocked(st *stream, info *Stream) (other string, err error) {
+func (s *Server) claimNodeLocked(st *stream, info *Stream) (replaced *stream, other string, err error) {
 	key := nodeKey{info.Group, info.Node, st.method, info.Relay}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,34 +220,35 @@ func (s *Server) claimNodeLocked(st *stream, info *Stream) (other string, err er
 		c.relay = true
 	}
 	if err := st.ss.Context().Err(); err != nil {
-		return "", err // the client is gone, perhaps to the stream that is live
+		return nil, "", err // the client is gone, perhaps to the stream that is live
 	}
 	now := time.Now()
 	n := s.nodes[key]
 	if n == nil {
 		st.key = key
 		s.nodes[key] = &liveNode{stream: st, since: now}
-		return "", nil
+		return nil, "", nil
 	}
 	if st.started < n.stream.started {
-		return "", status.Error(codes.Unavailable, "another process of this data plane has taken over")
+		return nil, "", status.Error(codes.Unavailable, "another process of this data plane has taken over")
 	}
 	if now.Sub(n.since) > time.Minute {
 		n.replaced, n.since = 0, now
 	}
-	if l := s.cfg.Limits.Replacements; l > 0 && n.replaced >= l {
+	if l := s.cfg.Limits.Replacements; l > 0 && n.replaced >= l && !st.successor {
 		s.metrics.refused(reasonDuplicate)
 		if now.Sub(n.warnedAt) >= time.Minute {
 			n.warnedAt, other = now, n.stream.conn
 		}
-		return other, status.Errorf(codes.AlreadyExists,
+		return nil, other, status.Errorf(codes.AlreadyExists,
 			"node id %q is connected already and was replaced %d times within a minute: two data planes must not share a node id", info.Node, n.replaced)
 	}
-	n.replaced++
+	if !st.successor {
+		n.replaced++
+	}
 	s.metrics.replaced()
-	n.stream.end(status.Error(codes.Aborted, "replaced by a newer stream of the same node id"))
-	n.stream, st.key = st, key
-	return "", nil
+	replaced, n.stream, st.key = n.stream, st, key
+	return replaced, "", nil
 }
 
 // remove removes a stream that has ended.

@@ -45,7 +45,9 @@ type stream struct {
 	owed atomic.Int64
 	// started is when the data plane's process started, in Unix seconds; 0 when it does not say.
 	started float64
-	claims  *Stream // who the client says it is; nil before its first request
+	// successor: the client has the feature wire.Successor.
+	successor bool
+	claims    *Stream // who the client says it is; nil before its first request
 
 	// woken: there is work for the pool. Whoever releases mu looks at it.
 	woken  atomic.Bool
@@ -251,7 +253,9 @@ func (st *stream) begin(b []byte) error {
 	if info.Relay && Proxyless(node) {
 		st.method += " " + wire.ClientGRPC // beside the relay's stream for all others
 	}
-	if err := st.srv.claimNode(st, info, c.Family); err != nil {
+	st.successor = slices.Contains(node.GetClientFeatures(), wire.Successor)
+	replaced, err := st.srv.claimNode(st, info, c.Family)
+	if err != nil {
 		feed.Close()
 		return err
 	}
@@ -269,6 +273,9 @@ func (st *stream) begin(b []byte) error {
 	st.srv.cfg.Observer.Connected(info)
 	st.srv.metrics.opened(info.Protocol, 1)
 	st.mu.Unlock()
+	if replaced != nil { // only now, so that the observer never sees the data plane without a stream
+		replaced.end(status.Error(codes.Aborted, "replaced by a newer stream of the same node id"))
+	}
 	if !ready {
 		return session.ErrNotReady
 	}
