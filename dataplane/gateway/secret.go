@@ -92,9 +92,20 @@ func newValidation(m *tlsv3.CertificateValidationContext) (*validation, error) {
 		if err != nil {
 			return nil, fmt.Errorf("match_typed_subject_alt_names: %w", err)
 		}
+		if name := s.GetMatcher().GetExact(); name != "" && s.GetSanType() == tlsv3.SubjectAltNameMatcher_DNS {
+			match = covers(name)
+		}
 		v.sans = append(v.sans, sanMatch{kind: s.GetSanType(), match: match})
 	}
 	return v, nil
+}
+
+// covers matches the DNS names of a certificate that is valid for name: itself, or the wildcard above it.
+func covers(name string) stringMatch {
+	label, parent, _ := strings.Cut(name, ".")
+	return func(san string) bool {
+		return strings.EqualFold(san, name) || label != "" && parent != "" && strings.EqualFold(san, "*."+parent)
+	}
 }
 
 var errPeerCertificate = errors.New("the peer's certificate is not accepted")

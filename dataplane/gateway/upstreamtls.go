@@ -56,7 +56,7 @@ func (u *upstreamTLS) handshake(ctx context.Context, conn net.Conn, t *table, se
 	}
 	cfg := &tls.Config{
 		ServerName: serverName, MinVersion: u.common.minVersion, MaxVersion: u.common.maxVersion,
-		NextProtos: alpn, Certificates: certificates, ClientSessionCache: u.sessions,
+		NextProtos: alpn, ClientSessionCache: u.sessions,
 		InsecureSkipVerify: true, // VerifyConnection checks the certificate
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			if err := validation.verify(cs.PeerCertificates, x509.ExtKeyUsageServerAuth); err != nil {
@@ -67,6 +67,10 @@ func (u *upstreamTLS) handshake(ctx context.Context, conn net.Conn, t *table, se
 			}
 			return nil
 		},
+	}
+	if len(certificates) > 0 {
+		// With Certificates, crypto/tls would send none to an upstream that does not name its issuer.
+		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &certificates[0], nil }
 	}
 	tc := tls.Client(conn, cfg)
 	if err := tc.HandshakeContext(ctx); err != nil {

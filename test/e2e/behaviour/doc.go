@@ -25,6 +25,7 @@
 //	$a $b $c        the port on 127.0.0.1 of an HTTP backend
 //	$tls $mtls      the port of an HTTPS backend; the second requires a client certificate
 //	$newtls         the port of an HTTPS backend that speaks nothing older than TLS 1.3
+//	$anytls         the port of an HTTPS backend for *.backend.test; it takes any client certificate, but names another authority
 //	$grpc           the port of a gRPC server that answers health checks
 //	$idp            the port of an identity provider with the keys of the realm test
 //	$idpkey         its public key, in PEM

@@ -21,7 +21,7 @@ import (
 	"github.com/musterhq/muster/test/e2e/upstream"
 )
 
-var backendNames = []string{"a", "b", "c", "tls", "mtls", "newtls", "grpc", "idp", "collector", "logs", "policy"}
+var backendNames = []string{"a", "b", "c", "tls", "mtls", "newtls", "anytls", "grpc", "idp", "collector", "logs", "policy"}
 
 // World holds the backends and certificates of one case. It is not safe for concurrent use.
 type World struct {
@@ -93,6 +93,14 @@ func (w *World) start(name string) (*upstream.Backend, error) {
 			cfg.TLS.ClientAuth = tls.RequireAndVerifyClientCert
 			cfg.TLS.ClientCAs = w.authority.Pool()
 		}
+	case "anytls":
+		leaf, err := w.authority.Leaf("*.backend.test")
+		if err != nil {
+			return nil, err
+		}
+		others := x509.NewCertPool()
+		others.AddCert(&x509.Certificate{Raw: leaf.TLS.Certificate[0], RawSubject: []byte{0x30, 0}}) // the empty name
+		cfg.TLS = &tls.Config{Certificates: []tls.Certificate{leaf.TLS}, ClientAuth: tls.RequestClientCert, ClientCAs: others}
 	case "grpc":
 		cfg.Handler = upstream.GRPCHealth()
 	case "idp":
