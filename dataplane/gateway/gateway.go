@@ -38,6 +38,9 @@ type Config struct {
 	HTTPAddr, HTTPSAddr string
 	// StatusAddr serves /status (also as /livez and /healthz), /status/ready (also as /readyz) and /metrics; empty serves none.
 	StatusAddr string
+	// RequireRevision fails readiness until the gateway has served a revision above 0, which a group has
+	// from its first commit.
+	RequireRevision bool
 	// AccessLog takes the access log, unless the group's settings switch it off: a line of JSON
 	// for each request. Writes may come up to 100 ms later, in the background. nil for no log.
 	AccessLog io.Writer
@@ -125,6 +128,7 @@ type Gateway struct {
 	tasks  sync.WaitGroup // listeners that drain
 
 	stopping atomic.Bool // Run's context has ended
+	written  atomic.Bool // readiness has seen a revision above 0
 
 	health atomic.Pointer[musterv1.UpstreamHealth] // the last result of upstreamHealth
 
@@ -207,7 +211,14 @@ func (g *Gateway) Run(ctx context.Context) error {
 	group.Go(func() error { g.meter.Run(g.ctx, nil); return nil })
 	group.Go(func() error { g.sweepMetrics(g.ctx); return nil })
 	if g.cfg.StatusAddr != "" {
-		group.Go(func() error { return g.serveStatus(g.ctx) }) // until the last request has ended
+		// Before the client runs, or a cached listener could take the port.
+		socket, err := g.cfg.Listen("tcp", g.cfg.StatusAddr)
+		if err != nil {
+			g.close()
+			_ = group.Wait() // only cancellations
+			return err
+		}
+		group.Go(func() error { return g.serveStatus(g.ctx, socket) }) // until the last request has ended
 	}
 	group.Go(func() error {
 		defer g.close()

@@ -256,6 +256,28 @@ func TestRun_FailsWhenStatusAddressIsTaken(t *testing.T) {
 	}
 }
 
+// Otherwise a cached stream route on its port could keep the gateway from starting.
+func TestRun_OpensTheStatusAddressFirst(t *testing.T) {
+	dir := t.TempDir()
+	addr, _ := serveADS(t, &plainADS{resources: []named{res("http", httpListener()), res("muster", routeConfiguration())}})
+	g, stop := runGateway(t, dir, addr)
+	testwait.Until(t, "ready", func() bool { return g.notReady() == "" })
+	stop()
+
+	cfg, opened := g.cfg, make(chan string, 2)
+	cfg.StatusAddr, cfg.Listen = "status:0", func(_, address string) (net.Listener, error) {
+		opened <- address
+		return nil, net.ErrClosed
+	}
+	g, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := g.Run(t.Context()); err == nil || len(opened) != 1 || <-opened != cfg.StatusAddr {
+		t.Errorf("run: %v; want only the status address to be tried", err)
+	}
+}
+
 func TestNew_ChecksConfig(t *testing.T) {
 	if _, err := New(Config{Servers: []string{"x"}, Insecure: true, Group: "g"}); err == nil {
 		t.Error("no node id is accepted")

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"time"
@@ -32,11 +33,7 @@ type statusReport struct {
 }
 
 // serveStatus serves the status listener until ctx ends.
-func (g *Gateway) serveStatus(ctx context.Context) error {
-	socket, err := g.cfg.Listen("tcp", g.cfg.StatusAddr)
-	if err != nil {
-		return err
-	}
+func (g *Gateway) serveStatus(ctx context.Context, socket net.Listener) error {
 	g.mu.Lock()
 	g.status = socket.Addr()
 	g.mu.Unlock()
@@ -86,6 +83,11 @@ func (g *Gateway) notReady() string {
 	s := g.client.Status()
 	if !s.Configured {
 		return "no configuration has been received yet"
+	}
+	if s.Revision > 0 {
+		g.written.Store(true)
+	} else if g.cfg.RequireRevision && !g.written.Load() {
+		return "nothing has been written to the group yet; see muster group get"
 	}
 	t := g.table.Load()
 	g.mu.Lock()

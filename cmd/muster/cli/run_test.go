@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
@@ -127,12 +129,25 @@ func TestServer_RunsWithAGatewayAndStops(t *testing.T) {
 	}
 	statusAddr := net.JoinHostPort("127.0.0.1", strconv.Itoa(status))
 	_, gateway, stopGateway := background(t, dir, vars, "gateway", "--servers", addrs[2], "--node-id", "g1",
-		"--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", statusAddr)
+		"--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", statusAddr, "--require-revision")
 	gateway.await(t, "xDS stream opened")
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
+	readiness := func(want string) {
+		testwait.Until(t, "/readyz says "+want, func() bool {
+			resp, err := client.Get("http://" + statusAddr + "/readyz")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			body, _ := io.ReadAll(resp.Body)
+			return strings.Contains(string(body), want)
+		})
+	}
+	readiness("nothing has been written")
 	if code, _, stderr := run(t, dir, vars, "apply", "-f", "a.yaml", "--wait"); code != 0 || !strings.Contains(stderr, "1 data plane acknowledged r1") {
 		t.Fatalf("apply: %d\n%s", code, stderr)
 	}
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
+	readiness(`"ok"`)
 	resp, err := client.Get("http://" + statusAddr + "/status")
 	if err != nil {
 		t.Fatal(err)

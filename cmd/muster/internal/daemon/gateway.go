@@ -51,6 +51,7 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 	fl.StringVar(&cfg.HTTPAddr, "http-addr", ":9080", "HTTP listen address; empty disables it")
 	fl.StringVar(&cfg.HTTPSAddr, "https-addr", ":9443", "HTTPS listen address; empty disables it")
 	fl.StringVar(&cfg.StatusAddr, "ops-addr", "127.0.0.1:7085", "host:port for /readyz, /livez, /status and /metrics; empty disables it")
+	fl.BoolVar(&cfg.RequireRevision, "require-revision", false, "fail readiness until the gateway has the group's first revision or a later one")
 	fl.DurationVar(&cfg.ShutdownDelay, "shutdown-delay", 0, "how long the gateway keeps accepting connections after SIGTERM while readiness fails")
 	fl.DurationVar(&cfg.DrainTimeout, "drain-time", 10*time.Second, "how long open requests may continue at shutdown or after their listener is removed")
 	fl.StringVar(&cfg.CacheDir, "data-dir", "", "directory for the last good configuration and a join token's certificate; empty disables the cache")
