@@ -411,18 +411,20 @@ SOAK_TIME ?= 10m
 soak: build envoy-newest ## Let names come and go for SOAK_TIME, and fail if a process grows. SOAK_FLAGS: see test/soak/README.md. Needs Linux.
 	$(GO) run ./test/soak -envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -time $(SOAK_TIME) $(SOAK_FLAGS)
 
+# The data plane of ingress-e2e, conformance and ingress-measure: envoy or gateway.
+DATA_PLANE   ?= envoy
 KUBERNETES   := .tmp/kubernetes/$(KUBERNETES_VERSION)
-CLUSTER_TEST  = PATH="$(CURDIR)/bin:$(CURDIR)/$(KUBERNETES)/bin:$$PATH" $(GO) -C ingress test ./test -tags cluster -vet off -count 1 -timeout 40m
+CLUSTER_TEST  = PATH="$(CURDIR)/bin:$(CURDIR)/$(KUBERNETES)/bin:$$PATH" $(GO) -C ingress test ./test -tags cluster -vet off -count 1 -timeout 40m -data-plane $(DATA_PLANE)
 
 .PHONY: ingress-e2e
-ingress-e2e: build envoy kubernetes ## Test the Kubernetes controller in a cluster, with some of the conformance suite. Needs root on Linux.
+ingress-e2e: build envoy kubernetes ## Test the Kubernetes controller in a cluster, with some of the conformance suite, on DATA_PLANE. Needs root on Linux.
 	$(CLUSTER_TEST) -run 'TestController|TestConformance/^(HTTPRouteMatching|HTTPRouteHTTPSListener|HTTPRouteReferenceGrant|GRPCExactMethodMatching|TLSRouteSimpleSameNamespace)$$'
 
 .PHONY: conformance
-conformance: build envoy kubernetes ## Run the Gateway API's conformance suite and write ingress/conformance-report.yaml.
+conformance: build envoy kubernetes ## Run the Gateway API's conformance suite and write its report in ingress/. DATA_PLANE=gateway runs it without Envoy.
 	$(CLUSTER_TEST) -v -run TestConformance -conformance-profiles GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP \
 		-organization musterhq -project muster -url https://github.com/musterhq/muster -contact https://github.com/musterhq/muster/issues \
-		-version "$$(git describe --tags --always)" -report-output $(CURDIR)/ingress/conformance-report.yaml
+		-version "$$(git describe --tags --always)" -report-output $(CURDIR)/ingress/conformance-report$(filter-out -envoy,-$(DATA_PLANE)).yaml
 
 HELM := .tmp/helm/$(HELM_VERSION)/bin
 

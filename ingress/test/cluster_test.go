@@ -31,8 +31,9 @@ const (
 )
 
 var (
-	envoys = flag.String("envoys", "../../.tmp/envoy", "directory with VERSION/envoy")
-	logs   = flag.String("logs", "", "directory in which the logs of all processes are kept")
+	dataPlane = flag.String("data-plane", "envoy", "the data plane of the controller's tests: envoy or gateway")
+	envoys    = flag.String("envoys", "../../.tmp/envoy", "directory with VERSION/envoy")
+	logs      = flag.String("logs", "", "directory in which the logs of all processes are kept")
 )
 
 // TestMain starts the test again in namespaces of its own.
@@ -99,9 +100,12 @@ func (c *cluster) startAPIServer(t *testing.T) {
 	eventually(t, "the API server is ready", func() error { return c.kube.RESTClient().Get().AbsPath("/readyz").Do(t.Context()).Error() })
 }
 
-// install starts the node, a muster server with the group edge, its Envoy and its controller.
+// install starts the node, a muster server with the group edge, its data plane and its controller.
 func (c *cluster) install() {
 	t := c.t
+	if *dataPlane != "envoy" && *dataPlane != "gateway" {
+		t.Fatalf("-data-plane is %q: want envoy or gateway", *dataPlane)
+	}
 	t.Setenv("XDG_CONFIG_HOME", c.dir)
 	t.Setenv("MUSTER_ADDR", "127.0.0.1:7443")
 	t.Setenv("MUSTER_API_KEY", rand.Text())

@@ -126,7 +126,9 @@ func TestController(t *testing.T) {
 	t.Run("NewLeaderChangesNothing", c.newLeader)
 	t.Run("ReadyOnlyIfItCanWrite", c.readiness)
 	t.Run("FlagsSetTheProxies", c.proxies)
-	t.Run("ImageTagRollsEnvoy", c.imageTag)
+	if *dataPlane == "envoy" {
+		t.Run("ImageTagRollsEnvoy", c.imageTag)
+	}
 	t.Run("LostAPIServerChangesNothing", c.lostAPIServer)
 }
 
@@ -276,12 +278,12 @@ func (c *shop) fullGroup(t *testing.T) {
 }
 
 func (c *shop) statusWaits(t *testing.T) {
-	envoy := c.kubelet.envoy.Load()
-	check(t, envoy.Signal(syscall.SIGSTOP))
-	defer envoy.Signal(syscall.SIGCONT)
+	plane := c.kubelet.plane.Load()
+	check(t, plane.Signal(syscall.SIGSTOP))
+	defer plane.Signal(syscall.SIGCONT)
 	c.apply(t, httpRoute("waits", "shop"))
 	c.await(t, "httproute/waits", routeProgrammed, "has not acknowledged")
-	check(t, envoy.Signal(syscall.SIGCONT))
+	check(t, plane.Signal(syscall.SIGCONT))
 	c.await(t, "httproute/waits", routeProgrammed, "True")
 	check(t, answered(c.address, "waits.test/", "200 OK"))
 }
@@ -294,13 +296,14 @@ func (c *shop) statusNamesRefusal(t *testing.T) {
 	c.kubectl(t, "", "delete", "gateway/taken")
 	c.await(t, service, "={.items}=", "=[]=")
 	var socket net.Listener
-	eventually(t, "Envoy has left the port", func() (err error) {
+	eventually(t, "the data plane has left the port", func() (err error) {
 		socket, err = net.Listen("tcp", ":"+port)
 		return err
 	})
 	defer socket.Close()
 	c.apply(t, gateway("taken"))
-	check(t, holds(c.await(t, "gateway/taken", programmed, "Address already in use"), nil, "the data plane envoy-"))
+	inUse := map[string]string{"envoy": "Address already in use", "gateway": "address already in use"}[*dataPlane]
+	check(t, holds(c.await(t, "gateway/taken", programmed, inUse), nil, "the data plane envoy-"))
 	c.kubectl(t, "", "delete", "gateway/taken")
 }
 

@@ -27,18 +27,19 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// kubelet stands in for scheduler and kubelet. The image envoy:vVERSION is that Envoy on the node's
-// network; every other is the conformance suite's echo server in a network namespace of its own.
+// kubelet stands in for scheduler and kubelet. The image envoy:vVERSION is that Envoy, or with
+// -data-plane the gateway, on the node's network. Every other is the conformance suite's echo server in a
+// network namespace of its own.
 type kubelet struct {
 	*cluster
-	envoy    atomic.Pointer[os.Process] // the newest
-	envoyLog *os.File
+	plane    atomic.Pointer[os.Process] // the newest data plane
+	planeLog *os.File
 	logs     sync.Map    // of *podLog, by the pod's name
 	restarts atomic.Bool // whether the chart's containers may fail
 }
 
 func startKubelet(c *cluster) *kubelet {
-	k, ctx := &kubelet{cluster: c, envoyLog: c.log("envoy")}, c.t.Context()
+	k, ctx := &kubelet{cluster: c, planeLog: c.log(*dataPlane)}, c.t.Context()
 	mux := http.NewServeMux()
 	mux.HandleFunc("/containerLogs/{namespace}/{pod}/{container}", k.serveLog)
 	socket, err := net.Listen("tcp", nodeIP+":10250")
@@ -94,7 +95,10 @@ func (k *kubelet) runPod(life context.Context, pod *corev1.Pod, ip string) error
 	if version, is := strings.CutPrefix(container.Image, "envoy:v"); is {
 		cmd = exec.Command(filepath.Join(*envoys, version, "envoy"), "-c", filepath.Join(k.dir, "envoy.yaml"), "--service-node", pod.Name,
 			"--disable-hot-restart", "--concurrency", "1", "--drain-time-s", "5", "-l", "warn")
-		cmd.Stderr, ip, port = k.envoyLog, nodeIP, ":9080"
+		if *dataPlane == "gateway" {
+			cmd = exec.Command("muster", "gateway", "-g", "edge", "--node-id", pod.Name, "--drain-time", "5s")
+		}
+		cmd.Stderr, ip, port = k.planeLog, nodeIP, ":9080"
 	} else if cmd, err = k.echo(life, pod, ip); err != nil {
 		return err
 	}
@@ -103,7 +107,7 @@ func (k *kubelet) runPod(life context.Context, pod *corev1.Pod, ip string) error
 	}
 	defer (&process{cmd.Process, cmd.Wait}).stop(os.Kill)
 	if ip == nodeIP {
-		k.envoy.Store(cmd.Process)
+		k.plane.Store(cmd.Process)
 	}
 	if err := until(life, func() bool {
 		conn, err := net.DialTimeout("tcp", ip+port, time.Second)
