@@ -56,7 +56,16 @@ has 'loadBalancerSourceRanges: ["192.0.2.0/24"]' 'loadBalancerIP: "192.0.2.1"' '
   'kind: GatewayClass' is-default-class --default-certificate=edge/wildcard --trusted-proxies=10.0.0.0/8,fd00::/8 \
   --trusted-proxy-hops=2 --proxy-protocol=true 'maxReplicas: 20' stabilizationWindowSeconds \
   '"prometheus.io/port":"9902"' '"prometheus.io/port":"7086"' '"serverName":"muster-admin"' '"interval":"15s"' 'endPort: 9901'
-has 'name: stream-3306'
+has 'name: stream-3306' '"prometheus.io/path":"/metrics","prometheus.io/port":"9903"'
+render --set groupDefaults.dataPlane=gateway,metrics.annotations=true,metrics.podMonitor.enabled=true \
+  --set groupDefaults.ports.https=8443,groupDefaults.concurrency=4,groupDefaults.drainSeconds=100,groupDefaults.metricsMaxSeries=9 \
+  --set groups.default.autoscaling.enabled=true,groups.nodes.kind=DaemonSet,groups.nodes.pod.hostNetwork=true
+has 'name: gateway' --https-addr=:8443 'GOMAXPROCS, value: "4"' --drain-time=100s 'terminationGracePeriodSeconds: 140' --metrics-max-series=9 \
+  --require-revision HorizontalPodAutoscaler NET_BIND_SERVICE
+lacks envoyproxy v1.40.0 /agent /stats/prometheus --admin-port --concurrency
+# A switch of the data plane must keep the Service and the selector, which cannot change.
+kept() { template --show-only templates/envoy-service.yaml --show-only templates/envoy.yaml "$@" | sed '/^  template:/,$d'; }
+cmp <(kept) <(kept --set groupDefaults.dataPlane=gateway) || fail "gateways change more than the pods"
 render --show-only templates/envoy.yaml --set groups.default.autoscaling.enabled=true
 has HorizontalPodAutoscaler
 lacks ' replicas:'
@@ -81,6 +90,8 @@ for key in typo server.typo server.resources.typo controller.typo certManager.ty
   refuses "$key=1" typo
 done
 refuses groups.default.kind=Pod kind
+refuses groups.default.dataPlane=nginx dataPlane
+refuses groupDefaults.dataPlane=gateway,groups.default.imageTag=v1.37.0 "are Envoy's"
 refuses 'groups.default.pod.volumes[0].name=more' volumes
 refuses 'groups.default.pod.initContainers[0].name=more' 'has no effect'
 refuses 'server.pod.initContainers[0].name=more' 'has no effect'
@@ -107,8 +118,8 @@ for release in "${@:?the commits of releases}"; do
   cmp <(template) "$work/defaults" || fail "the values of $release render differently from the defaults"
   render --values "$work/$release.yaml"
   has 'kind: DaemonSet'
-  render --set groupDefaults.autoscaling.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true
-  has 'minReplicas: 2' PodMonitor NetworkPolicy
+  render --set groupDefaults.autoscaling.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true,groups.go.dataPlane=gateway
+  has 'minReplicas: 2' PodMonitor NetworkPolicy 'name: gateway' 'name: envoy'
 done
 
 ((!failed)) || exit 1

@@ -42,7 +42,7 @@ groupDefaults:
   gatewayClass: auto
   # The TLS Secret for hosts that have no certificate, as NAMESPACE/NAME, or NAME in the release's namespace.
   defaultCertificate: ""
-  # The proxies in front of the Envoys (docs/traffic/load-balancer.md).
+  # The proxies in front of the data planes (docs/traffic/load-balancer.md).
   trustedProxies:
     addresses: [] # IP addresses and CIDR ranges
     hops: 0 # how many proxies a request passes through; 0 means 1
@@ -50,6 +50,8 @@ groupDefaults:
   # Require a PROXY protocol header on every connection.
   proxyProtocol: false
 
+  # envoy, run by an agent, or gateway: `muster gateway` from the release's image. A change is a rolling update.
+  dataPlane: envoy
   kind: Deployment # or DaemonSet
   replicas: 2
   # A HorizontalPodAutoscaler, instead of replicas.
@@ -60,12 +62,13 @@ groupDefaults:
     targetCPUUtilizationPercentage: 80
     metrics: [] # instead of the CPU target
     behavior: {}
+  # Envoy's image. A group with gateways must not set these.
   image: envoyproxy/envoy
   imageTag: v1.40.0
   # The group's feature level (docs/reference/compatibility.md). Raise it in a second `helm upgrade`, after all pods run
   # the new image. With 0, an existing group keeps its level and a new one gets the default.
   level: 0
-  # Envoy's worker threads.
+  # Envoy's worker threads, or the gateway's GOMAXPROCS.
   concurrency: 2
   # How long a terminating pod serves as before, while load balancers stop sending connections to it.
   preStopSeconds: 15
@@ -75,6 +78,7 @@ groupDefaults:
   # (docs/reference/limits.md). With 0, an hour and 50,000.
   metricsIdleSeconds: 0
   metricsMaxSeries: 0
+  # Gateways refuse requests before they reach limits.memory.
   resources:
     requests: {cpu: 250m, memory: 256Mi}
   # The ports in the pod or, with the host network, on the node. The Service always has 80 and 443.
@@ -115,9 +119,9 @@ setup:
   podLabels: {}
 
 metrics:
-  # Add prometheus.io annotations to the Envoy and controller pods.
+  # Add prometheus.io annotations to the data plane and controller pods.
   annotations: false
-  # PodMonitors of the Prometheus Operator, for Envoys, agents, controllers and servers.
+  # PodMonitors of the Prometheus Operator, for Envoys, agents, gateways, controllers and servers.
   podMonitor:
     enabled: false
     labels: {}

@@ -28,14 +28,19 @@ metadata:
 {{- end }}
 {{- end }}
 
-{{/* The groups with their defaults, as YAML. */}}
+{{/* The groups with their defaults, as YAML. `gateways` is true for those without Envoy. */}}
 {{- define "muster.groups" -}}
 {{- range $id, $own := .Values.groups }}
 {{- if not (kindIs "invalid" $own) }}
 {{- if or (not (regexMatch "^[a-z0-9]([a-z0-9-]*[a-z0-9])?$" $id)) (gt (len (print $.Release.Name $id)) 45) }}
 {{- fail (printf "groups.%s: an id may contain lower-case letters, digits and -, and at most 45 characters together with the release name" $id) }}
 {{- end }}
-{{ quote $id }}: {{ mergeOverwrite (deepCopy $.Values.groupDefaults) $own | toJson }}
+{{- $g := mergeOverwrite (deepCopy $.Values.groupDefaults) $own }}
+{{- $_ := set $g "gateways" (eq (toString $g.dataPlane) "gateway") }}
+{{- if and $g.gateways (or $own.image $own.imageTag) }}
+{{- fail (printf "groups.%s.image and imageTag are Envoy's, and gateways run the release's image: remove them, or set them to null" $id) }}
+{{- end }}
+{{ quote $id }}: {{ toJson $g }}
 {{- end }}
 {{- end }}
 {{- end }}

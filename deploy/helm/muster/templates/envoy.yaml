@@ -1,3 +1,4 @@
+{{- /* The names and labels say envoy for gateways too: a switch then only replaces the pods, and keeps the Service's address. */}}
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
 {{- $it := list $ (print "envoy-" $id) }}
 {{- $ports := include "muster.ports" $g | fromYaml }}
@@ -6,7 +7,7 @@
 {{- if and $hostNetwork $g.hostPorts }}
 {{- fail (printf "groups.%s.hostPorts does not apply to the host network: set ports instead" $id) }}
 {{- end }}
-{{- if ($g.pod).initContainers }}
+{{- if and ($g.pod).initContainers (not $g.gateways) }}
 {{- fail (printf "groups.%s.pod.initContainers has no effect: the chart sets it" $id) }}
 {{- end }}
 {{- if ne (values $ports | toStrings | uniq | len) 3 }}
@@ -18,7 +19,7 @@
 
 {{- $preStop := int (default 15 $g.preStopSeconds) }}
 {{- $drain := int (default 60 $g.drainSeconds) }}
-{{- /* The shutdown delay and Envoy's exit take up to 25 s. */}}
+{{- /* The shutdown delay and the exit take up to 25 s. */}}
 {{- $pod := dict "terminationGracePeriodSeconds" (add $preStop $drain 25) }}
 {{- $capabilities := list }}
 {{- if not $hostNetwork }}
@@ -71,11 +72,23 @@ spec:
   selector: {matchLabels: {{ include "muster.labels" $it }}}
   template:
     metadata:
-      {{- $scrape := include "muster.scrape" (list $ $ports.metrics "/stats/prometheus") | fromYaml }}
+      {{- $scrape := include "muster.scrape" (list $ $ports.metrics (ternary "/metrics" "/stats/prometheus" $g.gateways)) | fromYaml }}
       {{- include "muster.podMetadata" (concat $it (list $g $scrape)) | nindent 6 }}
     spec:
       {{- include "muster.pod" (append $it (mergeOverwrite $pod ($g.pod | default dict))) | nindent 6 }}
       automountServiceAccountToken: false
+      {{- if $g.gateways }}
+      containers:
+        - name: gateway
+          {{ include "muster.image" $ }}
+          {{ include "muster.restricted" $capabilities }}
+          args:
+            - gateway
+            - --node-id=$(POD)
+            - --data-dir=/data/muster
+            - --http-addr=:{{ $ports.http }}
+            - --https-addr=:{{ $ports.https }}
+      {{- else }}
       initContainers:
         # The agent starts Envoy, so it runs in Envoy's image.
         - name: agent
@@ -97,8 +110,9 @@ spec:
             - --envoy=/usr/local/bin/envoy
             - --http-port={{ $ports.http }}
             - --https-port={{ $ports.https }}
+      {{- end }}
             - --ops-addr=:{{ $ports.metrics }}
-            {{- if $hostNetwork }}
+            {{- if and $hostNetwork (not $g.gateways) }}
             - --admin-port=0 # another group's pod may be on the node
             {{- end }}
             {{- if $g.ingressClass }}
@@ -113,26 +127,34 @@ spec:
             - --metrics-max-series={{ int . }}
             {{- end }}
             - --log-format=json
+            {{- if not $g.gateways }}
             - --
             - --concurrency
             - {{ quote $g.concurrency }}
+            {{- end }}
           env:
+            {{- if $g.gateways }}
+            - {{ include "muster.afterServers" (list $ $id) }}
+            - {name: GOMAXPROCS, value: {{ quote $g.concurrency }}}
+            {{- end }}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: MUSTER_JOIN_TOKEN, valueFrom: {secretKeyRef: {name: {{ $.Release.Name }}-group-{{ $id }}, key: join-token}}}
           ports:
             {{- range $name, $port := $ports }}
             - {name: {{ $name }}, containerPort: {{ $port }}{{ with get ($g.hostPorts | default dict) $name }}, hostPort: {{ . }}{{ end }}}
             {{- end }}
-          # The port opens once the agent has joined, which takes as long as the servers are down.
+          # The port opens once the pod has joined, which takes as long as the servers are down.
           startupProbe: {httpGet: {path: /healthz, port: {{ $ports.metrics }}}, periodSeconds: 2, failureThreshold: 2147483647}
           livenessProbe: {httpGet: {path: /livez, port: {{ $ports.metrics }}}, periodSeconds: 10, timeoutSeconds: 8, failureThreshold: 12}
           readinessProbe: {httpGet: {path: /readyz, port: {{ $ports.metrics }}}, periodSeconds: 2, timeoutSeconds: 5}
           # Load balancers take some seconds to stop sending connections. The pod must stay ready meanwhile,
-          # or kube-proxy drops them. After the hook, SIGTERM makes the agent drain Envoy.
+          # or kube-proxy drops them. After the hook, SIGTERM starts the drain.
           lifecycle: {preStop: {sleep: {seconds: {{ $preStop }}}}}
           resources: {{ toJson $g.resources }}
-          volumeMounts: [{name: agent, mountPath: /agent, readOnly: true}, {name: data, mountPath: /data}]
+          volumeMounts: [{{ if not $g.gateways }}{name: agent, mountPath: /agent, readOnly: true}, {{ end }}{name: data, mountPath: /data}]
       volumes:
+        {{- if not $g.gateways }}
         - {name: agent, emptyDir: {}}
+        {{- end }}
         - {name: data, emptyDir: {medium: Memory}} # holds the group's secrets
 {{- end }}

@@ -8,7 +8,7 @@
 {{- /* Without its own label, Envoy's target would have the same series `up` as the agent's. */}}
 {{- $envoy := dict "port" "metrics" "path" "/stats/prometheus" "relabelings" (list (dict "action" "replace" "targetLabel" "endpoint" "replacement" "envoy")) }}
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
-{{- $_ := set $endpoints (print "envoy-" $id) (list $envoy (dict "port" "metrics")) }}
+{{- $_ := set $endpoints (print "envoy-" $id) (append (ternary list (list $envoy) $g.gateways) (dict "port" "metrics")) }}
 {{- if $g.ingressClass }}
 {{- $_ := set $endpoints (print "ingress-" $id) (list (dict "port" "metrics")) }}
 {{- end }}

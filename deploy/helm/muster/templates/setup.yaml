@@ -1,7 +1,7 @@
 {{- define "muster.setup" }}
 {{- $groups := dict }}
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
-{{- $group := dict "ingress" (not (empty $g.ingressClass)) "imageTag" $g.imageTag "level" (int $g.level) }}
+{{- $group := dict "ingress" (not (empty $g.ingressClass)) "imageTag" (ternary "" $g.imageTag $g.gateways) "level" (int $g.level) }}
 {{- if $g.ingressClass }}
 {{- $_ := set $group "workload" (printf "%ss/%s-envoy-%s" (lower $g.kind) $.Release.Name $id) }}
 {{- $_ := set $group "direct" (not (or ($g.trustedProxies).addresses $g.proxyProtocol)) }}
