@@ -17,10 +17,14 @@ type Response struct {
 	Header http.Header
 	// Body is that of a step's answer only.
 	Body []byte
+	// Reserve, if the data plane sets it, is asked for memory before more of the body is held. If it
+	// returns false, the body counts as too long.
+	Reserve func(bytes int) bool
 
 	rewrites []func([]byte) []byte
 	copies   []func([]byte)
 	held     []byte
+	reserved int
 	whole    bool // a rewrite needs the whole body
 }
 
@@ -70,7 +74,7 @@ func (r *Response) Rewrites() bool { return len(r.rewrites) > 0 }
 
 // Pass takes the next part of the body, and returns what to send in its place.
 func (r *Response) Pass(part []byte, last bool) ([]byte, error) {
-	if len(r.held)+len(part) > MaxResponse {
+	if size := len(r.held) + len(part); size > MaxResponse || !r.reserve(size) {
 		if r.Rewrites() {
 			return nil, ErrTooLarge
 		}
@@ -96,6 +100,16 @@ func (r *Response) Pass(part []byte, last bool) ([]byte, error) {
 	}
 	r.held, r.copies, r.rewrites = nil, nil, nil
 	return part, nil
+}
+
+// reserve reports whether size bytes may be held. It counts them twice, for append and for a step's result.
+func (r *Response) reserve(size int) bool {
+	if r.Reserve == nil || !r.WantsBody() || size <= r.reserved {
+		return true
+	}
+	more := size - r.reserved
+	r.reserved = size
+	return r.Reserve(2 * more)
 }
 
 // endOfEvent matches the end of a line and an empty one.

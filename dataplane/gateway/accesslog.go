@@ -287,7 +287,7 @@ func (x *exchange) log() {
 // Reasons for which the gateway answers in place of an upstream, with Envoy's response flags.
 var failureFlags = map[error]string{
 	errConnect: "UF", errTimeout: "UF", errReset: "UC", errRefused: "UR", errProtocol: "UPE",
-	errPerTry: "UT", errOverall: "UT", errIdle: "SI", errClient: "DC", errBody: "DPE",
+	errPerTry: "UT", errOverall: "UT", errIdle: "SI", errClient: "DC", errBody: "DPE", errOverloaded: "UO",
 }
 
 // fail notes why no upstream gave a response.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Bounds on how much of a request's body is kept, so that it can be sent again.
@@ -20,8 +21,9 @@ var errNotReplayable = errors.New("the body is too large to be retried")
 type replay struct {
 	src      io.ReadCloser
 	limit    int
-	progress func() // called after each read from the client
-	small    bool   // src never blocks, and has at most maxDirectBody bytes
+	room     *allowance // for what is kept beyond keepForReconnect
+	progress func()     // called after each read from the client
+	small    bool       // src never blocks, and has at most maxDirectBody bytes
 
 	reading sync.Mutex  // held while src is read, which a closed reader may still do
 	begun   atomic.Bool // src has been asked for bytes
@@ -120,14 +122,44 @@ func (r *replayReader) Read(p []byte) (int, error) {
 	b.end = err
 	r.off += n
 	b.read += n
-	switch {
-	case b.tooLong:
-	case len(b.kept)+n > b.limit:
-		b.tooLong, b.kept = true, nil
-	default:
-		b.kept = append(b.kept, p[:n]...)
-	}
+	b.keep(p[:n])
 	return n, err
+}
+
+// keep adds to kept, or gives it up if there is no room. The caller holds mu.
+func (b *replay) keep(p []byte) {
+	fits := !b.tooLong && len(b.kept)+len(p) <= b.limit
+	if fits {
+		b.kept, fits = b.room.grow(b.kept, len(p), b.limit, keepForReconnect)
+	}
+	if b.tooLong = !fits; b.tooLong {
+		b.kept = nil
+		return
+	}
+	b.kept = append(b.kept, p...)
+}
+
+// prefetch reads the body into kept, for at most bodyWait. A last read may go on; finish ends it with
+// interrupt, and waits for it.
+func (b *replay) prefetch(buffers *buffers, interrupt func()) (finish func()) {
+	r, done := &replayReader{body: b, closed: make(chan struct{})}, make(chan struct{})
+	go func() {
+		defer close(done)
+		buf := buffers.get()
+		defer buffers.put(buf)
+		for err := error(nil); err == nil; {
+			_, err = r.Read(*buf)
+		}
+	}()
+	late := time.NewTimer(bodyWait)
+	defer late.Stop()
+	select {
+	case <-done:
+		return func() {}
+	case <-late.C:
+		_ = r.Close()
+		return func() { interrupt(); <-done }
+	}
 }
 
 // again returns bytes that an earlier reader has read, or the error that ends the body.

@@ -70,7 +70,7 @@ func TestServe_AnswersAClientWhoseHeldBodyStalls(t *testing.T) {
 	l.apply(listenerWith(&bufferv3.Buffer{MaxRequestBytes: wrapperspb.UInt32(100)}, func(m *hcmv3.HttpConnectionManager) {
 		m.StreamIdleTimeout = durationpb.New(10 * time.Millisecond)
 	}))
-	if got := l.raw("POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n").status; got != http.StatusBadRequest {
+	if got := l.raw("POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n").status; got != http.StatusRequestTimeout {
 		t.Errorf("status %d", got)
 	}
 }

@@ -5,7 +5,11 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"sync"
 	"sync/atomic"
+	"time"
+
+	"github.com/musterhq/muster/internal/ttlguard"
 )
 
 // upstreamConn is an HTTP/1.1 connection to an upstream. When a connection ends without
@@ -93,4 +97,42 @@ func (t *transport) roundTrip(ctx context.Context, req *http.Request, cancel con
 		delete(resp.Header, "Cache-Control")
 	}
 	return resp, err
+}
+
+// dialTCP connects to an upstream. A connection for traffic counts against the limit on descriptors; others,
+// such as health checks, use the reserve.
+func (g *Gateway) dialTCP(ctx context.Context, network, addr string, traffic bool) (net.Conn, error) {
+	d := &net.Dialer{KeepAlive: 30 * time.Second, Control: ttlguard.Lower}
+	if !traffic {
+		return d.DialContext(ctx, network, addr)
+	}
+	a := g.admission
+	if !a.admitUpstream() {
+		return nil, errOverloaded
+	}
+	a.upstreams.Add(1)
+	conn, err := d.DialContext(ctx, network, addr)
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		g.stats.connects.Add(1)
+		return &countedConn{tcp, sync.OnceFunc(func() { a.upstreams.Add(-1) })}, nil
+	}
+	a.upstreams.Add(-1)
+	if outOfDescriptors(err) {
+		a.shed(descriptors)
+		return nil, errOverloaded
+	}
+	g.stats.failedConnects.Add(1)
+	return conn, err
+}
+
+// countedConn calls closed when it is closed.
+type countedConn struct {
+	*net.TCPConn
+	closed func()
+}
+
+// Close implements net.Conn.
+func (c *countedConn) Close() error {
+	c.closed()
+	return c.TCPConn.Close()
 }

@@ -18,8 +18,9 @@ import (
 // serves them. http.Transport passes each request and each response from one goroutine to another,
 // which takes more CPU than all that the gateway itself does for them.
 type direct struct {
-	cfg  *transportConfig
-	dial func(ctx context.Context, network, address string) (net.Conn, error)
+	cfg     *transportConfig
+	dial    func(ctx context.Context, network, address string) (net.Conn, error)
+	buffers *buffers
 
 	mu       sync.Mutex
 	idle     map[string][]*directConn // by address, the last used at the end
@@ -35,7 +36,7 @@ const (
 	maxAnswerHead = 10 << 20
 	// maxDirectBody is the limit on a request's body. The response is read only after the request is
 	// written, so the socket's buffer must take the body even if the upstream reads none of it.
-	maxDirectBody = 4 << 10
+	maxDirectBody = 16 << 10
 )
 
 // directConn is a connection to an upstream. One request at a time uses it.
@@ -44,7 +45,6 @@ type directConn struct {
 	raw      syscall.RawConn
 	address  string
 	in       *bufio.Reader
-	out      []byte // room for a request
 	requests int64
 	since    time.Time // when it became idle
 	final    bool      // the request is invalid, or some of it was written
@@ -52,7 +52,7 @@ type directConn struct {
 }
 
 func newDirect(cfg *transportConfig, d dialer) *direct {
-	return &direct{cfg: cfg, dial: d.dial, idle: map[string][]*directConn{}}
+	return &direct{cfg: cfg, dial: d.dial, buffers: &d.gw.buffers, idle: map[string][]*directConn{}}
 }
 
 // roundTrip sends a request to the host of its URL. The end of ctx ends it, the reading of the
@@ -105,7 +105,7 @@ func newDirectConn(conn net.Conn, address string) (*directConn, error) {
 		return nil, errors.Join(err, conn.Close())
 	}
 	c := &directConn{Conn: conn, raw: raw, address: address}
-	c.in, c.out = bufio.NewReader(c), make([]byte, 4<<10)
+	c.in = bufio.NewReader(c)
 	return c, nil
 }
 
@@ -118,7 +118,11 @@ func (d *direct) exchange(ctx context.Context, c *directConn, req *http.Request)
 	c.requests++
 	req.Close = d.cfg.maxRequests > 0 && c.requests >= d.cfg.maxRequests
 	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(past) })
-	resp, err := c.send(req)
+	var resp *http.Response
+	err := c.send(req, d.buffers)
+	if err == nil {
+		resp, err = c.receive(req)
+	}
 	if err != nil {
 		stop()
 		return nil, err
@@ -133,16 +137,21 @@ func (d *direct) exchange(ctx context.Context, c *directConn, req *http.Request)
 	return resp, nil
 }
 
-func (c *directConn) send(req *http.Request) (*http.Response, error) {
-	text, err := appendRequest(c.out[:0], req)
+func (c *directConn) send(req *http.Request, buffers *buffers) error {
+	buf := buffers.get()
+	defer buffers.put(buf)
+	text, err := appendRequest((*buf)[:0], req)
 	if err != nil {
 		c.final = true
-		return nil, err
+		return err
 	}
 	n, err := c.Write(text)
-	if c.final = n > 0; err != nil {
-		return nil, err
-	}
+	c.final = n > 0
+	return err
+}
+
+// receive reads a response up to its body, and skips interim responses.
+func (c *directConn) receive(req *http.Request) (*http.Response, error) {
 	for {
 		if _, err := c.in.Peek(1); err != nil {
 			return nil, err
@@ -275,11 +284,17 @@ func (d *direct) sweep() {
 // close closes the idle connections, and those in use after their requests.
 func (d *direct) close() {
 	d.mu.Lock()
-	defer d.mu.Unlock()
 	d.closed = true
 	if d.sweeping != nil {
 		d.sweeping.Stop()
 	}
+	d.mu.Unlock()
+	d.closeIdle()
+}
+
+func (d *direct) closeIdle() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	for _, conns := range d.idle {
 		for _, c := range conns {
 			_ = c.Close()

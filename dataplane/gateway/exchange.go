@@ -17,7 +17,9 @@ import (
 // exchange is one request with its response. It belongs to the goroutine that serves the
 // request.
 type exchange struct {
-	w       http.ResponseWriter
+	w       http.ResponseWriter // filters wrap it
+	raw     http.ResponseWriter // as the server made it
+	conn    *clientConn
 	in      *http.Request // Header is the request's own and is modified in place
 	on      *listenerServer
 	gw      *Gateway
@@ -59,6 +61,11 @@ type exchange struct {
 	account
 	counted bool  // by the plugin prometheus
 	span    *span // nil unless the route has its requests traced
+
+	headCost, cost int64 // estimates of memory: for the head, and all that was charged
+	room           allowance
+	unheld         *reply // why holdBody has failed, unless the body is too large or malformed
+	atEnd          []func()
 
 	extended *extension.Request // nil unless plugins of package extension see the request
 

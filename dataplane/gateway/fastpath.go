@@ -2,34 +2,17 @@ package gateway
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"os"
 	"runtime/debug"
-	"sync"
 	"time"
 )
-
-// fastPath serves the usual requests of HTTP/1.1 without http.Server, which alone
-// takes twice the CPU that nginx takes for all of a request. At the first other request it hands
-// the connection to http.Server, whose net.Listener it is. So net/http judges all that is unusual.
-// It hands over connections with HTTP/2 over TLS right after the handshake.
-type fastPath struct {
-	net.Listener
-	on       *listenerServer
-	handed   chan accepted
-	draining context.Context // ends with Close
-	drain    context.CancelFunc
-	running  sync.WaitGroup
-}
-
-type accepted struct {
-	conn net.Conn
-	err  error
-}
 
 // watchDelay is how long a request takes before its client is watched for hanging up. Most
 // requests have ended by then, and need no second goroutine.
@@ -39,71 +22,38 @@ const watchDelay = 20 * time.Millisecond
 // and the body separately. It is short because a refusal does not need the body.
 const bodyWait = 5 * time.Millisecond
 
-func startFastPath(s *listenerServer) *fastPath {
-	f := &fastPath{Listener: s.socket, on: s, handed: make(chan accepted)}
-	f.draining, f.drain = context.WithCancel(context.Background())
-	f.running.Go(func() {
-		for {
-			conn, err := f.Listener.Accept()
-			if err == nil {
-				f.running.Go(func() { f.serve(conn) })
-			} else if !f.hand(accepted{err: err}) { // http.Server pauses, or gives up and calls Close
-				return
-			}
-		}
-	})
-	return f
-}
+// lingerTime is how long input is discarded before a connection is closed. Unread input would reset the
+// connection, and the client could lose the response (RFC 9112, 9.6).
+const lingerTime = 500 * time.Millisecond
 
-// hand reports whether http.Server took a connection or an error.
-func (f *fastPath) hand(a accepted) bool {
-	select {
-	case f.handed <- a:
-		return true
-	case <-f.draining.Done():
-		return false
-	}
-}
-
-// Accept implements net.Listener.
-func (f *fastPath) Accept() (net.Conn, error) {
-	select {
-	case a := <-f.handed:
-		return a.conn, a.err
-	case <-f.draining.Done():
-		return nil, net.ErrClosed
-	}
-}
-
-// Close implements net.Listener. Connections end after their current requests.
-func (f *fastPath) Close() error {
-	f.drain()
-	return f.Listener.Close()
-}
-
-func (f *fastPath) serve(conn net.Conn) {
-	open := true
-	if f.on.tls == nil {
-		c := &bufferedConn{conn, bufio.NewReader(conn)}
-		conn, open = &framedConn{bufferedConn: c}, f.serveUsual(f.on.upgrades, c, nil)
-	} else if secured := f.on.secure(f.draining, conn); secured == nil {
-		open = false
-	} else {
-		conn = secured
-		if c, ok := conn.(framedTLS); ok {
-			open = f.serveUsual(withHandshake(f.on.upgrades, c), c.bufferedConn, new(c.ConnectionState()))
+// serve serves the usual requests of HTTP/1.1 on the fast path, without http.Server, which alone takes twice
+// the CPU that nginx takes for all of a request. At the first other request it hands the connection to
+// http.Server. So net/http judges all that is unusual, and serves HTTP/2.
+func (s *listenerServer) serve(client *clientConn) {
+	var conn net.Conn = client
+	handed, http2 := false, false
+	if s.tls == nil {
+		c := &bufferedConn{client, bufio.NewReader(client)}
+		conn, handed = &framedConn{bufferedConn: c}, s.serveUsual(withClient(s.upgrades, client), c, nil)
+		next, _ := c.in.Peek(c.in.Buffered()) // cannot fail
+		http2 = bytes.HasPrefix(next, []byte(http2Preface))
+	} else if secured := s.secure(client); secured != nil {
+		state := secured.ConnectionState()
+		conn, handed, http2 = secured, true, state.NegotiatedProtocol == "h2"
+		if !http2 {
+			c := &bufferedConn{secured, bufio.NewReader(secured)}
+			conn, handed = framedTLS{&framedConn{bufferedConn: c}, secured}, s.serveUsual(withClient(s.upgrades, client), c, &state)
 		}
 	}
-	if !open || !f.hand(accepted{conn: conn}) {
+	client.multiplexed.Store(http2)
+	if !handed || (!http2 || !s.http2.take(conn)) && !s.http.take(conn) {
 		_ = conn.Close()
 	}
 }
 
 // serveUsual answers requests, and reports whether the next one is for http.Server. state is nil
 // without TLS.
-func (f *fastPath) serveUsual(ctx context.Context, c *bufferedConn, state *tls.ConnectionState) bool {
-	defer context.AfterFunc(f.draining, func() { _ = c.SetReadDeadline(past) })()
-	defer context.AfterFunc(f.on.upgrades, func() { _ = c.Close() })()
+func (s *listenerServer) serveUsual(ctx context.Context, c *bufferedConn, state *tls.ConnectionState) bool {
 	ctx, gone := context.WithCancel(context.WithValue(ctx, http.LocalAddrContextKey, c.LocalAddr()))
 	defer gone()
 	blank := (&http.Request{Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody, TLS: state, RemoteAddr: c.RemoteAddr().String()}).WithContext(ctx)
@@ -111,42 +61,38 @@ func (f *fastPath) serveUsual(ctx context.Context, c *bufferedConn, state *tls.C
 	watch := newHangUpWatch(c, gone)
 	limitWait := func() { _ = c.SetReadDeadline(time.Now().Add(bodyWait)) }
 	for wait := headerTimeout; ; wait = clientIdle {
-		// In this order, so that the deadline of a drain stays.
-		if c.SetReadDeadline(time.Now().Add(wait)) != nil || f.draining.Err() != nil {
+		if c.SetReadDeadline(time.Now().Add(wait)) != nil {
 			return false
 		}
 		if _, err := c.in.Peek(1); err != nil {
 			return false
 		}
 		r := *blank
-		if !readUsualRequest(c.in, &r, limitWait) {
-			return c.SetReadDeadline(time.Now().Add(wait)) == nil
+		if !readUsualRequest(c, &r, limitWait) {
+			return c.SetReadDeadline(time.Now().Add(headerTimeout)) == nil
 		}
-		w := &fastResponse{conn: c, out: out, header: header, draining: &f.on.closing}
+		w := &fastResponse{conn: c, out: out, header: header}
 		watch.start()
-		reusable := f.answer(w, &r)
+		reusable := s.answerUsual(w, &r)
 		watch.stop()
 		clear(header)
 		if !reusable || ctx.Err() != nil {
+			if c.CloseWrite() == nil && c.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
+				_, _ = c.in.Discard(finishBytes)
+			}
 			return false
 		}
 	}
 }
 
-// answer reports whether the connection can take another request.
-func (f *fastPath) answer(w *fastResponse, r *http.Request) bool {
+// answerUsual reports whether the connection can take another request.
+func (s *listenerServer) answerUsual(w *fastResponse, r *http.Request) bool {
 	defer func() {
 		if p := recover(); p != nil && p != http.ErrAbortHandler {
-			f.on.gw.log.Error("panic while handling a request", "panic", p, "stack", string(debug.Stack()))
+			s.gw.log.Error("panic while handling a request", "panic", p, "stack", string(debug.Stack()))
 		}
 	}()
-	if r.ContentLength > 0 {
-		// Mirrors of a body wait for the end of the request's context. Other requests use the connection's.
-		ctx, cancel := context.WithCancel(r.Context())
-		defer cancel()
-		r = r.WithContext(ctx)
-	}
-	f.on.ServeHTTP(w, r)
+	s.ServeHTTP(w, r)
 	return w.finish()
 }
 
@@ -192,10 +138,10 @@ type bufferedConn struct {
 // Read implements net.Conn.
 func (c *bufferedConn) Read(b []byte) (int, error) { return c.in.Read(b) }
 
-// CloseWrite lets net/http end a connection so that the client can still read the response.
-func (c *bufferedConn) CloseWrite() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
-	}
-	return nil
+// unread puts bytes back before those that have not been read yet.
+func (c *bufferedConn) unread(b []byte) {
+	c.in = bufio.NewReader(io.MultiReader(bytes.NewReader(b), c.in))
 }
+
+// CloseWrite lets net/http end a connection so that the client can still read the response.
+func (c *bufferedConn) CloseWrite() error { return closeWrite(c.Conn) }

@@ -53,7 +53,7 @@ func TestFastPath_HandsOverWithoutLosingPipelinedRequests(t *testing.T) {
 		}
 		_, _ = io.WriteString(w, r.URL.Path+string(body))
 	})
-	long := strings.Repeat("x", maxDirectBody)
+	long := strings.Repeat("x", maxDirectBody+1)
 	for _, c := range []*rawConn{l.dial(), l.listenWithTLS()()} {
 		c.send(posted("/slow", "ly"))
 		c.answer()

@@ -15,10 +15,9 @@ import (
 // fastResponse is the http.ResponseWriter of the fast path. It alone decides how the body is
 // framed, whatever headers plugins have set.
 type fastResponse struct {
-	conn     net.Conn
-	out      *bufio.Writer // keeps its first error for Flush
-	header   http.Header
-	draining *atomic.Bool
+	conn   net.Conn
+	out    *bufio.Writer // keeps its first error for Flush
+	header http.Header
 
 	begun   bool
 	chunked bool
@@ -37,7 +36,7 @@ func (w *fastResponse) WriteHeader(status int) {
 	w.begun = true
 	b := strconv.AppendInt(append(w.out.AvailableBuffer(), "HTTP/1.1 "...), int64(status), 10)
 	b = append(append(b, ' '), http.StatusText(status)...)
-	length, dated, last := "", false, w.draining.Load() || status < http.StatusOK
+	length, dated, last := "", false, status < http.StatusOK
 	for name, values := range w.header {
 		for _, v := range values {
 			switch {

@@ -1,10 +1,11 @@
 package gateway
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"net/http"
+	"os"
 	"time"
 
 	bufferv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/buffer/v3"
@@ -50,7 +51,7 @@ func (l bodyLimit) request(x *exchange) *reply {
 	case errors.Is(err, extension.ErrTooLarge):
 		return tooLong
 	case err != nil:
-		return badRequest
+		return cmp.Or(x.unheld, badRequest)
 	}
 	return nil
 }
@@ -60,20 +61,30 @@ func (x *exchange) holdBody(limit int64) ([]byte, error) {
 	if x.in.ContentLength > limit {
 		return nil, extension.ErrTooLarge
 	}
-	var held bytes.Buffer
-	rc := http.NewResponseController(x.w)
+	most := limit + 1 // the last byte shows that the body goes on
+	if x.in.ContentLength >= 0 {
+		most = x.in.ContentLength + 1
+	}
+	var held []byte
+	rc := http.NewResponseController(x.raw)
 	for {
-		if x.chain.streamIdle > 0 {
-			_ = rc.SetReadDeadline(time.Now().Add(x.chain.streamIdle)) // net/http has it for both protocols
+		var fits bool
+		if held, fits = x.room.grow(held, int(min(4<<10, most-int64(len(held)))), int(most), freeBody); !fits {
+			x.unheld = &reply{status: overloaded.status, reason: overloaded.reason, flags: overloaded.flags, closing: true}
+			return nil, errOverloaded
 		}
-		_, err := io.CopyN(&held, x.in.Body, min(heldAtOnce, limit+1-int64(held.Len())))
-		switch {
-		case int64(held.Len()) > limit:
+		_ = rc.SetReadDeadline(deadlineIn(x.idleTimeout())) // the fast path has none, and needs none
+		n, err := x.in.Body.Read(held[len(held):cap(held)])
+		switch held = held[:len(held)+n]; {
+		case int64(len(held)) == most:
 			return nil, extension.ErrTooLarge
 		case errors.Is(err, io.EOF):
 			_ = rc.SetReadDeadline(time.Time{})
-			x.setBody(held.Bytes())
-			return held.Bytes(), nil
+			x.setBody(held)
+			return held, nil
+		case errors.Is(err, os.ErrDeadlineExceeded):
+			x.unheld = &reply{status: http.StatusRequestTimeout, body: errIdle.Error(), reason: "stream_idle_timeout", flags: failureFlags[errIdle]}
+			fallthrough
 		case err != nil:
 			x.cutBody()
 			return nil, err
@@ -81,11 +92,9 @@ func (x *exchange) holdBody(limit int64) ([]byte, error) {
 	}
 }
 
+// setBody replaces a body that has been read.
 func (x *exchange) setBody(body []byte) {
-	x.in.Body, x.in.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	x.in.Body, x.in.ContentLength, x.buffered = &bufferedBody{body}, int64(len(body)), true
 }
-
-// heldAtOnce is how many bytes must come within the idle timeout.
-const heldAtOnce = 4 << 10
 
 func (bodyLimit) response(*exchange, http.Header) {}

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"compress/gzip"
 	"errors"
 	"fmt"
@@ -51,6 +52,7 @@ envoy.extensions.compression.brotli.compressor.v3.Brotli: quality encoder_mode w
 // encoding is a compressor with its settings.
 type encoding struct {
 	name   string // in Accept-Encoding
+	cost   int    // an estimate of a writer's memory
 	writer func(io.Writer) flusher
 }
 
@@ -71,13 +73,13 @@ func newEncoding(m *corev3.TypedExtensionConfig) (*encoding, error) {
 		if level > gzip.BestCompression {
 			return nil, fmt.Errorf("compressor_library: the level %s is not supported", c.GetCompressionLevel())
 		}
-		return &encoding{"gzip", func(w io.Writer) flusher {
+		return &encoding{"gzip", 1 << 20, func(w io.Writer) flusher {
 			out, _ := gzip.NewWriterLevel(w, level) // the level is valid
 			return out
 		}}, nil
 	case *brotliv3.Brotli:
 		options := brotli.WriterOptions{Quality: int(c.GetQuality().GetValue()), LGWin: int(c.GetWindowBits().GetValue())}
-		return &encoding{"br", func(w io.Writer) flusher { return brotli.NewWriterOptions(w, options) }}, nil
+		return &encoding{"br", 2<<20 + 2<<cmp.Or(options.LGWin, 22), func(w io.Writer) flusher { return brotli.NewWriterOptions(w, options) }}, nil
 	}
 	return nil, errors.New("compressor_library: only gzip and brotli are supported")
 }
@@ -115,7 +117,7 @@ func (c *compression) response(x *exchange, h http.Header) {
 	if vary := h["Vary"]; !hasToken(vary, "accept-encoding") {
 		h["Vary"] = []string{strings.Join(append(vary, "Accept-Encoding"), ", ")}
 	}
-	if !accepts(c.accepted, c.name) {
+	if !accepts(c.accepted, c.name) || !x.room.take(c.cost) {
 		return
 	}
 	h["Content-Encoding"] = []string{c.name}

@@ -87,9 +87,12 @@ func (c *pluginCall) request(x *exchange) *reply {
 	}
 	x.extended, c.req = r, r
 	if answer := steps.Run(x.in.Context(), r); answer != nil {
-		return &reply{status: answer.Status, header: answer.Header, body: string(answer.Body), reason: wire.PluginAnswered}
+		return cmp.Or(x.unheld, &reply{status: answer.Status, header: answer.Header, body: string(answer.Body), reason: wire.PluginAnswered})
 	}
 	if body, set := r.NewBody(); set {
+		if !x.room.take(len(body) - freeBody) {
+			return overloaded
+		}
 		x.setBody(body)
 	}
 	if r.MaxBody > 0 && x.in.ContentLength != 0 {
@@ -106,7 +109,7 @@ func (c *pluginCall) request(x *exchange) *reply {
 
 func (c *pluginCall) response(x *exchange, h http.Header) {
 	if c.req != nil && c.req.WantsResponse() {
-		c.resp.Status, c.resp.Header = x.status, h
+		c.resp.Status, c.resp.Header, c.resp.Reserve = x.status, h, x.room.take
 		c.req.Respond(&c.resp)
 		x.status = c.resp.Status
 	}

@@ -22,7 +22,7 @@ const (
 // request afterwards.
 func (x *exchange) cutBody() {
 	x.cut.Store(true)
-	_ = http.NewResponseController(x.w).SetReadDeadline(past) // net/http has it for both protocols
+	_ = http.NewResponseController(x.raw).SetReadDeadline(past) // net/http has it for both protocols
 }
 
 // abort ends the exchange so that the client sees that the response is incomplete.
@@ -78,6 +78,6 @@ func (x *exchange) readRest() bool {
 // the client to read it. Exceeding a MaxBytesReader is the only way to ask for that after
 // the headers are sent.
 func (x *exchange) closeConnection() {
-	over := http.MaxBytesReader(x.w, io.NopCloser(strings.NewReader("x")), 0)
+	over := http.MaxBytesReader(x.raw, io.NopCloser(strings.NewReader("x")), 0)
 	_, _ = io.Copy(io.Discard, over) // fails, which closes the connection
 }

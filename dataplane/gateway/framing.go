@@ -45,6 +45,9 @@ type requestHead struct {
 	faulty               bool
 }
 
+// http2Preface is the first line of an HTTP/2 connection.
+const http2Preface = "PRI * HTTP/2.0"
+
 var errChunkSize = errors.New("malformed chunk size")
 
 // Read implements net.Conn. After an error, such as a deadline, it continues where it was.
@@ -115,7 +118,7 @@ func (c *framedConn) readLine(p []byte) int {
 func (c *framedConn) endLine(line []byte) {
 	switch c.expect {
 	case requestLine:
-		c.head = requestHead{http11: bytes.HasSuffix(line, []byte(" HTTP/1.1")), preface: string(line) == "PRI * HTTP/2.0"}
+		c.head = requestHead{http11: bytes.HasSuffix(line, []byte(" HTTP/1.1")), preface: string(line) == http2Preface}
 		c.expect = headerLine
 	case headerLine:
 		c.head.add(line)

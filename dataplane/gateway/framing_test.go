@@ -67,11 +67,11 @@ func requestText(t *rapid.T) string {
 // reads those that it takes.
 func requestsIn(in *bufio.Reader, fast bool) []string {
 	var all []string
-	for {
-		_, err := in.Peek(1)
+	for c := (&bufferedConn{in: in}); ; {
+		_, err := c.in.Peek(1)
 		r := &http.Request{Body: http.NoBody}
-		if err == nil && (!fast || !readUsualRequest(in, r, func() {})) {
-			r, err = http.ReadRequest(in)
+		if err == nil && (!fast || !readUsualRequest(c, r, func() {})) {
+			r, err = http.ReadRequest(c.in)
 		}
 		if err != nil {
 			return append(all, err.Error())

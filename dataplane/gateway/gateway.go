@@ -112,7 +112,10 @@ type Gateway struct {
 	resolver      resolver
 	dnsRefresh    time.Duration
 	finishTimeout time.Duration
+	pingInterval  time.Duration
 	localAddress  string
+	admission     *admission
+	stats         stats
 	buffers       buffers
 	lines         *lineWriter // nil without an access log
 	metrics       *metrics
@@ -128,6 +131,7 @@ type Gateway struct {
 	tasks  sync.WaitGroup // listeners that drain
 
 	stopping atomic.Bool // Run's context has ended
+	replaced atomic.Bool // another process has taken over the sockets
 	written  atomic.Bool // readiness has seen a revision above 0
 
 	health atomic.Pointer[musterv1.UpstreamHealth] // the last result of upstreamHealth
@@ -157,7 +161,8 @@ func New(cfg Config) (*Gateway, error) {
 	cfg.Disk = cmp.Or(cfg.Disk, disk.New(cfg.CacheDir))
 	g := &Gateway{
 		cfg: cfg, log: cfg.Logger, filterTypes: filterTypes(), now: time.Now, resolver: net.DefaultResolver,
-		dnsRefresh: dnsRefresh, finishTimeout: finishTimeout, localAddress: localAddress(), assignments: map[string]*assignment{}, listeners: map[string]*listenerServer{}, streams: map[string]*streamServer{},
+		dnsRefresh: dnsRefresh, finishTimeout: finishTimeout, pingInterval: pingInterval, localAddress: localAddress(),
+		admission: newAdmission(cfg, descriptorLimit()), assignments: map[string]*assignment{}, listeners: map[string]*listenerServer{}, streams: map[string]*streamServer{},
 	}
 	g.metrics = newMetrics(cmp.Or(cfg.MetricsIdleTime, node.MetricsIdleTime), cmp.Or(cfg.MetricsMaxSeries, node.MetricsMaxSeries), g.log)
 	g.lines = newLineWriter(cfg.AccessLog, g.log)
@@ -171,9 +176,11 @@ func New(cfg Config) (*Gateway, error) {
 		TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, CacheDir: cfg.CacheDir, CacheKey: cfg.CacheKey, Disk: cfg.Disk,
 		FallbackStore: cmp.Or(cfg.FallbackStore, cfg.SecondHome), WriteFallbackStore: cfg.WriteFallbackStore || cfg.KeepInSecondHome,
 		Hooks: cfg.Hooks, Timing: cfg.Timing, Logger: cfg.Logger, Handler: g,
-		FailingDependencies: func() []*musterv1.FailingDependency { return g.plugins.FailingDependencies() },
-		UpstreamHealth:      g.upstreamHealth,
-		TrafficWatched:      g.renewWatch,
+		FailingDependencies: func() []*musterv1.FailingDependency {
+			return append(g.admission.failing(), g.plugins.FailingDependencies()...)
+		},
+		UpstreamHealth: g.upstreamHealth,
+		TrafficWatched: g.renewWatch,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
@@ -185,6 +192,7 @@ func New(cfg Config) (*Gateway, error) {
 	g.metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "muster_gateway_disk_behind", Help: "1 while the disk hangs, or lacks the configuration or the certificate in use.",
 	}, func() float64 { return float64(len(cfg.Disk.Failing())) }))
+	g.metrics.registry.MustRegister(prometheus.CollectorFunc(g.collectStats))
 	g.plugins = builtin.New(extension.Env{Group: cfg.Group, NodeID: cfg.NodeID, Logger: g.log, Metrics: g.metrics.registry, Control: client.Conn})
 	if cfg.LogDir != "" {
 		if g.logDir, err = os.OpenRoot(cfg.LogDir); err != nil {
@@ -209,6 +217,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	group, serving := errgroup.WithContext(serving)
 	group.Go(func() error { return g.traffic.Run(g.ctx) })
 	group.Go(func() error { g.meter.Run(g.ctx, nil); return nil })
+	group.Go(func() error { g.admission.run(g.ctx, g.closeIdleUpstreams); return nil })
 	group.Go(func() error { g.sweepMetrics(g.ctx); return nil })
 	if g.cfg.StatusAddr != "" {
 		// Before the client runs, or a cached listener could take the port.

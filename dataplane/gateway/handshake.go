@@ -1,18 +1,14 @@
 package gateway
 
 import (
-	"bufio"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"net"
 	"sync/atomic"
 )
 
-// handshake is the connection below TLS, with what its handshake established. A request's context
-// holds it under handshakeKey.
+// handshake is what the TLS handshake of a connection established.
 type handshake struct {
-	net.Conn
 	chain    string // the name of its filter chain
 	verified bool   // that chain demanded a client certificate
 
@@ -20,24 +16,23 @@ type handshake struct {
 	validation atomic.Pointer[validation] // the last that accepted peer
 }
 
-type handshakeKey struct{}
-
-// secure performs the TLS handshake, and returns the connection for http.Server or nil. http.Server
-// would do that itself, but then read HTTP/1 without a framedConn.
-func (s *listenerServer) secure(ctx context.Context, conn net.Conn) net.Conn {
-	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
+// secure performs the TLS handshake, and returns nil if that fails. http.Server would do that itself, but
+// then read HTTP/1 without a framedConn.
+func (s *listenerServer) secure(client *clientConn) *tls.Conn {
+	ctx, cancel := context.WithTimeout(s.upgrades, headerTimeout)
 	defer cancel()
-	h := &handshake{Conn: conn}
-	c := tls.Server(h, s.tls)
-	if err := c.HandshakeContext(ctx); err != nil {
+	c := tls.Server(client, s.tls)
+	err := c.HandshakeContext(ctx)
+	state := c.ConnectionState()
+	if client.headBytes.Load() > 0 { // load balancers check a port by connecting to it
+		s.stats.countHandshake(state.DidResume, err)
+	}
+	if err != nil {
 		s.gw.log.Debug("TLS handshake failed", "listener", s.name, "error", err)
 		return nil
 	}
-	state := c.ConnectionState()
-	if h.peer = state.PeerCertificates; state.NegotiatedProtocol == "h2" {
-		return c
-	}
-	return framedTLS{&framedConn{bufferedConn: &bufferedConn{c, bufio.NewReader(c)}}, c}
+	client.peer = state.PeerCertificates
+	return c
 }
 
 // framedTLS is HTTP/1 over TLS.
@@ -48,14 +43,3 @@ type framedTLS struct {
 
 // ConnectionState gives http.Server the value of Request.TLS.
 func (c framedTLS) ConnectionState() tls.ConnectionState { return c.tls.ConnectionState() }
-
-// NetConn returns the connection below TLS.
-func (c framedTLS) NetConn() net.Conn { return c.tls.NetConn() }
-
-// withHandshake is the ConnContext of http.Server.
-func withHandshake(ctx context.Context, conn net.Conn) context.Context {
-	if c, ok := conn.(interface{ NetConn() net.Conn }); ok {
-		return context.WithValue(ctx, handshakeKey{}, c.NetConn())
-	}
-	return ctx
-}

@@ -90,10 +90,11 @@ func readResponse(in *bufio.Reader, req *http.Request) (*http.Response, error) {
 // addedHeaders is about how many headers the gateway adds to a request.
 const addedHeaders = 10
 
-// readUsualRequest reads a valid request of HTTP/1.1 that asks nothing of its connection and fits
-// into the buffer with its body. For every other it returns false and has consumed nothing. It calls
-// beforeWait before it waits for the rest of a body. It sets no URL: the gateway reads RequestURI.
-func readUsualRequest(in *bufio.Reader, r *http.Request, beforeWait func()) bool {
+// readUsualRequest reads a valid request of HTTP/1.1 that asks nothing of its connection, whose head is
+// buffered, and whose body has at most maxDirectBody bytes. For every other it returns false and leaves the
+// input as it was. It calls beforeWait before it waits for a body. It sets no URL: the gateway reads RequestURI.
+func readUsualRequest(c *bufferedConn, r *http.Request, beforeWait func()) bool {
+	in := c.in
 	first, h, size := peekUsualHead(in, addedHeaders)
 	method, rest, _ := strings.Cut(first, " ")
 	target, version, _ := strings.Cut(rest, " ")
@@ -106,27 +107,29 @@ func readUsualRequest(in *bufio.Reader, r *http.Request, beforeWait func()) bool
 	if _, err := url.PathUnescape(path); err != nil || strings.ContainsFunc(target, isControl) { // as url.ParseRequestURI
 		return false
 	}
+	var length uint64
 	if declared := h["Content-Length"]; declared != nil {
-		length, err := strconv.ParseUint(declared[0], 10, 31)
-		if err != nil || int(length) > in.Size()-size {
+		var err error
+		if length, err = strconv.ParseUint(declared[0], 10, 31); err != nil || length > maxDirectBody {
 			return false
 		}
-		if size+int(length) > in.Buffered() {
+	}
+	if length == 0 {
+		_, _ = in.Discard(size) // it is buffered
+	} else {
+		whole := make([]byte, size+int(length))
+		if len(whole) > in.Buffered() {
 			beforeWait()
 		}
-		whole, err := in.Peek(size + int(length))
-		if err != nil {
+		if n, err := io.ReadFull(in, whole); err != nil {
+			c.unread(whole[:n])
 			return false
 		}
-		if length > 0 {
-			r.Body, r.ContentLength = &bufferedBody{bytes.Clone(whole[size:])}, int64(length)
-		}
-		size = len(whole)
+		r.Body, r.ContentLength = &bufferedBody{whole[size:]}, int64(length)
 	}
 	delete(h, "Host")
 	r.Method, r.RequestURI, r.Host, r.Header = method, target, host, h
-	_, err := in.Discard(size)
-	return err == nil
+	return true
 }
 
 func isControl(c rune) bool { return c < ' ' || c == 0x7f }

@@ -59,8 +59,8 @@ func FuzzReadUsualRequest(f *testing.F) {
 			rest, _ := io.ReadAll(in)
 			return fmt.Sprintf("%s %s %s %q %d %t %q %v %q", r.Method, r.RequestURI, r.Host, r.Header, r.ContentLength, r.Close, body, err, rest)
 		}
-		in, other := bufio.NewReader(strings.NewReader(text)), bufio.NewReader(strings.NewReader(text))
-		_, _ = in.Peek(1)
+		in, other := &bufferedConn{in: bufio.NewReader(strings.NewReader(text))}, bufio.NewReader(strings.NewReader(text))
+		_, _ = in.in.Peek(1)
 		got, want := &http.Request{Body: http.NoBody}, &http.Request{Body: http.NoBody}
 		if readUsualRequest(in, got, func() {}) {
 			var err error
@@ -75,8 +75,7 @@ func FuzzReadUsualRequest(f *testing.F) {
 }
 
 func TestReadUsualRequest_TakesBodiesThatFit(t *testing.T) {
-	const size = 128
-	fits := strings.Repeat("x", size-len(posted("/", "0123456789"))+10)
+	fits := strings.Repeat("x", maxDirectBody)
 	for _, c := range []struct {
 		name, first, later string
 		taken, waits       bool
@@ -84,12 +83,13 @@ func TestReadUsualRequest_TakesBodiesThatFit(t *testing.T) {
 		{"in one piece", posted("/", "ab"), "", true, false},
 		{"in two pieces", strings.TrimSuffix(posted("/", "ab"), "b"), "b", true, true},
 		{"truncated", strings.TrimSuffix(posted("/", "ab"), "b"), "", false, true},
-		{"as long as the buffer", posted("/", fits), "", true, false},
+		{"the longest", posted("/", fits), "", true, true},
+		{"longer than the buffer and truncated", strings.TrimSuffix(posted("/", fits), "x"), "", false, true},
 		{"one byte longer", posted("/", fits+"x"), "", false, false},
 		{"with Expect", "POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n", "ab", false, false},
 	} {
-		in := bufio.NewReaderSize(io.MultiReader(strings.NewReader(c.first), strings.NewReader(c.later)), size)
-		_, _ = in.Peek(1)
+		in := &bufferedConn{in: bufio.NewReader(io.MultiReader(strings.NewReader(c.first), strings.NewReader(c.later)))}
+		_, _ = in.in.Peek(1)
 		waits, want := false, c.first+c.later
 		taken := readUsualRequest(in, &http.Request{}, func() { waits = true })
 		if taken {

@@ -56,6 +56,7 @@ func (l *logged) request(x *exchange) *reply {
 		l.requestBody.limit = max(l.requestBody.limit, int(logger[wire.LoggerRequestBody].GetNumberValue()))
 		l.responseBody.limit = max(l.responseBody.limit, int(logger[wire.LoggerResponseBody].GetNumberValue()))
 	}
+	l.requestBody.room, l.responseBody.room = &x.room, &x.room
 	if l.requestBody.limit > 0 && x.in.ContentLength != 0 {
 		x.in.Body = loggedBody{x.in.Body, &l.requestBody}
 	}
@@ -91,7 +92,8 @@ func callLoggers(x *exchange) {
 
 // beginning keeps the first bytes of a body. A transport may still read the request's when it is logged.
 type beginning struct {
-	limit int
+	limit int // lowered if there is no room
+	room  *allowance
 	mu    sync.Mutex
 	kept  []byte
 }
@@ -99,7 +101,12 @@ type beginning struct {
 func (b *beginning) add(p []byte) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.kept = append(b.kept, p[:min(len(p), b.limit-len(b.kept))]...)
+	p = p[:min(len(p), b.limit-len(b.kept))]
+	if kept, fits := b.room.grow(b.kept, len(p), b.limit, freeBody); fits {
+		b.kept = append(kept, p...)
+	} else {
+		b.limit = len(b.kept)
+	}
 }
 
 func (b *beginning) bytes() []byte {

@@ -115,11 +115,7 @@ func (x *exchange) forward() {
 
 // startTimers arms the route's timeouts.
 func (x *exchange) startTimers(cancel context.CancelCauseFunc) {
-	f := x.route.forward
-	idle := x.chain.streamIdle
-	if f.hasIdle {
-		idle = f.idleTimeout
-	}
+	f, idle := x.route.forward, x.idleTimeout()
 	if f.retry != nil && f.retry.perTryIdle > 0 {
 		x.tryIdle = f.retry.perTryIdle
 		x.tryTimer = time.AfterFunc(x.tryIdle, func() {
@@ -210,18 +206,27 @@ func (x *exchange) prepareBody() (done func()) {
 	if x.retryPolicy() != nil {
 		limit = cmp.Or(x.route.bodyBuffer, keepForRetry)
 	}
-	x.body = &replay{src: x.in.Body, limit: limit, progress: x.progress}
+	x.body = &replay{src: x.in.Body, limit: limit, room: &x.room, progress: x.progress}
+	small := x.in.ContentLength > 0 && x.in.ContentLength <= maxDirectBody
+	if whole, ok := x.in.Body.(*bufferedBody); ok && len(whole.unread) <= limit {
+		x.body.kept, x.body.read, x.body.end = whole.unread, len(whole.unread), io.EOF
+	}
 	if x.buffered {
-		x.body.small = x.in.ContentLength <= maxDirectBody // a plugin may have replaced it
+		x.body.small = small
 		return func() {}
 	}
+	if small && x.in.ProtoMajor > 1 && !x.expects && x.cluster.transport.direct != nil && int(x.in.ContentLength) <= limit {
+		x.atEnd = append(x.atEnd, x.body.prefetch(&x.gw.buffers, x.cutBody))
+		if x.body.small = x.body.complete(); x.body.small {
+			return func() {}
+		}
+	}
 	// The transport does not return while it waits for more of the body.
-	stop := context.AfterFunc(x.ctx, func() {
+	return whenDone(x.ctx, func() {
 		if !x.body.complete() {
 			x.cutBody()
 		}
 	})
-	return func() { stop() }
 }
 
 // tryUntilDone sends the request until an outcome needs no retry. It returns that outcome
@@ -291,7 +296,7 @@ func (x *exchange) observe(o *outcome) {
 	switch {
 	case o.failure == nil:
 		x.cluster.observe(o.host, o.resp.StatusCode)
-	case errors.Is(o.failure, errClient), errors.Is(o.failure, errIdle), errors.Is(o.failure, errBody):
+	case errors.Is(o.failure, errClient), errors.Is(o.failure, errIdle), errors.Is(o.failure, errBody), errors.Is(o.failure, errOverloaded):
 	case errors.Is(o.failure, errOverall), errors.Is(o.failure, errPerTry):
 		x.cluster.observeFailure(o.host, http.StatusGatewayTimeout)
 	default:
@@ -435,6 +440,9 @@ func (x *exchange) classify(ctx context.Context, err error) (failure error, sent
 	}
 	var de *dialError
 	if errors.As(err, &de) {
+		if errors.Is(de.err, errOverloaded) {
+			return errOverloaded, false
+		}
 		if de.timeout {
 			return errTimeout, false
 		}

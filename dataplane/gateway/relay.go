@@ -56,7 +56,7 @@ func (x *exchange) relay(resp *http.Response, stop func()) {
 	x.status, x.reason = resp.StatusCode, answeredByNode
 	x.routeResponse(h)
 	x.filterResponse(h)
-	x.w.WriteHeader(x.status)
+	x.writeHead()
 	if x.newBody != nil {
 		x.passReplaced(resp.Body, stop)
 		x.writeBody(*x.newBody)
@@ -67,8 +67,8 @@ func (x *exchange) relay(resp *http.Response, stop func()) {
 	}
 	if resp.ContentLength < 0 || resp.ContentLength > heldByServer {
 		// The timeouts hold for a client that reads nothing, too.
-		rc := http.NewResponseController(x.w)
-		defer context.AfterFunc(x.ctx, func() { _ = rc.SetWriteDeadline(past) })()
+		rc := http.NewResponseController(x.raw)
+		defer whenDone(x.ctx, func() { _ = rc.SetWriteDeadline(past) })()
 	}
 	if err := x.copyBody(resp); err != nil {
 		x.abort()
@@ -159,7 +159,6 @@ func (x *exchange) switchProtocols(try context.Context, resp *http.Response) {
 		_ = upstream.Close()
 	})
 	defer stop()
-	defer context.AfterFunc(x.on.upgrades, func() { _ = client.Close() })()
 	head := &http.Response{StatusCode: resp.StatusCode, ProtoMajor: 1, ProtoMinor: 1, Header: h}
 	if err := head.Write(rw); err != nil {
 		return

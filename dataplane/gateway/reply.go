@@ -170,8 +170,16 @@ func (x *exchange) answer(r *reply) {
 	if x.newBody != nil {
 		body = *x.newBody
 	}
-	x.w.WriteHeader(x.status)
+	x.writeHead()
 	x.writeBody(body)
+}
+
+// writeHead sends the status and the headers. Over HTTP/2 net/http turns `Connection: close` into GOAWAY.
+func (x *exchange) writeHead() {
+	if x.on.leaving() {
+		x.w.Header()["Connection"] = []string{"close"}
+	}
+	x.w.WriteHeader(x.status)
 }
 
 // writeBody sends a body that the gateway made.

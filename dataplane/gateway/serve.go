@@ -22,13 +22,56 @@ func (s *listenerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.requests.end()
-	x := &exchange{w: w, in: r, on: s, gw: s.gw, started: s.gw.now(), random: rand.Float64()}
-	if _, x.buffered = r.Body.(*bufferedBody); r.ProtoMajor == 1 && r.ContentLength != 0 && !x.buffered {
+	x := &exchange{w: w, raw: w, in: r, on: s, gw: s.gw, started: s.gw.now(), random: rand.Float64()}
+	x.conn, x.room.from = r.Context().Value(clientKey{}).(*clientConn), s.admission
+	x.begin()
+	defer x.end()
+	if _, x.buffered = r.Body.(*bufferedBody); r.ProtoMajor > 1 {
+		stream := &streamWriter{ResponseWriter: w, x: x}
+		defer stream.end()
+		x.w = stream
+	} else if r.ContentLength != 0 && !x.buffered {
 		// Lets the response be sent before the whole body has come.
 		_ = http.NewResponseController(w).EnableFullDuplex()
 	}
 	s.respond(x)
 	x.finishBody()
+}
+
+// begin counts the request until end.
+func (x *exchange) begin() {
+	x.conn.begin()
+	x.on.stats.requests.Add(1)
+}
+
+func (x *exchange) end() {
+	for _, f := range x.atEnd {
+		f()
+	}
+	x.room.end()
+	x.gw.admission.charged.Add(-x.cost)
+	x.on.stats.requests.Add(-1)
+	x.on.stats.countResponse(x.status)
+	x.conn.end()
+}
+
+// overloaded answers a request for which there is no memory. It has no body, which could wait for flow control.
+var overloaded = &reply{status: http.StatusServiceUnavailable, reason: "overload", flags: "OM"}
+
+// admit adds what a routed request will take to its cost, and reports whether there is memory for that.
+func (x *exchange) admit() bool {
+	cost := requestCost + x.headCost
+	if x.in.ContentLength != 0 && !x.buffered {
+		cost += uploadCost
+	}
+	if c := x.cluster.cluster; c != nil && c.cfg.transport.http2 {
+		cost += upstreamWindow / 4 // few clients are slow, and measurements correct this
+	}
+	if !x.gw.admission.charge(cost) {
+		return false
+	}
+	x.cost = cost
+	return true
 }
 
 // respond answers a request, and logs it once filters have written the end of the body.
@@ -65,13 +108,20 @@ func (s *listenerServer) handle(x *exchange) {
 		return
 	}
 	defer x.cluster.release()
+	x.conn.waitFor(x.writeTimeout())
+	if !x.admit() {
+		x.answer(overloaded)
+		return
+	}
 	x.startSpan(x.table.listeners[s.name].sampling)
 	x.serve()
 }
 
 // refusal returns the reply to a request that is invalid or too large, nil for others.
 func (x *exchange) refusal() *reply {
-	if lines, size := headerSize(x.in.Header); lines >= maxHeaders || size > maxHeaderBytes {
+	lines, size := headerSize(x.in.Header)
+	x.headCost = int64(64*lines + 2*(size+len(x.in.RequestURI)))
+	if lines >= maxHeaders || size > maxHeaderBytes {
 		return &reply{status: http.StatusRequestHeaderFieldsTooLarge, body: "Request Header Fields Too Large", closing: true}
 	}
 	if !validMethod(x.method) || x.in.ProtoMajor == 1 && !mayNominate(x.in.Header["Connection"]) {
@@ -253,7 +303,7 @@ func (s *listenerServer) routeIn(x *exchange) *reply {
 	if !ok {
 		return &reply{status: http.StatusServiceUnavailable, closing: true}
 	}
-	if x.chain = l.from(x.peer.Addr()).find(x.serverName()); x.chain == nil || !verifiedBy(x.in.Context(), x.table, x.chain) {
+	if x.chain = l.from(x.peer.Addr()).find(x.serverName()); x.chain == nil || !x.conn.verifiedBy(x.table, x.chain) {
 		return &reply{status: http.StatusMisdirectedRequest, closing: true}
 	}
 	if x.in.ProtoMajor == 1 && x.in.ProtoMinor != 1 {

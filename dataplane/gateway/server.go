@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"strconv"
@@ -19,16 +18,18 @@ import (
 
 // listenerServer is a bound listener.
 type listenerServer struct {
-	gw      *Gateway
-	name    string
-	socket  net.Listener
-	http    *http.Server
-	tls     *tls.Config   // nil for plaintext
-	closing atomic.Bool   // drain has begun
-	done    chan struct{} // closed when Serve has returned and the fast path has no connections
+	*acceptor
+	gw   *Gateway
+	name string
+	// http2 serves the connections that are known to carry HTTP/2. It is a server of its own because
+	// only Shutdown sends GOAWAY, and Shutdown closes HTTP/1 connections too early.
+	http, http2 *handoff
+	tls         *tls.Config   // nil for plaintext
+	closing     atomic.Bool   // drain has begun
+	done        chan struct{} // closed when the goroutines of start have returned
 
 	requests inFlight           // those being answered, upgraded connections included
-	upgrades context.Context    // ends the connections that http.Server does not track: upgraded ones, and the fast path's
+	upgrades context.Context    // ends with the drain, for mirrors and other work that outlasts a request
 	cut      context.CancelFunc // of upgrades
 }
 
@@ -42,7 +43,7 @@ const (
 )
 
 var http2Bounds = &http.HTTP2Config{
-	MaxConcurrentStreams: 100, MaxReceiveBufferPerStream: 64 << 10, MaxReceiveBufferPerConnection: 1 << 20,
+	MaxConcurrentStreams: 100, MaxReceiveBufferPerStream: 64 << 10, MaxReceiveBufferPerConnection: 1 << 20, MaxReadFrameSize: 16 << 10,
 }
 
 var errNoServerName = errors.New("no filter chain matches the server name")
@@ -74,20 +75,9 @@ func (g *Gateway) bind(l *listenerConfig) (*listenerServer, error) {
 		}
 		return proxyproto.SKIP, nil
 	}}
-	s := &listenerServer{gw: g, name: name, socket: socket, done: make(chan struct{})}
+	s := &listenerServer{acceptor: g.newAcceptor(socket), gw: g, name: name, done: make(chan struct{})}
 	s.upgrades, s.cut = context.WithCancel(g.ctx)
-	var protocols http.Protocols
-	protocols.SetHTTP1(true)
-	protocols.SetHTTP2(true)
-	protocols.SetUnencryptedHTTP2(true)
-	s.http = &http.Server{
-		Handler: s, Protocols: &protocols, MaxHeaderBytes: maxHeaderBytes,
-		ReadHeaderTimeout: headerTimeout, IdleTimeout: clientIdle,
-		ErrorLog: slog.NewLogLogger(g.log.With("listener", name).Handler(), slog.LevelDebug),
-		HTTP2:    http2Bounds, ConnContext: withHandshake,
-		// Otherwise net/http would answer `OPTIONS *` itself.
-		DisableGeneralOptionsHandler: true,
-	}
+	s.http, s.http2 = newHandoff(s), newHandoff(s)
 	if l.encrypted {
 		s.tls = &tls.Config{GetConfigForClient: s.tlsConfig}
 	}
@@ -109,25 +99,25 @@ func (g *Gateway) addressOf(socket *corev3.SocketAddress) (string, error) {
 
 // start serves in the background until the listener is drained.
 func (s *listenerServer) start() {
+	s.stats = s.gw.stats.acquire(s.name)
 	s.gw.tasks.Go(func() {
 		defer close(s.done)
-		fast := startFastPath(s)
-		defer fast.running.Wait()
-		if err := s.http.Serve(fast); !errors.Is(err, http.ErrServerClosed) && !s.closing.Load() {
-			s.gw.log.Error("listener ended", "listener", s.name, "error", err)
-		}
+		var servers sync.WaitGroup
+		defer servers.Wait()
+		servers.Go(s.http.run)
+		servers.Go(s.http2.run)
+		s.run(s.upgrades, s.serve)
 	})
 	s.gw.log.Info("listener bound", "listener", s.name, "address", s.socket.Addr().String())
 }
 
 // verifiedBy reports whether a connection meets a filter chain's demand for client certificates. It
 // does not if the demand is newer than the connection, or if the chain no longer trusts its certificate.
-func verifiedBy(ctx context.Context, t *table, chain *filterChain) bool {
+func (h *handshake) verifiedBy(t *table, chain *filterChain) bool {
 	if chain.tls == nil || !chain.tls.require {
 		return true
 	}
-	h, ok := ctx.Value(handshakeKey{}).(*handshake)
-	if !ok || !h.verified || h.chain != chain.name {
+	if !h.verified || h.chain != chain.name {
 		return false
 	}
 	last := h.validation.Load()
@@ -149,34 +139,12 @@ func (s *listenerServer) tlsConfig(hello *tls.ClientHelloInfo) (*tls.Config, err
 	if chain == nil || chain.tls == nil {
 		return nil, errNoServerName
 	}
-	if h, ok := hello.Conn.(*handshake); ok {
+	if h, ok := hello.Conn.(*clientConn); ok {
 		h.chain, h.verified = chain.name, chain.tls.require
 		validation, _ := chain.tls.common.validationIn(t) // configFor reports the error
 		h.validation.Store(validation)
 	}
 	return chain.tls.configFor(t)
-}
-
-// drain closes a listener's socket, which frees the address. In the background it waits for
-// the requests in flight, for at most the drain timeout.
-func (g *Gateway) drain(s *listenerServer) {
-	s.closing.Store(true)
-	_ = s.socket.Close() // Shutdown does it again
-	g.tasks.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), g.cfg.DrainTimeout)
-		defer cancel()
-		if err := s.http.Shutdown(ctx); err != nil && !errors.Is(err, net.ErrClosed) {
-			g.log.Warn("in-flight requests were aborted", "listener", s.name, "error", err)
-			_ = s.http.Close() // after Shutdown it only closes what is left
-		}
-		select {
-		case <-s.done:
-		case <-ctx.Done():
-		}
-		s.cut()
-		<-s.done
-		s.requests.wait()
-	})
 }
 
 // inFlight counts requests. The zero value counts none.

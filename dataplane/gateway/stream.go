@@ -17,8 +17,6 @@ import (
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	tcpproxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
 	"google.golang.org/protobuf/types/known/anypb"
-
-	"github.com/musterhq/muster/internal/sleep"
 )
 
 // streamPrefix begins the names of listeners other than http and https.
@@ -182,13 +180,13 @@ func nameRank(names []string, name string) int {
 
 // streamServer is the bound listener of a streamConfig.
 type streamServer struct {
-	gw     *Gateway
-	name   string
-	socket net.Listener
-	ctx    context.Context // ends connections
-	cut    context.CancelFunc
-	done   chan struct{} // closed after the last connection
-	open   openStreams
+	*acceptor
+	gw   *Gateway
+	name string
+	ctx  context.Context // ends connections
+	cut  context.CancelFunc
+	done chan struct{} // closed after the last connection
+	open openStreams
 }
 
 func (g *Gateway) bindStream(name string, at *corev3.SocketAddress) (*streamServer, error) {
@@ -200,30 +198,18 @@ func (g *Gateway) bindStream(name string, at *corev3.SocketAddress) (*streamServ
 	if err != nil {
 		return nil, fmt.Errorf("it cannot be bound: %w", err)
 	}
-	s := &streamServer{gw: g, name: name, socket: socket, done: make(chan struct{})}
+	s := &streamServer{acceptor: g.newAcceptor(socket), gw: g, name: name, done: make(chan struct{})}
 	s.ctx, s.cut = context.WithCancel(g.ctx)
 	return s, nil
 }
 
 // start accepts connections in the background until drain.
 func (s *streamServer) start() {
+	s.stats = s.gw.stats.acquire(s.name)
 	s.gw.tasks.Go(func() {
 		defer close(s.done)
-		var connections sync.WaitGroup
-		defer connections.Wait()
-		for {
-			conn, err := s.socket.Accept()
-			if errors.Is(err, net.ErrClosed) {
-				return
-			}
-			if err != nil { // out of descriptors, for example
-				if !sleep.For(s.ctx, 100*time.Millisecond) {
-					return
-				}
-				continue
-			}
-			connections.Go(func() { s.serve(conn) })
-		}
+		defer s.gw.stats.release(s.name)
+		s.run(s.ctx, s.serve)
 	})
 }
 
@@ -242,10 +228,10 @@ func (s *streamServer) drain() {
 }
 
 // serve forwards one connection.
-func (s *streamServer) serve(accepted net.Conn) {
+func (s *streamServer) serve(accepted *clientConn) {
 	defer accepted.Close()
 	defer context.AfterFunc(s.ctx, func() { _ = accepted.Close() })()
-	client := accepted
+	var client net.Conn = accepted
 	table := s.gw.table.Load()
 	l := table.streams[s.name]
 	if l == nil {
@@ -276,12 +262,19 @@ func (s *streamServer) serve(accepted net.Conn) {
 			return
 		}
 		encrypted := tls.Server(client, config)
-		if encrypted.HandshakeContext(s.ctx) != nil {
+		err = encrypted.HandshakeContext(s.ctx)
+		if s.stats.countHandshake(encrypted.ConnectionState().DidResume, err); err != nil {
 			return
 		}
 		client, a.peer = encrypted, encrypted.ConnectionState().PeerCertificates
 		a.validation, _ = chain.tls.common.validationIn(table) // configFor has found it
 	}
+	accepted.begin()
+	if !s.admission.charge(requestCost) {
+		return
+	}
+	defer s.admission.charged.Add(-requestCost)
+	accepted.waitFor(0) // splice has the idle timeout
 	a.chain = chain
 	defer s.track(accepted, a)()
 	_ = client.SetDeadline(time.Time{})
@@ -309,7 +302,7 @@ func (s *streamServer) dial(t *table, chain *streamChain) (net.Conn, *host) {
 		}
 		tried = append(tried, h)
 		h.requests.Add(1)
-		d := dialer{gw: s.gw, lifetime: s.ctx, timeout: c.cfg.connectTimeout, tls: c.cfg.transport.tls}
+		d := dialer{gw: s.gw, lifetime: s.ctx, timeout: c.cfg.connectTimeout, tls: c.cfg.transport.tls, traffic: true}
 		ctx := s.ctx
 		if d.tls != nil && d.tls.autoHost {
 			ctx = withTarget(ctx, target{serverName: serverNameOf(h.hostname)})
@@ -333,8 +326,7 @@ func splice(a, b net.Conn, idle time.Duration) {
 	var ways sync.WaitGroup
 	for _, way := range [][2]net.Conn{{a, b}, {b, a}} {
 		ways.Go(func() {
-			_, err := io.Copy(way[1], &watchedReader{way[0], progress})
-			if half, ok := way[1].(interface{ CloseWrite() error }); ok && err == nil && half.CloseWrite() == nil {
+			if _, err := io.Copy(way[1], &watchedReader{way[0], progress}); err == nil && closeWrite(way[1]) == nil {
 				return
 			}
 			_ = a.Close()
@@ -389,9 +381,4 @@ func (c *replayedConn) Read(p []byte) (int, error)  { return c.in.Read(p) }
 func (c *replayedConn) Write(p []byte) (int, error) { return c.out.Write(p) }
 
 // CloseWrite says that nothing more will be written.
-func (c *replayedConn) CloseWrite() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
-	}
-	return c.Close()
-}
+func (c *replayedConn) CloseWrite() error { return closeWrite(c.Conn) }

@@ -111,7 +111,7 @@ func (g *Gateway) routingListener(body []byte) (*listenerConfig, error) {
 func tracedExchange(g *Gateway, l *listenerConfig, req routing.Request) *exchange {
 	peer := plainAddrPort(netip.AddrPortFrom(req.Client, 49152))
 	x := &exchange{
-		gw: g, table: emptyTable(), started: g.now(), method: req.Method, host: req.Host, scheme: "http", peer: peer,
+		gw: g, conn: &clientConn{}, table: emptyTable(), started: g.now(), method: req.Method, host: req.Host, scheme: "http", peer: peer,
 		local: netip.AddrPortFrom(netip.IPv4Unspecified(), uint16(l.socket.GetPortValue())),
 		in: &http.Request{
 			Method: req.Method, Host: req.Host, RequestURI: req.Target, RemoteAddr: peer.String(), Header: http.Header{},

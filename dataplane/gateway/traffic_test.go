@@ -64,7 +64,7 @@ func TestTraffic_CountsFailuresWithoutA5xx(t *testing.T) {
 			return nil
 		}, l.gw.log)
 
-		ctx, leave := context.WithCancel(t.Context())
+		ctx, leave := context.WithCancel(withClient(t.Context(), &clientConn{on: l.gw.listeners["http"].acceptor}))
 		r := httptest.NewRequestWithContext(ctx, http.MethodPost, target, nil)
 		r.ProtoMajor, r.Header["Content-Type"] = 2, []string{"application/grpc"}
 		var w http.ResponseWriter = httptest.NewRecorder()

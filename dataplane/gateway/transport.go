@@ -46,22 +46,28 @@ type transport struct {
 	cancel context.CancelFunc
 }
 
-// maxIdlePerHost limits the idle HTTP/1.1 connections to an endpoint.
-const maxIdlePerHost = 512
+const (
+	// maxIdlePerHost limits the idle HTTP/1.1 connections to an endpoint.
+	maxIdlePerHost = 512
+	// pingInterval is how long an HTTP/2 upstream may be silent before it has to answer a ping.
+	pingInterval = 30 * time.Second
+	// upstreamWindow is how much of a response an HTTP/2 upstream may send ahead of the client.
+	upstreamWindow = 512 << 10
+)
 
 func (g *Gateway) newTransport(cfg *transportConfig) *transport {
 	ctx, cancel := context.WithCancel(g.ctx)
 	t := &transport{cfg: cfg, cancel: cancel}
 	t.refs.Store(1)
-	t.rt = g.newRoundTripper(ctx, cfg)
+	t.rt = g.newRoundTripper(ctx, cfg, true)
 	if !cfg.http2 && cfg.tls == nil && canPeek {
-		t.direct = newDirect(cfg, dialer{gw: g, lifetime: ctx, timeout: cfg.connectTimeout})
+		t.direct = newDirect(cfg, dialer{gw: g, lifetime: ctx, timeout: cfg.connectTimeout, traffic: true})
 	}
-	t.checks = g.newRoundTripper(ctx, cfg)
+	t.checks = g.newRoundTripper(ctx, cfg, false)
 	return t
 }
 
-func (g *Gateway) newRoundTripper(ctx context.Context, cfg *transportConfig) *http.Transport {
+func (g *Gateway) newRoundTripper(ctx context.Context, cfg *transportConfig, traffic bool) *http.Transport {
 	var protocols http.Protocols
 	alpn := []string(nil)
 	switch {
@@ -76,7 +82,7 @@ func (g *Gateway) newRoundTripper(ctx context.Context, cfg *transportConfig) *ht
 	if cfg.tls != nil && len(cfg.tls.common.alpn) > 0 {
 		alpn = cfg.tls.common.alpn
 	}
-	d := dialer{gw: g, lifetime: ctx, timeout: cfg.connectTimeout, tls: cfg.tls, alpn: alpn, watched: !cfg.http2}
+	d := dialer{gw: g, lifetime: ctx, timeout: cfg.connectTimeout, tls: cfg.tls, alpn: alpn, watched: !cfg.http2, traffic: traffic}
 	return &http.Transport{
 		DialContext:         d.dial,
 		DialTLSContext:      d.dial,
@@ -88,7 +94,10 @@ func (g *Gateway) newRoundTripper(ctx context.Context, cfg *transportConfig) *ht
 		MaxResponseHeaderBytes: cfg.maxHeaderBytes,
 		WriteBufferSize:        16 << 10,
 		ReadBufferSize:         16 << 10,
-		HTTP2:                  &http.HTTP2Config{SendPingTimeout: 30 * time.Second},
+		HTTP2: &http.HTTP2Config{
+			SendPingTimeout: g.pingInterval, PingTimeout: g.pingInterval / 2, WriteByteTimeout: 2 * g.pingInterval,
+			MaxReceiveBufferPerStream: upstreamWindow, MaxReadFrameSize: 16 << 10,
+		},
 	}
 }
 
@@ -116,4 +125,15 @@ func (t *transport) release() {
 	}
 	t.rt.CloseIdleConnections()
 	t.checks.CloseIdleConnections()
+}
+
+// closeIdleUpstreams frees the memory and descriptors of all idle connections to upstreams.
+func (g *Gateway) closeIdleUpstreams() {
+	g.table.Load().clusters.Root().Walk(func(_ []byte, c *cluster) bool {
+		if c.transport.direct != nil {
+			c.transport.direct.closeIdle()
+		}
+		c.transport.rt.CloseIdleConnections()
+		return false
+	})
 }

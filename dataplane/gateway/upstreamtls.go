@@ -10,8 +10,6 @@ import (
 	"time"
 
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
-
-	"github.com/musterhq/muster/internal/ttlguard"
 )
 
 // upstreamTLS is a compiled UpstreamTlsContext.
@@ -87,6 +85,7 @@ type dialer struct {
 	tls      *upstreamTLS // nil for plaintext
 	alpn     []string
 	watched  bool // each connection is an upstreamConn
+	traffic  bool // see dialTCP
 }
 
 // dial connects, TLS handshake included, within the cluster's connect timeout.
@@ -109,7 +108,7 @@ func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 	if target.address != "" {
 		addr = target.address
 	}
-	conn, err := (&net.Dialer{KeepAlive: 30 * time.Second, Control: ttlguard.Lower}).DialContext(ctx, network, addr)
+	conn, err := d.gw.dialTCP(ctx, network, addr, d.traffic)
 	if err != nil || d.tls == nil {
 		return conn, err
 	}

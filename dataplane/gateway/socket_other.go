@@ -7,3 +7,7 @@ import "syscall"
 const canPeek = false
 
 func silent(syscall.RawConn) bool { return false }
+
+func descriptorLimit() int64 { return 0 }
+
+func outOfDescriptors(error) bool { return false }

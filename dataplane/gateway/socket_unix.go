@@ -4,6 +4,7 @@ package gateway
 
 import (
 	"errors"
+	"math"
 	"syscall"
 )
 
@@ -19,4 +20,17 @@ func silent(socket syscall.RawConn) bool {
 		return true
 	})
 	return err == nil && errors.Is(got, syscall.EAGAIN)
+}
+
+// descriptorLimit returns how many files the process may have open, 0 if that is unknown.
+func descriptorLimit() int64 {
+	var limit syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
+		return 0
+	}
+	return int64(min(limit.Cur, math.MaxInt32))
+}
+
+func outOfDescriptors(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }

@@ -1,0 +1,95 @@
+package gateway
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// idleTimeout is how long the client or the upstream may make no progress; 0 is no limit.
+func (x *exchange) idleTimeout() time.Duration {
+	switch {
+	case x.route != nil && x.route.forward != nil && x.route.forward.hasIdle:
+		return x.route.forward.idleTimeout
+	case x.chain != nil:
+		return x.chain.streamIdle
+	}
+	return headerTimeout
+}
+
+// writeTimeout is idleTimeout for a write to the client. It is long enough for a busy machine to write the
+// response to a request that has timed out.
+func (x *exchange) writeTimeout() time.Duration {
+	if idle := x.idleTimeout(); idle > 0 {
+		return max(idle, time.Second)
+	}
+	return 0
+}
+
+// deadlineIn returns no deadline for a timeout of 0.
+func deadlineIn(timeout time.Duration) time.Time {
+	if timeout > 0 {
+		return time.Now().Add(timeout)
+	}
+	return time.Time{}
+}
+
+// streamWriter is the response of an HTTP/2 stream. The deadlines of the connection do not end a write
+// that waits for flow control.
+type streamWriter struct {
+	http.ResponseWriter
+	x       *exchange
+	written int
+}
+
+// Write implements http.ResponseWriter.
+func (w *streamWriter) Write(p []byte) (int, error) {
+	if w.written += len(p); w.written <= heldByServer {
+		return w.ResponseWriter.Write(p)
+	}
+	defer w.setDeadline(time.Time{})
+	for written := 0; ; {
+		w.setDeadline(deadlineIn(w.x.writeTimeout()))
+		n, err := w.ResponseWriter.Write(p[written:min(len(p), written+bufferSize)])
+		if written += n; err != nil || written == len(p) {
+			return written, err
+		}
+	}
+}
+
+// FlushError is for http.ResponseController.
+func (w *streamWriter) FlushError() error {
+	w.setDeadline(deadlineIn(w.x.writeTimeout()))
+	defer w.setDeadline(time.Time{})
+	return http.NewResponseController(w.ResponseWriter).Flush()
+}
+
+// Unwrap is for http.ResponseController.
+func (w *streamWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// end limits what net/http writes after the handler has returned.
+func (w *streamWriter) end() {
+	if w.written > 0 {
+		w.setDeadline(deadlineIn(w.x.writeTimeout()))
+	}
+}
+
+// setDeadline resets the stream at that time, also if nothing is being written.
+func (w *streamWriter) setDeadline(t time.Time) {
+	_ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(t) // net/http has it
+}
+
+// whenDone is context.AfterFunc for a function that uses the response: stop also waits for it. Over HTTP/2 such
+// a use after the handler has returned would crash the process.
+func whenDone(ctx context.Context, f func()) (stop func()) {
+	done := make(chan struct{})
+	unwatch := context.AfterFunc(ctx, func() {
+		defer close(done)
+		f()
+	})
+	return func() {
+		if !unwatch() {
+			<-done
+		}
+	}
+}

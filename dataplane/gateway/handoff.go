@@ -1,0 +1,81 @@
+package gateway
+
+import (
+	"context"
+	"crypto/tls"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+)
+
+// handoff is an http.Server that serves the connections it is given.
+type handoff struct {
+	*http.Server
+	queue handedConns
+}
+
+func newHandoff(s *listenerServer) *handoff {
+	var protocols http.Protocols
+	protocols.SetHTTP1(true)
+	protocols.SetHTTP2(true)
+	protocols.SetUnencryptedHTTP2(true)
+	closed := make(chan struct{})
+	return &handoff{
+		Server: &http.Server{
+			Handler: s, Protocols: &protocols, MaxHeaderBytes: maxHeaderBytes,
+			ReadHeaderTimeout: headerTimeout, IdleTimeout: clientIdle,
+			ErrorLog: slog.NewLogLogger(s.gw.log.With("listener", s.name).Handler(), slog.LevelDebug),
+			HTTP2:    http2Bounds, ConnContext: withClient,
+			// Otherwise net/http would answer `OPTIONS *` itself.
+			DisableGeneralOptionsHandler: true,
+		},
+		queue: handedConns{addr: s.socket.Addr(), conns: make(chan net.Conn), closed: closed, close: sync.OnceFunc(func() { close(closed) })},
+	}
+}
+
+// run serves until Close or Shutdown.
+func (h *handoff) run() { _ = h.Serve(h.queue) } // the queue has no other error
+
+// take reports whether the server has taken a connection. It has not after Close or Shutdown.
+func (h *handoff) take(c net.Conn) bool {
+	select {
+	case h.queue.conns <- c:
+		return true
+	case <-h.queue.closed:
+		return false
+	}
+}
+
+// handedConns is the net.Listener of a handoff.
+type handedConns struct {
+	addr   net.Addr
+	conns  chan net.Conn
+	closed chan struct{}
+	close  func()
+}
+
+func (q handedConns) Accept() (net.Conn, error) {
+	select {
+	case c := <-q.conns:
+		return c, nil
+	case <-q.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (q handedConns) Close() error   { q.close(); return nil }
+func (q handedConns) Addr() net.Addr { return q.addr }
+
+// withClient adds the clientConn below a connection to a context.
+func withClient(ctx context.Context, conn net.Conn) context.Context {
+	switch c := conn.(type) {
+	case *framedConn:
+		return withClient(ctx, c.Conn)
+	case framedTLS:
+		return withClient(ctx, c.tls)
+	case *tls.Conn:
+		return withClient(ctx, c.NetConn())
+	}
+	return context.WithValue(ctx, clientKey{}, conn)
+}
