@@ -377,7 +377,7 @@ func (x *exchange) outgoing(ctx context.Context, h *host) (context.Context, *htt
 		t := target{address: h.address}
 		switch {
 		case cfg.tls.autoSNI:
-			t.serverName = serverNameOf(host)
+			t.serverName = (&url.URL{Host: host}).Hostname() // an IP address is verified too, but is no SNI
 		case cfg.tls.autoHost:
 			t.serverName = serverNameOf(h.hostname)
 		}
@@ -421,8 +421,7 @@ func (x *exchange) bodyAgain(http2 bool) func() (io.ReadCloser, error) {
 // poolName returns a host:port that is unique to an address and a server name.
 func poolName(address, serverName string) string {
 	colon := strings.LastIndexByte(address, ':')
-	ip := strings.NewReplacer(":", "-", "[", "", "]", "", "%", "-").Replace(address[:colon])
-	return ip + "." + serverName + address[colon:]
+	return strings.NewReplacer(":", "-", "[", "", "]", "", "%", "-").Replace(address[:colon]+"."+serverName) + address[colon:]
 }
 
 // protocolErrors are parts of the errors for invalid responses, which have no types in net/http.
