@@ -81,6 +81,8 @@ type Config struct {
 	Insecure       bool
 	CacheDir       string
 	CacheKey       []byte
+	Paused         func() bool
+	Successor      bool
 	// FallbackStore is read when no server answers; WriteFallbackStore makes this a backup
 	// gateway, which writes there.
 	FallbackStore      *dataplane.FallbackStore
@@ -175,7 +177,7 @@ func New(cfg Config) (*Gateway, error) {
 		UserAgentName: "muster-gateway", UserAgentVersion: cfg.Version,
 		TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, CacheDir: cfg.CacheDir, CacheKey: cfg.CacheKey, Disk: cfg.Disk,
 		FallbackStore: cmp.Or(cfg.FallbackStore, cfg.SecondHome), WriteFallbackStore: cfg.WriteFallbackStore || cfg.KeepInSecondHome,
-		Hooks: cfg.Hooks, Timing: cfg.Timing, Logger: cfg.Logger, Handler: g,
+		Paused: cfg.Paused, Successor: cfg.Successor, Hooks: cfg.Hooks, Timing: cfg.Timing, Logger: cfg.Logger, Handler: g,
 		FailingDependencies: func() []*musterv1.FailingDependency {
 			return append(g.admission.failing(), g.plugins.FailingDependencies()...)
 		},
@@ -202,6 +204,14 @@ func New(cfg Config) (*Gateway, error) {
 	return g, nil
 }
 
+// ErrReplaced, as the cause of the end of Run's context, says that another process accepts connections on the
+// same sockets. The gateway then closes them without the shutdown delay, and stays ready. Suspend its Client first.
+var ErrReplaced = fmt.Errorf("gateway: another process has taken over: %w", context.Canceled)
+
+// replacedLinger is how long a replaced gateway keeps its stream, so that the servers learn of the other
+// process's first, and its connections on StatusAddr.
+const replacedLinger = 2 * time.Second
+
 // Run serves until the shutdown delay after ctx has passed, and then finishes the requests in flight,
 // for at most the drain timeout. It returns after everything that it started. It can be called once.
 func (g *Gateway) Run(ctx context.Context) error {
@@ -219,15 +229,18 @@ func (g *Gateway) Run(ctx context.Context) error {
 	group.Go(func() error { g.meter.Run(g.ctx, nil); return nil })
 	group.Go(func() error { g.admission.run(g.ctx, g.closeIdleUpstreams); return nil })
 	group.Go(func() error { g.sweepMetrics(g.ctx); return nil })
+	status, stopStatus := context.WithCancel(g.ctx) // until the last request has ended
+	defer stopStatus()
+	var statusSocket net.Listener
 	if g.cfg.StatusAddr != "" {
 		// Before the client runs, or a cached listener could take the port.
-		socket, err := g.cfg.Listen("tcp", g.cfg.StatusAddr)
-		if err != nil {
+		var err error
+		if statusSocket, err = g.cfg.Listen("tcp", g.cfg.StatusAddr); err != nil {
 			g.close()
 			_ = group.Wait() // only cancellations
 			return err
 		}
-		group.Go(func() error { return g.serveStatus(g.ctx, socket) }) // until the last request has ended
+		group.Go(func() error { return g.serveStatus(status, statusSocket) })
 	}
 	group.Go(func() error {
 		defer g.close()
@@ -235,9 +248,19 @@ func (g *Gateway) Run(ctx context.Context) error {
 	})
 	select {
 	case <-ctx.Done():
+		delay := g.cfg.ShutdownDelay
+		g.replaced.Store(errors.Is(context.Cause(ctx), ErrReplaced))
 		g.stopping.Store(true)
+		if g.replaced.Load() {
+			delay = replacedLinger
+			defer time.AfterFunc(delay, stopStatus).Stop()
+			if statusSocket != nil {
+				_ = statusSocket.Close()
+			}
+			g.drainListeners()
+		}
 		select {
-		case <-time.After(g.cfg.ShutdownDelay): // vet:allow an unreferenced timer is garbage collected
+		case <-time.After(delay): // vet:allow an unreferenced timer is garbage collected
 		case <-serving.Done():
 		}
 		stop(context.Cause(ctx))
@@ -250,9 +273,10 @@ func (g *Gateway) Run(ctx context.Context) error {
 	return err
 }
 
-// close ends the listeners first, then the clusters.
-func (g *Gateway) close() {
+// drainListeners closes the sockets of all listeners, whose connections end in the background.
+func (g *Gateway) drainListeners() {
 	g.mu.Lock()
+	defer g.mu.Unlock()
 	for name, l := range g.listeners {
 		g.drain(l)
 		delete(g.listeners, name)
@@ -261,7 +285,11 @@ func (g *Gateway) close() {
 		s.drain()
 		delete(g.streams, name)
 	}
-	g.mu.Unlock()
+}
+
+// close ends the listeners first, then the clusters.
+func (g *Gateway) close() {
+	g.drainListeners()
 	g.tasks.Wait()
 	g.lines.close()
 	g.writers.close()

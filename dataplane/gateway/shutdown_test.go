@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -60,5 +61,43 @@ func TestRun_FailsReadinessUntilTheLastRequestHasEnded(t *testing.T) {
 	testwait.Until(t, "the listener is closed", func() bool { return g.Addr("http") == nil })
 	if code, report := statusOf(t, g, "/status/ready"); code != http.StatusServiceUnavailable || report.Error != "the gateway is shutting down" {
 		t.Errorf("readiness during the drain: %d %+v", code, report)
+	}
+}
+
+func TestRun_ReplacedClosesItsSocketsAtOnceAndStaysReady(t *testing.T) {
+	addr, _ := serveADS(t, &plainADS{resources: []named{res("http", httpListener()), res("muster", routeConfiguration())}})
+	g, err := New(Config{
+		HTTPAddr: "127.0.0.1:0", StatusAddr: "127.0.0.1:0", ShutdownDelay: time.Hour,
+		Servers: []string{addr}, Insecure: true, Group: "g", NodeID: "n", Logger: slog.New(slog.DiscardHandler),
+		Timing: dataplane.Timing{Manifest: 20 * time.Millisecond},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Parallel() // it lingers
+	ctx, stop := context.WithCancelCause(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop(ErrReplaced)
+	running.Go(func() {
+		if err := g.Run(ctx); err != nil {
+			t.Errorf("run: %v", err)
+		}
+	})
+	testwait.Until(t, "ready", func() bool { return g.Ready() == nil })
+	testwait.Until(t, "the status listener serves", func() bool { return g.Addr("status") != nil })
+	sockets := []net.Addr{g.Addr("http"), g.Addr("status")}
+	if _, err := g.Client().Suspend(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	stop(ErrReplaced)
+	testwait.Until(t, "the listener is closed", func() bool { return g.Addr("http") == nil })
+	for _, socket := range sockets {
+		if conn, err := net.Dial("tcp", socket.String()); err == nil {
+			t.Errorf("%s still accepts connections: %v", socket, conn.Close())
+		}
+	}
+	if err := g.Ready(); err != nil {
+		t.Errorf("not ready: %v", err)
 	}
 }

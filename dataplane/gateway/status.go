@@ -5,15 +5,18 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"net/http"
+	"os"
 	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/net/netutil"
 
 	"github.com/musterhq/muster/dataplane"
 )
@@ -30,7 +33,11 @@ type statusReport struct {
 	Server    string `json:"server,omitempty"`
 	Cached    bool   `json:"cached,omitempty"`
 	Refused   int    `json:"refused,omitempty"`
+	PID       int    `json:"pid,omitempty"`
 }
+
+// maxStatusConnections keeps the clients of the status listener from using up the file descriptors.
+const maxStatusConnections = 256
 
 // serveStatus serves the status listener until ctx ends.
 func (g *Gateway) serveStatus(ctx context.Context, socket net.Listener) error {
@@ -46,12 +53,23 @@ func (g *Gateway) serveStatus(ctx context.Context, socket net.Listener) error {
 	process := prometheus.NewRegistry()
 	process.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(prometheus.Gatherers{prometheus.GathererFunc(g.gatherMetrics), process}, promhttp.HandlerOpts{}))
-	srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
-	stop := context.AfterFunc(ctx, func() { _ = srv.Close() })
-	defer stop()
-	if err := srv.Serve(socket); !errors.Is(err, http.ErrServerClosed) {
+	srv := &http.Server{
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if g.replaced.Load() {
+				w.Header().Set("Connection", "close")
+			}
+			mux.ServeHTTP(w, r)
+		}),
+		ReadTimeout: 5 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
+		ErrorLog: slog.NewLogLogger(g.log.Handler(), slog.LevelDebug),
+	}
+	defer srv.Close()
+	defer context.AfterFunc(ctx, func() { _ = srv.Close() })()
+	err := srv.Serve(netutil.LimitListener(socket, maxStatusConnections))
+	if !errors.Is(err, http.ErrServerClosed) && !g.replaced.Load() {
 		return err
 	}
+	<-ctx.Done() // a replaced gateway still answers on the connections that it has accepted
 	return nil
 }
 
@@ -60,18 +78,26 @@ func (g *Gateway) handleStatus(w http.ResponseWriter, _ *http.Request) {
 	s := g.client.Status()
 	writeStatus(w, http.StatusOK, statusReport{
 		Status: "ok", Group: g.cfg.Group, Epoch: s.Epoch, Revision: s.Revision,
-		Connected: s.Server != "", Server: s.Server, Cached: s.Cached, Refused: len(s.Refused),
+		Connected: s.Server != "", Server: s.Server, Cached: s.Cached, Refused: len(s.Refused), PID: os.Getpid(),
 	})
 }
 
 // handleReady answers 200 when a configuration is in service, from a control plane or from
 // disk, and the gateway listens for it.
 func (g *Gateway) handleReady(w http.ResponseWriter, _ *http.Request) {
-	if problem := g.notReady(); problem != "" {
-		writeStatus(w, http.StatusServiceUnavailable, statusReport{Status: "error", Error: problem})
+	if err := g.Ready(); err != nil {
+		writeStatus(w, http.StatusServiceUnavailable, statusReport{Status: "error", Error: err.Error()})
 		return
 	}
 	writeStatus(w, http.StatusOK, statusReport{Status: "ok"})
+}
+
+// Ready returns why /status/ready fails, or nil.
+func (g *Gateway) Ready() error {
+	if problem := g.notReady(); problem != "" && !g.replaced.Load() { // else the other process serves
+		return errors.New(problem)
+	}
+	return nil
 }
 
 // notReady returns why the gateway must not get traffic, "" if it may. A refused update of
