@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/handover"
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/node"
@@ -23,6 +25,7 @@ import (
 // GatewayCommand returns `muster gateway`.
 func GatewayCommand(a *cmdline.App) *cobra.Command {
 	cmd, _ := gatewayCommand(a)
+	cmd.AddCommand(gatewayReloadCommand(a))
 	return cmd
 }
 
@@ -39,7 +42,8 @@ func gatewayCommand(a *cmdline.App) (*cobra.Command, []Setting) {
 to the group at --servers, and with --data-dir starts from the last good configuration when
 no server is reachable. It writes the access log to stdout.
 
-Each flag can also be set in a file (--config); a flag takes precedence.`,
+Each flag can also be set in a file (--config); a flag takes precedence. SIGUSR2 restarts the
+gateway without losing a request; see muster gateway reload.`,
 		Example: `  muster gateway -g default --servers 127.0.0.1:7943
   muster gateway --config /etc/muster/gateway.yaml
   muster gateway -g edge --servers a:7943,b:7943 --data-dir /var/lib/muster-gateway \
@@ -64,7 +68,14 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 	f.add(a, cmd, "gateway")
 	settings := boundSettings(fl, map[string]string{"data_dir": "cache_dir", "ops_addr": "status_addr"})
 	configFlag(cmd, settings, &file, "")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+	successor := fl.Bool(handover.Flag, false, "take over from the gateway that has started this process")
+	_ = fl.MarkHidden(handover.Flag)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		process, err := handover.Open(*successor)
+		if err != nil {
+			return cmdline.Usagef("%s", err)
+		}
+		defer func() { process.Close(err) }()
 		values, err := loadIntoFlags(a, cmd, settings, file)
 		if err != nil {
 			return err
@@ -108,12 +119,13 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 		cfg.MaxHeapMB, cfg.MaxConnections = limits.on(thisMachine(), p.log)
 		defer limitMemory(a.Env, cfg)()
 		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
-		g, err := gateway.New(cfg)
+		g, err := process.NewGateway(cfg)
 		if err != nil {
 			return cmdline.Usagef("%s", err)
 		}
 		a.Say("Gateway %s of group %s. Ctrl-C stops it.", cfg.NodeID, cfg.Group)
-		if err := renewing(cmd.Context(), p.keeper, g.Run); err != nil && cmd.Context().Err() == nil {
+		run := func(ctx context.Context) error { return renewing(ctx, p.keeper, g.Run) }
+		if err := process.Run(cmd.Context(), run); err != nil && cmd.Context().Err() == nil {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 		}
 		return nil

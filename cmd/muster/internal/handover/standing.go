@@ -1,0 +1,85 @@
+package handover
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/musterhq/muster/wire"
+)
+
+// standing is how well a process serves. Releases exchange it as JSON, so fields can only be added.
+type standing struct {
+	Group      string `json:"group"`
+	Configured bool   `json:"configured"`
+	Epoch      uint64 `json:"epoch"`
+	Revision   uint64 `json:"revision"`
+	// Missing are the refused resources of which no version is in service, with the reasons.
+	Missing []missing `json:"missing"`
+	// NotReady is why /readyz fails; empty if it succeeds.
+	NotReady string `json:"not_ready"`
+	// Connected: a server has confirmed the configuration, and its stream is open.
+	Connected bool `json:"connected"`
+	// Unreachable is why the last attempt to subscribe failed.
+	Unreachable string `json:"unreachable"`
+}
+
+type missing struct {
+	TypeURL string `json:"type_url"`
+	Name    string `json:"name"`
+	reason  string
+}
+
+// errUnfit marks a shortfall that waiting does not cure.
+var errUnfit = errors.New("it would serve less")
+
+// shortfall returns nil if a process serves at least as well as the one that it is to replace.
+func (s standing) shortfall(old standing) error {
+	sameGroup := s.Group == old.Group
+	switch {
+	case !s.Configured && (old.Configured || s.Unreachable == ""):
+		return s.waiting("it has no configuration")
+	case sameGroup && wire.NewVersion(s.Epoch, s.Revision).Less(wire.NewVersion(old.Epoch, old.Revision)):
+		return s.waiting(fmt.Sprintf("it has revision %d, and the old process %d", s.Revision, old.Revision))
+	}
+	for _, m := range s.Missing {
+		if old.Configured && sameGroup && !slices.Contains(old.Missing, missing{TypeURL: m.TypeURL, Name: m.Name}) {
+			return fmt.Errorf("%w: it refuses %q: %s", errUnfit, m.Name, m.reason)
+		}
+	}
+	switch {
+	case s.NotReady != "" && old.NotReady == "":
+		return fmt.Errorf("%w: %s", errUnfit, s.NotReady)
+	case old.Connected && !s.Connected:
+		return s.waiting("no server has confirmed its configuration")
+	}
+	return nil
+}
+
+func (s standing) waiting(why string) error {
+	if s.Unreachable == "" {
+		return errors.New(why)
+	}
+	return fmt.Errorf("%s: %s", why, s.Unreachable)
+}
+
+// standing returns that of this process.
+func (p *Process) standing() standing {
+	status, state := p.gateway.Client().Status(), p.gateway.Client().State()
+	s := standing{
+		Group: p.group, Configured: status.Configured, Epoch: status.Epoch, Revision: status.Revision,
+		Connected: status.Server != "" && status.Configured && !status.Cached,
+	}
+	for _, r := range status.Refused {
+		if _, served := state.Get(r.TypeURL, r.Name); !served {
+			s.Missing = append(s.Missing, missing{r.TypeURL, r.Name, r.Reason})
+		}
+	}
+	if err := p.gateway.Ready(); err != nil {
+		s.NotReady = err.Error()
+	}
+	if status.LastError != nil {
+		s.Unreachable = status.LastError.Error()
+	}
+	return s
+}
