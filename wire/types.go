@@ -32,5 +32,9 @@ const (
 	AllLimits = LimitShardPrefix + "all"
 )
 
+// AEADCiphers is the name of an empty secret. While a group has it, embedded gateways use Envoy's cipher suites. Nothing
+// refers to it, so no Envoy asks for it, and older gateways ignore it.
+const AEADCiphers = "tls/aead-ciphers"
+
 // CORS is the key of the route metadata that holds the values of CORS response headers, by their names.
 const CORS = "cors"

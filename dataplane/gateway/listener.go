@@ -91,8 +91,7 @@ type downstreamTLS struct {
 	cached  atomic.Pointer[tlsConfigAt]
 }
 
-// tlsConfigAt is a tls.Config made of a table's secrets. It is kept so that clients can
-// resume their sessions.
+// tlsConfigAt is a tls.Config made of a table's secrets.
 type tlsConfigAt struct {
 	secrets []*secret
 	config  *tls.Config
@@ -424,7 +423,7 @@ func (c *filterChain) setRoutes(m *hcmv3.HttpConnectionManager) error {
 // configFor returns the TLS configuration of a chain with the secrets of a table.
 func (d *downstreamTLS) configFor(t *table) (*tls.Config, error) {
 	var secrets []*secret
-	for _, name := range append([]string{d.common.validationSecret}, d.common.certificateSecrets...) {
+	for _, name := range append([]string{wire.AEADCiphers, d.common.validationSecret}, d.common.certificateSecrets...) {
 		s, _ := t.secrets.Get([]byte(name)) // nil counts as a state too
 		secrets = append(secrets, s)
 	}
@@ -444,7 +443,10 @@ func (d *downstreamTLS) configFor(t *table) (*tls.Config, error) {
 	}
 	cfg := &tls.Config{
 		MinVersion: d.common.minVersion, MaxVersion: d.common.maxVersion,
-		Certificates: certificates, NextProtos: d.common.alpn,
+		Certificates: certificates, NextProtos: d.common.alpn, CipherSuites: t.cipherSuites(),
+	}
+	if len(d.common.certificateSecrets) > 0 {
+		secrets[len(secrets)-1].tickets.protect(cfg)
 	}
 	if validation != nil || d.require {
 		cfg.ClientAuth = tls.RequestClientCert

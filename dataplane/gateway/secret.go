@@ -16,6 +16,7 @@ import (
 type secret struct {
 	generic     string
 	certificate *tls.Certificate
+	tickets     tickets // of the sessions with the certificate
 	validation  *validation
 }
 

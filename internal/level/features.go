@@ -79,6 +79,9 @@ const (
 	// RefusedBlindConditions: A change is rejected if a condition reads a header that data planes remove before routing, or if the
 	// `_meta.filter` of a guard has a number or boolean that never matches in APISIX. Stored routes are served as before.
 	RefusedBlindConditions Feature = 5
+	// AEADCiphers: Gateways use only [Envoy's cipher suites](../traffic/https.md#versions-and-ciphers), with clients and upstreams. Those
+	// that have only TLS 1.2 with CBC can no longer connect.
+	AEADCiphers Feature = 5
 	// RefusedTrace: TRACE requests get 405.
 	RefusedTrace Feature = 5
 	// SingleAuthorization: Requests with two credentials in Authorization get 400.

@@ -212,6 +212,9 @@ func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 		}
 		resources = append(resources, r)
 	}
+	if t.view.Level().Has(level.AEADCiphers) {
+		resources = append(resources, aeadCiphers())
+	}
 	t.hold(resource.Key{Kind: musterv1.Kind_KIND_LISTENER}, resources)
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
 )
 
 // defaultSNI is the name of the certificate for handshakes that no other name matches.
@@ -123,6 +124,12 @@ func tlsVersions(protocols []string) *tlsv3.TlsParameters {
 		}
 	}
 	return nil
+}
+
+// aeadCiphers returns the secret [wire.AEADCiphers].
+func aeadCiphers() Resource {
+	empty := &tlsv3.Secret{Name: wire.AEADCiphers, Type: &tlsv3.Secret_GenericSecret{GenericSecret: &tlsv3.GenericSecret{}}}
+	return Resource{Key: Key{wire.SecretType, empty.GetName()}, Body: marshal(empty)}
 }
 
 // chainOf is the filter chain of an ssl for those of its names that are its own.
