@@ -116,6 +116,10 @@ groups:
         expr: muster_data_planes{state="rejected"} > 0
         for: 1m
         labels: {severity: warning}
+      - alert: MusterDataPlanesOverloaded
+        expr: sum by (job, group, kind) (muster_data_planes_with_failing_dependency{kind=~"envoy|gateway"}) > 0
+        for: 2m
+        labels: {severity: warning}
       - alert: MusterNotPublished
         expr: muster_compile_faults > 0 or increase(muster_publish_failures_total[10m]) > 0
         labels: {severity: critical}
@@ -144,13 +148,41 @@ groups:
         labels: {severity: warning}
       # From servers, so it needs no scrape job for the data planes.
       - alert: MusterDataPlaneDependencyFailing
-        expr: sum by (job, group, kind) (muster_data_planes_with_failing_dependency) > 0
+        expr: sum by (job, group, kind) (muster_data_planes_with_failing_dependency{kind!~"envoy|gateway"}) > 0
         for: 2m
         labels: {severity: warning}
       - alert: MusterSecretUnusable
         expr: max by (job, group, address) (muster_dependency_failing{kind="secret"}) > 0
         for: 1m
         labels: {severity: critical}
+
+  # From the ops ports of embedded gateways.
+  - name: muster gateways
+    rules:
+      - alert: MusterGatewayNotReady
+        expr: muster_gateway_ready == 0
+        for: 5m
+        labels: {severity: critical}
+      - alert: MusterGatewayCutOff
+        expr: muster_gateway_connected == 0
+        for: 5m
+        labels: {severity: warning}
+      # A counter, so that it also sees a burst between two scrapes.
+      - alert: MusterGatewayShedsLoad
+        expr: increase(muster_gateway_shed_total[5m]) > 0
+        labels: {severity: warning}
+      - alert: MusterGatewayNearLimit
+        expr: >-
+          sum without (listener) (muster_gateway_connections) / (muster_gateway_max_connections > 0) > 0.8
+          or muster_gateway_memory_bytes / (muster_gateway_max_memory_bytes > 0) > 0.8
+        for: 10m
+        labels: {severity: warning}
+      - alert: MusterGatewayErrors
+        expr: >-
+          sum without (listener, class) (rate(muster_gateway_responses_total{class="5xx"}[5m]))
+          / (sum without (listener, class) (rate(muster_gateway_responses_total[5m])) > 1) > 0.05
+        for: 5m
+        labels: {severity: warning}
 
   - name: muster relays
     rules:

@@ -189,6 +189,11 @@ func TestServer_MasksSecretAddressesOfDependencies(t *testing.T) {
 	testwait.Until(t, "the data plane is connected", func() bool { return n.srv.fleet.Live("g") == 1 })
 	fleet := musterv1.NewFleetServiceClient(n.conn)
 
+	overload := &musterv1.FailingDependency{Kind: "gateway", Address: "descriptors", Cause: "raise the limit", Since: timestamppb.Now()}
+	n.srv.fleet.SetFailingDependencies("g", "dp-1", []*musterv1.FailingDependency{overload})
+	if list, err := fleet.ListDataPlanes(n.ctx(), &musterv1.ListDataPlanesRequest{Group: "g"}); err != nil || !strings.Contains(list.String(), "descriptors") {
+		t.Errorf("what a gateway lacks is hidden: %v, %v", list, err)
+	}
 	for _, tt := range []struct{ address, cause, want string }{
 		{"http://plain.test", "plain.test responded with 503: busy", "http://plain.test plain.test responded with 503: busy"},
 		{"http-logger:9092", "a key, as in broker_list", "http-logger:9092 a key, as in broker_list"},

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
 )
 
 // admission keeps the gateway within its limits on connections, descriptors and memory, and reports what it
@@ -167,7 +168,7 @@ func (a *admission) failing() []*musterv1.FailingDependency {
 	var all []*musterv1.FailingDependency
 	for r := range resources {
 		if since := a.shortages[r].since.Load(); since != nil {
-			all = append(all, &musterv1.FailingDependency{Kind: "gateway", Address: r.String(), Since: timestamppb.New(*since), Cause: r.advice()})
+			all = append(all, &musterv1.FailingDependency{Kind: wire.OverloadedGateway, Address: r.String(), Since: timestamppb.New(*since), Cause: r.advice()})
 		}
 	}
 	return all

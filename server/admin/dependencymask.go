@@ -51,8 +51,8 @@ func maskDependencies(g *state.Group, planes []*musterv1.DataPlane) {
 	for _, dp := range planes {
 		dp.FailingDependencies = slices.Clone(dp.GetFailingDependencies()) // the registry shares them
 		for i, d := range dp.FailingDependencies {
-			if d.GetKind() == disk.Kind {
-				continue // its address is a directory of the machine
+			if d.GetKind() == disk.Kind || wire.IsOverload(d.GetKind()) {
+				continue // its address is a directory or a resource of the machine
 			}
 			if slices.ContainsFunc(strings.Split(d.GetAddress(), ","), hidden) ||
 				slices.ContainsFunc(addressInText.FindAllString(d.GetCause(), -1), func(word string) bool { return secret[hostOf(word)] }) {

@@ -26,7 +26,7 @@ func readText(t *testing.T, path string) string {
 func dashboardQueries(t *testing.T) (queries []string) {
 	t.Helper()
 	files, _ := filepath.Glob(filepath.Join(examples, "grafana", "*.json"))
-	variables := strings.NewReplacer("$job", "muster", "$group", ".*", "$__rate_interval", "1m")
+	variables := strings.NewReplacer("$job", "muster", "$group", ".*", "$instance", ".*", "$__rate_interval", "1m")
 	for _, file := range files {
 		var dashboard struct {
 			Panels []struct{ Targets []struct{ Expr string } }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
 )
 
 // dependencyLines describes each failing dependency of data planes once, with its oldest failure.
@@ -58,5 +59,8 @@ func serverDependencyLines(env cmdline.Env, failing []*musterv1.FailingDependenc
 }
 
 func dependencyLine(env cmdline.Env, d *musterv1.FailingDependency, who string) string {
+	if wire.IsOverload(d.GetKind()) {
+		return fmt.Sprintf("%s reached the limit on %s (since %s): %s", who, d.GetAddress(), env.Ago(d.GetSince()), d.GetCause())
+	}
 	return fmt.Sprintf("%s %s is failing for %s (since %s): %s", d.GetKind(), d.GetAddress(), who, env.Ago(d.GetSince()), d.GetCause())
 }

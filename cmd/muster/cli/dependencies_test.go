@@ -25,3 +25,18 @@ func TestDependencyLines_NameEachServiceOnce(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestDependencyLines_TellOverloadFromAFailingService(t *testing.T) {
+	now := time.Unix(1000, 0)
+	lacks := func(kind, resource string) []*musterv1.FailingDependency {
+		return []*musterv1.FailingDependency{{Kind: kind, Address: resource, Cause: "raise it", Since: timestamppb.New(now.Add(-time.Second))}}
+	}
+	got := dependencyLines(cmdline.Env{Now: func() time.Time { return now }}, []*musterv1.DataPlane{
+		{Id: "a", FailingDependencies: lacks("gateway", "descriptors")}, {Id: "b", FailingDependencies: lacks("gateway", "descriptors")},
+		{Id: "c", FailingDependencies: lacks("envoy", "memory")},
+	})
+	want := []string{"a and b reached the limit on descriptors (since 1s ago): raise it", "c reached the limit on memory (since 1s ago): raise it"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

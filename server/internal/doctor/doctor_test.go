@@ -221,6 +221,9 @@ func TestDiagnose(t *testing.T) {
 			f.Fleet.FailingDependencies = []*musterv1.FailingDependency{{Kind: "secret-manager", Address: "vault/1", Cause: "sealed", Since: in(-time.Hour)}}
 			f.Fleet.DataPlanes[0].FailingDependencies = []*musterv1.FailingDependency{{Kind: "redis", Address: "r:6379"}}
 		}, []string{"WARNING secrets: the secrets of vault/1 have been stale for 60 minutes: sealed", "WARNING dependencies: 1 data plane (gw) cannot use redis r:6379"}},
+		{"an overloaded gateway", func(f *doctor.Facts) {
+			f.Fleet.DataPlanes[0].FailingDependencies = []*musterv1.FailingDependency{{Kind: "gateway", Address: "descriptors"}}
+		}, []string{"WARNING dependencies: 1 data plane (gw) reached the limit on descriptors, and shed load"}},
 		{"an Envoy without an agent", func(f *doctor.Facts) { f.Fleet.DataPlanes[0].Level = 0 }, []string{
 			"OK addresses: connected to server a, and limited to their configured addresses: gw",
 		}},

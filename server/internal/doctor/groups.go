@@ -15,6 +15,7 @@ import (
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
 )
 
 // staleAfter is the lag at which a data plane is more than busy with a recent change.
@@ -295,7 +296,12 @@ func (f *Facts) checkDependencies(out *findings) string {
 	failing := affected{}
 	for _, dp := range f.Fleet.GetDataPlanes() {
 		for _, d := range dp.GetFailingDependencies() {
-			failing.add(dp.GetId(), problem{warning, dp.GetGroup(), "cannot use " + d.GetKind() + " " + d.GetAddress(), action(dp.GetGroup())})
+			p := problem{warning, dp.GetGroup(), "cannot use " + d.GetKind() + " " + d.GetAddress(), action(dp.GetGroup())}
+			if wire.IsOverload(d.GetKind()) {
+				p.message = "reached the limit on " + d.GetAddress() + ", and shed load"
+				p.action = "Add data planes, or raise the limit that muster dp status -g " + dp.GetGroup() + " names."
+			}
+			failing.add(dp.GetId(), p)
 		}
 	}
 	failing.report(out, "data plane")

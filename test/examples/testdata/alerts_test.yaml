@@ -247,3 +247,45 @@ tests:
     alert_rule_test:
       - {alertname: MusterRolloutStalled, eval_time: 9m}
       - {alertname: MusterRolloutStalled, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_data_planes_with_failing_dependency{kind="envoy"}', values: _x10 1x9}
+      - {series: 'muster_data_planes_with_failing_dependency{kind="gateway"}', values: _x10 2x9}
+    alert_rule_test:
+      - {alertname: MusterDataPlanesOverloaded, eval_time: 9m}
+      - {alertname: MusterDataPlanesOverloaded, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, kind: envoy}, exp_labels: {severity: warning, kind: gateway}]}
+      - {alertname: MusterDataPlaneDependencyFailing, eval_time: 15m}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_gateway_ready', values: 0x2 1x6 0x9}
+      - {series: 'muster_gateway_connected', values: 0x2 1x6 0x9}
+      - {series: 'muster_gateway_shed_total{resource="memory"}', values: 0x9 7x9}
+      - {series: 'muster_gateway_shed_total{resource="bodies"}', values: 3x19}
+    alert_rule_test:
+      - {alertname: MusterGatewayNotReady, eval_time: 2m}
+      - {alertname: MusterGatewayNotReady, eval_time: 16m, exp_alerts: [exp_labels: {severity: critical}]}
+      - {alertname: MusterGatewayCutOff, eval_time: 2m}
+      - {alertname: MusterGatewayCutOff, eval_time: 16m, exp_alerts: [exp_labels: {severity: warning}]}
+      - {alertname: MusterGatewayShedsLoad, eval_time: 9m}
+      - {alertname: MusterGatewayShedsLoad, eval_time: 11m, exp_alerts: [exp_labels: {severity: warning, resource: memory}]}
+      - {alertname: MusterGatewayShedsLoad, eval_time: 18m}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_gateway_connections{instance="crowded", listener="http"}', values: 45x19}
+      - {series: 'muster_gateway_connections{instance="crowded", listener="https"}', values: 45x19}
+      - {series: 'muster_gateway_max_connections{instance="crowded"}', values: 100x19}
+      - {series: 'muster_gateway_memory_bytes{instance="full"}', values: 90x19}
+      - {series: 'muster_gateway_max_memory_bytes{instance="full"}', values: 100x19}
+      - {series: 'muster_gateway_memory_bytes{instance="unlimited"}', values: 90x19}
+      - {series: 'muster_gateway_max_memory_bytes{instance="unlimited"}', values: 0x19}
+    alert_rule_test:
+      - {alertname: MusterGatewayNearLimit, eval_time: 9m}
+      - {alertname: MusterGatewayNearLimit, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, instance: crowded}, exp_labels: {severity: warning, instance: full}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_gateway_responses_total{instance="busy", listener="http", class="2xx"}', values: 0+600x29}
+      - {series: 'muster_gateway_responses_total{instance="busy", listener="http", class="5xx"}', values: 0+6x9 154+100x19}
+      - {series: 'muster_gateway_responses_total{instance="quiet", listener="http", class="5xx"}', values: 0+1x29}
+    alert_rule_test:
+      - {alertname: MusterGatewayErrors, eval_time: 9m}
+      - {alertname: MusterGatewayErrors, eval_time: 25m, exp_alerts: [exp_labels: {severity: warning, instance: busy}]}

@@ -22,6 +22,7 @@ import (
 	"github.com/musterhq/muster/internal/disk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
+	"github.com/musterhq/muster/wire"
 )
 
 // probedShutdownDelay is the default of --shutdown-delay for an agent whose readiness can be probed.
@@ -120,7 +121,7 @@ func failingOf(envoy *supervisor.Supervisor) []*musterv1.FailingDependency {
 	}
 	failing := envoy.FailingLogDisk()
 	if o, overloaded := envoy.Overloaded(); overloaded {
-		failing = append(failing, &musterv1.FailingDependency{Kind: "envoy", Address: o.Resource, Since: timestamppb.New(o.Since), Cause: o.Cause})
+		failing = append(failing, &musterv1.FailingDependency{Kind: wire.OverloadedEnvoy, Address: o.Resource, Since: timestamppb.New(o.Since), Cause: o.Cause})
 	}
 	return failing
 }
