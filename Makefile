@@ -38,6 +38,7 @@ CADDY_VERSION      := 2.11.9
 GOLANGCI_VERSION   := 2.12.2
 ACTIONLINT_VERSION := 1.7.12
 OPA_VERSION        := 1.17.0
+H2SPEC_VERSION     := 2.2.1
 
 BUF         := .tmp/buf/node_modules/.bin/buf
 STATICCHECK := $(GO) tool -modfile=tools/go.mod staticcheck
@@ -46,6 +47,7 @@ GOLANGCI    := .tmp/golangci-lint/$(GOLANGCI_VERSION)/bin/golangci-lint
 export GOLANGCI_LINT_CACHE := $(CURDIR)/.tmp/golangci-lint/cache
 ACTIONLINT  := .tmp/actionlint/$(ACTIONLINT_VERSION)/bin/actionlint
 OPA         := .tmp/opa/$(OPA_VERSION)/bin/opa
+H2SPEC      := .tmp/h2spec/$(H2SPEC_VERSION)/h2spec
 PROMTOOL    := $(or $(shell command -v promtool),$(CURDIR)/.tmp/promtool)
 E2E_TIMEOUT ?= 40m
 
@@ -143,9 +145,9 @@ test-vault: $(VAULT) ## Look secrets up in a real Vault, which micromamba instal
 	micromamba create --quiet --yes --prefix $(CURDIR)/.tmp/vault/$* --channel conda-forge vault=$*
 
 .PHONY: e2e
-e2e: envoy grpc releases ## Run the end-to-end tests on the newest and the oldest supported Envoy, and the upgrade tests.
+e2e: envoy grpc h2spec releases ## Run the end-to-end tests on the newest and the oldest supported Envoy, and the upgrade tests.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_GRPC="$(grpc_clients)" $(released_programs) \
-		PATH="$(CURDIR)/$(dir $(OPA)):$$PATH" \
+		PATH="$(CURDIR)/$(dir $(OPA)):$(CURDIR)/$(dir $(H2SPEC)):$$PATH" \
 		$(GO) test -tags e2e -count 1 -vet off -parallel 4 -timeout $(E2E_TIMEOUT) ./test/e2e/...
 
 .PHONY: e2e-upgrade
@@ -167,6 +169,12 @@ opa: $(OPA) ## Install Open Policy Agent for `make e2e`, with micromamba.
 
 $(OPA):
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(@D)) --channel conda-forge opa=$(OPA_VERSION)
+
+.PHONY: h2spec
+h2spec: $(H2SPEC) ## Install the HTTP/2 conformance tester for `make e2e`.
+
+$(H2SPEC):
+	GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/summerwind/h2spec/cmd/h2spec@v$(H2SPEC_VERSION)+incompatible
 
 .PHONY: alerts
 alerts: $(PROMTOOL) ## Test the alert rules and the dashboards' queries with promtool, from PATH or from apt.
