@@ -76,8 +76,8 @@ render --set groups.default.pod.hostNetwork=true,groups.default.ports.http=8080,
 lacks sysctls NET_BIND_SERVICE 'runAsUser: 0'
 render --show-only templates/networkpolicy.yaml --set networkPolicy.enabled=true
 lacks 'port: 9902' 'port: 7086'
-render --set groupDefaults.proxyProtocol=true,groups.default.proxyProtocol=false,global.anything=1
-has --proxy-protocol=false
+render --set groupDefaults.proxyProtocol=true,groups.default.proxyProtocol=false,global.anything=1,groups.default.imageTag=
+has --proxy-protocol=false envoy:v1.40.0
 render --set groups.default.ingressClass=
 lacks --require-revision muster-ingress-default
 render --set server.settings=null,server.hosts=null,server.pod=null
@@ -91,7 +91,8 @@ for key in typo server.typo server.resources.typo controller.typo certManager.ty
 done
 refuses groups.default.kind=Pod kind
 refuses groups.default.dataPlane=nginx dataPlane
-refuses groupDefaults.dataPlane=gateway,groups.default.imageTag=v1.37.0 "are Envoy's"
+refuses groupDefaults.dataPlane=gateway,groups.default.imageTag=v1.37.0 'is for Envoy'
+refuses groupDefaults.imageTag= imageTag
 refuses 'groups.default.pod.volumes[0].name=more' volumes
 refuses 'groups.default.pod.initContainers[0].name=more' 'has no effect'
 refuses 'server.pod.initContainers[0].name=more' 'has no effect'

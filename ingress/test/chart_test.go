@@ -58,7 +58,9 @@ func TestChart(t *testing.T) {
 		{"the API server accepts the other values", c.acceptsOtherValues},
 		{"an upgrade from the released chart keeps the keys", c.upgradeFromRelease},
 		{"Prometheus can scrape all components", c.scrape},
-		{"a roll of the Envoys fails no request", c.rollUnderLoad},
+		{"a roll of the Envoys fails no request", func() { c.rollUnderLoad("groups.default.imageTag=v1.40.0", "envoy/1.40.0") }},
+		{"a switch to gateways fails no request", c.switchToGateways},
+		{"a switch back to Envoys fails no request", func() { c.rollUnderLoad("groupDefaults.dataPlane=envoy", "envoy/1.40.0") }},
 		{"an upgrade to a bad tag fails, and is rolled back", c.rollBack},
 		{"a server that has lost its volume joins again", c.loseVolume},
 		{"a reinstall keeps the data", c.reinstall},
@@ -122,7 +124,21 @@ func (c release) scrape() {
 	}
 }
 
-func (c release) rollUnderLoad() {
+// switchToGateways also switches the group files, which has no controller and no revision.
+func (c release) switchToGateways() {
+	c.rollUnderLoad("groupDefaults.dataPlane=gateway,groups.default.imageTag=", "muster-gateway/")
+	c.muster("dp status -g files --state synced", "muster-gateway/")
+	req, _ := http.NewRequest(http.MethodGet, "http://"+c.ready("envoy-default")[0]+":9902/metrics", nil)
+	metrics, err := fetch(&http.Client{Timeout: time.Minute}, req)
+	check(c.t, holds(metrics, err, "\ngo_sched_gomaxprocs_threads 1\n"))
+	group, err := c.tryMuster("group get default")
+	if err != nil || strings.Contains(group, "image tag") {
+		c.t.Errorf("a group of gateways should have no image tag: %s, %v", group, err)
+	}
+}
+
+// rollUnderLoad sets values that replace the default group's pod by one with a user agent.
+func (c release) rollUnderLoad(values, agent string) {
 	ctx, stop := context.WithCancel(c.t.Context())
 	var clients sync.WaitGroup
 	defer clients.Wait()
@@ -138,7 +154,7 @@ func (c release) rollUnderLoad() {
 		return new(net.Dialer).DialContext(ctx, "tcp", ips[0]+":80")
 	}
 	old := c.ready("envoy-default")[0]
-	eventually(c.t, "only the newest Envoy runs", func() error { return c.count("envoy-default", 1) })
+	eventually(c.t, "only the newest pod runs", func() error { return c.count("envoy-default", 1) })
 	for _, path := range []string{"/", "/", "/?delay=1s"} {
 		clients.Go(func() {
 			client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{DialContext: dial}}
@@ -153,12 +169,12 @@ func (c release) rollUnderLoad() {
 			}
 		})
 	}
-	c.helm("upgrade muster " + chart + " --reuse-values --set groups.default.imageTag=v1.40.0" + complete)
-	eventually(c.t, "the old Envoy has stopped", func() error { return c.count("envoy-default", 1) })
+	c.helm("upgrade muster " + chart + " --reuse-values --set " + values + complete)
+	eventually(c.t, "the old pod has stopped", func() error { return c.count("envoy-default", 1) })
 	if c.ready("envoy-default")[0] == old {
-		c.t.Error("the Envoy was not replaced")
+		c.t.Error("the pod was not replaced")
 	}
-	c.muster("dp status --state synced", "envoy/1.40.0")
+	c.muster("dp status --state synced", agent)
 	c.t.Logf("%d requests on %d connections", sent.Load(), dialed.Load())
 	if sent.Load() <= dialed.Load() {
 		c.t.Error("no connection was kept alive")
@@ -228,17 +244,19 @@ func (c release) reinstallWithoutVolumes() {
 		c.deleteVolume(fmt.Sprint("muster-server-", i))
 	}
 	c.kubelet.restarts.Store(true) // an agent that starts before the job has the old join token
-	c.helm("install muster " + chart + smallValues + quickStop + " --set controller.replicas=0")
-	envoy := c.await(c.t, "-n muster pods -l app.kubernetes.io/component=envoy-default", "{.items[*].status.podIP}", ".")
-	answers(c.t, envoy, "shop.test/", "404")
-	eventually(c.t, "the Envoy says why it is not ready", func() error {
-		req, _ := http.NewRequest(http.MethodGet, "http://"+envoy+":9902/readyz", nil)
-		body, err := fetch(&http.Client{Timeout: time.Minute}, req)
-		if err == nil {
-			c.t.Fatal("an Envoy without routes is ready")
-		}
-		return holds(body, nil, "nothing has been written")
-	})
+	c.helm("install muster " + chart + smallValues + quickStop + " --set controller.replicas=0,groups.go.dataPlane=gateway,groups.go.ingressClass=go")
+	for _, component := range []string{"envoy-default", "envoy-go"} {
+		ip := c.await(c.t, "-n muster pods -l app.kubernetes.io/component="+component, "{.items[*].status.podIP}", ".")
+		answers(c.t, ip, "shop.test/", "404")
+		eventually(c.t, component+" says why it is not ready", func() error {
+			req, _ := http.NewRequest(http.MethodGet, "http://"+ip+":9902/readyz", nil)
+			body, err := fetch(&http.Client{Timeout: time.Minute}, req)
+			if err == nil {
+				c.t.Fatalf("%s is ready without routes", component)
+			}
+			return holds(body, nil, "nothing has been written")
+		})
+	}
 	c.helm("upgrade muster " + chart + " --reuse-values --set controller.replicas=1" + complete)
 	check(c.t, answered(c.ready("envoy-default")[0], "shop.test/", "200 OK"))
 }

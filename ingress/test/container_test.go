@@ -169,10 +169,12 @@ func (k *kubelet) prepare(ctx context.Context, pod *corev1.Pod, c corev1.Contain
 	add(`shift; exec chroot --userspec %d:%d . "$@"`, *security.RunAsUser, *security.RunAsGroup)
 	env = []string{"PATH=" + os.Getenv("PATH"), "HOME=/", "GODEBUG=netdns=go", "KUBERNETES_SERVICE_HOST=" + nodeIP, "KUBERNETES_SERVICE_PORT=6443"}
 	for _, v := range c.Env {
-		if ref := v.ValueFrom.SecretKeyRef; ref == nil {
-			v.Value = map[string]string{"metadata.name": pod.Name}[v.ValueFrom.FieldRef.FieldPath]
-		} else if err == nil {
-			v.Value, err = k.secret(ctx, pod.Namespace, ref.Name, ref.Key)
+		switch from := v.ValueFrom; {
+		case from == nil:
+		case from.FieldRef != nil:
+			v.Value = map[string]string{"metadata.name": pod.Name}[from.FieldRef.FieldPath]
+		case err == nil:
+			v.Value, err = k.secret(ctx, pod.Namespace, from.SecretKeyRef.Name, from.SecretKeyRef.Key)
 		}
 		env = append(env, v.Name+"="+v.Value)
 	}

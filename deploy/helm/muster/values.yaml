@@ -62,7 +62,7 @@ groupDefaults:
     targetCPUUtilizationPercentage: 80
     metrics: [] # instead of the CPU target
     behavior: {}
-  # Envoy's image. A group with gateways must not set these.
+  # Envoy's image. A group with gateways must not have its own; an empty one counts as none.
   image: envoyproxy/envoy
   imageTag: v1.40.0
   # The group's feature level (docs/reference/compatibility.md). Raise it in a second `helm upgrade`, after all pods run

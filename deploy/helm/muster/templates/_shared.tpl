@@ -37,8 +37,13 @@ metadata:
 {{- end }}
 {{- $g := mergeOverwrite (deepCopy $.Values.groupDefaults) $own }}
 {{- $_ := set $g "gateways" (eq (toString $g.dataPlane) "gateway") }}
-{{- if and $g.gateways (or $own.image $own.imageTag) }}
-{{- fail (printf "groups.%s.image and imageTag are Envoy's, and gateways run the release's image: remove them, or set them to null" $id) }}
+{{- range $key := list "image" "imageTag" }}
+{{- if not (get $own $key) }}
+{{- /* With --reuse-values, null does not remove a value, so an empty one stands for none. */}}
+{{- $_ := set $g $key (get $.Values.groupDefaults $key) }}
+{{- else if $g.gateways }}
+{{- fail (printf "groups.%s.%s is for Envoy, and gateways run the release's image: remove it, or set it to an empty value" $id $key) }}
+{{- end }}
 {{- end }}
 {{ quote $id }}: {{ toJson $g }}
 {{- end }}
