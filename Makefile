@@ -425,8 +425,12 @@ KUBERNETES   := .tmp/kubernetes/$(KUBERNETES_VERSION)
 CLUSTER_TEST  = PATH="$(CURDIR)/bin:$(CURDIR)/$(KUBERNETES)/bin:$$PATH" $(GO) -C ingress test ./test -tags cluster -vet off -count 1 -timeout 40m -data-plane $(DATA_PLANE)
 
 .PHONY: ingress-e2e
-ingress-e2e: build envoy kubernetes ## Test the Kubernetes controller in a cluster, with some of the conformance suite, on DATA_PLANE. Needs root on Linux.
+ingress-e2e: build envoy kubernetes ## Test the Kubernetes controller in a cluster, with some of the conformance suite. Needs root on Linux.
 	$(CLUSTER_TEST) -run 'TestController|TestConformance/^(HTTPRouteMatching|HTTPRouteHTTPSListener|HTTPRouteReferenceGrant|GRPCExactMethodMatching|TLSRouteSimpleSameNamespace)$$'
+
+.PHONY: ingress-e2e-gateway
+ingress-e2e-gateway: ## The same with the embedded gateway.
+	$(MAKE) ingress-e2e DATA_PLANE=gateway
 
 .PHONY: conformance
 conformance: build envoy kubernetes ## Run the Gateway API's conformance suite and write its report in ingress/. DATA_PLANE=gateway runs it without Envoy.
