@@ -13,12 +13,13 @@ import (
 
 type degraphql struct {
 	bodyLimit
+	decoding
 	Query     string
 	Variables []string
 	Operation string `json:"operation_name"`
 }
 
-func (p *degraphql) Request(_ context.Context, r *extension.Request) *extension.Response {
+func (p *degraphql) Request(ctx context.Context, r *extension.Request) *extension.Response {
 	if r.Upgrade || r.Method != http.MethodGet && r.Method != http.MethodPost {
 		return extension.Text(http.StatusMethodNotAllowed, "")
 	}
@@ -38,7 +39,7 @@ func (p *degraphql) Request(_ context.Context, r *extension.Request) *extension.
 		return nil
 	}
 	var given map[string]json.RawMessage
-	if p.Variables != nil && (json.Unmarshal(body, &given) != nil || given == nil) {
+	if p.Variables != nil && (p.inTurn(ctx, body, func() error { return json.Unmarshal(body, &given) }) != nil || given == nil) {
 		return extension.Text(http.StatusBadRequest, "")
 	}
 	r.Query = ""

@@ -17,6 +17,7 @@ const keycloakPlugin = "authz-keycloak"
 type keycloak struct {
 	provider
 	bodyLimit
+	decoding
 	Permissions   []string
 	Tokens        string  `json:"token_endpoint"`
 	Resources     string  `json:"resource_registration_endpoint"`
@@ -138,7 +139,11 @@ func (p *keycloak) logIn(ctx context.Context, r *extension.Request, tokens strin
 	if refusal != nil {
 		return refusal, nil
 	}
-	given, form := argumentsOf(string(body)), url.Values{"grant_type": {"password"}}
+	var given map[string]any
+	if err := p.inTurn(ctx, body, func() error { given = argumentsOf(string(body)); return nil }); err != nil {
+		return extension.Unreadable(err), nil
+	}
+	form := url.Values{"grant_type": {"password"}}
 	for _, name := range []string{"username", "password"} {
 		value, ok := given[name].(string)
 		if !ok {

@@ -14,21 +14,21 @@ import (
 
 // Checks returns the plugins that decide whether a request may pass, in order.
 func Checks(h *extension.Host) []extension.Plugin {
-	web := newWeb(h)
+	web, bodies := newWeb(h), newDecoding()
 	oauth := provider{service: service{web: web}, DiscoveryTTL: 3600}
 	return []extension.Plugin{
 		{Name: settings.HMACKeys, New: decode(settings.HMACKey{})},
 		{Name: "openid-connect", New: decode(openID{provider: oauth}, strings.Fields(openIDElsewhere)...)},
 		{Name: "hmac-auth", New: decode(hmacAuth{host: h})},
 		{Name: "jwt-auth", New: decode(struct{}{}), Register: registerTokens},
-		{Name: "request-validation", New: decode(validation{})},
+		{Name: "request-validation", New: decode(validation{decoding: bodies})},
 		{Name: settings.RewriteGroups, New: decode(rewriteGroups{})},
 		{Name: "client-control", New: decode(clientControl{})},
 		{Name: "client-cert-auth", New: decode(clientCertAuth{})},
 		{Name: "htpasswd-auth", New: decode(htpasswdAuth{passwords: newPasswords()})},
 		{Name: "auth-request", New: decode(authRequest{service: service{web: web}})},
 		{Name: "opa", New: decode(opa{service: service{web: web}}, "with_route", "with_service"), Run: web.run},
-		{Name: "authz-keycloak", New: decode(keycloak{provider: oauth})},
+		{Name: "authz-keycloak", New: decode(keycloak{provider: oauth, decoding: bodies})},
 	}
 }
 
@@ -37,7 +37,7 @@ func Content() []extension.Plugin {
 	return []extension.Plugin{
 		{Name: "response-rewrite", New: decode(responseFilters{})},
 		{Name: "proxy-cache", New: decode(proxyCache{responses: responses{newStore[any](cacheBytes)}})},
-		{Name: "degraphql", New: decode(degraphql{})},
+		{Name: "degraphql", New: decode(degraphql{decoding: newDecoding()})},
 		{Name: "proxy-rewrite", New: decode(rewriteTarget{})},
 	}
 }

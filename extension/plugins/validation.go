@@ -20,6 +20,7 @@ const formType = "application/x-www-form-urlencoded"
 
 type validation struct {
 	bodyLimit
+	decoding
 	HeaderSchema any    `json:"header_schema"`
 	BodySchema   any    `json:"body_schema"`
 	Status       int    `json:"rejected_code"`
@@ -60,14 +61,14 @@ func (p *validation) noteNames(part any, names bool) {
 	}
 }
 
-func (p *validation) Request(_ context.Context, r *extension.Request) *extension.Response {
+func (p *validation) Request(ctx context.Context, r *extension.Request) *extension.Response {
 	err := p.checkHeaders(r)
 	if err == nil && p.ofBody != nil {
 		body, refusal := p.body(r)
 		if refusal != nil {
 			return refusal
 		}
-		err = p.checkBody(r, body)
+		err = p.inTurn(ctx, body, func() error { return settings.FirstFault(p.checkBody(r, body)) })
 	}
 	if err != nil {
 		return extension.Text(p.Status, cmp.Or(p.Message, settings.FirstFault(err).Error()))
