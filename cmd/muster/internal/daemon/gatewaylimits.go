@@ -13,6 +13,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane/gateway"
+	"github.com/musterhq/muster/internal/openfiles"
 )
 
 // gatewayLimits are the values of a gateway's --max-heap and --max-connections.
@@ -69,7 +70,7 @@ func thisMachine() machine {
 	if limit, err := memlimit.FromCgroup(); err == nil && (memory == 0 || limit < memory) {
 		memory = limit
 	}
-	return machine{memoryMB: int(min(memory>>20, math.MaxInt32)), files: openFilesLimit()}
+	return machine{memoryMB: int(min(memory>>20, math.MaxInt32)), files: openfiles.Limit()}
 }
 
 // limitFlag is a number that is not negative, or `auto`.

@@ -28,7 +28,7 @@ For the systemd unit, use systemctl reload muster-gateway.`,
 			}
 			successor, err := handover.Restart(cmd.Context(), int(pid))
 			if err != nil {
-				return err
+				return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 			}
 			a.Say("Process %d has taken over, and process %d drains.", successor, pid)
 			return nil

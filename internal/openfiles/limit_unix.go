@@ -1,14 +1,14 @@
 //go:build unix
 
-package daemon
+package openfiles
 
 import (
 	"math"
 	"syscall"
 )
 
-// openFilesLimit returns the soft limit on file descriptors, which Go raises to the hard one at the start.
-func openFilesLimit() int {
+// Limit returns the soft limit on file descriptors, which Go raises to the hard one at the start.
+func Limit() int {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		return math.MaxInt32
