@@ -232,6 +232,53 @@ func TestHosts_AFailedSetupSaysWhyAndCanBeRepeated(t *testing.T) {
 	l.must("single", "curl -s -o /dev/null -w '%{http_code}' http://edge/ | grep 404")
 }
 
+func TestHosts_TheGatewayReloads(t *testing.T) {
+	l := newLab(t)
+	l.prepare("reloads", "1")
+	on := func(text string) string { t.Helper(); return l.must("reloads", text) }
+	const (
+		reload  = "systemctl reload muster-gateway"
+		mainPID = "systemctl show --property MainPID --value muster-gateway"
+		serves  = `curl -fsS http://shop.test/ --resolve shop.test:80:127.0.0.1 -fsSk https://shop.test/ --resolve shop.test:443:127.0.0.1`
+		follows = `curl -fsS 127.0.0.1:7085/status | grep "\"pid\":$(` + mainPID + `)\b"`
+	)
+	on(`set -e
+		dpkg -i muster_*.deb && muster setup server --bootstrap && muster group create shop
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=shop.test -addext subjectAltName=DNS:shop.test -keyout key -out cert
+		printf 'routes: [{name: all, uris: [/*], plugins: {mocking: {response_example: ok}}}]\nssls: [{id: shop, snis: [shop.test], cert: "%s", key: "%s"}]' \
+			"$(sed -z 's/\n/\\n/g' cert)" "$(sed -z 's/\n/\\n/g' key)" | muster apply -g shop -f -
+		muster setup gateway --http-addr :80 --https-addr :443 --join-token $(muster join-token create --for data-plane -g shop --uses 1)
+		systemd-run --unit load sh -c 'while ` + serves + `; do :; done'`)
+
+	t.Log("reloads follow an upgrade and changed settings, also while an earlier process drains")
+	first := on(mainPID)
+	on("dpkg -i muster_*.deb && " + reload + " && echo 'max_connections: 1234' >>/etc/muster/gateway.yaml && " + reload + " && " + follows)
+	l.until("reloads", "! test -e /proc/"+first+" && journalctl --unit muster-gateway | grep max_connections=1234")
+
+	t.Log("bad settings and an earlier release leave the process in place")
+	before := on(mainPID)
+	on("echo 'max_conections: 1' >>/etc/muster/gateway.yaml && ! " + reload + " && sed -i /max_conections/d /etc/muster/gateway.yaml")
+	l.until("reloads", "journalctl --unit muster-gateway | grep 'was not replaced.*max_conections'")
+	on("dpkg-deb -x /mnt/old/*.deb old && mv old/usr/bin/muster /usr/bin/muster && ! " + reload + " && " + follows)
+	if after := on(mainPID); after != before {
+		t.Errorf("the main process was %s, and is %s", before, after)
+	}
+	on("systemctl is-active load && systemctl stop load && systemctl show --property NRestarts muster-gateway | grep =0")
+
+	t.Log("a successor that is killed is started again, and a stop waits for all processes")
+	on("dpkg -i muster_*.deb && " + reload + " && kill -KILL $(" + mainPID + ")")
+	l.until("reloads", follows+" && "+serves)
+	on("echo 'shutdown_delay: 4s' >>/etc/muster/gateway.yaml && " + reload + " && systemctl stop --no-block muster-gateway && sleep 3 && " + serves)
+	on("systemctl stop muster-gateway && ! pgrep --full '^/usr/bin/muster gateway'")
+
+	t.Log("under a unit that would not follow it, the gateway starts no successor")
+	on(`mkdir /etc/systemd/system/muster-gateway.service.d && printf '[Service]\nNotifyAccess=none\n' >/etc/systemd/system/muster-gateway.service.d/none.conf &&
+		systemctl daemon-reload && systemctl start muster-gateway`)
+	l.until("reloads", serves)
+	on("! " + reload + " && " + serves)
+	l.until("reloads", "journalctl --unit muster-gateway | grep 'add NotifyAccess=main'")
+}
+
 func TestHosts_TheUnitsWorkTogetherAsShipped(t *testing.T) {
 	l := newLab(t)
 	l.prepare("plain", "1")
@@ -297,6 +344,9 @@ func TestHosts_UpgradeKeepsUnitsWithCertificateFiles(t *testing.T) {
 	const served = muster + "dp status >status; grep '^old-3 .*SYNCED' status && grep '^old-3 .*CONNECTED' status && systemctl is-active muster-relay"
 	l.until("old-3", muster+"group create default --label site=north")
 	l.until("old-3", served)
+	// The released process cannot hand over, and is left alone.
+	l.must("old-3", "dpkg -i muster_*.deb && pid=$(systemctl show -P MainPID muster-gateway) && ! systemctl reload muster-gateway && kill -0 $pid")
 	l.upgrade("old-3", "muster muster-relay muster-gateway")
 	l.until("old-3", served+" && test $(grep -c 0.5 status) = 2")
+	l.must("old-3", "systemctl reload muster-gateway")
 }
