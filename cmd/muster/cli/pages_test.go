@@ -88,7 +88,8 @@ In a file, values that are separated by commas can be a list. ` + "`muster confi
 ` + "`--resolved`" + ` shows the effective values and their sources.
 
 SIGHUP, or ` + "`systemctl reload`" + `, reloads the settings: ` + "`log_level`" + ` changes immediately, and the log lists the
-changed settings that need a restart. Certificates and API keys are reloaded automatically.
+changed settings that need a restart. Certificates and API keys are reloaded automatically. For a gateway,
+` + "`systemctl reload`" + ` is a [restart that loses no request](../operate/gateway.md#restart-and-upgrade), and applies all settings.
 
 The settings of a group, such as the proxies in front of its gateways, are an [object](objects.md#settings).
 `)

@@ -23,7 +23,11 @@ func operatePages() []page {
 		{"docs/operate/data-planes.md", withShop, []rule{
 			{match: "muster agent", envoy: true, terminal: "started", until: "curl -f http://127.0.0.1:9902/readyz"},
 			{match: "curl", envoy: true},
-			{match: "muster gateway", terminal: "gateway", until: "muster dp status -g shop | grep 'gateway-.*SYNCED'"},
+		}},
+		{"docs/operate/gateway.md", withShop, []rule{
+			{match: "systemctl", skip: "needs systemd; see TestHosts_TheGatewayReloads"},
+			{match: "muster gateway reload", until: "muster dp status -g shop | grep 'gateway-.*SYNCED'"},
+			{match: "muster gateway", terminal: "gateway", until: "curl -f http://127.0.0.1:7085/readyz"},
 		}},
 		{"docs/operate/helm.md", nil, []rule{
 			{match: "## Recovery", skip: needsKubernetes},
