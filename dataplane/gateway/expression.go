@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"sync/atomic"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -119,8 +120,9 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 		return newExtraction(m)
 	}
 	if parameter, is := charsetOf(text); is {
+		isText := rememberLast(textTypes.MatchString)
 		return func(_ *exchange, resp http.Header) string {
-			if textTypes.MatchString(firstValue(resp, "Content-Type")) {
+			if isText(firstValue(resp, "Content-Type")) {
 				return parameter
 			}
 			return ""
@@ -179,6 +181,23 @@ var (
 	twoCredentials = regexp.MustCompile(wire.TwoCredentialsPattern)
 	textTypes      = regexp.MustCompile(wire.TextTypesPattern)
 )
+
+// rememberLast returns matches with a cache of one result. It is safe for concurrent use.
+func rememberLast(matches func(string) bool) func(string) bool {
+	type result struct {
+		of string
+		is bool
+	}
+	var last atomic.Pointer[result]
+	return func(s string) bool {
+		r := last.Load()
+		if r == nil || r.of != s {
+			r = &result{strings.Clone(s), matches(s)}
+			last.Store(r)
+		}
+		return r.is
+	}
+}
 
 // strictPath is wire.StrictPathExpression. Unlike Envoy, the gateway also knows the lines of Authorization.
 func strictPath(x *exchange, _ http.Header) string {

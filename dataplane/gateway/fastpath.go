@@ -92,7 +92,7 @@ func (s *listenerServer) answerUsual(w *fastResponse, r *http.Request) bool {
 			s.gw.log.Error("panic while handling a request", "panic", p, "stack", string(debug.Stack()))
 		}
 	}()
-	s.ServeHTTP(w, r)
+	s.handler.ServeHTTP(w, r)
 	return w.finish()
 }
 

@@ -23,7 +23,7 @@ func newHandoff(s *listenerServer) *handoff {
 	closed := make(chan struct{})
 	return &handoff{
 		Server: &http.Server{
-			Handler: s, Protocols: &protocols, MaxHeaderBytes: maxHeaderBytes,
+			Handler: s.handler, Protocols: &protocols, MaxHeaderBytes: maxHeaderBytes,
 			ReadHeaderTimeout: headerTimeout, IdleTimeout: clientIdle,
 			ErrorLog: slog.NewLogLogger(s.gw.log.With("listener", s.name).Handler(), slog.LevelDebug),
 			HTTP2:    http2Bounds, ConnContext: withClient,

@@ -19,8 +19,9 @@ import (
 // listenerServer is a bound listener.
 type listenerServer struct {
 	*acceptor
-	gw   *Gateway
-	name string
+	gw      *Gateway
+	name    string
+	handler http.Handler // the listenerServer itself, except in tests of the parsers
 	// http2 serves the connections that are known to carry HTTP/2. It is a server of its own because
 	// only Shutdown sends GOAWAY, and Shutdown closes HTTP/1 connections too early.
 	http, http2 *handoff
@@ -77,6 +78,7 @@ func (g *Gateway) bind(l *listenerConfig) (*listenerServer, error) {
 	}}
 	s := &listenerServer{acceptor: g.newAcceptor(socket), gw: g, name: name, done: make(chan struct{})}
 	s.upgrades, s.cut = context.WithCancel(g.ctx)
+	s.handler = s
 	s.http, s.http2 = newHandoff(s), newHandoff(s)
 	if l.encrypted {
 		s.tls = &tls.Config{GetConfigForClient: s.tlsConfig}
