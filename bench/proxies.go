@@ -152,6 +152,7 @@ func embeddedProcess(ctx context.Context, args []string) error {
 	}
 	g, err := embedded.New(embedded.Config{
 		Servers: []string{*servers}, Insecure: true, Group: "group", NodeID: "embedded", HTTPAddr: *addr, HTTPSAddr: *tlsAddr, AccessLog: os.Stdout,
+		MaxConnections: 50_000, MaxHeapMB: 2048, // the command always has limits
 	})
 	if err != nil {
 		return err

@@ -22,8 +22,7 @@ import (
 type requestKind struct {
 	name       string
 	tls, http2 bool
-	body       int     // bytes of a POST; 0 for a GET
-	target     float64 // of gateway / nginx; 0 for none
+	body       int // bytes of a POST; 0 for a GET
 }
 
 // requestArm is a proxy that also listens with TLS.
@@ -82,10 +81,10 @@ func (r *runner) requests(ctx context.Context) error {
 	trust.RootCAs.AppendCertsFromPEM([]byte(ssl.GetCert()))
 	for _, kind := range []requestKind{
 		{name: "HTTP/1.1, GET"},
-		{name: "HTTP/1.1, POST of 1 KB", body: 1 << 10, target: 3},
+		{name: "HTTP/1.1, POST of 1 KB", body: 1 << 10},
 		{name: "HTTP/1.1, POST of 8 KB", body: 8 << 10},
 		{name: "HTTP/1.1 with TLS, GET", tls: true},
-		{name: "HTTP/1.1 with TLS, POST of 1 KB", tls: true, body: 1 << 10, target: 3},
+		{name: "HTTP/1.1 with TLS, POST of 1 KB", tls: true, body: 1 << 10},
 		{name: "HTTP/2 with TLS, GET", tls: true, http2: true},
 		{name: "HTTP/2 with TLS, POST of 1 KB", tls: true, http2: true, body: 1 << 10},
 	} {
@@ -155,9 +154,11 @@ func (r *runner) requestRow(ctx context.Context, kind requestKind, trust *tls.Co
 	}
 	ratio := median(cpu[gateway]) / median(cpu[nginx])
 	r.report.ratio("requests", kind.name, "Embedded gateway / nginx", cpu[gateway], cpu[nginx])
-	if kind.target > 0 {
-		r.report.gate("requests", "gateway / nginx for "+kind.name, ratio, kind.target)
+	target := 2.0
+	if kind.http2 {
+		target = 2.4
 	}
+	r.report.gate("requests", "gateway / nginx for "+kind.name, ratio, target)
 	return nil
 }
 

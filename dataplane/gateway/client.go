@@ -24,6 +24,8 @@ type clientConn struct {
 	headBytes   atomic.Int64 // read since the last request
 	patience    atomic.Int64 // how long a write may make no progress; 0 is no limit
 
+	cork cork
+
 	mu       sync.Mutex
 	deadline time.Time // that others have set for writes
 	headCost int64     // charged for headBytes
@@ -74,6 +76,13 @@ func (c *clientConn) chargeHead(n int64) bool {
 
 // Write implements net.Conn.
 func (c *clientConn) Write(b []byte) (int, error) {
+	if c.multiplexed.Load() {
+		return c.cork.write(b, c.write)
+	}
+	return c.write(b)
+}
+
+func (c *clientConn) write(b []byte) (int, error) {
 	c.writing.Store(true)
 	defer c.writing.Store(false)
 	for written := 0; ; {

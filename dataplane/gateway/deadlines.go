@@ -40,6 +40,7 @@ type streamWriter struct {
 	http.ResponseWriter
 	x       *exchange
 	written int
+	flushed bool
 }
 
 // Write implements http.ResponseWriter.
@@ -59,6 +60,7 @@ func (w *streamWriter) Write(p []byte) (int, error) {
 
 // FlushError is for http.ResponseController.
 func (w *streamWriter) FlushError() error {
+	w.flushed = true
 	w.setDeadline(deadlineIn(w.x.writeTimeout()))
 	defer w.setDeadline(time.Time{})
 	return http.NewResponseController(w.ResponseWriter).Flush()
@@ -70,6 +72,7 @@ func (w *streamWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 // end limits what net/http writes after the handler has returned.
 func (w *streamWriter) end() {
 	if w.written > 0 {
+		w.x.conn.cork.wanted.Store(!w.flushed && w.written <= heldByServer && w.x.conn.requests.Load() == 1)
 		w.setDeadline(deadlineIn(w.x.writeTimeout()))
 	}
 }

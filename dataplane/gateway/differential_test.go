@@ -83,6 +83,7 @@ func (c *scriptedConn) Close() error {
 
 // CloseWrite ends the script too, because net/http then sleeps before it calls Close.
 func (c *scriptedConn) CloseWrite() error              { return c.Close() }
+func (*scriptedConn) SetDeadline(time.Time) error      { return nil }
 func (*scriptedConn) SetWriteDeadline(time.Time) error { return nil }
 func (*scriptedConn) LocalAddr() net.Addr              { return &net.TCPAddr{} }
 func (*scriptedConn) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
@@ -273,6 +274,7 @@ func FuzzUpstreamConnection(f *testing.F) {
 		in := bufio.NewReader(strings.NewReader(text))
 		for i := 0; i == len(pool.idle["a"]); i++ { // each reuse adds c again
 			req := &http.Request{Method: []string{http.MethodGet, http.MethodHead}[heads>>(i%8)&1], URL: &url.URL{Host: "a"}}
+			c.since = time.Time{} // or exchange would read from a socket
 			got, err := pool.exchange(t.Context(), c, req)
 			if err != nil {
 				return

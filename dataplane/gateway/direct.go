@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"slices"
 	"sync"
 	"syscall"
@@ -49,7 +50,13 @@ type directConn struct {
 	since    time.Time // when it became idle
 	final    bool      // the request is invalid, or some of it was written
 	head     int64     // how many more bytes may be read; negative for no limit
+
+	// Most responses come within watchDelay. Until then a deadline ends a wait, which costs less than to watch ctx.
+	ctx     context.Context // of the current request
+	unwatch func() bool     // nil while ctx is not watched
 }
+
+var errNotSilent = errors.New("the upstream has closed an idle connection, or written to it")
 
 func newDirect(cfg *transportConfig, d dialer) *direct {
 	return &direct{cfg: cfg, dial: d.dial, buffers: &d.gw.buffers, idle: map[string][]*directConn{}}
@@ -117,18 +124,21 @@ func (d *direct) exchange(ctx context.Context, c *directConn, req *http.Request)
 	}
 	c.requests++
 	req.Close = d.cfg.maxRequests > 0 && c.requests >= d.cfg.maxRequests
-	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(past) })
+	c.ctx, c.unwatch, c.final = ctx, nil, false
+	err := errors.Join(ctx.Err(), c.SetDeadline(time.Now().Add(watchDelay)))
+	if err == nil {
+		err = c.send(req, d.buffers)
+	}
 	var resp *http.Response
-	err := c.send(req, d.buffers)
 	if err == nil {
 		resp, err = c.receive(req)
 	}
 	if err != nil {
-		stop()
+		c.release()
 		return nil, err
 	}
 	c.head = -1
-	body := &directBody{ReadCloser: resp.Body, pool: d, conn: c, stop: stop, last: req.Close || resp.Close || resp.StatusCode < 200}
+	body := &directBody{ReadCloser: resp.Body, pool: d, conn: c, last: req.Close || resp.Close || resp.StatusCode < 200}
 	if resp.Body == http.NoBody {
 		body.end(true)
 	} else {
@@ -145,9 +155,57 @@ func (c *directConn) send(req *http.Request, buffers *buffers) error {
 		c.final = true
 		return err
 	}
-	n, err := c.Write(text)
-	c.final = n > 0
-	return err
+	if c.since.IsZero() {
+		return c.write(text)
+	}
+	// A used connection must be silent. To check that and to write in one RawConn.Read also saves the
+	// read that would find no response yet: the poller cannot miss what arrives after the check.
+	called := false
+	for {
+		waitErr := c.raw.Read(func(fd uintptr) bool {
+			if called {
+				return true
+			}
+			if called, err = true, errNotSilent; hasNothing(fd) {
+				err = c.write(text)
+			}
+			return err != nil
+		})
+		if called {
+			return err // receive meets the cause of waitErr again
+		}
+		if !c.watches(waitErr) {
+			return waitErr
+		}
+	}
+}
+
+func (c *directConn) write(text []byte) error {
+	for {
+		n, err := c.Write(text)
+		if c.final, text = c.final || n > 0, text[n:]; !c.watches(err) {
+			return err
+		}
+	}
+}
+
+// watches reports whether err is the end of watchDelay. If so, from now on the end of ctx ends a wait.
+func (c *directConn) watches(err error) bool {
+	if err == nil || c.unwatch != nil || !errors.Is(err, os.ErrDeadlineExceeded) {
+		return false
+	}
+	_ = c.SetDeadline(time.Time{})
+	c.unwatch = context.AfterFunc(c.ctx, func() { _ = c.SetDeadline(past) })
+	return true
+}
+
+// release ends a request, and reports whether the connection is free of deadlines.
+func (c *directConn) release() bool {
+	c.ctx = nil
+	if c.unwatch != nil {
+		return c.unwatch()
+	}
+	return c.SetDeadline(time.Time{}) == nil
 }
 
 // receive reads a response up to its body, and skips interim responses.
@@ -173,14 +231,19 @@ func (c *directConn) receive(req *http.Request) (*http.Response, error) {
 
 // Read implements net.Conn.
 func (c *directConn) Read(b []byte) (int, error) {
-	if c.head < 0 {
-		return c.Conn.Read(b)
-	}
 	if c.head == 0 {
 		return 0, errors.New("response headers exceeded the limit")
 	}
-	n, err := c.Conn.Read(b[:min(int64(len(b)), c.head)])
-	c.head -= int64(n)
+	if c.head > 0 {
+		b = b[:min(int64(len(b)), c.head)]
+	}
+	n, err := c.Conn.Read(b)
+	if c.watches(err) {
+		n, err = c.Conn.Read(b)
+	}
+	if c.head > 0 {
+		c.head -= int64(n)
+	}
 	return n, err
 }
 
@@ -189,7 +252,6 @@ type directBody struct {
 	io.ReadCloser
 	pool *direct
 	conn *directConn // nil after the end
-	stop func() bool // ends the watch of the request's context
 	last bool        // the connection takes no other request
 }
 
@@ -214,30 +276,23 @@ func (b *directBody) end(whole bool) {
 		return
 	}
 	b.conn = nil
-	// A watch that cannot be stopped has set, or will set, a deadline.
-	if !b.stop() || !whole || b.last || c.in.Buffered() > 0 || !b.pool.put(c) {
+	if !c.release() || !whole || b.last || c.in.Buffered() > 0 || !b.pool.put(c) {
 		_ = c.Close()
 	}
 }
 
 // take returns an idle connection to an address, nil if there is none.
 func (d *direct) take(address string) *directConn {
-	for {
-		d.mu.Lock()
-		conns := d.idle[address]
-		if len(conns) == 0 {
-			d.mu.Unlock()
-			return nil
-		}
-		c := conns[len(conns)-1]
-		conns[len(conns)-1] = nil
-		d.idle[address] = conns[:len(conns)-1]
-		d.mu.Unlock()
-		if silent(c.raw) {
-			return c
-		}
-		_ = c.Close()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	conns := d.idle[address]
+	if len(conns) == 0 {
+		return nil
 	}
+	c := conns[len(conns)-1]
+	conns[len(conns)-1] = nil
+	d.idle[address] = conns[:len(conns)-1]
+	return c
 }
 
 // put keeps an idle connection. It returns false if there is no place for it.

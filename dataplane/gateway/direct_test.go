@@ -148,3 +148,21 @@ func TestDirect_IdleConnectionsAreClosed(t *testing.T) {
 		t.Error("the connection is still open")
 	}
 }
+
+func TestDirect_UnsolicitedResponseIsNeverUsed(t *testing.T) {
+	conns := make(chan net.Conn, 2)
+	l := labBefore(t, func(w http.ResponseWriter, _ *http.Request) {
+		if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+			t.Cleanup(func() { _ = conn.Close() })
+			_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
+			conns <- conn
+		}
+	})
+	c := l.dial()
+	for range 2 {
+		if c.send(posted("/", "x")); c.answer().body != "ok" {
+			t.Error("a request got the response that nobody had asked for")
+		}
+		_, _ = io.WriteString(<-conns, "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nevil")
+	}
+}

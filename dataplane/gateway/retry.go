@@ -127,7 +127,7 @@ func (p *retryPolicy) shouldRetry(o *outcome, resendable bool) bool {
 	switch {
 	case p == nil:
 		return false
-	case resendable && slices.Contains([]error{errConnect, errTimeout, errRefused, errReset, errPerTry}, o.failure):
+	case resendable && o.failure != nil && slices.Contains([]error{errConnect, errTimeout, errRefused, errReset, errPerTry}, o.failure):
 		return true
 	case errors.Is(o.failure, errConnect), errors.Is(o.failure, errTimeout):
 		return p.on["connect-failure"] || p.on["5xx"] || p.on["gateway-error"] || p.on["reset"] || p.on["reset-before-request"]
@@ -153,12 +153,15 @@ func (p *retryPolicy) shouldRetry(o *outcome, resendable bool) bool {
 	case p.on["envoy-ratelimited"] && o.resp.Header.Get("X-Envoy-Ratelimited") != "":
 		return true
 	}
-	return p.shouldRetryGRPC(o.resp.Header.Get("Grpc-Status"))
+	return p.shouldRetryGRPC(firstValue(o.resp.Header, "Grpc-Status"))
 }
 
 // shouldRetryGRPC decides by the gRPC status, which is in the headers of a response without
 // messages.
 func (p *retryPolicy) shouldRetryGRPC(status string) bool {
+	if status == "" {
+		return false
+	}
 	condition := map[string]string{
 		"1": "cancelled", "4": "deadline-exceeded", "13": "internal", "8": "resource-exhausted", "14": "unavailable",
 	}[status]

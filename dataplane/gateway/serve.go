@@ -27,6 +27,7 @@ func (s *listenerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x.begin()
 	defer x.end()
 	if _, x.buffered = r.Body.(*bufferedBody); r.ProtoMajor > 1 {
+		growStack(0)
 		stream := &streamWriter{ResponseWriter: w, x: x}
 		defer stream.end()
 		x.w = stream
@@ -36,6 +37,19 @@ func (s *listenerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	s.respond(x)
 	x.finishBody()
+}
+
+// growStack makes the goroutine's stack as large as a request needs. Each HTTP/2 request has a new goroutine,
+// and a stack is much cheaper to copy while it has few frames. The argument must be 0.
+//
+//go:noinline
+func growStack(i int) byte {
+	if i == 0 {
+		return 0
+	}
+	var frame [10 << 10]byte
+	frame[i] = 1
+	return frame[i/2]
 }
 
 // begin counts the request until end.

@@ -13,13 +13,15 @@ const canPeek = true
 
 // silent reports whether a socket is open and has nothing to be read. It does not block.
 func silent(socket syscall.RawConn) bool {
+	is := false
+	return socket.Read(func(fd uintptr) bool { is = hasNothing(fd); return true }) == nil && is
+}
+
+// hasNothing is silent for a descriptor.
+func hasNothing(fd uintptr) bool {
 	var b [1]byte
-	var got error
-	err := socket.Read(func(fd uintptr) bool {
-		_, got = syscall.Read(int(fd), b[:])
-		return true
-	})
-	return err == nil && errors.Is(got, syscall.EAGAIN)
+	_, err := syscall.Read(int(fd), b[:])
+	return errors.Is(err, syscall.EAGAIN)
 }
 
 // descriptorLimit returns how many files the process may have open, 0 if that is unknown.
