@@ -377,7 +377,7 @@ func (x *exchange) outgoing(ctx context.Context, h *host) (context.Context, *htt
 		t := target{address: h.address}
 		switch {
 		case cfg.tls.autoSNI:
-			t.serverName = (&url.URL{Host: host}).Hostname() // an IP address is verified too, but is no SNI
+			t.serverName = serverNameOf(host)
 		case cfg.tls.autoHost:
 			t.serverName = serverNameOf(h.hostname)
 		}

@@ -262,13 +262,11 @@ func (n *commonTLS) validationIn(t *table) (*validation, error) {
 	return s.validation, nil
 }
 
-// serverNameOf returns the SNI for a host, empty for an IP address.
+// serverNameOf returns the name or IP address for which a host's certificate must be valid. crypto/tls sends
+// only a name as the SNI.
 func serverNameOf(host string) string {
 	if h, _, err := net.SplitHostPort(host); err == nil {
 		host = h
 	}
-	if net.ParseIP(strings.Trim(host, "[]")) != nil {
-		return ""
-	}
-	return host
+	return strings.Trim(host, "[]")
 }
