@@ -123,7 +123,8 @@ func requestsByNetHTTP(text string) (all []seenRequest) {
 		if err != nil {
 			return all
 		}
-		if all = append(all, see(r, true)); r.Close || !all[len(all)-1].whole {
+		// In HTTP/1.0 http.Server finds a keep-alive that ReadRequest does not, such as before a blank.
+		if all = append(all, see(r, true)); r.Close && r.ProtoAtLeast(1, 1) || !all[len(all)-1].whole {
 			return all
 		}
 	}
@@ -217,6 +218,7 @@ func FuzzConnection(f *testing.F) {
 	} {
 		f.Add(usual("/1")+"POST /2 HTTP/1.1\r\nHost: a\r\n"+headers+"\r\n\r\n"+chunkedAB+usual("/3"), []byte{}, byte(0))
 	}
+	f.Add("GET /1 HTTP/1.0\r\nConnection: keep-alive x\r\n\r\n"+usual("/2"), []byte{}, byte(0))
 	l := newParserLab(f)
 	f.Fuzz(func(t *testing.T, text string, pieces []byte, style byte) {
 		if strings.Contains(text, http2Preface) {
