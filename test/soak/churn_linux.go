@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"net/http"
@@ -80,6 +82,9 @@ func newChurn(ctx context.Context, s *site) (c *churn, err error) {
 	if err == nil {
 		_, err = c.commit(ctx, shop, steady, nil, "")
 	}
+	if err == nil {
+		err = c.renew(ctx, 0)
+	}
 	for _, p := range s.planes() {
 		if err == nil {
 			err = p.until(ctx, func() error { return get(ctx, request{addr: p.http, path: "/steady"}) })
@@ -125,7 +130,7 @@ func (c *churn) cycle(ctx context.Context, n int) error {
 	if err := c.replaceListeners(ctx); err != nil {
 		return err
 	}
-	err := atOnce(ctx, n, c.replaceTenants, c.rollOut, c.review, c.useKeys)
+	err := atOnce(ctx, n, c.replaceTenants, c.rollOut, c.review, c.useKeys, c.renew)
 	if err != nil {
 		return err
 	}
@@ -142,7 +147,7 @@ func atOnce(ctx context.Context, n int, steps ...func(context.Context, int) erro
 	return errors.Join(errs...)
 }
 
-// file fills f with the objects of a text. pairs are further placeholders and their values.
+// file fills f with the objects of a text. pairs are further placeholders and their values, and take precedence.
 func (c *churn) file(text string, f *file, pairs ...string) (*file, error) {
 	f.number = strconv.Itoa(c.next())
 	leaf, err := c.authority.Fresh("t" + f.number + ".test")
@@ -251,6 +256,26 @@ func (c *churn) addTenant(ctx context.Context) (*file, error) {
 	return f, c.replace(ctx, &c.tenants, liveTenants, f)
 }
 
+// renew replaces the certificate of the steady requests, and waits until the gateway presents it.
+func (c *churn) renew(ctx context.Context, _ int) error {
+	leaf, err := c.authority.Fresh(steadyHost)
+	if err != nil {
+		return err
+	}
+	f, err := c.file(renewedFile, &file{}, "CERTIFICATE", strconv.Quote(leaf.CertPEM), "PRIVATE", strconv.Quote(leaf.KeyPEM))
+	if err != nil {
+		return err
+	}
+	if _, err := c.commit(ctx, shop, f, nil, ""); err != nil {
+		return err
+	}
+	only := x509.NewCertPool()
+	only.AppendCertsFromPEM([]byte(leaf.CertPEM))
+	return c.gateway.until(ctx, func() error {
+		return get(ctx, request{addr: c.gateway.https, host: steadyHost, path: "/steady", roots: only})
+	})
+}
+
 func (c *churn) replaceListeners(ctx context.Context) error {
 	f := &file{}
 	for range 2 {
@@ -315,7 +340,7 @@ func (c *churn) rollOut(ctx context.Context, n int) error {
 	return nil
 }
 
-// pod is a backend that responds to everything with 200.
+// pod is a backend that responds to everything with 200 and the request's body.
 type pod struct {
 	addr   string
 	server *http.Server
@@ -328,13 +353,18 @@ func startPod(ctx context.Context, host string) (*pod, error) {
 		return nil, err
 	}
 	p := &pod{addr: socket.Addr().String(), done: make(chan struct{})}
-	p.server = &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), ReadHeaderTimeout: time.Minute}
+	p.server = &http.Server{Handler: http.HandlerFunc(echo), ReadHeaderTimeout: time.Minute}
 	p.server.SetKeepAlivesEnabled(false) // the number of idle connections would depend on timing
 	go func() {
 		defer close(p.done)
 		_ = p.server.Serve(socket) // a failure shows as failed requests
 	}()
 	return p, nil
+}
+
+func echo(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body) // the client compares it
+	_, _ = w.Write(body)
 }
 
 func (p *pod) stop() {

@@ -9,6 +9,12 @@ routes:
 - {id: steady, uri: /steady, upstream: {nodes: {"BACKEND": 1}}}
 `
 
+// renewedFile stays too, with a new certificate in each cycle.
+const renewedFile = `
+ssls:
+- {id: steady, snis: [` + steadyHost + `], cert: CERTIFICATE, key: PRIVATE}
+`
+
 // tenantFile has one object of most kinds, and the plugins that keep state by name.
 const tenantFile = `
 upstreams:

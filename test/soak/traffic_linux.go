@@ -62,8 +62,11 @@ func fetch(ctx context.Context, r request) ([]byte, error) {
 	return io.ReadAll(resp.Body)
 }
 
-// trafficInterval is the pause between the steady requests to one data plane.
-const trafficInterval = 50 * time.Millisecond
+// The pauses between the steady requests to one data plane, and between those of one secureClient.
+const (
+	trafficInterval = 50 * time.Millisecond
+	secureInterval  = 200 * time.Millisecond
+)
 
 // traffic sends requests to the route that never changes.
 type traffic struct {
@@ -75,14 +78,14 @@ type traffic struct {
 	failed []error
 }
 
-func startTraffic(ctx context.Context, planes []*process) *traffic {
+func startTraffic(ctx context.Context, planes []*process, secure []*secureClient) *traffic {
 	t := &traffic{}
 	sending, cancel := context.WithCancel(ctx)
 	t.cancel = cancel
-	for _, p := range planes {
+	repeat := func(pause time.Duration, send func(context.Context) error) {
 		t.senders.Go(func() {
-			for sleep.For(sending, trafficInterval) {
-				err := get(ctx, request{addr: p.http, path: "/steady"})
+			for sleep.For(sending, pause) {
+				err := send(ctx)
 				t.mu.Lock()
 				if t.sent++; err != nil {
 					t.failed = append(t.failed, err)
@@ -90,6 +93,12 @@ func startTraffic(ctx context.Context, planes []*process) *traffic {
 				t.mu.Unlock()
 			}
 		})
+	}
+	for _, p := range planes {
+		repeat(trafficInterval, func(ctx context.Context) error { return get(ctx, request{addr: p.http, path: "/steady"}) })
+	}
+	for _, c := range secure {
+		repeat(secureInterval, c.send)
 	}
 	return t
 }
