@@ -406,9 +406,12 @@ func TestHandover_BelowARelay(t *testing.T) {
 	for range 8 { // more than xds_replacements
 		r.restart()
 	}
+	r.settings(nil) // the two processes have their streams in different places
 	r.awaitExit(r.restart())
 	r.configure("last", r.stream)
 	r.awaitServed("last")
+	out, err := r.poll("dp", "status", "-g", "shop")
+	r.check(errors.Join(err, unless(!regexp.MustCompile(`(?m)^gw .*north`).MatchString(out), out)))
 }
 
 func TestUpgrade_HandoverWithTheLastRelease(t *testing.T) {
