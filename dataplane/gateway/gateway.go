@@ -26,6 +26,7 @@ import (
 	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/expiry"
 	"github.com/musterhq/muster/internal/node"
+	"github.com/musterhq/muster/internal/openfiles"
 	"github.com/musterhq/muster/internal/traffic"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -164,7 +165,7 @@ func New(cfg Config) (*Gateway, error) {
 	g := &Gateway{
 		cfg: cfg, log: cfg.Logger, filterTypes: filterTypes(), now: time.Now, resolver: net.DefaultResolver,
 		dnsRefresh: dnsRefresh, finishTimeout: finishTimeout, pingInterval: pingInterval, localAddress: localAddress(),
-		admission: newAdmission(cfg, descriptorLimit()), assignments: map[string]*assignment{}, listeners: map[string]*listenerServer{}, streams: map[string]*streamServer{},
+		admission: newAdmission(cfg, int64(openfiles.Limit())), assignments: map[string]*assignment{}, listeners: map[string]*listenerServer{}, streams: map[string]*streamServer{},
 	}
 	g.metrics = newMetrics(cmp.Or(cfg.MetricsIdleTime, node.MetricsIdleTime), cmp.Or(cfg.MetricsMaxSeries, node.MetricsMaxSeries), g.log)
 	g.lines = newLineWriter(cfg.AccessLog, g.log)

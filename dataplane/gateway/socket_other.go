@@ -10,6 +10,4 @@ func silent(syscall.RawConn) bool { return false }
 
 func hasNothing(uintptr) bool { return false }
 
-func descriptorLimit() int64 { return 0 }
-
 func outOfDescriptors(error) bool { return false }

@@ -4,7 +4,6 @@ package gateway
 
 import (
 	"errors"
-	"math"
 	"syscall"
 )
 
@@ -22,15 +21,6 @@ func hasNothing(fd uintptr) bool {
 	var b [1]byte
 	_, err := syscall.Read(int(fd), b[:])
 	return errors.Is(err, syscall.EAGAIN)
-}
-
-// descriptorLimit returns how many files the process may have open, 0 if that is unknown.
-func descriptorLimit() int64 {
-	var limit syscall.Rlimit
-	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
-		return 0
-	}
-	return int64(min(limit.Cur, math.MaxInt32))
 }
 
 func outOfDescriptors(err error) bool {
