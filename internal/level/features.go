@@ -330,6 +330,8 @@ const (
 	// SafeSSLs: Agents give an Envoy before 1.40 [a connection manager for each `ssl`](limits.md#many-certificates), and relays
 	// report the Envoys that need that.
 	SafeSSLs Feature = 5
+	// VerifiedAddresses: Gateways match an upstream's certificate against the Host also if that is an IP address.
+	VerifiedAddresses Feature = 5
 	// LearnedAddresses: Gateways, agents and relays learn the servers' addresses from the servers.
 	LearnedAddresses Feature = 4
 )

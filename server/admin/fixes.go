@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -60,6 +61,9 @@ func generalFixes() []fix {
 		feature: level.JoinedHeaders, script: true, field: headerCondition,
 		fault: "a client that repeats a header matches a condition by any of its lines",
 	}, {
+		feature: level.VerifiedAddresses, field: verifiedByHost,
+		fault: "if a client sends an IP address as the Host, any certificate from a trusted CA is accepted from the node",
+	}, {
 		feature: level.VerifiedProviders, compiled: true, field: unverifiedProvider,
 		fault: "the identity provider's certificate is not verified; from " + level.VerifiedProviders.String() + " it is, unless ssl_verify is false",
 	}, {
@@ -77,6 +81,24 @@ func generalFixes() []fix {
 		fault: "its hosts are served over plain HTTP without a client certificate, unless their routes have client-cert-auth or only listeners with TLS; from " +
 			level.RefusedPlainHTTP.String() + " such requests get 403, unless you set client.allow_plain_http first",
 	}}
+}
+
+// verifiedByHost returns the field tls.verify of an upstream whose certificate must match the client's Host.
+func verifiedByHost(r *musterv1.Resource) string {
+	byHost := func(u *musterv1.Upstream) bool {
+		tls := u.GetTls()
+		return tls.GetVerify() && tls.GetSni() == "" && len(tls.GetSubjectAltNames()) == 0 && cmp.Or(u.GetPassHost(), "pass") == "pass"
+	}
+	switch {
+	case byHost(r.GetUpstream()):
+		return "tls.verify"
+	case byHost(r.GetRoute().GetUpstream()), byHost(r.GetService().GetUpstream()):
+		return "upstream.tls.verify"
+	}
+	if i := slices.IndexFunc(r.GetService().GetUpstreams(), byHost); i >= 0 {
+		return fmt.Sprintf("upstreams[%d].tls.verify", i)
+	}
+	return ""
 }
 
 // headerCondition returns the field with a route's vars, or a plugin's filter, that read a header.

@@ -26,6 +26,24 @@ func TestRequiredClaims(t *testing.T) {
 	}
 }
 
+func TestVerifiedByHost(t *testing.T) {
+	for object, want := range map[string]string{
+		`{"upstream": {"tls": {"verify": true}}}`:                                              "tls.verify",
+		`{"upstream": {"tls": {"verify": true, "sni": "a.test"}}}`:                             "",
+		`{"upstream": {"tls": {"verify": true}, "pass_host": "node"}}`:                         "",
+		`{"route": {"upstream": {"tls": {"verify": true}}}}`:                                   "upstream.tls.verify",
+		`{"service": {"upstream": {"tls": {}}, "upstreams": [{}, {"tls": {"verify": true}}]}}`: "upstreams[1].tls.verify",
+	} {
+		r := &musterv1.Resource{}
+		if err := protojson.Unmarshal([]byte(object), r); err != nil {
+			t.Fatal(err)
+		}
+		if got := verifiedByHost(r); got != want {
+			t.Errorf("%s: field %q, want %q", object, got, want)
+		}
+	}
+}
+
 func TestFixes_FieldsOfARoute(t *testing.T) {
 	for plugins, want := range map[string]string{
 		`{"key-auth": {}}`:    "",
