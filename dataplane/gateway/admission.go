@@ -65,8 +65,8 @@ type shortage struct {
 // Estimates of memory, in bytes, for goroutines and buffers.
 const (
 	connectionCost = 32 << 10
-	requestCost    = 64 << 10  // with its upstream connection
-	uploadCost     = 192 << 10 // more, for a body that is streamed
+	requestCost    = 64 << 10 // with its upstream connection
+	uploadCost     = 64 << 10 // more, for a body that is streamed
 )
 
 // Shares of the memory limit, in percent. The rest is room for garbage and the runtime.
@@ -74,6 +74,8 @@ const (
 	// Connections are refused earlier than requests, so that admitted connections can be served.
 	connectionShare, requestShare = 60, 70
 	bodyShare                     = 25
+	// What a request can do without, such as a mirror, gets less of both, so that it crowds out nothing.
+	spareShare, spareBodyShare = 50, 12
 	// leastShare is always available, so that a group that is too large for the limit does not stop all traffic.
 	leastShare = 5
 )
@@ -143,6 +145,15 @@ func (a *admission) admitClient() bool {
 // admitUpstream reports whether there is room for another connection to an upstream.
 func (a *admission) admitUpstream() bool {
 	return a.admit(func() resource { return a.lacksSockets(1) })
+}
+
+// admitMirror reports whether there are sockets to spare for a copy of a request.
+func (a *admission) admitMirror() bool {
+	if a.lacksSockets(a.maxSockets/2) != noShortage {
+		a.shed(descriptors)
+		return false
+	}
+	return true
 }
 
 // charge takes n bytes of memory if there is room. The caller subtracts them from charged later.

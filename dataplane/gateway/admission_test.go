@@ -321,3 +321,15 @@ func TestStats_EndWithTheirListener(t *testing.T) {
 	l.apply(gone("https", httpListener()))
 	testwait.Until(t, "the series have ended", func() bool { return l.metric("connections", "https") == -1 })
 }
+
+func TestAdmission_AHungMirrorCrowdsOutNothing(t *testing.T) {
+	mirror, _, _ := heldNode(t)
+	l := limitedLab(t, func(a *admission) { a.maxMemory = 2 << 20 }, slices.Concat(mirror[:2], edsCluster("real", echo(t, "a").URL),
+		[]named{catchAll(to("/", "real", `,"requestMirrorPolicies":[{"cluster":"c","disableShadowHostSuffixAppend":true}]`))})...)
+	for i := range 40 {
+		if got := l.do(http.MethodGet, "/held").status; got != http.StatusOK {
+			t.Fatalf("request %d got %d", i, got)
+		}
+	}
+	l.wantShortage(bodies)
+}

@@ -16,46 +16,69 @@ type allowance struct {
 const freeBody = 16 << 10
 
 // take reports whether n more bytes fit into the budget for bodies, and takes them if so.
-func (l *allowance) take(n int) bool {
+func (l *allowance) take(n int) bool { return l.add(int64(n), false) }
+
+// takeSpare is take for what the request can do without.
+func (l *allowance) takeSpare(n int) bool { return l.add(int64(n), true) }
+
+func (l *allowance) add(n int64, spare bool) bool {
 	if l == nil || l.from == nil || n <= 0 {
 		return true
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	a, size := l.from, int64(n)
 	if l.ended {
 		return false
 	}
-	if held := a.held.Add(size); a.maxMemory > 0 && held > a.share(bodyShare) {
+	a, budget := l.from, int64(bodyShare)
+	if spare {
+		budget = spareBodyShare
+	}
+	if held := a.held.Add(n); a.maxMemory > 0 && held > a.share(budget) || spare && a.lacksMemory(n, spareShare) != noShortage {
 		a.shed(bodies)
-	} else if a.charge(size) {
-		l.taken += size
+	} else if a.charge(n) {
+		l.taken += n
 		return true
 	}
-	a.held.Add(-size)
+	a.held.Add(-n)
 	return false
 }
 
-// grow returns b with room for n more bytes and no more than limit in all, or false if that does not fit into
-// the budget. The first free bytes of its capacity do not count.
-func (l *allowance) grow(b []byte, n, limit, free int) ([]byte, bool) {
-	if len(b)+n <= cap(b) {
-		return b, true
+// give returns n bytes, or as many as were taken.
+func (l *allowance) give(n int) {
+	if l == nil || n <= 0 {
+		return
 	}
-	size := min(max(2*cap(b), len(b)+n), limit)
-	if !l.take(size - max(cap(b), free)) {
-		return nil, false
-	}
-	return append(make([]byte, 0, size), b...), true
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.release(min(int64(n), l.taken))
 }
 
 // end returns all that was taken.
 func (l *allowance) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.taken > 0 {
-		l.from.held.Add(-l.taken)
-		l.from.charged.Add(-l.taken)
+	l.release(l.taken)
+	l.ended = true
+}
+
+func (l *allowance) release(n int64) {
+	if n > 0 {
+		l.taken -= n
+		l.from.held.Add(-n)
+		l.from.charged.Add(-n)
 	}
-	l.taken, l.ended = 0, true
+}
+
+// growBody returns b with room for n more bytes and no more than limit in all, or false if take refuses the
+// capacity beyond freeBody.
+func growBody(b []byte, n, limit int, take func(int) bool) ([]byte, bool) {
+	if len(b)+n <= cap(b) {
+		return b, true
+	}
+	size := min(max(2*cap(b), len(b)+n), limit)
+	if !take(size - max(cap(b), freeBody)) {
+		return b, false
+	}
+	return append(make([]byte, 0, size), b...), true
 }

@@ -21,7 +21,7 @@ var errNotReplayable = errors.New("the body is too large to be retried")
 type replay struct {
 	src      io.ReadCloser
 	limit    int
-	room     *allowance // for what is kept beyond keepForReconnect
+	room     *allowance // for kept
 	progress func()     // called after each read from the client
 	small    bool       // src never blocks, and has at most maxDirectBody bytes
 
@@ -130,9 +130,10 @@ func (r *replayReader) Read(p []byte) (int, error) {
 func (b *replay) keep(p []byte) {
 	fits := !b.tooLong && len(b.kept)+len(p) <= b.limit
 	if fits {
-		b.kept, fits = b.room.grow(b.kept, len(p), b.limit, keepForReconnect)
+		b.kept, fits = growBody(b.kept, len(p), b.limit, b.room.takeSpare)
 	}
 	if b.tooLong = !fits; b.tooLong {
+		b.room.give(cap(b.kept) - freeBody)
 		b.kept = nil
 		return
 	}

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pires/go-proxyproto"
 )
 
 // clientConn is an admitted connection of a client, below TLS. Each write has a deadline. A request's
@@ -122,6 +124,9 @@ func (c *clientConn) CloseWrite() error { return closeWrite(c.Conn) }
 
 // closeWrite ends one direction of a connection, if the connection can do that.
 func closeWrite(c net.Conn) error {
+	if proxied, ok := c.(*proxyproto.Conn); ok {
+		c = proxied.Raw()
+	}
 	if half, ok := c.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}

@@ -37,7 +37,9 @@ func (c *upstreamConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
 		if c.waiting.Load() != nil {
-			c.waiting.Store(nil)
+			if c.waiting.Store(nil); hasOldChunks(b[:n]) {
+				return 0, errOldChunks
+			}
 			if implied := c.implied.Load(); implied != nil {
 				implied.Store(impliesCacheControl(b[:n]))
 			}

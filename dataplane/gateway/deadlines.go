@@ -71,7 +71,7 @@ func (w *streamWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // end limits what net/http writes after the handler has returned.
 func (w *streamWriter) end() {
-	if w.written > 0 {
+	if w.written > 0 && w.x.in.Context().Err() == nil { // nothing would stop the timer of a stream that was reset
 		w.x.conn.cork.wanted.Store(!w.flushed && w.written <= heldByServer && w.x.conn.requests.Load() == 1)
 		w.setDeadline(deadlineIn(w.x.writeTimeout()))
 	}

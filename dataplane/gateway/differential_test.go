@@ -234,7 +234,7 @@ func FuzzConnection(f *testing.F) {
 			if err != nil {
 				t.Fatalf("response %d in %q: %v", i, written, err)
 			}
-			if body, err := io.ReadAll(resp.Body); err != nil || g.method != http.MethodHead && string(body) != strconv.Itoa(i) {
+			if body, err := io.ReadAll(resp.Body); resp.Body.Close() != nil || err != nil || g.method != http.MethodHead && string(body) != strconv.Itoa(i) {
 				t.Fatalf("response %d in %q: %q, %v", i, written, body, err)
 			}
 		}
@@ -287,6 +287,7 @@ func FuzzUpstreamConnection(f *testing.F) {
 			}
 			gotText, _ := show(got)
 			wantText, whole := show(want)
+			_, _ = got.Body.Close(), want.Body.Close()
 			if reused := len(pool.idle["a"]) > i; gotText != wantText || reused && (!whole || want.Close || want.StatusCode < http.StatusOK) {
 				t.Fatalf("response %d of %q, reused %t:\n got %s\nwant %s", i, text, reused, gotText, wantText)
 			}

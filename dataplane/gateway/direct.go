@@ -138,7 +138,7 @@ func (d *direct) exchange(ctx context.Context, c *directConn, req *http.Request)
 		return nil, err
 	}
 	c.head = -1
-	body := &directBody{ReadCloser: resp.Body, pool: d, conn: c, last: req.Close || resp.Close || resp.StatusCode < 200}
+	body := &directBody{ReadCloser: resp.Body, pool: d, conn: c, last: req.Close || resp.Close || resp.StatusCode < 200 || resp.ProtoMinor == 0}
 	if resp.Body == http.NoBody {
 		body.end(true)
 	} else {
@@ -215,6 +215,9 @@ func (c *directConn) receive(req *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		start, _ := c.in.Peek(c.in.Buffered()) // cannot fail
+		if hasOldChunks(start) {
+			return nil, errOldChunks
+		}
 		implied := impliesCacheControl(start)
 		resp, err := readResponse(c.in, req)
 		if err != nil {

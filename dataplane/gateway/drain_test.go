@@ -107,3 +107,14 @@ func TestDrain_AWebSocketOutlastsIdleConnections(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
+
+func TestDrain_ItsEndCutsARequestThatDoesNotWatchItsClient(t *testing.T) {
+	resources, arrived, _ := heldNode(t)
+	l := newLab(t, resources...)
+	l.gw.cfg.DrainTimeout = time.Millisecond
+	c := l.dial()
+	c.send("GET /held HTTP/1.1\r\nHost: a\r\nPragma: x\r\n\r\nG") // the last byte ends net/http's watch
+	<-arrived
+	l.closeInBackground()
+	l.wantNothingCharged()
+}

@@ -69,7 +69,7 @@ func (x *exchange) holdBody(limit int64) ([]byte, error) {
 	rc := http.NewResponseController(x.raw)
 	for {
 		var fits bool
-		if held, fits = x.room.grow(held, int(min(4<<10, most-int64(len(held)))), int(most), freeBody); !fits {
+		if held, fits = growBody(held, int(min(4<<10, most-int64(len(held)))), int(most), x.room.take); !fits {
 			x.unheld = &reply{status: overloaded.status, reason: overloaded.reason, flags: overloaded.flags, closing: true}
 			return nil, errOverloaded
 		}

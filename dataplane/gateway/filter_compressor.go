@@ -117,7 +117,7 @@ func (c *compression) response(x *exchange, h http.Header) {
 	if vary := h["Vary"]; !hasToken(vary, "accept-encoding") {
 		h["Vary"] = []string{strings.Join(append(vary, "Accept-Encoding"), ", ")}
 	}
-	if !accepts(c.accepted, c.name) || !x.room.take(c.cost) {
+	if !accepts(c.accepted, c.name) || !x.room.takeSpare(c.cost) {
 		return
 	}
 	h["Content-Encoding"] = []string{c.name}

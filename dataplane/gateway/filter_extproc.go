@@ -109,8 +109,10 @@ func (c *pluginCall) request(x *exchange) *reply {
 
 func (c *pluginCall) response(x *exchange, h http.Header) {
 	if c.req != nil && c.req.WantsResponse() {
-		c.resp.Status, c.resp.Header, c.resp.Reserve = x.status, h, x.room.take
-		c.req.Respond(&c.resp)
+		c.resp.Status, c.resp.Header, c.resp.Reserve = x.status, h, x.room.takeSpare
+		if c.req.Respond(&c.resp); c.resp.Rewrites() {
+			c.resp.Reserve = x.room.take
+		}
 		x.status = c.resp.Status
 	}
 }

@@ -184,3 +184,16 @@ func impliesCacheControl(start []byte) bool {
 	return whole && bytes.Contains(head, []byte("no-cache")) && !bytes.HasPrefix(head, []byte("HTTP/1.1 1")) &&
 		!bytes.Contains(bytes.ToLower(head), []byte("\ncache-control"))
 }
+
+var errOldChunks = errors.New("malformed response: HTTP/1.0 with Transfer-Encoding")
+
+// hasOldChunks reports whether a response that begins with these bytes is errOldChunks (RFC 9112, 6.1).
+// net/http would ignore the header.
+func hasOldChunks(start []byte) bool {
+	if !bytes.HasPrefix(start, []byte("HTTP/1.0 ")) {
+		return false
+	}
+	head, _, _ := bytes.Cut(start, []byte("\r\n\r\n"))
+	head, _, _ = bytes.Cut(head, []byte("\n\n"))
+	return bytes.Contains(bytes.ToLower(head), []byte("\ntransfer-encoding:"))
+}

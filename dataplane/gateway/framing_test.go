@@ -145,12 +145,15 @@ func TestForward_ResponsesOfANode(t *testing.T) {
 		"200 OK\r\nContent-Length: 1\r\nContent-Length: 2":                           `502 []`,
 		"200 OK\r\nContent-Length: -1":                                               `502 []`,
 		"200 OK\r\nTransfer-Encoding: gzip":                                          `502 []`,
+		"200 OK\r\ntransfer-encoding  : chunked":                                     `502 []`,
+		"200 OK\r\nContent-Length: 0\r\nCache-Control : private":                     `200 []`,
+		"HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\nContent-Length: 0":         `502 []`,
 		"099 Low\r\nContent-Length: 0":                                               `502 []`,
 	} {
 		l := labBefore(t, func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
-				_, _ = io.WriteString(conn, "HTTP/1.1 "+head+"\r\nConnection: close\r\n\r\n")
+				_, _ = io.WriteString(conn, strings.Replace("HTTP/1.1 "+head, "HTTP/1.1 HTTP/", "HTTP/", 1)+"\r\nConnection: close\r\n\r\n")
 				_ = conn.Close()
 			}
 		})

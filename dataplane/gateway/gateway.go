@@ -218,7 +218,7 @@ const replacedLinger = 2 * time.Second
 func (g *Gateway) Run(ctx context.Context) error {
 	// Go collects garbage whenever the heap has doubled: with a small configuration, every few
 	// hundred requests. These bytes count as heap and are never touched.
-	defer runtime.KeepAlive(make([]byte, 16<<20))
+	defer runtime.KeepAlive(make([]byte, min(16<<20, cmp.Or(g.admission.share(leastShare), 16<<20))))
 	var plugins sync.WaitGroup
 	plugins.Go(func() { g.plugins.Run(g.ctx) }) // until the last request has ended
 	defer plugins.Wait()

@@ -27,6 +27,7 @@ func newHandoff(s *listenerServer) *handoff {
 			ReadHeaderTimeout: headerTimeout, IdleTimeout: clientIdle,
 			ErrorLog: slog.NewLogLogger(s.gw.log.With("listener", s.name).Handler(), slog.LevelDebug),
 			HTTP2:    http2Bounds, ConnContext: withClient,
+			BaseContext: func(net.Listener) context.Context { return s.upgrades },
 			// Otherwise net/http would answer `OPTIONS *` itself.
 			DisableGeneralOptionsHandler: true,
 		},

@@ -21,7 +21,7 @@ import (
 func appendRequest(b []byte, req *http.Request) ([]byte, error) {
 	target, host := req.URL.RequestURI(), cmp.Or(req.Host, req.URL.Host)
 	if !httpguts.ValidHostHeader(host) || strings.ContainsFunc(target, isControl) {
-		return nil, errors.New("the host or the path is invalid")
+		return nil, fmt.Errorf("%w: the host or the path is invalid", errUnsendable)
 	}
 	b = append(append(append(b, req.Method...), ' '), target...)
 	b = append(append(b, " HTTP/1.1\r\nHost: "...), host...)
@@ -32,7 +32,7 @@ func appendRequest(b []byte, req *http.Request) ([]byte, error) {
 		}
 		for _, v := range values {
 			if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(v) {
-				return nil, fmt.Errorf("header %q is invalid", name)
+				return nil, fmt.Errorf("%w: header %q is invalid", errUnsendable, name)
 			}
 			if v != "" || name != "User-Agent" {
 				b = appendHeader(b, name, v)

@@ -587,3 +587,55 @@ func TestRetry_RefusedStreamGoesToAnotherHost(t *testing.T) {
 		t.Errorf("%d streams of 4 requests were refused", n)
 	}
 }
+
+func TestRelay_TunnelBeginsAfterTheBody(t *testing.T) {
+	l := labBefore(t, func(w http.ResponseWriter, _ *http.Request) {
+		if conn, rw, err := http.NewResponseController(w).Hijack(); err == nil {
+			defer conn.Close()
+			_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+			_, _ = io.Copy(conn, rw)
+		}
+	})
+	l.apply(catchAll(to("/stalled", "c", `,"idleTimeout":"0.1s","upgradeConfigs":[{"upgradeType":"websocket"}]`), to("/", "c", `,"upgradeConfigs":[{"upgradeType":"websocket"}]`)))
+	const handshake = " HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nContent-Length: 4\r\n\r\nbo"
+	if got := l.dial().ask("GET /stalled" + handshake); got != http.StatusBadRequest {
+		t.Errorf("half of a body got %d", got)
+	}
+	c := l.dial()
+	if got := c.ask("GET /" + handshake + "dy, tunnel\n"); got != http.StatusSwitchingProtocols {
+		t.Fatalf("got %d", got)
+	}
+	if got, err := c.ReadString('\n'); got != "body, tunnel\n" {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
+func TestForward_UnsendableRequestIsNoUpstreamFailure(t *testing.T) {
+	up := echo(t, "a")
+	l := newLab(t, res("c", clusterOf("c", settings(`{"outlierDetection":{"splitExternalLocalOriginErrors":true,"consecutiveLocalOriginFailure":1,"consecutive5xx":1,"maxEjectionPercent":100,
+		"enforcingSuccessRate":0,"enforcingLocalOriginSuccessRate":0,"enforcingConsecutiveGatewayFailure":0}}`))), assignmentOf("c", up.URL), catchAll(
+		to("/cut/", "c", `,"regexRewrite":{"pattern":{"regex":"^/cut/(.*)"},"substitution":"\\1"}`), to("/blank", "c", `,"prefixRewrite":"/a b"`),
+		`{"match":{"prefix":"/"},"route":{"cluster":"c"},"requestHeadersToAdd":[{"header":{"key":"a","value":"%QUERY_PARAM(a)%"}}]}`))
+	for _, target := range []string{"http://a<b/", "/cut/http:x", "/blank", "/?a=%01"} {
+		for _, request := range []string{usual(target), strings.Replace(chunkedPost, "/", target, 1) + chunkedAB} {
+			c := l.dial()
+			if got := c.ask(request); got != http.StatusBadRequest {
+				t.Errorf("%.20q: got %d", request, got)
+			}
+			_ = c.Close()
+		}
+	}
+	if l.hostOf("c", up.URL).ejected.Load() {
+		t.Error("the endpoint was ejected for it")
+	}
+}
+
+func TestRetry_TimeoutDuringTheBackOffFreesTheConnection(t *testing.T) {
+	url, _, left := rawUpstream(t, "HTTP/1.1 503 No\r\nContent-Length: 2\r\n\r\nno", false)
+	l := newLab(t, append(edsCluster("c", url), catchAll(to("/", "c",
+		`,"idleTimeout":"0.1s","retryPolicy":{"retryOn":"5xx","retryBackOff":{"baseInterval":"1000000s"}}`)))...)
+	if got := l.dial().ask(usual("/")); got != http.StatusGatewayTimeout {
+		t.Errorf("got %d", got)
+	}
+	testwait.Until(t, "the connection is closed", func() bool { return len(left) > 0 && l.metric("upstream_connections") == 0 })
+}

@@ -102,7 +102,7 @@ func (b *beginning) add(p []byte) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p = p[:min(len(p), b.limit-len(b.kept))]
-	if kept, fits := b.room.grow(b.kept, len(p), b.limit, freeBody); fits {
+	if kept, fits := growBody(b.kept, len(p), b.limit, b.room.takeSpare); fits {
 		b.kept = append(kept, p...)
 	} else {
 		b.limit = len(b.kept)

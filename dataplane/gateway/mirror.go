@@ -55,13 +55,10 @@ func (x *exchange) copyTo(c *cluster) {
 	if h == nil || !c.transport.acquire() {
 		return
 	}
-	cost := requestCost + x.headCost
-	if !x.gw.admission.charge(cost) {
-		c.transport.release()
-		return
-	}
-	end := func() { c.inFlight.Add(-1); c.transport.release(); x.gw.admission.charged.Add(-cost) }
-	if n := c.inFlight.Add(1); c.cfg.maxRequests > 0 && n > c.cfg.maxRequests {
+	a := x.gw.admission
+	room := &allowance{from: a}
+	end := func() { c.inFlight.Add(-1); c.transport.release(); room.end() }
+	if n := c.inFlight.Add(1); c.cfg.maxRequests > 0 && n > c.cfg.maxRequests || !a.admitMirror() || !room.takeSpare(requestCost+int(x.headCost)) {
 		end()
 		return
 	}
@@ -71,10 +68,10 @@ func (x *exchange) copyTo(c *cluster) {
 		method: x.method, newMethod: x.newMethod, host: x.host, path: x.path, query: x.query, hasQuery: x.hasQuery,
 	}
 	if x.in.ContentLength != 0 {
-		body := &bodyCopy{unsent: &c.unsent, left: x.in.ContentLength, room: allowance{from: x.gw.admission}}
+		body := &bodyCopy{unsent: &c.unsent, left: x.in.ContentLength, room: room}
 		body.changed.L = &body.mu
 		x.in.Body = copiedBody{x.in.Body, body}
-		y.body = &replay{src: body, limit: keepForReconnect, progress: func() {}}
+		y.body = &replay{src: body, limit: keepForReconnect, room: room, progress: func() {}}
 		x.atEnd = append(x.atEnd, func() { body.add(nil, io.ErrUnexpectedEOF) })
 		context.AfterFunc(limited, func() { _ = body.Close() })
 	}
@@ -113,7 +110,7 @@ const maxUnsent = 64 << 20
 // bodyCopy is a pipe whose writer never waits. It is safe for concurrent use.
 type bodyCopy struct {
 	unsent *atomic.Int64 // shared by the mirror's copies
-	room   allowance     // has the capacity of held
+	room   *allowance    // has the capacity of held
 
 	mu      sync.Mutex
 	changed sync.Cond
@@ -134,7 +131,7 @@ func (b *bodyCopy) add(p []byte, err error) {
 	if b.left -= int64(len(p)); b.left == 0 {
 		err = io.EOF
 	}
-	if b.end = err; b.unsent.Add(int64(len(p))) > maxUnsent || !b.room.take(b.held.Cap()-before) {
+	if b.end = err; b.unsent.Add(int64(len(p))) > maxUnsent || !b.room.takeSpare(b.held.Cap()-before) {
 		b.drop()
 	}
 	b.changed.Broadcast()
@@ -142,7 +139,7 @@ func (b *bodyCopy) add(p []byte, err error) {
 
 func (b *bodyCopy) drop() {
 	b.unsent.Add(-int64(b.held.Len()))
-	b.room.end()
+	b.room.give(b.held.Cap())
 	b.held, b.end = bytes.Buffer{}, io.ErrClosedPipe
 }
 

@@ -54,6 +54,9 @@ var (
 	errBody     = errors.New("the request's body is malformed")
 )
 
+// errUnsendable is the error of a request that is no valid HTTP after its rewrites. It is no fault of the node.
+var errUnsendable = errors.New("the request cannot be sent")
+
 // outcome is the result of one try.
 type outcome struct {
 	host    *host
@@ -98,11 +101,13 @@ func (x *exchange) forward() {
 	}
 	defer o.host.requests.Add(-1)
 	defer o.cancel()
+	if o.resp != nil { // also beside a failure, if the wait for a retry was cut short
+		defer o.resp.Body.Close()
+	}
 	if o.failure != nil {
 		x.answerFailure(o.failure, attempts)
 		return
 	}
-	defer o.resp.Body.Close()
 	for _, cookie := range x.newCookies {
 		o.resp.Header.Add("Set-Cookie", cookie)
 	}
@@ -320,7 +325,7 @@ func (x *exchange) try(h *host) *outcome {
 	}
 	ctx, req, err := x.outgoing(ctx, h)
 	if err != nil {
-		o.failure = errReset
+		o.failure, _ = x.classify(ctx, err)
 		return o
 	}
 	resp, err := x.cluster.transport.roundTrip(ctx, req, cancel)
@@ -331,7 +336,7 @@ func (x *exchange) try(h *host) *outcome {
 	}
 	o.resp, o.sent = resp, true
 	x.answered = x.gw.now()
-	if limit := x.cluster.transport.cfg.maxHeaderLines; limit > 0 && lines(resp.Header) > limit || resp.StatusCode < http.StatusContinue {
+	if !acceptable(resp, x.cluster.transport.cfg.maxHeaderLines) {
 		_ = resp.Body.Close()
 		o.resp, o.failure = nil, errProtocol
 	}
@@ -348,17 +353,25 @@ func (x *exchange) tryContext() (context.Context, context.CancelCauseFunc) {
 	return context.WithCancelCause(x.ctx)
 }
 
-func lines(h http.Header) int {
-	n := 0
-	for _, values := range h {
-		n += len(values)
+// acceptable reports whether a response may be relayed. A maxLines of 0 is no limit.
+func acceptable(resp *http.Response, maxLines int) bool {
+	lines := 0
+	for name, values := range resp.Header {
+		lines += len(values)
+		// net/http keeps a blank before the colon in the name, and so has not used the header for the length.
+		if trimmed := strings.TrimRight(name, " "); trimmed != name && (strings.EqualFold(trimmed, "Transfer-Encoding") || strings.EqualFold(trimmed, "Content-Length")) {
+			return false
+		}
 	}
-	return n
+	return resp.StatusCode >= http.StatusContinue && (maxLines == 0 || lines <= maxLines)
 }
 
 // outgoing returns the request for a host, and the context to send it with.
 func (x *exchange) outgoing(ctx context.Context, h *host) (context.Context, *http.Request, error) {
 	cfg := &x.cluster.cfg.transport
+	if x.path != "" && x.path[0] != '/' || strings.Contains(x.path, " ") || strings.Contains(x.query, " ") {
+		return ctx, nil, errUnsendable
+	}
 	u := &url.URL{Scheme: "http", Host: h.address, Opaque: x.path, RawQuery: x.query, ForceQuery: x.hasQuery && x.query == ""}
 	if strings.HasPrefix(x.path, "//") {
 		// As Opaque, net/http would read a host after the slashes.
@@ -427,6 +440,9 @@ func poolName(address, serverName string) string {
 // protocolErrors are parts of the errors for invalid responses, which have no types in net/http.
 var protocolErrors = []string{"malformed", "PROTOCOL_ERROR", "response headers exceeded", "Content-Length", "transfer encoding", "bad trailer key"}
 
+// unsendableErrors are the same for invalid requests.
+var unsendableErrors = []string{"net/http: invalid header", "invalid Host header", "can't write control character", "invalid request :path"}
+
 // classify returns why a try failed, and whether some of the request was sent.
 func (x *exchange) classify(ctx context.Context, err error) (failure error, sent bool) {
 	switch {
@@ -448,11 +464,14 @@ func (x *exchange) classify(ctx context.Context, err error) (failure error, sent
 		return errConnect, false
 	}
 	text := err.Error()
+	has := func(part string) bool { return strings.Contains(text, part) }
 	switch {
-	case errors.Is(err, errRefused), strings.Contains(text, "REFUSED_STREAM"):
+	case errors.Is(err, errRefused), has("REFUSED_STREAM"):
 		return errRefused, false
-	case slices.ContainsFunc(protocolErrors, func(part string) bool { return strings.Contains(text, part) }):
+	case slices.ContainsFunc(protocolErrors, has):
 		return errProtocol, true
+	case errors.Is(err, errUnsendable), slices.ContainsFunc(unsendableErrors, has):
+		return errBody, false
 	}
 	return errReset, true
 }

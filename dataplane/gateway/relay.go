@@ -133,6 +133,11 @@ func (x *exchange) switchProtocols(try context.Context, resp *http.Response) {
 		x.answerFailure(errProtocol, 0)
 		return
 	}
+	// The tunnel begins after the request's body, which the transport may still be reading.
+	if !x.body.waitClosed(try.Done()) || !x.body.complete() {
+		x.answer(badRequest)
+		return
+	}
 	upgrade := resp.Header.Get("Upgrade")
 	h := http.Header{}
 	removeHopHeaders(resp.Header)

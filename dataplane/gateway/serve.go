@@ -55,6 +55,7 @@ func growStack(i int) byte {
 // begin counts the request until end.
 func (x *exchange) begin() {
 	x.conn.begin()
+	x.conn.waitFor(headerTimeout) // until there is a route
 	x.on.stats.requests.Add(1)
 }
 
@@ -141,8 +142,8 @@ func (x *exchange) refusal() *reply {
 	if !validMethod(x.method) || x.in.ProtoMajor == 1 && !mayNominate(x.in.Header["Connection"]) {
 		return badRequest
 	}
-	// Over HTTP/2 net/http accepts any authority. A slash in it could select a virtual host of another path.
-	if x.in.ProtoMajor > 1 && !validAuthority(x.host) {
+	// Over HTTP/2 and in an absolute target net/http accepts more than in Host. A slash could select a virtual host of another path.
+	if (x.in.ProtoMajor > 1 || x.host != "") && !validAuthority(x.host) {
 		return badRequest
 	}
 	return x.parseTarget()

@@ -30,7 +30,7 @@ type listenerServer struct {
 	done        chan struct{} // closed when the goroutines of start have returned
 
 	requests inFlight           // those being answered, upgraded connections included
-	upgrades context.Context    // ends with the drain, for mirrors and other work that outlasts a request
+	upgrades context.Context    // ends with the drain, and with it all requests and mirrors
 	cut      context.CancelFunc // of upgrades
 }
 
