@@ -280,7 +280,7 @@ func (c *shop) fullGroup(t *testing.T) {
 func (c *shop) statusWaits(t *testing.T) {
 	plane := c.kubelet.plane.Load()
 	check(t, plane.Signal(syscall.SIGSTOP))
-	defer plane.Signal(syscall.SIGCONT)
+	defer func() { _ = plane.Signal(syscall.SIGCONT) }()
 	c.apply(t, httpRoute("waits", "shop"))
 	c.await(t, "httproute/waits", routeProgrammed, "has not acknowledged")
 	check(t, plane.Signal(syscall.SIGCONT))
