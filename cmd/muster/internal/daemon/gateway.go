@@ -38,7 +38,7 @@ func gatewayCommand(a *cmdline.App) (*cobra.Command, []Setting) {
 	cmd := &cobra.Command{
 		Use:   "gateway",
 		Short: "Run the embedded gateway as a data plane of a group",
-		Long: `Run muster's embedded gateway, a data plane in Go for development and tests. It subscribes
+		Long: `Run muster's embedded gateway, a data plane that needs no Envoy and no agent. It subscribes
 to the group at --servers, and with --data-dir starts from the last good configuration when
 no server is reachable. It writes the access log to stdout.
 
