@@ -11,6 +11,7 @@ import (
 // apply the rules of RFC 9112 that a handler cannot, because net/http has removed the evidence:
 //
 //   - Transfer-Encoding with Content-Length, or in HTTP/1.0, is refused (6.1), as are folded lines (5.2).
+//   - Trailers must end in CRLF (7.1). net/http accepts a bare LF or not, depending on the bytes that follow.
 //   - Empty lines before a request are ignored (2.2).
 //   - Pragma does not imply a Cache-Control.
 //
@@ -33,7 +34,7 @@ const (
 	headerLine
 	chunkLine
 	trailerLine
-	noLine // after a malformed chunk
+	noLine // after a malformed chunk or trailer
 )
 
 // requestHead is what a request's lines have said so far.
@@ -48,7 +49,7 @@ type requestHead struct {
 // http2Preface is the first line of an HTTP/2 connection.
 const http2Preface = "PRI * HTTP/2.0"
 
-var errChunkSize = errors.New("malformed chunk size")
+var errChunks = errors.New("malformed chunked body")
 
 // Read implements net.Conn. After an error, such as a deadline, it continues where it was.
 func (c *framedConn) Read(p []byte) (int, error) {
@@ -65,7 +66,7 @@ func (c *framedConn) Read(p []byte) (int, error) {
 			c.left -= uint64(n)
 			return n, err
 		case c.expect == noLine:
-			return 0, errChunkSize
+			return 0, errChunks
 		}
 		switch empty, err := c.skipEmptyLine(); {
 		case err != nil:
@@ -109,7 +110,11 @@ func (c *framedConn) readLine(p []byte) int {
 	n, _ := c.in.Read(p[:len(held)])  // nor can this
 	c.line = append(c.line, p[:n]...) // net/http limits the length of lines
 	if end >= 0 {
-		c.endLine(bytes.TrimSuffix(c.line[:len(c.line)-1], []byte("\r")))
+		line, crlf := bytes.CutSuffix(c.line[:len(c.line)-1], []byte("\r"))
+		if !crlf && c.expect == trailerLine {
+			c.expect = noLine
+		}
+		c.endLine(line)
 		c.line = c.line[:0]
 	}
 	return n
