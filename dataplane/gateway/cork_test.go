@@ -12,12 +12,14 @@ func TestCork_JoinsTwoWritesAndLosesNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var k cork
 		var written []string
-		var broken error
 		write := func(text string, corked bool) error {
 			k.wanted.Store(corked)
 			_, err := k.write([]byte(text), func(b []byte) (int, error) {
 				written = append(written, string(b))
-				return len(b), broken
+				if string(b) == "e" {
+					return 0, net.ErrClosed
+				}
+				return len(b), nil
 			})
 			return err
 		}
@@ -27,10 +29,8 @@ func TestCork_JoinsTwoWritesAndLosesNone(t *testing.T) {
 		_ = write("d", true)
 		time.Sleep(2 * corkDelay)
 		_ = write("e", true)
-		broken = net.ErrClosed
 		time.Sleep(2 * corkDelay)
 		synctest.Wait()
-		broken = nil
 		if err := write("f", false); err == nil || !slices.Equal(written, []string{"a", "bc", "d", "e"}) {
 			t.Errorf("wrote %q, %v", written, err)
 		}
