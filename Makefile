@@ -38,7 +38,6 @@ CADDY_VERSION      := 2.11.9
 GOLANGCI_VERSION   := 2.12.2
 ACTIONLINT_VERSION := 1.7.12
 OPA_VERSION        := 1.17.0
-H2SPEC_VERSION     := 2.2.1
 
 BUF         := .tmp/buf/node_modules/.bin/buf
 STATICCHECK := $(GO) tool -modfile=tools/go.mod staticcheck
@@ -47,7 +46,7 @@ GOLANGCI    := .tmp/golangci-lint/$(GOLANGCI_VERSION)/bin/golangci-lint
 export GOLANGCI_LINT_CACHE := $(CURDIR)/.tmp/golangci-lint/cache
 ACTIONLINT  := .tmp/actionlint/$(ACTIONLINT_VERSION)/bin/actionlint
 OPA         := .tmp/opa/$(OPA_VERSION)/bin/opa
-H2SPEC      := .tmp/h2spec/$(H2SPEC_VERSION)/h2spec
+H2SPEC      := .tmp/h2spec/h2spec
 PROMTOOL    := $(or $(shell command -v promtool),$(CURDIR)/.tmp/promtool)
 E2E_TIMEOUT ?= 40m
 
@@ -173,8 +172,8 @@ $(OPA):
 .PHONY: h2spec
 h2spec: $(H2SPEC) ## Install the HTTP/2 conformance tester for `make e2e`.
 
-$(H2SPEC):
-	GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/summerwind/h2spec/cmd/h2spec@v$(H2SPEC_VERSION)+incompatible
+$(H2SPEC): tools/go.mod
+	$(GO) -C tools build -o $(CURDIR)/$@ github.com/summerwind/h2spec/cmd/h2spec
 
 .PHONY: alerts
 alerts: $(PROMTOOL) ## Test the alert rules and the dashboards' queries with promtool, from PATH or from apt.
