@@ -3,8 +3,11 @@ package relay
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
+	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -87,7 +90,7 @@ func centreIn(t testing.TB, dir, addr string, change ...func(*server.Config)) *c
 	t.Helper()
 	cfg := server.Config{
 		ServerID: "centre", DataDir: dir, Bootstrap: true, Insecure: true,
-		AdminAddr: "127.0.0.1:0", XDSAddr: addr,
+		AdminAddr: "127.0.0.1:0", OpsAddr: "127.0.0.1:0", XDSAddr: addr,
 		Keys:   auth.NewKeys(auth.NewKey("ann", auth.RoleAdmin, "key")),
 		Logger: testLogger(t, "centre"),
 	}
@@ -119,7 +122,32 @@ func (c *centre) group(name string, labels map[string]string) {
 	}
 }
 
-// service commits a service of a name with a route; port tells contents apart.
+// publishes reports whether the server gives data planes the revision of a group, or a later one.
+func (c *centre) publishes(groupID string, revision uint64) bool {
+	c.t.Helper()
+	req, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, "http://"+c.srv.OpsAddr().String()+"/metrics", nil)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	req.Close = true
+	req.Header.Set("Authorization", "Bearer key")
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	metrics, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		c.t.Fatalf("the server's metrics: %s, %v", resp.Status, err)
+	}
+	_, value, _ := strings.Cut(string(metrics), fmt.Sprintf("muster_group_revision{group=%q} ", groupID))
+	var published uint64
+	_, err = fmt.Sscan(value, &published)
+	return err == nil && published >= revision
+}
+
+// service commits a service of a name with a route; port tells contents apart. It waits for the
+// publication, which follows the commit, so that a client that connects next gets the service at once.
 func (c *centre) service(group, name string, port int32) uint64 {
 	c.t.Helper()
 	resp, err := c.srv.Admin().Commit(c.as(), &musterv1.CommitRequest{Group: group, Changes: []*musterv1.Change{
@@ -134,6 +162,8 @@ func (c *centre) service(group, name string, port int32) uint64 {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+	g, _ := c.srv.State().Group(group)
+	testwait.Until(c.t, "the service is published", func() bool { return c.publishes(g.ID(), resp.GetRevision()) })
 	return resp.GetRevision()
 }
 
