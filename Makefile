@@ -324,8 +324,11 @@ bench-rollouts: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Count t
 bench-rollout-cost: ## Measure a rollout to 10,000 simulated data planes beside a plain push, and write it into bench/README.md.
 	$(GO) -C bench run . run -only rolloutcost -samples 3 -out $(CURDIR)/bench/README.md
 
+# Release 0.4, which the targets of bench-idle and bench-routes are relative to.
+BENCH_BASELINE := .tmp/6b2267e/muster
+
 .PHONY: bench-idle
-bench-idle: build envoy-newest .tmp/$(lastword $(RELEASES))/muster ## Measure a large Envoy and its agent beside the last release's, and write it into bench/README.md.
+bench-idle: build envoy-newest $(BENCH_BASELINE) ## Measure a large Envoy and its agent beside those of 0.4, and write it into bench/README.md.
 	$(GO) -C bench run . run -only idle,agent -muster $(CURDIR)/bin/muster -released $(CURDIR)/$(lastword $^) \
 		-envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -samples 1 -out $(CURDIR)/bench/README.md
 
@@ -338,7 +341,7 @@ bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure 
 	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-routes
-bench-routes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy .tmp/$(lastword $(RELEASES))/muster ## Measure Envoy's CPU by kind of request, per route change and for limits, and write it into bench/README.md.
+bench-routes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy $(BENCH_BASELINE) ## Measure Envoy's CPU by kind of request, per route change and for limits, and write it into bench/README.md.
 	$(GO) -C bench run . run -only routes,limits -muster $(CURDIR)/bin/muster -released $(CURDIR)/$(lastword $^) \
 		-envoy $(CURDIR)/$(word 2,$^) -out $(CURDIR)/bench/README.md
 

@@ -12,7 +12,7 @@ import (
 	"github.com/musterhq/muster/test/e2e/control"
 )
 
-// agentMemory measures what an agent keeps for routes that need none of its plugins, beside the last release.
+// agentMemory measures what an agent keeps for routes that need none of its plugins, beside release 0.4.
 func (r *runner) agentMemory(ctx context.Context) error {
 	if r.muster == "" || r.envoy == "" || r.released == "" {
 		return errors.New("it needs -muster, -released and -envoy")

@@ -123,7 +123,7 @@ func (l *supervisedLab) burst(ctx context.Context, writes int) (float64, error) 
 	return busy, errors.Join(err, l.wait(ctx))
 }
 
-// mainThreadCost measures a large Envoy below an agent, idle and during a burst of writes, beside that of the last release.
+// mainThreadCost measures a large Envoy below an agent, idle and during a burst of writes, beside the Envoy of release 0.4.
 func (r *runner) mainThreadCost(ctx context.Context) error {
 	if r.muster == "" || r.released == "" || r.envoy == "" {
 		return errors.New("it needs -muster, -released and -envoy")

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// limits measures what local limits cost Envoy, beside the last release if there is one.
+// limits measures what local limits cost Envoy, beside release 0.4 if its binary is given.
 func (r *runner) limits(ctx context.Context) error {
 	return r.withRouteLab(ctx, r.muster, func(lab routeLab) error {
 		if r.released == "" {
@@ -27,7 +27,7 @@ func (r *runner) compareLimits(ctx context.Context, labs ...routeLab) error {
 		if err != nil {
 			return nil, err
 		}
-		for i, column := range []string{"muster", "Last release"}[:len(labs)] {
+		for i, column := range []string{"muster", "Release 0.4"}[:len(labs)] {
 			r.report.set("limits", what, column, unit, samples[i])
 		}
 		return samples[0], nil

@@ -72,7 +72,7 @@ func runCommand(ctx context.Context, args []string) error {
 	nginx := fs.String("nginx", "", "an nginx binary, for proxies and requests; without it proxies leaves nginx out")
 	caddy := fs.String("caddy", "", "a Caddy binary, for proxies; without it Caddy is left out")
 	muster := fs.String("muster", "", "a muster binary, for B17, plugins and routes; without it B17 is left out")
-	released := fs.String("released", "", "the muster binary of the last release, for the rows that compare with it")
+	released := fs.String("released", "", "the muster binary of release 0.4, for the rows that compare with it")
 	tlsModes := fs.String("tls", "plain", "plain, mtls or both")
 	if err := fs.Parse(args); err != nil {
 		return err

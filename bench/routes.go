@@ -63,7 +63,7 @@ routes:
 		return err
 	}
 	lab.envoy, err = startProxy(ctx, filepath.Join(dir, "envoy.out"), r.envoy, func(port int) ([]string, error) {
-		// The last release knows only these names of the flags.
+		// Release 0.4 knows only these names of the flags.
 		text, err := lab.dev.CLI(ctx, "", "bootstrap", "envoy", "--node-id", "envoy", "--xds-address", lab.dev.XDSAddr(),
 			"--listen-address", "127.0.0.1", "--http-port", strconv.Itoa(port), "--admin-port", strconv.Itoa(admin))
 		if err != nil {

@@ -17,7 +17,7 @@ type runner struct {
 	samples  int
 	envoy    string // a binary, for B16
 	muster   string // a binary, for B17
-	released string // the binary of the last release
+	released string // the binary of release 0.4
 	nginx    string // binaries, for proxies
 	caddy    string
 	report   *report

@@ -63,16 +63,29 @@ func TestReadSnapshot_Format4(t *testing.T) {
 	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Fifth || raised.GetLevel() != 5 {
 		t.Errorf("read %v with the revision %v", g.Meta(), raised)
 	}
-	format := func(s *state.State) uint32 {
-		for r := range s.Snapshot() {
-			return r.GetHeader().GetFormat()
-		}
-		return 0
-	}
 	lowered, _ := s.Apply(examples()["set_level4"])
-	if format(s) != 4 || format(lowered) != 3 {
-		t.Errorf("saved in format %d, and at level 4 in format %d", format(s), format(lowered))
+	if savedFormat(s) != 4 || savedFormat(lowered) != 3 {
+		t.Errorf("saved in format %d, and at level 4 in format %d", savedFormat(s), savedFormat(lowered))
 	}
+}
+
+func TestReadSnapshot_Format5(t *testing.T) {
+	s := fixtureState(t, "format5.snap", examples()["create_group"], examples()["set_level6"])
+	g, _ := s.Group("prod")
+	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Sixth || raised.GetLevel() != 6 {
+		t.Errorf("read %v with the revision %v", g.Meta(), raised)
+	}
+	lowered, _ := s.Apply(examples()["set_level5"])
+	if savedFormat(s) != 5 || savedFormat(lowered) != 4 {
+		t.Errorf("saved in format %d, and at level 5 in format %d", savedFormat(s), savedFormat(lowered))
+	}
+}
+
+func savedFormat(s *state.State) uint32 {
+	for r := range s.Snapshot() {
+		return r.GetHeader().GetFormat()
+	}
+	return 0
 }
 
 func TestReadSnapshot_Forms(t *testing.T) {

@@ -18,8 +18,12 @@ var releases = [...]Release{
 	{Commit: "4413781", Number: "0.2", Entry: 17, Format: 1},
 	{Commit: "17f3e78", Number: "0.3", Entry: 33, Format: 2},
 	{Commit: "6b2267e", Number: "0.4", Entry: 34, Format: 3},
-	{Number: "0.5", Entry: 35, Format: 4},
+	{Commit: "1bc0432", Number: "0.5", Entry: 35, Format: 4},
+	{Number: "0.6", Entry: 36, Format: 5},
 }
+
+// LastReleased is the level of the newest release, which users upgrade from.
+const LastReleased = Newest - 1
 
 // Release returns the row of a level from [First] to [Newest].
 func (l Level) Release() Release { return releases[l-First] }

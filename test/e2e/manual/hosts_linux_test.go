@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/internal/level"
 )
 
 // lab is a reader with root on the hosts of lab/enter, in which make production runs these tests.
@@ -347,6 +349,6 @@ func TestHosts_UpgradeKeepsUnitsWithCertificateFiles(t *testing.T) {
 	// The released process cannot hand over, and is left alone.
 	l.must("old-3", "dpkg -i muster_*.deb && pid=$(systemctl show -P MainPID muster-gateway) && ! systemctl reload muster-gateway && kill -0 $pid")
 	l.upgrade("old-3", "muster muster-relay muster-gateway")
-	l.until("old-3", served+" && test $(grep -c 0.5 status) = 2")
+	l.until("old-3", served+" && test $(grep -cF "+level.Newest.Release().Number+". status) = 2")
 	l.must("old-3", "systemctl reload muster-gateway")
 }
