@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/test/chaos/netlab"
 )
 
@@ -63,7 +64,7 @@ func start() (int, error) {
 	flag.IntVar(&o.faults, "faults", 100, "how many faults, in schedules of 25")
 	flag.IntVar(&o.each, "each", 0, "every kind of fault so many times, instead of -faults")
 	flag.DurationVar(&o.atLeast, "at-least", 0, "with -each: go on with random faults until the run has lasted so long")
-	flag.StringVar(&o.old, "old", ".tmp/4413781/muster", "muster of the last release, which make releases builds")
+	flag.StringVar(&o.old, "old", ".tmp/"+level.LastReleased.Release().Commit+"/muster", "muster of the last release, which make releases builds")
 	flag.StringVar(&o.envoy, "envoy", ".tmp/envoy/1.40.0/envoy", "the Envoy that agents run, which make envoy installs")
 	flag.IntVar(&o.parallel, "parallel", 1, "how many schedules run at the same time, each in namespaces of its own")
 	flag.StringVar(&o.rows, "rows", "", "rows of the table, or names of faults, separated by commas (default all)")

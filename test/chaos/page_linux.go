@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/musterhq/muster/internal/level"
 )
 
 // published lists the rows of the page, by the names that -rows takes.
@@ -26,7 +28,7 @@ var published = []struct{ row, fault string }{
 	{"11", "Crash during snapshot installation"},
 	{"12", "Backup, more writes, then restore"},
 	{"13", "Servers added, removed, replaced and recovered, also with unequal logs"},
-	{"14", "Rolling upgrade of servers, relays and data planes from 4413781"},
+	{"14", "Rolling upgrade of servers, relays and data planes from " + level.LastReleased.Release().Commit},
 	{"15", "Mass reconnect, with 1% of the data planes stalled"},
 	{"16", "Relays stopped and killed"},
 	{"17", "All certificates expired; CA and at-rest keys rotated"},
@@ -113,7 +115,6 @@ const howItIsDone = `
 - Packets are not reordered. File names survive a power loss, which a real disk does not guarantee. The disks are in memory, so fsync
   is never slow by itself.
 - Row 15 uses hundreds of data planes, not thousands. Clocks are not skewed. There is no 24-hour run.
-- Agents and gateways of 4413781 do not stop gracefully, so their restart in row 14 counts as a kill.
 `
 
 // seedRanges writes seeds as ranges.

@@ -24,8 +24,8 @@ import (
 // candidate without asking the servers. A refused start and an unprovoked revert are legal.
 type rollouts struct {
 	saw oracle.Rollouts
-	// enabled is false while servers of the last release run, which would ignore a plan.
-	enabled atomic.Bool
+	// suspended lets the running rollout end, and starts no other.
+	suspended atomic.Bool
 	// restores is odd during a restore or recovery, until the sites have converged.
 	restores atomic.Int64
 	// lying hides the cohort from the oracle; see proveOutsider.
@@ -101,7 +101,7 @@ func (s *sites) staging(ctx context.Context, n *node) (st staging, err error) {
 	}
 	uri := route.GetResource().GetResource().GetRoute().GetPlugins()["proxy-rewrite"].GetFields()["uri"].GetStringValue()
 	st.revision = route.GetRevision()
-	if st.stored, err = strconv.Atoi(path.Base(uri)); err != nil || !s.rollouts.enabled.Load() {
+	if st.stored, err = strconv.Atoi(path.Base(uri)); err != nil {
 		return st, err
 	}
 	resp, err := musterv1.NewRolloutServiceClient(conn).GetRollout(ctx, &musterv1.GetRolloutRequest{Group: shop})
@@ -115,9 +115,6 @@ func (s *sites) staging(ctx context.Context, n *node) (st staging, err error) {
 // planes with one configuration; if it never does, the next check fails.
 func (s *sites) steer(ctx context.Context, n *node) error {
 	r := &s.rollouts
-	if !r.enabled.Load() {
-		return nil
-	}
 	conn, err := s.conn(n)
 	if err != nil {
 		return err
@@ -137,7 +134,7 @@ func (s *sites) steer(ctx context.Context, n *node) error {
 		}
 		return err
 	}
-	if r.saw.Serving(st.expected("")) < len(s.planes) || st.stored != st.expected("") {
+	if r.suspended.Load() || r.saw.Serving(st.expected("")) < len(s.planes) || st.stored != st.expected("") {
 		return nil
 	}
 	if st.candidate > r.counted {

@@ -8,13 +8,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/sleep"
 )
 
 // siteFaults restart and upgrade relays, agents and gateways.
 func siteFaults() []fault {
 	return []fault{
-		{row: "14", name: "everything upgraded from 4413781", weight: 1, old: true, run: upgrade},
+		{row: "14", name: "everything upgraded from the last release", weight: 1, old: true, run: upgrade},
 		{row: "16", name: "relay stopped or killed", weight: 3, run: restartRelay},
 		{row: "16", name: "both relays killed", weight: 2, run: killRelays},
 		{row: "19", name: "agent stopped", weight: 2, run: stopping("agent")},
@@ -97,6 +98,7 @@ func upgrade(ctx context.Context, w *world, _ *rand.Rand) error {
 			return err
 		}
 	}
-	defer w.sites.rollouts.enabled.Store(true) // the level cannot change during a rollout
-	return w.operate(ctx, healLimit, "group", "update", shop, "--level", "4")
+	w.sites.rollouts.suspended.Store(true) // the level cannot change during a rollout
+	defer w.sites.rollouts.suspended.Store(false)
+	return w.operate(ctx, revertLimit+healLimit, "group", "update", shop, "--level", level.Newest.String())
 }

@@ -39,8 +39,6 @@ type site struct {
 
 	// outages is odd from a kill until it serves again, and stops likewise for a graceful stop.
 	outages, stops atomic.Int64
-	// readiness is its URL for load balancers; empty while it runs a release whose agents have none.
-	readiness atomic.Value
 }
 
 func (s *site) addr(offset int) string { return "127.0.0.1:" + strconv.Itoa(s.port+offset) }
@@ -73,7 +71,6 @@ type sites struct {
 // newSites creates the group and starts the sites and their upstream.
 func newSites(ctx context.Context, c *cluster, dir string) (*sites, error) {
 	s := &sites{cluster: c, marked: map[oracle.Version]bool{}, upstream: &http.Server{Handler: http.HandlerFunc(echoPath), ReadHeaderTimeout: time.Minute}}
-	s.rollouts.enabled.Store(!c.old)
 	for range 2 {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -107,11 +104,6 @@ func newSites(ctx context.Context, c *cluster, dir string) (*sites, error) {
 		if err := s.start(p); err != nil {
 			return s, err
 		}
-		if p.command == "relay" { // data planes of the last release exit if they cannot join
-			if err := until(ctx, healLimit, p.id+" is ready", p.ready); err != nil {
-				return s, err
-			}
-		}
 	}
 	for _, p := range s.planes {
 		if err := p.await(ctx); err != nil {
@@ -124,18 +116,15 @@ func newSites(ctx context.Context, c *cluster, dir string) (*sites, error) {
 func (s *sites) all() []*site { return slices.Concat(s.relays, s.planes) }
 
 // newTokens gives every site a new token for its next start. A token names one server, so the sites
-// must learn the others, unless they run the last release.
+// must learn the others.
 func (s *sites) newTokens(ctx context.Context) (err error) {
 	for _, p := range s.all() {
-		role, servers := musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, s.memberAddrs(xdsPort)
+		role, servers := musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, s.memberAddrs(xdsPort)[:1]
 		if p.command == "relay" {
 			role = musterv1.JoinRole_JOIN_ROLE_RELAY
 		}
-		switch {
-		case p.belowRelays:
+		if p.belowRelays {
 			servers = []string{s.relays[0].xdsAddr(), s.relays[1].xdsAddr()}
-		case !p.old:
-			servers = servers[:1]
 		}
 		if p.token, err = s.token(ctx, role, shop, servers...); err != nil {
 			return err
@@ -146,14 +135,14 @@ func (s *sites) newTokens(ctx context.Context) (err error) {
 
 // start starts a site's process.
 func (s *sites) start(p *site) error {
-	args, readiness := []string{p.command, "--log-format", "json"}, "http://"+p.addr(1)+"/readyz"
+	args := []string{p.command, "--log-format", "json"}
 	if p.startedWith = p.token; p.token != "" {
 		args = append(args, "--join-token", p.token)
 	}
 	if len(p.servers) > 0 {
 		args, p.servers = append(args, "--servers", strings.Join(p.servers, ",")), nil
 	}
-	if !p.old && p.command != "relay" {
+	if p.command != "relay" {
 		args = append(args, "--shutdown-delay", shutdownDelay.String(), "--label", "site="+p.id)
 	}
 	switch p.command {
@@ -161,24 +150,19 @@ func (s *sites) start(p *site) error {
 		args = append(args, "--relay-id", p.id, "--data-dir", p.dir, "--xds-addr", p.xdsAddr(), "--ops-addr", p.addr(1), "--shutdown-grace", "1s")
 	case "gateway":
 		args = append(args, "--node-id", p.id, "--cache-dir", p.dir, "--http-addr", p.addr(0), "--https-addr", "", "--status-addr", p.addr(1))
-		readiness = "http://" + p.addr(1) + "/status/ready"
 	case "agent":
 		args = append(args, "--node-id", p.id, "--data-dir", p.dir, "--ops-addr", p.addr(1), "--addr", p.addr(2),
 			"--envoy", s.envoy, "--listen-address", "127.0.0.1", "--http-port", strconv.Itoa(p.port),
 			"--https-port", strconv.Itoa(p.port+3), "--admin-port", strconv.Itoa(p.port+4), "--", "--concurrency", "1")
-		if p.old {
-			readiness = ""
-		}
 	}
-	p.readiness.Store(readiness)
 	return s.launch(&p.program, nil, args)
 }
 
 // restart kills or stops a site, calls meanwhile, and returns when a data plane serves again.
-// Requests may fail only after a kill. Data planes of the last release do not stop gracefully.
+// Requests may fail only after a kill.
 func (s *sites) restart(ctx context.Context, p *site, kill bool, meanwhile func() error) error {
 	phase := &p.stops
-	if kill || p.old {
+	if kill {
 		phase = &p.outages
 	}
 	phase.Add(1)

@@ -88,11 +88,7 @@ func (s *site) origin() string { return "http://" + s.addr(0) }
 
 // ready is a load balancer's health check.
 func (s *site) ready() error {
-	url := s.readiness.Load().(string)
-	if url == "" {
-		return nil
-	}
-	_, err := probe{want: http.StatusOK}.send(connecting, url)
+	_, err := probe{path: "/readyz", want: http.StatusOK}.send(connecting, "http://"+s.addr(1))
 	return err
 }
 
