@@ -87,7 +87,7 @@ var mayImport = map[string][]string{
 	"dataplane":         {"join", "manifest"},
 	"dataplane/gateway": {"dataplane", "extension"},
 	"server":            {"raftstore", "dataplane", "join", "manifest", "extension/limits/lease"},
-	"server/compile":    {"raftstore/state", "extension/settings"},
+	"server/compile":    {"raftstore/state", "extension/settings", "server/internal/weight"},
 	"server/ops":        {"server/fleet"},
 	"relay": {
 		"server/compile", "server/snapshot", "server/xds", "server/fleet", "server/auth", "server/relayapi", "server/ops", "server/xdsport",
@@ -189,7 +189,7 @@ func TestIngressImportsNeitherTheCommandLineNorTheAdminServer(t *testing.T) {
 }
 
 // pureRooms hold no I/O, clock or transport: input in, output out.
-var pureRooms = []string{"wire", "internal/node", "internal/routing", "internal/catalog", "internal/closed", "internal/display", "server/internal/doctor", "cmd/muster/internal/promote", "server/internal/rollout", "server/internal/impact", "internal/guard", "internal/traffic/counts", "internal/expiry", "internal/expr", "internal/rotation", "internal/level", "server/internal/listing", "server/internal/health", "internal/jwtauth", "internal/openid", "internal/overlap", "internal/pace", "internal/plan", "internal/precedence", "internal/pluginconfig", "internal/protowalk", "internal/radix", "internal/weight", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
+var pureRooms = []string{"wire", "internal/node", "internal/routing", "internal/catalog", "internal/closed", "internal/display", "server/internal/doctor", "cmd/muster/internal/promote", "server/internal/rollout", "server/internal/impact", "internal/guard", "internal/traffic/counts", "internal/expiry", "internal/expr", "internal/rotation", "internal/level", "server/internal/listing", "server/internal/health", "internal/jwtauth", "internal/openid", "internal/overlap", "internal/pace", "internal/plan", "internal/precedence", "internal/pluginconfig", "internal/protowalk", "internal/radix", "server/internal/weight", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
 
 func TestPureRoomsImportNoTransportRaftOrStore(t *testing.T) {
 	banned := []string{

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	musterclient "github.com/musterhq/muster/client"
+	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/plan"

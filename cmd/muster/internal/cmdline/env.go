@@ -7,8 +7,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/login"
-	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/profile"
 )
 

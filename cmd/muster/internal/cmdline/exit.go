@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/profile"
 	"github.com/musterhq/muster/server/admin"
