@@ -38,15 +38,15 @@ type listedPackage struct {
 	XTestImports []string
 }
 
-// room is the package's path below the module.
-func (p listedPackage) room() string {
+// relPath is the package's path below the module.
+func (p listedPackage) relPath() string {
 	return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
 }
 
-// in reports whether a path below the module lies in one of the rooms.
-func in(room string, rooms ...string) bool {
-	return slices.ContainsFunc(rooms, func(r string) bool {
-		return room == r || strings.HasPrefix(room, r+"/")
+// in reports whether a path below the module lies in one of the directories.
+func in(pkg string, dirs ...string) bool {
+	return slices.ContainsFunc(dirs, func(r string) bool {
+		return pkg == r || strings.HasPrefix(pkg, r+"/")
 	})
 }
 
@@ -98,12 +98,12 @@ var mayImport = map[string][]string{
 	"examples": {"client", "dataplane"},
 }
 
-func ruleFor(room string) (string, []string, bool) {
-	for r := room; ; r = path.Dir(r) {
+func ruleFor(pkg string) (string, []string, bool) {
+	for r := pkg; ; r = path.Dir(r) {
 		if r == "." {
 			r = ""
 		}
-		if allowed, ok := mayImport[r]; ok && (r != "" || room == "") {
+		if allowed, ok := mayImport[r]; ok && (r != "" || pkg == "") {
 			return r, allowed, true
 		}
 		if r == "" {
@@ -114,10 +114,10 @@ func ruleFor(room string) (string, []string, bool) {
 
 func TestImportsPointOneWay(t *testing.T) {
 	for _, p := range packages(t) {
-		room := p.room()
-		rule, allowed, ok := ruleFor(room)
+		pkg := p.relPath()
+		rule, allowed, ok := ruleFor(pkg)
 		if !ok {
-			t.Errorf("%s lies in no room of the map: add its room to mayImport and to docs/architecture.md", room)
+			t.Errorf("%s is not on the map: add its directory to mayImport and to docs/architecture.md", pkg)
 			continue
 		}
 		for _, imp := range p.Imports {
@@ -125,14 +125,14 @@ func TestImportsPointOneWay(t *testing.T) {
 				continue
 			}
 			target := strings.TrimPrefix(strings.TrimPrefix(imp, module), "/")
-			if in(room, "test/e2e/internal/model", "proto", "wire") {
-				t.Errorf("%s imports %s; it must be independent of the rest of the module", room, target)
+			if in(pkg, "test/e2e/internal/model", "proto", "wire") {
+				t.Errorf("%s imports %s; it must be independent of the rest of the module", pkg, target)
 			}
-			if in(room, pureRooms...) && !in(target, pureRooms...) && target != protoPath {
-				t.Errorf("%s is pure and imports %s, which is not", room, target)
+			if in(pkg, purePackages...) && !in(target, purePackages...) && target != protoPath {
+				t.Errorf("%s is pure and imports %s, which is not", pkg, target)
 			}
 			if !in(target, rule) && !in(target, base...) && !in(target, allowed...) {
-				t.Errorf("%s imports %s; %s may import only %v", room, target, rule, slices.Concat(base, allowed))
+				t.Errorf("%s imports %s; %s may import only %v", pkg, target, rule, slices.Concat(base, allowed))
 			}
 		}
 	}
@@ -140,13 +140,13 @@ func TestImportsPointOneWay(t *testing.T) {
 
 func TestTestsDoNotImportAgainstTheDirection(t *testing.T) {
 	for _, p := range packages(t) {
-		if !in(p.room(), "dataplane") {
+		if !in(p.relPath(), "dataplane") {
 			continue
 		}
 		for _, imp := range append(p.TestImports, p.XTestImports...) {
 			target := strings.TrimPrefix(imp, module+"/")
 			if in(target, "server", "cmd") {
-				t.Errorf("the tests of %s import %s; dataplane knows no server", p.room(), target)
+				t.Errorf("the tests of %s import %s; dataplane knows no server", p.relPath(), target)
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func TestPropertyTestsHaveAFixedSeed(t *testing.T) {
 	for _, p := range packages(t) {
 		imports := slices.Concat([]string{p.ImportPath}, p.TestImports, p.XTestImports)
 		if slices.Contains(imports, "pgregory.net/rapid") && !slices.Contains(imports, module+"/internal/testseed") {
-			t.Errorf("the tests of %s use rapid with a random seed; call testseed.SetRapid in TestMain", p.room())
+			t.Errorf("the tests of %s use rapid with a random seed; call testseed.SetRapid in TestMain", p.relPath())
 		}
 	}
 }
@@ -188,20 +188,20 @@ func TestIngressImportsNeitherTheCommandLineNorTheAdminServer(t *testing.T) {
 	}
 }
 
-// pureRooms hold no I/O, clock or transport: input in, output out.
-var pureRooms = []string{"wire", "internal/node", "internal/routing", "internal/catalog", "internal/closed", "internal/display", "server/internal/doctor", "cmd/muster/internal/promote", "server/internal/rollout", "server/internal/impact", "internal/guard", "internal/traffic/counts", "internal/expiry", "internal/expr", "internal/rotation", "internal/level", "server/internal/listing", "server/internal/health", "internal/jwtauth", "internal/openid", "internal/overlap", "internal/pace", "internal/plan", "internal/precedence", "internal/pluginconfig", "internal/protowalk", "internal/radix", "server/internal/weight", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
+// purePackages have no I/O, clock or transport: input in, output out.
+var purePackages = []string{"wire", "internal/node", "internal/routing", "internal/catalog", "internal/closed", "internal/display", "server/internal/doctor", "cmd/muster/internal/promote", "server/internal/rollout", "server/internal/impact", "internal/guard", "internal/traffic/counts", "internal/expiry", "internal/expr", "internal/rotation", "internal/level", "server/internal/listing", "server/internal/health", "internal/jwtauth", "internal/openid", "internal/overlap", "internal/pace", "internal/plan", "internal/precedence", "internal/pluginconfig", "internal/protowalk", "internal/radix", "server/internal/weight", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
 
-func TestPureRoomsImportNoTransportRaftOrStore(t *testing.T) {
+func TestPurePackagesImportNoTransportRaftOrStore(t *testing.T) {
 	banned := []string{
 		"google.golang.org/grpc", "github.com/hashicorp/raft", "go.etcd.io/bbolt",
 		"net/http", "os", "os/exec", "log/slog",
 	}
 	for _, p := range packages(t) {
-		if !in(p.room(), pureRooms...) {
+		if !in(p.relPath(), purePackages...) {
 			continue
 		}
-		if p.room() == "server/xds/session" && slices.Contains(p.Imports, "sync") {
-			t.Errorf("%s has a lock; its callers use a session from one goroutine at a time", p.room())
+		if p.relPath() == "server/xds/session" && slices.Contains(p.Imports, "sync") {
+			t.Errorf("%s has a lock; its callers use a session from one goroutine at a time", p.relPath())
 		}
 		for _, imp := range p.Imports {
 			// A status code is a value, not a transport.
@@ -211,7 +211,7 @@ func TestPureRoomsImportNoTransportRaftOrStore(t *testing.T) {
 			for _, b := range banned {
 				std := !strings.Contains(b, ".")
 				if imp == b || !std && strings.HasPrefix(imp, b+"/") {
-					t.Errorf("%s is pure and imports %s", p.room(), imp)
+					t.Errorf("%s is pure and imports %s", p.relPath(), imp)
 				}
 			}
 		}
@@ -224,9 +224,9 @@ var impure = map[string][]string{
 	"net":  {"Dial", "DialTimeout", "Listen", "ListenPacket", "LookupHost", "LookupIP", "LookupAddr", "ResolveTCPAddr", "Interfaces"},
 }
 
-func TestPureRoomsReadNoClockAndStartNoGoroutine(t *testing.T) {
+func TestPurePackagesReadNoClockAndStartNoGoroutine(t *testing.T) {
 	for _, p := range packages(t) {
-		if !in(p.room(), pureRooms...) {
+		if !in(p.relPath(), purePackages...) {
 			continue
 		}
 		for _, name := range p.GoFiles {
@@ -238,10 +238,10 @@ func TestPureRoomsReadNoClockAndStartNoGoroutine(t *testing.T) {
 			ast.Inspect(file, func(n ast.Node) bool {
 				switch n := n.(type) {
 				case *ast.GoStmt:
-					t.Errorf("%s: a pure room starts a goroutine", fset.Position(n.Pos()))
+					t.Errorf("%s: a pure package starts a goroutine", fset.Position(n.Pos()))
 				case *ast.SelectorExpr:
 					if id, ok := n.X.(*ast.Ident); ok && slices.Contains(impure[id.Name], n.Sel.Name) {
-						t.Errorf("%s: a pure room uses %s.%s", fset.Position(n.Pos()), id.Name, n.Sel.Name)
+						t.Errorf("%s: a pure package uses %s.%s", fset.Position(n.Pos()), id.Name, n.Sel.Name)
 					}
 				}
 				return true
@@ -255,7 +255,7 @@ func TestOnlyMessagesOfGoControlPlaneAreUsed(t *testing.T) {
 		for _, imp := range p.Imports {
 			if strings.HasPrefix(imp, "github.com/envoyproxy/go-control-plane") &&
 				imp != controlAPI && !strings.HasPrefix(imp, controlAPI+"/") {
-				t.Errorf("%s imports %s; only the messages below %s are used", p.room(), imp, controlAPI)
+				t.Errorf("%s imports %s; only the messages below %s are used", p.relPath(), imp, controlAPI)
 			}
 		}
 	}
@@ -264,16 +264,16 @@ func TestOnlyMessagesOfGoControlPlaneAreUsed(t *testing.T) {
 func TestPackagesSayWhatTheyAre(t *testing.T) {
 	for _, p := range packages(t) {
 		if slices.Contains([]string{"util", "utils", "common", "helpers", "helper", "misc"}, path.Base(p.ImportPath)) {
-			t.Errorf("%s: name the package after what is in it", p.room())
+			t.Errorf("%s: name the package after what is in it", p.relPath())
 		}
 		switch {
-		case len(p.GoFiles) == 0 || p.room() == protoPath:
+		case len(p.GoFiles) == 0 || p.relPath() == protoPath:
 		case p.Name == "main":
 			if p.Doc == "" {
-				t.Errorf("the command %s has no package comment", p.room())
+				t.Errorf("the command %s has no package comment", p.relPath())
 			}
 		case !slices.Contains(p.GoFiles, "doc.go"):
-			t.Errorf("%s has no doc.go", p.room())
+			t.Errorf("%s has no doc.go", p.relPath())
 		}
 	}
 }

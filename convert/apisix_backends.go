@@ -47,9 +47,9 @@ func merge(backends []weightedUpstream, usualWeight float64) *musterv1.Upstream 
 	return up
 }
 
-// split returns the first backend with a weight above 0, and the traffic-split that gives the others their
+// splitTraffic returns the first backend with a weight above 0, and the traffic-split that gives the others their
 // shares, if there are any. They become named upstreams of the service.
-func (s *kubeService) split(backends []weightedUpstream, usualWeight float64) (first *musterv1.Upstream, config map[string]any) {
+func (s *kubeService) splitTraffic(backends []weightedUpstream, usualWeight float64) (first *musterv1.Upstream, config map[string]any) {
 	var shares []any
 	for _, b := range backends {
 		weight := b.weight.number(usualWeight)
@@ -113,7 +113,7 @@ func (k *kubernetes) apisixBackends(s *kubeService, r *kubeRoute, m *manifest, r
 		}
 	default:
 		var config map[string]any
-		if r.Upstream, config = s.split(backends, apisixWeight); config != nil {
+		if r.Upstream, config = s.splitTraffic(backends, apisixWeight); config != nil {
 			k.add(r.GetPlugins(), resource.WhereRoute, "traffic-split", config, rule)
 		}
 	}

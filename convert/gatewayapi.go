@@ -159,7 +159,7 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 	}
 	var split map[string]any
 	if shared.Upstream = merge(backends, 1); shared.Upstream == nil && len(backends) > 0 {
-		shared.Upstream, split = s.split(backends, 1)
+		shared.Upstream, split = s.splitTraffic(backends, 1)
 	}
 	matches := rule.get("matches").items()
 	if len(matches) == 0 {

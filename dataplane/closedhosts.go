@@ -10,9 +10,9 @@ import (
 // next session gets the refused one again.
 const closedVersion = "closed"
 
-// closeRefusedHosts adds to a correction a closed virtual host for each that was refused in u and has no
+// closeRefusedHosts adds to followUp a closed virtual host for each that was refused in u and has no
 // version in service. It is stored, replaced and removed like a last good version.
-func (s *session) closeRefusedHosts(u, correction *Update) {
+func (s *session) closeRefusedHosts(u, followUp *Update) {
 	t := TypeUpdate{Upsert: map[string]*anypb.Any{}, Versions: map[string]string{}}
 	var closed []*Resource
 	for name := range s.refused[VirtualHostType] {
@@ -24,6 +24,6 @@ func (s *session) closeRefusedHosts(u, correction *Update) {
 		closed = append(closed, &Resource{Name: name, Version: closedVersion, Body: t.Upsert[name]})
 	}
 	if len(closed) > 0 {
-		correction.Types[VirtualHostType], correction.State = t, correction.State.with(VirtualHostType, closed, nil)
+		followUp.Types[VirtualHostType], followUp.State = t, followUp.State.with(VirtualHostType, closed, nil)
 	}
 }

@@ -109,10 +109,10 @@ func (s *session) hold(u *Update) {
 	}
 }
 
-// correction returns the update after which exactly those removed resources are in service that the
+// followUpUpdate returns the update after which exactly those removed resources are in service that the
 // refused ones need, and refused virtual hosts are closed; nil if that is so already. u is the update that
 // was just applied.
-func (s *session) correction(u *Update) *Update {
+func (s *session) followUpUpdate(u *Update) *Update {
 	if len(u.removable)+len(s.refused[VirtualHostType]) == 0 {
 		return nil
 	}
@@ -161,10 +161,10 @@ func (s *session) touchHeld(u *Update) {
 	}
 }
 
-// keepReferenced follows an update that was applied, whole or in part, with its correction.
+// keepReferenced follows an update that was applied, whole or in part, with its followUpUpdate.
 func (c *Client) keepReferenced(ctx context.Context, s *session, u *Update) {
 	defer s.touchHeld(u)
-	next := s.correction(u)
+	next := s.followUpUpdate(u)
 	if next == nil {
 		return
 	}

@@ -27,8 +27,8 @@ type groupList struct {
 	Groups  []listGroup `json:"groups"`
 	// Deleted is subscriptions.deleted.
 	Deleted map[string]wire.Version `json:"deleted,omitempty"`
-	// Graves is subscriptions.graves.
-	Graves []grave `json:"graves,omitempty"`
+	// Tombstones is subscriptions.tombstones. Its JSON name is part of the stored format.
+	Tombstones []tombstone `json:"graves,omitempty"`
 }
 
 type listGroup struct {
@@ -78,7 +78,7 @@ func (s *subscriptions) restore() {
 	defer s.save() // groups that were not on it
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.saved, s.graves = l.Groups, l.Graves
+	s.saved, s.tombstones = l.Groups, l.Tombstones
 	maps.Copy(s.deleted, l.Deleted)
 	if l.Foreign {
 		s.kind.state = upstreamGeneric
@@ -103,7 +103,7 @@ func (s *subscriptions) restore() {
 // The lock must be held.
 func (s *subscriptions) addSaved(deleted bool) {
 	for _, g := range s.saved {
-		if m := g.message(); s.wants(m) && (deleted || !slices.Contains(s.graves, graveOf(g.ID))) {
+		if m := g.message(); s.wants(m) && (deleted || !slices.Contains(s.tombstones, tombstoneOf(g.ID))) {
 			s.add(m, !g.Unlisted)
 			if sub := s.groups[g.ID]; sub != nil {
 				sub.unused = time.Duration(g.UnusedHours) * time.Hour
@@ -136,7 +136,7 @@ func (s *subscriptions) current() (l groupList, ok bool) {
 	if s.kind.state == upstreamDoubtful {
 		return l, false
 	}
-	l.Foreign, l.Deleted, l.Graves = s.kind.generic(), maps.Clone(s.deleted), slices.Clone(s.graves)
+	l.Foreign, l.Deleted, l.Tombstones = s.kind.generic(), maps.Clone(s.deleted), slices.Clone(s.tombstones)
 	for _, sub := range s.groups {
 		g := listed(sub.group)
 		g.GRPC, g.Unlisted, g.UnusedHours = sub.grpc != nil, !sub.listed, int64(sub.unused/time.Hour)

@@ -23,26 +23,26 @@ import (
 const (
 	// releaseChecks is how often within Config.releaseAfter the relay looks at its unlisted groups.
 	releaseChecks = 30
-	// mostDeleted bounds the graves, and the groups that wait for their removal from a fallback store that fails.
+	// mostDeleted bounds the tombstones, and the groups that wait for their removal from a fallback store that fails.
 	mostDeleted = 10_000
 	// askOneIn is the share of the time in which the relay asks for an unlisted group that is refused.
 	askOneIn = 10
 )
 
-// grave is the hash of a deleted group's id, so that the disk keeps nothing of a tenant that has left.
-type grave uint64
+// tombstone is the hash of a deleted group's id, so that the disk keeps nothing of a tenant that has left.
+type tombstone uint64
 
-func graveOf(id string) grave {
+func tombstoneOf(id string) tombstone {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(id)) // never fails
-	return grave(h.Sum64())
+	return tombstone(h.Sum64())
 }
 
 // wasDeleted reports whether the relay knows that the group with an id was deleted.
 func (s *subscriptions) wasDeleted(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Contains(s.graves, graveOf(id))
+	return slices.Contains(s.tombstones, tombstoneOf(id))
 }
 
 // releaseGroups lets go of the groups that the upstream does not list and no data plane uses, until ctx ends.
@@ -106,10 +106,11 @@ func (s *subscription) answered(err error) {
 	}
 }
 
-// paused reports whether not to ask for the group now. A turn is long enough to ask every upstream.
-func (s *subscription) paused(turn time.Duration) bool {
+// requestsPaused reports whether the relay must not request the group now. A refused group is requested in one
+// of every askOneIn intervals, which must be long enough to try every upstream.
+func (s *subscription) requestsPaused(interval time.Duration) bool {
 	at := s.refusedAt.Load()
-	return s.deleted.Load() || at != nil && time.Since(*at)/turn%askOneIn != 0
+	return s.deleted.Load() || at != nil && time.Since(*at)/interval%askOneIn != 0
 }
 
 // noteRefusals acts on the answers for unlisted groups, and returns those that have turned out to be deleted.
@@ -123,7 +124,7 @@ func (s *subscriptions) noteRefusals() (deleted []string) {
 		case deletion:
 			sub.deleted.Store(true)
 			deleted = append(deleted, id)
-			s.graves = append(s.graves[max(0, len(s.graves)+1-mostDeleted):], graveOf(id))
+			s.tombstones = append(s.tombstones[max(0, len(s.tombstones)+1-mostDeleted):], tombstoneOf(id))
 			if s.cfg.WriteFallbackStore && len(s.deleted) < mostDeleted {
 				s.deleted[id] = sub.lastServed()
 			}

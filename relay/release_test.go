@@ -137,7 +137,7 @@ func TestRelay_KeepsAGroupThatIsNotKnownToBeDeleted(t *testing.T) {
 	testwait.Until(t, "it serves", func() bool { return r.Ready() == nil })
 	l.to(newCentre(t).addr())
 	for range 2 {
-		testwait.Until(t, "it pauses", func() bool { all := r.groups.all(); return len(all) == 1 && all[0].paused(soon) })
+		testwait.Until(t, "it pauses", func() bool { all := r.groups.all(); return len(all) == 1 && all[0].requestsPaused(soon) })
 		time.Sleep(2 * soon)
 		below := newRelay(t, "below", []string{r.addr()})
 		p := newPlane(t, "p", "tenant", []string{below.addr()})
@@ -169,11 +169,11 @@ func TestSubscription_AsksAgainUnlessDeleted(t *testing.T) {
 				sub.answered(c.err)
 				s.noteRefusals()
 				time.Sleep(time.Minute)
-				if !sub.paused(time.Minute) || s.wasDeleted("g") != c.deleted {
-					t.Errorf("paused: %t, deleted: %t", sub.paused(time.Minute), s.wasDeleted("g"))
+				if !sub.requestsPaused(time.Minute) || s.wasDeleted("g") != c.deleted {
+					t.Errorf("paused: %t, deleted: %t", sub.requestsPaused(time.Minute), s.wasDeleted("g"))
 				}
 				time.Sleep(9 * time.Minute)
-				if sub.paused(time.Minute) != c.deleted {
+				if sub.requestsPaused(time.Minute) != c.deleted {
 					t.Errorf("paused in its next turn: %t", !c.deleted)
 				}
 			})

@@ -93,7 +93,7 @@ func (s *subscriber) subscribe(g *musterv1.RelayedGroup, p protocol, main *subsc
 	cfg := dataplane.Config{
 		Upstream: s.upstream, Group: id, NodeID: s.cfg.ID, UserAgentVersion: s.cfg.Version,
 		CacheKey: s.cfg.CacheKey, WriteAhead: true, Disk: s.disk, Impatient: late,
-		Paused: func() bool { return cmp.Or(main, sub).paused(s.cfg.releaseAfter) },
+		Paused: func() bool { return cmp.Or(main, sub).requestsPaused(s.cfg.releaseAfter) },
 		Logger: s.cfg.Logger, Timing: s.cfg.Upstreaming, Hooks: s.metrics.hooks(label),
 	}
 	unreachable := cfg.Hooks.Unreachable

@@ -48,9 +48,9 @@ type subscriptions struct {
 	pending []*musterv1.RelayedGroup
 	// deleted has the last versions of the deleted groups that the fallback store may still have.
 	deleted map[string]wire.Version
-	// graves are the deleted groups, oldest first, for restarts and for relays below that were away.
-	graves   []grave
-	watchers map[chan struct{}]struct{}
+	// tombstones are the deleted groups, oldest first, for restarts and for relays below that were away.
+	tombstones []tombstone
+	watchers   map[chan struct{}]struct{}
 }
 
 func newSubscriptions(s *subscriber) *subscriptions {
@@ -151,13 +151,13 @@ func (s *subscriptions) add(g *musterv1.RelayedGroup, listed bool) {
 			return
 		}
 		s.groups[g.GetId()] = sub
-		sub.deleted.Store(slices.Contains(s.graves, graveOf(sub.id)))
+		sub.deleted.Store(slices.Contains(s.tombstones, tombstoneOf(sub.id)))
 	}
 	sub.group, sub.listed, sub.replaced = g, listed, sub.replaced && !listed
 	if listed {
 		if sub.deleted.Swap(false) {
-			dug := graveOf(sub.id)
-			s.graves = slices.DeleteFunc(s.graves, func(other grave) bool { return other == dug })
+			own := tombstoneOf(sub.id)
+			s.tombstones = slices.DeleteFunc(s.tombstones, func(other tombstone) bool { return other == own })
 		}
 		sub.refusedAt.Store(nil)
 		sub.unused = 0

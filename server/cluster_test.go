@@ -384,7 +384,7 @@ func TestCluster_KeysApplyAtOnceAtTheFollowerThatChangedThem(t *testing.T) {
 		_, err := at.admin.ListGroups(at.as(key), &musterv1.ListGroupsRequest{})
 		return status.Code(err)
 	}
-	for i := range 8 { // the brake holds back more refusals
+	for i := range 8 { // the throttle holds back more refusals
 		key := fmt.Sprint("key-", i)
 		n.key(key, &musterv1.Grant{Role: musterv1.Role_ROLE_VIEWER, AllGroups: true})
 		if there, here := use(other, key), use(n, key); there != codes.OK || here != codes.OK {

@@ -22,8 +22,8 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// account is what the access log shows of a request beside the request itself.
-type account struct {
+// accessLogFields are the values of an access log line that are not part of the request.
+type accessLogFields struct {
 	reason string // Envoy's response code details
 	flags  string // Envoy's response flags
 	node   string // the address of the last host that was tried
@@ -291,7 +291,7 @@ var failureFlags = map[error]string{
 }
 
 // fail notes why no upstream gave a response.
-func (a *account) fail(failure error, retried int) {
+func (a *accessLogFields) fail(failure error, retried int) {
 	a.flags = failureFlags[failure]
 	if retried > 0 {
 		a.flags = "URX," + a.flags

@@ -240,7 +240,7 @@ func TestAdmission_HeldBodiesShareOneBudget(t *testing.T) {
 
 func TestAllowance_OtherHoldersDegrade(t *testing.T) {
 	a := newAdmission(Config{MaxHeapMB: 1, Logger: slog.New(slog.DiscardHandler)}, 0)
-	room, large := &allowance{from: a}, make([]byte, 300<<10)
+	room, large := &bodyMemory{from: a}, make([]byte, 300<<10)
 
 	body := &replay{src: io.NopCloser(strings.NewReader(string(large) + string(large))), limit: keepForRetry, room: room, progress: func() {}}
 	r, _ := body.reader()

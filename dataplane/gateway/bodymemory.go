@@ -2,9 +2,9 @@ package gateway
 
 import "sync"
 
-// allowance is the memory that one request has taken for bodies. It is safe for concurrent use, because a
-// transport may read a body after its request has ended. A nil allowance has no limit.
-type allowance struct {
+// bodyMemory is the memory that one request has taken for bodies. It is safe for concurrent use, because a
+// transport may read a body after its request has ended. A nil bodyMemory has no limit.
+type bodyMemory struct {
 	from *admission
 
 	mu    sync.Mutex
@@ -16,12 +16,12 @@ type allowance struct {
 const freeBody = 16 << 10
 
 // take reports whether n more bytes fit into the budget for bodies, and takes them if so.
-func (l *allowance) take(n int) bool { return l.add(int64(n), false) }
+func (l *bodyMemory) take(n int) bool { return l.add(int64(n), false) }
 
 // takeSpare is take for what the request can do without.
-func (l *allowance) takeSpare(n int) bool { return l.add(int64(n), true) }
+func (l *bodyMemory) takeSpare(n int) bool { return l.add(int64(n), true) }
 
-func (l *allowance) add(n int64, spare bool) bool {
+func (l *bodyMemory) add(n int64, spare bool) bool {
 	if l == nil || l.from == nil || n <= 0 {
 		return true
 	}
@@ -44,25 +44,25 @@ func (l *allowance) add(n int64, spare bool) bool {
 	return false
 }
 
-// give returns n bytes, or as many as were taken.
-func (l *allowance) give(n int) {
+// release returns n bytes to the budget, but no more than were taken.
+func (l *bodyMemory) release(n int) {
 	if l == nil || n <= 0 {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.release(min(int64(n), l.taken))
+	l.releaseLocked(min(int64(n), l.taken))
 }
 
 // end returns all that was taken.
-func (l *allowance) end() {
+func (l *bodyMemory) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.release(l.taken)
+	l.releaseLocked(l.taken)
 	l.ended = true
 }
 
-func (l *allowance) release(n int64) {
+func (l *bodyMemory) releaseLocked(n int64) {
 	if n > 0 {
 		l.taken -= n
 		l.from.held.Add(-n)

@@ -58,12 +58,12 @@ type exchange struct {
 	oldStatus int               // the status that response-rewrite has replaced, or 0
 	pseudo    [1]string         // backs headerValues of pseudo headers
 	values    []string          // room for single
-	account
+	accessLogFields
 	counted bool  // by the plugin prometheus
 	span    *span // nil unless the route has its requests traced
 
 	headCost, cost int64 // estimates of memory: for the head, and all that was charged
-	room           allowance
+	room           bodyMemory
 	unheld         *reply // why holdBody has failed, unless the body is too large or malformed
 	atEnd          []func()
 

@@ -93,7 +93,7 @@ func callLoggers(x *exchange) {
 // beginning keeps the first bytes of a body. A transport may still read the request's when it is logged.
 type beginning struct {
 	limit int // lowered if there is no room
-	room  *allowance
+	room  *bodyMemory
 	mu    sync.Mutex
 	kept  []byte
 }

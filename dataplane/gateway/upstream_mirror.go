@@ -56,7 +56,7 @@ func (x *exchange) copyTo(c *cluster) {
 		return
 	}
 	a := x.gw.admission
-	room := &allowance{from: a}
+	room := &bodyMemory{from: a}
 	end := func() { c.inFlight.Add(-1); c.transport.release(); room.end() }
 	if n := c.inFlight.Add(1); c.cfg.maxRequests > 0 && n > c.cfg.maxRequests || !a.admitMirror() || !room.takeSpare(requestCost+int(x.headCost)) {
 		end()
@@ -110,7 +110,7 @@ const maxUnsent = 64 << 20
 // bodyCopy is a pipe whose writer never waits. It is safe for concurrent use.
 type bodyCopy struct {
 	unsent *atomic.Int64 // shared by the mirror's copies
-	room   *allowance    // has the capacity of held
+	room   *bodyMemory   // has the capacity of held
 
 	mu      sync.Mutex
 	changed sync.Cond
@@ -139,7 +139,7 @@ func (b *bodyCopy) add(p []byte, err error) {
 
 func (b *bodyCopy) drop() {
 	b.unsent.Add(-int64(b.held.Len()))
-	b.room.give(b.held.Cap())
+	b.room.release(b.held.Cap())
 	b.held, b.end = bytes.Buffer{}, io.ErrClosedPipe
 }
 

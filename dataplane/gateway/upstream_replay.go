@@ -21,9 +21,9 @@ var errNotReplayable = errors.New("the body is too large to be retried")
 type replay struct {
 	src      io.ReadCloser
 	limit    int
-	room     *allowance // for kept
-	progress func()     // called after each read from the client
-	small    bool       // src never blocks, and has at most maxDirectBody bytes
+	room     *bodyMemory // for kept
+	progress func()      // called after each read from the client
+	small    bool        // src never blocks, and has at most maxDirectBody bytes
 
 	reading sync.Mutex  // held while src is read, which a closed reader may still do
 	begun   atomic.Bool // src has been asked for bytes
@@ -133,7 +133,7 @@ func (b *replay) keep(p []byte) {
 		b.kept, fits = growBody(b.kept, len(p), b.limit, b.room.takeSpare)
 	}
 	if b.tooLong = !fits; b.tooLong {
-		b.room.give(cap(b.kept) - freeBody)
+		b.room.release(cap(b.kept) - freeBody)
 		b.kept = nil
 		return
 	}

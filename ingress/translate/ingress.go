@@ -37,15 +37,15 @@ type converted struct {
 	ordered []*orderedRoute
 }
 
-// misplaced reports whether an object is a global rule outside the controller's namespace.
-func (t *translator) misplaced(u *unit) bool {
+// isForeignGlobalRule reports whether an object is a global rule outside the controller's namespace.
+func (t *translator) isForeignGlobalRule(u *unit) bool {
 	return u.Kind == "ApisixGlobalRule" && u.Namespace != t.options.Service.Namespace
 }
 
 // convert converts an object. It can use only the Secrets, Services and canaries of its namespace.
 func (t *translator) convert(u *unit) {
 	u.converted = converted{certificates: map[string]certificate{}, contested: map[Key]string{}, sources: map[string]path{}}
-	if t.misplaced(u) {
+	if t.isForeignGlobalRule(u) {
 		return
 	}
 	backends := map[string]backend{}
@@ -272,7 +272,7 @@ func lostTo(what string, winner origin) string {
 // serve adds what an object converts to, with the guards that other objects require, and its report.
 func (t *translator) serve(u *unit) {
 	report := t.report(u.Object)
-	if t.misplaced(u) {
+	if t.isForeignGlobalRule(u) {
 		f := faultf("InvalidSpec", "a global rule applies to the requests of all namespaces: put it in the namespace %s", t.options.Service.Namespace)
 		report.status.Conditions = []metav1.Condition{condition("Accepted", f)}
 		return

@@ -24,7 +24,7 @@ var mention = regexp.MustCompile(`\b(?:[0-9a-f]{40}|[0-9a-f]{8}(?:-[0-9a-f]{4}){
 
 // Derived reports whether a key has a derived id. A username never is one.
 func Derived(key resource.Key) bool {
-	_, id := split(key.ID)
+	_, id := splitOwner(key.ID)
 	return key.Kind != musterv1.Kind_KIND_CONSUMER && IsDerived(id)
 }
 

@@ -25,7 +25,7 @@ func Name(r *musterv1.Resource) string {
 	if !Derived(key) {
 		return key.ID
 	}
-	owner, id := split(key.ID)
+	owner, id := splitOwner(key.ID)
 	return owner + shorten(printable(whole(r, id)))
 }
 
@@ -38,7 +38,7 @@ func Names(r *musterv1.Resource) []string {
 	if !Derived(key) {
 		return []string{key.ID}
 	}
-	owner, id := split(key.ID)
+	owner, id := splitOwner(key.ID)
 	return slices.Compact([]string{Name(r), owner + cmp.Or(Given(r), whole(r, id))})
 }
 
@@ -66,8 +66,8 @@ func Given(r *musterv1.Resource) string {
 		r.GetXdsResource().GetName())
 }
 
-// split separates an id from the consumer or service before it. owner ends with the slash.
-func split(path string) (owner, id string) {
+// splitOwner separates an id from the consumer or service before it. owner ends with the slash.
+func splitOwner(path string) (owner, id string) {
 	at := strings.LastIndexByte(path, '/') + 1
 	return path[:at], path[at:]
 }

@@ -18,7 +18,7 @@ type Namer func(resource.Key) string
 // Among returns the Namer of the objects that get finds. get returns nil for others.
 func Among(get func(resource.Key) *musterv1.Resource) Namer {
 	return func(key resource.Key) string {
-		owner, id := split(key.ID)
+		owner, id := splitOwner(key.ID)
 		var r *musterv1.Resource
 		switch {
 		case key.Kind == musterv1.Kind_KIND_UNSPECIFIED:
@@ -163,7 +163,7 @@ func (n Namer) after(text, word, gap, id string) string {
 	case key.Kind == musterv1.Kind_KIND_CREDENTIAL: // the id is a username
 		return ""
 	}
-	owner, _ := split(key.ID)
+	owner, _ := splitOwner(key.ID)
 	name := strings.TrimPrefix(n.ask(key), owner)
 	if name == "" && owner != "" {
 		return n.ask(resource.Key{ID: id})

@@ -191,8 +191,8 @@ const (
 	// UniqueRevisions: After a restore or recovery, the group's next revision [skips a million numbers](../operate/backup.md#revisions-after-a-restore),
 	// so that an expected revision from before it does not match other content.
 	UniqueRevisions Feature = 5
-	// BoundedGraves: Once any group has the level, the cluster remembers at most 10,000 last revisions and 10,000 revocations of deleted groups.
-	BoundedGraves Feature = 5
+	// BoundedTombstones: Once any group has the level, the cluster remembers at most 10,000 last revisions and 10,000 revocations of deleted groups.
+	BoundedTombstones Feature = 5
 	// ConsumerPlugins: Consumers and consumer groups can have their own restrictions, `limit-req` and `client-control`. Their
 	// `consumer-restriction` by `service_id` rejects requests to routes without a service with 401.
 	ConsumerPlugins Feature = 4

@@ -295,7 +295,7 @@ func (p past) forms(e Entry) []Entry {
 	return p.gone
 }
 
-// unchanged reports whether an entry has the requests and the place that it had, and at least the guards.
+// unchanged reports whether an entry matches the same requests in the same order as before the change, and has lost no guard.
 func (p past) unchanged(e Entry) bool {
 	return slices.ContainsFunc(p.byID[e.GetId()], func(was Entry) bool {
 		return was.Order == e.Order && was.inert == e.inert && was.match.equal(&e.match) && len(e.lacks(was.Route)) == 0 && was.global.Equal(e.global)

@@ -64,11 +64,11 @@ func (s *State) createGroup(in *musterv1.Group, at *timestamppb.Timestamp) (*Sta
 	meta.CreatedAt, meta.UpdatedAt = at, at
 	meta.Epoch, meta.Resources, meta.Revision, meta.KeyShards = s.epoch, 0, 0, nil
 	next := *s
-	if last, found := s.graves.Get([]byte(meta.GetId())); found {
+	if last, found := s.tombstones.Get([]byte(meta.GetId())); found {
 		// The id was used before, and data planes may hold its last revision: the new
 		// group needs a higher one.
 		meta.Revision = last + 1
-		next.graves, _, _ = s.graves.Delete([]byte(meta.GetId()))
+		next.tombstones, _, _ = s.tombstones.Delete([]byte(meta.GetId()))
 	}
 	meta.Notifications = nil
 	if err := setNotifications(meta, in.GetNotifications()); err != nil {
@@ -195,9 +195,9 @@ func (s *State) deleteGroup(c *musterv1.DeleteGroupCommand) (*State, Result) {
 	next.names, _, _ = s.names.Delete([]byte(g.meta.GetName()))
 	next.prefixes, _, _ = s.prefixes.Delete(prefixKey(g.meta))
 	if g.Revision() > 0 {
-		next.graves = s.withGrave(g)
+		next.tombstones = s.withTombstone(g)
 	}
-	if s.anyGroupHas(level.BoundedGraves) {
+	if s.anyGroupHas(level.BoundedTombstones) {
 		next.joining.revoked = s.Revoked().Trimmed(func(id string) bool {
 			_, exists := next.groups.Get([]byte(id))
 			return exists

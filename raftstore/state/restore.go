@@ -118,7 +118,7 @@ func (b *builder) add(data []byte) error {
 	case r.GetGroup().GetControlPlaneKeyPrefix() != "":
 		err = b.beginGroup(r.GetGroup())
 	case r.GetGroup() != nil:
-		err = b.grave(r.GetGroup())
+		err = b.tombstone(r.GetGroup())
 	case r.GetForm() != nil:
 		err = b.form(r.GetForm())
 	case r.GetRollout() != nil:
@@ -361,7 +361,7 @@ func (b *builder) endGroup() error {
 	return nil
 }
 
-func (b *builder) grave(g *musterv1.Group) error {
+func (b *builder) tombstone(g *musterv1.Group) error {
 	if err := b.endGroup(); err != nil {
 		return err
 	}
@@ -369,7 +369,7 @@ func (b *builder) grave(g *musterv1.Group) error {
 	if _, alive := b.state.groups.Get([]byte(g.GetId())); alive || g.GetRevision() == 0 || g.GetRevision() > maxVersion {
 		return fmt.Errorf("has an invalid deletion record for group %q", g.GetId())
 	}
-	b.state.graves, _, _ = b.state.graves.Insert([]byte(g.GetId()), g.GetRevision())
+	b.state.tombstones, _, _ = b.state.tombstones.Insert([]byte(g.GetId()), g.GetRevision())
 	return nil
 }
 

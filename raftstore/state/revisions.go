@@ -13,8 +13,8 @@ const (
 	// epochGap is how many revisions a restore or recovery may have lost. Nobody knows the real number: the servers
 	// that had them may be gone.
 	epochGap = 1_000_000
-	// maxGraves bounds the deleted groups whose last revision is remembered.
-	maxGraves = 10_000
+	// maxTombstones bounds the deleted groups whose last revision is remembered.
+	maxTombstones = 10_000
 )
 
 // NextRevision returns the number of the group's next revision. The first one of an epoch skips the numbers that lost
@@ -40,19 +40,19 @@ func (g *Group) Skipped(revision uint64) bool {
 	return !found && i > 0 && i < len(g.history.records) && RevisionsBetween(g.history.records[i-1].revision(), g.history.records[i].revision()) == 0
 }
 
-// withGrave returns the graves with that of a group of the state. At the limit it drops others, which the id selects:
+// withTombstone returns the tombstones with one added for g. At the limit it drops others, which the id selects:
 // their ages would have to be stored, and older servers would lose them.
-func (s *State) withGrave(g *Group) *radix.Tree[uint64] {
-	graves, id := s.graves, []byte(g.ID())
+func (s *State) withTombstone(g *Group) *radix.Tree[uint64] {
+	tombstones, id := s.tombstones, []byte(g.ID())
 	// Dropping two shrinks a state that is above the limit.
-	for n := 0; n < 2 && graves.Len() >= maxGraves && s.anyGroupHas(level.BoundedGraves); n++ {
-		it := graves.Root().Iterator()
-		for range int(crc32.ChecksumIEEE(id)>>1) % graves.Len() {
+	for n := 0; n < 2 && tombstones.Len() >= maxTombstones && s.anyGroupHas(level.BoundedTombstones); n++ {
+		it := tombstones.Root().Iterator()
+		for range int(crc32.ChecksumIEEE(id)>>1) % tombstones.Len() {
 			it.Next()
 		}
 		dropped, _, _ := it.Next()
-		graves, _, _ = graves.Delete(dropped)
+		tombstones, _, _ = tombstones.Delete(dropped)
 	}
-	graves, _, _ = graves.Insert(id, g.Revision())
-	return graves
+	tombstones, _, _ = tombstones.Insert(id, g.Revision())
+	return tombstones
 }

@@ -74,20 +74,20 @@ func TestNextRevision_KeepsTheHistoryAcrossTheGap(t *testing.T) {
 	}
 }
 
-func TestDeleteGroup_BoundsTheGraves(t *testing.T) {
-	for l, want := range map[uint32]int{4: maxGraves + 13, uint32(level.BoundedGraves): maxGraves} {
+func TestDeleteGroup_BoundsTheTombstones(t *testing.T) {
+	for l, want := range map[uint32]int{4: maxTombstones + 13, uint32(level.BoundedTombstones): maxTombstones} {
 		s := New()
-		graves := s.graves.Txn()
-		for i := range maxGraves + 3 {
-			graves.Insert([]byte("old-"+itoa(i)), 1)
+		tombstones := s.tombstones.Txn()
+		for i := range maxTombstones + 3 {
+			tombstones.Insert([]byte("old-"+itoa(i)), 1)
 		}
-		s.graves = graves.Commit()
+		s.tombstones = tombstones.Commit()
 		for i := range 10 {
 			id := "review-" + itoa(i)
 			s = do(t, s, &musterv1.Group{Id: id, Level: l}, commit(id, put(service("a", ""))), &musterv1.DeleteGroupCommand{Id: id, Force: true})
 		}
-		if s.graves.Len() != want {
-			t.Errorf("level %d: %d graves, want %d", l, s.graves.Len(), want)
+		if s.tombstones.Len() != want {
+			t.Errorf("level %d: %d tombstones, want %d", l, s.tombstones.Len(), want)
 		}
 		if g := group(t, do(t, s, &musterv1.Group{Id: "review-9"}), "review-9"); g.Revision() != 2 {
 			t.Errorf("level %d: the successor of the last group begins at r%d", l, g.Revision())

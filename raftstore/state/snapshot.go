@@ -127,9 +127,9 @@ func (s *State) records(needs, reader level.Level) iter.Seq[*musterv1.SnapshotRe
 			}
 		}
 		stopped := false
-		s.graves.Root().Walk(func(id []byte, last uint64) bool {
-			grave := &musterv1.Group{Id: string(id), Revision: last}
-			stopped = !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Group{Group: grave}})
+		s.tombstones.Root().Walk(func(id []byte, last uint64) bool {
+			tombstone := &musterv1.Group{Id: string(id), Revision: last}
+			stopped = !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Group{Group: tombstone}})
 			return stopped
 		})
 		if stopped {

@@ -20,18 +20,18 @@ type State struct {
 	groups   *radix.Tree[*Group]
 	names    *radix.Tree[string]
 	prefixes *radix.Tree[string]
-	// graves remembers the last revision of deleted groups, so that a group
+	// tombstones remembers the last revision of deleted groups, so that a group
 	// made again under the same id never goes back in revision.
-	graves   *radix.Tree[uint64]
-	apiKeys  *radix.Tree[*musterv1.ApiKey] // by SHA-256
-	audit    auditLog
-	joining  joining
-	requests requests
+	tombstones *radix.Tree[uint64]
+	apiKeys    *radix.Tree[*musterv1.ApiKey] // by SHA-256
+	audit      auditLog
+	joining    joining
+	requests   requests
 }
 
 // WasDeleted reports whether a group with an id has been deleted, and none has the id now.
 func (s *State) WasDeleted(id string) bool {
-	_, deleted := s.graves.Get([]byte(id))
+	_, deleted := s.tombstones.Get([]byte(id))
 	_, exists := s.groups.Get([]byte(id))
 	return deleted && !exists
 }
@@ -55,15 +55,15 @@ type Result struct {
 // New returns the empty store at epoch 1.
 func New() *State {
 	return &State{
-		epoch:    1,
-		groups:   radix.New[*Group](),
-		names:    radix.New[string](),
-		prefixes: radix.New[string](),
-		graves:   radix.New[uint64](),
-		apiKeys:  radix.New[*musterv1.ApiKey](),
-		audit:    newAuditLog(),
-		joining:  joining{tokens: radix.New[*musterv1.JoinToken]()},
-		requests: newRequests(),
+		epoch:      1,
+		groups:     radix.New[*Group](),
+		names:      radix.New[string](),
+		prefixes:   radix.New[string](),
+		tombstones: radix.New[uint64](),
+		apiKeys:    radix.New[*musterv1.ApiKey](),
+		audit:      newAuditLog(),
+		joining:    joining{tokens: radix.New[*musterv1.JoinToken]()},
+		requests:   newRequests(),
 	}
 }
 

@@ -376,17 +376,17 @@ func TestAuthenticator_WrongKeysAreSlowedDown(t *testing.T) {
 	})
 }
 
-func TestBrake_IsBounded(t *testing.T) {
-	b := newBrake()
+func TestKeyThrottle_IsBounded(t *testing.T) {
+	b := newKeyThrottle()
 	now := time.Now()
-	for i := range 3 * brakeAddresses {
+	for i := range 3 * throttleAddresses {
 		b.delay(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), now)
 	}
-	if n := b.next.Len(); n != brakeAddresses {
+	if n := b.next.Len(); n != throttleAddresses {
 		t.Errorf("%d addresses are remembered", n)
 	}
 	for range 1000 {
-		if d := b.delay(netip.MustParseAddr("192.0.2.1"), now); d > brakeLongest {
+		if d := b.delay(netip.MustParseAddr("192.0.2.1"), now); d > throttleLongest {
 			t.Fatalf("an answer is held back for %s", d)
 		}
 	}

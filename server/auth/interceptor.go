@@ -56,11 +56,11 @@ type Store interface {
 
 // Authenticator checks the callers of a gRPC server. Its methods may be called concurrently.
 type Authenticator struct {
-	cfg    Config
-	used   usedKeys
-	brake  *brake
-	slots  slots.Pool[slotOwner]
-	newest catchUp
+	cfg      Config
+	used     usedKeys
+	throttle *keyThrottle
+	slots    slots.Pool[slotOwner]
+	newest   catchUp
 }
 
 // New returns an Authenticator.
@@ -68,7 +68,7 @@ func New(cfg Config) *Authenticator {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Authenticator{cfg: cfg, brake: newBrake(), newest: catchUp{turn: make(chan struct{}, 1)}}
+	return &Authenticator{cfg: cfg, throttle: newKeyThrottle(), newest: catchUp{turn: make(chan struct{}, 1)}}
 }
 
 // Unary is a grpc.UnaryServerInterceptor.
@@ -235,7 +235,7 @@ func (c *call) authorize(req any) error {
 		return err
 	}
 	if !errors.Is(c.keyErr, errNoKey) {
-		c.brake.hold(c.ctx, peerIP(c.ctx))
+		c.throttle.hold(c.ctx, peerIP(c.ctx))
 	}
 	return c.keyErr
 }
@@ -276,7 +276,7 @@ func (a *Authenticator) HTTP(demand Permission, next http.Handler) http.Handler 
 		switch {
 		case err != nil:
 			if from, err := netip.ParseAddrPort(r.RemoteAddr); sent && err == nil {
-				a.brake.hold(r.Context(), from.Addr())
+				a.throttle.hold(r.Context(), from.Addr())
 			}
 			a.auditHTTP(r, id, codes.Unauthenticated, "no valid API key")
 			http.Error(w, `{"error_msg":"no valid API key"}`, http.StatusUnauthorized)

@@ -8,26 +8,26 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// A wait counts most reported data planes without visiting them: their rosters hold them in bit sets by standing. It
+// A wait counts most reported data planes without visiting them: their rosters hold them in bit sets by syncState. It
 // visits those that are connected here, offline, refusing, without a number, or reported by several sources.
 
-// standing is what decides whether a connected data plane without refusals has reached a version.
-type standing struct {
+// syncState is what decides whether a connected data plane without refusals has reached a version.
+type syncState struct {
 	acked, newest Version
 	startedUp     bool
 }
 
-func (p *plane) standing() standing { return standing{p.acked, p.newest(), p.startedUp()} }
+func (p *plane) syncState() syncState { return syncState{p.acked, p.newest(), p.startedUp()} }
 
-func (s standing) reached(target Version, g *group) bool {
+func (s syncState) reached(target Version, g *group) bool {
 	return s.startedUp && !s.acked.Less(target) && g.versionExists(s.newest)
 }
 
 // census is the part of a reported roster that waits read.
 type census struct {
-	standings map[standing]bitset // disjoint and not empty; together they have all members
-	envoys    bitset
-	byID      []uint16 // the places, in the order of the ids
+	bySyncState map[syncState]bitset // disjoint and not empty; together they have all members
+	envoys      bitset
+	byID        []uint16 // the places, in the order of the ids
 }
 
 func (ro *roster) searchID(id string) int {
@@ -43,7 +43,7 @@ func (ro *roster) countIn(p *plane) {
 	}
 	var member bitset
 	member.add(p.place)
-	ro.stand(p.standing(), member)
+	ro.addMembers(p.syncState(), member)
 }
 
 // countOut removes a member, which has caught up, from the census.
@@ -51,29 +51,29 @@ func (ro *roster) countOut(p *plane) {
 	i := ro.searchID(p.id)
 	ro.byID = slices.Delete(ro.byID, i, i+1)
 	ro.envoys.remove(p.place)
-	s := p.standing()
-	if ro.standings[s].remove(p.place); ro.standings[s].empty() {
-		delete(ro.standings, s)
+	s := p.syncState()
+	if ro.bySyncState[s].remove(p.place); ro.bySyncState[s].empty() {
+		delete(ro.bySyncState, s)
 	}
 }
 
-// countBatch gives the members of a new batch its standing.
+// countBatch gives the members of a new batch its syncState.
 func (ro *roster) countBatch(c *batch) {
-	for s, members := range ro.standings {
+	for s, members := range ro.bySyncState {
 		if members.removeAll(c.members); members.empty() {
-			delete(ro.standings, s)
+			delete(ro.bySyncState, s)
 		}
 	}
 	others := slices.Clone(c.members)
 	others.removeAll(ro.envoys)
-	ro.stand(standing{c.state.acked, c.state.newest(), coversAll(c.state.lastTypes, true)}, c.members.intersection(ro.envoys))
-	ro.stand(standing{c.state.acked, c.state.newest(), coversAll(c.state.lastTypes, false)}, others)
+	ro.addMembers(syncState{c.state.acked, c.state.newest(), coversAll(c.state.lastTypes, true)}, c.members.intersection(ro.envoys))
+	ro.addMembers(syncState{c.state.acked, c.state.newest(), coversAll(c.state.lastTypes, false)}, others)
 }
 
-// stand takes over members that have no standing.
-func (ro *roster) stand(s standing, members bitset) {
+// addMembers records the syncState of members that have none.
+func (ro *roster) addMembers(s syncState, members bitset) {
 	if !members.empty() {
-		ro.standings[s] = ro.standings[s].union(members)
+		ro.bySyncState[s] = ro.bySyncState[s].union(members)
 	}
 }
 
@@ -193,7 +193,7 @@ func (t *tally) addPlane(p *plane) {
 // addRoster counts the members of a reported roster that were not visited.
 func (t *tally) addRoster(ro *roster, visited bitset) {
 	var missing bitset
-	for s, members := range ro.standings {
+	for s, members := range ro.bySyncState {
 		if !s.reached(t.target, t.g) {
 			missing = missing.union(members)
 		}

@@ -52,7 +52,7 @@ func isAmbiguous(g *group) bool {
 	}
 	for id, best := range g.all() {
 		if slices.ContainsFunc(byID[id], func(o *plane) bool {
-			return o != best && !best.preferredTo(o) && (o.standing() != best.standing() || len(o.refusals)+len(best.refusals) > 0)
+			return o != best && !best.preferredTo(o) && (o.syncState() != best.syncState() || len(o.refusals)+len(best.refusals) > 0)
 		}) {
 			return true
 		}

@@ -276,7 +276,7 @@ func (p *plane) findRefusal(typeURL, name string) (int, bool) {
 // Refusals of earlier revisions do not count, so that they do not block the author of target.
 // One that is ahead of the control plane has not reached it.
 func (p *plane) reached(target Version, g *group) bool {
-	return p.standing().reached(target, g) && !p.refusesContentOf(target)
+	return p.syncState().reached(target, g) && !p.refusesContentOf(target)
 }
 
 // refusesContentOf reports whether the data plane refuses something that target changed, or a

@@ -141,7 +141,7 @@ func (r *Registry) MergeRelayReport(number uint64, report *musterv1.RelayReport,
 	if self == nil {
 		return nil
 	}
-	r.turnedAway.replace(source{true, identityOf(self)}, turnedAwayBelow(self, report.GetTurnedAway(), allowed))
+	r.turnedAway.replace(source{true, identityOf(self)}, acceptedRefusals(self, report.GetTurnedAway(), allowed))
 	r.setRelayVersions(serving)
 	parts := splitReport(report.GetDataPlanes(), report.GetCohorts())
 	if self.GetAgent() {

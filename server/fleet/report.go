@@ -173,7 +173,7 @@ func (p *plane) appendBatchKey(key []byte, g *group) []byte {
 	}
 	types := p.types()
 	add("", p.roster.id, p.newest().Epoch, p.newest().Revision, uint64(p.seen.Unix()), uint64(len(types)))
-	if !p.acked.Less(g.current) { // only then is it shown
+	if !p.acked.Less(g.current) { // the status shows the time of an ACK only for the current revision
 		add("acked", uint64(p.ackedAt.Unix()))
 	}
 	for _, t := range types {

@@ -76,7 +76,7 @@ func (p *plane) number() uint64 {
 }
 
 func (r *Registry) newRoster(g *group, key rosterKey) *roster {
-	ro := &roster{key: key, planes: map[int]*plane{}, census: census{standings: map[standing]bitset{}}}
+	ro := &roster{key: key, planes: map[int]*plane{}, census: census{bySyncState: map[syncState]bitset{}}}
 	if key.from.server == "" {
 		ro.id = r.lastRoster.Add(1)
 		g.rosters[ro.id] = ro

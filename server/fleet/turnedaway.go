@@ -70,9 +70,9 @@ func clientOf(t *musterv1.TurnedAway) refusedClient {
 	return c
 }
 
-// turnedAwayBelow returns the refusals that a relay may report. One that is limited to some groups
+// acceptedRefusals returns the refusals that a relay may report. One that is limited to some groups
 // cannot vouch for the identities of others.
-func turnedAwayBelow(via *musterv1.RelayState, reported []*musterv1.TurnedAway, allowed func(group, node string) bool) []*musterv1.TurnedAway {
+func acceptedRefusals(via *musterv1.RelayState, reported []*musterv1.TurnedAway, allowed func(group, node string) bool) []*musterv1.TurnedAway {
 	for _, t := range reported {
 		if t.Certificate = wellFormed(t.GetCertificate()); via.GetScope() != "" && !allowed(t.GetGroup(), t.GetId()) {
 			t.Certificate = nil

@@ -22,8 +22,8 @@ type Resource struct {
 	Version string
 	// Rev is the revision that last changed the resource.
 	Rev uint64
-	// Encoded is the resource as an envoy.service.discovery.v3.Resource message; for
-	// wire.RelayedType and what Snapshot.Sharing or Upsert.Shared shares, the end of that, after head.
+	// Encoded is the resource as an envoy.service.discovery.v3.Resource message. For wire.RelayedType,
+	// and for resources shared by Snapshot.Sharing or Upsert.Shared, the message is head followed by Encoded.
 	Encoded []byte
 	// Body is the encoded message: the value of the Any inside Encoded.
 	Body []byte

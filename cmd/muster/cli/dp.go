@@ -232,16 +232,18 @@ func summaryOf(dps []*musterv1.DataPlane) string {
 	if len(dps) < 2 {
 		return ""
 	}
-	type standing struct {
+	type stateAndReason struct {
 		state  musterv1.DataPlaneState
 		reason musterv1.OfflineReason
 	}
-	count := map[standing]int{}
+	count := map[stateAndReason]int{}
 	for _, dp := range dps {
-		count[standing{dp.GetState(), dp.GetOfflineReason()}]++
+		count[stateAndReason{dp.GetState(), dp.GetOfflineReason()}]++
 	}
 	var parts []string
-	for _, s := range slices.SortedFunc(maps.Keys(count), func(a, b standing) int { return cmp.Or(cmp.Compare(a.state, b.state), cmp.Compare(a.reason, b.reason)) }) {
+	for _, s := range slices.SortedFunc(maps.Keys(count), func(a, b stateAndReason) int {
+		return cmp.Or(cmp.Compare(a.state, b.state), cmp.Compare(a.reason, b.reason))
+	}) {
 		parts = append(parts, fmt.Sprintf("%d %s", count[s], withReason(cmdline.EnumName(s.state), s.reason)))
 	}
 	return cmdline.Plural(len(dps), "data plane") + ": " + strings.Join(parts, ", ")

@@ -37,10 +37,11 @@ func (s *selection[V]) update(snap *snapshot.Snapshot, typeURL string, selects f
 	s.set = next
 }
 
-// metered follows whether a group has request metrics.
-type metered struct{ rules, routes selection[struct{}] }
+// metricsTracker follows whether a group has request metrics.
+type metricsTracker struct{ rules, routes selection[struct{}] }
 
-func (m *metered) update(snap *snapshot.Snapshot) bool {
+// enabledIn reports whether any route or global rule of the snapshot enables request metrics.
+func (m *metricsTracker) enabledIn(snap *snapshot.Snapshot) bool {
 	enables := func(r *snapshot.Resource) (struct{}, bool) { return struct{}{}, compile.EnablesMetrics(r.Body) }
 	m.rules.update(snap, wire.RouteConfigurationType, enables)
 	m.routes.update(snap, wire.VirtualHostType, enables)

@@ -44,7 +44,7 @@ func (s *Supervisor) flushWhileWanted(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // Envoy serves while it drains
 	var task sync.WaitGroup
 	task.Go(func() {
-		var metrics metered
+		var metrics metricsTracker
 		var wanted bool
 		for pause := flushInterval; s.cfg.FlushOnAdmin && sleep.For(ctx, pause); {
 			if pause = s.untilFlush(); pause > 0 {
@@ -52,7 +52,7 @@ func (s *Supervisor) flushWhileWanted(ctx context.Context) (stop func()) {
 			}
 			before := wanted // one more flush takes the last requests, which would otherwise count for the next rollout
 			snap, counts := s.cfg.Served()
-			if wanted = snap != nil && metrics.update(snap) || counts; wanted || before {
+			if wanted = snap != nil && metrics.enabledIn(snap) || counts; wanted || before {
 				s.flush(ctx)
 			} else {
 				pause = flushInterval

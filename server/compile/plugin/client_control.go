@@ -97,7 +97,7 @@ services:
 // longerThan refuses requests with a larger Content-Length.
 func longerThan(most uint32) *rbacv3.RBACPerRoute {
 	const length = "content-length"
-	return denying(TooLargePolicy+BodyLimit, anyClient(both(except(headerMissing(length)), except(headerIs(length, regexMatcher(AtMost(most)))))))
+	return denyRoute(TooLargePolicy+BodyLimit, anyClient(both(except(headerMissing(length)), except(headerIs(length, regexMatcher(AtMost(most)))))))
 }
 
 // bodyCounter sends the agent nothing but the parts of a request's body, so requests without one make no call.

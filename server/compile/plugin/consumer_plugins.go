@@ -86,7 +86,7 @@ func ownShared(name string, other *rbacv3.RBAC) Shared {
 
 // unknownRestrictions refuses a consumer whose restrictions have not arrived: routes no longer apply theirs.
 func unknownRestrictions() *rbacv3.RBAC {
-	return denying("403:unknown", anyClient(except(headerMissing(ownHeader(ownRestrictions))))).GetRbac()
+	return denyRoute("403:unknown", anyClient(except(headerMissing(ownHeader(ownRestrictions))))).GetRbac()
 }
 
 // replacedByConsumer matches the requests of consumers that have a restriction.
@@ -114,7 +114,7 @@ func (o *Output) finishConsumer(username string) {
 		slices.Sort(o.own.restrictions)
 		name := strings.Join(o.own.restrictions, ";")
 		o.selectOwn(ownRestrictions, name)
-		o.join(ownPart("ip-restriction", ownRestrictions, name, inPlace(packed(denyingAll(o.own.policies)))))
+		o.join(ownPart("ip-restriction", ownRestrictions, name, inPlace(packed(denyRules(o.own.policies)))))
 	}
 	if len(o.own.headers) > 0 {
 		change := &headermutationv3.HeaderMutation{Mutations: &headermutationv3.Mutations{RequestMutations: o.own.headers}}

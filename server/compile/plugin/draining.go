@@ -83,7 +83,7 @@ func (o *Output) requireState(keys []string) {
 		if key != PortKey { // policies of several global rules with one name replace each other
 			name += ":" + key
 		}
-		o.enable(restrictions, denying(name, anyRequest(notFrom(o.hasState(key)))))
+		o.enable(restrictions, denyRoute(name, anyRequest(notFrom(o.hasState(key)))))
 	}
 }
 

@@ -40,7 +40,7 @@ func (o *Output) guardLegacyCache() {
 	if o.level.Has(level.APISIXOrder) || o.route == nil || o.restricted || !o.has("proxy-cache") {
 		return
 	}
-	o.enable(uriBlockerFilter, denying("403:draining", anyRequest(o.hasState(FilterKey(ownRestrictions)))))
+	o.enable(uriBlockerFilter, denyRoute("403:draining", anyRequest(o.hasState(FilterKey(ownRestrictions)))))
 }
 
 // warnOfLegacyOrder reports where the older order shows for the plugin being compiled.

@@ -135,7 +135,7 @@ func (c openIDConfig) demand(out *Output, provider *jwtv3.JwtProvider) {
 		if ended := headerIs(header, oneOf([]string{openid.Ended})); c.Unauthorized == "deny" {
 			refused = append(refused, ended)
 		} else {
-			out.enable(restrictions, denying(openid.EndedPolicy, anyClient(ended)))
+			out.enable(restrictions, denyRoute(openid.EndedPolicy, anyClient(ended)))
 		}
 	}
 	out.refuse("openid-connect", 401, "", refused...)

@@ -16,7 +16,7 @@ func scriptHeader(filter string) string { return wire.PrivateHeaderPrefix + "scr
 // require is need for a filter that is marked as required. Without the script the route responds with 403.
 func (o *Output) require(filter string) {
 	o.need(filter)
-	o.enable(restrictions, denying("403:script_missing:"+filter, anyClient(headerMissing(scriptHeader(filter)))))
+	o.enable(restrictions, denyRoute("403:script_missing:"+filter, anyClient(headerMissing(scriptHeader(filter)))))
 }
 
 // confirmScript has the route configuration write the header, in a filter that precedes all restrictions.

@@ -51,22 +51,22 @@ func (o *Output) refusePolicy(plugin string, status int, body string, policy *rb
 	case o.own != nil:
 		o.own.policies[name] = policy
 	case !o.level.Has(level.APISIXOrder):
-		o.enable(restrictions, denying(name, policy))
+		o.enable(restrictions, denyRoute(name, policy))
 	case o.plugin == "uri-blocker":
-		o.enable(uriBlockerFilter, denying(name, policy))
+		o.enable(uriBlockerFilter, denyRoute(name, policy))
 	default:
 		if !o.global() && slices.Contains(replaceable, o.plugin) {
 			policy.Permissions = []*rbacconfigv3.Permission{both(anyOf(policy.Permissions), except(replacedByConsumer(o.plugin)))}
 		}
-		o.enable(restrictions, denying(name, policy))
+		o.enable(restrictions, denyRoute(name, policy))
 	}
 }
 
-func denying(name string, policy *rbacconfigv3.Policy) *rbacv3.RBACPerRoute {
-	return &rbacv3.RBACPerRoute{Rbac: denyingAll(map[string]*rbacconfigv3.Policy{name: policy})}
+func denyRoute(name string, policy *rbacconfigv3.Policy) *rbacv3.RBACPerRoute {
+	return &rbacv3.RBACPerRoute{Rbac: denyRules(map[string]*rbacconfigv3.Policy{name: policy})}
 }
 
-func denyingAll(policies map[string]*rbacconfigv3.Policy) *rbacv3.RBAC {
+func denyRules(policies map[string]*rbacconfigv3.Policy) *rbacv3.RBAC {
 	return &rbacv3.RBAC{Rules: &rbacconfigv3.RBAC{Action: rbacconfigv3.RBAC_DENY, Policies: policies}}
 }
 

@@ -72,7 +72,7 @@ type Server struct {
 func Diagnose(f *Facts) *musterv1.DiagnoseResponse {
 	resp := &musterv1.DiagnoseResponse{}
 	expirations, costs := f.expirations(), f.costs()
-	gap, incomplete := f.gaps(), []*musterv1.Finding{}
+	missing, incomplete := f.missing(), []*musterv1.Finding{}
 	servers := !f.Tenant && len(f.Servers) > 0
 	for _, c := range []struct {
 		name string
@@ -82,20 +82,20 @@ func Diagnose(f *Facts) *musterv1.DiagnoseResponse {
 	}{
 		{"quorum", true, "", f.checkQuorum},
 		{"servers", servers, "", f.checkServers},
-		{"disks", servers, gap.disks, f.checkDisks},
-		{"clocks", servers, gap.reports, f.checkClocks},
-		{"backups", servers, gap.reports, f.checkBackups},
-		{"api-keys", servers, gap.reports, f.checkFirstKey},
-		{"expiry", true, cmp.Or(gap.state, gap.reports, gap.fleet), func(out *findings) string { return f.checkExpiry(out, expirations) }},
-		{"data-planes", true, gap.fleet, f.checkDataPlanes},
-		{"versions", f.Fleet != nil, cmp.Or(gap.fleet, gap.versions), f.checkVersions},
-		{"addresses", f.Fleet != nil && !f.Tenant, gap.fleet, f.checkAddresses},
-		{"objects", f.Fleet != nil, gap.fleet, f.checkObjects},
-		{"upstreams", f.Fleet != nil, gap.fleet, f.checkUpstreams},
-		{"rollouts", len(f.Rollouts) > 0, cmp.Or(gap.state, gap.fleet), f.checkRollouts},
-		{"secrets", f.Fleet != nil, gap.secrets, f.checkSecrets},
-		{"dependencies", f.Fleet != nil, cmp.Or(gap.fleet, gap.reports), f.checkDependencies},
-		{"cost", true, gap.state, func(out *findings) string { return checkCosts(out, costs) }},
+		{"disks", servers, missing.disks, f.checkDisks},
+		{"clocks", servers, missing.reports, f.checkClocks},
+		{"backups", servers, missing.reports, f.checkBackups},
+		{"api-keys", servers, missing.reports, f.checkFirstKey},
+		{"expiry", true, cmp.Or(missing.state, missing.reports, missing.fleet), func(out *findings) string { return f.checkExpiry(out, expirations) }},
+		{"data-planes", true, missing.fleet, f.checkDataPlanes},
+		{"versions", f.Fleet != nil, cmp.Or(missing.fleet, missing.versions), f.checkVersions},
+		{"addresses", f.Fleet != nil && !f.Tenant, missing.fleet, f.checkAddresses},
+		{"objects", f.Fleet != nil, missing.fleet, f.checkObjects},
+		{"upstreams", f.Fleet != nil, missing.fleet, f.checkUpstreams},
+		{"rollouts", len(f.Rollouts) > 0, cmp.Or(missing.state, missing.fleet), f.checkRollouts},
+		{"secrets", f.Fleet != nil, missing.secrets, f.checkSecrets},
+		{"dependencies", f.Fleet != nil, cmp.Or(missing.fleet, missing.reports), f.checkDependencies},
+		{"cost", true, missing.state, func(out *findings) string { return checkCosts(out, costs) }},
 	} {
 		if !c.runs {
 			continue

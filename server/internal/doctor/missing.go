@@ -2,8 +2,8 @@ package doctor
 
 import "slices"
 
-// gaps names what the facts lack. A check that depends on one of them never passes.
-type gaps struct {
+// missingFacts names the facts that could not be collected. A check that depends on one of them never passes.
+type missingFacts struct {
 	reports  string // servers that sent no report
 	disks    string // those, and servers that do not know their free space
 	fleet    string // data planes that are known only to an unreachable server
@@ -12,7 +12,7 @@ type gaps struct {
 	versions string
 }
 
-func (f *Facts) gaps() (g gaps) {
+func (f *Facts) missing() (g missingFacts) {
 	servers := func(prefix string, lacks func(Server) bool) string {
 		var ids []string
 		for _, s := range f.Servers {

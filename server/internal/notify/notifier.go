@@ -59,8 +59,8 @@ type Notifier struct {
 	transport         http.RoundTripper
 	requests, retries chan struct{}
 
-	mu       sync.Mutex
-	couriers map[string]*courier // by group; replaced, never modified
+	mu      sync.Mutex
+	senders map[string]*webhookSender // by group; replaced, never modified
 }
 
 // New returns a Notifier, which does nothing before Run.
@@ -86,12 +86,12 @@ func (n *Notifier) Run(ctx context.Context) error {
 	for sleep.For(ctx, interval) {
 		// A new leader must have applied the last cursors of the previous one.
 		caughtUp = n.cfg.Leads() && (caughtUp || n.catchUp(ctx))
-		next, backlogged := map[string]*courier{}, 0
+		next, backlogged := map[string]*webhookSender{}, 0
 		for g := range n.cfg.Store.State().Groups() {
 			if !caughtUp || g.Meta().GetNotifications() == nil {
 				continue
 			}
-			c := n.courierOf(g.ID())
+			c := n.senderOf(g.ID())
 			if !c.serves(g) {
 				c = n.start(ctx, g, &running)
 			}
@@ -111,17 +111,17 @@ func (n *Notifier) catchUp(ctx context.Context) bool {
 	return n.cfg.Store.ReadIndex(ctx) == nil
 }
 
-func (n *Notifier) courierOf(group string) *courier {
+func (n *Notifier) senderOf(group string) *webhookSender {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.couriers[group]
+	return n.senders[group]
 }
 
-// replace stops the couriers that are not among the next ones.
-func (n *Notifier) replace(next map[string]*courier) {
+// replace stops the senders that are not among the next ones.
+func (n *Notifier) replace(next map[string]*webhookSender) {
 	n.mu.Lock()
-	previous := n.couriers
-	n.couriers = next
+	previous := n.senders
+	n.senders = next
 	n.mu.Unlock()
 	for group, c := range previous {
 		if next[group] != c {
@@ -134,16 +134,16 @@ func (n *Notifier) replace(next map[string]*courier) {
 	}
 }
 
-// serves reports whether g has a webhook and is the courier's group, neither restored nor created again.
-func (c *courier) serves(g *state.Group) bool {
+// serves reports whether g has a webhook and is the sender's group, neither restored nor created again.
+func (c *webhookSender) serves(g *state.Group) bool {
 	return c != nil && g.Meta().GetNotifications() != nil && g.ID() == c.group.GetId() && g.Epoch() == c.group.GetEpoch() &&
 		g.Meta().GetCreatedAt().AsTime().Equal(c.group.GetCreatedAt().AsTime())
 }
 
-func (n *Notifier) start(ctx context.Context, g *state.Group, running *sync.WaitGroup) *courier {
+func (n *Notifier) start(ctx context.Context, g *state.Group, running *sync.WaitGroup) *webhookSender {
 	active, stop := context.WithCancel(ctx)
 	stored := g.Meta().GetNotifications().GetCursor()
-	c := &courier{
+	c := &webhookSender{
 		group: &musterv1.Group{Id: g.ID(), Epoch: g.Epoch(), CreatedAt: g.Meta().GetCreatedAt()}, stop: stop,
 		delivered: n.events.WithLabelValues(g.ID(), "delivered"), dropped: n.events.WithLabelValues(g.ID(), "dropped"),
 		log: n.cfg.Logger.With("group", g.ID()), outbox: newOutbox(stored), queued: make(chan struct{}, 1),
@@ -154,13 +154,13 @@ func (n *Notifier) start(ctx context.Context, g *state.Group, running *sync.Wait
 
 // Observe looks at a group now. Call it before a change that ends refusals, which the next look would miss.
 func (n *Notifier) Observe(g *state.Group) {
-	if c := n.courierOf(g.ID()); c.serves(g) {
+	if c := n.senderOf(g.ID()); c.serves(g) {
 		n.observe(c, g, maxQueue)
 	}
 }
 
 // observe updates a group's outbox, and reports whether events wait.
-func (n *Notifier) observe(c *courier, g *state.Group, limit int) bool {
+func (n *Notifier) observe(c *webhookSender, g *state.Group, limit int) bool {
 	progress, refusals, now := n.cfg.Progress(g.ID()), n.cfg.Refusals(g.ID()), time.Now()
 	c.mu.Lock()
 	c.outbox.readHistory(g)

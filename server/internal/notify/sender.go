@@ -20,12 +20,12 @@ import (
 const (
 	// maxBackoff is below the time after which a failing dependency drops off the list.
 	maxBackoff = 2 * time.Minute
-	// maxRejections is how often an event is sent to a webhook that blames it, while later ones wait.
+	// maxRejections limits the attempts for an event whose content the webhook rejects, because later events wait for it.
 	maxRejections = 5
 )
 
-// courier delivers the events of one group.
-type courier struct {
+// webhookSender delivers the events of one group.
+type webhookSender struct {
 	group              *musterv1.Group // only what identifies it: the id, epoch and creation
 	stop               context.CancelFunc
 	delivered, dropped prometheus.Counter
@@ -37,7 +37,7 @@ type courier struct {
 }
 
 // next returns the oldest event or nil, and the cursor before it.
-func (c *courier) next() (*event, *musterv1.NotificationCursor) {
+func (c *webhookSender) next() (*event, *musterv1.NotificationCursor) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.outbox.queue) == 0 {
@@ -47,7 +47,7 @@ func (c *courier) next() (*event, *musterv1.NotificationCursor) {
 }
 
 // settle counts an event, unless it was dropped meanwhile.
-func (c *courier) settle(e *event, result prometheus.Counter) {
+func (c *webhookSender) settle(e *event, result prometheus.Counter) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.outbox.remove(e) {
@@ -56,7 +56,7 @@ func (c *courier) settle(e *event, result prometheus.Counter) {
 }
 
 // hook returns the group's current webhook; nil if it has none.
-func (n *Notifier) hook(c *courier) *musterv1.Notifications {
+func (n *Notifier) hook(c *webhookSender) *musterv1.Notifications {
 	if g, found := n.cfg.Store.State().Group(c.group.GetId()); found && c.serves(g) {
 		return g.Meta().GetNotifications()
 	}
@@ -65,7 +65,7 @@ func (n *Notifier) hook(c *courier) *musterv1.Notifications {
 
 // deliver empties a group's outbox until active ends. A request that has begun, and the commit of its cursor, go on
 // until ctx ends, so that the next leader need not repeat it. recorded is the group's stored cursor.
-func (n *Notifier) deliver(ctx, active context.Context, c *courier, recorded *musterv1.NotificationCursor) {
+func (n *Notifier) deliver(ctx, active context.Context, c *webhookSender, recorded *musterv1.NotificationCursor) {
 	var retry backoff
 	for active.Err() == nil {
 		if e, done := c.next(); e == nil && done == recorded {
@@ -94,7 +94,7 @@ type backoff struct {
 }
 
 // attempt sends the oldest event, unless the webhook has failed too recently. A changed one is tried at once.
-func (n *Notifier) attempt(ctx, active context.Context, c *courier, retry *backoff) {
+func (n *Notifier) attempt(ctx, active context.Context, c *webhookSender, retry *backoff) {
 	if hook := n.hook(c); hook.GetUrl() != retry.url || hook.GetSecret() != retry.secret {
 		*retry = backoff{url: hook.GetUrl(), secret: hook.GetSecret()}
 	}
@@ -151,7 +151,7 @@ func (b *backoff) failed(e *event, err error, log *slog.Logger) (giveUp bool) {
 }
 
 // record commits a group's cursor, and reports whether that worked.
-func (n *Notifier) record(ctx context.Context, c *courier, cursor *musterv1.NotificationCursor) bool {
+func (n *Notifier) record(ctx context.Context, c *webhookSender, cursor *musterv1.NotificationCursor) bool {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	g := proto.CloneOf(c.group)

@@ -362,8 +362,8 @@ func (c comparison) judgeAlone(m measure, f finding) finding {
 	return f
 }
 
-// lacking says which requests are missing for the gates to pass; empty if none are.
-func (c comparison) lacking() string {
+// missingRequests describes the requests that the gates still need in order to pass, or returns "".
+func (c comparison) missingRequests() string {
 	least, own := uint64(c.plan.GetRequests()), c.own.sum(c.scope.witnesses()).GetRequests()
 	stable := max(c.rest.requests(), c.ownBefore.requests())
 	switch {

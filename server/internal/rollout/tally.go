@@ -34,7 +34,8 @@ type tally struct {
 	whole, recent, last period
 	opened              time.Time
 	closed              []finding
-	// next and stays are the parts of the step's rest that the next step adds, and leaves.
+	// The traffic outside the cohort has two parts: next is from the data planes that the next step adds to the
+	// cohort, and stays is from the others.
 	next, stays side
 	// ownHeard and restHeard tell when requests were last reported.
 	ownHeard, restHeard heard
@@ -176,7 +177,7 @@ func (t *tally) findings(s *situation, due bool) ([]finding, comparison) {
 		t.opened = s.now
 	}
 	gates, own := evaluate(t.whole)
-	if why := own.lacking(); why != "" {
+	if why := own.missingRequests(); why != "" {
 		witness := changedRoutes
 		if routes := t.scope.witnesses(); len(routes) == 1 {
 			witness = routes[0]

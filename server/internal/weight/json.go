@@ -16,8 +16,8 @@ func freeForm(name string) bool {
 	return false
 }
 
-// place is where a JSON value is.
-type place struct {
+// valueContext is the kind of field that contains a JSON value, which decides its weight.
+type valueContext struct {
 	free    bool // in a free-form field
 	deleted bool // in the key of a deletion, which stores nothing
 }
@@ -25,7 +25,7 @@ type place struct {
 // container is an open JSON object or array.
 type container struct {
 	object, atValue bool
-	own, next       place // of its values in general, and of the next one
+	own, next       valueContext // of its values in general, and of the next one
 }
 
 // OfJSON weighs the body of an HTTP request, whose path may name a field. It ignores what follows a syntax error,
@@ -33,17 +33,18 @@ type container struct {
 func OfJSON(path string, body []byte) Weight {
 	_, object, _ := strings.Cut(path, "/apisix/admin/")
 	free := strings.HasPrefix(object, "plugin_metadata/") || slices.ContainsFunc(strings.Split(object, "/"), freeForm)
-	w := weighJSON(body, place{free: free})
+	w := weighJSONTokens(body, valueContext{free: free})
 	if strings.HasSuffix(path, "/describe-changes") {
 		return w.half()
 	}
 	return w
 }
 
-func weighJSON(text []byte, top place) (w Weight) {
+// weighJSONTokens sums the weights of the values in text. root is the context of its outermost value.
+func weighJSONTokens(text []byte, root valueContext) (w Weight) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
-	open := []container{{own: top, next: top}}
+	open := []container{{own: root, next: root}}
 	for {
 		token, err := decoder.Token()
 		if err != nil {

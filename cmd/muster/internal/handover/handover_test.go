@@ -27,28 +27,28 @@ func TestShortfall(t *testing.T) {
 	const takesOver, waits, fails = "takes over", "waits", "fails"
 	for _, tc := range []struct {
 		name   string
-		change func(old, next *standing)
+		change func(old, next *servingStatus)
 		want   string
 	}{
-		{"the same", func(_, _ *standing) {}, takesOver},
-		{"a newer epoch", func(_, n *standing) { n.Epoch, n.Revision = 2, 1 }, takesOver},
-		{"an older revision", func(_, n *standing) { n.Revision = 6 }, waits},
-		{"another group", func(_, n *standing) { n.Group, n.Revision = "other", 1 }, takesOver},
-		{"no cache and no server", func(o, n *standing) { o.Connected, *n = false, standing{Unreachable: "refused"} }, waits},
-		{"a cache and no server", func(o, n *standing) { o.Connected, n.Connected = false, false }, takesOver},
-		{"only the old one reaches a server", func(_, n *standing) { n.Connected = false }, waits},
-		{"not ready", func(_, n *standing) { n.NotReady = "no listener" }, fails},
-		{"neither is ready", func(o, n *standing) { o.NotReady, n.NotReady = "no listener", "no listener" }, takesOver},
-		{"it refuses more", func(_, n *standing) { n.Missing = []missing{{"Cluster", "a", "why"}} }, fails},
-		{"both refuse", func(o, n *standing) {
+		{"the same", func(_, _ *servingStatus) {}, takesOver},
+		{"a newer epoch", func(_, n *servingStatus) { n.Epoch, n.Revision = 2, 1 }, takesOver},
+		{"an older revision", func(_, n *servingStatus) { n.Revision = 6 }, waits},
+		{"another group", func(_, n *servingStatus) { n.Group, n.Revision = "other", 1 }, takesOver},
+		{"no cache and no server", func(o, n *servingStatus) { o.Connected, *n = false, servingStatus{Unreachable: "refused"} }, waits},
+		{"a cache and no server", func(o, n *servingStatus) { o.Connected, n.Connected = false, false }, takesOver},
+		{"only the old one reaches a server", func(_, n *servingStatus) { n.Connected = false }, waits},
+		{"not ready", func(_, n *servingStatus) { n.NotReady = "no listener" }, fails},
+		{"neither is ready", func(o, n *servingStatus) { o.NotReady, n.NotReady = "no listener", "no listener" }, takesOver},
+		{"it refuses more", func(_, n *servingStatus) { n.Missing = []missing{{"Cluster", "a", "why"}} }, fails},
+		{"both refuse", func(o, n *servingStatus) {
 			o.Missing, n.Missing = []missing{{"Cluster", "a", ""}}, []missing{{"Cluster", "a", "why"}}
 		}, takesOver},
-		{"neither has a configuration, and it has not tried", func(o, n *standing) { *o, *n = standing{NotReady: "none"}, standing{NotReady: "none"} }, waits},
-		{"neither gets a configuration", func(o, n *standing) {
-			*o, *n = standing{NotReady: "none"}, standing{NotReady: "none", Unreachable: "refused"}
+		{"neither has a configuration, and it has not tried", func(o, n *servingStatus) { *o, *n = servingStatus{NotReady: "none"}, servingStatus{NotReady: "none"} }, waits},
+		{"neither gets a configuration", func(o, n *servingStatus) {
+			*o, *n = servingStatus{NotReady: "none"}, servingStatus{NotReady: "none", Unreachable: "refused"}
 		}, takesOver},
 	} {
-		old := standing{Group: "shop", Configured: true, Epoch: 1, Revision: 7, Connected: true}
+		old := servingStatus{Group: "shop", Configured: true, Epoch: 1, Revision: 7, Connected: true}
 		next, got := old, waits
 		tc.change(&old, &next)
 		err := next.shortfall(old)

@@ -18,7 +18,7 @@ const checkInterval = 10 * time.Millisecond
 type predecessor struct {
 	orders, reports *os.File
 	receive         *json.Decoder
-	standing        standing
+	status          servingStatus
 }
 
 // meetPredecessor reads the offer, and adds its sockets to s.
@@ -35,7 +35,7 @@ func meetPredecessor(s *sockets) (p *predecessor, err error) {
 	if err := p.receive.Decode(&o); err != nil {
 		return nil, fmt.Errorf("read from the running gateway: %w", err)
 	}
-	p.standing = o.Standing
+	p.status = o.Status
 	for i, address := range o.Addresses {
 		if s.inherited[address], err = inherit(firstSocketFD+i, os.ModeSocket); err != nil {
 			return nil, err
@@ -49,10 +49,10 @@ func (p *predecessor) tell(r report) error { return json.NewEncoder(p.reports).E
 var errAbandoned = errors.New("the old process has ended before the handover")
 
 // await returns nil when this process serves as well as its predecessor, and that has told it to take over.
-func (p *predecessor) await(ctx context.Context, current func() standing) error {
+func (p *predecessor) await(ctx context.Context, current func() servingStatus) error {
 	defer context.AfterFunc(ctx, func() { closeAll(p.orders) })()
 	for {
-		err := current().shortfall(p.standing)
+		err := current().shortfall(p.status)
 		if errors.Is(err, errUnfit) {
 			return err
 		}

@@ -78,7 +78,7 @@ func (p *Process) NewGateway(cfg gateway.Config) (_ *gateway.Gateway, err error)
 		case <-p.sockets.accepting:
 			return false
 		default:
-			return errors.Is(p.standing().shortfall(p.predecessor.standing), errUnfit)
+			return errors.Is(p.status().shortfall(p.predecessor.status), errUnfit)
 		}
 	}
 	p.group, p.log = cfg.Group, cfg.Logger
@@ -114,7 +114,7 @@ func (p *Process) Run(ctx context.Context, run func(context.Context) error) erro
 
 // takeOver lets the sockets accept when the predecessor agrees, or else calls stop.
 func (p *Process) takeOver(ctx context.Context, stop context.CancelCauseFunc) {
-	if err := p.predecessor.await(ctx, p.standing); err == nil {
+	if err := p.predecessor.await(ctx, p.status); err == nil {
 		p.sockets.accept()
 		p.log.Info("took over from the old process", "pid", os.Getpid())
 	} else if ctx.Err() == nil {
@@ -178,7 +178,7 @@ func (p *Process) handOver(ctx context.Context) (*exec.Cmd, error) {
 	defer closeAll(files...)
 	var successor *exec.Cmd
 	if err == nil {
-		successor, err = startSuccessor(ctx, os.Args, offer{addresses, p.standing()}, files)
+		successor, err = startSuccessor(ctx, os.Args, offer{addresses, p.status()}, files)
 	}
 	if err != nil {
 		resume()

@@ -8,8 +8,8 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// standing is how well a process serves. Releases exchange it as JSON, so fields can only be added.
-type standing struct {
+// servingStatus is how well a process serves. Releases exchange it as JSON, so fields can only be added.
+type servingStatus struct {
 	Group      string `json:"group"`
 	Configured bool   `json:"configured"`
 	Epoch      uint64 `json:"epoch"`
@@ -34,7 +34,7 @@ type missing struct {
 var errUnfit = errors.New("it would serve less")
 
 // shortfall returns nil if a process serves at least as well as the one that it is to replace.
-func (s standing) shortfall(old standing) error {
+func (s servingStatus) shortfall(old servingStatus) error {
 	sameGroup := s.Group == old.Group
 	switch {
 	case !s.Configured && (old.Configured || s.Unreachable == ""):
@@ -56,17 +56,17 @@ func (s standing) shortfall(old standing) error {
 	return nil
 }
 
-func (s standing) waiting(why string) error {
+func (s servingStatus) waiting(why string) error {
 	if s.Unreachable == "" {
 		return errors.New(why)
 	}
 	return fmt.Errorf("%s: %s", why, s.Unreachable)
 }
 
-// standing returns that of this process.
-func (p *Process) standing() standing {
+// status reports how well this process serves.
+func (p *Process) status() servingStatus {
 	status, state := p.gateway.Client().Status(), p.gateway.Client().State()
-	s := standing{
+	s := servingStatus{
 		Group: p.group, Configured: status.Configured, Epoch: status.Epoch, Revision: status.Revision,
 		Connected: status.Server != "" && status.Configured && !status.Cached,
 	}

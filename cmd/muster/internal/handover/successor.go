@@ -24,8 +24,8 @@ const (
 
 // offer is what a successor must know of the old process.
 type offer struct {
-	Addresses []string `json:"addresses"` // of the sockets, from firstSocketFD on
-	Standing  standing `json:"standing"`
+	Addresses []string      `json:"addresses"` // of the sockets, from firstSocketFD on
+	Status    servingStatus `json:"standing"`
 }
 
 // report is a message of a successor. One of the fields is set.
