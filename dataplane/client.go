@@ -213,6 +213,9 @@ func (c *Client) Run(ctx context.Context) error {
 			return err
 		}
 	}
+	if c.cfg.Hooks.CacheLoaded != nil {
+		c.cfg.Hooks.CacheLoaded()
+	}
 	if !c.Status().Configured {
 		c.startSearch(ctx, c.cfg.Timing.FallbackStore)
 	}

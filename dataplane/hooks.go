@@ -5,6 +5,9 @@ import "time"
 // Hooks are called on events of a client. Each may be nil. They are called from
 // the client's goroutines, one at a time, and must not block.
 type Hooks struct {
+	// CacheLoaded is called once, before the first connection, when Run has applied the configuration in
+	// Config.CacheDir or goes on without one. Client.State then shows the result.
+	CacheLoaded func()
 	// Connected is called when a server has answered on a new stream, and Disconnected when
 	// that stream has ended, also at the end of Run.
 	Connected    func(server string)

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -243,7 +244,14 @@ func TestAgent_KeepsItsDeletedGroup(t *testing.T) {
 	testwait.Until(t, "it stops asking", func() bool { return agent.groups.all()[0].deleted.Load() })
 	time.Sleep(3 * soon)
 	agent.stop(t)
-	testwait.Until(t, "it serves after a restart", newPlane(t, "p", "edge", []string{start().addr()}).has("s"))
+	agent = start()
+	for deadline := time.Now().Add(time.Minute); agent.Ready() != nil && time.Now().Before(deadline); {
+		runtime.Gosched() // a pause would be long enough to read the disk
+	}
+	if err, served := agent.Ready(), agent.groups.versions(); err != nil || len(served) != 1 {
+		t.Errorf("the restarted agent serves %v, and its readiness is %v", served, err)
+	}
+	testwait.Until(t, "it serves after a restart", newPlane(t, "p", "edge", []string{agent.addr()}).has("s"))
 }
 
 func TestRelay_PassesChangesOnWhileItsDiskHangs(t *testing.T) {

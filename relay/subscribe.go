@@ -25,6 +25,8 @@ type subscription struct {
 	// closed when its client has ended.
 	stop func()
 	done chan struct{}
+	// cacheLoaded is set when the client has applied the group's files on disk, or found none that it can use.
+	cacheLoaded atomic.Bool
 	// served is the version that data planes get; nil before the first.
 	served atomic.Pointer[wire.Version]
 	// servedGroup is the GroupCreated of that version.
@@ -96,6 +98,7 @@ func (s *subscriber) subscribe(g *musterv1.RelayedGroup, p protocol, main *subsc
 		Paused: func() bool { return cmp.Or(main, sub).requestsPaused(s.cfg.releaseAfter) },
 		Logger: s.cfg.Logger, Timing: s.cfg.Upstreaming, Hooks: s.metrics.hooks(label),
 	}
+	cfg.Hooks.CacheLoaded = func() { sub.cacheLoaded.Store(true) }
 	unreachable := cfg.Hooks.Unreachable
 	cfg.Hooks.Unreachable = func(server string, err error) {
 		sub.answered(err)

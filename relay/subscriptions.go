@@ -343,7 +343,8 @@ func (s *subscriptions) dataPlanes() (n int) {
 // errNoGroup: the relay has nothing to serve.
 var errNoGroup = errors.New("the upstream has no group for this relay")
 
-// ready returns nil when there is a group, and every one is served.
+// ready returns nil when there is a group, and every one is served. No upstream will send a deleted or refused
+// group, so it only has to be loaded from disk.
 func (s *subscriptions) ready() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -357,7 +358,7 @@ func (s *subscriptions) ready() error {
 		return errNoGroup
 	}
 	for id, sub := range s.groups {
-		if sub.served.Load() == nil && !sub.deleted.Load() && sub.refusedAt.Load() == nil {
+		if !sub.cacheLoaded.Load() || sub.served.Load() == nil && !sub.deleted.Load() && sub.refusedAt.Load() == nil {
 			return fmt.Errorf("group %s is not served yet", id)
 		}
 	}

@@ -143,8 +143,12 @@ func TestRelay_DataPlanesFollowTheNameOfAGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	r = start()
-	testwait.Until(t, "it serves without an upstream", func() bool { return r.Ready() == nil })
-	for _, g := range r.groups.all() {
+	var groups []*subscription // listed before the check, because the relay adds deleted groups when it finds no upstream
+	testwait.Until(t, "it serves without an upstream", func() bool {
+		groups = r.groups.all()
+		return len(groups) > 0 && r.Ready() == nil
+	})
+	for _, g := range groups {
 		if is := g.client.State().Manifest().GetGroup(); is != g.id {
 			t.Errorf("%s is served the configuration of %s", g.id, is)
 		}
