@@ -8,6 +8,7 @@ import (
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/internal/expiry"
+	"github.com/musterhq/muster/internal/expiry/expirymetrics"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -79,7 +80,7 @@ func behindOnDisk(r *Relay) prometheus.Collector {
 
 // certificates collects the expiry of the port's certificate and of that for the upstream.
 func (r *Relay) certificates() prometheus.Collector {
-	return expiry.Ports(map[string]func() *x509.Certificate{
+	return expirymetrics.Ports(map[string]func() *x509.Certificate{
 		"xds":      r.certs.Certificate,
 		"upstream": func() *x509.Certificate { return expiry.Current(r.cfg.UpstreamTLS) },
 	})

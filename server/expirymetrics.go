@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/musterhq/muster/internal/expiry"
+	"github.com/musterhq/muster/internal/expiry/expirymetrics"
 	"github.com/musterhq/muster/internal/rotation"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -20,19 +21,19 @@ import (
 // expiryCollectors export when everything that expires does so.
 func (s *Server) expiryCollectors() []prometheus.Collector {
 	return []prometheus.Collector{
-		expiry.Ports(s.portCertificates()),
-		expiry.NewCollector("ca", "a CA that a port trusts", []string{"port", "ca"}, func(add expiry.Add) {
+		expirymetrics.Ports(s.portCertificates()),
+		expirymetrics.NewCollector("ca", "a CA that a port trusts", []string{"port", "ca"}, func(add expirymetrics.Add) {
 			listCAs(add, "xds", s.cfg.XDSTLS.ClientCAFile)
 			listCAs(add, "raft", s.cfg.RaftTLS.CAFile)
 		}),
-		expiry.NewCollector("fleet_certificate", "the first certificate of a group's data planes or relays", []string{"group", "role", "state"},
-			func(add expiry.Add) { listHolders(add, s.fleet.Holders()) }),
-		expiry.NewCollector("stored_certificate", "the first certificate in an object", []string{"group", "kind", "id"},
-			func(add expiry.Add) { s.stored.list(add, s.store.State()) }),
-		expiry.NewCollector("api_key", "an API key", []string{"name"},
-			func(add expiry.Add) { listAPIKeys(add, s.store.State(), s.cfg.Keys, time.Now()) }),
-		expiry.NewCollector("join_token", "the last join token of a group and role", []string{"group", "role"},
-			func(add expiry.Add) { listJoinTokens(add, s.store.State(), time.Now()) }),
+		expirymetrics.NewCollector("fleet_certificate", "the first certificate of a group's data planes or relays", []string{"group", "role", "state"},
+			func(add expirymetrics.Add) { listHolders(add, s.fleet.Holders()) }),
+		expirymetrics.NewCollector("stored_certificate", "the first certificate in an object", []string{"group", "kind", "id"},
+			func(add expirymetrics.Add) { s.stored.list(add, s.store.State()) }),
+		expirymetrics.NewCollector("api_key", "an API key", []string{"name"},
+			func(add expirymetrics.Add) { listAPIKeys(add, s.store.State(), s.cfg.Keys, time.Now()) }),
+		expirymetrics.NewCollector("join_token", "the last join token of a group and role", []string{"group", "role"},
+			func(add expirymetrics.Add) { listJoinTokens(add, s.store.State(), time.Now()) }),
 	}
 }
 
@@ -41,7 +42,7 @@ func (s *Server) portCertificates() map[string]func() *x509.Certificate {
 }
 
 // listCAs lists the certificates in a port's CA file, with the ids that `muster ca status` shows.
-func listCAs(add expiry.Add, port, file string) {
+func listCAs(add expirymetrics.Add, port, file string) {
 	data, _ := os.ReadFile(file) // the port logs a file that it cannot read
 	for _, cert := range expiry.Find(data) {
 		add(expiry.Of(cert), port, hex.EncodeToString(rotation.Fingerprint(cert.Raw)[:8]))
@@ -49,7 +50,7 @@ func listCAs(add expiry.Add, port, file string) {
 }
 
 // listHolders lists the certificates of the fleet, without those of holders that stopped cleanly.
-func listHolders(add expiry.Add, holders []fleet.Holder) {
+func listHolders(add expirymetrics.Add, holders []fleet.Holder) {
 	for _, h := range holders {
 		standing := "offline"
 		if h.Connected {
@@ -62,7 +63,7 @@ func listHolders(add expiry.Add, holders []fleet.Holder) {
 }
 
 // listAPIKeys lists the working keys that expire. A rotated key counts by its newest secret.
-func listAPIKeys(add expiry.Add, st *state.State, files *auth.Keys, now time.Time) {
+func listAPIKeys(add expirymetrics.Add, st *state.State, files *auth.Keys, now time.Time) {
 	last := lastToExpire[string]{}
 	for k := range st.APIKeys() {
 		switch {
@@ -86,7 +87,7 @@ func listAPIKeys(add expiry.Add, st *state.State, files *auth.Keys, now time.Tim
 }
 
 // listJoinTokens lists how long each group and role has a token that works.
-func listJoinTokens(add expiry.Add, st *state.State, now time.Time) {
+func listJoinTokens(add expirymetrics.Add, st *state.State, now time.Time) {
 	type use struct {
 		group string
 		role  musterv1.JoinRole

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/expiry"
+	"github.com/musterhq/muster/internal/expiry/expirymetrics"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
@@ -18,7 +19,7 @@ import (
 )
 
 // hoursLeft lists what expires as `labels=hours`.
-func hoursLeft(list func(expiry.Add)) []string {
+func hoursLeft(list func(expirymetrics.Add)) []string {
 	var all []string
 	list(func(p expiry.Period, values ...string) {
 		if !p.End.IsZero() {
@@ -48,7 +49,7 @@ func TestStoredCertificates_FollowChangesAndAreBounded(t *testing.T) {
 		cert, key := ca.issueFor(hours * time.Hour)
 		return &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: id, Snis: []string{id + ".example.com"}, Cert: string(cert), Key: string(key)}}}
 	}
-	listed := func() []string { return hoursLeft(func(add expiry.Add) { stored.list(add, st) }) }
+	listed := func() []string { return hoursLeft(func(add expirymetrics.Add) { stored.list(add, st) }) }
 	want := func(series ...string) {
 		t.Helper()
 		if got := listed(); !slices.Equal(got, series) {
@@ -83,7 +84,7 @@ func TestExpiry_KeysHoldersAndCAs(t *testing.T) {
 	cert := &musterv1.ClientCertificate{NotBefore: timestamppb.New(now), NotAfter: timestamppb.New(now.Add(2 * time.Hour))}
 	const role = musterv1.JoinRole_JOIN_ROLE_DATA_PLANE
 	_, _, caFile := newAuthority(t).files()
-	got := hoursLeft(func(add expiry.Add) {
+	got := hoursLeft(func(add expirymetrics.Add) {
 		listAPIKeys(add, state.New(), keys, now)
 		listHolders(add, []fleet.Holder{
 			{Role: role, Group: "g", Connected: true, Certificate: cert}, {Role: role, Group: "h", Certificate: cert},

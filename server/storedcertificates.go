@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/expiry"
+	"github.com/musterhq/muster/internal/expiry/expirymetrics"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
@@ -30,7 +31,7 @@ type groupCertificates struct {
 	first           []resource.Key                 // at most storedLimit
 }
 
-func (c *storedCertificates) list(add expiry.Add, st *state.State) {
+func (c *storedCertificates) list(add expirymetrics.Add, st *state.State) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	groups := map[string]*groupCertificates{}

@@ -25,6 +25,7 @@ import (
 	"github.com/musterhq/muster/extension/builtin"
 	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/expiry"
+	"github.com/musterhq/muster/internal/expiry/expirymetrics"
 	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/internal/openfiles"
 	"github.com/musterhq/muster/internal/traffic"
@@ -189,7 +190,7 @@ func New(cfg Config) (*Gateway, error) {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
 	g.client, g.traffic, g.meter = client, traffic.NewCollector(g.reportTraffic, g.log), traffic.NewMeter(g.reportWatched, g.log)
-	g.metrics.registry.MustRegister(expiry.Ports(map[string]func() *x509.Certificate{
+	g.metrics.registry.MustRegister(expirymetrics.Ports(map[string]func() *x509.Certificate{
 		"upstream": func() *x509.Certificate { return cmp.Or(expiry.Current(cfg.RenewTLS), expiry.Leaf(cfg.TLS)) },
 	}))
 	g.metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{

@@ -1,3 +1,2 @@
-// Package expiry decides when a certificate, key or token is close to its expiry, and exports
-// both times as metrics.
+// Package expiry decides when a certificate, key or token is close to its expiry.
 package expiry

@@ -1,4 +1,4 @@
-package expiry
+package expirymetrics
 
 import (
 	"crypto/x509"
@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/musterhq/muster/internal/expiry"
 )
 
 // Add adds something that expires to a scrape, with the values of its labels. A zero Period is
 // ignored. Of several with the same values, the earliest times are exported.
-type Add func(p Period, values ...string)
+type Add func(p expiry.Period, values ...string)
 
 // NewCollector exports muster_NAME_expiry_timestamp_seconds and
 // muster_NAME_warning_timestamp_seconds. Each scrape calls list; what describes its items.
@@ -26,7 +28,7 @@ func NewCollector(name, what string, labels []string, list func(Add)) prometheus
 func Ports(ports map[string]func() *x509.Certificate) prometheus.Collector {
 	return NewCollector("certificate", "a port's certificate", []string{"port"}, func(add Add) {
 		for port, current := range ports {
-			add(Of(current()), port)
+			add(expiry.Of(current()), port)
 		}
 	})
 }
@@ -49,7 +51,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		expiry, warning time.Time
 	}
 	all := map[string]*series{}
-	c.list(func(p Period, values ...string) {
+	c.list(func(p expiry.Period, values ...string) {
 		if p.End.IsZero() {
 			return
 		}
