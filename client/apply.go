@@ -87,6 +87,9 @@ func (c *Client) converge(ctx context.Context, group string, objects []*musterv1
 		wanted[i] = proto.CloneOf(r)
 		resource.Normalize(wanted[i])
 		key := resource.KeyOf(wanted[i])
+		if keys[key] && key.ID == "" {
+			return nil, typed(ctx, status.Errorf(codes.InvalidArgument, "objects[%d] has no id; %s", i, idHint), nil)
+		}
 		if keys[key] { // the server would see only the one that differs
 			return nil, typed(ctx, status.Errorf(codes.InvalidArgument, "%s is given twice", key), nil)
 		}

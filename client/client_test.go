@@ -148,6 +148,9 @@ func TestClient_Errors(t *testing.T) {
 	}
 	one, old := objects(t, "consumers: [{username: a}]"), uint64(0)
 	orphan := objects(t, "routes: [{id: o, name: o, uris: [/o], service_id: missing}]")
+	noID := func(name string) *musterv1.Resource {
+		return &musterv1.Resource{Kind: &musterv1.Resource_Service{Service: &musterv1.Service{Name: name}}}
+	}
 	for name, test := range map[string]struct {
 		c       *client.Client
 		group   string
@@ -165,6 +168,8 @@ func TestClient_Errors(t *testing.T) {
 		"no objects":         {c, "edge", nil, client.Options{}, client.ErrInvalid, codes.InvalidArgument, "AllowEmpty"},
 		"a nil object":       {c, "edge", []*musterv1.Resource{nil}, client.Options{}, client.ErrInvalid, codes.InvalidArgument, "objects[0] is empty"},
 		"an object twice":    {c, "edge", append(one[:1:1], one...), client.Options{}, client.ErrInvalid, codes.InvalidArgument, "consumer/a is given twice"},
+		"no id":              {c, "edge", append([]*musterv1.Resource{noID("a")}, shop...), client.Options{}, client.ErrInvalid, codes.InvalidArgument, "resource.GeneratedID"},
+		"no ids":             {c, "edge", append([]*musterv1.Resource{noID("a"), noID("b")}, shop...), client.Options{}, client.ErrInvalid, codes.InvalidArgument, "resource.GeneratedID"},
 		"a broken reference": {c, "edge", orphan, client.Options{}, client.ErrInvalid, codes.InvalidArgument, "route/o: service_id"},
 		"a needed service":   {c, "edge", shop[1:], client.Options{}, client.ErrInvalid, codes.InvalidArgument, "deleted by the same transaction"},
 	} {

@@ -56,6 +56,9 @@ func (e *Error) Error() string {
 	}
 	p := e.Problems[0]
 	msg := p.Object.String() + ": " + strings.TrimPrefix(p.Path+": ", ": ") + p.Message
+	if lacksID(p) {
+		msg += "; " + p.Hint
+	}
 	if n := len(e.Problems) - 1; n > 0 {
 		msg += fmt.Sprintf(" (and %d more)", n)
 	}
@@ -87,13 +90,19 @@ func typed(ctx context.Context, err error, changes []*musterv1.Change) error {
 		bad, _ := detail.(*errdetails.BadRequest)
 		for _, v := range bad.GetFieldViolations() {
 			key, path := plan.Locate(v.GetField(), changes)
-			e.Problems = append(e.Problems, resource.Problem{
-				Object: key, Path: path, Code: v.GetReason(), Message: v.GetDescription(), Hint: v.GetLocalizedMessage().GetMessage(),
-			})
+			p := resource.Problem{Object: key, Path: path, Code: v.GetReason(), Message: v.GetDescription(), Hint: v.GetLocalizedMessage().GetMessage()}
+			if lacksID(p) {
+				p.Hint = idHint
+			}
+			e.Problems = append(e.Problems, p)
 		}
 	}
 	return e
 }
+
+const idHint = "only files derive ids from names; set Id, for example to resource.GeneratedID(name)"
+
+func lacksID(p resource.Problem) bool { return p.Path == "id" && p.Code == resource.CodeRequired }
 
 func kindOf(err error) error {
 	if f, ok := errors.AsType[*failover.Error](err); ok && f.Cause == failover.MissingFeature {

@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/dataplane"
@@ -70,6 +71,25 @@ func deploy(ctx context.Context, c *client.Client, group string, yaml []byte) er
 		}
 	}
 	return err
+}
+
+func hello() ([]*musterv1.Resource, error) {
+	limit, err := structpb.NewStruct(map[string]any{"count": 2, "time_window": 60, "rejected_code": 429})
+	if err != nil {
+		return nil, err
+	}
+	service := &musterv1.Service{
+		Id: resource.GeneratedID("hello"), Name: "hello",
+		Upstream: &musterv1.Upstream{Nodes: []*musterv1.Node{{Host: "127.0.0.1", Port: 7180}}},
+	}
+	route := &musterv1.Route{
+		Id: resource.GeneratedID("hello", "hello"), Name: "hello", ServiceId: service.Id,
+		Uris: []string{"/hello"}, Plugins: map[string]*structpb.Struct{"limit-count": limit},
+	}
+	return []*musterv1.Resource{
+		{Kind: &musterv1.Resource_Service{Service: service}},
+		{Kind: &musterv1.Resource_Route{Route: route}},
+	}, nil
 }
 
 func monitor(ctx context.Context, c *client.Client, out io.Writer) error {
@@ -164,6 +184,25 @@ func TestLibrariesPage_ShowsTheTestedCode(t *testing.T) {
 		if !strings.Contains(string(tested), block[1]) {
 			t.Errorf("this code of the page is not in page_test.go:\n%s", block[1])
 		}
+	}
+}
+
+func TestLibrariesPage_StructsEqualTheExampleFile(t *testing.T) {
+	t.Parallel()
+	_, c := startOne(t)
+	structs, err := hello()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Apply(t.Context(), "edge", structs, client.Options{}); err != nil {
+		t.Fatal(err)
+	}
+	file, err := os.ReadFile("../examples/hello.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff, err := c.Diff(t.Context(), "edge", objects(t, "%s", file)); err != nil || len(diff.GetChanges()) > 0 {
+		t.Errorf("the file differs: %v, %v", diff, err)
 	}
 }
 

@@ -376,6 +376,18 @@ func TestClient_DropsUnsubscribedTypesFromDisk(t *testing.T) {
 	}
 }
 
+func TestNew_RefusesURLsAsServers(t *testing.T) {
+	for server, refused := range map[string]bool{
+		"http://cp:7943": true, "https://cp:7943": true, "HTTPS://cp/": true, "http://10.0.0.1:7943": true, "http://ann:secret@cp": true,
+		"cp:7943": false, "http:7943": false, "[::1]:7943": false, "dns:///cp:7943": false, "unix:///run/xds.sock": false,
+	} {
+		_, err := New(Config{Servers: []string{"other:7943", server}, Insecure: true, Group: "g", NodeID: "n", Handler: &gatherer{}})
+		if (err != nil) != refused || refused && (!strings.Contains(err.Error(), "HOST:PORT") || strings.Contains(err.Error(), "secret")) {
+			t.Errorf("%s: got %v, want refused %t", server, err, refused)
+		}
+	}
+}
+
 func TestNew_NamesMissingFields(t *testing.T) {
 	full := Config{Servers: []string{"x"}, Insecure: true, Group: "g", NodeID: "n", Handler: &gatherer{}}
 	for name, test := range map[string]struct {

@@ -48,7 +48,23 @@ const (
 // required; so is one of TLS and Insecure, unless Upstream is given.
 type Config struct {
 	// Servers are gRPC targets, usually host:port. Each address of a DNS name counts as a server.
+	// New refuses URLs such as http://host:port; the fields TLS and Insecure select the transport.
 	Servers []string
+	// Group is the gateway group: name or id, with RelayType the id. It is sent as
+	// node.cluster and as the metadata entry "muster.group".
+	Group string
+	// NodeID identifies the data plane; it should be the same after a restart and
+	// differ between data planes.
+	NodeID string
+	// Handler receives the updates.
+	Handler Handler
+	// TLS configures the connection to the servers.
+	TLS *tls.Config
+	// Insecure allows plaintext connections when TLS is nil.
+	Insecure bool
+
+	// All further fields are optional.
+
 	// CurrentServers, when set, returns servers that replace Servers, unless there are none. It is
 	// called often, from several goroutines, and must not block.
 	CurrentServers func() []string
@@ -58,12 +74,6 @@ type Config struct {
 	// server. Servers, CurrentServers, TLS, Insecure and DialOptions are then ignored.
 	Upstream *Upstream
 
-	// Group is the gateway group: name or id, with RelayType the id. It is sent as
-	// node.cluster and as the metadata entry "muster.group".
-	Group string
-	// NodeID identifies the data plane; it should be the same after a restart and
-	// differ between data planes.
-	NodeID string
 	// Metadata is sent in node.metadata. Values are those that
 	// structpb.NewValue accepts.
 	Metadata map[string]any
@@ -71,20 +81,14 @@ type Config struct {
 	// "muster-gateway" and "0.1.0".
 	UserAgentName, UserAgentVersion string
 
-	// TLS configures the connection to the servers.
-	TLS *tls.Config
 	// RenewTLS, when set, returns the configuration for each new connection instead of TLS, so
 	// that renewed certificates and authorities are used.
 	RenewTLS func() (*tls.Config, error)
-	// Insecure allows plaintext connections when TLS is nil.
-	Insecure bool
 	// Compress asks the servers to compress what they send (gzip).
 	Compress bool
 	// DialOptions are added to those of the client, for tests and tracing.
 	DialOptions []grpc.DialOption
 
-	// Handler receives the updates.
-	Handler Handler
 	// TypeURLs are the types to subscribe to; DefaultTypes when empty.
 	TypeURLs []string
 	// Manifest says whether revisions are applied whole.
@@ -101,22 +105,6 @@ type Config struct {
 	// CacheKey, when set, encrypts the files in CacheDir. It is key material of at
 	// least 16 bytes.
 	CacheKey []byte
-	// Disk is for muster's own programs, whose clients share it with their other files. Leave it nil.
-	Disk *disk.Disk
-
-	// Paused, when set, reports whether the caller knows that asking for the group is of no use. Meanwhile
-	// the client opens no new stream and does not read the fallback store. It must not block.
-	Paused func() bool
-	// Successor says that another process of this data plane has called Client.Suspend for this one.
-	// Servers then do not take the first stream for that of a second data plane with the same NodeID.
-	Successor bool
-	// Impatient makes Run wait three seconds, not a minute, for a CacheDir that hangs at its start.
-	Impatient bool
-
-	// WriteAhead saves each update before the handler gets it, for handlers that never
-	// refuse. The handler gets nothing from disk that is older than the newest version it ever
-	// had: a relay must not go back.
-	WriteAhead bool
 
 	// FallbackStore, when set, is read while no server answers, for a configuration that is
 	// newer than the one in service.
@@ -145,6 +133,24 @@ type Config struct {
 
 	// Timing holds waiting times; zero values mean the defaults.
 	Timing Timing
+
+	// The next fields are for muster's own relays, agents and gateways. Other programs leave them unset.
+
+	// Paused, when set, reports whether the caller knows that asking for the group is of no use. Meanwhile
+	// the client opens no new stream and does not read the fallback store. It must not block.
+	Paused func() bool
+	// Successor says that another process of this data plane has called Client.Suspend for this one.
+	// Servers then do not take the first stream for that of a second data plane with the same NodeID.
+	Successor bool
+	// Impatient makes Run wait three seconds, not a minute, for a CacheDir that hangs at its start.
+	Impatient bool
+
+	// WriteAhead saves each update before the handler gets it, for handlers that never
+	// refuse. The handler gets nothing from disk that is older than the newest version it ever
+	// had: a relay must not go back.
+	WriteAhead bool
+	// Disk runs the file operations that the clients share with the rest of their program.
+	Disk *disk.Disk
 
 	// Deprecated: use FallbackStore.
 	SecondHome *FallbackStore

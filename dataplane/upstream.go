@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -96,6 +97,12 @@ const (
 func NewUpstream(cfg UpstreamConfig) (*Upstream, error) {
 	if len(cfg.Servers) == 0 {
 		return nil, ErrNoServers
+	}
+	for _, server := range cfg.Servers {
+		// gRPC would take the scheme for the host, and fail on every attempt.
+		if u, err := url.Parse(server); err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https") {
+			return nil, fmt.Errorf("dataplane: server %s is a URL: give its xDS port as HOST:PORT, without %s://", u.Redacted(), u.Scheme)
+		}
 	}
 	creds := insecure.NewCredentials()
 	switch {
