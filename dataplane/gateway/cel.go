@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -122,7 +123,7 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 	if parameter, is := charsetOf(text); is {
 		isText := rememberLast(textTypes.MatchString)
 		return func(_ *exchange, resp http.Header) string {
-			if isText(firstValue(resp, "Content-Type")) {
+			if isText(http1.FirstValue(resp, "Content-Type")) {
 				return parameter
 			}
 			return ""

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -59,7 +60,7 @@ func refusalChallenge(x *exchange, _ http.Header) string {
 	if own := x.parameter(wire.Credentials, wire.ChallengeKey); own != nil {
 		return own.GetStringValue()
 	}
-	if strings.HasPrefix(firstValue(x.in.Header, keyHeader), wire.BasicKeyPrefix) {
+	if strings.HasPrefix(http1.FirstValue(x.in.Header, keyHeader), wire.BasicKeyPrefix) {
 		return wire.BasicChallenge
 	}
 	return wire.KeyChallenge

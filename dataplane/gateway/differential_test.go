@@ -16,6 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 )
 
 // These fuzzers show that for the same bytes the gateway and net/http see the same messages, or the gateway stops.
@@ -88,7 +90,7 @@ func (*scriptedConn) SetWriteDeadline(time.Time) error { return nil }
 func (*scriptedConn) LocalAddr() net.Addr              { return &net.TCPAddr{} }
 func (*scriptedConn) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
 
-// withoutImplied removes a Cache-Control that net/http or framedConn may have added for a Pragma.
+// withoutImplied removes a Cache-Control that net/http or http1.FramedConn may have added for a Pragma.
 func withoutImplied(h http.Header) http.Header {
 	if values := h["Cache-Control"]; h["Pragma"] != nil && len(values) == 1 && (values[0] == "" || values[0] == "no-cache") {
 		h = h.Clone()
@@ -206,7 +208,7 @@ func TestPipelines_AreServedWholeHoweverTheyArrive(t *testing.T) {
 	}
 }
 
-// FuzzConnection covers the fast path, the handover to http.Server at any point, framedConn and the framing of responses.
+// FuzzConnection covers the fast path, the handover to http.Server at any point, http1.FramedConn and the framing of responses.
 func FuzzConnection(f *testing.F) {
 	for _, text := range pipelines {
 		f.Add(text, []byte{}, byte(0))
@@ -221,7 +223,7 @@ func FuzzConnection(f *testing.F) {
 	f.Add("GET /1 HTTP/1.0\r\nConnection: keep-alive x\r\n\r\n"+usual("/2"), []byte{}, byte(0))
 	l := newParserLab(f)
 	f.Fuzz(func(t *testing.T, text string, pieces []byte, style byte) {
-		if strings.Contains(text, http2Preface) {
+		if strings.Contains(text, http1.HTTP2Preface) {
 			t.Skip("not HTTP/1")
 		}
 		got, written := l.play(text, pieces, style)

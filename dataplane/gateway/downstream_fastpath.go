@@ -6,12 +6,13 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"os"
 	"runtime/debug"
 	"time"
+
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 )
 
 // watchDelay is how long a request takes before its client is watched for hanging up. Most
@@ -33,16 +34,16 @@ func (s *listenerServer) serve(client *clientConn) {
 	var conn net.Conn = client
 	handed, http2 := false, false
 	if s.tls == nil {
-		c := &bufferedConn{client, bufio.NewReader(client)}
-		conn, handed = &framedConn{bufferedConn: c}, s.serveUsual(withClient(s.upgrades, client), c, nil)
-		next, _ := c.in.Peek(c.in.Buffered()) // cannot fail
-		http2 = bytes.HasPrefix(next, []byte(http2Preface))
+		c := http1.NewBufferedConn(client)
+		conn, handed = &http1.FramedConn{BufferedConn: c}, s.serveUsual(withClient(s.upgrades, client), c, nil)
+		next, _ := c.In.Peek(c.In.Buffered()) // cannot fail
+		http2 = bytes.HasPrefix(next, []byte(http1.HTTP2Preface))
 	} else if secured := s.secure(client); secured != nil {
 		state := secured.ConnectionState()
 		conn, handed, http2 = secured, true, state.NegotiatedProtocol == "h2"
 		if !http2 {
-			c := &bufferedConn{secured, bufio.NewReader(secured)}
-			conn, handed = framedTLS{&framedConn{bufferedConn: c}, secured}, s.serveUsual(withClient(s.upgrades, client), c, &state)
+			c := http1.NewBufferedConn(secured)
+			conn, handed = framedTLS{&http1.FramedConn{BufferedConn: c}, secured}, s.serveUsual(withClient(s.upgrades, client), c, &state)
 		}
 	}
 	client.multiplexed.Store(http2)
@@ -53,7 +54,7 @@ func (s *listenerServer) serve(client *clientConn) {
 
 // serveUsual answers requests, and reports whether the next one is for http.Server. state is nil
 // without TLS.
-func (s *listenerServer) serveUsual(ctx context.Context, c *bufferedConn, state *tls.ConnectionState) bool {
+func (s *listenerServer) serveUsual(ctx context.Context, c *http1.BufferedConn, state *tls.ConnectionState) bool {
 	ctx, gone := context.WithCancel(context.WithValue(ctx, http.LocalAddrContextKey, c.LocalAddr()))
 	defer gone()
 	blank := (&http.Request{Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody, TLS: state, RemoteAddr: c.RemoteAddr().String()}).WithContext(ctx)
@@ -64,11 +65,11 @@ func (s *listenerServer) serveUsual(ctx context.Context, c *bufferedConn, state 
 		if c.SetReadDeadline(time.Now().Add(wait)) != nil {
 			return false
 		}
-		if _, err := c.in.Peek(1); err != nil {
+		if _, err := c.In.Peek(1); err != nil {
 			return false
 		}
 		r := *blank
-		if !readUsualRequest(c, &r, limitWait) {
+		if !http1.ReadUsualRequest(c, &r, limitWait) {
 			return c.SetReadDeadline(time.Now().Add(headerTimeout)) == nil
 		}
 		w := &fastResponse{conn: c, out: out, header: header}
@@ -78,7 +79,7 @@ func (s *listenerServer) serveUsual(ctx context.Context, c *bufferedConn, state 
 		clear(header)
 		if !reusable || ctx.Err() != nil {
 			if c.CloseWrite() == nil && c.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
-				_, _ = c.in.Discard(finishBytes)
+				_, _ = c.In.Discard(finishBytes)
 			}
 			return false
 		}
@@ -99,17 +100,17 @@ func (s *listenerServer) answerUsual(w *fastResponse, r *http.Request) bool {
 // hangUpWatch reads from a connection while a request is answered, to notice that the client has
 // gone.
 type hangUpWatch struct {
-	conn  *bufferedConn
+	conn  *http1.BufferedConn
 	timer *time.Timer
 	steps chan struct{} // one before the read, one after it
 }
 
-func newHangUpWatch(c *bufferedConn, gone func()) *hangUpWatch {
+func newHangUpWatch(c *http1.BufferedConn, gone func()) *hangUpWatch {
 	w := &hangUpWatch{conn: c, steps: make(chan struct{}, 2)}
 	w.timer = time.AfterFunc(time.Hour, func() {
 		_ = c.SetReadDeadline(time.Time{})
 		w.steps <- struct{}{}
-		if _, err := c.in.Peek(1); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		if _, err := c.In.Peek(1); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			gone()
 		}
 		w.steps <- struct{}{}
@@ -128,20 +129,3 @@ func (w *hangUpWatch) stop() {
 		<-w.steps
 	}
 }
-
-// bufferedConn is a connection whose next bytes can be looked at.
-type bufferedConn struct {
-	net.Conn
-	in *bufio.Reader
-}
-
-// Read implements net.Conn.
-func (c *bufferedConn) Read(b []byte) (int, error) { return c.in.Read(b) }
-
-// unread puts bytes back before those that have not been read yet.
-func (c *bufferedConn) unread(b []byte) {
-	c.in = bufio.NewReader(io.MultiReader(bytes.NewReader(b), c.in))
-}
-
-// CloseWrite lets net/http end a connection so that the client can still read the response.
-func (c *bufferedConn) CloseWrite() error { return closeWrite(c.Conn) }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 )
 
 func usual(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: a\r\n\r\n" }
@@ -53,7 +55,7 @@ func TestFastPath_HandsOverWithoutLosingPipelinedRequests(t *testing.T) {
 		}
 		_, _ = io.WriteString(w, r.URL.Path+string(body))
 	})
-	long := strings.Repeat("x", maxDirectBody+1)
+	long := strings.Repeat("x", http1.MaxDirectBody+1)
 	for _, c := range []*rawConn{l.dial(), l.listenWithTLS()()} {
 		c.send(posted("/slow", "ly"))
 		c.answer()
@@ -218,11 +220,5 @@ func TestFastPath_DrainEndsConnectionsAfterTheirRequests(t *testing.T) {
 			t.Errorf("%s: the request in flight got %d", listener, got)
 		}
 		busy.closed()
-	}
-}
-
-func TestAppendHeader_KeepsAValueOnItsLine(t *testing.T) {
-	if got := string(appendHeader(nil, "A", "1\r\nB: 2")); got != "\r\nA: 1  B: 2" {
-		t.Errorf("got %q", got)
 	}
 }

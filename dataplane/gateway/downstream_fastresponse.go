@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 )
 
 // fastResponse is the http.ResponseWriter of the fast path. It alone decides how the body is
@@ -45,23 +47,23 @@ func (w *fastResponse) WriteHeader(status int) {
 			case name == "Connection":
 				last = last || hasToken(values, "close")
 			case name != "Transfer-Encoding" && httpguts.ValidHeaderFieldName(name):
-				b, dated = appendHeader(b, name, v), dated || name == "Date"
+				b, dated = http1.AppendHeader(b, name, v), dated || name == "Date"
 			}
 		}
 	}
 	switch n, err := strconv.ParseUint(length, 10, 63); {
 	case status < http.StatusOK, status == http.StatusNoContent, status == http.StatusNotModified:
 	case err == nil:
-		b, w.left = appendHeader(b, "Content-Length", length), n
+		b, w.left = http1.AppendHeader(b, "Content-Length", length), n
 	default:
-		b, w.chunked = appendHeader(b, "Transfer-Encoding", "chunked"), true
+		b, w.chunked = http1.AppendHeader(b, "Transfer-Encoding", "chunked"), true
 	}
 	if !dated {
 		b = time.Now().UTC().AppendFormat(append(b, "\r\nDate: "...), http.TimeFormat)
 	}
 	if last {
 		w.last.Store(true)
-		b = appendHeader(b, "Connection", "close")
+		b = http1.AppendHeader(b, "Connection", "close")
 	}
 	_, _ = w.out.Write(append(b, "\r\n\r\n"...))
 }

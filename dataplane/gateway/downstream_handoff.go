@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 	"sync"
+
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 )
 
 // handoff is an http.Server that serves the connections it is given.
@@ -71,7 +73,7 @@ func (q handedConns) Addr() net.Addr { return q.addr }
 // withClient adds the clientConn below a connection to a context.
 func withClient(ctx context.Context, conn net.Conn) context.Context {
 	switch c := conn.(type) {
-	case *framedConn:
+	case *http1.FramedConn:
 		return withClient(ctx, c.Conn)
 	case framedTLS:
 		return withClient(ctx, c.tls)

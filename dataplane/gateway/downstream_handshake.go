@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"sync/atomic"
+
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 )
 
 // handshake is what the TLS handshake of a connection established.
@@ -17,7 +19,7 @@ type handshake struct {
 }
 
 // secure performs the TLS handshake, and returns nil if that fails. http.Server would do that itself, but
-// then read HTTP/1 without a framedConn.
+// then read HTTP/1 without a http1.FramedConn.
 func (s *listenerServer) secure(client *clientConn) *tls.Conn {
 	ctx, cancel := context.WithTimeout(s.upgrades, headerTimeout)
 	defer cancel()
@@ -37,7 +39,7 @@ func (s *listenerServer) secure(client *clientConn) *tls.Conn {
 
 // framedTLS is HTTP/1 over TLS.
 type framedTLS struct {
-	*framedConn
+	*http1.FramedConn
 	tls *tls.Conn
 }
 

@@ -46,7 +46,7 @@ type exchange struct {
 	upgraded             bool       // the connection was taken over from net/http
 	expects              bool       // the client waits for `100 Continue` before it sends the body
 	chunked              bool       // the request came with Transfer-Encoding
-	buffered             bool       // the body came as a bufferedBody
+	buffered             bool       // the body came as a http1.BufferedBody
 	quotaShown           bool       // the response has the X-RateLimit headers of the last limit that counted the request
 
 	active    []activeFilter    // the filters that are on, in order
@@ -124,14 +124,6 @@ func (x *exchange) headerValue(name string) (string, bool) {
 		return values[0], true
 	}
 	return "", false
-}
-
-// firstValue is Header.Get for a name that is canonical already.
-func firstValue(h http.Header, name string) string {
-	if values := h[name]; len(values) > 0 {
-		return values[0]
-	}
-	return ""
 }
 
 // single returns the values of a header that has one. Many share an allocation.

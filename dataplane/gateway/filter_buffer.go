@@ -11,6 +11,7 @@ import (
 	bufferv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/buffer/v3"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 	"github.com/musterhq/muster/extension"
 )
 
@@ -94,7 +95,7 @@ func (x *exchange) holdBody(limit int64) ([]byte, error) {
 
 // setBody replaces a body that has been read.
 func (x *exchange) setBody(body []byte) {
-	x.in.Body, x.in.ContentLength, x.buffered = &bufferedBody{body}, int64(len(body)), true
+	x.in.Body, x.in.ContentLength, x.buffered = &http1.BufferedBody{Unread: body}, int64(len(body)), true
 }
 
 func (bodyLimit) response(*exchange, http.Header) {}

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 	"github.com/musterhq/muster/internal/jwtauth"
 	"github.com/musterhq/muster/wire"
 )
@@ -25,7 +26,7 @@ func (tokenFinder) request(x *exchange) *reply {
 		return nil
 	}
 	place := x.route.metadata[wire.JWTToken].GetFields()["place"].GetStructValue().GetFields()
-	other, precedes := firstValue(x.in.Header, keyHeader), "before key-auth" // the credentials that another plugin has found
+	other, precedes := http1.FirstValue(x.in.Header, keyHeader), "before key-auth" // the credentials that another plugin has found
 	if strings.HasPrefix(other, "Bearer  basic/") {
 		precedes = "before basic-auth"
 	}

@@ -44,7 +44,7 @@ func MatchRequest(cfg routing.Config, req routing.Request) (routing.Match, error
 	}
 	x.table.routeConfigs[chain.routeConfigName] = &routeConfig{name: chain.routeConfigName, vhostHeader: headerName(routes.GetVhostHeader())}
 	bad := x.refusal()
-	switch h := x.in.Header; { // as in framedConn and handle
+	switch h := x.in.Header; { // as in http1.FramedConn and handle
 	case h["Content-Length"] != nil && h["Transfer-Encoding"] != nil:
 		bad = badRequest
 	case x.method == http.MethodConnect:

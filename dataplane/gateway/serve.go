@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/musterhq/muster/wire"
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 )
 
 // ServeHTTP implements http.Handler.
@@ -26,7 +26,7 @@ func (s *listenerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x.conn, x.room.from = r.Context().Value(clientKey{}).(*clientConn), s.admission
 	x.begin()
 	defer x.end()
-	if _, x.buffered = r.Body.(*bufferedBody); r.ProtoMajor > 1 {
+	if _, x.buffered = r.Body.(*http1.BufferedBody); r.ProtoMajor > 1 {
 		growStack(0)
 		stream := &streamWriter{ResponseWriter: w, x: x}
 		defer stream.end()
@@ -139,11 +139,11 @@ func (x *exchange) refusal() *reply {
 	if lines >= maxHeaders || size > maxHeaderBytes {
 		return &reply{status: http.StatusRequestHeaderFieldsTooLarge, body: "Request Header Fields Too Large", closing: true}
 	}
-	if !validMethod(x.method) || x.in.ProtoMajor == 1 && !mayNominate(x.in.Header["Connection"]) {
+	if !http1.ValidMethod(x.method) || x.in.ProtoMajor == 1 && !mayNominate(x.in.Header["Connection"]) {
 		return badRequest
 	}
 	// Over HTTP/2 and in an absolute target net/http accepts more than in Host. A slash could select a virtual host of another path.
-	if (x.in.ProtoMajor > 1 || x.host != "") && !validAuthority(x.host) {
+	if (x.in.ProtoMajor > 1 || x.host != "") && !http1.ValidAuthority(x.host) {
 		return badRequest
 	}
 	return x.parseTarget()
@@ -179,23 +179,6 @@ func mayNominate(lines []string) bool {
 	return n < maxNominated
 }
 
-// validAuthority reports whether a text has only characters that are allowed in the host and
-// port of a URL.
-func validAuthority(s string) bool {
-	for i := range len(s) {
-		if c := s[i]; !wire.Unreserved(c) && strings.IndexByte("!$&'()*+,;=:[]%", c) < 0 {
-			return false
-		}
-	}
-	return s != ""
-}
-
-// validMethod reports whether nginx accepts a method. An upstream might take one in lower case for a
-// method that another route guards.
-func validMethod(s string) bool {
-	return s != "" && !strings.ContainsFunc(s, func(c rune) bool { return (c < 'A' || c > 'Z') && c != '_' && c != '-' })
-}
-
 // prepareHeaders removes the headers that apply to the client's connection only.
 func (x *exchange) prepareHeaders() {
 	h := x.in.Header
@@ -203,7 +186,7 @@ func (x *exchange) prepareHeaders() {
 		x.upgrade = strings.Join(h["Upgrade"], ",")
 	}
 	if values := h["Cache-Control"]; len(values) == 1 && values[0] == "" {
-		delete(h, "Cache-Control") // see framedConn
+		delete(h, "Cache-Control") // see http1.FramedConn
 	}
 	for _, line := range h["Connection"] {
 		for name := range strings.SplitSeq(line, ",") {
@@ -218,7 +201,7 @@ func (x *exchange) prepareHeaders() {
 		h["Upgrade"] = []string{"websocket"} // as in Envoy, routes and plugins see it
 	}
 	delete(h, "Http2-Settings")
-	x.expects = firstValue(h, "Expect") != ""
+	x.expects = http1.FirstValue(h, "Expect") != ""
 	delete(h, "Expect") // net/http answers it
 	if te := h["Te"]; te != nil {
 		delete(h, "Te")
@@ -289,7 +272,7 @@ func (x *exchange) parseTarget() *reply {
 		}
 	}
 	// Conditions on the query could not match a character of which only some bytes are escaped.
-	if !utf8.ValidString(target) || strings.ContainsFunc(target, func(c rune) bool { return c == ' ' || isControl(c) }) {
+	if !utf8.ValidString(target) || strings.ContainsFunc(target, func(c rune) bool { return c == ' ' || http1.IsControl(c) }) {
 		return badRequest
 	}
 	x.path, x.query, x.hasQuery = cutQuery(target)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 	"github.com/musterhq/muster/internal/ttlguard"
 )
 
@@ -22,7 +23,7 @@ type upstreamConn struct {
 	wrote    atomic.Bool // some of the current request
 	// waiting cancels the current request. It is nil once the answer has begun.
 	waiting atomic.Pointer[context.CancelCauseFunc]
-	// implied is the current request's, and gets impliesCacheControl of its response.
+	// implied is the current request's, and gets http1.ImpliesCacheControl of its response.
 	implied atomic.Pointer[atomic.Bool]
 }
 
@@ -37,11 +38,11 @@ func (c *upstreamConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
 		if c.waiting.Load() != nil {
-			if c.waiting.Store(nil); hasOldChunks(b[:n]) {
-				return 0, errOldChunks
+			if c.waiting.Store(nil); http1.HasOldChunks(b[:n]) {
+				return 0, http1.ErrOldChunks
 			}
 			if implied := c.implied.Load(); implied != nil {
-				implied.Store(impliesCacheControl(b[:n]))
+				implied.Store(http1.ImpliesCacheControl(b[:n]))
 			}
 		}
 		return n, err

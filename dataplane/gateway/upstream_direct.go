@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 )
 
 // direct sends requests with a small body or none over plaintext HTTP/1.1, in the goroutine that
@@ -35,9 +37,6 @@ const (
 	// maxAnswerHead is the limit on an answer's headers without a limit of the cluster's own, in
 	// bytes; http.Transport has the same.
 	maxAnswerHead = 10 << 20
-	// maxDirectBody is the limit on a request's body. The response is read only after the request is
-	// written, so the socket's buffer must take the body even if the upstream reads none of it.
-	maxDirectBody = 16 << 10
 )
 
 // directConn is a connection to an upstream. One request at a time uses it.
@@ -150,7 +149,7 @@ func (d *direct) exchange(ctx context.Context, c *directConn, req *http.Request)
 func (c *directConn) send(req *http.Request, buffers *buffers) error {
 	buf := buffers.get()
 	defer buffers.put(buf)
-	text, err := appendRequest((*buf)[:0], req)
+	text, err := http1.AppendRequest((*buf)[:0], req)
 	if err != nil {
 		c.final = true
 		return err
@@ -215,11 +214,11 @@ func (c *directConn) receive(req *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		start, _ := c.in.Peek(c.in.Buffered()) // cannot fail
-		if hasOldChunks(start) {
-			return nil, errOldChunks
+		if http1.HasOldChunks(start) {
+			return nil, http1.ErrOldChunks
 		}
-		implied := impliesCacheControl(start)
-		resp, err := readResponse(c.in, req)
+		implied := http1.ImpliesCacheControl(start)
+		resp, err := http1.ReadResponse(c.in, req)
 		if err != nil {
 			return nil, err
 		}

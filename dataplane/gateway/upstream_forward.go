@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/wire"
 )
@@ -53,9 +54,6 @@ var (
 	errIdle     = errors.New("stream timeout")
 	errBody     = errors.New("the request's body is malformed")
 )
-
-// errUnsendable is the error of a request that is no valid HTTP after its rewrites. It is no fault of the node.
-var errUnsendable = errors.New("the request cannot be sent")
 
 // outcome is the result of one try.
 type outcome struct {
@@ -212,9 +210,9 @@ func (x *exchange) prepareBody() (done func()) {
 		limit = cmp.Or(x.route.bodyBuffer, keepForRetry)
 	}
 	x.body = &replay{src: x.in.Body, limit: limit, room: &x.room, progress: x.progress}
-	small := x.in.ContentLength > 0 && x.in.ContentLength <= maxDirectBody
-	if whole, ok := x.in.Body.(*bufferedBody); ok && len(whole.unread) <= limit {
-		x.body.kept, x.body.read, x.body.end = whole.unread, len(whole.unread), io.EOF
+	small := x.in.ContentLength > 0 && x.in.ContentLength <= http1.MaxDirectBody
+	if whole, ok := x.in.Body.(*http1.BufferedBody); ok && len(whole.Unread) <= limit {
+		x.body.kept, x.body.read, x.body.end = whole.Unread, len(whole.Unread), io.EOF
 	}
 	if x.buffered {
 		x.body.small = small
@@ -370,7 +368,7 @@ func acceptable(resp *http.Response, maxLines int) bool {
 func (x *exchange) outgoing(ctx context.Context, h *host) (context.Context, *http.Request, error) {
 	cfg := &x.cluster.cfg.transport
 	if x.path != "" && x.path[0] != '/' || strings.Contains(x.path, " ") || strings.Contains(x.query, " ") {
-		return ctx, nil, errUnsendable
+		return ctx, nil, http1.ErrUnsendable
 	}
 	u := &url.URL{Scheme: "http", Host: h.address, Opaque: x.path, RawQuery: x.query, ForceQuery: x.hasQuery && x.query == ""}
 	if strings.HasPrefix(x.path, "//") {
@@ -470,7 +468,7 @@ func (x *exchange) classify(ctx context.Context, err error) (failure error, sent
 		return errRefused, false
 	case slices.ContainsFunc(protocolErrors, has):
 		return errProtocol, true
-	case errors.Is(err, errUnsendable), slices.ContainsFunc(unsendableErrors, has):
+	case errors.Is(err, http1.ErrUnsendable), slices.ContainsFunc(unsendableErrors, has):
 		return errBody, false
 	}
 	return errReset, true

@@ -23,7 +23,7 @@ type replay struct {
 	limit    int
 	room     *bodyMemory // for kept
 	progress func()      // called after each read from the client
-	small    bool        // src never blocks, and has at most maxDirectBody bytes
+	small    bool        // src never blocks, and has at most http1.MaxDirectBody bytes
 
 	reading sync.Mutex  // held while src is read, which a closed reader may still do
 	begun   atomic.Bool // src has been asked for bytes

@@ -154,8 +154,8 @@ func (x *exchange) switchProtocols(try context.Context, resp *http.Response) {
 		return
 	}
 	x.upgraded = true
-	if c, ok := client.(interface{ switchProtocols() }); ok {
-		c.switchProtocols()
+	if c, ok := client.(interface{ SwitchProtocols() }); ok {
+		c.SwitchProtocols()
 	}
 	defer client.Close()
 	// Both connections end with the first of: a timeout, either side, the listener.

@@ -13,6 +13,8 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	previoushostsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/retry/host/previous_hosts/v3"
 	previousprioritiesv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/retry/priority/previous_priorities/v3"
+
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 )
 
 // retryPolicy is a compiled RetryPolicy.
@@ -83,7 +85,7 @@ var onlyResets = &retryPolicy{retries: 1, base: 25 * time.Millisecond, longest: 
 // retry policy for one request.
 func (x *exchange) readRetryHeaders() {
 	const on, most = "X-Envoy-Retry-On", "X-Envoy-Max-Retries"
-	for condition := range strings.SplitSeq(firstValue(x.in.Header, on), ",") {
+	for condition := range strings.SplitSeq(http1.FirstValue(x.in.Header, on), ",") {
 		x.resendable = x.resendable || strings.TrimSpace(condition) == "reset"
 	}
 	x.retries = -1
@@ -153,7 +155,7 @@ func (p *retryPolicy) shouldRetry(o *outcome, resendable bool) bool {
 	case p.on["envoy-ratelimited"] && o.resp.Header.Get("X-Envoy-Ratelimited") != "":
 		return true
 	}
-	return p.shouldRetryGRPC(firstValue(o.resp.Header, "Grpc-Status"))
+	return p.shouldRetryGRPC(http1.FirstValue(o.resp.Header, "Grpc-Status"))
 }
 
 // shouldRetryGRPC decides by the gRPC status, which is in the headers of a response without

@@ -1,4 +1,4 @@
-package gateway
+package http1
 
 import (
 	"bufio"
@@ -33,7 +33,7 @@ func FuzzReadResponse(f *testing.F) {
 				rest, _ := io.ReadAll(in)
 				return fmt.Sprintf("%s %q %d %t %q %v %q", resp.Status, resp.Header, resp.ContentLength, resp.Close, body, err, rest)
 			}
-			if got, want := by(readResponse), by(http.ReadResponse); got != want {
+			if got, want := by(ReadResponse), by(http.ReadResponse); got != want {
 				t.Errorf("%s of %q:\n got %s\nwant %s", method, text, got, want)
 			}
 		}
@@ -59,10 +59,10 @@ func FuzzReadUsualRequest(f *testing.F) {
 			rest, _ := io.ReadAll(in)
 			return fmt.Sprintf("%s %s %s %q %d %t %q %v %q", r.Method, r.RequestURI, r.Host, r.Header, r.ContentLength, r.Close, body, err, rest)
 		}
-		in, other := &bufferedConn{in: bufio.NewReader(strings.NewReader(text))}, bufio.NewReader(strings.NewReader(text))
-		_, _ = in.in.Peek(1)
+		in, other := &BufferedConn{In: bufio.NewReader(strings.NewReader(text))}, bufio.NewReader(strings.NewReader(text))
+		_, _ = in.In.Peek(1)
 		got, want := &http.Request{Body: http.NoBody}, &http.Request{Body: http.NoBody}
-		if readUsualRequest(in, got, func() {}) {
+		if ReadUsualRequest(in, got, func() {}) {
 			var err error
 			if want, err = http.ReadRequest(other); err != nil {
 				t.Fatalf("took %q, which net/http refuses: %v", text, err)
@@ -74,24 +74,28 @@ func FuzzReadUsualRequest(f *testing.F) {
 	})
 }
 
+func posted(body string) string {
+	return fmt.Sprintf("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+}
+
 func TestReadUsualRequest_TakesBodiesThatFit(t *testing.T) {
-	fits := strings.Repeat("x", maxDirectBody)
+	fits := strings.Repeat("x", MaxDirectBody)
 	for _, c := range []struct {
 		name, first, later string
 		taken, waits       bool
 	}{
-		{"in one piece", posted("/", "ab"), "", true, false},
-		{"in two pieces", strings.TrimSuffix(posted("/", "ab"), "b"), "b", true, true},
-		{"truncated", strings.TrimSuffix(posted("/", "ab"), "b"), "", false, true},
-		{"the longest", posted("/", fits), "", true, true},
-		{"longer than the buffer and truncated", strings.TrimSuffix(posted("/", fits), "x"), "", false, true},
-		{"one byte longer", posted("/", fits+"x"), "", false, false},
+		{"in one piece", posted("ab"), "", true, false},
+		{"in two pieces", strings.TrimSuffix(posted("ab"), "b"), "b", true, true},
+		{"truncated", strings.TrimSuffix(posted("ab"), "b"), "", false, true},
+		{"the longest", posted(fits), "", true, true},
+		{"longer than the buffer and truncated", strings.TrimSuffix(posted(fits), "x"), "", false, true},
+		{"one byte longer", posted(fits + "x"), "", false, false},
 		{"with Expect", "POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n", "ab", false, false},
 	} {
-		in := &bufferedConn{in: bufio.NewReader(io.MultiReader(strings.NewReader(c.first), strings.NewReader(c.later)))}
-		_, _ = in.in.Peek(1)
+		in := &BufferedConn{In: bufio.NewReader(io.MultiReader(strings.NewReader(c.first), strings.NewReader(c.later)))}
+		_, _ = in.In.Peek(1)
 		waits, want := false, c.first+c.later
-		taken := readUsualRequest(in, &http.Request{}, func() { waits = true })
+		taken := ReadUsualRequest(in, &http.Request{}, func() { waits = true })
 		if taken {
 			want = ""
 		}
@@ -104,7 +108,7 @@ func TestReadUsualRequest_TakesBodiesThatFit(t *testing.T) {
 func TestAppendRequest_RefusesABodyOfAnotherLength(t *testing.T) {
 	for _, text := range []string{"a", "abc"} {
 		req := &http.Request{Method: http.MethodPost, URL: &url.URL{Host: "a"}, ContentLength: 2, Body: io.NopCloser(strings.NewReader(text))}
-		if got, err := appendRequest(nil, req); err == nil {
+		if got, err := AppendRequest(nil, req); err == nil {
 			t.Errorf("wrote %q", got)
 		}
 	}
@@ -125,11 +129,11 @@ func TestAppendRequest_IsReadLikeThatOfNetHTTP(t *testing.T) {
 		{Method: "POST", URL: to, Close: true, Header: http.Header{"User-Agent": {"curl"}}},
 		{Method: "DELETE", URL: to, Header: http.Header{"User-Agent": {""}, "Content-Length": {"5"}, "Transfer-Encoding": {"chunked"}, "Host": {"b"}}},
 		{Method: "POST", URL: to, ContentLength: 2, Header: http.Header{"User-Agent": {""}, "Content-Length": {"5"}, "Transfer-Encoding": {"chunked"}}},
-		{Method: "GET", URL: to, ContentLength: maxDirectBody, Close: true, Header: http.Header{"User-Agent": {""}}},
+		{Method: "GET", URL: to, ContentLength: MaxDirectBody, Close: true, Header: http.Header{"User-Agent": {""}}},
 	} {
 		rewind := func() {
 			if req.ContentLength > 0 {
-				body(strings.Repeat("x", int(req.ContentLength)))(req)
+				req.Body = io.NopCloser(strings.NewReader(strings.Repeat("x", int(req.ContentLength))))
 			}
 		}
 		rewind()
@@ -138,7 +142,7 @@ func TestAppendRequest_IsReadLikeThatOfNetHTTP(t *testing.T) {
 			t.Fatal(err)
 		}
 		rewind()
-		if got, err := appendRequest(nil, req); err != nil || read(got) != read(want.Bytes()) {
+		if got, err := AppendRequest(nil, req); err != nil || read(got) != read(want.Bytes()) {
 			t.Errorf("got %q, %v, want %q", got, err, &want)
 		}
 	}
@@ -152,8 +156,14 @@ func TestAppendRequest_RefusesLineBreaks(t *testing.T) {
 		"name":  {URL: &url.URL{}, Header: http.Header{text: {"1"}}},
 		"value": {URL: &url.URL{}, Header: http.Header{"A": {text}}},
 	} {
-		if got, err := appendRequest(nil, req); err == nil {
+		if got, err := AppendRequest(nil, req); err == nil {
 			t.Errorf("%s: wrote %q", place, got)
 		}
+	}
+}
+
+func TestAppendHeader_KeepsAValueOnItsLine(t *testing.T) {
+	if got := string(AppendHeader(nil, "A", "1\r\nB: 2")); got != "\r\nA: 1  B: 2" {
+		t.Errorf("got %q", got)
 	}
 }

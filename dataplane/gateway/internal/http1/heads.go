@@ -1,4 +1,4 @@
-package gateway
+package http1
 
 import (
 	"bufio"
@@ -16,12 +16,19 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// appendRequest appends a request in HTTP/1.1. It reads the whole body, which must have the declared
+// MaxDirectBody is the largest request body that is read or written together with its head. The response is read only
+// after such a request is written, so the socket's buffer must take the body even if the upstream reads none of it.
+const MaxDirectBody = 16 << 10
+
+// ErrUnsendable is the error of a request that is no valid HTTP after its rewrites. It is no fault of the node.
+var ErrUnsendable = errors.New("the request cannot be sent")
+
+// AppendRequest appends a request in HTTP/1.1. It reads the whole body, which must have the declared
 // length. It differs from Request.Write in that it neither sorts the headers nor adds a User-Agent.
-func appendRequest(b []byte, req *http.Request) ([]byte, error) {
+func AppendRequest(b []byte, req *http.Request) ([]byte, error) {
 	target, host := req.URL.RequestURI(), cmp.Or(req.Host, req.URL.Host)
-	if !httpguts.ValidHostHeader(host) || strings.ContainsFunc(target, isControl) {
-		return nil, fmt.Errorf("%w: the host or the path is invalid", errUnsendable)
+	if !httpguts.ValidHostHeader(host) || strings.ContainsFunc(target, IsControl) {
+		return nil, fmt.Errorf("%w: the host or the path is invalid", ErrUnsendable)
 	}
 	b = append(append(append(b, req.Method...), ' '), target...)
 	b = append(append(b, " HTTP/1.1\r\nHost: "...), host...)
@@ -32,10 +39,10 @@ func appendRequest(b []byte, req *http.Request) ([]byte, error) {
 		}
 		for _, v := range values {
 			if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(v) {
-				return nil, fmt.Errorf("%w: header %q is invalid", errUnsendable, name)
+				return nil, fmt.Errorf("%w: header %q is invalid", ErrUnsendable, name)
 			}
 			if v != "" || name != "User-Agent" {
-				b = appendHeader(b, name, v)
+				b = AppendHeader(b, name, v)
 			}
 		}
 	}
@@ -59,8 +66,8 @@ func appendRequest(b []byte, req *http.Request) ([]byte, error) {
 	return all.Bytes(), nil
 }
 
-// appendHeader ends a line and appends a header. As in net/http, line breaks become blanks.
-func appendHeader(b []byte, name, value string) []byte {
+// AppendHeader ends a line and appends a header. As in net/http, line breaks become blanks.
+func AppendHeader(b []byte, name, value string) []byte {
 	b = append(append(append(append(b, "\r\n"...), name...), ": "...), value...)
 	for i := len(b) - len(value); i < len(b); i++ {
 		if b[i] == '\r' || b[i] == '\n' {
@@ -70,13 +77,13 @@ func appendHeader(b []byte, name, value string) []byte {
 	return b
 }
 
-// readResponse is http.ReadResponse, with a shortcut for a 200 with a body of a known length.
-func readResponse(in *bufio.Reader, req *http.Request) (*http.Response, error) {
+// ReadResponse is http.ReadResponse, with a shortcut for a 200 with a body of a known length.
+func ReadResponse(in *bufio.Reader, req *http.Request) (*http.Response, error) {
 	if _, err := in.Peek(1); err != nil {
 		return nil, err
 	}
 	first, h, size := peekUsualHead(in, 0)
-	length, err := strconv.ParseUint(firstValue(h, "Content-Length"), 10, 63)
+	length, err := strconv.ParseUint(FirstValue(h, "Content-Length"), 10, 63)
 	if first != "HTTP/1.1 200 OK" || err != nil || length == 0 || req.Method == http.MethodHead {
 		return http.ReadResponse(in, req)
 	}
@@ -90,27 +97,27 @@ func readResponse(in *bufio.Reader, req *http.Request) (*http.Response, error) {
 // addedHeaders is about how many headers the gateway adds to a request.
 const addedHeaders = 10
 
-// readUsualRequest reads a valid request of HTTP/1.1 that asks nothing of its connection, whose head is
-// buffered, and whose body has at most maxDirectBody bytes. For every other it returns false and leaves the
+// ReadUsualRequest reads a valid request of HTTP/1.1 that asks nothing of its connection, whose head is
+// buffered, and whose body has at most MaxDirectBody bytes. For every other it returns false and leaves the
 // input as it was. It calls beforeWait before it waits for a body. It sets no URL: the gateway reads RequestURI.
-func readUsualRequest(c *bufferedConn, r *http.Request, beforeWait func()) bool {
-	in := c.in
+func ReadUsualRequest(c *BufferedConn, r *http.Request, beforeWait func()) bool {
+	in := c.In
 	first, h, size := peekUsualHead(in, addedHeaders)
 	method, rest, _ := strings.Cut(first, " ")
 	target, version, _ := strings.Cut(rest, " ")
-	host := firstValue(h, "Host")
-	if version != "HTTP/1.1" || !validMethod(method) || method == http.MethodHead || !strings.HasPrefix(target, "/") ||
-		!validAuthority(host) || h["Expect"] != nil {
+	host := FirstValue(h, "Host")
+	if version != "HTTP/1.1" || !ValidMethod(method) || method == http.MethodHead || !strings.HasPrefix(target, "/") ||
+		!ValidAuthority(host) || h["Expect"] != nil {
 		return false
 	}
 	path, _, _ := strings.Cut(target, "?")
-	if _, err := url.PathUnescape(path); err != nil || strings.ContainsFunc(target, isControl) { // as url.ParseRequestURI
+	if _, err := url.PathUnescape(path); err != nil || strings.ContainsFunc(target, IsControl) { // as url.ParseRequestURI
 		return false
 	}
 	var length uint64
 	if declared := h["Content-Length"]; declared != nil {
 		var err error
-		if length, err = strconv.ParseUint(declared[0], 10, 31); err != nil || length > maxDirectBody {
+		if length, err = strconv.ParseUint(declared[0], 10, 31); err != nil || length > MaxDirectBody {
 			return false
 		}
 	}
@@ -125,14 +132,12 @@ func readUsualRequest(c *bufferedConn, r *http.Request, beforeWait func()) bool 
 			c.unread(whole[:n])
 			return false
 		}
-		r.Body, r.ContentLength = &bufferedBody{whole[size:]}, int64(length)
+		r.Body, r.ContentLength = &BufferedBody{whole[size:]}, int64(length)
 	}
 	delete(h, "Host")
 	r.Method, r.RequestURI, r.Host, r.Header = method, target, host, h
 	return true
 }
-
-func isControl(c rune) bool { return c < ' ' || c == 0x7f }
 
 // peekUsualHead returns the first line of a message, its headers with room for more, and the
 // bytes that both take. It returns nothing unless they have come whole, name no header twice and
@@ -160,21 +165,21 @@ func peekUsualHead(in *bufio.Reader, more int) (first string, h http.Header, siz
 	return first, h, end + 4
 }
 
-// bufferedBody is the body of a request that has left its connection completely. Reading it never
+// BufferedBody is the body of a request that has left its connection completely. Reading it never
 // blocks, and what stays unread cannot be taken for another request.
-type bufferedBody struct{ unread []byte }
+type BufferedBody struct{ Unread []byte }
 
 // Read implements io.Reader. The last bytes come with io.EOF, as in net/http.
-func (b *bufferedBody) Read(p []byte) (int, error) {
-	n := copy(p, b.unread)
-	if b.unread = b.unread[n:]; len(b.unread) == 0 {
+func (b *BufferedBody) Read(p []byte) (int, error) {
+	n := copy(p, b.Unread)
+	if b.Unread = b.Unread[n:]; len(b.Unread) == 0 {
 		return n, io.EOF
 	}
 	return n, nil
 }
 
 // Close implements io.Closer.
-func (*bufferedBody) Close() error { return nil }
+func (*BufferedBody) Close() error { return nil }
 
 // sizedBody is a body with a Content-Length.
 type sizedBody io.LimitedReader

@@ -1,4 +1,4 @@
-package gateway
+package http1
 
 import (
 	"bytes"
@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 )
 
-// framedConn is an HTTP/1 connection as http.Server reads it. It follows the requests' boundaries to
+// FramedConn is an HTTP/1 connection as http.Server reads it. It follows the requests' boundaries to
 // apply the rules of RFC 9112 that a handler cannot, because net/http has removed the evidence:
 //
 //   - Transfer-Encoding with Content-Length, or in HTTP/1.0, is refused (6.1), as are folded lines (5.2).
@@ -16,8 +16,8 @@ import (
 //   - Pragma does not imply a Cache-Control.
 //
 // Everything else passes unchanged, and net/http still validates it.
-type framedConn struct {
-	*bufferedConn
+type FramedConn struct {
+	*BufferedConn
 	raw atomic.Bool // the connection no longer carries HTTP/1
 
 	expect lineKind
@@ -46,13 +46,13 @@ type requestHead struct {
 	faulty               bool
 }
 
-// http2Preface is the first line of an HTTP/2 connection.
-const http2Preface = "PRI * HTTP/2.0"
+// HTTP2Preface is the first line of an HTTP/2 connection.
+const HTTP2Preface = "PRI * HTTP/2.0"
 
 var errChunks = errors.New("malformed chunked body")
 
 // Read implements net.Conn. After an error, such as a deadline, it continues where it was.
-func (c *framedConn) Read(p []byte) (int, error) {
+func (c *FramedConn) Read(p []byte) (int, error) {
 	for {
 		switch {
 		case c.added != "":
@@ -60,9 +60,9 @@ func (c *framedConn) Read(p []byte) (int, error) {
 			c.added = c.added[n:]
 			return n, nil
 		case c.raw.Load():
-			return c.in.Read(p)
+			return c.In.Read(p)
 		case c.left > 0:
-			n, err := c.in.Read(p[:min(uint64(len(p)), c.left)])
+			n, err := c.In.Read(p[:min(uint64(len(p)), c.left)])
 			c.left -= uint64(n)
 			return n, err
 		case c.expect == noLine:
@@ -79,35 +79,35 @@ func (c *framedConn) Read(p []byte) (int, error) {
 	}
 }
 
-// switchProtocols passes all further bytes unchanged.
-func (c *framedConn) switchProtocols() { c.raw.Store(true) }
+// SwitchProtocols passes all further bytes unchanged.
+func (c *FramedConn) SwitchProtocols() { c.raw.Store(true) }
 
 // skipEmptyLine waits for input, and discards it if it is an empty line before or after a head.
-func (c *framedConn) skipEmptyLine() (bool, error) {
-	next, err := c.in.Peek(1)
+func (c *FramedConn) skipEmptyLine() (bool, error) {
+	next, err := c.In.Peek(1)
 	if err != nil || len(c.line) > 0 || c.expect > headerLine {
 		return false, err
 	}
 	if next[0] == '\r' {
-		if next, err = c.in.Peek(2); err != nil {
+		if next, err = c.In.Peek(2); err != nil {
 			return false, err
 		}
 	}
 	if next[len(next)-1] != '\n' {
 		return false, nil
 	}
-	_, err = c.in.Discard(len(next))
+	_, err = c.In.Discard(len(next))
 	return true, err
 }
 
 // readLine reads buffered bytes, at most to the end of a line.
-func (c *framedConn) readLine(p []byte) int {
-	held, _ := c.in.Peek(min(len(p), c.in.Buffered())) // cannot fail
+func (c *FramedConn) readLine(p []byte) int {
+	held, _ := c.In.Peek(min(len(p), c.In.Buffered())) // cannot fail
 	end := bytes.IndexByte(held, '\n')
 	if end >= 0 {
 		held = held[:end+1]
 	}
-	n, _ := c.in.Read(p[:len(held)])  // nor can this
+	n, _ := c.In.Read(p[:len(held)])  // nor can this
 	c.line = append(c.line, p[:n]...) // net/http limits the length of lines
 	if end >= 0 {
 		line, crlf := bytes.CutSuffix(c.line[:len(c.line)-1], []byte("\r"))
@@ -120,10 +120,10 @@ func (c *framedConn) readLine(p []byte) int {
 	return n
 }
 
-func (c *framedConn) endLine(line []byte) {
+func (c *FramedConn) endLine(line []byte) {
 	switch c.expect {
 	case requestLine:
-		c.head = requestHead{http11: bytes.HasSuffix(line, []byte(" HTTP/1.1")), preface: string(line) == http2Preface}
+		c.head = requestHead{http11: bytes.HasSuffix(line, []byte(" HTTP/1.1")), preface: string(line) == HTTP2Preface}
 		c.expect = headerLine
 	case headerLine:
 		c.head.add(line)
@@ -165,36 +165,37 @@ func (h *requestHead) add(line []byte) {
 }
 
 // endHead prepares for the body, and returns the lines to add to the head.
-func (c *framedConn) endHead() string {
+func (c *FramedConn) endHead() string {
 	h := c.head
 	c.expect, c.left = requestLine, h.length
 	switch {
 	case h.faulty, h.chunked && (h.sized || !h.http11):
 		return "malformed\r\n" // net/http responds with 400 and closes the connection
 	case h.preface:
-		c.switchProtocols()
+		c.SwitchProtocols()
 	case h.chunked:
 		c.expect = chunkLine
 	}
 	if h.pragma && !h.cacheControl {
-		return "Cache-Control:\r\n" // prepareHeaders removes it
+		return "Cache-Control:\r\n" // the gateway removes an empty one
 	}
 	return ""
 }
 
-// impliesCacheControl reports whether net/http may derive a Cache-Control from the Pragma of a response
+// ImpliesCacheControl reports whether net/http may derive a Cache-Control from the Pragma of a response
 // that begins with these bytes. It is false unless they hold the whole head.
-func impliesCacheControl(start []byte) bool {
+func ImpliesCacheControl(start []byte) bool {
 	head, _, whole := bytes.Cut(start, []byte("\r\n\r\n"))
 	return whole && bytes.Contains(head, []byte("no-cache")) && !bytes.HasPrefix(head, []byte("HTTP/1.1 1")) &&
 		!bytes.Contains(bytes.ToLower(head), []byte("\ncache-control"))
 }
 
-var errOldChunks = errors.New("malformed response: HTTP/1.0 with Transfer-Encoding")
+// ErrOldChunks is the error of a response whose framing RFC 9112 (6.1) calls faulty.
+var ErrOldChunks = errors.New("malformed response: HTTP/1.0 with Transfer-Encoding")
 
-// hasOldChunks reports whether a response that begins with these bytes is errOldChunks (RFC 9112, 6.1).
+// HasOldChunks reports whether a response that begins with these bytes is ErrOldChunks (RFC 9112, 6.1).
 // net/http would ignore the header.
-func hasOldChunks(start []byte) bool {
+func HasOldChunks(start []byte) bool {
 	if !bytes.HasPrefix(start, []byte("HTTP/1.0 ")) {
 		return false
 	}
