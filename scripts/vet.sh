@@ -44,7 +44,7 @@ ban 'xDS packages are imported under a name with their version, such as corev3' 
 ban 'ask for a feature by name, as in Has(level.Rollouts): see internal/level/features.go' \
   '\blevel\.(Third|Fourth|Fifth|Sixth)\b|[lL]evel(\(\))? *[<>]=? *[1-9]' "${production[@]}"
 ban 'finish it, or file an issue and leave no mark in the code' \
-  '\b(TODO|FIXME|XXX)\b' "${go[@]}" '*.proto' Makefile
+  '\b(TODO|FIXME|XXX)\b' "${go[@]}" '*.proto' Makefile '*.mk'
 ban 'no addresses of package registries and no lock files that hold them' \
   '"resolved": *"https?://|--(index-url|registry|proxy)[= ]+https?://|GOPROXY=https?://' ':!*.sum' ':!scripts/vet.sh'
 

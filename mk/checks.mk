@@ -1,0 +1,68 @@
+# The gate's other checks, and the release.
+
+##@ Other checks
+
+.PHONY: apidiff
+apidiff: ## Fail on an incompatible change of the Go API since the last release.
+	scripts/apidiff.sh $(lastword $(RELEASES))
+
+.PHONY: proto-breaking
+proto-breaking: $(BUF) ## Fail on a change of the protos that breaks those of the last release.
+	rm -rf .tmp/released-protos && mkdir -p .tmp/released-protos
+	git archive $(lastword $(RELEASES)) buf.yaml proto | tar -x -C .tmp/released-protos
+	$(BUF) breaking --against .tmp/released-protos
+
+.PHONY: generate-go
+generate-go: $(BUF)
+	$(BUF) generate
+
+.PHONY: generate-check
+generate-check: ## Fail when the committed generated code is not what the protos give.
+	@before="$$(scripts/fingerprint.sh proto)"; $(MAKE) --no-print-directory generate-go; \
+		if [[ "$$before" != "$$(scripts/fingerprint.sh proto)" ]]; then \
+			echo "generated code has drifted: run make generate and commit the result"; \
+			git status --short proto; exit 1; fi
+
+.PHONY: console-check
+console-check: console-types ## Type-check and lint the console, and fail if the committed bundle is not what the source builds.
+	cd $(CONSOLE) && $(NPM) run --silent check && node build.mjs $(CURDIR)/.tmp/console/dist
+	@diff -rq .tmp/console/dist server/internal/console/dist || { echo "the console's bundle has drifted: run make console and commit the result"; exit 1; }
+
+.PHONY: console-types
+console-types: console-tools
+	$(BUF) generate --template $(CONSOLE)/buf.gen.yaml
+
+.PHONY: chart
+chart: $(HELM)/helm ## Lint the Helm chart, and check what it renders and refuses.
+	PATH="$(CURDIR)/$(HELM):$$PATH" scripts/chart.sh $(wordlist 2,$(words $(RELEASES)),$(RELEASES))
+
+# Shell scripts are known by their name or their interpreter line.
+shell_scripts = $(sort $(shell git ls-files '*.sh'; git grep -InE '^.!/.*[/ ](ba)?sh( |$$)' | sed -n 's/:1:.*//p'))
+
+.PHONY: workflow-lint
+workflow-lint: $(ACTIONLINT) ## Check the GitHub workflows and the shell scripts, with tools that micromamba installs.
+	PATH="$(CURDIR)/$(<D):$$PATH"; actionlint; shellcheck $(shell_scripts)
+
+# Not part of lint: on a cold cache each system takes minutes.
+.PHONY: vet-platforms
+vet-platforms: ## Vet the files for systems other than Linux.
+	GOOS=darwin $(GO) vet $(call constrained_by,!linux)
+	GOOS=windows $(GO) vet $(call constrained_by,!unix)
+
+.PHONY: vulncheck
+vulncheck: ## Report known vulnerabilities in code that muster calls. Needs the Go vulnerability database.
+	for module in . ingress; do $(GO) -C $$module run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...; done
+
+FUZZ_TIME ?= 1m
+
+.PHONY: fuzz
+fuzz: ## Run each fuzz target for FUZZ_TIME.
+	scripts/fuzz.sh $(FUZZ_TIME)
+
+##@ Release
+
+RELEASE_PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+
+.PHONY: release
+release: ## Build dist/: the program for linux and darwin, Debian packages, checksums.
+	packaging/release.sh $(RELEASE_PLATFORMS)

@@ -1,0 +1,155 @@
+# The long suites: tests that need other software, root or much time.
+
+##@ End-to-end tests
+
+.PHONY: e2e
+e2e: envoy grpc h2spec releases ## Run the end-to-end tests on the newest and the oldest supported Envoy, and the upgrade tests.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_GRPC="$(grpc_clients)" $(released_programs) \
+		PATH="$(CURDIR)/$(dir $(OPA)):$(CURDIR)/$(dir $(H2SPEC)):$$PATH" \
+		$(GO) test -tags e2e -count 1 -vet off -parallel 4 -timeout $(E2E_TIMEOUT) ./test/e2e/...
+
+.PHONY: e2e-all
+e2e-all: ## Run the end-to-end tests on every supported Envoy, with state of the world, without ADS, and on every gRPC client.
+	MUSTER_E2E_CHANGES=2000 $(MAKE) e2e ENVOY_VERSIONS="$(ENVOY_ALL_VERSIONS)" GRPC_CLIENTS="$(GRPC_ALL_CLIENTS)" E2E_TIMEOUT=60m \
+		ENVOY_SOTW="$(firstword $(ENVOY_VERSIONS))" ENVOY_PERTYPE="$(firstword $(ENVOY_VERSIONS))"
+
+.PHONY: e2e-upgrade
+e2e-upgrade: envoy releases ## Upgrade running clusters and fleets of the earlier releases.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(released_programs) \
+		$(GO) test -tags e2e -count 1 -v -run TestUpgrade_ ./test/e2e
+
+.PHONY: e2e-changes
+e2e-changes: envoy ## Change every plugin, consumers, certificates and stream routes 500 times under load. CERTIFICATES=N adds N ssls.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(GO) test -count 1 -timeout 20m -v -run TestEverything ./test/e2e -rounds 500 -certificates $(or $(CERTIFICATES),0)
+
+.PHONY: behaviour
+behaviour: envoy ## Run the behaviour cases and random requests on Envoy and the embedded gateway, and count them.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" \
+		$(GO) test -count 1 -timeout 20m -v -run 'TestBehaviour' ./test/e2e -random.configs 100 | \
+		grep -E 'cases right|findings|^ *--- FAIL|^(ok|FAIL)'
+
+# version=path pairs, which is how the tests are told what to run.
+envoy_binaries = $(foreach v,$(1),$(v)=$(CURDIR)/.tmp/envoy/$(v)/envoy) \
+	$(foreach v,$(ENVOY_SOTW),$(v)-sotw=$(CURDIR)/.tmp/envoy/$(v)/envoy) \
+	$(foreach v,$(ENVOY_PERTYPE),$(v)-pertype=$(CURDIR)/.tmp/envoy/$(v)/envoy)
+
+released_programs = $(foreach r,$(RELEASES),MUSTER_E2E_$(shell tr a-f A-F <<<$(r))=$(CURDIR)/.tmp/$(r)/muster)
+
+# name=path pairs: the interpreter, or where the client was installed or built.
+grpc_clients = $(foreach c,$(GRPC_CLIENTS),$(c)=$(CURDIR)/.tmp/grpc/$(c)$(if $(filter python,$(c)),/bin/python))
+
+# The tests that read the flag -timed, and their packages.
+timed_tests    = $(shell git grep -hp '\*timed\b' -- '*_test.go' | sed -n 's/^func \(Test[[:alnum:]_]*\).*/\1/p' | paste -sd '|' -)
+timed_packages = $(sort $(addprefix ./,$(dir $(shell git grep -l '\*timed\b' -- '*_test.go'))))
+
+.PHONY: timed
+timed: envoy ## Run the tests that limit elapsed time, one at a time. Needs an idle machine.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" \
+		$(GO) test -tags e2e -count 1 -vet off -p 1 -parallel 1 -run '^($(timed_tests))$$' $(timed_packages) -timed
+
+.PHONY: console-test
+console-test: console-tools ## Test the console in Chromium.
+	$(GO) build -o .tmp/console/ ./cmd/muster ./test/console/planes
+	cd $(CONSOLE) && $(NPM) run --silent build-tests && CHROMIUM="$(CHROMIUM)" SCREENSHOTS=$(SCREENSHOTS) \
+		MUSTER=$(CURDIR)/.tmp/console/muster PLANES=$(CURDIR)/.tmp/console/planes OIDC_PROVIDER=$(CURDIR)/.tmp/oidc/provider.mjs \
+		$(NPM) run --silent test
+
+.PHONY: console-screenshots
+console-screenshots: console-test ## Replace the screenshots in docs/images with those of a test run.
+	for file in docs/images/*.png; do cp $(SCREENSHOTS)/$${file##*/} $$file; done
+
+##@ Tests with real services
+
+.PHONY: test-vault
+test-vault: $(VAULT) ## Look secrets up in a real Vault, which micromamba installs.
+	MUSTER_TEST_VAULT=$(CURDIR)/$< $(GO) test -count 1 ./server/secrets
+
+.PHONY: oidc
+oidc: .tmp/oidc/installed ## Test `muster login` at a real identity provider, which comes from npm.
+	MUSTER_TEST_OIDC=$(CURDIR)/.tmp/oidc/provider.mjs $(GO) test -count 1 -run TestLogin ./cmd/muster/cli
+
+.PHONY: kafka
+kafka: ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Needs Java 17.
+	$(MVN) --batch-mode --quiet -f extension/loggers/testdata/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/.tmp/kafka
+	MUSTER_KAFKA_JARS=$(CURDIR)/.tmp/kafka $(GO) test -count 1 -run TestKafka ./extension/loggers
+
+.PHONY: alerts
+alerts: $(PROMTOOL) ## Test the alert rules and the dashboards' queries with promtool, from PATH or from apt.
+	MUSTER_PROMTOOL=$(PROMTOOL) $(GO) test -count 1 -vet off -run TestPromtool ./test/examples
+
+##@ Fault and soak tests
+
+# What chaos runs: every kind of fault CHAOS_EACH times in an order of the seed, then random faults
+# until CHAOS_TIME has passed.
+CHAOS_SEED  ?= $(or $(MUSTER_TEST_SEED),1)
+CHAOS_EACH  ?= 5
+CHAOS_TIME  ?= 45m
+CHAOS_FLAGS ?= -keep .tmp/chaos
+
+.PHONY: chaos
+chaos: chaos-tools envoy releases ## Inject faults into the recommended set-up, and write test/chaos/README.md. Needs root on Linux.
+	$(GO) run ./test/chaos -prove
+	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each $(CHAOS_EACH) -at-least $(CHAOS_TIME) $(CHAOS_FLAGS) -page test/chaos/README.md
+
+.PHONY: chaos-smoke
+chaos-smoke: chaos-tools envoy releases ## The same in small, every kind of fault once in ten minutes; for CI.
+	$(GO) run ./test/chaos -prove -parallel 2
+	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each 1 $(CHAOS_FLAGS)
+
+.PHONY: chaos-check
+chaos-check: chaos-tools ## Tell whether this machine can run the fault tests: root, namespaces, FUSE.
+	$(GO) run ./test/chaos -check
+
+.PHONY: relay-faults
+relay-faults: ## Let each fault of relays happen a hundred times: kills, stalls, disks set back and damaged, partitions, moves.
+	$(GO) test -count 1 -timeout 30m -v -run TestRelay_NeverServesOlderRevisionsThroughFaults ./relay -faults 100
+
+SOAK_TIME ?= 10m
+
+.PHONY: soak
+soak: build envoy-newest ## Let names come and go for SOAK_TIME, and fail if a process grows. SOAK_FLAGS: see test/soak/README.md. Needs Linux.
+	$(GO) run ./test/soak -envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -time $(SOAK_TIME) $(SOAK_FLAGS)
+
+##@ Kubernetes and Debian
+
+# The data plane of ingress-e2e, conformance and ingress-measure: envoy or gateway.
+DATA_PLANE   ?= envoy
+CLUSTER_TEST  = PATH="$(CURDIR)/bin:$(CURDIR)/$(KUBERNETES)/bin:$$PATH" $(GO) -C ingress test ./test -tags cluster -vet off -count 1 -timeout 40m -data-plane $(DATA_PLANE)
+
+.PHONY: ingress-e2e
+ingress-e2e: build envoy kubernetes ## Test the Kubernetes controller in a cluster, with some of the conformance suite. Needs root on Linux.
+	$(CLUSTER_TEST) -run 'TestController|TestConformance/^(HTTPRouteMatching|HTTPRouteHTTPSListener|HTTPRouteReferenceGrant|GRPCExactMethodMatching|TLSRouteSimpleSameNamespace)$$'
+
+.PHONY: ingress-e2e-gateway
+ingress-e2e-gateway: ## The same with the embedded gateway.
+	$(MAKE) ingress-e2e DATA_PLANE=gateway
+
+.PHONY: conformance
+conformance: build envoy kubernetes ## Run the Gateway API's conformance suite and write its report in ingress/. DATA_PLANE=gateway runs it without Envoy.
+	$(CLUSTER_TEST) -v -run TestConformance -conformance-profiles GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP \
+		-organization musterhq -project muster -url https://github.com/musterhq/muster -contact https://github.com/musterhq/muster/issues \
+		-version "$$(git describe --tags --always)" -report-output $(CURDIR)/ingress/conformance-report$(filter-out -envoy,-$(DATA_PLANE)).yaml
+
+.PHONY: chart-e2e
+chart-e2e: build envoy kubernetes $(HELM)/helm ## Upgrade, roll back and reinstall the Helm chart in a cluster. Needs root on Linux.
+	PATH="$(CURDIR)/$(HELM):$$PATH"; $(CLUSTER_TEST) -run TestChart
+
+# The release whose Debian package `make production` upgrades: the last with settings in its units.
+OLD_PACKAGE := .tmp/packages/6b2267e
+
+.PHONY: production
+production: .tmp/debian $(OLD_PACKAGE) envoy-newest ## Run the production page on Debian hosts with systemd, in namespaces. Needs root on Linux.
+	@scripts/debian.sh systemd-nspawn:systemd-container ip:iproute2 nft:nftables
+	packaging/release.sh linux/$$($(GO) env GOARCH)
+	rm -rf .tmp/lab && mkdir -p .tmp/lab/old
+	cp dist/*.deb .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy examples/cluster/certificates.sh .tmp/lab && cp $(OLD_PACKAGE)/dist/*.deb .tmp/lab/old
+	LAB_ROOT=$(CURDIR)/.tmp/debian LAB_FILES=$(CURDIR)/.tmp/lab \
+		$(GO) test -tags production -count 1 -vet off -timeout 20m -exec $(CURDIR)/test/e2e/manual/lab/enter -run TestHosts ./test/e2e/manual
+
+.tmp/debian:
+	@scripts/debian.sh mmdebstrap:mmdebstrap
+	rm -rf $@.new && mmdebstrap --quiet --variant=apt --include=systemd,passwd,procps,curl,age,ca-certificates,openssl bookworm $@.new && mv $@.new $@
+
+$(OLD_PACKAGE):
+	rm -rf $@.new && git clone --quiet --shared --no-checkout . $@.new && git -C $@.new checkout --quiet --detach $(@F)
+	$@.new/packaging/release.sh linux/$$($(GO) env GOARCH) && mv $@.new $@
