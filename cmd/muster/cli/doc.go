@@ -6,16 +6,7 @@
 // API's messages with the field names of the protos, 64-bit numbers as numbers
 // and enum values without their type's prefix; the shape is stable.
 //
-// Run returns the exit code:
-//
-//	0  done
-//	1  diff found a difference
-//	2  usage, or invalid input
-//	3  not found
-//	4  conflict: another change came first, it exists, or it needs --force
-//	5  not authenticated, or not allowed
-//	6  the server is unavailable, has no leader or failed
-//	7  a timeout, or data planes that refuse the revision
+// Run returns the exit code. docs/reference/cli.md lists the codes, which are stable.
 //
 // A destructive command asks for confirmation on a terminal; elsewhere it requires --yes and never
 // hangs.

@@ -26,8 +26,8 @@ func snapshotKeyFlags(env cmdline.Env, cmd *cobra.Command, saves bool) func() (*
 	if saves {
 		fl.StringVar(&recipient, "recipient", "", "age public key to encrypt to, age1...")
 	}
-	fl.StringVar(&identityFile, "identity-file", "", "file with the snapshot's secret key, as written by age-keygen")
-	fl.StringVar(&passphraseFile, "passphrase-file", "", "file with the snapshot's passphrase (or the passphrase itself in "+snapshotPassphraseEnv+")")
+	fl.StringVar(&identityFile, "identity-file", "", "file with the backup's secret key, as written by age-keygen")
+	fl.StringVar(&passphraseFile, "passphrase-file", "", "file with the backup's passphrase (or the passphrase itself in "+snapshotPassphraseEnv+")")
 	return func() (keys *atrest.Keys, err error) {
 		var given []string
 		for _, name := range []string{"recipient", "identity-file", "passphrase-file"} {
@@ -64,7 +64,7 @@ func (s *snapshotStream) encryptTo(w io.Writer, keys *atrest.Keys) (*musterv1.Sn
 	}
 	secret, back, err := keys.EncryptReadable(w)
 	if err != nil {
-		return nil, nil, fmt.Errorf("encrypt the snapshot: %w", err)
+		return nil, nil, fmt.Errorf("encrypt the backup: %w", err)
 	}
 	info, err := s.copyTo(secret)
 	if err != nil {
@@ -92,9 +92,9 @@ func decrypted(name string, file io.Reader, keys *atrest.Keys) (_ io.Reader, enc
 	return plain, true, nil
 }
 
-// sayInClear warns of a snapshot that is not encrypted.
+// sayInClear warns of a backup that is not encrypted.
 func sayInClear(a *cmdline.App, encrypted bool) {
 	if !encrypted {
-		a.Say("The snapshot is not encrypted: it contains every secret in plaintext. Save it with --recipient or --passphrase-file to encrypt it.")
+		a.Say("The backup is not encrypted: it contains every secret in plaintext. Save it with --recipient or --passphrase-file to encrypt it.")
 	}
 }
