@@ -278,6 +278,18 @@ func TestPackagesSayWhatTheyAre(t *testing.T) {
 	}
 }
 
+func TestMapNamesEverySharedPackage(t *testing.T) {
+	page, err := os.ReadFile("docs/architecture.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range packages(t) {
+		if dir, name := path.Split(p.relPath()); dir == "internal/" && !bytes.Contains(page, []byte("`"+name+"`")) {
+			t.Errorf("docs/architecture.md does not list %s among the shared packages", p.relPath())
+		}
+	}
+}
+
 func TestFilesStaySmallEnoughToRead(t *testing.T) {
 	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
