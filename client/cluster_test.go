@@ -18,6 +18,7 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -29,7 +30,7 @@ import (
 
 const adminKey, viewerKey = "key-of-the-admin", "key-of-the-viewer"
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(testmode.Tune(m)) }
 
 // member is a real server in this process.
 type member struct {
@@ -85,6 +86,7 @@ func startOne(t *testing.T) (*member, *client.Client) {
 // startThree returns three voters with the group edge, the leader first.
 func startThree(t *testing.T) []*member {
 	t.Helper()
+	testmode.SkipIfShort(t)
 	var all []*member
 	var join []string
 	for _, id := range []string{"a", "b", "c"} {

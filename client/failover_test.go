@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/client"
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
@@ -149,6 +150,7 @@ func TestClient_LeavesABadFirstAddress(t *testing.T) {
 }
 
 func TestClient_WithoutServers(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	addr := ports.Addr(t)
 	c := dial(t, addr)

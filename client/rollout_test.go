@@ -9,10 +9,12 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 func TestRollout_IsStartedSteeredAndAwaited(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	m, c := startOne(t)
 	ctx := t.Context()

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/client"
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -138,6 +139,7 @@ func TestWatch_EndsWithoutAnErrorAtItsDeadline(t *testing.T) {
 
 // An outage is reported and survived. An expired token is replaced, but a refusal of the new one is final.
 func TestWatch_Errors(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	var up atomic.Bool
 	var served atomic.Uint64

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/convert"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -99,6 +100,7 @@ func TestFiles(t *testing.T) {
 // TestFiles_OddShapes puts a value of another type in every place of the cases' files, one at a
 // time: whatever stands there is reported, or passed over.
 func TestFiles_OddShapes(t *testing.T) {
+	testmode.SkipIfShort(t)
 	odds := []any{nil, "x", -1.5, []any{nil}, []any{map[string]any{}}, map[string]any{"x": "y"}, true}
 	names, _ := filepath.Glob("testdata/*.txtar")
 	for _, name := range names {

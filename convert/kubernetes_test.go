@@ -20,6 +20,7 @@ import (
 
 	"github.com/musterhq/muster/convert"
 	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -181,6 +182,7 @@ func byPosition(guards map[string]string) map[string]string {
 // TestKubernetes_UnknownPartsAreReportedAndOpenNothing adds unknown annotations, directives, fields and
 // plugins, each alone and then in seeded combinations.
 func TestKubernetes_UnknownPartsAreReportedAndOpenNothing(t *testing.T) {
+	testmode.SkipIfShort(t)
 	sets := manifestSets(t)
 	if len(sets) < 10 {
 		t.Fatalf("only %d files have manifests", len(sets))

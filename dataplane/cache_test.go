@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/internal/disk"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -201,6 +202,7 @@ func TestCache_ReplaysJournalUpToDamage(t *testing.T) {
 
 // A process may die, or a machine lose its power, at any byte that it writes.
 func TestCache_TruncatedAnywhereLoadsSomeRevision(t *testing.T) {
+	testmode.SkipIfShort(t)
 	const last = 5
 	d := newDisk(t)
 	d.history(last, 3) // the second generation begins with revision 3
@@ -242,6 +244,7 @@ func TestCache_TruncatedAnywhereLoadsSomeRevision(t *testing.T) {
 }
 
 func TestCache_DetectsEveryChangedByte(t *testing.T) {
+	testmode.SkipIfShort(t)
 	d := newDisk(t)
 	wrote := d.history(3)
 	for _, path := range append(d.files("g.*.base"), d.files("g.*.journal")...) {

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/musterhq/muster/internal/pace"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 )
 
@@ -60,6 +61,8 @@ func serveADSOn(t *testing.T, ln net.Listener, ads discoveryv3.AggregatedDiscove
 }
 
 func TestClient_LeavesServerThatDoesNotRead(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
 	good := newFakeADS(t)
 	var entries []string
 	for i := range 5000 { // their versions are more than a stream takes unread

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 )
 
@@ -88,6 +89,7 @@ func TestUpstream_FingerprintChangesWithTheCertificate(t *testing.T) {
 }
 
 func TestClient_ReturnsToItsPreferredServer(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	home, other := newFakeADS(t), newFakeADS(t)
 	home.fail(errUnavailable)

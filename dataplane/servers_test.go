@@ -95,6 +95,7 @@ func TestUpstream_TriesAnsweringServerNext(t *testing.T) {
 }
 
 func TestUpstream_RefusingClientsDoNotWakeEachOther(t *testing.T) {
+	t.Parallel()
 	ads := newFakeADS(t)
 	ads.set(map[string][]string{ClusterType: {"a@1.1.aaaaaaaa"}})
 	up, err := NewUpstream(UpstreamConfig{Servers: []string{ads.addr}, Insecure: true})

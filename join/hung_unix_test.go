@@ -12,10 +12,12 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/disk"
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 func TestKeeper_RenewsWhileTheDiskHangs(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	ca := newCA()
 	k := storedKeeper(t, ca, time.Now().Add(-2*time.Hour), serveJoin(t, ca, func(*musterv1.JoinResponse) error { return nil }))

@@ -15,7 +15,7 @@ bench-commit: ## Commit against bare hashicorp/raft and, where it is installed, 
 	$(GO) -C bench run . commit
 
 .PHONY: bench-tree
-bench-tree: ## Put 50,000 simulated data planes below ten relays, which takes 8 GB, and write it into bench/README.md.
+bench-tree: ## Put up to 100,000 simulated data planes below ten relays, which takes 14 GB, and write it into bench/README.md.
 	$(GO) -C bench run . run -only tree -samples 5 -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-rollouts
@@ -70,7 +70,7 @@ logs-measure: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Send 1,00
 limits-measure: envoy ## Measure how exact limits with policy group are, and what their leases cost.
 	$(GO) test -count 1 -v -run TestSimulation_Keeps ./extension/limits/lease $(call sized,-large)
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" \
-		$(GO) test -tags e2e -count 1 -timeout 30m -v -run TestLimits_Measure ./test/e2e -limits.measure $(call sized)
+		$(GO) test -tags e2e -count 1 -timeout 30m -v -run TestLimits_Measure ./test/e2e -limits.measure $(call sized,,-short)
 
 .PHONY: relay-measure
 relay-measure: ## Measure what a relay takes from the core and adds in time, with 2,000 data planes below four.
@@ -78,7 +78,7 @@ relay-measure: ## Measure what a relay takes from the core and adds in time, wit
 
 .PHONY: ingress-measure
 ingress-measure: build envoy kubernetes ## Measure the Kubernetes controller with 1,000 HTTPRoutes.
-	$(CLUSTER_TEST) -v -run TestScale $(call sized)
+	$(CLUSTER_TEST) -v -run TestScale $(call sized,,-short)
 
 ##@ Checks of the benchmarks
 
@@ -94,8 +94,8 @@ bench-smoke: ## Measure in small and fail when a ratio is far off; for CI.
 
 # Every target that runs the benchmark program or has a tiny size of its own. ingress-measure needs a cluster, so .ci/run tries it separately.
 bench_targets = $(filter-out bench-smoke ingress-measure,$(shell awk -F: '/^[a-z-]+:/ {target = $$1} /^\t.*(-C bench run [.]|call sized)/ {print target}' mk/bench.mk | uniq))
-# The flags of a test that measures: $(1), or -short during bench-trial.
-sized = $(if $(MUSTER_BENCH_TRIAL),-short,$(1))
+# The flags of a test that measures: $(1), or $(2) during bench-trial.
+sized = $(if $(MUSTER_BENCH_TRIAL),$(2),$(1))
 
 .PHONY: bench-trial
 bench-trial: ## Run every benchmark target once at a tiny size, without judging or writing its figures; for CI.

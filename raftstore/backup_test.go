@@ -14,6 +14,7 @@ import (
 )
 
 func TestRestoreSnapshot_SameCluster(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	for i := range 20 {
@@ -97,6 +98,7 @@ func TestRestoreSnapshot_NewCluster(t *testing.T) {
 }
 
 func TestRestoreSnapshot_DamagedFileChangesNothing(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 2, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	mustApply(t, c.members[0].Store, putService("g", "a", ""))
@@ -132,6 +134,7 @@ func TestRestoreSnapshot_DamagedFileChangesNothing(t *testing.T) {
 }
 
 func TestRestoreSnapshot_DuringWrites(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	var file bytes.Buffer

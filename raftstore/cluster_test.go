@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/ports"
@@ -118,9 +119,6 @@ type cluster struct {
 	made    int
 }
 
-// The tests of this package run one at a time. Under the race detector, those with large states
-// would take so much CPU that the others lose their leaders.
-
 // quick are the settings of a test's server. A leader keeps its term through a pause of two
 // seconds, so that a busy machine causes no election.
 func quick(cfg Config) Config {
@@ -154,6 +152,7 @@ func newCluster(t testing.TB, n int, change func(i int, cfg *Config)) *cluster {
 // newClusterLater is newCluster for a change that needs the cluster itself.
 func newClusterLater(t testing.TB, n int, change func(i int, cfg *Config), into **cluster) *cluster {
 	t.Helper()
+	testmode.SkipIfShort(t)
 	c := &cluster{t: t, net: newTestNet()}
 	*into = c
 	for i := range n {

@@ -9,6 +9,7 @@ import (
 )
 
 func TestSendCommits_WithoutAnotherEntry(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, noTimeouts) // Raft itself would tell them after a heartbeat timeout
 	for i := range 5 {
 		mustApply(t, c.leader().Store, createGroup(string(rune('a'+i))))

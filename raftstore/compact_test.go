@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 )
 
@@ -52,6 +53,8 @@ func TestTakeSnapshots_AfterManyEntries(t *testing.T) {
 }
 
 func TestTrailing_FewLargeEntries(t *testing.T) {
+	testmode.SkipIfShort(t)
+	parallel(t)
 	l, err := openLog(t.TempDir(), diskHooks{}, func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)
@@ -80,6 +83,8 @@ func TestTrailing_FewLargeEntries(t *testing.T) {
 }
 
 func TestLogCache_KeepsNewestEntriesUpToASize(t *testing.T) {
+	testmode.SkipIfShort(t)
+	parallel(t)
 	l, err := openLog(t.TempDir(), diskHooks{}, func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)

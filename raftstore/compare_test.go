@@ -75,6 +75,7 @@ func (m *member) corrupt() {
 }
 
 func TestCompare_MinorityTakesTheClusterState(t *testing.T) {
+	parallel(t)
 	for name, pick := range map[string]func(*cluster) *member{
 		"follower": func(c *cluster) *member { return c.followers()[0] },
 		"leader":   func(c *cluster) *member { return c.leader() },
@@ -96,6 +97,7 @@ func TestCompare_MinorityTakesTheClusterState(t *testing.T) {
 }
 
 func TestCompare_WithoutMajorityTheFollowerStops(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, repeatable(groupG()))
 	c.converge()
@@ -114,6 +116,7 @@ func TestCompare_WithoutMajorityTheFollowerStops(t *testing.T) {
 }
 
 func TestReplaceState_KeepsWritesOfAnInterimLeader(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, repeatable(groupG()))
 	c.converge()
@@ -141,6 +144,7 @@ func TestReplaceState_KeepsWritesOfAnInterimLeader(t *testing.T) {
 }
 
 func TestCompare_AgreesDuringWrites(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, repeatable(groupG()))
 	c.converge()
@@ -214,6 +218,7 @@ func (m *member) appendAlone(t *testing.T, service string, terms uint64) {
 }
 
 func TestRecover_LateServerTakesTheClusterState(t *testing.T) {
+	parallel(t)
 	for name, c := range map[string]struct {
 		prepare func(*testing.T, *cluster, *member)
 		epoch   uint64 // at least
@@ -259,6 +264,7 @@ func TestRecover_LateServerTakesTheClusterState(t *testing.T) {
 }
 
 func TestRestore_ReachesFollowerWithLongerLog(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, repeatable(groupG()))
 	c.converge()

@@ -62,6 +62,7 @@ func (d *brokenDisk) stall() (release func()) {
 // TestWatchdog_LeaderWithHungDiskIsReplaced stands in for the end of the process by
 // cutting the server off the moment it asks for its end.
 func TestWatchdog_LeaderWithHungDiskIsReplaced(t *testing.T) {
+	parallel(t)
 	disks := map[string]*brokenDisk{}
 	const limit = 3 * time.Second // more than a write takes on a busy machine
 	fatal := make(chan error, 3)
@@ -102,6 +103,7 @@ func TestWatchdog_LeaderWithHungDiskIsReplaced(t *testing.T) {
 }
 
 func TestStore_FollowerRecoversFromFailedWrite(t *testing.T) {
+	parallel(t)
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		disks[cfg.ServerID] = &brokenDisk{}
@@ -119,6 +121,7 @@ func TestStore_FollowerRecoversFromFailedWrite(t *testing.T) {
 }
 
 func TestStore_LeaderWithFailedWriteIsReplaced(t *testing.T) {
+	parallel(t)
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		disks[cfg.ServerID] = &brokenDisk{}
@@ -139,6 +142,7 @@ func TestStore_LeaderWithFailedWriteIsReplaced(t *testing.T) {
 }
 
 func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
+	parallel(t)
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		disks[cfg.ServerID] = &brokenDisk{}
@@ -184,6 +188,7 @@ func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
 }
 
 func TestElection_ServersWithFullDisksDoNotStand(t *testing.T) {
+	parallel(t)
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(i int, cfg *Config) {
 		shortTimeouts(i, cfg)

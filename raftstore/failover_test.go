@@ -35,6 +35,7 @@ func (w *warnings) String() string {
 // TestAccept_PortProbeIsNoWarning, since servers ask that of a
 // leader whose connection has ended, and load balancers all the time.
 func TestAccept_PortProbeIsNoWarning(t *testing.T) {
+	parallel(t)
 	for name, secure := range map[string]func(*Config){"plaintext": func(*Config) {}, "TLS": newTestCA(t).secure} {
 		t.Run(name, func(t *testing.T) {
 			var logged warnings
@@ -73,6 +74,8 @@ func TestAccept_PortProbeIsNoWarning(t *testing.T) {
 // TestFailover_TakesOneTerm: the later term would take the leadership
 // from it again, and writes would wait for an ordinary election. On a busy machine the
 // first may be so late that there was nothing to vote for.
+//
+// This test is not parallel: when other tests take the CPU, an election can need a second term.
 func TestFailover_TakesOneTerm(t *testing.T) {
 	var terms uint64
 	for range 4 {
@@ -113,6 +116,7 @@ func termsOfFailover(t *testing.T) uint64 {
 }
 
 func TestHasVoted_WaitsForVoteOnDisk(t *testing.T) {
+	parallel(t)
 	reached, release := make(chan struct{}, 1), make(chan struct{})
 	var holding atomic.Bool
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
@@ -173,6 +177,7 @@ func TestHasVoted_WaitsForVoteOnDisk(t *testing.T) {
 }
 
 func TestFailover_CallsLeaveASilentLeader(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, func(i int, cfg *Config) {
 		shortTimeouts(i, cfg)
 		cfg.Handle = func(context.Context, string, []byte) ([]byte, error) { return nil, nil }

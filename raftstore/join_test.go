@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
@@ -78,6 +79,7 @@ func TestOpen_RefusesJoinThatNamesOnlyItself(t *testing.T) {
 }
 
 func TestJoin_FounderWaitsForAllAnswers(t *testing.T) {
+	parallel(t)
 	c, starts := founders(t, 2, 0)
 	first := starts[0]()
 	time.Sleep(300 * time.Millisecond)
@@ -90,6 +92,8 @@ func TestJoin_FounderWaitsForAllAnswers(t *testing.T) {
 
 // A server whose machine was replaced comes with its old configuration and an empty disk.
 func TestJoin_FounderWithEmptyDiskMakesNoSecondCluster(t *testing.T) {
+	testmode.SkipIfShort(t)
+	parallel(t)
 	c, starts := founders(t, 3, 0)
 	for _, start := range starts {
 		start()

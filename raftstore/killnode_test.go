@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
@@ -61,6 +62,7 @@ type node struct {
 
 func startNode(t *testing.T, spec nodeSpec) *node {
 	t.Helper()
+	testmode.SkipIfShort(t)
 	data, _ := json.Marshal(spec)
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "RAFTSTORE_TEST_NODE="+string(data))

@@ -58,6 +58,7 @@ var register = porcupine.Model{
 // history. A write of unknown outcome ends its client; it is taken to last until the
 // end, so that it may have happened at any time or, by its condition, never.
 func TestApply_RevisionsAreLinearizable(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, shortTimeouts)
 	mustApply(t, c.members[0].Store, repeatable(groupG()))
 	var mu sync.Mutex

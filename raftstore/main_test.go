@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 var timed = flag.Bool("timed", false, "enforce limits on elapsed time; needs an idle machine")
@@ -19,5 +21,5 @@ func TestMain(m *testing.M) {
 	if spec := os.Getenv("RAFTSTORE_TEST_NODE"); spec != "" {
 		os.Exit(nodeMain(spec))
 	}
-	goleak.VerifyTestMain(m)
+	goleak.VerifyTestMain(testmode.Tune(m))
 }

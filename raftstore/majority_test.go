@@ -8,6 +8,7 @@ import (
 )
 
 func TestNoMajorityError_CountsAnsweringVoters(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, shortTimeouts)
 	mustApply(t, c.members[0].Store, repeatable(groupG()))
 	left := c.members[2]

@@ -13,6 +13,7 @@ import (
 )
 
 func TestRemove_AndReplaceAServer(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	gone := c.followers()[0]
@@ -35,6 +36,7 @@ func TestRemove_AndReplaceAServer(t *testing.T) {
 }
 
 func TestRemove_ServerCannotReturnWithOldData(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, noTimeouts) // so that only the removed server can cause an election
 	mustApply(t, c.members[0].Store, groupG())
 	gone := c.followers()[0]
@@ -56,6 +58,7 @@ func TestRemove_ServerCannotReturnWithOldData(t *testing.T) {
 }
 
 func TestRemove_LeaderTransfersLeadershipFirst(t *testing.T) {
+	parallel(t)
 	for _, from := range []string{"itself", "another server"} {
 		t.Run(from, func(t *testing.T) {
 			c := newCluster(t, 3, nil)
@@ -76,6 +79,7 @@ func TestRemove_LeaderTransfersLeadershipFirst(t *testing.T) {
 }
 
 func TestRemove_RefusesWithoutRemainingMajority(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	dead, live := c.followers()[0], c.followers()[1]
@@ -94,6 +98,7 @@ func TestRemove_RefusesWithoutRemainingMajority(t *testing.T) {
 // TestJoin_RefusesVoterWithoutItsData guards against amnesia: a voter
 // that forgot what it acknowledged would let an entry of a majority vanish.
 func TestJoin_RefusesVoterWithoutItsData(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	m := c.followers()[0]
@@ -114,6 +119,7 @@ func TestJoin_RefusesVoterWithoutItsData(t *testing.T) {
 }
 
 func TestStore_CorruptFollowerIsReplaced(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.SnapshotThreshold, cfg.TrailingLogs = 16, 8 })
 	mustApply(t, c.members[0].Store, groupG())
 	for i := range 40 {
@@ -163,6 +169,7 @@ func flip(data, text []byte) (n int) {
 }
 
 func TestAutopilot_KeepsMinimumQuorum(t *testing.T) {
+	parallel(t)
 	const deadAfter = 6 * time.Second // more than a live server is silent on a busy machine
 	c := newCluster(t, 4, func(_ int, cfg *Config) {
 		cfg.Autopilot.MinQuorum, cfg.Autopilot.DeadAfter = 3, deadAfter
@@ -178,6 +185,7 @@ func TestAutopilot_KeepsMinimumQuorum(t *testing.T) {
 }
 
 func TestAnnounce_ReportsChangedAddress(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	m := c.followers()[0]
@@ -191,6 +199,7 @@ func TestAnnounce_ReportsChangedAddress(t *testing.T) {
 // TestAutopilot_DoesNotRestoreRemovedServer asks for what autopilot asks for
 // when its view of the cluster is older than a removal.
 func TestAutopilot_DoesNotRestoreRemovedServer(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	leader, gone := c.leader(), c.followers()[0]

@@ -12,6 +12,7 @@ import (
 )
 
 func TestApply_RevocationsFollowTheLogWhateverTheClocks(t *testing.T) {
+	parallel(t)
 	const relay = musterv1.JoinRole_JOIN_ROLE_RELAY
 	c := newCluster(t, 3, nil)
 	now := time.Now()

@@ -31,6 +31,7 @@ func TestSuccessor(t *testing.T) {
 }
 
 func TestProgress_FollowerWithFullDiskIsNotReady(t *testing.T) {
+	parallel(t)
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		disks[cfg.ServerID] = &brokenDisk{}
@@ -53,6 +54,7 @@ func TestProgress_FollowerWithFullDiskIsNotReady(t *testing.T) {
 }
 
 func TestProgress_LeaderWithStuckStateMachineHandsOver(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.BehindAfter = 300 * time.Millisecond })
 	stuck := c.leader()
 	testwait.Until(t, "it is ready", func() bool { return stuck.Ready() == nil })

@@ -10,6 +10,7 @@ import (
 // TestRecover_OneSurvivor is the runbook for a majority that is
 // lost for good.
 func TestRecover_OneSurvivor(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	mustApply(t, c.members[0].Store, putService("g", "a", ""))
@@ -50,6 +51,7 @@ func TestRecover_OneSurvivor(t *testing.T) {
 }
 
 func TestRecover_SeveralSurvivorsGetOneEpoch(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	mustApply(t, c.members[0].Store, putService("g", "a", ""))

@@ -28,6 +28,7 @@ func needsOnly(t *testing.T, cfg Config, keys *atrest.Keys) {
 }
 
 func TestRotateAtRestKey_OwnKeyFileDuringWrites(t *testing.T) {
+	parallel(t)
 	wrapper, err := atrest.Passphrase("a passphrase", 2)
 	if err != nil {
 		t.Fatal(err)

@@ -214,6 +214,7 @@ func TestAtRest_NamesChangedOrMovedEntry(t *testing.T) {
 // Each server has a key of its own, or none: what servers send each other is not
 // what lies on their disks.
 func TestAtRest_ServersWithDifferentKeys(t *testing.T) {
+	parallel(t)
 	keys := []*atrest.Keys{atRest(t, atRestKey(t)), nil, atRest(t, atRestKey(t))}
 	change := func(i int) func(cfg *Config) {
 		return func(cfg *Config) {

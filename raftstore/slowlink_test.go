@@ -33,6 +33,7 @@ func (c thinConn) Write(b []byte) (sent int, err error) {
 }
 
 func TestSlowLink_FollowerCatchesUp(t *testing.T) {
+	parallel(t)
 	// Some messages take several times as long as raft allows for one.
 	const rate, timeout = 1 << 20, 300 * time.Millisecond
 	c := newCluster(t, 3, func(i int, cfg *Config) {

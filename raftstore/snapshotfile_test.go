@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -13,6 +14,8 @@ import (
 // A small command can do much: one that deletes by id, or rolls back, is recorded
 // with the bodies of everything that it changed.
 func TestReadSnapshot_RevisionLargerThanItsCommand(t *testing.T) {
+	testmode.SkipIfShort(t)
+	parallel(t)
 	st := state.New()
 	apply := func(cmd *musterv1.Command) {
 		t.Helper()

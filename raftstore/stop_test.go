@@ -24,6 +24,7 @@ func (plainStream) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Con
 
 // Raft panics when it cannot write the term that a heartbeat brings.
 func TestRun_ClosesTheLogAfterTheLastHeartbeat(t *testing.T) {
+	parallel(t)
 	var armed atomic.Bool
 	writing, release := make(chan struct{}), make(chan struct{})
 	cfg := quick(Config{DataDir: t.TempDir(), RaftAddr: "127.0.0.1:0", Insecure: true, Bootstrap: true, Logger: quiet()})

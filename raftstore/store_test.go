@@ -250,6 +250,7 @@ func TestApply_RefusesTooLargeCommand(t *testing.T) {
 }
 
 func TestOpen_RefusesDirectoryInUse(t *testing.T) {
+	parallel(t)
 	dir := t.TempDir()
 	one(t, dir)
 	if _, err := Open(Config{DataDir: dir, Logger: quiet()}); err == nil {

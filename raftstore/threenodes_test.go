@@ -16,6 +16,7 @@ import (
 )
 
 func TestJoin_ServersArePromoted(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	c.converge()
@@ -41,6 +42,7 @@ func TestJoin_ServersArePromoted(t *testing.T) {
 }
 
 func TestApply_OnAnyServer(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.followers()[0].Store, groupG())
 	for i, m := range c.members {
@@ -83,6 +85,7 @@ func TestApply_OnAnyServer(t *testing.T) {
 }
 
 func TestPartition_KeepsAcknowledgedWrites(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	old := c.leader()
@@ -109,6 +112,7 @@ func TestPartition_KeepsAcknowledgedWrites(t *testing.T) {
 }
 
 func TestReady_AfterRestartOnlyAfterCatchingUp(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	m := c.followers()[0]
@@ -132,6 +136,7 @@ func TestReady_AfterRestartOnlyAfterCatchingUp(t *testing.T) {
 }
 
 func TestTransferLeader_WritesWaitForNoTimeout(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, noTimeouts)
 	mustApply(t, c.members[0].Store, groupG())
 	l := c.load(6, c.members...)
@@ -155,6 +160,7 @@ func TestTransferLeader_WritesWaitForNoTimeout(t *testing.T) {
 }
 
 func TestRun_StopTransfersLeadershipFirst(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, noTimeouts)
 	mustApply(t, c.members[0].Store, groupG())
 	leader := c.leader()
@@ -181,6 +187,7 @@ func TestRun_StopTransfersLeadershipFirst(t *testing.T) {
 }
 
 func TestStore_AllServersRestart(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	mustApply(t, c.members[1].Store, putService("g", "a", "x"))
@@ -199,6 +206,7 @@ func TestStore_AllServersRestart(t *testing.T) {
 }
 
 func TestCall_AnswersMessages(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 2, func(_ int, cfg *Config) {
 		id := cfg.ServerID
 		cfg.Handle = func(_ context.Context, _ string, m []byte) ([]byte, error) {
@@ -221,6 +229,7 @@ func TestCall_AnswersMessages(t *testing.T) {
 }
 
 func TestCallLeader_FindsTheLeader(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		id := cfg.ServerID
 		cfg.Handle = func(_ context.Context, _ string, m []byte) ([]byte, error) {
@@ -247,6 +256,7 @@ func TestCallLeader_FindsTheLeader(t *testing.T) {
 }
 
 func TestBegin_KeepsTheOrder(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	leader := c.leader()
 	mustApply(t, leader.Store, groupG())

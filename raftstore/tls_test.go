@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -123,6 +124,7 @@ func knock(t *testing.T, m *member, files TLSFiles, proto string, wait time.Dura
 }
 
 func TestRaftPort_MembersOnly(t *testing.T) {
+	parallel(t)
 	ca := newTestCA(t)
 	c := newCluster(t, 3, func(_ int, cfg *Config) { ca.secure(cfg) })
 	mustApply(t, c.followers()[0].Store, groupG())
@@ -183,6 +185,7 @@ func TestRaftPort_MembersOnly(t *testing.T) {
 // TestPeerService_NonMembersMayOnlyJoin calls the peer service with the
 // certificate of a server that is not part of the cluster.
 func TestPeerService_NonMembersMayOnlyJoin(t *testing.T) {
+	parallel(t)
 	ca := newTestCA(t)
 	c := newCluster(t, 1, func(_ int, cfg *Config) { ca.secure(cfg) })
 	mustApply(t, c.members[0].Store, groupG())
@@ -253,6 +256,7 @@ func TestPeerService_NonMembersMayOnlyJoin(t *testing.T) {
 }
 
 func TestSweep_ClosesConnectionsOfRemovedServers(t *testing.T) {
+	parallel(t)
 	ca := newTestCA(t)
 	c := newCluster(t, 3, func(_ int, cfg *Config) { ca.secure(cfg) })
 	mustApply(t, c.members[0].Store, groupG())
@@ -280,6 +284,8 @@ func connsOf(m *member, id string) (n int) {
 }
 
 func TestCerts_ReloadAndExpiry(t *testing.T) {
+	testmode.SkipIfShort(t)
+	parallel(t)
 	ca := newTestCA(t)
 	const life = 4 * time.Second
 	c := &cluster{t: t, net: newTestNet()}

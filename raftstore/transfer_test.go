@@ -12,6 +12,7 @@ import (
 )
 
 func TestTransfer_WaitsForBlockedFollowerToCatchUp(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	leader, blocked := c.leader(), c.followers()[0]
 	blocked.stop()
@@ -29,6 +30,7 @@ func TestTransfer_WaitsForBlockedFollowerToCatchUp(t *testing.T) {
 }
 
 func TestTransfer_IsNotUndoneByAHeartbeat(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, noTimeouts)
 	leader, target := c.leader(), c.followers()[0]
 	c.converge()
@@ -49,6 +51,7 @@ func TestTransfer_IsNotUndoneByAHeartbeat(t *testing.T) {
 }
 
 func TestTransfer_DoesNotWaitForAHangingHeartbeat(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 3, nil)
 	leader, target := c.leader(), c.followers()[0]
 	leader.wire.followers.at(target.trans.LocalAddr()).turn <- struct{}{}
@@ -56,6 +59,7 @@ func TestTransfer_DoesNotWaitForAHangingHeartbeat(t *testing.T) {
 }
 
 func TestDrain_PassesOverStoppedServer(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 5, nil)
 	leader := c.leader()
 	c.followers()[0].stop()
@@ -66,6 +70,7 @@ func TestDrain_PassesOverStoppedServer(t *testing.T) {
 }
 
 func TestRemove_LeaderRetriesAFailedTransfer(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 5, nil)
 	leader := c.leader()
 	c.converge()

@@ -8,6 +8,7 @@ import (
 )
 
 func TestTransport_SkipsClosedConnections(t *testing.T) {
+	parallel(t)
 	c := newCluster(t, 2, nil)
 	from, to := c.leader(), c.followers()[0]
 	// All requests are of term 0, so that the follower responds and ignores them.

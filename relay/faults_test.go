@@ -21,6 +21,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testseed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
@@ -44,7 +45,7 @@ func TestMain(m *testing.M) {
 	if spec := os.Getenv(relayEnv); spec != "" {
 		os.Exit(runRelayProcess(spec))
 	}
-	goleak.VerifyTestMain(m)
+	goleak.VerifyTestMain(testmode.Tune(m))
 }
 
 func runRelayProcess(spec string) int {

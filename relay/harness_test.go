@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server"
@@ -83,6 +84,7 @@ type centre struct {
 
 func newCentre(t testing.TB, change ...func(*server.Config)) *centre {
 	t.Helper()
+	testmode.SkipIfShort(t)
 	return centreIn(t, t.TempDir(), ports.Addr(t), change...)
 }
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testseed"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -25,7 +26,7 @@ var timed = flag.Bool("timed", false, "enforce limits on elapsed time; needs an 
 
 func TestMain(m *testing.M) {
 	testseed.SetRapid()
-	goleak.VerifyTestMain(m)
+	goleak.VerifyTestMain(testmode.Tune(m))
 }
 
 const testKey = "mst-test-key"
@@ -73,6 +74,7 @@ func start(t *testing.T, cfg Config) *node {
 // startUnready does not wait for the server to serve.
 func startUnready(t *testing.T, cfg Config) *node {
 	t.Helper()
+	testmode.SkipIfShort(t)
 	srv, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)

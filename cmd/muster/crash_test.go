@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"go.uber.org/goleak"
@@ -46,6 +47,7 @@ type devProcess struct {
 
 func startDev(t *testing.T, dir string, offset int) *devProcess {
 	t.Helper()
+	testmode.SkipIfShort(t)
 	p := &devProcess{cmd: exec.Command(os.Args[0], "dev", "--gateways", "0",
 		"--data-dir", dir, "--listen-offset", strconv.Itoa(offset), "--api-key", crashKey)}
 	p.cmd.Env = append(os.Environ(), runMain+"=1")

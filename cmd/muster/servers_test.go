@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"google.golang.org/grpc"
@@ -66,6 +67,7 @@ type devServers struct {
 
 func startDevServers(t *testing.T) *devServers {
 	t.Helper()
+	testmode.SkipIfShort(t)
 	offset, err := ports.Offset(7443, 7444, 7445, 7943, 7944, 7945, 7100, 7101, 7102, 7180, 9080, 9443, 7085)
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 )
 
@@ -75,6 +76,7 @@ func sizedNode(t *testing.T, more ...string) *lab {
 }
 
 func TestServe_ClientThatReadsNoSmallResponsesIsDisconnected(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	l := sizedNode(t, `,"idleTimeout":"1s"`)
 	for _, first := range []string{usual("/0"), "HEAD /0 HTTP/1.1\r\nHost: a\r\n\r\n"} { // the second leaves the fast path
@@ -159,6 +161,7 @@ func TestServe_HTTP2ResponseWithoutAWindowIsReset(t *testing.T) {
 }
 
 func TestServe_StalledBodiesGetTheRoutesTimeout(t *testing.T) {
+	t.Parallel()
 	l := sizedNode(t, `,"idleTimeout":"0.05s"`)
 	l.apply(listenerWith(&bufferv3.Buffer{MaxRequestBytes: wrapperspb.UInt32(100)}, func(*hcmv3.HttpConnectionManager) {}))
 	c := l.dial()

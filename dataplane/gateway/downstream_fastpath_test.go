@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 func usual(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: a\r\n\r\n" }
@@ -199,6 +200,8 @@ func TestFastPath_ClientThatHangsUpEndsItsRequest(t *testing.T) {
 }
 
 func TestFastPath_DrainEndsConnectionsAfterTheirRequests(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
 	steps := make(chan struct{})
 	l := labBefore(t, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/held" {

@@ -66,6 +66,7 @@ func TestServe_AHalfCloseDoesNotSkipAWait(t *testing.T) {
 }
 
 func TestServe_AnswersAClientWhoseHeldBodyStalls(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, append(edsCluster("a", echo(t, "a").Listener.Addr().String()), catchAll(to("/", "a")))...)
 	l.apply(listenerWith(&bufferv3.Buffer{MaxRequestBytes: wrapperspb.UInt32(100)}, func(m *hcmv3.HttpConnectionManager) {
 		m.StreamIdleTimeout = durationpb.New(10 * time.Millisecond)

@@ -42,10 +42,12 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testseed"
 )
 
 func TestMain(m *testing.M) {
+	testmode.RaiseParallelism()
 	testseed.SetRapid()
 	goleak.VerifyTestMain(m)
 }

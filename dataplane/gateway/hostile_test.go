@@ -128,6 +128,7 @@ func TestUpstreamConn_NoWriteAfterEnd(t *testing.T) {
 }
 
 func TestAnswer_DoesNotWaitForTheBody(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, catchAll(`{"match":{"prefix":"/"},"directResponse":{"status":404}}`))
 	for name, request := range map[string]string{
 		"a length":     "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\n",
@@ -175,6 +176,7 @@ func earlyServer(t *testing.T, prefix string) string {
 }
 
 func TestFinishBody_UnreadBodyIsNoRequest(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, append(edsCluster("c", earlyServer(t, "/early")), catchAll(tag("smuggled", `{"prefix":"/smuggled"}`), to("/", "c", `,"idleTimeout":"0.1s"`)))...)
 	for _, target := range []string{"/", "/early", "/smuggled"} {
 		w := l.dial()
@@ -228,6 +230,7 @@ func TestForward_SlowConnectIsNoRequestTimeout(t *testing.T) {
 }
 
 func TestFinishBody_StalledClientIsDisconnected(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, append(edsCluster("c", earlyServer(t, "/")), catchAll(to("/", "c")))...)
 	for range 5 {
 		w := l.dial()
@@ -240,6 +243,7 @@ func TestFinishBody_StalledClientIsDisconnected(t *testing.T) {
 }
 
 func TestRelay_ClientThatReadsNothingIsDisconnected(t *testing.T) {
+	t.Parallel()
 	endless := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		b := make([]byte, 1<<20)
 		for {
@@ -275,6 +279,7 @@ func (l *lab) hostOf(cluster, url string) *host {
 }
 
 func TestForward_MalformedBodyIsNoUpstreamFailure(t *testing.T) {
+	t.Parallel()
 	up := echo(t, "a")
 	l := newLab(t, res("c", clusterOf("c", settings(`{"outlierDetection":{"splitExternalLocalOriginErrors":true,"consecutiveLocalOriginFailure":1,"consecutive5xx":1,"maxEjectionPercent":100,
 		"enforcingSuccessRate":0,"enforcingLocalOriginSuccessRate":0,"enforcingConsecutiveGatewayFailure":0}}`))), assignmentOf("c", up.URL), catchAll(to("/", "c")))
@@ -362,6 +367,7 @@ func TestServe_TooManyHeadersAreRefused(t *testing.T) {
 }
 
 func TestRelay_UpgradedConnectionEndsWithItsListener(t *testing.T) {
+	t.Parallel()
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		conn, rw, err := w.(http.Hijacker).Hijack()
 		if err != nil {
@@ -589,6 +595,7 @@ func TestRetry_RefusedStreamGoesToAnotherHost(t *testing.T) {
 }
 
 func TestRelay_TunnelBeginsAfterTheBody(t *testing.T) {
+	t.Parallel()
 	l := labBefore(t, func(w http.ResponseWriter, _ *http.Request) {
 		if conn, rw, err := http.NewResponseController(w).Hijack(); err == nil {
 			defer conn.Close()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 )
 
@@ -65,6 +66,7 @@ func TestRun_FailsReadinessUntilTheLastRequestHasEnded(t *testing.T) {
 }
 
 func TestRun_ReplacedClosesItsSocketsAtOnceAndStaysReady(t *testing.T) {
+	testmode.SkipIfShort(t)
 	addr, _ := serveADS(t, &plainADS{resources: []named{res("http", httpListener()), res("muster", routeConfiguration())}})
 	g, err := New(Config{
 		HTTPAddr: "127.0.0.1:0", StatusAddr: "127.0.0.1:0", ShutdownDelay: time.Hour,

@@ -137,6 +137,7 @@ func TestDirect_HeadersOfAResponseAreLimited(t *testing.T) {
 }
 
 func TestDirect_IdleConnectionsAreClosed(t *testing.T) {
+	t.Parallel()
 	url, _, left := rawUpstream(t, "HTTP/1.1 204 No Content\r\n\r\n", false)
 	l := newLab(t, res("c", clusterOf("c", options(`{"commonHttpProtocolOptions":{"idleTimeout":"0.1s"}}`))), assignmentOf("c", url), catchAll(to("/", "c")))
 	if a := l.do("GET", "/"); a.status != 204 {

@@ -20,6 +20,7 @@ import (
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	upstreamsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
 	"github.com/musterhq/muster/internal/sleep"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -358,6 +359,8 @@ func TestApply_WaitsForFirstChecks(t *testing.T) {
 }
 
 func TestOutlier_ActiveCheckEndsEjection(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
 	u := echoes(t, 2)
 	l := newLab(t, res("c", clusterOf("c",
 		settings(`{"healthChecks":[{"timeout":"30s","interval":"2s","unhealthyThreshold":1,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}],
@@ -516,6 +519,8 @@ func TestRetry_LongBodyIsSentOnce(t *testing.T) {
 }
 
 func TestForward_Timeouts(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
 	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/trickle" {
 			for range 45 {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/limits"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/test/e2e/pki"
 	"github.com/musterhq/muster/test/e2e/ports"
@@ -143,6 +144,7 @@ func TestRedis_CountsInKeysThatExpireAndNameNoCaller(t *testing.T) {
 }
 
 func TestRedis_Cluster(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	var nodes []server
 	for i := range 3 {
@@ -168,6 +170,7 @@ func TestRedis_Cluster(t *testing.T) {
 }
 
 func TestRedis_SentinelFollowsAFailover(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	master := start(t, "repl-diskless-sync-delay 0")
 	replica := start(t, fmt.Sprintf("masterauth %s\nreplicaof 127.0.0.1 %d", password, master.Port))

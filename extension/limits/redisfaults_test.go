@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/test/e2e/pki"
 	"github.com/musterhq/muster/test/e2e/ports"
@@ -133,6 +134,7 @@ func TestRedis_BehindOneAddress(t *testing.T) {
 }
 
 func TestRedis_ClusterFollowsATakeover(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	node := func() (server, int) {
 		bus, err := ports.Free()

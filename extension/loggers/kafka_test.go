@@ -19,11 +19,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 // The broker is franz-go's fake, or with `make kafka` Apache Kafka.
 func TestKafka(t *testing.T) {
+	testmode.SkipIfShort(t)
 	port := freePort(t)
 	startBroker := fakeBroker(t, port)
 	if jars := os.Getenv("MUSTER_KAFKA_JARS"); jars != "" {

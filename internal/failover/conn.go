@@ -50,6 +50,8 @@ type Config struct {
 	Slow func()
 	// Lookup resolves names. Nil is the system's resolver.
 	Lookup endpoints.Lookup
+
+	dialOptions []grpc.DialOption // for tests
 }
 
 // Conn calls one server at a time. It moves on to the next when one cannot be reached, cannot serve (it
@@ -135,7 +137,7 @@ func (c *Conn) dialOptions() []grpc.DialOption {
 	if c.cfg.Addresses[0].TLS {
 		creds = credentials.NewTLS(c.cfg.TLS)
 	}
-	return []grpc.DialOption{
+	return append([]grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage)),
 		grpc.WithDisableRetry(), // Retry is the one place that retries
@@ -146,7 +148,7 @@ func (c *Conn) dialOptions() []grpc.DialOption {
 		}),
 		// Streams notice a server that hangs. Servers allow a ping every 10 s.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 15 * time.Second, Timeout: 10 * time.Second}),
-	}
+	}, c.cfg.dialOptions...)
 }
 
 // Close ends the connections and the calls in progress.

@@ -19,8 +19,10 @@ import (
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/musterhq/muster/internal/sleep"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/server/admin"
 )
 
@@ -56,6 +58,7 @@ func TestTimeout_NamesTheLimit(t *testing.T) {
 }
 
 func TestConn_FollowsANameToNewAddresses(t *testing.T) {
+	testmode.SkipIfShort(t)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -95,33 +98,33 @@ func TestConn_FollowsANameToNewAddresses(t *testing.T) {
 
 // The server begins an HTTP/2 connection and then only reads, as the kernel does for a stopped process.
 func TestConn_StreamNoticesAServerThatHangs(t *testing.T) {
-	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var serving sync.WaitGroup
-	defer serving.Wait()
-	defer ln.Close()
-	serving.Go(func() {
-		if conn, err := ln.Accept(); err == nil {
-			defer conn.Close()
-			const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
-			_, _ = io.WriteString(conn, emptySettings)
-			_, _ = io.Copy(io.Discard, conn)
+	synctest.Test(t, func(t *testing.T) {
+		ln := bufconn.Listen(1 << 16)
+		var serving sync.WaitGroup
+		defer serving.Wait()
+		defer ln.Close()
+		serving.Go(func() {
+			if conn, err := ln.Accept(); err == nil {
+				defer conn.Close()
+				const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+				_, _ = io.WriteString(conn, emptySettings)
+				_, _ = io.Copy(io.Discard, conn)
+			}
+		})
+		inMemory := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return ln.DialContext(ctx) })
+		c := dial(t, Config{Addresses: Addresses{{HostPort: "127.0.0.1:1"}}, dialOptions: []grpc.DialOption{inMemory}})
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		began := time.Now()
+		stream, err := healthv1.NewHealthClient(c).Watch(ctx, &healthv1.HealthCheckRequest{})
+		if err == nil {
+			_, err = stream.Recv()
+		}
+		if took := time.Since(began); !Retriable(err) || took < 25*time.Second || took > 30*time.Second {
+			t.Errorf("got %v after %v, want the failure of a ping", err, took)
 		}
 	})
-	c := dial(t, Config{Addresses: Addresses{{HostPort: ln.Addr().String()}}})
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	stream, err := healthv1.NewHealthClient(c).Watch(ctx, &healthv1.HealthCheckRequest{})
-	if err == nil {
-		_, err = stream.Recv()
-	}
-	if !Retriable(err) {
-		t.Errorf("got %v", err)
-	}
 }
 
 func dial(t *testing.T, cfg Config) *Conn {

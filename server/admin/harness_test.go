@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testseed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -30,7 +31,7 @@ import (
 
 func TestMain(m *testing.M) {
 	testseed.SetRapid()
-	goleak.VerifyTestMain(m)
+	goleak.VerifyTestMain(testmode.Tune(m))
 }
 
 // fakeStore is the real state machine without a log.

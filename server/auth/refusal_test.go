@@ -29,6 +29,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
 )
@@ -113,6 +114,7 @@ func TestIdentity_May(t *testing.T) {
 
 // Both the gRPC and the HTTP interceptor are asked about each credential.
 func TestAuthenticator_Credentials(t *testing.T) {
+	testmode.SkipIfShort(t)
 	store, now := newStored(t), time.Now()
 	change := func(c *musterv1.ChangeApiKeysCommand) {
 		store.do(&musterv1.Command{Command: &musterv1.Command_ChangeApiKeys{ChangeApiKeys: c}})

@@ -3,10 +3,11 @@ package compile_test
 import (
 	"testing"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testseed"
 )
 
 func TestMain(m *testing.M) {
 	testseed.SetRapid()
-	m.Run()
+	testmode.Tune(m).Run()
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"pgregory.net/rapid"
 
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -73,6 +74,7 @@ func allocated(f func()) uint64 {
 
 // Each file would compile to some 100 MB or more.
 func TestNextWithin_StopsEveryMultiplicationEarly(t *testing.T) {
+	testmode.SkipIfShort(t)
 	const limit, up = 4 << 20, `upstream: {nodes: {"10.0.0.1:80": 1}}`
 	long := strings.Repeat("x", 4000)
 	headers := `{response-rewrite: {headers: {set: {` + repeated(50, "h#: "+long) + `}}}}`
@@ -162,6 +164,7 @@ func TestSize_CountsEachCopyOfASecret(t *testing.T) {
 }
 
 func TestDefaultLimit_CountsJSONValuesAsTheyAreInMemory(t *testing.T) {
+	testmode.SkipIfShort(t)
 	for _, c := range []struct {
 		name    string
 		value   any

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/wire"
@@ -199,6 +200,7 @@ func wantSameStatus(t *testing.T, step int, got, want *simulation) {
 }
 
 func TestReport_BatchesGiveTheSameStatusAsSingleReports(t *testing.T) {
+	testmode.SkipIfShort(t)
 	for seed := range uint64(24) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			simulate := func(batches func() bool) *simulation {

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/wire"
@@ -135,6 +136,7 @@ func essence(m *musterv1.DataPlane) *musterv1.DataPlane {
 }
 
 func TestReport_ServersShowWhatTheNewestConnectionAcknowledged(t *testing.T) {
+	testmode.SkipIfShort(t)
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := newSite(t, seed)

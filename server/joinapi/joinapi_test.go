@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -210,6 +211,7 @@ func TestJoin_Refuses(t *testing.T) {
 }
 
 func TestKeeper_RenewsInTime(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Run("a certificate that it received", func(t *testing.T) {
 		c := startIssuing(t, 6*time.Second)
 		k, err := keeper(t, relay, "r", c.token(t, relay, proto.Uint32(1)), t.TempDir())

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/wire"
 )
@@ -98,6 +99,8 @@ func (l *logged) String() string {
 }
 
 func TestListener_DisconnectReasons(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
 	cases := map[disconnectReason]struct {
 		limits Limits
 		end    func(*fixture, *peerClient)

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/server/xds/session"
@@ -420,6 +421,8 @@ func (a apart) Context() context.Context {
 type plainTransport struct{ grpc.ServerTransportStream }
 
 func TestServer_TransportWithoutWriteStatus(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
 	f := serve(t, Config{Limits: Limits{FirstMessage: 2 * time.Second}},
 		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
 			return h(srv, apart{ss})
@@ -435,6 +438,7 @@ func TestServer_TransportWithoutWriteStatus(t *testing.T) {
 }
 
 func TestServer_ShutdownSpreadsDisconnections(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	f := serve(t, Config{})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/server/xds/session"
@@ -207,6 +208,7 @@ func TestLimits_ColdStarts(t *testing.T) {
 // TestLimits_MinPing speaks HTTP/2 by hand: gRPC's clients keep
 // to ten seconds.
 func TestLimits_MinPing(t *testing.T) {
+	t.Parallel()
 	f := serve(t, Config{Limits: Limits{MinPing: time.Minute}})
 	conn, err := net.Dial("tcp", f.addr)
 	if err != nil {
@@ -240,6 +242,8 @@ func TestLimits_MinPing(t *testing.T) {
 }
 
 func TestLimits_ConnectionAge(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
 	f := serve(t, Config{Limits: Limits{ConnectionAge: time.Second, ConnectionAgeGrace: 50 * time.Millisecond}})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	cc := f.dial()

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 const makefile = `
@@ -41,6 +43,7 @@ const (
 )
 
 func TestSteps(t *testing.T) {
+	testmode.SkipIfShort(t)
 	for name, c := range map[string]struct {
 		steps    string
 		packages []string

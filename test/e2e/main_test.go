@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/envoy"
 	"github.com/musterhq/muster/test/e2e/pki"
 )
@@ -41,5 +42,5 @@ func run(m *testing.M) int {
 	if err := buildPrograms(ctx, dir); err != nil {
 		return fail(err)
 	}
-	return m.Run()
+	return testmode.Tune(m).Run()
 }

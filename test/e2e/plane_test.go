@@ -19,6 +19,7 @@ import (
 
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/control"
@@ -43,6 +44,7 @@ type site struct {
 // newSiteHere starts a server in this process for one test.
 func newSiteHere(t *testing.T) *site {
 	t.Helper()
+	testmode.SkipIfShort(t)
 	api, stop, err := control.StartHere(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)

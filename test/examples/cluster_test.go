@@ -25,18 +25,21 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/musterhq/muster/cmd/muster/cli"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 // asMuster makes this program muster, for scripts that call it.
 const asMuster = "TEST_AS_MUSTER"
 
+// Tests that restart a server do not call t.Parallel: until it has executed its program, another test's
+// child process holds the ports and file locks that the server has just released.
 func TestMain(m *testing.M) {
 	if os.Getenv(asMuster) != "" {
 		ctx, _ := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 		os.Exit(cli.Run(ctx, os.Args[1:], cli.OSEnv()))
 	}
-	goleak.VerifyTestMain(m)
+	goleak.VerifyTestMain(testmode.Tune(m))
 }
 
 const examples = "../../examples"
@@ -212,6 +215,8 @@ func (l *lab) pair(path string) *tls.Certificate {
 }
 
 func TestTheComposeFileMakesAClusterWithTLSOnEveryPortAndItsCertificatesAreRenewed(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
 	need(t, "openssl")
 	l := &lab{t: t, tls: filepath.Join(t.TempDir(), "tls"), ports: map[string]string{}}
 	l.prepare()
@@ -361,6 +366,8 @@ func TestTheUnitsAreWhatSystemdTakesAndTheirConfigurationResolves(t *testing.T) 
 }
 
 func TestAServerThatDemandsCertificatesOfItsCallersGetsTheOperators(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
 	need(t, "openssl")
 	l := &lab{t: t, tls: filepath.Join(t.TempDir(), "tls")}
 	l.prepare()

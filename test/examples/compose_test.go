@@ -19,6 +19,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/musterhq/muster/cmd/muster/cli"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
@@ -109,6 +110,7 @@ func (e *engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestCompose_CreatesAClusterWithJoinTokens(t *testing.T) {
+	testmode.SkipIfShort(t)
 	need(t, "curl")
 	dir := t.TempDir()
 	e := &engine{lab: &lab{t: t, tls: filepath.Join(dir, "tls"), ports: map[string]string{}}, volumes: t.TempDir(), running: map[string]container{}}

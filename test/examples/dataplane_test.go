@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/cmd/muster/cli"
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 // program is the example's, as it was built.
@@ -105,6 +106,8 @@ func (p *program) get(path string) string {
 }
 
 func TestTheGatewayInOneFileFollowsAGroupAndOutlivesItsServer(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
 	need(t, "go")
 	dir := t.TempDir()
 	path := filepath.Join(dir, "gateway")

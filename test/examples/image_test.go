@@ -6,9 +6,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 func TestDockerignoreAdmitsWhatTheImageIsBuiltFrom(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
 	text, err := os.ReadFile("../../.dockerignore")
 	if err != nil {
 		t.Fatal(err)

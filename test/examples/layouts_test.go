@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
@@ -81,6 +82,7 @@ func (s *site) serves(port int) {
 }
 
 func TestLayouts(t *testing.T) {
+	testmode.SkipIfShort(t)
 	page, err := os.ReadFile("../../docs/explanation/layouts.md")
 	if err != nil {
 		t.Fatal(err)

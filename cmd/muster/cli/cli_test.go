@@ -11,6 +11,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
+
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the expectations in testdata/script")
@@ -22,7 +24,7 @@ var timed = flag.Bool("timed", false, "enforce limits on elapsed time; needs an 
 
 // Tests that signal this process or start another do not call t.Parallel: until it has
 // executed its program, a child holds the ports and file locks that another test has released.
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(testmode.Tune(m)) }
 
 // TestScripts runs testdata/script/*.txtar, each a conversation with a server of
 // its own. The commands besides testscript's:

@@ -6,10 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 // No route is at fault when all of them together exceed the size of an xDS resource.
 func TestConvert_TooLargeForOneGroupClosesNothing(t *testing.T) {
+	testmode.SkipIfShort(t)
 	var b strings.Builder
 	fmt.Fprintf(&b, "_format_version: '3.0'\nplugins: [{name: request-transformer, config: {append: {headers: ['x-a:%s']}}}]\n", strings.Repeat("a", 8000))
 	b.WriteString("services:\n- url: http://s.test\n  routes:\n")

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/internal/reference"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/test/e2e/pki"
 )
@@ -126,6 +127,7 @@ func (l *fieldLinter) field(f *reference.Entry, opened, closed string) {
 }
 
 func TestExplain_FieldsAreAsLintTakesThem(t *testing.T) {
+	testmode.SkipIfShort(t)
 	l := &fieldLinter{T: t, objects: readObjects(), dir: t.TempDir(), seen: map[string]bool{
 		"group": true, "quota": true, "notifications": true, "notification_cursor": true, "plugin_metadata": true,
 	}}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/test/e2e/ports"
@@ -67,6 +68,7 @@ func (l *lines) await(t *testing.T, pattern string) []string {
 // and a function that interrupts it and returns its exit code.
 func background(t *testing.T, dir string, vars map[string]string, args ...string) (stdout, stderr *lines, stop func() int) {
 	t.Helper()
+	testmode.SkipIfShort(t)
 	stdout, stderr = newLines(), newLines()
 	ctx, cancel := context.WithCancel(t.Context())
 	code := make(chan int, 1)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 func TestArguments_ReplaceTheDefaults(t *testing.T) {
@@ -38,6 +40,7 @@ func TestArguments_ReplaceTheDefaults(t *testing.T) {
 }
 
 func TestRun_EndsOnlyIfTheArgumentsAreAtFault(t *testing.T) {
+	testmode.SkipIfShort(t)
 	for _, c := range []struct {
 		name, script, reason string
 		pause                time.Duration // that the backoff has reached

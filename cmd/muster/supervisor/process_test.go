@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/disk"
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 // reportingEnvoy prints its epoch and base id, provided that it can read its bootstrap.
@@ -96,6 +97,7 @@ func hang(t *testing.T, file string) {
 }
 
 func TestStart_WhileTheDiskHangs(t *testing.T) {
+	testmode.SkipIfShort(t)
 	if _, err := os.Stat("/dev/shm"); err != nil {
 		t.Skip("this system has no /dev/shm")
 	}

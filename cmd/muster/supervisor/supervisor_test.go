@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 // TestMain is the test, or a stand-in for Envoy: it prints its restart epoch and process id, and
@@ -93,6 +95,7 @@ func install(t *testing.T, file string) {
 }
 
 func TestRun_StartsAgainAndHandsOver(t *testing.T) {
+	testmode.SkipIfShort(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "envoy")
 	install(t, file)
@@ -119,6 +122,7 @@ func TestRun_StartsAgainAndHandsOver(t *testing.T) {
 }
 
 func TestRun_ReturnsToThePreviousProgram(t *testing.T) {
+	testmode.SkipIfShort(t)
 	if _, err := os.Stat("/proc/self/fd"); err != nil {
 		t.Skip("a replaced program cannot be started without /proc")
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -256,6 +257,7 @@ func TestSimulation_RequestsAtOnce(t *testing.T) {
 }
 
 func TestSimulation_KeysAreBoundedAndForgotten(t *testing.T) {
+	testmode.SkipIfShort(t)
 	w := newTree(t, 1, 1)
 	for id := range uint64(maxCounters + 100) {
 		w.burst(w.planes[0], Budget{ID: id, Size: 1, Refill: 1, Period: 4 * time.Second}, 1)

@@ -29,6 +29,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testseed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server"
@@ -38,7 +39,7 @@ import (
 
 func TestMain(m *testing.M) {
 	testseed.SetRapid()
-	goleak.VerifyTestMain(m)
+	goleak.VerifyTestMain(testmode.Tune(m))
 }
 
 // testServer is a real server with the groups default and edge, and the keys admin and viewer.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -189,6 +190,7 @@ func eachRun(t *testing.T, scenarios []scenario, check func(c scenario, run, out
 }
 
 func TestSimulation_NoBadChangeFinishes(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	outcomes := map[string]int{}
 	eachRun(t, badChanges(), func(c scenario, run, outcome string) {
@@ -205,6 +207,7 @@ func TestSimulation_NoBadChangeFinishes(t *testing.T) {
 }
 
 func TestSimulation_GoodChangesFinishUnattended(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	var all, reverted, unguarded, finished int
 	eachRun(t, goodChanges(), func(c scenario, run, outcome string) {

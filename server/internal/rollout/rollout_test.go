@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/impact"
 	"github.com/musterhq/muster/server/internal/rollout"
@@ -404,6 +405,7 @@ func noisy(random *rand.Rand) func(bool, int) []*musterv1.RouteTraffic {
 }
 
 func TestJudge_RarelyRevertsHarmlessChangesUnderNoise(t *testing.T) {
+	testmode.SkipIfShort(t)
 	reverted := 0
 	for seed := range uint64(100) {
 		w := start(t, seed+1, "5%:2m,25%:1m,100%")

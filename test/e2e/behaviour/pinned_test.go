@@ -20,6 +20,7 @@ import (
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/internal/routing"
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -43,6 +44,7 @@ P+45UbXpaBSja6M8AFS9y3xgMPcZDvaBQdmAG5P0wrMItG0XAuJUVGenB0QJiil4
 
 // Gateways of a released level stay in use, so what the compiler gives their groups must change only on purpose.
 func TestPinned_OutputAtReleasedLevels(t *testing.T) {
+	testmode.SkipIfShort(t)
 	cases, err := Load("testdata")
 	if err != nil {
 		t.Fatal(err)
@@ -151,14 +153,25 @@ func (d digests) add(t *testing.T, l level.Level, config string, steps []Step) {
 	}
 	slices.Sort(lines)
 	fmt.Fprintln(d.problems, lines)
+	traces := map[string]string{} // many steps differ only in their headers, and each trace decodes the listener
 	for _, s := range steps {
-		method, url, _ := strings.Cut(s.Send, " ")
-		if req, err := routing.Parse(&musterv1.TraceRequestRequest{Method: method, Url: url}); err == nil {
-			trace, err := compiled.Trace(group.View(), req, gateway.MatchRequest)
-			encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(withoutNames(trace))
-			fmt.Fprintln(d.traces, encoded, err)
+		if _, known := traces[s.Send]; !known {
+			traces[s.Send] = traceLine(compiled, group.View(), s.Send)
 		}
+		fmt.Fprint(d.traces, traces[s.Send])
 	}
+}
+
+// traceLine returns the trace of a step's request, or "" if it cannot be traced.
+func traceLine(compiled *compile.Compiled, view state.View, send string) string {
+	method, url, _ := strings.Cut(send, " ")
+	req, err := routing.Parse(&musterv1.TraceRequestRequest{Method: method, Url: url})
+	if err != nil {
+		return ""
+	}
+	trace, err := compiled.Trace(view, req, gateway.MatchRequest)
+	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(withoutNames(trace))
+	return fmt.Sprintln(encoded, err)
 }
 
 // withoutNames removes the fields of a trace that only name its objects, and that the releases lack.

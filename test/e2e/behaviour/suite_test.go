@@ -9,12 +9,13 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/test/e2e/pki"
 	"github.com/musterhq/muster/test/e2e/redisserver"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(testmode.Tune(m)) }
 
 func TestLoad_AllCases(t *testing.T) {
 	cases, err := Load("testdata")

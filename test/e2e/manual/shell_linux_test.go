@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/musterhq/muster/cmd/muster/cli"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/envoy"
 )
 
@@ -37,7 +38,7 @@ func TestMain(m *testing.M) {
 		fmt.Println(becomeShell())
 		os.Exit(1)
 	}
-	os.Exit(m.Run())
+	os.Exit(testmode.Tune(m).Run())
 }
 
 // becomeShell prepares the new namespaces and replaces the process with bash. It returns only on failure.
@@ -75,6 +76,7 @@ type shell struct {
 // startShell starts a shell in its home directory, which has a link to the repository's examples.
 func startShell(t *testing.T) *shell {
 	t.Helper()
+	testmode.SkipIfShort(t)
 	check := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/internal/model"
 )
 
@@ -19,6 +20,7 @@ func parse(t *testing.T, config string) *model.Model {
 
 // The faulty data plane here is the model itself, without one plugin.
 func TestRequests_ExposeEachLostPlugin(t *testing.T) {
+	testmode.SkipIfShort(t)
 	// Losing proxy-cache admits nothing.
 	unnoticed := slices.DeleteFunc(model.Plugins(), func(name string) bool { return name == "proxy-cache" })
 	for seed := uint64(1); seed <= 200 && len(unnoticed) > 0; seed++ {
