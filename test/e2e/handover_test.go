@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/upstream"
@@ -415,6 +416,20 @@ func TestHandover_BelowARelay(t *testing.T) {
 }
 
 func TestUpgrade_HandoverWithTheLastRelease(t *testing.T) {
+	last := released(t, strings.ToUpper(level.LastReleased.Release().Commit))
+	r := newRestarted(t, last)
+	r.launch(nil)
+	defer r.load()()
+	defer r.neverOffline()()
+	for _, binary := range []string{last, muster} { // a downgrade, and the upgrade
+		r.install(binary)
+		r.awaitExit(r.restart())
+	}
+	r.configure("last", r.stream)
+	r.awaitServed("last")
+}
+
+func TestUpgrade_HandoverWithAReleaseThatHasNone(t *testing.T) {
 	earlier := released(t, "6B2267E")
 	r := newRestarted(t, earlier)
 	r.launch(nil)
