@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// tree is 10,000 and then 50,000 data planes below 10 relays below one server. The
+// tree is 10,000, 50,000 and 100,000 data planes below 10 relays below one server. The
 // server and the relays are whole ones, each a process. The data planes are simulated:
 // each is a stream on a TCP connection of its own that takes in what comes, keeps a hash
 // of each resource and acknowledges, many to a process.
@@ -21,7 +21,8 @@ func (r *runner) tree(ctx context.Context) error {
 	}
 	r.report.gate("tree", "server CPU per change, five times the data planes", large.change/small.change, 1.5)
 	r.report.gate("tree", "server CPU per change with a wait, five times the data planes", large.wait/small.wait, 2)
-	return nil
+	_, err = r.treeOf(ctx, r.size(100000, 2000)) // the largest fleet has no target
+	return err
 }
 
 // treeCost is the server's median CPU for a change, without and with a wait.

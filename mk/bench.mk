@@ -15,7 +15,7 @@ bench-commit: ## Commit against bare hashicorp/raft and, where it is installed, 
 	$(GO) -C bench run . commit
 
 .PHONY: bench-tree
-bench-tree: ## Put up to 100,000 simulated data planes below ten relays, which takes 14 GB, and write it into bench/README.md.
+bench-tree: ## Put up to 100,000 simulated data planes below ten relays, which takes 12 GB, and write it into bench/README.md.
 	$(GO) -C bench run . run -only tree -samples 5 -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-rollouts
