@@ -89,7 +89,7 @@ func (s *listenerServer) serveUsual(ctx context.Context, c *http1.BufferedConn, 
 // answerUsual reports whether the connection can take another request.
 func (s *listenerServer) answerUsual(w *fastResponse, r *http.Request) bool {
 	defer func() {
-		if p := recover(); p != nil && p != http.ErrAbortHandler {
+		if p := recover(); p != nil && p != http.ErrAbortHandler { //nolint:errorlint // as in net/http, only the value itself aborts silently
 			s.gw.log.Error("panic while handling a request", "panic", p, "stack", string(debug.Stack()))
 		}
 	}()
