@@ -26,6 +26,7 @@ func descriptionOf(t *testing.T, c *client.Client, username string) (description
 
 // Somebody else overwrites the object between the commit and the retry. A second execution would undo that.
 func TestCommit_LostResponseIsNotAppliedTwice(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	cut := func(_ context.Context, p *proxy) { p.cut() }
 	for name, test := range map[string]struct {
@@ -122,6 +123,7 @@ func TestCommit_LeaderStopsAfterTheCommit(t *testing.T) {
 }
 
 func TestClient_LeavesABadFirstAddress(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	m, _ := startOne(t)
 	none := uint32(0)

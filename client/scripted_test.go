@@ -18,6 +18,7 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
@@ -62,6 +63,7 @@ func withReason(code codes.Code, reason string, metadata map[string]string) erro
 var errLost = status.Error(codes.Unavailable, "error reading from server: EOF")
 
 func TestWrite_SaysWhenItsOutcomeIsUnknown(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	unknown, denied := withReason(codes.Unknown, "OUTCOME_UNKNOWN", nil), status.Error(codes.Unauthenticated, "the token has expired")
 	noMajority := withReason(codes.Unavailable, "NO_LEADER", map[string]string{"voters_answering": "1"})
@@ -106,6 +108,7 @@ func TestInvoke_NamesTheCallersDeadline(t *testing.T) {
 
 // An older server ignores what it does not know: it would overwrite, or change all data planes at once.
 func TestCommit_NeverReachesAServerThatWouldIgnoreAPart(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	staged, guarded := &musterv1.CommitRequest{Rollout: "5%:2m,100%"}, &musterv1.CommitRequest{Preconditions: []*musterv1.Precondition{{}}}
 	for name, test := range map[string]struct {

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 // childMain is the process that the test kills: it writes as fast as it can
@@ -50,6 +52,7 @@ func childMain(dir string) int {
 }
 
 func TestKill_KeepsAcknowledgedWrites(t *testing.T) {
+	testmode.SkipIfShort(t)
 	dir := t.TempDir()
 	var acknowledged []string
 	for round := range 3 {

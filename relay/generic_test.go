@@ -29,6 +29,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/test/e2e/ports"
@@ -249,6 +250,7 @@ func (f *foreign) refused() []string {
 }
 
 func TestRelay_ServesAGenericUpstream(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	for _, kind := range kindsOfForeign {
 		t.Run(kind, func(t *testing.T) {

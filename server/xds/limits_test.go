@@ -447,6 +447,7 @@ func (c pacedConn) Write(b []byte) (n int, err error) {
 }
 
 func TestServer_WaitsForAFirstRequestThatKeepsArriving(t *testing.T) {
+	testmode.SkipIfShort(t)
 	for name, c := range map[string]struct {
 		pause time.Duration
 		want  codes.Code

@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 func TestUnavailable_NamesTheCause(t *testing.T) {
+	testmode.SkipIfShort(t)
 	t.Parallel()
 	secure := httptest.NewUnstartedServer(http.NotFoundHandler())
 	secure.EnableHTTP2 = true

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -29,6 +30,7 @@ var (
 )
 
 func TestConversations(t *testing.T) {
+	testmode.SkipIfShort(t)
 	files, _ := filepath.Glob("testdata/*.txt")
 	if len(files) == 0 {
 		t.Fatal("there are no conversations")
