@@ -98,7 +98,7 @@ short: ## Run the quick tests, without real clusters and processes: `go test -sh
 # .ci/run sets PACKAGES to rerun one package of unit, unit-ingress or behaviour-newest.
 .PHONY: unit
 unit: ## Run all tests that need no other software: the README's `go test ./...`.
-	$(GO) test -count 1 $(TEST_FLAGS) $(or $(PACKAGES),./...)
+	$(GO) test -count 1 $(TEST_FLAGS) $(UNIT_FLAGS) $(or $(PACKAGES),./...)
 
 .PHONY: unit-ingress
 unit-ingress: ## Run the Kubernetes controller's tests that need no cluster.
