@@ -109,6 +109,11 @@ const (
 	// RolloutBaselines: A timed first step begins by counting requests on the stable side, and each step is judged on its own
 	// data planes.
 	RolloutBaselines Feature = 5
+	// GatedRedirects: A rollout waits for approval if the candidate redirects requests that the stable side serves.
+	GatedRedirects Feature = 5
+	// IgnoredNulls: A [patch](apisix-api.md) with `null` for `remote_addr`, `host` or `sni` succeeds with a warning where the object has the
+	// list instead, and leaves the list. Below the level it gets 400 if the list has one entry.
+	IgnoredNulls Feature = 5
 	// ProxylessRouting: [Proxyless gRPC](../traffic/grpc.md) clients follow `traffic-split`, `fault-injection` and `limit-conn`, and get the
 	// routes with path parameters or conditions on `uri`.
 	ProxylessRouting Feature = 5
