@@ -78,7 +78,7 @@ const NewestEntry = typeCommitGatewayFields
 
 // commandType returns the type of a command's entry, or 0 if the command is not set. From level 3 on, each level
 // has one type for all commands that need it. Its objects need none, because they come only after such an entry,
-// except those of [level.SetAhead].
+// except those of [level.OfOptOuts].
 func commandType(cmd *musterv1.Command) uint16 {
 	if l := commandLevel(cmd); l > level.Oldest {
 		return min(l, level.Newest).Release().Entry
@@ -116,11 +116,14 @@ func commandType(cmd *musterv1.Command) uint16 {
 // commandLevel returns the level that a command needs if that is 3 or higher, and otherwise a lower one.
 func commandLevel(cmd *musterv1.Command) level.Level {
 	created, commit, change := cmd.GetCreateGroup(), cmd.GetCommit(), cmd.GetChangeGroup()
-	return max(level.Level(created.GetLevel()), level.Level(commit.GetLevel()), state.QuotaLevel(cmd.GetSetQuota().GetQuota())).
+	optOuts := level.First
+	for _, c := range commit.GetChanges() {
+		optOuts = max(optOuts, level.OfOptOuts(c.GetPut()))
+	}
+	return max(optOuts, level.Level(created.GetLevel()), level.Level(commit.GetLevel()), state.QuotaLevel(cmd.GetSetQuota().GetQuota())).
 		With(level.GroupLevels, commit.GetLevel() != 0).
 		With(level.MinDataPlanes, created.GetMinDataPlanes() > 0 || slices.Contains(change.GetFields(), state.FieldMinDataPlanes)).
 		With(level.Rollouts, created.GetRollout() != "" || commit.GetRollout() != nil || slices.Contains(change.GetFields(), state.FieldRollout)).
-		With(level.RefusedPlainHTTP, slices.ContainsFunc(commit.GetChanges(), func(c *musterv1.Change) bool { return level.SetAhead(c.GetPut()) })).
 		With(level.Notifications, created.GetNotifications() != nil || slices.ContainsFunc(change.GetFields(), state.IsNotificationField)).
 		With(level.DeletedSecrets, len(commit.GetDeletedSecrets()) > 0).
 		With(level.GroupPreconditions, change.GetExpectedUpdatedAt() != nil).

@@ -436,9 +436,12 @@ func FuzzDecodeCommand(f *testing.F) {
 
 func TestCodec_FieldSetAheadNeedsItsLevel(t *testing.T) {
 	ssl := &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: "s", Client: &musterv1.SslClient{AllowPlainHttp: new(true)}}}}
-	commit := &musterv1.CommitCommand{Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: ssl}}}}
-	if got := commandType(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}}); got != level.RefusedPlainHTTP.Level().Release().Entry {
-		t.Errorf("the entry has the type %d", got)
+	settings := &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{Charset: "off"}}}
+	for feature, r := range map[level.Feature]*musterv1.Resource{level.RefusedPlainHTTP: ssl, level.DefaultCharset: settings} {
+		commit := &musterv1.CommitCommand{Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: r}}}}
+		if got := commandType(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}}); got != feature.Level().Release().Entry {
+			t.Errorf("the entry with %v has the type %d", r, got)
+		}
 	}
 }
 

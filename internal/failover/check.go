@@ -64,8 +64,13 @@ func (o release) lacks(what string, cause Cause, st error) error {
 
 // Require refuses a request that needs a feature which the server lacks.
 func Require(ctx context.Context, conn grpc.ClientConnInterface, need level.Feature, what string) error {
+	return RequireLevel(ctx, conn, need.Level(), what)
+}
+
+// RequireLevel is [Require] for a level that the user has named.
+func RequireLevel(ctx context.Context, conn grpc.ClientConnInterface, need level.Level, what string) error {
 	o, err := serverOf(ctx, conn)
-	if err == nil && !o.level.Has(need) {
+	if err == nil && o.level < need {
 		return o.lacks(what, MissingFeature, status.Error(codes.FailedPrecondition, what))
 	}
 	return err

@@ -8,5 +8,7 @@
 // without further work. Other new values, such as an operator in `vars`, need a pattern in the files of
 // the earlier levels.
 //
+// Each feature has a [Class], from which the preview of a raise knows whether to list objects for it.
+//
 // The package is pure.
 package level

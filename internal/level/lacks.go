@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -73,25 +72,9 @@ func (l Level) NearestPriority(priority int64) int64 {
 	return max(math.MinInt32, min(priority, math.MaxInt32))
 }
 
-// SetAhead reports whether an object has `client.allow_plain_http`. Groups below [RefusedPlainHTTP] accept and ignore it, so that
-// raising them interrupts nothing. Servers need that level for it.
-func SetAhead(r *musterv1.Resource) bool {
-	client := r.GetSsl().GetClient()
-	return client != nil && client.AllowPlainHttp != nil
-}
-
 // RefusesPlainHTTP reports whether [RefusedPlainHTTP] closes the hosts of an ssl to plain HTTP.
 func RefusesPlainHTTP(s *musterv1.Ssl) bool {
 	return s.GetClient() != nil && !s.GetClient().GetAllowPlainHttp() && len(s.GetSnis()) > 0 && (s.Status == nil || s.GetStatus() != 0)
-}
-
-// GroupLacks is [Level.Lacks] for the level of a group: see [SetAhead].
-func (l Level) GroupLacks(r *musterv1.Resource) string {
-	if SetAhead(r) {
-		r = proto.CloneOf(r)
-		r.GetSsl().Client.AllowPlainHttp = nil
-	}
-	return l.Lacks(r)
 }
 
 // Drops is [Level.Lacks] for protobuf fields only. These are what a command line of the level loses

@@ -81,10 +81,10 @@ func (s *State) contentLevel(l level.Level) level.Level {
 			most = level.Newest // the history may be from before the level was lowered
 		}
 		for r := range g.history.objects() {
-			if l.Has(level.RefusedPlainHTTP) {
+			if l.HasOptOuts() {
 				break
 			}
-			l = l.With(level.RefusedPlainHTTP, level.SetAhead(r))
+			l = max(l, level.OfOptOuts(r))
 		}
 		for r := range g.history.consecutive().objects() { // what a snapshot without [level.ThinnedHistory] would contain
 			if l >= most {

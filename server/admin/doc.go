@@ -1,5 +1,5 @@
 // Package admin implements the gRPC API muster.v1 of the admin port: AccessService, AdminService,
-// AuthorityService, ClusterService, ConsoleService, FleetService, InspectService, JoinTokenService, TopService
+// AuthorityService, ClusterService, ConsoleService, FleetService, InspectService, JoinTokenService, LevelService, TopService
 // and RolloutService.
 //
 // A commit passes these checks, up to the first that fails. Problems of its objects are reported together,

@@ -79,18 +79,16 @@ func (s *Service) checkSizeForServers(ctx context.Context, cmd *musterv1.Command
 // checkGroupLevel refuses objects above the group's level: the changed ones, or all when the level
 // is lowered.
 func checkGroupLevel(before, l level.Level, after state.Outcome) (problems resource.Problems) {
+	group := fmt.Sprintf("group %q", after.Group.ID())
 	check := func(e *state.Entry, stored bool) {
-		if path := l.GroupLacks(e.Resource); path != "" {
-			needs, hint := level.Of(e.Resource, l), "remove it before you lower the level"
-			if !stored {
-				hint = fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %s`", after.Group.ID(), needs)
-			}
-			message := fmt.Sprintf("needs level %s, and group %q has level %s", needs, after.Group.ID(), l)
-			if path == level.WidePriority {
-				message = "a value beyond 32 bits " + message
-			}
-			problems = append(problems, resource.Problem{Object: e.Key, Path: withoutKind(path), Code: resource.CodeUnsupported, Message: message, Hint: hint})
+		p, lacks := l.GroupProblem(e.Resource, group)
+		if !lacks {
+			return
 		}
+		if p.Hint = "remove it before you lower the level"; !stored {
+			p.Hint = fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %s`", after.Group.ID(), level.Of(e.Resource, l))
+		}
+		problems = append(problems, p)
 	}
 	if l < before {
 		for e := range after.Group.View().Entries() {
@@ -143,13 +141,17 @@ func (s *Service) levelOfNewGroup(ctx context.Context, requested uint32) (level.
 }
 
 func (s *Service) checkRequestedLevel(ctx context.Context, l level.Level) error {
-	switch {
-	case l < level.Oldest || l > level.Newest:
-		return underGroup(&state.InvalidError{Field: fieldLevel, Reason: fmt.Sprintf("must be %s to %s", level.Oldest, level.Newest)})
-	case l == level.Oldest:
-		return nil // stored as in groups without a level
+	if err := checkLevelRange(l); err != nil || l == level.Oldest { // stored as in groups without a level
+		return underGroup(err)
 	}
 	return s.requireLevel(ctx, l, "group.level")
+}
+
+func checkLevelRange(l level.Level) error {
+	if l < level.Oldest || l > level.Newest {
+		return &state.InvalidError{Field: fieldLevel, Reason: fmt.Sprintf("must be %s to %s", level.Oldest, level.Newest)}
+	}
+	return nil
 }
 
 // setLevel changes the level of a group, as a revision.
@@ -165,14 +167,25 @@ func (s *Service) setLevel(ctx context.Context, req *musterv1.UpdateGroupRequest
 	if l == g.View().Level() {
 		return nil
 	}
+	if err := s.checkLevelChange(ctx, g, req); err != nil {
+		return err
+	}
+	resp, err := s.write(ctx, levelTransaction(req))
+	auth.NoteChange(ctx, auth.Change{Group: g.ID(), Revision: resp.GetRevision(), Objects: "level " + l.String()})
+	return err
+}
+
+// checkLevelChange refuses a level for reasons other than the group's objects, which the transaction checks.
+func (s *Service) checkLevelChange(ctx context.Context, g *state.Group, req *musterv1.UpdateGroupRequest) error {
+	l := level.Level(req.GetGroup().GetLevel())
 	if err := s.checkRequestedLevel(ctx, l); err != nil {
 		return err
 	}
 	if err := s.requireServers(ctx, level.GroupLevels, "a change of group.level"); err != nil {
 		return err
 	}
-	if l < g.View().Level() && g.Meta().GetRollout() != "" {
-		if _, err := s.parsePlan("group.rollout", g.Meta().GetRollout(), l); err != nil {
+	if l < g.View().Level() {
+		if err := s.checkDefaultPlan(ctx, g.Meta().GetRollout(), l); err != nil {
 			return err
 		}
 	}
@@ -182,10 +195,7 @@ func (s *Service) setLevel(ctx context.Context, req *musterv1.UpdateGroupRequest
 			return &olderPlanesError{group: g.ID(), level: l, older: older}
 		}
 	}
-	tx := levelTransaction(req)
-	resp, err := s.write(ctx, tx)
-	auth.NoteChange(ctx, auth.Change{Group: g.ID(), Revision: resp.GetRevision(), Objects: "level " + l.String()})
-	return err
+	return nil
 }
 
 // levelTransaction needs no request id: setting a level twice changes nothing.

@@ -74,11 +74,15 @@ func namedAnswer(names display.Namer, resp *musterv1.CommitResponse) *musterv1.C
 	}
 	names = display.Changes(named.GetChanges()).Or(names)
 	for i, w := range resp.GetWarnings() {
-		named.Warnings[i] = &musterv1.Warning{
-			Field: w.GetField(), FieldDisplayName: names.Instead(w.GetField()), Message: names.In(w.GetMessage()), Hint: names.In(w.GetHint()),
-		}
+		named.Warnings[i] = namedWarning(names, w)
 	}
 	return named
+}
+
+func namedWarning(names display.Namer, w *musterv1.Warning) *musterv1.Warning {
+	return &musterv1.Warning{
+		Field: w.GetField(), FieldDisplayName: names.Instead(w.GetField()), Message: names.In(w.GetMessage()), Hint: names.In(w.GetHint()),
+	}
 }
 
 // namePlanes names what data planes refuse or warn of. It modifies them, but not what they share.

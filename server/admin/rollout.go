@@ -16,13 +16,13 @@ import (
 )
 
 // parsePlan refuses a webhook that no administrator has allowed, because the leader calls it, and a deadline that
-// a group of level l would not have.
+// a group of level l would not have. `deadline=off` is true of every level.
 func (s *Service) parsePlan(field, text string, l level.Level) (*musterv1.RolloutPlan, error) {
 	plan, err := rollout.Parse(text)
 	if err != nil {
 		return nil, &state.InvalidError{Field: field, Reason: err.Error()}
 	}
-	if plan.GetDeadline() != nil && !l.Has(level.RolloutDeadlines) {
+	if plan.GetDeadline().AsDuration() != 0 && !l.Has(level.RolloutDeadlines) {
 		return nil, &state.InvalidError{Field: field, Reason: fmt.Sprintf("the plan's option deadline needs a group of %s", level.RolloutDeadlines)}
 	}
 	if hook := plan.GetWebhook(); hook != "" {
@@ -38,8 +38,12 @@ func (s *Service) checkDefaultPlan(ctx context.Context, plan string, l level.Lev
 	if plan == "" {
 		return nil
 	}
-	if _, err := s.parsePlan("group.rollout", plan, l); err != nil {
+	parsed, err := s.parsePlan("group.rollout", plan, l)
+	if err != nil {
 		return err
+	}
+	if parsed.GetDeadline() != nil && !l.Has(level.RolloutDeadlines) { // an older leader would refuse every write
+		return s.requireServers(ctx, level.EarlyOptOuts, fmt.Sprintf("deadline=off in the plan of a group below %s", level.RolloutDeadlines))
 	}
 	return s.requireServers(ctx, level.Rollouts, "group.rollout")
 }

@@ -97,6 +97,8 @@ func (s *Service) start(d *draft, g *state.Group, text string) error {
 	}
 	if l.Has(level.RolloutDeadlines) {
 		rollout.SetDeadline(plan)
+	} else {
+		plan.Deadline = nil // `off` is parsed as 0
 	}
 	if l.Has(level.RolloutBaselines) {
 		rollout.CountApart(g.NextRevision(), t, planes)

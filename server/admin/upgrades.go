@@ -96,9 +96,3 @@ func upgradesOf(g *state.Group, planes []*musterv1.DataPlane, relays []*musterv1
 	}
 	return lines
 }
-
-// withoutKind returns a path of package level relative to its object.
-func withoutKind(path string) string {
-	_, rest, _ := strings.Cut(path, ".")
-	return rest
-}

@@ -106,6 +106,8 @@ var needs = map[string]need{
 	"/muster.v1.RolloutService/GetRollout":    {inGroup, Action{Read, KindAny}},
 	"/muster.v1.RolloutService/ChangeRollout": {inGroup, Action{Write, KindAny}},
 
+	"/muster.v1.LevelService/PreviewLevel": {inGroup, Action{Read, KindAny}},
+
 	"/muster.v1.TopService/GetTraffic": {inGroup, Action{Read, KindAny}},
 
 	"/muster.v1.DoctorService/Diagnose":     {inAny, Action{Read, KindDataPlane}},

@@ -18,8 +18,10 @@ const transferEncoding = "transfer-encoding"
 
 // checkComparisons reports the comparisons of the route and its plugins that hold for other requests than in APISIX.
 func (c *routeCompiler) checkComparisons(configs []plugin.Configured) {
-	if slices.Contains(c.route.GetMethods(), "TRACE") && !c.view.Level().Has(level.RefusedTrace) {
-		c.warn(c.key, "methods", "below "+level.RefusedTrace.String()+" TRACE is forwarded; APISIX responds with 405", "remove it")
+	if slices.Contains(c.route.GetMethods(), "TRACE") {
+		if c.plugins.Effects().Add(level.RefusedTrace, c.key, "methods"); !c.view.Level().Has(level.RefusedTrace) {
+			c.warn(c.key, "methods", "below "+level.RefusedTrace.String()+" TRACE is forwarded; APISIX responds with 405", "remove it")
+		}
 	}
 	vars, _ := resource.ParseVars(c.route.GetVars()) // conditions has reported the problems
 	for _, v := range comparisons(vars) {
@@ -45,6 +47,7 @@ func (c *routeCompiler) checkComparison(v resource.Condition, object resource.Ke
 			c.warnings = append(c.warnings, p)
 		}
 	}
+	c.recordComparison(v, object, path+v.Path)
 	variable, at := catalog.VariableNamed(v.Var), c.view.Level()
 	if feature, without := plugin.Inexact(variable); without != "" && !at.Has(feature) {
 		report(false, "below "+feature.String()+", "+v.Var+" "+without, "raise the group's level")

@@ -50,7 +50,11 @@ func (t *txn) consumerParts(key resource.Key) ([]plugin.Part, resource.Problems)
 	}
 	skipped, conflicts := t.checkGroupsRewrite(key, plugins)
 	parts, problems = append(parts, skipped...), append(problems, conflicts...)
-	if id := c.GetLabels()["custom_id"]; id != "" && !t.view.Level().Has(level.CustomIDs) {
+	hasID := c.GetLabels()["custom_id"] != ""
+	if hasID {
+		t.plugins.Effects().Add(level.CustomIDs, key, "labels.custom_id")
+	}
+	if hasID && !t.view.Level().Has(level.CustomIDs) {
 		t.warn(key, resource.Problems{{
 			Object: key, Path: "labels.custom_id", Code: resource.CodeUnsupported, Warning: true,
 			Message: "is not sent upstream; API7 sends it in X-Consumer-Custom-ID", Hint: "set that header with proxy-rewrite on the consumer",
@@ -140,6 +144,7 @@ func (c *routeCompiler) checkRenaming(configs []plugin.Configured) (parts []plug
 				Message: plugin.Renames, Hint: plugin.RenamesHint, Warning: !c.view.Level().Has(level.ClosedRenaming),
 			}
 			c.problems = append(c.problems, p)
+			c.plugins.Effects().Add(level.ClosedRenaming, p.Object, p.Path)
 			if p.Warning { // a tolerated problem refuses only changes of its own object
 				p.Object, p.Path = resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}, "plugins."+name
 				p.Message = "conflicts with " + config.Name + " of " + config.Origin.String() + ": " + p.Message

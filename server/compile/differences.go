@@ -16,6 +16,12 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
+// checkUpstream reports the differences of an upstream that the route uses from APISIX and between levels.
+func (c *routeCompiler) checkUpstream(u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) {
+	c.warnings = append(c.warnings, upstreamDifferences(c.view.Level(), u, owner, path, o)...)
+	c.recordUpstream(u, owner, path, o)
+}
+
 // upstreamDifferences returns warnings of where a route's use of an upstream differs from APISIX's. The
 // upstream is defined in owner, at path.
 func upstreamDifferences(at level.Level, u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) resource.Problems {

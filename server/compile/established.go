@@ -182,6 +182,7 @@ func (c *routeCompiler) knowsConsumers(configs []plugin.Configured) bool {
 // unseen reports a condition on a variable that an earlier plugin sets. A stored route is served as before
 // in a group without [level.ClosedConditions].
 func (c *routeCompiler) unseen(reader plugin.Configured, path, variable string, setter plugin.Configured) {
+	c.plugins.Effects().Add(level.ClosedConditions, reader.Origin, path)
 	p := resource.Problem{
 		Object: reader.Origin, Path: path, Code: resource.CodeConflict, Warning: !c.view.Level().Has(level.ClosedConditions),
 		Message: fmt.Sprintf("would see %s as the client sent it, not as %s of %s sets it", variable, setter.Name, setter.Origin),

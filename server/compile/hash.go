@@ -22,6 +22,18 @@ func mayLackKey(u *musterv1.Upstream, tuning plugin.Tuning) bool {
 	return u.GetType() == "chash" && tuning.Cookie == nil && !slices.ContainsFunc(always, func(variable string) bool { return hashes(u, variable) })
 }
 
+// hashesForwardedFor reports whether X-Forwarded-For is part of the key of chash.
+func hashesForwardedFor(u *musterv1.Upstream) bool {
+	names := catalog.References(u.GetKey())
+	switch u.GetHashOn() {
+	case "header":
+		names = []string{"http_" + strings.TrimPrefix(u.GetKey(), "http_")}
+	case "", "vars":
+		names = []string{u.GetKey()}
+	}
+	return u.GetType() == "chash" && slices.ContainsFunc(names, func(name string) bool { return catalog.VariableNamed(name).IsForwardedFor() })
+}
+
 // withFallback has a request without the key hashed by its address. A terminal policy ends the list if
 // it or an earlier one has found a value.
 func (u *upstream) withFallback(policies []*routev3.RouteAction_HashPolicy) []*routev3.RouteAction_HashPolicy {

@@ -32,7 +32,7 @@ services: [{id: s, upstream: {scheme: grpc, nodes: {"10.0.0.1:1": 1}}, routes: [
 		}
 	}
 	expect("10.0.0.1")
-	st.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: uint32(level.ProxylessRouting)}}})
+	st.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: uint32(level.ProxylessRouting.Level())}}})
 	g.step(t, st.group().View(), nil)
 	expect("10.0.0.2")
 	view, changes = st.commitYAML(upstream("10.0.0.3"))

@@ -131,7 +131,10 @@ func (m *grpcMatch) one(v resource.Condition) {
 	path := m.field + v.Path
 	value, negated, _ := comparisonOf(v) // it was compiled
 	variable := catalog.VariableNamed(v.Var)
-	header := variable.Header()
+	header, onPath := variable.Header(), variable.Name == "uri" || variable.Name == "request_uri"
+	if onPath {
+		m.c.plugins.Effects().Add(level.ProxylessRouting, m.key, path)
+	}
 	switch {
 	case variable.Name == "remote_addr":
 		m.leaveOut(path, "a proxyless gRPC client does not know its own remote address")
@@ -145,7 +148,7 @@ func (m *grpcMatch) one(v resource.Condition) {
 		if !negated {
 			m.matchesNone(path, "gRPC calls have no query string")
 		}
-	case (variable.Name == "uri" || variable.Name == "request_uri") && m.c.view.Level().Has(level.ProxylessRouting):
+	case onPath && m.c.view.Level().Has(level.ProxylessRouting):
 		m.paths = append(m.paths, pathCondition{value, negated, m, path})
 	case variable.Name == "cookie_" && m.guards && !negated: // a call without cookies surely does not meet it
 		m.cannot(path, fmt.Sprintf("gRPC clients cannot match the variable %q, only whether a call has cookies", v.Var))

@@ -261,7 +261,11 @@ func grpcStatusOf(status uint32) uint32 {
 func (c *grpcCompiler) refusePlugins(e *state.Entry) {
 	for _, name := range plugin.Enabled(pluginsIn(e.Served())) {
 		hint := ""
-		switch carried := e.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE && slices.Contains([]string{splitPlugin, faultPlugin, limitPlugin}, name); {
+		carried := e.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE && slices.Contains([]string{splitPlugin, faultPlugin, limitPlugin}, name)
+		if carried {
+			c.plugins.Effects().Add(level.ProxylessRouting, e.Key, "plugins."+name)
+		}
+		switch {
 		case carried && c.view.Level().Has(level.ProxylessRouting):
 			continue
 		case carried:

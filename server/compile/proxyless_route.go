@@ -166,6 +166,9 @@ func (c *grpcCompiler) place(e *state.Entry, n int, whens []grpcWhen, faults []g
 	seen := map[string]bool{}
 	for _, uri := range r.GetUris() {
 		p, priority := coveringPattern(c.view.Level(), prefixed, r, uri)
+		if p.parameters != "" {
+			c.plugins.Effects().Add(level.ProxylessRouting, e.Key, "uris")
+		}
 		if p.parameters != "" && (!c.view.Level().Has(level.ProxylessRouting) || len(p.regex()) > maxGRPCRegex) {
 			c.warn(e.Key, "uris", "gRPC clients cannot match path parameters: the URI "+uri+" is omitted", "")
 			continue

@@ -24,10 +24,16 @@ const proxyParts = plugin.ProxiesPart + "\x00" + plugin.ProxiesPart + "\x00"
 func (t *txn) withProxiesOfRule(settings *musterv1.Settings, from []resource.Key) *musterv1.Settings {
 	parts := partsAt(t.parts.Root(), proxyParts)
 	with := &musterv1.Settings{TrustedProxies: &musterv1.TrustedProxies{}}
+	if ownHeaderOf(settings.GetTrustedProxies()) != "" {
+		t.plugins.Effects().Add(level.ArrivedHeaders, from[0], "trusted_proxies.header")
+	}
 	if len(parts) == 0 || proto.Unmarshal(parts[0].config, with.TrustedProxies) != nil {
 		return settings
 	}
 	if settings.GetTrustedProxies() == nil {
+		if ownHeaderOf(with.TrustedProxies) != "" {
+			t.plugins.Effects().Add(level.ArrivedHeaders, parts[0].origin, "plugins."+plugin.RealIP+".source")
+		}
 		proto.Merge(with, settings)
 		return with
 	}
@@ -128,6 +134,9 @@ func (c *routeCompiler) ruleWithRealIP() (_ resource.Key, forwarded bool) {
 // refuseNew refuses changes of the problems' objects in a group with the feature, and warns in other groups. The
 // problems must be warnings, so that stored routes stay open.
 func (c *routeCompiler) refuseNew(f level.Feature, problems ...resource.Problem) {
+	for _, p := range problems {
+		c.plugins.Effects().Add(f, p.Object, p.Path)
+	}
 	if c.view.Level().Has(f) {
 		c.problems = append(c.problems, problems...)
 	} else {

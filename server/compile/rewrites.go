@@ -58,6 +58,7 @@ func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part
 			p.Message = fmt.Sprintf("makes APISIX skip the proxy-rewrite of %s, but here a later plugin would decide by a header that it changes", consumer)
 			p.Hint = "remove proxy-rewrite from the route or from " + consumer
 			c.problems = append(c.problems, p)
+			c.plugins.Effects().Add(level.ClosedRewrites, p.Object, p.Path)
 		}
 	}
 	return parts
@@ -71,6 +72,7 @@ func (c *routeCompiler) checkRewritesBesideGroups(configs []plugin.Configured) {
 	}
 	for _, variable := range c.inspected(configs) {
 		if consumer := c.rewriterOf(besideGroup + variable); consumer != "" {
+			c.plugins.Effects().Add(level.ClosedRewrites, c.key, "plugins")
 			c.problem("plugins", resource.CodeConflict,
 				"would decide by a header that the proxy-rewrite of "+consumer+" changes; APISIX skips it because the consumer's group has the plugin too",
 				"remove proxy-rewrite from the consumer or from its group")
@@ -117,6 +119,7 @@ func (t *txn) checkGroupsRewrite(consumer resource.Key, plugins []plugin.Configu
 		}
 		return parts, nil
 	}
+	t.plugins.Effects().Add(level.ClosedRewrites, consumer, "plugins."+proxyRewrite)
 	p := resource.Problem{
 		Object: consumer, Path: "plugins." + proxyRewrite, Code: resource.CodeConflict, Hint: "remove proxy-rewrite from one of them",
 		Message: "APISIX skips it because " + group.String() + " has the plugin too, but here a later plugin would decide by a header that it changes",

@@ -201,7 +201,7 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 	if owner.Kind == musterv1.Kind_KIND_UPSTREAM {
 		cluster, path = upstreamCluster(owner.ID), ""
 	}
-	c.warnings = append(c.warnings, upstreamDifferences(c.view.Level(), up, owner, path, output)...)
+	c.checkUpstream(up, owner, path, output)
 	c.checkReadTimeout(up, owner, path)
 	if output.Tuning.Cookie != nil && (up.GetType() != "chash" || up.GetHashOn() != "cookie") {
 		c.problem("plugins.affinity-cookie", resource.CodeConflict, "the upstream does not choose its nodes by a cookie", "give it type: chash, hash_on: cookie, and the cookie's name as key")

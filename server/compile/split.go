@@ -126,7 +126,7 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 		}
 		switch up, cluster := c.splitUpstream(to.ID); {
 		case to.Upstream != nil:
-			c.warnings = append(c.warnings, upstreamDifferences(c.view.Level(), to.Upstream.Upstream, split.Origin, to.Path+".upstream", o)...)
+			c.checkUpstream(to.Upstream.Upstream, split.Origin, to.Path+".upstream", o)
 			a.route = c.template(to.Upstream.Upstream, to.Upstream.Cluster, o)
 		case to.ID == "":
 			a.route = own()
@@ -144,7 +144,10 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 				c.warn(split.Origin, to.Path+".upstream_id", "the group's upstream "+to.ID+" takes precedence over that of the service", "give one of them another id")
 			}
 			if cluster == upstreamCluster(to.ID) {
-				c.warnings = append(c.warnings, upstreamDifferences(c.view.Level(), up, resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: to.ID}, "", o)...)
+				c.checkUpstream(up, resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: to.ID}, "", o)
+			} else {
+				service := resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: c.service.GetId()}
+				c.recordUpstream(up, service, "upstreams["+itoa(slices.Index(c.service.GetUpstreams(), up))+"]", o)
 			}
 			a.route = c.template(up, cluster, o)
 		}

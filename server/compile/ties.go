@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	guards "github.com/musterhq/muster/internal/guard"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -63,7 +64,9 @@ func (t *txn) warnOfTies() {
 				return strings.HasPrefix(tie.Order, string(appendPathOrder(nil, own))) && strings.Contains(tie.Order, own.parameters)
 			})))
 		}
-		t.warnings = append(t.warnings, p)
+		if t.warnings = append(t.warnings, p); overlap.IsBypass(p) {
+			t.plugins.Effects().Add(level.RefusedBypasses, p.Object, p.Path)
+		}
 	}
 }
 

@@ -78,6 +78,11 @@ func comparisonOf(v resource.Condition) (m matcher, negated bool, problem *resou
 // isSearch reports whether a comparison has a regular expression.
 func isSearch(v resource.Condition) bool { return v.Op == "~~" || v.Op == "~*" }
 
+// hasEndAnchor reports whether a comparison has a regular expression with a dollar sign.
+func hasEndAnchor(v resource.Condition) bool {
+	return isSearch(v) && strings.Contains(v.Value.GetStringValue(), "$")
+}
+
 // add adds one comparison, or with not its opposite. If the problem is a warning, it was added in
 // the way of level 1, which stored routes depend on.
 func (c *conditions) add(v resource.Condition, not bool) *resource.Problem {
@@ -196,7 +201,7 @@ func (c *conditions) addForwardedFor(m matcher, negated bool, valuePath string) 
 func (c *conditions) addUnclear(v resource.Condition, m matcher) {
 	variable := catalog.VariableNamed(v.Var)
 	one := &conditions{level: c.level}
-	endsBeforeBreak := c.level.Has(level.RefusedLineBreaks) && isSearch(v) && strings.Contains(v.Value.GetStringValue(), "$")
+	endsBeforeBreak := c.level.Has(level.RefusedLineBreaks) && hasEndAnchor(v)
 	switch {
 	case variable.Name == "uri" && endsBeforeBreak:
 		one.header(":path", matching(`[^?]*%0[Aa](?:\?.*)?`), false)

@@ -43,6 +43,7 @@ type fakeServer struct {
 	withheld string // why the newest revision is not served
 	level1   bool   // responds like a server of commit 68ca236
 	level4   bool   // knows no display names, summaries or filter of revisions
+	level5   bool   // has no preview of levels
 	old      bool   // knows no digests
 	sent     int    // how many changes the last transaction had
 }
@@ -108,6 +109,8 @@ func (s *fakeServer) option(name string) error {
 		s.level1 = true
 	case "level-4":
 		s.level4 = true
+	case "level-5":
+		s.level5 = true
 	case "rival":
 		s.rival = "bob"
 	case "withhold":
@@ -125,6 +128,9 @@ func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnarySer
 			s.mu.Unlock()
 			return resp, err
 		}
+	}
+	if s.level5 {
+		next = asLevel5(next)
 	}
 	if s.level4 {
 		next = asLevel4(next)

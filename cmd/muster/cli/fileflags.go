@@ -10,6 +10,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -50,7 +51,7 @@ func (f *fileFlags) repeat(part *scopeFlags) string {
 func newReader(env cmdline.Env) apply.Reader {
 	plugins := plugin.Set()
 	return apply.Reader{
-		Files: env.Files(), Compile: compileAlone,
+		Files: env.Files(), Compile: compilerAt(level.Newest),
 		Decoder: resource.Decoder{Plugins: plugins}, Validator: resource.Validator{Plugins: plugins, Now: env.Now()},
 	}
 }

@@ -131,7 +131,7 @@ func groupCreateCommand(a *cmdline.App) *cobra.Command {
 			if status.Code(err) == codes.AlreadyExists {
 				return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster group get " + cmdline.ShellQuote(args[0])}
 			}
-			return fieldProblems(err)
+			return fieldProblems(c.orNewerLevel(cmd.Context(), err, f.level))
 		}
 		c.sayWarnings(resp.GetWarnings())
 		return a.Print(resp.GetGroup(), func(t *cmdline.Table) {
@@ -242,12 +242,14 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
   muster group update edge --image-tag 1.40.0 --label env=prod
   muster group update edge --min-data-planes 3
   muster group update edge --notify-url-file slack.url
-  muster group update edge --level 4`,
+  muster group update edge --level 5 --dry-run
+  muster group update edge --level 5`,
 		Args:              cmdline.ExactArgs("GROUP"),
 		ValidArgsFunction: a.CompleteGroups,
 	}
 	f.add(cmd)
 	force := cmd.Flags().Bool("force", false, "raise the level even if the group has older gateways, agents or relays")
+	dryRun := cmd.Flags().Bool("dry-run", false, "with --level: list what the level would change for the stored objects, and change nothing")
 	managedBy := cmd.Flags().String("managed-by", "", `manual pauses the group's Kubernetes controller and allows manual changes; "" lets a controller claim the group`)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -271,6 +273,9 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		if notifies {
 			mask = append(mask, "notifications")
 		}
+		if *dryRun && !slices.Equal(mask, []string{"level"}) {
+			return cmdline.Usagef("--dry-run previews a change of the level: pass --level, and no other field")
+		}
 		if len(mask) == 0 {
 			return &cmdline.UsageError{Err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit, --level, --min-data-planes, --rollout, --notify-url"), Try: cmd.CommandPath() + " --help"}
 		}
@@ -283,6 +288,13 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		got, err := c.GetGroup(cmd.Context(), &musterv1.GetGroupRequest{Group: args[0]})
 		if err != nil {
 			return noGroup(err)
+		}
+		preview, announce := &musterv1.PreviewLevelRequest{Group: got.GetGroup().GetId(), Level: f.level, Force: *force}, func() {}
+		if *dryRun {
+			return c.dryRunLevel(cmd.Context(), preview)
+		}
+		if cmd.Flags().Changed("level") {
+			announce = c.announceLevel(cmd.Context(), level.OrOldest(got.GetGroup().GetLevel()), preview)
 		}
 		resp, err := c.UpdateGroup(cmd.Context(), &musterv1.UpdateGroupRequest{
 			Group: &musterv1.Group{
@@ -297,7 +309,7 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster dp forget for gateways that are gone; or --force, and older ones may refuse the group's configuration"}
 		}
 		if cmd.Flags().Changed("level") {
-			err = c.orOlderServer(cmd.Context(), err, level.GroupLevels, "--level")
+			err = c.orNewerLevel(cmd.Context(), c.orOlderServer(cmd.Context(), err, level.GroupLevels, "--level"), f.level)
 		}
 		if cmd.Flags().Changed("min-data-planes") {
 			err = c.orOlderServer(cmd.Context(), err, level.MinDataPlanes, "--min-data-planes")
@@ -318,9 +330,7 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		if !maps.Equal(got.GetGroup().GetLabels(), resp.GetGroup().GetLabels()) {
 			c.warnOfSelectors(cmd.Context(), resp.GetGroup().GetId())
 		}
-		if !level.Level(got.GetGroup().GetLevel()).Has(level.RefusedPlainHTTP) && level.Level(f.level).Has(level.RefusedPlainHTTP) {
-			c.warnOfPlainHTTP(cmd.Context(), resp.GetGroup().GetId())
-		}
+		announce()
 		return a.Print(resp.GetGroup(), func(t *cmdline.Table) {
 			t.Text("group/%s updated", resp.GetGroup().GetId())
 			generatedSecret(t, hook, resp.GetGroup())
@@ -338,17 +348,6 @@ func (c *client) warnOfSelectors(ctx context.Context, group string) {
 	}
 	ids := each(relays, (*musterv1.Relay).GetId)
 	c.App.Say("Served by %s. A relay whose --selector no longer matches the labels drops the group when it restarts.", strings.Join(ids, ", "))
-}
-
-// warnOfPlainHTTP names the ssls whose hosts refuse plain HTTP with [level.RefusedPlainHTTP].
-func (c *client) warnOfPlainHTTP(ctx context.Context, group string) {
-	// The group is updated, so a failure only costs the warning.
-	ssls, _, _ := c.pages(ctx, &musterv1.ListResourcesRequest{Group: group, Kinds: []musterv1.Kind{musterv1.Kind_KIND_SSL}, PageSize: listPage})
-	for _, stored := range ssls {
-		if s := stored.GetResource().GetSsl(); level.RefusesPlainHTTP(s) {
-			c.App.Say("The hosts of ssl/%s now respond to plain HTTP with 403. To serve it, set client.allow_plain_http.", s.GetId())
-		}
-	}
 }
 
 func groupDeleteCommand(a *cmdline.App) *cobra.Command {

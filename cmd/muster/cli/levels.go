@@ -24,3 +24,13 @@ func (c *client) orOlderServer(ctx context.Context, err error, need level.Featur
 	}
 	return err
 }
+
+// orNewerLevel replaces a server's complaint about a requested level that this program knows and the server does not.
+func (c *client) orNewerLevel(ctx context.Context, err error, requested uint32) error {
+	if l := level.Level(requested); status.Code(err) == codes.InvalidArgument && l <= level.Newest {
+		if older := failover.RequireLevel(ctx, c.Servers, l, "level "+l.String()); older != nil {
+			return older
+		}
+	}
+	return err
+}

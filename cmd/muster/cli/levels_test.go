@@ -2,11 +2,13 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"slices"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -38,6 +40,23 @@ func asLevel1(req any, method string) (any, error) {
 		return nil, status.Error(codes.Unimplemented, "unknown service muster.v1.InspectService")
 	}
 	return nil, nil
+}
+
+// asLevel5 responds like a server of commit 1bc0432 where that differs from today's.
+func asLevel5(next grpc.UnaryHandler) grpc.UnaryHandler {
+	return func(ctx context.Context, req any) (any, error) {
+		switch req := req.(type) {
+		case *musterv1.GetServerInfoRequest:
+			return &musterv1.GetServerInfoResponse{ServerId: "s1", Version: "0.5.0", Level: 5}, nil
+		case *musterv1.PreviewLevelRequest:
+			return nil, status.Error(codes.Unimplemented, "unknown service muster.v1.LevelService")
+		case interface{ GetGroup() *musterv1.Group }:
+			if req.GetGroup().GetLevel() > 5 {
+				return nil, status.Error(codes.InvalidArgument, "group.level: must be 2 to 5")
+			}
+		}
+		return next(ctx, req)
+	}
 }
 
 func TestVerifySaved(t *testing.T) {

@@ -23,6 +23,7 @@ import (
 func lintCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	var complete bool
+	var groupLevel uint32
 	cmd := &cobra.Command{
 		Use:   "lint FILE|DIR|- ...",
 		Short: "Check files without a server",
@@ -34,33 +35,35 @@ that is not in the files, or a masked secret, unless you pass --complete. Only a
 check the values of references to secrets.
 
 It warns when two routes with the same path and priority can match one request. That is a
-problem if the route that gets it lacks a guard of the other.`,
+problem if the route that gets it lacks a guard of the other.
+
+It checks for a group of the newest feature level, unless you pass --level. A problem that a lower
+level would not have says so.`,
 		Example: `  muster lint shop.yaml
+  muster lint shop.yaml --level 4
   muster lint config/ -o json`,
 		Args: cobra.ArbitraryArgs,
 	}
 	files.add(cmd)
 	cmd.Flags().BoolVar(&complete, "complete", false, "the files are the whole group: fail for all that an empty group refuses")
+	cmd.Flags().Uint32Var(&groupLevel, "level", uint32(level.Newest), "feature level of the group that the files are for")
 	a.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		args = append(files.names, args...)
-		src, err := files.reader(a.Env).Read(args)
+		at := level.Level(groupLevel)
+		if at < level.Oldest || at > level.Newest {
+			return cmdline.Usagef("--level must be %s to %s; `muster group get GROUP` shows a group's level", level.Oldest, level.Newest)
+		}
+		reader := files.reader(a.Env)
+		reader.Compile = compilerAt(at)
+		src, err := reader.Read(args)
 		var problems, warnings resource.Problems
-		var inv *apply.InvalidError
-		switch {
-		case errors.As(err, &inv):
-			problems = inv.Problems
-		case err == nil:
-			problems, warnings, err = src.Trial()
-		}
-		if err != nil && inv == nil {
+		if inv, invalid := errors.AsType[*apply.InvalidError](err); invalid {
+			problems = inv.Problems // without missing references: an invalid object may be the one that seems to be missing
+		} else if err != nil {
 			return err
-		}
-		if inv == nil { // an invalid object may be the one that seems to be missing
-			warnings = append(warnings, src.Needs()...)
-		}
-		for i, p := range warnings {
-			warnings[i].Warning = !overlap.IsBypass(p) && (!complete || p.Code != resource.CodeReference && p.Code != resource.CodeTooLarge)
+		} else if problems, warnings, err = lintWithLowerLevels(src, at, complete); err != nil {
+			return err
 		}
 		problems, warnings = apply.InOrder(slices.Concat(problems, warnings, src.Warnings)).Warnings()
 		cmdline.PrintProblems(a.Env.Stderr, warnings, src.Names())
@@ -81,17 +84,72 @@ problem if the route that gets it lacks a guard of the other.`,
 	return cmd
 }
 
-// compileAlone commits objects to an empty group and compiles it, like a server.
-func compileAlone(objects []*musterv1.Resource) (problems, warnings resource.Problems, err error) {
-	view, problems, err := viewOf(objects)
+// lintAt returns the failures and warnings of valid files for a group of a level.
+func lintAt(src *apply.Source, at level.Level, complete bool) (failures, warnings resource.Problems, err error) {
+	problems, warnings, err := src.With(compilerAt(at)).Trial()
+	warnings = append(warnings, src.Needs()...)
+	for i, p := range warnings {
+		refused := overlap.IsBypass(p) && at.Has(level.RefusedBypasses)
+		warnings[i].Warning = !refused && (!complete || p.Code != resource.CodeReference && p.Code != resource.CodeTooLarge)
+	}
+	failures, warnings = slices.Concat(problems, warnings).Warnings()
+	return failures, warnings, err
+}
+
+// lintWithLowerLevels is lintAt, whose failures name the highest level that would not have them. A level does not count if
+// the object has another failure there, which may hide the first.
+func lintWithLowerLevels(src *apply.Source, at level.Level, complete bool) (failures, warnings resource.Problems, err error) {
+	type field struct {
+		object resource.Key
+		path   string
+	}
+	failures, warnings, err = lintAt(src, at, complete)
+	failing, unexplained := map[field]bool{}, map[int]bool{}
+	for i, p := range failures {
+		failing[field{p.Object, p.Path}], unexplained[i] = true, true
+	}
+	for lower := at - 1; lower >= level.Oldest && len(unexplained) > 0 && err == nil; lower-- {
+		var there resource.Problems
+		there, _, err = lintAt(src, lower, complete)
+		remaining, worse := map[field]bool{}, map[resource.Key]bool{}
+		for _, p := range there {
+			remaining[field{p.Object, p.Path}] = true
+			worse[p.Object] = worse[p.Object] || !failing[field{p.Object, p.Path}]
+		}
+		for i := range unexplained {
+			if p := &failures[i]; !remaining[field{p.Object, p.Path}] && !worse[p.Object] {
+				p.Hint = strings.TrimPrefix(fmt.Sprintf("%s; a group of level %s accepts it: to check for one, pass --level %[2]s", p.Hint, lower), "; ")
+				delete(unexplained, i)
+			}
+		}
+	}
+	return failures, warnings, err
+}
+
+// compilerAt returns compileAlone for a level.
+func compilerAt(at level.Level) apply.Compiler {
+	return func(objects []*musterv1.Resource) (resource.Problems, resource.Problems, error) {
+		return compileAlone(objects, at)
+	}
+}
+
+// compileAlone commits objects to an empty group of a level and compiles it, like a server.
+func compileAlone(objects []*musterv1.Resource, at level.Level) (problems, warnings resource.Problems, err error) {
+	view, problems, err := viewOf(objects, at)
 	if err != nil {
 		return nil, nil, err
 	}
 	var keys []resource.Key
+	tooNew := map[resource.Key]bool{}
 	for _, r := range objects {
 		keys = append(keys, resource.KeyOf(r))
+		if p, lacks := at.GroupProblem(r, "the group"); lacks {
+			p.Hint = "raise the group's level"
+			problems, tooNew[p.Object] = append(problems, p), true
+		}
 	}
 	compiled, _, refused := compile.Full(view)
+	refused = slices.DeleteFunc(refused, func(p resource.Problem) bool { return tooNew[p.Object] }) // the compiler would repeat them
 	if compiled.Size() > compiled.DefaultLimit() {
 		warnings = resource.Problems{{
 			Code: resource.CodeTooLarge, Warning: true, Hint: "see docs/reference/limits.md#compiled-size",
@@ -103,7 +161,7 @@ func compileAlone(objects []*musterv1.Resource) (problems, warnings resource.Pro
 
 // tiesOf warns of the ties that some objects have in a group, whether or not they are new. It modifies the group's objects.
 func tiesOf(written, group []*musterv1.Resource) (resource.Problems, error) {
-	view, _, err := viewOf(group)
+	view, _, err := viewOf(group, level.Newest)
 	if err != nil {
 		return nil, err
 	}
@@ -118,10 +176,10 @@ func tiesOf(written, group []*musterv1.Resource) (resource.Problems, error) {
 	return slices.DeleteFunc(compiled.Warnings(), func(p resource.Problem) bool { return !overlap.IsTie(p) }), nil
 }
 
-// viewOf commits objects to an empty group. The group stays empty if there are problems.
-func viewOf(objects []*musterv1.Resource) (view state.View, problems resource.Problems, err error) {
+// viewOf commits objects to an empty group of a level. The group stays empty if there are problems.
+func viewOf(objects []*musterv1.Resource, at level.Level) (view state.View, problems resource.Problems, err error) {
 	const id = "files"
-	st, result := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Name: id, Level: uint32(level.Newest)}}})
+	st, result := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Name: id, Level: uint32(at)}}})
 	if result.Err != nil {
 		return view, nil, fmt.Errorf("lint: %w", result.Err)
 	}

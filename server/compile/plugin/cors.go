@@ -202,8 +202,10 @@ func compileCors(out *Output, config Config) {
 		policy.AllowOriginStringMatch = []*matcherv3.StringMatcher{regexMatcher(".*")}
 	default:
 		for _, o := range words(c.AllowOrigins) {
-			if o == "*" && out.level.Has(level.CORSWildcardAlone) {
-				continue
+			if o == "*" {
+				if out.record(level.CORSWildcardAlone, "allow_origins"); out.level.Has(level.CORSWildcardAlone) {
+					continue
+				}
 			}
 			policy.AllowOriginStringMatch = append(policy.AllowOriginStringMatch, &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: o}})
 		}
@@ -220,6 +222,15 @@ func compileCors(out *Output, config Config) {
 	out.enable("cors", policy)
 	out.Preflight = "cors"
 	literal := out.level.Has(level.LiteralCORS)
+	if c.allowsAll() {
+		out.record(level.LiteralCORS, "allow_origins")
+	}
+	if c.AllowMethods == "*" {
+		out.record(level.LiteralCORS, "allow_methods")
+	}
+	if c.AllowHeaders == "*" {
+		out.record(level.LiteralCORS, "allow_headers")
+	}
 	filter := out.shareCors(&c)
 	if filter == "" {
 		filter = corsHeaders

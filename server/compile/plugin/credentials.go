@@ -95,6 +95,7 @@ func (o *Output) authenticate(c credentials) {
 		o.conflict = problemAt("", resource.CodeConflict, twoAuthentications, "remove one")
 		return
 	}
+	o.recordCredentials(c)
 	o.enable("key-auth", nil)
 	if c.anonymous != "" {
 		guest := credentialPart(anonymousPrefix+c.anonymous, c.anonymous, "")
@@ -133,6 +134,17 @@ func (o *Output) authenticate(c credentials) {
 		o.shareExpressions(c)
 	}
 	o.enable(keySourceFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: c.source(o.level)})
+}
+
+// recordCredentials adds the plugin being compiled to the effects of the features of authentication.
+func (o *Output) recordCredentials(c credentials) {
+	o.record(level.APISIXChallenges, "")
+	if c.keys != nil {
+		o.record(level.StrictKeys, "")
+	}
+	if c.basic != nil {
+		o.record(level.BasicSpellings, "")
+	}
 }
 
 // shareExpressions adds the expressions that write wire.BasicHeader and the challenge to key-source, and

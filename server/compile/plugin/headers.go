@@ -48,7 +48,10 @@ func (o *Output) responseMutations(headers *structpb.Struct) []*mutationrulesv3.
 // responseName returns the response header that a name in a field stands for. OpenResty reads _ as -.
 func (o *Output) responseName(field, name string) string {
 	dashed := strings.ReplaceAll(name, "_", "-")
-	if dashed != name && !o.level.Has(level.DashedResponseHeaders) {
+	if dashed == name {
+		return name
+	}
+	if o.record(level.DashedResponseHeaders, field); !o.level.Has(level.DashedResponseHeaders) {
 		o.warn(field, "the response header "+name+" is "+dashed+" in APISIX and from "+level.DashedResponseHeaders.String(), "write it with dashes")
 		return name
 	}

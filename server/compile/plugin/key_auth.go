@@ -64,7 +64,11 @@ consumers:
 		Shared:  keyResources(),
 		Compile: compileKeyAuth,
 		Identify: func(out *Output, username string, config Config) {
-			out.credential(config.GetFields()["key"].GetStringValue(), username, "key-auth.key")
+			key := config.GetFields()["key"].GetStringValue()
+			if strings.Contains(key, "+") {
+				out.record(level.StrictKeys, "key")
+			}
+			out.credential(key, username, "key-auth.key")
 		},
 	}
 }
@@ -90,6 +94,7 @@ func compileKeyAuth(out *Output, config Config) {
 	if out.authenticates() { // earlier releases accepted this, and checked only the other plugin
 		out.refuseBeside(level.ClosedSecondAuth, []string{"basic-auth", "jwt-auth", "multi-auth"}, "", twoAuthentications, "remove one")
 	}
+	out.recordCredentials(demanded)
 	out.enable("key-auth", nil)
 	out.enable(keySourceFilter, nil)
 	if challenges {

@@ -69,7 +69,10 @@ func (o *Output) keyCopy(header string, v catalog.Variable) []*mutationrulesv3.H
 	const overwrite = corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
 	changes := []*mutationrulesv3.HeaderMutation{addition(header, v.LogFormat(), overwrite)}
 	spelled, known := twoSpellings[v.Name]
-	if !known || !o.level.Has(level.PlainLimitKeys) {
+	if !known {
+		return changes
+	}
+	if o.record(level.PlainLimitKeys, "key"); !o.level.Has(level.PlainLimitKeys) {
 		return changes
 	}
 	regex, rewrite := "", `\1`

@@ -112,6 +112,9 @@ func withLimitShards(chain []ChainFilter) []ChainFilter {
 // enableLimit enables the filter that counts a limit, and returns the name of the limit's part. The shard
 // depends only on what also names the counter, so no change of a limit's settings moves it.
 func (o *Output) enableLimit(c limitCountConfig) string {
+	if !o.global() {
+		o.record(level.LimitShards, "")
+	}
 	if o.global() || !o.level.Has(level.LimitShards) {
 		o.enable(c.filter(), nil)
 		return o.filter(c.filter())

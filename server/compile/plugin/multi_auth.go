@@ -113,8 +113,12 @@ services:
 					c.anonymous, last = cmp.Or(c.anonymous, c.jwt.Anonymous), challenge("Bearer", c.jwt.Realm)
 				}
 			}
+			keyIsLater := c.precedes("basic-auth", "key-auth") || c.precedes("jwt-auth", "key-auth")
+			if keyIsLater || c.precedes("jwt-auth", "basic-auth") {
+				out.record(level.MultiAuthOrder, "auth_plugins")
+			}
 			if !out.level.Has(level.MultiAuthOrder) { // older gateways ignore the place of jwt-auth, and clients may rely on the old order
-				if c.precedes("basic-auth", "key-auth") || c.precedes("jwt-auth", "key-auth") {
+				if keyIsLater {
 					out.warn("auth_plugins", "below "+level.MultiAuthOrder.String()+" an API key takes precedence over the plugins that are listed before key-auth", "list key-auth first, or raise the group to "+level.MultiAuthOrder.String())
 				}
 				c.order = nil

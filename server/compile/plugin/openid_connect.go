@@ -231,8 +231,10 @@ func (c openIDConfig) clearTokenHeaders(out *Output) {
 	m := []*mutationrulesv3.HeaderMutation{{Action: &mutationrulesv3.HeaderMutation_RemoveOnMatch_{
 		RemoveOnMatch: &mutationrulesv3.HeaderMutation_RemoveOnMatch{KeyMatcher: regexMatcher(tokenHeaders)},
 	}}}
-	if c.BearerOnly && !c.Introspect && out.level.Has(level.StrictBearer) { // older gateways reject the expression
-		m = append(m, addition("authorization", "%CEL("+openid.BearerExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
+	if c.BearerOnly && !c.Introspect {
+		if out.record(level.StrictBearer, "bearer_only"); out.level.Has(level.StrictBearer) { // older gateways reject the expression
+			m = append(m, addition("authorization", "%CEL("+openid.BearerExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
+		}
 	}
 	if c.BearerOnly && c.AccessToken && !c.InAuthorization && !c.Introspect {
 		token := addition("x-access-token", "%CEL("+wire.TokenExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
@@ -256,6 +258,9 @@ func keysMaxAge(config Config) *durationpb.Duration {
 
 func compileOpenID(out *Output, config Config) {
 	c := openIDOf(config)
+	if config.GetFields()["ssl_verify"] == nil {
+		out.record(level.VerifiedProviders, "ssl_verify")
+	}
 	if !out.level.Has(level.VerifiedProviders) {
 		c.Verify = config.GetFields()["ssl_verify"].GetBoolValue() // the older default is false
 	}

@@ -189,8 +189,11 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 		secret = hex.EncodeToString(sum[:])
 	}
 	secret += c.sessionKind()
-	if c.ClientAuth == "client_secret_basic" && out.level.Has(level.EncodedClientSecret) {
-		c.Secret = strings.ReplaceAll(url.QueryEscape(c.Secret), "+", "%20") // RFC 6749, section 2.3.1; data planes send it as it is
+	// RFC 6749, section 2.3.1. Data planes send the secret as it is.
+	if encoded := strings.ReplaceAll(url.QueryEscape(c.Secret), "+", "%20"); c.ClientAuth == "client_secret_basic" && encoded != c.Secret {
+		if out.record(level.EncodedClientSecret, "client_secret"); out.level.Has(level.EncodedClientSecret) {
+			c.Secret = encoded
+		}
 	}
 	endpoints := []*string{&c.Authorize, &c.Token, &c.EndSession}
 	for i, known := range []string{provider.authorize, provider.token, provider.logout} {

@@ -241,9 +241,17 @@ func (o *Output) warn(field, message, hint string) {
 	})
 }
 
+// record adds a field of the plugin being compiled, or the plugin if field is "", to the effects of a feature.
+func (o *Output) record(f level.Feature, field string) {
+	if o.set != nil && o.set.effects != nil { // a Check compiles without a set
+		o.set.effects.Add(f, o.owner, strings.TrimSuffix("plugins."+o.plugin+"."+field, "."))
+	}
+}
+
 // refuseNew refuses a field of the plugin being compiled that would admit requests which APISIX refuses.
 // A stored object keeps serving in a group without the feature.
 func (o *Output) refuseNew(f level.Feature, field, message, hint string) {
+	o.record(f, field)
 	o.conflict = append(o.conflict, resource.Problem{Path: field, Code: resource.CodeConflict, Message: message, Hint: hint, Warning: !o.level.Has(f)})
 }
 

@@ -104,7 +104,7 @@ func cacheMustBeBypassed(out *Output, config Config) bool {
 		return true
 	}
 	if u, is := rewrittenCacheVariable(out, config); is {
-		if out.level.Has(level.UncachedRewrites) {
+		if out.record(level.UncachedRewrites, u.path); out.level.Has(level.UncachedRewrites) {
 			out.warn(u.path, "the route is not cached: proxy-rewrite changes $"+u.name+" first, so different requests could share a response", "use a variable that proxy-rewrite leaves alone")
 			return true
 		}
@@ -114,7 +114,7 @@ func cacheMustBeBypassed(out *Output, config Config) bool {
 		return false
 	}
 	const hint = "set cache_strategy: memory, with which APISIX does not count hits either, or give the limit policy: group"
-	if !out.level.Has(level.UncachedLimits) {
+	if out.record(level.UncachedLimits, "cache_strategy"); !out.level.Has(level.UncachedLimits) {
 		out.warn("cache_strategy", "local rate limits do not count hits, unlike in APISIX; from "+level.UncachedLimits.String()+" the route is not cached", hint)
 		return false
 	}

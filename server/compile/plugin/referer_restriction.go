@@ -49,6 +49,7 @@ services:
 			url := headerIs("referer", refererFrom(`[^:/?]+`, !out.level.Has(level.CaseSensitiveReferers)))
 			for i, h := range c.Allowed {
 				if h != strings.ToLower(h) {
+					out.record(level.CaseSensitiveReferers, "whitelist["+strconv.Itoa(i)+"]")
 					out.warn("whitelist["+strconv.Itoa(i)+"]", "matches no browser from feature "+level.CaseSensitiveReferers.String()+", as in APISIX: browsers send hosts in lower case", "write it in lower case")
 				}
 			}

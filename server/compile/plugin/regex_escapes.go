@@ -19,6 +19,9 @@ func (o *Output) forEscapedPaths(pairs []Regex) []Regex {
 	for i, r := range pairs {
 		pattern, exact := withEscapedForms(r.Pattern)
 		hint := "write characters as requests carry them, such as %20 for a space"
+		if pattern != r.Pattern {
+			o.record(level.DecodedRewrites, fmt.Sprintf("regex_uri[%d]", 2*i))
+		}
 		if o.level.Has(level.DecodedRewrites) {
 			pairs[i].Pattern = pattern
 		} else if exact && pattern != r.Pattern {

@@ -72,6 +72,9 @@ func compileRequestValidation(out *Output, config Config) {
 	if sometimes {
 		out.warn("body_schema", "a default below anyOf, oneOf, not, if or another condition has no effect; APISIX may write it into the body", "move it to properties")
 	}
+	if always {
+		out.record(level.SchemaDefaults, "body_schema")
+	}
 	switch {
 	case !always:
 	case out.level.Has(level.SchemaDefaults):
@@ -79,8 +82,10 @@ func compileRequestValidation(out *Output, config Config) {
 	default:
 		out.warn("body_schema", "a default has no effect; APISIX writes it into the body, as muster does from "+level.SchemaDefaults.String(), "raise the group's level")
 	}
-	if config.GetFields()["body_schema"] != nil && out.level.Has(level.BareArguments) {
-		config = withSwitch(config, "bare_fields")
+	if config.GetFields()["body_schema"] != nil {
+		if out.record(level.BareArguments, "body_schema"); out.level.Has(level.BareArguments) {
+			config = withSwitch(config, "bare_fields")
+		}
 	}
 	guardCall("request-validation", "body_schema")(out, config)
 }

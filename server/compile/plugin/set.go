@@ -23,6 +23,8 @@ type Plugins struct {
 	level  level.Level
 	// forms has an entry for each level that a group can have.
 	forms *[level.Newest + 1]form
+	// effects is nil unless the set comes from Recording.
+	effects level.Effects
 }
 
 // form is what differs between levels for the whole set.
@@ -62,6 +64,17 @@ func (s *Plugins) AtLevel(l level.Level) *Plugins {
 	at.level = min(max(l, level.Oldest), level.Newest)
 	return &at
 }
+
+// Recording returns a set that adds the effects of features on the plugins that it compiles to effects. Unlike other sets, it is
+// not safe for concurrent use.
+func (s *Plugins) Recording(effects level.Effects) *Plugins {
+	with := *s
+	with.effects = effects
+	return &with
+}
+
+// Effects returns the argument of [Plugins.Recording], or nil.
+func (s *Plugins) Effects() level.Effects { return s.effects }
 
 // Names lists the plugins in order.
 func (s *Plugins) Names() []string { return sortedKeys(s.byName) }
@@ -255,6 +268,9 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 				p := s.byName[c.Name]
 				needed = append(needed, out.guardKeysOf(p, func() {
 					out.Guards = c.guards()
+					if len(configs) > 1 || out.global() || out.own != nil {
+						s.effects.Add(level.APISIXOrder, c.Origin, "plugins")
+					}
 					one(p, out, out.withExactVariables(p, config))
 					out.checkOrder(config)
 				})...)

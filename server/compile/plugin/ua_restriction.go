@@ -53,7 +53,11 @@ services:
 			}
 			if c.Denied != nil {
 				refused = append(refused, headerIs("user-agent", containing(c.Denied)), unreadable("user-agent"))
-				if rules := anchoredAtCommas(c.Denied); rules != nil && out.level.Has(level.UserAgentCommas) {
+				rules := anchoredAtCommas(c.Denied)
+				if rules != nil {
+					out.record(level.UserAgentCommas, "denylist")
+				}
+				if rules != nil && out.level.Has(level.UserAgentCommas) {
 					// Most browsers send commas too, but before a space.
 					refused = append(refused, both(headerIs("user-agent", containing([]string{`,(?:[^ ]|$)`})), headerIs("user-agent", containing(rules))))
 				} else if rules != nil {

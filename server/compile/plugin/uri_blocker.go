@@ -53,8 +53,14 @@ services:
 			if c.Message != "" {
 				body = said("error_msg", c.Message)
 			}
-			rules := c.Rules
-			if shared := sharingFlags(rules); out.level.Has(level.BlockRuleFlags) {
+			rules, shared := c.Rules, sharingFlags(c.Rules)
+			if len(shared) < len(rules) {
+				out.record(level.BlockRuleFlags, "block_rules")
+			}
+			if out.set.effects != nil && slices.ContainsFunc(shared, losesBoundary) {
+				out.record(level.BlockRuleBoundaries, "block_rules")
+			}
+			if out.level.Has(level.BlockRuleFlags) {
 				rules = shared
 			} else if len(shared) < len(rules) {
 				out.warn("block_rules", "below "+level.BlockRuleFlags.String()+" a flag such as (?i) applies only to its own rule; in APISIX and from "+level.BlockRuleFlags.String()+" also to the later ones",

@@ -10,6 +10,7 @@ import (
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -47,19 +48,26 @@ func (o *Output) withExactVariables(p *Plugin, c Config) Config {
 	rewritten := p.Name != "proxy-rewrite" && (!p.Watches || p.Name == FileLogger) && slices.ContainsFunc(o.configs, func(other Configured) bool {
 		return other.Name == "proxy-rewrite" && slices.Contains(o.set.sets(other), Canonical("http_x_forwarded_for"))
 	})
-	return p.withExactVariables(o.level, c, rewritten, func(path, message string) { o.warn(path, message, "raise the group's level") })
+	return p.withExactVariables(o.level, c, rewritten, func(f level.Feature, path, without string) {
+		if o.record(f, path); !o.level.Has(f) {
+			o.warn(path, "below "+f.String()+", "+without, "raise the group's level")
+		}
+	})
 }
 
 // metadata returns a plugin's checked metadata as it is compiled.
 func (s *Plugins) metadata(plugin string, metadata *structpb.Struct) Config {
-	return s.byName[plugin].withExactVariables(s.level, s.config(plugin, resource.WhereMetadata, metadata), false, func(string, string) {})
+	return s.byName[plugin].withExactVariables(s.level, s.config(plugin, resource.WhereMetadata, metadata), false, func(f level.Feature, path, _ string) {
+		s.effects.Add(f, resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_METADATA, ID: plugin}, "metadata."+path)
+	})
 }
 
 // hasVariablesAnywhere reports whether every string of the plugin that names a variable stands for it.
 func (p *Plugin) hasVariablesAnywhere() bool { return p.Watches || p.Name == "auth-request" }
 
 // withExactVariables renames the variables. If rewritten, proxy-rewrite has changed X-Forwarded-For, whose last entry then counts.
-func (p *Plugin) withExactVariables(at level.Level, c Config, rewritten bool, warn func(path, message string)) Config {
+// It calls report for each variable that depends on a feature, with what the variable is without the feature.
+func (p *Plugin) withExactVariables(at level.Level, c Config, rewritten bool, report func(f level.Feature, path, without string)) Config {
 	uses, exact := p.uses(c), c
 	exact.Struct, exact.cache = proto.CloneOf(c.Struct), &decoded{}
 	eachStringValue("", structpb.NewStructValue(exact.Struct), func(path string, v *structpb.Value) {
@@ -71,14 +79,13 @@ func (p *Plugin) withExactVariables(at level.Level, c Config, rewritten bool, wa
 			name := strings.TrimLeft(found, "${")
 			variable := catalog.VariableNamed(name)
 			feature, without := Inexact(variable)
-			switch {
-			case without == "", rewritten && variable.IsForwardedFor(), name == found && !namesVariable(path):
-			case at.Has(feature):
-				return strings.TrimSuffix(found, name) + catalog.Exact(name)
-			default:
-				warn(path, "below "+feature.String()+", "+name+" "+without)
+			if without == "" || rewritten && variable.IsForwardedFor() || name == found && !namesVariable(path) {
+				return found
 			}
-			return found
+			if report(feature, path, name+" "+without); !at.Has(feature) {
+				return found
+			}
+			return strings.TrimSuffix(found, name) + catalog.Exact(name)
 		})}
 	})
 	return exact

@@ -122,7 +122,7 @@ func (c *call) warnOfLevel(ctx context.Context, resp *musterv1.CommitResponse) {
 	}
 	warning := &musterv1.Warning{
 		Message: fmt.Sprintf("the object will be read back in its long form, such as uris for uri, because the group is below %s", level.StoredForms),
-		Hint:    fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %d`", group.GetGroup().GetId(), level.StoredForms),
+		Hint:    fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %d`", group.GetGroup().GetId(), level.StoredForms.Level()),
 	}
 	httpapi.Warn(c.w, []*musterv1.Warning{warning})
 	resp.Warnings = append(resp.Warnings, warning)

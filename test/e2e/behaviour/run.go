@@ -97,6 +97,7 @@ func (w *World) request(ctx context.Context, gate Gate, s Step) error {
 	before, logged := w.tries(), newLogReader(gate.Log, s.Expect.Logged)
 	early := w.EarlyRequests()
 	answers := w.sendAll(ctx, gate, s)
+	w.answers = answers
 	running := w.early.used(gate)
 	if s.Draining && running && w.EarlyRequests() == early {
 		return errors.New("it did not use a connection from before the configuration")

@@ -36,7 +36,9 @@ type World struct {
 	browsers  map[string]http.CookieJar // by name
 	ports     map[string]int            // of data planes, by name
 
-	exchanges     []Exchange
+	exchanges []Exchange
+	// answers are those of the latest request of a step.
+	answers       []answer
 	early         earlyConnections
 	metricsBefore map[Gate]string // what data planes had counted before the case
 }

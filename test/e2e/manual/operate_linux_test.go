@@ -82,6 +82,8 @@ func withShop(s *shell) {
 func withOldGroup(s *shell) {
 	withServer(s)
 	s.must("muster group update shop --level 2")
+	s.must(`echo 'routes: [{id: billing, uri: /a, plugins: {proxy-rewrite: {host: inner.test}}, upstream: {pass_host: node, nodes: {"127.0.0.1:1": 1}}}]' |
+		muster apply -f - -g shop`)
 }
 
 // withOldCluster starts a server and a gateway, and creates a backup key. muster setup needs the package

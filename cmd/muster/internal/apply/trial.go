@@ -57,6 +57,13 @@ func (s *Source) Trial() (problems, warnings resource.Problems, err error) {
 	return InOrder(placed), warnings, nil
 }
 
+// With returns a source with the same objects, whose trials use another compiler.
+func (s *Source) With(compile Compiler) *Source {
+	with := *s
+	with.compile = compile
+	return &with
+}
+
 // decidable leaves out the problems that only a server can judge, because they depend on the value of a secret. A plugin that
 // does not compile with a reference in its place may cause any other problem in that plugin, and leave a route without a response.
 func (s *Source) decidable(problems resource.Problems) resource.Problems {

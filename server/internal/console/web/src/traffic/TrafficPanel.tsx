@@ -25,7 +25,8 @@ export function Overview({ group, query, actions }: { group: string; query: Resu
       {hasCode(query.error, failedPrecondition) ? (
         <p class="traffic-note muted">
           Live traffic needs feature level 5. Upgrade the servers and the group's data planes, then run{" "}
-          <code>{command("group update", group, ["--level", "5"])}</code>.
+          <code>{command("group update", group, ["--level", "5"])}</code>. Add <code>--dry-run</code> to see first what the level
+          changes.
         </p>
       ) : (
         <Loaded query={query}>{(traffic) => <Totals traffic={traffic} />}</Loaded>

@@ -1,0 +1,114 @@
+package compile
+
+import (
+	"strings"
+
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/openid"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
+)
+
+// LevelChange is what a change of a group's level means for its objects.
+type LevelChange struct {
+	// Effects are the fields for which a checked feature makes a difference, whether or not the change affects the feature.
+	Effects level.Effects
+	// Faults has the cause for each object that is served as it is stored before the change, and not after it.
+	Faults resource.Problems
+}
+
+// CompareLevels compiles the same objects at two levels. Both count, because a route that fails at one level does not reach
+// all checks there.
+func CompareLevels(before, after state.View) LevelChange {
+	change := LevelChange{Effects: level.Effects{}}
+	faulty := map[resource.Key]bool{}
+	for _, f := range compileRecording(before, change.Effects).faults {
+		faulty[f.object] = true
+	}
+	for _, f := range compileRecording(after, change.Effects).faults {
+		if !faulty[f.object] {
+			f.cause.Message = f.object.String() + " " + f.effect.String() + ": " + f.cause.Message
+			change.Faults = append(change.Faults, f.cause)
+		}
+	}
+	return change
+}
+
+// compileRecording compiles a view for data planes and for proxyless clients, and adds the effects of features to a set.
+func compileRecording(v state.View, effects level.Effects) *Compiled {
+	empty := emptyWith(&fixed{plugin.Set().Recording(effects), notFound()})
+	compiled, _, _ := empty.Next(v, allOf(v))
+	t, services := empty.txn(v), map[string]*grpcCompiler{}
+	for e := range v.All(musterv1.Kind_KIND_ROUTE) {
+		if route, service := proxylessRoute(v, e.Key.ID, true); route != nil {
+			if services[service.Key.ID] == nil {
+				services[service.Key.ID] = t.grpcCompiler(service)
+			}
+			services[service.Key.ID].route(route)
+		}
+	}
+	recordObjects(v, effects)
+	return compiled
+}
+
+// recordObjects has the checks of features that act on a whole listener or outside the compiler.
+func recordObjects(v state.View, effects level.Effects) {
+	var shared []resource.Key
+	for e := range v.Entries() {
+		if strings.HasPrefix(openid.DocumentURL(e.Resource), openid.SecretURL) {
+			effects.Add(level.SecretDocuments, e.Key, "plugins.openid-connect.discovery")
+		}
+		s := e.Served().GetSsl()
+		if level.RefusesPlainHTTP(s) {
+			effects.Add(level.RefusedPlainHTTP, e.Key, "client")
+		}
+		if s != nil && serves(s) && !ofListeners(s) {
+			shared = append(shared, e.Key)
+		}
+	}
+	if len(shared) > 1 {
+		for _, key := range shared {
+			effects.Add(level.SharedTLS, key, "")
+		}
+	}
+}
+
+// recordUpstream checks an upstream that the route sends requests to. The upstream is defined in owner, at path.
+func (c *routeCompiler) recordUpstream(u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) {
+	record := func(f level.Feature, field string) {
+		c.plugins.Effects().Add(f, owner, strings.TrimPrefix(path+"."+field, "."))
+	}
+	if mayLackKey(u, o.Tuning) {
+		record(level.HashFallback, "hash_on")
+	}
+	if o.Rewrite.Host != "" && choosesHost(u) {
+		record(level.UpstreamHostFirst, "pass_host")
+	}
+	if hashesForwardedFor(u) {
+		record(level.ArrivedHeaders, "key")
+	}
+}
+
+// recordComparison checks a comparison in the field of an object.
+func (c *routeCompiler) recordComparison(v resource.Condition, object resource.Key, field string) {
+	effects := c.plugins.Effects()
+	if effects == nil {
+		return
+	}
+	variable := catalog.VariableNamed(v.Var)
+	if feature, without := plugin.Inexact(variable); without != "" {
+		effects.Add(feature, object, field)
+	}
+	if variable.Name == "http_" && variable.Header() == transferEncoding {
+		effects.Add(level.ArrivedHeaders, object, field)
+	}
+	if m, _, problem := comparisonOf(v); problem == nil && variable.Name == "arg_" && m.bare != m.matches("") {
+		effects.Add(level.BareArguments, object, field)
+	}
+	if (variable.Name == "arg_" || variable.Name == "uri") && hasEndAnchor(v) {
+		effects.Add(level.RefusedLineBreaks, object, field)
+	}
+}
