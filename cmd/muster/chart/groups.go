@@ -3,6 +3,7 @@ package chart
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
@@ -38,28 +40,54 @@ func (r Release) group(ctx context.Context, conn *grpc.ClientConn, id string, ha
 
 // level sets a group's feature level once no older data plane is connected. Those that are offline do
 // not count, unlike on the command line: they are pods that a rollout has replaced.
-func (r Release) level(ctx context.Context, conn *grpc.ClientConn, id string, _ data) (data, error) {
+func (r Release) level(ctx context.Context, conn *grpc.ClientConn, id string, logger *slog.Logger) error {
 	want := r.Groups[id].Level
 	if want == 0 {
-		return nil, nil
+		return nil
 	}
 	admin := musterv1.NewAdminServiceClient(conn)
 	got, err := admin.GetGroup(ctx, &musterv1.GetGroupRequest{Group: id})
 	if err != nil || got.GetGroup().GetLevel() == want {
-		return nil, err
+		return err
 	}
 	fleet, err := musterv1.NewFleetServiceClient(conn).ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: id})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	older := slices.ContainsFunc(fleet.GetRelays(), func(r *musterv1.Relay) bool { return r.GetConnected() && r.GetLevel() < want }) ||
 		slices.ContainsFunc(fleet.GetDataPlanes(), func(dp *musterv1.DataPlane) bool {
 			return dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE && dp.GetLevel() != 0 && dp.GetLevel() < want
 		})
+	var preview *musterv1.PreviewLevelResponse
+	if !older { // otherwise the attempt fails and is repeated
+		// A failure only costs the log lines.
+		preview, _ = musterv1.NewLevelServiceClient(conn).PreviewLevel(ctx, &musterv1.PreviewLevelRequest{Group: id, Level: want})
+	}
 	_, err = admin.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{
 		Group: &musterv1.Group{Id: id, Level: want}, UpdateMask: []string{"level"}, Force: !older,
 	})
-	return nil, err
+	if err == nil {
+		logPreview(logger.With("group", id, "level", want), preview)
+	}
+	return err
+}
+
+// logPreview logs the features that make a difference for a group. preview is nil if the servers gave none.
+func logPreview(logger *slog.Logger, preview *musterv1.PreviewLevelResponse) {
+	const shown = 20
+	for _, f := range preview.GetFeatures() {
+		var fields []string
+		for _, a := range f.GetAffected()[:min(len(f.GetAffected()), shown)] {
+			fields = append(fields, strings.TrimSpace(display.Title(a.GetObject())+" "+a.GetField()))
+		}
+		if len(fields) > 0 || f.GetClass() == musterv1.FeatureClass_FEATURE_CLASS_GENERAL {
+			logger.Info("the new level changes a feature", "feature", f.GetName(), "description", f.GetDescription(), "remedy", f.GetRemedy(),
+				"affected", f.GetTotalAffected(), "fields", fields)
+		}
+	}
+	for _, w := range preview.GetFaults()[:min(len(preview.GetFaults()), shown)] {
+		logger.Warn("the new level closes an object", "field", w.GetField(), "reason", w.GetMessage())
+	}
 }
 
 const gatePrefix = "upgraded-"

@@ -102,8 +102,11 @@ func (r Release) attempt(ctx context.Context, secrets *Secrets, logger *slog.Log
 		}
 		return nil, secrets.disown(ctx, r.Groups[id].Workload)
 	}
+	level := func(ctx context.Context, conn *grpc.ClientConn, id string, _ data) (data, error) {
+		return nil, r.level(ctx, conn, id, logger)
+	}
 	// The gate waits for the servers, and levels wait for the data planes that the gate lets start.
-	return r.eachGroup(ctx, conn, secrets, r.group, r.controllerKey, r.joinToken, r.gate, disown, r.level)
+	return r.eachGroup(ctx, conn, secrets, r.group, r.controllerKey, r.joinToken, r.gate, disown, level)
 }
 
 // eachGroup finishes a step for all groups before it begins the next.

@@ -167,6 +167,28 @@ func TestSetup_Repairs(t *testing.T) {
 	n.expectKeys("after the deletion of the group", codes.Unauthenticated, codes.OK)
 }
 
+func TestSetup_LogsWhatARaiseChanges(t *testing.T) {
+	t.Parallel()
+	n := newNamespace(t)
+	n.release.Groups["edge"] = Group{Level: 4}
+	n.run()
+	_, err := musterv1.NewAdminServiceClient(n.conn).Commit(n.admin, &musterv1.CommitRequest{Group: "edge", Changes: []*musterv1.Change{{
+		Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Consumer{Consumer: &musterv1.Consumer{
+			Username: "ann", Labels: map[string]string{"custom_id": "7"},
+		}}}},
+	}}})
+	n.check(err)
+
+	var log strings.Builder
+	n.release.Groups["edge"] = Group{Level: 5}
+	n.check(n.release.Setup(t.Context(), n.secrets, slog.New(slog.NewTextHandler(&log, nil))))
+	for text, want := range map[string]bool{"consumer/ann labels.custom_id": true, "feature=DefaultCharset": true, "feature=LiteralCORS": false} {
+		if strings.Contains(log.String(), text) != want {
+			t.Errorf("the log has %q: %v, want %v\n%s", text, !want, want, &log)
+		}
+	}
+}
+
 func TestSetup_KeepsManualProxySettings(t *testing.T) {
 	t.Parallel()
 	n := newNamespace(t)
