@@ -44,10 +44,22 @@ func TestUpgrade_DryRunChangesNoLevelAtAnOlderServer(t *testing.T) {
 	levelIs(level.Fifth)
 }
 
-// TestUpgrade_PreviewIsComplete runs each behaviour case on the embedded gateway at each two neighbouring levels from 4 on that
-// accept it. The preview must announce every difference of a response or of an upstream's request: it names an object that
+// TestUpgrade_PreviewIsComplete runs each behaviour case on the embedded gateway and on the newest Envoy, at each two neighbouring levels
+// from 4 on that accept it. The preview must announce every difference of a response or of an upstream's request: it names an object that
 // the request uses, or a line in generalFeaturesFile names a feature that no field causes.
 func TestUpgrade_PreviewIsComplete(t *testing.T) {
+	t.Run("gateway", func(t *testing.T) {
+		checkPreviews(t, func(t *testing.T, s *site, group string) *plane { return s.startGateway(t, group) })
+	})
+	t.Run("envoy", func(t *testing.T) {
+		checkPreviews(t, func(t *testing.T, s *site, group string) *plane { return s.startEnvoy(t, group, envoys[0]) })
+	})
+}
+
+// planeStarter starts a data plane in a group.
+type planeStarter func(t *testing.T, s *site, group string) *plane
+
+func checkPreviews(t *testing.T, start planeStarter) {
 	s, lines, cases := newSiteHere(t), readGeneralLines(t), loadCases(t)
 	var ran, compared atomic.Int64
 	var running errgroup.Group
@@ -57,7 +69,7 @@ func TestUpgrade_PreviewIsComplete(t *testing.T) {
 			t.Run(c.Name, func(t *testing.T) {
 				ran.Add(1)
 				w, _ := newWorld(t, c)
-				runs := &caseRuns{site: s, c: c, world: w, byLevel: map[level.Level][]*caseRun{}}
+				runs := &caseRuns{site: s, start: start, c: c, world: w, byLevel: map[level.Level][]*caseRun{}}
 				for l := level.Fourth; l < level.Newest; l++ {
 					if runs.get(t, l, 0) != nil && runs.get(t, l+1, 0) != nil {
 						compared.Add(1)
@@ -116,6 +128,7 @@ type caseRun struct {
 // caseRuns runs a case on demand. All runs share the backends, so that their addresses are no difference.
 type caseRuns struct {
 	site    *site
+	start   planeStarter
 	c       *behaviour.Case
 	world   *behaviour.World
 	byLevel map[level.Level][]*caseRun
@@ -164,7 +177,7 @@ func (r *caseRuns) run(t *testing.T, l level.Level) *caseRun {
 	}
 	revision, err := at.sync(ctx, g.id, configs[behaviour.FirstConfig])
 	if err == nil {
-		g.planes = []*plane{at.startGateway(t, g.id)}
+		g.planes = []*plane{r.start(t, &at, g.id)}
 		err = g.await(ctx, revision)
 	}
 	if err == nil {
@@ -199,7 +212,7 @@ func (run *caseRun) trace(ctx context.Context, g *testGroup, configs map[string]
 // compare fails for the differences between level l and the next that are not announced. Tokens, hashes and the choice of a node vary,
 // so a case with such differences is repeated, and only what all runs at one level and none at the other show is a difference.
 func (r *caseRuns) compare(t *testing.T, l level.Level, lines []*generalLine) {
-	const mostRuns = 6
+	const mostRuns = 12
 	var unannounced []string
 	for n := range mostRuns {
 		below, above := r.get(t, l, n), r.get(t, l+1, n)
