@@ -36,7 +36,7 @@ func (c *call) patch(ctx context.Context, k collection) (reply, error) {
 		if err != nil {
 			return nil, err
 		}
-		data, patch, err := tx.patched(fields, c.r.PathValue("path"), c.body)
+		data, patch, err := tx.patched(ctx, fields, c.r.PathValue("path"), c.body)
 		if err != nil {
 			return nil, err
 		}
@@ -69,7 +69,7 @@ func (c *call) patch(ctx context.Context, k collection) (reply, error) {
 // patched applies a PATCH to an object's fields. With a path, the body replaces that field. Otherwise an
 // array is a JSON Patch (RFC 6902), as in API7, and an object a merge patch (RFC 7386), as in APISIX.
 // It also returns the request as a merge patch, or nil for a JSON Patch.
-func (tx *transaction) patched(fields object, path string, body []byte) ([]byte, object, error) {
+func (tx *transaction) patched(ctx context.Context, fields object, path string, body []byte) ([]byte, object, error) {
 	data, err := json.Marshal(fields)
 	if err != nil {
 		return nil, nil, err
@@ -91,7 +91,9 @@ func (tx *transaction) patched(fields object, path string, body []byte) ([]byte,
 		data, err = applyOperations(data, body)
 		return data, nil, err
 	case object:
-		tx.replaceAliases(doc, patch)
+		if err := tx.replaceAliases(ctx, doc, patch); err != nil {
+			return nil, nil, err
+		}
 		mergeNodes(doc, patch)
 		mergeNodes(descend(doc, []string{"upstream"}), descend(patch, []string{"upstream"}))
 		data, err = json.Marshal(merged(doc, patch))
@@ -145,7 +147,7 @@ func merged(target, patch any) any {
 
 // replaceAliases removes the fields that the patch sets under another name. As in APISIX, null removes only the field that
 // it names, or that was written under its name: a script that clears remote_addr must not open a route with remote_addrs.
-func (tx *transaction) replaceAliases(doc, patch object) {
+func (tx *transaction) replaceAliases(ctx context.Context, doc, patch object) error {
 	for _, names := range [][]string{{"uri", "uris", "paths"}, {"host", "hosts"}, {"remote_addr", "remote_addrs"}, {"sni", "snis"}} {
 		replaced := slices.ContainsFunc(names, func(name string) bool { return patch[name] != nil })
 		named := slices.IndexFunc(names, func(name string) bool { _, has := patch[name]; return has })
@@ -154,12 +156,16 @@ func (tx *transaction) replaceAliases(doc, patch object) {
 			if _, removed := patch[name]; replaced || scalar {
 				delete(doc, name)
 			} else if named >= 0 && !removed && doc[name] != nil {
+				if err := tx.checkIgnoredNull(ctx, names[named], name, doc[name]); err != nil {
+					return err
+				}
 				tx.warnings = append(tx.warnings, &musterv1.Warning{
 					Message: fmt.Sprintf("null for %s changes nothing, because the object has %s", names[named], name), Hint: "to remove " + name + ", set it to null",
 				})
 			}
 		}
 	}
+	return nil
 }
 
 // mergeNodes turns a patch of nodes in the form `host:port: weight` into the list that results. Nodes are
