@@ -111,7 +111,7 @@ func newRolloutWatch(g *state.Group, previous *rolloutWatch) *rolloutWatch {
 	r := g.Rollout()
 	w := &rolloutWatch{
 		id: r.GetId(), epoch: g.Epoch(), started: r.GetStartedAt().AsTime(),
-		judge: rollout.NewJudge(r, changeOf(g)), lastSaw: &musterv1.RolloutProgress{},
+		judge: rollout.NewJudge(r, changeOf(g), g.View().Level()), lastSaw: &musterv1.RolloutProgress{},
 	}
 	if previous != nil && previous.id == w.id && !previous.isOf(g) {
 		previous.mu.Lock()

@@ -230,7 +230,7 @@ func (c comparison) evaluate() []finding {
 		}
 		if gate := &gates[len(gates)-1]; gate.result != off {
 			for _, route := range routes {
-				*gate = gate.worse(c.judge(m, route))
+				*gate = gate.worse(c.judge(c.scope.measureAt(m, route), route))
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/impact"
 )
@@ -38,10 +39,10 @@ type Judge struct {
 	counting   time.Time // since when the whole cohort's counts have been on their way
 }
 
-// NewJudge returns the Judge of a rollout, given what its change may do to requests.
-func NewJudge(r *musterv1.Rollout, change impact.Traffic) *Judge {
+// NewJudge returns the Judge of a rollout, given what its change may do to requests, and the level of its group.
+func NewJudge(r *musterv1.Rollout, change impact.Traffic, l level.Level) *Judge {
 	j := &Judge{id: r.GetId(), started: !countsBaseline(r), canaries: newCanaries(), dropped: map[string]bool{}}
-	j.scope, j.open = newScope(change), newPoint()
+	j.scope, j.open = newScope(change, l), newPoint()
 	j.begin(r, restored(r.GetBaseline()))
 	return j
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/impact"
@@ -92,7 +93,7 @@ func start(t *testing.T, id uint64, text string) *world {
 		Id: id, Epoch: 1, State: musterv1.RolloutState_ROLLOUT_STATE_RUNNING, Plan: plan, Cohort: cohort, StepRevision: id, StepStartedAt: timestamppb.New(w.now),
 		Staged: []*musterv1.ResourceKey{{Kind: musterv1.Kind_KIND_ROUTE, Id: "route-0"}},
 	}
-	w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Changed: []string{"route-0"}, Added: []string{"new"}})
+	w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Changed: []string{"route-0"}, Added: []string{"new"}}, level.Newest)
 	return w
 }
 
@@ -227,7 +228,7 @@ func TestJudge_PassesOnlyWhatTheTrafficShows(t *testing.T) {
 		{routes{of("a", 500, 0)}, routes{of("a", 9500, 0), of("b", 20, 0)}, finish, "passed, but 1 of the 2 changed routes had no requests in the cohort: b"},
 	} {
 		w := start(t, 7, "5%:10s")
-		w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Changed: []string{"a", "b"}})
+		w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Changed: []string{"a", "b"}}, level.Newest)
 		w.judge.Add(&musterv1.RolloutTraffic{Id: 7, Cohort: c.cohort, Rest: c.rest})
 		if got := w.run(time.Minute, nil); got != c.want || !strings.Contains(w.last.Progress.GetStatus(), c.status) {
 			t.Errorf("got %v (%s), want %v (%s)", got, w.last.Progress.GetStatus(), c.want, c.status)
@@ -254,7 +255,7 @@ func TestJudge_AnApprovedStepStillAsksTheWebhook(t *testing.T) {
 func TestJudge_ANewLeaderHoldsAgain(t *testing.T) {
 	w := start(t, 7, "5%:1m")
 	w.run(59*time.Second, steady(nil))
-	w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Wide: true})
+	w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Wide: true}, level.Newest)
 	if got := w.run(59*time.Second, steady(nil)); got != 0 || w.run(5*time.Second, steady(nil)) != finish {
 		t.Errorf("got %v: %s", got, w.last.Progress.GetStatus())
 	}

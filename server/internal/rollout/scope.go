@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/server/internal/impact"
 )
 
@@ -14,10 +15,11 @@ type scope struct {
 	// that may get the requests of each.
 	reached map[string]bool
 	takers  map[string][]string
+	level   level.Level // of the group
 }
 
-func newScope(t impact.Traffic) *scope {
-	s := &scope{Traffic: t, reached: map[string]bool{}, takers: map[string][]string{}}
+func newScope(t impact.Traffic, l level.Level) *scope {
+	s := &scope{Traffic: t, reached: map[string]bool{}, takers: map[string][]string{}, level: l}
 	for _, route := range slices.Concat(t.Changed, t.Deleted) {
 		s.reached[route] = true
 	}

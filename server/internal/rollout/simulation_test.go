@@ -145,12 +145,17 @@ func putsOf(t *testing.T, text string) (changes []*musterv1.Change) {
 
 func stableState(t *testing.T) *state.State {
 	t.Helper()
+	return stableStateAt(t, level.Newest)
+}
+
+func stableStateAt(t *testing.T, l level.Level) *state.State {
+	t.Helper()
 	changes := putsOf(t, simulatedObjects)
 	for i := range archives {
 		changes = append(changes, putsOf(t, fmt.Sprintf("routes: [{id: archive-%d, uri: /archive/%[1]d, upstream_id: archive}]", i))...)
 	}
 	s := &simulation{t: t, now: time.Unix(1e9, 0)}
-	s.state, _ = state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: uint32(level.Newest)}}})
+	s.state, _ = state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: uint32(l)}}})
 	s.commit(&musterv1.CommitCommand{Changes: changes})
 	return s.state
 }
@@ -187,12 +192,17 @@ func simulate(t *testing.T, stable *state.State, c scenario, planes int, seed ui
 	if err != nil {
 		t.Fatal(err)
 	}
-	rollout.SetDeadline(plan)
+	l := s.group().View().Level()
+	if l.Has(level.RolloutDeadlines) {
+		rollout.SetDeadline(plan)
+	}
 	start := &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: plan}
 	if start.Cohort, err = rollout.Start(s.group().NextRevision(), plan, s.fleet()); err != nil {
 		t.Fatal(err)
 	}
-	rollout.CountApart(s.group().NextRevision(), start, s.fleet())
+	if l.Has(level.RolloutBaselines) {
+		rollout.CountApart(s.group().NextRevision(), start, s.fleet())
+	}
 	cmd := &musterv1.CommitCommand{Rollout: start}
 	if c.put != "" {
 		cmd.Changes = putsOf(t, c.put)
@@ -230,7 +240,7 @@ func (s *simulation) act(action musterv1.RolloutAction) {
 
 func (s *simulation) newLeader() {
 	g := s.group()
-	s.judge = rollout.NewJudge(g.Rollout(), impact.Difference{Before: g.Stable().View(), After: g.View(), Changes: g.Staged()}.Traffic())
+	s.judge = rollout.NewJudge(g.Rollout(), impact.Difference{Before: g.Stable().View(), After: g.View(), Changes: g.Staged()}.Traffic(), g.View().Level())
 }
 
 // addPlane starts a data plane at the site that has the fewest.

@@ -1,10 +1,13 @@
 package rollout_test
 
 import (
+	"cmp"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -111,6 +114,34 @@ func TestSteps_ABrokenRouteMayRedirectOrGo(t *testing.T) {
 	} {
 		c.plan, c.stable = "25%:1m", on(failing(1), "pay")
 		expect(t, name, gateways(t, c, 4).run(5*time.Minute), "finished")
+	}
+}
+
+func TestSteps_RedirectsAloneHoldNothingInOlderGroups(t *testing.T) {
+	const holds = "waits: waiting for approval: gate refused"
+	search, login := edited("search", "/search"), `routes: [{id: pay, uri: /pay, upstream_id: backend, plugins: {key-auth: {}}}]`
+	redirecting := func(route string, errors, denied, refused float64) func(flows) {
+		return on(func(f *flow) {
+			f.errors, f.denied, f.refused, f.redirected = f.errors+errors, f.denied+denied, f.refused+refused, 0.5
+		}, route)
+	}
+	for name, c := range map[string]struct {
+		scenario
+		older, newer string
+	}{
+		"alone":                          {scenario{put: search, candidate: redirecting("search", 0, 0, 0)}, "finished", holds},
+		"with errors":                    {scenario{put: search, candidate: redirecting("search", 0.25, 0, 0)}, "reverted: gate errors", "reverted: gate errors"},
+		"with denials":                   {scenario{put: search, candidate: redirecting("search", 0, 0.25, 0)}, "reverted: gate denied", "reverted: gate denied"},
+		"with refusals":                  {scenario{put: search, candidate: redirecting("search", 0, 0, 0.25)}, "reverted: gate refused", "reverted: gate refused"},
+		"with some of both":              {scenario{put: search, plan: "25%:5m;denied=20%", candidate: redirecting("search", 0, 0.15, 0.15)}, holds, holds},
+		"to a new guard's login":         {scenario{put: login, candidate: redirecting("pay", 0, 0, 0)}, holds, holds},
+		"that end with a guard's change": {scenario{put: login, stable: redirecting("pay", 0, 0, 0), candidate: on(func(f *flow) { f.redirected = 0 }, "pay")}, holds, holds},
+	} {
+		c.plan = cmp.Or(c.plan, "25%:2m")
+		for l, want := range map[level.Level]string{level.GatedRedirects.Level() - 1: c.older, level.GatedRedirects.Level(): c.newer} {
+			s := simulate(t, stableStateAt(t, l), c.scenario, 4, 1)
+			expect(t, fmt.Sprintf("redirects %s at level %d", name, l), s.run(7*time.Minute), want)
+		}
 	}
 }
 
