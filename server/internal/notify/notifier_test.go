@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/internal/discovery"
@@ -37,6 +38,8 @@ type world struct {
 	progress  *musterv1.RolloutProgress
 	refusals  []*musterv1.RefusalCount
 	status    map[string]int // by path; 200 by default
+	rejected  []string       // the names of events that get 400
+	delay     time.Duration  // of each response
 	attempts  []event
 	delivered []event
 	open      int
@@ -98,18 +101,21 @@ func (w *world) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err := json.NewDecoder(req.Body).Decode(&e); err != nil || req.Header.Get("webhook-id") != e.ID {
 		w.t.Errorf("%v, with the headers %v", err, req.Header)
 	}
-	code := http.StatusOK
+	code, delay := http.StatusOK, time.Duration(0)
 	w.locked(func() {
 		w.open++
+		delay = w.delay
 		w.attempts = append(w.attempts, e)
 		if set := w.status[req.URL.Path]; set != 0 {
 			code = set
+		} else if slices.Contains(w.rejected, e.Name) {
+			code = http.StatusBadRequest
 		} else {
 			w.delivered = append(w.delivered, e)
 		}
 	})
 	defer w.locked(func() { w.open-- })
-	if code == hang {
+	if code == hang || delay > 0 && !sleep.For(req.Context(), delay) {
 		<-req.Context().Done()
 		return nil, req.Context().Err()
 	}
@@ -307,7 +313,7 @@ func TestNotifier_RetriesAreBounded(t *testing.T) {
 		{http.StatusServiceUnavailable, 35, 50},
 		{http.StatusTooManyRequests, 30, 45},
 		{hang, 30, 45},
-		{http.StatusBadRequest, maxRejections, maxRejections},
+		{http.StatusBadRequest, 35, 50},
 	} {
 		inWorld(t, func(w *world) {
 			w.respond("g", c.status)
@@ -326,6 +332,65 @@ func TestNotifier_RetriesAreBounded(t *testing.T) {
 			w.expect(time.Minute, "aborted")
 		})
 	}
+}
+
+func TestNotifier_WaitsForASlowWebhook(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.locked(func() { w.delay = 12 * time.Second })
+		w.start("g")
+		w.act("ABORT")
+		w.expect(time.Minute, "started aborted")
+	})
+}
+
+func TestNotifier_AURLThatRejectsEverythingLosesNothing(t *testing.T) {
+	for name, repair := range map[string]func(*world){
+		"another URL":  func(w *world) { w.setHook(hookAt("corrected")) },
+		"the same URL": func(w *world) { w.respond("g", 0) },
+	} {
+		inWorld(t, func(w *world) {
+			w.start("g")
+			w.expect(time.Minute, "started")
+			w.respond("g", http.StatusBadRequest) // the hook is deleted
+			w.act("ABORT")
+			w.start("g")
+			w.act("REVERT")
+			for range 2 {
+				w.locked(func() { w.failure = nil })
+				w.expect(20*time.Minute, "")
+				w.locked(func() {
+					if w.failure == nil {
+						t.Errorf("before %s works, no failure is reported", name)
+					}
+				})
+				w.newLeader()
+			}
+			w.expect(5*time.Minute, "")
+			repair(w)
+			w.expect(3*time.Minute, "aborted started reverted")
+		})
+	}
+}
+
+func TestNotifier_ARejectedEventBlocksNoLaterOnes(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.locked(func() { w.rejected = []string{started, reverted} })
+		w.start("g")
+		w.act("ABORT")
+		if attempts, delivered := w.after(time.Minute); len(attempts) != maxRejections+1 || len(delivered) != 1 || delivered[0].Name != aborted {
+			t.Fatalf("%d attempts delivered %+v", len(attempts), delivered)
+		}
+		w.start("g")
+		w.act("REVERT")
+		w.start("g")
+		w.act("ABORT")
+		w.expect(10*time.Second, "")
+		w.newLeader()
+		w.expect(5*time.Minute, "aborted")
+		w.locked(func() { w.rejected = nil })
+		w.newLeader()
+		w.expect(time.Hour, "") // the rejected events are dropped for good
+	})
 }
 
 func TestNotifier_AFullQueueKeepsTheNewest(t *testing.T) {

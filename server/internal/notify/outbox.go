@@ -124,13 +124,13 @@ func newestFirst(a, b *musterv1.RefusalCount) int {
 	return cmp.Or(cmp.Compare(b.GetRefusal().GetRevision(), a.GetRefusal().GetRevision()), cmp.Compare(objectOf(a.GetRefusal()), objectOf(b.GetRefusal())))
 }
 
-// remove takes an event out of the queue, and reports whether it was still there.
-func (o *outbox) remove(e *event) bool {
-	if len(o.queue) == 0 || o.queue[0] != e {
-		return false
+// remove takes an event and all earlier ones out of the queue. It returns their number, 0 if the event was gone.
+func (o *outbox) remove(e *event) int {
+	n := slices.Index(o.queue, e) + 1
+	if n > 0 {
+		o.done, o.queue = e.cursor, slices.Delete(o.queue, 0, n)
 	}
-	o.done, o.queue = e.cursor, slices.Delete(o.queue, 0, 1)
-	return true
+	return n
 }
 
 // trim drops the events that are too old, and the oldest above a limit. It returns their number.

@@ -21,8 +21,8 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// requestTimeout bounds one attempt.
-const requestTimeout = 10 * time.Second
+// requestTimeout bounds one attempt. Standard Webhooks recommends 15 to 30 seconds.
+const requestTimeout = 20 * time.Second
 
 // secretPrefix begins a secret of Standard Webhooks, whose rest is the key in base64.
 const secretPrefix = "whsec_"
@@ -66,7 +66,7 @@ type statusError struct {
 
 func (e statusError) Error() string { return fmt.Sprintf("it responded with %d", e.code) }
 
-// blamesEvent reports whether the webhook may accept other events.
+// blamesEvent reports whether the webhook may accept other events. Mattermost also responds with 400 to a wrong URL.
 func (e statusError) blamesEvent() bool {
 	return e.code == http.StatusBadRequest || e.code == http.StatusRequestEntityTooLarge || e.code == http.StatusUnprocessableEntity
 }
@@ -106,8 +106,20 @@ func (n *Notifier) post(ctx context.Context, hook *musterv1.Notifications, e *ev
 	if resp.StatusCode/100 == 2 {
 		return nil
 	}
-	seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16) // without one, the backoff applies
-	return statusError{resp.StatusCode, time.Duration(seconds) * time.Second}
+	return statusError{resp.StatusCode, retryAfter(resp.Header, time.Now())}
+}
+
+// retryAfter returns the pause that a response asks for, in seconds or by a date; at most 0 if it asks for none.
+func retryAfter(h http.Header, now time.Time) time.Duration {
+	until, err := http.ParseTime(h.Get("Retry-After"))
+	if err != nil {
+		seconds, _ := strconv.ParseUint(h.Get("Retry-After"), 10, 16) // the largest value if it is out of range
+		return time.Duration(seconds) * time.Second
+	}
+	if sent, err := http.ParseTime(h.Get("Date")); err == nil { // the receiver's clock may differ
+		now = sent
+	}
+	return until.Sub(now)
 }
 
 // causeOf describes a failed request in fixed words, because errors quote addresses and malformed responses.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/discovery"
@@ -58,5 +59,27 @@ func TestPost_ErrorsQuoteNeitherTheURLNorTheResponse(t *testing.T) {
 	}
 	if unwanted.Load() != 0 {
 		t.Error("a host that is not listed was called")
+	}
+}
+
+func TestRetryAfter_IsSecondsOrADate(t *testing.T) {
+	now := time.Date(2026, time.March, 2, 10, 0, 0, 0, time.UTC)
+	for _, c := range []struct {
+		value, date string
+		want        time.Duration
+	}{
+		{"", "", 0},
+		{"soon", "", 0},
+		{"-5", "", 0},
+		{"30", "", 30 * time.Second},
+		{"99999999999999999999", "", 65535 * time.Second},
+		{"Mon, 02 Mar 2026 10:00:30 GMT", "", 30 * time.Second},
+		{"Monday, 02-Mar-26 10:00:30 GMT", "", 30 * time.Second},
+		{"Mon, 02 Mar 2026 09:00:30 GMT", "Mon, 02 Mar 2026 09:00:00 GMT", 30 * time.Second},
+		{"Mon, 02 Mar 2026 09:59:00 GMT", "", -time.Minute},
+	} {
+		if got := retryAfter(http.Header{"Retry-After": {c.value}, "Date": {c.date}}, now); got != c.want {
+			t.Errorf("%q with the date %q: got %s, want %s", c.value, c.date, got, c.want)
+		}
 	}
 }

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// maxBackoff is below the time after which a failing dependency drops off the list.
+	// maxBackoff is below the time after which a failing dependency drops off the list. It also caps Retry-After.
 	maxBackoff = 2 * time.Minute
-	// maxRejections limits the attempts for an event whose content the webhook rejects, because later events wait for it.
+	// maxRejections is how often the webhook may reject the oldest event before later events are tried.
 	maxRejections = 5
 )
 
@@ -46,12 +46,24 @@ func (c *webhookSender) next() (*event, *musterv1.NotificationCursor) {
 	return c.outbox.queue[0], c.outbox.done
 }
 
-// settle counts an event, unless it was dropped meanwhile.
-func (c *webhookSender) settle(e *event, result prometheus.Counter) {
+// choose returns the event to send, or nil.
+func (c *webhookSender) choose(r *rejections) *event {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.outbox.remove(e) {
-		result.Inc()
+	return r.choose(c.outbox.queue)
+}
+
+// settle counts an event as delivered, unless it was dropped meanwhile, and drops the rejected events before it.
+func (c *webhookSender) settle(e *event) {
+	c.mu.Lock()
+	removed := c.outbox.remove(e)
+	c.mu.Unlock()
+	if removed > 0 {
+		c.delivered.Inc()
+	}
+	if removed > 1 {
+		c.dropped.Add(float64(removed - 1))
+		c.log.Warn("notifications dropped: the webhook rejects them, and accepted a later one", "events", removed-1)
 	}
 }
 
@@ -89,11 +101,42 @@ type backoff struct {
 	cause       string
 	pause       time.Duration // 0 unless it is failing
 	until       time.Time
-	rejected    *event
-	rejections  int
+	rejections  rejections
 }
 
-// attempt sends the oldest event, unless the webhook has failed too recently. A changed one is tried at once.
+// rejections tracks which waiting events a webhook has rejected. A rejection may be about the URL as well as about the
+// event, and only the acceptance of a later event tells which. That proof is fresh, so a new leader needs no record of
+// earlier deliveries, and a hook that was deleted loses no events.
+type rejections struct {
+	oldest *event
+	count  int // of the rejections of oldest
+	later  int // how many of the events after oldest were rejected, once each
+}
+
+// choose returns the event of a queue to send, or nil: the oldest, or the first untried one if that keeps being rejected.
+func (r *rejections) choose(queue []*event) *event {
+	if len(queue) == 0 {
+		return nil
+	}
+	if queue[0] != r.oldest {
+		*r = rejections{oldest: queue[0]}
+	}
+	if r.count >= maxRejections && r.later+1 < len(queue) {
+		return queue[r.later+1]
+	}
+	return r.oldest
+}
+
+// add records the rejection of the event that choose returned last.
+func (r *rejections) add(e *event) {
+	if e == r.oldest {
+		r.count++
+	} else {
+		r.later++
+	}
+}
+
+// attempt sends one event, unless the webhook has failed too recently. A changed one is tried at once.
 func (n *Notifier) attempt(ctx, active context.Context, c *webhookSender, retry *backoff) {
 	if hook := n.hook(c); hook.GetUrl() != retry.url || hook.GetSecret() != retry.secret {
 		*retry = backoff{url: hook.GetUrl(), secret: hook.GetSecret()}
@@ -112,27 +155,26 @@ func (n *Notifier) attempt(ctx, active context.Context, c *webhookSender, retry 
 		return
 	}
 	hook := n.hook(c)
-	e, _ := c.next()
+	e := c.choose(&retry.rejections)
 	if hook == nil || e == nil || !n.cfg.Leads() {
 		return
 	}
 	err := n.post(ctx, hook, e)
 	if err == nil {
-		c.settle(e, c.delivered)
+		c.settle(e)
 		*retry = backoff{url: retry.url, secret: retry.secret}
 	}
 	if active.Err() != nil {
 		return
 	}
 	n.cfg.Report(c.group.GetId(), err)
-	if err != nil && retry.failed(e, err, c.log) {
-		c.settle(e, c.dropped)
-		c.log.Warn("notification dropped: the webhook keeps rejecting it", "event", e.Name, "id", e.ID, "error", err)
+	if err != nil {
+		retry.failed(e, err, c.log)
 	}
 }
 
-// failed plans the next attempt, and reports whether the event should be given up.
-func (b *backoff) failed(e *event, err error, log *slog.Logger) (giveUp bool) {
+// failed plans the next attempt.
+func (b *backoff) failed(e *event, err error, log *slog.Logger) {
 	if err.Error() != b.cause {
 		b.cause = err.Error()
 		log.Warn("cannot notify the group's webhook, retrying", "event", e.Name, "id", e.ID, "error", err)
@@ -141,13 +183,9 @@ func (b *backoff) failed(e *event, err error, log *slog.Logger) (giveUp bool) {
 	b.pause = min(max(2*b.pause, interval), maxBackoff)
 	jittered := b.pause - rand.N(b.pause/4)
 	b.until = time.Now().Add(max(jittered, min(status.retryAfter, maxBackoff)))
-	if b.rejected != e {
-		b.rejected, b.rejections = e, 0
-	}
 	if status.blamesEvent() {
-		b.rejections++
+		b.rejections.add(e)
 	}
-	return b.rejections >= maxRejections
 }
 
 // record commits a group's cursor, and reports whether that worked.
