@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/internal/weight"
 )
 
 // callMetrics counts the calls of the admin API and logs failed ones. Its interceptors come
@@ -41,6 +42,9 @@ func newCallMetrics(r prometheus.Registerer, logger *slog.Logger) *callMetrics {
 func (m *callMetrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	began := time.Now()
 	resp, err := next(ctx, req)
+	if _, outlined := weight.Outlined(ctx); outlined && err == nil { // the call with the whole request counts
+		return resp, nil
+	}
 	m.seconds.WithLabelValues(m.label(info.FullMethod)).Observe(time.Since(began).Seconds())
 	m.done(ctx, info.FullMethod, err)
 	return resp, err

@@ -5,6 +5,7 @@ import (
 	"math"
 	"net"
 	"net/netip"
+	"strconv"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/musterhq/muster/server/internal/httpapi"
+	"github.com/musterhq/muster/server/internal/weight"
 )
 
 // inMemoryBuffer is the size of each direction's buffer, in bytes.
@@ -34,7 +36,7 @@ func newInMemory(build func(...grpc.ServerOption) *grpc.Server) *inMemory {
 	m := &inMemory{listener: bufconn.Listen(inMemoryBuffer)}
 	m.server = build(
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-			return next(withHTTPClient(ctx), req)
+			return next(withOutlineMark(withHTTPClient(ctx)), req)
 		}),
 		grpc.ChainStreamInterceptor(func(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 			return next(srv, streamWithContext{ss, withHTTPClient(ss.Context())})
@@ -59,6 +61,15 @@ func withHTTPClient(ctx context.Context) context.Context {
 		if from, err := netip.ParseAddrPort(stated); err == nil {
 			return peer.NewContext(ctx, &peer.Peer{Addr: net.TCPAddrFromAddrPort(from)})
 		}
+	}
+	return ctx
+}
+
+// withOutlineMark marks the calls of httpapi.CheckReader.
+func withOutlineMark(ctx context.Context) context.Context {
+	for _, stated := range metadata.ValueFromIncomingContext(ctx, httpapi.OutlineKey) {
+		values, _ := strconv.ParseUint(stated, 10, 64) // CheckReader wrote it
+		ctx = weight.AsOutline(ctx, values)
 	}
 	return ctx
 }

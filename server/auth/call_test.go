@@ -28,9 +28,11 @@ type messages struct {
 func (s *messages) Context() context.Context { return s.ctx }
 
 func (s *messages) RecvMsg(m any) error {
-	proto.Merge(m.(proto.Message), s.left[0])
-	s.left = s.left[1:]
-	return nil
+	data, err := proto.Marshal(s.left[0])
+	if s.left = s.left[1:]; err != nil {
+		return err
+	}
+	return proto.Unmarshal(data, m.(proto.Message))
 }
 
 func TestAuthenticator_PolicyCanRefuseByGroup(t *testing.T) {

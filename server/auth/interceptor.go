@@ -17,10 +17,12 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/internal/slots"
+	"github.com/musterhq/muster/server/internal/weight"
 )
 
 // Config configures an Authenticator.
@@ -74,6 +76,13 @@ func New(cfg Config) *Authenticator {
 // Unary is a grpc.UnaryServerInterceptor.
 func (a *Authenticator) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {
 	c := a.begin(ctx, info.FullMethod)
+	if values, outlined := weight.Outlined(ctx); outlined {
+		if err := c.checkReader(req, values); err != nil {
+			c.end(&err)
+			return nil, err
+		}
+		return &emptypb.Empty{}, nil // the call with the whole request follows, and gets the audit record
+	}
 	err = errPanicked
 	defer c.end(&err)
 	if err := c.authorize(req); err != nil {

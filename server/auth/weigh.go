@@ -17,18 +17,20 @@ import (
 type scale struct {
 	group  string // as the first message names it
 	weight weight.Weight
-	// refusal is why the last message was decoded without its objects. It ends the call once that is authorized.
+	// refusal is why the last message was not decoded whole. It ends the call once that is authorized.
 	refusal error
 }
 
 // scaleKey is the context key of a unary call's scale.
 type scaleKey struct{}
 
-// receive decodes a message. Of a large one it first decodes only the group, and leaves it at that if the objects
-// cannot fit the group's quota, or the caller may not see the group.
+// receive decodes a message. Of a large one it first decodes only a little, and leaves it at that if the objects
+// cannot fit the group's quota, the caller may not see the group, or checkReader refuses it.
 func (c *call) receive(m proto.Message, decode func(any) error) error {
 	kind := m.ProtoReflect().Descriptor()
-	if c.cfg.Quota == nil || !weight.HasObjects(kind) {
+	weighed := c.cfg.Quota != nil && weight.HasObjects(kind)
+	reader := c.requested == 0 && c.mayBeReader() // a stream's first message decides
+	if !weighed && !reader {
 		err := decode(m)
 		c.requested += proto.Size(m)
 		return err
@@ -37,17 +39,23 @@ func (c *call) receive(m proto.Message, decode func(any) error) error {
 	if err := decode(raw); err != nil {
 		return err
 	}
-	data := raw.ProtoReflect().GetUnknown()
+	data, s := raw.ProtoReflect().GetUnknown(), &c.scale
 	c.requested += len(data)
-	if err := unmarshal(weight.WithoutObjects(kind, data), m); err != nil {
-		return err
-	}
-	s := &c.scale
-	s.group, s.weight = cmp.Or(s.group, groupOf(m)), s.weight.Plus(weight.OfMessage(kind, data))
-	if c.requested > slots.Large {
-		if s.refusal = c.checkQuota(); s.refusal != nil {
-			return nil
+	large := c.requested > slots.Large
+	if weighed {
+		if err := unmarshal(weight.WithoutObjects(kind, data), m); err != nil {
+			return err
 		}
+		s.group, s.weight = cmp.Or(s.group, groupOf(m)), s.weight.Plus(weight.OfMessage(kind, data))
+	}
+	if large && weighed {
+		s.refusal = c.checkQuota()
+	}
+	if large && reader && s.refusal == nil {
+		s.refusal = c.checkEncoded(m, data)
+	}
+	if s.refusal != nil {
+		return nil
 	}
 	return unmarshal(data, m)
 }

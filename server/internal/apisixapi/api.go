@@ -154,7 +154,7 @@ func (c *call) serve(ctx context.Context, routes []route) (reply, error) {
 		return reply{}, err
 	}
 	if routes[i].body != nil {
-		if err := c.readBody(); err != nil {
+		if err := c.readBody(routes[i]); err != nil {
 			return reply{}, err
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"google.golang.org/protobuf/proto"
+
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/httpapi"
 )
@@ -88,12 +90,15 @@ func (c *call) flag(name string) (bool, error) {
 	return value == "true", nil
 }
 
-// readBody sets the body, as valid JSON.
-func (c *call) readBody() (err error) {
+// readBody sets the body of a request for a route, as valid JSON.
+func (c *call) readBody(r route) (err error) {
 	if c.body, err = httpapi.ReadBody(c.w, c.r); err != nil {
 		return err
 	}
 	if err := httpapi.CheckQuota(c.conn, c.r, c.group, c.body); err != nil {
+		return err
+	}
+	if err := httpapi.CheckReader(c.conn, c.r, c.body, func(outline []byte) (string, proto.Message) { return c.outlined(r, outline) }); err != nil {
 		return err
 	}
 	if json.Valid(c.body) {

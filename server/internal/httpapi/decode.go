@@ -149,7 +149,7 @@ func (rt route) decodeBody(req protoreflect.Message, body []byte) error {
 	at := ""
 	switch rt.body {
 	case "":
-		if empty := bytes.Join(bytes.Fields(body), nil); string(empty) == "{}" {
+		if rest, opens := bytes.CutPrefix(bytes.TrimSpace(body), []byte("{")); opens && string(bytes.TrimSpace(rest)) == "}" {
 			return nil
 		}
 		return invalid("", "this operation takes no body: use query parameters")

@@ -106,6 +106,9 @@ func (op *operation) read(w http.ResponseWriter, r *http.Request, path map[strin
 		if err == nil && weight.HasObjects(op.request.Descriptor()) {
 			err = CheckQuota(op.conn, r, path["group"], body)
 		}
+		if err == nil && op.body != "" {
+			err = CheckReader(op.conn, r, body, func(outline []byte) (string, proto.Message) { return op.fullMethod(), op.outlined(path, outline) })
+		}
 		if err != nil {
 			return nil, options{}, err
 		}
@@ -116,6 +119,16 @@ func (op *operation) read(w http.ResponseWriter, r *http.Request, path map[strin
 		err = cmp.Or(Authenticate(op.conn, r), err)
 	}
 	return req, o, err
+}
+
+// outlined returns the request for the outline of a body. If that is invalid, the request has only the path's fields.
+func (op *operation) outlined(path map[string]string, outline []byte) proto.Message {
+	req := op.request.New()
+	if op.decode(req, path, nil, outline) != nil {
+		req = op.request.New()
+		_ = op.decode(req, path, nil, nil) // parse reports what is wrong
+	}
+	return req.Interface()
 }
 
 // parse fills the gRPC request, and returns the options.

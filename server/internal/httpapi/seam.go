@@ -15,7 +15,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/protoadapt"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/slots"
@@ -30,6 +32,9 @@ const (
 	// AddressKey is the gRPC metadata key of the HTTP client's address. Only the server behind the
 	// in-memory connection reads it.
 	AddressKey = "muster-client-address"
+	// OutlineKey is the gRPC metadata key that marks the call of [CheckReader], with the number of values in the body.
+	// Only the server behind the in-memory connection reads it.
+	OutlineKey = "muster-outline-values"
 
 	// maxWarningBytes bounds the Warning headers of a response. nginx accepts 4 KiB of headers.
 	maxWarningBytes = 3000
@@ -109,6 +114,20 @@ func CheckQuota(conn grpc.ClientConnInterface, r *http.Request, group string, bo
 		return err
 	}
 	return weight.OfJSON(r.URL.Path, body).Check(group, quota)
+}
+
+// CheckReader returns a gRPC status for a large body if the caller has no write permission, and either may not make the
+// request or sends too many values. Call it before decoding the body.
+//
+// request returns the unary method that the body leads to, and a request with its group and first change. It gets the
+// body's [weight.OutlineJSON]. The server refuses and audits that request like any other, but never runs it.
+func CheckReader(conn grpc.ClientConnInterface, r *http.Request, body []byte, request func(outline []byte) (string, proto.Message)) error {
+	if len(body) <= slots.Large {
+		return nil
+	}
+	outline, values := weight.OutlineJSON(body)
+	method, req := request(outline)
+	return conn.Invoke(metadata.AppendToOutgoingContext(Outgoing(r), OutlineKey, strconv.FormatUint(values, 10)), method, req, &emptypb.Empty{})
 }
 
 // tooDeep reports whether JSON text exceeds MaxDepth. It does not check the syntax.

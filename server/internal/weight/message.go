@@ -58,10 +58,11 @@ func weigh(m protoreflect.MessageDescriptor, data []byte, depth int) (w Weight) 
 	return w
 }
 
-// WithoutObjects returns the scalar fields of an encoded request, such as its group, and those of its part.
+// WithoutObjects returns the single scalar fields of an encoded request, such as its group, and those of its part.
 func WithoutObjects(request protoreflect.MessageDescriptor, data []byte) (rest []byte) {
 	for f := range fields(request, data) {
 		switch {
+		case f.repeated:
 		case f.message == nil:
 			rest = append(rest, f.whole...)
 		case f.message.FullName() == commitType:
@@ -74,6 +75,7 @@ func WithoutObjects(request protoreflect.MessageDescriptor, data []byte) (rest [
 // field is one encoded field.
 type field struct {
 	number   protowire.Number
+	known    protoreflect.FieldDescriptor // nil for an unknown field
 	whole    []byte
 	repeated bool
 	// message is the type of content; nil for a field that is no message.
@@ -89,7 +91,7 @@ func fields(m protoreflect.MessageDescriptor, data []byte) iter.Seq[field] {
 				return
 			}
 			known := m.Fields().ByNumber(number)
-			f := field{number: number, whole: data[:size], repeated: known != nil && known.IsList()}
+			f := field{number: number, known: known, whole: data[:size], repeated: known != nil && known.IsList()}
 			if known != nil && known.Message() != nil && kind == protowire.BytesType {
 				_, _, tag := protowire.ConsumeTag(data)
 				f.message = known.Message()
