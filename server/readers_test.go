@@ -146,4 +146,20 @@ func TestReaders_MaySendOnlySoManyValues(t *testing.T) {
 			t.Errorf("%s with %d problems: %d %.200s", c.key, c.problems, code, text)
 		}
 	}
+	for values, want := range map[int]int{90_000: http.StatusOK, 110_000: http.StatusTooManyRequests} {
+		e := w.parse("POST /v1/groups/shop/describe-changes", "{}")
+		e.body = `{"changes": [{"after": {"route": {"id": "r", "plugins": {"p": {"a": [` + strings.Repeat("10,", values) + `1]}}}}}]}`
+		if code, _, text := w.do("viewer", e); code != want {
+			t.Errorf("a diff with %d values: %d %.200s", values, code, text)
+		}
+	}
+	for text, want := range map[string]codes.Code{
+		"routes:\n" + strings.Repeat("- {id: a, uri: /a, service_id: x}\n", 10_000): codes.OK,
+		"routes: [" + strings.Repeat("1,", 250_000) + "1]":                          codes.ResourceExhausted,
+	} {
+		_, err := musterv1.NewConsoleServiceClient(w.conn).CheckText(w.as("viewer"), &musterv1.CheckTextRequest{Group: "shop", Text: text})
+		if status.Code(err) != want {
+			t.Errorf("%.40q: %v", text, err)
+		}
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/weight"
 )
 
@@ -28,12 +29,19 @@ func (c *call) checkReader(outline any, values uint64) error {
 			return nil
 		}
 	}
-	if err := c.authorize(outline); err != nil || values <= maxReaderValues {
+	limit := uint64(maxReaderValues)
+	switch r := outline.(type) {
+	case *musterv1.CheckTextRequest: // the method decodes the text
+		values += weight.TextValues(r.GetText())
+	case *musterv1.DescribeChangesRequest: // comparing and printing a value takes more than decoding it
+		limit /= 2
+	}
+	if err := c.authorize(outline); err != nil || values <= limit {
 		return err
 	}
 	return status.Errorf(codes.ResourceExhausted,
-		"the request has %d values, and %s may send %d at most without permission to write there; send it in smaller parts",
-		values, c.record.Caller.Name, maxReaderValues)
+		"the request has about %d values, and %s may send %d at most without permission to write there; send it in smaller parts",
+		values, c.record.Caller.Name, limit)
 }
 
 // checkEncoded is checkReader for an encoded request. After a refusal, m is the request's outline.

@@ -2,11 +2,10 @@ package weight
 
 import (
 	"context"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
-
-	"github.com/musterhq/muster/server/internal/slots"
 )
 
 const (
@@ -14,6 +13,8 @@ const (
 	outlineDepth = 4
 	// maxListBytes bounds what an outline keeps of a list of scalars, which can be one packed field.
 	maxListBytes = 1024
+	// maxOutline bounds the outline of JSON text in bytes, because it is decoded for every caller.
+	maxOutline = 64 << 10
 )
 
 // Outline returns an encoded request without its deeper levels, and with only the first element of each list. That is
@@ -72,6 +73,14 @@ func countVarints(field []byte) (n uint64) {
 	return n
 }
 
+// TextValues estimates the values in YAML or JSON text from above, by the characters that can introduce one.
+func TextValues(text string) (n uint64) {
+	for _, indicator := range []string{",", "[", "{", ":", "-", "?"} {
+		n += uint64(strings.Count(text, indicator))
+	}
+	return n
+}
+
 // OutlineJSON returns JSON text with only the first element of each array, and with its deeper containers
 // emptied; nil if that is still large. It also counts the values of the whole text. It does not check the syntax.
 func OutlineJSON(text []byte) (kept []byte, values uint64) {
@@ -103,12 +112,12 @@ func OutlineJSON(text []byte) (kept []byte, values uint64) {
 			values++
 		}
 		if previous = text[start]; keep {
-			if size += i + 1 - start; size <= slots.Large {
+			if size += i + 1 - start; size <= maxOutline {
 				kept = append(kept, text[start:i+1]...)
 			}
 		}
 	}
-	if size > slots.Large {
+	if size > maxOutline {
 		kept = nil
 	}
 	return kept, values + 1

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/server/internal/slots"
 )
 
 func TestOutlineJSON(t *testing.T) {
@@ -19,7 +18,7 @@ func TestOutlineJSON(t *testing.T) {
 		{`{"changes": [{"put": {"route": {"uris": ["/a", "/b"]}}}, {}], "now": true}`, `{"changes":[{"put":{"route":{}}}],"now":true}`, 10},
 		{`{"a": ["],\"[", 2], "b": [ ], "c": {}}`, `{"a":["],\"["],"b":[],"c":{}}`, 6},
 		{`[` + lists(1000) + `]`, `[[]]`, 1001},
-		{`"` + strings.Repeat("a", slots.Large) + `"`, ``, 1},
+		{`"` + strings.Repeat("a", maxOutline) + `"`, ``, 1},
 		{`]], "\`, `]],"\`, 2},
 	} {
 		if got, values := OutlineJSON([]byte(c.text)); string(got) != c.want || values != c.values {
