@@ -228,10 +228,12 @@ const (
 	// RolloutBaselines: A timed first step begins by counting requests on the stable side, and each step is judged on its own
 	// data planes.
 	RolloutBaselines
-	// GatedRedirects: A rollout waits for approval if the candidate redirects requests that the stable side serves.
+	// GatedRedirects: A rollout waits for approval if the candidate redirects requests that the stable side serves. Below the level it
+	// waits for redirects only where a guard changes.
 	GatedRedirects
 	// IgnoredNulls: A [patch](apisix-api.md) with `null` for `remote_addr`, `host` or `sni` succeeds with a warning where the object has the
-	// list instead, and leaves the list. Below the level it gets 400 if the list has one entry.
+	// list instead, and leaves the list. Below the level it gets 400 if the list has one entry. To remove the list, send `null` for `remote_addrs`,
+	// `hosts` or `snis`.
 	IgnoredNulls
 	// LightRewrites: `regex_uri` and `cors` need fewer regular expressions and header changes, so that Envoy rebuilds their routes faster.
 	LightRewrites
