@@ -134,15 +134,17 @@ conformance: build envoy kubernetes ## Run the Gateway API's conformance suite a
 chart-e2e: build envoy kubernetes $(HELM)/helm ## Upgrade, roll back and reinstall the Helm chart in a cluster. Needs root on Linux.
 	PATH="$(CURDIR)/$(HELM):$$PATH"; $(CLUSTER_TEST) -run TestChart
 
-# The release whose Debian package `make production` upgrades: the last with settings in its units.
-OLD_PACKAGE := .tmp/packages/6b2267e
+# The releases whose Debian packages `make production` upgrades: the last with settings in its units, and the newest.
+OLD_PACKAGE  := .tmp/packages/6b2267e
+LAST_PACKAGE := .tmp/packages/$(lastword $(RELEASES))
 
 .PHONY: production
-production: .tmp/debian $(OLD_PACKAGE) envoy-newest ## Run the production page on Debian hosts with systemd, in namespaces. Needs root on Linux.
+production: .tmp/debian $(OLD_PACKAGE) $(LAST_PACKAGE) envoy-newest ## Run the production page on Debian hosts with systemd, in namespaces. Needs root on Linux.
 	@scripts/debian.sh systemd-nspawn:systemd-container ip:iproute2 nft:nftables
 	packaging/release.sh linux/$$($(GO) env GOARCH)
-	rm -rf .tmp/lab && mkdir -p .tmp/lab/old
-	cp dist/*.deb .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy examples/cluster/certificates.sh .tmp/lab && cp $(OLD_PACKAGE)/dist/*.deb .tmp/lab/old
+	rm -rf .tmp/lab && mkdir -p .tmp/lab/old .tmp/lab/last
+	cp dist/*.deb .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy examples/cluster/certificates.sh .tmp/lab
+	cp $(OLD_PACKAGE)/dist/*.deb .tmp/lab/old && cp $(LAST_PACKAGE)/dist/*.deb .tmp/lab/last
 	LAB_ROOT=$(CURDIR)/.tmp/debian LAB_FILES=$(CURDIR)/.tmp/lab \
 		$(GO) test -tags production -count 1 -vet off -timeout 20m -exec $(CURDIR)/test/e2e/manual/lab/enter -run TestHosts ./test/e2e/manual
 
@@ -150,6 +152,6 @@ production: .tmp/debian $(OLD_PACKAGE) envoy-newest ## Run the production page o
 	@scripts/debian.sh mmdebstrap:mmdebstrap
 	rm -rf $@.new && mmdebstrap --quiet --variant=apt --include=systemd,passwd,procps,curl,age,ca-certificates,openssl bookworm $@.new && mv $@.new $@
 
-$(OLD_PACKAGE):
+$(OLD_PACKAGE) $(LAST_PACKAGE):
 	rm -rf $@.new && git clone --quiet --shared --no-checkout . $@.new && git -C $@.new checkout --quiet --detach $(@F)
 	$@.new/packaging/release.sh linux/$$($(GO) env GOARCH) && mv $@.new $@

@@ -15,9 +15,10 @@ trap 'rm -rf "$work"' EXIT
 
 # package ARCH builds a Debian package around the program in $work.
 package() {
-  local root=$work/deb number=${version#v}
-  # A commit is no version to Debian: it sorts below every release.
-  [[ $version == v* ]] || number="0~git$(git log -1 --date=format:%Y%m%d --format=%cd).$version"
+  local root=$work/deb number name
+  number=$(packaging/deb/version.sh "$version")
+  # GitHub renames a released file whose name has a tilde, and SHA256SUMS would then not list it.
+  [[ $version == v* ]] && name=${version#v} || name=$number
   rm -rf "$root"
   install -D -m 0755 "$work/muster" "$root/usr/bin/muster"
   install -D -m 0755 "$work/muster-ingress" "$root/usr/bin/muster-ingress"
@@ -30,7 +31,7 @@ package() {
   install -D -m 0644 examples/systemd/server.yaml "$root/usr/share/doc/muster/examples/cluster-server.yaml"
   install -D -m 0644 examples/alerts.yaml "$root/usr/share/doc/muster/examples/alerts.yaml"
   install -D -m 0644 -t "$root/usr/share/doc/muster/examples/grafana" examples/grafana/*.json
-  install -D -m 0755 -t "$root/DEBIAN" packaging/deb/{preinst,postinst,postrm}
+  install -D -m 0755 -t "$root/DEBIAN" packaging/deb/{preinst,postinst,prerm,postrm}
   cat >"$root/DEBIAN/control" <<CONTROL
 Package: muster
 Version: $number
@@ -45,7 +46,7 @@ Description: control plane for groups of API gateways
  Keeps the configuration of gateway groups in a replicated log and pushes what
  changed to every Envoy and embedded gateway of the group.
 CONTROL
-  dpkg-deb --build --root-owner-group "$root" "dist/muster_${number}_$1.deb" >/dev/null
+  dpkg-deb --build --root-owner-group "$root" "dist/muster_${name}_$1.deb" >/dev/null
 }
 
 for platform in "$@"; do

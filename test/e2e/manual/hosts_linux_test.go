@@ -352,3 +352,61 @@ func TestHosts_UpgradeKeepsUnitsWithCertificateFiles(t *testing.T) {
 	l.until("old-3", served+" && test $(grep -cF "+level.Newest.Release().Number+". status) = 2")
 	l.must("old-3", "systemctl reload muster-gateway")
 }
+
+// allUnits are the units of the package.
+const allUnits = "muster muster-relay muster-agent muster-gateway"
+
+// setUpAllUnits makes a host with the package a server, a relay and both kinds of data plane, and waits until they serve a route.
+func (l *lab) setUpAllUnits(host string) {
+	l.Helper()
+	l.must(host, `set -e
+		muster setup server --bootstrap && muster group create shop
+		echo 'routes: [{name: all, uris: [/*], plugins: {mocking: {response_example: ok}}}]' | muster apply -g shop -f -
+		token() { muster join-token create -g shop --uses 1 --for "$@"; }
+		muster setup relay --xds-addr 0.0.0.0:7960 --ops-addr 127.0.0.1:7961 --join-token $(token relay)
+		muster setup agent --node-id envoy --http-addr :81 --https-addr :444 --ops-addr 127.0.0.1:9902 --join-token $(token data-plane) -- --concurrency 1
+		muster setup gateway --node-id gateway --http-addr :80 --https-addr :443 --ops-addr 127.0.0.1:9903 --join-token $(token data-plane)`)
+	l.untilAllUnitsServe(host)
+}
+
+func (l *lab) untilAllUnitsServe(host string) {
+	l.Helper()
+	l.until(host, "curl -fsS -m 5 127.0.0.1:80 127.0.0.1:81 --fail-early 127.0.0.1:7961/readyz && test $(muster dp status -g shop | grep -cE '^(envoy|gateway) .*SYNCED') = 2")
+}
+
+func TestHosts_UpgradeFromTheLastReleaseKeepsProcessesAndFiles(t *testing.T) {
+	l := newLab(t)
+	l.prepare("last", "1")
+	l.must("last", "dpkg -i /mnt/last/*.deb")
+	l.setUpAllUnits("last")
+	l.must("last", "install -m 0600 /dev/null /etc/muster/backup.key && chown root /etc/muster-agent && chmod 0755 /etc/muster-agent")
+	const state = "systemctl show --property MainPID,UnitFileState " + allUnits +
+		" && stat -c '%n %U:%G %a' /etc/muster* /etc/muster*/* && sha256sum /etc/muster*/*"
+	before := l.must("last", state)
+	for range 2 { // the second time, the scripts of the new package end its predecessor
+		if after := l.must("last", "dpkg -i muster_*.deb >/dev/null 2>&1 && "+state); after != before {
+			t.Errorf("before the upgrade:\n%s\nafter it:\n%s", before, after)
+		}
+	}
+	l.must("last", "systemctl restart muster muster-relay muster-agent && systemctl reload muster-gateway")
+	l.untilAllUnitsServe("last")
+	l.until("last", "for unit in "+allUnits+"; do cmp /proc/$(systemctl show -P MainPID $unit)/exe /usr/bin/muster || exit; done")
+}
+
+func TestHosts_RemovalStopsAndDisablesTheUnits(t *testing.T) {
+	l := newLab(t)
+	l.prepare("removed", "1")
+	on := func(text string) { t.Helper(); l.must("removed", text) }
+	const off = "! pgrep -l 'muster|envoy' && ! ls /etc/systemd/system/*.wants | grep muster"
+	on("dpkg -i muster_*.deb")
+	l.setUpAllUnits("removed")
+	on("dpkg --remove muster && " + off + " && systemctl show -P LoadState muster | grep not-found")
+
+	t.Log("a new installation starts nothing, and finds the settings and the data")
+	on("dpkg -i muster_*.deb && " + off + " && systemctl enable --now " + allUnits)
+	l.untilAllUnitsServe("removed")
+
+	t.Log("a purge deletes the settings too, and keeps keys and data")
+	on("touch /etc/muster/backup.key && dpkg --purge muster && " + off)
+	on(`test "$(find /etc/muster* -type f)" = /etc/muster/backup.key && test -d /var/lib/muster/raft`)
+}
