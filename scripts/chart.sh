@@ -44,7 +44,7 @@ done
 
 render
 has 'image: "envoyproxy/envoy:v1.40.0"' --require-revision 'path: /livez' '"--trusted-proxies="' --proxy-protocol=false
-lacks --workload GatewayClass is-default-class PodMonitor NetworkPolicy prometheus.io NET_BIND_SERVICE helm.sh/hook
+lacks --workload GatewayClass is-default-class PodMonitor NetworkPolicy prometheus.io NET_BIND_SERVICE helm.sh/hook --max-heap --max-connections
 render --api-versions gateway.networking.k8s.io/v1/GatewayClass
 has 'kind: GatewayClass'
 render --api-versions gateway.networking.k8s.io/v1/GatewayClass --set groups.default.gatewayClass=false
@@ -56,7 +56,7 @@ has 'loadBalancerSourceRanges: ["192.0.2.0/24"]' 'loadBalancerIP: "192.0.2.1"' '
   'kind: GatewayClass' is-default-class --default-certificate=edge/wildcard --trusted-proxies=10.0.0.0/8,fd00::/8 \
   --trusted-proxy-hops=2 --proxy-protocol=true 'maxReplicas: 20' stabilizationWindowSeconds \
   '"prometheus.io/port":"9902"' '"prometheus.io/port":"7086"' '"serverName":"muster-admin"' '"interval":"15s"' 'endPort: 9901'
-has 'name: stream-3306' '"prometheus.io/path":"/metrics","prometheus.io/port":"9903"'
+has --max-heap=4096 --max-connections=1000000 'name: stream-3306' '"prometheus.io/path":"/metrics","prometheus.io/port":"9903"'
 render --set groupDefaults.dataPlane=gateway,metrics.annotations=true,metrics.podMonitor.enabled=true \
   --set groupDefaults.ports.https=8443,groupDefaults.concurrency=4,groupDefaults.drainSeconds=100,groupDefaults.metricsMaxSeries=9 \
   --set groups.default.autoscaling.enabled=true,groups.nodes.kind=DaemonSet,groups.nodes.pod.hostNetwork=true
@@ -78,6 +78,10 @@ render --show-only templates/networkpolicy.yaml --set networkPolicy.enabled=true
 lacks 'port: 9902' 'port: 7086'
 render --set groupDefaults.proxyProtocol=true,groups.default.proxyProtocol=false,global.anything=1,groups.default.imageTag=
 has --proxy-protocol=false envoy:v1.40.0
+render --set groupDefaults.dataPlane=gateway,groupDefaults.maxHeapMB=512,groups.default.maxHeapMB=0 \
+  --set groupDefaults.maxConnections=9,groups.default.maxConnections=auto
+has --max-heap=0
+lacks --max-connections
 render --set groups.default.ingressClass=
 lacks --require-revision muster-ingress-default
 render --set server.settings=null,server.hosts=null,server.pod=null
@@ -90,6 +94,8 @@ for key in typo server.typo server.resources.typo controller.typo certManager.ty
   refuses "$key=1" typo
 done
 refuses groups.default.kind=Pod kind
+refuses groups.default.maxHeapMB=512Mi maxHeapMB
+refuses groups.default.maxConnections=0 maxConnections
 refuses groups.default.dataPlane=nginx dataPlane
 refuses groupDefaults.dataPlane=gateway,groups.default.imageTag=v1.37.0 'is for Envoy'
 refuses groupDefaults.imageTag= imageTag

@@ -62,7 +62,7 @@ it.`,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&e.NodeID, "node-id", "", "the data plane's id (default envoy-HOSTNAME, with the port when --http-addr is given)")
-	daemon.EnvoyFlags(fl, &e, "port of Envoy's admin interface")
+	daemon.EnvoyFlags(fl, &e)
 	fl.StringVar(&e.AdminSocket, "admin-socket", "", "Unix socket for Envoy's admin interface instead of --admin-port; only Envoy's user can connect")
 	fl.StringVar(&e.AgentSocket, "agent-socket", "", "the --socket of this Envoy's agent, for plugins that Envoy cannot run alone")
 	fl.StringVar(&tls.SDSDir, "sds-dir", "", "directory, as Envoy sees it, for files that let Envoy reload a renewed certificate")

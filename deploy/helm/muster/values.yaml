@@ -78,7 +78,11 @@ groupDefaults:
   # (docs/reference/limits.md). With 0, an hour and 50,000.
   metricsIdleSeconds: 0
   metricsMaxSeries: 0
-  # Gateways refuse requests before they reach limits.memory.
+  # The megabytes of memory at which a data plane refuses requests (0 is no limit), and its client connections
+  # (docs/on-call/overload.md). With auto they follow resources.limits.memory and the limit on open files.
+  maxHeapMB: auto
+  maxConnections: auto
+  # Without limits.memory, auto is 2,048 MB for Envoy, and 75% of the node's memory for a gateway.
   resources:
     requests: {cpu: 250m, memory: 256Mi}
   # The ports in the pod or, with the host network, on the node. The Service always has 80 and 443.

@@ -35,6 +35,7 @@ type agentEnvoy struct {
 	args                     []string
 	shutdownDelay, drainTime time.Duration
 	requireRevision          bool
+	limits                   planeLimits
 }
 
 func (e *agentEnvoy) add(fl *pflag.FlagSet) {
@@ -43,7 +44,9 @@ func (e *agentEnvoy) add(fl *pflag.FlagSet) {
 	fl.DurationVar(&e.shutdownDelay, "shutdown-delay", 0, "how long Envoy keeps accepting connections after SIGTERM while readiness fails (default "+probedShutdownDelay.String()+" with --ops-addr, otherwise 0s)")
 	fl.DurationVar(&e.drainTime, "drain-time", supervisor.DefaultDrainTime, "how long open requests may continue at shutdown, after a hot restart, or after a change of their listener")
 	fl.BoolVar(&e.requireRevision, "require-revision", false, "with --envoy, fail readiness until Envoy has the group's first revision or a later one")
-	EnvoyFlags(fl, &e.Envoy, "port for the read-only part of Envoy's admin interface")
+	e.limits.envoy = true
+	e.limits.add(fl)
+	sharedEnvoyFlags(fl, &e.Envoy, "port for the read-only part of Envoy's admin interface")
 }
 
 // complete validates the flags and sets the defaults that depend on others.
@@ -57,7 +60,7 @@ func (e *agentEnvoy) complete(fl *pflag.FlagSet, opsAddr string) error {
 	if e.path == "" && len(e.Labels) > 0 {
 		return cmdline.Usagef("--label needs --envoy; for an Envoy that you run yourself, pass it to `muster bootstrap envoy`")
 	}
-	return CheckEnvoyFlags(fl, e.Envoy)
+	return cmp.Or(e.limits.check(), checkSharedEnvoyFlags(fl, e.Envoy))
 }
 
 func checkShutdownFlags(delay, drain time.Duration) error {
@@ -93,6 +96,7 @@ func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config,
 	e.Group, e.NodeID, e.Servers = cfg.Groups[0], cfg.ID, []string{cfg.Addr}
 	e.ConfigYAML, _ = supervisor.Argument(e.args, "--config-yaml")
 	e.Supervised = true
+	e.MaxHeapMB, e.MaxConnections = e.limits.on(thisMachine(), cfg.Logger)
 	if strings.Contains(e.path, "/") {
 		e.path = env.Path(e.path)
 	}
@@ -110,7 +114,7 @@ func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config,
 		AdminSocket: e.AdminSocket, SetAdminSocket: func(path string) { e.AdminSocket = path },
 		Rejected: r.ListenerRejected, Configured: configured, Metrics: r.Metrics(), ReportDependency: host.ReportDependency,
 		ShutdownDelay: e.shutdownDelay, DrainTime: e.drainTime,
-		Served: r.Served, FlushOnAdmin: e.FlushesOnAdmin(), MaxConnections: cmp.Or(e.MaxConnections, bootstrap.DefaultMaxConnections), MaxHeapMB: e.MaxHeapMB,
+		Served: r.Served, FlushOnAdmin: e.FlushesOnAdmin(), MaxConnections: e.MaxConnections, MaxHeapMB: e.MaxHeapMB,
 	})
 }
 

@@ -17,8 +17,16 @@ import (
 	"github.com/musterhq/muster/internal/node"
 )
 
-// EnvoyFlags adds the flags that `bootstrap envoy` and `agent` share. adminHelp describes --admin-port.
-func EnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
+// EnvoyFlags adds the flags that configure the Envoy of `bootstrap envoy`. Its limits have fixed defaults,
+// because the Envoy may run on another machine or in another cgroup.
+func EnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy) {
+	sharedEnvoyFlags(fl, e, "port of Envoy's admin interface")
+	fl.IntVar(&e.MaxConnections, "max-connections", bootstrap.DefaultMaxConnections, maxConnectionsHelp)
+	fl.IntVar(&e.MaxHeapMB, "max-heap", bootstrap.DefaultMaxHeapMB, maxHeapHelp)
+}
+
+// sharedEnvoyFlags adds the flags that `bootstrap envoy` and `agent` share. adminHelp describes --admin-port.
+func sharedEnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
 	fl.BoolVar(&e.SotW, "sotw", false, "use state-of-the-world instead of delta xDS; all routes are then one resource, so a refused route blocks changes of the others")
 	fl.BoolVar(&e.PerType, "per-type", false, "use one stream per type instead of ADS; updates are then unordered")
 	fl.Var(&listenFlag{address: &e.ListenAddress, port: &e.HTTPPort}, "http-addr", "HTTP listen address, such as :80; an IP address in it applies to all listeners without their own (default: the group's, normally :9080)")
@@ -33,8 +41,6 @@ func EnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
 	LabelFlag(fl, &e.Labels)
 	fl.IntVar(&e.AdminPort, "admin-port", 9901, adminHelp+", on 127.0.0.1; 0 picks a free port")
 	fl.BoolVar(&e.TTLGuard, "ttl-guard", runtime.GOOS == "linux", "keep routes away from admin and xDS ports on loopback, by the TTL of their packets; needs an Envoy on Linux")
-	fl.IntVar(&e.MaxConnections, "max-connections", bootstrap.DefaultMaxConnections, "maximum number of concurrent client connections")
-	fl.IntVar(&e.MaxHeapMB, "max-heap", bootstrap.DefaultMaxHeapMB, "megabytes of memory at which requests are refused; 0 is no limit")
 	fl.BoolVar(&e.SeparateSSLs, "separate-ssls", false, "give each ssl its own connection manager, with a copy of all API keys and local limits; an agent does so by itself for an Envoy before 1.40")
 	fl.BoolVar(&e.SharedSSLs, "shared-ssls", false, "below an agent, let the ssls share a connection manager even before Envoy 1.40, where clients can then use up the heap")
 	fl.DurationVar(&e.StatsFlushInterval, "stats-flush-interval", 0, "Envoy's stats_flush_interval, below 5m; 0s is 5s, and below an agent only while statistics are wanted")
@@ -56,6 +62,13 @@ func checkMetricsFlags(idle time.Duration, maxSeries int) error {
 
 // CheckEnvoyFlags validates the values of EnvoyFlags.
 func CheckEnvoyFlags(fl *pflag.FlagSet, e bootstrap.Envoy) error {
+	if e.MaxConnections < 1 || e.MaxHeapMB < 0 {
+		return cmdline.Usagef("--max-connections must be greater than 0, and --max-heap must not be negative")
+	}
+	return checkSharedEnvoyFlags(fl, e)
+}
+
+func checkSharedEnvoyFlags(fl *pflag.FlagSet, e bootstrap.Envoy) error {
 	plain, secure := fl.Lookup("http-addr").Value.String(), fl.Lookup("https-addr").Value.String()
 	plainHost, _, _ := net.SplitHostPort(plain)
 	secureHost, _, _ := net.SplitHostPort(secure)
@@ -72,9 +85,6 @@ func CheckEnvoyFlags(fl *pflag.FlagSet, e bootstrap.Envoy) error {
 	}
 	if e.LogDir != "" && (!path.IsAbs(e.LogDir) || path.Clean(e.LogDir) != e.LogDir) {
 		return cmdline.Usagef("--log-dir %q must be an absolute path without .. or a trailing slash", e.LogDir)
-	}
-	if e.MaxConnections < 1 || e.MaxHeapMB < 0 {
-		return cmdline.Usagef("--max-connections must be greater than 0, and --max-heap must not be negative")
 	}
 	if e.SeparateSSLs && e.SharedSSLs {
 		return cmdline.Usagef("both --separate-ssls and --shared-ssls are set: use only one")

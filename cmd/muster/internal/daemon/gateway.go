@@ -34,7 +34,7 @@ func gatewayCommand(a *cmdline.App) (*cobra.Command, []Setting) {
 	var cfg gateway.Config
 	var f planeFlags
 	var labels map[string]string
-	var limits gatewayLimits
+	var limits planeLimits
 	cmd := &cobra.Command{
 		Use:   "gateway",
 		Short: "Run the embedded gateway as a data plane of a group",

@@ -30,6 +30,8 @@ groups:
     defaultCertificate: wildcard
     trustedProxies: {addresses: [10.0.0.0/8, "fd00::/8"], hops: 2}
     proxyProtocol: true
+    maxHeapMB: 4096
+    maxConnections: 1000000
     autoscaling: {enabled: true, maxReplicas: 20, behavior: {scaleDown: {stabilizationWindowSeconds: 600}}}
     ports: {http: 8080}
     podAnnotations: {example.org/of: envoy}

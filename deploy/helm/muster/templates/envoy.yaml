@@ -126,6 +126,11 @@ spec:
             {{- with $g.metricsMaxSeries }}
             - --metrics-max-series={{ int . }}
             {{- end }}
+            {{- range $flag, $limit := dict "max-heap" $g.maxHeapMB "max-connections" $g.maxConnections }}
+            {{- if not (or (kindIs "invalid" $limit) (eq (toString $limit) "auto")) }}
+            - --{{ $flag }}={{ int $limit }}
+            {{- end }}
+            {{- end }}
             - --log-format=json
             {{- if not $g.gateways }}
             - --

@@ -2,29 +2,44 @@ package daemon
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
-	"math"
 	"runtime/debug"
 	"strconv"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/spf13/pflag"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane/gateway"
-	"github.com/musterhq/muster/internal/openfiles"
 )
 
-// gatewayLimits are the values of a gateway's --max-heap and --max-connections.
-type gatewayLimits struct{ heapMB, connections limitFlag }
+const (
+	maxHeapHelp        = "megabytes of memory at which requests are refused; 0 is no limit"
+	maxConnectionsHelp = "maximum number of concurrent client connections"
+)
 
-func (l *gatewayLimits) add(fl *pflag.FlagSet) {
-	fl.Var(&l.heapMB, "max-heap", "megabytes of memory at which requests are refused; 0 is no limit; auto is 75% of the cgroup's limit or of the machine's memory")
-	fl.Var(&l.connections, "max-connections", "maximum number of concurrent client connections; auto is what the limit on open files allows, at most 50000")
+// agentMemoryMB is what an agent needs beside its Envoy, with a group of some thousand routes.
+const agentMemoryMB = 64
+
+// planeLimits are the values of --max-heap and --max-connections of a gateway, or of an agent's Envoy.
+type planeLimits struct {
+	// envoy is set for an agent, before add.
+	envoy               bool
+	heapMB, connections limitFlag
 }
 
-func (l *gatewayLimits) check() error {
+func (l *planeLimits) add(fl *pflag.FlagSet) {
+	auto := "75% of the cgroup's limit or of the machine's memory"
+	if l.envoy {
+		auto = fmt.Sprintf("75%% of what the cgroup's limit leaves after %d for the agent, and without such a limit %d", agentMemoryMB, bootstrap.DefaultMaxHeapMB)
+	}
+	l.heapMB.anyInt, l.connections.anyInt = l.envoy, l.envoy
+	fl.Var(&l.heapMB, "max-heap", maxHeapHelp+"; auto is "+auto)
+	fl.Var(&l.connections, "max-connections", maxConnectionsHelp+"; auto is what the limit on open files allows, at most 50000")
+}
+
+func (l *planeLimits) check() error {
 	if l.connections.given && l.connections.n == 0 {
 		return cmdline.Usagef("--max-connections must be greater than 0")
 	}
@@ -32,9 +47,16 @@ func (l *gatewayLimits) check() error {
 }
 
 // on returns the limits for a machine. It logs them, and warns of those that the machine cannot reach.
-func (l *gatewayLimits) on(m machine, log *slog.Logger) (heapMB, connections int) {
-	// The last quarter is for what Go does not count: the program's pages and the sockets' buffers.
+// An Envoy has the same limit on open files as its agent, because both raise the soft limit to the hard one.
+func (l *planeLimits) on(m machine, log *slog.Logger) (heapMB, connections int) {
+	if l.envoy {
+		m.memoryMB -= min(agentMemoryMB, m.memoryMB/4)
+	}
+	// The last quarter is for what is not in the heap: the program's pages and the sockets' buffers.
 	heapMB = l.heapMB.or(m.memoryMB * 3 / 4)
+	if l.envoy && !m.capped {
+		heapMB = l.heapMB.or(bootstrap.DefaultMaxHeapMB)
+	}
 	// A client needs a connection to an upstream too. The reserve is for files, xDS, plugins and the ops port.
 	fitting := max(1, (m.files-min(m.files/4, 1024))/2)
 	connections = l.connections.or(min(fitting, bootstrap.DefaultMaxConnections))
@@ -59,24 +81,12 @@ func limitMemory(env cmdline.Env, cfg gateway.Config) (restore func()) {
 	return func() { debug.SetMemoryLimit(before) }
 }
 
-// machine is what a process may use.
-type machine struct {
-	memoryMB int // 0 if unknown
-	files    int
-}
-
-func thisMachine() machine {
-	memory, _ := memlimit.FromSystem() // 0 if unknown
-	if limit, err := memlimit.FromCgroup(); err == nil && (memory == 0 || limit < memory) {
-		memory = limit
-	}
-	return machine{memoryMB: int(min(memory>>20, math.MaxInt32)), files: openfiles.Limit()}
-}
-
 // limitFlag is a number that is not negative, or `auto`.
 type limitFlag struct {
 	n     int
 	given bool
+	// anyInt accepts every size and base that an int flag does, as released agents do.
+	anyInt bool
 }
 
 func (f *limitFlag) or(auto int) int {
@@ -87,11 +97,15 @@ func (f *limitFlag) or(auto int) int {
 }
 
 func (f *limitFlag) Set(s string) error {
-	n, err := strconv.ParseUint(s, 10, 31)
-	if err != nil && s != "auto" {
+	base, bits := 10, 32
+	if f.anyInt {
+		base, bits = 0, strconv.IntSize
+	}
+	n, err := strconv.ParseInt(s, base, bits)
+	if err != nil && s != "auto" || n < 0 {
 		return errors.New("want auto, or an integer from 0 to 2147483647")
 	}
-	*f = limitFlag{n: int(n), given: err == nil}
+	f.n, f.given = int(n), err == nil
 	return nil
 }
 
