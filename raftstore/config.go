@@ -170,21 +170,30 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// validate names fields like the settings of a server, which are what users see.
-func (c Config) validate() error {
-	switch {
-	case c.DataDir == "":
-		return errors.New("raftstore: data_dir is required")
+// CheckValues returns an error for a value that [Open] would refuse. It reads no file, and accepts missing fields.
+func (c Config) CheckValues() error {
+	switch c = c.withDefaults(); {
 	case c.LeaderLease > c.HeartbeatTimeout || c.HeartbeatTimeout > c.ElectionTimeout:
 		return fmt.Errorf("raftstore: timeouts must satisfy leader_lease (%s) <= heartbeat_timeout (%s) <= election_timeout (%s)", c.LeaderLease, c.HeartbeatTimeout, c.ElectionTimeout)
+	case c.LeaderLease < 5*time.Millisecond: // Raft's minimum for all three
+		return fmt.Errorf("raftstore: leader_lease (%s), by default half of heartbeat_timeout, must be at least 5ms", c.LeaderLease)
 	case c.Autopilot.MinQuorum == 1 || c.Autopilot.MinQuorum == 2:
 		return errors.New("raftstore: remove_dead_min_quorum must be 0 or at least 3")
 	case len(c.ServerID) > 128:
 		return errors.New("raftstore: server_id is longer than 128 bytes")
 	case strings.ContainsFunc(c.ServerID, notIDRune):
 		return fmt.Errorf("raftstore: server_id %q: only a-z, A-Z, 0-9, '-', '_' and '.' are allowed", c.ServerID)
-	case c.RaftAddr == "":
-		return nil
+	}
+	return nil
+}
+
+// validate names fields like the settings of a server, which are what users see.
+func (c Config) validate() error {
+	if c.DataDir == "" {
+		return errors.New("raftstore: data_dir is required")
+	}
+	if err := c.CheckValues(); err != nil || c.RaftAddr == "" {
+		return err
 	}
 	host, _, err := net.SplitHostPort(c.RaftAddr)
 	if err != nil {

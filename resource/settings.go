@@ -13,7 +13,7 @@ type Setting struct {
 }
 
 // DecodeSettings reads a file that is one object of texts, numbers, booleans and
-// lists of these, in YAML or JSON. Fields that are null are left out.
+// lists of these, in YAML or JSON. Fields that are null are left out; see [NullSettings].
 func DecodeSettings(name string, data []byte) ([]Setting, Problems) {
 	src, failure := parseSource(name, data, maxObjectSize)
 	if failure != nil {
@@ -43,7 +43,7 @@ func DecodeSettings(name string, data []byte) ([]Setting, Problems) {
 		texts := make([]string, 0, len(values))
 		for _, value := range values {
 			if !value.isScalar() {
-				d.report(at, f.at, CodeType, "a setting is a single value, or a list of them", "")
+				d.report(at, f.at, CodeType, "a setting is a single value, or a list of them", settingHint(value))
 				break
 			}
 			texts = append(texts, value.literal())
@@ -53,6 +53,28 @@ func DecodeSettings(name string, data []byte) ([]Setting, Problems) {
 		}
 	}
 	return settings, d.finish()
+}
+
+// settingHint names the accepted form for a value that is not a scalar. It quotes nothing of the value, which may be a secret.
+func settingHint(value *node) string {
+	if value.kind == mapNode {
+		return "write pairs as a list, such as [zone=north, rack=b]"
+	}
+	return ""
+}
+
+// NullSettings returns the fields without a value in a file that [DecodeSettings] accepts.
+func NullSettings(data []byte) (settings []Setting) {
+	src, failure := parseSource("", data, maxObjectSize)
+	if failure != nil {
+		return nil
+	}
+	for _, f := range src.root.fields {
+		if f.value.kind == nullNode {
+			settings = append(settings, Setting{Key: f.key, Line: int(f.at.line)})
+		}
+	}
+	return settings
 }
 
 // literal returns a scalar as text.

@@ -14,6 +14,7 @@ import (
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/atrest"
+	"github.com/musterhq/muster/server/audit"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/internal/console"
 	"github.com/musterhq/muster/server/internal/discovery"
@@ -178,9 +179,41 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
+// CheckValues returns an error for the values that [New] would refuse on any machine. It reads no file, opens
+// no port, and accepts missing fields.
+func (c Config) CheckValues() error {
+	c = c.withDefaults()
+	if err := errors.Join(append(c.valueErrors(), c.storeConfig().CheckValues(), audit.Config{OTLP: c.AuditOTLP}.CheckValues())...); err != nil {
+		return fmt.Errorf("server configuration: %w", err)
+	}
+	return nil
+}
+
+func (c Config) valueErrors() (errs []error) {
+	if err := c.Backups.validate(); err != nil {
+		errs = append(errs, err)
+	}
+	if err := discovery.Hosts(c.DiscoveryHosts).Check(); err != nil {
+		errs = append(errs, fmt.Errorf("discovery hosts: %w", err))
+	}
+	if err := discovery.Hosts(c.RolloutWebhookHosts).Check(); err != nil {
+		errs = append(errs, fmt.Errorf("rollout webhook hosts: %w", err))
+	}
+	if host, port, _ := net.SplitHostPort(c.XDSAdvertise); c.XDSAdvertise != "" && (host == "" || port == "" || strings.Contains(c.XDSAdvertise, ",")) {
+		errs = append(errs, fmt.Errorf("the advertised xDS address %q is not one host:port", c.XDSAdvertise))
+	}
+	if err := console.CheckPrefix(c.ConsolePathPrefix); err != nil {
+		errs = append(errs, err)
+	}
+	if c.CertificateLifetime < 10*time.Second {
+		errs = append(errs, errors.New("certificates must be valid for at least 10s"))
+	}
+	return errs
+}
+
 // validate reports all missing fields at once.
 func (c Config) validate() error {
-	var errs []error
+	errs := c.valueErrors()
 	if c.ServerID == "" {
 		errs = append(errs, errors.New("server id is missing"))
 	}
@@ -193,15 +226,6 @@ func (c Config) validate() error {
 	if err := (secrets.Managers{File: c.SecretsFile}).Check(); err != nil {
 		errs = append(errs, fmt.Errorf("secret managers: %w", err))
 	}
-	if err := c.Backups.validate(); err != nil {
-		errs = append(errs, err)
-	}
-	if err := discovery.Hosts(c.DiscoveryHosts).Check(); err != nil {
-		errs = append(errs, fmt.Errorf("discovery hosts: %w", err))
-	}
-	if err := discovery.Hosts(c.RolloutWebhookHosts).Check(); err != nil {
-		errs = append(errs, fmt.Errorf("rollout webhook hosts: %w", err))
-	}
 	switch admin, data := c.AdminTLS.Enabled(), c.XDSTLS.Enabled(); {
 	case c.Insecure:
 	case !admin && !data:
@@ -210,15 +234,6 @@ func (c Config) validate() error {
 		errs = append(errs, errors.New("the admin port has no certificate and plaintext is not enabled (--insecure, on loopback)"))
 	case !data:
 		errs = append(errs, errors.New("the xDS port has no certificate and plaintext is not enabled (--insecure, on loopback)"))
-	}
-	if host, port, _ := net.SplitHostPort(c.XDSAdvertise); c.XDSAdvertise != "" && (host == "" || port == "" || strings.Contains(c.XDSAdvertise, ",")) {
-		errs = append(errs, fmt.Errorf("the advertised xDS address %q is not one host:port", c.XDSAdvertise))
-	}
-	if err := console.CheckPrefix(c.ConsolePathPrefix); err != nil {
-		errs = append(errs, err)
-	}
-	if c.CertificateLifetime < 10*time.Second {
-		errs = append(errs, errors.New("certificates must be valid for at least 10s"))
 	}
 	if c.XDSTLS.Enabled() && c.XDSTLS.ClientCAFile == "" {
 		errs = append(errs, errors.New("the xDS port has a certificate but no client CA: every data plane would be refused"))

@@ -238,43 +238,49 @@ func (s *Server) listen() (err error) {
 	return nil
 }
 
-func (s *Server) openStore() (err error) {
-	s.store, err = raftstore.Open(raftstore.Config{
-		DataDir:   filepath.Join(s.cfg.DataDir, "raft"),
-		ServerID:  s.cfg.ServerID,
-		RaftAddr:  s.cfg.RaftAddr,
-		Advertise: s.cfg.RaftAdvertise,
-		Bootstrap: s.cfg.Bootstrap,
-		Join:      s.cfg.Join,
-		Autopilot: s.cfg.Autopilot,
+// storeConfig returns the part of the store's configuration that needs no running server.
+func (c Config) storeConfig() raftstore.Config {
+	return raftstore.Config{
+		DataDir:   filepath.Join(c.DataDir, "raft"),
+		ServerID:  c.ServerID,
+		RaftAddr:  c.RaftAddr,
+		Advertise: c.RaftAdvertise,
+		Bootstrap: c.Bootstrap,
+		Join:      c.Join,
+		Autopilot: c.Autopilot,
 
-		Serves: func() bool { return s.serves() == nil && !s.publisherBehind.Load() },
-		Handle: func(ctx context.Context, _ string, message []byte) ([]byte, error) {
-			return peerMessages{s.present, s.admin.CommitForwarded, s.leaseToPeer, s.report, s.console.Session, s.rollouts, s.top}.handle(ctx, message)
-		},
-		TLS:      s.cfg.RaftTLS,
-		AtRest:   s.cfg.AtRest,
-		Insecure: s.cfg.Insecure,
-		Logger:   s.cfg.Logger,
-		Fatal:    s.cfg.Fatal,
+		TLS:      c.RaftTLS,
+		AtRest:   c.AtRest,
+		Insecure: c.Insecure,
+		Logger:   c.Logger,
+		Fatal:    c.Fatal,
 
-		HeartbeatTimeout:  s.cfg.HeartbeatTimeout,
-		ElectionTimeout:   s.cfg.ElectionTimeout,
-		LeaderLease:       s.cfg.LeaderLease,
-		BehindAfter:       s.cfg.CutOffAfter,
-		SnapshotThreshold: s.cfg.SnapshotThreshold,
-		TrailingLogs:      s.cfg.TrailingLogs,
-		SnapshotInterval:  s.cfg.SnapshotInterval,
-		DiskTimeout:       s.cfg.DiskTimeout,
-		MinFreeBytes:      s.cfg.MinFreeBytes,
+		HeartbeatTimeout:  c.HeartbeatTimeout,
+		ElectionTimeout:   c.ElectionTimeout,
+		LeaderLease:       c.LeaderLease,
+		BehindAfter:       c.CutOffAfter,
+		SnapshotThreshold: c.SnapshotThreshold,
+		TrailingLogs:      c.TrailingLogs,
+		SnapshotInterval:  c.SnapshotInterval,
+		DiskTimeout:       c.DiskTimeout,
+		MinFreeBytes:      c.MinFreeBytes,
 
-		TLSContent:   s.renewedContent(auth.TLSFiles{CertFile: s.cfg.RaftTLS.CertFile, KeyFile: s.cfg.RaftTLS.KeyFile, ClientCAFile: s.cfg.RaftTLS.CAFile}),
 		CheckRevoked: joinapi.CheckRevoked,
 		KeyFile: raftstore.KeyFile{
-			Path:   cmp.Or(s.cfg.AtRestKeyFile, filepath.Join(s.cfg.DataDir, "at-rest.key")),
-			Create: s.cfg.AtRestKeyFile == "", Wrapper: s.cfg.AtRestWrapper,
+			Path:   cmp.Or(c.AtRestKeyFile, filepath.Join(c.DataDir, "at-rest.key")),
+			Create: c.AtRestKeyFile == "", Wrapper: c.AtRestWrapper,
 		},
-	})
+	}
+}
+
+func (s *Server) openStore() (err error) {
+	store := s.cfg.storeConfig()
+	store.Serves = func() bool { return s.serves() == nil && !s.publisherBehind.Load() }
+	store.Handle = func(ctx context.Context, _ string, message []byte) ([]byte, error) {
+		return peerMessages{s.present, s.admin.CommitForwarded, s.leaseToPeer, s.report, s.console.Session, s.rollouts, s.top}.handle(ctx, message)
+	}
+	store.TLSContent = s.renewedContent(auth.TLSFiles{CertFile: s.cfg.RaftTLS.CertFile, KeyFile: s.cfg.RaftTLS.KeyFile, ClientCAFile: s.cfg.RaftTLS.CAFile})
+	s.store, err = raftstore.Open(store)
 	if err == nil && s.cfg.SecretsFile != "" && !s.store.Encrypted() && !s.cfg.Insecure {
 		return errors.New("a secret managers file is configured, but no key to encrypt the log, which stores the resolved secrets")
 	}

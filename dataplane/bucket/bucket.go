@@ -72,22 +72,9 @@ func New(cfg Config) (*Bucket, error) {
 	if cfg.Name == "" {
 		return nil, errors.New("bucket: no name given")
 	}
-	if cfg.Endpoint == "" {
-		cfg.Endpoint = DefaultEndpoint
-	}
-	u, err := url.Parse(cfg.Endpoint)
-	if err != nil || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
-		return nil, errors.New("bucket: the endpoint must be a URL with only a host, such as https://s3.example.com")
-	}
-	switch {
-	case u.Scheme == "https":
-	case u.Scheme == "http" && cfg.Insecure && loopback(u.Hostname()):
-	case u.Scheme == "http" && loopback(u.Hostname()):
-		return nil, errors.New("bucket: the endpoint has no TLS, which needs Insecure")
-	case u.Scheme == "http":
-		return nil, errors.New("bucket: an endpoint without TLS must be on loopback")
-	default:
-		return nil, fmt.Errorf("bucket: the endpoint %q is neither https nor http", cfg.Endpoint)
+	u, err := cfg.endpointURL()
+	if err != nil {
+		return nil, err
 	}
 	creds, err := cfg.credentials()
 	if err != nil {
@@ -289,4 +276,31 @@ func (b *Bucket) explain(err error) error {
 		return nil
 	}
 	return fmt.Errorf("bucket %s at %s: %w", b.name, b.client.EndpointURL().Host, err)
+}
+
+// CheckValues returns an error for a value that [New] would refuse. It reads no file, and accepts missing fields.
+func (cfg Config) CheckValues() error {
+	_, err := cfg.endpointURL()
+	return err
+}
+
+func (cfg Config) endpointURL() (*url.URL, error) {
+	if cfg.Endpoint == "" {
+		cfg.Endpoint = DefaultEndpoint
+	}
+	u, err := url.Parse(cfg.Endpoint)
+	if err != nil || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
+		return nil, errors.New("bucket: the endpoint must be a URL with only a host, such as https://s3.example.com")
+	}
+	switch {
+	case u.Scheme == "https":
+	case u.Scheme == "http" && cfg.Insecure && loopback(u.Hostname()):
+	case u.Scheme == "http" && loopback(u.Hostname()):
+		return nil, errors.New("bucket: the endpoint has no TLS, which needs Insecure")
+	case u.Scheme == "http":
+		return nil, errors.New("bucket: an endpoint without TLS must be on loopback")
+	default:
+		return nil, fmt.Errorf("bucket: the endpoint %q is neither https nor http", cfg.Endpoint)
+	}
+	return u, nil
 }

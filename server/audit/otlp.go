@@ -38,10 +38,26 @@ type exporter struct {
 	notBefore time.Time // as the collector's Retry-After asks
 }
 
-func newExporter(cfg Config) (*exporter, error) {
+// CheckValues returns an error for a value that [New] would refuse. It reads no file, and accepts missing fields.
+func (cfg Config) CheckValues() (err error) {
+	if cfg.OTLP != "" {
+		_, err = cfg.collectorURL()
+	}
+	return err
+}
+
+func (cfg Config) collectorURL() (*url.URL, error) {
 	u, err := url.Parse(cfg.OTLP)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil {
 		return nil, errors.New("the audit collector needs a URL without a password, such as https://collector:4318")
+	}
+	return u, nil
+}
+
+func newExporter(cfg Config) (*exporter, error) {
+	u, err := cfg.collectorURL()
+	if err != nil {
+		return nil, err
 	}
 	if strings.Trim(u.Path, "/") == "" {
 		u.Path = "/v1/logs"

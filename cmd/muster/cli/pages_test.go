@@ -85,7 +85,11 @@ Each setting of a server, relay, agent or gateway can be set in a YAML file (` +
 ` + "`--log-level`" + `. Servers and relays also read it from the environment, as ` + "`MUSTER_LOG_LEVEL`" + `; agents and gateways read only
 the variables that their tables name. Flags take precedence over the environment, and the environment over the file.
 In a file, values that are separated by commas can be a list. ` + "`muster config print relay`" + ` writes a file with every setting of a relay, and
-` + "`--resolved`" + ` shows the effective values and their sources.
+` + "`--resolved`" + ` shows the effective values and their sources. It refuses the values that the daemon refuses, but does not open files or ports,
+check a join token, or ask for required settings.
+
+A key without a value, such as ` + "`http_addr:`" + `, gets its default, and a warning names the key and that default. So does ` + "`\"\"`" + ` where a setting has a default and
+its meaning below gives none for "empty". To disable a port, write ` + "`http_addr: \"\"`" + `.
 
 SIGHUP, or ` + "`systemctl reload`" + `, reloads the settings: ` + "`log_level`" + ` changes immediately, and the log lists the
 changed settings that need a restart. Certificates and API keys are reloaded automatically. For a gateway,

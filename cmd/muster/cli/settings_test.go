@@ -96,23 +96,24 @@ func TestSettings_OldNamesMeanTheSameAsNewOnes(t *testing.T) {
 				t.Errorf("%s %v %v: exit code %d, want %d and %s\n%s%s", name, vars, args, got, code, pattern, out, said)
 			}
 		}
-		is, differ := "(?m)^"+key+" +x ", "is the old name of"
+		const x, y = "127.0.0.1:1", "127.0.0.1:2" // valid as addresses and as files
+		is, differ := "(?m)^"+key+" +"+x+" ", "is the old name of"
 		for _, given := range []string{old, key} {
-			writeSettings(t, dir, "f.yaml", given+": x\n")
+			writeSettings(t, dir, "f.yaml", given+": "+x+"\n")
 			check(0, is, nil, "--config", "f.yaml")
-			check(0, is, nil, flag(given), "x")
-			if vars := map[string]string{variable(given): "x"}; name == "server" || name == "relay" {
+			check(0, is, nil, flag(given), x)
+			if vars := map[string]string{variable(given): x}; name == "server" || name == "relay" {
 				check(0, is, vars)
 			} else {
 				check(0, "(?m)^"+key+` +\S+ +default$`, vars)
 			}
 		}
-		check(0, is, nil, flag(old), "y", flag(key), "x")
-		check(0, is, nil, flag(key), "y", flag(old), "x")
-		writeSettings(t, dir, "f.yaml", old+": x\n"+key+": y\n")
+		check(0, is, nil, flag(old), y, flag(key), x)
+		check(0, is, nil, flag(key), y, flag(old), x)
+		writeSettings(t, dir, "f.yaml", old+": "+x+"\n"+key+": "+y+"\n")
 		check(2, differ, nil, "--config", "f.yaml")
 		if name == "server" || name == "relay" {
-			check(2, differ, map[string]string{variable(old): "x", variable(key): "y"})
+			check(2, differ, map[string]string{variable(old): x, variable(key): y})
 		}
 		if _, help, _ := run(t, dir, nil, name, "--help"); strings.Contains(help, flag(old)+" ") {
 			t.Errorf("%s --help lists %s", name, flag(old))

@@ -72,24 +72,31 @@ func (a *App) CompleteGroups(cmd *cobra.Command, args []string, _ string) ([]str
 
 // NewLogger makes the logger of a long-running command. A destination that hangs does not stop the command.
 func (a *App) NewLogger(level, format string) (*slog.Logger, error) {
-	if err := a.LogLevel.UnmarshalText([]byte(level)); err != nil {
-		return nil, Usagef("log level %q is not one of debug, info, warn, error", level)
+	if err := CheckLog(level, format); err != nil {
+		return nil, err
 	}
+	_ = a.LogLevel.UnmarshalText([]byte(level)) // checked above
 	opts := &slog.HandlerOptions{Level: &a.LogLevel}
-	var to func(io.Writer) *slog.Logger
-	switch strings.ToLower(format) {
-	case "text":
-		to = func(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, opts)) }
-	case "json":
+	to := func(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, opts)) }
+	if strings.EqualFold(format, "json") {
 		a.UseJSONLog()
 		to = func(w io.Writer) *slog.Logger { return slog.New(slog.NewJSONHandler(w, opts)) }
-	default:
-		return nil, Usagef("log format %q is not one of text, json", format)
 	}
 	direct := to(a.Env.Stderr)
 	return to(disk.NewLog(a.Env.Stderr, func(lost int) {
 		direct.Error("part of the log was lost while its destination did not respond", "bytes", lost)
 	})), nil
+}
+
+// CheckLog returns a usage error for a level or format that [App.NewLogger] would refuse.
+func CheckLog(level, format string) error {
+	if new(slog.Level).UnmarshalText([]byte(level)) != nil {
+		return Usagef("log level %q is not one of debug, info, warn, error", level)
+	}
+	if !strings.EqualFold(format, "text") && !strings.EqualFold(format, "json") {
+		return Usagef("log format %q is not one of text, json", format)
+	}
+	return nil
 }
 
 // UseJSONLog writes the command's own messages as log lines, at any log level, so that stderr is

@@ -23,12 +23,9 @@ import (
 )
 
 // AgentCommand returns `muster agent`.
-func AgentCommand(a *cmdline.App) *cobra.Command {
-	cmd, _ := agentCommand(a)
-	return cmd
-}
+func AgentCommand(a *cmdline.App) *cobra.Command { return agentDaemon(a).cmd }
 
-func agentCommand(a *cmdline.App) (*cobra.Command, []Setting) {
+func agentDaemon(a *cmdline.App) definition {
 	var file string
 	var cfg relay.Config
 	var f planeFlags
@@ -72,25 +69,27 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 	settings := append(boundSettings(fl, map[string]string{"xds_addr": "addr"}),
 		Setting{Key: envoyArgsKey, Help: "list of further arguments for Envoy; on the command line they follow --", bound: true})
 	configFlag(cmd, settings, &file, "")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	load := func(cmd *cobra.Command) ([]resolved, error) {
 		given := e.Envoy // two flags set each of these fields, and either wins over the file
 		values, err := loadIntoFlags(a, cmd, settings, file)
 		if err != nil {
-			return err
+			return values, err
 		}
 		e.HTTPPort, e.HTTPSPort = cmp.Or(given.HTTPPort, e.HTTPPort), cmp.Or(given.HTTPSPort, e.HTTPSPort)
 		e.ListenAddress = cmp.Or(given.ListenAddress, e.ListenAddress)
-		if e.args = values[len(values)-1].items; e.path == "" && len(args) > 0 {
+		e.args = values[len(values)-1].items
+		return values, cmp.Or(checkAgentAddr(cfg.Addr), e.complete(fl, cfg.OpsAddr), f.check(a, valuesOf(values)))
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		values, err := loadToRun(a, cmd, load)
+		if err != nil {
+			return err
+		}
+		if e.path == "" && len(args) > 0 {
 			return cmdline.Usagef("arguments after -- need --envoy")
 		}
 		if len(cfg.Upstream) == 0 && !f.joining(cfg.DataDir).joins(a.Env) || cfg.DataDir == "" {
 			return &cmdline.UsageError{Err: cmdline.Usagef("--servers and --data-dir are required; a join token can replace --servers"), Try: "muster agent --help"}
-		}
-		if host, _, err := net.SplitHostPort(cfg.Addr); !strings.HasPrefix(cfg.Addr, "unix:") && (err != nil || !failover.Loopback(host)) {
-			return cmdline.Usagef("--xds-addr %s is not a loopback host:port or unix:PATH: an agent serves only the local Envoy", cfg.Addr)
-		}
-		if err := e.complete(fl, cfg.OpsAddr); err != nil {
-			return err
 		}
 		p, err := f.settings(a, cmd, "envoy", cfg.Upstream, cfg.DataDir, false)
 		if err != nil {
@@ -105,7 +104,14 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 		defer gctune.Start(gctune.Agent())()
 		return runAgent(a, cmd, cfg, p.keeper, e)
 	}
-	return cmd, settings
+	return definition{cmd, settings, load}
+}
+
+func checkAgentAddr(addr string) error {
+	if host, _, err := net.SplitHostPort(addr); !strings.HasPrefix(addr, "unix:") && (err != nil || !failover.Loopback(host)) {
+		return cmdline.Usagef("--xds-addr %s is not a loopback host:port or unix:PATH: an agent serves only the local Envoy", addr)
+	}
+	return nil
 }
 
 // runAgent runs the relay, the plugins and perhaps the Envoy.

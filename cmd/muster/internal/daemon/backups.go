@@ -24,7 +24,8 @@ func backupSettings() []Setting {
 	}
 }
 
-func backupConfig(a *cmdline.App, v settingValues) (server.Backups, error) {
+// backupValues validates the settings of backups, and returns them without a bucket.
+func backupValues(a *cmdline.App, v settingValues) (server.Backups, error) {
 	b := server.Backups{Interval: v.duration("backup_interval"), Keep: int(v.number("backup_keep"))}
 	where, recipient := v["backup_store"], v["backup_recipient"]
 	switch {
@@ -43,9 +44,20 @@ func backupConfig(a *cmdline.App, v settingValues) (server.Backups, error) {
 		b.Dir = a.Env.Path(where)
 		return b, nil
 	}
-	b.Bucket, err = StoreFlags{
-		where: where, endpoint: v["backup_store_endpoint"], region: v["backup_store_region"],
-		caFile: v["backup_store_ca_file"], credentialsFile: v["backup_store_credentials_file"],
-	}.bucket(a, "backup store", v.bool("insecure"))
+	return b, backupStore(v).check(a, "backup store", v.bool("insecure"))
+}
+
+func backupConfig(a *cmdline.App, v settingValues) (server.Backups, error) {
+	b, err := backupValues(a, v)
+	if err == nil && b.Keys != nil && b.Dir == "" {
+		b.Bucket, err = backupStore(v).bucket(a, "backup store", v.bool("insecure"))
+	}
 	return b, err
+}
+
+func backupStore(v settingValues) StoreFlags {
+	return StoreFlags{
+		where: v["backup_store"], endpoint: v["backup_store_endpoint"], region: v["backup_store_region"],
+		caFile: v["backup_store_ca_file"], credentialsFile: v["backup_store_credentials_file"],
+	}
 }

@@ -33,10 +33,11 @@ func boundSettings(fl *pflag.FlagSet, old map[string]string) []Setting {
 }
 
 // loadIntoFlags resolves bound settings, and sets the flags of those that come from the file.
+// It returns the values even with an error.
 func loadIntoFlags(a *cmdline.App, cmd *cobra.Command, settings []Setting, file string) ([]resolved, error) {
-	values, err := resolveToRun(a, cmd, settings, file)
+	values, err := resolve(a.Env, cmd, settings, file)
 	if err != nil {
-		return nil, err
+		return values, err
 	}
 	fl := cmd.Flags()
 	// Hidden flags set a part of what a listed flag sets, so they go first and must still hold at the end.
@@ -47,7 +48,7 @@ func loadIntoFlags(a *cmdline.App, cmd *cobra.Command, settings []Setting, file 
 				continue
 			}
 			if err := fl.Lookup(s.flag()).Value.Set(r.Value); err != nil {
-				return nil, withoutTokens("%s:%d: %s: %s", file, r.line, r.Key, err)
+				return values, withoutTokens("%s:%d: %s: %s", file, r.line, r.Key, err)
 			}
 			fl.Lookup(s.flag()).Changed = true
 			_ = fl.SetAnnotation(s.flag(), setFromFile, []string{file})
@@ -55,7 +56,7 @@ func loadIntoFlags(a *cmdline.App, cmd *cobra.Command, settings []Setting, file 
 	}
 	for i, r := range values {
 		if s := settings[i]; s.Hidden && r.line > 0 && r.Value != s.Fallback && flagText(fl.Lookup(s.flag())) != r.Value {
-			return nil, cmdline.Usagef("%s:%d: %s contradicts http_addr or https_addr: remove it", file, r.line, r.Key)
+			return values, cmdline.Usagef("%s:%d: %s contradicts http_addr or https_addr: remove it", file, r.line, r.Key)
 		}
 	}
 	return values, nil

@@ -14,17 +14,29 @@ import (
 // Names are the daemons, which are the commands that read a file of settings.
 func Names() []string { return []string{"server", "relay", "agent", "gateway"} }
 
-// Command returns a new command of one of [Names], and its settings.
-func Command(a *cmdline.App, name string) (*cobra.Command, []Setting) {
+// definition is a daemon's command, with its settings.
+type definition struct {
+	cmd      *cobra.Command
+	settings []Setting
+	load     settingsLoader
+}
+
+func define(a *cmdline.App, name string) definition {
 	switch name {
 	case "relay":
-		return RelayCommand(a), RelaySettings()
+		return relayDaemon(a)
 	case "agent":
-		return agentCommand(a)
+		return agentDaemon(a)
 	case "gateway":
-		return gatewayCommand(a)
+		return gatewayDaemon(a)
 	}
-	return ServerCommand(a), ServerSettings()
+	return serverDaemon(a)
+}
+
+// Command returns a new command of one of [Names], and its settings.
+func Command(a *cmdline.App, name string) (*cobra.Command, []Setting) {
+	d := define(a, name)
+	return d.cmd, d.settings
 }
 
 // GivenSettings returns the parsed flags of a daemon as the keys and values of its file. A value is a
@@ -55,7 +67,10 @@ func ConfigCommand(a *cmdline.App) *cobra.Command {
 		Long: `Print a configuration file with every setting of a server, or of the named daemon, and its
 meaning; with --resolved, the values that result from the file, the environment and the
 daemon's flags, and the source of each. Keys and certificates are in files that settings
-refer to; a join token is not shown.`,
+refer to; a join token is not shown.
+
+--resolved refuses the values that the daemon refuses. It does not open files or ports, check
+a join token, or ask for required settings, so it also works away from the daemon's host.`,
 		Example: `  muster config print > server.yaml
   muster config print --resolved --config server.yaml
   muster config print agent --resolved --config /etc/muster-agent/agent.yaml -o json`,
@@ -69,7 +84,8 @@ refer to; a join token is not shown.`,
 
 // configPrintCommand makes cmd print the settings of a daemon.
 func configPrintCommand(a *cmdline.App, name string, cmd *cobra.Command) *cobra.Command {
-	of, settings := Command(a, name)
+	d := define(a, name)
+	of, settings := d.cmd, d.settings
 	cmd.Args = cmdline.NoArgs
 	cmd.Flags().AddFlagSet(of.Flags())
 	cmd.SetUsageFunc(of.UsageFunc())
@@ -80,12 +96,15 @@ func configPrintCommand(a *cmdline.App, name string, cmd *cobra.Command) *cobra.
 			writeTemplate(a.Env.Stdout, settings)
 			return nil
 		}
-		values, err := resolve(a.Env, cmd, settings, cmd.Flag("config").Value.String())
+		values, err := d.load(cmd)
 		if err != nil {
 			return err
 		}
 		var rows []resolved
 		for i, v := range values {
+			if v.blank != nil {
+				a.Say("Warning: %s: %s has no value, so its default is used: %s", v.blank.place, v.Key, v.blank.fallback)
+			}
 			if v.Key == "join_token" && v.Value != "" {
 				v.Value = "***"
 			}

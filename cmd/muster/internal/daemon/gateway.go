@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -24,12 +25,12 @@ import (
 
 // GatewayCommand returns `muster gateway`.
 func GatewayCommand(a *cmdline.App) *cobra.Command {
-	cmd, _ := gatewayCommand(a)
+	cmd := gatewayDaemon(a).cmd
 	cmd.AddCommand(gatewayReloadCommand(a))
 	return cmd
 }
 
-func gatewayCommand(a *cmdline.App) (*cobra.Command, []Setting) {
+func gatewayDaemon(a *cmdline.App) definition {
 	var file string
 	var cfg gateway.Config
 	var f planeFlags
@@ -51,7 +52,8 @@ gateway without losing a request; see muster gateway reload.`,
 		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
-	fl.StringSliceVar(&cfg.Servers, "servers", []string{"127.0.0.1:7943"}, ServersHelp)
+	fl.StringSliceVar(&cfg.Servers, "servers", []string{"127.0.0.1:7943"}, ServersHelp+" (default: from the join token, else 127.0.0.1:7943)")
+	fl.Lookup("servers").DefValue = "[]" // or --help would give a second default
 	fl.StringVar(&cfg.HTTPAddr, "http-addr", ":9080", "HTTP listen address; empty disables it")
 	fl.StringVar(&cfg.HTTPSAddr, "https-addr", ":9443", "HTTPS listen address; empty disables it")
 	fl.StringVar(&cfg.StatusAddr, "ops-addr", "127.0.0.1:7085", "host:port for /readyz, /livez, /status and /metrics; empty disables it")
@@ -70,23 +72,25 @@ gateway without losing a request; see muster gateway reload.`,
 	configFlag(cmd, settings, &file, "")
 	successor := fl.Bool(handover.Flag, false, "take over from the gateway that has started this process")
 	_ = fl.MarkHidden(handover.Flag)
+	load := func(cmd *cobra.Command) ([]resolved, error) {
+		values, err := loadIntoFlags(a, cmd, settings, file)
+		if err != nil {
+			return values, err
+		}
+		if cfg.WriteFallbackStore && f.store.where == "" {
+			return values, cmdline.Usagef("--fallback-store-write needs --fallback-store")
+		}
+		return values, cmp.Or(checkShutdownFlags(cfg.ShutdownDelay, cfg.DrainTimeout), checkMetricsFlags(cfg.MetricsIdleTime, cfg.MetricsMaxSeries),
+			limits.check(), f.check(a, valuesOf(values)))
+	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		process, err := handover.Open(*successor)
 		if err != nil {
 			return cmdline.Usagef("%s", err)
 		}
 		defer func() { process.Close(err) }()
-		values, err := loadIntoFlags(a, cmd, settings, file)
+		values, err := loadToRun(a, cmd, load)
 		if err != nil {
-			return err
-		}
-		if err := checkShutdownFlags(cfg.ShutdownDelay, cfg.DrainTimeout); err != nil {
-			return err
-		}
-		if err := checkMetricsFlags(cfg.MetricsIdleTime, cfg.MetricsMaxSeries); err != nil {
-			return err
-		}
-		if err := limits.check(); err != nil {
 			return err
 		}
 		if !cmd.Flags().Changed("servers") && f.joining(cfg.CacheDir).joins(a.Env) {
@@ -95,9 +99,6 @@ gateway without losing a request; see muster gateway reload.`,
 		p, err := f.settings(a, cmd, "gateway", cfg.Servers, cfg.CacheDir, cfg.WriteFallbackStore)
 		if err != nil {
 			return err
-		}
-		if cfg.WriteFallbackStore && p.store == nil {
-			return cmdline.Usagef("--fallback-store-write needs --fallback-store")
 		}
 		cfg.Servers = p.servers
 		if p.keeper != nil {
@@ -130,7 +131,7 @@ gateway without losing a request; see muster gateway reload.`,
 		}
 		return nil
 	}
-	return cmd, settings
+	return definition{cmd, settings, load}
 }
 
 // dataPlaneTLSFor returns a function that reads a data plane's or relay's certificate. It is

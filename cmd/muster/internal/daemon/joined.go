@@ -33,12 +33,20 @@ func hasJoined(env cmdline.Env, dir string) bool {
 
 func joinDir(env cmdline.Env, dir string) string { return filepath.Join(env.Path(dir), "tls") }
 
+func checkCertificateSource(token, socket string) error {
+	if token != "" && socket != "" {
+		return cmdline.Usagef("both a join token and --spiffe-socket are set: use only one")
+	}
+	return nil
+}
+
 // keeperConfig adds to cfg where a process gets its certificate, and where below dir it stores it.
 func keeperConfig(env cmdline.Env, token, socket, dir string, cfg join.KeeperConfig) (join.KeeperConfig, error) {
 	cfg.Token, cfg.Dir = joinTokenOrEnv(env, token), joinDir(env, dir)
+	if err := checkCertificateSource(cfg.Token, socket); err != nil {
+		return cfg, err
+	}
 	switch {
-	case cfg.Token != "" && socket != "":
-		return cfg, cmdline.Usagef("both a join token and --spiffe-socket are set: use only one")
 	case dir == "":
 		return cfg, cmdline.Usagef("a join token or --spiffe-socket needs a directory to store the certificate in")
 	case socket != "":

@@ -39,8 +39,6 @@ func atRestWrapper(env cmdline.Env, v settingValues) (atrest.Wrapper, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case (c.WrapWith == "") != (c.UnwrapWith == ""):
-		return nil, cmdline.Usagef("at_rest_wrap_command and at_rest_unwrap_command must be set together")
 	case c.WrapWith != "" && phrase != nil:
 		return nil, cmdline.Usagef("both a passphrase and at_rest_wrap_command are set: use only one")
 	case c.WrapWith != "":
@@ -49,6 +47,13 @@ func atRestWrapper(env cmdline.Env, v settingValues) (atrest.Wrapper, error) {
 		return phrase, nil
 	}
 	return nil, nil
+}
+
+func checkAtRestCommands(v settingValues) error {
+	if (v["at_rest_wrap_command"] == "") != (v["at_rest_unwrap_command"] == "") {
+		return cmdline.Usagef("at_rest_wrap_command and at_rest_unwrap_command must be set together")
+	}
+	return nil
 }
 
 // readManifestKeys reads the public keys of a file; none when no file is named.

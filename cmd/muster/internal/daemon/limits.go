@@ -32,7 +32,7 @@ type planeLimits struct {
 func (l *planeLimits) add(fl *pflag.FlagSet) {
 	auto := "75% of the cgroup's limit or of the machine's memory"
 	if l.envoy {
-		auto = fmt.Sprintf("75%% of what the cgroup's limit leaves after %d for the agent, and without such a limit %d", agentMemoryMB, bootstrap.DefaultMaxHeapMB)
+		auto = fmt.Sprintf("75%% of the cgroup's limit less %d MB for the agent, or without such a limit %d", agentMemoryMB, bootstrap.DefaultMaxHeapMB)
 	}
 	l.heapMB.anyInt, l.connections.anyInt = l.envoy, l.envoy
 	fl.Var(&l.heapMB, "max-heap", maxHeapHelp+"; auto is "+auto)

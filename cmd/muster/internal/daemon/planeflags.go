@@ -65,6 +65,7 @@ func (f *planeFlags) add(a *cmdline.App, cmd *cobra.Command, kind string) {
 	fl.StringVar(&f.logFormat, "log-format", "text", "text or json")
 	f.store.Register(fl)
 	a.GroupFlag(cmd)
+	fl.Lookup("group").Usage = `group id or name (default: that of a join token or SPIFFE certificate, else the context's, else "default")`
 }
 
 // settings reads the flags. servers are the given xDS addresses, dir is where the certificate of
@@ -154,10 +155,7 @@ func offlineGroup(a *cmdline.App, cmd *cobra.Command, kind, dir string, hasStore
 // one machine, the port.
 func NodeID(given, kind string, port int) (string, error) {
 	if given != "" {
-		if err := auth.CheckNodeID(given); err != nil {
-			return "", cmdline.Usagef("id %q: an id %s", given, err)
-		}
-		return given, nil
+		return given, checkNodeID(given)
 	}
 	host, err := os.Hostname()
 	if err != nil {
@@ -168,6 +166,13 @@ func NodeID(given, kind string, port int) (string, error) {
 		id += "-" + strconv.Itoa(port)
 	}
 	return id, nil
+}
+
+func checkNodeID(given string) error {
+	if err := auth.CheckNodeID(given); err != nil && given != "" {
+		return cmdline.Usagef("id %q: an id %s", given, err)
+	}
+	return nil
 }
 
 // LabelFlag adds --label, which sets the labels of a data plane.

@@ -53,7 +53,9 @@ func RelaySettings() []Setting {
 }
 
 // RelayCommand returns `muster relay`.
-func RelayCommand(a *cmdline.App) *cobra.Command {
+func RelayCommand(a *cmdline.App) *cobra.Command { return relayDaemon(a).cmd }
+
+func relayDaemon(a *cmdline.App) definition {
 	var file string
 	settings := RelaySettings()
 	cmd := &cobra.Command{
@@ -72,8 +74,9 @@ over the environment, and the environment over the file.`,
 		Args: cmdline.NoArgs,
 	}
 	settingFlags(cmd, settings, &file)
+	load := checkedLoader(a, settings, &file, checkRelay)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		values, err := resolveToRun(a, cmd, settings, file)
+		values, err := loadToRun(a, cmd, load)
 		if err != nil {
 			return err
 		}
@@ -84,7 +87,7 @@ over the environment, and the environment over the file.`,
 		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
 		return runRelay(a, cmd, cfg, keeper)
 	}
-	return cmd
+	return definition{cmd, settings, load}
 }
 
 func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg relay.Config, keeper *join.Keeper, err error) {

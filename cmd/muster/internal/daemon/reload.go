@@ -12,13 +12,22 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
-// resolveToRun is resolve for a command that logs.
-func resolveToRun(a *cmdline.App, cmd *cobra.Command, settings []Setting, file string) ([]resolved, error) {
-	values, err := resolve(a.Env, cmd, settings, file)
-	if strings.EqualFold(valuesOf(values)["log_format"], "json") {
+// loadToRun loads the settings of a command that logs, and warns of those without a value.
+func loadToRun(a *cmdline.App, cmd *cobra.Command, load settingsLoader) ([]resolved, error) {
+	values, err := load(cmd)
+	v := valuesOf(values)
+	if strings.EqualFold(v["log_format"], "json") {
 		a.UseJSONLog()
 	}
-	return values, err
+	if err != nil {
+		return nil, err
+	}
+	log, err := a.NewLogger(v["log_level"], v["log_format"])
+	if err != nil {
+		return nil, err
+	}
+	warnOfBlanks(log, values)
+	return values, nil
 }
 
 // reloadOnHangup reads the settings again at each SIGHUP, until stop is called. It applies the log
@@ -33,6 +42,7 @@ func reloadOnHangup(a *cmdline.App, cmd *cobra.Command, log *slog.Logger, settin
 			log.Error("cannot reload the settings; the old ones remain in effect", "error", err)
 			return
 		}
+		warnOfBlanks(log, now)
 		var waiting []string
 		for i, s := range now {
 			if s.Key != "log_level" && s.Value != started[i].Value && !strings.HasPrefix(s.Source, "--") {

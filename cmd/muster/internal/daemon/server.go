@@ -14,7 +14,9 @@ import (
 )
 
 // ServerCommand returns `muster server`.
-func ServerCommand(a *cmdline.App) *cobra.Command {
+func ServerCommand(a *cmdline.App) *cobra.Command { return serverDaemon(a).cmd }
+
+func serverDaemon(a *cmdline.App) definition {
 	var file string
 	settings := ServerSettings()
 	cmd := &cobra.Command{
@@ -28,8 +30,9 @@ config print" lists all settings.`,
 		Args: cmdline.NoArgs,
 	}
 	settingFlags(cmd, settings, &file)
+	load := checkedLoader(a, settings, &file, checkServer)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		values, err := resolveToRun(a, cmd, settings, file)
+		values, err := loadToRun(a, cmd, load)
 		if err != nil {
 			return err
 		}
@@ -60,7 +63,7 @@ config print" lists all settings.`,
 		}
 		return nil
 	}
-	return cmd
+	return definition{cmd, settings, load}
 }
 
 // consoleURL returns the URL of the console of a server whose admin port listens on an address.

@@ -151,16 +151,20 @@ func serverConfig(a *cmdline.App, v settingValues) (cfg server.Config, firstKey 
 	if err != nil {
 		return server.Config{}, "", err
 	}
+	cfg = serverValues(a.Env, v)
+	cfg.Backups, cfg.ManifestKey, cfg.AtRestWrapper, cfg.Keys, cfg.KeysFile = backups, manifestKey, wrapper, keys, keysFile
+	cfg.Version, cfg.Logger = a.Version, logger
+	return cfg, firstKey, nil
+}
+
+// serverValues returns the part of a configuration that needs no file to be read.
+func serverValues(env cmdline.Env, v settingValues) server.Config {
 	return server.Config{
-		Backups:       backups,
-		ManifestKey:   manifestKey,
-		AtRestKeyFile: v.file(a.Env, "at_rest_key_file"),
-		AtRestWrapper: wrapper,
-		SecretsFile:   v.file(a.Env, "secrets_file"),
-		AuditFile:     v.file(a.Env, "audit_file"),
+		AtRestKeyFile: v.file(env, "at_rest_key_file"),
+		SecretsFile:   v.file(env, "secrets_file"),
+		AuditFile:     v.file(env, "audit_file"),
 		ServerID:      v["server_id"],
-		DataDir:       dir,
-		Version:       a.Version,
+		DataDir:       v.file(env, "data_dir"),
 		AdminAddr:     v["admin_addr"],
 		XDSAddr:       v["xds_addr"],
 		RaftAddr:      v["raft_addr"],
@@ -169,12 +173,10 @@ func serverConfig(a *cmdline.App, v settingValues) (cfg server.Config, firstKey 
 		OpsAddr:       v["ops_addr"],
 		Profiles:      v.bool("ops_profiles"),
 		Bootstrap:     v.bool("bootstrap"),
-		Keys:          keys,
-		KeysFile:      keysFile,
-		OIDCFile:      v.file(a.Env, "oidc_file"),
-		AdminTLS:      auth.TLSFiles{CertFile: v.file(a.Env, "admin_tls_cert_file"), KeyFile: v.file(a.Env, "admin_tls_key_file"), ClientCAFile: v.file(a.Env, "admin_tls_client_ca_file")},
-		XDSTLS:        auth.TLSFiles{CertFile: v.file(a.Env, "xds_tls_cert_file"), KeyFile: v.file(a.Env, "xds_tls_key_file"), ClientCAFile: v.file(a.Env, "xds_tls_client_ca_file")},
-		RaftTLS:       raftstore.TLSFiles{CertFile: v.file(a.Env, "servers_cert_file"), KeyFile: v.file(a.Env, "servers_key_file"), CAFile: v.file(a.Env, "servers_ca_file")},
+		OIDCFile:      v.file(env, "oidc_file"),
+		AdminTLS:      auth.TLSFiles{CertFile: v.file(env, "admin_tls_cert_file"), KeyFile: v.file(env, "admin_tls_key_file"), ClientCAFile: v.file(env, "admin_tls_client_ca_file")},
+		XDSTLS:        auth.TLSFiles{CertFile: v.file(env, "xds_tls_cert_file"), KeyFile: v.file(env, "xds_tls_key_file"), ClientCAFile: v.file(env, "xds_tls_client_ca_file")},
+		RaftTLS:       raftstore.TLSFiles{CertFile: v.file(env, "servers_cert_file"), KeyFile: v.file(env, "servers_key_file"), CAFile: v.file(env, "servers_ca_file")},
 		TrustDomain:   v["trust_domain"],
 		Insecure:      v.bool("insecure"),
 		XDSAdvertise:  v["xds_advertise"],
@@ -222,15 +224,14 @@ func serverConfig(a *cmdline.App, v settingValues) (cfg server.Config, firstKey 
 			TTL:     v.duration("xds_ttl"),
 			Ack:     v.duration("xds_ack"),
 		},
-		AuthorityCertFile:   v.file(a.Env, "authority_cert_file"),
-		AuthorityKeyFile:    v.file(a.Env, "authority_key_file"),
+		AuthorityCertFile:   v.file(env, "authority_cert_file"),
+		AuthorityKeyFile:    v.file(env, "authority_key_file"),
 		CertificateLifetime: v.duration("certificate_lifetime"),
 		ShutdownGrace:       v.duration("shutdown_grace"),
-		Logger:              logger,
 
 		AuditOTLP:            v["audit_otlp_url"],
-		AuditOTLPHeadersFile: v.file(a.Env, "audit_otlp_headers_file"),
-	}, firstKey, nil
+		AuditOTLPHeadersFile: v.file(env, "audit_otlp_headers_file"),
+	}
 }
 
 // readAPIKeys reads the file of API keys. It creates a missing one only in the data directory: a file

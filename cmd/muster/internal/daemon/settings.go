@@ -129,11 +129,19 @@ func (k settingKind) String() string {
 
 // resolved is a setting's value and where it came from.
 type resolved struct {
-	Key    string   `json:"key"`
-	Value  string   `json:"value"`
-	Source string   `json:"source"`
-	items  []string // of envoy_args, which may contain commas
-	line   int      // in the file; 0 if the value is from elsewhere
+	Key    string        `json:"key"`
+	Value  string        `json:"value"`
+	Source string        `json:"source"`
+	items  []string      // of envoy_args, which may contain commas
+	line   int           // in the file; 0 if the value is from elsewhere
+	blank  *blankSetting // nil unless the setting is named without a value
+}
+
+func (r resolved) place() string {
+	if r.line == 0 {
+		return r.Source
+	}
+	return fmt.Sprintf("%s:%d", r.Source, r.line)
 }
 
 // settingValues are resolved settings by key. They are valid, so conversions cannot fail.
@@ -286,6 +294,9 @@ func resolve(env cmdline.Env, cmd *cobra.Command, settings []Setting, file strin
 		if wrong := s.check(r.Value); wrong != nil && err == nil {
 			err = withoutTokens("%s (from %s)", wrong, r.Source)
 		}
+		if r.Value == "" && r.Source != "default" && s.emptySelectsDefault() {
+			r.blank = s.blankAt(r.place())
+		}
 		out = append(out, r)
 	}
 	return out, err
@@ -319,8 +330,7 @@ func readSettings(env cmdline.Env, file string, settings []Setting, help string)
 	}
 	values := make(map[string]resolved, len(read))
 	for _, given := range read {
-		key := cmdline.NewName(given.Key)
-		i := slices.IndexFunc(settings, func(s Setting) bool { return s.Key == key || s.Old == key && key != "" })
+		i := indexOfKey(settings, given.Key)
 		if i < 0 {
 			err = cmp.Or(err, unknownSetting(file, given, settings, help))
 			continue
@@ -338,7 +348,19 @@ func readSettings(env cmdline.Env, file string, settings []Setting, help string)
 			values[s.Key] = r
 		}
 	}
+	for _, given := range resource.NullSettings(data) {
+		if i := indexOfKey(settings, given.Key); i >= 0 && values[settings[i].Key].line == 0 {
+			s := settings[i]
+			values[s.Key] = resolved{Key: s.Key, Value: s.Fallback, Source: "default", blank: s.blankAt(fmt.Sprintf("%s:%d", file, given.Line))}
+		}
+	}
 	return values, err
+}
+
+// indexOfKey returns the index of the setting that has or had a key; -1 if there is none.
+func indexOfKey(settings []Setting, key string) int {
+	key = cmdline.NewName(key)
+	return slices.IndexFunc(settings, func(s Setting) bool { return s.Key == key || s.Old == key && key != "" })
 }
 
 func unknownSetting(file string, given resource.Setting, settings []Setting, help string) error {

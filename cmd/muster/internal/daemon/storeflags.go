@@ -103,13 +103,31 @@ func (h StoreFlags) bucket(a *cmdline.App, what string, insecure bool) (*bucket.
 	}
 	at, err := bucket.New(cfg)
 	if err != nil {
-		try := a.Command + " --help"
-		if strings.HasPrefix(h.endpoint, "http:") && !insecure {
-			try = "an https endpoint; or --insecure, for one on this machine"
-		}
-		return nil, &cmdline.UsageError{Err: fmt.Errorf("%s: %w", what, err), Try: try}
+		return nil, h.usageError(a, what, insecure, err)
 	}
 	return at, nil
+}
+
+// check returns an error for the values that bucket would refuse, apart from files and credentials.
+func (h StoreFlags) check(a *cmdline.App, what string, insecure bool) error {
+	if h.where == "" {
+		return nil
+	}
+	if _, _, err := bucket.Parse(h.where); err != nil {
+		return cmdline.Usagef("%s: %s", what, err)
+	}
+	if err := (bucket.Config{Endpoint: h.endpoint, Insecure: insecure}).CheckValues(); err != nil {
+		return h.usageError(a, what, insecure, err)
+	}
+	return nil
+}
+
+func (h StoreFlags) usageError(a *cmdline.App, what string, insecure bool, err error) error {
+	try := a.Command + " --help"
+	if strings.HasPrefix(h.endpoint, "http:") && !insecure {
+		try = "an https endpoint; or --insecure, for one on this machine"
+	}
+	return &cmdline.UsageError{Err: fmt.Errorf("%s: %w", what, err), Try: try}
 }
 
 // OpenRequired returns the fallback store for reading, or an error if the flags name none. manifestFile has
