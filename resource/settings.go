@@ -58,7 +58,7 @@ func DecodeSettings(name string, data []byte) ([]Setting, Problems) {
 // settingHint names the accepted form for a value that is not a scalar. It quotes nothing of the value, which may be a secret.
 func settingHint(value *node) string {
 	if value.kind == mapNode {
-		return "write pairs as a list, such as [zone=north, rack=b]"
+		return "settings do not nest; write labels as [zone=north, rack=b]"
 	}
 	return ""
 }
