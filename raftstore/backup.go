@@ -29,10 +29,12 @@ type SnapshotInfo struct {
 	Checksum [32]byte
 	// Stale is set for a file that SaveStaleSnapshot wrote.
 	Stale bool
+	// OldestRelease is the oldest release that can read the file, such as 0.5.
+	OldestRelease string
 }
 
 func describe(s *state.State, size int64) (SnapshotInfo, error) {
-	info := SnapshotInfo{Epoch: s.Epoch(), Index: s.Index(), Term: s.Term(), Bytes: size, Stale: s.Stale()}
+	info := SnapshotInfo{Epoch: s.Epoch(), Index: s.Index(), Term: s.Term(), Bytes: size, Stale: s.Stale(), OldestRelease: s.Level().Release().Number}
 	for g := range s.Groups() {
 		info.Groups++
 		info.Resources += g.View().Len()
@@ -48,7 +50,7 @@ func (s *Store) SaveSnapshot(ctx context.Context, w io.Writer) (SnapshotInfo, er
 	if err := s.ReadIndex(ctx); err != nil {
 		return SnapshotInfo{}, err
 	}
-	return save(ctx, w, s.State())
+	return s.save(ctx, w, s.State())
 }
 
 // SaveStaleSnapshot is SaveSnapshot without a quorum. It writes the state that a recovery of this
@@ -66,14 +68,31 @@ func (s *Store) SaveStaleSnapshot(ctx context.Context, w io.Writer) (SnapshotInf
 	if err != nil {
 		return SnapshotInfo{}, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
-	return save(ctx, w, st.WithStale(true))
+	return s.save(ctx, w, st.WithStale(true))
 }
 
-// save writes a backup. A state never changes, so writing it out slowly holds nothing up.
-func save(ctx context.Context, w io.Writer, st *state.State) (SnapshotInfo, error) {
+// save writes a backup for the [level.Reader] of ctx. An older command line cannot tell its user about omitted history,
+// so the server does.
+func (s *Store) save(ctx context.Context, w io.Writer, st *state.State) (SnapshotInfo, error) {
+	reader := level.Reader(ctx)
+	st, omitted := st.ReadableBy(reader)
+	for _, o := range omitted {
+		s.logger.Warn("a backup for an older CLI leaves out history that its release cannot read; use a current CLI for a complete one",
+			"group", o.GetGroup(), "revisions", o.GetRevisions(), "cli_level", reader)
+	}
+	return writeBackup(reader, w, st)
+}
+
+// WriteSnapshot writes a state as a snapshot file, in the oldest format that holds all of it.
+func WriteSnapshot(w io.Writer, st *state.State) (SnapshotInfo, error) {
+	return writeBackup(level.Newest, w, st)
+}
+
+// writeBackup may be slow: a state never changes, so writing it out holds nothing up.
+func writeBackup(reader level.Level, w io.Writer, st *state.State) (SnapshotInfo, error) {
 	counted := &countingWriter{w: w}
 	buffered := bufio.NewWriterSize(counted, 64<<10)
-	if err := writeSnapshotFor(level.Reader(ctx), buffered, st); err != nil {
+	if err := writeSnapshotFor(reader, buffered, st); err != nil {
 		return SnapshotInfo{}, err
 	}
 	if err := buffered.Flush(); err != nil {
@@ -96,20 +115,34 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 // InspectSnapshot reads and checks a whole snapshot file and describes it. The error wraps
 // state.ErrSnapshot when the file is damaged.
 func InspectSnapshot(r io.Reader) (SnapshotInfo, error) {
-	info, _, err := InspectGroups(r)
+	info, _, err := InspectState(r)
 	return info, err
 }
 
 // InspectGroups is InspectSnapshot that also lists the groups, each with the time of its last
 // change.
 func InspectGroups(r io.Reader) (SnapshotInfo, []*musterv1.Group, error) {
+	info, st, err := InspectState(r)
+	if err != nil {
+		return info, nil, err
+	}
+	return info, GroupSummaries(st), nil
+}
+
+// InspectState is InspectSnapshot that also returns the file's state.
+func InspectState(r io.Reader) (SnapshotInfo, *state.State, error) {
 	counted := &countingReader{r: r}
 	st, err := readSnapshot(counted)
 	if err != nil {
 		return SnapshotInfo{}, nil, err
 	}
-	var groups []*musterv1.Group
 	info, err := describe(st, counted.n)
+	return info, st, err
+}
+
+// GroupSummaries lists the groups of a state without their secrets, each with the time of its last change.
+func GroupSummaries(st *state.State) []*musterv1.Group {
+	var groups []*musterv1.Group
 	for g := range st.Groups() {
 		about := proto.CloneOf(state.Masked(g.Meta()))
 		about.Resources = uint64(g.View().Len())
@@ -118,7 +151,7 @@ func InspectGroups(r io.Reader) (SnapshotInfo, []*musterv1.Group, error) {
 		}
 		groups = append(groups, about)
 	}
-	return info, groups, err
+	return groups
 }
 
 type countingReader struct {

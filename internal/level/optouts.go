@@ -44,16 +44,6 @@ func OfOptOuts(r *musterv1.Resource) Level {
 	return l
 }
 
-// HasOptOuts reports whether servers of the level understand all opt-outs.
-func (l Level) HasOptOuts() bool {
-	for _, o := range optOutsOf(nil) {
-		if !l.Has(o.feature) {
-			return false
-		}
-	}
-	return true
-}
-
 // GroupLacks is [Level.Lacks] for the level of a group, which accepts the opt-outs of higher levels.
 func (l Level) GroupLacks(r *musterv1.Resource) string {
 	if OfOptOuts(r) > l {

@@ -48,13 +48,7 @@ func (s *State) Encoded() iter.Seq2[[]byte, error] { return s.EncodedFor(level.N
 // would misread an object. Without the mark, the groups are restored at level 2.
 func (s *State) EncodedFor(reader level.Level) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		var needs level.Level
-		if reader.Has(level.GroupLevels) {
-			needs = s.Level()
-		} else if needs = s.contentLevel(level.Oldest); needs == level.Oldest {
-			needs = level.First
-		}
-		sum := newChecksum()
+		needs, sum := s.levelFor(reader), newChecksum()
 		for r := range s.records(needs, needs) {
 			data, err := marshal.Marshal(r)
 			if err != nil {
@@ -177,9 +171,7 @@ func (g *Group) yieldRecords(reader level.Level, yield func(*musterv1.SnapshotRe
 		if r.before != nil {
 			kept, _ := h.at(previous)
 			for c := range differences(kept, *r.before) {
-				// Replaying packed revisions makes new entries, so the pointers of equal ones can differ.
-				same := c.Before != nil && c.After != nil && c.Before.Revision == c.After.Revision
-				if !same && !yield(g.resourceRecord(c.Key, c.After)) {
+				if !sameRevision(c) && !yield(g.resourceRecord(c.Key, c.After)) {
 					return false
 				}
 			}
@@ -203,6 +195,12 @@ func (g *Group) yieldRecords(reader level.Level, yield func(*musterv1.SnapshotRe
 		}
 	}
 	return true
+}
+
+// sameRevision reports whether a difference is none. Replaying packed revisions makes new entries, so the pointers
+// of equal ones can differ.
+func sameRevision(c Change) bool {
+	return c.Before != nil && c.After != nil && c.Before.Revision == c.After.Revision
 }
 
 func (g *Group) yieldSecrets(v View, yield func(*musterv1.SnapshotRecord) bool) bool {

@@ -1001,9 +1001,19 @@ type SnapshotInfo struct {
 	// The groups of a file that was inspected, each with the time of its last change.
 	Contents []*Group `protobuf:"bytes,8,rep,name=contents,proto3" json:"contents,omitempty"`
 	// The snapshot was saved without asking a quorum; see SaveSnapshotRequest.
-	Stale         bool `protobuf:"varint,20,opt,name=stale,proto3" json:"stale,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Stale bool `protobuf:"varint,20,opt,name=stale,proto3" json:"stale,omitempty"`
+	// The oldest release that can read the file, such as 0.5. Servers before 0.6 leave it empty.
+	OldestRelease string `protobuf:"bytes,21,opt,name=oldest_release,json=oldestRelease,proto3" json:"oldest_release,omitempty"`
+	// Up to ten things that need that release. Only the CLI sets this and the following fields.
+	Needs []*SnapshotNeed `protobuf:"bytes,22,rep,name=needs,proto3" json:"needs,omitempty"`
+	// How many further things need it.
+	MoreNeeds uint64 `protobuf:"varint,23,opt,name=more_needs,json=moreNeeds,proto3" json:"more_needs,omitempty"`
+	// If only history needs that release: the oldest one that `muster backup save --for-release` can save the content for.
+	ReleaseWithoutHistory string `protobuf:"bytes,24,opt,name=release_without_history,json=releaseWithoutHistory,proto3" json:"release_without_history,omitempty"`
+	// What `--for-release` left out.
+	OmittedHistory []*OmittedHistory `protobuf:"bytes,25,rep,name=omitted_history,json=omittedHistory,proto3" json:"omitted_history,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SnapshotInfo) Reset() {
@@ -1099,18 +1109,193 @@ func (x *SnapshotInfo) GetStale() bool {
 	return false
 }
 
+func (x *SnapshotInfo) GetOldestRelease() string {
+	if x != nil {
+		return x.OldestRelease
+	}
+	return ""
+}
+
+func (x *SnapshotInfo) GetNeeds() []*SnapshotNeed {
+	if x != nil {
+		return x.Needs
+	}
+	return nil
+}
+
+func (x *SnapshotInfo) GetMoreNeeds() uint64 {
+	if x != nil {
+		return x.MoreNeeds
+	}
+	return 0
+}
+
+func (x *SnapshotInfo) GetReleaseWithoutHistory() string {
+	if x != nil {
+		return x.ReleaseWithoutHistory
+	}
+	return ""
+}
+
+func (x *SnapshotInfo) GetOmittedHistory() []*OmittedHistory {
+	if x != nil {
+		return x.OmittedHistory
+	}
+	return nil
+}
+
+// SnapshotNeed is something in a snapshot that older releases cannot read.
+type SnapshotNeed struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty for a record of the whole cluster.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Set if the need is a part of an object.
+	Object *ResourceKey `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
+	// The path of the object's field, or else a phrase such as "level 6".
+	What string `protobuf:"bytes,3,opt,name=what,proto3" json:"what,omitempty"`
+	// If only the history has the object: the newest revision with it.
+	LastRevision  uint64 `protobuf:"varint,4,opt,name=last_revision,json=lastRevision,proto3" json:"last_revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotNeed) Reset() {
+	*x = SnapshotNeed{}
+	mi := &file_muster_v1_cluster_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotNeed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotNeed) ProtoMessage() {}
+
+func (x *SnapshotNeed) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_cluster_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotNeed.ProtoReflect.Descriptor instead.
+func (*SnapshotNeed) Descriptor() ([]byte, []int) {
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *SnapshotNeed) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *SnapshotNeed) GetObject() *ResourceKey {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *SnapshotNeed) GetWhat() string {
+	if x != nil {
+		return x.What
+	}
+	return ""
+}
+
+func (x *SnapshotNeed) GetLastRevision() uint64 {
+	if x != nil {
+		return x.LastRevision
+	}
+	return 0
+}
+
+// OmittedHistory is the part of a group's history that a backup for an older release lacks.
+type OmittedHistory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group's id.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// How many revisions were left out.
+	Revisions uint64 `protobuf:"varint,2,opt,name=revisions,proto3" json:"revisions,omitempty"`
+	// The oldest revision that the group can be rolled back to after a restore.
+	OldestRevision uint64 `protobuf:"varint,3,opt,name=oldest_revision,json=oldestRevision,proto3" json:"oldest_revision,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *OmittedHistory) Reset() {
+	*x = OmittedHistory{}
+	mi := &file_muster_v1_cluster_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OmittedHistory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OmittedHistory) ProtoMessage() {}
+
+func (x *OmittedHistory) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_cluster_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OmittedHistory.ProtoReflect.Descriptor instead.
+func (*OmittedHistory) Descriptor() ([]byte, []int) {
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *OmittedHistory) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *OmittedHistory) GetRevisions() uint64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return 0
+}
+
+func (x *OmittedHistory) GetOldestRevision() uint64 {
+	if x != nil {
+		return x.OldestRevision
+	}
+	return 0
+}
+
 type SaveSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Save what the responding server has stored, without asking a quorum. The snapshot may lack acknowledged
 	// writes and contain unacknowledged ones, and is marked as stale.
-	Stale         bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
+	Stale bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
+	// Never leave out history. Without it, a CLI of an older release gets a snapshot without the history that it cannot
+	// read, if nothing else needs a newer release. Other clients get the whole history anyway.
+	WholeHistory  bool `protobuf:"varint,2,opt,name=whole_history,json=wholeHistory,proto3" json:"whole_history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1307,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,12 +1320,19 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SaveSnapshotRequest) GetStale() bool {
 	if x != nil {
 		return x.Stale
+	}
+	return false
+}
+
+func (x *SaveSnapshotRequest) GetWholeHistory() bool {
+	if x != nil {
+		return x.WholeHistory
 	}
 	return false
 }
@@ -1158,7 +1350,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1362,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1375,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SaveSnapshotResponse) GetPart() isSaveSnapshotResponse_Part {
@@ -1239,7 +1431,7 @@ type InspectSnapshotRequest struct {
 
 func (x *InspectSnapshotRequest) Reset() {
 	*x = InspectSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1251,7 +1443,7 @@ func (x *InspectSnapshotRequest) String() string {
 func (*InspectSnapshotRequest) ProtoMessage() {}
 
 func (x *InspectSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1264,7 +1456,7 @@ func (x *InspectSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*InspectSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *InspectSnapshotRequest) GetChunk() []byte {
@@ -1283,7 +1475,7 @@ type InspectSnapshotResponse struct {
 
 func (x *InspectSnapshotResponse) Reset() {
 	*x = InspectSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1487,7 @@ func (x *InspectSnapshotResponse) String() string {
 func (*InspectSnapshotResponse) ProtoMessage() {}
 
 func (x *InspectSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1500,7 @@ func (x *InspectSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*InspectSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *InspectSnapshotResponse) GetInfo() *SnapshotInfo {
@@ -1330,7 +1522,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1534,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1547,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RestoreSnapshotRequest) GetChunk() []byte {
@@ -1384,7 +1576,7 @@ type RestoreSnapshotResponse struct {
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1396,7 +1588,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1409,7 +1601,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RestoreSnapshotResponse) GetInfo() *SnapshotInfo {
@@ -1454,7 +1646,7 @@ type PeerMessage struct {
 
 func (x *PeerMessage) Reset() {
 	*x = PeerMessage{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1466,7 +1658,7 @@ func (x *PeerMessage) String() string {
 func (*PeerMessage) ProtoMessage() {}
 
 func (x *PeerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1479,7 +1671,7 @@ func (x *PeerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMessage.ProtoReflect.Descriptor instead.
 func (*PeerMessage) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PeerMessage) GetMessage() isPeerMessage_Message {
@@ -1753,7 +1945,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +1957,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +1970,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WriteRequest) GetAuthor() string {
@@ -1874,7 +2066,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +2078,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1899,7 +2091,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WriteResponse) GetOutcome() isWriteResponse_Outcome {
@@ -1962,7 +2154,7 @@ type PresenceRequest struct {
 
 func (x *PresenceRequest) Reset() {
 	*x = PresenceRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1974,7 +2166,7 @@ func (x *PresenceRequest) String() string {
 func (*PresenceRequest) ProtoMessage() {}
 
 func (x *PresenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1987,7 +2179,7 @@ func (x *PresenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresenceRequest.ProtoReflect.Descriptor instead.
 func (*PresenceRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PresenceRequest) GetInstance() string {
@@ -2060,7 +2252,7 @@ type PresenceResponse struct {
 
 func (x *PresenceResponse) Reset() {
 	*x = PresenceResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2072,7 +2264,7 @@ func (x *PresenceResponse) String() string {
 func (*PresenceResponse) ProtoMessage() {}
 
 func (x *PresenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2085,7 +2277,7 @@ func (x *PresenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresenceResponse.ProtoReflect.Descriptor instead.
 func (*PresenceResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PresenceResponse) GetInstance() string {
@@ -2198,7 +2390,7 @@ type RememberedFleet struct {
 
 func (x *RememberedFleet) Reset() {
 	*x = RememberedFleet{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2402,7 @@ func (x *RememberedFleet) String() string {
 func (*RememberedFleet) ProtoMessage() {}
 
 func (x *RememberedFleet) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2415,7 @@ func (x *RememberedFleet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RememberedFleet.ProtoReflect.Descriptor instead.
 func (*RememberedFleet) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RememberedFleet) GetAt() *timestamppb.Timestamp {
@@ -2251,7 +2443,7 @@ var File_muster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x17muster/v1/rollout.proto\x1a\x13muster/v1/top.proto\x1a\x17muster/v1/traffic.proto\"\x8c\x04\n" +
+	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x19muster/v1/resources.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x17muster/v1/rollout.proto\x1a\x13muster/v1/top.proto\x1a\x17muster/v1/traffic.proto\"\x8c\x04\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -2324,7 +2516,7 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x15TransferLeaderRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"5\n" +
 	"\x16TransferLeaderResponse\x12\x1b\n" +
-	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\xfa\x01\n" +
+	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\xeb\x03\n" +
 	"\fSnapshotInfo\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
@@ -2334,9 +2526,25 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\x12\x1a\n" +
 	"\bchecksum\x18\a \x01(\fR\bchecksum\x12,\n" +
 	"\bcontents\x18\b \x03(\v2\x10.muster.v1.GroupR\bcontents\x12\x14\n" +
-	"\x05stale\x18\x14 \x01(\bR\x05stale\"+\n" +
+	"\x05stale\x18\x14 \x01(\bR\x05stale\x12%\n" +
+	"\x0eoldest_release\x18\x15 \x01(\tR\roldestRelease\x12-\n" +
+	"\x05needs\x18\x16 \x03(\v2\x17.muster.v1.SnapshotNeedR\x05needs\x12\x1d\n" +
+	"\n" +
+	"more_needs\x18\x17 \x01(\x04R\tmoreNeeds\x126\n" +
+	"\x17release_without_history\x18\x18 \x01(\tR\x15releaseWithoutHistory\x12B\n" +
+	"\x0fomitted_history\x18\x19 \x03(\v2\x19.muster.v1.OmittedHistoryR\x0eomittedHistory\"\x8d\x01\n" +
+	"\fSnapshotNeed\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12.\n" +
+	"\x06object\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x06object\x12\x12\n" +
+	"\x04what\x18\x03 \x01(\tR\x04what\x12#\n" +
+	"\rlast_revision\x18\x04 \x01(\x04R\flastRevision\"m\n" +
+	"\x0eOmittedHistory\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1c\n" +
+	"\trevisions\x18\x02 \x01(\x04R\trevisions\x12'\n" +
+	"\x0foldest_revision\x18\x03 \x01(\x04R\x0eoldestRevision\"P\n" +
 	"\x13SaveSnapshotRequest\x12\x14\n" +
-	"\x05stale\x18\x01 \x01(\bR\x05stale\"e\n" +
+	"\x05stale\x18\x01 \x01(\bR\x05stale\x12#\n" +
+	"\rwhole_history\x18\x02 \x01(\bR\fwholeHistory\"e\n" +
 	"\x14SaveSnapshotResponse\x12\x16\n" +
 	"\x05chunk\x18\x01 \x01(\fH\x00R\x05chunk\x12-\n" +
 	"\x04info\x18\x02 \x01(\v2\x17.muster.v1.SnapshotInfoH\x00R\x04infoB\x06\n" +
@@ -2434,7 +2642,7 @@ func file_muster_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_muster_v1_cluster_proto_rawDescData
 }
 
-var file_muster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_muster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_muster_v1_cluster_proto_goTypes = []any{
 	(*Peer)(nil),                     // 0: muster.v1.Peer
 	(*ListPeersRequest)(nil),         // 1: muster.v1.ListPeersRequest
@@ -2451,113 +2659,119 @@ var file_muster_v1_cluster_proto_goTypes = []any{
 	(*TransferLeaderRequest)(nil),    // 12: muster.v1.TransferLeaderRequest
 	(*TransferLeaderResponse)(nil),   // 13: muster.v1.TransferLeaderResponse
 	(*SnapshotInfo)(nil),             // 14: muster.v1.SnapshotInfo
-	(*SaveSnapshotRequest)(nil),      // 15: muster.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),     // 16: muster.v1.SaveSnapshotResponse
-	(*InspectSnapshotRequest)(nil),   // 17: muster.v1.InspectSnapshotRequest
-	(*InspectSnapshotResponse)(nil),  // 18: muster.v1.InspectSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 19: muster.v1.RestoreSnapshotRequest
-	(*RestoreSnapshotResponse)(nil),  // 20: muster.v1.RestoreSnapshotResponse
-	(*PeerMessage)(nil),              // 21: muster.v1.PeerMessage
-	(*WriteRequest)(nil),             // 22: muster.v1.WriteRequest
-	(*WriteResponse)(nil),            // 23: muster.v1.WriteResponse
-	(*PresenceRequest)(nil),          // 24: muster.v1.PresenceRequest
-	(*PresenceResponse)(nil),         // 25: muster.v1.PresenceResponse
-	(*RememberedFleet)(nil),          // 26: muster.v1.RememberedFleet
-	(*durationpb.Duration)(nil),      // 27: google.protobuf.Duration
-	(*AtRestKeyStatus)(nil),          // 28: muster.v1.AtRestKeyStatus
-	(*Group)(nil),                    // 29: muster.v1.Group
-	(*ConsoleSessionRequest)(nil),    // 30: muster.v1.ConsoleSessionRequest
-	(*ConsoleSessionResponse)(nil),   // 31: muster.v1.ConsoleSessionResponse
-	(*LeaseRequest)(nil),             // 32: muster.v1.LeaseRequest
-	(*LeaseResponse)(nil),            // 33: muster.v1.LeaseResponse
-	(*ServerReportRequest)(nil),      // 34: muster.v1.ServerReportRequest
-	(*ServerReport)(nil),             // 35: muster.v1.ServerReport
-	(*GetRolloutRequest)(nil),        // 36: muster.v1.GetRolloutRequest
-	(*RolloutProgress)(nil),          // 37: muster.v1.RolloutProgress
-	(*RolloutTraffic)(nil),           // 38: muster.v1.RolloutTraffic
-	(*WatchedTraffic)(nil),           // 39: muster.v1.WatchedTraffic
-	(*GetTrafficRequest)(nil),        // 40: muster.v1.GetTrafficRequest
-	(*GetTrafficResponse)(nil),       // 41: muster.v1.GetTrafficResponse
-	(*CommitRequest)(nil),            // 42: muster.v1.CommitRequest
-	(*RollbackRequest)(nil),          // 43: muster.v1.RollbackRequest
-	(*UpdateGroupRequest)(nil),       // 44: muster.v1.UpdateGroupRequest
-	(*ChangeRolloutRequest)(nil),     // 45: muster.v1.ChangeRolloutRequest
-	(*CommitResponse)(nil),           // 46: muster.v1.CommitResponse
-	(*DataPlane)(nil),                // 47: muster.v1.DataPlane
-	(*DataPlaneSet)(nil),             // 48: muster.v1.DataPlaneSet
-	(*RelayState)(nil),               // 49: muster.v1.RelayState
-	(*TurnedAway)(nil),               // 50: muster.v1.TurnedAway
-	(*FailingDependency)(nil),        // 51: muster.v1.FailingDependency
-	(*Cohorts)(nil),                  // 52: muster.v1.Cohorts
-	(*TrafficWatch)(nil),             // 53: muster.v1.TrafficWatch
-	(*timestamppb.Timestamp)(nil),    // 54: google.protobuf.Timestamp
+	(*SnapshotNeed)(nil),             // 15: muster.v1.SnapshotNeed
+	(*OmittedHistory)(nil),           // 16: muster.v1.OmittedHistory
+	(*SaveSnapshotRequest)(nil),      // 17: muster.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),     // 18: muster.v1.SaveSnapshotResponse
+	(*InspectSnapshotRequest)(nil),   // 19: muster.v1.InspectSnapshotRequest
+	(*InspectSnapshotResponse)(nil),  // 20: muster.v1.InspectSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 21: muster.v1.RestoreSnapshotRequest
+	(*RestoreSnapshotResponse)(nil),  // 22: muster.v1.RestoreSnapshotResponse
+	(*PeerMessage)(nil),              // 23: muster.v1.PeerMessage
+	(*WriteRequest)(nil),             // 24: muster.v1.WriteRequest
+	(*WriteResponse)(nil),            // 25: muster.v1.WriteResponse
+	(*PresenceRequest)(nil),          // 26: muster.v1.PresenceRequest
+	(*PresenceResponse)(nil),         // 27: muster.v1.PresenceResponse
+	(*RememberedFleet)(nil),          // 28: muster.v1.RememberedFleet
+	(*durationpb.Duration)(nil),      // 29: google.protobuf.Duration
+	(*AtRestKeyStatus)(nil),          // 30: muster.v1.AtRestKeyStatus
+	(*Group)(nil),                    // 31: muster.v1.Group
+	(*ResourceKey)(nil),              // 32: muster.v1.ResourceKey
+	(*ConsoleSessionRequest)(nil),    // 33: muster.v1.ConsoleSessionRequest
+	(*ConsoleSessionResponse)(nil),   // 34: muster.v1.ConsoleSessionResponse
+	(*LeaseRequest)(nil),             // 35: muster.v1.LeaseRequest
+	(*LeaseResponse)(nil),            // 36: muster.v1.LeaseResponse
+	(*ServerReportRequest)(nil),      // 37: muster.v1.ServerReportRequest
+	(*ServerReport)(nil),             // 38: muster.v1.ServerReport
+	(*GetRolloutRequest)(nil),        // 39: muster.v1.GetRolloutRequest
+	(*RolloutProgress)(nil),          // 40: muster.v1.RolloutProgress
+	(*RolloutTraffic)(nil),           // 41: muster.v1.RolloutTraffic
+	(*WatchedTraffic)(nil),           // 42: muster.v1.WatchedTraffic
+	(*GetTrafficRequest)(nil),        // 43: muster.v1.GetTrafficRequest
+	(*GetTrafficResponse)(nil),       // 44: muster.v1.GetTrafficResponse
+	(*CommitRequest)(nil),            // 45: muster.v1.CommitRequest
+	(*RollbackRequest)(nil),          // 46: muster.v1.RollbackRequest
+	(*UpdateGroupRequest)(nil),       // 47: muster.v1.UpdateGroupRequest
+	(*ChangeRolloutRequest)(nil),     // 48: muster.v1.ChangeRolloutRequest
+	(*CommitResponse)(nil),           // 49: muster.v1.CommitResponse
+	(*DataPlane)(nil),                // 50: muster.v1.DataPlane
+	(*DataPlaneSet)(nil),             // 51: muster.v1.DataPlaneSet
+	(*RelayState)(nil),               // 52: muster.v1.RelayState
+	(*TurnedAway)(nil),               // 53: muster.v1.TurnedAway
+	(*FailingDependency)(nil),        // 54: muster.v1.FailingDependency
+	(*Cohorts)(nil),                  // 55: muster.v1.Cohorts
+	(*TrafficWatch)(nil),             // 56: muster.v1.TrafficWatch
+	(*timestamppb.Timestamp)(nil),    // 57: google.protobuf.Timestamp
 }
 var file_muster_v1_cluster_proto_depIdxs = []int32{
-	27, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
+	29, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
 	0,  // 1: muster.v1.ListPeersResponse.peers:type_name -> muster.v1.Peer
-	27, // 2: muster.v1.GetClusterStatusResponse.last_contact:type_name -> google.protobuf.Duration
-	28, // 3: muster.v1.GetClusterStatusResponse.at_rest_key:type_name -> muster.v1.AtRestKeyStatus
+	29, // 2: muster.v1.GetClusterStatusResponse.last_contact:type_name -> google.protobuf.Duration
+	30, // 3: muster.v1.GetClusterStatusResponse.at_rest_key:type_name -> muster.v1.AtRestKeyStatus
 	7,  // 4: muster.v1.RotateAtRestKeyResponse.servers:type_name -> muster.v1.AtRestKeyRotation
-	28, // 5: muster.v1.AtRestKeyRotation.key:type_name -> muster.v1.AtRestKeyStatus
-	29, // 6: muster.v1.SnapshotInfo.contents:type_name -> muster.v1.Group
-	14, // 7: muster.v1.SaveSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	14, // 8: muster.v1.InspectSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	14, // 9: muster.v1.RestoreSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	24, // 10: muster.v1.PeerMessage.presence_request:type_name -> muster.v1.PresenceRequest
-	25, // 11: muster.v1.PeerMessage.presence_response:type_name -> muster.v1.PresenceResponse
-	22, // 12: muster.v1.PeerMessage.write_request:type_name -> muster.v1.WriteRequest
-	23, // 13: muster.v1.PeerMessage.write_response:type_name -> muster.v1.WriteResponse
-	30, // 14: muster.v1.PeerMessage.console_session_request:type_name -> muster.v1.ConsoleSessionRequest
-	31, // 15: muster.v1.PeerMessage.console_session_response:type_name -> muster.v1.ConsoleSessionResponse
-	32, // 16: muster.v1.PeerMessage.lease_request:type_name -> muster.v1.LeaseRequest
-	33, // 17: muster.v1.PeerMessage.lease_response:type_name -> muster.v1.LeaseResponse
-	34, // 18: muster.v1.PeerMessage.server_report_request:type_name -> muster.v1.ServerReportRequest
-	35, // 19: muster.v1.PeerMessage.server_report:type_name -> muster.v1.ServerReport
-	36, // 20: muster.v1.PeerMessage.rollout_progress_request:type_name -> muster.v1.GetRolloutRequest
-	37, // 21: muster.v1.PeerMessage.rollout_progress:type_name -> muster.v1.RolloutProgress
-	38, // 22: muster.v1.PeerMessage.rollout_traffic:type_name -> muster.v1.RolloutTraffic
-	39, // 23: muster.v1.PeerMessage.watched_traffic:type_name -> muster.v1.WatchedTraffic
-	40, // 24: muster.v1.PeerMessage.traffic_request:type_name -> muster.v1.GetTrafficRequest
-	41, // 25: muster.v1.PeerMessage.traffic_response:type_name -> muster.v1.GetTrafficResponse
-	42, // 26: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
-	43, // 27: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
-	44, // 28: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
-	45, // 29: muster.v1.WriteRequest.change_rollout:type_name -> muster.v1.ChangeRolloutRequest
-	46, // 30: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
-	47, // 31: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
-	48, // 32: muster.v1.PresenceRequest.unknown:type_name -> muster.v1.DataPlaneSet
-	47, // 33: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
-	49, // 34: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
-	50, // 35: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
-	51, // 36: muster.v1.PresenceResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
-	52, // 37: muster.v1.PresenceResponse.cohorts:type_name -> muster.v1.Cohorts
-	53, // 38: muster.v1.PresenceResponse.traffic_watches:type_name -> muster.v1.TrafficWatch
-	54, // 39: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
-	47, // 40: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
-	49, // 41: muster.v1.RememberedFleet.relays:type_name -> muster.v1.RelayState
-	1,  // 42: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
-	3,  // 43: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
-	8,  // 44: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
-	10, // 45: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
-	12, // 46: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
-	15, // 47: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
-	17, // 48: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
-	19, // 49: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
-	5,  // 50: muster.v1.ClusterService.RotateAtRestKey:input_type -> muster.v1.RotateAtRestKeyRequest
-	2,  // 51: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
-	4,  // 52: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
-	9,  // 53: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
-	11, // 54: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
-	13, // 55: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
-	16, // 56: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
-	18, // 57: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
-	20, // 58: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
-	6,  // 59: muster.v1.ClusterService.RotateAtRestKey:output_type -> muster.v1.RotateAtRestKeyResponse
-	51, // [51:60] is the sub-list for method output_type
-	42, // [42:51] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	30, // 5: muster.v1.AtRestKeyRotation.key:type_name -> muster.v1.AtRestKeyStatus
+	31, // 6: muster.v1.SnapshotInfo.contents:type_name -> muster.v1.Group
+	15, // 7: muster.v1.SnapshotInfo.needs:type_name -> muster.v1.SnapshotNeed
+	16, // 8: muster.v1.SnapshotInfo.omitted_history:type_name -> muster.v1.OmittedHistory
+	32, // 9: muster.v1.SnapshotNeed.object:type_name -> muster.v1.ResourceKey
+	14, // 10: muster.v1.SaveSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	14, // 11: muster.v1.InspectSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	14, // 12: muster.v1.RestoreSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	26, // 13: muster.v1.PeerMessage.presence_request:type_name -> muster.v1.PresenceRequest
+	27, // 14: muster.v1.PeerMessage.presence_response:type_name -> muster.v1.PresenceResponse
+	24, // 15: muster.v1.PeerMessage.write_request:type_name -> muster.v1.WriteRequest
+	25, // 16: muster.v1.PeerMessage.write_response:type_name -> muster.v1.WriteResponse
+	33, // 17: muster.v1.PeerMessage.console_session_request:type_name -> muster.v1.ConsoleSessionRequest
+	34, // 18: muster.v1.PeerMessage.console_session_response:type_name -> muster.v1.ConsoleSessionResponse
+	35, // 19: muster.v1.PeerMessage.lease_request:type_name -> muster.v1.LeaseRequest
+	36, // 20: muster.v1.PeerMessage.lease_response:type_name -> muster.v1.LeaseResponse
+	37, // 21: muster.v1.PeerMessage.server_report_request:type_name -> muster.v1.ServerReportRequest
+	38, // 22: muster.v1.PeerMessage.server_report:type_name -> muster.v1.ServerReport
+	39, // 23: muster.v1.PeerMessage.rollout_progress_request:type_name -> muster.v1.GetRolloutRequest
+	40, // 24: muster.v1.PeerMessage.rollout_progress:type_name -> muster.v1.RolloutProgress
+	41, // 25: muster.v1.PeerMessage.rollout_traffic:type_name -> muster.v1.RolloutTraffic
+	42, // 26: muster.v1.PeerMessage.watched_traffic:type_name -> muster.v1.WatchedTraffic
+	43, // 27: muster.v1.PeerMessage.traffic_request:type_name -> muster.v1.GetTrafficRequest
+	44, // 28: muster.v1.PeerMessage.traffic_response:type_name -> muster.v1.GetTrafficResponse
+	45, // 29: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
+	46, // 30: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
+	47, // 31: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
+	48, // 32: muster.v1.WriteRequest.change_rollout:type_name -> muster.v1.ChangeRolloutRequest
+	49, // 33: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
+	50, // 34: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
+	51, // 35: muster.v1.PresenceRequest.unknown:type_name -> muster.v1.DataPlaneSet
+	50, // 36: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
+	52, // 37: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
+	53, // 38: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
+	54, // 39: muster.v1.PresenceResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
+	55, // 40: muster.v1.PresenceResponse.cohorts:type_name -> muster.v1.Cohorts
+	56, // 41: muster.v1.PresenceResponse.traffic_watches:type_name -> muster.v1.TrafficWatch
+	57, // 42: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
+	50, // 43: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
+	52, // 44: muster.v1.RememberedFleet.relays:type_name -> muster.v1.RelayState
+	1,  // 45: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
+	3,  // 46: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
+	8,  // 47: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
+	10, // 48: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
+	12, // 49: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
+	17, // 50: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
+	19, // 51: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
+	21, // 52: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
+	5,  // 53: muster.v1.ClusterService.RotateAtRestKey:input_type -> muster.v1.RotateAtRestKeyRequest
+	2,  // 54: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
+	4,  // 55: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
+	9,  // 56: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
+	11, // 57: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
+	13, // 58: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
+	18, // 59: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
+	20, // 60: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
+	22, // 61: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
+	6,  // 62: muster.v1.ClusterService.RotateAtRestKey:output_type -> muster.v1.RotateAtRestKeyResponse
+	54, // [54:63] is the sub-list for method output_type
+	45, // [45:54] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_cluster_proto_init() }
@@ -2570,17 +2784,18 @@ func file_muster_v1_cluster_proto_init() {
 	file_muster_v1_doctor_proto_init()
 	file_muster_v1_fleet_proto_init()
 	file_muster_v1_group_proto_init()
+	file_muster_v1_resources_proto_init()
 	file_muster_v1_lease_proto_init()
 	file_muster_v1_peer_proto_init()
 	file_muster_v1_relay_proto_init()
 	file_muster_v1_rollout_proto_init()
 	file_muster_v1_top_proto_init()
 	file_muster_v1_traffic_proto_init()
-	file_muster_v1_cluster_proto_msgTypes[16].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{
 		(*SaveSnapshotResponse_Chunk)(nil),
 		(*SaveSnapshotResponse_Info)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[21].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{
 		(*PeerMessage_PresenceRequest)(nil),
 		(*PeerMessage_PresenceResponse)(nil),
 		(*PeerMessage_WriteRequest)(nil),
@@ -2598,13 +2813,13 @@ func file_muster_v1_cluster_proto_init() {
 		(*PeerMessage_TrafficRequest)(nil),
 		(*PeerMessage_TrafficResponse)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[22].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{
 		(*WriteRequest_Commit)(nil),
 		(*WriteRequest_Rollback)(nil),
 		(*WriteRequest_SetLevel)(nil),
 		(*WriteRequest_ChangeRollout)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{
 		(*WriteResponse_Commit)(nil),
 		(*WriteResponse_Status)(nil),
 	}
@@ -2614,7 +2829,7 @@ func file_muster_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_cluster_proto_rawDesc), len(file_muster_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
