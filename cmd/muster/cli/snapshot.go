@@ -45,6 +45,7 @@ and key files. Servers with the setting backup_store save such files on a schedu
 
 func snapshotSaveCommand(a *cmdline.App) *cobra.Command {
 	var overwrite, stale bool
+	var release string
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Write all committed data to a file",
@@ -55,20 +56,30 @@ With a key or a passphrase the file is encrypted, in age format. Nothing else is
 restore it, on any machine. Without one it contains every secret in plaintext.
 
 Saving needs a quorum. With --stale the responding server saves what it has stored, which
-may lack acknowledged writes and contain unacknowledged ones. The file is marked as stale.`,
+may lack acknowledged writes and contain unacknowledged ones. The file is marked as stale.
+
+The command names the oldest release that can read the file. For a downgrade, --for-release
+leaves out the history that an older release cannot read, and says how much. If anything
+else needs a newer release, it lists that, saves nothing and exits with 4.`,
 		Example: `  muster backup save muster.snap
   muster backup save /backup/muster-$(date +%F).snap --recipient age1...
-  muster backup save - --passphrase-file phrase.txt > muster.snap`,
+  muster backup save - --passphrase-file phrase.txt > muster.snap
+  muster backup save downgrade.snap --for-release 0.5`,
 		Args: cmdline.ExactArgs("FILE"),
 	}
 	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing FILE")
 	cmd.Flags().BoolVar(&stale, "stale", false, "save what the responding server has, without a quorum")
+	cmd.Flags().StringVar(&release, "for-release", "", "older release that must be able to read the file, such as 0.5; may leave out history")
 	givenKeys := snapshotKeyFlags(a.Env, cmd, true)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
 		if name == "-" && a.Env.StdoutTTY {
 			return &cmdline.UsageError{Err: errors.New("will not write a snapshot to a terminal"), Try: "muster backup save FILE"}
+		}
+		target, err := targetLevel(release, cmd.Flags().Changed("for-release"))
+		if err != nil {
+			return err
 		}
 		keys, err := givenKeys()
 		if err != nil {
@@ -83,7 +94,7 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 		if name == "-" {
 			var info *musterv1.SnapshotInfo
 			out := &countingWriter{w: a.Env.Stdout}
-			err := c.saveFrom(cmd.Context(), func(s *snapshotStream) (err error) {
+			err := c.saveFrom(cmd.Context(), target, func(s *snapshotStream) (err error) {
 				info, _, err = s.encryptTo(out, keys)
 				if out.n > 0 && (failover.Retriable(err) || errors.Is(err, failover.ErrSilent)) {
 					// Written output cannot be taken back, so there is no retry.
@@ -95,6 +106,7 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 				return err
 			}
 			a.Say("Saved %s.", describeSnapshot(info))
+			sayRelease(a, info)
 			sayInClear(a, keys != nil)
 			return nil
 		}
@@ -104,24 +116,26 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 				return &cmdline.Failure{Err: fmt.Errorf("%s exists", name), Code: cmdline.ExitConflict, Try: "muster backup save " + cmdline.ShellQuote(name) + " --overwrite"}
 			}
 		}
-		info, err := c.saveFile(cmd.Context(), path, keys)
+		info, err := c.saveFile(cmd.Context(), path, target, keys)
 		if err != nil {
 			return err
 		}
 		sayInClear(a, keys != nil)
-		return a.Print(info, func(t *cmdline.Table) {
+		err = a.Print(info, func(t *cmdline.Table) {
 			t.Text("saved %s to %s", describeSnapshot(info), name)
 		})
+		sayRelease(a, info)
+		return err
 	}
 	return cmd
 }
 
 // saveFile writes a snapshot to a temporary file, checks it and renames it to path, so that an
 // incomplete backup never appears there.
-func (c *client) saveFile(ctx context.Context, path string, keys *atrest.Keys) (info *musterv1.SnapshotInfo, _ error) {
+func (c *client) saveFile(ctx context.Context, path string, target level.Level, keys *atrest.Keys) (info *musterv1.SnapshotInfo, _ error) {
 	var failed error // says by itself what went wrong
 	err := atomicfile.WriteFunc(path, 0o600, func(tmp *os.File) error {
-		info, failed = c.saveVerified(ctx, tmp, keys)
+		info, failed = c.saveVerified(ctx, tmp, target, keys)
 		return failed
 	})
 	if err != nil && failed == nil {
@@ -131,11 +145,11 @@ func (c *client) saveFile(ctx context.Context, path string, keys *atrest.Keys) (
 }
 
 // saveVerified writes a snapshot to a file and reads it back.
-func (c *client) saveVerified(ctx context.Context, tmp *os.File, keys *atrest.Keys) (*musterv1.SnapshotInfo, error) {
+func (c *client) saveVerified(ctx context.Context, tmp *os.File, target level.Level, keys *atrest.Keys) (*musterv1.SnapshotInfo, error) {
 	var info *musterv1.SnapshotInfo
 	var back *atrest.Keys
 	var received []byte
-	err := c.saveFrom(ctx, func(s *snapshotStream) error {
+	err := c.saveFrom(ctx, target, func(s *snapshotStream) error {
 		if err := tmp.Truncate(0); err != nil {
 			return fmt.Errorf("save snapshot: %w", err)
 		}
@@ -153,31 +167,37 @@ func (c *client) saveVerified(ctx context.Context, tmp *os.File, keys *atrest.Ke
 	if _, err := tmp.Seek(0, io.SeekStart); err != nil {
 		return nil, fmt.Errorf("save snapshot: %w", err)
 	}
-	if err := verifySaved(tmp, back, received); err != nil {
+	st, err := verifySaved(tmp, back, received)
+	if err != nil {
 		return nil, err
+	}
+	if st != nil {
+		setNeeds(info, st)
 	}
 	return info, nil
 }
 
 // verifySaved checks that a file holds the bytes with the SHA-256 received, and that they are not
-// damaged. A snapshot of a newer version passes: a backup must not depend on this command's age.
-func verifySaved(file io.Reader, keys *atrest.Keys, received []byte) error {
+// damaged, and returns its state. A snapshot of a newer version passes without a state: a backup must not
+// depend on this command's age.
+func verifySaved(file io.Reader, keys *atrest.Keys, received []byte) (*state.State, error) {
 	plain, _, err := decrypted("the written file", file, keys)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	sum := sha256.New()
 	plain = io.TeeReader(plain, sum)
-	if _, err := raftstore.InspectSnapshot(plain); err != nil && !errors.Is(err, state.ErrNewer) {
-		return &cmdline.Failure{Err: fmt.Errorf("the written file: %w", err), Code: cmdline.ExitInvalid}
+	st, err := raftstore.ReadSnapshot(plain)
+	if err != nil && !errors.Is(err, state.ErrNewer) {
+		return nil, &cmdline.Failure{Err: fmt.Errorf("the written file: %w", err), Code: cmdline.ExitInvalid}
 	}
 	if _, err := io.Copy(io.Discard, plain); err != nil {
-		return fmt.Errorf("read the written file: %w", err)
+		return nil, fmt.Errorf("read the written file: %w", err)
 	}
 	if !bytes.Equal(sum.Sum(nil), received) {
-		return errors.New("the written file differs from the data that the server sent")
+		return nil, errors.New("the written file differs from the data that the server sent")
 	}
-	return nil
+	return st, nil
 }
 
 func snapshotInspectCommand(a *cmdline.App) *cobra.Command {
@@ -185,7 +205,8 @@ func snapshotInspectCommand(a *cmdline.App) *cobra.Command {
 		Use:   "inspect FILE",
 		Short: "Check a snapshot file and list its contents",
 		Long: `Check a whole snapshot file, or stdin with -, and list its groups with their revisions and
-last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
+last changes. It also names the oldest release that can read the file, and what needs that
+release. It needs no server. The exit code is 2 if the file is corrupt.`,
 		Example: "  muster backup inspect muster.snap\n  muster backup inspect muster.snap --identity-file backup.key",
 		Args:    cmdline.ExactArgs("FILE"),
 	}
@@ -209,13 +230,14 @@ last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 		if *compile {
 			return compileSnapshot(a, args[0], plain)
 		}
-		kept, groups, err := raftstore.InspectGroups(plain)
+		kept, st, err := raftstore.InspectState(plain)
 		if err != nil {
 			return &cmdline.Failure{Err: fmt.Errorf("%s: %w", args[0], err), Code: cmdline.ExitInvalid}
 		}
 		sayInClear(a, encrypted)
 		info := snapshotInfo(kept)
-		info.Contents = groups
+		info.Contents = raftstore.GroupSummaries(st)
+		setNeeds(info, st)
 		return a.Print(info, func(t *cmdline.Table) {
 			t.Row("epoch", strconv.FormatUint(info.GetEpoch(), 10))
 			t.Row("log index", fmt.Sprintf("%d (term %d)", info.GetIndex(), info.GetTerm()))
@@ -226,6 +248,7 @@ last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 			if info.GetStale() {
 				t.Row("stale", "possibly: it was saved without a quorum")
 			}
+			releaseRows(t, info)
 			t.Text("")
 			t.Header("ID", "NAME", "REVISION", "RESOURCES", "LAST CHANGE")
 			for _, g := range info.GetContents() {
@@ -401,7 +424,7 @@ func inspect(name string, r io.Reader, keys *atrest.Keys) (raftstore.SnapshotInf
 func snapshotInfo(i raftstore.SnapshotInfo) *musterv1.SnapshotInfo {
 	return &musterv1.SnapshotInfo{
 		Epoch: i.Epoch, Index: i.Index, Term: i.Term, Groups: uint64(i.Groups), Resources: uint64(i.Resources),
-		Bytes: uint64(i.Bytes), Checksum: i.Checksum[:], Stale: i.Stale,
+		Bytes: uint64(i.Bytes), Checksum: i.Checksum[:], Stale: i.Stale, OldestRelease: i.OldestRelease,
 	}
 }
 
