@@ -110,6 +110,12 @@ func (d *Dev) Close() {
 	d.API.close()
 }
 
+// HTTPAddr is host:port of the first gateway.
+func (d *Dev) HTTPAddr() string { return d.addr(httpPort) }
+
+// EchoAddr is host:port of the echo upstream, which webhooks may name.
+func (d *Dev) EchoAddr() string { return d.addr(echoPort) }
+
 func (d *Dev) addr(port int) string {
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(port+d.Config.Offset))
 }

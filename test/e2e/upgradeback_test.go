@@ -1,0 +1,261 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/raftstore"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/test/e2e/control"
+)
+
+// newRecord is a kind of record that servers below a level cannot write.
+type newRecord struct {
+	name  string
+	level level.Level
+	// need is how backups name the record. It is empty if the record needs no more than its group's level.
+	need string
+	// create stores the record, usually in the group default, which has the newest level. undo is the step of
+	// docs/reference/compatibility.md#downgrading, and nil if lowering the group's level is enough.
+	create, undo func(c *backCluster)
+}
+
+// newRecords has a row for each kind of record, and for each way in which an object can need a level.
+func newRecords() []newRecord {
+	return []newRecord{
+		{"skipped revisions", level.Fifth, "", func(c *backCluster) {
+			c.run("backup", "restore", c.save(muster), "--yes")
+			c.apply("consumers: [{username: restored}]")
+		}, nil},
+		{"a deleted group", level.Newest, "", func(c *backCluster) {
+			c.run("group", "create", "gone")
+			c.apply("settings: {charset: iso-8859-1}", "-g", "gone")
+			c.run("group", "delete", "gone", "--force", "--yes")
+		}, nil},
+		{"a webhook", level.Fifth, "--notify-url",
+			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "http://"+c.dev.EchoAddr()) },
+			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "") }},
+		{"a stored form", level.Fifth, "", func(c *backCluster) {
+			url := "http://" + c.dev.AdminAddr() + "/groups/default/apisix/admin/routes/form"
+			c.check(c.send(http.MethodPut, url, fmt.Sprintf(`{"uri": "/form", "upstream": {"nodes": {%q: 1}}}`, c.backend)))
+		}, nil},
+		{"an opt-out", level.Fifth, "client.allow_plain_http",
+			func(c *backCluster) { c.apply(c.clientSSL("allow_plain_http: true")) },
+			func(c *backCluster) { c.apply(c.clientSSL("")) }},
+		{"a setting", level.Fifth, "charset",
+			func(c *backCluster) { c.apply("settings: {charset: iso-8859-1}") },
+			func(c *backCluster) { c.apply("settings: {}") }},
+		{"a wide value", level.Fifth, "priority",
+			func(c *backCluster) { c.apply(c.route("wide", "priority: 5000000000")) },
+			func(c *backCluster) { c.apply(c.route("wide", "priority: 5")) }},
+		{"a plugin's field in a deleted object", level.Fifth, "plugins.fault-injection.abort.headers",
+			func(c *backCluster) {
+				c.apply(c.route("abort", "plugins: {fault-injection: {abort: {http_status: 418, headers: {x-a: b}}}}"))
+			},
+			func(c *backCluster) { c.run("delete", "route/abort", "--yes") }},
+		{"a default plan with a deadline", level.Fifth, "--rollout",
+			func(c *backCluster) { c.run("group", "update", "default", "--rollout", "100%:approve;deadline=1h") },
+			func(c *backCluster) { c.run("group", "update", "default", "--rollout", "") }},
+		{"a rollout that replaced another", level.Fifth, "a running rollout",
+			func(c *backCluster) {
+				for _, desc := range []string{"first", "second"} {
+					c.apply(c.route("kept", "desc: "+desc), "--rollout", "100%:approve;deadline=1h")
+				}
+			},
+			func(c *backCluster) { c.run("rollout", "abort") }},
+	}
+}
+
+// TestUpgrade_TheWayBack takes a cluster with every kind of record to an older release, by the manual's steps.
+func TestUpgrade_TheWayBack(t *testing.T) {
+	t.Parallel()
+	for to := level.Fourth; to <= level.LastReleased; to++ {
+		t.Run(to.Release().Number, func(t *testing.T) { takeBack(t, released(t, strings.ToUpper(to.Release().Commit)), to) })
+	}
+}
+
+func takeBack(t *testing.T, old string, to level.Level) {
+	c, release := startBackCluster(t, muster), to.Release().Number
+	c.apply(c.route("kept", "desc: stable"))
+	records := newRecords()
+	for _, r := range records {
+		t.Log("creating", r.name)
+		r.create(c)
+	}
+	needs := slices.Collect(c.read(c.save(muster)).Needs(level.First))
+	for _, r := range records {
+		if r.need != "" && !slices.ContainsFunc(needs, func(n state.Need) bool { return n.What == r.need }) {
+			t.Errorf("a backup does not name %s as %q: %v", r.name, r.need, needs)
+		}
+	}
+	command(t, c.dev, muster, "group default: level "+level.Newest.String(), "", "backup", "save", "-", "--for-release", release)
+
+	for _, r := range slices.Backward(records) {
+		if r.level > to && r.undo != nil {
+			t.Log("undoing", r.name)
+			r.undo(c)
+		}
+	}
+	if g, _ := c.read(c.save(muster)).Group("default"); g.Rollout() != nil { // the level cannot change during a rollout
+		c.run("rollout", "abort")
+	}
+	c.run("group", "update", "default", "--level", to.String())
+
+	want := c.run("dump", "--reveal-secrets")
+	for _, file := range []string{c.save(muster, "--for-release", release), c.save(old)} {
+		restored := startBackCluster(t, old)
+		restored.run("snapshot", "restore", file, "--yes")
+		if got := restored.runWith(muster, "", "dump", "--reveal-secrets"); objectsOf(got) != objectsOf(want) {
+			t.Errorf("release %s has\n%s\nwant\n%s", release, got, want)
+		}
+		restored.checkServes("/kept", "/form", "/wide")
+		restored.run("history")
+		restored.apply(restored.route("later", ""), "--rollout", "none")
+		restored.checkServes("/later")
+	}
+	if g, _ := c.read(c.save(muster)).Group("default"); g.Oldest() != 1 {
+		t.Errorf("an ordinary backup begins at r%d", g.Oldest())
+	}
+}
+
+// A group has no revision left if its last one removed what the release cannot read.
+func TestUpgrade_TheWayBackWithoutAnyHistory(t *testing.T) {
+	old, c := released(t, "6B2267E"), startBackCluster(t, muster)
+	c.run("group", "update", "default", "--level", "4")
+	c.apply(c.route("kept", "") + c.clientSSL("allow_plain_http: true"))
+	c.apply(c.clientSSL(""))
+
+	restored := startBackCluster(t, old)
+	restored.run("snapshot", "restore", c.save(muster, "--for-release", "0.4"), "--yes")
+	restored.checkServes("/kept")
+	restored.run("history")
+	restored.apply(restored.route("later", ""))
+	restored.checkServes("/kept", "/later")
+}
+
+// Servers of 0.5 know nothing of --for-release.
+func TestUpgrade_TheWayBackFromOlderServers(t *testing.T) {
+	old, c := released(t, "6B2267E"), startBackCluster(t, releasedBinary(t, "1BC0432"))
+	c.apply(c.route("kept", "priority: 5000000000"))
+	command(t, c.dev, muster, "group default: level 5", "", "backup", "save", "-", "--for-release", "0.4")
+	c.apply(c.route("kept", ""))
+	c.run("group", "update", "default", "--level", "4")
+
+	restored := startBackCluster(t, old)
+	restored.run("snapshot", "restore", c.save(muster, "--for-release", "0.4"), "--yes")
+	restored.checkServes("/kept")
+}
+
+// objectsOf returns a dump without its comments, which name the epoch.
+func objectsOf(dump string) string {
+	return strings.Join(slices.DeleteFunc(strings.Split(dump, "\n"), func(line string) bool { return strings.HasPrefix(line, "#") }), "\n")
+}
+
+// backCluster is `muster dev` of some release, with one gateway. Its methods end the test on an error.
+type backCluster struct {
+	t   *testing.T
+	dev *control.Dev
+	// backend is the address of the routes' upstream.
+	backend string
+}
+
+func startBackCluster(t *testing.T, binary string) *backCluster {
+	t.Helper()
+	c := &backCluster{t: t, backend: startBackend(t, "a").Addr()}
+	var err error
+	c.dev, err = control.StartDev(t.Context(), control.DevConfig{Binary: binary, DataDir: t.TempDir(), Gateways: 1})
+	c.check(err)
+	t.Cleanup(c.dev.Close)
+	return c
+}
+
+func (c *backCluster) check(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *backCluster) runWith(binary, stdin string, args ...string) string {
+	c.t.Helper()
+	api := *c.dev.API
+	api.Binary = binary
+	out, err := api.CLI(c.t.Context(), stdin, args...)
+	c.check(err)
+	return out
+}
+
+func (c *backCluster) run(args ...string) string {
+	c.t.Helper()
+	return c.runWith(c.dev.Config.Binary, "", args...)
+}
+
+func (c *backCluster) apply(file string, flags ...string) {
+	c.t.Helper()
+	c.runWith(c.dev.Config.Binary, file, append([]string{"apply", "-f", "-"}, flags...)...)
+}
+
+// save returns the path of a backup that a program's command line has saved.
+func (c *backCluster) save(binary string, flags ...string) string {
+	c.t.Helper()
+	path := filepath.Join(c.t.TempDir(), "backup")
+	c.runWith(binary, "", append([]string{"snapshot", "save", path}, flags...)...)
+	return path
+}
+
+func (c *backCluster) read(path string) *state.State {
+	c.t.Helper()
+	file, err := os.Open(path)
+	c.check(err)
+	defer file.Close()
+	st, err := raftstore.ReadSnapshot(file)
+	c.check(err)
+	return st
+}
+
+// route returns a file with a route for /ID.
+func (c *backCluster) route(id, fields string) string {
+	return fmt.Sprintf("routes: [{id: %s, uri: /%[1]s, upstream: {nodes: {%q: 1}}, %s}]\n", id, c.backend, fields)
+}
+
+// clientSSL returns a file with an ssl that requires client certificates.
+func (c *backCluster) clientSSL(clientFields string) string {
+	leaf, err := authority.Leaf("client.test")
+	c.check(err)
+	return fmt.Sprintf("ssls: [{id: client, snis: [client.test], cert: %q, key: %q, client: {ca: %[1]q, %[3]s}}]\n", leaf.CertPEM, leaf.KeyPEM, clientFields)
+}
+
+func (c *backCluster) checkServes(paths ...string) {
+	c.t.Helper()
+	for _, path := range paths {
+		c.check(eventually(c.t.Context(), stepTimeout, func() error { return c.send(http.MethodGet, "http://"+c.dev.HTTPAddr()+path, "") }))
+	}
+}
+
+// send fails unless the response has a status of 2xx.
+func (c *backCluster) send(method, url, body string) error {
+	req, err := http.NewRequestWithContext(c.t.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("X-Api-Key", c.dev.Key)
+	req.Close = true
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if answer, _ := io.ReadAll(resp.Body); resp.StatusCode/100 != 2 {
+		return fmt.Errorf("%s %s: status %d: %s", method, url, resp.StatusCode, answer)
+	}
+	return nil
+}
