@@ -145,7 +145,7 @@ func sayRelease(a *cmdline.App, info *musterv1.SnapshotInfo) {
 		a.Say("  %s", line)
 	}
 	if older := info.GetReleaseWithoutHistory(); older != "" {
-		a.Say("For a downgrade, --for-release %s saves a backup without that history.", older)
+		a.Say("For a downgrade to %s or later, --for-release saves a backup without such history.", older)
 	}
 }
 
@@ -158,6 +158,6 @@ func releaseRows(t *cmdline.Table, info *musterv1.SnapshotInfo) {
 		label = ""
 	}
 	if older := info.GetReleaseWithoutHistory(); older != "" {
-		t.Row("without history", fmt.Sprintf("%s, with `muster backup save --for-release %[1]s`", older))
+		t.Row("without history", older+", with `muster backup save --for-release`")
 	}
 }

@@ -43,7 +43,7 @@ func TestSnapshot_LeavesOutHistoryOnlyForARelease(t *testing.T) {
 
 	apply(1)
 	m.says(0, "", "group", "update", "default", "--level", "4")
-	m.says(0, "--for-release 0.4 saves a backup without that history", "backup", "save", "whole.snap")
+	m.says(0, "For a downgrade to 0.4 or later, --for-release saves", "backup", "save", "whole.snap")
 	m.says(0, "Release 0.5 or later can read it", "backup", "save", "-")
 	m.says(0, "route/r0: priority, in the history up to r1", "backup", "inspect", "whole.snap")
 	for _, got := range []*musterv1.SnapshotInfo{info("backup", "inspect", "whole.snap"), info("backup", "save", "same.snap", "--for-release", "0.5")} {
