@@ -50,7 +50,7 @@ func (s *Store) SaveSnapshot(ctx context.Context, w io.Writer) (SnapshotInfo, er
 	if err := s.ReadIndex(ctx); err != nil {
 		return SnapshotInfo{}, err
 	}
-	return s.save(ctx, w, s.State())
+	return writeBackup(level.Reader(ctx), w, s.State())
 }
 
 // SaveStaleSnapshot is SaveSnapshot without a quorum. It writes the state that a recovery of this
@@ -68,19 +68,7 @@ func (s *Store) SaveStaleSnapshot(ctx context.Context, w io.Writer) (SnapshotInf
 	if err != nil {
 		return SnapshotInfo{}, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
-	return s.save(ctx, w, st.WithStale(true))
-}
-
-// save writes a backup for the [level.Reader] of ctx. An older command line cannot tell its user about omitted history,
-// so the server does.
-func (s *Store) save(ctx context.Context, w io.Writer, st *state.State) (SnapshotInfo, error) {
-	reader := level.Reader(ctx)
-	st, omitted := st.ReadableBy(reader)
-	for _, o := range omitted {
-		s.logger.Warn("a backup for an older CLI leaves out history that its release cannot read; use a current CLI for a complete one",
-			"group", o.GetGroup(), "revisions", o.GetRevisions(), "cli_level", reader)
-	}
-	return writeBackup(reader, w, st)
+	return writeBackup(level.Reader(ctx), w, st.WithStale(true))
 }
 
 // WriteSnapshot writes a state as a snapshot file, in the oldest format that holds all of it.

@@ -37,19 +37,6 @@ func (g *Group) historyFor(l level.Level) history {
 	return h
 }
 
-// ReadableBy is TrimmedFor if a command line of the level can read the backup only then. Otherwise leaving out
-// history would gain nothing, and it returns s.
-func (s *State) ReadableBy(reader level.Level) (*State, []*musterv1.OmittedHistory) {
-	l := max(reader, level.Oldest) // levels 1 and 2 share a format, and their command lines do not state a level
-	if l >= level.Newest || s.levelFor(reader) <= l {
-		return s, nil
-	}
-	if trimmed, omitted := s.TrimmedFor(l); trimmed.levelFor(reader) <= l {
-		return trimmed, omitted
-	}
-	return s, nil
-}
-
 // levelFor returns the level with which [State.EncodedFor] marks a backup.
 func (s *State) levelFor(reader level.Level) level.Level {
 	if reader.Has(level.GroupLevels) {

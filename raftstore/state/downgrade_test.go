@@ -109,25 +109,3 @@ func TestTrimmedFor_KeepsExactlyTheRevisionsAfterTheLastNeed(t *testing.T) {
 		}
 	})
 }
-
-func TestReadableBy_LeavesOutHistoryOnlyIfThatSuffices(t *testing.T) {
-	undone := do(t, New(), &musterv1.Group{Id: "g", Level: 4}, commit("g", plainHTTP(new(true))), commit("g", plainHTTP(nil)))
-	raised := do(t, undone, &musterv1.Group{Id: "h", Level: 5})
-	for name, c := range map[string]struct {
-		state  *State
-		reader level.Level
-		omits  bool
-		format uint32
-	}{
-		"a scheduled backup":       {undone, level.Newest, false, 4},
-		"a reader of the history":  {undone, level.Fifth, false, 4},
-		"a reader of the content":  {undone, level.Fourth, true, 3},
-		"a reader of neither":      {raised, level.Fourth, false, 4},
-		"a reader without a level": {do(t, undone, commit("g", del("ssl/s"))), level.First, true, 1},
-	} {
-		s, omitted := c.state.ReadableBy(c.reader)
-		if format, _ := marks(t, s.EncodedFor(c.reader)); (len(omitted) > 0) != c.omits || (s != c.state) != c.omits || format != c.format {
-			t.Errorf("%s: omitted %v, format %d; want format %d", name, omitted, format, c.format)
-		}
-	}
-}

@@ -81,6 +81,7 @@ func (s *State) contentNeeds(above level.Level) iter.Seq[Need] {
 
 func (g *Group) recordNeeds(above level.Level) iter.Seq[Need] {
 	quota := g.meta.GetQuota()
+	earlyDeadline := !g.view.Level().Has(level.RolloutDeadlines) && strings.Contains(g.meta.GetRollout(), "deadline=off")
 	return usedAbove(above, g.ID(),
 		usage{level.Quotas.Level(), quota != nil, "a quota"},
 		usage{level.CompilerQuotas.Level(), QuotaLevel(quota).Has(level.CompilerQuotas), "--compiled-bytes or --deny-xds-resources"},
@@ -89,6 +90,7 @@ func (g *Group) recordNeeds(above level.Level) iter.Seq[Need] {
 		usage{level.Notifications.Level(), g.meta.GetNotifications() != nil, "--notify-url"},
 		usage{level.DeletedSecrets.Level(), g.view.hasDeletedSecrets(), "a secret that was deleted at its manager"},
 		usage{level.Rollouts.Level(), g.meta.GetRollout() != "", "--rollout"},
+		usage{level.EarlyOptOuts.Level(), earlyDeadline, "deadline=off below " + level.RolloutDeadlines.String()},
 		usage{level.Rollouts.Level(), g.staging != nil, "a running rollout"},
 	)
 }

@@ -27,22 +27,14 @@ func (s *Service) clientLevel(ctx context.Context) level.Level {
 	if stated := metadata.ValueFromIncomingContext(ctx, level.Header); len(stated) > 0 {
 		return max(level.First, level.Parse(stated[0]))
 	}
-	agent := cliAgent(ctx)
-	if agent == "" {
+	agent := metadata.ValueFromIncomingContext(ctx, "user-agent")
+	if len(agent) == 0 || !strings.HasPrefix(agent[0], "muster-cli/") {
 		return level.Newest
 	}
-	if p, ok := peer.FromContext(ctx); ok && s.legacyClients.Contains(p.Addr) && !ofFirstRelease(agent) {
+	if p, ok := peer.FromContext(ctx); ok && s.legacyClients.Contains(p.Addr) && !ofFirstRelease(agent[0]) {
 		return level.Oldest
 	}
 	return level.First
-}
-
-// cliAgent returns the caller's user agent if that is a command line's, and otherwise "".
-func cliAgent(ctx context.Context) string {
-	if agent := metadata.ValueFromIncomingContext(ctx, "user-agent"); len(agent) > 0 && strings.HasPrefix(agent[0], "muster-cli/") {
-		return agent[0]
-	}
-	return ""
 }
 
 // noteLegacyClient records that the caller's connection may be that of a command line of level 2. Neither

@@ -181,7 +181,7 @@ func (s *Service) SaveSnapshot(req *musterv1.SaveSnapshotRequest, stream grpc.Se
 	w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
 		return len(p), stream.Send(&musterv1.SaveSnapshotResponse{Part: &musterv1.SaveSnapshotResponse_Chunk{Chunk: p}})
 	}), snapshotChunk)
-	info, err := save(level.WithReader(ctx, s.backupReader(ctx, req)), w)
+	info, err := save(level.WithReader(ctx, s.clientLevel(ctx)), w)
 	if err == nil {
 		err = w.Flush()
 	}
@@ -192,15 +192,6 @@ func (s *Service) SaveSnapshot(req *musterv1.SaveSnapshotRequest, stream grpc.Se
 		return toStatus(err)
 	}
 	return stream.Send(&musterv1.SaveSnapshotResponse{Part: &musterv1.SaveSnapshotResponse_Info{Info: infoMessage(info)}})
-}
-
-// backupReader returns the level that a backup is saved for. Only a command line that cannot leave out history itself
-// gets one for its own release: it could not restore any other.
-func (s *Service) backupReader(ctx context.Context, req *musterv1.SaveSnapshotRequest) level.Level {
-	if req.GetWholeHistory() || cliAgent(ctx) == "" {
-		return level.Newest
-	}
-	return s.clientLevel(ctx)
 }
 
 // InspectSnapshot implements ClusterService.

@@ -37,13 +37,18 @@ func newRecords() []newRecord {
 			c.apply("consumers: [{username: restored}]")
 		}, nil},
 		{"a deleted group", level.Newest, "", func(c *backCluster) {
-			c.run("group", "create", "gone")
+			c.run("group", "create", "gone", "--level", level.Newest.String())
 			c.apply("settings: {charset: iso-8859-1}", "-g", "gone")
 			c.run("group", "delete", "gone", "--force", "--yes")
 		}, nil},
 		{"a webhook", level.Fifth, "--notify-url",
 			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "http://"+c.dev.EchoAddr()) },
 			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "") }},
+		{"a plan with an early opt-out", level.Sixth, "deadline=off below level 5",
+			func(c *backCluster) {
+				c.run("group", "create", "early", "--level", "4", "--rollout", "100%:approve;deadline=off")
+			},
+			func(c *backCluster) { c.run("group", "update", "early", "--rollout", "100%:approve") }},
 		{"a stored form", level.Fifth, "", func(c *backCluster) {
 			url := "http://" + c.dev.AdminAddr() + "/groups/default/apisix/admin/routes/form"
 			c.check(c.send(http.MethodPut, url, fmt.Sprintf(`{"uri": "/form", "upstream": {"nodes": {%q: 1}}}`, c.backend)))
@@ -111,7 +116,7 @@ func takeBack(t *testing.T, old string, to level.Level) {
 	c.run("group", "update", "default", "--level", to.String())
 
 	want := c.run("dump", "--reveal-secrets")
-	for _, file := range []string{c.save(muster, "--for-release", release), c.save(old)} {
+	for _, file := range []string{c.save(muster, "--for-release", release), c.save(muster)} {
 		restored := startBackCluster(t, old)
 		restored.run("snapshot", "restore", file, "--yes")
 		if got := restored.runWith(muster, "", "dump", "--reveal-secrets"); objectsOf(got) != objectsOf(want) {
@@ -122,8 +127,8 @@ func takeBack(t *testing.T, old string, to level.Level) {
 		restored.apply(restored.route("later", ""), "--rollout", "none")
 		restored.checkServes("/later")
 	}
-	if g, _ := c.read(c.save(muster)).Group("default"); g.Oldest() != 1 {
-		t.Errorf("an ordinary backup begins at r%d", g.Oldest())
+	if g, _ := c.read(c.save(muster, "--for-release", level.Newest.Release().Number)).Group("default"); g.Oldest() != 1 {
+		t.Errorf("the cluster's history begins at r%d", g.Oldest())
 	}
 }
 

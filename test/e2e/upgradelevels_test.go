@@ -137,7 +137,7 @@ func goBack(t *testing.T, old string, at level.Level) {
 	command(t, fresh, old, "", "", "snapshot", "restore", lowered, "--yes")
 	refusal := "does not support --level"
 	if at.Has(level.GroupLevels) {
-		refusal = "must be 2 to " + at.String()
+		refusal = "does not support level " + level.Newest.String()
 	}
 	command(t, fresh, muster, refusal, "", "group", "update", "default", "--level", level.Newest.String())
 }

@@ -48,6 +48,12 @@ func (s *snapshotStream) convertedTo(target level.Level) (*snapshotStream, error
 	if err != nil {
 		return nil, &cmdline.Failure{Err: fmt.Errorf("the server's snapshot: %w", err), Code: cmdline.ExitInvalid}
 	}
+	return streamFor(st, target)
+}
+
+// streamFor returns a snapshot of a state without the history that the release of a level cannot read. It fails if
+// anything else needs a newer release.
+func streamFor(st *state.State, target level.Level) (*snapshotStream, error) {
 	st, omitted := st.TrimmedFor(target)
 	if needs, more := needsAbove(st, target); len(needs) > 0 {
 		return nil, &cmdline.Failure{
@@ -55,7 +61,7 @@ func (s *snapshotStream) convertedTo(target level.Level) (*snapshotStream, error
 			Code: cmdline.ExitConflict, Try: "undo these as in docs/reference/compatibility.md#downgrading, end running rollouts, and save again",
 		}
 	}
-	file.Reset()
+	var file bytes.Buffer
 	written, err := raftstore.WriteSnapshot(&file, st)
 	if err != nil {
 		return nil, err
@@ -89,9 +95,17 @@ func setNeeds(info *musterv1.SnapshotInfo, st *state.State) {
 	if l > level.First {
 		info.Needs, info.MoreNeeds = needsAbove(st, l-1)
 	}
-	if current := st.CurrentLevel(); current < l {
-		info.ReleaseWithoutHistory = current.Release().Number
+	if older := levelWithoutHistory(st); older != 0 {
+		info.ReleaseWithoutHistory = older.Release().Number
 	}
+}
+
+// levelWithoutHistory returns the level of a state's content if its history needs a newer format, and otherwise 0.
+func levelWithoutHistory(st *state.State) level.Level {
+	if current := max(st.CurrentLevel(), level.Oldest); current < st.Level() { // levels 1 and 2 share a format
+		return current
+	}
+	return 0
 }
 
 // needsAbove returns the first needs above a level, and the number of the others.
@@ -133,6 +147,9 @@ func sayRelease(a *cmdline.App, info *musterv1.SnapshotInfo) {
 	for _, o := range info.GetOmittedHistory() {
 		a.Say("Left out %s of group %s: after a restore, its history begins at %s.", cmdline.Plural(int(o.GetRevisions()), "revision"), o.GetGroup(), rev(o.GetOldestRevision()))
 	}
+	if len(info.GetOmittedHistory()) > 0 {
+		a.Say("Release %s cannot read that history. To keep it, pass --for-release %s.", info.GetOldestRelease(), level.Newest.Release().Number)
+	}
 	if info.GetOldestRelease() == "" {
 		return
 	}
@@ -143,9 +160,6 @@ func sayRelease(a *cmdline.App, info *musterv1.SnapshotInfo) {
 	a.Say("Release %s or later can read it. Older ones cannot read:", info.GetOldestRelease())
 	for _, line := range needLines(info.GetNeeds(), info.GetMoreNeeds()) {
 		a.Say("  %s", line)
-	}
-	if older := info.GetReleaseWithoutHistory(); older != "" {
-		a.Say("For a downgrade to %s or later, --for-release saves a backup without such history.", older)
 	}
 }
 
@@ -158,6 +172,6 @@ func releaseRows(t *cmdline.Table, info *musterv1.SnapshotInfo) {
 		label = ""
 	}
 	if older := info.GetReleaseWithoutHistory(); older != "" {
-		t.Row("without history", older+", with `muster backup save --for-release`")
+		t.Row("without history", older+", as `muster backup save FILE` writes it")
 	}
 }

@@ -12,7 +12,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func TestSnapshot_LeavesOutHistoryOnlyForARelease(t *testing.T) {
+func TestSnapshot_LeavesOutHistoryForAnOlderReleaseAndSaysSo(t *testing.T) {
 	m := newMachine(t)
 	m.server("--insecure")
 	m.vars["MUSTER_ADDR"], m.vars["MUSTER_CA_FILE"] = strings.TrimPrefix(m.vars["MUSTER_ADDR"], "https://"), ""
@@ -33,6 +33,9 @@ func TestSnapshot_LeavesOutHistoryOnlyForARelease(t *testing.T) {
 	}
 
 	apply(1 << 40)
+	if got := info("backup", "save", "current.snap"); got.GetOldestRelease() != "0.5" || len(got.GetOmittedHistory()) > 0 {
+		t.Errorf("while the content needs 0.5: %v", got)
+	}
 	for _, release := range []string{"", "4", "9.9"} {
 		m.says(cmdline.ExitInvalid, "is not one of 0.1, 0.2", "backup", "save", "a.snap", "--for-release", release)
 	}
@@ -43,7 +46,7 @@ func TestSnapshot_LeavesOutHistoryOnlyForARelease(t *testing.T) {
 
 	apply(1)
 	m.says(0, "", "group", "update", "default", "--level", "4")
-	m.says(0, "For a downgrade to 0.4 or later, --for-release saves", "backup", "save", "whole.snap")
+	m.says(0, "Release 0.5 or later can read it", "backup", "save", "whole.snap", "--for-release", "0.6")
 	m.says(0, "Release 0.5 or later can read it", "backup", "save", "-")
 	m.says(0, "route/r0: priority, in the history up to r1", "backup", "inspect", "whole.snap")
 	for _, got := range []*musterv1.SnapshotInfo{info("backup", "inspect", "whole.snap"), info("backup", "save", "same.snap", "--for-release", "0.5")} {
@@ -56,7 +59,8 @@ func TestSnapshot_LeavesOutHistoryOnlyForARelease(t *testing.T) {
 	key, err := age.GenerateX25519Identity()
 	m.must(err)
 	m.write("key", key.String())
-	m.says(0, omitted, "backup", "save", "file.snap", "--for-release", "0.4", "--identity-file", "key")
+	m.says(0, omitted, "backup", "save", "file.snap", "--identity-file", "key")
+	m.says(0, "To keep it, pass --for-release 0.", "backup", "save", "again.snap")
 	m.write("piped.snap", m.says(0, omitted, "backup", "save", "-", "--for-release", "0.4"))
 	for _, got := range []*musterv1.SnapshotInfo{info("backup", "inspect", "file.snap", "--identity-file", "key"), info("backup", "inspect", "piped.snap")} {
 		if got.GetOldestRelease() != "0.4" || got.GetResources() != maxNeeds+2 {

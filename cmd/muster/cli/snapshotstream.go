@@ -68,7 +68,7 @@ func (c *client) beginSnapshot(ctx context.Context, cancel context.CancelFunc, l
 	}
 	s := &snapshotStream{sum: sha256.New()}
 	err := within(limit, func() error {
-		stream, err := c.Cluster.SaveSnapshot(ctx, &musterv1.SaveSnapshotRequest{Stale: c.stale, WholeHistory: true})
+		stream, err := c.Cluster.SaveSnapshot(ctx, &musterv1.SaveSnapshotRequest{Stale: c.stale})
 		if err != nil {
 			return err
 		}

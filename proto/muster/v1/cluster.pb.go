@@ -1010,7 +1010,7 @@ type SnapshotInfo struct {
 	MoreNeeds uint64 `protobuf:"varint,23,opt,name=more_needs,json=moreNeeds,proto3" json:"more_needs,omitempty"`
 	// If only history needs that release: the oldest one that `muster backup save --for-release` can save the content for.
 	ReleaseWithoutHistory string `protobuf:"bytes,24,opt,name=release_without_history,json=releaseWithoutHistory,proto3" json:"release_without_history,omitempty"`
-	// What `--for-release` left out.
+	// What `muster backup save` left out for an older release.
 	OmittedHistory []*OmittedHistory `protobuf:"bytes,25,rep,name=omitted_history,json=omittedHistory,proto3" json:"omitted_history,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1285,10 +1285,7 @@ type SaveSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Save what the responding server has stored, without asking a quorum. The snapshot may lack acknowledged
 	// writes and contain unacknowledged ones, and is marked as stale.
-	Stale bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
-	// Never leave out history. Without it, a CLI of an older release gets a snapshot without the history that it cannot
-	// read, if nothing else needs a newer release. Other clients get the whole history anyway.
-	WholeHistory  bool `protobuf:"varint,2,opt,name=whole_history,json=wholeHistory,proto3" json:"whole_history,omitempty"`
+	Stale         bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1326,13 +1323,6 @@ func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
 func (x *SaveSnapshotRequest) GetStale() bool {
 	if x != nil {
 		return x.Stale
-	}
-	return false
-}
-
-func (x *SaveSnapshotRequest) GetWholeHistory() bool {
-	if x != nil {
-		return x.WholeHistory
 	}
 	return false
 }
@@ -2443,7 +2433,7 @@ var File_muster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x19muster/v1/resources.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x17muster/v1/rollout.proto\x1a\x13muster/v1/top.proto\x1a\x17muster/v1/traffic.proto\"\x8c\x04\n" +
+	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\x1a\x13muster/v1/top.proto\x1a\x17muster/v1/traffic.proto\"\x8c\x04\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -2541,10 +2531,9 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x0eOmittedHistory\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1c\n" +
 	"\trevisions\x18\x02 \x01(\x04R\trevisions\x12'\n" +
-	"\x0foldest_revision\x18\x03 \x01(\x04R\x0eoldestRevision\"P\n" +
+	"\x0foldest_revision\x18\x03 \x01(\x04R\x0eoldestRevision\"+\n" +
 	"\x13SaveSnapshotRequest\x12\x14\n" +
-	"\x05stale\x18\x01 \x01(\bR\x05stale\x12#\n" +
-	"\rwhole_history\x18\x02 \x01(\bR\fwholeHistory\"e\n" +
+	"\x05stale\x18\x01 \x01(\bR\x05stale\"e\n" +
 	"\x14SaveSnapshotResponse\x12\x16\n" +
 	"\x05chunk\x18\x01 \x01(\fH\x00R\x05chunk\x12-\n" +
 	"\x04info\x18\x02 \x01(\v2\x17.muster.v1.SnapshotInfoH\x00R\x04infoB\x06\n" +
@@ -2784,10 +2773,10 @@ func file_muster_v1_cluster_proto_init() {
 	file_muster_v1_doctor_proto_init()
 	file_muster_v1_fleet_proto_init()
 	file_muster_v1_group_proto_init()
-	file_muster_v1_resources_proto_init()
 	file_muster_v1_lease_proto_init()
 	file_muster_v1_peer_proto_init()
 	file_muster_v1_relay_proto_init()
+	file_muster_v1_resources_proto_init()
 	file_muster_v1_rollout_proto_init()
 	file_muster_v1_top_proto_init()
 	file_muster_v1_traffic_proto_init()
