@@ -51,6 +51,11 @@ const (
 	//
 	// Remedy: Write `**` for `*` in `allow_origins`, `allow_methods` and `allow_headers`, where `*` is the default.
 	LiteralCORS
+	// OverwrittenCORS: `cors` replaces an upstream's own `Access-Control-Allow-Methods`, `-Allow-Headers` and `-Max-Age`. Below the level
+	// it adds only those that are missing.
+	//
+	// Remedy: If the upstream sends these headers, give the plugin the same values, or remove the plugin.
+	OverwrittenCORS
 	// SchemaDefaults: `request-validation` writes the `default` of a missing property into a JSON body.
 	//
 	// Remedy: Remove `default` from the schema.
@@ -189,7 +194,7 @@ const (
 	SharedTLS
 )
 
-// No field causes these changes:
+// The preview has only a sentence for each of these. From level 5 on, no stored field causes them:
 const (
 	// APISIXIngressPaths: `muster ingress` matches the paths of [Ingresses for APISIX](kubernetes.md#ingresses-for-apisix) as
 	// APISIX's controller does. Below this level an `ImplementationSpecific` path is a prefix, and gets an Event.
@@ -203,6 +208,9 @@ const (
 	// OwnedIngressPaths: An Ingress takes no requests of an older one in another namespace by using the same path with another
 	// `pathType`. Below this level it gets an Event.
 	OwnedIngressPaths
+	// WidePriorities: The `priority` of a route has 64 bits instead of 32. `muster ingress` stops clamping larger ones, so routes that
+	// tied can change their order.
+	WidePriorities
 	// AEADCiphers: Gateways use only [Envoy's cipher suites](../traffic/https.md#versions-and-ciphers), with clients and upstreams. Those
 	// that have only TLS 1.2 with CBC can no longer connect.
 	AEADCiphers
@@ -247,42 +255,6 @@ const (
 	BoundedTombstones
 	// InvalidEscapes: Envoy responds with 400 to a path with an invalid percent-escape.
 	InvalidEscapes = level4 | Feature(General) | iota
-)
-
-// A group at the level also gets these:
-const (
-	// TrafficWatches: `muster top` and the console show the group's [live traffic](../traffic/observability.md#live-traffic). Gateways below the
-	// level do not count for it, and neither do the data planes of such agents and relays.
-	TrafficWatches = level5 | Feature(Additive) | iota
-	// WidePriorities: The `priority` of a route has 64 bits instead of 32.
-	WidePriorities
-	// ComputedRewrites: `proxy-rewrite` can have a query in `uri` and `regex_uri`, variables in `uri`, and groups such as `$1` in headers.
-	ComputedRewrites
-	// OptionalUpstreams: A route needs no upstream if its `fault-injection` aborts, or if a plugin that responds has a `_meta.filter`.
-	OptionalUpstreams
-	// UntypedStreams: A stream route can use a service without `type: stream`, as in APISIX.
-	UntypedStreams
-	// RecursiveRealIP: `real-ip` on routes and services can skip trusted addresses, with `recursive`.
-	RecursiveRealIP
-	// ConsumerPlugins: Consumers and consumer groups can have their own restrictions, `limit-req` and `client-control`. Their
-	// `consumer-restriction` by `service_id` rejects requests to routes without a service with 401.
-	ConsumerPlugins = level4 | Feature(Additive) | iota
-	// MoreConditions: Conditions can use `OR`, negated groups, more comparisons and more variables, and `response-rewrite` can have them.
-	MoreConditions
-	// MoreVariables: More [variables](variables.md) work in hash keys, headers, limits, logs, traces and rewritten paths.
-	MoreVariables
-	// StreamedBodyLimits: `client-control` can limit a body while it streams.
-	StreamedBodyLimits
-	// WebSocketBodyLimits: A route for WebSockets can have `client-control`.
-	WebSocketBodyLimits
-	// SplitToServiceUpstreams: `traffic-split` can refer to an upstream of the route's service.
-	SplitToServiceUpstreams
-	// BreakerResponses: `api-breaker` can respond with 502 and with a body of its own.
-	BreakerResponses
-	// AffinityCookies: The ingress controller converts ingress-nginx's session affinity, to `affinity-cookie`.
-	AffinityCookies
-	// MoreJWTAlgorithms: `jwt-auth` has algorithms other than HS256 and RS256.
-	MoreJWTAlgorithms
 	// AnyCaseBasic: `basic-auth` accepts the word `Basic` in any case.
 	AnyCaseBasic
 	// AddressesWithPorts: `real-ip` and `trusted_proxies` accept a client address with a port.
@@ -323,6 +295,40 @@ const (
 	ThinnedHistory
 	// PerGroupLimits: Once any group has the level, audit records and join tokens are limited for each group, not only for the cluster.
 	PerGroupLimits
+)
+
+// A group at the level also gets these:
+const (
+	// TrafficWatches: `muster top` and the console show the group's [live traffic](../traffic/observability.md#live-traffic). Gateways below the
+	// level do not count for it, and neither do the data planes of such agents and relays.
+	TrafficWatches = level5 | Feature(Additive) | iota
+	// ComputedRewrites: `proxy-rewrite` can have a query in `uri` and `regex_uri`, variables in `uri`, and groups such as `$1` in headers.
+	ComputedRewrites
+	// OptionalUpstreams: A route needs no upstream if its `fault-injection` aborts, or if a plugin that responds has a `_meta.filter`.
+	OptionalUpstreams
+	// UntypedStreams: A stream route can use a service without `type: stream`, as in APISIX.
+	UntypedStreams
+	// RecursiveRealIP: `real-ip` on routes and services can skip trusted addresses, with `recursive`.
+	RecursiveRealIP
+	// ConsumerPlugins: Consumers and consumer groups can have their own restrictions, `limit-req` and `client-control`. Their
+	// `consumer-restriction` by `service_id` rejects requests to routes without a service with 401.
+	ConsumerPlugins = level4 | Feature(Additive) | iota
+	// MoreConditions: Conditions can use `OR`, negated groups, more comparisons and more variables, and `response-rewrite` can have them.
+	MoreConditions
+	// MoreVariables: More [variables](variables.md) work in hash keys, headers, limits, logs, traces and rewritten paths.
+	MoreVariables
+	// StreamedBodyLimits: `client-control` can limit a body while it streams.
+	StreamedBodyLimits
+	// WebSocketBodyLimits: A route for WebSockets can have `client-control`.
+	WebSocketBodyLimits
+	// SplitToServiceUpstreams: `traffic-split` can refer to an upstream of the route's service.
+	SplitToServiceUpstreams
+	// BreakerResponses: `api-breaker` can respond with 502 and with a body of its own.
+	BreakerResponses
+	// AffinityCookies: The ingress controller converts ingress-nginx's session affinity, to `affinity-cookie`.
+	AffinityCookies
+	// MoreJWTAlgorithms: `jwt-auth` has algorithms other than HS256 and RS256.
+	MoreJWTAlgorithms
 )
 
 // These need the level on the servers:

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -20,6 +21,9 @@ import (
 // maxPreviewed bounds each list in a preview.
 const maxPreviewed = 10_000
 
+// previewTimeout is for callers without a deadline. A preview compiles the whole group two or three times.
+const previewTimeout = time.Minute
+
 // levelService implements LevelService.
 type levelService struct {
 	musterv1.UnimplementedLevelServiceServer
@@ -28,7 +32,7 @@ type levelService struct {
 
 // PreviewLevel implements LevelService.
 func (l levelService) PreviewLevel(ctx context.Context, req *musterv1.PreviewLevelRequest) (*musterv1.PreviewLevelResponse, error) {
-	ctx, cancel := withDeadline(ctx, commitTimeout)
+	ctx, cancel := withDeadline(ctx, previewTimeout)
 	defer cancel()
 	resp, err := l.s.previewLevel(ctx, req)
 	return resp, toStatus(err)
@@ -53,11 +57,9 @@ func (s *Service) previewLevel(ctx context.Context, req *musterv1.PreviewLevelRe
 	}
 	names := namesOf(g)
 	resp.Features = previewedFeatures(from, to, change.Effects, names)
-	if to > from { // a lowering is refused for them
-		for _, p := range withoutSecrets(after, change.Faults[:min(len(change.Faults), maxPreviewed)]) {
-			v := violationAt(p.Object.String(), p)
-			resp.Faults = append(resp.Faults, namedWarning(names, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint}))
-		}
+	for _, p := range withoutSecrets(after, change.Faults[:min(len(change.Faults), maxPreviewed)]) {
+		v := violationAt(p.Object.String(), p)
+		resp.Faults = append(resp.Faults, namedWarning(names, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint}))
 	}
 	resp.Refusals, err = s.levelRefusals(ctx, g, req)
 	return resp, err
@@ -75,7 +77,8 @@ func (s *Service) compareLevels(ctx context.Context, g *state.Group, to level.Le
 	if err != nil {
 		return compile.LevelChange{}, state.View{}, err
 	}
-	return compile.CompareLevels(g.View(), outcome.Group.View()), outcome.Group.View(), nil
+	change, err := compile.CompareLevels(ctx, g.View(), outcome.Group.View())
+	return change, outcome.Group.View(), err
 }
 
 // previewedFeatures returns the features between two levels, each with its effects.

@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"context"
 	"strings"
 
 	"github.com/musterhq/muster/internal/catalog"
@@ -16,34 +17,44 @@ import (
 type LevelChange struct {
 	// Effects are the fields for which a checked feature makes a difference, whether or not the change affects the feature.
 	Effects level.Effects
-	// Faults has the cause for each object that is served as it is stored before the change, and not after it.
+	// Faults has the cause for each object that is served as it is stored before a raise, and not after it.
 	Faults resource.Problems
 }
 
-// CompareLevels compiles the same objects at two levels. Both count, because a route that fails at one level does not reach
-// all checks there.
-func CompareLevels(before, after state.View) LevelChange {
-	change := LevelChange{Effects: level.Effects{}}
-	faulty := map[resource.Key]bool{}
-	for _, f := range compileRecording(before, change.Effects).faults {
-		faulty[f.object] = true
+// CompareLevels compiles the same objects at the higher of two levels. It compiles them at the lower one too if an object
+// fails, because that object may not have reached all checks. Between the steps it stops with the error of ctx.
+func CompareLevels(ctx context.Context, before, after state.View) (LevelChange, error) {
+	lower, higher := before, after
+	if after.Level() < before.Level() {
+		lower, higher = after, before
 	}
-	for _, f := range compileRecording(after, change.Effects).faults {
-		if !faulty[f.object] {
+	change := LevelChange{Effects: level.Effects{}}
+	faults := compileRecording(higher, change.Effects).faults
+	if len(faults) == 0 || ctx.Err() != nil {
+		return change, ctx.Err()
+	}
+	faultyBelow := map[resource.Key]bool{}
+	for _, f := range compileRecording(lower, change.Effects).faults {
+		faultyBelow[f.object] = true
+	}
+	for _, f := range faults {
+		if !faultyBelow[f.object] && after.Level() > before.Level() {
 			f.cause.Message = f.object.String() + " " + f.effect.String() + ": " + f.cause.Message
 			change.Faults = append(change.Faults, f.cause)
 		}
 	}
-	return change
+	return change, ctx.Err()
 }
 
 // compileRecording compiles a view for data planes and for proxyless clients, and adds the effects of features to a set.
+// Disabled routes count, because they may be enabled after the change.
 func compileRecording(v state.View, effects level.Effects) *Compiled {
-	empty := emptyWith(&fixed{plugin.Set().Recording(effects), notFound()})
-	compiled, _, _ := empty.Next(v, allOf(v))
-	t, services := empty.txn(v), map[string]*grpcCompiler{}
+	compiled, _, _ := emptyWith(&fixed{plugin.Set().Recording(effects), notFound()}).Next(v, allOf(v))
+	t, services := compiled.txn(v), map[string]*grpcCompiler{}
 	for e := range v.All(musterv1.Kind_KIND_ROUTE) {
-		if route, service := proxylessRoute(v, e.Key.ID, true); route != nil {
+		if !enabled(e.Served().GetRoute().Status) {
+			t.routeCompiler(e).compileFitting()
+		} else if route, service := proxylessRoute(v, e.Key.ID, true); route != nil {
 			if services[service.Key.ID] == nil {
 				services[service.Key.ID] = t.grpcCompiler(service)
 			}
@@ -105,7 +116,7 @@ func (c *routeCompiler) recordComparison(v resource.Condition, object resource.K
 	if variable.Name == "http_" && variable.Header() == transferEncoding {
 		effects.Add(level.ArrivedHeaders, object, field)
 	}
-	if m, _, problem := comparisonOf(v); problem == nil && variable.Name == "arg_" && m.bare != m.matches("") {
+	if m, _, problem := comparisonOf(v); problem == nil && variable.Name == "arg_" && (m.bare || m.matches("")) {
 		effects.Add(level.BareArguments, object, field)
 	}
 	if (variable.Name == "arg_" || variable.Name == "uri") && hasEndAnchor(v) {

@@ -66,6 +66,10 @@ func effectExamples() []effectExample {
 			level.LiteralCORS, with(`cors: {}`), "route/r plugins.cors.allow_headers, route/r plugins.cors.allow_methods, route/r plugins.cors.allow_origins",
 			"cors: {", `cors: {allow_origins: "**", allow_methods: "**", allow_headers: "**"`,
 		},
+		{level.OverwrittenCORS, with(`cors: {allow_origins: "https://a.test", allow_methods: GET, allow_headers: x-a}`), "route/r plugins.cors", "cors: {", "cors: {_meta: {disable: true}, "},
+		{level.StrictKeys, one(`status: 0, plugins: {key-auth: {}}`), "route/r plugins.key-auth", "key-auth", "jwt-auth"},
+		{level.BareArguments, one(`vars: [[arg_debug, "!", "~~", ".*"]]`), "route/r vars[0]", ".*", "x"},
+		{level.BareArguments, one(`vars: [["arg_a[]", "~~", ".*"]]`), "route/r vars[0]", ".*", "x"},
 		{level.SchemaDefaults, with(`request-validation: {body_schema: {properties: {a: {default: 1}}}}`), "route/r plugins.request-validation.body_schema", "default: 1", ""},
 		{level.ArrivedHeaders, one(`vars: [[http_x_forwarded_for, "==", a]]`), "route/r vars[0]", "http_x_forwarded_for", "remote_addr"},
 		{level.ArrivedHeaders, one(`vars: [[http_transfer_encoding, "==", chunked]]`), "route/r vars[0]", "transfer", "content"},
@@ -143,7 +147,11 @@ func changeLevel(t *testing.T, config string, from, to level.Level) compile.Leve
 	s := storeOfLevel(t, uint32(from))
 	before, _ := s.commit(stored(t, "{"+config+"}"))
 	s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: uint32(to)}}})
-	return compile.CompareLevels(before, s.group().View())
+	change, err := compile.CompareLevels(t.Context(), before, s.group().View())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return change
 }
 
 func affectedBy(f level.Feature, effects level.Effects) string {

@@ -326,13 +326,9 @@ func (t *txn) compileRoutes() {
 	}
 }
 
-// route compiles a route, or closes it.
-func (t *txn) route(key resource.Key) compiledRoute {
-	e, found := t.view.Get(key)
-	if !found || !enabled(e.Served().GetRoute().Status) {
-		return compiledRoute{}
-	}
-	c := &routeCompiler{plugins: t.plugins, view: t.view, route: e.Served().GetRoute(), key: key, index: t.parts, acceptance: t.acceptance, meter: t.meter}
+// routeCompiler returns the compiler of a stored route.
+func (t *txn) routeCompiler(e *state.Entry) *routeCompiler {
+	c := &routeCompiler{plugins: t.plugins, view: t.view, route: e.Served().GetRoute(), key: e.Key, index: t.parts, acceptance: t.acceptance, meter: t.meter}
 	if id := c.route.GetServiceId(); id != "" {
 		if s, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id}); found {
 			c.service = s.Served().GetService()
@@ -340,6 +336,16 @@ func (t *txn) route(key resource.Key) compiledRoute {
 			c.problem("service_id", resource.CodeReference, "there is no service "+id, "")
 		}
 	}
+	return c
+}
+
+// route compiles a route, or closes it.
+func (t *txn) route(key resource.Key) compiledRoute {
+	e, found := t.view.Get(key)
+	if !found || !enabled(e.Served().GetRoute().Status) {
+		return compiledRoute{}
+	}
+	c := t.routeCompiler(e)
 	conditions, r := c.compileFitting()
 	t.problem(key, c.problems...)
 	t.warn(key, c.warnings)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -18,6 +19,9 @@ import (
 
 // shownFields is how many entries of each list the text of a preview has.
 const shownFields = 20
+
+// loweringWait is how long a lowering waits for its preview.
+const loweringWait = 5 * time.Second
 
 func (c *client) previewLevel(ctx context.Context, req *musterv1.PreviewLevelRequest) (*musterv1.PreviewLevelResponse, error) {
 	return musterv1.NewLevelServiceClient(c.Servers).PreviewLevel(ctx, req)
@@ -46,7 +50,13 @@ func (c *client) dryRunLevel(ctx context.Context, req *musterv1.PreviewLevelRequ
 // announceLevel previews a change of a group's level, and returns the function that prints the result once the level has
 // changed. A failed preview does not stop the change, which may be the way back from an outage.
 func (c *client) announceLevel(ctx context.Context, from level.Level, req *musterv1.PreviewLevelRequest) (announce func()) {
-	preview, err := c.previewLevel(ctx, req)
+	previewCtx := ctx
+	if level.Level(req.GetLevel()) < from {
+		var cancel context.CancelFunc
+		previewCtx, cancel = context.WithTimeout(ctx, loweringWait)
+		defer cancel()
+	}
+	preview, err := c.previewLevel(previewCtx, req)
 	return func() {
 		switch to := level.Level(req.GetLevel()); {
 		case to == from:

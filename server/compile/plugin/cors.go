@@ -222,6 +222,7 @@ func compileCors(out *Output, config Config) {
 	out.enable("cors", policy)
 	out.Preflight = "cors"
 	literal := out.level.Has(level.LiteralCORS)
+	out.record(level.OverwrittenCORS, "")
 	if c.allowsAll() {
 		out.record(level.LiteralCORS, "allow_origins")
 	}
@@ -234,7 +235,7 @@ func compileCors(out *Output, config Config) {
 	filter := out.shareCors(&c)
 	if filter == "" {
 		filter = corsHeaders
-		out.enable(filter, &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: c.mutations(literal)}})
+		out.enable(filter, &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: c.mutations(out.level)}})
 	}
 	if c.LiteralWildcard || literal && (c.allowsAll() || c.AllowMethods == "*" || c.AllowHeaders == "*") {
 		out.PreflightHeaders = filter // the cors filter would repeat what was asked for
@@ -279,9 +280,9 @@ func (l corsList) set(format string, overwrite bool) *mutationrulesv3.HeaderMuta
 	return addition(l.header, format, corev3.HeaderValueOption_ADD_IF_ABSENT)
 }
 
-// mutations returns those of the filter corsHeaders. literal is set with [level.LiteralCORS].
-func (c *corsConfig) mutations(literal bool) []*mutationrulesv3.HeaderMutation {
-	lists, forAll := c.lists(), literal && c.allowsAll()
+// mutations returns those of the filter corsHeaders.
+func (c *corsConfig) mutations(at level.Level) []*mutationrulesv3.HeaderMutation {
+	lists, forAll, overwrite := c.lists(), at.Has(level.LiteralCORS) && c.allowsAll(), at.Has(level.OverwrittenCORS)
 	if forAll {
 		lists = append(lists, corsList{header: corsOrigin, value: "*"})
 		if exposed := oneLine(c.ExposeHeaders); exposed != "" && resource.HeaderFault(exposed) == "" {
@@ -298,9 +299,9 @@ func (c *corsConfig) mutations(literal bool) []*mutationrulesv3.HeaderMutation {
 	case forAll:
 		return forEveryOrigin(lists)
 	case c.LiteralWildcard:
-		return append(forAllowedOrigins(lists, literal), addition(corsOrigin, "*", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
+		return append(forAllowedOrigins(lists, overwrite), addition(corsOrigin, "*", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
 	}
-	return forAllowedOrigins(lists, literal)
+	return forAllowedOrigins(lists, overwrite)
 }
 
 // forEveryOrigin gives every response the headers. Their values are formats.

@@ -103,7 +103,10 @@ func (c openIDConfig) checkTokenRule(config Config) (problems resource.Problems)
 
 // enforceable returns the rule, or none if the group's gateways could not enforce it. Stored objects are then served without.
 func (r tokenRule) enforceable(out *Output) tokenRule {
-	if r.field == "" || out.level.Has(level.TokenChecks) {
+	if r.field == "" {
+		return r
+	}
+	if out.record(level.TokenChecks, r.field); out.level.Has(level.TokenChecks) {
 		return r
 	}
 	out.refuseNew(level.TokenChecks, r.field, "needs "+level.TokenChecks.String(), "raise the group's level")

@@ -43,7 +43,7 @@ func TestDescribe_OffersWhatTheLevelAccepts(t *testing.T) {
 		`services.create_time`:                                                 never,
 		`upstreams.discovery_type`:                                             never,
 		`routes.wide_priority`:                                                 never,
-		`settings.charset`:                                                     5,
+		`settings.charset`:                                                     level.Oldest, // an opt-out
 		`ssls.certificates.certificate`:                                        level.Oldest,
 		`consumers.credentials.type="key-auth"`:                                level.Oldest,
 		`consumers.credentials.type="cors"`:                                    never,
