@@ -9,6 +9,7 @@ import (
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -27,4 +28,14 @@ func responseDefaults(v state.View, settings *musterv1.Settings) (add []*corev3.
 		remove = append(remove, "x-accel-redirect") // it names an internal path
 	}
 	return add, remove
+}
+
+// warnOfEarlyCharset warns of a charset that the group accepts ahead of its raise, and does not add yet.
+func (t *txn) warnOfEarlyCharset(key resource.Key, settings *musterv1.Settings) {
+	if charset := settings.GetCharset(); charset != "" && charset != "off" && !t.view.Level().Has(level.DefaultCharset) {
+		t.warn(key, resource.Problems{{
+			Object: key, Path: "charset", Code: resource.CodeUnsupported, Warning: true,
+			Message: "has no effect below " + level.DefaultCharset.String(), Hint: "it applies once you raise the group's level",
+		}})
+	}
 }

@@ -197,6 +197,7 @@ func (t *txn) object(key resource.Key) {
 	case musterv1.Kind_KIND_SETTINGS:
 		t.fail(key, withholds, t.obstacles(key))
 		t.share(key, collector(r.GetSettings()))
+		t.warnOfEarlyCharset(key, r.GetSettings())
 		t.listener = true
 	case musterv1.Kind_KIND_LISTENER:
 		t.fail(key, withholds, t.obstacles(key))
