@@ -91,7 +91,7 @@ func New(cfg Config) *Schedule {
 
 // Run takes backups until ctx ends. A failed attempt is retried at the next check.
 func (s *Schedule) Run(ctx context.Context) {
-	every := min(s.cfg.Interval/10, time.Minute)
+	every := s.checkInterval()
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	for {
@@ -117,6 +117,8 @@ func (s *Schedule) Run(ctx context.Context) {
 		}
 	}
 }
+
+func (s *Schedule) checkInterval() time.Duration { return min(s.cfg.Interval/10, time.Minute) }
 
 // check takes a backup if the newest is older than maxAge. It deletes old ones only if a fresh one exists.
 func (s *Schedule) check(ctx context.Context, maxAge time.Duration) error {
@@ -145,12 +147,22 @@ func (s *Schedule) check(ctx context.Context, maxAge time.Duration) error {
 		kept = slices.Insert(kept, 0, taken)
 		s.found(kept)
 	}
-	for _, old := range kept[min(len(kept), s.cfg.Keep):] {
+	for _, old := range s.surplus(kept) {
 		if err := s.cfg.Store.Delete(ctx, old.name); err != nil {
 			return fmt.Errorf("delete backup %s: %w", old.name, err)
 		}
 	}
 	return nil
+}
+
+// surplus returns the backups to delete, of a list that begins with the newest. A newest one that is later than the
+// schedule allows may be dated by a wrong clock, so it displaces nothing until another follows it.
+func (s *Schedule) surplus(all []entry) []entry {
+	keep := s.cfg.Keep
+	if len(all) > 1 && all[0].at.Sub(all[1].at) > s.cfg.Interval+4*s.checkInterval()+time.Second {
+		keep++
+	}
+	return all[min(len(all), keep):]
 }
 
 // list returns the backups of a series, newest first. It ignores those that a wrong clock dated far into

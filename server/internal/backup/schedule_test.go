@@ -159,6 +159,27 @@ func TestSchedule_BackupsFromTheFutureAreNeitherFreshNorDeleted(t *testing.T) {
 	})
 }
 
+// The schedule cannot tell a clock that is ahead from a long stop.
+func TestSchedule_ALateBackupDisplacesNothingUntilTheNext(t *testing.T) {
+	for _, step := range []time.Duration{time.Hour, 2 * 365 * 24 * time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			cfg := config(t, dir)
+			cfg.Keep = 1
+			run(t, 30*time.Minute, cfg)
+			time.Sleep(step)
+			name := func(after time.Duration) string {
+				return time.Now().UTC().Add(after).Format("muster-20060102T150405Z-aa.snap")
+			}
+			late, next := name(0), name(time.Hour)
+			run(t, 10*time.Minute, cfg)
+			wantFiles(t, dir, "muster-20000101T000000Z-aa.snap", late)
+			run(t, time.Hour, cfg)
+			wantFiles(t, dir, next)
+		})
+	}
+}
+
 func TestSchedule_ARestoreDuringABackupDisplacesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, series := t.TempDir(), "aa"
