@@ -61,7 +61,7 @@ func (s *Store) begin(ctx context.Context, cmd *musterv1.Command) (first, again 
 		cmd = proto.CloneOf(cmd)
 		cmd.Time = timestamppb.Now()
 	}
-	entry, err := encodeCommand(cmd)
+	entry, err := encodeCommand(proposingClusterID(cmd))
 	if err != nil {
 		return nil, nil, err
 	}

@@ -25,6 +25,7 @@ func (s *Store) keepMembers(ctx context.Context) {
 	<-ctx.Done()
 	<-ap.Stop()
 	pilot.removals.Wait()
+	s.reach.replacement.Store(nil)
 }
 
 // updateOwnAddress writes the leader's current address into the configuration, for servers
@@ -113,6 +114,7 @@ func (p *pilot) FetchServerStats(ctx context.Context, servers map[raft.ServerID]
 	wg.Wait()
 	close(answers)
 	stats := map[raft.ServerID]*autopilot.ServerStats{}
+	var statuses []Status
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for a := range answers {
@@ -121,8 +123,10 @@ func (p *pilot) FetchServerStats(ctx context.Context, servers map[raft.ServerID]
 		if a.ok {
 			p.seen[a.id] = time.Now()
 			stats[a.id] = &autopilot.ServerStats{LastContact: a.st.LastContact, LastTerm: a.st.LastTerm, LastIndex: a.st.LastIndex}
+			statuses = append(statuses, a.st)
 		}
 	}
+	p.s.reach.replacement.Store(replacementOf(p.s.id, p.s.servers(), statuses))
 	return stats
 }
 

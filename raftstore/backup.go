@@ -80,7 +80,7 @@ func WriteSnapshot(w io.Writer, st *state.State) (SnapshotInfo, error) {
 func writeBackup(reader level.Level, w io.Writer, st *state.State) (SnapshotInfo, error) {
 	counted := &countingWriter{w: w}
 	buffered := bufio.NewWriterSize(counted, 64<<10)
-	if err := writeSnapshotFor(reader, buffered, st); err != nil {
+	if err := writeSnapshotFor(reader, buffered, st.WithClusterID("")); err != nil {
 		return SnapshotInfo{}, err
 	}
 	if err := buffered.Flush(); err != nil {
@@ -268,7 +268,7 @@ func (s *Store) restore(ctx context.Context, backup *state.State, servers level.
 		if err != nil {
 			return nil, err
 		}
-		return st.WithEpoch(max(st.Epoch(), current.Epoch()) + 1).WithAuditOf(current), nil
+		return st.WithEpoch(max(st.Epoch(), current.Epoch()) + 1).WithAuditOf(current).WithClusterID(restoredClusterID(st, current)), nil
 	})
 }
 

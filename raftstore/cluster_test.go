@@ -25,6 +25,8 @@ type testNet struct {
 	names map[string]string // address -> server
 	// silent is the server whose connections lose what is sent, and stay open.
 	silent string
+	// delay, if set, returns how long a write of a server's connection to another one takes.
+	delay func(from, to string) time.Duration
 }
 
 type testConn struct {
@@ -43,10 +45,15 @@ func (c *testConn) Close() error {
 func (c *testConn) Write(b []byte) (int, error) {
 	c.n.mu.Lock()
 	lost := c.n.silent != "" && (c.n.silent == c.from || c.n.silent == c.to)
+	var delay time.Duration
+	if c.n.delay != nil {
+		delay = c.n.delay(c.from, c.to)
+	}
 	c.n.mu.Unlock()
 	if lost {
 		return len(b), nil
 	}
+	time.Sleep(delay)
 	return c.Conn.Write(b)
 }
 
@@ -81,10 +88,17 @@ func (n *testNet) dialer(from string) func(string, time.Duration) (net.Conn, err
 
 // isolate cuts a server off from all others; heal undoes every cut.
 func (n *testNet) isolate(id string) {
+	n.block(func(from, to string) bool { return from != to && (from == id || to == id) })
+}
+
+// block closes and refuses the connections that a server has opened to another, for the pairs that match.
+func (n *testNet) block(match func(from, to string) bool) {
 	n.mu.Lock()
-	for _, other := range n.names {
-		if other != id {
-			n.cut[[2]string{id, other}], n.cut[[2]string{other, id}] = true, true
+	for _, from := range n.names {
+		for _, to := range n.names {
+			if match(from, to) {
+				n.cut[[2]string{from, to}] = true
+			}
 		}
 	}
 	var doomed []*testConn

@@ -33,6 +33,8 @@ type follower struct {
 	term, index, indexTerm uint64
 	committed              uint64 // the commit index that it was sent
 	busy                   int    // messages in flight, which may carry a newer one
+	// confirmed is when the newest message that it accepted was sent.
+	confirmed time.Time
 
 	turn chan struct{} // one slot; see takeTurn
 }
@@ -49,11 +51,14 @@ func (f *followers) at(addr raft.ServerAddress) *follower {
 
 // begin records a message in flight; end records whether the follower accepted it.
 func (f *followers) begin(addr raft.ServerAddress, m *raft.AppendEntriesRequest) (end func(accepted bool)) {
-	one := f.at(addr)
+	one, sent := f.at(addr), time.Now()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	one.busy++
 	return func(accepted bool) {
+		if accepted {
+			f.confirm(addr, sent)
+		}
 		f.mu.Lock()
 		one.busy--
 		if accepted {
@@ -67,6 +72,26 @@ func (f *followers) begin(addr raft.ServerAddress, m *raft.AppendEntriesRequest)
 		default:
 		}
 	}
+}
+
+// confirm records that a follower has accepted a message that was sent at a time.
+func (f *followers) confirm(addr raft.ServerAddress, sent time.Time) {
+	one := f.at(addr)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if sent.After(one.confirmed) {
+		one.confirmed = sent
+	}
+}
+
+// confirmedAt returns the newest time that confirm has recorded; zero if there is none.
+func (f *followers) confirmedAt(addr raft.ServerAddress) time.Time {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if one := f.byAddr[addr]; one != nil {
+		return one.confirmed
+	}
+	return time.Time{}
 }
 
 func (o *follower) accepted(m *raft.AppendEntriesRequest) {

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -70,8 +71,9 @@ type Config struct {
 	// HeartbeatTimeout is how long a follower waits for its leader before it starts an
 	// election, ElectionTimeout how long an election may take, and LeaderLease how long
 	// a leader keeps leading without a majority; LeaderLease <=
-	// HeartbeatTimeout <= ElectionTimeout. Defaults: 500 ms, 500 ms, 250 ms.
-	// Failover takes about twice the first two.
+	// HeartbeatTimeout <= ElectionTimeout. HeartbeatTimeout is 1 s by default, or
+	// ElectionTimeout if that is shorter. The others default to HeartbeatTimeout, and
+	// ElectionTimeout to at least 500 ms.
 	HeartbeatTimeout, ElectionTimeout, LeaderLease time.Duration
 	// ApplyTimeout bounds Apply and ReadIndex when their context has no
 	// deadline. Default 10 s.
@@ -142,9 +144,9 @@ func (c Config) withDefaults() Config {
 			os.Exit(1) // vet:allow a process whose disk hangs cannot return in order
 		}
 	}
-	def(&c.HeartbeatTimeout, 500*time.Millisecond)
+	def(&c.HeartbeatTimeout, min(time.Second, cmp.Or(c.ElectionTimeout, time.Second)))
 	def(&c.ElectionTimeout, max(c.HeartbeatTimeout, 500*time.Millisecond))
-	def(&c.LeaderLease, c.HeartbeatTimeout/2)
+	def(&c.LeaderLease, c.HeartbeatTimeout)
 	def(&c.ApplyTimeout, 10*time.Second)
 	def(&c.BehindAfter, 5*time.Second)
 	def(&c.rpcTimeout, rpcTimeout)
@@ -176,7 +178,7 @@ func (c Config) CheckValues() error {
 	case c.LeaderLease > c.HeartbeatTimeout || c.HeartbeatTimeout > c.ElectionTimeout:
 		return fmt.Errorf("raftstore: timeouts must satisfy leader_lease (%s) <= heartbeat_timeout (%s) <= election_timeout (%s)", c.LeaderLease, c.HeartbeatTimeout, c.ElectionTimeout)
 	case c.LeaderLease < 5*time.Millisecond: // Raft's minimum for all three
-		return fmt.Errorf("raftstore: leader_lease (%s), by default half of heartbeat_timeout, must be at least 5ms", c.LeaderLease)
+		return fmt.Errorf("raftstore: leader_lease (%s), by default heartbeat_timeout, must be at least 5ms", c.LeaderLease)
 	case c.Autopilot.MinQuorum == 1 || c.Autopilot.MinQuorum == 2:
 		return errors.New("raftstore: remove_dead_min_quorum must be 0 or at least 3")
 	case len(c.ServerID) > 128:

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -10,6 +11,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // handshakeTimeout bounds everything before the first message of a connection.
@@ -118,13 +121,13 @@ func (w *wire) greet(ctx context.Context, raw net.Conn) (*peerConn, error) {
 		}
 		c.proto = string(preface)
 	} else {
-		t := tls.Server(raw, w.certs.server())
+		t := tls.Server(raw, checkingCluster(w.certs.server(), w.clusterID()))
 		if err := t.HandshakeContext(ctx); err != nil {
 			return nil, err
 		}
 		c.Conn = t
 		c.adopt(t.ConnectionState())
-		if err := w.revoked(c); err != nil {
+		if err := cmp.Or(c.otherCluster(), w.revoked(c)); err != nil {
 			return nil, err
 		}
 	}
@@ -154,12 +157,13 @@ func (w *wire) dial(ctx context.Context, addr, proto, wantID string) (net.Conn, 
 	tuneConn(raw)
 	if proto == protoRaft {
 		raw = &slowConn{Conn: raw, answered: func(within time.Duration) bool {
-			at, _ := w.answered.Load(addr)
-			last, _ := at.(time.Time)
-			return time.Since(last) < within
+			return time.Since(w.followers.confirmedAt(raft.ServerAddress(addr))) < within
 		}}
 	}
 	c, err := w.introduce(ctx, raw, proto, wantID)
+	if errors.Is(err, errOtherCluster) {
+		w.refusals.Warn(w.logger, "refused the server at an address", "address", addr, "error", err)
+	}
 	if err != nil {
 		_ = raw.Close()
 		return nil, fmt.Errorf("connect to %s: %w", addr, err)
@@ -179,13 +183,13 @@ func (w *wire) introduce(ctx context.Context, raw net.Conn, proto, wantID string
 			return nil, err
 		}
 	} else {
-		t := tls.Client(raw, w.certs.client(proto))
+		t := tls.Client(raw, offeringCluster(w.certs.client(proto), w.clusterID()))
 		if err := t.HandshakeContext(ctx); err != nil {
 			return nil, err
 		}
 		c.Conn = t
 		c.adopt(t.ConnectionState())
-		if err := w.revoked(c); err != nil {
+		if err := cmp.Or(c.otherCluster(), w.revoked(c)); err != nil {
 			return nil, err
 		}
 		if wantID != "" && c.id != wantID {

@@ -15,10 +15,10 @@ import (
 // Without a leader it receives no changes and can make none.
 func (s *Store) Leaderless() time.Duration {
 	since := s.leaderlessSince.Load()
-	if since == 0 {
+	if since == nil {
 		return 0
 	}
-	return time.Since(time.Unix(0, since))
+	return time.Since(*since)
 }
 
 // currentLeader returns the leader, or empty strings. A candidate has none, although raft keeps the old
@@ -36,10 +36,11 @@ func (s *Store) noteLeader() {
 	s.noting.Lock()
 	defer s.noting.Unlock()
 	if _, id := s.currentLeader(); id == "" {
-		s.leaderlessSince.CompareAndSwap(0, time.Now().UnixNano())
+		s.leaderlessSince.CompareAndSwap(nil, new(time.Now()))
 	} else {
-		s.voteRequested.Store(0)
-		s.leaderlessSince.Store(0)
+		s.voteRequested.Store(nil)
+		s.leaderlessSince.Store(nil)
+		s.copies.cleared.Store(true)
 		s.removed.Store(false)
 	}
 	s.turns.wake()

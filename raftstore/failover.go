@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -12,10 +14,10 @@ import (
 	"github.com/musterhq/muster/internal/sleep"
 )
 
-// When a leader's process ends, its kernel closes the connections at once; raft alone
-// would notice after one to two heartbeat timeouts. Failover starts the election early,
-// and only when nothing listens at the leader's address any more. Votes follow raft's
-// rules, so this is safe even if the leader lives: it could only be disturbed.
+// Raft alone notices the loss of a leader after one to three heartbeat timeouts. Failover starts
+// the election early in two cases: nothing listens at the leader's address any more, or a majority
+// of nearby voters hears nothing from it. Votes follow raft's rules, so this is safe even if the
+// leader lives: it could only be disturbed.
 
 const (
 	// probeTimeout bounds each of the probes of the leader's address, probePause apart.
@@ -25,6 +27,10 @@ const (
 	// candidateStagger is the delay between one voter's candidacy and the next one's:
 	// two at once may split the votes, which costs an election timeout.
 	candidateStagger = 120 * time.Millisecond
+	// nearbyTimeout bounds asking the other voters about a silent leader, every silencePause. Voters that are
+	// further apart would split the votes, so they wait for raft's timer.
+	nearbyTimeout = 100 * time.Millisecond
+	silencePause  = 20 * time.Millisecond
 )
 
 // peerDisconnected starts a failover if the closed connection was the leader's. In
@@ -40,39 +46,79 @@ func (s *Store) peerDisconnected(id string) {
 	}
 }
 
-// runFailover stands for election when the leader's process has ended, until ctx ends.
+// runFailover stands for election when the leader is gone, until ctx ends.
 func (s *Store) runFailover(ctx context.Context) {
 	for {
+		wait := s.silenceLimit()
+		if leader, _, _ := s.Leader(); leader != "" {
+			wait = max(wait-s.lastContact(), silencePause)
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case leader := <-s.lostLeader:
-			if !s.shouldReplace(ctx, leader) {
-				continue
+			if s.mayReplace(leader) && s.processEnded(ctx, s.addressOf(leader)) && s.awaitTurn(ctx, leader) {
+				s.replace(leader, "its process has exited")
 			}
-			s.logger.Info("the leader's process has exited; starting an election", "leader", leader)
-			if err := s.stand(); err != nil {
-				s.logger.Warn("cannot start an election", "error", err)
+		case <-time.After(wait):
+			leader, _, _ := s.Leader()
+			if s.silent() && s.mayReplace(leader) && s.majoritySilent(ctx, leader) && s.awaitTurn(ctx, leader) && s.silent() {
+				s.replace(leader, "a majority hears nothing from it")
 			}
 		}
 	}
 }
 
-// shouldReplace waits for this server's turn and reports whether to stand for election
-// in place of a leader.
-func (s *Store) shouldReplace(ctx context.Context, leader string) bool {
-	delay, voter := s.candidateDelay(leader)
-	if !voter || !s.ready.Load() { // a server that lags would not be elected, only delay the others
-		return false
+func (s *Store) replace(leader, reason string) {
+	s.logger.Info("the leader is gone; starting an election", "leader", leader, "reason", reason)
+	if err := s.stand(); err != nil {
+		s.logger.Warn("cannot start an election", "error", err)
 	}
-	if current, _, _ := s.Leader(); current != leader || s.raft.State() != raft.Follower {
-		return false
-	}
-	if !s.processEnded(ctx, s.addressOf(leader)) || !sleep.For(ctx, delay) || s.hasVoted(ctx) {
+}
+
+// mayReplace reports whether this server follows a leader and could take its place. A server that lags or has a
+// full disk would only delay the others.
+func (s *Store) mayReplace(leader string) bool {
+	_, voter := s.candidateDelay(leader)
+	current, _, _ := s.Leader()
+	return leader != "" && current == leader && voter && s.ready.Load() && !s.log.spent.Load() && s.raft.State() == raft.Follower
+}
+
+// awaitTurn waits for this server's turn, and reports whether no other has taken a leader's place meanwhile.
+func (s *Store) awaitTurn(ctx context.Context, leader string) bool {
+	delay, _ := s.candidateDelay(leader)
+	if !sleep.For(ctx, delay) || s.hasVoted(ctx) {
 		return false
 	}
 	current, _, _ := s.Leader()
 	return (current == "" || current == leader) && s.raft.State() == raft.Follower
+}
+
+// silenceLimit leaves a leader half of a heartbeat timeout for a pause, because raft sends heartbeats up to a fifth
+// of it apart.
+func (s *Store) silenceLimit() time.Duration { return s.cfg.HeartbeatTimeout * 7 / 10 }
+
+func (s *Store) silent() bool { return s.lastContact() >= s.silenceLimit() }
+
+// majoritySilent reports whether a majority, this server included, hears nothing from a leader and would vote for
+// this server.
+func (s *Store) majoritySilent(ctx context.Context, leader string) bool {
+	ctx, cancel := context.WithTimeout(ctx, nearbyTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	var others atomic.Int32
+	for _, server := range s.servers() {
+		if id := string(server.ID); server.Suffrage == raft.Voter && id != leader && id != s.id {
+			wg.Go(func() {
+				st, err := s.statusOf(ctx, id)
+				if err == nil && st.LastContact >= s.silenceLimit() && st.Term == s.raft.CurrentTerm() && st.LastIndex <= s.raft.LastIndex() {
+					others.Add(1)
+				}
+			})
+		}
+	}
+	wg.Wait()
+	return 1+int(others.Load()) > s.voters()/2
 }
 
 // candidateDelay returns how long this server leaves the election to the voters before it
@@ -117,13 +163,12 @@ func (s *Store) processEnded(ctx context.Context, addr string) bool {
 func (s *Store) hasVoted(ctx context.Context) bool {
 	for {
 		requested := s.voteRequested.Load()
-		since := time.Since(time.Unix(0, requested))
 		switch {
-		case requested == 0 || since > s.cfg.ElectionTimeout:
+		case requested == nil || time.Since(*requested) > s.cfg.ElectionTimeout:
 			return false
-		case s.raft.LastContact().UnixNano() > requested: // raft sets it when it grants a vote
+		case s.raft.LastContact().After(*requested): // raft sets it when it grants a vote
 			return true
-		case since > candidateStagger:
+		case time.Since(*requested) > candidateStagger:
 			return false // refused
 		}
 		if !sleep.For(ctx, probePause) {

@@ -255,6 +255,10 @@ func (s *Store) addAsLeader(ctx context.Context, req *musterv1.PeerServiceJoinRe
 		case server.ID == id && server.Address == addr:
 			return nil
 		case server.ID == id:
+			// The old address may be another name of the new one, and the process then reports the new one.
+			if other, runs := s.processOf(ctx, string(id)); runs && other.Address != string(addr) {
+				return fmt.Errorf("%w: %w", ErrRefused, copyError(string(id), string(server.Address)))
+			}
 			suffrage = server.Suffrage
 		case server.Address == addr:
 			return fmt.Errorf("%w: %s is the address of server %q; remove it first", ErrRefused, addr, server.ID)

@@ -29,8 +29,8 @@ func (e *NoMajorityError) Error() string {
 func (e *NoMajorityError) Unwrap() error { return ErrNoLeader }
 
 // noLeaderTimeout: after this long without a leader, calls fail instead of waiting. An
-// election takes a second or two with the default timeouts.
-func (s *Store) noLeaderTimeout() time.Duration { return max(5*time.Second, 10*s.cfg.HeartbeatTimeout) }
+// election takes up to two timeouts, and may need a second round.
+func (s *Store) noLeaderTimeout() time.Duration { return max(5*time.Second, 5*s.cfg.HeartbeatTimeout) }
 
 // pauseForLeader is pause for calls that only a leader can answer. It fails after
 // noLeaderTimeout, with a reason that the caller's own timeout would not give.
@@ -41,7 +41,7 @@ func (s *Store) pauseForLeader(ctx context.Context, attempt int) error {
 	if s.Leaderless() < s.noLeaderTimeout() {
 		return s.pause(ctx, attempt)
 	}
-	// Peers waits a second at most, even if the caller has less time left.
+	// Peers waits for statusTimeout at most, even if the caller has less time left.
 	peers, err := s.Peers(context.WithoutCancel(ctx))
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -47,6 +48,9 @@ type Status struct {
 	Behind, Diverged bool
 	// Mismatches counts the comparisons in which another server's state differed from this one's.
 	Mismatches uint64
+
+	// These are as in musterv1.PeerServiceStatusResponse.
+	instance, unreachableLeader string
 }
 
 // Peer is a server of the cluster as another sees it.
@@ -84,6 +88,7 @@ func (s *Store) Status() (Status, error) {
 		CommitIndex: number("commit_index"), AppliedIndex: s.State().Index(), SnapshotIndex: number("last_snapshot_index"),
 		LastContact: s.lastContact(), Epoch: s.State().Epoch(), DiskFull: s.dog.check() != nil,
 		Behind: s.Behind(), Diverged: s.Diverged() != nil, Mismatches: s.mismatches.Load(),
+		instance: loadString(&s.copies.instance), unreachableLeader: loadString(&s.reach.unreachable),
 	}
 	if err := s.Ready(); err != nil {
 		st.NotReady = err.Error()
@@ -92,9 +97,7 @@ func (s *Store) Status() (Status, error) {
 	}
 	st.Ready = st.NotReady == ""
 	st.Leader, st.LeaderAddress, _ = s.Leader()
-	if why := s.joining.Load(); why != nil {
-		st.Joining = *why
-	}
+	st.Joining = loadString(&s.joining)
 	for _, server := range s.servers() {
 		if server.Suffrage == raft.Voter {
 			st.Voters++
@@ -105,6 +108,14 @@ func (s *Store) Status() (Status, error) {
 	st.LogBytes = s.log.size()
 	st.FreeBytes, _ = s.dog.free(s.cfg.DataDir)
 	return st, nil
+}
+
+// loadString returns the empty string for nil.
+func loadString(p *atomic.Pointer[string]) string {
+	if s := p.Load(); s != nil {
+		return *s
+	}
+	return ""
 }
 
 func roleName(r raft.RaftState) string {
@@ -130,8 +141,8 @@ func (s *Store) lastContact() time.Duration {
 	return time.Since(last)
 }
 
-// Peers lists the servers in this server's configuration and asks each for its state, for a
-// second at most.
+// Peers lists the servers in this server's configuration and asks each for its state, for two
+// seconds at most.
 func (s *Store) Peers(ctx context.Context) ([]Peer, error) {
 	if err := s.waitStarted(ctx); err != nil {
 		return nil, err
@@ -181,6 +192,7 @@ func (s *Store) statusOf(ctx context.Context, id string) (Status, error) {
 		ID: m.GetId(), Address: m.GetAddress(), Role: m.GetRole(), Term: m.GetTerm(), LastIndex: m.GetLastIndex(), LastTerm: m.GetLastTerm(),
 		CommitIndex: m.GetCommitIndex(), AppliedIndex: m.GetAppliedIndex(), LastContact: -1, Ready: m.GetReady(), Epoch: m.GetEpoch(),
 		NotReady: m.GetNotReadyReason(), Behind: m.GetBehind(), Diverged: m.GetDiverged(), DiskFull: m.GetDiskFull(), FreeBytes: m.GetFreeBytes(),
+		instance: m.GetInstance(), unreachableLeader: m.GetUnreachableLeader(),
 	}
 	if m.LastContact != nil {
 		st.LastContact = m.GetLastContact().AsDuration()

@@ -11,15 +11,18 @@ import (
 	"github.com/musterhq/muster/raftstore/state"
 )
 
-// toOrder returns the command of a checked entry if [state.NeedsOrder] holds for it, and else nil.
-func toOrder(entry []byte) *musterv1.Command {
-	if len(entry) < headerSize {
-		return nil
-	}
-	if typ := binary.BigEndian.Uint16(entry[4:]); isCommit(typ) || typ == typeAddAudit {
+// toOrder returns the command of a checked entry if order must see it, and else nil.
+func (s *Store) toOrder(entry []byte) *musterv1.Command {
+	if len(entry) < headerSize || isCommit(binary.BigEndian.Uint16(entry[4:])) {
 		return nil // frequent or large, so not worth decoding
 	}
-	if cmd, err := decodeCommand(entry); err == nil && state.NeedsOrder(cmd) {
+	cmd, err := decodeCommand(entry)
+	switch {
+	case err != nil:
+		return nil
+	case cmd.GetAddAudit() != nil && s.leads() && !s.State().DropsEarly(cmd, s.steadyNow()):
+		return nil // frequent, and ordering would make other writes wait
+	case state.NeedsOrder(cmd) || state.DropsExpired(cmd):
 		return cmd
 	}
 	return nil
@@ -35,7 +38,7 @@ func (s *Store) order(batch []*proposal) ([]*proposal, error) {
 	st := s.State()
 	var all []*proposal
 	for _, p := range batch {
-		cmd, mark, next := st.Order(sparingTokens(st, p.toOrder, time.Now()))
+		cmd, mark, next := st.Order(sparing(st, p.toOrder, s.steadyNow()))
 		st, all = next, append(all, p)
 		var err error
 		if cmd != p.toOrder {
@@ -53,18 +56,12 @@ func (s *Store) order(batch []*proposal) ([]*proposal, error) {
 	return all, nil
 }
 
-// sparingTokens returns cmd, or a copy with the time now if cmd creates a join token and its own time would
-// drop tokens that still work. That happens when it comes from a server whose clock is ahead of the leader's.
-func sparingTokens(st *state.State, cmd *musterv1.Command, now time.Time) *musterv1.Command {
-	if cmd.GetChangeJoining().GetCreateToken() == nil {
-		return cmd
-	}
-	for t := range st.JoinTokens() {
-		if state.JoinTokenWorks(t, now) && !state.JoinTokenWorks(t, cmd.GetTime().AsTime()) {
-			cmd = proto.CloneOf(cmd)
-			cmd.Time = timestamppb.New(now)
-			break
-		}
+// sparing returns cmd, or a copy with the time now if its own time would drop records that have not expired. That
+// happens when it comes from a clock that is ahead.
+func sparing(st *state.State, cmd *musterv1.Command, now time.Time) *musterv1.Command {
+	if st.DropsEarly(cmd, now) {
+		cmd = proto.CloneOf(cmd)
+		cmd.Time = timestamppb.New(now)
 	}
 	return cmd
 }

@@ -78,7 +78,7 @@ func (p *peerServer) ReadIndex(ctx context.Context, _ *musterv1.PeerServiceReadI
 	return &musterv1.PeerServiceReadIndexResponse{Index: index, Error: storeErrorToProto(p.store.nameLeader(err))}, nil
 }
 
-func (p *peerServer) Status(ctx context.Context, _ *musterv1.PeerServiceStatusRequest) (*musterv1.PeerServiceStatusResponse, error) {
+func (p *peerServer) Status(ctx context.Context, req *musterv1.PeerServiceStatusRequest) (*musterv1.PeerServiceStatusResponse, error) {
 	if err := p.member(ctx); err != nil {
 		return nil, err
 	}
@@ -91,6 +91,12 @@ func (p *peerServer) Status(ctx context.Context, _ *musterv1.PeerServiceStatusRe
 		LastIndex: st.LastIndex, LastTerm: st.LastTerm, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex,
 		Ready: st.Ready, Epoch: st.Epoch,
 		NotReadyReason: st.NotReady, Behind: st.Behind, Diverged: st.Diverged, DiskFull: st.DiskFull, FreeBytes: st.FreeBytes,
+		Instance: st.instance, UnreachableLeader: st.unreachableLeader,
+	}
+	if id := req.GetCallerId(); id != "" {
+		if other, runs := p.store.processOf(ctx, id); runs && other.instance != req.GetCallerInstance() {
+			m.DuplicateAddress = p.store.addressOf(id)
+		}
 	}
 	if st.LastContact >= 0 {
 		m.LastContact = durationpb.New(st.LastContact)
@@ -269,5 +275,6 @@ func (s *Store) clientOf(ctx context.Context, id string) (musterv1.PeerServiceCl
 	return s.wire.clients.at(addr)
 }
 
-// statusTimeout bounds a request for a server's status.
-const statusTimeout = time.Second
+// statusTimeout bounds a request for a server's status. Between distant servers it allows for a new
+// connection and a lost packet.
+const statusTimeout = 2 * time.Second

@@ -17,8 +17,9 @@ import (
 // until ctx ends.
 func (s *Store) watchProgress(ctx context.Context) {
 	for sleep.For(ctx, s.cfg.Autopilot.interval) {
+		s.steadyNow() // the clock needs regular readings
 		target := max(s.committed.Load(), s.clusterIndex(ctx))
-		s.committedAt.Store(time.Now().UnixNano())
+		s.committedAt.Store(new(time.Now()))
 		s.committed.Store(target)
 		wait, cancel := context.WithTimeout(ctx, s.cfg.BehindAfter)
 		behind := s.waitIndex(wait, target) != nil
@@ -70,7 +71,7 @@ const replicationDelay = 250 * time.Millisecond
 // MayLag is an early form of Behind: the server is late with a committed entry, or cannot store entries. It
 // does not block.
 func (s *Store) MayLag() bool {
-	late := s.State().Index() < s.committed.Load() && time.Since(time.Unix(0, s.committedAt.Load())) > replicationDelay
+	late := s.State().Index() < s.committed.Load() && time.Since(*s.committedAt.Load()) > replicationDelay
 	return late || s.behind.Load() || s.log.spent.Load() && s.leader.term.Load() == 0
 }
 
@@ -85,16 +86,20 @@ func (s *Store) unfit() error {
 	return s.dog.check()
 }
 
-// yieldLeadership transfers leadership while this server is unfit and another voter is not, until ctx ends.
-// If all are unfit, the leader stays.
+// yieldLeadership transfers leadership while this server is unfit and another voter is not, or while a majority
+// cannot call it, until ctx ends. If all are unfit, the leader stays.
 func (s *Store) yieldLeadership(ctx context.Context) {
 	for sleep.For(ctx, s.cfg.Autopilot.interval) {
-		why := s.unfit()
-		if why == nil || s.raft.State() != raft.Leader {
+		if s.raft.State() != raft.Leader {
 			continue
 		}
-		peers, _ := s.Peers(ctx) // none if the store stops
-		id := successor(peers)
+		id, why := "", s.unfit()
+		if next := s.reach.replacement.Swap(nil); next != nil {
+			id, why = *next, errUncallable
+		} else if why != nil {
+			peers, _ := s.Peers(ctx) // none if the store stops
+			id = successor(peers)
+		}
 		if id == "" {
 			continue
 		}

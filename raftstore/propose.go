@@ -64,7 +64,7 @@ func (s *Store) queue(entry []byte) (*proposal, error) {
 	if s.restoring.Load() {
 		return nil, errHandingOver
 	}
-	p := &proposal{entry: entry, toOrder: toOrder(entry), done: make(chan applied, 1)}
+	p := &proposal{entry: entry, toOrder: s.toOrder(entry), done: make(chan applied, 1)}
 	s.proposals.add(p)
 	return p, nil
 }

@@ -48,7 +48,11 @@ func (s *Store) readIndexOnce(ctx context.Context) (uint64, error) {
 	}
 	ctx, stop := s.whileLeading(ctx, leader, true)
 	defer stop()
-	return s.wire.readIndex(ctx, leader)
+	index, err := s.wire.readIndex(ctx, leader)
+	if err == nil {
+		s.reach.lastCall.Store(new(time.Now()))
+	}
+	return index, err
 }
 
 // readBatcher batches reads: those that arrive while the majority is being asked share the next
@@ -143,13 +147,32 @@ func (s *Store) readIndexAsLeader() (uint64, error) {
 		return 0, &NotLeaderError{}
 	}
 	commit := s.raft.CommitIndex()
-	if !s.verifyLeader() {
-		return 0, &NotLeaderError{}
+	// Raft also counts responses to messages from before the call. Another leader may have been elected
+	// while such a response was on its way.
+	for began, fresh := time.Now(), false; !fresh; fresh = s.confirmedSince(began) {
+		if time.Since(began) > verifyTimeout || !s.verifyLeader() {
+			return 0, &NotLeaderError{}
+		}
 	}
 	if s.leader.term.Load() != term || s.raft.CurrentTerm() != term {
 		return 0, &NotLeaderError{}
 	}
 	return s.lastApplicable(commit), nil
+}
+
+// confirmedSince reports whether a majority has accepted messages that this leader sent at or after a time.
+func (s *Store) confirmedSince(t time.Time) bool {
+	voters, confirmed := 0, 0
+	for _, server := range s.servers() {
+		if server.Suffrage != raft.Voter {
+			continue
+		}
+		voters++
+		if string(server.ID) == s.id || s.wire != nil && !s.wire.followers.confirmedAt(server.Address).Before(t) {
+			confirmed++
+		}
+	}
+	return confirmed > voters/2
 }
 
 // lastApplicable returns the last index up to commit that reaches the state machine. Raft's own

@@ -24,6 +24,8 @@ import (
 type Store struct {
 	// verifying counts the calls of raft's VerifyLeader, which end when raft stops.
 	verifying sync.WaitGroup
+	// sending counts the heartbeats in flight, which end with the connections.
+	sending sync.WaitGroup
 
 	// Read-only after Open.
 	cfg    Config
@@ -47,12 +49,16 @@ type Store struct {
 	turns watchers // woken when the leader changes
 	// lostLeader names a leader whose connection has ended, for runFailover.
 	lostLeader chan string
-	// voteRequested is when a candidate last asked for this server's vote, in Unix
-	// nanoseconds; 0 once there is a leader.
-	voteRequested atomic.Int64
-	// leaderlessSince is in Unix nanoseconds; 0 while there is a leader.
-	leaderlessSince atomic.Int64
+	// voteRequested is when a candidate last asked for this server's vote; nil once there is a leader.
+	voteRequested atomic.Pointer[time.Time]
+	// leaderlessSince is nil while there is a leader.
+	leaderlessSince atomic.Pointer[time.Time]
 	noting          sync.Mutex // orders the calls of noteLeader
+	// cluster is the cluster's ID as this server has stored it.
+	cluster atomic.Pointer[string]
+	copies  copyCheck
+	reach   leaderReach
+	clock   steadyClock
 	// joining holds the answers to this server's requests to join; nil while it makes none.
 	joining atomic.Pointer[string]
 	// removed is set once the cluster has answered that this server is not a member.
@@ -78,10 +84,10 @@ type Store struct {
 	// ready is set once the server has caught up after its start.
 	ready    atomic.Bool
 	draining atomic.Bool
-	// committed is the highest index known to be committed, as of committedAt in Unix nanoseconds. behind is
+	// committed is the highest index known to be committed, as of committedAt. behind is
 	// set while applying it takes too long.
 	committed   atomic.Uint64
-	committedAt atomic.Int64
+	committedAt atomic.Pointer[time.Time]
 	behind      atomic.Bool
 	// diverged holds the reason while this server's state differs from the cluster's.
 	diverged   atomic.Pointer[error]
@@ -112,7 +118,11 @@ func Open(cfg Config) (_ *Store, err error) {
 	}
 	s.proposals.wake = make(chan struct{}, 1)
 	s.reads = readBatcher{wake: make(chan struct{}, 1), stopped: make(chan struct{})}
-	s.fsm = newFSM(cfg.Logger, s.watch.wake, s.fail)
+	s.clock.start = time.Now()
+	s.fsm = newFSM(cfg.Logger, func() {
+		s.storeClusterID()
+		s.watch.wake()
+	}, s.fail)
 	if s.id, err = boundID(cfg.DataDir, cfg.ServerID); err != nil {
 		return nil, err
 	}
@@ -180,6 +190,9 @@ func Open(cfg Config) (_ *Store, err error) {
 	if err := s.checkData(); err != nil {
 		return nil, err
 	}
+	if err := s.loadClusterID(); err != nil {
+		return nil, err
+	}
 	if err := s.openTransport(); err != nil {
 		return nil, err
 	}
@@ -243,7 +256,7 @@ func (s *Store) raftConfig(notify chan<- bool) *raft.Config {
 	c.HeartbeatTimeout = s.cfg.HeartbeatTimeout
 	c.ElectionTimeout = s.cfg.ElectionTimeout
 	c.LeaderLeaseTimeout = s.cfg.LeaderLease
-	c.CommitTimeout = s.cfg.HeartbeatTimeout // sendCommits is faster
+	c.CommitTimeout = s.cfg.HeartbeatTimeout / 2 // sendCommits is faster
 	// Raft reads this many for each message; firstBytes may keep only one of them.
 	c.MaxAppendEntries = 32
 	c.SnapshotThreshold = math.MaxUint64 // takeSnapshots does it
@@ -299,7 +312,7 @@ func (s *Store) Run(ctx context.Context) error {
 	}
 	defer s.closeFiles()
 	defer close(s.stopped)
-	s.leaderlessSince.Store(time.Now().UnixNano())
+	s.leaderlessSince.Store(new(time.Now()))
 	notify := make(chan bool, 8)
 	startEpoch := s.State().Epoch()
 	r, err := raft.NewRaft(s.raftConfig(notify), s.fsm, s.cache, s.log, s.snaps, s.trans)
@@ -324,7 +337,7 @@ func (s *Store) Run(ctx context.Context) error {
 			away.Delete(data.PeerID)
 			s.logger.Info("a server is reachable again", "id", data.PeerID)
 		case raft.RequestVoteRequest:
-			s.voteRequested.Store(time.Now().UnixNano())
+			s.voteRequested.Store(new(time.Now()))
 		}
 		return false
 	}))
@@ -350,7 +363,12 @@ func (s *Store) Run(ctx context.Context) error {
 	wg.Go(func() { s.takeSnapshots(children) })
 	if s.wire != nil {
 		wg.Go(func() { s.wire.serve(children, s) })
-		wg.Go(func() { s.announce(children) })
+		wg.Go(func() {
+			s.findCopy(children) // first, because an older leader would give a copy the original's place
+			wg.Go(func() { s.announce(children) })
+			s.watchCopies(children)
+		})
+		wg.Go(func() { s.watchLeaderReach(children) })
 		wg.Go(func() { s.sendCommits(children) })
 		wg.Go(func() { s.runFailover(children) })
 		wg.Go(func() { s.watchMembership(children) })
@@ -377,6 +395,7 @@ func (s *Store) Run(ctx context.Context) error {
 	wg.Wait()
 	checking.Wait()
 	s.verifying.Wait()
+	s.sending.Wait()
 	// Raft has answered all proposals by now; wait until the callers have the answers.
 	s.gate.Lock()
 	defer s.gate.Unlock()

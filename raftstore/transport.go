@@ -31,12 +31,7 @@ const appendPause = 100 * time.Millisecond
 // repeated after a pause: raft counts their failures.
 func (t retryingTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
 	if args.PrevLogEntry == 0 && args.PrevLogTerm == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0 {
-		defer t.takeTurn(target)()
-		err := skipClosed(t.NetworkTransport.AppendEntries, id, target, args, resp)
-		if err == nil && resp.Success {
-			t.s.wire.answered.Store(string(target), time.Now())
-		}
-		return err
+		return t.heartbeat(id, target, args, resp)
 	}
 	args.Entries = firstBytes(args.Entries)
 	end := t.s.wire.followers.begin(target, args)
@@ -49,6 +44,46 @@ func (t retryingTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 		time.Sleep(appendPause)
 		if !t.s.replicates(id, target, args.Term) {
 			return err
+		}
+	}
+}
+
+// heartbeatCopies bounds how often one heartbeat is sent.
+const heartbeatCopies = 3
+
+// heartbeat sends a heartbeat, and again on another connection after each quarter of the lease without a response.
+// Raft sends the next one only after a response, and between distant servers TCP takes longer than the lease to
+// recover from two lost packets. The first response counts.
+func (t retryingTransport) heartbeat(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	defer t.takeTurn(target)()
+	type result struct {
+		resp raft.AppendEntriesResponse
+		err  error
+	}
+	results, request := make(chan result, heartbeatCopies), *args
+	send := func() {
+		var r result
+		sent := time.Now()
+		if r.err = skipClosed(t.NetworkTransport.AppendEntries, id, target, &request, &r.resp); r.err == nil && r.resp.Success {
+			t.s.wire.followers.confirm(target, sent)
+		}
+		results <- r
+	}
+	again := time.NewTicker(t.s.cfg.LeaderLease / 4)
+	defer again.Stop()
+	t.s.sending.Go(send)
+	for sent, failed := 1, 0; ; {
+		select {
+		case <-again.C:
+			if sent < heartbeatCopies {
+				sent++
+				t.s.sending.Go(send)
+			}
+		case r := <-results:
+			if failed++; r.err == nil || failed == sent {
+				*resp = r.resp
+				return r.err
+			}
 		}
 	}
 }
@@ -117,9 +152,9 @@ func (t retryingTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 
 // RequestPreVote asks a server whether it would vote for this one. A server whose disk is
 // full does not ask: it would win, fail to store the first entry of its term, and step
-// down, over and over, and keep others from leading.
+// down, over and over, and keep others from leading. Nor does a server that may be a copy.
 func (t retryingTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if t.s.log.spent.Load() {
+	if t.s.log.spent.Load() || !t.s.copies.cleared.Load() {
 		*resp = raft.RequestPreVoteResponse{RPCHeader: args.RPCHeader, Term: args.Term}
 		return nil
 	}

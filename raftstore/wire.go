@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/musterhq/muster/internal/names"
+	quietlog "github.com/musterhq/muster/internal/quiet"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -34,12 +36,13 @@ type wire struct {
 	clients   *clients
 
 	checkRevoked func(*x509.Certificate) error // may be nil
+	clusterID    func() string
+	resolver     names.Resolver
+	refusals     quietlog.Log // a refused server tries again several times a second
 
 	conns connSet
 	// followers are the other servers' logs, while this server leads.
 	followers followers
-	// answered holds, by address, when a server last answered a heartbeat of this leader.
-	answered sync.Map
 	// installed holds, by id, the last snapshot that a server accepted from this one.
 	installed sync.Map
 }
@@ -115,14 +118,14 @@ func (s *Store) openTransport() error {
 		s.trans = trans
 		return nil
 	}
-	w := &wire{logger: s.logger, dialRaw: s.cfg.dial}
+	w := &wire{logger: s.logger, dialRaw: s.cfg.dial, clusterID: s.clusterID}
 	w.followers = followers{heard: make(chan struct{}, 1), byAddr: map[raft.ServerAddress]*follower{}}
 	if check := s.cfg.CheckRevoked; check != nil {
 		w.checkRevoked = func(cert *x509.Certificate) error { return check(s.State(), cert) }
 	}
 	if w.dialRaw == nil {
 		w.dialRaw = func(addr string, timeout time.Duration) (net.Conn, error) {
-			return net.DialTimeout("tcp", addr, timeout)
+			return w.resolver.Dialer(net.Dialer{Timeout: timeout})(context.Background(), "tcp", addr)
 		}
 	}
 	var err error
@@ -173,6 +176,7 @@ func (s *Store) closeTransport() {
 func (w *wire) hangUp() {
 	_ = w.ln.Close()
 	w.conns.closeAll()
+	w.resolver.Close()
 }
 
 func (w *wire) close() {
@@ -252,12 +256,14 @@ func (w *wire) admit(ctx context.Context, s *Store, raw net.Conn) {
 		}
 	}
 	if err != nil {
-		level := slog.LevelWarn
+		const message = "refused a connection from another server"
+		from, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
 		if errors.Is(err, errNotAdmitted) || errors.Is(err, io.EOF) {
 			// Ordinary: a server that joins, or a probe of the port, which closes at once.
-			level = slog.LevelDebug
+			w.logger.Debug(message, "from", from, "error", err)
+		} else {
+			w.refusals.Warn(w.logger, message, "from", from, "error", err)
 		}
-		w.logger.Log(ctx, level, "refused a connection from another server", "from", raw.RemoteAddr(), "error", err)
 		_ = raw.Close()
 		return
 	}

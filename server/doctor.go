@@ -175,7 +175,7 @@ func (d doctorService) GetDebugInfo(ctx context.Context, req *musterv1.GetDebugI
 // reportOf returns the report of a server, which may be this one.
 func (s *Server) reportOf(ctx context.Context, id string, req *musterv1.ServerReportRequest) (*musterv1.ServerReport, error) {
 	if id == s.cfg.ServerID {
-		return s.report(req)
+		return s.report(ctx, req)
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -195,7 +195,7 @@ func (s *Server) reportOf(ctx context.Context, id string, req *musterv1.ServerRe
 }
 
 // report returns what only this server knows.
-func (s *Server) report(req *musterv1.ServerReportRequest) (*musterv1.ServerReport, error) {
+func (s *Server) report(ctx context.Context, req *musterv1.ServerReportRequest) (*musterv1.ServerReport, error) {
 	st, err := s.store.Status()
 	if err != nil {
 		return nil, err
@@ -203,6 +203,9 @@ func (s *Server) report(req *musterv1.ServerReportRequest) (*musterv1.ServerRepo
 	report := &musterv1.ServerReport{Time: timestamppb.Now(), LogBytes: st.LogBytes, FreeBytes: st.FreeBytes, Expirations: s.ownExpirations()}
 	report.SecretsChecked = s.leads() && s.secretsTerm.Load() == st.Term
 	report.FirstApiKey = s.acceptsOwnFirstKey()
+	if err := s.store.ProbeLeader(ctx); err != nil {
+		report.LeaderError = err.Error()
+	}
 	if s.backups != nil {
 		report.Backups = s.backups.Status()
 	}

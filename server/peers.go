@@ -17,7 +17,7 @@ type peerMessages struct {
 	presence *presence
 	write    func(context.Context, *musterv1.WriteRequest) (*musterv1.WriteResponse, error)
 	lease    func(*musterv1.LeaseRequest) (*musterv1.LeaseResponse, error)
-	report   func(*musterv1.ServerReportRequest) (*musterv1.ServerReport, error)
+	report   func(context.Context, *musterv1.ServerReportRequest) (*musterv1.ServerReport, error)
 	session  func(context.Context, *musterv1.ConsoleSessionRequest) (*musterv1.ConsoleSessionResponse, error)
 	rollouts *rollouts
 	top      *top.Board
@@ -46,7 +46,7 @@ func (p peerMessages) handle(ctx context.Context, message []byte) ([]byte, error
 		}
 		answer.Message = &musterv1.PeerMessage_LeaseResponse{LeaseResponse: resp}
 	case *musterv1.PeerMessage_ServerReportRequest:
-		report, err := p.report(q.ServerReportRequest)
+		report, err := p.report(ctx, q.ServerReportRequest)
 		if err != nil {
 			return nil, err
 		}

@@ -38,7 +38,7 @@ func FuzzPeerMessage(f *testing.F) {
 			return &musterv1.WriteResponse{Outcome: &musterv1.WriteResponse_Status{}}, nil
 		},
 		func(*musterv1.LeaseRequest) (*musterv1.LeaseResponse, error) { return &musterv1.LeaseResponse{}, nil },
-		func(*musterv1.ServerReportRequest) (*musterv1.ServerReport, error) {
+		func(context.Context, *musterv1.ServerReportRequest) (*musterv1.ServerReport, error) {
 			return &musterv1.ServerReport{}, nil
 		},
 		func(context.Context, *musterv1.ConsoleSessionRequest) (*musterv1.ConsoleSessionResponse, error) {

@@ -337,6 +337,8 @@ const (
 	EarlyOptOuts = level6 | Feature(OfServers) | iota
 	// LevelPreviews: The [preview](compatibility.md#raising-each-groups-level) of a change of a group's level.
 	LevelPreviews
+	// ClusterIDs: Servers refuse those of [another cluster](../operate/servers.md#identity) with the same CA, once a group has had the level.
+	ClusterIDs
 	// Notifications: A group's webhook for [notifications](../change/notifications.md).
 	Notifications = level5 | Feature(OfServers) | iota
 	// Rollouts: [Rollouts](../change/rollouts.md), and a group's default plan.

@@ -163,7 +163,7 @@ func (b *builder) readHeader(h *musterv1.SnapshotHeader) error {
 	}
 	b.header, b.level = true, level.OfFormat(h.GetFormat())
 	b.state.epoch, b.state.index, b.state.term = h.GetEpoch(), h.GetIndex(), h.GetTerm()
-	b.state.stale = h.GetStale()
+	b.state.stale, b.state.clusterID = h.GetStale(), h.GetClusterId()
 	for _, batch := range h.GetAudit() {
 		b.state.audit = b.state.audit.with(batch, false)
 	}

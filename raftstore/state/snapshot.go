@@ -64,11 +64,11 @@ func (s *State) EncodedFor(reader level.Level) iter.Seq2[[]byte, error] {
 	}
 }
 
-// Checksum returns the SHA-256 of the state's snapshot without log index, term and audit records: equal
+// Checksum returns the SHA-256 of the state's snapshot without log index, term, cluster ID and audit records: equal
 // on all servers with the same content.
 func (s *State) Checksum() ([sha256.Size]byte, error) {
 	sum := newChecksum()
-	bare := s.At(0, 0).WithStale(false)
+	bare := s.At(0, 0).WithStale(false).WithClusterID("")
 	bare.audit = newAuditLog()
 	for r := range bare.records(level.First, level.Newest) {
 		data, err := marshal.Marshal(r)
@@ -111,7 +111,11 @@ func (c *checksum) trailer() *musterv1.SnapshotRecord {
 // of some level cannot have: the forms, or each history before its last gap.
 func (s *State) records(needs, reader level.Level) iter.Seq[*musterv1.SnapshotRecord] {
 	return func(yield func(*musterv1.SnapshotRecord) bool) {
-		header := &musterv1.SnapshotHeader{Format: needs.Release().Format, Epoch: s.epoch, Index: s.index, Term: s.term, Stale: s.stale, Audit: s.audit.all()}
+		// An older server would drop the ID, and its cluster could then get a second one.
+		needs := needs.With(level.ClusterIDs, s.clusterID != "")
+		header := &musterv1.SnapshotHeader{
+			Format: needs.Release().Format, Epoch: s.epoch, Index: s.index, Term: s.term, Stale: s.stale, Audit: s.audit.all(), ClusterId: s.clusterID,
+		}
 		if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Header{Header: header}}) {
 			return
 		}

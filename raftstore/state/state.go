@@ -14,7 +14,8 @@ import (
 type State struct {
 	epoch, index, term uint64
 	// stale is set only in backups; see Stale.
-	stale bool
+	stale     bool
+	clusterID string
 	// groups holds the groups by id, names their ids by name, and prefixes
 	// their ids by `<control_plane_key_prefix>/`.
 	groups   *radix.Tree[*Group]
@@ -90,6 +91,16 @@ func (s *State) Stale() bool { return s.stale }
 func (s *State) WithStale(stale bool) *State {
 	next := *s
 	next.stale = stale
+	return &next
+}
+
+// ClusterID is the random ID of the cluster. It is empty until a group has had [level.ClusterIDs], and in backups.
+func (s *State) ClusterID() string { return s.clusterID }
+
+// WithClusterID returns the state with another ID, or without one.
+func (s *State) WithClusterID(id string) *State {
+	next := *s
+	next.clusterID = id
 	return &next
 }
 
@@ -171,6 +182,9 @@ func (s *State) Take(cmd *musterv1.Command) (*State, Result) {
 	next, result := s.apply(cmd)
 	if result.Err != nil {
 		return s, result
+	}
+	if id := cmd.GetClusterId(); id != "" && s.clusterID == "" {
+		next = next.WithClusterID(id)
 	}
 	result.Group = Masked(result.Group) // it is remembered, and would outlast the webhook
 	if key != "" {

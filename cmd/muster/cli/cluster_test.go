@@ -376,7 +376,7 @@ func TestServers_IgnoresRemovedServer(t *testing.T) {
 
 func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, "--heartbeat-timeout", "500ms", "--leader-lease", "500ms") // a server gives up after ten
+	c := startCluster(t, 3, "--heartbeat-timeout", "500ms", "--leader-lease", "500ms") // a server gives up after five seconds
 	c.muster("group", "create", "default")
 	c.write("one.yaml", "consumers:\n- username: kept\n")
 	c.members["b"].stop()

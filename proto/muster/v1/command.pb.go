@@ -32,6 +32,8 @@ type Command struct {
 	Time *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	// Commands that repeat a remembered request_id return the first result.
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Becomes the cluster's ID if the command succeeds and the cluster has none. Only in entries of level 6 or higher.
+	ClusterId string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// Types that are valid to be assigned to Command:
 	//
 	//	*Command_CreateGroup
@@ -98,6 +100,13 @@ func (x *Command) GetTime() *timestamppb.Timestamp {
 func (x *Command) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *Command) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
 	}
 	return ""
 }
@@ -1361,7 +1370,9 @@ type SnapshotHeader struct {
 	// them here.
 	Audit []*AuditBatch `protobuf:"bytes,5,rep,name=audit,proto3" json:"audit,omitempty"`
 	// Set in a backup that was saved without asking a quorum.
-	Stale         bool `protobuf:"varint,20,opt,name=stale,proto3" json:"stale,omitempty"`
+	Stale bool `protobuf:"varint,20,opt,name=stale,proto3" json:"stale,omitempty"`
+	// Only in a server's own snapshots, which then have format 5 or later. Backups have none.
+	ClusterId     string `protobuf:"bytes,21,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1436,6 +1447,13 @@ func (x *SnapshotHeader) GetStale() bool {
 		return x.Stale
 	}
 	return false
+}
+
+func (x *SnapshotHeader) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
 }
 
 // SnapshotSecret is what a reference to a secret stands for in a group.
@@ -1795,12 +1813,14 @@ var File_muster_v1_command_proto protoreflect.FileDescriptor
 
 const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xea\x06\n" +
+	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\x89\a\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\x125\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x04 \x01(\tR\tclusterId\x125\n" +
 	"\fcreate_group\x18\n" +
 	" \x01(\v2\x10.muster.v1.GroupH\x00R\vcreateGroup\x125\n" +
 	"\fupdate_group\x18\v \x01(\v2\x10.muster.v1.GroupH\x00R\vupdateGroup\x12B\n" +
@@ -1891,14 +1911,16 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\vreadmission\x18) \x01(\v2\x16.muster.v1.ReadmissionH\x00R\vreadmission\x12.\n" +
 	"\arollout\x18* \x01(\v2\x12.muster.v1.RolloutH\x00R\arollout\x12-\n" +
 	"\x04form\x182 \x01(\v2\x17.muster.v1.SnapshotFormH\x00R\x04formB\b\n" +
-	"\x06record\"\xab\x01\n" +
+	"\x06record\"\xca\x01\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12+\n" +
 	"\x05audit\x18\x05 \x03(\v2\x15.muster.v1.AuditBatchR\x05audit\x12\x14\n" +
-	"\x05stale\x18\x14 \x01(\bR\x05stale\"v\n" +
+	"\x05stale\x18\x14 \x01(\bR\x05stale\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x15 \x01(\tR\tclusterId\"v\n" +
 	"\x0eSnapshotSecret\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1c\n" +
 	"\treference\x18\x02 \x01(\tR\treference\x12\x16\n" +

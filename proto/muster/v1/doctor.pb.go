@@ -593,7 +593,9 @@ type ServerReport struct {
 	// Whether it leads, and has looked up all secrets since its election.
 	SecretsChecked bool `protobuf:"varint,7,opt,name=secrets_checked,json=secretsChecked,proto3" json:"secrets_checked,omitempty"`
 	// Whether it accepts the API key that it created at its first start, and no other server does.
-	FirstApiKey   bool `protobuf:"varint,8,opt,name=first_api_key,json=firstApiKey,proto3" json:"first_api_key,omitempty"`
+	FirstApiKey bool `protobuf:"varint,8,opt,name=first_api_key,json=firstApiKey,proto3" json:"first_api_key,omitempty"`
+	// Why it cannot call its leader; empty if it can, or has none.
+	LeaderError   string `protobuf:"bytes,9,opt,name=leader_error,json=leaderError,proto3" json:"leader_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -682,6 +684,13 @@ func (x *ServerReport) GetFirstApiKey() bool {
 		return x.FirstApiKey
 	}
 	return false
+}
+
+func (x *ServerReport) GetLeaderError() string {
+	if x != nil {
+		return x.LeaderError
+	}
+	return ""
 }
 
 // BackupStatus is the state of a server's scheduled backups.
@@ -805,7 +814,7 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"goroutines\x18\x02 \x01(\fR\n" +
 	"goroutines\"+\n" +
 	"\x13ServerReportRequest\x12\x14\n" +
-	"\x05debug\x18\x01 \x01(\bR\x05debug\"\xea\x02\n" +
+	"\x05debug\x18\x01 \x01(\bR\x05debug\"\x8d\x03\n" +
 	"\fServerReport\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1b\n" +
 	"\tlog_bytes\x18\x02 \x01(\x04R\blogBytes\x12\x1d\n" +
@@ -815,7 +824,8 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"\abackups\x18\x05 \x01(\v2\x17.muster.v1.BackupStatusR\abackups\x125\n" +
 	"\x05debug\x18\x06 \x01(\v2\x1f.muster.v1.GetDebugInfoResponseR\x05debug\x12'\n" +
 	"\x0fsecrets_checked\x18\a \x01(\bR\x0esecretsChecked\x12\"\n" +
-	"\rfirst_api_key\x18\b \x01(\bR\vfirstApiKey\"\xc4\x01\n" +
+	"\rfirst_api_key\x18\b \x01(\bR\vfirstApiKey\x12!\n" +
+	"\fleader_error\x18\t \x01(\tR\vleaderError\"\xc4\x01\n" +
 	"\fBackupStatus\x125\n" +
 	"\binterval\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\binterval\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\tR\x06newest\x127\n" +

@@ -1043,9 +1043,12 @@ func (x *PeerServiceReadIndexResponse) GetError() *StoreError {
 }
 
 type PeerServiceStatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The caller's ID and `instance`, if it asks whether another process runs under that ID.
+	CallerId       string `protobuf:"bytes,1,opt,name=caller_id,json=callerId,proto3" json:"caller_id,omitempty"`
+	CallerInstance string `protobuf:"bytes,2,opt,name=caller_instance,json=callerInstance,proto3" json:"caller_instance,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PeerServiceStatusRequest) Reset() {
@@ -1078,6 +1081,20 @@ func (*PeerServiceStatusRequest) Descriptor() ([]byte, []int) {
 	return file_muster_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
+func (x *PeerServiceStatusRequest) GetCallerId() string {
+	if x != nil {
+		return x.CallerId
+	}
+	return ""
+}
+
+func (x *PeerServiceStatusRequest) GetCallerInstance() string {
+	if x != nil {
+		return x.CallerInstance
+	}
+	return ""
+}
+
 type PeerServiceStatusResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1099,8 +1116,15 @@ type PeerServiceStatusResponse struct {
 	FreeBytes      uint64 `protobuf:"varint,14,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
 	Behind         bool   `protobuf:"varint,15,opt,name=behind,proto3" json:"behind,omitempty"`
 	Diverged       bool   `protobuf:"varint,16,opt,name=diverged,proto3" json:"diverged,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Servers below level 6 do not send the fields below.
+	// A random value that tells the process from others with its ID.
+	Instance string `protobuf:"bytes,17,opt,name=instance,proto3" json:"instance,omitempty"`
+	// The address at which a process with `caller_id` and another instance responds; empty if there is none.
+	DuplicateAddress string `protobuf:"bytes,18,opt,name=duplicate_address,json=duplicateAddress,proto3" json:"duplicate_address,omitempty"`
+	// The ID of the server's leader, if the server cannot call it but reaches a majority without it.
+	UnreachableLeader string `protobuf:"bytes,19,opt,name=unreachable_leader,json=unreachableLeader,proto3" json:"unreachable_leader,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *PeerServiceStatusResponse) Reset() {
@@ -1243,6 +1267,27 @@ func (x *PeerServiceStatusResponse) GetDiverged() bool {
 		return x.Diverged
 	}
 	return false
+}
+
+func (x *PeerServiceStatusResponse) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
+}
+
+func (x *PeerServiceStatusResponse) GetDuplicateAddress() string {
+	if x != nil {
+		return x.DuplicateAddress
+	}
+	return ""
+}
+
+func (x *PeerServiceStatusResponse) GetUnreachableLeader() string {
+	if x != nil {
+		return x.UnreachableLeader
+	}
+	return ""
 }
 
 type PeerServiceDigestRequest struct {
@@ -2090,8 +2135,10 @@ const file_muster_v1_peer_proto_rawDesc = "" +
 	"\x1bPeerServiceReadIndexRequest\"a\n" +
 	"\x1cPeerServiceReadIndexResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12+\n" +
-	"\x05error\x18\x02 \x01(\v2\x15.muster.v1.StoreErrorR\x05error\"\x1a\n" +
-	"\x18PeerServiceStatusRequest\"\xf5\x03\n" +
+	"\x05error\x18\x02 \x01(\v2\x15.muster.v1.StoreErrorR\x05error\"`\n" +
+	"\x18PeerServiceStatusRequest\x12\x1b\n" +
+	"\tcaller_id\x18\x01 \x01(\tR\bcallerId\x12'\n" +
+	"\x0fcaller_instance\x18\x02 \x01(\tR\x0ecallerInstance\"\xed\x04\n" +
 	"\x19PeerServiceStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -2111,7 +2158,10 @@ const file_muster_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"free_bytes\x18\x0e \x01(\x04R\tfreeBytes\x12\x16\n" +
 	"\x06behind\x18\x0f \x01(\bR\x06behind\x12\x1a\n" +
-	"\bdiverged\x18\x10 \x01(\bR\bdiverged\"0\n" +
+	"\bdiverged\x18\x10 \x01(\bR\bdiverged\x12\x1a\n" +
+	"\binstance\x18\x11 \x01(\tR\binstance\x12+\n" +
+	"\x11duplicate_address\x18\x12 \x01(\tR\x10duplicateAddress\x12-\n" +
+	"\x12unreachable_leader\x18\x13 \x01(\tR\x11unreachableLeader\"0\n" +
 	"\x18PeerServiceDigestRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"_\n" +
 	"\x19PeerServiceDigestResponse\x12\x14\n" +

@@ -59,6 +59,9 @@ func (f *Facts) checkServers(out *findings) string {
 				action += " If it is gone for good, run muster cluster remove " + id + ", and see docs/operate/servers.md#replacing-a-server."
 			}
 			out.add(failure, "", action, "server %s is unreachable at %s", id, s.GetAddress())
+		case s.Report.GetLeaderError() != "":
+			out.add(failure, "", "Open the leader's Raft port to the other servers, or move the leadership with muster cluster transfer-leader.",
+				"writes at server %s fail: %s", id, s.Report.GetLeaderError())
 		case !s.GetReady():
 			out.add(failure, "", "Read its log; docs/on-call/recovery.md explains servers that are behind or differ.",
 				"server %s is not ready: %s", id, cmp.Or(s.GetNotReadyReason(), "it is catching up"))

@@ -86,9 +86,9 @@ func ServerSettings() []Setting {
 		number("remove_dead_min_quorum", int64(store.Autopilot.MinQuorum), "minimum number of voters to keep when removing dead servers; 0 disables removal, otherwise at least 3"),
 		duration("remove_dead_after", store.Autopilot.DeadAfter, "how long a server must be unreachable to count as dead"),
 
-		under("Replication and disk", duration("heartbeat_timeout", store.HeartbeatTimeout, "how long a follower waits for its leader before it starts an election")),
-		duration("election_timeout", 0, "how long an election may take; 0 is 500ms, or heartbeat_timeout when that is longer"),
-		duration("leader_lease", 0, "how long a leader remains leader without a quorum; 0 is half of heartbeat_timeout"),
+		under("Replication and disk", duration("heartbeat_timeout", 0, "how long a follower waits for its leader before it starts an election; 0 is 1s, or election_timeout when that is shorter")),
+		duration("election_timeout", 0, "how long an election may take; 0 is heartbeat_timeout, and at least 500ms"),
+		duration("leader_lease", 0, "how long a leader remains leader without a quorum; 0 is heartbeat_timeout"),
 		duration("snapshot_interval", store.SnapshotInterval, "how often to check whether a snapshot is due"),
 		number("snapshot_threshold", int64(store.SnapshotThreshold), "log entries after which a snapshot is taken; earlier if they are large"),
 		number("trailing_logs", 0, "log entries kept after a snapshot for servers that lag; 0 is 1.25 times snapshot_threshold"),

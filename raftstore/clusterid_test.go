@@ -1,0 +1,152 @@
+package raftstore
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/testwait"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+func groupAt(id string, l level.Level) *musterv1.Command {
+	cmd := createGroup(id)
+	cmd.GetCreateGroup().Level = uint32(l)
+	return cmd
+}
+
+func setLevel(group string, l level.Level) *musterv1.Command {
+	return &musterv1.Command{Author: "test", Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: group, Level: uint32(l)}}}
+}
+
+func saveBackup(t *testing.T, s *Store) *bytes.Buffer {
+	t.Helper()
+	var file bytes.Buffer
+	if _, err := s.SaveSnapshot(testCtx(t), &file); err != nil {
+		t.Fatal(err)
+	}
+	return &file
+}
+
+func TestClusterID_ComesWithLevel6AndStaysOutOfBackups(t *testing.T) {
+	parallel(t)
+	s, _ := one(t, t.TempDir())
+	mustApply(t, s, groupAt("g", level.Fifth))
+	if result, err := s.Apply(testCtx(t), groupAt("g", level.Sixth)); err != nil || result.Err == nil || s.clusterID() != "" {
+		t.Fatalf("a refused command returned %v and %v, and gave the ID %q", err, result.Err, s.clusterID())
+	}
+	mustApply(t, s, setLevel("g", level.Sixth))
+	id := s.State().ClusterID()
+	mustApply(t, s, groupAt("h", level.Sixth))
+	mustApply(t, s, setLevel("g", level.Fifth))
+	mustApply(t, s, setLevel("h", level.Fifth))
+	if id == "" || s.State().ClusterID() != id {
+		t.Errorf("the ID was %q, and is %q", id, s.State().ClusterID())
+	}
+	saved, err := readSnapshot(saveBackup(t, s))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if saved.ClusterID() != "" || savedFormat(saved) != 4 || savedFormat(s.State()) != 5 {
+		t.Errorf("the backup has the ID %q and format %d, and a snapshot format %d", saved.ClusterID(), savedFormat(saved), savedFormat(s.State()))
+	}
+}
+
+func TestReadSnapshot_ClusterID(t *testing.T) {
+	cmd := examples()["set_level6"]
+	cmd.ClusterId = "ABCDEF"
+	if id := fixtureState(t, "clusterid.snap", examples()["create_group"], cmd).ClusterID(); id != "ABCDEF" {
+		t.Errorf("read the ID %q", id)
+	}
+}
+
+func TestClusterID_SurvivesRestoresAndRecovery(t *testing.T) {
+	parallel(t)
+	other, _ := one(t, t.TempDir())
+	mustApply(t, other, groupAt("g", level.Fifth))
+	older := saveBackup(t, other)
+	mustApply(t, other, setLevel("g", level.Sixth))
+
+	c := newCluster(t, 3, nil)
+	var id string
+	for _, file := range []*bytes.Buffer{saveBackup(t, other), older, saveBackup(t, other)} {
+		if _, err := c.followers()[0].RestoreSnapshot(testCtx(t), file); err != nil {
+			t.Fatal(err)
+		}
+		c.converge()
+		if id == "" {
+			id = c.leader().State().ClusterID()
+		}
+		for _, m := range c.members {
+			if got := m.State().ClusterID(); got != id || got == "" || got == other.clusterID() {
+				t.Fatalf("%s has the ID %q after %q; the backup's cluster has %q", m.id, got, id, other.clusterID())
+			}
+		}
+	}
+	for _, m := range c.members {
+		m.stop()
+	}
+	m := c.members[0]
+	if err := os.WriteFile(filepath.Join(m.cfg.DataDir, peersFile), PeersFile([]Peer{{ID: m.id, Address: m.cfg.RaftAddr, Voter: true}}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.restart(m)
+	c.converge()
+	if m.State().ClusterID() != id || m.clusterID() != id {
+		t.Errorf("after the recovery the ID is %q, not %q", m.State().ClusterID(), id)
+	}
+}
+
+func TestClusterID_ServerAtAnAddressOfAnotherCluster(t *testing.T) {
+	parallel(t)
+	secure := func(ca *testCA) func(int, *Config) { return func(_ int, cfg *Config) { ca.secure(cfg) } }
+	ca := newTestCA(t)
+	twin := *ca
+	twin.dir = t.TempDir()
+	twin.write("ca.pem", "CERTIFICATE", ca.cert.Raw)
+	own, other := newCluster(t, 3, secure(ca)), newCluster(t, 3, secure(&twin))
+	mustApply(t, own.leader().Store, groupAt("own", level.Sixth))
+	mustApply(t, other.leader().Store, groupAt("other", level.Sixth))
+	own.converge()
+	other.converge()
+
+	// It has no snapshot, so its state has no ID at the start.
+	moved, lost := own.members[2], other.members[2]
+	lost.stop()
+	moved.cfg.RaftAddr = lost.cfg.RaftAddr
+	own.restart(moved)
+	testwait.Until(t, "it is ready in its own cluster", func() bool { return moved.Ready() == nil })
+
+	foreign := other.leader()
+	for _, proto := range []string{protoRaft, protoPeer} {
+		if _, err := foreign.wire.dial(testCtx(t), moved.cfg.RaftAddr, proto, moved.id); !errors.Is(err, errOtherCluster) {
+			t.Errorf("%s to it: %v", proto, err)
+		}
+		if _, err := moved.wire.dial(testCtx(t), foreign.cfg.RaftAddr, proto, foreign.id); !errors.Is(err, errOtherCluster) {
+			t.Errorf("%s from it: %v", proto, err)
+		}
+	}
+	mustApply(t, foreign.Store, repeatable(createGroup("later")))
+	own.converge()
+	if groups := GroupSummaries(moved.State()); len(groups) != 1 || groups[0].GetId() != "own" {
+		t.Errorf("it has the groups %v", groups)
+	}
+}
+
+func TestClusterID_ServerWithoutOneCatchesUp(t *testing.T) {
+	parallel(t)
+	ca := newTestCA(t)
+	c := newCluster(t, 3, func(_ int, cfg *Config) { ca.secure(cfg) })
+	late := c.followers()[0]
+	late.stop()
+	mustApply(t, c.leader().Store, groupAt("g", level.Sixth))
+	c.restart(late)
+	added := c.add(false, ca.secure)
+	testwait.Until(t, "both have the ID", func() bool {
+		id := c.leader().clusterID()
+		return id != "" && late.clusterID() == id && added.clusterID() == id
+	})
+}
