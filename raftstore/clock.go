@@ -44,6 +44,16 @@ func (c *steadyClock) read(wall time.Time, monotonic time.Duration, recorded tim
 	return wall
 }
 
+// ClockLead returns how far the wall clock has jumped ahead, until the jump has lasted for a day; otherwise 0. Subtract
+// it from the time before deleting anything for its age.
+func (s *Store) ClockLead() time.Duration {
+	if !s.ready.Load() {
+		return 0
+	}
+	now := time.Now().Round(0)
+	return max(now.Sub(s.steadyNow()), 0)
+}
+
 // steadyNow reads the steady clock. The state must be current.
 func (s *Store) steadyNow() time.Time {
 	var recorded time.Time

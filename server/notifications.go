@@ -6,7 +6,7 @@ import "github.com/musterhq/muster/server/internal/notify"
 func (s *Server) newNotifier() *notify.Notifier {
 	return notify.New(notify.Config{
 		Hosts: s.cfg.RolloutWebhookHosts, Store: s.store, Progress: s.rollouts.progressHere, Refusals: s.fleet.Refusals, Logger: s.cfg.Logger,
-		Leads: func() bool { return s.leads() && s.Ready() == nil },
+		Leads: func() bool { return s.leads() && s.Ready() == nil }, ClockLead: s.store.ClockLead,
 		// The address is a secret.
 		Report: func(group string, err error) { s.fleet.Dependencies().Report(group, "notifications", "webhook", err) },
 	})

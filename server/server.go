@@ -127,6 +127,7 @@ func New(cfg Config) (_ *Server, err error) {
 		Warnings:    func(group string, listeners []string) []string { return s.pub.Warnings(group, listeners) },
 		CommittedAt: s.committed,
 		ExistsSince: s.existsSince,
+		ClockLead:   s.store.ClockLead,
 	})
 	s.present = newPresence(s.store, s.fleet, cfg.DataDir, cfg.Version, s.adminLn.Addr().String(), cfg.Logger)
 	s.present.xds = cfg.advertisedXDS(s.xdsLn.Addr())

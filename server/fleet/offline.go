@@ -21,6 +21,9 @@ const rememberLimit = 90 * 24 * time.Hour
 // expired reports whether an offline data plane or relay is no longer remembered. While its
 // certificate is valid it may come back, and depends on the CA that issued it.
 func (c Config) expired(seen time.Time, cert *musterv1.ClientCertificate, now time.Time) bool {
+	if c.ClockLead != nil {
+		now = now.Add(-c.ClockLead())
+	}
 	valid := cert != nil && now.Before(cert.GetNotAfter().AsTime()) && now.Sub(seen) <= rememberLimit
 	return now.Sub(seen) > c.ForgetAfter && !valid
 }

@@ -50,6 +50,8 @@ type Config struct {
 	// ForgetAfter is how long an offline data plane is remembered, or longer while its certificate
 	// is valid. Default seven days.
 	ForgetAfter time.Duration
+	// ClockLead returns how far Now may be ahead of the true time, which delays forgetting. Default: 0.
+	ClockLead func() time.Duration
 
 	// Deprecated: use TraceRefusal.
 	Describe Describe

@@ -244,6 +244,24 @@ func TestOffline_RemovedByAgeAndNumber(t *testing.T) {
 	}
 }
 
+func TestOffline_OutlastsAStepOfTheClock(t *testing.T) {
+	const step = 2 * 365 * 24 * time.Hour
+	var lead time.Duration
+	r, c := newRegistry(t, func(c *Config) { c.ClockLead = func() time.Duration { return lead } })
+	r.Published("g", rev(1))
+	connect(r, 1, "a").disconnect()
+	c.advance(step)
+	for _, want := range []struct {
+		lead   time.Duration
+		listed int
+	}{{step, 1}, {0, 0}} {
+		lead = want.lead
+		if got := len(r.List("g", ListOptions{})); got != want.listed {
+			t.Errorf("with a lead of %s, %d data planes are listed", lead, got)
+		}
+	}
+}
+
 func TestConnected_NewStreamReplacesOld(t *testing.T) {
 	r, _ := newRegistry(t)
 	r.Published("g", rev(3))

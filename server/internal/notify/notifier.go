@@ -48,7 +48,9 @@ type Config struct {
 	Refusals func(group string) []*musterv1.RefusalCount
 	// Report gets the outcome of each request, and nil when a group's webhook is no longer called.
 	Report func(group string, err error)
-	Logger *slog.Logger
+	// ClockLead returns how far the clock may be ahead of the true time, which delays the expiry of events. It may be nil.
+	ClockLead func() time.Duration
+	Logger    *slog.Logger
 }
 
 // Notifier sends the events of all groups while this server leads. It is a prometheus.Collector.
@@ -168,6 +170,9 @@ func (n *Notifier) observe(c *webhookSender, g *state.Group, limit int) bool {
 		c.outbox.readProgress(g, progress, now)
 	}
 	c.outbox.readRefusals(g, refusals, now)
+	if n.cfg.ClockLead != nil {
+		now = now.Add(-n.cfg.ClockLead())
+	}
 	dropped := c.outbox.trim(limit, now)
 	waiting := len(c.outbox.queue) > 0
 	c.mu.Unlock()

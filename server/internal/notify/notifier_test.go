@@ -44,6 +44,7 @@ type world struct {
 	delivered []event
 	open      int
 	failure   error
+	clockLead time.Duration
 }
 
 func inWorld(t *testing.T, test func(w *world)) {
@@ -70,6 +71,8 @@ func (w *world) newLeader() {
 		Progress: func(string) (p *musterv1.RolloutProgress) { w.locked(func() { p = w.progress }); return p },
 		Refusals: func(string) (r []*musterv1.RefusalCount) { w.locked(func() { r = slices.Clone(w.refusals) }); return r },
 		Report:   func(_ string, err error) { w.locked(func() { w.failure = err }) },
+
+		ClockLead: func() (lead time.Duration) { w.locked(func() { lead = w.clockLead }); return lead },
 	})
 	n.transport = w
 	ctx, cancel := context.WithCancel(w.t.Context())
@@ -332,6 +335,17 @@ func TestNotifier_RetriesAreBounded(t *testing.T) {
 			w.expect(time.Minute, "aborted")
 		})
 	}
+}
+
+func TestNotifier_AStepOfTheClockDropsNoEvent(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.locked(func() { w.clockLead = 3 * time.Hour })
+		w.respond("g", http.StatusServiceUnavailable)
+		w.start("g")
+		w.after(3 * time.Hour)
+		w.respond("g", 0)
+		w.expect(10*time.Minute, "started")
+	})
 }
 
 func TestNotifier_WaitsForASlowWebhook(t *testing.T) {
