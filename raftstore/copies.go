@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -25,9 +26,12 @@ type copyCheck struct {
 	cleared atomic.Bool
 }
 
+// ErrCopy is wrapped by the error of Run when another process runs as this server.
+var ErrCopy = errors.New("this data directory is a copy")
+
 func copyError(id, address string) error {
-	return fmt.Errorf("server %q already runs at %s, so this data directory is a copy: delete it, or stop the other "+
-		"process if you are moving the server; see docs/operate/servers.md#identity", id, address)
+	return fmt.Errorf("server %q already runs at %s, so %w: delete it; to move the server, stop it before you copy its data; "+
+		"see docs/operate/servers.md#identity", id, address, ErrCopy)
 }
 
 // watchCopies calls findCopy while this server has no leader, until ctx ends.

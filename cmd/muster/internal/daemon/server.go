@@ -10,6 +10,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/gctune"
 	"github.com/musterhq/muster/join"
+	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/server"
 )
 
@@ -58,7 +59,10 @@ config print" lists all settings.`,
 		}
 		a.Say("Server %s: admin on %s, xDS on %s. Ctrl-C stops it.", cfg.ServerID, srv.AdminAddr(), srv.XDSAddr())
 		a.Say("Console: %s", consoleURL(cfg, srv.AdminAddr()))
-		if err := renewing(cmd.Context(), keeper, srv.Run); err != nil {
+		switch err := renewing(cmd.Context(), keeper, srv.Run); {
+		case errors.Is(err, raftstore.ErrCopy): // the systemd unit does not restart after this code
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict}
+		case err != nil:
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 		}
 		return nil
