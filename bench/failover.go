@@ -136,7 +136,7 @@ func (r *runner) failover(ctx context.Context) error {
 	r.report.gate("B15", "lost writes", float64(max(lost, -lost)), 0)
 	r.report.gate("B15", "returns to an older revision", float64(end.Backwards), 0)
 	if !r.smoke { // milliseconds of a smoke run are those of the machine's other work
-		r.report.gate("B15", "pause / election timeout", median(gaps)/timeout, 2)
+		r.report.gate("B15", "pause / election timeout", median(gaps)/timeout, 1)
 	}
 	return nil
 }

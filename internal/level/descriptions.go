@@ -101,6 +101,7 @@ func descriptions() []Description {
 		{MoreJWTAlgorithms, "MoreJWTAlgorithms", "`jwt-auth` has algorithms other than HS256 and RS256.", ""},
 		{EarlyOptOuts, "EarlyOptOuts", "`deadline=off` in the default plan of a group below level 5.", ""},
 		{LevelPreviews, "LevelPreviews", "The preview of a change of a group's level.", ""},
+		{ClusterIDs, "ClusterIDs", "Servers refuse those of another cluster with the same CA, once a group has had the level.", ""},
 		{Notifications, "Notifications", "A group's webhook for notifications.", ""},
 		{Rollouts, "Rollouts", "Rollouts, and a group's default plan.", ""},
 		{CARotation, "CARotation", "Rotating the built-in CA, and restoring a backup with another CA.", ""},

@@ -41,6 +41,13 @@ func newRecords() []newRecord {
 			c.apply("settings: {charset: iso-8859-1}", "-g", "gone")
 			c.run("group", "delete", "gone", "--force", "--yes")
 		}, nil},
+		{"the cluster's ID", level.Sixth, "", func(c *backCluster) {
+			c.run("group", "create", "raised", "--level", "4")
+			c.run("group", "update", "raised", "--level", "6")
+			if id := c.read(c.save(muster)).ClusterID(); id != "" {
+				c.t.Errorf("a backup has the cluster's ID %s", id)
+			}
+		}, func(c *backCluster) { c.run("group", "update", "raised", "--level", "4") }},
 		{"a webhook", level.Fifth, "--notify-url",
 			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "http://"+c.dev.EchoAddr()) },
 			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "") }},

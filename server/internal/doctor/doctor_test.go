@@ -140,6 +140,9 @@ func TestDiagnose(t *testing.T) {
 		{"a server is down", func(f *doctor.Facts) { down(&f.Servers[1]) }, []string{
 			"FAILURE servers: server b is unreachable at b:7100", "WARNING quorum: one more failure stops writes: 2 of 3 voters reachable",
 		}},
+		{"the leader's port is closed", func(f *doctor.Facts) { f.Servers[1].Report.LeaderError = "it cannot call the leader, a, at a:7100" }, []string{
+			"FAILURE servers: writes at server b fail: it cannot call the leader, a, at a:7100",
+		}},
 		{"a tenant without a quorum", func(f *doctor.Facts) { down(&f.Servers[1]); down(&f.Servers[2]); f.Tenant = true }, []string{
 			"FAILURE quorum: no quorum or no leader, so writes fail: 1 of 3 voters reachable",
 		}},
