@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -60,9 +59,8 @@ func (s *Store) loadClusterID() error {
 	return nil
 }
 
-// storeClusterID stores the state's ID if it is new. Only the state machine may call it.
-func (s *Store) storeClusterID() {
-	id := s.State().ClusterID()
+// storeClusterID stores a committed ID if it is new. A failed write ends the process.
+func (s *Store) storeClusterID(id string) {
 	if id == "" || id == s.clusterID() {
 		return
 	}
@@ -80,18 +78,24 @@ func offeringCluster(config *tls.Config, id string) *tls.Config {
 	return config
 }
 
-// checkingCluster makes an accepted connection negotiate the peer's cluster if that is not the one with the ID, so
-// that both ends can say why they refuse it.
-func checkingCluster(config *tls.Config, id string) *tls.Config {
+// checkingCluster records the ID that the peer of an accepted connection offers. If it differs from id, the
+// handshake negotiates the peer's, so that both ends can say why they refuse the connection.
+func (c *peerConn) checkingCluster(config *tls.Config, id string) *tls.Config {
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		i := slices.IndexFunc(hello.SupportedProtos, func(name string) bool { return strings.HasPrefix(name, clusterProto) })
-		if id != "" && i >= 0 && hello.SupportedProtos[i] != clusterProto+id {
-			config.NextProtos = hello.SupportedProtos[i : i+1]
+		for _, name := range hello.SupportedProtos {
+			if offered, found := strings.CutPrefix(name, clusterProto); found {
+				c.cluster = offered
+			}
+		}
+		if c.differsFrom(id) {
+			config.NextProtos = []string{clusterProto + c.cluster}
 		}
 		return config, nil
 	}
 	return config
 }
+
+func (c *peerConn) differsFrom(id string) bool { return id != "" && c.cluster != "" && c.cluster != id }
 
 var errOtherCluster = errors.New("belongs to another cluster; see docs/operate/servers.md#identity")
 

@@ -100,18 +100,47 @@ func TestClusterID_SurvivesRestoresAndRecovery(t *testing.T) {
 	}
 }
 
-func TestClusterID_ServerAtAnAddressOfAnotherCluster(t *testing.T) {
-	parallel(t)
+// twinClusters returns two clusters with the same CA and server IDs, each with a group of its name.
+func twinClusters(t *testing.T) (own, other *cluster) {
+	t.Helper()
 	secure := func(ca *testCA) func(int, *Config) { return func(_ int, cfg *Config) { ca.secure(cfg) } }
 	ca := newTestCA(t)
 	twin := *ca
 	twin.dir = t.TempDir()
 	twin.write("ca.pem", "CERTIFICATE", ca.cert.Raw)
-	own, other := newCluster(t, 3, secure(ca)), newCluster(t, 3, secure(&twin))
+	own, other = newCluster(t, 3, secure(ca)), newCluster(t, 3, secure(&twin))
 	mustApply(t, own.leader().Store, groupAt("own", level.Sixth))
 	mustApply(t, other.leader().Store, groupAt("other", level.Sixth))
 	own.converge()
 	other.converge()
+	return own, other
+}
+
+func TestClusterID_NewServerAtAnAddressOfAnotherCluster(t *testing.T) {
+	parallel(t)
+	own, other := twinClusters(t)
+	added, lost := own.members[2], other.members[2]
+	lost.stop()
+	added.stop()
+	leader := own.leader()
+	if err := leader.Remove(testCtx(t), added.id, false); err != nil {
+		t.Fatal(err)
+	}
+	added.cfg.DataDir, added.cfg.RaftAddr, added.cfg.Join = t.TempDir(), lost.cfg.RaftAddr, nil
+	own.restart(added)
+	early := func() error { _, err := other.leader().statusOf(testCtx(t), lost.id); return err }
+	testwait.Until(t, "the other cluster has connected to it", func() bool { return early() == nil })
+	if err := added.Join(testCtx(t), []string{leader.cfg.RaftAddr}); err != nil || added.clusterID() != leader.clusterID() {
+		t.Fatalf("it joined with %v and the ID %q", err, added.clusterID())
+	}
+	own.waitVoters(3)
+	own.converge()
+	testwait.Until(t, "the other cluster no longer reaches it", func() bool { return early() != nil })
+}
+
+func TestClusterID_ServerAtAnAddressOfAnotherCluster(t *testing.T) {
+	parallel(t)
+	own, other := twinClusters(t)
 
 	// It has no snapshot, so its state has no ID at the start.
 	moved, lost := own.members[2], other.members[2]

@@ -33,6 +33,8 @@ type peerConn struct {
 	proto string
 	// id is the server that the peer's certificate names; empty in plaintext.
 	id string
+	// cluster is the ID that the peer of an accepted connection has offered; empty if there is none.
+	cluster string
 	// cert is the peer's certificate; nil in plaintext.
 	cert *x509.Certificate
 	// state is the result of the handshake, and checked the files that it was last verified against.
@@ -121,7 +123,7 @@ func (w *wire) greet(ctx context.Context, raw net.Conn) (*peerConn, error) {
 		}
 		c.proto = string(preface)
 	} else {
-		t := tls.Server(raw, checkingCluster(w.certs.server(), w.clusterID()))
+		t := tls.Server(raw, c.checkingCluster(w.certs.server(), w.clusterID()))
 		if err := t.HandshakeContext(ctx); err != nil {
 			return nil, err
 		}

@@ -51,6 +51,9 @@ func (s *Store) join(ctx context.Context, addresses []string, founder bool) erro
 			answer, err := s.joinAt(ctx, addr, request)
 			switch {
 			case err == nil:
+				if fresh { // another cluster may be waiting for a server with this ID and address
+					s.storeClusterID(answer.GetClusterId())
+				}
 				s.admitted.Store(true)
 				return nil
 			case errors.Is(err, ErrNotMember):

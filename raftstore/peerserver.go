@@ -147,7 +147,7 @@ func (p *peerServer) Join(ctx context.Context, req *musterv1.PeerServiceJoinRequ
 		}
 	}
 	err := s.admitServer(ctx, req)
-	return &musterv1.PeerServiceJoinResponse{Error: storeErrorToProto(err), Index: s.State().Index()}, nil
+	return &musterv1.PeerServiceJoinResponse{Error: storeErrorToProto(err), Index: s.State().Index(), ClusterId: s.clusterID()}, nil
 }
 
 func (p *peerServer) Remove(ctx context.Context, req *musterv1.PeerServiceRemoveRequest) (*musterv1.PeerServiceRemoveResponse, error) {

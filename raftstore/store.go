@@ -120,7 +120,7 @@ func Open(cfg Config) (_ *Store, err error) {
 	s.reads = readBatcher{wake: make(chan struct{}, 1), stopped: make(chan struct{})}
 	s.clock.start = time.Now()
 	s.fsm = newFSM(cfg.Logger, func() {
-		s.storeClusterID()
+		s.storeClusterID(s.State().ClusterID())
 		s.watch.wake()
 	}, s.fail)
 	if s.id, err = boundID(cfg.DataDir, cfg.ServerID); err != nil {

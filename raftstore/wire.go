@@ -251,7 +251,8 @@ func (w *wire) admit(ctx context.Context, s *Store, raw net.Conn) {
 	defer cancel()
 	c, err := w.greet(ctx, raw)
 	if err == nil && c.proto == protoRaft {
-		if err = s.mayRaft(c.id); err == nil && !s.admitted.Load() {
+		// A server that has joined during the handshake may have got an ID too.
+		if err = s.mayRaft(c.id); err == nil && (!s.admitted.Load() || c.differsFrom(w.clusterID())) {
 			err = errNotAdmitted
 		}
 	}
@@ -281,14 +282,15 @@ func (w *wire) admit(ctx context.Context, s *Store, raw net.Conn) {
 	}
 }
 
-// sweep closes the connections of servers that have left the cluster or whose certificate has
-// expired or is revoked.
+// sweep closes the connections of servers that have left the cluster or belong to another, or whose
+// certificate has expired or is revoked.
 func (w *wire) sweep(s *Store, now time.Time) {
 	w.conns.closeWhere(func(c *peerConn) bool {
 		if c.id == "" {
 			return false
 		}
-		return now.After(c.cert.NotAfter) || !w.certs.trusts(c) || w.revoked(c) != nil || (c.proto == protoRaft && s.mayRaft(c.id) != nil)
+		return now.After(c.cert.NotAfter) || !w.certs.trusts(c) || w.revoked(c) != nil || c.differsFrom(w.clusterID()) ||
+			(c.proto == protoRaft && s.mayRaft(c.id) != nil)
 	})
 	w.clients.keepOnly(s.servers())
 	w.followers.keepOnly(s.servers())

@@ -1628,7 +1628,9 @@ type PeerServiceJoinResponse struct {
 	// With no_cluster: its id, when it is to make a new cluster itself.
 	Founder string `protobuf:"bytes,3,opt,name=founder,proto3" json:"founder,omitempty"`
 	// The newest log index of the cluster, as the server that answers knows it.
-	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	Index uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	// The cluster's ID, if it has one.
+	ClusterId     string `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1689,6 +1691,13 @@ func (x *PeerServiceJoinResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *PeerServiceJoinResponse) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
 }
 
 type PeerServiceRemoveRequest struct {
@@ -2181,13 +2190,15 @@ const file_muster_v1_peer_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05fresh\x18\x03 \x01(\bR\x05fresh\x12\x1c\n" +
-	"\tforwarded\x18\x04 \x01(\bR\tforwarded\"\x95\x01\n" +
+	"\tforwarded\x18\x04 \x01(\bR\tforwarded\"\xb4\x01\n" +
 	"\x17PeerServiceJoinResponse\x12+\n" +
 	"\x05error\x18\x01 \x01(\v2\x15.muster.v1.StoreErrorR\x05error\x12\x1d\n" +
 	"\n" +
 	"no_cluster\x18\x02 \x01(\bR\tnoCluster\x12\x18\n" +
 	"\afounder\x18\x03 \x01(\tR\afounder\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"@\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x05 \x01(\tR\tclusterId\"@\n" +
 	"\x18PeerServiceRemoveRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"H\n" +
