@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/musterhq/muster/internal/endpoints"
 )
 
 // Servers returns the current servers, in the order given.
@@ -26,7 +28,7 @@ func (u *Upstream) Servers() []string {
 func (u *Upstream) Addresses(ctx context.Context) []string {
 	targets := u.Servers()
 	addresses, ok := u.resolved.get(ctx, strings.Join(targets, " "), func() (out []string) {
-		for _, e := range u.lookup.Resolve(ctx, targets) {
+		for _, e := range endpoints.Resolve(ctx, &u.names, targets) {
 			out = append(out, e.String())
 		}
 		u.forgetOthers(out)

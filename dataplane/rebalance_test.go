@@ -39,7 +39,7 @@ func TestClient_EachAddressOfANameIsAServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	var added atomic.Bool
-	c.upstream.lookup = func(context.Context, string, string) ([]netip.Addr, error) {
+	c.upstream.names.Source = func(context.Context, string, string) ([]netip.Addr, error) {
 		other := "::1"
 		if added.Load() {
 			other = "127.0.0.2"

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/endpoints"
+	"github.com/musterhq/muster/internal/names"
 )
 
 // UpstreamConfig configures an Upstream. See the fields of Config with the same names.
@@ -57,7 +58,7 @@ func (r renewed) Clone() credentials.TransportCredentials { return r }
 type Upstream struct {
 	servers  []string
 	current  func() []string // may be nil
-	lookup   endpoints.Lookup
+	names    names.Resolver
 	tls      func() (*tls.Config, error)
 	creds    credentials.TransportCredentials
 	options  []grpc.DialOption
@@ -133,7 +134,6 @@ func NewUpstream(cfg UpstreamConfig) (*Upstream, error) {
 	return &Upstream{
 		servers:  servers,
 		current:  cfg.CurrentServers,
-		lookup:   net.DefaultResolver.LookupNetIP,
 		tls:      cfg.RenewTLS,
 		resolved: newMemo[[]string](), fingerprint: newMemo[string](), probes: newMemo[probed](),
 		creds:    creds,
@@ -205,7 +205,7 @@ func (u *Upstream) acquire(server string) (*sharedConn, error) {
 		options = append(options, grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name)))
 	}
 	var err error
-	if c.ClientConn, err = endpoints.Endpoint(server).Dial(options...); err != nil {
+	if c.ClientConn, err = endpoints.Endpoint(server).Dial(&u.names, options...); err != nil {
 		return nil, err
 	}
 	u.conns[server] = c

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/disk"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/quiet"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -55,6 +56,7 @@ type Keeper struct {
 	running  atomic.Bool // Run has begun, so the process has other work than waiting for the disk
 	stored   bool        // at the start, Dir had the certificate that the token gave
 	failures quiet.Log
+	names    names.Resolver
 
 	group    string // see RequireGroup
 	newToken bool   // the token has neither given the current certificate nor been refused

@@ -128,11 +128,11 @@ func (k *Keeper) ask(ctx context.Context, config *tls.Config, firstRefusal bool,
 	}
 	var failures []error
 	refused, foreign := false, 0
-	all, first := endpoints.Resolve(ctx, k.Servers()), k.next
+	all, first := endpoints.Resolve(ctx, &k.names, k.Servers()), k.next
 	for i := range all {
 		k.next = (first + i) % len(all)
 		server := all[k.next]
-		err := callAt(ctx, server, config, call)
+		err := k.callAt(ctx, server, config, call)
 		if err == nil {
 			return nil
 		}
@@ -153,7 +153,7 @@ func (k *Keeper) ask(ctx context.Context, config *tls.Config, firstRefusal bool,
 }
 
 // callAt makes one call on a connection of its own.
-func callAt(ctx context.Context, server endpoints.Endpoint, config *tls.Config, call func(context.Context, grpc.ClientConnInterface) error) error {
+func (k *Keeper) callAt(ctx context.Context, server endpoints.Endpoint, config *tls.Config, call func(context.Context, grpc.ClientConnInterface) error) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	silent := time.AfterFunc(callTimeout, cancel)
@@ -167,7 +167,7 @@ func callAt(ctx context.Context, server endpoints.Endpoint, config *tls.Config, 
 		foreign.Store(errors.Is(err, errOtherCluster))
 		return err
 	}
-	conn, err := server.Dial(grpc.WithTransportCredentials(credentials.NewTLS(config)))
+	conn, err := server.Dial(&k.names, grpc.WithTransportCredentials(credentials.NewTLS(config)))
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/atomicfile"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/rotation"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -159,8 +161,10 @@ func (o *ownCertificate) isOtherServer(addr string) bool {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), joinTimeout)
 	defer cancel()
-	ips, _ := net.DefaultResolver.LookupHost(ctx, host) // a name that does not resolve is not this server's
-	return len(ips) == 0 || slices.ContainsFunc(ips, func(ip string) bool { return !slices.Contains(o.hosts, ip) })
+	var resolver names.Resolver
+	defer resolver.Close()
+	ips, _ := resolver.LookupNetIP(ctx, "ip", host) // a name that does not resolve is not this server's
+	return len(ips) == 0 || slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !slices.Contains(o.hosts, ip.String()) })
 }
 
 // exchangeToken replaces the certificate, if there is one, with one for the join token.

@@ -43,7 +43,7 @@ func newInMemory(build func(...grpc.ServerOption) *grpc.Server) *inMemory {
 		}),
 	)
 	var err error
-	m.conn, err = grpc.NewClient("passthrough:///in-memory",
+	m.conn, err = grpc.NewClient("passthrough:///in-memory", // vet:allow there is no network
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return m.listener.DialContext(ctx) }),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),

@@ -11,7 +11,7 @@ import (
 // of several failures in a row.
 func (s *Server) renewManagerTokens(ctx context.Context) {
 	var failing sync.Map // by manager
-	secrets.Managers{File: s.cfg.SecretsFile}.RenewTokens(ctx, func(manager string, err error) {
+	secrets.New(s.cfg.SecretsFile).RenewTokens(ctx, func(manager string, err error) {
 		s.fleet.Dependencies().Report("", "vault-token", manager, err)
 		if err == nil {
 			failing.Delete(manager)

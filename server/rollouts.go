@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/names"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
@@ -27,7 +28,8 @@ const (
 // rollouts runs the groups' rollouts while this server leads. Each has its own goroutine, so that one tenant's
 // webhook delays no other's revert.
 type rollouts struct {
-	s *Server
+	s     *Server
+	names names.Resolver // of webhooks
 
 	mu      sync.Mutex
 	watches map[string]*rolloutWatch // by group; the last one stays for its progress
@@ -155,7 +157,7 @@ func isGRPCClient(dp *musterv1.DataPlane) bool {
 func (r *rollouts) watch(ctx context.Context, group string, w *rolloutWatch) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	hook := &webhook{hosts: r.s.cfg.RolloutWebhookHosts}
+	hook := &webhook{hosts: r.s.cfg.RolloutWebhookHosts, names: &r.names}
 	skip := 0
 	_ = every(ctx, rolloutInterval, func() {
 		if skip--; skip >= 0 {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/names"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/impact"
 	"github.com/musterhq/muster/server/internal/rollout"
@@ -38,7 +39,7 @@ func TestWebhook_AnApprovalEndsTheWaitButDoesNotOverrideARejection(t *testing.T)
 	} {
 		gate := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }))
 		t.Cleanup(gate.Close)
-		hook := &webhook{hosts: []string{gate.URL}}
+		hook := &webhook{hosts: []string{gate.URL}, names: new(names.Resolver)}
 		for i, approved := range []bool{false, true} {
 			v := rollout.Verdict{Progress: &musterv1.RolloutProgress{}, Transition: &musterv1.RolloutTransition{Action: finish}}
 			hook.decide(t.Context(), "g", &musterv1.Rollout{Approved: approved, Plan: &musterv1.RolloutPlan{Webhook: gate.URL}}, &v)

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/musterhq/muster/internal/names"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/discovery"
 	"github.com/musterhq/muster/server/internal/rollout"
@@ -25,6 +26,7 @@ const (
 // webhook asks a plan's webhook whether a step may pass.
 type webhook struct {
 	hosts  discovery.Hosts
+	names  *names.Resolver
 	asked  time.Time
 	status string // why the last call did not let the step pass
 }
@@ -70,7 +72,10 @@ func (h *webhook) post(ctx context.Context, group string, r *musterv1.Rollout, p
 		return 0, err
 	}
 	req.Header = http.Header{"Content-Type": {"application/json"}, "Muster-Group": {group}}
-	resp, err := (&http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10}).RoundTrip(req)
+	transport := &http.Transport{
+		Proxy: http.ProxyFromEnvironment, DialContext: h.names.Dial, ForceAttemptHTTP2: true, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10,
+	}
+	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return 0, err
 	}

@@ -176,7 +176,7 @@ func New(cfg Config) (_ *Server, err error) {
 		Forward:  s.forward,
 		Plugins:  schema.NewSet(plugin.Set()),
 		Matcher:  gateway.MatchRequest,
-		Secrets:  secrets.Managers{File: cfg.SecretsFile},
+		Secrets:  secrets.New(cfg.SecretsFile),
 		Now:      time.Now,
 		Keys:     cfg.Keys,
 		Provider: provider,

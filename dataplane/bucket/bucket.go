@@ -19,6 +19,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/names"
 )
 
 // DefaultEndpoint is the default of Config.Endpoint.
@@ -80,11 +81,11 @@ func New(cfg Config) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport, err := minio.DefaultTransport(u.Scheme == "https")
+	transport, err := minio.DefaultTransport(u.Scheme == "https") // vet:allow its dialer is replaced
 	if err != nil {
 		return nil, fmt.Errorf("bucket: %w", err)
 	}
-	dial := transport.DialContext
+	dial := new(names.Resolver).Dialer(net.Dialer{Timeout: dialTimeout})
 	transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		return watched{conn, maxSilence}, err
@@ -107,6 +108,9 @@ func New(cfg Config) (*Bucket, error) {
 	}
 	return b, nil
 }
+
+// dialTimeout is that of minio's own dialer.
+const dialTimeout = 30 * time.Second
 
 // maxSilence is after how long without traffic a connection fails. A whole object may take
 // longer on a slow link.

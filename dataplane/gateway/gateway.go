@@ -26,6 +26,7 @@ import (
 	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/expiry"
 	"github.com/musterhq/muster/internal/expiry/expirymetrics"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/internal/openfiles"
 	"github.com/musterhq/muster/internal/traffic"
@@ -113,7 +114,7 @@ type Gateway struct {
 	filterTypes   []filterType
 	checker       *checker
 	now           func() time.Time
-	resolver      resolver
+	resolver      names.Resolver // of upstreams
 	dnsRefresh    time.Duration
 	finishTimeout time.Duration
 	pingInterval  time.Duration
@@ -164,7 +165,7 @@ func New(cfg Config) (*Gateway, error) {
 	}
 	cfg.Disk = cmp.Or(cfg.Disk, disk.New(cfg.CacheDir))
 	g := &Gateway{
-		cfg: cfg, log: cfg.Logger, filterTypes: filterTypes(), now: time.Now, resolver: net.DefaultResolver,
+		cfg: cfg, log: cfg.Logger, filterTypes: filterTypes(), now: time.Now,
 		dnsRefresh: dnsRefresh, finishTimeout: finishTimeout, pingInterval: pingInterval, localAddress: localAddress(),
 		admission: newAdmission(cfg, int64(openfiles.Limit())), assignments: map[string]*assignment{}, listeners: map[string]*listenerServer{}, streams: map[string]*streamServer{},
 	}
@@ -307,6 +308,7 @@ func (g *Gateway) close() {
 		c.close()
 	}
 	g.cancel()
+	g.resolver.Close()
 }
 
 // Client returns the gateway's subscription: its state and status.

@@ -105,16 +105,16 @@ func (t *transport) roundTrip(ctx context.Context, req *http.Request, cancel con
 // dialTCP connects to an upstream. A connection for traffic counts against the limit on descriptors; others,
 // such as health checks, use the reserve.
 func (g *Gateway) dialTCP(ctx context.Context, network, addr string, traffic bool) (net.Conn, error) {
-	d := &net.Dialer{KeepAlive: 30 * time.Second, Control: ttlguard.Lower}
+	dial := g.resolver.Dialer(net.Dialer{KeepAlive: 30 * time.Second, Control: ttlguard.Lower})
 	if !traffic {
-		return d.DialContext(ctx, network, addr)
+		return dial(ctx, network, addr)
 	}
 	a := g.admission
 	if !a.admitUpstream() {
 		return nil, errOverloaded
 	}
 	a.upstreams.Add(1)
-	conn, err := d.DialContext(ctx, network, addr)
+	conn, err := dial(ctx, network, addr)
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		g.stats.connects.Add(1)
 		return &countedConn{tcp, sync.OnceFunc(func() { a.upstreams.Add(-1) })}, nil

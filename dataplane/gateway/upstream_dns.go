@@ -6,10 +6,12 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
+	"sync"
 	"time"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/sleep"
 )
 
@@ -18,87 +20,99 @@ type dnsConfig struct {
 	family clusterv3.Cluster_DnsLookupFamily
 }
 
-// dnsRefresh is how often names are resolved, and how long that may take: Envoy's
-// default.
+// dnsRefresh is the pause between two lookups of a name: Envoy's default.
 const dnsRefresh = 5 * time.Second
 
-// resolver resolves names; net.DefaultResolver outside of tests.
-type resolver interface {
-	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
-}
+type lookupFunc = func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
 // lookup returns the addresses of a name in the cluster's address families. A name that
 // does not exist has no addresses and is no error.
-func (d *dnsConfig) lookup(ctx context.Context, r resolver, name string) ([]netip.Addr, error) {
+func (d *dnsConfig) lookup(ctx context.Context, find lookupFunc, name string) ([]netip.Addr, error) {
 	families := map[clusterv3.Cluster_DnsLookupFamily][]string{
 		clusterv3.Cluster_AUTO: {"ip6", "ip4"}, clusterv3.Cluster_V4_PREFERRED: {"ip4", "ip6"},
 		clusterv3.Cluster_V4_ONLY: {"ip4"}, clusterv3.Cluster_V6_ONLY: {"ip6"}, clusterv3.Cluster_ALL: {"ip"},
 	}[d.family]
 	var failures []error
 	for _, family := range families {
-		addrs, err := r.LookupNetIP(ctx, family, name)
+		addrs, err := find(ctx, family, name)
 		if err == nil && len(addrs) > 0 {
 			return addrs, nil
 		}
-		if dns := (*net.DNSError)(nil); err != nil && !(errors.As(err, &dns) && dns.IsNotFound) {
+		if err != nil && !names.NotFound(err) {
 			failures = append(failures, err)
 		}
 	}
 	return nil, errors.Join(failures...)
 }
 
-// resolveNames keeps the addresses of the cluster's names until it is closed.
+// resolution is the result of one lookup.
+type resolution struct {
+	name  string
+	addrs []netip.Addr
+	err   error
+}
+
+// resolveNames keeps the addresses of the cluster's names until it is closed. Each name has its own
+// goroutine, since a lookup that gets no response takes up to a minute.
 func (c *cluster) resolveNames() {
+	c.mu.Lock()
+	endpoints := c.current.endpoints
+	c.mu.Unlock()
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	results := make(chan resolution, len(endpoints))
+	pending := map[string]bool{} // names without a first result
+	for _, e := range endpoints {
+		if name := e.resolvable; name != "" && !pending[name] {
+			pending[name] = true
+			watchers.Go(func() { c.watchName(name, results) })
+		}
+	}
 	known := map[string][]netip.Addr{} // by name; kept when a lookup fails
-	failing := map[string]bool{}       // names whose failure is in the log
-	first := true
-	for {
-		c.mu.Lock()
-		endpoints := c.current.endpoints
-		c.mu.Unlock()
-		changed := first
-		for _, e := range endpoints {
-			if e.resolvable == "" {
-				continue
+	answered := sync.OnceFunc(c.answered)
+	defer answered()
+	for changed := true; ; {
+		if len(results) == 0 { // results that arrive together are one change
+			if changed {
+				c.useResolved(endpoints, known)
 			}
-			changed = c.refreshName(e.resolvable, known, failing) || changed
+			if changed = false; len(pending) == 0 {
+				answered()
+			}
 		}
-		if c.ctx.Err() == nil && changed {
-			c.useResolved(endpoints, known)
-		}
-		if first {
-			c.answered()
-			first = false
-		}
-		if !sleep.For(c.ctx, c.gw.dnsRefresh) {
+		select {
+		case r := <-results:
+			delete(pending, r.name)
+			if old, ok := known[r.name]; r.err == nil && (!ok || !sameAddrs(old, r.addrs)) {
+				if len(r.addrs) == 0 {
+					c.gw.log.Warn("name has no address", "cluster", c.cfg.name, "name", r.name)
+				}
+				known[r.name], changed = r.addrs, true
+			}
+		case <-c.ctx.Done():
 			return
 		}
 	}
 }
 
-// refreshName looks a name up and reports whether its addresses changed.
-func (c *cluster) refreshName(name string, known map[string][]netip.Addr, failing map[string]bool) bool {
-	ctx, cancel := context.WithTimeout(c.ctx, dnsRefresh)
-	defer cancel()
-	addrs, err := c.cfg.dns.lookup(ctx, c.gw.resolver, name)
-	logged := failing[name]
-	if failing[name] = err != nil; err != nil {
-		if c.ctx.Err() == nil && !logged {
+// watchName sends the result of each lookup of a name, until the cluster is closed.
+func (c *cluster) watchName(name string, results chan<- resolution) {
+	// A new cluster can start with the addresses that another has had for the name.
+	find, failing := c.gw.resolver.LookupNetIP, false
+	for {
+		addrs, err := c.cfg.dns.lookup(c.ctx, find, name)
+		if err != nil && !failing && c.ctx.Err() == nil {
 			c.gw.log.Warn("name not resolved", "cluster", c.cfg.name, "name", name, "error", err)
 		}
-		return false
+		find, failing = c.gw.resolver.Refresh, err != nil
+		select {
+		case results <- resolution{name, addrs, err}:
+		case <-c.ctx.Done():
+		}
+		if !sleep.For(c.ctx, c.gw.dnsRefresh) {
+			return
+		}
 	}
-	for i := range addrs {
-		addrs[i] = addrs[i].Unmap()
-	}
-	if old, ok := known[name]; ok && sameAddrs(old, addrs) {
-		return false
-	}
-	if len(addrs) == 0 {
-		c.gw.log.Warn("name has no address", "cluster", c.cfg.name, "name", name)
-	}
-	known[name] = addrs
-	return true
 }
 
 func sameAddrs(a, b []netip.Addr) bool {

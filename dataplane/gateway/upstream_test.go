@@ -593,7 +593,7 @@ func TestDNS_FollowsChanges(t *testing.T) {
 	}
 	l := bareLab(t)
 	names := &fakeNames{addrs: map[string][]string{"a.test": {"127.0.0.1"}}}
-	l.gw.resolver, l.gw.dnsRefresh = names, 10*time.Millisecond
+	l.gw.resolver.Source, l.gw.dnsRefresh = names.LookupNetIP, 10*time.Millisecond
 	c := clusterOf("c")
 	c.ClusterDiscoveryType = &clusterv3.Cluster_Type{Type: clusterv3.Cluster_STRICT_DNS}
 	c.EdsClusterConfig, c.DnsLookupFamily = nil, clusterv3.Cluster_V4_PREFERRED
@@ -669,7 +669,7 @@ func TestDNS_LookupFamilies(t *testing.T) {
 		{clusterv3.Cluster_V4_PREFERRED, "six", "::1"}, {clusterv3.Cluster_V4_ONLY, "six", "none"}, {clusterv3.Cluster_V6_ONLY, "both", "::1"},
 	} {
 		got := "none"
-		if addrs, err := (&dnsConfig{family: test.family}).lookup(t.Context(), names, test.name); err == nil && len(addrs) > 0 {
+		if addrs, err := (&dnsConfig{family: test.family}).lookup(t.Context(), names.LookupNetIP, test.name); err == nil && len(addrs) > 0 {
 			got = addrs[0].String()
 		}
 		if got != test.want {

@@ -36,7 +36,10 @@ func Plugins(h *extension.Host) []extension.Plugin {
 	all.running.of = map[[16]byte]int64{}
 	h.Metrics.MustRegister(all.requests)
 	return []extension.Plugin{
-		{Name: limitConn, New: all.reader(limitConn), Run: all.ends.run},
+		{Name: limitConn, New: all.reader(limitConn), Run: func(ctx context.Context) {
+			all.ends.run(ctx)
+			all.clients.names.Close()
+		}},
 		{Name: limitCount, New: all.reader(limitCount), Run: all.leases.run},
 		{Name: limitReq, New: all.reader(limitReq)},
 		{Name: wire.ConsumerLimit, New: func(_ string, config []byte) (any, error) {

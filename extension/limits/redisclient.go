@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -29,6 +30,8 @@ const connectionLifetime = 5 * time.Minute
 
 // redisClients lets limits with the same settings share connections.
 type redisClients struct {
+	names names.Resolver
+
 	mu   sync.Mutex
 	open map[string]*redisClient
 }
@@ -53,7 +56,7 @@ func (cs *redisClients) use(h *extension.Host, policy string, r wire.Redis) *red
 	}
 	c := cs.open[name]
 	if c == nil {
-		dialer, address := &redisDialer{timeout: milliseconds(r.ConnectTimeout)}, strings.Join(r.Addresses, ",")
+		dialer, address := &redisDialer{names: &cs.names, timeout: milliseconds(r.ConnectTimeout)}, strings.Join(r.Addresses, ",")
 		if r.TLS {
 			dialer.tls = &tls.Config{InsecureSkipVerify: !r.Verify}
 		}

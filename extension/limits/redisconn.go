@@ -9,11 +9,13 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/ttlguard"
 )
 
 // redisDialer makes the connections of one client, and can make its pools discard them.
 type redisDialer struct {
+	names   *names.Resolver
 	timeout time.Duration
 	tls     *tls.Config // nil for plaintext
 	// generation is that of the connections that may be reused.
@@ -25,7 +27,7 @@ func (d *redisDialer) dial(ctx context.Context, _, address string) (net.Conn, er
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	generation := d.generation.Load()
-	conn, err := ttlguard.Dial(ctx, "tcp", address, d.tls)
+	conn, err := ttlguard.Dial(ctx, d.names, "tcp", address, d.tls)
 	if err != nil {
 		return nil, err
 	}

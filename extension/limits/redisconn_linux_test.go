@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/ttlguard"
 )
 
@@ -20,7 +21,7 @@ func TestRedisDialer_ReachesNoGuardedPortOrUnixSocket(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if conn, err := (&redisDialer{timeout: 200 * time.Millisecond}).dial(t.Context(), network, ln.Addr().String()); err == nil {
+		if conn, err := (&redisDialer{names: new(names.Resolver), timeout: 200 * time.Millisecond}).dial(t.Context(), network, ln.Addr().String()); err == nil {
 			t.Errorf("connected to %s", ln.Addr())
 			_ = conn.Close()
 		}

@@ -44,7 +44,7 @@ type poster struct {
 // store gives each of the URLs the whole timeout, whose unit differs between plugins.
 func (c httpConfig) store(in surroundings, unit time.Duration, header http.Header, urls []string, post postFunc) store {
 	p := &poster{post: post, report: in.report, transport: &http.Transport{
-		DialContext:         (&net.Dialer{Control: ttlguard.Lower}).DialContext,
+		DialContext:         in.names.Dialer(net.Dialer{Control: ttlguard.Lower}),
 		TLSClientConfig:     &tls.Config{InsecureSkipVerify: !c.Verify},
 		TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute,
 		MaxIdleConnsPerHost: parallelBatches, MaxConnsPerHost: parallelBatches,

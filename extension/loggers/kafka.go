@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/ttlguard"
 )
 
@@ -35,6 +36,7 @@ type kafkaLogger struct {
 	Format     string `json:"meta_format"`
 	TLS        *struct{ Verify bool }
 
+	names *names.Resolver
 	// The client is made for the first batch: it has goroutines.
 	once   sync.Once
 	client *kgo.Client
@@ -56,6 +58,7 @@ func (l *kafkaLogin) mechanism() sasl.Mechanism {
 }
 
 func (c *kafkaLogger) open(in surroundings) store {
+	c.names = in.names
 	s := store{close: c.close, timeout: duration(c.Timeout, time.Second), senders: parallelBatches, batchBytes: batchBytes}
 	s.hosts, s.place = c.seeds(), fmt.Sprint(c.Topic, " ", c.Format, " ", c.Size == 1)
 	seed := cmp.Or(s.hosts...)
@@ -107,7 +110,7 @@ func (c *kafkaLogger) options() []kgo.Opt {
 	return append(options, kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, kafkaDialTimeout)
 		defer cancel()
-		return ttlguard.Dial(ctx, network, address, secure)
+		return ttlguard.Dial(ctx, c.names, network, address, secure)
 	}))
 }
 

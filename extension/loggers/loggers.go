@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/wire"
 )
@@ -36,6 +37,7 @@ func Plugins(h *extension.Host) []extension.Plugin {
 	all[0].Run = func(ctx context.Context) {
 		<-ctx.Done()
 		s.closing.Wait()
+		s.names.Close()
 	}
 	return all
 }
@@ -58,6 +60,7 @@ type storeConfig interface{ open(surroundings) store }
 // surroundings are what a store knows of its data plane.
 type surroundings struct {
 	*origin
+	names *names.Resolver
 	// report must get the outcome of each attempt.
 	report func(address string, err error)
 }
@@ -71,6 +74,7 @@ type metadata struct {
 // set is what the loggers of a data plane share.
 type set struct {
 	from          origin
+	names         names.Resolver
 	host          *extension.Host
 	sent, dropped *prometheus.CounterVec
 	waiting       *prometheus.GaugeVec
@@ -119,7 +123,7 @@ func (s *set) open(plugin string, config []byte, to storeConfig, elsewhere ...st
 		if err := pluginconfig.Decode(config, elsewhere, l, to); err != nil {
 			return nil, err
 		}
-		l.queue = s.newQueue(plugin, l.batching, to.open(surroundings{&s.from, func(address string, err error) { s.host.ReportDependency(plugin, address, err) }}))
+		l.queue = s.newQueue(plugin, l.batching, to.open(surroundings{&s.from, &s.names, func(address string, err error) { s.host.ReportDependency(plugin, address, err) }}))
 		s.loggers[key] = l
 		s.queues[[2]string{plugin, l.Name}]++
 	}

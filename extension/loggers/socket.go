@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/ttlguard"
 )
 
@@ -33,6 +34,7 @@ type socket struct {
 	ServerName string  `json:"tls_options"`
 	Verify     bool    `json:"ssl_verify"`
 
+	names   *names.Resolver
 	network string
 	conn    net.Conn
 	dialled time.Time
@@ -45,7 +47,7 @@ type socket struct {
 const datagramAge = time.Minute
 
 func (s *socket) store(in surroundings, network string, unit time.Duration, send func(context.Context, []entry) error) store {
-	s.network = network
+	s.names, s.network = in.names, network
 	to := store{close: s.close, hosts: []string{s.hostPort()}, place: network, timeout: duration(s.Timeout, unit), senders: 1, batchBytes: batchBytes}
 	to.send = func(ctx context.Context, batch []entry) error {
 		err := send(ctx, batch)
@@ -79,7 +81,7 @@ func (s *socket) connect(ctx context.Context) error {
 	if s.TLS && s.network == "tcp" {
 		secure = &tls.Config{ServerName: s.ServerName, InsecureSkipVerify: !s.Verify}
 	}
-	conn, err := ttlguard.Dial(ctx, s.network, s.hostPort(), secure)
+	conn, err := ttlguard.Dial(ctx, s.names, s.network, s.hostPort(), secure)
 	if err != nil {
 		return err
 	}

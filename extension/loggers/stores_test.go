@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/otlp"
 )
 
@@ -324,7 +325,7 @@ func TestTCP_LosesNothingWhenTheStoreClosesAnIdleConnection(t *testing.T) {
 	}
 	defer l.Close()
 	_ = l.(*net.TCPListener).SetDeadline(time.Now().Add(time.Minute))
-	s := &socket{network: "tcp", address: address{"127.0.0.1", l.Addr().(*net.TCPAddr).Port}}
+	s := &socket{names: new(names.Resolver), network: "tcp", address: address{"127.0.0.1", l.Addr().(*net.TCPAddr).Port}}
 	defer s.close()
 	for _, line := range []string{"one\n", "two\n"} {
 		if err := s.write(t.Context(), []byte(line)); err != nil {

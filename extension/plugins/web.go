@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/ttlguard"
 )
 
@@ -21,13 +22,17 @@ const maxAnswer = 1 << 20
 type web struct {
 	verified, unverified *http.Transport
 	answers              *store[string] // that need not be asked for again
+	names                names.Resolver
 	host                 *extension.Host
 	warned               atomic.Int64 // Unix seconds
 }
 
 func newWeb(host *extension.Host) *web {
-	w := &web{host: host, verified: &http.Transport{MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: time.Minute}}
-	w.verified.DialContext, w.verified.ForceAttemptHTTP2 = (&net.Dialer{Control: ttlguard.Lower}).DialContext, true
+	w := &web{host: host}
+	w.verified = &http.Transport{
+		DialContext: w.names.Dialer(net.Dialer{Control: ttlguard.Lower}), ForceAttemptHTTP2: true,
+		MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: time.Minute,
+	}
 	// A request that times out does not close an HTTP/2 connection. After a failover, the next ones would use it too.
 	w.verified.HTTP2 = &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second}
 	w.answers = newStore[string](16 * maxAnswer)
@@ -40,6 +45,7 @@ func (w *web) run(ctx context.Context) {
 	<-ctx.Done()
 	w.verified.CloseIdleConnections()
 	w.unverified.CloseIdleConnections()
+	w.names.Close()
 }
 
 // report records the outcome of a call to a service, and logs a failure. err is nil after a success.

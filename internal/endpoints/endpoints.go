@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/musterhq/muster/internal/names"
 )
 
 // Endpoint is one server: a gRPC target, or "host:port (ip:port)" for one of several addresses of a name.
@@ -20,7 +22,7 @@ type Endpoint string
 
 func (e Endpoint) String() string { return string(e) }
 
-// split returns the target and the address, which is empty if gRPC resolves the target.
+// split returns the target and the address, which is empty if the target is resolved when it is dialed.
 func (e Endpoint) split() (target, address string) {
 	target, address, _ = strings.Cut(string(e), " (")
 	return target, strings.TrimSuffix(address, ")")
@@ -33,17 +35,18 @@ func (e Endpoint) Target() string {
 }
 
 // Dial returns a client of the endpoint. The authority, and so the name that TLS verifies, is the target's.
-func (e Endpoint) Dial(opts ...grpc.DialOption) (*grpc.ClientConn, error) {
-	// gRPC would wait for a TXT lookup, even for a name from /etc/hosts while DNS does not respond.
-	opts = append(slices.Clip(opts), grpc.WithDisableServiceConfig())
+func (e Endpoint) Dial(r *names.Resolver, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+	// Where gRPC resolves a name itself, as that of a proxy, it would also wait for a TXT lookup.
+	opts = append(slices.Clip(opts), grpc.WithResolvers(dnsBuilder{r}), grpc.WithDisableServiceConfig())
 	target, address := e.split()
 	if address == "" {
-		return grpc.NewClient(target, opts...)
+		return grpc.NewClient(target, opts...) // vet:allow with dnsBuilder
 	}
 	dial := func(ctx context.Context, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "tcp", address)
+		return r.Dial(ctx, "tcp", address)
 	}
-	return grpc.NewClient("passthrough:///"+strings.TrimPrefix(target, dnsScheme), append([]grpc.DialOption{grpc.WithContextDialer(dial)}, opts...)...)
+	opts = append([]grpc.DialOption{grpc.WithContextDialer(dial)}, opts...)
+	return grpc.NewClient("passthrough:///"+strings.TrimPrefix(target, dnsScheme), opts...) // vet:allow the address is resolved
 }
 
 const (
@@ -52,23 +55,15 @@ const (
 	lookupTimeout = 2 * time.Second
 )
 
-// Lookup returns the addresses of a name, like net.Resolver.LookupNetIP.
-type Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
-
-// Resolve is Lookup.Resolve with the system's resolver.
-func Resolve(ctx context.Context, targets []string) []Endpoint {
-	return Lookup(net.DefaultResolver.LookupNetIP).Resolve(ctx, targets)
-}
-
 // Resolve returns the endpoints of the targets, in their order and without duplicates. The addresses of a
 // name are sorted. A target without several addresses, or whose lookup fails, is its own endpoint.
-func (l Lookup) Resolve(ctx context.Context, targets []string) (out []Endpoint) {
+func Resolve(ctx context.Context, r *names.Resolver, targets []string) (out []Endpoint) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	found := make([][]Endpoint, len(targets))
 	var lookups sync.WaitGroup
 	for i, target := range targets {
-		lookups.Go(func() { found[i] = l.resolve(ctx, target) })
+		lookups.Go(func() { found[i] = resolve(ctx, r, target) })
 	}
 	lookups.Wait()
 	for _, e := range slices.Concat(found...) {
@@ -79,14 +74,14 @@ func (l Lookup) Resolve(ctx context.Context, targets []string) (out []Endpoint) 
 	return out
 }
 
-func (l Lookup) resolve(ctx context.Context, target string) (out []Endpoint) {
+func resolve(ctx context.Context, r *names.Resolver, target string) (out []Endpoint) {
 	host, port, ok := nameOf(strings.TrimPrefix(target, dnsScheme))
 	if !ok {
 		return []Endpoint{Endpoint(target)}
 	}
-	ips, _ := l(ctx, "ip", host) // gRPC looks the name up again, and reports the error
+	ips, _ := r.LookupNetIP(ctx, "ip", host) // the connection looks the name up again, and reports the error
 	for _, ip := range ips {
-		out = append(out, Endpoint(target+" ("+net.JoinHostPort(ip.Unmap().String(), port)+")"))
+		out = append(out, Endpoint(target+" ("+net.JoinHostPort(ip.String(), port)+")"))
 	}
 	slices.Sort(out)
 	if out = slices.Compact(out); len(out) < 2 {

@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/musterhq/muster/internal/names"
 )
 
 func TestMain(m *testing.M) {
@@ -28,7 +30,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestResolve(t *testing.T) {
-	lookup := Lookup(func(_ context.Context, _, host string) ([]netip.Addr, error) {
+	r := &names.Resolver{Source: func(_ context.Context, _, host string) ([]netip.Addr, error) {
 		ip := netip.MustParseAddr
 		switch host {
 		case "one.test":
@@ -37,15 +39,15 @@ func TestResolve(t *testing.T) {
 			return nil, errors.New("no such host")
 		}
 		return []netip.Addr{ip("::1"), ip("127.0.0.2"), ip("127.0.0.1")}, nil
-	})
+	}}
 	for _, target := range []string{"cp.test:1", "dns:///cp.test:1"} {
 		want := []Endpoint{Endpoint(target + " (127.0.0.1:1)"), Endpoint(target + " (127.0.0.2:1)"), Endpoint(target + " ([::1]:1)"), "127.0.0.9:1"}
-		if got := lookup.Resolve(t.Context(), []string{target, "127.0.0.9:1", target}); !slices.Equal(got, want) || got[0].Target() != target {
+		if got := Resolve(t.Context(), r, []string{target, "127.0.0.9:1", target}); !slices.Equal(got, want) || got[0].Target() != target {
 			t.Errorf("%s: %q, want %q", target, got, want)
 		}
 	}
 	for _, target := range []string{"one.test:1", "none.test:1", "localhost:1", "[::1]:1", "unix:socket", "passthrough:///cp.test:1", "proxied.invalid:1"} {
-		if got := lookup.Resolve(t.Context(), []string{target}); !slices.Equal(got, []Endpoint{Endpoint(target)}) {
+		if got := Resolve(t.Context(), r, []string{target}); !slices.Equal(got, []Endpoint{Endpoint(target)}) {
 			t.Errorf("%s: %q, want it unchanged", target, got)
 		}
 	}
@@ -61,7 +63,7 @@ func TestDial_VerifiesTheName(t *testing.T) {
 	roots := x509.NewCertPool()
 	roots.AddCert(srv.Certificate())
 	check := func(name string) error {
-		conn, err := Endpoint(name + ":1 (" + srv.Listener.Addr().String() + ")").Dial(grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: roots})))
+		conn, err := Endpoint(name+":1 ("+srv.Listener.Addr().String()+")").Dial(new(names.Resolver), grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: roots})))
 		if err != nil {
 			t.Fatal(err)
 		}

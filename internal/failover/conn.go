@@ -5,7 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"fmt"
-	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +22,7 @@ import (
 
 	"github.com/musterhq/muster/internal/endpoints"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/names"
 )
 
 const (
@@ -49,7 +50,7 @@ type Config struct {
 	// Slow, if set, is called once for a call that has been failing for half a second.
 	Slow func()
 	// Lookup resolves names. Nil is the system's resolver.
-	Lookup endpoints.Lookup
+	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
 	dialOptions []grpc.DialOption // for tests
 }
@@ -58,7 +59,8 @@ type Config struct {
 // has no leader, or is starting) or does not respond: another may still be part of a majority. It is
 // safe for concurrent use.
 type Conn struct {
-	cfg Config
+	cfg   Config
+	names names.Resolver
 
 	mu       sync.Mutex
 	servers  []*Server // replaced, never modified
@@ -80,11 +82,9 @@ type Server struct {
 
 // Dial resolves the addresses. A server is connected when it is first called.
 func Dial(ctx context.Context, cfg Config) (*Conn, error) {
-	if cfg.Lookup == nil {
-		cfg.Lookup = net.DefaultResolver.LookupNetIP
-	}
-	c := &Conn{cfg: cfg}
+	c := &Conn{cfg: cfg, names: names.Resolver{Source: cfg.Lookup}}
 	if err := c.resolve(ctx); err != nil {
+		c.names.Close()
 		return nil, err
 	}
 	return c, nil
@@ -97,7 +97,7 @@ func (c *Conn) resolve(ctx context.Context) error {
 	for _, a := range c.cfg.Addresses {
 		targets = append(targets, dnsScheme+a.HostPort)
 	}
-	found := c.cfg.Lookup.Resolve(context.WithoutCancel(ctx), targets) // a canceled lookup would drop servers
+	found := endpoints.Resolve(context.WithoutCancel(ctx), &c.names, targets) // a canceled lookup would drop servers
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -109,7 +109,7 @@ func (c *Conn) resolve(ctx context.Context) error {
 			servers = append(servers, c.servers[i])
 			continue
 		}
-		conn, err := e.Dial(c.dialOptions()...)
+		conn, err := e.Dial(&c.names, c.dialOptions()...)
 		if err != nil {
 			closeExcept(servers, c.servers)
 			return fmt.Errorf("connect: %w", err)
@@ -157,6 +157,7 @@ func (c *Conn) Close() {
 	defer c.mu.Unlock()
 	c.closed = true
 	closeExcept(c.servers, nil)
+	c.names.Close()
 }
 
 // Servers returns the servers in the order of their addresses. The caller must not modify the slice.

@@ -106,6 +106,7 @@ func transportCause(msg string) string {
 	}
 	msg = strings.TrimPrefix(msg, "last connection error: ")
 	msg = strings.TrimPrefix(msg, "connection error: ")
+	msg = strings.TrimPrefix(msg, "name resolver error: ")
 	if i := strings.LastIndex(msg, "dial tcp "); i >= 0 {
 		if _, cause, ok := strings.Cut(msg[i:], ": "); ok {
 			msg = cause

@@ -56,30 +56,39 @@ type lookup struct {
 // It starts a lookup unless one is running, and the lookup continues when ctx ends. If the lookup fails or
 // has taken 200 ms, the result is the last good addresses, if there are any. A name that does not exist loses them.
 func (r *Resolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
-	if ip, err := netip.ParseAddr(host); err == nil {
+	return r.resolve(ctx, question{network, host}, true)
+}
+
+// Refresh is [Resolver.LookupNetIP] for a caller that has the last good addresses: it returns the result of the lookup.
+func (r *Resolver) Refresh(ctx context.Context, network, host string) ([]netip.Addr, error) {
+	return r.resolve(ctx, question{network, host}, false)
+}
+
+func (r *Resolver) resolve(ctx context.Context, q question, allowStale bool) ([]netip.Addr, error) {
+	if ip, err := netip.ParseAddr(q.host); err == nil {
 		return []netip.Addr{ip.Unmap()}, nil
 	}
-	l, last, err := r.start(question{network, host}) //nolint:contextcheck // a lookup outlives its callers
-	if err != nil {
-		if last != nil {
-			return slices.Clone(last), nil
+	l, last, err := r.start(q)
+	allowStale = allowStale && last != nil
+	if err == nil {
+		if allowStale {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(ctx, l.started.Add(staleAfter))
+			defer cancel()
 		}
-		return nil, dnsError(host, err)
-	}
-	if last != nil {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, l.started.Add(staleAfter))
-		defer cancel()
-	}
-	select {
-	case <-l.done:
-		return slices.Clone(l.addrs), l.err
-	case <-ctx.Done():
-		if last != nil {
-			return slices.Clone(last), nil
+		select {
+		case <-l.done:
+			if err = l.err; err == nil {
+				return slices.Clone(l.addrs), nil
+			}
+		case <-ctx.Done():
+			err = ctx.Err()
 		}
-		return nil, dnsError(host, ctx.Err())
 	}
+	if allowStale && !NotFound(err) {
+		return slices.Clone(last), nil
+	}
+	return nil, dnsError(q.host, err)
 }
 
 // start returns the running lookup of q, and the last good addresses.
@@ -117,19 +126,16 @@ func (r *Resolver) start(q question) (*lookup, []netip.Addr, error) {
 func (r *Resolver) finish(q question, l *lookup, addrs []netip.Addr, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch {
-	case err == nil:
+	if err == nil && len(addrs) == 0 {
+		err = notFound(q.host)
+	}
+	if l.err = err; err == nil {
 		for _, a := range addrs {
 			l.addrs = append(l.addrs, a.Unmap())
 		}
 		r.known.Add(q, l.addrs)
-	case NotFound(err):
+	} else if NotFound(err) {
 		r.known.Remove(q)
-	default:
-		l.addrs, _ = r.known.Peek(q)
-	}
-	if l.addrs == nil {
-		l.err = dnsError(q.host, err)
 	}
 	delete(r.running, q)
 	close(l.done)
@@ -152,11 +158,11 @@ func NotFound(err error) bool {
 	return ok && dns.IsNotFound
 }
 
-// dnsError explains why host has no addresses. A nil err means that it has none.
+func notFound(host string) error {
+	return &net.DNSError{Name: host, Err: "no such host", IsNotFound: true}
+}
+
 func dnsError(host string, err error) error {
-	if err == nil {
-		return &net.DNSError{Name: host, Err: "no such host", IsNotFound: true}
-	}
 	if _, ok := errors.AsType[*net.DNSError](err); ok {
 		return err
 	}

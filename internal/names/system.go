@@ -45,7 +45,7 @@ func (s *system) lookup(ctx context.Context, network, host string) ([]netip.Addr
 		}
 		addrs, err := r.LookupNetIP(ctx, network, host)
 		if _, ok := errors.AsType[*net.AddrError](err); ok { // the hosts file has only the other family
-			return nil, dnsError(host, nil)
+			return nil, notFound(host)
 		}
 		return addrs, err
 	}

@@ -88,7 +88,7 @@ func (s *Service) readDocuments(ctx context.Context, tx *transaction, unread *un
 	if tx.secrets == nil {
 		tx.secrets = map[string]string{}
 	}
-	results := discovery.Hosts(s.cfg.DiscoveryHosts).Read(ctx, slices.Collect(maps.Values(unread.urls)))
+	results := discovery.Hosts(s.cfg.DiscoveryHosts).Read(ctx, &s.discoveryNames, slices.Collect(maps.Values(unread.urls)))
 	for document, at := range unread.urls {
 		if tx.documents[document] = readError(document, results[at].Err); results[at].Err == nil {
 			tx.secrets[document] = results[at].Summary
@@ -169,7 +169,7 @@ func (s *Service) RefreshDocuments(ctx context.Context) error {
 			}
 		}
 	}
-	results := discovery.Hosts(s.cfg.DiscoveryHosts).Read(ctx, urls)
+	results := discovery.Hosts(s.cfg.DiscoveryHosts).Read(ctx, &s.discoveryNames, urls)
 	var errs []error
 	outcomes := map[[2]string]error{} // by group and origin
 	for _, u := range uses {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -155,6 +156,8 @@ type Service struct {
 	indexes *lru.Cache[string, *groupIndexes]
 	// legacyClients holds the connections that noteLegacyClient recorded.
 	legacyClients *lru.Cache[net.Addr, struct{}]
+	// discoveryNames resolves the hosts of discovery documents.
+	discoveryNames names.Resolver
 
 	draining context.Context // ends with Drain
 	drain    context.CancelFunc

@@ -13,6 +13,7 @@ import (
 
 	logsv1 "go.opentelemetry.io/proto/otlp/logs/v1"
 
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/otlp"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -62,7 +63,8 @@ func newExporter(cfg Config) (*exporter, error) {
 	if strings.Trim(u.Path, "/") == "" {
 		u.Path = "/v1/logs"
 	}
-	e := &exporter{cfg: cfg, url: u.String(), queue: make(chan *musterv1.AuditRecord, maxWaiting), transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}
+	e := &exporter{cfg: cfg, url: u.String(), queue: make(chan *musterv1.AuditRecord, maxWaiting)}
+	e.transport = &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: new(names.Resolver).Dial, ForceAttemptHTTP2: true}
 	_, err = e.header()
 	return e, err
 }

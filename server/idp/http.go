@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/musterhq/muster/internal/names"
 )
 
 // Bounds of a request to a provider, and of its answer, in bytes.
@@ -33,8 +35,11 @@ func CheckURL(text string) error {
 
 // HTTPClient returns a client for a provider whose certificate chains to ca, PEM, or without it to
 // the system's authorities. It requests only what [CheckURL] accepts, and keeps no connection open.
-func HTTPClient(ca string) *http.Client {
-	t := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+// The client remembers the provider's addresses, so keep it for later requests.
+func HTTPClient(ca string) *http.Client { return httpClient(ca, new(names.Resolver)) }
+
+func httpClient(ca string, r *names.Resolver) *http.Client {
+	t := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: r.Dial, ForceAttemptHTTP2: ca == "", DisableKeepAlives: true}
 	if ca != "" {
 		t.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
 		t.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(ca))

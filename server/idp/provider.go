@@ -14,6 +14,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/sync/singleflight"
 
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -49,6 +50,7 @@ type Provider struct {
 	file     atomic.Pointer[file]
 	keys     atomic.Pointer[keys]
 	fetching singleflight.Group
+	names    names.Resolver
 }
 
 // keys are the last good signing keys of an issuer.
@@ -156,7 +158,7 @@ func (p *Provider) refresh(ctx context.Context, f *file, age time.Duration) {
 		} else if since := p.now().Sub(next.asked); since < age && (!next.failed || since < keysRetry) {
 			return nil, nil
 		}
-		set, err := fetchKeys(ctx, f)
+		set, err := p.fetchKeys(ctx, f)
 		if p.Report != nil {
 			p.Report(f.Issuer, err)
 		}
@@ -171,8 +173,8 @@ func (p *Provider) refresh(ctx context.Context, f *file, age time.Duration) {
 	})
 }
 
-func fetchKeys(ctx context.Context, f *file) (*oidc.StaticKeySet, error) {
-	client := HTTPClient(f.ca)
+func (p *Provider) fetchKeys(ctx context.Context, f *file) (*oidc.StaticKeySet, error) {
+	client := httpClient(f.ca, &p.names)
 	discovered, err := oidc.NewProvider(oidc.ClientContext(ctx, client), f.Issuer)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package secrets
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +12,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/musterhq/muster/internal/names"
 )
 
 // manager is an entry of the file.
@@ -27,8 +30,8 @@ type manager struct {
 
 var managerName = regexp.MustCompile(`^[a-zA-Z0-9_-]+/[a-zA-Z0-9_-]+$`)
 
-// readFile reads the managers.
-func readFile(name string) ([]manager, error) {
+// readFile reads the managers. The resolver may be nil.
+func readFile(name string, resolver *names.Resolver) ([]manager, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {
 		return nil, err
@@ -51,6 +54,9 @@ func readFile(name string) ([]manager, error) {
 			return nil, fmt.Errorf("%s: manager %q: %w", name, m.Name, err)
 		}
 		seen[m.Name] = true
+		if m.Vault != nil {
+			m.Vault.names = cmp.Or(resolver, new(names.Resolver))
+		}
 	}
 	return file.Managers, nil
 }

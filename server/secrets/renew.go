@@ -42,7 +42,7 @@ func (m Managers) RenewTokens(ctx context.Context, report func(manager string, e
 
 // renewDue renews the tokens that are new or due, and returns when each is due next.
 func (m Managers) renewDue(ctx context.Context, due map[lease]*time.Time, now time.Time, report func(string, error)) map[lease]*time.Time {
-	managers, _ := readFile(m.File) // lookups report this error, and that of a token file
+	managers, _ := readFile(m.File, m.names) // lookups report this error, and that of a token file
 	next := map[lease]*time.Time{}
 	var renewals sync.WaitGroup
 	defer renewals.Wait()

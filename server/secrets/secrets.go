@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/musterhq/muster/internal/names"
 )
 
 const (
@@ -44,14 +46,19 @@ func ManagerOf(ref string) string {
 // has none.
 type Managers struct {
 	File string
+
+	names *names.Resolver // may be nil
 }
+
+// New returns the Managers of a file. Unlike a literal, they remember the managers' addresses while DNS fails.
+func New(file string) Managers { return Managers{File: file, names: new(names.Resolver)} }
 
 // Check reports what is wrong with the file.
 func (m Managers) Check() error {
 	if m.File == "" {
 		return nil
 	}
-	_, err := readFile(m.File)
+	_, err := readFile(m.File, m.names)
 	return err
 }
 
@@ -61,7 +68,7 @@ func (m Managers) Lookup(ctx context.Context, group string, refs []string) (map[
 	var managers []manager
 	if m.File != "" {
 		var err error
-		if managers, err = readFile(m.File); err != nil {
+		if managers, err = readFile(m.File, m.names); err != nil {
 			for _, ref := range refs {
 				failed[ref] = errors.New("the servers' secret managers file cannot be read")
 			}

@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+
+	"github.com/musterhq/muster/internal/names"
 )
 
 // vault is a HashiCorp Vault or OpenBao with a key-value engine, version 1 or 2.
@@ -17,6 +19,8 @@ type vault struct {
 	TokenFile string `yaml:"token_file"`
 	Namespace string `yaml:"namespace"`
 	CAFile    string `yaml:"ca_file"`
+
+	names *names.Resolver
 }
 
 func (v *vault) check() error {

@@ -76,7 +76,7 @@ func (v *vault) connect() (*vaultClient, error) {
 	}
 	return &vaultClient{vault: v, token: token, http: &http.Client{
 		Timeout:       vaultTimeout,
-		Transport:     &http.Transport{TLSClientConfig: config, MaxIdleConnsPerHost: concurrentReads, TLSHandshakeTimeout: vaultTimeout},
+		Transport:     &http.Transport{DialContext: v.names.Dial, TLSClientConfig: config, MaxIdleConnsPerHost: concurrentReads, TLSHandshakeTimeout: vaultTimeout},
 		CheckRedirect: followStandby,
 	}}, nil
 }

@@ -13,6 +13,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/musterhq/muster/internal/names"
 )
 
 // Secrets are those of the pod's namespace. A few requests do not justify client-go in muster's binary.
@@ -32,7 +34,7 @@ func InCluster(apiServer string) (*Secrets, error) {
 	}
 	return &Secrets{
 		url: "https://" + apiServer, namespace: string(namespace), token: string(token),
-		client: &http.Client{Timeout: time.Minute, Transport: &http.Transport{TLSClientConfig: trusting(ca), DisableKeepAlives: true}},
+		client: &http.Client{Timeout: time.Minute, Transport: &http.Transport{DialContext: new(names.Resolver).Dial, TLSClientConfig: trusting(ca), DisableKeepAlives: true}},
 	}, nil
 }
 

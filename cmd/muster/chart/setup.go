@@ -9,6 +9,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/musterhq/muster/internal/endpoints"
+	"github.com/musterhq/muster/internal/names"
 )
 
 // One attempt takes attemptTimeout at most; the next begins after attemptPause.
@@ -76,7 +79,7 @@ func (r Release) attempt(ctx context.Context, secrets *Secrets, logger *slog.Log
 	if err != nil {
 		return err
 	}
-	conn, err := grpc.NewClient("passthrough:///"+r.Admin, grpc.WithTransportCredentials(credentials.NewTLS(trusting(authority["tls.crt"]))))
+	conn, err := endpoints.Endpoint(r.Admin).Dial(new(names.Resolver), grpc.WithTransportCredentials(credentials.NewTLS(trusting(authority["tls.crt"]))))
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+
+	"github.com/musterhq/muster/internal/names"
 )
 
 // consoleLink returns a URL that opens a server's console signed in with a key, once.
@@ -15,7 +17,7 @@ func consoleLink(ctx context.Context, addr, key string) (string, error) {
 		return "", err
 	}
 	req.Header.Set("X-Api-Key", key)
-	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: startTimeout}).Do(req)
+	resp, err := (&http.Client{Transport: &http.Transport{DialContext: new(names.Resolver).Dial, DisableKeepAlives: true}, Timeout: startTimeout}).Do(req)
 	if err != nil {
 		return "", err
 	}

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/musterhq/muster/internal/endpoints"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"google.golang.org/grpc"
@@ -34,7 +36,7 @@ type api struct {
 func dial(addr, key string) (*api, error) {
 	// A server in its own process does not listen yet, and gRPC would wait for a second or more.
 	reconnect := backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.6, MaxDelay: 200 * time.Millisecond}
-	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
+	conn, err := endpoints.Endpoint(addr).Dial(new(names.Resolver), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: startTimeout}))
 	if err != nil {
 		return nil, fmt.Errorf("connect to the admin API: %w", err)

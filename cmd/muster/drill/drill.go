@@ -21,6 +21,7 @@ import (
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/dataplane/gateway"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/relay"
 )
 
@@ -308,8 +309,7 @@ func await(ctx context.Context, ok func() bool) error {
 // speaks returns nil when an HTTP listener answers. It is asked what no route can
 // match, a request without a Host: a drill sends nothing to anybody's upstream.
 func speaks(ctx context.Context, addr net.Addr) error {
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "tcp", addr.String())
+	conn, err := new(names.Resolver).Dial(ctx, "tcp", addr.String())
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrServes, err)
 	}
@@ -332,7 +332,7 @@ func speaks(ctx context.Context, addr net.Addr) error {
 
 // ready asks the gateway whether it is.
 func ready(ctx context.Context, status net.Addr) error {
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client := &http.Client{Transport: &http.Transport{DialContext: new(names.Resolver).Dial, DisableKeepAlives: true}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+status.String()+"/status/ready", nil)
 	if err != nil {
 		return err

@@ -27,7 +27,7 @@ type admin struct{ transport *http.Transport }
 func newAdmin(socket func() string) admin {
 	return admin{&http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket())
+			return new(net.Dialer).DialContext(ctx, "unix", socket()) // vet:allow a Unix socket has no host name
 		},
 		// An open connection would still lead to the previous process after a hot restart.
 		DisableKeepAlives: true,

@@ -21,6 +21,7 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/ingress/controller"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/profile"
 )
 
@@ -72,7 +73,8 @@ func connect(cfg *profile.IngressFlags) (_ rest.Interface, namespace string, _ e
 	if err != nil {
 		return nil, "", err
 	}
-	config.QPS = -1 // the controller bounds its concurrent calls, and the API server their rate
+	config.Dial = new(names.Resolver).Dialer(net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}) // client-go's values
+	config.QPS = -1                                                                                              // the controller bounds its concurrent calls, and the API server their rate
 	api, err := rest.UnversionedRESTClientFor(dynamic.ConfigFor(config))
 	return api, namespace, err
 }

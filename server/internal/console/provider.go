@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -41,6 +42,7 @@ type provider struct {
 	mu     sync.Mutex // held during a discovery
 	of     *musterv1.GetIdentityProviderResponse
 	until  time.Time
+	http   *http.Client // for the CA in of
 	client *signin.Client
 	err    error
 }
@@ -61,8 +63,11 @@ func (p *provider) discover(ctx context.Context, callback string) (signin.Client
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if settings := p.settings(); !p.now().Before(p.until) || !proto.Equal(settings, p.of) {
+		if p.http == nil || settings.GetCa() != p.of.GetCa() {
+			p.http = idp.HTTPClient(settings.GetCa())
+		}
 		// Other callers get the result too, so this one must not be able to cancel it.
-		p.client, p.err = signin.Discover(oidc.ClientContext(context.WithoutCancel(ctx), idp.HTTPClient(settings.GetCa())), settings)
+		p.client, p.err = signin.Discover(oidc.ClientContext(context.WithoutCancel(ctx), p.http), settings)
 		if p.of, p.until = settings, p.now().Add(discoveryLifetime); p.err != nil {
 			p.until = p.now().Add(failureLifetime)
 		}
@@ -115,8 +120,10 @@ func (p *provider) exchange(ctx context.Context, address, callback, code, verifi
 	case <-ctx.Done():
 		return nil, signInFailure(ctx.Err())
 	}
-	t := &tokens{config: c.Config, ca: p.settings().GetCa(), now: p.now}
-	if err := t.take(c.Config.Exchange(oidc.ClientContext(ctx, idp.HTTPClient(t.ca)), code, oauth2.VerifierOption(verifier))); err != nil {
+	p.mu.Lock()
+	t := &tokens{config: c.Config, http: p.http, now: p.now}
+	p.mu.Unlock()
+	if err := t.take(c.Config.Exchange(oidc.ClientContext(ctx, t.http), code, oauth2.VerifierOption(verifier))); err != nil {
 		return nil, signInFailure(err)
 	}
 	return t.current, nil
@@ -125,7 +132,7 @@ func (p *provider) exchange(ctx context.Context, address, callback, code, verifi
 // tokens are a person's tokens.
 type tokens struct {
 	config oauth2.Config
-	ca     string
+	http   *http.Client
 	now    func() time.Time
 
 	mu               sync.Mutex // held during a renewal: a refresh token may work only once
@@ -149,7 +156,7 @@ func (t *tokens) current(ctx context.Context) (string, error) {
 	defer t.mu.Unlock()
 	if now := t.now(); t.refresh != "" && t.expires.Sub(now) < renewBefore && now.Sub(t.renewed) >= renewInterval {
 		// An interrupted request could use up the refresh token and lose its successor.
-		ctx := oidc.ClientContext(context.WithoutCancel(ctx), idp.HTTPClient(t.ca))
+		ctx := oidc.ClientContext(context.WithoutCancel(ctx), t.http)
 		err := t.take(t.config.TokenSource(ctx, &oauth2.Token{RefreshToken: t.refresh}).Token())
 		if _, final := refused(err); final || t.id == "" {
 			t.id, t.refresh = "", ""

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/openid"
 )
 
@@ -97,10 +98,13 @@ type Result struct {
 }
 
 // Read fetches documents concurrently. It returns a result for each URL.
-func (h Hosts) Read(ctx context.Context, urls []string) map[string]Result {
+func (h Hosts) Read(ctx context.Context, r *names.Resolver, urls []string) map[string]Result {
 	client := &http.Client{
-		Timeout:   timeout,
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSHandshakeTimeout: timeout, MaxResponseHeaderBytes: 64 << 10},
+		Timeout: timeout,
+		Transport: &http.Transport{
+			Proxy: http.ProxyFromEnvironment, DialContext: r.Dial, ForceAttemptHTTP2: true,
+			DisableKeepAlives: true, TLSHandshakeTimeout: timeout, MaxResponseHeaderBytes: 64 << 10,
+		},
 		CheckRedirect: func(next *http.Request, before []*http.Request) error {
 			switch {
 			case len(before) > maxRedirects:

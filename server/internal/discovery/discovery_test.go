@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/musterhq/muster/internal/names"
 )
 
 func TestHosts_Allows(t *testing.T) {
@@ -87,7 +89,7 @@ func TestRead(t *testing.T) {
 	for at := range want {
 		urls = append(urls, at)
 	}
-	results := Hosts{listed.URL, untrusted.URL}.Read(t.Context(), urls)
+	results := Hosts{listed.URL, untrusted.URL}.Read(t.Context(), new(names.Resolver), urls)
 	for at, part := range want {
 		got := results[at].Summary
 		if err := results[at].Err; err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -75,7 +76,7 @@ func New(cfg Config) *Notifier {
 		transport: &http.Transport{
 			Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10,
 			// A dial outlives its request.
-			DialContext: (&net.Dialer{Timeout: requestTimeout}).DialContext, TLSHandshakeTimeout: requestTimeout,
+			DialContext: new(names.Resolver).Dialer(net.Dialer{Timeout: requestTimeout}), TLSHandshakeTimeout: requestTimeout,
 		},
 	}
 }

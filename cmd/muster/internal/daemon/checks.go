@@ -62,7 +62,7 @@ func checkProcess(v settingValues, addressKeys ...string) error {
 	for _, key := range append(addressKeys, "ops_addr") {
 		_, port, err := net.SplitHostPort(v[key])
 		if err == nil {
-			_, err = net.DefaultResolver.LookupPort(context.Background(), "tcp", port)
+			_, err = net.DefaultResolver.LookupPort(context.Background(), "tcp", port) // vet:allow a port is not looked up in DNS
 		}
 		if err != nil && v[key] != "" {
 			return withoutTokens("%s: %q is not valid: want host:port, with a port up to 65535", key, v[key])

@@ -18,6 +18,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/daemon"
+	"github.com/musterhq/muster/internal/names"
 )
 
 // Command returns `muster setup`.
@@ -164,7 +165,7 @@ func (r role) sayNext(ctx context.Context, a *cmdline.App, given, s settings, ho
 
 // addressTowards returns the source address of the route to a host:port. It sends no packet there.
 func addressTowards(ctx context.Context, peer string) (string, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "udp", peer)
+	conn, err := new(names.Resolver).Dial(ctx, "udp", peer)
 	if err != nil {
 		return "", err
 	}

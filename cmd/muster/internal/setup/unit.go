@@ -16,6 +16,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/sleep"
 )
 
@@ -81,6 +82,7 @@ func (r role) awaitReady(ctx context.Context, opsAddr string) error {
 		host = "127.0.0.1"
 	}
 	client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
+		DialContext:       new(names.Resolver).Dial,
 		DisableKeepAlives: true,
 		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // a probe of this host, which sends nothing
 	}}
