@@ -624,6 +624,36 @@ func TestDNS_FollowsChanges(t *testing.T) {
 	testwait.Until(t, "a name that exists no longer is not used", func() bool { return l.shares(6, "/")["b"] == 6 })
 }
 
+func TestDNS_ASilentNameDoesNotDelayAnother(t *testing.T) {
+	port := lbEndpoint(echo(t, "a").URL, 0).GetEndpoint().GetAddress().GetSocketAddress().GetPortValue()
+	l := bareLab(t)
+	names := &fakeNames{addrs: map[string][]string{"a.test": {"127.0.0.1"}}}
+	silence := make(chan struct{})
+	defer close(silence)
+	var lookups atomic.Int32
+	l.gw.dnsRefresh = 10 * time.Millisecond
+	l.gw.resolver.Source = func(ctx context.Context, network, name string) ([]netip.Addr, error) {
+		if name == "silent.test" && lookups.Add(1) > 2 { // after one for each family
+			<-silence
+		}
+		return names.LookupNetIP(ctx, network, name)
+	}
+	c := clusterOf("c")
+	c.ClusterDiscoveryType = &clusterv3.Cluster_Type{Type: clusterv3.Cluster_STRICT_DNS}
+	c.EdsClusterConfig, c.DnsLookupFamily = nil, clusterv3.Cluster_V4_PREFERRED
+	c.LoadAssignment = &endpointv3.ClusterLoadAssignment{ClusterName: "c", Endpoints: []*endpointv3.LocalityLbEndpoints{{LbEndpoints: []*endpointv3.LbEndpoint{
+		named4("silent.test", port), named4("a.test", port),
+	}}}}
+	l.apply(res("http", httpListener()), res("muster", routeConfiguration()), res("c", c), catchAll(to("/", "c")))
+	l.base = "http://" + l.gw.Addr("http").String()
+	testwait.Until(t, "a lookup hangs", func() bool { return lookups.Load() > 2 })
+	if got := l.shares(2, "/"); got["a"] != 2 {
+		t.Errorf("while a lookup hangs: %v", got)
+	}
+	names.set("a.test")
+	testwait.Until(t, "the other name is followed", func() bool { return l.do("GET", "/").status == http.StatusServiceUnavailable })
+}
+
 func named4(name string, port uint32) *endpointv3.LbEndpoint {
 	return &endpointv3.LbEndpoint{HostIdentifier: &endpointv3.LbEndpoint_Endpoint{Endpoint: &endpointv3.Endpoint{Address: address(name, port)}}}
 }

@@ -52,13 +52,14 @@ func (s *system) lookup(ctx context.Context, network, host string) ([]netip.Addr
 	// Without StrictErrors, one late response would drop an address family or select another search domain.
 	quick := &quickDialer{system: s}
 	addrs, quickErr := pass(s.quick, &net.Resolver{Dial: quick.dial, StrictErrors: true})
-	if quickErr == nil || NotFound(quickErr) && !quick.skipped() {
+	silent, slow := quick.skipped()
+	// A name server that was left out may know a name that the next one does not.
+	if quickErr == nil && !slow || NotFound(quickErr) && !silent {
 		return addrs, quickErr
 	}
-	// A slow name server may know a name that the next one does not.
 	addrs, err := pass(s.patient, &net.Resolver{Dial: s.connect})
 	switch {
-	case err != nil && NotFound(quickErr):
+	case err != nil && NotFound(quickErr) && !slow:
 		return nil, quickErr
 	case NotFound(err):
 		// Go also says so if the query for the right search domain failed, as when an outage ends during the pass.
@@ -79,7 +80,8 @@ func (s *system) connect(ctx context.Context, network, server string) (net.Conn,
 // quickDialer connects to the name servers in one quick pass.
 type quickDialer struct {
 	system *system
-	silent sync.Map // the addresses of name servers
+	// These are sets of the addresses of name servers.
+	silent, responded sync.Map
 }
 
 // dial relies on Go's resolver to cancel ctx when the query is over.
@@ -92,7 +94,11 @@ func (d *quickDialer) dial(ctx context.Context, network, server string) (net.Con
 		d.silent.Store(server, true)
 		cancel(os.ErrDeadlineExceeded)
 	})
-	context.AfterFunc(query, func() { timer.Stop() })
+	context.AfterFunc(query, func() {
+		if timer.Stop() {
+			d.responded.Store(server, true)
+		}
+	})
 	conn, err := d.system.connect(query, network, server)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err} // StrictErrors ignores other types
@@ -100,9 +106,11 @@ func (d *quickDialer) dial(ctx context.Context, network, server string) (net.Con
 	return conn, nil
 }
 
-func (d *quickDialer) skipped() bool {
-	for range d.silent.Range {
-		return true
+// skipped reports whether a name server was left out, and whether one was although it responded to another query.
+func (d *quickDialer) skipped() (silent, slow bool) {
+	for server := range d.silent.Range {
+		_, responded := d.responded.Load(server)
+		silent, slow = true, slow || responded
 	}
-	return false
+	return silent, slow
 }
