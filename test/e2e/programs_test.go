@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"os"
 
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/envoy"
@@ -19,9 +20,15 @@ var (
 	grpcServer string
 )
 
+// builtVariable names the binary of muster for a test that runs again in namespaces.
+const builtVariable = "MUSTER_E2E_BUILT"
+
 func buildPrograms(ctx context.Context, dir string) (err error) {
 	if len(envoys) == 0 {
 		return fmt.Errorf("%s is not set: run these tests by make e2e", envoy.BinariesVariable)
+	}
+	if muster = os.Getenv(builtVariable); muster != "" {
+		return nil
 	}
 	if muster, err = control.Build(ctx, dir); err != nil {
 		return err

@@ -223,6 +223,9 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 		return nil, err
 	}
 	e.boundStats(b)
+	if err := boundDNS(b); err != nil {
+		return nil, err
+	}
 	if e.TTLGuard {
 		guardByTTL(b)
 	}

@@ -1,0 +1,116 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/musterhq/muster/internal/testdns"
+)
+
+// nodeAt serves its own IP address on port 8000.
+func nodeAt(t *testing.T, ip string) {
+	t.Helper()
+	ln, err := net.Listen("tcp", ip+":8000")
+	if err != nil {
+		t.Fatal(err)
+	}
+	handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, ip) })
+	node := &httptest.Server{Listener: ln, Config: &http.Server{Handler: handler}}
+	node.Start()
+	t.Cleanup(node.Close)
+}
+
+// awaitNode waits until a path leads to the node at an IP address, on every data plane.
+func awaitNode(t *testing.T, planes []*plane, path, ip string) {
+	t.Helper()
+	for _, p := range planes {
+		if err := eventually(t.Context(), 50*time.Second, func() error {
+			status, body, err := p.get(t.Context(), "http://"+p.gate.HTTP+path)
+			if err == nil && body != ip {
+				err = fmt.Errorf("status %d from %q, want the node at %s", status, body, ip)
+			}
+			return err
+		}); err != nil {
+			t.Fatalf("%s: %s: %v", p.name, path, err)
+		}
+	}
+}
+
+const namedRoutes = `routes:
+- {id: ip, uri: /ip, upstream: {nodes: {'127.0.0.1:8000': 1}}}
+- {id: name, uri: /name, upstream: {nodes: {'orders.test:8000': 1}}}
+`
+
+// startWithRoutes starts two nodes, and then data planes for a configuration.
+func startWithRoutes(t *testing.T, config string) []*plane {
+	t.Helper()
+	nodeAt(t, "127.0.0.1")
+	nodeAt(t, "127.0.0.2")
+	const group = withAgents + "names"
+	s := newSiteHere(t)
+	s.group(t, group)
+	if _, err := s.sync(t.Context(), group, config); err != nil {
+		t.Fatal(err)
+	}
+	return s.planes(t, group)
+}
+
+func TestNames_DataPlanesStartWhileDNSIsSilent(t *testing.T) {
+	if !testdns.Enter(t, builtVariable+"="+muster) {
+		return
+	}
+	server := testdns.Start(t, "127.0.0.51", testdns.Silent)
+	testdns.Configure(t, server)
+	config := namedRoutes
+	for i := range 200 {
+		config += fmt.Sprintf("- {id: r%[1]d, uri: /r%[1]d, upstream: {nodes: {'r%[1]d.test:8000': 1}}}\n", i)
+	}
+	planes := startWithRoutes(t, config)
+	awaitNode(t, planes, "/ip", "127.0.0.1")
+	server.Set(testdns.Only("orders.test", "127.0.0.2"))
+	awaitNode(t, planes, "/name", "127.0.0.2")
+}
+
+func TestNames_DataPlanesFollowAReplacedNameServer(t *testing.T) {
+	if !testdns.Enter(t, builtVariable+"="+muster) {
+		return
+	}
+	old := testdns.Start(t, "127.0.0.51", testdns.Only("orders.test", "127.0.0.1"))
+	testdns.Configure(t, old)
+	planes := startWithRoutes(t, namedRoutes)
+	awaitNode(t, planes, "/name", "127.0.0.1")
+	old.Set(testdns.Silent)
+	testdns.Configure(t, testdns.Start(t, "127.0.0.52", testdns.Only("orders.test", "127.0.0.2")))
+	awaitNode(t, planes, "/name", "127.0.0.2")
+}
+
+func TestNames_DataPlanesAndPluginsOutlastADeadFirstNameServer(t *testing.T) {
+	if !testdns.Enter(t, builtVariable+"="+muster) {
+		return
+	}
+	second := testdns.Start(t, "127.0.0.52", testdns.Only("orders.test", "127.0.0.1"))
+	testdns.Configure(t, testdns.Start(t, "127.0.0.51", testdns.Silent), second)
+	planes := startWithRoutes(t, namedRoutes+
+		"- {id: opa, uri: /opa, upstream: {nodes: {'127.0.0.1:8000': 1}}, plugins: {opa: {host: 'http://orders.test:8181', policy: p}}}\n"+
+		"- {id: auth, uri: /auth, upstream: {nodes: {'127.0.0.1:8000': 1}}, plugins: {forward-auth: {uri: 'http://orders.test:8000/'}}}\n")
+	ln, err := net.Listen("tcp", "127.0.0.1:8181")
+	if err != nil {
+		t.Fatal(err)
+	}
+	allow := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, `{"result":{"allow":true}}`) })
+	opa := &httptest.Server{Listener: ln, Config: &http.Server{Handler: allow}}
+	opa.Start()
+	defer opa.Close()
+	for _, path := range []string{"/name", "/opa", "/auth"} {
+		awaitNode(t, planes, path, "127.0.0.1")
+	}
+	second.Set(testdns.Only("orders.test", "127.0.0.2"))
+	awaitNode(t, planes, "/name", "127.0.0.2")
+}
