@@ -22,7 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/endpoints"
-	"github.com/musterhq/muster/internal/names"
+	dns "github.com/musterhq/muster/internal/names"
 )
 
 // UpstreamConfig configures an Upstream. See the fields of Config with the same names.
@@ -58,7 +58,7 @@ func (r renewed) Clone() credentials.TransportCredentials { return r }
 type Upstream struct {
 	servers  []string
 	current  func() []string // may be nil
-	names    names.Resolver
+	names    dns.Resolver
 	tls      func() (*tls.Config, error)
 	creds    credentials.TransportCredentials
 	options  []grpc.DialOption
