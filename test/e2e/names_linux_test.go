@@ -8,6 +8,9 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,7 +35,7 @@ func awaitNode(t *testing.T, planes []*plane, path, ip string) {
 	t.Helper()
 	for _, p := range planes {
 		if err := eventually(t.Context(), 50*time.Second, func() error {
-			status, body, err := p.get(t.Context(), "http://"+p.gate.HTTP+path)
+			status, body, err := p.get(t.Context(), "shop.test"+path)
 			if err == nil && body != ip {
 				err = fmt.Errorf("status %d from %q, want the node at %s", status, body, ip)
 			}
@@ -76,6 +79,21 @@ func TestNames_DataPlanesStartWhileDNSIsSilent(t *testing.T) {
 	awaitNode(t, planes, "/ip", "127.0.0.1")
 	server.Set(testdns.Only("orders.test", "127.0.0.2"))
 	awaitNode(t, planes, "/name", "127.0.0.2")
+}
+
+func TestNames_CommandLineOutlastsADeadFirstNameServer(t *testing.T) {
+	if !testdns.Enter(t, builtVariable+"="+muster) {
+		return
+	}
+	testdns.Configure(t, testdns.Start(t, "127.0.0.51", testdns.Silent), testdns.Start(t, "127.0.0.52", testdns.Only("cp.test", "127.0.0.1")))
+	s := newSite(t, 0)
+	_, port, _ := net.SplitHostPort(s.AdminAddrs[0])
+	// With the system's timeouts, the search domains alone take 25 seconds.
+	cmd := exec.CommandContext(t.Context(), muster, "group", "list", "--addr", "http://cp.test:"+port, "--insecure", "--request-timeout", "15s")
+	cmd.Env = append(os.Environ(), "MUSTER_API_KEY="+s.Key, "XDG_CONFIG_HOME="+t.TempDir())
+	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "default") {
+		t.Errorf("%v: %s", err, out)
+	}
 }
 
 func TestNames_DataPlanesFollowAReplacedNameServer(t *testing.T) {
