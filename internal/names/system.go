@@ -68,11 +68,16 @@ func (s *system) lookup(ctx context.Context, network, host string) ([]netip.Addr
 	return addrs, err
 }
 
-// connect returns a connection for one query. It is closed when ctx ends: Go's resolver would keep reading.
+// connect returns a connection for one query. It is closed when ctx is canceled: Go's resolver would keep
+// reading until the deadline.
 func (s *system) connect(ctx context.Context, network, server string) (net.Conn, error) {
 	conn, err := s.dial(ctx, network, server)
 	if err == nil {
-		context.AfterFunc(ctx, func() { _ = conn.Close() })
+		context.AfterFunc(ctx, func() {
+			if errors.Is(ctx.Err(), context.Canceled) { // a deadline must be reported as a timeout
+				_ = conn.Close()
+			}
+		})
 	}
 	return conn, err
 }

@@ -73,6 +73,18 @@ func TestSystem(t *testing.T) {
 	}
 }
 
+func TestSystem_SilenceIsATimeout(t *testing.T) {
+	if !testdns.Enter(t) {
+		return
+	}
+	testdns.Configure(t, testdns.Start(t, "127.0.0.51", testdns.Silent))
+	var r Resolver
+	defer r.Close()
+	if _, err := r.LookupNetIP(t.Context(), "ip", "orders.test."); err == nil || !strings.HasSuffix(err.Error(), "i/o timeout") {
+		t.Errorf("%v, want a timeout", err)
+	}
+}
+
 func TestSystem_SilentNamesDoNotStarveOthers(t *testing.T) {
 	if !testdns.Enter(t) {
 		return
