@@ -77,7 +77,7 @@ func ownLookups(t *testing.T, name, source string) (found []string) {
 
 // The controller's module is not in `go list ./...`, so this walks the tree.
 func TestNamesAreResolvedInOnePackage(t *testing.T) {
-	exempt := []string{"internal/names", "raftstore", "test", "ingress/test", "bench", "examples", "tools"}
+	exempt := []string{"internal/names", "test", "ingress/test", "bench", "examples", "tools"}
 	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:

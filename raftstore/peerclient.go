@@ -44,7 +44,7 @@ func (c *clients) at(addr string) (musterv1.PeerServiceClient, error) {
 	if cc := c.byAddr[addr]; cc != nil {
 		return musterv1.NewPeerServiceClient(cc), nil
 	}
-	cc, err := grpc.NewClient("passthrough:///"+addr,
+	cc, err := grpc.NewClient("passthrough:///"+addr, // vet:allow the dialer resolves the name
 		grpc.WithTransportCredentials(connIdentity{}),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			return c.w.dial(ctx, addr, protoPeer, c.s.idAt(addr))

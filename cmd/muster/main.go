@@ -8,9 +8,12 @@ import (
 	"syscall"
 
 	"github.com/musterhq/muster/cmd/muster/cli"
+	"github.com/musterhq/muster/internal/endpoints"
+	"github.com/musterhq/muster/internal/names"
 )
 
 func main() {
+	endpoints.ResolveProxies(new(names.Resolver))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
 	os.Exit(cli.Run(ctx, os.Args[1:], cli.OSEnv()))

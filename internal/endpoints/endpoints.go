@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/resolver"
 
 	"github.com/musterhq/muster/internal/names"
 )
@@ -36,8 +37,8 @@ func (e Endpoint) Target() string {
 
 // Dial returns a client of the endpoint. The authority, and so the name that TLS verifies, is the target's.
 func (e Endpoint) Dial(r *names.Resolver, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
-	// Where gRPC resolves a name itself, as that of a proxy, it would also wait for a TXT lookup.
-	opts = append(slices.Clip(opts), grpc.WithResolvers(dnsBuilder{r}), grpc.WithDisableServiceConfig())
+	// Where gRPC resolves a name itself, it would also wait for a TXT lookup.
+	opts = append(slices.Clip(opts), grpc.WithResolvers(dnsBuilder{r, resolver.Get("dns")}), grpc.WithDisableServiceConfig())
 	target, address := e.split()
 	if address == "" {
 		return grpc.NewClient(target, opts...) // vet:allow with dnsBuilder

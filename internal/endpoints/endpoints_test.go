@@ -23,9 +23,12 @@ import (
 
 func TestMain(m *testing.M) {
 	// net/http reads these once.
-	if err := errors.Join(os.Setenv("HTTPS_PROXY", "http://127.0.0.1:1"), os.Setenv("NO_PROXY", ".test")); err != nil {
+	if err := errors.Join(os.Setenv("HTTPS_PROXY", "http://proxy.invalid:1"), os.Setenv("NO_PROXY", ".test")); err != nil {
 		panic(err)
 	}
+	ResolveProxies(&names.Resolver{Source: func(context.Context, string, string) ([]netip.Addr, error) {
+		return []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil
+	}})
 	m.Run()
 }
 

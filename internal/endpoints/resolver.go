@@ -18,7 +18,14 @@ const lookupInterval = time.Second
 
 // dnsBuilder replaces gRPC's resolver for the scheme dns, whose lookups end with their connection.
 // A custom dialer would do that too, but gRPC then ignores HTTPS_PROXY.
-type dnsBuilder struct{ names *names.Resolver }
+type dnsBuilder struct {
+	names    *names.Resolver
+	fallback resolver.Builder
+}
+
+// ResolveProxies makes gRPC look the name of an HTTPS_PROXY up with r. gRPC has only a setting for the whole
+// process, so only a program's main function may call it, before anything else.
+func ResolveProxies(r *names.Resolver) { resolver.Register(dnsBuilder{r, resolver.Get("dns")}) }
 
 // Scheme implements resolver.Builder.
 func (dnsBuilder) Scheme() string { return "dns" }
@@ -31,7 +38,7 @@ func (b dnsBuilder) Build(target resolver.Target, cc resolver.ClientConn, opts r
 		host, port, err = net.SplitHostPort(target.Endpoint() + ":443") // gRPC's default
 	}
 	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || host == "" || port == "" || target.URL.Host != "" {
-		return resolver.Get("dns").Build(target, cc, opts)
+		return b.fallback.Build(target, cc, opts)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &nameWatcher{cancel: cancel, again: make(chan struct{}, 1)}

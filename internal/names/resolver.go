@@ -54,7 +54,8 @@ type lookup struct {
 // mapped to IPv6. Errors are of type [*net.DNSError].
 //
 // It starts a lookup unless one is running, and the lookup continues when ctx ends. If the lookup fails or
-// has taken 200 ms, the result is the last good addresses, if there are any. A name that does not exist loses them.
+// has taken 200 ms, or half of the time that ctx had left, the result is the last good addresses, if there are any.
+// A name that does not exist loses them.
 func (r *Resolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
 	return r.resolve(ctx, question{network, host}, true)
 }
@@ -72,8 +73,12 @@ func (r *Resolver) resolve(ctx context.Context, q question, allowStale bool) ([]
 	allowStale = allowStale && last != nil
 	if err == nil {
 		if allowStale {
+			wait := time.Until(l.started.Add(staleAfter))
+			if deadline, ok := ctx.Deadline(); ok {
+				wait = min(wait, time.Until(deadline)/2) // the caller still has to connect
+			}
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithDeadline(ctx, l.started.Add(staleAfter))
+			ctx, cancel = context.WithTimeout(ctx, wait)
 			defer cancel()
 		}
 		select {

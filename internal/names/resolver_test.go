@@ -78,6 +78,22 @@ func TestLookup_KeepsTheLastGoodAddresses(t *testing.T) {
 	})
 }
 
+func TestLookup_LeavesAHurriedCallerTimeToConnect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := Resolver{Source: respond(time.Second, nil, "127.0.0.1")}
+		defer r.Close()
+		if _, err := r.LookupNetIP(t.Context(), "ip", "a.test"); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), staleAfter/2)
+		defer cancel()
+		start := time.Now()
+		if _, err := r.LookupNetIP(ctx, "ip", "a.test"); err != nil || time.Since(start) != staleAfter/4 {
+			t.Errorf("%v after %s", err, time.Since(start))
+		}
+	})
+}
+
 func TestLookup_CallersShareOneLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lookups atomic.Int32

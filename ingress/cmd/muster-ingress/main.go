@@ -21,11 +21,13 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/ingress/controller"
+	"github.com/musterhq/muster/internal/endpoints"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/profile"
 )
 
 func main() {
+	endpoints.ResolveProxies(new(names.Resolver))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
 	env := profile.Env{Getenv: os.Getenv, Stdin: os.Stdin, Path: func(name string) string { return name }}
