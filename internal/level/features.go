@@ -196,6 +196,12 @@ const (
 
 // The preview has only a sentence for each of these. From level 5 on, no stored field causes them:
 const (
+	// DirectKeyShards: Envoy no longer crashes if a credential changes just as a drain ends, in a group whose credentials are in
+	// [shards](limits.md#many-credentials). Each connection manager of such a group grows by 34 KB, and the move into shards also drains
+	// connections without TLS.
+	//
+	// Remedy: The raise drains the old listeners, which can still crash. If the group has shards, change no credential until the drain time has passed.
+	DirectKeyShards = level6 | Feature(General) | iota
 	// APISIXIngressPaths: `muster ingress` matches the paths of [Ingresses for APISIX](kubernetes.md#ingresses-for-apisix) as
 	// APISIX's controller does. Below this level an `ImplementationSpecific` path is a prefix, and gets an Event.
 	APISIXIngressPaths = level5 | Feature(General) | iota

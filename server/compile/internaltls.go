@@ -72,6 +72,13 @@ func (c *Compiled) SharesTLS() bool {
 	return https != nil && SharesTLS(https.Body)
 }
 
+// FitsSeparateSSLs reports whether the listener https is small enough for Envoys that need a connection
+// manager for each ssl.
+func (c *Compiled) FitsSeparateSSLs() bool {
+	https := c.effective(Key{wire.ListenerType, ListenerHTTPS})
+	return https == nil || len(https.Body)+https.expansion <= maxListener
+}
+
 // HTTPSForEnvoy converts the listener https for an Envoy. If the Envoy's bootstrap has
 // [wire.InternalTLSCluster], certificates share one connection manager in [wire.InternalTLS], which
 // is returned as internal unless it is not needed. Otherwise each gets its own. A listener that is
@@ -209,12 +216,6 @@ func forwarding(id string, socket *corev3.TransportSocket, proxy *anypb.Any) *li
 		Filters:         []*listenerv3.Filter{{Name: "t", ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: proxy}}},
 		TransportSocket: &corev3.TransportSocket{Name: "t", ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: shortened(socket.GetTypedConfig())}},
 	}
-}
-
-// shortened gives a type URL the shortest host. Protobuf reads only what follows the last slash, but without a
-// host Envoy cannot print its /config_dump.
-func shortened(a *anypb.Any) *anypb.Any {
-	return &anypb.Any{TypeUrl: "t/" + string(a.MessageName()), Value: a.GetValue()}
 }
 
 // terminating returns the chains of the outer listener and the matcher that selects them.

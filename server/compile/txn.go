@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -445,7 +446,7 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 const MaxResource = 4<<20 - 128<<10
 
 // maxListener is how large listeners may be, which gRPC clients do not get. A filter chain with its
-// own filters takes 13 KB at level 2 and 26 KB at level 5. All releases must agree on the limit.
+// own filters takes 13 KB at level 2, 26 KB at level 5, and 60 KB at level 6 with the shards of API keys. All releases must agree on the limit.
 const maxListener = 66 << 20
 
 // isListener reports whether the resource is a listener of data planes other than gRPC clients.
@@ -483,6 +484,10 @@ func (t *txn) tooLarge(before, after *Resource) {
 	hint := "make the object smaller, or spread such objects over several groups"
 	if after.isListener() {
 		hint = "a listener can hold about 5,000 ssls with filter chains of their own (docs/reference/limits.md): combine several certificates in one, or spread them over several groups"
+	}
+	if after.isListener() && t.manyKeys && t.view.Level().Has(level.DirectKeyShards) {
+		hint = "with this many credentials, a listener can hold about 1,100 ssls with filter chains of their own, or half as many with trusted proxies " +
+			"(docs/reference/limits.md): combine several certificates in one, or spread them over several groups"
 	}
 	if object.Kind == musterv1.Kind_KIND_CONSUMER && after.Name == "consumer-headers" {
 		hint = "it holds the plugins of consumers and their label custom_id: rename that label where no upstream needs it, or spread the consumers over several groups"

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -15,6 +16,9 @@ import (
 //
 // Nor should an update replace a filter that has subscriptions. The last request that uses the old
 // filter frees them on its worker thread, and Envoy crashes if it updates one of them at that moment.
+//
+// Nor is such a filter safe while it stays unchanged. Envoy frees it later than its chain, and crashes if one of its
+// subscriptions is updated in between. So from [level.DirectKeyShards] no ECDS resource of a chain has any.
 
 // Prefixes of the parts of logins and of API keys.
 const (
@@ -31,16 +35,34 @@ func (t *txn) chains() (plain, encrypted []plugin.ChainFilter, origins []resourc
 			plain[i] = plugin.Logins(joined(nil, logins))
 		}
 	}
-	encrypted = slices.Clone(plain)
-	if !t.manyKeys {
-		for i, f := range encrypted {
-			if f.Name == plugin.KeyFilter || f.Name == plugin.GlobalPrefix+plugin.KeyFilter {
-				encrypted[i] = plugin.WithFewKeys(f.Name)
-			}
-		}
+	switch direct := t.view.Level().Has(level.DirectKeyShards); {
+	case direct && t.manyKeys:
+		plain = withShortTypes(withKeyFilters(plain, plugin.WithKeyShards))
+		encrypted = plain
+	case direct:
+		plain = withKeyFilters(plain, plugin.WithFewKeys)
+		encrypted = plain
+	case t.manyKeys:
+		encrypted = plain
+	default:
+		encrypted = withKeyFilters(plain, plugin.WithFewKeys)
 	}
 	return plain, encrypted, originsOf(logins)
 }
+
+// withKeyFilters returns a copy of a chain with another form of the filters that check API keys.
+func withKeyFilters(chain []plugin.ChainFilter, form func(name string) plugin.ChainFilter) []plugin.ChainFilter {
+	chain = slices.Clone(chain)
+	for i, f := range chain {
+		if f.Name == plugin.KeyFilter || f.Name == plugin.GlobalPrefix+plugin.KeyFilter {
+			chain[i] = form(f.Name)
+		}
+	}
+	return chain
+}
+
+// HasKeyShards reports whether the group's API keys are spread over shards. c may be nil.
+func (c *Compiled) HasKeyShards() bool { return c != nil && c.manyKeys }
 
 // LeftShards reports whether the changes that led to c replace the filter that subscribes to the
 // shards of API keys. A view with KeyShards prevents that.

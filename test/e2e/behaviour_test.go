@@ -6,6 +6,9 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -43,6 +46,21 @@ func TestBehaviour_SharedTLS(t *testing.T) {
 	runCases(t, slices.DeleteFunc(loadCases(t), func(c *behaviour.Case) bool {
 		return !slices.ContainsFunc(c.Steps, func(s behaviour.Step) bool { return strings.Contains(s.Send+s.WebSocket+s.GRPC, "https://") })
 	}), 3, runningFirst)
+}
+
+// TestBehaviour_KeyShards repeats the cases with credentials in groups with enough further consumers for shards.
+func TestBehaviour_KeyShards(t *testing.T) {
+	s, file := newSiteHere(t), &strings.Builder{}
+	file.WriteString("consumers:\n")
+	for i := range 100 {
+		fmt.Fprintf(file, "- {username: further-%d, plugins: {key-auth: {key: further-%032[1]d}}}\n", i)
+	}
+	s.always = filepath.Join(t.TempDir(), "consumers.yaml")
+	if err := os.WriteFile(s.always, []byte(file.String()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	authenticates := regexp.MustCompile(`(key|basic|jwt|multi)_auth`)
+	runCasesAt(t, s, slices.DeleteFunc(loadCases(t), func(c *behaviour.Case) bool { return !authenticates.MatchString(c.Name) }), runningFirst)
 }
 
 // TestBehaviour_TimeLimits repeats the cases that expect a response within a time.

@@ -1,7 +1,6 @@
 package plugin
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -42,13 +41,12 @@ const (
 	FewKeys = "few-keys"
 )
 
-// WithFewKeys replaces KeyFilter, or its global variant, in filter chains that cannot take the
-// change from few keys to many by ECDS.
+// WithFewKeys is KeyFilter, or its global variant, in the filter chains of a group with few keys.
 func WithFewKeys(name string) ChainFilter {
 	return ChainFilter{Name: name, Config: packed(choosing(&matcherv3.Matcher{OnNoMatch: execute(discovered(FewKeys, &matchingv3.ExtensionWithMatcher{}))}))}
 }
 
-func shardName(shard byte) string { return fmt.Sprintf("%s%02x", wire.KeyShardPrefix, shard) }
+func shardName(shard byte) string { return wire.KeyShardPrefix + shardNumber(shard) }
 
 // keyShard is a shard's configuration without credentials, which are appended to its
 // encoding.
@@ -60,7 +58,8 @@ func keyShard() *apikeyv3.ApiKeyAuth {
 	}
 }
 
-// keyResources are the two filters and the shards.
+// keyResources are the two filters, the shards and keyHashFilter. From [level.DirectKeyShards] only draining chains of a lower level
+// use the filters. They are the same at every level, because Envoy can crash if a raise or a lowering replaces them.
 func keyResources() []Shared {
 	// The global one chooses also while no global rule switches it on: a rule that
 	// comes or goes then changes routes alone. If it changed the filter as well, the
@@ -80,13 +79,15 @@ func keyResources() []Shared {
 			return nil
 		}})
 	}
-	return all
+	return append(all, Shared{Name: keyHashFilter, Config: keyHasher})
 }
 
-// keyChooser is the key-auth filter of a group with many keys: it hands a request to the shard
-// of its key. It refuses every key that begins with a space, as at feature level 2, because an
+// keyChooser is WithKeyShards as an ECDS resource, for chains below [level.DirectKeyShards].
+// It refuses every key that begins with a space, as at feature level 2, because an
 // Envoy can crash if this resource changes at an upgrade.
-func keyChooser() proto.Message { return guarding(byHash(0, keyShards, keyBlock), " ") }
+func keyChooser() proto.Message {
+	return guarding(byHash(0, keyShards, keyBlock, shardFrom, toShard), " ")
+}
 
 // HoldingKeys is the key-auth filter of a group with few keys, which it holds itself.
 func HoldingKeys(credentials []byte) proto.Message {
@@ -128,7 +129,7 @@ func keyAnchor() proto.Message {
 		a.DynamicConfig.ConfigDiscovery.DefaultConfig = silent
 		a.DynamicConfig.ConfigDiscovery.TypeUrls = append(a.DynamicConfig.ConfigDiscovery.TypeUrls, silent.TypeUrl)
 		a.DynamicConfig.ConfigDiscovery.ApplyDefaultConfigWithoutWarming = true
-		all[fmt.Sprintf("%02x", shard)] = execute(a)
+		all[shardNumber(shard)] = execute(a)
 	}
 	return choosing(&matcherv3.Matcher{
 		MatcherType: &matcherv3.Matcher_MatcherTree_{MatcherTree: &matcherv3.Matcher_MatcherTree{
@@ -154,17 +155,18 @@ func choosing(m *matcherv3.Matcher) proto.Message {
 	}
 }
 
-// byHash finds the shard among those from first on, in steps.
-func byHash(first, shards, step int) *matcherv3.Matcher {
+// byHash finds the shard among those from first on, in steps. from matches the keys of a shard and of the later ones, and
+// found is the action for a shard.
+func byHash(first, shards, step int, from func(shard int) *predicate, found func(shard byte) *matcherv3.Matcher_OnMatch) *matcherv3.Matcher {
 	next := func(at int) *matcherv3.Matcher_OnMatch {
 		if step == 1 {
-			return execute(shardAction(byte(at)))
+			return found(byte(at))
 		}
-		return &matcherv3.Matcher_OnMatch{OnMatch: &matcherv3.Matcher_OnMatch_Matcher{Matcher: byHash(at, step, 1)}}
+		return &matcherv3.Matcher_OnMatch{OnMatch: &matcherv3.Matcher_OnMatch_Matcher{Matcher: byHash(at, step, 1, from, found)}}
 	}
 	list := &matcherv3.Matcher_MatcherList{}
 	for at := first + shards - step; at > first; at -= step {
-		list.Matchers = append(list.Matchers, &matcherv3.Matcher_MatcherList_FieldMatcher{Predicate: shardFrom(at), OnMatch: next(at)})
+		list.Matchers = append(list.Matchers, &matcherv3.Matcher_MatcherList_FieldMatcher{Predicate: from(at), OnMatch: next(at)})
 	}
 	return &matcherv3.Matcher{
 		MatcherType: &matcherv3.Matcher_MatcherList_{MatcherList: list},
@@ -221,6 +223,8 @@ func execute(a *compositev3.ExecuteFilterAction) *matcherv3.Matcher_OnMatch {
 func headerInput(name string) *xdscorev3.TypedExtensionConfig {
 	return &xdscorev3.TypedExtensionConfig{Name: "i", TypedConfig: packed(&envoymatcherv3.HttpRequestHeaderMatchInput{HeaderName: name})}
 }
+
+func toShard(shard byte) *matcherv3.Matcher_OnMatch { return execute(shardAction(shard)) }
 
 func shardAction(shard byte) *compositev3.ExecuteFilterAction {
 	return discovered(shardName(shard), &apikeyv3.ApiKeyAuth{})

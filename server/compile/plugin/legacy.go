@@ -31,6 +31,8 @@ func sharedAt(l level.Level, name string) bool {
 	switch {
 	case strings.HasPrefix(name, ownPrefix):
 		return l.Has(level.ConsumerPlugins)
+	case name == keyHashFilter:
+		return l.Has(level.DirectKeyShards)
 	case IsLimitShard(name):
 		return l.Has(level.LimitShards)
 	case slices.Contains(limitFilters, name):
@@ -42,6 +44,8 @@ func sharedAt(l level.Level, name string) bool {
 // filterAt returns the form that a filter has at a level, and whether the level has the filter.
 func filterAt(l level.Level, f Filter) (_ Filter, exists bool) {
 	switch {
+	case f.Anchor:
+		return f, !l.Has(level.DirectKeyShards)
 	case f.own != "":
 		return f, l.Has(level.ConsumerPlugins)
 	case f.Name == StreamedBodyLimit:

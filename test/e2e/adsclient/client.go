@@ -12,13 +12,15 @@ import (
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
-	matchingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/matching/v3"
 	compositev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/composite/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/anypb"
 )
 
@@ -238,20 +240,14 @@ func matchedReferences(config *anypb.Any, wanted map[string][]string) error {
 	if !strings.HasSuffix(config.GetTypeUrl(), ".ExtensionWithMatcher") {
 		return nil
 	}
-	var m matchingv3.ExtensionWithMatcher
-	if err := config.UnmarshalTo(&m); err != nil {
-		return err
-	}
-	for _, next := range m.GetXdsMatcher().GetMatcherTree().GetPrefixMatchMap().GetMap() {
-		var a compositev3.ExecuteFilterAction
-		if err := next.GetAction().GetTypedConfig().UnmarshalTo(&a); err != nil {
-			return err
+	return protorange.Range(config.ProtoReflect(), func(p protopath.Values) error {
+		if m, ok := p.Index(-1).Value.Interface().(protoreflect.Message); ok {
+			if d, ok := m.Interface().(*compositev3.DynamicConfig); ok {
+				wanted[ECDS] = append(wanted[ECDS], d.GetName())
+			}
 		}
-		if name := a.GetDynamicConfig().GetName(); name != "" {
-			wanted[ECDS] = append(wanted[ECDS], name)
-		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // Quiet returns when no response has arrived for a while.
