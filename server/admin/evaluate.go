@@ -131,7 +131,7 @@ func deletesSecrets(commit *musterv1.CommitCommand) bool { return len(commit.Get
 func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile.Compiled, before *state.Group, after state.Outcome) (*compile.Compiled, error) {
 	if len(after.Changes) == 0 {
 		if e.commit.GetLevel() != 0 { // the publisher compiles the whole group again
-			return nil, e.refuse(slices.Concat(oversizedByLevel(before.View(), after.Group.View()), closedByLevel(before.View(), after.Group.View())))
+			return nil, e.checkLevel(before.View(), after.Group.View())
 		}
 		return base, nil
 	}
@@ -154,6 +154,7 @@ func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile
 		if compiled.LeftShards() && e.before.View().Level().Has(level.KeptKeyShards) && !e.commit.GetKeyShards() {
 			return nil, errLeavesShards
 		}
+		e.keepKeyShards(compiled)
 		proxyless = compiled.ProxylessWarnings(ctx, after.Group.View(), keysOf(after.Changes), s.backend.hasGRPCClients(before.ID()))
 	}
 	if len(problems) == 0 {
@@ -162,6 +163,26 @@ func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile
 		}
 	}
 	return compiled, e.refuse(problems)
+}
+
+// checkLevel refuses a level at which the group's objects could not be served.
+func (e *evaluation) checkLevel(before, after state.View) error {
+	if after.Level() <= before.Level() {
+		return e.refuse(closedByLevel(before, after))
+	}
+	raised, _, _ := compile.Full(after)
+	e.keepKeyShards(raised)
+	return e.refuse(oversizedByLevel(before, raised))
+}
+
+// keepKeyShards has the command record that the group uses key shards, so that it keeps them through a restore or a
+// deleted secret. That changes nothing in compiled, so the outcome stays valid. It waits for the end of a rollout, whose
+// stable side may have no shards.
+func (e *evaluation) keepKeyShards(compiled *compile.Compiled) {
+	g := e.outcome.Group
+	if compiled.HasKeyShards() && !g.View().KeyShards() && g.View().Level().Has(level.KeptKeyShards) && g.Rollout() == nil {
+		e.commit.KeyShards = true
+	}
 }
 
 // trial checks the secrets and references of the changed objects, and then compiles them within the group's

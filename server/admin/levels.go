@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -104,12 +105,8 @@ func checkGroupLevel(before, l level.Level, after state.Outcome) (problems resou
 }
 
 // oversizedByLevel refuses a raise after which a resource would be too large for data planes.
-func oversizedByLevel(before, after state.View) resource.Problems {
-	if after.Level() <= before.Level() {
-		return nil
-	}
-	compiled, _, _ := compile.Full(after)
-	problems := compiled.Oversized()
+func oversizedByLevel(before state.View, raised *compile.Compiled) resource.Problems {
+	problems := raised.Oversized()
 	if len(problems) > 0 {
 		if was, _, _ := compile.Full(before); len(was.Oversized()) >= len(problems) {
 			return nil
@@ -191,11 +188,40 @@ func (s *Service) checkLevelChange(ctx context.Context, g *state.Group, req *mus
 	}
 	if l > g.View().Level() && !req.GetForce() {
 		s.cfg.Refresh(ctx)
-		if older := olderThan(l, s.planesOf(g, fleet.ListOptions{}), s.relaysOf(g)); older != "" {
+		planes := s.planesOf(g, fleet.ListOptions{})
+		if older := olderThan(l, planes, s.relaysOf(g)); older != "" {
 			return &olderPlanesError{group: g.ID(), level: l, older: older}
 		}
+		return checkSeparateSSLs(g.Candidate(), l, planes)
 	}
 	return nil
+}
+
+// checkSeparateSSLs refuses a raise after which Envoys before 1.40 would reject the listener https. They usually have a
+// connection manager for each ssl, so their listener is larger than the compiled one.
+func checkSeparateSSLs(g *state.Group, l level.Level, planes []*musterv1.DataPlane) error {
+	var envoys []string
+	for _, dp := range planes {
+		if node.KeepsRefusedUploads(dp.GetUserAgent()) {
+			envoys = append(envoys, dp.GetId())
+		}
+	}
+	if len(envoys) == 0 {
+		return nil
+	}
+	outcome, err := state.Preview(g, &musterv1.CommitCommand{Group: g.ID(), Level: uint32(l)}, "", g.Meta().GetUpdatedAt())
+	if err != nil {
+		return err
+	}
+	// What is too large for every data plane is refused by the transaction, with or without force.
+	if raised, _, _ := compile.Full(outcome.Group.View()); raised.FitsSeparateSSLs() || len(raised.Oversized()) > 0 {
+		return nil
+	}
+	if was, _, _ := compile.Full(g.View()); !was.FitsSeparateSSLs() {
+		return nil
+	}
+	older := fmt.Sprintf("Envoys before 1.40 (%s), whose listener https would be too large with a connection manager for each ssl", some(envoys))
+	return &olderPlanesError{group: g.ID(), level: l, older: older}
 }
 
 // levelTransaction needs no request id: setting a level twice changes nothing.

@@ -164,8 +164,8 @@ type Group struct {
 	//
 	// Example: 5%:2m,100%
 	Rollout string `protobuf:"bytes,41,opt,name=rollout,proto3" json:"rollout,omitempty"`
-	// Set by the server: the group has shrunk from more than about 60 API keys, and its data planes keep the
-	// configuration for many keys. Only at level 4.
+	// Set by the server: the group's credentials are in [shards](limits.md#many-credentials), and stay there
+	// however few they become. From level 4.
 	KeyShards *bool `protobuf:"varint,42,opt,name=key_shards,json=keyShards,proto3,oneof" json:"key_shards,omitempty"`
 	// Set by the server: when the group's creation was requested. Present only if `created_at` had to be later
 	// because the servers' [clocks](../../join/DESIGN.md#clocks) differed.
