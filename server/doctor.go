@@ -48,7 +48,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 	if f.Fleet, err = d.fleet(ctx, f.Tenant); err != nil {
 		f.FleetError = status.Convert(err).Message()
 	}
-	f.SharedTLS = map[string]bool{}
+	f.SharedTLS, f.KeyShards = map[string]bool{}, map[string]level.Level{}
 	visible, relaysOf := map[string]bool{}, s.fleet.RelayLister()
 	for g := range s.store.State().Groups() {
 		if !caller.Sees(g.Meta()) {
@@ -56,7 +56,11 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 		}
 		visible[g.ID()], f.Relays[g.ID()] = true, relaysOf(g.ID())
 		f.Upstreams = append(f.Upstreams, s.upstreamFacts(g.ID()))
-		f.SharedTLS[g.ID()] = s.pub.Compiled(g.ID()).SharesTLS()
+		compiled := s.pub.Compiled(g.ID())
+		f.SharedTLS[g.ID()] = compiled.SharesTLS()
+		if compiled.HasKeyShards() {
+			f.KeyShards[g.ID()] = g.View().Level()
+		}
 		f.SecretsUnchecked = f.SecretsUnchecked || !secretsChecked && refersToSecrets(g)
 		if r := g.Rollout(); r != nil {
 			f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -12,6 +13,9 @@ const (
 	// MetricsMaxSeries is how many counters are kept, and how many histograms.
 	MetricsMaxSeries = 50_000
 )
+
+// IsEnvoy reports whether a user agent is that of an Envoy.
+func IsEnvoy(userAgent string) bool { return strings.HasPrefix(userAgent, "envoy/") }
 
 // EnvoyBefore reports whether a user agent, such as `envoy/1.37.0`, is an Envoy older than 1.minor.
 func EnvoyBefore(userAgent string, minor int) bool {

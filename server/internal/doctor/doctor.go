@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -50,6 +51,8 @@ type Facts struct {
 	RelayStates []*musterv1.RelayState
 	// SharedTLS has the groups in which several ssls share a connection manager.
 	SharedTLS map[string]bool
+	// KeyShards has the level of each group whose credentials are in shards.
+	KeyShards map[string]level.Level
 	// Upstreams has each group, by id.
 	Upstreams []Upstreams
 	// Rollouts has the running rollout and the ended ones in the history, by group.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/doctor"
@@ -152,6 +153,13 @@ func TestDiagnose(t *testing.T) {
 		}},
 		{"builds without a version", func(f *doctor.Facts) { f.Servers[0].Level, f.Servers[1].Level, f.Servers[2].Level = 4, 4, 3 }, []string{
 			"WARNING versions: the servers have different feature levels: 3, 4",
+		}},
+		{"shards below the level that is safe", func(f *doctor.Facts) {
+			f.Fleet.DataPlanes[0].UserAgent = "envoy/1.40.0"
+			f.KeyShards = map[string]level.Level{"shop": 5, "without-envoys": 4, "raised": 6}
+		}, []string{
+			"FAILURE versions: Envoy can crash if a credential changes as a drain ends: group shop has its credentials in shards, at level 5",
+			"WARNING versions: Envoy can crash if a credential changes as a drain ends: group without-envoys has its credentials in shards, at level 4",
 		}},
 		{"disks", func(f *doctor.Facts) { f.Servers[0].Report.LogBytes, f.Servers[1].DiskFull = 11<<30, true }, []string{
 			"FAILURE disks: the disk of server b is full", "WARNING disks: server a has 10 GiB free, beside a log of 11 GiB",

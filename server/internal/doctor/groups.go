@@ -187,6 +187,7 @@ func (f *Facts) checkVersions(out *findings) string {
 	for _, line := range f.Fleet.GetUpgrades() {
 		out.add(warning, "", action, "%s", line)
 	}
+	f.checkKeyShards(out)
 	return "nothing needs an upgrade"
 }
 
