@@ -19,8 +19,9 @@ e2e-upgrade: envoy releases ## Upgrade running clusters and fleets of the earlie
 		$(GO) test -tags e2e -count 1 -v -run TestUpgrade_ ./test/e2e
 
 .PHONY: e2e-changes
-e2e-changes: envoy ## Change every plugin, consumers, certificates and stream routes 500 times under load. CERTIFICATES=N adds N ssls.
+e2e-changes: envoy ## Change every plugin, consumers, certificates and stream routes 500 times under load, and drain 300 times under changing keys. CERTIFICATES=N adds N ssls; DRAINS=N sets the drains.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(GO) test -count 1 -timeout 20m -v -run TestEverything ./test/e2e -rounds 500 -certificates $(or $(CERTIFICATES),0)
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(GO) test -tags e2e -count 1 -timeout 30m -v -run TestKeyShards_EnvoySurvivesDrains ./test/e2e -drains $(or $(DRAINS),300)
 
 .PHONY: behaviour
 behaviour: envoy ## Run the behaviour cases and random requests on Envoy and the embedded gateway, and count them.

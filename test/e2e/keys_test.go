@@ -18,9 +18,10 @@ import (
 
 // TestKeyAuth_KeyWorksWhileConsumersChange sends requests with unchanged keys, and without
 // one, to each data plane while other consumers are added, changed and removed, alone and so many
-// at once that they move from one filter to many, and at level 2 back.
+// at once that they move from one filter to many, and at level 2 back. From level 6 that move drains
+// connections, so there it precedes the requests.
 func TestKeyAuth_KeyWorksWhileConsumersChange(t *testing.T) {
-	for _, l := range []level.Level{level.Oldest, level.Newest} {
+	for _, l := range []level.Level{level.Oldest, level.DirectKeyShards.Level() - 1, level.Newest} {
 		t.Run("level "+l.String(), func(t *testing.T) { changeConsumersUnderLoad(t, l) })
 	}
 }
@@ -45,6 +46,9 @@ func changeConsumersUnderLoad(t *testing.T, l level.Level) {
 	}
 	for i := range stay {
 		changes = append(changes, consumer(fmt.Sprint("stays-", i)), keyOf(fmt.Sprint("stays-", i), stable(i)))
+	}
+	if l.Has(level.DirectKeyShards) {
+		changes = append(changes, numberedKeys(0, shardedKeys)...)
 	}
 	rev, err := s.commit(ctx, "keys", changes...)
 	if err != nil {
