@@ -79,6 +79,12 @@ func newChurn(ctx context.Context, s *site) (c *churn, err error) {
 		return nil, err
 	}
 	steady, err := c.file(steadyFile, &file{})
+	for i := 0; i < steadyConsumers && err == nil; i++ {
+		var f *file
+		if f, err = c.file(consumerFile, &file{}); err == nil {
+			steady.objects = append(steady.objects, f.objects...)
+		}
+	}
 	if err == nil {
 		_, err = c.commit(ctx, shop, steady, nil, "")
 	}

@@ -104,7 +104,7 @@ func soak(ctx context.Context, s *site, o options) (*result, error) {
 			err = s.keep(step, len(r.cycles), samples)
 		}
 		cancel()
-		if err != nil {
+		if err = errors.Join(s.checkRunning(), err); err != nil {
 			return nil, fmt.Errorf("cycle %d: %w", len(r.cycles)+1, err)
 		}
 		r.cycles = append(r.cycles, cycle{made: c.made(), samples: samples})

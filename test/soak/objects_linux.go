@@ -9,6 +9,17 @@ routes:
 - {id: steady, uri: /steady, upstream: {nodes: {"BACKEND": 1}}}
 `
 
+// steadyConsumers is how many copies of consumerFile stay throughout. From 14, the group's credentials are in shards.
+const steadyConsumers = 20
+
+const consumerFile = `
+consumers:
+- username: steady-#
+  plugins:
+    key-auth: {key: a-key-with-the-usual-length-of-32-#}
+    basic-auth: {username: steady-#, password: a-password-with-the-length-of-32-#}
+`
+
 // renewedFile stays too, with a new certificate in each cycle.
 const renewedFile = `
 ssls:

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -49,7 +50,7 @@ func (s *site) run(role, name string, args ...string) (*process, error) {
 	}
 	go func() {
 		defer close(p.exited)
-		_ = p.cmd.Wait() // until reports a process that ended early
+		_ = p.cmd.Wait() // checkRunning reports a process that ended early
 	}()
 	return p, nil
 }
@@ -71,14 +72,22 @@ func (p *process) until(ctx context.Context, try func() error) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-p.exited:
-			return fmt.Errorf("%s has exited: %w\n%s", p.name, err, p.lastLines())
-		default:
+		if exit := p.checkRunning(); exit != nil {
+			return errors.Join(err, exit)
 		}
 		if !sleep.For(ctx, 100*time.Millisecond) {
 			return fmt.Errorf("%s: %w\n%s", p.name, err, p.lastLines())
 		}
+	}
+}
+
+// checkRunning returns an error if the process has exited.
+func (p *process) checkRunning() error {
+	select {
+	case <-p.exited:
+		return fmt.Errorf("%s has exited:\n%s", p.name, p.lastLines())
+	default:
+		return nil
 	}
 }
 

@@ -123,15 +123,7 @@ func scrape(ctx context.Context, addr, path string) (map[string]float64, error) 
 
 func (s *site) sampleEnvoy(ctx context.Context) (sample, error) {
 	m := sample{name: envoyRole, role: envoyRole, values: map[measure]float64{}}
-	pid, err := childOf(s.agent.cmd.Process.Pid)
-	if err != nil {
-		return m, err
-	}
-	if s.envoyPid != 0 && pid != s.envoyPid {
-		return m, errors.New("it has restarted")
-	}
-	s.envoyPid = pid
-	if err := m.atRest(ctx, pid, func() error {
+	if err := m.atRest(ctx, s.envoyPid, func() error {
 		var memory struct {
 			Allocated float64 `json:"allocated,string"`
 		}

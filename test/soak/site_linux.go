@@ -106,6 +106,19 @@ func (s *site) stop() {
 	}
 }
 
+// checkRunning returns an error if a lasting process has exited, or the agent's first Envoy.
+func (s *site) checkRunning() error {
+	for _, p := range s.processes {
+		if err := p.checkRunning(); err != nil {
+			return err
+		}
+	}
+	if pid, err := childOf(s.agent.cmd.Process.Pid); err != nil || pid != s.envoyPid {
+		return fmt.Errorf("the agent's Envoy has exited; see %s", s.agent.log)
+	}
+	return nil
+}
+
 // add starts a process that runs until stop, and is sampled.
 func (s *site) add(role, name string, args ...string) (*process, error) {
 	var ops string
@@ -247,7 +260,12 @@ func (s *site) startAgent(ctx context.Context) error {
 		return err
 	}
 	s.agent.http, s.agent.https = http, https
-	return nil
+	return s.agent.until(ctx, func() (err error) {
+		if _, err = fetch(ctx, request{addr: s.envoyAdmin, path: "/server_info"}); err == nil { // earlier children only check the binary
+			s.envoyPid, err = childOf(s.agent.cmd.Process.Pid)
+		}
+		return err
+	})
 }
 
 func (s *site) startGateway(ctx context.Context) error {

@@ -115,6 +115,9 @@ func (c *churn) visitAs(ctx context.Context, role, group string, viaRelay bool, 
 	}
 	c.count(visitors, 1)
 	err = p.until(ctx, func() error { return c.listed(ctx, group, id) })
+	if err == nil {
+		err = p.checkRunning()
+	}
 	p.end(signal)
 	return id, errors.Join(err, os.RemoveAll(p.dir), os.Remove(p.log))
 }
