@@ -26,6 +26,7 @@ import (
 var (
 	drains      = flag.Int("drains", 40, "how many draining changes TestKeyShards_EnvoySurvivesDrains makes")
 	drainsLevel = flag.Uint("drains.level", uint(level.Newest), "the level of its group; below 6, Envoy is expected to crash")
+	clientCAs   = flag.Int("client-cas", 200, "how many ssls TestKeyShards_ManyClientCAs has")
 )
 
 const (
@@ -241,9 +242,10 @@ func TestKeyShards_LevelsAndRestores(t *testing.T) {
 	s.arrived(planes...)
 }
 
-// TestKeyShards_ThousandClientCAs gives the oldest Envoy a connection manager with shards for each of 1,000 ssls.
-func TestKeyShards_ThousandClientCAs(t *testing.T) {
-	const ssls = 1000
+// TestKeyShards_ManyClientCAs gives the oldest Envoy a connection manager with shards for each of many ssls. Each
+// manager has a rule for every such ssl, so 1,000 take minutes and far more than the default heap.
+func TestKeyShards_ManyClientCAs(t *testing.T) {
+	ssls := *clientCAs
 	s := newShardSite(t, level.Newest, 1)
 	changes := numberedKeys(0, shardedKeys)
 	for n := range ssls {
@@ -256,12 +258,12 @@ func TestKeyShards_ThousandClientCAs(t *testing.T) {
 	}
 	s.change(changes...)
 	oldest := slices.MinFunc(envoys, func(a, b envoy.Binary) int { return strings.Compare(a.Version, b.Version) })
-	p := s.startEnvoy(t, shardGroup, oldest)
+	p := s.startEnvoyAt(t, shardGroup, oldest, "127.0.0.1", "--max-heap", "16384")
 	began, client := time.Now(), mustLeaf(t, "client.test").TLS
 	responds := func(key string, want int) {
 		t.Helper()
 		config := &tls.Config{ServerName: "s.example.com", RootCAs: authority.Pool(), Certificates: []tls.Certificate{client}}
-		if err := eventually(t.Context(), 3*time.Minute, func() error {
+		if err := eventually(t.Context(), 10*time.Minute, func() error {
 			req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+p.gate.HTTPS, nil)
 			req.Host, req.Header = "s.example.com", http.Header{"Apikey": {key}}
 			resp, err := (&http.Client{Timeout: ackTimeout, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}).Do(req)

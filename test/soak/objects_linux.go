@@ -9,7 +9,7 @@ routes:
 - {id: steady, uri: /steady, upstream: {nodes: {"BACKEND": 1}}}
 `
 
-// steadyConsumers is how many copies of consumerFile stay throughout. From 14, the group's credentials are in shards.
+// steadyConsumers is how many copies of consumerFile stay throughout. From about 14, the group's credentials are in shards.
 const steadyConsumers = 20
 
 const consumerFile = `
