@@ -261,7 +261,7 @@ func (s *site) startAgent(ctx context.Context) error {
 	}
 	s.agent.http, s.agent.https = http, https
 	return s.agent.until(ctx, func() (err error) {
-		if _, err = fetch(ctx, request{addr: s.envoyAdmin, path: "/server_info"}); err == nil { // earlier children only check the binary
+		if _, err = fetch(ctx, request{addr: s.envoyAdmin, path: "/memory"}); err == nil { // earlier children only check the binary
 			s.envoyPid, err = childOf(s.agent.cmd.Process.Pid)
 		}
 		return err
