@@ -287,7 +287,7 @@ func TestKeyAuth_FirstAndLastKey(t *testing.T) {
 	}
 }
 
-// TestEnvoy_ConfigDump reads the whole dump of each Envoy. Missing shards of keys must not
+// TestEnvoy_ConfigDump reads the whole dump of each Envoy. The shortened type URLs of a group with shards must not
 // prevent that, and no key may cost a line in the log.
 func TestEnvoy_ConfigDump(t *testing.T) {
 	t.Parallel()
@@ -295,7 +295,9 @@ func TestEnvoy_ConfigDump(t *testing.T) {
 	s.group(t, "dump")
 	ctx := t.Context()
 	planes := s.planes(t, "dump")
-	for _, change := range []*musterv1.Change{consumer("alice"), keyOf("alice", "a-key"), remove(musterv1.Kind_KIND_CONSUMER, "alice")} {
+	for _, changes := range [][]*musterv1.Change{
+		{consumer("alice")}, {keyOf("alice", "a-key")}, numberedKeys(0, shardedKeys), {remove(musterv1.Kind_KIND_CONSUMER, "alice")},
+	} {
 		for _, p := range planes {
 			if p.envoy == nil {
 				continue
@@ -315,7 +317,7 @@ func TestEnvoy_ConfigDump(t *testing.T) {
 				t.Errorf("%s logs warnings of no use:\n%s", p.name, log[:min(2000, len(log))])
 			}
 		}
-		rev, err := s.commit(ctx, "dump", change)
+		rev, err := s.commit(ctx, "dump", changes...)
 		if err != nil {
 			t.Fatal(err)
 		}
