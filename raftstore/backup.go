@@ -263,12 +263,15 @@ func (s *Store) restoreAsLeader(ctx context.Context, r io.Reader) (SnapshotInfo,
 
 // restore replaces the current state, on the leader. servers is the lowest level in the cluster.
 func (s *Store) restore(ctx context.Context, backup *state.State, servers level.Level) (SnapshotInfo, error) {
+	if err := s.ensureClusterID(ctx, backup); err != nil {
+		return SnapshotInfo{}, err
+	}
 	return s.replaceState(ctx, func(current *state.State) (*state.State, error) {
 		st, err := s.withTrust(backup, current, servers)
 		if err != nil {
 			return nil, err
 		}
-		return st.WithEpoch(max(st.Epoch(), current.Epoch()) + 1).WithAuditOf(current).WithClusterID(restoredClusterID(st, current)), nil
+		return st.WithEpoch(max(st.Epoch(), current.Epoch()) + 1).WithAuditOf(current).WithClusterID(current.ClusterID()), nil
 	})
 }
 

@@ -1,7 +1,7 @@
 package raftstore
 
 import (
-	"cmp"
+	"context"
 	"crypto/rand"
 	"crypto/tls"
 	"errors"
@@ -37,15 +37,16 @@ func proposingClusterID(cmd *musterv1.Command) *musterv1.Command {
 	return cmd
 }
 
-// restoredClusterID returns the cluster's ID after a restore: its own, or a new one if the backup has its first
-// group with [level.ClusterIDs].
-func restoredClusterID(backup, current *state.State) string {
+// ensureClusterID commits an ID before a backup with a group of [level.ClusterIDs] is restored. It cannot come with
+// the restored state, which raft installs on the leader before it is committed.
+func (s *Store) ensureClusterID(ctx context.Context, backup *state.State) error {
 	for g := range backup.Groups() {
-		if g.View().Level().Has(level.ClusterIDs) {
-			return cmp.Or(current.ClusterID(), rand.Text())
+		if g.View().Level().Has(level.ClusterIDs) && s.State().ClusterID() == "" {
+			_, err := s.Apply(ctx, &musterv1.Command{Author: "muster", ClusterId: rand.Text()})
+			return err
 		}
 	}
-	return current.ClusterID()
+	return nil
 }
 
 func (s *Store) clusterID() string { return loadString(&s.cluster) }

@@ -128,6 +128,7 @@ func commandLevel(cmd *musterv1.Command) level.Level {
 		With(level.DeletedSecrets, len(commit.GetDeletedSecrets()) > 0).
 		With(level.GroupPreconditions, change.GetExpectedUpdatedAt() != nil).
 		With(level.CARotation, cmd.GetChangeJoining().GetAuthority().GetVersion() != 0).
+		With(level.ClusterIDs, cmd.GetClusterId() != "").
 		With(level.Readmissions, cmd.GetReadmit() != nil)
 }
 

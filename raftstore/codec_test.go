@@ -79,6 +79,7 @@ func examples() map[string]*musterv1.Command {
 		"create_group_level6": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 6}}},
 		"set_level4":          {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 4}}},
 		"set_level5":          {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 5}}},
+		"cluster_id":          {Author: "muster", Time: at, ClusterId: "ABCDEF"},
 		"set_level6":          {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 6}}},
 		"commit_plugin": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
 			Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Route{

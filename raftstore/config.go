@@ -71,8 +71,8 @@ type Config struct {
 	// HeartbeatTimeout is how long a follower waits for its leader before it starts an
 	// election, ElectionTimeout how long an election may take, and LeaderLease how long
 	// a leader keeps leading without a majority; LeaderLease <=
-	// HeartbeatTimeout <= ElectionTimeout. HeartbeatTimeout is 1 s by default, or
-	// ElectionTimeout if that is shorter. The others default to HeartbeatTimeout, and
+	// HeartbeatTimeout <= ElectionTimeout. HeartbeatTimeout is 1 s by default, or less
+	// if that does not fit the other two. These default to HeartbeatTimeout, and
 	// ElectionTimeout to at least 500 ms.
 	HeartbeatTimeout, ElectionTimeout, LeaderLease time.Duration
 	// ApplyTimeout bounds Apply and ReadIndex when their context has no
@@ -144,7 +144,9 @@ func (c Config) withDefaults() Config {
 			os.Exit(1) // vet:allow a process whose disk hangs cannot return in order
 		}
 	}
-	def(&c.HeartbeatTimeout, min(time.Second, cmp.Or(c.ElectionTimeout, time.Second)))
+	// Heartbeats are up to a fifth of the timeout apart, which must be well within a configured lease.
+	forLease := max(500*time.Millisecond, 2*cmp.Or(c.LeaderLease, time.Second))
+	def(&c.HeartbeatTimeout, min(time.Second, forLease, cmp.Or(c.ElectionTimeout, time.Second)))
 	def(&c.ElectionTimeout, max(c.HeartbeatTimeout, 500*time.Millisecond))
 	def(&c.LeaderLease, c.HeartbeatTimeout)
 	def(&c.ApplyTimeout, 10*time.Second)

@@ -7,14 +7,15 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // Two processes with one server ID would both vote, and each would forget what the other has acknowledged. The
-// process that responds at the member's address is the server. The other one gets no heartbeats, so only a server
-// without a leader needs to check.
+// process that responds at the member's address is the server. The other one gets neither heartbeats nor
+// calls, so a server that gets them need not check.
 
 // copyCheck is what a server knows about being a copy.
 type copyCheck struct {
@@ -34,10 +35,10 @@ func copyError(id, address string) error {
 		"see docs/operate/servers.md#identity", id, address, ErrCopy)
 }
 
-// watchCopies calls findCopy while this server has no leader, until ctx ends.
+// watchCopies calls findCopy while this server has no leader, or leads servers that do not call it, until ctx ends.
 func (s *Store) watchCopies(ctx context.Context) {
 	for sleep.For(ctx, askEach) {
-		if s.Leaderless() > 0 {
+		if s.Leaderless() > 0 || s.leads() && len(s.servers()) > 1 && time.Since(*s.reach.lastCall.Load()) > askAfter {
 			s.findCopy(ctx)
 		}
 	}

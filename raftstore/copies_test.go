@@ -79,6 +79,16 @@ func TestCopy_ExitsAndLeavesTheClusterAlone(t *testing.T) {
 	}
 }
 
+// A cloned machine that kept its memory goes on leading, while the followers call the original.
+func TestCopy_LeaderThatNobodyCallsChecks(t *testing.T) {
+	parallel(t)
+	c := newCluster(t, 2, nil)
+	leader := c.leader()
+	checked := loadString(&leader.copies.instance)
+	c.net.block(func(_, to string) bool { return to == leader.id })
+	testwait.Until(t, "another check", func() bool { return loadString(&leader.copies.instance) != checked && leader.leads() })
+}
+
 // Servers below level 6 do not check whether they are copies.
 func TestCopy_LeaderRefusesANewAddressWhileTheOldOneResponds(t *testing.T) {
 	parallel(t)

@@ -19,7 +19,7 @@ func TestDefaults_Timeouts(t *testing.T) {
 		{0, 500 * ms, 0}:               {500 * ms, 500 * ms, 500 * ms},
 		{0, 700 * ms, 500 * ms}:        {700 * ms, 700 * ms, 500 * ms},
 		{0, 3 * time.Second, 0}:        {time.Second, 3 * time.Second, time.Second},
-		{0, 0, 100 * ms}:               {time.Second, time.Second, 100 * ms},
+		{0, 0, 100 * ms}:               {500 * ms, 500 * ms, 100 * ms},
 		{200 * ms, 0, 0}:               {200 * ms, 500 * ms, 200 * ms},
 		{2 * time.Second, 0, 0}:        {2 * time.Second, 2 * time.Second, 2 * time.Second},
 		{500 * ms, 500 * ms, 250 * ms}: {500 * ms, 500 * ms, 250 * ms},

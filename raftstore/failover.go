@@ -48,11 +48,14 @@ func (s *Store) peerDisconnected(id string) {
 
 // runFailover stands for election when the leader is gone, until ctx ends.
 func (s *Store) runFailover(ctx context.Context) {
+	check := time.NewTimer(0)
+	defer check.Stop()
 	for {
 		wait := s.silenceLimit()
 		if leader, _, _ := s.Leader(); leader != "" {
 			wait = max(wait-s.lastContact(), silencePause)
 		}
+		check.Reset(wait)
 		select {
 		case <-ctx.Done():
 			return
@@ -60,7 +63,7 @@ func (s *Store) runFailover(ctx context.Context) {
 			if s.mayReplace(leader) && s.processEnded(ctx, s.addressOf(leader)) && s.awaitTurn(ctx, leader) {
 				s.replace(leader, "its process has exited")
 			}
-		case <-time.After(wait):
+		case <-check.C:
 			leader, _, _ := s.Leader()
 			if s.silent() && s.mayReplace(leader) && s.majoritySilent(ctx, leader) && s.awaitTurn(ctx, leader) && s.silent() {
 				s.replace(leader, "a majority hears nothing from it")

@@ -74,6 +74,7 @@ func (p *peerServer) ReadIndex(ctx context.Context, _ *musterv1.PeerServiceReadI
 	if err := p.member(ctx); err != nil {
 		return nil, err
 	}
+	p.store.reach.lastCall.Store(new(time.Now()))
 	index, err := p.store.reads.join(ctx)
 	return &musterv1.PeerServiceReadIndexResponse{Index: index, Error: storeErrorToProto(p.store.nameLeader(err))}, nil
 }

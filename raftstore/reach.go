@@ -18,7 +18,7 @@ import (
 
 // leaderReach is what a server knows about calls to the leader.
 type leaderReach struct {
-	// lastCall is when this server last got an index from a leader.
+	// lastCall is when this server last got an index from a leader, or was asked for one.
 	lastCall atomic.Pointer[time.Time]
 	// unreachable is the leader's ID while this server cannot call it, but reaches a majority without it.
 	unreachable atomic.Pointer[string]
@@ -43,7 +43,6 @@ func (s *Store) ProbeLeader(ctx context.Context) error {
 // watchLeaderReach keeps leaderReach.unreachable current, until ctx ends. It makes calls only after BehindAfter
 // without a response to the regular ones.
 func (s *Store) watchLeaderReach(ctx context.Context) {
-	s.reach.lastCall.CompareAndSwap(nil, new(time.Now()))
 	for sleep.For(ctx, s.cfg.Autopilot.interval) {
 		var unreachable string
 		if id, _, self := s.Leader(); id != "" && !self && time.Since(*s.reach.lastCall.Load()) > s.cfg.BehindAfter {

@@ -119,6 +119,7 @@ func Open(cfg Config) (_ *Store, err error) {
 	s.proposals.wake = make(chan struct{}, 1)
 	s.reads = readBatcher{wake: make(chan struct{}, 1), stopped: make(chan struct{})}
 	s.clock.start = time.Now()
+	s.reach.lastCall.Store(new(time.Now()))
 	s.fsm = newFSM(cfg.Logger, func() {
 		s.storeClusterID(s.State().ClusterID())
 		s.watch.wake()

@@ -226,6 +226,10 @@ func (s *State) apply(cmd *musterv1.Command) (*State, Result) {
 		return s.readmit(c.Readmit, cmd.GetTime().AsTime())
 	case *musterv1.Command_ChangeJoining:
 		return s.changeJoining(c.ChangeJoining, cmd)
+	case nil:
+		if cmd.GetClusterId() != "" {
+			return s, Result{}
+		}
 	}
 	return s, Result{Err: &InvalidError{"command", "is missing or unknown"}}
 }

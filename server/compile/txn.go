@@ -483,7 +483,7 @@ func (t *txn) tooLarge(before, after *Resource) {
 	}
 	hint := "make the object smaller, or spread such objects over several groups"
 	if after.isListener() {
-		hint = "a listener can hold about 5,000 ssls with filter chains of their own (docs/reference/limits.md): combine several certificates in one, or spread them over several groups"
+		hint = "a listener can hold about 2,500 ssls with filter chains of their own (docs/reference/limits.md): combine several certificates in one, or spread them over several groups"
 	}
 	if after.isListener() && t.manyKeys && t.view.Level().Has(level.DirectKeyShards) {
 		hint = "with this many credentials, a listener can hold about 1,100 ssls with filter chains of their own, or half as many with trusted proxies " +

@@ -32,7 +32,7 @@ type Command struct {
 	Time *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	// Commands that repeat a remembered request_id return the first result.
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Becomes the cluster's ID if the command succeeds and the cluster has none. Only in entries of level 6 or higher.
+	// Becomes the cluster's ID if the command succeeds and the cluster has none. It needs level 6, and no `command`.
 	ClusterId string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// Types that are valid to be assigned to Command:
 	//

@@ -86,7 +86,7 @@ func ServerSettings() []Setting {
 		number("remove_dead_min_quorum", int64(store.Autopilot.MinQuorum), "minimum number of voters to keep when removing dead servers; 0 disables removal, otherwise at least 3"),
 		duration("remove_dead_after", store.Autopilot.DeadAfter, "how long a server must be unreachable to count as dead"),
 
-		under("Replication and disk", duration("heartbeat_timeout", 0, "how long a follower waits for its leader before it starts an election; 0 is 1s, or election_timeout when that is shorter")),
+		under("Replication and disk", duration("heartbeat_timeout", 0, "how long a follower waits for its leader before it starts an election; 0 is 1s, or less to fit a shorter election_timeout or leader_lease")),
 		duration("election_timeout", 0, "how long an election may take; 0 is heartbeat_timeout, and at least 500ms"),
 		duration("leader_lease", 0, "how long a leader remains leader without a quorum; 0 is heartbeat_timeout"),
 		duration("snapshot_interval", store.SnapshotInterval, "how often to check whether a snapshot is due"),
