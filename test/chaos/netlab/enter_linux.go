@@ -27,8 +27,10 @@ func Check() error {
 			missing = append(missing, fmt.Sprintf("there is no %s (Debian package %s)", n[0], n[1]))
 		}
 	}
-	if _, err := os.Stat("/dev/fuse"); err != nil {
-		missing = append(missing, "there is no /dev/fuse")
+	for _, path := range []string{"/dev/fuse", tunPath, "/etc/resolv.conf"} {
+		if _, err := os.Stat(path); err != nil {
+			missing = append(missing, "there is no "+path)
+		}
 	}
 	if len(missing) == 0 {
 		probe := exec.Command("/bin/true")

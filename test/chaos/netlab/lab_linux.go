@@ -30,6 +30,8 @@ type Rules struct {
 	// DropIn and DropOut name hosts of which nothing arrives, and to which
 	// nothing leaves.
 	DropIn, DropOut []string
+	// ClosedPort is a TCP port at which nothing arrives. The host's own connections still work.
+	ClosedPort string
 	// Redirect sends new connections to an address (ip:port) somewhere else.
 	Redirect map[string]string
 	// Reset breaks connections to these addresses (ip:port).
@@ -77,6 +79,11 @@ func (l *Lab) Add(name, ip string) error {
 
 // Start starts a command on a host.
 func (l *Lab) Start(name string, cmd *exec.Cmd) error {
+	return l.within(name, func(*host) error { return cmd.Start() })
+}
+
+// within calls do on a thread that is in a host's network namespace.
+func (l *Lab) within(name string, do func(*host) error) error {
 	l.mu.Lock()
 	h := l.hosts[name]
 	l.mu.Unlock()
@@ -94,13 +101,13 @@ func (l *Lab) Start(name string, cmd *exec.Cmd) error {
 		runtime.UnlockOSThread()
 		return fmt.Errorf("netlab: enter %s: %w", name, err)
 	}
-	startErr := cmd.Start()
+	doErr := do(h)
 	if err := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); err != nil {
 		// The thread stays locked, so that nothing else runs on it.
 		return fmt.Errorf("netlab: leave %s: %w", name, err)
 	}
 	runtime.UnlockOSThread()
-	return startErr
+	return doErr
 }
 
 // exec runs a command on a host to its end.
@@ -134,6 +141,9 @@ func (r Rules) script() string {
 	for _, ip := range r.DropIn {
 		in = append(in, "ip saddr "+ip+" drop")
 	}
+	if r.ClosedPort != "" {
+		in = append(in, `iifname != "lo" tcp dport `+r.ClosedPort+" drop")
+	}
 	for _, ip := range r.DropOut {
 		out = append(out, "ip daddr "+ip+" drop")
 	}
@@ -166,6 +176,6 @@ func (l *Lab) Lose(name string, share float64) error {
 	if share == 0 {
 		return nil
 	}
-	return l.exec(name, "", "iptables", "-A", "INPUT", "-i", "eth0", "-m", "statistic",
+	return l.exec(name, "", "iptables", "-A", "INPUT", "!", "-i", "lo", "-m", "statistic",
 		"--mode", "random", "--probability", fmt.Sprintf("%.3f", share), "-j", "DROP")
 }
