@@ -75,6 +75,7 @@ needs() {
     case $requirement in
       namespaces) unshare --net --pid --fork --mount-proc true 2>/dev/null ;;
       FUSE) [[ -w /dev/fuse ]] ;;
+      TUN) [[ -w /dev/net/tun ]] ;;
       *) PATH=$PATH:/usr/sbin:/sbin command -v "$requirement" >/dev/null ;;
     esac || { printf 'SKIPPED           %s: needs %s\n' "$what" "$requirement" >>"$logs/summary"; return 1; }
   done

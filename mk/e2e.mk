@@ -80,11 +80,12 @@ alerts: $(PROMTOOL) ## Test the alert rules and the dashboards' queries with pro
 
 ##@ Fault and soak tests
 
-# What chaos runs: every kind of fault CHAOS_EACH times in an order of the seed, then random faults
-# until CHAOS_TIME has passed.
+# What chaos runs: every kind of fault CHAOS_EACH times on a LAN and once at a distance, in an order of the seed. Random
+# faults follow until CHAOS_TIME has passed, and at least a third of the run was at a distance.
 CHAOS_SEED  ?= $(or $(MUSTER_TEST_SEED),1)
-CHAOS_EACH  ?= 5
+CHAOS_EACH  ?= 1
 CHAOS_TIME  ?= 45m
+CHAOS_HOLD  ?= 10m
 CHAOS_FLAGS ?= -keep .tmp/chaos
 
 .PHONY: chaos
@@ -93,12 +94,17 @@ chaos: chaos-tools envoy releases ## Inject faults into the recommended set-up, 
 	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each $(CHAOS_EACH) -at-least $(CHAOS_TIME) $(CHAOS_FLAGS) -page test/chaos/README.md
 
 .PHONY: chaos-smoke
-chaos-smoke: chaos-tools envoy releases ## The same in small, every kind of fault once in ten minutes; for CI.
+chaos-smoke: chaos-tools envoy releases ## The same in small, every kind of fault once in 15 minutes; for CI.
 	$(GO) run ./test/chaos -prove -parallel 2
 	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each 1 $(CHAOS_FLAGS)
+	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each 1 -network distance+dead-dns -rows 'follower down' $(CHAOS_FLAGS)
+
+.PHONY: chaos-regions
+chaos-regions: chaos-tools envoy releases ## Round trips of 200 ms, 1% loss and one server down for CHAOS_HOLD: the leader must stay, and every write succeed.
+	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each 1 -network distance -rows 'three regions' -hold $(CHAOS_HOLD) $(CHAOS_FLAGS)
 
 .PHONY: chaos-check
-chaos-check: chaos-tools ## Tell whether this machine can run the fault tests: root, namespaces, FUSE.
+chaos-check: chaos-tools ## Tell whether this machine can run the fault tests: root, namespaces, FUSE, TUN.
 	$(GO) run ./test/chaos -check
 
 .PHONY: relay-faults

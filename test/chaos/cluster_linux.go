@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -27,13 +28,27 @@ type cluster struct {
 	conns map[string]*grpc.ClientConn
 	// free are the hosts without a server.
 	free []*host
+	settings
+	network network
+	// flags are further ones for all servers.
+	flags []string
+}
+
+// settings say how a cluster's servers differ from the usual ones.
+type settings struct {
 	// old makes new servers run the last release.
 	old bool
+	// defaults leaves out the settings that make snapshots, renewals and backups frequent.
+	defaults bool
+}
+
+func emptyCluster(l *lab, n network, s settings) *cluster {
+	return &cluster{lab: l, settings: s, network: n, conns: map[string]*grpc.ClientConn{}, free: slices.Clone(l.hosts)}
 }
 
 // newCluster starts three servers on clean disks and waits until all have a vote.
-func newCluster(ctx context.Context, l *lab, old bool) (*cluster, error) {
-	c := &cluster{lab: l, old: old, conns: map[string]*grpc.ClientConn{}, free: slices.Clone(l.hosts)}
+func newCluster(ctx context.Context, l *lab, n network, s settings) (*cluster, error) {
+	c := emptyCluster(l, n, s)
 	if err := c.form(ctx); err != nil {
 		c.close()
 		return nil, err
@@ -54,14 +69,20 @@ func (c *cluster) form(ctx context.Context) error {
 // add starts a new server on a free host. It joins the cluster unless it makes one.
 func (c *cluster) add(ctx context.Context, boot bool) (*node, error) {
 	c.mu.Lock()
+	c.next++
+	id := fmt.Sprintf("n%d", c.next)
+	c.mu.Unlock()
+	return c.addNamed(ctx, id, boot)
+}
+
+func (c *cluster) addNamed(ctx context.Context, id string, boot bool) (*node, error) {
+	c.mu.Lock()
 	if len(c.free) == 0 {
 		c.mu.Unlock()
 		return nil, errors.New("there is no free host")
 	}
 	h := c.free[0]
 	c.free = c.free[1:]
-	c.next++
-	id := fmt.Sprintf("n%d", c.next)
 	c.mu.Unlock()
 	n, err := c.newNode(id, h)
 	if err != nil {
@@ -87,7 +108,7 @@ func (c *cluster) admit(ctx context.Context, n *node) (err error) {
 	var raft, xds []string
 	for _, m := range c.members() {
 		if m != n {
-			raft, xds = append(raft, m.host.addr(raftPort)), append(xds, m.host.addr(xdsPort))
+			raft, xds = append(raft, c.network.advertised(m.host, raftPort)), append(xds, c.network.advertised(m.host, xdsPort))
 		}
 	}
 	n.boot, n.join = false, strings.Join(raft, ",")
@@ -121,6 +142,7 @@ func (c *cluster) close() {
 	for _, conn := range c.conns {
 		_ = conn.Close()
 	}
+	_ = os.RemoveAll(c.backupDir())
 }
 
 // members are the servers that are meant to be there.

@@ -26,15 +26,15 @@ func codeFaults() []fault {
 	var out []fault
 	for _, point := range []string{"store", "stored", "apply", "push"} {
 		out = append(out,
-			fault{row: "10", name: "panic at " + point + ", leader", weight: 3, run: atPoint(point, true)},
-			fault{row: "10", name: "panic at " + point + ", follower", weight: 2, run: atPoint(point, false)})
+			fault{row: "10", name: "panic at " + point + ", leader", weight: 3, failpoint: true, run: atPoint(point, true)},
+			fault{row: "10", name: "panic at " + point + ", follower", weight: 2, failpoint: true, run: atPoint(point, false)})
 	}
 	for _, point := range []string{"persist", "persisted"} {
-		out = append(out, fault{row: "10", name: "panic at " + point, weight: 3, run: atSnapshot(point)})
+		out = append(out, fault{row: "10", name: "panic at " + point, weight: 3, failpoint: true, run: atSnapshot(point)})
 	}
 	return append(out,
 		fault{row: "10", name: "SIGKILL at a snapshot's rename", weight: 3, run: atRename},
-		fault{row: "10", name: "panic at restore", weight: 3, run: atRestore},
+		fault{row: "10", name: "panic at restore", weight: 3, failpoint: true, run: atRestore},
 		fault{row: "11", name: "leader killed while it sends a snapshot", weight: 5, run: installCut},
 		fault{row: "11", name: "follower killed while it takes a snapshot", weight: 3, run: installKilled},
 		fault{row: "18", name: "hostile requests", weight: 2, run: hostile},
@@ -239,9 +239,6 @@ func (w *world) affront(ctx context.Context, n *node) error {
 	}
 	call, cancel := context.WithTimeout(w.auth(ctx), healLimit)
 	defer cancel()
-	put := func(r *musterv1.Resource) *musterv1.Change {
-		return &musterv1.Change{Action: &musterv1.Change_Put{Put: r}}
-	}
 	big := strings.Repeat("x", 20<<20)
 	garbled := &musterv1.XdsResource{Id: "garbled", Resource: &anypb.Any{TypeUrl: clusterType, Value: []byte("\xff\xff\xff")}}
 	for name, changes := range map[string][]*musterv1.Change{

@@ -136,7 +136,7 @@ func slowSite(command string) func(context.Context, *world, *rand.Rand) error {
 		s, p := w.sites, w.sites.last(command)
 		relay, before := s.relays[0].xdsAddr(), []string{s.relays[0].xdsAddr(), s.relays[1].xdsAddr()}
 		if command == "relay" {
-			before = s.memberAddrs(xdsPort)
+			before = s.advertisedAddrs(xdsPort)
 		}
 		// The change must pass within 20 s: certificates last a minute here, and their connections end with them.
 		bytes := 13 * slowLink.Rate
@@ -173,9 +173,6 @@ const ballastRoutes = 250
 
 // ballast gives the shop a host whose routes have so many bytes that do not compress.
 func (s *sites) ballast(ctx context.Context, bytes int) error {
-	put := func(r *musterv1.Resource) *musterv1.Change {
-		return &musterv1.Change{Action: &musterv1.Change_Put{Put: r}}
-	}
 	changes := []*musterv1.Change{put(&musterv1.Resource{Kind: &musterv1.Resource_Service{Service: &musterv1.Service{
 		Id: "ballast", Hosts: []string{"ballast.example.com"}, Upstream: &musterv1.Upstream{Nodes: []*musterv1.Node{{Host: "127.0.0.1", Port: 1}}},
 	}}})}
@@ -187,14 +184,5 @@ func (s *sites) ballast(ctx context.Context, bytes int) error {
 			Id: id, ServiceId: "ballast", Uris: []string{"/" + id}, Plugins: map[string]*structpb.Struct{"mocking": mocking},
 		}}}))
 	}
-	return until(ctx, healLimit, "write the ballast", func() error {
-		conn, err := s.conn(s.members()[0])
-		if err != nil {
-			return err
-		}
-		ctx, cancel := context.WithTimeout(s.auth(ctx), opTimeout)
-		defer cancel()
-		_, err = musterv1.NewAdminServiceClient(conn).Commit(ctx, &musterv1.CommitRequest{Group: shop, Changes: changes})
-		return err
-	})
+	return s.write(ctx, shop, changes...)
 }

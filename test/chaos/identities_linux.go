@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"sync"
@@ -44,6 +46,22 @@ func (ids *identities) join(ctx context.Context, group, id string) (_ *join.Keep
 	}
 	ids.keepers.Go(func() { _ = keeper.Run(ids.renewing) }) // a failure shows as a data plane that is behind
 	return keeper, nil
+}
+
+// joinMany joins data planes ten at a time, because each waits for a commit.
+func (ids *identities) joinMany(ctx context.Context, group string, count int) ([]*join.Keeper, error) {
+	keepers, errs := make([]*join.Keeper, count), make([]error, count)
+	one := func(i int) { keepers[i], errs[i] = ids.join(ctx, group, fmt.Sprintf("many-%s-%d", group, i)) }
+	one(0) // creates the token, which the others only read
+	for i := 1; i < count && errors.Join(errs...) == nil; {
+		var wg sync.WaitGroup
+		for end := min(i+10, count); i < end; i++ {
+			next := i
+			wg.Go(func() { one(next) })
+		}
+		wg.Wait()
+	}
+	return keepers, errors.Join(errs...)
 }
 
 // close stops the renewals and deletes the certificates.

@@ -43,6 +43,9 @@ type options struct {
 	atLeast  time.Duration
 	old      string
 	envoy    string
+	binary   string
+	network  string
+	hold     time.Duration
 }
 
 func main() {
@@ -63,7 +66,10 @@ func start() (int, error) {
 	flag.Uint64Var(&o.seed, "seed", 1, "seed of the first schedule; the next have the numbers after it")
 	flag.IntVar(&o.faults, "faults", 100, "how many faults, in schedules of 25")
 	flag.IntVar(&o.each, "each", 0, "every kind of fault so many times, instead of -faults")
-	flag.DurationVar(&o.atLeast, "at-least", 0, "with -each: go on with random faults until the run has lasted so long")
+	flag.DurationVar(&o.atLeast, "at-least", 0, "with -each: add every fault at a distance, then random faults until the run has lasted so long, a third of it at a distance")
+	flag.StringVar(&o.network, "network", lan().name, "conditions of the clusters: lan, dead-dns, distance or distance+dead-dns")
+	flag.DurationVar(&o.hold, "hold", 15*time.Second, "how long the faults last that are checked meanwhile")
+	flag.StringVar(&o.binary, "binary", "", "muster to test instead of building one; without failpoints, the faults that need them are left out")
 	flag.StringVar(&o.old, "old", ".tmp/"+level.LastReleased.Release().Commit+"/muster", "muster of the last release, which make releases builds")
 	flag.StringVar(&o.envoy, "envoy", ".tmp/envoy/1.40.0/envoy", "the Envoy that agents run, which make envoy installs")
 	flag.IntVar(&o.parallel, "parallel", 1, "how many schedules run at the same time, each in namespaces of its own")
@@ -89,19 +95,9 @@ func start() (int, error) {
 	if o.parallel < 1 || o.parallel > 1 && (o.save != "" || o.page != "") {
 		return 2, errors.New("-parallel must be at least 1, and 1 with -save or -page: schedules that share the CPUs distort the times")
 	}
-	faults, err := ofRows(allFaults(), o.rows)
+	faults, plan, err := o.plan()
 	if err != nil {
 		return 2, err
-	}
-	plan := mixed(faults, o.seed, o.faults)
-	if o.each > 0 {
-		plan = each(faults, o.seed, o.each)
-	}
-	if o.prove {
-		plan = nil
-		for _, f := range proofs() {
-			plan = append(plan, schedule{seed: o.seed, steps: []step{{f, o.seed}}})
-		}
 	}
 	if o.list {
 		for _, s := range plan {
@@ -120,6 +116,41 @@ func start() (int, error) {
 	return inside(ctx, o, faults, plan, os.Stdout)
 }
 
+// plan returns the faults that the options select, and the schedules that are known before the run.
+func (o options) plan() (faults []fault, plan []schedule, err error) {
+	n, err := networkNamed(o.network)
+	if err != nil {
+		return nil, nil, err
+	}
+	if faults, err = ofRows(allFaults(), o.rows); err != nil {
+		return nil, nil, err
+	}
+	if o.binary != "" {
+		failpoints, err := hasFailpoints(o.binary)
+		if err != nil {
+			return nil, nil, err
+		}
+		faults = slices.DeleteFunc(faults, func(f fault) bool { return f.failpoint && !failpoints })
+	}
+	switch faults = possibleOn(n, faults); {
+	case len(faults) == 0:
+		return nil, nil, errors.New("none of the faults can run with this binary on this network")
+	case o.atLeast > 0 && (o.each == 0 || n != lan()):
+		return nil, nil, errors.New("-at-least needs -each, and chooses the networks itself")
+	case o.prove:
+		for _, f := range proofs() {
+			plan = append(plan, schedule{seed: o.seed, network: n, steps: []step{{f, o.seed}}})
+		}
+	case o.atLeast > 0:
+		plan = slices.Concat(on(n, each(faults, o.seed, o.each)), longRun(faults, o.seed))
+	case o.each > 0:
+		plan = on(n, each(faults, o.seed, o.each))
+	default:
+		plan = on(n, mixed(faults, o.seed, o.faults))
+	}
+	return faults, plan, nil
+}
+
 // outside builds the server and runs this program again in namespaces, o.parallel times.
 func outside(o options) (code int, err error) {
 	if err := netlab.Check(); err != nil {
@@ -136,9 +167,15 @@ func outside(o options) (code int, err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	binary, err := buildServer(ctx, dir, o.race)
+	binary, built := "", o.binary
+	if o.binary == "" {
+		binary, err = buildServer(ctx, dir, o.race)
+		built = source(ctx)
+	} else {
+		binary, err = linkServer(dir, o.binary)
+	}
 	if err == nil {
-		err = os.Setenv(sourceEnv, source(ctx))
+		err = os.Setenv(sourceEnv, built)
 	}
 	stop()
 	if err != nil {
@@ -204,13 +241,11 @@ func inside(ctx context.Context, o options, faults []fault, plan []schedule, out
 	}
 	t := newTally(faults)
 	t.Commit, t.Date, t.Race = os.Getenv(sourceEnv), time.Now().UTC().Format("2 January 2006"), o.race
-	r := &runner{lab: l, out: out, keep: o.keep, tally: t}
-	planned := len(plan)
-	if o.each > 0 && o.atLeast > 0 {
-		plan = append(plan, mixed(faults, o.seed+1, int(o.atLeast/time.Second))...) // none takes less than a second
-	}
-	for i, s := range plan {
-		if ctx.Err() != nil || (i >= planned && l.now() > o.atLeast) || (o.limit > 0 && l.now() > o.limit) || (o.failFast && t.Violations > 0) {
+	t.Hold = o.hold
+	r := &runner{lab: l, out: out, keep: o.keep, hold: o.hold, tally: t}
+	i := 0
+	for s := range schedules(o, faults, plan, t) {
+		if i++; ctx.Err() != nil || (o.limit > 0 && l.now() > o.limit) || (o.failFast && t.Violations > 0) {
 			break
 		}
 		var mine bool

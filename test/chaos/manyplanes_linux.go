@@ -115,11 +115,11 @@ func reconnectMany(ctx context.Context, w *world, random *rand.Rand) error {
 	}
 	ids := newIdentities(ctx, w.cluster, filepath.Join(w.identities.dir, "many"))
 	defer ids.close()
-	for i := range manyPlanes {
-		keeper, err := ids.join(ctx, group, fmt.Sprintf("many-%s-%d", group, i))
-		if err != nil {
-			return err
-		}
+	keepers, err := ids.joinMany(ctx, group, manyPlanes)
+	if err != nil {
+		return err
+	}
+	for i, keeper := range keepers {
 		p := newRawPlane(keeper, nil, group, live)
 		p.deaf = i%100 == 0
 		p.start()
@@ -208,6 +208,8 @@ func proofs() []fault {
 		{row: "proof", name: "a server ends by itself", run: proveCrash},
 		{row: "proof", name: "a secret in clear on a disk", run: proveLeak},
 		{row: "proof", name: "requests fail at a site", run: proveOutage},
+		{row: "proof", name: "an Envoy exits and is restarted", run: proveEnvoyExit},
+		{row: "proof", name: "the leader changes during a fault", run: proveUnsteady},
 		{row: "proof", name: "a guard is missing", run: proveUnguarded},
 		{row: "proof", name: "a SYNCED site serves another revision", run: proveUnserved},
 		{row: "proof", name: "a site outside the cohort serves the candidate", run: proveOutsider},
@@ -247,6 +249,12 @@ func proveCrash(ctx context.Context, w *world, _ *rand.Rand) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%s did not reach the failpoint: %w", n.id, ctx.Err())
 	}
+}
+
+// proveUnsteady transfers leadership during a fault that allows no election.
+func proveUnsteady(ctx context.Context, w *world, random *rand.Rand) error {
+	w.hold = 0
+	return w.endure(ctx, tolerance{}, func() error { return transfer(ctx, w, random) })
 }
 
 // proveLeak leaves a secret where a server keeps its data.

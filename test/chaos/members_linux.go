@@ -233,7 +233,7 @@ func amnesia(ctx context.Context, w *world, random *rand.Rand) error {
 	if err := w.start(n); err != nil {
 		return err
 	}
-	sleep.For(ctx, 700*time.Millisecond)
+	sleep.For(ctx, 700*time.Millisecond+w.network.roundTrips(15)+w.network.firstLookup())
 	if st, err := w.status(ctx, n); err == nil && st.GetReady() {
 		return violated("row 13: %s lost its data, and came back with a vote", n.id)
 	}
@@ -276,7 +276,7 @@ func recoverPeers(ctx context.Context, w *world, random *rand.Rand) error {
 func (w *world) writePeers() error {
 	var peers []raftstore.Peer
 	for _, n := range w.members() {
-		peers = append(peers, raftstore.Peer{ID: n.id, Address: n.host.addr(raftPort), Voter: true})
+		peers = append(peers, raftstore.Peer{ID: n.id, Address: w.network.advertised(n.host, raftPort), Voter: true})
 	}
 	for _, n := range w.members() {
 		if err := os.WriteFile(filepath.Join(n.backingDir(), "raft", "peers.json"), raftstore.PeersFile(peers), 0o600); err != nil {

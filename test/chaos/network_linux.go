@@ -21,9 +21,9 @@ func networkFaults() []fault {
 		{row: "3", name: "bridge: two servers see only the third", weight: 4, run: bridge},
 		{row: "3", name: "leader cut off and back, once a second", weight: 3, run: flap},
 		{row: "4", name: "20% of packets lost", weight: 3, run: loss},
-		{row: "4", name: "round trips of 100 ms", weight: 2, run: distant},
-		{row: "4", name: "1 s of delay each way", weight: 2, run: delayed},
-		{row: "4", name: "64 kB/s between servers", weight: 2, run: narrow},
+		{row: "4", name: "round trips of 100 ms", weight: 2, proxied: true, run: distant},
+		{row: "4", name: "1 s of delay each way", weight: 2, proxied: true, run: delayed},
+		{row: "4", name: "64 kB/s between servers", weight: 2, proxied: true, run: narrow},
 	}
 }
 
@@ -42,6 +42,15 @@ func (w *world) peersOf(n *node) (ips []string) {
 // term is the highest term of the servers that answer.
 func (w *world) term(ctx context.Context) (term uint64) {
 	for _, st := range w.statuses(ctx) {
+		term = max(term, st.GetTerm())
+	}
+	return term
+}
+
+// termOf is term for some of the servers.
+func (w *world) termOf(ctx context.Context, servers []*node) (term uint64) {
+	for _, n := range servers {
+		st, _ := w.status(ctx, n)
 		term = max(term, st.GetTerm())
 	}
 	return term

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -25,6 +26,8 @@ const (
 	snapshotThreshold = 256
 	// certificateLifetime is short, so that renewals are too.
 	certificateLifetime = time.Minute
+	// backupKeep is small, so that the scheduled backups soon displace each other.
+	backupKeep = 2
 )
 
 // host is a place for a server: a namespace and a disk. It outlives the servers
@@ -39,12 +42,16 @@ type host struct {
 
 func (h *host) addr(port string) string { return h.ip + ":" + port }
 
+func (h *host) dnsName() string { return h.name + "." + trustDomain }
+
 // node is a server with its data on a host.
 type node struct {
 	program
 	host *host
-	dir  string // of its API key file
-	boot bool
+	// advertised, if set, is the host whose Raft address it claims instead of its own.
+	advertised *host
+	dir        string // of its API key file
+	boot       bool
 	// join are raft addresses, and token the join token of a server that does not bootstrap.
 	join, token string
 }
@@ -82,15 +89,20 @@ func (n *node) dataDir() string { return filepath.Join(n.host.mount, "data") }
 func (n *node) backingDir() string { return filepath.Join(n.host.backing, "data") }
 
 // start starts the server's process.
-func (l *lab) start(n *node) error {
+func (c *cluster) start(n *node) error {
 	args := []string{
 		"server", "--server-id", n.id, "--data-dir", n.dataDir(),
 		"--admin-addr", n.host.addr(adminPort), "--xds-addr", n.host.addr(xdsPort), "--raft-addr", n.host.addr(raftPort),
 		"--ops-addr", "127.0.0.1:9100",
 		"--api-keys-file", filepath.Join(n.dir, "keys.json"), "--trust-domain", trustDomain,
-		"--certificate-lifetime", certificateLifetime.String(), "--promote-after", "300ms", "--disk-timeout", diskTimeout.String(),
-		"--snapshot-threshold", fmt.Sprint(snapshotThreshold), "--snapshot-interval", "500ms",
-		"--shutdown-grace", "2s", "--log-format", "json",
+		"--raft-advertise", c.network.advertised(cmp.Or(n.advertised, n.host), raftPort), "--xds-advertise", c.network.advertised(n.host, xdsPort),
+		"--log-format", "json",
+	}
+	if !c.defaults {
+		args = append(args,
+			"--certificate-lifetime", certificateLifetime.String(), "--promote-after", "300ms", "--disk-timeout", diskTimeout.String(),
+			"--snapshot-threshold", fmt.Sprint(snapshotThreshold), "--snapshot-interval", "500ms", "--shutdown-grace", "2s",
+			"--backup-store", c.backupDir(), "--backup-recipient", c.recipient, "--backup-interval", "10s", "--backup-keep", fmt.Sprint(backupKeep))
 	}
 	if n.boot {
 		args = append(args, "--bootstrap")
@@ -101,8 +113,11 @@ func (l *lab) start(n *node) error {
 	if n.token != "" {
 		args = append(args, "--join-token", n.token)
 	}
-	return l.launch(&n.program, n.host, args)
+	return c.launch(&n.program, n.host, append(args, c.flags...))
 }
+
+// backupDir is where all servers keep their scheduled backups.
+func (l *lab) backupDir() string { return filepath.Join(l.dir, "backups") }
 
 // wipe removes the server's data.
 func (n *node) wipe() error { return os.RemoveAll(n.backingDir()) }
@@ -119,6 +134,7 @@ func (l *lab) newHost(i int) (*host, error) {
 	if err := l.net.Add(h.name, h.ip); err != nil {
 		return nil, err
 	}
+	l.dns.Set(h.dnsName(), h.ip)
 	var err error
 	h.disk, err = faultfs.Mount(h.backing, h.mount)
 	return h, err

@@ -38,6 +38,15 @@ func (c *cluster) memberAddrs(port string) []string {
 	return addrs
 }
 
+// advertisedAddrs is memberAddrs as the members advertise them, which may be by name.
+func (c *cluster) advertisedAddrs(port string) []string {
+	var addrs []string
+	for _, n := range c.members() {
+		addrs = append(addrs, c.network.advertised(n.host, port))
+	}
+	return addrs
+}
+
 // token creates a join token that names the servers and outlasts the run.
 func (c *cluster) token(ctx context.Context, role musterv1.JoinRole, group string, servers ...string) (token string, err error) {
 	err = until(ctx, healLimit, "create a join token", func() error {
@@ -45,19 +54,24 @@ func (c *cluster) token(ctx context.Context, role musterv1.JoinRole, group strin
 		if err != nil {
 			return err
 		}
-		conn, err := c.conn(leader)
-		if err != nil {
-			return err
-		}
-		ctx, cancel := context.WithTimeout(c.auth(ctx), opTimeout)
-		defer cancel()
-		resp, err := musterv1.NewJoinTokenServiceClient(conn).CreateJoinToken(ctx, &musterv1.CreateJoinTokenRequest{
-			Role: role, Group: group, Ttl: durationpb.New(24 * time.Hour), Servers: servers,
-		})
-		token = resp.GetToken()
+		token, err = c.tokenAt(ctx, leader, role, group, servers...)
 		return err
 	})
 	return token, err
+}
+
+// tokenAt makes one attempt at one server.
+func (c *cluster) tokenAt(ctx context.Context, n *node, role musterv1.JoinRole, group string, servers ...string) (string, error) {
+	conn, err := c.conn(n)
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(c.auth(ctx), opTimeout)
+	defer cancel()
+	resp, err := musterv1.NewJoinTokenServiceClient(conn).CreateJoinToken(ctx, &musterv1.CreateJoinTokenRequest{
+		Role: role, Group: group, Ttl: durationpb.New(24 * time.Hour), Servers: servers,
+	})
+	return resp.GetToken(), err
 }
 
 // cli runs the command line against the members, and returns its stdout.
@@ -66,9 +80,14 @@ func (c *cluster) cli(ctx context.Context, stdin string, args ...string) (string
 	if err != nil {
 		return "", err
 	}
+	return c.cliAt(ctx, leader.host, c.memberAddrs(adminPort), stdin, args...)
+}
+
+// cliAt runs the command line against some addresses, with the CAs of the server on a host.
+func (c *cluster) cliAt(ctx context.Context, trusted *host, addrs []string, stdin string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, c.binary, args...)
-	cmd.Env = append(os.Environ(), "HOME="+c.dir, "MUSTER_API_KEY="+c.secret, "MUSTER_CA_FILE="+leader.host.caFile(),
-		"MUSTER_ADDR=https://"+strings.Join(c.memberAddrs(adminPort), ",https://"))
+	cmd.Env = append(os.Environ(), "HOME="+c.dir, "MUSTER_API_KEY="+c.secret, "MUSTER_CA_FILE="+trusted.caFile(),
+		"MUSTER_ADDR=https://"+strings.Join(addrs, ",https://"))
 	var stderr strings.Builder
 	cmd.Stdin, cmd.Stderr = strings.NewReader(stdin), &stderr
 	out, err := cmd.Output()

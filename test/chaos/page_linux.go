@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	_ "embed"
 	"fmt"
 	"io"
 	"os"
@@ -35,6 +36,11 @@ var published = []struct{ row, fault string }{
 	{"18", "Malicious requests"},
 	{"19", "Agents and gateways stopped and killed"},
 	{"20", "Slow links and hung disks at relays, agents and gateways"},
+	{"21", "A follower down, or a Raft port closed in one direction"},
+	{"22", "A copy of a running server; a server of another cluster at a member's address"},
+	{"23", "Name server replaced"},
+	{"24", "A server's clock two years ahead, and back"},
+	{"25", "Envoy with changing keys, drains, a restore and a busy worker"},
 	{"mix", "Two to four faults at once"},
 	{"handover", "Leadership transfer and graceful shutdown"},
 	{"dp", "Data planes that restart, are slow, reject changes or are cut off"},
@@ -42,80 +48,99 @@ var published = []struct{ row, fault string }{
 
 // page writes test/chaos/README.md.
 func (t *tally) page(out io.Writer) {
-	p := func(format string, args ...any) { fmt.Fprintf(out, format, args...) }
-	p("# Reliability\n\n**%d faults, %d violations** in one run of %.0f minutes. `make chaos` injects faults into the recommended set-up and writes this page.\n"+
+	fmt.Fprintf(out, "# Reliability\n\n**%d faults, %d violations** in one run of %.0f minutes. `make chaos` injects faults into the recommended set-up and writes this page.\n"+
 		"The run covered %d clusters with up to %d faults each. It checked %d requests to Envoys and gateways, %d reports of SYNCED, %d admin API\n"+
-		"calls, %d complete configurations and %d individual resources. %d rollouts finished, %d were aborted and %d reverted.\n\n",
+		"calls, %d complete configurations and %d individual resources. %d rollouts finished, %d were aborted and %d reverted.\n",
 		t.Faults, t.Violations, t.Ran.Minutes(), t.Schedules, perSchedule, t.Requests, t.Synced, t.Calls, t.Snapshots, t.Resources, t.Finished, t.Aborted, t.Reverted)
-	p("| Row | Fault | Injected | Violations | Recovery p50 | p99 | Max |\n| --- | --- | ---: | ---: | ---: | ---: | ---: |\n")
-	for _, row := range published {
-		count, bad := 0, 0
-		var whole []time.Duration
-		for _, r := range t.Rows {
-			if r.Row == row.row {
-				count += r.Count
-				bad += r.Violations
-				whole = append(whole, r.Whole...)
-			}
-		}
-		switch {
-		case count > 0:
-			p("| %s | %s | %d | %d | %s | %s | %s |\n", row.row, row.fault, count, bad, ms(quantile(whole, 0.5)), ms(quantile(whole, 0.99)), ms(quantile(whole, 1)))
-		default:
-			p("| %s | %s | not tested | | | | |\n", row.row, row.fault)
-		}
-	}
-	p("\n*Recovery* is the time from the end of a fault until every server is running, ready, voting and agrees on the leader, including\nprocess restarts. Data planes had the newest revision %s (p50) and %s (p99) after that.\n", ms(quantile(t.Converged, 0.5)), ms(quantile(t.Converged, 0.99)))
 	if len(t.Bad) > 0 {
-		p("\nSeeds with violations: %s.\n", strings.Trim(fmt.Sprint(t.Bad), "[]"))
+		fmt.Fprintf(out, "\nSeeds with violations: %s.\n", strings.Trim(fmt.Sprint(t.Bad), "[]"))
 	}
-
-	p("\n## How long writes pause\n\nThe longest time without an acknowledged write around each fault, with five clients writing. Other load on the machine\nincreases it.\n\n")
-	p("| Fault | p50 | p99 | Max | Faults | Target |\n| --- | ---: | ---: | ---: | ---: | --- |\n")
-	targets := map[string]string{
-		gapKill: "p99 < 2 s", gapHandover: "< 100 ms", gapTerm: "< 100 ms", gapRolling: "< 100 ms per server",
-		gapDisk: fmt.Sprintf("< %s (disk timeout) + 2 s", diskTimeout),
+	t.networksTable(out)
+	t.faultsTable(out)
+	fmt.Fprint(out, "\n## How long writes pause\n\nThe longest time without an acknowledged write around each fault, with five clients writing. Other load on the machine\nincreases it.\n")
+	for _, n := range t.Networks {
+		n.pausesTable(out)
 	}
-	for _, g := range allGaps() {
-		if list := t.Gaps[g]; len(list) > 0 {
-			p("| %s | %s | %s | %s | %d | %s |\n", g, ms(quantile(list, 0.5)), ms(quantile(list, 0.99)), ms(quantile(list, 1)), len(list), cmp.Or(targets[g], "-"))
-		}
-	}
-	fmt.Fprintf(out, howItIsDone, machine(), t.Date, t.Commit, seedRanges(t.Seeds), diskTimeout, snapshotThreshold, certificateLifetime)
+	fmt.Fprintf(out, howItIsDone, machine(), t.Date, t.Commit, seedRanges(t.Seeds), diskTimeout, snapshotThreshold, certificateLifetime, backupKeep, t.Hold)
 }
 
-const howItIsDone = `
-## Method
+func (t *tally) networksTable(out io.Writer) {
+	regions := distantNetworks()[0]
+	fmt.Fprintf(out, "\n## Networks\n\nA cluster has one network for its whole life, and the faults come on top. For **%.0f minutes, %.0f%% of the run**, the servers were at a *distance*:\n"+
+		"round trips of %s between each two, and %.0f%% of the packets lost in each direction. With *dead DNS*, the servers are known by name and the first\n"+
+		"of two name servers is silent, so a new process waits 5 s for its first address.\n\n",
+		t.distantTime().Minutes(), 100*t.distantTime().Seconds()/max(t.Ran.Seconds(), 1), ms(regions.RoundTrip), 100*regions.Loss)
+	fmt.Fprint(out, "| Network | Minutes | Faults | Write at the leader | Write at a follower | Recovery | Data planes |\n| --- | ---: | ---: | ---: | ---: | ---: | ---: |\n")
+	for _, n := range t.Networks {
+		fmt.Fprintf(out, "| %s | %.0f | %d | %s | %s | %s | %s |\n", n.Title, n.Ran.Minutes(), len(n.Whole),
+			spread(n.AtLeader, 0.99), spread(n.AtFollower, 0.99), spread(n.Whole, 0.99), spread(n.Converged, 0.99))
+	}
+	fmt.Fprint(out, "\nTimes are p50 / p99. *Writes* are small commits before a cluster's first fault, by a client next to the server. *Recovery* is the time from the\n"+
+		"end of a fault until every server is running, ready, voting and agrees on the leader, including process restarts. *Data planes* is the time\n"+
+		"from then until all have the newest revision.\n")
+}
 
-- Machine: %s. Measured on %s, at source %s.
-- Seeds: %s. A seed determines the schedule of faults, but not their exact timing.
-  ` + "`go run ./test/chaos -seed 7 -faults 25`" + ` repeats a schedule, ` + "`-list`" + ` prints it, ` + "`-rows`" + ` selects rows or individual faults, and
-  ` + "`-keep DIR`" + ` saves the evidence of a violation.
-- ` + "`muster server`" + ` processes run in network namespaces, three at a time. Their data is on a FUSE file system that can
-  hang, fill up, fail and lose unsynced writes. The disk timeout is %s, and a snapshot is taken every %d entries.
-- Everything joins with tokens, and certificates are valid for %s. An agent with Envoy and an embedded gateway connect to the servers,
-  and another pair to two relays. Their group changes twice a second. Each gets ten requests a second while its readiness check passes.
-- Rollouts of one route of that group run one after another, to one data plane, then two, then all. In turn they are approved to the end,
-  aborted, or respond with 500 so that the servers revert them. A fault may also make a start fail or a rollout revert.
-- Five clients continuously write and read two more groups. Their data planes are libraries: four apply complete revisions and persist
-  them, and two apply individual resources.
-- After each fault, the test checks that:
-  - the calls are linearizable (with porcupine), no acknowledged write is lost and no failed write is present;
-  - all servers are ready and have the same epoch and state, and no process exited unexpectedly;
-  - no request failed unless its own data plane was killed, and no guarded path was served without credentials;
-  - a data plane that was reported as SYNCED served that revision within two seconds;
-  - every data plane has the newest revision, and never went back, mixed revisions or received the other group's data;
-  - no data plane outside a rollout's cohort served its candidate, and every rollout left all data planes with one configuration;
-  - no data plane went back to an aborted candidate or from a finished one, except across its own restart or a restore;
-  - no secret appears in a log, in a metric or on a server's disk.
-- ` + "`-prove`" + ` deliberately violates these properties and fails unless the checks detect it.
+func (t *tally) faultsTable(out io.Writer) {
+	fmt.Fprint(out, "\n## Faults\n\nThe columns of the networks have the recovery, as p50 / maximum.\n\n| Row | Fault | Injected | Violations |")
+	for _, n := range t.Networks {
+		fmt.Fprintf(out, " %s |", n.Title)
+	}
+	fmt.Fprintf(out, "\n| --- | --- | ---: | ---: |%s\n", strings.Repeat(" ---: |", len(t.Networks)))
+	for _, row := range published {
+		count, bad, whole := 0, 0, map[string][]time.Duration{}
+		for _, r := range t.Rows {
+			if r.Row != row.row {
+				continue
+			}
+			count, bad = count+r.Count, bad+r.Violations
+			for name, list := range r.Whole {
+				whole[name] = append(whole[name], list...)
+			}
+		}
+		if count == 0 {
+			fmt.Fprintf(out, "| %s | %s | not tested | |%s\n", row.row, row.fault, strings.Repeat(" |", len(t.Networks)))
+			continue
+		}
+		fmt.Fprintf(out, "| %s | %s | %d | %d |", row.row, row.fault, count, bad)
+		for _, n := range t.Networks {
+			fmt.Fprintf(out, " %s |", spread(whole[n.Name], 1))
+		}
+		fmt.Fprintln(out)
+	}
+}
 
-## Limitations
+// pausesTable has targets only for a LAN.
+func (n *networkTally) pausesTable(out io.Writer) {
+	if len(n.Gaps) == 0 {
+		return
+	}
+	var targets map[string]string
+	if n.Name == lan().name {
+		targets = map[string]string{
+			gapKill: "p99 < 2 s", gapFrozen: "next leader within 1 s", gapHandover: "< 100 ms", gapTerm: "< 100 ms", gapRolling: "< 100 ms per server",
+			gapDisk: fmt.Sprintf("< %s (disk timeout) + 2 s", diskTimeout),
+		}
+	}
+	fmt.Fprintf(out, "\n### %s\n\n| Fault | p50 | p99 | Max | Faults | Target |\n| --- | ---: | ---: | ---: | ---: | --- |\n", n.Title)
+	for _, g := range allGaps() {
+		if list := n.Gaps[g]; len(list) > 0 {
+			fmt.Fprintf(out, "| %s | %s | %s | %s | %d | %s |\n", g, ms(quantile(list, 0.5)), ms(quantile(list, 0.99)), ms(quantile(list, 1)), len(list), cmp.Or(targets[g], "-"))
+		}
+	}
+}
 
-- Packets are not reordered. File names survive a power loss, which a real disk does not guarantee. The disks are in memory, so fsync
-  is never slow by itself.
-- Row 15 uses hundreds of data planes, not thousands. Clocks are not skewed. There is no 24-hour run.
-`
+// spread writes the median of some times and a higher quantile.
+func spread(list []time.Duration, high float64) string {
+	if len(list) == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%d / %s", quantile(list, 0.5).Milliseconds(), ms(quantile(list, high)))
+}
+
+// howItIsDone is the end of the page, a format.
+//
+//go:embed method.txt
+var howItIsDone string
 
 // seedRanges writes seeds as ranges.
 func seedRanges(seeds []uint64) string {

@@ -18,13 +18,31 @@ type fault struct {
 	weight int
 	// gap names the measure that the pause of writes belongs to, if any.
 	gap string
-	// old says that the fault needs a cluster of the last release, so it begins a schedule.
-	old bool
-	run func(ctx context.Context, w *world, random *rand.Rand) error
+	// settings are those that the fault needs. If it needs any, it begins a schedule.
+	settings
+	// failpoint says that the servers must be built with failpoints.
+	failpoint bool
+	// proxied says that the servers' connections go through a netlab.Link, which takes the place of any distance.
+	proxied bool
+	run     func(ctx context.Context, w *world, random *rand.Rand) error
 }
 
 func allFaults() []fault {
-	return slices.Concat(processFaults(), networkFaults(), diskFaults(), codeFaults(), memberFaults(), planeFaults(), siteFaults(), edgeFaults(), trustFaults(), pairFaults())
+	return slices.Concat(processFaults(), networkFaults(), diskFaults(), codeFaults(), memberFaults(), planeFaults(), siteFaults(), edgeFaults(), trustFaults(), pairFaults(),
+		lastingFaults(), copyFaults(), foreignFaults(), nameFaults(), clockFaults(), drainFaults())
+}
+
+// possibleOn keeps the faults that can run on a network. The last release is known to need a LAN with working names.
+func possibleOn(n network, faults []fault) []fault {
+	return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return f.old && n != lan() || f.proxied && n.distant() })
+}
+
+// on puts schedules on a network.
+func on(n network, plan []schedule) []schedule {
+	for i := range plan {
+		plan[i].network = n
+	}
+	return plan
 }
 
 // step is one fault of a schedule.
@@ -35,24 +53,25 @@ type step struct {
 
 // schedule is what happens to one cluster, one after the other.
 type schedule struct {
-	seed  uint64
-	steps []step
+	seed    uint64
+	network network
+	steps   []step
 }
 
 func (s schedule) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "schedule of seed %d:", s.seed)
+	fmt.Fprintf(&b, "schedule of seed %d on the network %s:", s.seed, s.network.name)
 	for i, st := range s.steps {
 		fmt.Fprintf(&b, "\n  %2d. row %s: %s", i+1, st.row, st.name)
 	}
 	return b.String()
 }
 
-// split begins a new schedule at each fault that needs a cluster of the last release.
+// split begins a new schedule at each fault that needs other settings. After an upgrade the cluster is a usual one.
 func (s schedule) split() []schedule {
 	var out []schedule
 	for i, st := range s.steps {
-		if i == 0 || st.old {
+		if i == 0 || st.settings != (settings{}) || s.steps[i-1].defaults {
 			out = append(out, schedule{seed: s.seed})
 		}
 		last := &out[len(out)-1]
@@ -112,6 +131,9 @@ func ofRows(faults []fault, rows string) ([]fault, error) {
 		return faults, nil
 	}
 	var out []fault
+	if regions := regionsFault(); slices.Contains(strings.Split(rows, ","), regions.name) {
+		out = append(out, regions)
+	}
 	for _, f := range faults {
 		for r := range strings.SplitSeq(rows, ",") {
 			if f.row == r || f.name == r {

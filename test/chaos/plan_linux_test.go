@@ -58,8 +58,37 @@ func TestEveryFaultIsPlanned(t *testing.T) {
 	}
 }
 
+func TestALongRunHasEveryFaultAndAThirdAtADistance(t *testing.T) {
+	o := options{seed: 1, each: 1, atLeast: 45 * time.Minute, network: lan().name}
+	faults, plan, err := o.plan()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, perFault := range []time.Duration{time.Second, time.Minute} {
+		sum, far := newTally(faults), map[string]bool{}
+		for s := range schedules(o, faults, plan, sum) {
+			for _, st := range s.steps {
+				took := perFault
+				if s.network.distant() {
+					took, far[st.name] = time.Second, true
+				}
+				sum.Ran += took
+				sum.on(s.network).Ran += took
+			}
+		}
+		if sum.Ran < o.atLeast || 3*sum.distantTime() < sum.Ran {
+			t.Errorf("the run lasts %s, %s of it at a distance", sum.Ran, sum.distantTime())
+		}
+		for _, f := range faults {
+			if want := !f.old && !f.proxied; far[f.name] != want {
+				t.Errorf("%s runs at a distance: %t", f.name, far[f.name])
+			}
+		}
+	}
+}
+
 func TestRowsAndNamesChooseFaults(t *testing.T) {
-	for rows, want := range map[string]int{"2": 2, "2,18": 3, "SIGSTOP of a follower": 1} {
+	for rows, want := range map[string]int{"2": 3, "2,18": 4, "21": 3, "three regions": 1, "SIGSTOP of a follower": 1} {
 		if got, err := ofRows(allFaults(), rows); err != nil || len(got) != want {
 			t.Errorf("%q chooses %d faults, %v; want %d", rows, len(got), err, want)
 		}
@@ -90,16 +119,25 @@ func TestAPauseOfWritesIsMeasuredAroundTheFault(t *testing.T) {
 func TestThePageSaysWhatWasDone(t *testing.T) {
 	sum := newTally(allFaults())
 	f := allFaults()[0]
-	sum.add(f, 700*time.Millisecond, recovery{whole: time.Second, converged: 5 * time.Millisecond}, 2*time.Second)
+	sum.add(lan(), f, 700*time.Millisecond, recovery{whole: time.Second, converged: 5 * time.Millisecond}, 2*time.Second)
 	sum.violated(f, 41)
 	sum.Seeds = []uint64{41, 42, 43, 50}
-	sum.add(f, 900*time.Millisecond, recovery{}, time.Second)
+	sum.add(lan(), f, 900*time.Millisecond, recovery{}, time.Second)
+	far := distantNetworks()[0]
+	sum.add(far, f, 3*time.Second, recovery{whole: 4 * time.Second}, 5*time.Second)
+	sum.Ran, sum.on(far).Ran = 45*time.Minute, 18*time.Minute
 	var b strings.Builder
 	sum.page(&b)
-	for _, want := range []string{"**2 faults, 1 violations**", "under load | 2 | 1 |", "Seeds with violations: 41.", "41 to 43, 50", "| leader killed | 900 ms |", "| 16 | Relays stopped and killed | not tested |"} {
+	for _, want := range []string{
+		"**3 faults, 1 violations**", "**18 minutes, 40% of the run**", "under load | 3 | 1 | 1000 / 1000 ms | 4000 / 4000 ms |", "| leader killed | 3000 ms |",
+		"Seeds with violations: 41.", "41 to 43, 50", "| leader killed | 900 ms |", "| 16 | Relays stopped and killed | not tested |",
+	} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("the page lacks %q", want)
 		}
+	}
+	if strings.Contains(b.String(), "%!") {
+		t.Errorf("the page has a wrong format:\n%s", &b)
 	}
 }
 

@@ -18,6 +18,7 @@ func processFaults() []fault {
 		{row: "1", name: "SIGKILL of all", weight: 4, run: killAll},
 		{row: "1", name: "SIGKILL of the leader and a follower", weight: 3, run: killTwo},
 		{row: "2", name: "SIGSTOP of the leader", weight: 7, run: stopLeader},
+		{row: "2", name: "leader frozen until it is replaced", weight: 4, gap: gapFrozen, run: freezeLeader},
 		{row: "2", name: "SIGSTOP of a follower", weight: 2, run: stopFollower},
 		{row: "handover", name: "leadership handed on", weight: 8, gap: gapHandover, run: transfer},
 		{row: "handover", name: "SIGTERM of the leader", weight: 6, gap: gapTerm, run: terminateLeader},
@@ -28,6 +29,7 @@ func processFaults() []fault {
 // The measures of pauses of writes.
 const (
 	gapKill     = "leader killed"
+	gapFrozen   = "leader frozen"
 	gapHandover = "leadership transferred"
 	gapTerm     = "leader stopped by SIGTERM"
 	gapRolling  = "rolling restart, the longest pause"
@@ -35,7 +37,7 @@ const (
 )
 
 func allGaps() []string {
-	return []string{gapKill, gapCut, gapDisk, gapHandover, gapTerm, gapRolling}
+	return []string{gapKill, gapFrozen, gapCut, gapDisk, gapHandover, gapTerm, gapRolling}
 }
 
 // between returns a duration of a range.
@@ -142,6 +144,18 @@ func stopLeader(ctx context.Context, w *world, random *rand.Rand) error {
 		return err
 	}
 	return w.freeze(ctx, leader, long)
+}
+
+// freezeLeader keeps the leader stopped until writes succeed without it, so that the pause is that of the failover.
+func freezeLeader(ctx context.Context, w *world, _ *rand.Rand) error {
+	leader, followers, err := w.followers(ctx)
+	if err != nil {
+		return err
+	}
+	if err := leader.signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	return until(ctx, convergeLimit, "row 2: a write while the leader is frozen", func() error { return w.probeWrite(ctx, followers[0]) })
 }
 
 func stopFollower(ctx context.Context, w *world, random *rand.Rand) error {

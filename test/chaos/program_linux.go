@@ -1,9 +1,11 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"strings"
@@ -26,6 +28,8 @@ type program struct {
 	starts int
 	// deaths are the ends of processes that nobody here ended.
 	deaths []string
+	// read is how much of the log unreadLog has returned, or precedes the first start.
+	read int64
 }
 
 // launch starts a program on a host, or beside the clients if h is nil. Its stdout is discarded.
@@ -40,6 +44,11 @@ func (l *lab) launch(p *program, h *host, args []string) error {
 		return err
 	}
 	defer log.Close()
+	if p.starts == 0 {
+		if p.read, err = log.Seek(0, io.SeekEnd); err != nil {
+			return err
+		}
+	}
 	fmt.Fprintf(log, "--- start %d at %s\n", p.starts, time.Now().Format("15:04:05.000"))
 	cmd := exec.Command(l.binary, args...)
 	if p.old {
@@ -130,6 +139,23 @@ func (p *program) logTail(bytes int) string {
 		return err.Error()
 	}
 	return string(data[max(0, len(data)-bytes):])
+}
+
+// unreadLog returns the complete lines that the program has logged since the last call.
+func (p *program) unreadLog() (string, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.starts == 0 {
+		return "", nil
+	}
+	data, err := os.ReadFile(p.log)
+	if err != nil {
+		return "", err
+	}
+	data = data[p.read:]
+	data = data[:bytes.LastIndexByte(data, '\n')+1]
+	p.read += int64(len(data))
+	return string(data), nil
 }
 
 // lastRun returns what the program's process logged since it was started last.

@@ -20,13 +20,21 @@ type runner struct {
 	lab   *lab
 	out   io.Writer
 	keep  string // where the evidence of violations is kept
+	hold  time.Duration
 	tally *tally
 }
 
 // run carries out a schedule on a new cluster. It returns an error when the
 // tests themselves failed; a violation ends the schedule and is counted.
 func (r *runner) run(ctx context.Context, s schedule) error {
-	w, err := newWorld(ctx, r.lab, s.seed, s.steps[0].old)
+	lift, err := r.lab.impose(s.network)
+	if err != nil {
+		return err
+	}
+	defer lift()
+	figures, started := r.tally.on(s.network), r.lab.now()
+	defer func() { figures.Ran += r.lab.now() - started }()
+	w, err := newWorld(ctx, r.lab, s, r.hold)
 	if err != nil {
 		return fmt.Errorf("%s\nform a cluster: %w", s, err)
 	}
@@ -34,6 +42,11 @@ func (r *runner) run(ctx context.Context, s schedule) error {
 	defer r.tally.finish(w)
 	r.tally.Schedules++
 	r.tally.Seeds = append(r.tally.Seeds, s.seed)
+	fmt.Fprintf(r.out, "seed %d: a new cluster on the network %s, after %s\n", s.seed, s.network.name, ms(r.lab.now()-started))
+	if err := w.measureWrites(ctx, &figures.writeCosts); err != nil && ctx.Err() == nil {
+		r.tally.violated(s.steps[0].fault, s.seed)
+		return r.report(w, s, 0, err)
+	}
 	for i, st := range s.steps {
 		random := rand.New(rand.NewPCG(st.seed, 3))
 		// Under load, and after the writers have gone on.
@@ -51,14 +64,14 @@ func (r *runner) run(ctx context.Context, s schedule) error {
 			return nil
 		}
 		gap := w.writers.gap(began, max(w.healed, began))
-		r.tally.add(st.fault, gap, rec, w.now()-began)
-		fmt.Fprintf(r.out, "seed %d %2d/%d row %-8s %-36s pause %6s  whole %6s  data planes %6s\n", s.seed, i+1, len(s.steps),
-			st.row, st.name, ms(gap), ms(rec.whole), ms(rec.converged))
+		r.tally.add(s.network, st.fault, gap, rec, w.now()-began)
+		fmt.Fprintf(r.out, "seed %d %2d/%d row %-8s %-36s pause %6s  whole %6s  data planes %6s  took %3.0f s\n", s.seed, i+1, len(s.steps),
+			st.row, st.name, ms(gap), ms(rec.whole), ms(rec.converged), (w.now() - began).Seconds())
 		var broken *violation
 		switch {
 		case errors.As(err, &broken):
 			r.tally.violated(st.fault, s.seed)
-			return r.report(w, s, i, broken)
+			return r.report(w, s, i, err)
 		case err != nil:
 			return fmt.Errorf("%s\nstep %d (%s): %w\n%s", s, i+1, st.name, err, w.logs(2000))
 		}
@@ -73,12 +86,12 @@ func (r *runner) run(ctx context.Context, s schedule) error {
 }
 
 // report prints a violation with its schedule, and keeps the servers' logs.
-func (r *runner) report(w *world, s schedule, i int, v *violation) error {
+func (r *runner) report(w *world, s schedule, i int, v error) error {
 	fmt.Fprintf(r.out, "\nVIOLATION at step %d (row %s, %s)\n%s\n%s\n", i+1, s.steps[i].row, s.steps[i].name, s, clip(v.Error(), 6000))
 	if r.keep == "" {
 		return nil
 	}
-	dir := filepath.Join(r.keep, fmt.Sprintf("seed-%d-step-%d", s.seed, i+1))
+	dir := filepath.Join(r.keep, fmt.Sprintf("seed-%d-cluster-%d-step-%d", s.seed, r.tally.Schedules, i+1))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}

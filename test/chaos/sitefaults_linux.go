@@ -15,7 +15,7 @@ import (
 // siteFaults restart and upgrade relays, agents and gateways.
 func siteFaults() []fault {
 	return []fault{
-		{row: "14", name: "everything upgraded from the last release", weight: 1, old: true, run: upgrade},
+		{row: "14", name: "everything upgraded from the last release", weight: 1, settings: settings{old: true}, run: upgrade},
 		{row: "16", name: "relay stopped or killed", weight: 3, run: restartRelay},
 		{row: "16", name: "both relays killed", weight: 2, run: killRelays},
 		{row: "19", name: "agent stopped", weight: 2, run: stopping("agent")},

@@ -36,6 +36,8 @@ type site struct {
 	token, startedWith string
 	// servers, if set, replace those of the token at its next start.
 	servers []string
+	// flags are further ones of its command.
+	flags []string
 
 	// outages is odd from a kill until it serves again, and stops likewise for a graceful stop.
 	outages, stops atomic.Int64
@@ -91,7 +93,8 @@ func newSites(ctx context.Context, c *cluster, dir string) (*sites, error) {
 			s.planes = append(s.planes, p)
 		}
 	}
-	if _, err := c.cli(ctx, "", "group", "create", shop); err != nil {
+	// Only this command uses the servers' names, since each may have to wait for a dead name server.
+	if _, err := c.cliAt(ctx, c.members()[0].host, c.advertisedAddrs(adminPort), "", "group", "create", shop); err != nil {
 		return s, err
 	}
 	if _, err := c.cli(ctx, fmt.Sprintf(shopFile, s.upstreamPorts[0]), "apply", "-g", shop, "-f", "-"); err != nil {
@@ -119,7 +122,7 @@ func (s *sites) all() []*site { return slices.Concat(s.relays, s.planes) }
 // must learn the others.
 func (s *sites) newTokens(ctx context.Context) (err error) {
 	for _, p := range s.all() {
-		role, servers := musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, s.memberAddrs(xdsPort)[:1]
+		role, servers := musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, s.advertisedAddrs(xdsPort)[:1]
 		if p.command == "relay" {
 			role = musterv1.JoinRole_JOIN_ROLE_RELAY
 		}
@@ -135,7 +138,7 @@ func (s *sites) newTokens(ctx context.Context) (err error) {
 
 // start starts a site's process.
 func (s *sites) start(p *site) error {
-	args := []string{p.command, "--log-format", "json"}
+	args := append([]string{p.command, "--log-format", "json"}, p.flags...)
 	if p.startedWith = p.token; p.token != "" {
 		args = append(args, "--join-token", p.token)
 	}

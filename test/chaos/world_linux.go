@@ -52,6 +52,9 @@ type world struct {
 	// identities are those of the data planes in this process.
 	identities *identities
 
+	// hold is how long the faults last that are checked meanwhile.
+	hold time.Duration
+
 	cancel context.CancelFunc
 	wgw    sync.WaitGroup
 	// healed is when the cluster was whole again after the last fault.
@@ -81,14 +84,13 @@ func violated(format string, args ...any) error {
 	return &violation{[]string{fmt.Sprintf(format, args...)}}
 }
 
-// newWorld forms a cluster, fills it and starts its clients. With old, servers and sites run the
-// last release.
-func newWorld(ctx context.Context, l *lab, seed uint64, old bool) (_ *world, err error) {
-	c, err := newCluster(ctx, l, old)
+// newWorld forms a cluster, fills it and starts its clients. The first fault decides the settings.
+func newWorld(ctx context.Context, l *lab, s schedule, hold time.Duration) (_ *world, err error) {
+	c, err := newCluster(ctx, l, s.network, s.steps[0].settings)
 	if err != nil {
 		return nil, err
 	}
-	w := &world{cluster: c, writers: &writers{c: c, history: map[string]*oracle.History{}}, damaged: map[*node]bool{}}
+	w := &world{cluster: c, hold: hold, writers: &writers{c: c, history: map[string]*oracle.History{}}, damaged: map[*node]bool{}}
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("%w\n%s", err, w.logs(2000))
@@ -97,6 +99,9 @@ func newWorld(ctx context.Context, l *lab, seed uint64, old bool) (_ *world, err
 	}()
 	// On a busy machine the leader can change meanwhile.
 	if err := until(ctx, healLimit, "fill the groups", func() error { return w.fill(ctx) }); err != nil {
+		return nil, err
+	}
+	if err := w.createGroup(ctx, probeGroup); err != nil {
 		return nil, err
 	}
 	caches := filepath.Join(l.dir, "caches")
@@ -116,7 +121,7 @@ func newWorld(ctx context.Context, l *lab, seed uint64, old bool) (_ *world, err
 	}
 	work, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	w.cancel = cancel
-	w.wgw.Go(func() { w.writers.run(work, seed) })
+	w.wgw.Go(func() { w.writers.run(work, s.seed) })
 	w.wgw.Go(func() { w.sites.run(work, &w.writers.gate) })
 	return w, nil
 }
@@ -233,6 +238,11 @@ func (w *world) deaths() error {
 				return violated("%s", death)
 			}
 			w.restarted++
+		}
+	}
+	for _, p := range w.sites.planes {
+		if err := p.envoyExit(); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -400,7 +410,7 @@ func (w *world) still(ctx context.Context) error {
 		if time.Now().After(deadline) {
 			return violated("I4: the servers do not come to the same commit index")
 		}
-		if !sleep.For(ctx, 70*time.Millisecond) {
+		if !sleep.For(ctx, 70*time.Millisecond+w.network.roundTrips(2)) {
 			return ctx.Err()
 		}
 	}
