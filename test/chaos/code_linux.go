@@ -84,7 +84,7 @@ func atSnapshot(point string) func(context.Context, *world, *mathrand.Rand) erro
 		if err := n.host.arm(point); err != nil {
 			return err
 		}
-		w.writers.burst(ctx, random, snapshotThreshold+50)
+		w.writers.burst(ctx, random, w.network.snapshotThreshold()+50)
 		return w.ends(ctx, n, point)
 	}
 }
@@ -99,7 +99,7 @@ func atRename(ctx context.Context, w *world, random *mathrand.Rand) error {
 	// While the burst goes on, the disk hangs at the rename.
 	w.mayEnd = append(w.mayEnd, diskHangs)
 	hit := n.host.disk.Break(func(e faultfs.Event) bool { return e.Op == faultfs.OpRename && inSnapshots(e) })
-	w.writers.burst(ctx, random, snapshotThreshold+50)
+	w.writers.burst(ctx, random, w.network.snapshotThreshold()+50)
 	select {
 	case <-hit:
 	case <-time.After(reachLimit):
@@ -125,14 +125,14 @@ func (w *world) lag(ctx context.Context, random *mathrand.Rand) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	behind := st.GetCommitIndex()
+	behind, threshold := st.GetCommitIndex(), w.network.snapshotThreshold()
 	n.kill()
 	for range 12 {
-		w.writers.burst(ctx, random, 2*snapshotThreshold)
+		w.writers.burst(ctx, random, 2*threshold)
 		sleep.For(ctx, 300*time.Millisecond)
 		st, err := w.status(ctx, leader)
 		// A snapshot leaves threshold and a quarter of entries before it.
-		if err == nil && st.GetSnapshotIndex() > behind+snapshotThreshold+snapshotThreshold/4 {
+		if err == nil && st.GetSnapshotIndex() > behind+uint64(threshold+threshold/4) {
 			return n, nil
 		}
 	}

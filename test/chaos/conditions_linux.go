@@ -46,6 +46,15 @@ func (n network) distant() bool { return n.RoundTrip > 0 }
 // roundTrips is what so many exchanges between servers add to a time on a LAN.
 func (n network) roundTrips(count int) time.Duration { return time.Duration(count) * n.RoundTrip }
 
+// snapshotThreshold is small, so that snapshots are part of every schedule. At a distance the log grows by only about
+// two entries per round trip, however many clients write.
+func (n network) snapshotThreshold() int {
+	if n.distant() {
+		return 64
+	}
+	return 256
+}
+
 // firstLookup is how long a new process waits for its first name: the system's timeout for a silent name server.
 func (n network) firstLookup() time.Duration {
 	if n.deadDNS {

@@ -349,7 +349,7 @@ func (w *world) snapshotted(ctx context.Context, n *node, random *rand.Rand) err
 		if err != nil || len(files) > 0 {
 			return err
 		}
-		w.writers.burst(ctx, random, snapshotThreshold)
+		w.writers.burst(ctx, random, w.network.snapshotThreshold())
 		sleep.For(ctx, 500*time.Millisecond)
 	}
 	return fmt.Errorf("%s makes no snapshot", n.id)

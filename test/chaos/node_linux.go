@@ -22,8 +22,6 @@ const (
 	raftPort    = "7100"
 	// diskTimeout is the servers' watchdog limit.
 	diskTimeout = 3 * time.Second
-	// snapshotThreshold is small, so that snapshots are part of every schedule.
-	snapshotThreshold = 256
 	// certificateLifetime is short, so that renewals are too.
 	certificateLifetime = time.Minute
 	// backupKeep is small, so that the scheduled backups soon displace each other.
@@ -101,7 +99,7 @@ func (c *cluster) start(n *node) error {
 	if !c.defaults {
 		args = append(args,
 			"--certificate-lifetime", certificateLifetime.String(), "--promote-after", "300ms", "--disk-timeout", diskTimeout.String(),
-			"--snapshot-threshold", fmt.Sprint(snapshotThreshold), "--snapshot-interval", "500ms", "--shutdown-grace", "2s",
+			"--snapshot-threshold", fmt.Sprint(c.network.snapshotThreshold()), "--snapshot-interval", "500ms", "--shutdown-grace", "2s",
 			"--backup-store", c.backupDir(), "--backup-recipient", c.recipient, "--backup-interval", "10s", "--backup-keep", fmt.Sprint(backupKeep))
 	}
 	if n.boot {

@@ -61,7 +61,8 @@ func (t *tally) page(out io.Writer) {
 	for _, n := range t.Networks {
 		n.pausesTable(out)
 	}
-	fmt.Fprintf(out, howItIsDone, machine(), t.Date, t.Commit, seedRanges(t.Seeds), diskTimeout, snapshotThreshold, certificateLifetime, backupKeep, t.Hold)
+	fmt.Fprintf(out, howItIsDone, machine(), t.Date, t.Commit, seedRanges(t.Seeds),
+		diskTimeout, lan().snapshotThreshold(), distantNetworks()[0].snapshotThreshold(), certificateLifetime, backupKeep, t.Hold)
 }
 
 func (t *tally) networksTable(out io.Writer) {
@@ -174,6 +175,10 @@ func machine() string {
 	}
 	if data, err := os.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
 		kernel = "Linux " + strings.TrimSpace(string(data))
+	}
+	// Under loss, the throughput of the algorithms differs manyfold.
+	if data, err := os.ReadFile("/proc/sys/net/ipv4/tcp_congestion_control"); err == nil {
+		kernel += " with TCP congestion control " + strings.TrimSpace(string(data))
 	}
 	return fmt.Sprintf("%d × %s, %s, %s", runtime.NumCPU(), model, kernel, runtime.Version())
 }
