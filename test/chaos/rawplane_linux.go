@@ -45,18 +45,26 @@ func newRawPlane(keeper *join.Keeper, saw *oracle.Planes, group string, servers 
 	return &rawPlane{id: keeper.Identity().Subject().ID, group: group, servers: servers, keeper: keeper, saw: saw, versions: map[string]map[string]string{}}
 }
 
+// The pause before the next stream grows while no server responds, as Envoy's does. Otherwise the handshakes of
+// hundreds of data planes would starve the servers, and the disks and the WAN in this process.
+const minReconnect, maxReconnect = 100 * time.Millisecond, 2 * time.Second
+
 func (r *rawPlane) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	r.cancel, r.done = cancel, make(chan struct{})
 	go func() {
 		defer close(r.done)
+		pause := minReconnect
 		for i := rand.IntN(len(r.servers)); ctx.Err() == nil; i++ {
-			server := r.servers[i%len(r.servers)]
+			server, before := r.servers[i%len(r.servers)], r.answered()
 			err := r.stream(ctx, server)
 			r.mu.Lock()
 			r.err, r.server = err, ""
 			r.mu.Unlock()
-			sleep.For(ctx, time.Duration(50+rand.IntN(100))*time.Millisecond)
+			if pause = min(2*pause, maxReconnect); r.answered() > before {
+				pause = minReconnect
+			}
+			sleep.For(ctx, pause/2+rand.N(pause))
 		}
 	}()
 }
