@@ -174,26 +174,35 @@ func (c *cluster) records(ctx context.Context) (records []string, err error) {
 	return records, errors.Join(tokensErr, keysErr, auditErr)
 }
 
-// backups returns the scheduled backups of the newest series that are not dated in the future, oldest first.
+// backupPrefix is how the name of a backup of some time begins. The rest names its series, which a restore changes.
+func backupPrefix(at time.Time) string { return "muster-" + at.UTC().Format("20060102T150405Z") }
+
+// backups returns the scheduled backups that are not dated in the future, oldest first.
 func (c *cluster) backups() ([]string, error) {
 	entries, err := os.ReadDir(c.backupDir())
-	// A name is muster-TIME-SERIES.snap.
-	future := "muster-" + time.Now().Add(time.Hour).UTC().Format("20060102T150405Z")
+	future := backupPrefix(time.Now().Add(time.Hour))
 	var names []string
-	for _, e := range slices.Backward(entries) {
-		name := e.Name()
-		if strings.HasPrefix(name, "muster-") && strings.HasSuffix(name, ".snap") && name < future &&
-			(len(names) == 0 || name[len(future):] == names[0][len(future):]) {
-			names = slices.Insert(names, 0, name)
+	for _, e := range entries {
+		if name := e.Name(); strings.HasPrefix(name, "muster-") && strings.HasSuffix(name, ".snap") && name < future {
+			names = append(names, name)
 		}
 	}
 	return names, err
 }
 
-// awaitBackups returns the backups when there are so many that the next one displaces one.
+// sameSeries keeps the backups that are of the series of one.
+func sameSeries(names []string, one string) []string {
+	series := one[len(backupPrefix(time.Time{})):]
+	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, series) })
+}
+
+// awaitBackups returns the backups of the newest series, when there are so many that the next one displaces one.
 func (c *cluster) awaitBackups(ctx context.Context) (names []string, err error) {
 	err = until(ctx, healLimit, "row 24: the servers take backups", func() (err error) {
-		if names, err = c.backups(); err == nil && len(names) < backupKeep {
+		if names, err = c.backups(); len(names) > 0 {
+			names = sameSeries(names, names[len(names)-1])
+		}
+		if err == nil && len(names) < backupKeep {
 			err = fmt.Errorf("there are %d", len(names))
 		}
 		return err
@@ -204,7 +213,7 @@ func (c *cluster) awaitBackups(ctx context.Context) (names []string, err error) 
 // retains checks that no backup was deleted, except for a newer one with the true date.
 func (c *cluster) retains(before []string) error {
 	now, err := c.backups()
-	if err == nil && len(now) < backupKeep {
+	if now = sameSeries(now, before[0]); err == nil && len(now) < backupKeep {
 		return violated("row 24: the clock step deleted a backup: there were %v, and there are %v", before, now)
 	}
 	return err

@@ -175,7 +175,7 @@ func (r *rollouts) next(st staging, planes []*site) *musterv1.CommitRequest {
 func (r *rollouts) action(st staging) *musterv1.ChangeRolloutRequest {
 	step, steps := st.rollout.GetStep(), st.rollout.GetPlan().GetSteps()
 	req := &musterv1.ChangeRolloutRequest{Group: shop, Id: st.rollout.GetId(), Step: &step, Action: musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE}
-	age := time.Since(st.rollout.GetStepStartedAt().AsTime())
+	age := time.Since(st.rollout.GetStepStartedAt().AsTime()).Abs() // a wrong clock may have dated it
 	switch {
 	case age < time.Second, st.fate == fateRevert && age < revertLimit:
 		return nil
