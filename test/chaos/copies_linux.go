@@ -68,7 +68,7 @@ func (w *world) runCopy(ctx context.Context, original *node, advertised *host) (
 	deaths := strings.Join(clone.takeDeaths(), "\n")
 	switch {
 	case clone.runs():
-		return errors.Join(broken, violated("row 22: the copy of %s still runs after %s: %s", original.id, limit, clone.logTail(600)))
+		return errors.Join(broken, violated("row 22: the copy of %s still runs after %s: %s", original.id, limit, clip(clone.lastRun(), 3000)))
 	case !strings.Contains(deaths, "exit status") || !strings.Contains(clone.lastRun(), isCopy):
 		return errors.Join(broken, violated("row 22: the copy of %s did not fail with %q: %s", original.id, isCopy, deaths))
 	}

@@ -22,9 +22,14 @@ func regionsFault() fault {
 	return fault{row: "21", name: "three regions", weight: 1, settings: settings{defaults: true}, run: followerDown}
 }
 
-// behindLimit is how long a server takes to notice that it is behind or that nobody calls it: five seconds, counted
-// from a check that runs every second and can take two, and a second for a busy machine.
-const behindLimit = 9 * time.Second
+const (
+	// behindLimit is how long a server may take to notice that it is behind: five seconds, counted from a check that
+	// runs every second and can take two, and a second for a busy machine.
+	behindLimit = 9 * time.Second
+	// handoverLimit is how long a leader that nobody can call may stay. The followers wait five seconds. Their check, a
+	// call that times out, the leader's poll, its decision and the election take up to a second each.
+	handoverLimit = 10 * time.Second
+)
 
 func followerDown(ctx context.Context, w *world, random *rand.Rand) error {
 	_, followers, err := w.followers(ctx)
@@ -42,7 +47,7 @@ func closeLeaderPort(ctx context.Context, w *world, _ *rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	return w.closePort(ctx, leader, tolerance{grace: behindLimit + w.network.roundTrips(20), election: true})
+	return w.closePort(ctx, leader, tolerance{grace: handoverLimit + w.network.roundTrips(20), election: true})
 }
 
 func closeFollowerPort(ctx context.Context, w *world, random *rand.Rand) error {
@@ -54,5 +59,6 @@ func closeFollowerPort(ctx context.Context, w *world, random *rand.Rand) error {
 }
 
 func (w *world) closePort(ctx context.Context, n *node, t tolerance) error {
+	t.cutOff = n
 	return w.endure(ctx, t, func() error { return w.net.Set(n.host.name, netlab.Rules{ClosedPort: raftPort}) })
 }

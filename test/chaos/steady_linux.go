@@ -32,6 +32,8 @@ type tolerance struct {
 	election bool
 	// least, if set, makes the fault last at least so long.
 	least time.Duration
+	// cutOff is a member that the leader cannot reach. After grace, it has behindLimit to notice.
+	cutOff *node
 	// down is a member that the fault has stopped.
 	down *node
 	// also, if set, is a further condition that must hold throughout.
@@ -50,11 +52,16 @@ func (w *world) endure(ctx context.Context, t tolerance, inject func() error) er
 		Grace: t.grace, Election: t.election, Notice: 2*time.Second + w.network.roundTrips(10), Majority: len(w.members())/2 + 1,
 		Terms: []oracle.Term{{Term: w.term(ctx)}},
 	}
+	long := max(w.hold, t.least, t.grace+leastChecked)
+	if t.cutOff != nil {
+		saw.Victim, saw.VictimGrace = t.cutOff.id, t.grace+behindLimit
+		long = max(long, saw.VictimGrace+time.Second)
+	}
 	if err := inject(); err != nil {
 		return err
 	}
 	began := time.Now()
-	lasting, cancel := context.WithTimeout(ctx, max(w.hold, t.least, t.grace+leastChecked))
+	lasting, cancel := context.WithTimeout(ctx, long)
 	defer cancel()
 	var doctorErr, alsoErr error
 	var wg sync.WaitGroup

@@ -34,6 +34,9 @@ type Diagnosis struct {
 type Steady struct {
 	// Grace is how long the cluster may take to adapt. Writes may fail until then.
 	Grace time.Duration
+	// Victim is a server that may need longer, VictimGrace, to notice that it is not ready.
+	Victim      string
+	VictimGrace time.Duration
 	// Election allows one change of the leader during Grace.
 	Election bool
 	// Notice is how long doctor may take to notice a problem.
@@ -59,7 +62,7 @@ func (s Steady) checkWrites() (broken []string) {
 	accepting := map[string]bool{}
 	for _, w := range s.Writes {
 		switch {
-		case w.From < s.Grace:
+		case w.From < s.Grace, w.Server == s.Victim && w.From < s.VictimGrace:
 		case w.Err == nil:
 			accepting[w.Server] = true
 		case w.Ready:

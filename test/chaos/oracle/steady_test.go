@@ -22,18 +22,20 @@ func TestSteady_FindsWhatAFaultDoesNotExcuse(t *testing.T) {
 		change func(*Steady)
 		want   string
 	}{
-		"nothing happens":        {func(st *Steady) { st.Diagnoses = passed }, ""},
-		"writes fail at first":   {func(st *Steady) { fail(st, Span{0, 7 * s}, true) }, ""},
-		"a write fails later":    {func(st *Steady) { fail(st, Span{9 * s, 9 * s}, true) }, "1 writes failed"},
-		"a server is not ready":  {func(st *Steady) { fail(st, Span{0, 15 * s}, false); st.Diagnoses = passed }, ""},
-		"too few are ready":      {func(st *Steady) { fail(st, Span{0, 15 * s}, false); st.Majority = 3 }, "2 servers accepted"},
-		"an allowed election":    {func(st *Steady) { st.Election, st.Terms = true, []Term{{0, 3}, {5 * s, 4}, {9 * s, 4}} }, ""},
-		"an election":            {func(st *Steady) { st.Terms = []Term{{0, 3}, {5 * s, 4}} }, "the term was 3"},
-		"a late election":        {func(st *Steady) { st.Election, st.Terms = true, []Term{{0, 3}, {9 * s, 4}} }, "the term was 3"},
-		"many elections":         {func(st *Steady) { st.Election, st.Terms = true, []Term{{0, 3}, {5 * s, 6}} }, "the term was 3"},
-		"doctor misses writes":   {func(st *Steady) { fail(st, Span{0, 7 * s}, true); st.Diagnoses = passed }, "b was ready and accepted no write"},
-		"doctor misses a term":   {func(st *Steady) { st.Terms, st.Diagnoses = []Term{{0, 3}, {s, 4}}, passed }, "without a reason"},
-		"doctor sees a recovery": {func(st *Steady) { fail(st, Span{0, 4 * s}, true); st.Diagnoses = passed }, ""},
+		"nothing happens":            {func(st *Steady) { st.Diagnoses = passed }, ""},
+		"writes fail at first":       {func(st *Steady) { fail(st, Span{0, 7 * s}, true) }, ""},
+		"a write fails later":        {func(st *Steady) { fail(st, Span{9 * s, 9 * s}, true) }, "1 writes failed"},
+		"a server is not ready":      {func(st *Steady) { fail(st, Span{0, 15 * s}, false); st.Diagnoses = passed }, ""},
+		"the victim notices in time": {func(st *Steady) { fail(st, Span{0, 9 * s}, true); st.Victim, st.VictimGrace = "b", 10*s }, ""},
+		"the victim notices late":    {func(st *Steady) { fail(st, Span{0, 10 * s}, true); st.Victim, st.VictimGrace = "b", 10*s }, "1 writes failed"},
+		"too few are ready":          {func(st *Steady) { fail(st, Span{0, 15 * s}, false); st.Majority = 3 }, "2 servers accepted"},
+		"an allowed election":        {func(st *Steady) { st.Election, st.Terms = true, []Term{{0, 3}, {5 * s, 4}, {9 * s, 4}} }, ""},
+		"an election":                {func(st *Steady) { st.Terms = []Term{{0, 3}, {5 * s, 4}} }, "the term was 3"},
+		"a late election":            {func(st *Steady) { st.Election, st.Terms = true, []Term{{0, 3}, {9 * s, 4}} }, "the term was 3"},
+		"many elections":             {func(st *Steady) { st.Election, st.Terms = true, []Term{{0, 3}, {5 * s, 6}} }, "the term was 3"},
+		"doctor misses writes":       {func(st *Steady) { fail(st, Span{0, 7 * s}, true); st.Diagnoses = passed }, "b was ready and accepted no write"},
+		"doctor misses a term":       {func(st *Steady) { st.Terms, st.Diagnoses = []Term{{0, 3}, {s, 4}}, passed }, "without a reason"},
+		"doctor sees a recovery":     {func(st *Steady) { fail(st, Span{0, 4 * s}, true); st.Diagnoses = passed }, ""},
 		"doctor fails": {func(st *Steady) {
 			fail(st, Span{0, 7 * s}, true)
 			st.Diagnoses = []Diagnosis{{passed[0].Span, true}}
