@@ -75,10 +75,9 @@ func (w *world) endure(ctx context.Context, t tolerance, inject func() error) er
 	})
 	wg.Go(func() {
 		for doctorErr == nil && sleep.For(lasting, time.Second) {
-			d := oracle.Diagnosis{Span: oracle.Span{From: time.Since(began)}}
-			d.Failed, doctorErr = w.doctorFails(ctx, leader)
+			var d oracle.Diagnosis
 			// The writes after a diagnosis decide whether it was right.
-			if d.To = time.Since(began); doctorErr == nil && lasting.Err() == nil {
+			if d, doctorErr = w.diagnose(ctx, leader, began); doctorErr == nil && lasting.Err() == nil {
 				saw.Diagnoses = append(saw.Diagnoses, d)
 			}
 		}
@@ -135,21 +134,30 @@ func (c *cluster) probeWrite(ctx context.Context, n *node) error {
 	}})
 }
 
-// doctorFails runs muster doctor at a server, and reports whether it fails because of the servers. Other
-// failures, such as a data plane that an earlier fault removed, do not count.
-func (c *cluster) doctorFails(ctx context.Context, n *node) (bool, error) {
+// diagnose runs muster doctor at a server. It counts as failed only because of the servers, and not, for example,
+// because of a data plane that an earlier fault removed.
+func (c *cluster) diagnose(ctx context.Context, n *node, began time.Time) (d oracle.Diagnosis, err error) {
 	const checkFailed = 7 // the exit code
+	d.From = time.Since(began)
 	out, err := c.cliAt(ctx, n.host, []string{n.host.addr(adminPort)}, "", "doctor", "-o", "json")
-	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != checkFailed {
-		return false, err
+	d.To = time.Since(began)
+	exit, failed := errors.AsType[*exec.ExitError](err)
+	if err != nil && (!failed || exit.ExitCode() != checkFailed) {
+		return d, err
 	}
 	var resp musterv1.DiagnoseResponse
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal([]byte(out), &resp); err != nil {
-		return false, fmt.Errorf("read the output of doctor: %w", err)
+		return d, fmt.Errorf("read the output of doctor: %w", err)
 	}
-	return slices.ContainsFunc(resp.GetFindings(), func(f *musterv1.Finding) bool {
-		return f.GetSeverity() == musterv1.Severity_SEVERITY_FAILURE && (f.GetCheck() == "quorum" || f.GetCheck() == "servers")
-	}), nil
+	for _, f := range resp.GetFindings() {
+		if f.GetSeverity() != musterv1.Severity_SEVERITY_OK {
+			d.Findings = append(d.Findings, f.GetCheck()+": "+f.GetMessage())
+		}
+		if f.GetSeverity() == musterv1.Severity_SEVERITY_FAILURE && (f.GetCheck() == "quorum" || f.GetCheck() == "servers") {
+			d.Failed = failed
+		}
+	}
+	return d, nil
 }
 
 // writeCosts are the durations of writes while there is no fault.

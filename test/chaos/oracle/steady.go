@@ -28,6 +28,8 @@ type Term struct {
 type Diagnosis struct {
 	Span
 	Failed bool
+	// Findings are its warnings and failures.
+	Findings []string
 }
 
 // Steady is what a cluster did while a fault lasted that it must tolerate.
@@ -109,7 +111,8 @@ func (s Steady) checkDoctor() []string {
 			continue
 		}
 		if server := s.refusing(Span{d.From - s.Notice, d.To + s.Notice/2}); server != "" {
-			return []string{fmt.Sprintf("doctor passed after %s, while %s was ready and accepted no write", rounded(d.From), server)}
+			return []string{fmt.Sprintf("doctor passed from %s to %s, while %s was ready and accepted no write; it found %q",
+				rounded(d.From), rounded(d.To), server, d.Findings)}
 		}
 		if unsteady && d.From > wrong.At+s.Notice {
 			return []string{fmt.Sprintf("doctor passed after %s, although the leader had changed without a reason", rounded(d.From))}

@@ -38,7 +38,7 @@ func TestSteady_FindsWhatAFaultDoesNotExcuse(t *testing.T) {
 		"doctor sees a recovery":     {func(st *Steady) { fail(st, Span{0, 4 * s}, true); st.Diagnoses = passed }, ""},
 		"doctor fails": {func(st *Steady) {
 			fail(st, Span{0, 7 * s}, true)
-			st.Diagnoses = []Diagnosis{{passed[0].Span, true}}
+			st.Diagnoses = []Diagnosis{{Span: passed[0].Span, Failed: true}}
 		}, ""},
 	} {
 		st := Steady{Grace: 8 * s, Notice: 2 * s, Majority: 2, Terms: []Term{{0, 3}, {15 * s, 3}}}
