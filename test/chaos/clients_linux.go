@@ -345,6 +345,22 @@ func (w *writers) gap(since, until time.Duration) time.Duration {
 	return max(longest, until-last)
 }
 
+// awaitWrite returns when a write has been acknowledged since this call, or after healLimit.
+func (w *writers) awaitWrite(ctx context.Context) {
+	count := func() int {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return len(w.acks)
+	}
+	ctx, cancel := context.WithTimeout(ctx, healLimit)
+	defer cancel()
+	for before := count(); sleep.For(ctx, 10*time.Millisecond); {
+		if count() > before {
+			return
+		}
+	}
+}
+
 // quiesce makes the writers stop, and waits for the calls under way. The
 // returned function lets them go on.
 func (w *writers) quiesce() (resume func()) {

@@ -49,7 +49,8 @@ func (r *runner) run(ctx context.Context, s schedule) error {
 	}
 	for i, st := range s.steps {
 		random := rand.New(rand.NewPCG(st.seed, 3))
-		// Under load, and after the writers have gone on.
+		// Under load, and after the writers have gone on: their pause for the last check is not this fault's.
+		w.writers.awaitWrite(ctx)
 		sleep.For(ctx, between(random, 150*time.Millisecond, 350*time.Millisecond))
 		if ctx.Err() != nil {
 			return nil
