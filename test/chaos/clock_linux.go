@@ -81,7 +81,8 @@ func (w *world) misdate(ctx context.Context, n *node) error {
 	})
 	err = w.stepAndBack(ctx, n, key)
 	if err == nil {
-		err = w.keepsRecords(ctx, before)
+		// A backup that began during the step may end, and delete another, only after it.
+		err = errors.Join(w.awaitNextBackup(ctx), w.keepsRecords(ctx, before))
 	}
 	stop()
 	watcher.Wait()
@@ -208,6 +209,18 @@ func (c *cluster) awaitBackups(ctx context.Context) (names []string, err error) 
 		return err
 	})
 	return names, err
+}
+
+// awaitNextBackup waits for a backup that is taken from now on, with the true date.
+func (c *cluster) awaitNextBackup(ctx context.Context) error {
+	next := backupPrefix(time.Now().Add(time.Second))
+	return until(ctx, healLimit, "row 24: the backups go on", func() error {
+		names, err := c.backups()
+		if err == nil && (len(names) == 0 || names[len(names)-1] < next) {
+			err = fmt.Errorf("there are only %v", names)
+		}
+		return err
+	})
 }
 
 // retains checks that no backup was deleted, except for a newer one with the true date.
