@@ -2,14 +2,14 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
+	"strings"
 	"sync"
 	"time"
-
-	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -145,17 +145,25 @@ func (c *cluster) diagnose(ctx context.Context, n *node, began time.Time) (d ora
 	if err != nil && (!failed || exit.ExitCode() != checkFailed) {
 		return d, err
 	}
-	var resp musterv1.DiagnoseResponse
-	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal([]byte(out), &resp); err != nil {
+	var resp struct {
+		Findings []struct{ Check, Severity, Message string }
+	}
+	if err := json.Unmarshal([]byte(out), &resp); err != nil {
 		return d, fmt.Errorf("read the output of doctor: %w", err)
 	}
-	for _, f := range resp.GetFindings() {
-		if f.GetSeverity() != musterv1.Severity_SEVERITY_OK {
-			d.Findings = append(d.Findings, f.GetCheck()+": "+f.GetMessage())
+	explained := false
+	for _, f := range resp.Findings {
+		severity := strings.ToLower(f.Severity)
+		if severity != "ok" {
+			d.Findings = append(d.Findings, fmt.Sprintf("%s of %s: %s", severity, f.Check, f.Message))
 		}
-		if f.GetSeverity() == musterv1.Severity_SEVERITY_FAILURE && (f.GetCheck() == "quorum" || f.GetCheck() == "servers") {
-			d.Failed = failed
+		if severity == "failure" {
+			explained = true
+			d.Failed = d.Failed || f.Check == "quorum" || f.Check == "servers"
 		}
+	}
+	if explained != failed {
+		return d, fmt.Errorf("the exit code of doctor does not agree with its findings: %q", d.Findings)
 	}
 	return d, nil
 }
