@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -36,7 +37,8 @@ type follower struct {
 	// confirmed is when the newest message that it accepted was sent.
 	confirmed time.Time
 
-	turn chan struct{} // one slot; see takeTurn
+	turn  chan struct{} // one slot; see takeTurn
+	spare atomic.Pointer[spareConn]
 }
 
 // at returns the follower at an address. Its counters are guarded by f.mu.
@@ -132,10 +134,22 @@ func (f *followers) stored(addr raft.ServerAddress, term uint64) uint64 {
 
 // keepOnly forgets servers that have left the cluster.
 func (f *followers) keepOnly(servers []raft.Server) {
+	var unused []*spareConn
+	defer func() { // without the lock, because closing writes to the network
+		for _, spare := range unused {
+			_ = spare.Close()
+		}
+	}()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(f.byAddr, func(addr raft.ServerAddress, one *follower) bool {
-		return one.busy == 0 && !slices.ContainsFunc(servers, func(s raft.Server) bool { return s.Address == addr })
+		if one.busy > 0 || slices.ContainsFunc(servers, func(s raft.Server) bool { return s.Address == addr }) {
+			return false
+		}
+		if spare := one.spare.Swap(nil); spare != nil {
+			unused = append(unused, spare)
+		}
+		return true
 	})
 }
 

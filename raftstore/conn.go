@@ -147,7 +147,7 @@ func (c *peerConn) adopt(cs tls.ConnectionState) {
 }
 
 // dial connects to a server of the cluster. wantID is the id that it must have, if known.
-func (w *wire) dial(ctx context.Context, addr, proto, wantID string) (net.Conn, error) {
+func (w *wire) dial(ctx context.Context, addr, proto, wantID string) (*peerConn, error) {
 	timeout := dialTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline))

@@ -45,7 +45,7 @@ func (s *Store) watchCopies(ctx context.Context) {
 }
 
 // findCopy ends Run if another process responds at this server's address. It asks that address, and also the other
-// servers, for which a name may lead elsewhere. Calls must not overlap.
+// servers, for which a name may lead elsewhere, and notes the leader that they follow. Calls must not overlap.
 func (s *Store) findCopy(ctx context.Context) {
 	instance := rand.Text()
 	s.copies.instance.Store(&instance)
@@ -68,6 +68,9 @@ func (s *Store) findCopy(ctx context.Context) {
 				s.fail(copyError(s.id, m.GetDuplicateAddress()))
 			case m.GetId() != s.id:
 				s.copies.cleared.Store(true)
+				if leader := m.GetLeader(); leader != "" && !s.Member(leader) {
+					s.newLeader.Store(&leader)
+				}
 			}
 		})
 	}

@@ -66,6 +66,31 @@ func TestHeartbeat_OutlastsAStalledConnection(t *testing.T) {
 	}
 }
 
+// Between distant servers a new connection would come too late. Here none comes at all.
+func TestHeartbeat_UsesTheSpareWhenAllConnectionsClose(t *testing.T) {
+	parallel(t)
+	ca := newTestCA(t)
+	c := newCluster(t, 2, func(_ int, cfg *Config) { ca.secure(cfg) })
+	leader, follower := c.leader(), c.followers()[0]
+	slot := &leader.wire.followers.at(follower.trans.LocalAddr()).spare
+	testwait.Until(t, "a spare", func() bool { return slot.Load() != nil })
+	first := slot.Load()
+	if life := time.Until(first.renewAt); life < 25*time.Minute || life > 30*time.Minute {
+		t.Errorf("with certificates for an hour, it is renewed in %s", life)
+	}
+	slot.CompareAndSwap(first, &spareConn{first.peerConn, time.Now()})
+	testwait.Until(t, "a newer spare", func() bool { return slot.Load() != nil && slot.Load().peerConn != first.peerConn })
+
+	var spare *spareConn
+	testwait.Until(t, "the spare", func() bool { spare = slot.Load(); return spare != nil })
+	c.net.mu.Lock()
+	c.net.cut[[2]string{leader.id, follower.id}] = true
+	c.net.mu.Unlock()
+	closed := time.Now()
+	leader.wire.conns.closeWhere(func(c *peerConn) bool { return c.proto == protoRaft && c != spare.peerConn })
+	testwait.Until(t, "a later heartbeat", func() bool { return leader.confirmedSince(closed.Add(100 * time.Millisecond)) })
+}
+
 func TestReadIndex_NeedsAResponseToALaterMessage(t *testing.T) {
 	parallel(t)
 	c := newCluster(t, 2, nil)

@@ -196,6 +196,20 @@ func TestAnnounce_ReportsChangedAddress(t *testing.T) {
 	c.converge()
 }
 
+func TestJoin_ServerThatWasAwayAcceptsALeaderThatIsNewToIt(t *testing.T) {
+	parallel(t)
+	ca := newTestCA(t)
+	c := newCluster(t, 3, func(_ int, cfg *Config) { ca.secure(cfg) })
+	away := c.members[2]
+	away.stop()
+	added := c.add(false, ca.secure)
+	c.waitVoters(4)
+	testwait.Until(t, "the new server leads", func() bool { return added.TransferLeader(testCtx(t), added.id) == nil && added.leads() })
+	c.restart(away)
+	testwait.Until(t, "it has caught up", func() bool { return away.Ready() == nil && away.Member(added.id) })
+	testwait.Until(t, "only its configuration admits servers again", func() bool { return away.newLeader.Load() == nil })
+}
+
 // TestAutopilot_DoesNotRestoreRemovedServer asks for what autopilot asks for
 // when its view of the cluster is older than a removal.
 func TestAutopilot_DoesNotRestoreRemovedServer(t *testing.T) {

@@ -47,7 +47,11 @@ func (c *clients) at(addr string) (musterv1.PeerServiceClient, error) {
 	cc, err := grpc.NewClient("passthrough:///"+addr, // vet:allow the dialer resolves the name
 		grpc.WithTransportCredentials(connIdentity{}),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			return c.w.dial(ctx, addr, protoPeer, c.s.idAt(addr))
+			conn, err := c.w.dial(ctx, addr, protoPeer, c.s.idAt(addr))
+			if err != nil {
+				return nil, err
+			}
+			return conn, nil
 		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 500 * time.Millisecond},

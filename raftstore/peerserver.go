@@ -92,7 +92,7 @@ func (p *peerServer) Status(ctx context.Context, req *musterv1.PeerServiceStatus
 		LastIndex: st.LastIndex, LastTerm: st.LastTerm, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex,
 		Ready: st.Ready, Epoch: st.Epoch,
 		NotReadyReason: st.NotReady, Behind: st.Behind, Diverged: st.Diverged, DiskFull: st.DiskFull, FreeBytes: st.FreeBytes,
-		Instance: st.instance, UnreachableLeader: st.unreachableLeader,
+		Instance: st.instance, UnreachableLeader: st.unreachableLeader, Leader: st.Leader,
 	}
 	if id := req.GetCallerId(); id != "" {
 		if other, runs := p.store.processOf(ctx, id); runs && other.instance != req.GetCallerInstance() {

@@ -40,12 +40,12 @@ func (s *Store) ProbeLeader(ctx context.Context) error {
 	return nil
 }
 
-// watchLeaderReach keeps leaderReach.unreachable current, until ctx ends. It makes calls only after BehindAfter
+// watchLeaderReach keeps leaderReach.unreachable current, until ctx ends. It makes calls only after half of BehindAfter
 // without a response to the regular ones.
 func (s *Store) watchLeaderReach(ctx context.Context) {
 	for sleep.For(ctx, s.cfg.Autopilot.interval) {
 		var unreachable string
-		if id, _, self := s.Leader(); id != "" && !self && time.Since(*s.reach.lastCall.Load()) > s.cfg.BehindAfter {
+		if id, _, self := s.Leader(); id != "" && !self && time.Since(*s.reach.lastCall.Load()) > s.cfg.BehindAfter/2 {
 			peers, _ := s.Peers(ctx) // none if the store stops
 			unreachable = unreachableLeader(peers)
 		}

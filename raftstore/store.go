@@ -54,6 +54,8 @@ type Store struct {
 	// leaderlessSince is nil while there is a leader.
 	leaderlessSince atomic.Pointer[time.Time]
 	noting          sync.Mutex // orders the calls of noteLeader
+	// newLeader is the ID of a leader that another member follows and this server's configuration lacks.
+	newLeader atomic.Pointer[string]
 	// cluster is the cluster's ID as this server has stored it.
 	cluster atomic.Pointer[string]
 	copies  copyCheck
@@ -373,6 +375,9 @@ func (s *Store) Run(ctx context.Context) error {
 		wg.Go(func() { s.sendCommits(children) })
 		wg.Go(func() { s.runFailover(children) })
 		wg.Go(func() { s.watchMembership(children) })
+		if s.wire.certs != nil {
+			wg.Go(func() { s.keepSpares(children) })
+		}
 	}
 	s.electSole()
 

@@ -96,14 +96,14 @@ type dialError struct{ error }
 
 func (e dialError) Unwrap() error { return e.error }
 
-// skipClosed makes a call, skipping pooled connections that are closed. All of them close at once when
+// skipClosed makes a call, skipping pooled and spare connections that are closed. All of them close at once when
 // a server restarts, a certificate expires or a CA is retired. Finding one per call would outlast the
 // leader's lease, and would lose requests for votes, which raft sends only once.
 func skipClosed[Args, Resp any](call func(raft.ServerID, raft.ServerAddress, Args, Resp) error, id raft.ServerID, target raft.ServerAddress, args Args, resp Resp) error {
 	began := time.Now()
 	for closed := 0; ; closed++ {
 		err := call(id, target, args, resp)
-		if _, unreachable := errors.AsType[dialError](err); err == nil || unreachable || closed == maxPool || time.Since(began) > time.Second {
+		if _, unreachable := errors.AsType[dialError](err); err == nil || unreachable || closed > maxPool || time.Since(began) > time.Second {
 			return err
 		}
 	}

@@ -96,6 +96,9 @@ type streamLayer struct {
 }
 
 func (l streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	if spare := l.w.followers.at(addr).spare.Swap(nil); spare != nil {
+		return spare.peerConn, nil
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, dialTimeout))
 	defer cancel()
 	conn, err := l.w.dial(ctx, string(addr), protoRaft, l.s.idAt(string(addr)))
@@ -285,6 +288,9 @@ func (w *wire) admit(ctx context.Context, s *Store, raw net.Conn) {
 // sweep closes the connections of servers that have left the cluster or belong to another, or whose
 // certificate has expired or is revoked.
 func (w *wire) sweep(s *Store, now time.Time) {
+	if leader, _, _ := s.Leader(); s.Member(leader) {
+		s.newLeader.Store(nil) // so that a later removal takes effect
+	}
 	w.conns.closeWhere(func(c *peerConn) bool {
 		if c.id == "" {
 			return false
@@ -302,14 +308,15 @@ func (w *wire) sweep(s *Store, now time.Time) {
 var errNotAdmitted = errors.New("this server has not joined the cluster yet")
 
 // mayRaft returns an error unless a server may use raft's protocol: it must be in the current
-// configuration. While there is none, before the first leader, any server of the trust domain
-// may. In plaintext the id is empty and any server may.
+// configuration, or lead a member, since it may have joined after this server's last entry. Without a
+// configuration, before the first leader, any server of the trust domain may. In plaintext the id is empty
+// and any server may.
 func (s *Store) mayRaft(id string) error {
 	if id == "" {
 		return nil
 	}
 	servers := s.servers()
-	if len(servers) == 0 {
+	if len(servers) == 0 || id == loadString(&s.newLeader) {
 		return nil
 	}
 	for _, server := range servers {

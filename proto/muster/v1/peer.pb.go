@@ -1123,8 +1123,10 @@ type PeerServiceStatusResponse struct {
 	DuplicateAddress string `protobuf:"bytes,18,opt,name=duplicate_address,json=duplicateAddress,proto3" json:"duplicate_address,omitempty"`
 	// The ID of the server's leader, if the server cannot call it but reaches a majority without it.
 	UnreachableLeader string `protobuf:"bytes,19,opt,name=unreachable_leader,json=unreachableLeader,proto3" json:"unreachable_leader,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The ID of the server's leader; empty if it has none.
+	Leader        string `protobuf:"bytes,20,opt,name=leader,proto3" json:"leader,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerServiceStatusResponse) Reset() {
@@ -1286,6 +1288,13 @@ func (x *PeerServiceStatusResponse) GetDuplicateAddress() string {
 func (x *PeerServiceStatusResponse) GetUnreachableLeader() string {
 	if x != nil {
 		return x.UnreachableLeader
+	}
+	return ""
+}
+
+func (x *PeerServiceStatusResponse) GetLeader() string {
+	if x != nil {
+		return x.Leader
 	}
 	return ""
 }
@@ -2147,7 +2156,7 @@ const file_muster_v1_peer_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\v2\x15.muster.v1.StoreErrorR\x05error\"`\n" +
 	"\x18PeerServiceStatusRequest\x12\x1b\n" +
 	"\tcaller_id\x18\x01 \x01(\tR\bcallerId\x12'\n" +
-	"\x0fcaller_instance\x18\x02 \x01(\tR\x0ecallerInstance\"\xed\x04\n" +
+	"\x0fcaller_instance\x18\x02 \x01(\tR\x0ecallerInstance\"\x85\x05\n" +
 	"\x19PeerServiceStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -2170,7 +2179,8 @@ const file_muster_v1_peer_proto_rawDesc = "" +
 	"\bdiverged\x18\x10 \x01(\bR\bdiverged\x12\x1a\n" +
 	"\binstance\x18\x11 \x01(\tR\binstance\x12+\n" +
 	"\x11duplicate_address\x18\x12 \x01(\tR\x10duplicateAddress\x12-\n" +
-	"\x12unreachable_leader\x18\x13 \x01(\tR\x11unreachableLeader\"0\n" +
+	"\x12unreachable_leader\x18\x13 \x01(\tR\x11unreachableLeader\x12\x16\n" +
+	"\x06leader\x18\x14 \x01(\tR\x06leader\"0\n" +
 	"\x18PeerServiceDigestRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"_\n" +
 	"\x19PeerServiceDigestResponse\x12\x14\n" +
