@@ -209,12 +209,13 @@ func (t *tally) addRoster(ro *roster, visited bitset) {
 			break
 		}
 	}
+	// The members of a roster tend to acknowledge together, so the rosters share the sample evenly.
+	limit := min(missingLimit, len(t.sample)+max(1, missingLimit/len(t.g.reported)))
 	for place, p := range ro.planes {
-		if len(t.sample) == missingLimit {
+		if len(t.sample) == limit {
 			break
 		} else if missing.has(place) {
 			t.sample = append(t.sample, p.id)
-			break
 		}
 	}
 }
