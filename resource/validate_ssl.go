@@ -179,6 +179,9 @@ func (c *checker) certificates(path, text string) ([]*x509.Certificate, *pemFaul
 		if err != nil {
 			return nil, &pemFault{fmt.Sprintf("certificate %d of the chain cannot be parsed", len(chain)+1), ""}
 		}
+		if cert.SerialNumber.Sign() < 0 { // released gateways and servers cannot parse it
+			return nil, &pemFault{fmt.Sprintf("certificate %d of the chain has a negative serial number", len(chain)+1), "have it issued again"}
+		}
 		chain = append(chain, cert)
 	}
 	if len(chain) == 0 {

@@ -1,4 +1,8 @@
 // Command muster is a control plane for fleets of API gateways, and its command line.
+//
+// Some appliances have a certificate with a negative serial number, which Envoy and nginx accept too (RFC 5280, 4.1.2.2).
+//
+//go:debug x509negativeserial=1
 package main
 
 import (

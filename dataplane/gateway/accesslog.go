@@ -291,10 +291,14 @@ var failureFlags = map[error]string{
 }
 
 // fail notes why no upstream gave a response.
-func (a *accessLogFields) fail(failure error, retried int) {
+func (a *accessLogFields) fail(failure error, cause string, retried int) {
 	a.flags = failureFlags[failure]
 	if retried > 0 {
 		a.flags = "URX," + a.flags
 	}
-	a.reason = "upstream_reset_before_response_started{" + strings.ReplaceAll(failure.Error(), " ", "_") + "}"
+	text := failure.Error()
+	if cause != "" {
+		text += "|" + cause
+	}
+	a.reason = "upstream_reset_before_response_started{" + strings.ReplaceAll(text, " ", "_") + "}"
 }

@@ -243,9 +243,9 @@ func TestAllowance_OtherHoldersDegrade(t *testing.T) {
 	room, large := &bodyMemory{from: a}, make([]byte, 300<<10)
 
 	body := &replay{src: io.NopCloser(strings.NewReader(string(large) + string(large))), limit: keepForRetry, room: room, progress: func() {}}
-	r, _ := body.reader()
-	if n, err := io.Copy(io.Discard, r); n != 600<<10 || err != nil || body.replayable() {
-		t.Errorf("a body without room: %d bytes, %v, replayable %t", n, err, body.replayable())
+	r, _ := body.reader(t.Context())
+	if n, err := io.Copy(io.Discard, r); n != 600<<10 || err != nil || body.rewind() {
+		t.Errorf("a body without room: %d bytes, %v, replayable %t", n, err, body.rewind())
 	}
 
 	cached := &extension.Response{Reserve: room.take}

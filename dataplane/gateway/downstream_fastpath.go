@@ -23,10 +23,6 @@ const watchDelay = 20 * time.Millisecond
 // and the body separately. It is short because a refusal does not need the body.
 const bodyWait = 5 * time.Millisecond
 
-// lingerTime is how long input is discarded before a connection is closed. Unread input would reset the
-// connection, and the client could lose the response (RFC 9112, 9.6).
-const lingerTime = 500 * time.Millisecond
-
 // serve serves the usual requests of HTTP/1.1 on the fast path, without http.Server, which alone takes twice
 // the CPU that nginx takes for all of a request. At the first other request it hands the connection to
 // http.Server. So net/http judges all that is unusual, and serves HTTP/2.
@@ -34,7 +30,7 @@ func (s *listenerServer) serve(client *clientConn) {
 	var conn net.Conn = client
 	handed, http2 := false, false
 	if s.tls == nil {
-		c := http1.NewBufferedConn(client)
+		c := http1.NewBufferedConn(lingeringConn{client, client})
 		conn, handed = &http1.FramedConn{BufferedConn: c}, s.serveUsual(withClient(s.upgrades, client), c, nil)
 		next, _ := c.In.Peek(c.In.Buffered()) // cannot fail
 		http2 = bytes.HasPrefix(next, []byte(http1.HTTP2Preface))
@@ -42,7 +38,7 @@ func (s *listenerServer) serve(client *clientConn) {
 		state := secured.ConnectionState()
 		conn, handed, http2 = secured, true, state.NegotiatedProtocol == "h2"
 		if !http2 {
-			c := http1.NewBufferedConn(secured)
+			c := http1.NewBufferedConn(lingeringConn{secured, client})
 			conn, handed = framedTLS{&http1.FramedConn{BufferedConn: c}, secured}, s.serveUsual(withClient(s.upgrades, client), c, &state)
 		}
 	}
@@ -78,9 +74,7 @@ func (s *listenerServer) serveUsual(ctx context.Context, c *http1.BufferedConn, 
 		watch.stop()
 		clear(header)
 		if !reusable || ctx.Err() != nil {
-			if c.CloseWrite() == nil && c.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
-				_, _ = c.In.Discard(finishBytes)
-			}
+			_ = c.CloseWrite() // lingers
 			return false
 		}
 	}

@@ -40,7 +40,7 @@ func (x *exchange) finishBody() {
 	}
 	if x.buffered {
 		if !x.body.complete() {
-			x.body.waitClosed(nil)
+			x.body.stop(func() {})
 			_, _ = io.Copy(io.Discard, x.in.Body) // mirrors get what is read
 		}
 		return
@@ -51,7 +51,6 @@ func (x *exchange) finishBody() {
 		}
 		x.cutBody()
 	}
-	x.body.waitClosed(nil)
 	x.closeConnection()
 }
 
@@ -59,13 +58,13 @@ func (x *exchange) finishBody() {
 // within the limits.
 func (x *exchange) readRest() bool {
 	rc := http.NewResponseController(x.w)
-	if err := rc.Flush(); err != nil || x.expects {
-		return false // the client is gone, or will not send the body
+	if err := rc.Flush(); err != nil || x.expects || x.restTooLong() {
+		return false // the client is gone, or will not send the body in time
 	}
 	if err := rc.SetReadDeadline(time.Now().Add(x.gw.finishTimeout)); err != nil {
 		return false
 	}
-	x.body.waitClosed(nil)
+	x.body.stop(func() {}) // the deadline ends a pending read
 	if x.body == nil || !x.body.complete() {
 		if _, err := io.CopyN(io.Discard, x.in.Body, finishBytes); !errors.Is(err, io.EOF) {
 			return false
@@ -74,8 +73,13 @@ func (x *exchange) readRest() bool {
 	return rc.SetReadDeadline(time.Time{}) == nil
 }
 
-// closeConnection makes net/http close the connection after the response, with time for
-// the client to read it. Exceeding a MaxBytesReader is the only way to ask for that after
+// restTooLong reports whether the declared rest of the body is more than finishBody reads.
+func (x *exchange) restTooLong() bool {
+	return !x.buffered && x.in.ContentLength-x.body.received() > finishBytes
+}
+
+// closeConnection makes net/http close the connection after the response, by way of
+// lingeringConn. Exceeding a MaxBytesReader is the only way to ask for that after
 // the headers are sent.
 func (x *exchange) closeConnection() {
 	over := http.MaxBytesReader(x.raw, io.NopCloser(strings.NewReader("x")), 0)

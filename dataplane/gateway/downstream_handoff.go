@@ -77,8 +77,22 @@ func withClient(ctx context.Context, conn net.Conn) context.Context {
 		return withClient(ctx, c.Conn)
 	case framedTLS:
 		return withClient(ctx, c.tls)
+	case lingeringConn:
+		return withClient(ctx, c.client)
 	case *tls.Conn:
 		return withClient(ctx, c.NetConn())
 	}
 	return context.WithValue(ctx, clientKey{}, conn)
 }
+
+// respellingWriter is a response of http.Server over HTTP/1.1 whose header names are spelled as on the fast path.
+type respellingWriter struct{ http.ResponseWriter }
+
+// WriteHeader implements http.ResponseWriter. net/http copies the headers, and logs read them later.
+func (w respellingWriter) WriteHeader(status int) {
+	defer http1.Respell(w.Header())()
+	w.ResponseWriter.WriteHeader(status)
+}
+
+// Unwrap is for http.ResponseController.
+func (w respellingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -116,8 +116,7 @@ func TestUpstreamConn_NoWriteAfterEnd(t *testing.T) {
 	defer near.Close()
 	c := &upstreamConn{Conn: near}
 	var canceled error
-	cancel := context.CancelCauseFunc(func(err error) { canceled = err })
-	c.begin(&cancel)
+	c.current.Store(&trip{cancel: func(err error) { canceled = err }})
 	_ = far.Close()
 	if _, err := c.Read(make([]byte, 1)); err == nil || canceled != nil {
 		t.Errorf("nothing was written: read %v, canceled %v", err, canceled)
@@ -501,7 +500,7 @@ func TestAddrPortOf_DropsTheZone(t *testing.T) {
 func TestReplay_KeepsWhatAClosedReaderRead(t *testing.T) {
 	src, client := io.Pipe()
 	body := &replay{src: src, limit: 100, progress: func() {}}
-	first, err := body.reader()
+	first, err := body.reader(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -513,15 +512,10 @@ func TestReplay_KeepsWhatAClosedReaderRead(t *testing.T) {
 		}
 	}
 	// The reader is closed while it waits, as the HTTP/2 transport does it.
-	testwait.Until(t, "it waits", func() bool {
-		if body.reading.TryLock() {
-			body.reading.Unlock()
-			return false
-		}
-		return true
-	})
+	testwait.Until(t, "it waits", body.awaited)
 	_ = first.Close()
-	second, err := body.reader()
+	late.Wait() // although the client is silent
+	second, err := body.reader(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -162,7 +162,7 @@ func (x *exchange) answer(r *reply) {
 	if r.status >= 200 && r.status != http.StatusNoContent && r.status != http.StatusNotModified {
 		h["Content-Length"] = []string{strconv.Itoa(len(r.body))}
 	}
-	if (r.closing || x.cut.Load()) && x.in.ProtoMajor == 1 { // other requests share an HTTP/2 connection
+	if (r.closing || x.cut.Load() || x.restTooLong()) && x.in.ProtoMajor == 1 { // other requests share an HTTP/2 connection
 		h["Connection"] = []string{"close"}
 	}
 	x.filterResponse(h)

@@ -31,9 +31,10 @@ func (s *listenerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		stream := &streamWriter{ResponseWriter: w, x: x}
 		defer stream.end()
 		x.w = stream
-	} else if r.ContentLength != 0 && !x.buffered {
+	} else if _, fast := w.(*fastResponse); !fast {
 		// Lets the response be sent before the whole body has come.
 		_ = http.NewResponseController(w).EnableFullDuplex()
+		x.w = respellingWriter{w}
 	}
 	s.respond(x)
 	x.finishBody()
@@ -60,6 +61,7 @@ func (x *exchange) begin() {
 }
 
 func (x *exchange) end() {
+	x.body.stop(x.cutBody)
 	for _, f := range x.atEnd {
 		f()
 	}

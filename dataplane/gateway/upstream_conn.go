@@ -13,90 +13,124 @@ import (
 	"github.com/musterhq/muster/internal/ttlguard"
 )
 
-// upstreamConn is an HTTP/1.1 connection to an upstream. When a connection ends without
-// an answer, net/http sends a GET again. upstreamConn prevents that once any byte of the
-// request was written, as the endpoint may have seen it.
+// trip is one request to one node, as the transport sees it.
+type trip struct {
+	ctx       context.Context
+	cancel    context.CancelCauseFunc // ends ctx
+	connected func()                  // called when the request has a connection; may be nil
+
+	sent     atomic.Bool // the node may have seen some of the request
+	answered atomic.Bool // its HTTP/1.1 response has begun
+	implied  atomic.Bool // http1.ImpliesCacheControl of that response
+	// body is the reader that net/http sends over HTTP/1.1, if any.
+	body atomic.Pointer[replayReader]
+}
+
+func (t *trip) gotConn() {
+	if t.connected != nil {
+		t.connected()
+	}
+}
+
+// upstreamConn is an HTTP/1.1 connection to an upstream. It corrects three habits of net/http:
+//
+//   - When a connection ends without a response, net/http sends a GET again, although the node may have seen it.
+//   - When a write fails, it drops a response that the node sent before closing the connection.
+//   - When a connection ends, it waits for the next bytes of the request's body.
 type upstreamConn struct {
 	net.Conn
 	requests atomic.Int64
-	ended    atomic.Bool // reading has failed, so writing fails too
-	wrote    atomic.Bool // some of the current request
-	// waiting cancels the current request. It is nil once the answer has begun.
-	waiting atomic.Pointer[context.CancelCauseFunc]
-	// implied is the current request's, and gets http1.ImpliesCacheControl of its response.
-	implied atomic.Pointer[atomic.Bool]
-}
-
-// begin starts a new request.
-func (c *upstreamConn) begin(cancel *context.CancelCauseFunc) {
-	c.wrote.Store(false)
-	c.waiting.Store(cancel)
+	ended    atomic.Bool          // reading has failed, so writing fails too
+	current  atomic.Pointer[trip] // nil between requests, and for the gateway's own
 }
 
 // Read implements net.Conn. The transport also reads between requests.
 func (c *upstreamConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if n > 0 {
-		if c.waiting.Load() != nil {
-			if c.waiting.Store(nil); http1.HasOldChunks(b[:n]) {
-				return 0, http1.ErrOldChunks
-			}
-			if implied := c.implied.Load(); implied != nil {
-				implied.Store(http1.ImpliesCacheControl(b[:n]))
-			}
-		}
-		return n, err
+	if n == 0 && err != nil {
+		c.ended.Store(true) // Read and Write each set their own flag before they read the other's
 	}
-	if err != nil {
-		// Read and Write each set their own flag before they read the other's.
-		c.ended.Store(true)
-		if cancel := c.waiting.Swap(nil); cancel != nil && c.wrote.Load() {
-			(*cancel)(errReset)
+	switch t := c.current.Load(); {
+	case t == nil || t.answered.Load():
+	case n > 0:
+		if t.answered.Store(true); http1.HasOldChunks(b[:n]) {
+			return 0, http1.ErrOldChunks
 		}
+		t.implied.Store(http1.ImpliesCacheControl(b[:n]))
+	case err != nil && t.sent.Load():
+		t.cancel(err)
 	}
 	return n, err
 }
 
 // Write implements net.Conn.
-func (c *upstreamConn) Write(b []byte) (int, error) {
-	if !c.wrote.Load() {
-		c.wrote.Store(true)
-	}
+func (c *upstreamConn) Write(b []byte) (n int, err error) {
+	t := c.current.Load()
+	again := t != nil && t.sent.Swap(true)
 	if c.ended.Load() {
-		return 0, net.ErrClosed
+		err = net.ErrClosed
+	} else {
+		n, err = c.Conn.Write(b)
 	}
-	return c.Conn.Write(b)
+	if err == nil || t == nil {
+		return n, err
+	}
+	if !again && n == 0 {
+		t.sent.Store(false)
+	} else if body := t.body.Load(); body != nil {
+		<-body.ctx.Done() // net/http closes the connection once it has read the response, or failed to
+	}
+	return n, err
 }
 
-// roundTrip sends a request; cancel ends ctx. Over HTTP/1.1 it is sent again only if none
-// of it was written, and the connection is closed after maxRequests.
-func (t *transport) roundTrip(ctx context.Context, req *http.Request, cancel context.CancelCauseFunc) (*http.Response, error) {
-	if t.cfg.http2 {
-		return t.rt.RoundTrip(req.WithContext(ctx))
-	}
-	if body, ok := req.Body.(*replayReader); t.direct != nil && (req.Body == nil || ok && body.body.small) && req.Header["Upgrade"] == nil {
-		return t.direct.roundTrip(ctx, req)
-	}
-	if t.cfg.maxRequests > 0 {
-		req.Header = req.Header.Clone() // GotConn changes it
-	}
-	h := req.Header
-	var implied atomic.Bool
-	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
-		c, ok := info.Conn.(*upstreamConn)
-		if !ok {
-			return
+// Close implements net.Conn. It ends the reading of the request's body.
+func (c *upstreamConn) Close() error {
+	if t := c.current.Load(); t != nil && t.sent.Load() {
+		if body := t.body.Load(); body != nil {
+			// net/http reports the reader's error instead of its own.
+			cause := errReset
+			if t.answered.Load() && !c.ended.Load() {
+				cause = errProtocol
+			}
+			body.cancel(cause)
 		}
-		c.implied.Store(&implied)
-		c.begin(&cancel)
-		if t.cfg.maxRequests > 0 && c.requests.Add(1) >= t.cfg.maxRequests {
+	}
+	return c.Conn.Close()
+}
+
+// roundTrip sends a request; ctx is that of the trip, or derived from it. Over HTTP/1.1 the request is sent again
+// only if none of it was written, and the connection is closed after maxRequests.
+func (t *transport) roundTrip(ctx context.Context, req *http.Request, trip *trip) (*http.Response, error) {
+	if t.cfg.http2 {
+		trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
+			trip.sent.Store(true) // streams share their writes
+			trip.gotConn()
+		}}
+		return t.rt.RoundTrip(req.WithContext(httptrace.WithClientTrace(ctx, trace)))
+	}
+	body, _ := req.Body.(*replayReader)
+	if t.direct != nil && (body == nil || body.body.small) && req.Header["Upgrade"] == nil {
+		return t.direct.roundTrip(ctx, req, trip)
+	}
+	h := http1.TransportHeader(req)
+	req.Header = h
+	var conn *upstreamConn
+	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+		trip.gotConn()
+		conn = info.Conn.(*upstreamConn)
+		if body != nil {
+			trip.body.Store(body.body.currentReader()) // GetBody may have replaced it
+		}
+		conn.current.Store(trip)
+		if t.cfg.maxRequests > 0 && conn.requests.Add(1) >= t.cfg.maxRequests {
 			// GotConn runs before the headers are written. Setting req.Close would have no
 			// effect: the transport works on a copy.
 			h["Connection"] = []string{"close"}
 		}
 	}}
+	trace.PutIdleConn = func(error) { conn.current.CompareAndSwap(trip, nil) } // an idle connection holds no body
 	resp, err := t.rt.RoundTrip(req.WithContext(httptrace.WithClientTrace(ctx, trace)))
-	if err == nil && implied.Load() {
+	if err == nil && trip.implied.Load() {
 		delete(resp.Header, "Cache-Control")
 	}
 	return resp, err

@@ -64,7 +64,7 @@ func newDirect(cfg *transportConfig, d dialer) *direct {
 // roundTrip sends a request to the host of its URL. The end of ctx ends it, the reading of the
 // response's body included. A request of which something was written is not sent again.
 // A body must not block and needs GetBody. roundTrip closes it.
-func (d *direct) roundTrip(ctx context.Context, req *http.Request) (*http.Response, error) {
+func (d *direct) roundTrip(ctx context.Context, req *http.Request, t *trip) (*http.Response, error) {
 	defer func() {
 		if req.Body != nil {
 			_ = req.Body.Close()
@@ -82,7 +82,9 @@ func (d *direct) roundTrip(ctx context.Context, req *http.Request) (*http.Respon
 			}
 			reused = false
 		}
+		t.gotConn()
 		resp, err := d.exchange(ctx, c, req)
+		t.sent.Store(c.final)
 		if err == nil {
 			return resp, nil
 		}

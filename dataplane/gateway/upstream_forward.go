@@ -7,14 +7,12 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 	"github.com/musterhq/muster/internal/sleep"
-	"github.com/musterhq/muster/wire"
 )
 
 // clusterUse is the cluster of a request, with a reference to its connections.
@@ -41,28 +39,13 @@ func (u *clusterUse) release() {
 	}
 }
 
-// Why a try failed. The texts are Envoy's.
-var (
-	errConnect  = errors.New("remote connection failure")
-	errTimeout  = errors.New("connection timeout")
-	errReset    = errors.New("connection termination")
-	errRefused  = errors.New("remote refused stream reset")
-	errProtocol = errors.New("protocol error")
-	errPerTry   = errors.New("per try timeout")
-	errClient   = errors.New("the client is gone")
-	errOverall  = errors.New("request timeout")
-	errIdle     = errors.New("stream timeout")
-	errBody     = errors.New("the request's body is malformed")
-)
-
 // outcome is the result of one try.
 type outcome struct {
+	trip
 	host    *host
 	resp    *http.Response
-	failure error // one of the above
-	sent    bool  // some of the request was sent
-	ctx     context.Context
-	cancel  context.CancelFunc
+	failure error  // errConnect or the like
+	cause   string // of failure, for the log; may be empty
 }
 
 // forward sends the request to the route's cluster and relays the response.
@@ -91,19 +74,19 @@ func (x *exchange) forward() {
 	x.finalizeRequest()
 	x.readRetryHeaders()
 	x.mirror()
-	defer x.prepareBody()()
+	x.prepareBody()
 	o, attempts := x.tryUntilDone()
 	if o == nil {
 		x.answer(x.noHost())
 		return
 	}
 	defer o.host.requests.Add(-1)
-	defer o.cancel()
+	defer o.cancel(nil)
 	if o.resp != nil { // also beside a failure, if the wait for a retry was cut short
 		defer o.resp.Body.Close()
 	}
 	if o.failure != nil {
-		x.answerFailure(o.failure, attempts)
+		x.answerFailure(o.failure, o.cause, attempts)
 		return
 	}
 	for _, cookie := range x.newCookies {
@@ -199,37 +182,28 @@ func (x *exchange) finalizeRequest() {
 	}
 }
 
-// prepareBody keeps the body's beginning, so that it can be sent again. The caller calls
-// done when the exchange is over.
-func (x *exchange) prepareBody() (done func()) {
-	if x.in.Body == nil || x.in.Body == http.NoBody || x.in.ContentLength == 0 {
-		return func() {}
+// prepareBody keeps the body's beginning, so that it can be sent again.
+func (x *exchange) prepareBody() {
+	length := x.in.ContentLength
+	if x.in.Body == nil || x.in.Body == http.NoBody || length == 0 {
+		return
 	}
 	limit := keepForReconnect
 	if x.retryPolicy() != nil {
 		limit = cmp.Or(x.route.bodyBuffer, keepForRetry)
 	}
-	x.body = &replay{src: x.in.Body, limit: limit, room: &x.room, progress: x.progress}
-	small := x.in.ContentLength > 0 && x.in.ContentLength <= http1.MaxDirectBody
-	if whole, ok := x.in.Body.(*http1.BufferedBody); ok && len(whole.Unread) <= limit {
-		x.body.kept, x.body.read, x.body.end = whole.Unread, len(whole.Unread), io.EOF
+	fits, small := length > 0 && length <= int64(limit), length > 0 && length <= http1.MaxDirectBody
+	if fits {
+		limit = int(length)
 	}
-	if x.buffered {
-		x.body.small = small
-		return func() {}
+	x.body = &replay{src: x.in.Body, limit: limit, room: &x.room, progress: x.progress, small: small && x.buffered}
+	if whole, ok := x.in.Body.(*http1.BufferedBody); ok && fits {
+		x.body.held, x.body.end = whole.Unread, io.EOF
 	}
-	if small && x.in.ProtoMajor > 1 && !x.expects && x.cluster.transport.direct != nil && int(x.in.ContentLength) <= limit {
-		x.atEnd = append(x.atEnd, x.body.prefetch(&x.gw.buffers, x.cutBody))
-		if x.body.small = x.body.complete(); x.body.small {
-			return func() {}
-		}
+	if small && fits && !x.buffered && x.in.ProtoMajor > 1 && !x.expects && x.cluster.transport.direct != nil {
+		x.body.prefetch()
+		x.body.small = x.body.complete()
 	}
-	// The transport does not return while it waits for more of the body.
-	return whenDone(x.ctx, func() {
-		if !x.body.complete() {
-			x.cutBody()
-		}
-	})
 }
 
 // tryUntilDone sends the request until an outcome needs no retry. It returns that outcome
@@ -256,7 +230,7 @@ func (x *exchange) tryUntilDone() (*outcome, int) {
 		if policy == nil || attempt >= x.maxRetries(policy) || !policy.shouldRetry(last, x.resendable) || !x.retryAllowed() {
 			return last, attempt
 		}
-		if !sleep.For(x.ctx, policy.backOff(attempt)) || !x.body.waitClosed(x.ctx.Done()) {
+		if !sleep.For(x.ctx, policy.backOff(attempt)) {
 			last.failure = x.cancelCause()
 			return last, attempt
 		}
@@ -281,16 +255,18 @@ func (x *exchange) pickHost(policy *retryPolicy, hash uint64, hashed bool, tried
 
 // retryAllowed reports whether the request may be sent again.
 func (x *exchange) retryAllowed() bool {
-	return x.ctx.Err() == nil && x.body.replayable()
+	return x.ctx.Err() == nil && x.body.rewind()
 }
 
 // discard ends a try whose response is not used.
 func (x *exchange) discard(o *outcome) {
 	if o.resp != nil {
-		_, _ = io.CopyN(io.Discard, o.resp.Body, 64<<10) // so that the connection can be reused
+		if x.body.complete() { // or the node could wait for the rest
+			_, _ = io.CopyN(io.Discard, o.resp.Body, 64<<10) // so that the connection can be reused
+		}
 		_ = o.resp.Body.Close()
 	}
-	o.cancel()
+	o.cancel(nil)
 	o.host.requests.Add(-1)
 }
 
@@ -309,30 +285,32 @@ func (x *exchange) observe(o *outcome) {
 
 // try sends the request to one host.
 func (x *exchange) try(h *host) *outcome {
-	ctx, cancel := x.tryContext()
-	o := &outcome{host: h, ctx: ctx, cancel: func() { cancel(nil) }}
+	o := &outcome{host: h}
+	o.ctx, o.cancel = x.tryContext()
 	h.requests.Add(1)
 	x.node, x.tried, x.answered = h.address, x.gw.now(), time.Time{}
 	if p := x.route.forward.retry; p != nil && p.perTry > 0 {
-		t := time.AfterFunc(p.perTry, func() { cancel(errPerTry) })
+		t := time.AfterFunc(p.perTry, func() { o.cancel(errPerTry) })
 		defer t.Stop()
 	}
 	if x.tryTimer != nil {
-		x.cancelTry.Store(&cancel)
-		x.tryTimer.Reset(x.tryIdle)
+		x.cancelTry.Store(nil) // the connect timeout applies until there is a connection
+		o.connected = func() {
+			x.tryTimer.Reset(x.tryIdle)
+			x.cancelTry.Store(&o.cancel)
+		}
 	}
-	ctx, req, err := x.outgoing(ctx, h)
-	if err != nil {
-		o.failure, _ = x.classify(ctx, err)
-		return o
+	var resp *http.Response
+	ctx, req, err := x.outgoing(o.ctx, h)
+	if err == nil {
+		resp, err = x.cluster.transport.roundTrip(ctx, req, &o.trip)
 	}
-	resp, err := x.cluster.transport.roundTrip(ctx, req, cancel)
 	x.progress()
 	if err != nil {
-		o.failure, o.sent = x.classify(ctx, err)
+		o.failure, o.cause = x.classify(o.ctx, err), causeOf(err)
 		return o
 	}
-	o.resp, o.sent = resp, true
+	o.resp = resp
 	x.answered = x.gw.now()
 	if !acceptable(resp, x.cluster.transport.cfg.maxHeaderLines) {
 		_ = resp.Body.Close()
@@ -406,12 +384,12 @@ func (x *exchange) outgoing(ctx context.Context, h *host) (context.Context, *htt
 		req.Header["User-Agent"] = []string{""} // or net/http adds its own
 	}
 	if x.body != nil {
-		body, err := x.body.reader()
+		body, err := x.body.reader(ctx)
 		if err != nil {
 			return ctx, nil, err
 		}
 		req.Body, req.ContentLength = body, x.in.ContentLength
-		req.GetBody = x.bodyAgain(cfg.http2)
+		req.GetBody = x.bodyAgain(ctx, cfg.http2)
 	}
 	return ctx, req, nil
 }
@@ -419,13 +397,13 @@ func (x *exchange) outgoing(ctx context.Context, h *host) (context.Context, *htt
 // bodyAgain returns the GetBody function, which net/http calls before it repeats a request
 // that the endpoint has not processed. Over HTTP/2 net/http would repeat it for a minute at
 // the same endpoint. One repetition is enough for a connection that was being closed.
-func (x *exchange) bodyAgain(http2 bool) func() (io.ReadCloser, error) {
+func (x *exchange) bodyAgain(ctx context.Context, http2 bool) func() (io.ReadCloser, error) {
 	again := 0
 	return func() (io.ReadCloser, error) {
 		if again++; http2 && again > 1 {
 			return nil, errRefused
 		}
-		return x.body.reader()
+		return x.body.reader(ctx)
 	}
 }
 
@@ -435,84 +413,3 @@ func poolName(address, serverName string) string {
 	return strings.NewReplacer(":", "-", "[", "", "]", "", "%", "-").Replace(address[:colon]+"."+serverName) + address[colon:]
 }
 
-// protocolErrors are parts of the errors for invalid responses, which have no types in net/http.
-var protocolErrors = []string{"malformed", "PROTOCOL_ERROR", "response headers exceeded", "Content-Length", "transfer encoding", "bad trailer key"}
-
-// unsendableErrors are the same for invalid requests.
-var unsendableErrors = []string{"net/http: invalid header", "invalid Host header", "can't write control character", "invalid request :path"}
-
-// classify returns why a try failed, and whether some of the request was sent.
-func (x *exchange) classify(ctx context.Context, err error) (failure error, sent bool) {
-	switch {
-	case x.ctx.Err() != nil:
-		return x.cancelCause(), true
-	case x.body.fault() != nil:
-		return errBody, true
-	case ctx.Err() != nil: // errPerTry, or errReset of the connection
-		return context.Cause(ctx), true
-	}
-	var de *dialError
-	if errors.As(err, &de) {
-		if errors.Is(de.err, errOverloaded) {
-			return errOverloaded, false
-		}
-		if de.timeout {
-			return errTimeout, false
-		}
-		return errConnect, false
-	}
-	text := err.Error()
-	has := func(part string) bool { return strings.Contains(text, part) }
-	switch {
-	case errors.Is(err, errRefused), has("REFUSED_STREAM"):
-		return errRefused, false
-	case slices.ContainsFunc(protocolErrors, has):
-		return errProtocol, true
-	case errors.Is(err, http1.ErrUnsendable), slices.ContainsFunc(unsendableErrors, has):
-		return errBody, false
-	}
-	return errReset, true
-}
-
-// cancelCause returns why the exchange's context has ended.
-func (x *exchange) cancelCause() error {
-	switch cause := context.Cause(x.ctx); {
-	case errors.Is(cause, errIdle), errors.Is(cause, errOverall):
-		return cause
-	}
-	return errClient
-}
-
-// answerFailure answers a request for which no upstream gave a response.
-func (x *exchange) answerFailure(failure error, retried int) {
-	x.fail(failure, retried)
-	switch {
-	case errors.Is(failure, errClient):
-		x.abort()
-	case errors.Is(failure, errBody) && errors.As(x.body.fault(), new(*http.MaxBytesError)):
-		x.answer(&reply{status: http.StatusRequestEntityTooLarge, body: "Payload Too Large", reason: wire.PluginAnswered})
-	case errors.Is(failure, errBody):
-		x.answer(badRequest)
-	case errors.Is(failure, errOverall), errors.Is(failure, errPerTry):
-		x.answer(&reply{status: http.StatusGatewayTimeout, body: "upstream request timeout"})
-	case errors.Is(failure, errIdle):
-		status := http.StatusGatewayTimeout
-		if x.body.awaited() {
-			status = http.StatusRequestTimeout
-		}
-		x.answer(&reply{status: status, body: "stream timeout"})
-	case errors.Is(failure, errProtocol):
-		x.answer(&reply{status: http.StatusBadGateway, body: resetText(failure.Error(), retried)})
-	default:
-		x.answer(&reply{status: http.StatusServiceUnavailable, body: resetText(failure.Error(), retried)})
-	}
-}
-
-// resetText returns Envoy's text for an upstream that gave no response.
-func resetText(reason string, retried int) string {
-	const begin = "upstream connect error or disconnect/reset before headers. "
-	if retried > 0 {
-		return begin + "retried and the latest reset reason: " + reason
-	}
-	return begin + "reset reason: " + reason
-}

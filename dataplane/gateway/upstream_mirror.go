@@ -77,14 +77,15 @@ func (x *exchange) copyTo(c *cluster) {
 	}
 	x.gw.tasks.Go(func() {
 		defer end()
-		defer stop()
+		defer y.body.stop(func() {})
+		defer stop() // also closes the copy, which ends a pending read
 		ctx, cancel := context.WithCancelCause(limited)
 		defer cancel(nil)
 		ctx, req, err := y.outgoing(ctx, h)
 		if err != nil {
 			return
 		}
-		if resp, err := c.transport.roundTrip(ctx, req, cancel); err == nil {
+		if resp, err := c.transport.roundTrip(ctx, req, &trip{ctx: ctx, cancel: cancel}); err == nil {
 			_, _ = io.Copy(io.Discard, resp.Body)
 			_ = resp.Body.Close()
 		}

@@ -1,10 +1,10 @@
 package gateway
 
 import (
+	"context"
 	"errors"
 	"io"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -14,55 +14,83 @@ const (
 	keepForRetry     = 1 << 20  // the route retries and has no limit of its own; Envoy's default too
 )
 
+// firstRead is the size of a body's first buffer, which doubles whenever it is full.
+const firstRead = 4 << 10
+
 var errNotReplayable = errors.New("the body is too large to be retried")
 
-// replay is a request body that can be read again from its beginning until more than
-// limit bytes were read. It is safe for concurrent use.
+// replay is a request body that each try reads from its beginning, until more than limit bytes were read.
+// It is safe for concurrent use.
+//
+// A read of the client cannot be interrupted without losing the body, and net/http waits for the reader of a try
+// before it ends the try. So a goroutine reads the client, and the reader of a try only waits for that goroutine.
 type replay struct {
-	src      io.ReadCloser
+	src      io.Reader
 	limit    int
-	room     *bodyMemory // for kept
+	room     *bodyMemory // for held, while it has the beginning
 	progress func()      // called after each read from the client
 	small    bool        // src never blocks, and has at most http1.MaxDirectBody bytes
 
-	reading sync.Mutex  // held while src is read, which a closed reader may still do
-	begun   atomic.Bool // src has been asked for bytes
-
 	mu      sync.Mutex
-	kept    []byte
-	read    int   // of src, by all readers
-	tooLong bool  // more than limit was read
-	end     error // what src ended with
-	last    *replayReader
+	held    []byte        // the last bytes that were read
+	start   int           // the offset of held in the body; 0 while the body can be read again
+	begun   bool          // src has been asked for bytes
+	end     error         // what src ended with
+	filling chan struct{} // closed when the current read of src has ended; nil without one
+	current *replayReader // the only reader that gets bytes
 }
 
 // replayReader reads the body once.
 type replayReader struct {
 	body   *replay
 	off    int
-	closed chan struct{}
-	once   sync.Once
+	ctx    context.Context // of the try; also ends with Close
+	cancel context.CancelCauseFunc
 }
 
-// reader returns the body from its beginning. The previous reader must be closed.
-func (b *replay) reader() (*replayReader, error) {
+// reader returns the body from its beginning, for a try that ends with ctx. Earlier readers get no more bytes.
+func (b *replay) reader(ctx context.Context) (*replayReader, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.tooLong {
+	if b.start > 0 {
 		return nil, errNotReplayable
 	}
-	b.last = &replayReader{body: b, closed: make(chan struct{})}
-	return b.last, nil
+	if b.small {
+		ctx = context.Background() // nothing waits, and a child context has a cost
+	}
+	b.current = &replayReader{body: b}
+	b.current.ctx, b.current.cancel = context.WithCancelCause(ctx)
+	return b.current, nil
 }
 
-// replayable reports whether the body can be read again.
-func (b *replay) replayable() bool {
+// rewind reports whether the body can be read again. If so, the current reader gets no more bytes, because
+// they could displace the beginning.
+func (b *replay) rewind() bool {
 	if b == nil {
 		return true
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.tooLong
+	if b.start > 0 || len(b.held) > b.limit {
+		return false
+	}
+	b.current = nil
+	return true
+}
+
+// stop ends the use of src. If a read is pending, stop calls interrupt and waits for the read.
+func (b *replay) stop(interrupt func()) {
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	filling := b.filling
+	b.current = nil
+	b.mu.Unlock()
+	if filling != nil {
+		interrupt()
+		<-filling
+	}
 }
 
 // fault returns the error that ended the reading of the body, nil for io.EOF.
@@ -85,7 +113,7 @@ func (b *replay) received() int64 {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return int64(b.read)
+	return int64(b.start + len(b.held))
 }
 
 // complete reports whether the client has sent the whole body.
@@ -100,106 +128,120 @@ func (b *replay) complete() bool {
 
 // awaited reports whether reading the body has begun and not ended. It begins only once an upstream
 // is connected, so until then a timeout is not the client's fault.
-func (b *replay) awaited() bool { return !b.complete() && b.begun.Load() }
-
-// Read implements io.Reader.
-func (r *replayReader) Read(p []byte) (int, error) {
-	if n, err := r.again(p); n > 0 || err != nil {
-		return n, err
+func (b *replay) awaited() bool {
+	if b == nil {
+		return false
 	}
-	b := r.body
-	b.reading.Lock()
-	defer b.reading.Unlock()
-	// The previous reader may have read more after it was closed.
-	if n, err := r.again(p); n > 0 || err != nil {
-		return n, err
-	}
-	b.begun.Store(true)
-	n, err := b.src.Read(p)
-	b.progress()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.end = err
-	r.off += n
-	b.read += n
-	b.keep(p[:n])
-	return n, err
+	return b.begun && !errors.Is(b.end, io.EOF)
 }
 
-// keep adds to kept, or gives it up if there is no room. The caller holds mu.
-func (b *replay) keep(p []byte) {
-	fits := !b.tooLong && len(b.kept)+len(p) <= b.limit
-	if fits {
-		b.kept, fits = growBody(b.kept, len(p), b.limit, b.room.takeSpare)
+// currentReader returns the reader of the current try, or nil.
+func (b *replay) currentReader() *replayReader {
+	if b == nil {
+		return nil
 	}
-	if b.tooLong = !fits; b.tooLong {
-		b.room.release(cap(b.kept) - freeBody)
-		b.kept = nil
-		return
-	}
-	b.kept = append(b.kept, p...)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.current
 }
 
-// prefetch reads the body into kept, for at most bodyWait. A last read may go on; finish ends it with
-// interrupt, and waits for it.
-func (b *replay) prefetch(buffers *buffers, interrupt func()) (finish func()) {
-	r, done := &replayReader{body: b, closed: make(chan struct{})}, make(chan struct{})
-	go func() {
-		defer close(done)
-		buf := buffers.get()
-		defer buffers.put(buf)
-		for err := error(nil); err == nil; {
-			_, err = r.Read(*buf)
-		}
-	}()
+// prefetch reads a body of limit bytes before the first try, for at most bodyWait.
+func (b *replay) prefetch() {
 	late := time.NewTimer(bodyWait)
 	defer late.Stop()
-	select {
-	case <-done:
-		return func() {}
-	case <-late.C:
-		_ = r.Close()
-		return func() { interrupt(); <-done }
+	b.mu.Lock()
+	b.held = make([]byte, 0, b.limit+1)
+	for b.end == nil {
+		filling := b.fill()
+		b.mu.Unlock()
+		select {
+		case <-filling:
+		case <-late.C:
+			return
+		}
+		b.mu.Lock()
 	}
+	b.mu.Unlock()
 }
 
-// again returns bytes that an earlier reader has read, or the error that ends the body.
-func (r *replayReader) again(p []byte) (int, error) {
-	select {
-	case <-r.closed:
-		return 0, io.ErrClosedPipe
-	default:
+// fill starts a read of src unless one is pending, and returns a channel that its end closes. The caller holds mu.
+func (b *replay) fill() <-chan struct{} {
+	if b.filling != nil {
+		return b.filling
 	}
+	done, space := make(chan struct{}), b.makeSpace()
+	b.filling = done
+	go func() {
+		defer close(done)
+		n, err := b.src.Read(space)
+		b.progress()
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.held, b.end, b.filling = b.held[:len(b.held)+n], err, nil
+	}()
+	return done
+}
+
+// makeSpace returns the part of held for the next read. It gives up what is held if the body is too long or
+// there is no room. The caller holds mu.
+func (b *replay) makeSpace() []byte {
+	b.begun = true
+	if b.start == 0 {
+		fits, most := len(b.held) <= b.limit, b.limit+1 // the last byte shows that the body goes on
+		if fits {
+			b.held, fits = growBody(b.held, max(1, min(firstRead, most)-len(b.held)), most, b.room.takeSpare)
+		}
+		if fits {
+			return b.held[len(b.held):cap(b.held)]
+		}
+		b.room.release(cap(b.held) - freeBody)
+		b.start, b.held = len(b.held), make([]byte, 0, bufferSize)
+	}
+	b.start, b.held = b.start+len(b.held), b.held[:0]
+	return b.held[:cap(b.held)]
+}
+
+// Read implements io.Reader. It returns when the reader is closed or its try ends, also if the client is silent.
+func (r *replayReader) Read(p []byte) (int, error) {
+	for r.ctx.Err() == nil {
+		n, more, err := r.take(p)
+		if more == nil {
+			return n, err
+		}
+		select {
+		case <-more:
+		case <-r.ctx.Done():
+		}
+	}
+	return 0, context.Cause(r.ctx)
+}
+
+// take copies held bytes to p. If there are none yet, it returns a channel to wait for.
+func (r *replayReader) take(p []byte) (n int, more <-chan struct{}, err error) {
 	b := r.body
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	switch {
-	case r.off == b.read:
-		return 0, b.end
-	case b.tooLong:
-		return 0, errNotReplayable
+	if r != b.current {
+		return 0, r.ctx.Done(), nil
 	}
-	n := copy(p, b.kept[r.off:])
-	r.off += n
-	return n, nil
+	for r.off == b.start+len(b.held) && b.end == nil {
+		if !b.small {
+			return 0, b.fill(), nil
+		}
+		n, b.end = b.src.Read(b.makeSpace())
+		b.held = b.held[:len(b.held)+n]
+	}
+	n = copy(p, b.held[r.off-b.start:])
+	if r.off += n; r.off == b.start+len(b.held) {
+		return n, nil, b.end
+	}
+	return n, nil, nil
 }
 
 // Close ends this reading; the body itself stays open.
 func (r *replayReader) Close() error {
-	r.once.Do(func() { close(r.closed) })
+	r.cancel(io.ErrClosedPipe)
 	return nil
-}
-
-// waitClosed waits until the transport has closed the body, as it may still read after
-// RoundTrip has returned. It returns false when done is closed first.
-func (b *replay) waitClosed(done <-chan struct{}) bool {
-	if b == nil || b.last == nil {
-		return true
-	}
-	select {
-	case <-b.last.closed:
-		return true
-	case <-done:
-		return false
-	}
 }

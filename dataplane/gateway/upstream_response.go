@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 )
 
 // buffers is a pool of buffers for copying bodies.
@@ -47,6 +49,9 @@ func (x *exchange) relay(resp *http.Response, stop func()) {
 		h[name] = values
 	}
 	delete(h, "Trailer")
+	if resp.StatusCode == http.StatusNoContent {
+		delete(h, "Content-Length") // RFC 9110, 8.6; an HTTP/2 client would wait for that many bytes
+	}
 	if _, ok := h["Content-Type"]; !ok {
 		h["Content-Type"] = nil // or net/http guesses one
 	}
@@ -130,11 +135,14 @@ func (x *exchange) sendTrailers(resp *http.Response) {
 func (x *exchange) switchProtocols(try context.Context, resp *http.Response) {
 	upstream, ok := resp.Body.(io.ReadWriteCloser)
 	if !ok || x.upgrade == "" || !strings.EqualFold(resp.Header.Get("Upgrade"), x.upgrade) {
-		x.answerFailure(errProtocol, 0)
+		x.answerFailure(errProtocol, "", 0)
 		return
 	}
 	// The tunnel begins after the request's body, which the transport may still be reading.
-	if !x.body.waitClosed(try.Done()) || !x.body.complete() {
+	if r := x.body.currentReader(); r != nil {
+		<-r.ctx.Done()
+	}
+	if !x.body.complete() {
 		x.answer(badRequest)
 		return
 	}
@@ -150,7 +158,7 @@ func (x *exchange) switchProtocols(try context.Context, resp *http.Response) {
 	h["Connection"], h["Upgrade"] = []string{"upgrade"}, []string{upgrade}
 	client, rw, err := http.NewResponseController(x.w).Hijack()
 	if err != nil {
-		x.answerFailure(errProtocol, 0)
+		x.answerFailure(errProtocol, "", 0)
 		return
 	}
 	x.upgraded = true
@@ -164,6 +172,7 @@ func (x *exchange) switchProtocols(try context.Context, resp *http.Response) {
 		_ = upstream.Close()
 	})
 	defer stop()
+	http1.Respell(h)
 	head := &http.Response{StatusCode: resp.StatusCode, ProtoMajor: 1, ProtoMinor: 1, Header: h}
 	if err := head.Write(rw); err != nil {
 		return

@@ -136,9 +136,9 @@ func (p *retryPolicy) shouldRetry(o *outcome, resendable bool) bool {
 	case o.failure == errRefused:
 		return p.on["refused-stream"] || p.on["5xx"] || p.on["reset"] || p.on["reset-before-request"]
 	case o.failure == errReset:
-		return p.on["reset"] || p.on["5xx"] || p.on["gateway-error"] || p.on["reset-before-request"] && !o.sent
+		return p.on["reset"] || p.on["5xx"] || p.on["gateway-error"] || p.on["reset-before-request"] && !o.sent.Load()
 	case o.failure == errPerTry:
-		return p.on["5xx"] || p.on["gateway-error"] || p.on["reset"]
+		return p.on["5xx"] || p.on["gateway-error"] || p.on["reset"] || p.on["reset-before-request"] && !o.sent.Load()
 	case o.failure != nil:
 		return false
 	}

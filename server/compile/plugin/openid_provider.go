@@ -111,6 +111,9 @@ func publicKeys(text, algorithm string) (string, error) {
 	case "CERTIFICATE":
 		var cert *x509.Certificate
 		if cert, err = x509.ParseCertificate(block.Bytes); err == nil {
+			if cert.SerialNumber.Sign() < 0 { // released servers cannot parse it
+				return "", errors.New("is a certificate with a negative serial number; give its public key instead")
+			}
 			key = cert.PublicKey
 		}
 	case "RSA PUBLIC KEY":

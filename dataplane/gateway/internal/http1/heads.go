@@ -24,7 +24,8 @@ const MaxDirectBody = 16 << 10
 var ErrUnsendable = errors.New("the request cannot be sent")
 
 // AppendRequest appends a request in HTTP/1.1. It reads the whole body, which must have the declared
-// length. It differs from Request.Write in that it neither sorts the headers nor adds a User-Agent.
+// length. It differs from Request.Write in that it neither sorts the headers nor adds a User-Agent, and
+// keeps a Content-Length of 0, which some clients sign.
 func AppendRequest(b []byte, req *http.Request) ([]byte, error) {
 	target, host := req.URL.RequestURI(), cmp.Or(req.Host, req.URL.Host)
 	if !httpguts.ValidHostHeader(host) || strings.ContainsFunc(target, IsControl) {
@@ -46,7 +47,7 @@ func AppendRequest(b []byte, req *http.Request) ([]byte, error) {
 			}
 		}
 	}
-	if req.Body != nil || req.Method == http.MethodPost || req.Method == http.MethodPut || req.Method == http.MethodPatch {
+	if req.Body != nil || expectsBody(req.Method) || req.Header["Content-Length"] != nil {
 		b = strconv.AppendInt(append(b, "\r\nContent-Length: "...), req.ContentLength, 10)
 	}
 	if req.Close {
@@ -68,7 +69,7 @@ func AppendRequest(b []byte, req *http.Request) ([]byte, error) {
 
 // AppendHeader ends a line and appends a header. As in net/http, line breaks become blanks.
 func AppendHeader(b []byte, name, value string) []byte {
-	b = append(append(append(append(b, "\r\n"...), name...), ": "...), value...)
+	b = append(append(append(append(b, "\r\n"...), spelling(name)...), ": "...), value...)
 	for i := len(b) - len(value); i < len(b); i++ {
 		if b[i] == '\r' || b[i] == '\n' {
 			b[i] = ' '

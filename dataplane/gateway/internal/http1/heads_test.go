@@ -138,7 +138,9 @@ func TestAppendRequest_IsReadLikeThatOfNetHTTP(t *testing.T) {
 		}
 		rewind()
 		var want bytes.Buffer
-		if err := req.Write(&want); err != nil {
+		byTransport := *req
+		byTransport.Header = TransportHeader(req)
+		if err := byTransport.Write(&want); err != nil {
 			t.Fatal(err)
 		}
 		rewind()
