@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -40,15 +41,16 @@ func (t *trip) gotConn() {
 type upstreamConn struct {
 	net.Conn
 	requests atomic.Int64
-	ended    atomic.Bool          // reading has failed, so writing fails too
-	current  atomic.Pointer[trip] // nil between requests, and for the gateway's own
+	ended    atomic.Pointer[error] // why reading has failed, so that writing fails too
+	current  atomic.Pointer[trip]  // nil between requests, and for the gateway's own
 }
 
 // Read implements net.Conn. The transport also reads between requests.
 func (c *upstreamConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n == 0 && err != nil {
-		c.ended.Store(true) // Read and Write each set their own flag before they read the other's
+		cause := err
+		c.ended.Store(&cause) // Read and Write each set their own flag before they read the other's
 	}
 	switch t := c.current.Load(); {
 	case t == nil || t.answered.Load():
@@ -67,8 +69,8 @@ func (c *upstreamConn) Read(b []byte) (int, error) {
 func (c *upstreamConn) Write(b []byte) (n int, err error) {
 	t := c.current.Load()
 	again := t != nil && t.sent.Swap(true)
-	if c.ended.Load() {
-		err = net.ErrClosed
+	if cause := c.ended.Load(); cause != nil {
+		err = fmt.Errorf("%w: %w", net.ErrClosed, *cause)
 	} else {
 		n, err = c.Conn.Write(b)
 	}
@@ -89,7 +91,7 @@ func (c *upstreamConn) Close() error {
 		if body := t.body.Load(); body != nil {
 			// net/http reports the reader's error instead of its own.
 			cause := errReset
-			if t.answered.Load() && !c.ended.Load() {
+			if t.answered.Load() && c.ended.Load() == nil {
 				cause = errProtocol
 			}
 			body.cancel(cause)

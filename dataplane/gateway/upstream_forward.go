@@ -412,4 +412,3 @@ func poolName(address, serverName string) string {
 	colon := strings.LastIndexByte(address, ':')
 	return strings.NewReplacer(":", "-", "[", "", "]", "", "%", "-").Replace(address[:colon]+"."+serverName) + address[colon:]
 }
-

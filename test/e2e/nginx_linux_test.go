@@ -131,6 +131,7 @@ type nginxMatrix struct {
 	t    *testing.T
 	dir  string
 	leaf *pki.Leaf
+	tls  *tls.Config // of a node with leaf
 
 	routes               []string // each is applied by itself, so that a release refuses only those that it lacks
 	upstreams, locations strings.Builder
@@ -141,7 +142,7 @@ func newNginxMatrix(t *testing.T) *nginxMatrix {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &nginxMatrix{t: t, dir: t.TempDir(), leaf: leaf}
+	m := &nginxMatrix{t: t, dir: t.TempDir(), leaf: leaf, tls: &tls.Config{Certificates: []tls.Certificate{leaf.TLS}}}
 	m.write("cert.pem", leaf.CertPEM)
 	m.write("key.pem", leaf.KeyPEM)
 	return m
@@ -176,17 +177,13 @@ func (m *nginxMatrix) route(r nginxRoute) {
 	fmt.Fprintf(&m.locations, "location /%s/ { %s %s %s://%[1]s; }\n", r.name, r.directives, pass, r.scheme)
 }
 
-// node starts a server. certificate is nil for plaintext.
-func (m *nginxMatrix) node(http2 bool, certificate *tls.Certificate, handle func(rawhttp.Stream, rawhttp.Head)) (addr string) {
+// node starts a server. security is nil for plaintext.
+func (m *nginxMatrix) node(http2 bool, security *tls.Config, handle func(rawhttp.Stream, rawhttp.Head)) (addr string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	p := rawhttp.Protocol{HTTP2: http2}
-	if certificate != nil {
-		p.TLS = &tls.Config{Certificates: []tls.Certificate{*certificate}}
-	}
-	m.t.Cleanup(rawhttp.Serve(l, p, handle))
+	m.t.Cleanup(rawhttp.Serve(l, rawhttp.Protocol{HTTP2: http2, TLS: security}, handle))
 	return l.Addr().String()
 }
 

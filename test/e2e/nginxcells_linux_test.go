@@ -94,8 +94,8 @@ func (m *nginxMatrix) byteLanes() (lanes []lane) {
 		},
 	}
 	node := &rawNode{}
-	for protocol, certificate := range map[string]*tls.Certificate{"h1": nil, "tls": &m.leaf.TLS} {
-		addr, scheme := []string{m.node(false, certificate, node.handle)}, map[string]string{"h1": "http", "tls": "https"}[protocol]
+	for protocol, security := range map[string]*tls.Config{"h1": nil, "tls": m.tls} {
+		addr, scheme := []string{m.node(false, security, node.handle)}, map[string]string{"h1": "http", "tls": "https"}[protocol]
 		for _, r := range []nginxRoute{
 			{name: "plain"},
 			{name: "upgrade", options: "enable_websocket: true,"},
@@ -152,8 +152,9 @@ func (m *nginxMatrix) connectLanes() (lanes []lane) {
 		m.t.Fatal(err)
 	}
 	node := &rawNode{}
-	healthy := m.node(false, &m.leaf.TLS, node.handle)
-	negative := m.withNegativeSerial(m.leaf.TLS)
+	healthy := m.node(false, m.tls, node.handle)
+	negative := &tls.Config{Certificates: []tls.Certificate{m.withNegativeSerial(m.leaf.TLS)}}
+	mutual := &tls.Config{Certificates: m.tls.Certificates, ClientAuth: tls.RequireAnyClientCert} // in TLS 1.3 it refuses after the handshake
 	const inNginx = "proxy_connect_timeout 3; proxy_send_timeout 3; proxy_read_timeout 3;"
 	for _, c := range []struct {
 		nginxRoute
@@ -163,7 +164,8 @@ func (m *nginxMatrix) connectLanes() (lanes []lane) {
 		{nginxRoute{name: "one-refuses", nodes: []string{ports.Addr(m.t), healthy}}, ""},
 		{nginxRoute{name: "silent", nodes: []string{silent.Addr().String()}, upstream: "timeout: {connect: 3, send: 60, read: 60},", directives: inNginx}, "timed out|timeout"},
 		{nginxRoute{name: "one-silent", nodes: []string{silent.Addr().String(), healthy}, upstream: "timeout: {connect: 3, send: 3, read: 3},", directives: inNginx}, ""},
-		{nginxRoute{name: "negative-serial", nodes: []string{m.node(false, &negative, node.handle)}}, ""},
+		{nginxRoute{name: "negative-serial", nodes: []string{m.node(false, negative, node.handle)}}, ""},
+		{nginxRoute{name: "mutual", nodes: []string{m.node(false, mutual, node.handle)}, directives: "proxy_ssl_protocols TLSv1.3;"}, "certificate"},
 		{nginxRoute{
 			name: "untrusted", nodes: []string{healthy}, upstream: fmt.Sprintf("tls: {verify: true, sni: a.test, ca: %q},", other.CertPEM),
 			directives: "proxy_ssl_verify on; proxy_ssl_name a.test; proxy_ssl_trusted_certificate " + m.write("other.pem", other.CertPEM) + ";",

@@ -14,7 +14,7 @@ type nginxDifference struct {
 // nginxDifferences lists where a data plane may differ from nginx. A hang cannot be listed.
 func nginxDifferences() []nginxDifference {
 	return []nginxDifference{
-		{pattern: `.* \S+/(dies-first|dies-last|refuses/\S+|untrusted/\S+) client: 503, nginx: 502`, reason: "A node without a response gives Envoy's status."},
+		{pattern: `.* \S+/(dies-first|dies-last|refuses/\S+|untrusted/\S+|mutual/\S+) client: 503, nginx: 502`, reason: "A node without a response gives Envoy's status."},
 		{pattern: `.* connect/silent/\S+ client: 503, nginx: 504`, reason: "A connect timeout gives Envoy's status."},
 		{pattern: `.* \S+/default-(double|escaped)-slash node: .*`, reason: "The node gets the path that the guards saw, unless the route asks for the original."},
 		{pattern: `.* \S+/original-dots (client: 400|node: nothing), .*`, reason: "The node might resolve the dots differently than the guards did."},
@@ -31,6 +31,7 @@ func nginxDifferences() []nginxDifference {
 		{pattern: `envoy\S+ \S+ spelling: [^A-Z]*, nginx: .*`, reason: "Envoy writes all names in lower case."},
 		{pattern: `envoy\S+ \S+/webdav node: .* length 0, 0 bytes, .*`, reason: "Envoy adds a length for methods that it does not know to have no body."},
 		{pattern: `envoy\S+ \S+/no-content-with-(length|chunks) client: 502, .*`, reason: "Envoy refuses a 204 that announces a body, as RFC 9110 and 9112 forbid one."},
+		{pattern: `envoy\S+ connect/mutual/\S+ cause: logged false, .*`, reason: "Envoy logs an alert after the handshake as a closed connection.", race: true},
 		{pattern: `envoy\S+ (h1|tls)/\S+/large/\S+ client: cut, .*`, reason: "Envoy does not read the rest of a body after its response.", race: true},
 		{pattern: `envoy\S+ \S+/refuses-first client: 503, .*`, reason: "Envoy drops the response if a write to the node fails first.", race: true},
 	}

@@ -256,8 +256,8 @@ func (m *nginxMatrix) endingLanes() (lanes []lane) {
 	m.route(nginxRoute{name: "guarded", scheme: "http", nodes: []string{m.node(false, nil, node.handle)}, options: "plugins: {key-auth: {}},", directives: "return 401;"})
 	for _, client := range []string{"h1", "tls", "h2"} {
 		for protocol, scheme := range map[string]string{"h1": "http", "tls": "https", "h2": "grpc"} {
-			route, certificate := client+"-"+protocol, map[string]*tls.Certificate{"tls": &m.leaf.TLS}[protocol]
-			m.route(nginxRoute{name: route, scheme: scheme, nodes: []string{m.node(protocol == "h2", certificate, node.handle)}})
+			route, security := client+"-"+protocol, map[string]*tls.Config{"tls": m.tls}[protocol]
+			m.route(nginxRoute{name: route, scheme: scheme, nodes: []string{m.node(protocol == "h2", security, node.handle)}})
 			var cells lane
 			for _, body := range bodies {
 				for ending, respond := range endings {

@@ -71,6 +71,14 @@ func overloadPhases() []overloadPhase {
 		{"uploads with client-control", "bodies", true, func(t *testing.T, f *flood) { f.request(t, 60, upload("/limited", 9e6)) }},
 		{"uploads too large for request-validation", "", false, func(t *testing.T, f *flood) { f.request(t, 500, upload("/validated", 9e6)) }},
 		{"uploads with request-validation", "bodies|memory", true, func(t *testing.T, f *flood) { f.request(t, 500, upload("/validated", 1e6)) }},
+		{"refused uploads that go on", "memory|connections", false, func(t *testing.T, f *flood) {
+			f.connect(t, 3*cappedConnections, f.gateway.HTTP, func(conn net.Conn) {
+				_, err := io.WriteString(conn, "POST /limited HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1000000000\r\n\r\n")
+				for err == nil && sleep.For(f.ctx, time.Second) {
+					_, err = io.WriteString(conn, "x")
+				}
+			})
+		}},
 		{"downloads that are not read", "memory|connections", false, func(t *testing.T, f *flood) {
 			f.connect(t, 5000, f.gateway.HTTP, func(conn net.Conn) { // these clients cannot see a refusal, so each keeps a descriptor
 				_, _ = conn.Write(get("/download"))
