@@ -324,11 +324,16 @@ func (k *kubernetes) apisixTLS(m *manifest) {
 	k.serve(c)
 }
 
+// username is that of an ApisixConsumer or Consumer.
+func (m *manifest) username() string {
+	return notInUsernames.ReplaceAllString(m.namespace+"_"+m.name, "_")
+}
+
 // apisixConsumer makes a consumer of an ApisixConsumer or Consumer.
 func (k *kubernetes) apisixConsumer(m *manifest) {
 	spec := m.get("spec")
 	spec.ignore("ingressClassName", "gatewayRef")
-	consumer := &musterv1.Consumer{Username: notInUsernames.ReplaceAllString(m.namespace+"_"+m.name, "_"), Plugins: plugins{}}
+	consumer := &musterv1.Consumer{Username: m.username(), Plugins: plugins{}}
 	if !k.keepsGuards(func() {
 		k.apisixPlugins(consumer.GetPlugins(), resource.WhereConsumer, m, spec)
 		for _, field := range spec.fields() {

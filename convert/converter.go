@@ -113,6 +113,7 @@ func (c *converter) reportUnread(documents []*value) {
 		explained[v] = true
 	}
 	for _, document := range documents {
+		document.duplicates(func(v *value) { c.left(v, "is repeated with the same value, and counts once", "remove one") })
 		document.unread(func(v *value) {
 			switch {
 			case explained[v]:

@@ -38,7 +38,9 @@ func (k *kubernetes) httpRoute(m *manifest) {
 	}
 	for _, rule := range m.get("spec").get("rules").items() {
 		if toHTTPSOnly(rule) {
-			k.plain = append(k.plain, plainHosts{service: s, rule: rule, hosts: at.hosts})
+			if !at.nowhere { // it must not redirect the routes of other Gateways
+				k.plain = append(k.plain, plainHosts{service: s, rule: rule, hosts: at.hosts})
+			}
 			continue
 		}
 		k.current = rule

@@ -140,6 +140,8 @@ type attachment struct {
 	refusals []refusal
 	// gateways serve the route; nil stands for those that are not in the files.
 	gateways []*manifest
+	// nowhere is set if no listener that is served takes the route.
+	nowhere bool
 }
 
 // isGatewayRef reports whether the parent of a route is a Gateway or some of its listeners.
@@ -167,7 +169,7 @@ func (k *kubernetes) attach(m *manifest) attachment {
 			unknown = true
 			continue
 		}
-		if g.internal && k.hasPublicGateway {
+		if k.isClosed(g) {
 			private = true
 			continue
 		}
@@ -196,6 +198,7 @@ func (k *kubernetes) attach(m *manifest) attachment {
 	if unknown {
 		at.gateways = append(at.gateways, nil)
 	}
+	at.nowhere = !unknown && len(at.hosts) == 0
 	switch {
 	case unknown && (len(own) > 0 || len(at.hosts) == 0):
 		at.hosts, at.plain[""] = own, true
@@ -252,7 +255,7 @@ func (k *kubernetes) serveGateways(manifests []*manifest) {
 		}
 		g := k.gateways[m.namespace+"/"+m.name]
 		for _, l := range g.listeners {
-			if l.private || g.internal && k.hasPublicGateway {
+			if l.private || k.isClosed(g) {
 				continue
 			}
 			slices.Sort(l.hosts)

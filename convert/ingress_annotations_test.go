@@ -93,10 +93,10 @@ func TestTreatmentOf(t *testing.T) {
 
 func TestParseSnippet(t *testing.T) {
 	for text, want := range map[string]string{
-		`more_set_headers "A: deny; b" 'C: ${host}'; # deny all;`:   "map[] map[A:deny; b C:${host}] [] []",
-		"proxy_set_header A ${host}x;\nmore_clear_input_headers B;": "map[A:${host}x B:] map[] [] []",
-		`add_header A "\"b\"" always; gzip_types text/css;`:         `map[] map[] [A: "b"] [gzip_types]`,
-		`more_set_headers -s 404 "A: b"; proxy_hide_header Server;`: "map[] map[Server:] [] [more_set_headers]",
+		`more_set_headers "A: deny; b" 'C: ${host}'; # deny all;`:   "map[] map[] map[A:deny; b C:${host}] [] []",
+		"proxy_set_header A ${host}x;\nmore_clear_input_headers B;": "map[A:${host}x B:] map[] map[] [] []",
+		`add_header A "\"b\"" always; gzip_types text/css;`:         `map[] map[] map[] [{A "b"}] [gzip_types]`,
+		`more_set_headers -s 404 "A: b"; proxy_hide_header Server;`: "map[] map[Server:] map[] [] [more_set_headers]",
 		`add_header A b#c; deny all;`:                               "the directive deny is not supported",
 		`more_clear_input_headers X-*;`:                             "the directive more_clear_input_headers is not supported",
 		`location /metrics{internal;}`:                              "the block location is not supported",
@@ -106,7 +106,7 @@ func TestParseSnippet(t *testing.T) {
 		s := parseSnippet(text)
 		got := s.refused
 		if got == "" {
-			got = fmt.Sprint(s.request, s.response, s.added, s.skipped)
+			got = fmt.Sprint(s.request, s.hidden, s.response, s.added, s.skipped)
 		}
 		if got != want {
 			t.Errorf("%s: got %s, want %s", text, got, want)
@@ -186,6 +186,8 @@ On a Service, HTTPRoute or any other kind nothing is carried over: access contro
 	}
 	fmt.Fprintf(&b, "\n## Snippets\n\n| Directives | Treatment |\n| --- | --- |\n| %s | Carried over. A header with an unknown variable is reported, and removed from requests. |\n| %s | Reported |\n"+
 		"| All others, and all blocks such as `if` and `location` | Closes. In a `server-snippet`, closes the host. |\n\n"+
+		"Directives take effect in nginx's order, wherever they stand: `proxy_hide_header`, `more_*_headers`, `add_header`; for requests `more_*_input_headers`,\n"+
+		"`proxy_set_header`. So a header that is hidden and added is replaced.\n\n"+
 		"The headers of a `server-snippet` are set only for its own Ingress; other Ingresses of the host get a note. The request headers of `more_set_input_headers` and\n"+
 		"`more_clear_input_headers` are removed for those.\n",
 		code(strings.Fields("add_header more_set_headers more_clear_headers proxy_hide_header proxy_set_header grpc_set_header more_set_input_headers more_clear_input_headers auth_request_set")),

@@ -123,7 +123,7 @@ func (k *kubernetes) authRequest(i ingress, to plugins, address *value) map[stri
 		}
 	}
 	s := k.snippet(i, to, "auth-snippet")
-	if maps.Copy(headers, s.request); len(s.response)+len(s.added) > 0 {
+	if headerValues(headers).setAll(s.request); s.changesResponses() {
 		k.left(i.note("auth-snippet"), "is converted without its response headers", "")
 	}
 	config["headers"] = headers

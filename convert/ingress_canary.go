@@ -37,7 +37,7 @@ func (k *kubernetes) canary(i ingress) {
 		if t.node != nil {
 			targets = append(targets, t)
 		}
-		if i.clientAuth().required() && !k.host(host).Client.required() { // ingress-nginx requires them for a canary too
+		if i.clientAuth().required() && !i.private && !k.host(host).Client.required() { // ingress-nginx requires them for a canary too
 			for _, r := range t.main.routes {
 				k.close(r.GetPlugins(), resource.WhereRoute, "auth-tls-secret", "only a canary has it; add it to the main Ingress", i.note("auth-tls-secret"))
 			}

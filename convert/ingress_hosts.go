@@ -108,9 +108,9 @@ func (k *kubernetes) inheritSnippet(i ingress, h Host, headers map[string]string
 		return
 	}
 	s := parseSnippet(h.Snippet)
-	lost := len(s.response)+len(s.added) > 0
-	for _, name := range s.replaced {
-		lost = lost || s.request[name] != ""
+	lost := s.changesResponses()
+	for name, text := range s.input {
+		lost = lost || text != ""
 		if !hasHeader(headers, name) {
 			headers[name] = ""
 		}

@@ -23,7 +23,7 @@ import (
 // the path or the backend.
 type pathPlugins struct {
 	// headers are set on requests. An empty value removes the header.
-	headers map[string]string
+	headers headerValues
 	// forwarded are the headers of that kind that the service sets. A route that changes others repeats them.
 	forwarded map[string]string
 	// auth has the authentication plugins that are the same for all paths.
@@ -310,8 +310,7 @@ func (k *kubernetes) snippet(i ingress, to plugins, name string) snippet {
 
 // snippets converts the headers that snippets and custom-headers set.
 func (k *kubernetes) snippets(i ingress, to plugins, shared *pathPlugins) {
-	response := map[string]string{}
-	var added []string
+	var parsed []snippet
 	var from *value
 	for _, name := range []string{"server-snippet", "configuration-snippet"} {
 		s := k.snippet(i, to, name)
@@ -327,42 +326,38 @@ func (k *kubernetes) snippets(i ingress, to plugins, shared *pathPlugins) {
 				delete(basic.GetFields(), "hide_credentials")
 			case password && text == "", isProxyDefault(header, text):
 			default:
-				shared.headers[header] = text
+				shared.headers.set(header, text)
 				k.hideFromAuth(shared.authRequest, header, i.note(name))
 			}
 		}
-		maps.Copy(response, s.response)
-		added, from = append(added, s.added...), cmp.Or(i.note(name), from)
+		parsed, from = append(parsed, s), cmp.Or(i.note(name), from)
 	}
+	var custom map[string]string
 	if v := i.note("custom-headers"); v != nil {
-		headers, found := k.entries(i, "ConfigMap", v)
-		if from = v; !found {
+		var found bool
+		if custom, found = k.entries(i, "ConfigMap", v); !found {
 			k.close(to, resource.WhereService, "custom-headers", "its ConfigMap is not in the files", v)
 		}
-		maps.Copy(response, headers)
+		from = v
 	}
-	changes := i.headerChanges(response, nil)
-	for _, line := range added {
-		lines, _ := changes["add"].([]string)
-		changes["add"] = append(lines, i.expand(line, nil))
-	}
-	if len(changes) > 0 {
+	if changes := i.responseChanges(parsed[0], parsed[1], custom); len(changes) > 0 {
 		k.add(to, resource.WhereService, "response-rewrite", map[string]any{"headers": changes}, from)
 		noteUnderscores(changes, from, k.warn)
 	}
 }
 
-// headerChanges returns the field headers of proxy-rewrite or response-rewrite.
+// headerChanges returns the field headers of proxy-rewrite.
 func (i ingress) headerChanges(headers map[string]string, backend *value) map[string]any {
 	changes, set := map[string]any{}, map[string]any{}
 	var remove []string
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		if headers[name] == "" {
-			remove = append(remove, name)
-			changes["remove"] = remove
-		} else {
+		switch dashed := headerValues(headers).find(strings.ReplaceAll(name, "_", "-")); {
+		case headers[name] != "":
 			set[name] = i.expand(headers[name], backend)
 			changes["set"] = set
+		case headers[dashed] == "": // otherwise setting that header removes this spelling, and a removal would undo it
+			remove = append(remove, name)
+			changes["remove"] = remove
 		}
 	}
 	return changes

@@ -8,20 +8,49 @@ import (
 	"strings"
 )
 
-// snippet is what a snippet of nginx's configuration does.
+// snippet is what a snippet of nginx's configuration does. nginx runs its modules in a fixed order, whatever the order of the
+// directives. For a request that is headers-more and then proxy_set_header, and for a response proxy_hide_header, headers-more and add_header.
 type snippet struct {
-	// request and response map header names to values. An empty value removes the header.
-	request, response map[string]string
-	// replaced are the request headers that change for all locations if a server has the snippet.
-	replaced []string
-	// added are response headers, as "name: value", that go beside the backend's.
-	added []string
+	// request has the result for requests. input is the part of headers-more, which holds for all locations if a server has the
+	// snippet, and proxied that of proxy_set_header.
+	request, input, proxied headerValues
+	// hidden, response and added are the three steps for responses.
+	hidden, response headerValues
+	added            []headerLine
 	// fromAuth maps variables to the headers of the auth service's response that they hold.
 	fromAuth map[string]string
 	// skipped are the directives that are not converted and cannot restrict access.
 	skipped []string
 	// refused says why the snippet may restrict access.
 	refused string
+}
+
+// headerValues maps header names to values. An empty value removes the header.
+type headerValues map[string]string
+
+// headerLine is a header that goes beside others of its name.
+type headerLine struct{ name, text string }
+
+// find returns the spelling that a name has, "" if there is no such header.
+func (h headerValues) find(name string) string {
+	for own := range h {
+		if strings.EqualFold(own, name) {
+			return own
+		}
+	}
+	return ""
+}
+
+// set replaces a header in any case of its name.
+func (h headerValues) set(name, text string) {
+	delete(h, h.find(name))
+	h[name] = text
+}
+
+func (h headerValues) setAll(more map[string]string) {
+	for _, name := range slices.Sorted(maps.Keys(more)) {
+		h.set(name, more[name])
+	}
 }
 
 // skippedDirectives tune nginx and admit or reject nobody. A name that ends with * is a prefix.
@@ -38,7 +67,7 @@ var token = regexp.MustCompile(`(?s)#[^\n]*|"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|
 
 // parseSnippet reads the directives of a snippet, up to the first that may restrict access.
 func parseSnippet(text string) snippet {
-	s := snippet{request: map[string]string{}, response: map[string]string{}, fromAuth: map[string]string{}}
+	s := snippet{request: headerValues{}, input: headerValues{}, proxied: headerValues{}, hidden: headerValues{}, response: headerValues{}, fromAuth: map[string]string{}}
 	unescape := strings.NewReplacer(`\"`, `"`, `\'`, `'`, `\\`, `\`)
 	var words []string
 	for _, t := range token.FindAllString(strings.ReplaceAll(text, "${", "$\x00"), -1) {
@@ -65,8 +94,25 @@ func parseSnippet(text string) snippet {
 	if len(words) > 0 {
 		s.refused = "its last directive has no semicolon"
 	}
+	s.request.setAll(s.input)
+	for _, name := range slices.Sorted(maps.Keys(s.proxied)) {
+		s.request.set(name, replaceVariables(s.proxied[name], s.inputValue))
+	}
 	return s
 }
+
+// inputValue returns the value of a variable for a header that headers-more has changed.
+func (s *snippet) inputValue(variable string) (text string, changed bool) {
+	for _, name := range slices.Sorted(maps.Keys(s.input)) {
+		if variableOf(name) == strings.ToLower(variable) {
+			return s.input[name], true
+		}
+	}
+	return "", false
+}
+
+// changesResponses reports whether the snippet changes a response header.
+func (s *snippet) changesResponses() bool { return len(s.hidden)+len(s.response)+len(s.added) > 0 }
 
 // directiveName returns the start of a word that can be a directive's name. After a stray semicolon the
 // rest may be a credential.
@@ -83,29 +129,33 @@ func (s *snippet) apply(name string, args []string) bool {
 		header, _, _ := strings.Cut(arg, ":")
 		return strings.HasPrefix(header, "-") || strings.Contains(header, "*")
 	})
-	set := func(headers map[string]string) {
+	set := func(headers headerValues) {
 		for _, arg := range args {
 			header, text, _ := strings.Cut(arg, ":")
-			headers[strings.TrimSpace(header)] = strings.TrimSpace(text)
+			headers.set(strings.TrimSpace(header), strings.TrimSpace(text))
 		}
 	}
 	switch {
 	case (name == "proxy_set_header" || name == "grpc_set_header") && len(args) == 2:
-		s.request[args[0]] = args[1]
+		// Each directive with a value sends a line of its own.
+		if earlier := s.proxied[s.proxied.find(args[0])]; earlier == "" {
+			s.proxied.set(args[0], args[1])
+		} else if args[1] != "" && args[1] != earlier {
+			s.proxied.set(args[0], args[1])
+			s.skipped = append(s.skipped, name+" that sets a header which a later one sets too")
+		}
 	case (name == "more_set_input_headers" || name == "more_clear_input_headers") && !selective:
-		set(s.request)
-		for _, arg := range args {
-			header, _, _ := strings.Cut(arg, ":")
-			s.replaced = append(s.replaced, strings.TrimSpace(header))
-		}
+		set(s.input)
 	case name == "add_header" && (len(args) == 2 || len(args) == 3 && args[2] == "always"):
-		s.added = append(s.added, args[0]+": "+args[1])
-	case name == "more_set_headers" || name == "more_clear_headers" || name == "proxy_hide_header":
-		if selective {
-			s.skipped = append(s.skipped, name)
-		} else {
-			set(s.response)
+		if args[1] != "" {
+			s.added = append(s.added, headerLine{args[0], args[1]})
 		}
+	case name == "proxy_hide_header" && !selective:
+		set(s.hidden)
+	case (name == "more_set_headers" || name == "more_clear_headers") && !selective:
+		set(s.response)
+	case name == "proxy_hide_header" || name == "more_set_headers" || name == "more_clear_headers":
+		s.skipped = append(s.skipped, name)
 	case name == "auth_request_set" && len(args) == 2:
 		if header, found := strings.CutPrefix(args[1], "$upstream_http_"); found {
 			s.fromAuth[args[0]] = header
@@ -127,6 +177,46 @@ func isProxyDefault(header, text string) bool {
 	}, strings.ToLower(header+" "+text))
 }
 
-func hasHeader(headers map[string]string, name string) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(headers)), func(own string) bool { return strings.EqualFold(own, name) })
+func hasHeader(headers headerValues, name string) bool { return headers.find(name) != "" }
+
+// responseChanges returns the field headers of response-rewrite for the snippets of a server and of its location, and
+// for custom-headers, which ingress-nginx sets last.
+func (i ingress) responseChanges(server, location snippet, custom map[string]string) map[string]any {
+	replaced := headerValues{}
+	for _, step := range []map[string]string{server.hidden, location.hidden, server.response, location.response, custom} {
+		replaced.setAll(step)
+	}
+	// The plugin adds first, so the lines of a header that is replaced must be set together. It reads _ in a name as -.
+	set, spelling := map[string][]string{}, map[string]string{}
+	for _, name := range slices.Sorted(maps.Keys(replaced)) {
+		if key := variableOf(name); replaced[name] != "" {
+			set[key], spelling[key] = append(set[key], i.expand(replaced[name], nil)), name
+		} else if spelling[key] == "" {
+			spelling[key] = name
+		}
+	}
+	inherited := slices.DeleteFunc(slices.Clone(server.added), func(line headerLine) bool {
+		return slices.ContainsFunc(location.added, func(own headerLine) bool { return strings.EqualFold(own.name, line.name) })
+	})
+	var added, removed []string
+	for _, line := range append(inherited, location.added...) {
+		if key := variableOf(line.name); spelling[key] != "" {
+			set[key], spelling[key] = append(set[key], i.expand(line.text, nil)), line.name
+		} else {
+			added = append(added, line.name+": "+i.expand(line.text, nil))
+		}
+	}
+	changes, values := map[string]any{}, map[string]any{}
+	for _, key := range slices.Sorted(maps.Keys(spelling)) {
+		if len(set[key]) > 0 {
+			values[spelling[key]], changes["set"] = oneOrAll(set[key]), values
+		} else {
+			removed = append(removed, spelling[key])
+			changes["remove"] = removed
+		}
+	}
+	if added != nil {
+		changes["add"] = added
+	}
+	return changes
 }

@@ -96,13 +96,15 @@ func (k *kubernetes) ingressTLS(i ingress) {
 		k.reportUnlisted(c, ruled, claims)
 		if len(listed)+len(ruled) == 0 {
 			k.left(tls, "is skipped: it specifies no hosts", "add the certificate to `ssls`")
+		} else if i.private {
+			k.left(tls, "is skipped: the routes of its class are closed", "")
 		} else if !client.required() {
 			k.serve(c)
 		}
 	}
 	for _, host := range ruled {
 		h := k.host(host)
-		if !client.required() || h.Client.CA != client.CA {
+		if !client.required() || i.private || h.Client.CA != client.CA {
 			continue
 		}
 		c := kubeCertificate{from: i.note("auth-tls-secret"), secret: h.Secret, ca: client.CA, hosts: k.namesOf(host), orDefault: true}

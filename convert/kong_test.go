@@ -485,3 +485,20 @@ func BenchmarkFiles(b *testing.B) {
 		}
 	}
 }
+
+func TestKong_AFieldThatIsRepeatedWithTheSameValueCountsOnce(t *testing.T) {
+	for again, closes := range map[string]bool{
+		`strip_path: false`:         false,
+		`headers: {b: [y], a: [x]}`: false,
+		`strip_path: true`:          true,
+		`headers: {a: [x]}`:         true,
+		`headers: {a: [x], b: [z]}`: true,
+	} {
+		result := convertText(t, []byte(`{_format_version: "3.0", services: [{name: s, url: "http://s.test", routes: [
+			{name: r, paths: [/a], strip_path: false, headers: {a: [x], b: [y]}, `+again+`}]}]}`))
+		notes := result.Problems.Error()
+		if strings.Contains(notes, "responds with 503") != closes || strings.Contains(notes, "counts once") == closes {
+			t.Errorf("%s: %s", again, notes)
+		}
+	}
+}

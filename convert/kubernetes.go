@@ -69,6 +69,9 @@ type kubernetes struct {
 	plain    []plainHosts
 	// hasPublicGateway closes the routes that only internal Gateways serve.
 	hasPublicGateway bool
+	// closedScopes says of each scope with routes whether those are closed. servedScopes are the others, in the order of the files.
+	closedScopes map[scope]bool
+	servedScopes []scope
 
 	// everywhere are plugins for all requests that a global rule cannot have.
 	everywhere []sharedPlugins
@@ -135,7 +138,7 @@ func newKubernetes(c *converter, live *Cluster) *kubernetes {
 		converter: c, live: live, byName: map[[3]string]*manifest{}, gateways: map[string]*gateway{}, policies: map[[2]string][]*manifest{},
 		hosts: map[string]Host{}, paths: map[string]*ingressPath{}, complete: map[string]bool{}, annotatedClasses: map[string]bool{},
 		apisixClasses: map[string]bool{}, attached: map[policyTarget][]*manifest{}, claimed: map[[2]string][]ingressClaim{},
-		streams: map[*musterv1.StreamRoute]*value{},
+		streams: map[*musterv1.StreamRoute]*value{}, closedScopes: map[scope]bool{},
 	}
 }
 
@@ -201,6 +204,7 @@ func (k *kubernetes) read(documents []*value) {
 			k.gateway(m)
 		}
 	}
+	known = k.separateObjects(known)
 	for _, m := range known {
 		k.current = m.value
 		readers[m.group+"/"+m.kind](m)

@@ -358,3 +358,17 @@ func BenchmarkIngresses(b *testing.B) {
 		})
 	}
 }
+
+// A class and a Gateway that name the same GatewayProxy configure the same APISIX.
+func TestKubernetes_ObjectsApplyToAllScopesOfTheirGatewayProxy(t *testing.T) {
+	result := convertText(t, []byte(`
+--- {apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: internal}, spec: {parameters: {apiGroup: apisix.apache.org, kind: GatewayProxy, name: one}}}
+--- {apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {name: shop}, spec: {gatewayClassName: apisix, infrastructure: {parametersRef: {group: apisix.apache.org, kind: GatewayProxy, name: one}}, listeners: [{name: http, protocol: HTTP, port: 80}]}}
+--- {apiVersion: apisix.apache.org/v1alpha1, kind: GatewayProxy, metadata: {name: one}, spec: {}}
+--- {apiVersion: apisix.apache.org/v2, kind: ApisixConsumer, metadata: {name: ann}, spec: {ingressClassName: internal, authParameter: {keyAuth: {value: {key: ann-key}}}}}
+--- {apiVersion: apisix.apache.org/v2, kind: ApisixGlobalRule, metadata: {name: keys}, spec: {ingressClassName: internal, plugins: [{name: key-auth}]}}
+`))
+	if len(result.Problems) > 0 || len(result.Resources) != 3 {
+		t.Errorf("got %v, and the notes %v", result.Resources, result.Problems)
+	}
+}

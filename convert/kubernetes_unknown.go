@@ -1,7 +1,6 @@
 package convert
 
 import (
-	"cmp"
 	"reflect"
 	"slices"
 	"strings"
@@ -226,52 +225,6 @@ func (k *kubernetes) nginxConfigMap(m *manifest) {
 			k.nginxSettings = append(k.nginxSettings, refusal{setting.name, "global settings of ingress-nginx are not converted", setting.value})
 		default:
 			k.left(setting.value, "is skipped: global settings of ingress-nginx are not converted", "")
-		}
-	}
-}
-
-// class returns the name of an object's IngressClass.
-func (m *manifest) class() string {
-	return cmp.Or(m.get("spec", "ingressClassName").text(), m.get("metadata", "annotations", "kubernetes.io/ingress.class").text())
-}
-
-// isUsualClass reports whether a controller is installed under this name by default.
-func isUsualClass(name string) bool {
-	return slices.Contains([]string{"apisix", "haproxy", "kong", "muster", "nginx", "traefik"}, name)
-}
-
-func (m *manifest) isDefaultClass() bool {
-	return m.field("metadata", "annotations", "ingressclass.kubernetes.io/is-default-class").text() == "true"
-}
-
-// separateClasses handles files with several IngressClasses. Each was served at an address of its own,
-// and all would share one now. A class with a name of its own may have been a private one, so its routes
-// are closed, unless it is the default class.
-func (k *kubernetes) separateClasses(manifests []*manifest) {
-	classOf := func(m *manifest) string {
-		if k.live != nil || m.kind != "Ingress" && m.kind != "ApisixRoute" {
-			return ""
-		}
-		return m.class()
-	}
-	var seen, first string // first is the first class that is served
-	several := false
-	for _, m := range manifests {
-		class := classOf(m)
-		seen = cmp.Or(seen, class)
-		several = several || class != "" && class != seen
-	}
-	for _, m := range manifests {
-		class := classOf(m)
-		from := cmp.Or(m.peek("spec").peek("ingressClassName"), m.value)
-		switch {
-		case class == "" || !several:
-		case !isUsualClass(class) && !k.class(class).isDefaultClass():
-			m.private, m.refusals = true, append(m.refusals, refusal{"ingressClassName", "the class " + class + " may be private, and the files have others; convert each class for a gateway group of its own", from})
-		case first == "":
-			first = class
-		case class != first:
-			k.left(from, "the class "+class+" now shares its listeners with "+first, "convert each class for a gateway group of its own")
 		}
 	}
 }

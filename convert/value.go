@@ -24,6 +24,8 @@ type value struct {
 	parent   *value
 	// index has the members of a large object by name.
 	index map[string]*value
+	// duplicate is set if the field was written again with the same value, and that was dropped.
+	duplicate bool
 }
 
 // maxUnindexed is the most members that are searched one by one.
@@ -45,17 +47,52 @@ func newValue(file, path string, from *resource.Value) *value {
 		}
 		v.data = items
 	case []resource.Member:
-		members := make([]member, len(data))
-		for i, m := range data {
-			members[i] = member{m.Name, newValue(file, below(path, m.Name), m.Value)}
-			members[i].parent = v
-			if m.Value.Line != m.Line {
-				members[i].line, members[i].column = m.Line, m.Column
+		members, first := make([]member, 0, len(data)), make(map[string]member, len(data))
+		for _, m := range data {
+			field := member{m.Name, newValue(file, below(path, m.Name), m.Value)}
+			if field.parent = v; m.Value.Line != m.Line {
+				field.line, field.column = m.Line, m.Column
 			}
+			if earlier, repeated := first[m.Name]; !repeated {
+				first[m.Name] = field
+			} else if earlier.equal(field.value) {
+				earlier.duplicate = true
+				continue
+			}
+			members = append(members, field)
 		}
 		v.data = members
 	}
 	return v
+}
+
+// equal reports whether two values have the same data, with fields in any order.
+func (v *value) equal(other *value) bool {
+	switch data := v.data.(type) {
+	case []*value:
+		items, isList := other.data.([]*value)
+		return isList && slices.EqualFunc(data, items, (*value).equal)
+	case []member:
+		members, isObject := other.data.([]member)
+		return isObject && len(data) == len(members) && !slices.ContainsFunc(data, func(m member) bool {
+			return m.repeats() || other.peek(m.name) == nil || !m.equal(other.peek(m.name))
+		})
+	}
+	return v.data == other.data
+}
+
+// duplicates visits the fields that were written twice with the same value.
+func (v *value) duplicates(visit func(*value)) {
+	if v.duplicate {
+		visit(v)
+	}
+	items, _ := v.data.([]*value)
+	for _, item := range items {
+		item.duplicates(visit)
+	}
+	for _, m := range v.fields() {
+		m.duplicates(visit)
+	}
 }
 
 // below is the path of a field.

@@ -280,7 +280,7 @@ func (t *translator) serve(u *unit) {
 	report.warn(u.warnings...)
 	report.warn(u.conflicts...)
 	items := u.items
-	events := append(slices.Clone(u.events), t.overtaken(u)...)
+	events := slices.Concat(u.events, t.overtaken(u), t.sharedCredentials(u))
 	for _, about := range slices.SortedFunc(maps.Keys(u.contested), func(a, b Key) int { return cmp.Compare(a.Name+a.Namespace, b.Name+b.Namespace) }) {
 		if first, _ := t.oldest(about); first != t.origin {
 			report.warn(lostTo(u.contested[about], first))

@@ -91,3 +91,23 @@ func (t *translator) ourGateway(consumer *Object) *Object {
 	}
 	return g
 }
+
+// sharedCredentials warns a consumer of the other IngressClasses and Gateways of this controller. Their routes are in the same group,
+// so they accept its credentials. With APISIX's controller they do only if they name the same GatewayProxy.
+func (t *translator) sharedCredentials(u *unit) (events []string) {
+	if u.Kind != "Consumer" && u.Kind != "ApisixConsumer" {
+		return nil
+	}
+	own, _ := proxyRef(u.class)
+	for _, other := range slices.Concat(t.all("IngressClass"), t.all("Gateway")) {
+		ours := other.Kind == "Gateway" && t.isOurs(other) || other.Kind == "IngressClass" && body[classed](other).Spec.Controller == t.options.Controller
+		if !ours || other.Key() == u.class.Key() {
+			continue
+		}
+		// One class and one Gateway without parameters are the usual installation.
+		if proxy, _ := proxyRef(other); proxy != own || proxy == (Key{}) && other.Kind == u.class.Kind {
+			return []string{"its credentials also open the routes of the " + other.Kind + " " + other.Name + "; restrict those with consumer-restriction, or use a separate controller and group"}
+		}
+	}
+	return nil
+}
