@@ -24,6 +24,8 @@ type Route struct {
 	guards, global guard.Set
 	// inert is set for a route that passes no request on: it is closed, or only responds to preflights.
 	inert bool
+	// mocks is set for a route that gives all requests a fixed response, such as the 404 for the other paths of an Ingress's host.
+	mocks bool
 }
 
 // NewRoute reads a route. get returns its service and plugin config, and global has the guards of the global rules.
@@ -39,7 +41,10 @@ func NewRoute(r *musterv1.Resource, get func(resource.Key) *musterv1.Resource, g
 	}
 	preflights := slices.Equal(route.GetMethods(), []string{"OPTIONS"}) &&
 		route.GetUpstream() == nil && service.GetUpstream() == nil && route.GetUpstreamId()+service.GetUpstreamId() == ""
-	return &Route{Route: route, match: matchOf(route, service), guards: guard.Of(r, get).Plugins(), global: global, inert: preflights || closed.Is(plugins)}
+	return &Route{
+		Route: route, match: matchOf(route, service), guards: guard.Of(r, get).Plugins(), global: global,
+		inert: preflights || closed.Is(plugins), mocks: plugins[closed.Plugin] != nil && plugins[closed.Plugin].GetFields()["_meta"] == nil,
+	}
 }
 
 // lacks returns the guards of another route that requests avoid by reaching this one.
@@ -144,28 +149,30 @@ func (f *Finder) Compare(before, after []Entry) {
 	}
 }
 
-// CompareHosts finds the routes for the host `*` that take requests from guarded ones without hosts, at one path. As in
-// APISIX they do so at any priority, so the finding is neither a tie nor a bypass for [IsTie] and [IsBypass].
-func (f *Finder) CompareHosts(anyHost, hostless []Entry) {
-	for _, winner := range anyHost {
-		for _, loser := range hostless {
-			if f.optional += winner.match.cost(&loser.match); f.optional > maxWork {
-				return
-			}
-			at := loser
-			if winner.Written {
-				at = winner
-			}
-			if _, found := f.ties[at.GetId()]; found || !at.Written || !winner.match.meets(&loser.match) {
-				continue
-			}
-			if lacks := winner.lacks(loser.Route); len(lacks) > 0 {
-				message := fmt.Sprintf("%s has the host *, so it gets requests of %s without %s", winner.called(), loser.called(), strings.Join(lacks, ", "))
-				f.keep(Tie{at, message, "add the guard, or remove the host * and use priorities", unguarded})
-			}
+// CompareHosts notes if a route for a host lacks a guard of one for a wider host or for none, whose path it shares. As in APISIX it gets the
+// requests at any priority, so the finding is neither a tie nor a bypass for [IsTie] and [IsBypass].
+func (f *Finder) CompareHosts(host string, winner, loser Entry) {
+	at := loser
+	if winner.Written {
+		at = winner
+	}
+	if _, found := f.ties[at.GetId()]; found || !at.Written || winner.mocks || winner.Route == loser.Route {
+		return
+	}
+	if f.optional += winner.match.cost(&loser.match); f.optional > maxWork || !winner.match.meets(&loser.match) {
+		return
+	}
+	if lacks := winner.lacks(loser.Route); len(lacks) > 0 {
+		hint := "add the guard, or give the guarded route the host " + host + " too"
+		if host == "*" {
+			hint = "add the guard, or remove the host * and use priorities"
 		}
+		f.keep(Tie{at, fmt.Sprintf("%s has the host %s, so it gets requests of %s without %s", winner.called(), host, loser.called(), strings.Join(lacks, ", ")), hint, unguarded})
 	}
 }
+
+// Guarded reports whether a route has guards that requests could avoid by reaching another.
+func (r *Route) Guarded() bool { return len(r.guards) > 0 }
 
 // compareEqual is Compare for entries of one priority.
 func (f *Finder) compareEqual(entries []Entry, past past) {

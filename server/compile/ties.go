@@ -29,29 +29,32 @@ func (t *txn) warnOfTies() {
 		}
 	}
 	crowded := map[[2]string]*placement{}
+	hosts := hostComparison{tree: t.after, routes: after}
 	for id := range ids {
 		route, _ := t.routes.Get([]byte(id))
 		for _, p := range route.placements {
-			if len(t.after.neighbours(p))+len(t.after.otherHostless(p)) > 1 && after.written(after.get(p.route).GetRoute()) {
+			tied, spans := len(t.after.neighbours(p)) > 1, t.after.open.Len() > 0
+			if !tied && !spans || !after.written(after.get(p.route).GetRoute()) {
+				continue
+			}
+			if tied {
 				crowded[[2]string{p.tier, string(appendPathOrder(nil, p.pattern))}] = p
+			}
+			if spans {
+				hosts.written = append(hosts.written, p)
 			}
 		}
 	}
 	var finder overlap.Finder
 	for _, at := range slices.SortedFunc(maps.Keys(crowded), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
 		had, has := byPath(t.from.tree.neighbours(crowded[at])), byPath(t.after.neighbours(crowded[at]))
-		others := byPath(t.after.otherHostless(crowded[at]))
 		for _, path := range slices.Sorted(maps.Keys(has)) {
 			if len(has[path]) > 1 {
 				finder.Compare(before.entries(had[path]), after.entries(has[path]))
 			}
-			if at[0] == "*" {
-				finder.CompareHosts(after.entries(has[path]), after.entries(others[path]))
-			} else {
-				finder.CompareHosts(after.entries(others[path]), after.entries(has[path]))
-			}
 		}
 	}
+	hosts.compare(&finder)
 	for _, tie := range finder.Ties() {
 		p := resource.Problem{Code: resource.CodeConflict, Message: tie.Message, Hint: tie.Hint, Warning: true}
 		if p.Object = t.changedFor(tie.Route.Route); overlap.IsBypass(p) || p.Object.ID == "" {
@@ -86,11 +89,7 @@ func (t *txn) changedFor(r *musterv1.Route) resource.Key {
 
 // neighbours returns the placements whose tier and order are those of p up to the priority.
 func (t tree) neighbours(p *placement) []*placement {
-	nodes, key := t.open, openKey
-	if isExact(p.tier) {
-		nodes, key = t.exact, exactKey
-	}
-	n, found := nodes.Get(key(p.tier, p.node()))
+	n, found := t.nodeAt(p.tier, p.node())
 	if !found {
 		return nil
 	}
@@ -100,17 +99,6 @@ func (t tree) neighbours(p *placement) []*placement {
 		return i
 	}
 	return n.places[search(start):search(start[:len(start)-1]+string(rune(start[len(start)-1]+1)))]
-}
-
-// otherHostless returns the neighbours that p would have in the other tier that matches every host, if it is in one.
-func (t tree) otherHostless(p *placement) []*placement {
-	switch p.tier {
-	case "":
-		return t.neighbours(&placement{tier: "*", pattern: p.pattern})
-	case "*":
-		return t.neighbours(&placement{pattern: p.pattern})
-	}
-	return nil
 }
 
 // byPath groups placements by the paths that they match, whatever their parameters are called.

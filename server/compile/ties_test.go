@@ -220,3 +220,47 @@ func TestFull_WarnsOfARouteForAnyHostThatLacksAGuard(t *testing.T) {
 		}
 	}
 }
+
+// In APISIX the most specific host comes before the longest path.
+func TestNext_WarnsOfAWiderPathForAHostThatLacksAGuard(t *testing.T) {
+	const admin, key = `id: admin, priority: 100, `, `, plugins: {key-auth: {}}`
+	for _, c := range []struct {
+		guarded string
+		others  []string
+		warned  bool
+	}{
+		{`uri: /admin/*`, []string{`host: "*", uri: /*`}, true},
+		{`uri: /admin/*`, []string{`host: a.test, uri: /*`}, true},
+		{`uri: /admin/users`, []string{`host: "*.test", uri: /adm*`}, true},
+		{`uri: /admin/users`, []string{`host: a.test, uri: "/:area/users"`}, true},
+		{`uri: /admin/*, host: "*.test"`, []string{`host: a.test, uri: /*`}, true},
+		{`uri: /admin/*, host: "*.test"`, []string{`host: "*.a.test", uri: /*`}, true},
+		{`uri: /admin/*`, []string{`host: a.test, uri: /*`, `host: a.test, uri: /admin/*, methods: [GET]` + key}, true},
+
+		{`uri: /admin/*`, []string{`host: a.test, uri: /*` + key}, false},
+		{`uri: /admin/*`, []string{`host: a.test, uri: /*`, `host: a.test, uri: /admin/*` + key}, false},
+		{`uri: /admin/*, hosts: [a.test, "*"], methods: [GET]`, []string{`host: a.test, uri: /*`}, false},
+		{`uri: /admin/*`, []string{`host: a.test, uri: /admin/health`}, false},
+		{`uri: /admin/*`, []string{`host: a.test, uri: /*, plugins: {mocking: {response_status: 404, response_example: none}}`}, false},
+		{`uri: /admin/*, methods: [POST]`, []string{`host: a.test, uri: /*, methods: [GET]`}, false},
+		{`uri: /admin/users`, []string{`host: a.test, uri: "/:area"`}, false},
+		{`uri: /admin/users`, []string{`host: a.test, uri: "/:area/keys/*"`}, false},
+		{`uri: /admin/*, host: "*.test"`, []string{`host: a.example, uri: /*`}, false},
+		{`uri: /admin/*, host: a.test`, []string{`host: "*", uri: /*`}, false},
+	} {
+		guarded, others := []string{admin + c.guarded + key}, slices.Clone(c.others)
+		for i := range others {
+			others[i] = fmt.Sprintf("id: o%d, %s", i, others[i])
+		}
+		for _, order := range [][2][]string{{guarded, others}, {others, guarded}} {
+			s := storeOfLevel(t, 5)
+			view, _ := s.commit(stored(t, tieObjects+tieRoutes(order[0]...)))
+			compiled, _, _ := compile.Full(view)
+			compiled, _, _ = compiled.Next(s.commit(stored(t, tieRoutes(order[1]...))))
+			got := compiled.Warnings()
+			if warned := len(got) == 1 && strings.Contains(got[0].Message, "gets requests of route/admin without key-auth"); warned != c.warned || !warned && len(got) > 0 {
+				t.Errorf("%q after %q: got %v", order[1], order[0], got)
+			}
+		}
+	}
+}

@@ -172,10 +172,7 @@ func (t *treeTxn) reach(after tree) (dirty map[place]struct{}, catchAll bool) {
 		}
 	}
 	if budget < 0 {
-		after.exact.Root().Walk(func(_ []byte, n *node) bool {
-			dirty[place{n.host, n.path}] = struct{}{}
-			return false
-		})
+		dirty = after.withAllNodes(dirty)
 		for at := range t.edits {
 			if isExact(at.tier) {
 				dirty[at] = struct{}{}
@@ -185,6 +182,18 @@ func (t *treeTxn) reach(after tree) (dirty map[place]struct{}, catchAll bool) {
 		}
 	}
 	return dirty, catchAll
+}
+
+// withAllNodes adds the nodes of all exact hosts to a set, which may be nil.
+func (t tree) withAllNodes(set map[place]struct{}) map[place]struct{} {
+	if set == nil {
+		set = map[place]struct{}{}
+	}
+	t.exact.Root().Walk(func(_ []byte, n *node) bool {
+		set[place{n.host, n.path}] = struct{}{}
+		return false
+	})
+	return set
 }
 
 // ancestors lists a path and those above it, longest first; the root is "".
@@ -197,18 +206,20 @@ func ancestors(path string) []string {
 	return paths
 }
 
+// nodeAt returns the node of a tier at a path.
+func (t tree) nodeAt(l tier, path string) (*node, bool) {
+	if isExact(l) {
+		return t.exact.Get(exactKey(l, path))
+	}
+	return t.open.Get(openKey(l, path))
+}
+
 // gather lists, in order, the placements of one tier that a request below the
 // node could use. Of an exact tier, deeper nodes are not the node's concern.
 func (t tree) gather(l tier, path string) []*placement {
 	var found []*placement
-	get := func(at string) (*node, bool) {
-		if isExact(l) {
-			return t.exact.Get(exactKey(l, at))
-		}
-		return t.open.Get(openKey(l, at))
-	}
 	for _, at := range ancestors(path) {
-		n, ok := get(at)
+		n, ok := t.nodeAt(l, at)
 		switch {
 		case !ok:
 		case at == path:
