@@ -69,6 +69,8 @@ const (
 	MethodScript = "-- muster/method/1 "
 	// NewMethodScript changes the request's method to the one in NewMethodHeader.
 	NewMethodScript = "-- muster/new-method/1\n"
+	// UserinfoScript is the first line of the script that writes X-Userinfo in standard base64.
+	UserinfoScript = "-- muster/userinfo/1\n"
 )
 
 // Responses is the filter that runs ResponsesScript.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
+	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -139,9 +140,10 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 		}, nil
 	}
 	if m := afterLogout.FindStringSubmatch(text); m != nil {
+		literal := strings.ReplaceAll(m[1], openid.EscapedPercent, "%")
 		return func(x *exchange, _ http.Header) string {
 			if x.reason == loggedOut {
-				return m[1]
+				return literal
 			}
 			return ""
 		}, nil

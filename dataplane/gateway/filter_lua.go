@@ -42,10 +42,13 @@ func newLuaFilter(m *luav3.Lua) (httpFilter, error) {
 		return luaFilter{}, nil
 	}
 	name, err := scriptName(m.GetDefaultSourceCode().GetInlineString())
-	if name != wire.LoggersScript {
-		return nil, fmt.Errorf("default_source_code: %w", cmp.Or(err, errForeignScript))
+	switch name {
+	case wire.LoggersScript:
+		return loggersFilter{}, nil
+	case wire.UserinfoScript:
+		return userinfoEncoder{}, nil
 	}
-	return loggersFilter{}, nil
+	return nil, fmt.Errorf("default_source_code: %w", cmp.Or(err, errForeignScript))
 }
 
 func newLuaOverride(m *luav3.LuaPerRoute) (any, error) {
@@ -136,3 +139,17 @@ func (keyHider) request(x *exchange) *reply {
 }
 
 func (keyHider) response(*exchange, http.Header) {}
+
+// userinfoEncoder changes X-Userinfo from base64url to standard base64.
+type userinfoEncoder struct{}
+
+func (e userinfoEncoder) begin(any) activeFilter { return e }
+
+func (userinfoEncoder) request(x *exchange) *reply {
+	if claims := x.in.Header["X-Userinfo"]; len(claims) > 0 {
+		x.in.Header["X-Userinfo"] = []string{strings.ReplaceAll(strings.ReplaceAll(claims[0], "-", "+"), "_", "/")}
+	}
+	return nil
+}
+
+func (userinfoEncoder) response(*exchange, http.Header) {}

@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,7 +27,7 @@ var oauth2Type = filterType{
 	config: (*oauth2v3.OAuth2)(nil),
 	fields: `
 envoy.extensions.filters.http.oauth2.v3.OAuth2: config
-envoy.extensions.filters.http.oauth2.v3.OAuth2Config: token_endpoint authorization_endpoint end_session_endpoint credentials redirect_uri redirect_path_matcher signout_path forward_bearer_token pass_through_matcher auth_scopes auth_type use_refresh_token default_expires_in deny_redirect_matcher cookie_configs
+envoy.extensions.filters.http.oauth2.v3.OAuth2Config: token_endpoint authorization_endpoint end_session_endpoint credentials redirect_uri redirect_path_matcher signout_path forward_bearer_token preserve_authorization_header pass_through_matcher auth_scopes auth_type use_refresh_token default_expires_in deny_redirect_matcher cookie_configs
 envoy.extensions.filters.http.oauth2.v3.OAuth2Credentials: client_id token_secret hmac_secret cookie_names
 envoy.extensions.filters.http.oauth2.v3.OAuth2Credentials.CookieNames: bearer_token oauth_hmac oauth_expires id_token refresh_token oauth_nonce code_verifier
 envoy.extensions.filters.http.oauth2.v3.CookieConfigs: bearer_token_cookie_config oauth_hmac_cookie_config oauth_expires_cookie_config id_token_cookie_config refresh_token_cookie_config oauth_nonce_cookie_config code_verifier_cookie_config
@@ -73,6 +74,7 @@ type loginRequest struct {
 	clientSecret string
 	key          sessionKey
 	cookies      cookieList
+	pieces       []string // the names of the browser's pieces of split cookies
 	renewed      []string // cookies of a session that was renewed
 }
 
@@ -91,33 +93,28 @@ func (l *loginRequest) request(x *exchange) *reply {
 	}
 	l.clientSecret, l.key = client.generic, sessionKey(key.generic)
 	l.cookies = parseCookies(x.in.Header["Cookie"])
-	for _, name := range []string{l.names.GetBearerToken(), l.names.GetIdToken(), l.names.GetRefreshToken()} {
+	for _, name := range l.tokenCookies() {
+		l.pieces = append(l.pieces, l.cookies.join(name)...)
 		if token, err := l.key.decrypt(l.cookies.get(name)); err == nil {
 			l.cookies.set(name, token)
 		}
 	}
-	delete(x.in.Header, "Authorization")
-	back := l.back(x.path)
+	if !l.GetPreserveAuthorizationHeader() {
+		delete(x.in.Header, "Authorization")
+	}
 	s := l.session(x)
 	switch {
 	case x.path == l.GetSignoutPath().GetPath().GetExact():
 		return l.logOut(x)
-	case s != nil && back: // another request has logged in meanwhile
-		at, id, err := l.returning(x)
-		if err != nil {
-			return l.refused(err, "")
-		}
-		return redirectTo(at, "oauth.race_redirect", l.withoutFlow(id))
+	case l.back(x.path):
+		return l.callback(x, s != nil)
 	case s != nil:
 		l.admit(x, s)
 		return nil
-	case back:
-		return l.logIn(x)
 	}
-	if refresh := l.cookies.get(l.names.GetRefreshToken()); refresh != "" && l.GetUseRefreshToken().GetValue() {
+	if token := l.refreshToken(); token != "" {
 		// A refresh need not return an ID token (OpenID Connect Core, section 12.2). A new login does.
-		if s, err := l.ask(x, url.Values{"grant_type": {"refresh_token"}, "refresh_token": {refresh}}); err == nil && s.id != "" {
-			s.refresh = cmp.Or(s.refresh, refresh)
+		if s, err := l.refresh(x, token); err == nil && s.id != "" {
 			l.renewed = l.keep(x, s)
 			l.admit(x, s)
 			return nil
@@ -127,6 +124,19 @@ func (l *loginRequest) request(x *exchange) *reply {
 		return l.refused(errNoSession, "")
 	}
 	return l.askProvider(x)
+}
+
+// tokenCookies returns the names of the cookies that hold tokens. Only these can be split.
+func (f *loginFilter) tokenCookies() [3]string {
+	return [...]string{f.names.GetBearerToken(), f.names.GetIdToken(), f.names.GetRefreshToken()}
+}
+
+// refreshToken returns the token with which the browser's session can be refreshed, "" if there is none.
+func (l *loginRequest) refreshToken() string {
+	if !l.GetUseRefreshToken().GetValue() {
+		return ""
+	}
+	return l.cookies.get(l.names.GetRefreshToken())
 }
 
 func (l *loginRequest) response(_ *exchange, h http.Header) {
@@ -183,20 +193,23 @@ func (l *loginRequest) admit(x *exchange, s *session) {
 
 const bearerPrefix = "Bearer "
 
-// keep returns the cookies of a session.
+// keep returns the cookies of a session, and deletes the pieces that only the previous one had.
 func (l *loginRequest) keep(x *exchange, s *session) []string {
 	now := x.gw.now().Unix()
 	left := s.expires - now
-	set := func(name, value string, seconds int64) string {
-		return fmt.Sprintf("%s=%s;path=/;Max-Age=%d%s", name, value, max(seconds, 0), l.cookieEnd)
+	var out []string
+	stale := slices.Clone(l.pieces)
+	set := func(name, value string, seconds int64) {
+		for _, c := range splitCookie(name, value) {
+			out = append(out, fmt.Sprintf("%s=%s;path=/;Max-Age=%d%s", c[0], c[1], max(seconds, 0), l.cookieEnd))
+			stale = slices.DeleteFunc(stale, func(piece string) bool { return piece == c[0] })
+		}
 	}
-	out := []string{
-		set(l.names.GetOauthHmac(), l.key.sign(l.signedText(x, s)), left),
-		set(l.names.GetOauthExpires(), strconv.FormatInt(s.expires, 10), left),
-		set(l.names.GetBearerToken(), l.key.encrypt(s.access), left),
-	}
+	set(l.names.GetOauthHmac(), l.key.sign(l.signedText(x, s)), left)
+	set(l.names.GetOauthExpires(), strconv.FormatInt(s.expires, 10), left)
+	set(l.names.GetBearerToken(), l.key.encrypt(s.access), left)
 	if s.id != "" {
-		out = append(out, set(l.names.GetIdToken(), l.key.encrypt(s.id), cmp.Or(tokenExpiry(s.id)-now, left)))
+		set(l.names.GetIdToken(), l.key.encrypt(s.id), cmp.Or(tokenExpiry(s.id)-now, left))
 	}
 	if s.refresh != "" {
 		const week = 7 * 24 * 3600
@@ -204,9 +217,9 @@ func (l *loginRequest) keep(x *exchange, s *session) []string {
 		if at := tokenExpiry(s.refresh); at > 0 {
 			seconds = at - now
 		}
-		out = append(out, set(l.names.GetRefreshToken(), l.key.encrypt(s.refresh), seconds))
+		set(l.names.GetRefreshToken(), l.key.encrypt(s.refresh), seconds)
 	}
-	return out
+	return append(out, deletedCookies(stale...)...)
 }
 
 // tokenExpiry is the time in a token, 0 if it is no JWT.
@@ -256,6 +269,7 @@ func (l *loginRequest) askProvider(x *exchange) *reply {
 var (
 	errNoSession = errors.New("no session")
 	errState     = errors.New("the state is not that of this browser")
+	errStale     = errors.New("the browser has no cookie for the state")
 	errProvider  = errors.New("the provider gives no token")
 )
 
@@ -269,8 +283,11 @@ func (l *loginRequest) returning(x *exchange) (at, id string, err error) {
 	q, _ := url.ParseQuery(x.query)
 	text, _ := base64.RawURLEncoding.DecodeString(q.Get("state"))
 	var from flow
-	if json.Unmarshal(text, &from) != nil || from.Token == "" || from.Token != l.flowCookie(l.names.GetOauthNonce(), from.ID) {
+	if json.Unmarshal(text, &from) != nil || from.Token == "" {
 		return "", "", errState
+	}
+	if from.Token != l.flowCookie(l.names.GetOauthNonce(), from.ID) {
+		return "", "", errStale
 	}
 	nonce, signature, _ := strings.Cut(from.Token, ".")
 	if !l.key.signed(signature, nonce) {
@@ -286,18 +303,37 @@ func (l *loginRequest) returning(x *exchange) (at, id string, err error) {
 	return from.URL, from.ID, nil
 }
 
-// logIn has the provider change the code, with which a browser comes back, into tokens.
-func (l *loginRequest) logIn(x *exchange) *reply {
+// callback responds to a browser that comes from the provider.
+func (l *loginRequest) callback(x *exchange, hasSession bool) *reply {
 	at, id, err := l.returning(x)
-	if err != nil {
+	switch {
+	case errors.Is(err, errStale):
+		return staleCallback(hasSession || l.refreshToken() != "")
+	case err != nil:
 		return l.refused(err, id)
+	case hasSession: // another request has logged in meanwhile
+		return redirectTo(at, "oauth.race_redirect", l.withoutFlow(id))
 	}
+	return l.logIn(x, at, id)
+}
+
+// staleCallback leads a browser to the application after a login that is over: see openid.StaleCallback.
+func staleCallback(hasSession bool) *reply {
+	reason := strings.ReplaceAll(openid.StaleCallback, " ", "_")
+	if hasSession {
+		return redirectTo("/", reason, nil)
+	}
+	return &reply{status: http.StatusUnauthorized, body: openid.StalePage, reason: reason, header: http.Header{"Content-Type": {openid.StalePageType}}}
+}
+
+// logIn has the provider change the code of a callback into tokens, and redirects the browser to at.
+func (l *loginRequest) logIn(x *exchange, at, id string) *reply {
 	verifier, err := l.key.decrypt(l.flowCookie(l.names.GetCodeVerifier(), id))
 	if err != nil {
 		return l.refused(errState, id)
 	}
 	q, _ := url.ParseQuery(x.query)
-	s, err := l.ask(x, url.Values{
+	s, err := l.ask(x.in.Context(), x, url.Values{
 		"grant_type": {"authorization_code"}, "code": {q.Get("code")}, "redirect_uri": {l.redirect.eval(x, nil)}, "code_verifier": {verifier},
 	})
 	switch {
@@ -312,7 +348,7 @@ func (l *loginRequest) logIn(x *exchange) *reply {
 const maxTokens = 1 << 20 // bytes of the provider's answer
 
 // ask asks the provider for tokens.
-func (l *loginRequest) ask(x *exchange, form url.Values) (*session, error) {
+func (l *loginRequest) ask(ctx context.Context, x *exchange, form url.Values) (*session, error) {
 	header := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "Accept": {"application/json"}}
 	client := l.GetCredentials().GetClientId()
 	if l.GetAuthType() == oauth2v3.OAuth2Config_BASIC_AUTH {
@@ -321,7 +357,7 @@ func (l *loginRequest) ask(x *exchange, form url.Values) (*session, error) {
 		form.Set("client_id", client)
 		form.Set("client_secret", l.clientSecret)
 	}
-	ctx, cancel := context.WithTimeout(x.in.Context(), l.GetTokenEndpoint().GetTimeout().AsDuration())
+	ctx, cancel := context.WithTimeout(ctx, l.GetTokenEndpoint().GetTimeout().AsDuration())
 	defer cancel()
 	body := []byte(form.Encode())
 	answer, err := x.table.askProvider(ctx, l.GetTokenEndpoint().GetCluster(), &http.Request{
@@ -336,6 +372,12 @@ func (l *loginRequest) ask(x *exchange, form url.Values) (*session, error) {
 	if err == nil && (json.Unmarshal(answer, &tokens) != nil || tokens.Access == "") {
 		err = errors.New("the response has no access token")
 	}
+	if !l.GetUseRefreshToken().GetValue() {
+		tokens.Refresh = ""
+	}
+	if size := len(tokens.Access) + len(tokens.ID) + len(tokens.Refresh); err == nil && size > maxSessionBytes {
+		err = fmt.Errorf("a user's tokens have %d bytes, and cookies hold %d; have the provider put fewer claims into them", size, maxSessionBytes)
+	}
 	if err != nil {
 		err = fmt.Errorf("token endpoint: %w", err)
 	}
@@ -345,25 +387,22 @@ func (l *loginRequest) ask(x *exchange, form url.Values) (*session, error) {
 	}
 	seconds, _ := tokens.Seconds.Int64() // 0 if it is missing
 	seconds = cmp.Or(seconds, int64(l.GetDefaultExpiresIn().AsDuration()/time.Second))
-	s := &session{access: tokens.Access, id: tokens.ID, expires: x.gw.now().Unix() + seconds}
-	if l.GetUseRefreshToken().GetValue() {
-		s.refresh = tokens.Refresh
-	}
-	return s, nil
+	return &session{access: tokens.Access, id: tokens.ID, refresh: tokens.Refresh, expires: x.gw.now().Unix() + seconds}, nil
 }
 
 // logOut ends the session here and, if the provider can, there.
 func (l *loginRequest) logOut(x *exchange) *reply {
-	var gone []string
-	for _, name := range []string{l.names.GetOauthHmac(), l.names.GetBearerToken(), l.names.GetIdToken(), l.names.GetRefreshToken(), l.names.GetOauthExpires()} {
-		gone = append(gone, deletedCookie(name))
-	}
+	gone := deletedCookies(l.names.GetOauthHmac(), l.names.GetBearerToken(), l.names.GetIdToken(), l.names.GetRefreshToken(), l.names.GetOauthExpires())
 	at := x.scheme + "://" + x.host + "/"
 	if end := l.GetEndSessionEndpoint(); end != "" {
-		at = end + "?id_token_hint=" + l.cookies.get(l.names.GetIdToken()) + "&client_id=" + l.GetCredentials().GetClientId() +
+		separator := "?"
+		if strings.Contains(end, "?") { // older servers leave the query there
+			separator = "&"
+		}
+		at = end + separator + "id_token_hint=" + l.cookies.get(l.names.GetIdToken()) + "&client_id=" + l.GetCredentials().GetClientId() +
 			"&post_logout_redirect_uri=" + url.QueryEscape(at)
 	}
-	return redirectTo(at, loggedOut, gone)
+	return redirectTo(at, loggedOut, append(gone, deletedCookies(l.pieces...)...))
 }
 
 // What the access log says of a logout and of the start of a login. Expressions know them by that.
@@ -371,15 +410,16 @@ const loggedOut, sentToProvider = "oauth.sign_out", "oauth.missing_credentials"
 
 // withoutFlow removes the cookies of a login that is over.
 func (l *loginRequest) withoutFlow(id string) []string {
-	var out []string
-	for _, name := range []string{l.names.GetOauthNonce(), l.names.GetCodeVerifier()} {
-		out = append(out, deletedCookie(name+"."+id), deletedCookie(name))
-	}
-	return out
+	state, verifier := l.names.GetOauthNonce(), l.names.GetCodeVerifier()
+	return deletedCookies(state+"."+id, state, verifier+"."+id, verifier)
 }
 
-func deletedCookie(name string) string {
-	return name + "=deleted; path=/; expires=Thu, 01 Jan 1970 00:00:00 GMT"
+func deletedCookies(names ...string) []string {
+	out := make([]string, len(names))
+	for i, name := range names {
+		out[i] = name + "=deleted; path=/; expires=Thu, 01 Jan 1970 00:00:00 GMT"
+	}
+	return out
 }
 
 func redirectTo(at, reason string, cookies []string) *reply {

@@ -127,6 +127,7 @@ type Gateway struct {
 	logDir        *os.Root // nil without a directory for logs
 	writers       writers
 	plugins       *extension.Host
+	refreshes     *sharedRefreshes // of logins
 	traffic       *traffic.Collector
 	meter         *traffic.Meter
 
@@ -171,6 +172,7 @@ func New(cfg Config) (*Gateway, error) {
 	}
 	g.metrics = newMetrics(cmp.Or(cfg.MetricsIdleTime, node.MetricsIdleTime), cmp.Or(cfg.MetricsMaxSeries, node.MetricsMaxSeries), g.log)
 	g.lines = newLineWriter(cfg.AccessLog, g.log)
+	g.refreshes = newSharedRefreshes()
 	g.checker = newChecker(g.filterTypes)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.table.Store(emptyTable())

@@ -10,8 +10,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"strings"
-
-	"github.com/musterhq/muster/internal/catalog"
 )
 
 // sessionKey signs and encrypts the cookies of a session, as Envoy does: by HMAC-SHA256, and by AES-256-CBC
@@ -61,57 +59,4 @@ func (k sessionKey) decrypt(text string) (string, error) {
 		return "", errEncrypted
 	}
 	return out, nil
-}
-
-// cookieList are the cookies of a request, in order.
-type cookieList [][2]string
-
-func parseCookies(lines []string) cookieList {
-	var out cookieList
-	for name, value := range catalog.RawCookies(lines) {
-		out = append(out, [2]string{name, value})
-	}
-	return out
-}
-
-func (l cookieList) get(name string) string {
-	for _, c := range l {
-		if c[0] == name {
-			return c[1]
-		}
-	}
-	return ""
-}
-
-// set replaces a cookie. An empty value removes it.
-func (l *cookieList) set(name, value string) {
-	out := (*l)[:0:0]
-	for _, c := range *l {
-		if c[0] != name {
-			out = append(out, c)
-		}
-	}
-	if value != "" {
-		out = append(out, [2]string{name, value})
-	}
-	*l = out
-}
-
-// removeFlow removes the cookies of logins, which have an ID behind their name.
-func (l *cookieList) removeFlow(name string) {
-	out := (*l)[:0:0]
-	for _, c := range *l {
-		if c[0] != name && !strings.HasPrefix(c[0], name+".") {
-			out = append(out, c)
-		}
-	}
-	*l = out
-}
-
-func (l cookieList) String() string {
-	parts := make([]string, len(l))
-	for i, c := range l {
-		parts[i] = c[0] + "=" + c[1]
-	}
-	return strings.Join(parts, "; ")
 }

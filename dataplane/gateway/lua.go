@@ -24,6 +24,7 @@ var scriptDigests = map[string][]string{
 	wire.SignatureScript:   {"c636c0fb36c2ad617cd82b496543766956b813da39e50b16bb5129bc20e01f59", "7778118d34c303ced1548b142818533c2f007e38e4042b322a9a166a7978c2ee"},
 	wire.LoggersScript:     {"d9181951707c30ecf55aa0435ebe2a1473b993c5d829e06966e1e45e9592b94a"},
 	wire.NewMethodScript:   {"6d535d81e2cba8eb2400a7adb25536637d0c5946206d7a08b5eff58c15f70eba"},
+	wire.UserinfoScript:    {"950002593c66db9ef1db3daa55b3d5911651efe7ba33910d2d6bf8e7d6a6d802"},
 	wire.MethodScript:      {"d97fbd770507594e5dabb55d4419d007ec66d8c18d08132c740da1e8161e3560"},
 }
 

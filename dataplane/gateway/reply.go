@@ -61,11 +61,13 @@ func (c *filterChain) setReplies(m *hcmv3.LocalReplyConfig) error {
 			c.brokenStatus = int(r.GetStatusCode().GetValue())
 			continue
 		}
-		if cel.GetExpression() == openid.NoIDTokenExpression {
+		switch cel.GetExpression() {
+		case openid.NoIDTokenExpression:
 			continue // loginFilter admits no session without an ID token
-		}
-		if cel.GetExpression() == openid.EndedExpression {
+		case openid.EndedExpression:
 			continue // see exchange.denied
+		case openid.StaleExpression, openid.StaleWithSessionExpression:
+			continue // see loginRequest.staleCallback
 		}
 		if len(r.GetHeadersToAdd()) > 0 {
 			return fmt.Errorf("mappers[%d].headers_to_add: is not supported", i)

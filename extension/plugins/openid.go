@@ -47,6 +47,8 @@ type openID struct {
 	// Where Envoy leaves the claims that it has verified, and the access token of a session.
 	ClaimsHeader string `json:"claims_header"`
 	TokenCookie  string `json:"token_cookie"`
+	// StandardBase64 is unset in older groups, whose X-Userinfo is in base64url.
+	StandardBase64 bool `json:"standard_base64"`
 
 	schema *jsonschema.Schema
 }
@@ -93,7 +95,11 @@ func (p *openID) Request(ctx context.Context, r *extension.Request) *extension.R
 	r.Header.Del("X-Userinfo")
 	r.Header.Del("X-Access-Token")
 	if p.Userinfo {
-		r.Header.Set("X-Userinfo", base64.URLEncoding.EncodeToString(user))
+		encoding := base64.URLEncoding
+		if p.StandardBase64 {
+			encoding = base64.StdEncoding
+		}
+		r.Header.Set("X-Userinfo", encoding.EncodeToString(user))
 	}
 	if p.AccessToken && !p.InAuthorization {
 		r.Header.Set("X-Access-Token", token)

@@ -6,6 +6,16 @@ package level
 
 // These change what stored objects do. The preview of a raise names the objects:
 const (
+	// KeptAuthorization: After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless
+	// the access token goes there. Below the level, the header is removed.
+	//
+	// Remedy: If the upstream trusts that header, set `access_token_in_authorization_header`, or remove the header with `proxy-rewrite`.
+	KeptAuthorization = level6 | Feature(Checked) | iota
+	// StandardUserinfo: `openid-connect` writes `X-Userinfo` and `X-ID-Token` in standard base64, as APISIX does. Below the level, they are
+	// in base64url.
+	//
+	// Remedy: Have the upstream accept both alphabets, or set `set_userinfo_header: false` if it does not read them.
+	StandardUserinfo
 	// RefusedBypasses: A change is rejected if it lets a route take requests from one with the
 	// [same path and priority](../change/files.md#routes-with-the-same-path) whose guard it lacks. Stored routes are served as before.
 	//
@@ -202,6 +212,12 @@ const (
 	//
 	// Remedy: The raise drains the old listeners, which can still crash. If the group has shards, change no credential until the drain time has passed.
 	DirectKeyShards = level6 | Feature(General) | iota
+	// RepeatedCallbacks: Envoy redirects a browser with a session to `/` if it returns from a login that is over, as the embedded
+	// gateway does at every level. Below the level, Envoy shows a link there.
+	RepeatedCallbacks
+	// GlobalRedirects: A global rule can have `redirect` with `http_to_https`. `muster ingress` then applies that of an ApisixGlobalRule to all
+	// requests, and below the level only to the Ingresses and ApisixRoutes of its namespace.
+	GlobalRedirects
 	// APISIXIngressPaths: `muster ingress` matches the paths of [Ingresses for APISIX](kubernetes.md#ingresses-for-apisix) as
 	// APISIX's controller does. Below this level an `ImplementationSpecific` path is a prefix, and gets an Event.
 	APISIXIngressPaths = level5 | Feature(General) | iota

@@ -36,3 +36,24 @@ const (
 	// NoIDTokenExpression holds when a session is refused because a refresh left it without an ID token.
 	NoIDTokenExpression = `response.code_details == 'jwt_authn_access_denied{Jwt_is_missing}' && '` + CookiesHeader + `' in request.headers`
 )
+
+// EscapedPercent is a percent sign in the text of an expression. The sign itself would end the operator of the format.
+const EscapedPercent = `\x25`
+
+// A callback is stale if the browser lacks the cookie of its login: the login is finished, has expired, or began elsewhere. The URL
+// in its state is then unverified, and must not be used.
+const (
+	// StaleCallback is the response code detail of Envoy's refusal. Unlike others it has spaces; only logs replace them.
+	StaleCallback = "CSRF token validation failed"
+	// StalePage is the body for a browser without a session. A redirect would loop if the browser refuses cookies.
+	StalePage     = `This login has expired, or was already used. <a href="/">Start again</a>`
+	StalePageType = "text/html; charset=utf-8"
+
+	// StaleExpression holds for that refusal, from feature level 6, and StaleWithSessionExpression if the browser also has a session
+	// or can refresh one.
+	StaleExpression            = `response.code_details == '` + StaleCallback + `'`
+	StaleWithSessionExpression = StaleExpression + ` && (` + hasCookie + `session=')) || ` + hasCookie + `refresh=')))`
+
+	// hasCookie lacks the end of the cookie's name. Envoy's CEL cannot concatenate.
+	hasCookie = `request.headers['cookie'].contains(re.extract(request.headers['` + CookiesHeader + `'], '(.+)', r'\1`
+)

@@ -119,7 +119,7 @@ func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen tel
 		},
 	}
 	if at.Has(level.RepeatedLogins) && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it
-		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, loginsAgain(at)...)
+		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, loginReplies(at)...)
 	}
 	seen.trace(m)
 	return managerAt(at, m)

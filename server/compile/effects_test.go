@@ -40,6 +40,12 @@ func effectExamples() []effectExample {
 	const limit, login = `limit-count: {count: 1, time_window: 1`, `client_secret: s, redirect_uri: /a, `
 	const multi = `multi-auth: {auth_plugins: [{basic-auth: {}}, {key-auth: {}}]}`
 	return []effectExample{
+		{level.KeptAuthorization, openID(login), "route/r plugins.openid-connect", "redirect_uri", "access_token_in_authorization_header: true, redirect_uri"},
+		{level.StandardUserinfo, openID(`bearer_only: true`), "route/r plugins.openid-connect.set_userinfo_header", "bearer_only", "set_userinfo_header: false, bearer_only"},
+		{
+			level.StandardUserinfo, openID(`bearer_only: true, introspect: true, client_secret: s`), "route/r plugins.openid-connect.set_userinfo_header",
+			"bearer_only", "set_userinfo_header: false, bearer_only",
+		},
 		{
 			level.RefusedBypasses,
 			`routes: [{id: read, uri: /a, methods: [GET], upstream: {` + nodes + `}}, {id: write, uri: /a, plugins: {key-auth: {}}, upstream: {` + nodes + `}}]`,

@@ -2,6 +2,7 @@ package compile_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,7 +50,7 @@ func TestNext_LevelOfDirectKeyShardsKeepsTheKeyFilters(t *testing.T) {
 				changed = append(changed, r.Key)
 			}
 			for _, k := range changed {
-				if k.TypeURL != wire.ListenerType && k.Name != "key-hash" {
+				if k.TypeURL != wire.ListenerType && !slices.Contains([]string{"key-hash", "openid-userinfo", "global.openid-userinfo"}, k.Name) { // the level's new filters
 					t.Errorf("%d keys, to level %s: %s changes", keys, l, k.Name)
 				}
 			}

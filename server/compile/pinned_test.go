@@ -44,6 +44,7 @@ func TestPinned_WhatGatewaysImplementInGo(t *testing.T) {
 		"limit_text.lua":                 "5ebc46d43f23c304",
 		"loggers.lua":                    "d9181951707c30ec",
 		"new_method.lua":                 "6d535d81e2cba8eb",
+		"openid_userinfo.lua":            "950002593c66db9e",
 		"responses.lua":                  "860ad680bf861d48",
 		"sha256.lua":                     "9fdb8b02ad334bb9",
 		"the filter for untraced routes": "4efe128a58287b6f",

@@ -37,14 +37,33 @@ func hasLogins(f *hcmv3.HttpFilter) bool {
 	return f.GetName() == plugin.LoginFilter && f.GetTypedConfig().MessageIs((*matchingv3.ExtensionWithMatcher)(nil))
 }
 
-// loginsAgain end a session that a refresh left without an ID token (OpenID Connect Core, section 12.2), or whose
-// lifetime is over.
-func loginsAgain(l level.Level) []*hcmv3.ResponseMapper {
+// loginReplies end a session that a refresh left without an ID token (OpenID Connect Core, section 12.2), or whose
+// lifetime is over, and respond to stale callbacks.
+func loginReplies(l level.Level) []*hcmv3.ResponseMapper {
 	all := []*hcmv3.ResponseMapper{loginAgain(openid.NoIDTokenExpression)}
 	if l.Has(level.TokenChecks) {
 		all = append(all, loginAgain(openid.EndedExpression))
 	}
+	if l.Has(level.RepeatedCallbacks) {
+		all = append(all, staleCallbacks()...)
+	}
 	return all
+}
+
+// staleCallbacks lead a browser that returns from a login that is over to the application.
+func staleCallbacks() []*hcmv3.ResponseMapper {
+	return []*hcmv3.ResponseMapper{
+		{
+			Filter: detailed(openid.StaleWithSessionExpression), StatusCode: wrapperspb.UInt32(302), Body: inline(""),
+			HeadersToAdd: []*corev3.HeaderValueOption{headerOption("location", "/", corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD)},
+		},
+		{
+			Filter: detailed(openid.StaleExpression),
+			BodyFormatOverride: &corev3.SubstitutionFormatString{
+				Format: &corev3.SubstitutionFormatString_TextFormatSource{TextFormatSource: inline(openid.StalePage)}, ContentType: openid.StalePageType,
+			},
+		},
+	}
 }
 
 // loginAgain ends the session of some refusals, and has the browser repeat its request, which starts a new login.

@@ -31,6 +31,8 @@ func sharedAt(l level.Level, name string) bool {
 	switch {
 	case strings.HasPrefix(name, ownPrefix):
 		return l.Has(level.ConsumerPlugins)
+	case strings.TrimPrefix(name, GlobalPrefix) == userinfoFilter:
+		return l.Has(level.StandardUserinfo)
 	case name == keyHashFilter:
 		return l.Has(level.DirectKeyShards)
 	case IsLimitShard(name):
@@ -52,6 +54,8 @@ func filterAt(l level.Level, f Filter) (_ Filter, exists bool) {
 		return f, l.Has(level.StreamedBodyLimits)
 	case f.Name == corsForAll, f.Name == corsForListed:
 		return f, l.Has(level.LightRewrites)
+	case f.Name == userinfoFilter:
+		return f, l.Has(level.StandardUserinfo)
 	case f.Name == realIPRecursion:
 		return f, l.Has(level.RecursiveRealIP)
 	case f.Name == keySourceFilter:

@@ -36,7 +36,9 @@ func openIDConnect() Plugin {
 			"route. The login needs HTTPS: browsers do not send its cookies over plain HTTP. The cookies are HttpOnly,\n" +
 			"Secure and SameSite=Lax, contain the encrypted tokens, and are valid on every data plane of the group. The\n" +
 			"session lasts as long as the provider refreshes its tokens. The upstream also gets the access token and the ID\n" +
-			"token, whose claims are those of X-Userinfo, as cookies. Tokens larger than 3 KB do not fit in a cookie. A\n" +
+			"token, whose claims are those of X-Userinfo, as cookies; the userinfo endpoint is not asked. The embedded gateway\n" +
+			"splits cookies, for up to 24 KiB of tokens; on Envoy a token must not exceed 3 KB. The client's own Authorization is kept\n" +
+			"unless the access token goes there; below feature " + level.KeptAuthorization.String() + " it is removed. A\n" +
 			"token in the Authorization header does not count as a login: use a separate route for such requests, with\n" +
 			"`vars: [[http_authorization, \"~~\", \"^Bearer \"]]`, a higher priority and bearer_only.\n\n" +
 			"A session with a timeout is not refreshed, so it also ends with its access token. To have it refreshed, set max_age in\n" +
@@ -111,7 +113,7 @@ services:
 						"required": {"type": "boolean", "default": false, "description": "Whether a token must have an audience. With match_with_client_id it must."}
 					}}
 				}},
-				"set_userinfo_header": {"type": "boolean", "default": true, "description": "Whether the token's claims are sent upstream in X-Userinfo, in base64url."},
+				"set_userinfo_header": {"type": "boolean", "default": true, "description": "Whether the token's claims are sent upstream in X-Userinfo, in base64; below feature ` + level.StandardUserinfo.String() + ` in base64url."},
 				"set_access_token_header": {"type": "boolean", "default": true, "description": "Whether the token is sent upstream in X-Access-Token."},
 				"access_token_in_authorization_header": {"type": "boolean", "default": false, "description": "Whether the token is sent only in Authorization."},
 				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether data planes verify the provider's certificate. In a group below feature ` + level.VerifiedProviders.String() + ` the default is false."},
@@ -138,10 +140,12 @@ services:
 			{Name: configNamesFilter, Config: &headermutationv3.HeaderMutation{}},
 			{Name: LoginFilter, Single: true},
 			{Name: "openid-connect"},
+			{Name: userinfoFilter},
 		},
 		Shared: []Shared{
 			{Name: LoginFilter, Config: func(bool) proto.Message { return keyRefuser() }},
 			tokenFilter("openid-connect"), tokenFilter(GlobalPrefix + "openid-connect"),
+			userinfoEncoder(userinfoFilter), userinfoEncoder(GlobalPrefix + userinfoFilter),
 		},
 		Compile: compileOpenID,
 	}
@@ -276,15 +280,8 @@ func compileOpenID(out *Output, config Config) {
 	c.rule = c.tokenRule(config).enforceable(out)
 	c.Renew = c.Renew && c.rule.claim != issuedAt
 	c.clearTokenHeaders(out)
-	provider := &jwtv3.JwtProvider{
-		Forward: true,
-	}
-	switch {
-	case c.needed():
-		provider.ForwardPayloadHeader, provider.PadForwardPayloadHeader = c.callChecks(out, config), true
-	case c.Userinfo:
-		provider.ForwardPayloadHeader, provider.PadForwardPayloadHeader = "x-userinfo", true
-	}
+	provider := &jwtv3.JwtProvider{Forward: true}
+	c.forwardClaims(out, config, provider)
 	if c.Introspect && c.BearerOnly {
 		return
 	}

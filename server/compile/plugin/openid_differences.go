@@ -57,6 +57,9 @@ func checkNewOpenID(config Config) resource.Problems {
 		"use a separate route with bearer_only and a higher priority for such requests")
 	warn(login && c.Unauthorized == "pass", "unauth_action", "a browser whose session cannot be refreshed is redirected to the provider; APISIX lets it pass", "")
 	warn(login && c.Schema != nil, "claim_schema", "user holds the claims of the ID token, not those of the userinfo endpoint", "have the provider put the claims into the ID token")
+	scopes := claimScopes(c.Scope)
+	warn(login && c.Userinfo && scopes != "", "scope", "X-Userinfo has the claims of the ID token; those of "+scopes+" may be only at the userinfo endpoint, which APISIX asks",
+		"have the provider put the claims into the ID token")
 	warn(login && c.ClientAuth == "client_secret_basic" && strings.ContainsAny(c.ClientID, "+%:"), "client_id",
 		"is sent unencoded in the Authorization header, so the provider may misread it", "set token_endpoint_auth_method: client_secret_post")
 	warn(fields["jwk_expires_in"] != nil && fields["jwk_expires_in"].GetNumberValue() <= 0, "jwk_expires_in", "has no effect: it is not a positive number", "remove it")
@@ -82,6 +85,14 @@ func checkNewOpenID(config Config) resource.Problems {
 		warn(login && !known, below("session", name), "has no effect: the names and attributes of the cookies are fixed", "remove it")
 	}
 	return problems
+}
+
+// claimScopes lists the scopes that ask for claims. A provider may return those only from its userinfo endpoint (OpenID Connect
+// Core, section 5.4), and treat scopes of its own, such as groups, in the same way.
+func claimScopes(scope string) string {
+	return strings.Join(slices.DeleteFunc(strings.Fields(scope), func(s string) bool {
+		return !slices.Contains([]string{"profile", "email", "address", "phone", "groups", "roles"}, s)
+	}), ", ")
 }
 
 // isSet reports whether a field is given, and is not false, zero or empty.

@@ -97,7 +97,7 @@ func loginPath(uri string) string {
 }
 
 // plainURI has nothing that is special in a format, in an expression's text or in the value of a query.
-var plainURI = regexp.MustCompile(`^(?:https?://[A-Za-z0-9.:\[\]-]+)?/[A-Za-z0-9._~/?=:@!*()+-]*$`)
+var plainURI = regexp.MustCompile(`^(?:https?://[A-Za-z0-9.:\[\]-]+)?(?:[/?][A-Za-z0-9._~/?=:@!*()+-]*)?$`)
 
 // checkLogin finds what keeps browsers from logging in.
 func checkLogin(c openIDConfig, where resource.Where) resource.Problems {
@@ -126,7 +126,7 @@ func checkLogin(c openIDConfig, where resource.Where) resource.Problems {
 		add("logout_path", resource.CodeInvalid, "is not a path", "for example /logout")
 	}
 	if c.AfterLogout != "" && (parseURL(c.AfterLogout) == nil || !plainURI.MatchString(c.AfterLogout)) {
-		add("post_logout_redirect_uri", resource.CodeInvalid, "is not a plain URL with a path", "for example https://shop.example.com/bye; at most one parameter, and no %")
+		add("post_logout_redirect_uri", resource.CodeInvalid, "is not a plain URL", "for example https://shop.example.com/bye; at most one parameter, and no %")
 	}
 	for _, field := range [][2]string{{"authorization_endpoint", c.Authorize}, {"token_endpoint", c.Token}, {"end_session_endpoint", c.EndSession}} {
 		if field[1] != "" && parseURL(field[1]) == nil {
@@ -201,6 +201,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 			*endpoints[i] = known
 		}
 	}
+	endSession, _, _ := strings.Cut(c.EndSession, "?") // see logoutQuery
 	authorize := parseURL(c.Authorize)
 	query := authorize.Query()
 	for name := range c.Params {
@@ -222,7 +223,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 			Timeout: durationpb.New(time.Duration(c.Timeout) * time.Second),
 		},
 		AuthorizationEndpoint: authorize.String(),
-		EndSessionEndpoint:    c.EndSession,
+		EndSessionEndpoint:    endSession,
 		Credentials: &oauth2v3.OAuth2Credentials{
 			ClientId:       c.ClientID,
 			TokenSecret:    out.secret("openid-connect/"+owner+"/client", c.Secret),
@@ -243,6 +244,10 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 			BearerTokenCookieConfig: sameSite, OauthHmacCookieConfig: sameSite, OauthExpiresCookieConfig: sameSite, IdTokenCookieConfig: sameSite,
 			RefreshTokenCookieConfig: sameSite, OauthNonceCookieConfig: sameSite, CodeVerifierCookieConfig: sameSite,
 		},
+	}
+	if !config.GetForwardBearerToken() { // Envoy refuses the two together
+		out.record(level.KeptAuthorization, "")
+		config.PreserveAuthorizationHeader = out.level.Has(level.KeptAuthorization)
 	}
 	if c.ClientAuth == "client_secret_basic" {
 		config.AuthType = oauth2v3.OAuth2Config_BASIC_AUTH
@@ -265,6 +270,9 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 	if out.level.Has(level.UnfinishedLogins) { // older gateways reject the expressions
 		out.changeNames(c.sessionHeaders())
 	}
+	if !out.level.Has(level.RepeatedCallbacks) {
+		c.legacyStaleCallback(out)
+	}
 	c.tellTokens(out, cookies)
 	return cookies + "id"
 }
@@ -284,8 +292,28 @@ func (c openIDConfig) loginHeaders() *headermutationv3.Mutations {
 		}
 		m.ResponseMutations = append(m.ResponseMutations, addition("location", to, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
 	}
+	if query := c.logoutQuery(); query != "" {
+		to := "%RESP(location)%" + fmt.Sprintf(wire.LogoutExpression, strings.ReplaceAll(query, "%", openid.EscapedPercent))
+		m.ResponseMutations = append(m.ResponseMutations, addition("location", to, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
+	}
 	return m
 }
+
+// logoutQuery returns the parameters of end_session_endpoint, each behind an &. They are appended to the URL of a
+// logout, because Envoy would begin its own parameters with a second question mark.
+func (c openIDConfig) logoutQuery() string {
+	_, query, _ := strings.Cut(c.EndSession, "?")
+	var kept strings.Builder
+	for parameter := range strings.SplitSeq(query, "&") {
+		if parameter != "" && parameter != "client_id="+url.QueryEscape(c.ClientID) { // providers refuse a repeated parameter
+			kept.WriteString("&" + notInExpression.ReplaceAllStringFunc(parameter, url.PathEscape))
+		}
+	}
+	return kept.String()
+}
+
+// notInExpression matches the characters that would end or change a text in an expression, or that no header can hold.
+var notInExpression = regexp.MustCompile(`['\\]|[^!-~]`)
 
 // sessionHeaders bound the cookies of unfinished logins, and mark requests for unauth_action and for the
 // redirect of a session without an ID token.
@@ -300,13 +328,18 @@ func (c openIDConfig) sessionHeaders() *headermutationv3.Mutations {
 		},
 	}
 	if c.Unauthorized == "pass" {
-		callback := fmt.Sprintf(openid.CallbackExpression, " == ", loginPath(c.RedirectURI))
-		if c.RedirectURI == "" {
-			callback = fmt.Sprintf(openid.CallbackExpression, ".endsWith", returnSuffix)
-		}
-		m.RequestMutations = append(m.RequestMutations, addition("cookie", "%CEL("+callback+")%", add))
+		m.RequestMutations = append(m.RequestMutations, addition("cookie", c.callbackMark(), add))
 	}
 	return m
+}
+
+// callbackMark is a format that gives openid.CallbackCookie for the path to which the provider redirects, and nothing for others.
+func (c openIDConfig) callbackMark() string {
+	operator, path := " == ", loginPath(c.RedirectURI)
+	if c.RedirectURI == "" {
+		operator, path = ".endsWith", returnSuffix
+	}
+	return "%CEL(" + fmt.Sprintf(openid.CallbackExpression, operator, path) + ")%"
 }
 
 // tellTokens tells the upstream about the session. Envoy leaves the tokens in the cookies.

@@ -88,8 +88,9 @@ type Step struct {
 	Eventually time.Duration `yaml:"eventually"`
 
 	Expect Expect `yaml:"expect"`
-	// BelowLevel5, if set, is what groups of a lower feature level give instead.
+	// BelowLevel5 and BelowLevel6, if set, are what groups of a lower feature level give instead.
 	BelowLevel5 *Expect `yaml:"below_level_5"`
+	BelowLevel6 *Expect `yaml:"below_level_6"`
 }
 
 // Expect is the expected outcome of a request. Fields that are not set are not compared.

@@ -84,7 +84,8 @@ func (p *idp) redeem(code string) *grant {
 }
 
 // giveTokens gives tokens for a code or a refresh token. With the scope `short` they are good for two
-// seconds, with `once` there is no refresh token, and with `plain` a refresh gives no ID token.
+// seconds, with `once` there is no refresh token, and with `plain` a refresh gives no ID token. With `named` the ID
+// token has a name that base64 and base64url encode differently.
 func (p *idp) giveTokens(w http.ResponseWriter, r *http.Request) {
 	client, secret, basic := r.BasicAuth()
 	secret, _ = url.QueryUnescape(secret) // RFC 6749, section 2.3.1; an error leaves no secret
@@ -111,6 +112,9 @@ func (p *idp) giveTokens(w http.ResponseWriter, r *http.Request) {
 	claims := fmt.Sprintf("sub=alice aud=%s iat=0 exp=%d", client, seconds)
 	if g.authenticated != 0 {
 		claims += fmt.Sprintf(" auth_time=%d", g.authenticated-time.Now().Unix())
+	}
+	if slices.Contains(scopes, "named") {
+		claims += " name=~~~~~~??????"
 	}
 	id, err2 := p.token(claims)
 	if err != nil || err2 != nil {
