@@ -215,6 +215,32 @@ func TestTranslate_AGatewayProxyGuardsOrClosesItsRoutes(t *testing.T) {
 	wantGuards(t, translate.Translate(load(others), options(), nil), "a closed, own closed")
 }
 
+func TestTranslate_CredentialsStayWithTheirControllerAndWarnOfItsOtherGateways(t *testing.T) {
+	gateway := func(name, class string) string {
+		return fmt.Sprintf("- {kind: Gateway, metadata: {namespace: shop, name: %s}, spec: {gatewayClassName: %s, listeners: [{name: http, protocol: HTTP, port: 80}]}}\n", name, class)
+	}
+	consumer := "- {kind: Consumer, metadata: {namespace: shop, name: ann}, spec: {gatewayRef: {name: a}, credentials: [{type: key-auth, name: k, config: {key: ann-key}}]}}\n"
+	classedConsumer := classed("ApisixConsumer", "shop", "ann", "authParameter: {keyAuth: {value: {key: ann-key}}}")
+	for _, c := range []struct {
+		objects        string
+		served, warned bool
+	}{
+		{consumer + gateway("a", "muster"), true, false},
+		{consumer + gateway("a", "muster") + gateway("b", "other"), true, false},
+		{consumer + gateway("a", "muster") + gateway("b", "muster"), true, true},
+		{consumer + gateway("a", "other") + gateway("b", "muster"), false, false},
+		{classedConsumer + gateway("a", "muster"), true, false},
+		{classedConsumer + "- {kind: IngressClass, metadata: {name: staff}, spec: {controller: example.com/muster}}\n", true, true},
+		{strings.Replace(classedConsumer, "muster", "other", 1), false, false},
+	} {
+		plan := translate.Translate(load(c.objects), options(), nil)
+		status := string(statusOf(plan))
+		if strings.Contains(string(groupOf(t, plan)), "ann-key") != c.served || strings.Contains(status, "also open the routes of") != c.warned {
+			t.Errorf("%swant served %t and warned %t:\n%s", c.objects, c.served, c.warned, status)
+		}
+	}
+}
+
 func TestTranslate_StreamPorts(t *testing.T) {
 	const named = "- {kind: Service, metadata: {namespace: muster, name: envoy}, spec: {ports: [{name: http, port: 80, targetPort: http}, {name: db, port: 3306}]}}\n"
 	stream := func(namespace, match string) string {
@@ -256,6 +282,7 @@ func TestTranslate_WhatTheLevelChanges(t *testing.T) {
 	newPath := func(field, path string) string {
 		return fmt.Sprintf("{type: URLRewrite, urlRewrite: {path: {type: R%s, r%[1]s: %q}}}", field, path)
 	}
+	toHTTPS := classed("ApisixGlobalRule", "muster", "all", "plugins: [{name: redirect, config: {http_to_https: true}}]")
 	const closed, allHeaders = `"mocking"`, `{type: CORS, cors: {allowOrigins: ["*"], allowHeaders: ["*"]}}`
 	for _, c := range []struct {
 		level               uint32
@@ -273,6 +300,9 @@ func TestTranslate_WhatTheLevelChanges(t *testing.T) {
 		{5, ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new?"), "not supported", "/new"},
 		{5, ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new/$host"), "not supported", "/new"},
 		{5, ingress("a/x", 1, "shop.test/", "configuration-snippet=proxy_hide_header X_Secret;"), "X_Secret stands for X-Secret", "503"},
+		{5, ingress("a/x", 1, "shop.test/", "configuration-snippet=proxy_hide_header x-a; add_header X-A b;"), `{"set":{"X-A":"b"}}`, "x-a"},
+		{5, toHTTPS, "applies only to the Ingresses and ApisixRoutes of this namespace", "global_rule"},
+		{6, toHTTPS, `"http_to_https":true`, "applies only"},
 		{5, filter(newPath("eplaceFullPath", "/new/$host")), closed, "/new"},
 		{5, filter(newPath("eplacePrefixMatch", "/new?a")), closed, "/new"},
 		{5, filter(newPath("eplacePrefixMatch", "/new") + ", {type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: price, value: $0}]}}"), closed, "/new"},

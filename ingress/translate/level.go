@@ -36,6 +36,9 @@ type levelPlugins struct{ Options }
 
 func (p levelPlugins) Check(name string, where resource.Where, config *structpb.Struct) resource.Problems {
 	problems := p.Plugins.Check(name, where, config)
+	if where == resource.WhereGlobalRule && name == "redirect" && !p.has(level.GlobalRedirects) { // services get it instead
+		return append(problems, resource.Problem{Code: resource.CodeUnsupported, Message: "needs feature " + level.GlobalRedirects.String()})
+	}
 	if where != resource.WhereRoute && where != resource.WhereService {
 		return problems
 	}

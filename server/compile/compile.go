@@ -67,6 +67,8 @@ type Compiled struct {
 	// manyKeys says whether API keys are spread over shards.
 	manyKeys bool
 	tree     tree
+	// redirect holds the routes with which virtual hosts begin: see txn.globalRedirect.
+	redirect string
 	// routes holds the placements of each route, by id.
 	routes *radix.Tree[placedRoute]
 	// owned lists the xDS resources that an object has to itself, by key.

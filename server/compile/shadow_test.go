@@ -3,7 +3,7 @@ package compile
 import "testing"
 
 func TestShadow_HidesUnreachableRoutes(t *testing.T) {
-	v := newVirtualHost("muster/h|", nil, 0, 0, "h/*")
+	v := newVirtualHost("muster/h|", commonRoutes{}, 0, 0, "h/*")
 	place := func(literal string, exact, conditional bool) bool {
 		before := len(v.body)
 		v.add(&placement{pattern: pattern{literal: literal, exact: exact}, conditional: conditional}, []byte("route"))

@@ -208,6 +208,8 @@ func (t *requestTrace) routed() error {
 	case first.GetName() == "" && first.Status == 400:
 		t.reject(400, "the request is ambiguous: an upstream could read its path, method or parameters differently, and so bypass a route's conditions or plugins")
 		return nil
+	case first.GetName() == "" && route == nil && first.Status/100 == 3:
+		t.respond(first.Status, "a global rule redirects plain HTTP to HTTPS")
 	case closed >= 0:
 		t.respond(first.Status, "the route cannot be compiled; `muster dp status` shows why")
 		service, route = nil, nil

@@ -47,6 +47,8 @@ type txn struct {
 	// the global rules, everything.
 	stale                             map[string]struct{}
 	listener, ruleSet, start, streams bool
+	// redirect is the result of globalRedirect.
+	redirect string
 	// manyKeys is that of the result. It is set when all parts are known.
 	manyKeys bool
 
@@ -385,8 +387,11 @@ func (t *txn) place(before, after []*placement) {
 // compileTree commits the tree and rebuilds the virtual hosts that may differ.
 func (t *txn) compileTree() {
 	after, dirty, catchAll := t.tree.commit()
-	t.after = after
-	last := t.from.fixed.notFound
+	t.after, t.redirect = after, t.globalRedirect()
+	if t.redirect != t.from.redirect {
+		dirty, catchAll = after.withAllNodes(dirty), true
+	}
+	common := commonRoutes{t.redirect, t.from.fixed.notFound}
 	for _, at := range slices.SortedFunc(maps.Keys(dirty), comparePlaces) {
 		key := Key{wire.VirtualHostType, virtualHostName(at.tier, at.path)}
 		n, found := after.exact.Get(exactKey(at.tier, at.path))
@@ -394,12 +399,12 @@ func (t *txn) compileTree() {
 			t.drop(key)
 			continue
 		}
-		r := after.nodeHost(n, last)
+		r := after.nodeHost(n, common)
 		r.Key, r.View = key, ViewDelta
 		t.put(r)
 	}
 	if catchAll || t.start {
-		r := after.catchAllHost(last)
+		r := after.catchAllHost(common)
 		r.Key, r.View = Key{wire.VirtualHostType, CatchAll}, ViewDelta
 		t.put(r)
 	}
@@ -409,7 +414,7 @@ func (t *txn) compileTree() {
 func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next := &Compiled{
 		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), ingress: t.view.Ingress(), manyKeys: t.manyKeys,
-		tree: t.after, routes: t.routes.Commit(), owned: t.owned.Commit(),
+		tree: t.after, redirect: t.redirect, routes: t.routes.Commit(), owned: t.owned.Commit(),
 		parts: t.parts.Commit(), partsOf: t.partsOf.Commit(),
 		out: t.out.Commit(), raw: t.raw.Commit(), findings: &findings{leftShards: t.from.manyKeys && !t.manyKeys},
 		usage: usage{t.view, t.allowance, t.meter.size, t.expansion()},

@@ -67,10 +67,16 @@ type virtualHost struct {
 	hidden   int
 }
 
-func newVirtualHost(name string, notFound []byte, size, routes int, domains ...string) *virtualHost {
+// commonRoutes are the encoded routes with which all virtual hosts begin and end.
+type commonRoutes struct {
+	redirect string
+	notFound []byte
+}
+
+func newVirtualHost(name string, common commonRoutes, size, routes int, domains ...string) *virtualHost {
 	v := &virtualHost{
-		body:     make([]byte, 0, size+len(name)+len(notFound)+64*len(domains)+16),
-		notFound: notFound,
+		body:     make([]byte, 0, size+len(name)+len(common.redirect)+len(common.notFound)+64*len(domains)+16),
+		notFound: common.notFound,
 		origins:  make([]resource.Key, 0, 2*routes),
 		seen:     make(map[resource.Key]struct{}, 2*routes),
 	}
@@ -80,6 +86,7 @@ func newVirtualHost(name string, notFound []byte, size, routes int, domains ...s
 		v.body = protowire.AppendTag(v.body, virtualHostDomainsField, protowire.BytesType)
 		v.body = protowire.AppendString(v.body, d)
 	}
+	v.body = append(v.body, common.redirect...)
 	return v
 }
 
@@ -175,7 +182,7 @@ func (s *shadow) next() {
 func (s *shadow) forget() { *s = shadow{} }
 
 // nodeHost builds the virtual host of a node of an exact host.
-func (t tree) nodeHost(n *node, notFound []byte) Resource {
+func (t tree) nodeHost(n *node, common commonRoutes) Resource {
 	var size int
 	for _, p := range n.places {
 		size += len(p.body) + 8
@@ -185,7 +192,7 @@ func (t tree) nodeHost(n *node, notFound []byte) Resource {
 	if n.path == "" {
 		domains = domains[1:]
 	}
-	v := newVirtualHost(virtualHostName(n.host, n.path), notFound, size, len(n.places), domains...)
+	v := newVirtualHost(virtualHostName(n.host, n.path), common, size, len(n.places), domains...)
 	for _, l := range tiersOf(n.host) {
 		if !isExact(l) && t.open.Len() == 0 {
 			break
@@ -199,7 +206,7 @@ func (t tree) nodeHost(n *node, notFound []byte) Resource {
 }
 
 // catchAllHost builds the virtual host for everything that no node takes.
-func (t tree) catchAllHost(notFound []byte) Resource {
+func (t tree) catchAllHost(common commonRoutes) Resource {
 	var size int
 	places := make([]*placement, 0, t.catchAll.Len())
 	t.catchAll.Root().Walk(func(_ []byte, p *placement) bool {
@@ -207,7 +214,7 @@ func (t tree) catchAllHost(notFound []byte) Resource {
 		places = append(places, p)
 		return false
 	})
-	v := newVirtualHost(CatchAll, notFound, size, len(places), "*")
+	v := newVirtualHost(CatchAll, common, size, len(places), "*")
 	var at tier
 	for _, p := range places {
 		if p.tier != at {

@@ -16,6 +16,7 @@ import (
 )
 
 func redirect() Plugin {
+	const toHTTPS = `"http_to_https": {"type": "boolean", "default": false, "description": "Whether plain HTTP requests are redirected to the same URL with HTTPS."}`
 	return Plugin{
 		Name: "redirect",
 		Text: `Redirects requests to HTTPS or to a given URL. A redirect by regex_uri is always absolute, with scheme and
@@ -24,7 +25,10 @@ host; $host there is the request's host, with its port unless another follows.
 With http_to_https, GET and HEAD get 301 and other methods 308; the new URL uses the default port, 443.
 Requests that already arrived over HTTPS, including at a trusted proxy, are not redirected. As in APISIX, the
 route's authentication runs first, and its restrictions, limits and forward-auth do not run; below feature level
-4 they do. A route with uri needs no upstream.`,
+4 they do. A route with uri needs no upstream.
+
+A global rule can have http_to_https. It redirects all plain requests, also those without a route, before any plugin
+of a route runs.`,
 		Example: `
 services:
   - name: shop
@@ -38,7 +42,7 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"http_to_https": {"type": "boolean", "default": false, "description": "Whether plain HTTP requests are redirected to the same URL with HTTPS."},
+				`+toHTTPS+`,
 				"uri": {"type": "string", "minLength": 2, "pattern": "^[!-~]+$", "description": "The redirect target, which may contain [variables](variables.md)."},
 				"ret_code": {"type": "integer", "default": 302, "minimum": 300, "maximum": 399, "description": "The status code for uri and regex_uri."},
 				"encode_uri": {"type": "boolean", "default": false, "description": "Has no effect: $uri and the groups of regex_uri are already escaped, and the rest is sent as it is."},
@@ -47,7 +51,16 @@ services:
 					"description": "A regular expression and the replacement for its first match in the path; $1 is its first group. Other paths go upstream."}
 			},
 			"oneOf": [{"required": ["http_to_https"]}, {"required": ["uri"]}, {"required": ["regex_uri"]}]
-		}`).on(`{"x-unsupported": "use it on a service, for all its routes"}`, resource.WhereGlobalRule),
+		}`).on(`{
+			"type": "object",
+			"properties": {
+				`+toHTTPS+`,
+				"uri": {"x-unsupported": "use it on a service, for all its routes"},
+				"regex_uri": {"x-unsupported": "use it on a service, for all its routes"},
+				`+unused("ret_code encode_uri append_query_string")+`
+			},
+			"required": ["http_to_https"]
+		}`, resource.WhereGlobalRule),
 		Check: checkRedirect,
 		CheckNew: func(config Config) resource.Problems {
 			problems := warnOfEncodedURI(config)

@@ -77,8 +77,8 @@ test("the editor offers what belongs at the cursor", async () => {
     ["consumers:\n  - credentials:\n      - type: ¦", ["key-auth"], ["cors"]],
     ["credentials:\n  - type: basic-auth\n    config:\n      ¦", ["password"], ["key", "hide_credentials"]],
     ["stream_routes: [{plugins: {¦}}]", ["ip-restriction"], ["cors"]],
-    ["global_rules:\n  ¦", ["cors"], ["redirect"]],
-    ["global_rules:\n  - plugins:\n      ¦", ["cors"], ["redirect"]],
+    ["global_rules:\n  ¦", ["cors"], ["mocking"]],
+    ["global_rules:\n  - plugins:\n      ¦", ["cors"], ["mocking"]],
   ];
   for (const [marked, has, lacks] of cases) {
     await write(marked);
