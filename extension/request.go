@@ -23,7 +23,9 @@ type Request struct {
 	Path, Query string
 	// Target is the path and query as the client sent them, empty if the data plane does not know.
 	Target string
-	Header http.Header
+	// UpstreamPath is empty unless the upstream gets the client's spelling of Path, and may tell it from others.
+	UpstreamPath string
+	Header       http.Header
 	// Client is the client's address, as trusted proxies and real-ip say.
 	Client netip.Addr
 	// Upgrade: the client asks for another protocol. What follows the headers is no body, and has no end.

@@ -75,7 +75,8 @@ func (c *pluginCall) request(x *exchange) *reply {
 	}
 	r := &extension.Request{
 		Method: cmp.Or(x.newMethod, x.method), Scheme: cmp.Or(x.in.Header.Get("X-Forwarded-Proto"), x.scheme),
-		Host: x.host, Path: x.path, Query: x.query, Target: x.in.RequestURI, Header: x.in.Header, Client: cmp.Or(x.real, x.client),
+		Host: x.host, Path: x.path, Query: x.query, Target: x.in.RequestURI, UpstreamPath: x.upstreamPath,
+		Header: x.in.Header, Client: cmp.Or(x.real, x.client),
 	}
 	if r.Upgrade = x.upgrade != ""; x.in.ContentLength != 0 && !r.Upgrade {
 		r.ReadBody = func() ([]byte, error) { return x.holdBody(wire.MaxBody) }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -49,6 +50,8 @@ type routeMatch struct {
 	cookies []cookieMatch
 	state   []condition
 	share   float64 // of the requests, which the routes of a virtual host divide alike
+	// original is set if the route forwards the path as the client wrote it: see wire.OriginalPathState.
+	original bool
 }
 
 type pathKind int
@@ -192,7 +195,9 @@ func newRouteMatch(m *routev3.RouteMatch) (routeMatch, error) {
 	if out.cookies, err = newCookieMatches(m.GetCookies()); err != nil {
 		return out, err
 	}
-	out.state, err = newStateMatches(m.GetFilterState())
+	states := slices.DeleteFunc(slices.Clone(m.GetFilterState()), func(s *matcherv3.FilterStateMatcher) bool { return s.GetKey() == wire.OriginalPathState })
+	out.original = len(states) < len(m.GetFilterState())
+	out.state, err = newStateMatches(states)
 	return out, err
 }
 
@@ -358,19 +363,26 @@ func goSubstitution(s string, groups int) (string, error) {
 	return b.String(), nil
 }
 
-// rewritePath applies the route's rewrite to the path of a request.
+// rewritePath gives a request the path for the upstream.
 func (r *route) rewritePath(x *exchange) {
-	f := r.forward
-	switch {
+	if r.match.original {
+		x.path = x.upstreamPath
+	} else {
+		x.path = r.rewritten(x.path)
+	}
+}
+
+// rewritten applies the route's rewrite to a path.
+func (r *route) rewritten(path string) string {
+	switch f := r.forward; {
 	case f.regexRewrite != nil:
 		// As in Envoy, an empty result leaves the path as it is.
-		x.path = cmp.Or(f.regexRewrite.pattern.ReplaceAllString(x.path, f.regexRewrite.substitution), x.path)
-	case f.prefixRewrite != "":
-		switch r.match.kind {
-		case pathPrefix, pathSeparatedPrefix:
-			x.path = f.prefixRewrite + x.path[len(r.match.path):]
-		case pathExact, pathRegex:
-			x.path = f.prefixRewrite
-		}
+		return cmp.Or(f.regexRewrite.pattern.ReplaceAllString(path, f.regexRewrite.substitution), path)
+	case f.prefixRewrite == "":
+		return path
+	case r.match.kind == pathExact || r.match.kind == pathRegex:
+		return f.prefixRewrite
+	default:
+		return f.prefixRewrite + path[min(len(r.match.path), len(path)):] // an original path may be shorter
 	}
 }

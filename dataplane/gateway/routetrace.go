@@ -189,6 +189,8 @@ func (x *exchange) matchingRoutes(vhost []byte) ([]routing.Route, error) {
 		x.route = r
 		taken := routing.Route{Route: one, Share: min(match.share, 1) - x.random, RefusesUpgrade: !x.chooseUpgrade()}
 		switch {
+		case x.keepOriginalPath() != nil:
+			taken.Status = ambiguousPath.status
 		case r.direct != nil:
 			taken.Status = r.direct.status
 		case r.redirect != nil:

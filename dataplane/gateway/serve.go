@@ -276,16 +276,17 @@ func (x *exchange) parseTarget() *reply {
 		return badRequest
 	}
 	x.path, x.query, x.hasQuery = cutQuery(target)
+	x.clientPath = x.path
 	return nil
 }
 
 // route finds the filter chain, route and cluster of a request in one table, and takes a
 // reference to the cluster. It returns a reply if there is no route.
 func (s *listenerServer) route(x *exchange) *reply {
-	path, host := x.path, x.host
+	host := x.host
 	for {
 		x.table = s.gw.table.Load()
-		x.path, x.host = path, host
+		x.path, x.host = x.clientPath, host
 		if bad := s.routeIn(x); bad != nil {
 			return bad
 		}
@@ -334,7 +335,7 @@ func (s *listenerServer) routeIn(x *exchange) *reply {
 		x.cluster.name, x.cluster.weighted = x.route.forward.choose()
 		x.cluster.cluster, _ = x.table.clusters.Get([]byte(x.cluster.name))
 	}
-	return nil
+	return x.keepOriginalPath()
 }
 
 // serverName returns the SNI of the connection, empty for none.

@@ -127,7 +127,7 @@ func (p *proxyCache) invalidate(r *extension.Request, key storeKey) {
 
 func (p *proxyCache) keyOf(r *extension.Request) storeKey {
 	// With the scheme, or a redirect to HTTPS would be kept for HTTPS, too.
-	parts := append(values(r, p.Key), p.id, r.Scheme, strconv.FormatBool(r.Method == http.MethodPost && slices.Contains(p.Methods, r.Method)))
+	parts := append(values(r, p.Key), p.id, r.Scheme, r.UpstreamPath, strconv.FormatBool(r.Method == http.MethodPost && slices.Contains(p.Methods, r.Method)))
 	for _, text := range p.Key {
 		parts = append(parts, fmt.Sprintf("%q", occurrences(r, text)))
 	}

@@ -489,6 +489,9 @@ func (c *routeCompiler) routes(list []alternative, p pattern, conditions *condit
 	if output.Answered() {
 		return before, ""
 	}
+	if output.Rewrite.Original {
+		routes = c.onlyForGateways(routes, p, output)
+	}
 	return append(before, routes...), ""
 }
 
@@ -578,6 +581,8 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 		regexRewrite("^(?s:.*)$", strings.ReplaceAll(rewrite.Path, `\`, `\\`))
 	case rewrite.Computed, len(rewrite.Regexes) > 0 && strip != "":
 		return "a stripped path prefix cannot be combined with proxy-rewrite's regex_uri"
+	case len(rewrite.Regexes) > 0 && rewrite.Original: // the lighter forms suit only the normalized path
+		regexRewrite(rewrite.Regexes[0].Shortest())
 	case len(rewrite.Regexes) > 0 && p.exact:
 		action.PrefixRewrite = rewrite.Regexes[0].Rewritten(p.literal)
 	case len(rewrite.Regexes) > 0 && !c.view.Level().Has(level.LightRewrites):
@@ -587,7 +592,7 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 			regexRewrite(rewrite.Regexes[0].Shortest())
 		}
 	case strip == "":
-	case !p.exact && (p.parameters != "" || hasSpellings(p.literal)):
+	case rewrite.Original, !p.exact && (p.parameters != "" || hasSpellings(p.literal)):
 		regexRewrite("^"+spellings(strip), "")
 	default:
 		action.PrefixRewrite = p.literal[len(strip):]

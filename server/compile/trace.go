@@ -189,6 +189,9 @@ func (t *requestTrace) routed() error {
 	}
 	closed := slices.IndexFunc(t.faults, func(f fault) bool { return f.effect == closedRoute && f.object.ID == route.GetId() })
 	nowhere := first.GetRoute().GetCluster() == missingCluster
+	if needsOriginalPath(first.Route) {
+		t.note("Only the embedded gateway forwards the original path, as traced. Envoy responds with 503.")
+	}
 	switch {
 	case t.refusesPlainHTTP(first.Route):
 		t.respond(403, "the host's ssl requires client certificates, so it is not served over plain HTTP; see client.allow_plain_http")
@@ -207,6 +210,9 @@ func (t *requestTrace) routed() error {
 		t.reject(405, "the method TRACE is never forwarded")
 	case first.GetName() == "" && first.Status == 400:
 		t.reject(400, "the request is ambiguous: an upstream could read its path, method or parameters differently, and so bypass a route's conditions or plugins")
+		return nil
+	case needsOriginalPath(first.Route) && first.Status == 400:
+		t.reject(400, "the original path has a segment . or .., or the route's rewrite would treat it differently from the normalized path")
 		return nil
 	case closed >= 0:
 		t.respond(first.Status, "the route cannot be compiled; `muster dp status` shows why")

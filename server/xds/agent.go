@@ -6,6 +6,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 
 	"github.com/musterhq/muster/internal/node"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/server/xds/session"
@@ -20,14 +21,17 @@ func needsSeparateSSLs(n *corev3.Node) bool {
 
 // envoyWarnings returns Stream.Warnings for a client, nil if it can have none.
 func envoyWarnings(n *corev3.Node, c session.Client, feed Feed) func() []string {
-	alone := c.Family == session.Envoy && !n.GetMetadata().GetFields()[wire.MetadataAgent].GetBoolValue()
-	exposed := c.View.InternalTLS && node.KeepsRefusedUploads(c.Agent)
-	if !alone && !exposed {
+	if c.Family != session.Envoy {
 		return nil
 	}
+	alone := !n.GetMetadata().GetFields()[wire.MetadataAgent].GetBoolValue()
+	exposed := c.View.InternalTLS && node.KeepsRefusedUploads(c.Agent)
 	return func() (warnings []string) {
 		s := feed.Current()
-		if exposed && s != nil {
+		if s == nil {
+			return nil
+		}
+		if exposed {
 			if https, found := s.Set(wire.ListenerType, snapshot.View{}).Get(compile.ListenerHTTPS); found && compile.SharesTLS(https.Body) {
 				warnings = append(warnings, node.ExposedToUploads)
 			}
@@ -35,35 +39,53 @@ func envoyWarnings(n *corev3.Node, c session.Client, feed Feed) func() []string 
 		if alone {
 			warnings = append(warnings, needAgent(s)...)
 		}
-		return warnings
+		return append(warnings, needGateway(s)...)
 	}
 }
 
-// maxNamed bounds the objects in the warning of needAgent.
-const maxNamed = 20
-
 // needAgent returns the warning for an Envoy without an agent, if any object needs one.
 func needAgent(s *snapshot.Snapshot) []string {
-	if s == nil {
+	named := listSecrets(s, wire.ExtensionSecrets, func(name string, origins []resource.Key) string {
+		plugin, object, _ := strings.Cut(name, "/")
+		if plugin == wire.ConsumerLimit {
+			return "" // local limits have these, too
+		}
+		if len(origins) > 0 { // a relay knows none
+			object = origins[0].String()
+		}
+		return plugin + " on " + object
+	})
+	if named == "" {
 		return nil
 	}
+	return []string{"no agent runs " + named + "; see docs/operate/agent-plugins.md"}
+}
+
+// needGateway returns the warning for an Envoy, if any object forwards original paths.
+func needGateway(s *snapshot.Snapshot) []string {
+	named := listSecrets(s, wire.OriginalPathSecrets, func(object string, _ []resource.Key) string { return object })
+	if named == "" {
+		return nil
+	}
+	return []string{"responds with 503 for " + named + ": only the embedded gateway supports use_real_request_uri_unsafe; see docs/traffic/routes.md"}
+}
+
+// maxNamed bounds the objects in a warning.
+const maxNamed = 20
+
+// listSecrets lists the secrets with a prefix. describe gets the rest of a name, and returns "" to omit the secret.
+func listSecrets(s *snapshot.Snapshot, prefix string, describe func(name string, origins []resource.Key) string) string {
 	var named []string
-	for r := range s.Set(wire.SecretType, snapshot.View{}).Under(wire.ExtensionSecrets) {
-		if strings.HasPrefix(r.Name, wire.ExtensionSecrets+wire.ConsumerLimit+"/") {
-			continue // local limits have these, too
+	for r := range s.Set(wire.SecretType, snapshot.View{}).Under(prefix) {
+		text := describe(strings.TrimPrefix(r.Name, prefix), r.Origins)
+		if text == "" {
+			continue
 		}
 		if len(named) == maxNamed {
 			named = append(named, "and more")
 			break
 		}
-		plugin, object, _ := strings.Cut(strings.TrimPrefix(r.Name, wire.ExtensionSecrets), "/")
-		if len(r.Origins) > 0 { // a relay knows none
-			object = r.Origins[0].String()
-		}
-		named = append(named, plugin+" on "+object)
+		named = append(named, text)
 	}
-	if named == nil {
-		return nil
-	}
-	return []string{"no agent runs " + strings.Join(named, ", ") + "; see docs/operate/agent-plugins.md"}
+	return strings.Join(named, ", ")
 }

@@ -152,7 +152,7 @@ func (s *site) startEnvoyAt(t testing.TB, group string, binary envoy.Binary, add
 	p := &plane{
 		name: "envoy-" + binary.Name(),
 		id:   fmt.Sprintf("envoy-%s-%d", binary.Name(), port[0]),
-		gate: behaviour.Gate{HTTP: net.JoinHostPort(address, strconv.Itoa(port[0])), HTTPS: net.JoinHostPort(address, strconv.Itoa(port[1]))},
+		gate: behaviour.Gate{HTTP: net.JoinHostPort(address, strconv.Itoa(port[0])), HTTPS: net.JoinHostPort(address, strconv.Itoa(port[1])), Envoy: true},
 	}
 	servers := strings.Join(s.XDSAddrs, ",")
 	if strings.HasPrefix(group, withAgents) {

@@ -59,6 +59,7 @@ func contradiction(e behaviour.Exchange, trace *musterv1.TraceRequestResponse) e
 	switch forwarded := trace.GetOutcome() == musterv1.TraceOutcome_TRACE_OUTCOME_FORWARDED; {
 	case strings.Contains(trace.GetReason(), "stream routes"), strings.Contains(trace.GetReason(), "protocol is t"):
 		return nil // it makes no claim about connections that are forwarded whole
+	case e.Status == http.StatusServiceUnavailable && strings.Contains(notes, "Envoy responds with 503"):
 	case e.Status >= http.StatusMultipleChoices && runs(0, "forward-auth"):
 		return nil // the backend may be the one that it asks
 	case (e.BackendPort != "" || e.Status == http.StatusSwitchingProtocols) && !forwarded:

@@ -111,6 +111,8 @@ type Rewrite struct {
 	// Computed is set if package extension makes the path and the query. Regexes is then empty, and Path is a
 	// template, or "" if the new path depends on the old one.
 	Computed bool
+	// Original is set if the upstream gets the path as the client wrote it, after Regexes. Path and Computed are not set then.
+	Original bool
 
 	// Deprecated: only [Plugins.Route] sets them. Use Regexes.
 	Pattern, Substitution string

@@ -31,9 +31,11 @@ func proxyRewrite() Plugin {
 		},
 		"additionalProperties": {}
 	},
-	"scheme": {"x-ignored": "the scheme of the upstream"},
-	"use_real_request_uri_unsafe": {"type": "boolean", "default": false, "x-only": [false], "x-reason": "Envoy routes and forwards the normalised path",
-		"description": "Whether the path goes upstream as the client wrote it."}`
+	"scheme": {"x-ignored": "the scheme of the upstream"}`
+	const original = `"use_real_request_uri_unsafe": {"type": "boolean", "default": false,
+		"description": "Whether the path goes upstream as the client wrote it. Only the embedded gateway serves such a route."},`
+	const normalized = `"use_real_request_uri_unsafe": {"type": "boolean", "default": false, "x-only": [false], "x-reason": "only routes and services can change the path",
+		"description": "Whether the path goes upstream as the client wrote it."},`
 	const method = `"method": {"type": "string", "enum": ["GET", "POST", "PUT", "HEAD", "DELETE", "OPTIONS", "MKCOL", "COPY", "MOVE", "PROPFIND", "LOCK", "UNLOCK", "PATCH", "TRACE"],
 		"description": "The method that is sent upstream."},`
 	return Plugin{
@@ -57,7 +59,10 @@ parameter's value they cannot add another parameter, and a request that would pu
 Afterwards, variables such as $args in logs and response headers have the new query.
 
 For a query, for variables in uri other than $uri, and for groups in headers, Envoy needs
-[an agent](../operate/agent-plugins.md); without one it responds with 503.`,
+[an agent](../operate/agent-plugins.md); without one it responds with 503.
+
+With use_real_request_uri_unsafe the upstream gets [the original path](../traffic/routes.md#paths-with-escaped-slashes), while routes and
+plugins see the normalized one. Envoy responds with 503 on such a route.`,
 		Example: `
 services:
   - name: shop
@@ -82,7 +87,7 @@ global_rules:
 				"uri": {"type": "string", "minLength": 1, "maxLength": 4096, "pattern": "^/", "description": "The path that is sent upstream, with an optional query. It may contain the variables of cache keys, such as $uri or $arg_id. The request's query is preserved."},
 				"regex_uri": {"type": "array", "minItems": 2, "items": {"type": "string"}, "description": "A regular expression and the replacement for its first match in the path; $1 is its first group. With several pairs, the first that matches applies."},
 				"host": {"type": "string", "pattern": "^[0-9a-zA-Z-._]+(:[0-9]{1,5})?$", "description": "The Host that is sent upstream, unless the upstream has pass_host rewrite or node."},
-				`+method+headers+`
+				`+method+original+headers+`
 			}
 		}`).on(`{
 			"type": "object",
@@ -90,7 +95,7 @@ global_rules:
 				"uri": {"x-unsupported": "a global rule cannot change the path"},
 				"regex_uri": {"x-unsupported": "a global rule cannot change the path"},
 				"host": {"x-unsupported": "a global rule cannot change the host"},
-				`+method+headers+`
+				`+method+normalized+headers+`
 			}
 		}`, resource.WhereGlobalRule).on(`{
 			"type": "object",
@@ -99,7 +104,7 @@ global_rules:
 				"regex_uri": {"x-unsupported": "a consumer's plugin changes headers only"},
 				"host": {"x-unsupported": "a consumer's plugin changes headers only"},
 				"method": {"x-unsupported": "a consumer's plugin changes headers only"},
-				`+headers+`
+				`+normalized+headers+`
 			}
 		}`, resource.WhereConsumer, resource.WhereConsumerGroup),
 		Check: checkProxyRewrite,
@@ -129,7 +134,7 @@ func checkProxyRewrite(config Config) resource.Problems {
 		problems = append(problems, problemAt("", resource.CodeRequired, "needs at least one field", "uri, regex_uri, host or headers")...)
 	}
 	uri := fields["uri"].GetStringValue()
-	problems = slices.Concat(problems, checkPath("uri", uri), checkPathVariables(config))
+	problems = slices.Concat(problems, checkPath("uri", uri), checkPathVariables(config), checkOriginalPath(config))
 	if pair := fields["regex_uri"].GetListValue().GetValues(); pair != nil {
 		if fields["uri"] != nil {
 			problems = append(problems, problemAt("regex_uri", resource.CodeConflict, "has no effect when uri is set", "remove one of them")...)
@@ -293,6 +298,9 @@ func compileProxyRewrite(out *Output, config Config) {
 		out.Rewrite.Regexes = []Regex{{"^.*$", oldPath.ReplaceAllLiteralString(uri, "${0}")}}
 	default:
 		out.Rewrite.Path = uri
+	}
+	if fields[originalPathField].GetBoolValue() {
+		out.forwardOriginalPath()
 	}
 	headers := out.captureGroups(config).GetFields()["headers"].GetStructValue()
 	switch method := fields["method"].GetStringValue(); {

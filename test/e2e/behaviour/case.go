@@ -90,6 +90,8 @@ type Step struct {
 	Expect Expect `yaml:"expect"`
 	// BelowLevel5, if set, is what groups of a lower feature level give instead.
 	BelowLevel5 *Expect `yaml:"below_level_5"`
+	// OnEnvoy, if set, is what Envoy gives instead. The manual's comparison of data planes must have the difference.
+	OnEnvoy *Expect `yaml:"on_envoy"`
 }
 
 // Expect is the expected outcome of a request. Fields that are not set are not compared.

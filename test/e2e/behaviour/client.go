@@ -23,7 +23,11 @@ import (
 )
 
 // Gate is where a data plane listens, the file of its access log and the URL of its metrics.
-type Gate struct{ HTTP, HTTPS, Log, Metrics string }
+type Gate struct {
+	HTTP, HTTPS, Log, Metrics string
+	// Envoy is set if the data plane is one.
+	Envoy bool
+}
 
 // answerTimeout bounds one request.
 const answerTimeout = 20 * time.Second

@@ -80,6 +80,9 @@ func (w *World) step(ctx context.Context, c *Case, gate Gate, s Step, apply func
 		sleep.For(ctx, s.Wait)
 		return ctx.Err()
 	}
+	if gate.Envoy && s.OnEnvoy != nil {
+		s.Expect = *s.OnEnvoy
+	}
 	deadline := time.Now().Add(s.Eventually)
 	for {
 		err := w.request(ctx, gate, s)

@@ -1,0 +1,64 @@
+package gateway
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+)
+
+// ambiguousPath refuses a path that a route cannot forward as the client wrote it.
+var ambiguousPath = &reply{status: http.StatusBadRequest, reason: "ambiguous_original_path"}
+
+// keepOriginalPath notes the path for the upstream if the request's route forwards the original one. The result is
+// always a spelling of the path that the upstream would get otherwise, so a rewrite cannot be evaded by a spelling
+// that it does not match.
+func (x *exchange) keepOriginalPath() *reply {
+	x.upstreamPath = ""
+	if !x.route.match.original || x.route.forward == nil {
+		return nil
+	}
+	path := x.route.rewritten(x.clientPath)
+	if hasDotSegment(x.clientPath) || hasDotSegment(path) || !samePath(path, x.route.rewritten(x.path)) {
+		return ambiguousPath
+	}
+	if strings.HasPrefix(path, "//") {
+		path = withEscapes(path)
+	}
+	x.upstreamPath = path
+	return nil
+}
+
+// hasDotSegment reports whether an upstream may find the segment `.` or `..` in a path. Upstreams differ in
+// whether they decode first, take a backslash for a slash, and ignore what follows a semicolon.
+func hasDotSegment(path string) bool {
+	decoded, _ := url.PathUnescape(path) // samePath refuses an invalid escape
+	for segment := range strings.FieldsFuncSeq(decoded, func(c rune) bool { return c == '/' || c == '\\' }) {
+		if name, _, _ := strings.Cut(segment, ";"); name == "." || name == ".." {
+			return true
+		}
+	}
+	return false
+}
+
+// samePath reports whether two paths are valid, and equal once they are normalized.
+func samePath(a, b string) bool {
+	a, validA := canonicalPath(escapedSlashes.Replace(a))
+	b, validB := canonicalPath(escapedSlashes.Replace(b))
+	// With a last segment, because mergeSlashes leaves two slashes of a path that has nothing else.
+	return validA && validB && mergeSlashes(a+"x") == mergeSlashes(b+"x")
+}
+
+// withEscapes escapes the bytes that are not allowed in a path. If one that begins with two slashes has any,
+// net/url encodes the whole path anew, which decodes its escaped slashes.
+func withEscapes(path string) string {
+	var out []byte
+	for _, c := range []byte(path) {
+		if c == '/' || c == '%' || pathByte(c) {
+			out = append(out, c)
+		} else {
+			out = fmt.Appendf(out, "%%%02X", c)
+		}
+	}
+	return string(out)
+}
