@@ -29,8 +29,7 @@ envoy.extensions.filters.http.buffer.v3.BufferPerRoute: buffer
 	},
 }
 
-// bodyLimit refuses requests with longer bodies. It holds only those that do not tell their
-// length.
+// bodyLimit holds a request until its body is complete, and refuses longer bodies.
 type bodyLimit int64
 
 func (l bodyLimit) begin(override any) activeFilter {
@@ -42,10 +41,7 @@ func (l bodyLimit) begin(override any) activeFilter {
 
 func (l bodyLimit) request(x *exchange) *reply {
 	tooLong := &reply{status: http.StatusRequestEntityTooLarge, body: "Payload Too Large", reason: "request_payload_too_large"}
-	if x.in.ContentLength >= 0 {
-		if x.in.ContentLength > int64(l) {
-			return tooLong
-		}
+	if complete := x.in.ContentLength == 0 || x.buffered; complete && x.in.ContentLength <= int64(l) {
 		return nil
 	}
 	switch _, err := x.holdBody(int64(l)); {

@@ -6,6 +6,11 @@ package level
 
 // These change what stored objects do. The preview of a raise names the objects:
 const (
+	// BufferedRequests: `proxy-control` with an explicit `request_buffering: true` holds each body in memory until it is complete. One above the
+	// limit of `client-control`, or else above 8 MiB, gets 413. Below the level, bodies are streamed.
+	//
+	// Remedy: Remove the field to keep streaming, or set `max_body_size` of `client-control` for larger bodies.
+	BufferedRequests = level6 | Feature(Checked) | iota
 	// RefusedBypasses: A change is rejected if it lets a route take requests from one with the
 	// [same path and priority](../change/files.md#routes-with-the-same-path) whose guard it lacks. Stored routes are served as before.
 	//

@@ -1,6 +1,9 @@
 package compile
 
 import (
+	"slices"
+	"strings"
+
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
@@ -16,18 +19,30 @@ import (
 // meets the filter.
 
 // unbuffered returns copies of a route with a body limit, without the filter: for requests with
-// Content-Length, which tooLarge has checked, and for WebSockets, which never end.
-func unbuffered(route *routev3.Route) []*routev3.Route {
+// Content-Length, which tooLarge has checked, unless all are to be buffered, and for WebSockets, which never end.
+func unbuffered(route *routev3.Route, o *plugin.Output) (out []*routev3.Route) {
 	if route.TypedPerFilterConfig[plugin.BodyLimit] == nil && route.TypedPerFilterConfig[plugin.StreamedBodyLimit] == nil {
 		return nil
 	}
-	out := []*routev3.Route{withoutBuffer(route, "content-length")}
+	if !o.Buffered {
+		out = append(out, withoutBuffer(route, "content-length"))
+	}
 	if len(route.GetRoute().GetUpgradeConfigs()) > 0 {
 		socket := withoutBuffer(route, "upgrade") // Envoy has removed the header from other requests
 		socket.Match.Headers = append(socket.Match.Headers, absent(wire.ChunkedHeader))
 		out = append(out, socket)
 	}
 	return out
+}
+
+// withoutGRPCBuffering omits proxy-control if the route's upstream speaks gRPC, whose streams would stall. APISIX does not
+// buffer them either.
+func (c *routeCompiler) withoutGRPCBuffering(configs []plugin.Configured) []plugin.Configured {
+	at := slices.IndexFunc(configs, func(p plugin.Configured) bool { return p.Name == plugin.ProxyControl })
+	if at < 0 || !strings.HasPrefix(c.upstreamOfRoute().GetScheme(), "grpc") {
+		return configs
+	}
+	return slices.Concat(configs[:at], configs[at+1:])
 }
 
 // tooLarge returns the routes that refuse a Content-Length above the limit without waiting for the body.

@@ -40,6 +40,7 @@ func effectExamples() []effectExample {
 	const limit, login = `limit-count: {count: 1, time_window: 1`, `client_secret: s, redirect_uri: /a, `
 	const multi = `multi-auth: {auth_plugins: [{basic-auth: {}}, {key-auth: {}}]}`
 	return []effectExample{
+		{level.BufferedRequests, with(`proxy-control: {request_buffering: true}`), "route/r plugins.proxy-control.request_buffering", "request_buffering: true", ""},
 		{
 			level.RefusedBypasses,
 			`routes: [{id: read, uri: /a, methods: [GET], upstream: {` + nodes + `}}, {id: write, uri: /a, plugins: {key-auth: {}}, upstream: {` + nodes + `}}]`,

@@ -106,7 +106,7 @@ func (c *routeCompiler) conditions() *conditions {
 // compile compiles the route. The result is of no use if the route has failed.
 func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 	configs := pluginsOf(c.view, c.service, c.route)
-	variants := c.variants(configs)
+	variants := c.variants(c.withoutGRPCBuffering(configs))
 	all := variants[0].output
 	c.warnings = append(c.warnings, all.Warnings...)
 	brought, problems := clustersOf(c.view.Level(), all, c.meter, c.key)
@@ -481,7 +481,7 @@ func (c *routeCompiler) routes(list []alternative, p pattern, conditions *condit
 			a.apply(route.Match)
 			route.Match.Headers = slices.Concat(route.Match.Headers, r.when)
 			c.expect(route)
-			routes = append(append(routes, unbuffered(route)...), route)
+			routes = append(append(routes, unbuffered(route, output)...), route)
 		}
 	}
 	last := routes[len(routes)-1]

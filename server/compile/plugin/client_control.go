@@ -36,6 +36,7 @@ func clientControl() Plugin {
 A request with Content-Length is checked by that header, and its body is streamed. A body without it is held in
 memory until it is complete, unless streaming is true: set that for large limits and for gRPC streams. WebSocket
 messages are not limited. Other plugins run first: a request that one of them also rejects gets that plugin's status.
+With request_buffering of proxy-control, all bodies are held.
 
 With streaming, the upstream sees an aborted request when such a body exceeds the limit. Envoy needs
 [an agent](../operate/agent-plugins.md) to count these bodies; without one it responds to them with 503.
@@ -77,21 +78,29 @@ services:
 				out.configure(ownBodyLimit, switchedOff())
 				out.configure(ownBodyLength, switchedOff())
 			}
-			most := uint32(config.GetFields()["max_body_size"].GetNumberValue())
-			if most == 0 {
-				return
-			}
-			out.MaxBody = most
-			if config.GetFields()["streaming"].GetBoolValue() {
+			switch most := maxBodySize(config); {
+			case most == 0, out.buffersRequests(): // proxy-control applies the limit
+			case config.GetFields()["streaming"].GetBoolValue():
+				out.MaxBody = most
 				out.callBy(StreamedBodyLimit, BodyLimit, map[string]any{"max_body_size": most}, failClosed)
-				return
+			default:
+				out.holdBodies(most)
 			}
-			out.configure(BodyLimit, &bufferv3.BufferPerRoute{Override: &bufferv3.BufferPerRoute_Buffer{
-				Buffer: &bufferv3.Buffer{MaxRequestBytes: wrapperspb.UInt32(most)},
-			}})
-			out.configure(BodyLength, longerThan(most))
 		},
 	}
+}
+
+func maxBodySize(config Config) uint32 {
+	return uint32(config.GetFields()["max_body_size"].GetNumberValue())
+}
+
+// holdBodies enables the buffer filter, and refuses bodies of more than limit bytes.
+func (o *Output) holdBodies(limit uint32) {
+	o.MaxBody = limit
+	o.configure(BodyLimit, &bufferv3.BufferPerRoute{Override: &bufferv3.BufferPerRoute_Buffer{
+		Buffer: &bufferv3.Buffer{MaxRequestBytes: wrapperspb.UInt32(limit)},
+	}})
+	o.configure(BodyLength, longerThan(limit))
 }
 
 // longerThan refuses requests with a larger Content-Length.

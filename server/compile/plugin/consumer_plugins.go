@@ -125,7 +125,7 @@ func (o *Output) finishConsumer(username string) {
 // compileOwnBodyLimit is client-control for a consumer. Envoy's buffer filter enforces the limit. WebSockets
 // and bodies with a small enough Content-Length pass it by.
 func compileOwnBodyLimit(out *Output, _ string, config Config) {
-	most := uint32(config.GetFields()["max_body_size"].GetNumberValue())
+	most := maxBodySize(config)
 	if out.lacksOwnFilters("") || most == 0 {
 		return
 	}

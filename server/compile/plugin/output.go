@@ -60,8 +60,10 @@ type Output struct {
 	Guards bool
 	// BodyBuffer is how much of a request's body Envoy must be able to hold, nil for what the connection allows.
 	BodyBuffer *wrapperspb.UInt64Value
-	// MaxBody is the limit of client-control on a request's body, 0 for none.
+	// MaxBody is the limit of client-control or proxy-control on a request's body, 0 for none.
 	MaxBody uint32
+	// Buffered is set if bodies with a Content-Length are held too.
+	Buffered bool
 	// Origins are those that may read the Answers, nil without cors.
 	Origins *Origins
 	// Preflight is the filter that answers preflight requests, "" without one.
