@@ -11,7 +11,12 @@ const (
 
 // ConsumerLimit is the plugin whose configurations, by username, are JSON strings: the id of the
 // limit-count that stands in place of the routes' own. A local limit has no configuration of that id.
+// The configuration that routes call holds CountedHeader instead, or is empty.
 const ConsumerLimit = "consumer-limit"
+
+// CountedHeader is set by the step ConsumerLimit on the requests that it admits. A later filter demands it of
+// consumers with a shared limit, because the call itself must fail open for all other requests.
+const CountedHeader = PrivateHeaderPrefix + "counted"
 
 // Limit configures a limit-count, limit-req or limit-conn that data planes share. Where a field is the
 // user's, it has the user's name.

@@ -90,6 +90,9 @@ func (c *consumerLimit) Request(ctx context.Context, r *extension.Request) *exte
 			}
 		}
 	}
+	if c.id == wire.CountedHeader {
+		r.Header.Set(wire.CountedHeader, "1")
+	}
 	return nil
 }
 

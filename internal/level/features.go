@@ -11,6 +11,11 @@ const (
 	//
 	// Remedy: Remove the field to keep streaming, or set `max_body_size` of `client-control` for larger bodies.
 	BufferedRequests = level6 | Feature(Checked) | iota
+	// ClosedConsumerLimits: An Envoy that reaches no agent responds with 503 to a consumer that has a [shared limit](../traffic/rate-limits.md), or
+	// whose consumer group has one. Below the level it does not enforce the limit.
+	//
+	// Remedy: Give each Envoy an agent, or set `allow_degradation: true` in the limit.
+	ClosedConsumerLimits
 	// RefusedBypasses: A change is rejected if it lets a route take requests from one with the
 	// [same path and priority](../change/files.md#routes-with-the-same-path) whose guard it lacks. Stored routes are served as before.
 	//

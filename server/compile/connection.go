@@ -121,6 +121,9 @@ func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen tel
 	if at.Has(level.RepeatedLogins) && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it
 		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, loginsAgain(at)...)
 	}
+	if at.Has(level.ClosedConsumerLimits) {
+		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, uncountedReply())
+	}
 	seen.trace(m)
 	return managerAt(at, m)
 }

@@ -40,6 +40,11 @@ func effectExamples() []effectExample {
 	const limit, login = `limit-count: {count: 1, time_window: 1`, `client_secret: s, redirect_uri: /a, `
 	const multi = `multi-auth: {auth_plugins: [{basic-auth: {}}, {key-auth: {}}]}`
 	return []effectExample{
+		{level.ClosedConsumerLimits, `consumers: [{username: ann, plugins: {` + limit + `, policy: group}}}]`, "consumer/ann plugins.limit-count.policy", "policy:", "allow_degradation: true, policy:"},
+		{
+			level.ClosedConsumerLimits, `consumer_groups: [{id: g, plugins: {limit-req: {rate: 1, burst: 0, key: remote_addr, policy: group}}}]`,
+			"consumer_group/g plugins.limit-req.policy", "policy:", "allow_degradation: true, policy:",
+		},
 		{level.BufferedRequests, with(`proxy-control: {request_buffering: true}`), "route/r plugins.proxy-control.request_buffering", "request_buffering: true", ""},
 		{
 			level.RefusedBypasses,

@@ -32,6 +32,15 @@ func refusals() []*hcmv3.ResponseMapper {
 	return all
 }
 
+// uncountedReply gives [plugin.UncountedPolicy] the status of other requests that need an agent.
+func uncountedReply() *hcmv3.ResponseMapper {
+	return &hcmv3.ResponseMapper{
+		Filter:     detailed("response.code_details.startsWith('rbac_access_denied_matched_policy[" + plugin.UncountedPolicy + "')"),
+		StatusCode: wrapperspb.UInt32(503),
+		Body:       inline("Service Unavailable"),
+	}
+}
+
 // hasLogins reports whether a filter is plugin.Logins with at least one login.
 func hasLogins(f *hcmv3.HttpFilter) bool {
 	return f.GetName() == plugin.LoginFilter && f.GetTypedConfig().MessageIs((*matchingv3.ExtensionWithMatcher)(nil))

@@ -132,6 +132,9 @@ func (t *txn) globalRules() {
 		beside := f.Beside()
 		plugin.AddFilters(perFilter, beside.PerFilter)
 		private = append(private, beside.PrivateHeaders...)
+		if f.Name == wire.AccessFilter && t.view.Level().Has(level.ClosedConsumerLimits) {
+			private = append(private, wire.CountedHeader)
+		}
 		if f.Name == plugin.RealIP {
 			toUpstream = append(toUpstream, headerOption(realIP, wire.RealClientFormat, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 		}

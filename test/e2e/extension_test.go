@@ -141,6 +141,32 @@ func TestExtension_EnvoyWithoutItsAgent(t *testing.T) {
 	}
 }
 
+func TestExtension_ConsumersLimitClosesWhileTheAgentIsDown(t *testing.T) {
+	t.Parallel()
+	if len(envoys) == 0 {
+		t.Skip("needs an Envoy: make e2e")
+	}
+	_, planes := extendedPlanes(t, withAgents+"consumers", `
+routes: [{id: r, uri: /r, upstream: {nodes: {"127.0.0.1:%d": 1}}, plugins: {key-auth: {}}}]
+consumers:
+- {username: counted, plugins: {key-auth: {key: counted}, limit-count: {count: 1000, time_window: 60, policy: group}}}
+- {username: paced, plugins: {key-auth: {key: paced}, limit-req: {rate: 1000, burst: 0, key: remote_addr, policy: group}}}
+- {username: free, plugins: {key-auth: {key: free}}}
+`)
+	for _, p := range planes[:len(planes)-1] {
+		expect := func(limited int) {
+			for key, want := range map[string]int{"counted": limited, "paced": limited, "free": 200} {
+				if got, _ := p.posted("/r?apikey="+key, "", false); got != want {
+					t.Errorf("%s: %s gets %d, want %d", p.name, key, got, want)
+				}
+			}
+		}
+		expect(200)
+		p.agent.stop()
+		expect(503)
+	}
+}
+
 func TestExtension_RouteDoesNotOpenAGlobalRule(t *testing.T) {
 	t.Parallel()
 	_, planes := extendedPlanes(t, "no-agent", extended+"global_rules: {hmac-auth: {}}\n")

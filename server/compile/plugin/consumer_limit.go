@@ -13,6 +13,7 @@ import (
 	extprocv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_proc/v3"
 	localratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/local_ratelimit/v3"
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
+	envoymatcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	metadatav3 "github.com/envoyproxy/go-control-plane/envoy/type/metadata/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/proto"
@@ -37,6 +38,10 @@ const (
 	// where the route's holds.
 	consumerLimit = "consumer-limit"
 	routeLimit    = "-"
+	// closedLimit is the entry's value in place of the owner of a shared limit that fails closed.
+	closedLimit = "closed"
+	// The namespace and key of the metadata that holds the entry's value.
+	ownerNamespace, ownerKey = "envoy.filters.http.rbac", consumerLimit + "_shadow_effective_policy_id"
 )
 
 // consumerLimitFilters act on all routes while a consumer has a limit.
@@ -82,8 +87,8 @@ func limitOf(username, owner string) *rbacv3.RBAC {
 func whoseLimit(otherwise string) *routev3.RateLimit_Action {
 	return &routev3.RateLimit_Action{ActionSpecifier: &routev3.RateLimit_Action_Metadata{Metadata: &routev3.RateLimit_Action_MetaData{
 		DescriptorKey: consumerLimit, DefaultValue: otherwise,
-		MetadataKey: &metadatav3.MetadataKey{Key: "envoy.filters.http.rbac", Path: []*metadatav3.MetadataKey_PathSegment{{
-			Segment: &metadatav3.MetadataKey_PathSegment_Key{Key: consumerLimit + "_shadow_effective_policy_id"},
+		MetadataKey: &metadatav3.MetadataKey{Key: ownerNamespace, Path: []*metadatav3.MetadataKey_PathSegment{{
+			Segment: &metadatav3.MetadataKey_PathSegment_Key{Key: ownerKey},
 		}}},
 	}}}
 }
@@ -92,8 +97,8 @@ func whoseLimit(otherwise string) *routev3.RateLimit_Action {
 const anyConsumer = "of/request"
 
 // consumerLimitStep is a step of all requests while a consumer has a shared limit. It fails open: otherwise
-// one consumer's limit would close every route of an Envoy without an agent. place is wire.GlobalStep or
-// wire.RouteStep.
+// one consumer's limit would close every route of an Envoy without an agent. See refuseUncounted. place is
+// wire.GlobalStep or wire.RouteStep.
 func consumerLimitStep(place string) proto.Message {
 	return &extprocv3.ExtProcPerRoute{Override: &extprocv3.ExtProcPerRoute_Overrides{Overrides: &extprocv3.ExtProcOverrides{
 		GrpcInitialMetadata: []*corev3.HeaderValue{{Key: place + wire.ConsumerLimit, Value: anyConsumer}},
@@ -104,8 +109,16 @@ func compileConsumerLimit(out *Output, username string, config Config) {
 	c := limitCountOf(config)
 	owner := out.owner.String()
 	defer out.claimGroup(config)
+	note := owner
+	if out.failsClosed(config) {
+		// One policy serves all these consumers: a header for each would triple their size.
+		note = closedLimit
+		ofConsumer := noted(ownerNamespace, ownerKey, &envoymatcherv3.StringMatcher{MatchPattern: &envoymatcherv3.StringMatcher_Exact{Exact: closedLimit}})
+		refusal := choosing(&matcherv3.Matcher{OnNoMatch: refuseUncounted(both(ofConsumer, headerMissing(wire.CountedHeader)))})
+		out.add(Part{Plugin: "limit-count", Name: ownLimitCount, Unique: closedLimit, Config: packed(refusal).Value})
+	}
 	if username != "" {
-		out.join(Part{Plugin: "limit-count", Name: consumerLimitsFilter, Config: packed(limitOf(username, owner)).Value})
+		out.join(Part{Plugin: "limit-count", Name: consumerLimitsFilter, Config: packed(limitOf(username, note)).Value})
 		out.join(Delivered(wire.ConsumerLimit, username, owner)) // shared limits of routes pass the consumer over
 	}
 	if isShared(config) {
@@ -141,13 +154,37 @@ func compileConsumerLimitReq(out *Output, _ string, config Config) {
 	}
 	out.selectOwn(ownLimitReq, out.owner.String())
 	out.need(ownLimitReq) // for the removal of the header
+	if out.failsClosed(config) {
+		out.add(ownPart("limit-count", ownLimitReq, out.owner.String(), refuseUncounted(headerMissing(wire.CountedHeader))))
+	}
 	out.deliverOwnLimit(config)
+}
+
+// failsClosed reports whether the limit of a consumer or consumer group refuses requests while Envoy reaches no agent.
+func (o *Output) failsClosed(config Config) bool {
+	if !isShared(config) || config.GetFields()["allow_degradation"].GetBoolValue() {
+		return false
+	}
+	o.record(level.ClosedConsumerLimits, "policy")
+	return o.level.Has(level.ClosedConsumerLimits)
+}
+
+// UncountedPolicy is the name of the policy that refuses a consumer whose shared limit no agent has applied.
+const UncountedPolicy = "503:uncounted"
+
+// refuseUncounted returns a filter for a composite that follows the call of consumerLimitStep.
+func refuseUncounted(when *rbacconfigv3.Permission) *matcherv3.Matcher_OnMatch {
+	return inPlace(packed(denyRoute(UncountedPolicy, anyClient(when)).GetRbac()))
 }
 
 // deliverOwnLimit has package extension apply a shared limit of a consumer or consumer group.
 func (o *Output) deliverOwnLimit(config Config) {
 	o.deliver(o.plugin, o.owner.String(), sharedLimit(o, config))
-	o.deliver(wire.ConsumerLimit, anyConsumer, "")
+	header := ""
+	if o.level.Has(level.ClosedConsumerLimits) {
+		header = wire.CountedHeader
+	}
+	o.deliver(wire.ConsumerLimit, anyConsumer, header)
 	if o.level.Has(level.APISIXOrder) {
 		o.need(wire.AccessFilter)
 	} else {
