@@ -1,5 +1,7 @@
 package wire
 
+import "strings"
+
 // Where a limit is counted.
 const (
 	PolicyLocal    = "local"
@@ -17,6 +19,18 @@ const ConsumerLimit = "consumer-limit"
 // CountedHeader is set by the step ConsumerLimit on the requests that it admits. A later filter demands it of
 // consumers with a shared limit, because the call itself must fail open for all other requests.
 const CountedHeader = PrivateHeaderPrefix + "counted"
+
+// FixedWindows is the name of an empty secret. While a group has it, embedded gateways count the descriptors of
+// limit-count in fixed windows. Envoy's filter has no field that could say so.
+const FixedWindows = "limits/fixed-windows"
+
+// RateCounterPrefix begins the first value of a limit-req's descriptors in the filters that it shares with limit-count.
+const RateCounterPrefix = "limit-req/"
+
+// IsLimitCount reports whether a descriptor is one of limit-count, by its filter's stat_prefix and its first value.
+func IsLimitCount(filter, value string) bool {
+	return strings.Contains(filter, LimitFilter) && !strings.HasPrefix(value, RateCounterPrefix)
+}
 
 // Limit configures a limit-count, limit-req or limit-conn that data planes share. Where a field is the
 // user's, it has the user's name.

@@ -12,14 +12,16 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 )
 
-// bucket is a token bucket that refills continuously. It is safe for concurrent use.
+// bucket is a token bucket. It refills continuously with take, or at the end of each window with takeInWindow.
+// It is safe for concurrent use.
 type bucket struct {
-	max, rate float64 // tokens; tokens a second
+	max, rate float64       // tokens; tokens a second
+	window    time.Duration // 0 unless it is the counter of a limit-count
 	now       func() time.Time
 
 	mu     sync.Mutex
 	tokens float64
-	at     time.Time
+	at     time.Time // of the last refill
 }
 
 func newBucket(tb *typev3.TokenBucket, now func() time.Time) (*bucket, error) {
@@ -37,7 +39,7 @@ func newBucket(tb *typev3.TokenBucket, now func() time.Time) (*bucket, error) {
 
 // like returns a full bucket of the same size and rate.
 func (b *bucket) like() *bucket {
-	return &bucket{max: b.max, rate: b.rate, now: b.now, tokens: b.max, at: b.now()}
+	return &bucket{max: b.max, rate: b.rate, window: b.window, now: b.now, tokens: b.max, at: b.now()}
 }
 
 func (b *bucket) same(o *bucket) bool { return b.max == o.max && b.rate == o.rate }
@@ -54,16 +56,34 @@ func (b *bucket) take() bool {
 	return true
 }
 
+// quota is what the X-RateLimit headers say. reset is in seconds.
+type quota struct{ limit, remaining, reset int }
+
+// takeInWindow counts a request in a fixed window, which begins with its first request. It reports whether the
+// request is within the limit, and what then remains of the window.
+func (b *bucket) takeInWindow() (left quota, allowed bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.now()
+	if b.tokens == b.max || now.Sub(b.at) >= b.window {
+		b.tokens, b.at = b.max, now
+	}
+	if allowed = b.tokens >= 1; allowed {
+		b.tokens--
+	}
+	return quota{int(b.max), int(b.tokens), int(math.Ceil((b.window - now.Sub(b.at)).Seconds()))}, allowed
+}
+
 // remaining returns the whole tokens that are left, and when there are none the
 // seconds until the next.
-func (b *bucket) remaining() (tokens, reset int) {
+func (b *bucket) remaining() quota {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.refill()
 	if b.tokens < 1 {
-		return 0, int(math.Ceil((1 - b.tokens) / b.rate))
+		return quota{limit: int(b.max), reset: int(math.Ceil((1 - b.tokens) / b.rate))}
 	}
-	return int(b.tokens), 0
+	return quota{limit: int(b.max), remaining: int(b.tokens)}
 }
 
 func (b *bucket) refill() {

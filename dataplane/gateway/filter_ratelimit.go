@@ -13,6 +13,8 @@ import (
 	localratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/local_ratelimit/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/wire"
 )
 
 var rateLimitType = filterType{
@@ -91,9 +93,10 @@ func newRateLimitFilter(m *localratelimitv3.LocalRateLimit, old *rateLimitFilter
 		return nil, err
 	}
 	if m.GetTokenBucket() != nil {
-		if f.defaults, err = carryOver(old.defaults, m.GetTokenBucket(), now); err != nil {
+		if f.defaults, err = newBucket(m.GetTokenBucket(), now); err != nil {
 			return nil, fmt.Errorf("token_bucket: %w", err)
 		}
+		f.defaults = carryOver(old.defaults, f.defaults)
 	}
 	capacity := defaultDynamicDescriptors
 	if m.GetMaxDynamicDescriptors() != nil {
@@ -146,14 +149,16 @@ func (f *rateLimitFilter) addDescriptor(d *ratelimitv3.LocalRateLimitDescriptor,
 	if _, ok := f.fixed[key]; ok || f.wildcard[key] != nil {
 		return errors.New("it is listed twice")
 	}
-	if shape == 0 {
-		b, err := carryOver(old.fixed[key], d.GetTokenBucket(), now)
-		f.fixed[key] = b
-		return err
-	}
 	model, err := newBucket(d.GetTokenBucket(), now)
 	if err != nil {
 		return err
+	}
+	if wire.IsLimitCount(f.name, entries[0].value) {
+		model.window = d.GetTokenBucket().GetFillInterval().AsDuration()
+	}
+	if shape == 0 {
+		f.fixed[key] = carryOver(old.fixed[key], model)
+		return nil
 	}
 	if !slices.Contains(f.shapes, shape) {
 		f.shapes = append(f.shapes, shape)
@@ -171,19 +176,20 @@ const maxEntries = 16
 
 // carryOver returns the old bucket if the new one has the same size and rate, so that
 // other changes do not refill it.
-func carryOver(old *bucket, tb *typev3.TokenBucket, now func() time.Time) (*bucket, error) {
-	b, err := newBucket(tb, now)
-	if err == nil && old != nil && old.same(b) {
-		return old, nil
+func carryOver(old, b *bucket) *bucket {
+	if old != nil && old.same(b) {
+		return old
 	}
-	return b, err
+	return b
 }
 
 func (f *rateLimitFilter) begin(any) activeFilter { return &rateLimitRequest{filter: f} }
 
 type rateLimitRequest struct {
 	filter *rateLimitFilter
-	bucket *bucket // that the response's headers describe
+	// The response's headers describe the window, or without one the bucket.
+	window quota
+	bucket *bucket
 }
 
 func (r *rateLimitRequest) request(x *exchange) *reply {
@@ -222,7 +228,7 @@ func (f *rateLimitFilter) take(x *exchange, limits []rateLimit, r *rateLimitRequ
 		return 0
 	})
 	for _, b := range matched {
-		if !b.take() {
+		if !r.takeFrom(b, x.table) {
 			r.bucket = b
 			return false
 		}
@@ -236,6 +242,18 @@ func (f *rateLimitFilter) take(x *exchange, limits []rateLimit, r *rateLimitRequ
 	allowed := f.defaults.take()
 	if !allowed || r.bucket == nil {
 		r.bucket = f.defaults
+	}
+	return allowed
+}
+
+// takeFrom counts the request in a bucket. Of its windows, it keeps the one of which least remains.
+func (r *rateLimitRequest) takeFrom(b *bucket, t *table) bool {
+	if _, fixed := t.secrets.Get([]byte(wire.FixedWindows)); !fixed || b.window == 0 {
+		return b.take()
+	}
+	left, allowed := b.takeInWindow()
+	if !allowed || r.window.limit == 0 || left.remaining < r.window.remaining {
+		r.window = left
 	}
 	return allowed
 }
@@ -267,10 +285,13 @@ func (r *rateLimitRequest) response(x *exchange, h http.Header) {
 		return
 	}
 	x.quotaShown = true
-	remaining, reset := r.bucket.remaining()
-	h.Set("X-Ratelimit-Limit", strconv.Itoa(int(r.bucket.max)))
-	h.Set("X-Ratelimit-Remaining", strconv.Itoa(remaining))
-	h.Set("X-Ratelimit-Reset", strconv.Itoa(reset))
+	left := r.window
+	if left.limit == 0 {
+		left = r.bucket.remaining()
+	}
+	h.Set("X-Ratelimit-Limit", strconv.Itoa(left.limit))
+	h.Set("X-Ratelimit-Remaining", strconv.Itoa(left.remaining))
+	h.Set("X-Ratelimit-Reset", strconv.Itoa(left.reset))
 }
 
 // rateLimit is a compiled RateLimit: actions that produce one descriptor.

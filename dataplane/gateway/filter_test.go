@@ -281,7 +281,8 @@ func TestBucket_RefillsContinuously(t *testing.T) {
 	} {
 		now = now.Add(step.after)
 		took := b.take()
-		remaining, reset := b.remaining()
+		left := b.remaining()
+		remaining, reset := left.remaining, left.reset
 		if took != step.take || remaining != step.remaining || reset != step.reset {
 			t.Errorf("step %d: %v %d %d, want %+v", i, took, remaining, reset, step)
 		}

@@ -16,6 +16,11 @@ const (
 	//
 	// Remedy: Give each Envoy an agent, or set `allow_degradation: true` in the limit.
 	ClosedConsumerLimits
+	// FixedWindows: The embedded gateway counts a local `limit-count` in [fixed windows](../traffic/rate-limits.md#policy-local). Below the level
+	// it uses a token bucket, as Envoy does, which admits up to twice `count` in a client's first window.
+	//
+	// Remedy: No setting keeps the token bucket. Raise `count` if clients rely on the extra requests, or use `limit-req`.
+	FixedWindows
 	// RefusedBypasses: A change is rejected if it lets a route take requests from one with the
 	// [same path and priority](../change/files.md#routes-with-the-same-path) whose guard it lacks. Stored routes are served as before.
 	//

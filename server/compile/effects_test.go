@@ -45,6 +45,9 @@ func effectExamples() []effectExample {
 			level.ClosedConsumerLimits, `consumer_groups: [{id: g, plugins: {limit-req: {rate: 1, burst: 0, key: remote_addr, policy: group}}}]`,
 			"consumer_group/g plugins.limit-req.policy", "policy:", "allow_degradation: true, policy:",
 		},
+		{level.FixedWindows, with(limit + `}`), "route/r plugins.limit-count", limit, "limit-req: {rate: 1, burst: 0, key: remote_addr"},
+		{level.FixedWindows, one("") + rule(limit+`}`), "global_rule/g plugins.limit-count", "count: 1,", "count: 1, policy: group,"},
+		{level.FixedWindows, `consumers: [{username: ann, plugins: {` + limit + `}}}]`, "consumer/ann plugins.limit-count", "count: 1,", "count: 1, policy: group,"},
 		{level.BufferedRequests, with(`proxy-control: {request_buffering: true}`), "route/r plugins.proxy-control.request_buffering", "request_buffering: true", ""},
 		{
 			level.RefusedBypasses,

@@ -216,7 +216,10 @@ func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 		resources = append(resources, r)
 	}
 	if t.view.Level().Has(level.AEADCiphers) {
-		resources = append(resources, aeadCiphers())
+		resources = append(resources, emptySecret(wire.AEADCiphers))
+	}
+	if t.view.Level().Has(level.FixedWindows) {
+		resources = append(resources, emptySecret(wire.FixedWindows))
 	}
 	t.hold(resource.Key{Kind: musterv1.Kind_KIND_LISTENER}, resources)
 }

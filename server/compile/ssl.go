@@ -126,9 +126,9 @@ func tlsVersions(protocols []string) *tlsv3.TlsParameters {
 	return nil
 }
 
-// aeadCiphers returns the secret [wire.AEADCiphers].
-func aeadCiphers() Resource {
-	empty := &tlsv3.Secret{Name: wire.AEADCiphers, Type: &tlsv3.Secret_GenericSecret{GenericSecret: &tlsv3.GenericSecret{}}}
+// emptySecret returns a secret whose presence tells embedded gateways of a feature.
+func emptySecret(name string) Resource {
+	empty := &tlsv3.Secret{Name: name, Type: &tlsv3.Secret_GenericSecret{GenericSecret: &tlsv3.GenericSecret{}}}
 	return Resource{Key: Key{wire.SecretType, empty.GetName()}, Body: marshal(empty)}
 }
 

@@ -125,6 +125,7 @@ func compileConsumerLimit(out *Output, username string, config Config) {
 		out.deliverOwnLimit(config)
 		return
 	}
+	out.record(level.FixedWindows, "")
 	if field := c.beyondCommonFilters(); field != "" {
 		out.ownLimit(ownLimitCount, field, c, func(rule limitCountConfig) *typev3.TokenBucket { return rule.bucket() })
 		return

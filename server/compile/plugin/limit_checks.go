@@ -7,7 +7,7 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// A local limit-count is a token bucket, which starts full and refills while its first window lasts. APISIX's
+// On Envoy a local limit-count is a token bucket, which starts full and refills while its first window lasts. APISIX's
 // fixed windows also pass twice the count around a window's end, so the two differ only where single requests
 // matter: in quotas, and in small limits that pass more than one extra request.
 const (
@@ -24,10 +24,10 @@ func warnOfBuckets(config Config) resource.Problems {
 	limit := limitCountOf(config)
 	for i, c := range limit.all() {
 		p := resource.Problem{Code: resource.CodeUnsupported, Hint: "for fixed windows, " + sharedHint, Warning: true}
-		most := fmt.Sprintf("with policy local the counter refills evenly, so up to %d requests pass in the first %d s", 2*int64(c.Count)-1, c.TimeWindow)
+		most := fmt.Sprintf("with policy local Envoy's counter refills evenly, so up to %d requests pass in the first %d s", 2*int64(c.Count)-1, c.TimeWindow)
 		switch {
 		case c.TimeWindow >= quotaWindow:
-			p.Path, p.Message = "time_window", most+"; Envoy also resets it when another local limit of the group changes"
+			p.Path, p.Message = "time_window", most+"; it also resets when another local limit of the group changes"
 		case c.Count > 2 && c.Count <= smallLimit:
 			p.Path, p.Message = "count", most
 		default:

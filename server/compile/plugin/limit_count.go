@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -36,8 +37,8 @@ first request; Envoy needs an agent for such [shared limits](../traffic/rate-lim
 
 With policy local each data plane counts separately. Each route also has its own counter; on a service, its
 routes share one. On a consumer or a consumer group the limit applies to their requests to all routes, and
-replaces the routes' own limits; global rules count separately. The counter is a token bucket that starts full
-and refills evenly, by count per time_window; API7's resets at the end of a window. Responses carry
+replaces the routes' own limits; global rules count separately. The embedded gateway counts in windows too. Envoy's
+counter is a token bucket that starts full and refills evenly, by count per time_window. Responses carry
 X-RateLimit-Limit, -Remaining and -Reset.
 
 Envoy keeps separate counters for each listener, for connections from trusted proxies and for each ssl that
@@ -200,6 +201,7 @@ func compileLimitCount(out *Output, config Config) {
 		compileSharedLimit(out, "limit-count", config)
 		return
 	}
+	out.record(level.FixedWindows, "")
 	out.rejected(limitCountOf(config).RejectedText)
 	for i, c := range limitCountOf(config).all() {
 		kind := ""

@@ -72,7 +72,7 @@ services:
 				compileSharedLimit(out, "limit-req", config)
 				return
 			}
-			c, d := limitCountOf(config), counter(out, "limit-req/")
+			c, d := limitCountOf(config), counter(out, wire.RateCounterPrefix)
 			if out.level.Has(level.ConsumerPlugins) && !out.global() {
 				d = d.where("of-route", false, presence(ownHeader(ownLimitReq), true))
 			}
