@@ -24,7 +24,7 @@ func (g *Gateway) drain(s *listenerServer) {
 	s.closing.Store(true)
 	_ = s.socket.Close()
 	g.tasks.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), g.cfg.DrainTimeout)
+		ctx, cancel := g.drainContext()
 		defer cancel()
 		s.awaitClients(ctx)
 		s.cut()
@@ -49,7 +49,7 @@ func (s *listenerServer) awaitClients(ctx context.Context) {
 	<-s.stopped
 	for s.connected.Load() > 0 && sleep.For(ctx, drainInterval) {
 		waited, silent := time.Since(began), true
-		mayClose := !s.gw.replaced.Load() || waited > min(handoverGrace, s.gw.cfg.DrainTimeout-idleGrace)
+		mayClose := !s.gw.replaced.Load() || waited > min(handoverGrace, s.gw.cfg.HandoverDrainTimeout-idleGrace)
 		for _, c := range s.admission.clients.of(s.acceptor) {
 			switch quiet := c.silentFor() >= idleGrace; {
 			case c.multiplexed.Load():

@@ -53,6 +53,8 @@ type Config struct {
 	// DrainTimeout is how long requests in flight may go on after Run's context has ended
 	// or their listener was removed. Default: 10 s.
 	DrainTimeout time.Duration
+	// HandoverDrainTimeout replaces DrainTimeout if Run's context ends with ErrReplaced. Default: DrainTimeout.
+	HandoverDrainTimeout time.Duration
 	// ShutdownDelay is how long the gateway keeps accepting connections after Run's context has
 	// ended, while /status/ready fails. DrainTimeout begins after it.
 	ShutdownDelay time.Duration
@@ -135,6 +137,9 @@ type Gateway struct {
 	table  atomic.Pointer[table]
 	tasks  sync.WaitGroup // listeners that drain
 
+	handover    context.Context // ends the drain after a handover early
+	endHandover context.CancelFunc
+
 	stopping atomic.Bool // Run's context has ended
 	replaced atomic.Bool // another process has taken over the sockets
 	written  atomic.Bool // readiness has seen a revision above 0
@@ -160,6 +165,9 @@ func New(cfg Config) (*Gateway, error) {
 	if cfg.DrainTimeout <= 0 {
 		cfg.DrainTimeout = 10 * time.Second
 	}
+	if cfg.HandoverDrainTimeout <= 0 {
+		cfg.HandoverDrainTimeout = cfg.DrainTimeout
+	}
 	if cfg.Listen == nil {
 		cfg.Listen = net.Listen
 	}
@@ -173,6 +181,7 @@ func New(cfg Config) (*Gateway, error) {
 	g.lines = newLineWriter(cfg.AccessLog, g.log)
 	g.checker = newChecker(g.filterTypes)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
+	g.handover, g.endHandover = context.WithCancel(g.ctx)
 	g.table.Store(emptyTable())
 	client, err := dataplane.New(dataplane.Config{
 		Servers: cfg.Servers, CurrentServers: cfg.CurrentServers, Order: cfg.Order, Upstream: cfg.Upstream, DialOptions: cfg.DialOptions,
@@ -274,6 +283,18 @@ func (g *Gateway) Run(ctx context.Context) error {
 		return nil
 	}
 	return err
+}
+
+// ShortenDrain ends the drain after a handover at most DrainTimeout from now. Call it when the process is told to
+// stop: a supervisor waits only as long as for an ordinary shutdown.
+func (g *Gateway) ShortenDrain() { time.AfterFunc(g.cfg.DrainTimeout, g.endHandover) }
+
+// drainContext returns a context that ends when the connections of a listener that closes now are to be cut.
+func (g *Gateway) drainContext() (context.Context, context.CancelFunc) {
+	if g.replaced.Load() {
+		return context.WithTimeout(g.handover, g.cfg.HandoverDrainTimeout)
+	}
+	return context.WithTimeout(context.Background(), g.cfg.DrainTimeout)
 }
 
 // drainListeners closes the sockets of all listeners, whose connections end in the background.

@@ -218,11 +218,11 @@ func (s *streamServer) drain() {
 	_ = s.socket.Close()
 	s.gw.tasks.Go(func() {
 		defer s.cut()
-		t := time.NewTimer(s.gw.cfg.DrainTimeout)
-		defer t.Stop()
+		ctx, cancel := s.gw.drainContext()
+		defer cancel()
 		select {
 		case <-s.done:
-		case <-t.C:
+		case <-ctx.Done():
 		}
 	})
 }

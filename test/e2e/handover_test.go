@@ -74,7 +74,7 @@ func (r *restarted) configure(version string, streams ...string) {
 	r.run(file, "sync", "-g", "shop", "-f", "-", "--yes")
 }
 
-// settings writes the gateway's file, in which changes replace the usual values.
+// settings writes the gateway's file, in which changes replace the usual values. An empty one leaves the default.
 func (r *restarted) settings(changes map[string]string) {
 	values := map[string]string{
 		"node_id": "gw", "join_token": r.joinToken, "data_dir": r.path("gateway"), "drain_time": handoverDrain.String(),
@@ -82,6 +82,7 @@ func (r *restarted) settings(changes map[string]string) {
 		"shutdown_delay": "10m", // a handover skips it
 	}
 	maps.Copy(values, changes)
+	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
 	file, _ := json.Marshal(values)
 	r.check(os.WriteFile(r.path("gateway.yaml"), file, 0o600))
 }
@@ -278,6 +279,35 @@ func TestHandover_LosesNothing(t *testing.T) {
 		t.Error("the gateway has logged an error")
 	}
 	t.Logf("%d restarts in %v", *restarts, took)
+}
+
+func TestHandover_DrainsLongerThanAShutdown(t *testing.T) {
+	t.Parallel()
+	const shutdownDrain = 10 * time.Second
+	r := newRestarted(t, muster)
+	r.launch(map[string]string{"drain_time": ""})
+	closed := make(chan time.Time, 4)
+	var old []int
+	for range 2 { // a second restart leaves the first process alone
+		for _, tunnel := range []*tunnel{r.openTunnel(r.http), r.openTunnel(r.stream)} {
+			go func() {
+				_ = tunnel.echoUntilClosed()
+				closed <- time.Now()
+			}()
+		}
+		old = append(old, r.restart())
+	}
+	sleep.For(t.Context(), shutdownDrain+2*time.Second)
+	stopped := time.Now()
+	for _, pid := range old { // as systemd does when the unit stops
+		r.check(syscall.Kill(pid, syscall.SIGTERM))
+	}
+	r.awaitExit(old...)
+	for range cap(closed) {
+		if after := (<-closed).Sub(stopped); after < shutdownDrain {
+			t.Errorf("a WebSocket ended %v after SIGTERM, want %v", after, shutdownDrain)
+		}
+	}
 }
 
 func TestHandover_AFailedSuccessorChangesNothing(t *testing.T) {

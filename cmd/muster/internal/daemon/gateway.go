@@ -23,6 +23,9 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
+// handoverDrainTime is APISIX's worker_shutdown_timeout. It can be long, because nobody waits for a replaced process.
+const handoverDrainTime = 240 * time.Second
+
 // GatewayCommand returns `muster gateway`.
 func GatewayCommand(a *cmdline.App) *cobra.Command {
 	cmd := gatewayDaemon(a).cmd
@@ -59,7 +62,7 @@ gateway without losing a request; see muster gateway reload.`,
 	fl.StringVar(&cfg.StatusAddr, "ops-addr", "127.0.0.1:7085", "host:port for /readyz, /livez, /status and /metrics; empty disables it")
 	fl.BoolVar(&cfg.RequireRevision, "require-revision", false, "fail readiness until the gateway has the group's first revision or a later one")
 	fl.DurationVar(&cfg.ShutdownDelay, "shutdown-delay", 0, "how long the gateway keeps accepting connections after SIGTERM while readiness fails")
-	fl.DurationVar(&cfg.DrainTimeout, "drain-time", 10*time.Second, "how long open requests may continue at shutdown or after their listener is removed")
+	fl.DurationVar(&cfg.DrainTimeout, "drain-time", 10*time.Second, "how long open requests may continue at shutdown, after their listener is removed, or after a reload (there 4m0s, unless this is set)")
 	fl.StringVar(&cfg.CacheDir, "data-dir", "", "directory for the last good configuration and a join token's certificate; empty disables the cache")
 	fl.StringVar(&cfg.LogDir, "log-dir", "", "directory for the file-logger plugin's files; empty writes them to stdout")
 	fl.StringVar(&f.manifestFile, "fallback-store-manifest-key-file", "", "PEM file of public keys; configurations in the fallback store must be signed with one of them")
@@ -95,6 +98,9 @@ gateway without losing a request; see muster gateway reload.`,
 		}
 		if !cmd.Flags().Changed("servers") && f.joining(cfg.CacheDir).joins(a.Env) {
 			cfg.Servers = nil // the token names them, or they are stored with the certificate
+		}
+		if !cmd.Flags().Changed("drain-time") {
+			cfg.HandoverDrainTimeout = handoverDrainTime
 		}
 		p, err := f.settings(a, cmd, "gateway", cfg.Servers, cfg.CacheDir, cfg.WriteFallbackStore)
 		if err != nil {

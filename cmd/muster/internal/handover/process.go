@@ -95,6 +95,7 @@ func (p *Process) Run(ctx context.Context, run func(context.Context) error) erro
 	defer signal.Stop(signals)
 	var parts sync.WaitGroup
 	defer parts.Wait()
+	defer context.AfterFunc(ctx, p.gateway.ShortenDrain)()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	ended := make(chan error, 2) // run and one successor
