@@ -31,6 +31,7 @@ func Only(name string, addrs ...string) Handler {
 // Server is a name server on UDP port 53.
 type Server struct {
 	ip      string
+	conn    net.PacketConn
 	handler atomic.Pointer[Handler]
 }
 
@@ -41,7 +42,7 @@ func Start(t *testing.T, ip string, h Handler) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Server{ip: ip}
+	s := &Server{ip: ip, conn: conn}
 	s.Set(h)
 	var running sync.WaitGroup
 	t.Cleanup(func() {
@@ -67,6 +68,9 @@ func Start(t *testing.T, ip string, h Handler) *Server {
 
 // Set replaces the handler.
 func (s *Server) Set(h Handler) { s.handler.Store(&h) }
+
+// Stop closes the port, so that lookups fail at once.
+func (s *Server) Stop() { _ = s.conn.Close() }
 
 func (s *Server) respond(query []byte) []byte {
 	var m dnsmessage.Message

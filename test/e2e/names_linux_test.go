@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -131,4 +132,28 @@ func TestNames_DataPlanesAndPluginsOutlastADeadFirstNameServer(t *testing.T) {
 	}
 	second.Set(testdns.Only("orders.test", "127.0.0.2"))
 	awaitNode(t, planes, "/name", "127.0.0.2")
+}
+
+func TestNames_ReloadIsRefusedWhileItWouldLoseAddresses(t *testing.T) {
+	if !testdns.Enter(t, builtVariable+"="+muster) {
+		return
+	}
+	working := testdns.Only("orders.test", "127.0.0.2")
+	server := testdns.Start(t, "127.0.0.51", working)
+	testdns.Configure(t, server)
+	nodeAt(t, "127.0.0.2")
+	r := newRestarted(t, muster)
+	r.launch(nil)
+	r.run(namedRoutes+"- {id: never, uri: /never, upstream: {nodes: {'never.test:8000': 1}}}\n", "apply", "-g", "shop", "-f", "-")
+	reachesNode := func() error {
+		body, err := fetchOnce("http://" + r.http + "/name")
+		return errors.Join(err, unless(body == "127.0.0.2", body))
+	}
+	r.await("the name is resolved", reachesNode)
+	server.Stop()
+	r.refused("cannot resolve orders.test")
+	r.check(reachesNode())
+	testdns.Start(t, "127.0.0.51", working)
+	r.restart()
+	r.check(reachesNode())
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/musterhq/muster/dataplane/gateway"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -25,6 +27,10 @@ func must(t *testing.T, err error) {
 
 func TestShortfall(t *testing.T) {
 	const takesOver, waits, fails = "takes over", "waits", "fails"
+	resolved := map[string][]string{"route/a": {"node.test"}}
+	unresolved := func(pending bool) []gateway.UpstreamName {
+		return []gateway.UpstreamName{{Cluster: "route/a", Name: "node.test", Pending: pending}}
+	}
 	for _, tc := range []struct {
 		name   string
 		change func(old, next *servingStatus)
@@ -43,6 +49,10 @@ func TestShortfall(t *testing.T) {
 		{"both refuse", func(o, n *servingStatus) {
 			o.Missing, n.Missing = []missing{{"Cluster", "a", ""}}, []missing{{"Cluster", "a", "why"}}
 		}, takesOver},
+		{"it cannot resolve a name", func(o, n *servingStatus) { o.Resolved, n.unresolved = resolved, unresolved(false) }, fails},
+		{"it is resolving a name", func(o, n *servingStatus) { o.Resolved, n.unresolved = resolved, unresolved(true) }, waits},
+		{"the old one lacks the name too, or is an older release", func(_, n *servingStatus) { n.unresolved = unresolved(false) }, takesOver},
+		{"it no longer needs a name", func(o, _ *servingStatus) { o.Resolved = resolved }, takesOver},
 		{"neither has a configuration, and it has not tried", func(o, n *servingStatus) { *o, *n = servingStatus{NotReady: "none"}, servingStatus{NotReady: "none"} }, waits},
 		{"neither gets a configuration", func(o, n *servingStatus) {
 			*o, *n = servingStatus{NotReady: "none"}, servingStatus{NotReady: "none", Unreachable: "refused"}

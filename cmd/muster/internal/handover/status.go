@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -22,6 +23,10 @@ type servingStatus struct {
 	Connected bool `json:"connected"`
 	// Unreachable is why the last attempt to subscribe failed.
 	Unreachable string `json:"unreachable"`
+	// Resolved has the names of nodes for which the process has addresses, by cluster. Releases before 0.6 send none.
+	Resolved map[string][]string `json:"resolved,omitempty"`
+	// unresolved are the other names.
+	unresolved []gateway.UpstreamName
 }
 
 type missing struct {
@@ -47,6 +52,15 @@ func (s servingStatus) shortfall(old servingStatus) error {
 			return fmt.Errorf("%w: it refuses %q: %s", errUnfit, m.Name, m.reason)
 		}
 	}
+	for _, n := range s.unresolved {
+		if !sameGroup || !slices.Contains(old.Resolved[n.Cluster], n.Name) {
+			continue
+		}
+		if n.Pending {
+			return fmt.Errorf("it is still resolving %s of %s", n.Name, n.Cluster)
+		}
+		return fmt.Errorf("%w: it cannot resolve %s of %s, whose addresses the old process still has; try again when DNS works", errUnfit, n.Name, n.Cluster)
+	}
 	switch {
 	case s.NotReady != "" && old.NotReady == "":
 		return fmt.Errorf("%w: %s", errUnfit, s.NotReady)
@@ -68,11 +82,18 @@ func (p *Process) status() servingStatus {
 	status, state := p.gateway.Client().Status(), p.gateway.Client().State()
 	s := servingStatus{
 		Group: p.group, Configured: status.Configured, Epoch: status.Epoch, Revision: status.Revision,
-		Connected: status.Server != "" && status.Configured && !status.Cached,
+		Connected: status.Server != "" && status.Configured && !status.Cached, Resolved: map[string][]string{},
 	}
 	for _, r := range status.Refused {
 		if _, served := state.Get(r.TypeURL, r.Name); !served {
 			s.Missing = append(s.Missing, missing{r.TypeURL, r.Name, r.Reason})
+		}
+	}
+	for _, n := range p.gateway.UpstreamNames() {
+		if n.Resolved {
+			s.Resolved[n.Cluster] = append(s.Resolved[n.Cluster], n.Name)
+		} else {
+			s.unresolved = append(s.unresolved, n)
 		}
 	}
 	if err := p.gateway.Ready(); err != nil {
