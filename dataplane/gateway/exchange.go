@@ -36,7 +36,7 @@ type exchange struct {
 	method, scheme, host string
 	path, query          string // path without the query; query without the '?'
 	hasQuery             bool
-	originalPath         string         // normalized and with the query, before any rewrite
+	routedPath           string         // normalized and with the query, before any rewrite
 	clientPath           string         // as the client wrote it, without the query
 	upstreamPath         string         // empty unless the route forwards clientPath
 	peer                 netip.AddrPort // of the connection

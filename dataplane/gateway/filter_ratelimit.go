@@ -187,9 +187,8 @@ func (f *rateLimitFilter) begin(any) activeFilter { return &rateLimitRequest{fil
 
 type rateLimitRequest struct {
 	filter *rateLimitFilter
-	// The response's headers describe the window, or without one the bucket.
-	window quota
-	bucket *bucket
+	bucket *bucket // that the response's headers describe
+	window quota   // what this request has left of the bucket's fixed window; zero without one
 }
 
 func (r *rateLimitRequest) request(x *exchange) *reply {
@@ -227,33 +226,27 @@ func (f *rateLimitFilter) take(x *exchange, limits []rateLimit, r *rateLimitRequ
 		}
 		return 0
 	})
-	for _, b := range matched {
-		if !r.takeFrom(b, x.table) {
-			r.bucket = b
+	for i, b := range matched {
+		var window quota
+		var allowed bool
+		if b.window > 0 && x.table.hasSecret(wire.FixedWindows) {
+			window, allowed = b.takeInWindow()
+		} else {
+			allowed = b.take()
+		}
+		if i == 0 || !allowed {
+			r.bucket, r.window = b, window
+		}
+		if !allowed {
 			return false
 		}
-	}
-	if len(matched) > 0 {
-		r.bucket = matched[0]
 	}
 	if f.defaults == nil || len(matched) > 0 && !f.always {
 		return true
 	}
 	allowed := f.defaults.take()
 	if !allowed || r.bucket == nil {
-		r.bucket = f.defaults
-	}
-	return allowed
-}
-
-// takeFrom counts the request in a bucket. Of its windows, it keeps the one of which least remains.
-func (r *rateLimitRequest) takeFrom(b *bucket, t *table) bool {
-	if _, fixed := t.secrets.Get([]byte(wire.FixedWindows)); !fixed || b.window == 0 {
-		return b.take()
-	}
-	left, allowed := b.takeInWindow()
-	if !allowed || r.window.limit == 0 || left.remaining < r.window.remaining {
-		r.window = left
+		r.bucket, r.window = f.defaults, quota{}
 	}
 	return allowed
 }

@@ -287,8 +287,8 @@ func pathOperator(text, arg string, limit int) (func(*exchange, http.Header) str
 	}
 	return func(x *exchange, _ http.Header) string {
 		p := x.fullPath()
-		if source != "PATH" && x.originalPath != "" {
-			p = x.originalPath
+		if source != "PATH" && x.routedPath != "" {
+			p = x.routedPath
 		}
 		if queryMode == "NQ" {
 			p, _, _ = strings.Cut(p, "?")
@@ -299,7 +299,7 @@ func pathOperator(text, arg string, limit int) (func(*exchange, http.Header) str
 
 // requestedPath is the path without the query, before any rewrite.
 func (x *exchange) requestedPath() string {
-	path, _, _ := strings.Cut(cmp.Or(x.originalPath, x.path), "?")
+	path, _, _ := strings.Cut(cmp.Or(x.routedPath, x.path), "?")
 	return path
 }
 

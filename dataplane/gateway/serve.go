@@ -316,7 +316,7 @@ func (s *listenerServer) routeIn(x *exchange) *reply {
 	if !x.normalize() {
 		return &reply{status: http.StatusBadRequest, closing: true, reason: "path_normalization_failed"}
 	}
-	x.originalPath = x.fullPath()
+	x.routedPath = x.fullPath()
 	x.identify()
 
 	x.vhost, x.route, x.cluster = nil, nil, clusterUse{}

@@ -12,7 +12,7 @@ import (
 // cipherSuites returns the suites of TLS 1.2 for clients and upstreams: Envoy's if the group's level asks for them,
 // otherwise nil for Go's, which add CBC with SHA-1.
 func (t *table) cipherSuites() []uint16 {
-	if _, asked := t.secrets.Get([]byte(wire.AEADCiphers)); !asked {
+	if !t.hasSecret(wire.AEADCiphers) {
 		return nil
 	}
 	return []uint16{

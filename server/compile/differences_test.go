@@ -180,6 +180,9 @@ func TestWarnings_AreAtTheFieldsThatDiffer(t *testing.T) {
 			4, `upstreams: [{id: u, nodes: [{host: 10.0.0.1, port: 80}, {host: 10.0.0.2, port: 80, priority: -1}]}]`,
 			`stream_routes: [{id: s, server_port: 9000, upstream_id: u}]`, []string{"upstream/u nodes"},
 		},
+		{5, "", withPlugins(`proxy-control: {request_buffering: true}`), []string{"route/r plugins.proxy-control.request_buffering"}},
+		{6, "", withPlugins(`proxy-control: {request_buffering: true}`), nil},
+		{6, "", `global_rules: [{id: g, plugins: {proxy-control: {request_buffering: true}}}]`, []string{"global_rule/g plugins.proxy-control.request_buffering"}},
 		{4, "", limitedService, nil},
 		{4, limitedService, `routes: [{id: b, uri: /b, service_id: s}]`, []string{"service/s plugins.limit-conn"}},
 	} {

@@ -49,7 +49,7 @@ func TestNext_LevelOfDirectKeyShardsKeepsTheKeyFilters(t *testing.T) {
 				changed = append(changed, r.Key)
 			}
 			for _, k := range changed {
-				if k.TypeURL != wire.ListenerType && k.Name != "key-hash" {
+				if k.TypeURL != wire.ListenerType && k.Name != "key-hash" && k.Name != wire.FixedWindows {
 					t.Errorf("%d keys, to level %s: %s changes", keys, l, k.Name)
 				}
 			}

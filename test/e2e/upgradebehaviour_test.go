@@ -21,7 +21,7 @@ func TestUpgrade_BehaviourAtLevel3(t *testing.T) {
 	s.group(t, "trial")
 	all := loadCases(t)
 	cases := slices.DeleteFunc(slices.Clone(all), func(c *behaviour.Case) bool {
-		return slices.Contains(append(fixedAtLevel4(), fixedAtLevel5()...), c.Name) || s.namesALevel(t, c)
+		return slices.Contains(slices.Concat(fixedAtLevel4(), fixedAtLevel5(), fixedAtLevel6()), c.Name) || s.namesALevel(t, c)
 	})
 	if len(cases) < len(all)*2/3 {
 		t.Errorf("only %d of %d cases are for level 3", len(cases), len(all))
@@ -54,6 +54,11 @@ func fixedAtLevel5() []string {
 	return []string{
 		"basic_auth_spellings", "consumer_identity_headers", "key_auth_challenge", "key_auth_long_parameter", "refused_before_routing", "vars_bare_argument",
 	}
+}
+
+// fixedAtLevel6 is fixedAtLevel5 for the features of level 6.
+func fixedAtLevel6() []string {
+	return []string{"limit_count_fixed_window", "limit_count_fixed_window_global"}
 }
 
 // namesALevel reports whether a dry run of one of the case's configurations mentions a feature level.

@@ -62,7 +62,7 @@ gateway without losing a request; see muster gateway reload.`,
 	fl.StringVar(&cfg.StatusAddr, "ops-addr", "127.0.0.1:7085", "host:port for /readyz, /livez, /status and /metrics; empty disables it")
 	fl.BoolVar(&cfg.RequireRevision, "require-revision", false, "fail readiness until the gateway has the group's first revision or a later one")
 	fl.DurationVar(&cfg.ShutdownDelay, "shutdown-delay", 0, "how long the gateway keeps accepting connections after SIGTERM while readiness fails")
-	fl.DurationVar(&cfg.DrainTimeout, "drain-time", 10*time.Second, "how long open requests may continue at shutdown, after their listener is removed, or after a reload (there 4m0s, unless this is set)")
+	fl.DurationVar(&cfg.DrainTimeout, "drain-time", 10*time.Second, "how long open requests may continue at shutdown or after their listener is removed; if set, it also replaces the 4 minutes after a reload")
 	fl.StringVar(&cfg.CacheDir, "data-dir", "", "directory for the last good configuration and a join token's certificate; empty disables the cache")
 	fl.StringVar(&cfg.LogDir, "log-dir", "", "directory for the file-logger plugin's files; empty writes them to stdout")
 	fl.StringVar(&f.manifestFile, "fallback-store-manifest-key-file", "", "PEM file of public keys; configurations in the fallback store must be signed with one of them")
