@@ -291,7 +291,9 @@ func TestHandover_DrainsLongerThanAShutdown(t *testing.T) {
 	for range 2 { // a second restart leaves the first process alone
 		for _, tunnel := range []*tunnel{r.openTunnel(r.http), r.openTunnel(r.stream)} {
 			go func() {
-				_ = tunnel.echoUntilClosed()
+				if err := tunnel.echoUntilClosed(); errors.Is(err, os.ErrDeadlineExceeded) {
+					t.Error("SIGTERM does not shorten the drain")
+				}
 				closed <- time.Now()
 			}()
 		}
