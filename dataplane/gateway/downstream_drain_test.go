@@ -52,7 +52,7 @@ func TestDrain_ResponsesSendClientsAwayDuringTheDelay(t *testing.T) {
 
 func TestDrain_AfterAHandoverIdleConnectionsGetOneMoreRequest(t *testing.T) {
 	l := sizedNode(t)
-	l.gw.cfg.DrainTimeout = time.Hour
+	l.gw.cfg.HandoverDrainTimeout = time.Hour
 	ca := newAuthority(t, "ca")
 	l.apply(ca.certificate(t, "ssl/1", "one", "a"), httpsListener(chain("ssl/1", "", "a")))
 	conn, err := l.dialTLS(&tls.Config{ServerName: "a", RootCAs: ca.pool(), NextProtos: []string{"h2"}})

@@ -27,7 +27,7 @@ func warnOfBuckets(config Config) resource.Problems {
 		most := fmt.Sprintf("with policy local Envoy's counter refills evenly, so up to %d requests pass in the first %d s", 2*int64(c.Count)-1, c.TimeWindow)
 		switch {
 		case c.TimeWindow >= quotaWindow:
-			p.Path, p.Message = "time_window", most+"; it also resets when another local limit of the group changes"
+			p.Path, p.Message = "time_window", most+"; Envoy also resets it when another local limit of the group changes"
 		case c.Count > 2 && c.Count <= smallLimit:
 			p.Path, p.Message = "count", most
 		default:
