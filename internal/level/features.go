@@ -16,6 +16,21 @@ const (
 	//
 	// Remedy: Have the upstream accept both alphabets, or set `set_userinfo_header: false` if it does not read them.
 	StandardUserinfo
+	// BufferedRequests: `proxy-control` with an explicit `request_buffering: true` holds each body in memory until it is complete. One above the
+	// limit of `client-control`, or else above 8 MiB, gets 413. Below the level, bodies are streamed.
+	//
+	// Remedy: Remove the field to keep streaming, or set `max_body_size` of `client-control` for larger bodies.
+	BufferedRequests
+	// ClosedConsumerLimits: An Envoy that reaches no agent responds with 503 to a consumer that has a [shared limit](../traffic/rate-limits.md), or
+	// whose consumer group has one. Below the level it does not enforce the limit.
+	//
+	// Remedy: Give each Envoy an agent, or set `allow_degradation: true` in the limit.
+	ClosedConsumerLimits
+	// FixedWindows: The embedded gateway counts a local `limit-count` in [fixed windows](../traffic/rate-limits.md#policy-local). Below the level
+	// it uses a token bucket, as Envoy does, which admits up to twice `count` in a client's first window.
+	//
+	// Remedy: No setting keeps the token bucket. Raise `count` if clients rely on the extra requests, or use `limit-req`.
+	FixedWindows
 	// RefusedBypasses: A change is rejected if it lets a route take requests from one with the
 	// [same path and priority](../change/files.md#routes-with-the-same-path) whose guard it lacks. Stored routes are served as before.
 	//

@@ -46,6 +46,15 @@ func effectExamples() []effectExample {
 			level.StandardUserinfo, openID(`bearer_only: true, introspect: true, client_secret: s`), "route/r plugins.openid-connect.set_userinfo_header",
 			"bearer_only", "set_userinfo_header: false, bearer_only",
 		},
+		{level.ClosedConsumerLimits, `consumers: [{username: ann, plugins: {` + limit + `, policy: group}}}]`, "consumer/ann plugins.limit-count.policy", "policy:", "allow_degradation: true, policy:"},
+		{
+			level.ClosedConsumerLimits, `consumer_groups: [{id: g, plugins: {limit-req: {rate: 1, burst: 0, key: remote_addr, policy: group}}}]`,
+			"consumer_group/g plugins.limit-req.policy", "policy:", "allow_degradation: true, policy:",
+		},
+		{level.FixedWindows, with(limit + `}`), "route/r plugins.limit-count", limit, "limit-req: {rate: 1, burst: 0, key: remote_addr"},
+		{level.FixedWindows, one("") + rule(limit+`}`), "global_rule/g plugins.limit-count", "count: 1,", "count: 1, policy: group,"},
+		{level.FixedWindows, `consumers: [{username: ann, plugins: {` + limit + `}}}]`, "consumer/ann plugins.limit-count", "count: 1,", "count: 1, policy: group,"},
+		{level.BufferedRequests, with(`proxy-control: {request_buffering: true}`), "route/r plugins.proxy-control.request_buffering", "request_buffering: true", ""},
 		{
 			level.RefusedBypasses,
 			`routes: [{id: read, uri: /a, methods: [GET], upstream: {` + nodes + `}}, {id: write, uri: /a, plugins: {key-auth: {}}, upstream: {` + nodes + `}}]`,

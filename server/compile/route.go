@@ -106,7 +106,7 @@ func (c *routeCompiler) conditions() *conditions {
 // compile compiles the route. The result is of no use if the route has failed.
 func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 	configs := pluginsOf(c.view, c.service, c.route)
-	variants := c.variants(configs)
+	variants := c.variants(c.withoutGRPCBuffering(configs))
 	all := variants[0].output
 	c.warnings = append(c.warnings, all.Warnings...)
 	brought, problems := clustersOf(c.view.Level(), all, c.meter, c.key)
@@ -481,13 +481,16 @@ func (c *routeCompiler) routes(list []alternative, p pattern, conditions *condit
 			a.apply(route.Match)
 			route.Match.Headers = slices.Concat(route.Match.Headers, r.when)
 			c.expect(route)
-			routes = append(append(routes, unbuffered(route)...), route)
+			routes = append(append(routes, unbuffered(route, output)...), route)
 		}
 	}
 	last := routes[len(routes)-1]
 	before := append(c.tooLarge(last, p, output), c.answers(last, p, output.Answers, output.Origins)...)
 	if output.Answered() {
 		return before, ""
+	}
+	if output.Rewrite.Original {
+		routes = c.onlyForGateways(routes, p, output)
 	}
 	return append(before, routes...), ""
 }
@@ -578,6 +581,8 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 		regexRewrite("^(?s:.*)$", strings.ReplaceAll(rewrite.Path, `\`, `\\`))
 	case rewrite.Computed, len(rewrite.Regexes) > 0 && strip != "":
 		return "a stripped path prefix cannot be combined with proxy-rewrite's regex_uri"
+	case len(rewrite.Regexes) > 0 && rewrite.Original: // the lighter forms suit only the normalized path
+		regexRewrite(rewrite.Regexes[0].Shortest())
 	case len(rewrite.Regexes) > 0 && p.exact:
 		action.PrefixRewrite = rewrite.Regexes[0].Rewritten(p.literal)
 	case len(rewrite.Regexes) > 0 && !c.view.Level().Has(level.LightRewrites):
@@ -587,7 +592,7 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 			regexRewrite(rewrite.Regexes[0].Shortest())
 		}
 	case strip == "":
-	case !p.exact && (p.parameters != "" || hasSpellings(p.literal)):
+	case rewrite.Original, !p.exact && (p.parameters != "" || hasSpellings(p.literal)):
 		regexRewrite("^"+spellings(strip), "")
 	default:
 		action.PrefixRewrite = p.literal[len(strip):]

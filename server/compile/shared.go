@@ -132,6 +132,9 @@ func (t *txn) globalRules() {
 		beside := f.Beside()
 		plugin.AddFilters(perFilter, beside.PerFilter)
 		private = append(private, beside.PrivateHeaders...)
+		if f.Name == wire.AccessFilter && t.view.Level().Has(level.ClosedConsumerLimits) {
+			private = append(private, wire.CountedHeader)
+		}
 		if f.Name == plugin.RealIP {
 			toUpstream = append(toUpstream, headerOption(realIP, wire.RealClientFormat, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 		}
@@ -213,7 +216,10 @@ func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 		resources = append(resources, r)
 	}
 	if t.view.Level().Has(level.AEADCiphers) {
-		resources = append(resources, aeadCiphers())
+		resources = append(resources, emptySecret(wire.AEADCiphers))
+	}
+	if t.view.Level().Has(level.FixedWindows) {
+		resources = append(resources, emptySecret(wire.FixedWindows))
 	}
 	t.hold(resource.Key{Kind: musterv1.Kind_KIND_LISTENER}, resources)
 }

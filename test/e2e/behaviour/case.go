@@ -91,6 +91,8 @@ type Step struct {
 	// BelowLevel5 and BelowLevel6, if set, are what groups of a lower feature level give instead.
 	BelowLevel5 *Expect `yaml:"below_level_5"`
 	BelowLevel6 *Expect `yaml:"below_level_6"`
+	// OnEnvoy, if set, is what Envoy gives instead. The manual's comparison of data planes must have the difference.
+	OnEnvoy *Expect `yaml:"on_envoy"`
 }
 
 // Expect is the expected outcome of a request. Fields that are not set are not compared.
