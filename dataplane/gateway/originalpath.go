@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
@@ -19,11 +18,8 @@ func (x *exchange) keepOriginalPath() *reply {
 		return nil
 	}
 	path := x.route.rewritten(x.clientPath)
-	if hasDotSegment(x.clientPath) || hasDotSegment(path) || !samePath(path, x.route.rewritten(x.path)) {
+	if hasDotSegment(x.clientPath) || hasDotSegment(path) || beginsWithHost(path) || !samePath(path, x.route.rewritten(x.path)) {
 		return ambiguousPath
-	}
-	if strings.HasPrefix(path, "//") {
-		path = withEscapes(path)
 	}
 	x.upstreamPath = path
 	return nil
@@ -49,16 +45,8 @@ func samePath(a, b string) bool {
 	return validA && validB && mergeSlashes(a+"x") == mergeSlashes(b+"x")
 }
 
-// withEscapes escapes the bytes that are not allowed in a path. If one that begins with two slashes has any,
-// net/url encodes the whole path anew, which decodes its escaped slashes.
-func withEscapes(path string) string {
-	var out []byte
-	for _, c := range []byte(path) {
-		if c == '/' || c == '%' || pathByte(c) {
-			out = append(out, c)
-		} else {
-			out = fmt.Appendf(out, "%%%02X", c)
-		}
-	}
-	return string(out)
+// beginsWithHost reports whether a URL parser takes the first segment of a path for a host. It would then read
+// //x/admin as /admin, whose guards the request has not met.
+func beginsWithHost(path string) bool {
+	return strings.HasPrefix(path, "//") || strings.HasPrefix(path, `/\`)
 }

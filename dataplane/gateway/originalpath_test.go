@@ -2,18 +2,17 @@ package gateway
 
 import (
 	"net/http"
-	"net/url"
 	"regexp"
 	"strings"
 	"testing"
 )
 
-// A valid path is refused if it has a dot segment in any spelling, and is otherwise sent as it is.
+// A valid path is refused if it has a dot segment in any spelling or begins with two slashes, and is otherwise sent as it is.
 func FuzzKeepOriginalPath(f *testing.F) {
 	for _, path := range []string{"/a/%2F/b", "//a%2Fb|c", `/a\..\b`, "/a/%2e%2E;x/b", "/a%5c.%2Fb", "/a/..%3b/b", "/a/.../b", "/%", "//"} {
 		f.Add(path)
 	}
-	dots := regexp.MustCompile(`(?i)(/|\\|%2f|%5c)(\.|%2e){1,2}($|/|\\|;|%2f|%5c|%3b)`)
+	ambiguous := regexp.MustCompile(`(?i)^/[/\\]|(/|\\|%2f|%5c)(\.|%2e){1,2}($|/|\\|;|%2f|%5c|%3b)`)
 	f.Fuzz(func(t *testing.T, path string) {
 		x := &exchange{
 			in: &http.Request{RequestURI: path}, chain: &filterChain{unescapeSlashes: true, normalizePath: true, mergeSlashes: true},
@@ -22,17 +21,13 @@ func FuzzKeepOriginalPath(f *testing.F) {
 		if !strings.HasPrefix(path, "/") || strings.Contains(path, "?") || x.parseTarget() != nil || !x.normalize() {
 			return
 		}
-		if refused := x.keepOriginalPath() != nil; refused != dots.MatchString(path) {
+		if refused := x.keepOriginalPath() != nil; refused != ambiguous.MatchString(path) {
 			t.Fatalf("%q is refused: %v", path, refused)
 		} else if refused {
 			return
 		}
-		if !strings.HasPrefix(path, "//") && x.upstreamPath != path {
+		if x.upstreamPath != path {
 			t.Errorf("%q is sent as %q", path, x.upstreamPath)
-		}
-		decoded, _ := url.PathUnescape(x.upstreamPath)
-		if u := (&url.URL{Path: decoded, RawPath: x.upstreamPath}); strings.HasPrefix(path, "//") && u.RequestURI() != x.upstreamPath {
-			t.Errorf("net/url sends %q as %q", x.upstreamPath, u.RequestURI())
 		}
 	})
 }

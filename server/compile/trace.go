@@ -214,7 +214,7 @@ func (t *requestTrace) routed() error {
 	case first.GetName() == "" && route == nil && first.Status/100 == 3:
 		t.respond(first.Status, "a global rule redirects plain HTTP to HTTPS")
 	case needsOriginalPath(first.Route) && first.Status == 400:
-		t.reject(400, "the original path has a segment . or .., or the route's rewrite would treat it differently from the normalized path")
+		t.reject(400, "the original path has a segment . or .., begins with two slashes, or the route's rewrite would treat it differently from the normalized path")
 		return nil
 	case closed >= 0:
 		t.respond(first.Status, "the route cannot be compiled; `muster dp status` shows why")

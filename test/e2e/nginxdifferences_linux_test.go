@@ -17,7 +17,7 @@ func nginxDifferences() []nginxDifference {
 		{pattern: `.* \S+/(dies-first|dies-last|refuses/\S+|untrusted/\S+|mutual/\S+) client: 503, nginx: 502`, reason: "A node without a response gives Envoy's status."},
 		{pattern: `.* connect/silent/\S+ client: 503, nginx: 504`, reason: "A connect timeout gives Envoy's status."},
 		{pattern: `.* \S+/default-(double|escaped)-slash node: .*`, reason: "The node gets the path that the guards saw, unless the route asks for the original."},
-		{pattern: `.* \S+/original-dots (client: 400|node: nothing), .*`, reason: "The node might resolve the dots differently than the guards did."},
+		{pattern: `gateway \S+/original-dots (client: 400|node: nothing), .*`, reason: "The node might resolve the dots differently than the guards did."},
 		{pattern: `.* \S+/post-without-length node: .* length 0, 0 bytes, .*`, reason: "RFC 9110 (8.6) advises the length, and some servers respond with 411 without it."},
 		{pattern: `.* \S+/refuses-first client: 413, nginx: 502`, reason: "nginx drops the response if a write to the node fails first.", race: true},
 
@@ -28,6 +28,7 @@ func nginxDifferences() []nginxDifference {
 		{pattern: `gateway h1/\S+/no-content-with-length (response|spelling): \[\].*`, reason: "RFC 9110 (8.6) forbids a length in a 204."},
 		{pattern: `gateway h1/\S+/not-modified (response|spelling): \[\].*`, reason: "A length in a 304 is optional, and net/http removes it."},
 
+		{pattern: `envoy\S+ \S+/original-\S+ (client: 503|node: nothing), .*`, reason: "Envoy keeps no copy of the original path, and closes the route."},
 		{pattern: `envoy\S+ \S+ spelling: [^A-Z]*, nginx: .*`, reason: "Envoy writes all names in lower case."},
 		{pattern: `envoy\S+ \S+/webdav node: .* length 0, 0 bytes, .*`, reason: "Envoy adds a length for methods that it does not know to have no body."},
 		{pattern: `envoy\S+ \S+/no-content-with-(length|chunks) client: 502, .*`, reason: "Envoy refuses a 204 that announces a body, as RFC 9110 and 9112 forbid one."},

@@ -5,6 +5,7 @@ import "os/exec"
 // trafficPages returns the pages about a group's configuration. Most of them assume muster dev.
 func trafficPages() []page {
 	return []page{
+		{"docs/traffic/applications.md", withDev, nil},
 		{"docs/traffic/routes.md", withDev, []rule{{match: "muster upstream status", poll: true}}},
 		{"docs/traffic/https.md", withDevAndOpenSSL, nil},
 		{"docs/traffic/authentication.md", withDevAndOpenSSL, nil},
