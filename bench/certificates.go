@@ -110,7 +110,7 @@ func (r *runner) withCertificates(ctx context.Context, n int, l level.Level, sam
 	if err != nil {
 		return costs, err
 	}
-	memory, err := e.rss()
+	memory, err := rssOf(e.Pid())
 	if err != nil {
 		return costs, err
 	}
@@ -232,15 +232,4 @@ func (e *measuredEnvoy) change(ctx context.Context, file string, authority *pki.
 	}
 	bytesAfter, err := e.Sum(ctx, received)
 	return float64(bytesAfter - bytesBefore), after - before, err
-}
-
-// rss returns Envoy's resident memory in bytes.
-func (e *measuredEnvoy) rss() (float64, error) {
-	statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", e.Pid()))
-	if err != nil {
-		return 0, err
-	}
-	var size, resident int
-	_, err = fmt.Sscan(string(statm), &size, &resident)
-	return float64(resident * os.Getpagesize()), err
 }

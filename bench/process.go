@@ -319,3 +319,14 @@ func cpuOf(pid int) (float64, error) {
 	}
 	return time.Duration(t.Nano()).Seconds(), nil
 }
+
+// rssOf returns the resident memory of a process in bytes.
+func rssOf(pid int) (float64, error) {
+	statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
+	if err != nil {
+		return 0, err
+	}
+	var size, resident int
+	_, err = fmt.Sscan(string(statm), &size, &resident)
+	return float64(resident * os.Getpagesize()), err
+}

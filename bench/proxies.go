@@ -130,7 +130,9 @@ type proxyRun struct {
 	dir, node, servers string
 	logs               bool
 	envoyLog           string // the access_log of muster's listener, in JSON
-	nginxTLS           string // further directives of nginx's server
+	tlsPort            int    // 0 for none
+	// Further directives of nginx, by their context.
+	nginxMain, nginxHTTP, nginxServer string
 }
 
 func (r *proxyRun) file(name, text string) (string, error) {
@@ -139,7 +141,11 @@ func (r *proxyRun) file(name, text string) (string, error) {
 }
 
 func (r *proxyRun) embedded(port int) ([]string, error) {
-	return []string{"gateway", "-servers", r.servers, "-addr", loopback(port)}, nil
+	args := []string{"gateway", "-servers", r.servers, "-addr", loopback(port)}
+	if r.tlsPort != 0 {
+		args = append(args, "-tls-addr", loopback(r.tlsPort))
+	}
+	return args, nil
 }
 
 // embeddedProcess is `muster gateway`.
@@ -172,8 +178,9 @@ func (r *proxyRun) nginx(port int) ([]string, error) {
 	if r.logs {
 		log = "/dev/stdout json"
 	}
-	file, err := r.file("nginx.conf", fmt.Sprintf(`daemon off; master_process off; worker_processes 1; pid %[1]s/nginx.pid; error_log stderr;
-events { worker_connections 1024; }
+	file, err := r.file("nginx.conf", fmt.Sprintf(`%[6]s
+daemon off; master_process off; worker_processes 1; pid %[1]s/nginx.pid; error_log stderr;
+events { worker_connections 16384; }
 http {
   log_format json escape=json '{"time":"$time_iso8601","client":"$remote_addr","method":"$request_method","host":"$host","path":"$uri",'
     '"protocol":"$server_protocol","user_agent":"$http_user_agent","request_id":"$http_x_request_id","status":$status,"node":"$upstream_addr",'
@@ -182,15 +189,15 @@ http {
   keepalive_requests 1000000000; keepalive_timeout 1h;
   client_body_temp_path %[1]s/body; proxy_temp_path %[1]s/proxy; fastcgi_temp_path %[1]s/f; uwsgi_temp_path %[1]s/u; scgi_temp_path %[1]s/s;
   upstream node { server %[3]s; keepalive 64; keepalive_requests 1000000000; keepalive_timeout 1h; }
+  %[7]s
   server {
     listen %[4]s; %[5]s
-    location / {
-      proxy_pass http://node; proxy_http_version 1.1; proxy_set_header Connection "";
-      proxy_set_header Host $host; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; proxy_set_header X-Forwarded-Proto $scheme;
-    }
+    proxy_http_version 1.1; proxy_set_header Connection "";
+    proxy_set_header Host $host; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; proxy_set_header X-Forwarded-Proto $scheme;
+    location / { proxy_pass http://node; }
   }
 }
-`, r.dir, log, r.node, loopback(port), r.nginxTLS))
+`, r.dir, log, r.node, loopback(port), r.nginxServer, r.nginxMain, r.nginxHTTP))
 	return []string{"-c", file, "-p", r.dir, "-e", "stderr"}, err
 }
 
@@ -204,7 +211,7 @@ func (r *proxyRun) caddy(port int) ([]string, error) {
 }
 
 func (r *proxyRun) envoy(port int) ([]string, error) {
-	text, err := bootstrap.Envoy{Group: "group", NodeID: "envoy", Servers: []string{r.servers}, ListenAddress: "127.0.0.1", HTTPPort: port}.YAML()
+	text, err := bootstrap.Envoy{Group: "group", NodeID: "envoy", Servers: []string{r.servers}, ListenAddress: "127.0.0.1", HTTPPort: port, HTTPSPort: r.tlsPort}.YAML()
 	if err != nil {
 		return nil, err
 	}
