@@ -1,17 +1,13 @@
 package gateway
 
 import (
-	"cmp"
-	"compress/gzip"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/andybalholm/brotli"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	brotliv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/compression/brotli/compressor/v3"
 	gzipv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/compression/gzip/compressor/v3"
@@ -49,50 +45,32 @@ envoy.extensions.compression.brotli.compressor.v3.Brotli: quality encoder_mode w
 	},
 }
 
-// encoding is a compressor with its settings.
-type encoding struct {
-	name   string // in Accept-Encoding
-	cost   int    // an estimate of a writer's memory
-	writer func(io.Writer) flusher
-}
-
-// flusher compresses what is written to it.
-type flusher interface {
-	io.WriteCloser
-	Flush() error
-}
-
-func newEncoding(m *corev3.TypedExtensionConfig) (*encoding, error) {
+func newEncoding(m *corev3.TypedExtensionConfig) (encoding, error) {
 	library, err := m.GetTypedConfig().UnmarshalNew()
 	if err != nil {
-		return nil, fmt.Errorf("compressor_library: %w", err)
+		return encoding{}, fmt.Errorf("compressor_library: %w", err)
 	}
 	switch c := library.(type) {
 	case *gzipv3.Gzip:
-		level := int(c.GetCompressionLevel())
-		if level > gzip.BestCompression {
-			return nil, fmt.Errorf("compressor_library: the level %s is not supported", c.GetCompressionLevel())
+		if c.GetCompressionLevel() > gzipv3.Gzip_BEST_COMPRESSION {
+			return encoding{}, fmt.Errorf("compressor_library: the level %s is not supported", c.GetCompressionLevel())
 		}
-		return &encoding{"gzip", 1 << 20, func(w io.Writer) flusher {
-			out, _ := gzip.NewWriterLevel(w, level) // the level is valid
-			return out
-		}}, nil
+		return encoding{name: "gzip", level: int(c.GetCompressionLevel())}, nil
 	case *brotliv3.Brotli:
-		options := brotli.WriterOptions{Quality: int(c.GetQuality().GetValue()), LGWin: int(c.GetWindowBits().GetValue())}
-		return &encoding{"br", 2<<20 + 2<<cmp.Or(options.LGWin, 22), func(w io.Writer) flusher { return brotli.NewWriterOptions(w, options) }}, nil
+		return encoding{name: "br", level: int(c.GetQuality().GetValue()), windowBits: int(c.GetWindowBits().GetValue())}, nil
 	}
-	return nil, errors.New("compressor_library: only gzip and brotli are supported")
+	return encoding{}, errors.New("compressor_library: only gzip and brotli are supported")
 }
 
 type compressorFilter struct {
-	own      *encoding
+	own      encoding
 	shortest int64
 	types    []string
 	skipped  []uint32 // statuses
 }
 
 func (f *compressorFilter) begin(override any) activeFilter {
-	if e, ok := override.(*encoding); ok {
+	if e, ok := override.(encoding); ok {
 		return &compression{compressorFilter: f, encoding: e}
 	}
 	return &compression{compressorFilter: f, encoding: f.own}
@@ -101,7 +79,7 @@ func (f *compressorFilter) begin(override any) activeFilter {
 // compression compresses one response.
 type compression struct {
 	*compressorFilter
-	*encoding
+	encoding
 	accepted []string // Accept-Encoding, before later filters change it
 }
 
@@ -117,7 +95,7 @@ func (c *compression) response(x *exchange, h http.Header) {
 	if vary := h["Vary"]; !hasToken(vary, "accept-encoding") {
 		h["Vary"] = []string{strings.Join(append(vary, "Accept-Encoding"), ", ")}
 	}
-	if !accepts(c.accepted, c.name) || !x.room.takeSpare(c.cost) {
+	if !accepts(c.accepted, c.name) || !x.room.takeSpare(c.cost()) {
 		return
 	}
 	h["Content-Encoding"] = []string{c.name}
@@ -125,7 +103,7 @@ func (c *compression) response(x *exchange, h http.Header) {
 	if etag := h["Etag"]; len(etag) > 0 && !strings.HasPrefix(etag[0], "W/") {
 		h["Etag"] = []string{"W/" + etag[0]}
 	}
-	x.w = &compressedWriter{ResponseWriter: x.w, out: c.writer(x.w)}
+	x.w = x.gw.compressors.wrap(x.w, c.encoding)
 }
 
 func (c *compression) compressible(h http.Header) bool {
@@ -154,25 +132,3 @@ func accepts(lines []string, name string) bool {
 	}
 	return others
 }
-
-// compressedWriter compresses the body of a response.
-type compressedWriter struct {
-	http.ResponseWriter
-	out flusher
-}
-
-func (w *compressedWriter) Write(p []byte) (int, error) { return w.out.Write(p) }
-
-// Unwrap is for http.ResponseController.
-func (w *compressedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// FlushError is Flush for http.ResponseController.
-func (w *compressedWriter) FlushError() error {
-	if err := w.out.Flush(); err != nil {
-		return err
-	}
-	return http.NewResponseController(w.ResponseWriter).Flush()
-}
-
-// Close writes what is left.
-func (w *compressedWriter) Close() error { return w.out.Close() }

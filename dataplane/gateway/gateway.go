@@ -122,6 +122,8 @@ type Gateway struct {
 	admission     *admission
 	stats         stats
 	buffers       buffers
+	corkBuffers   sync.Pool
+	compressors   compressors
 	lines         *lineWriter // nil without an access log
 	metrics       *metrics
 	logDir        *os.Root // nil without a directory for logs
