@@ -285,7 +285,7 @@ func (s *streamServer) serve(accepted *clientConn) {
 	defer h.requests.Add(-1)
 	defer upstream.Close()
 	defer context.AfterFunc(s.ctx, func() { _ = upstream.Close() })()
-	splice(client, upstream, chain.idle)
+	splice(client, upstream, chain.idle, &s.gw.buffers)
 }
 
 // dial connects to a host of the chain's cluster. It returns nil if there is none.
@@ -316,7 +316,7 @@ func (s *streamServer) dial(t *table, chain *streamChain) (net.Conn, *host) {
 }
 
 // splice copies both ways until both ends have closed, or nothing has moved for the idle time.
-func splice(a, b net.Conn, idle time.Duration) {
+func splice(a, b net.Conn, idle time.Duration, buffers *buffers) {
 	progress := func() {}
 	if idle > 0 {
 		t := time.AfterFunc(idle, func() { _ = a.Close(); _ = b.Close() })
@@ -326,7 +326,7 @@ func splice(a, b net.Conn, idle time.Duration) {
 	var ways sync.WaitGroup
 	for _, way := range [][2]net.Conn{{a, b}, {b, a}} {
 		ways.Go(func() {
-			if _, err := io.Copy(way[1], &watchedReader{way[0], progress}); err == nil && closeWrite(way[1]) == nil {
+			if copyTunnel(way[1], way[0], buffers, progress) == nil && closeWrite(way[1]) == nil {
 				return
 			}
 			_ = a.Close()
@@ -334,20 +334,6 @@ func splice(a, b net.Conn, idle time.Duration) {
 		})
 	}
 	ways.Wait()
-}
-
-// watchedReader calls progress after each read.
-type watchedReader struct {
-	io.Reader
-	progress func()
-}
-
-func (r *watchedReader) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	if n > 0 {
-		r.progress()
-	}
-	return n, err
 }
 
 var errSeen = errors.New("the server name is known")
