@@ -1,8 +1,10 @@
 package gateway
 
 import (
+	"bytes"
 	"net"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,6 +35,33 @@ func TestCork_JoinsTwoWritesAndLosesNone(t *testing.T) {
 		synctest.Wait()
 		if err := write("f", false); err == nil || !slices.Equal(written, []string{"a", "bc", "d", "e"}) {
 			t.Errorf("wrote %q, %v", written, err)
+		}
+	})
+}
+
+func TestCork_JoinsTheRecordsOfAFrame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const record = fullRecord + 22
+		k := cork{records: &sync.Pool{}}
+		var sent, written []byte
+		var sizes []int
+		out := func(b []byte) (int, error) {
+			written, sizes = append(written, b...), append(sizes, len(b))
+			return len(b), nil
+		}
+		k.wanted.Store(true)
+		for i, size := range []int{100, record, 31, 50, record, record, record, 31, record} {
+			b := bytes.Repeat([]byte{byte(i)}, size)
+			if n, err := k.write(b, out); n != size || err != nil {
+				t.Fatal(n, err)
+			}
+			sent = append(sent, b...)
+			clear(b) // TLS uses its buffer again
+		}
+		time.Sleep(2 * corkDelay)
+		synctest.Wait()
+		if want := []int{100 + record + 31, 50, 2 * record, record + 31, record}; !slices.Equal(sizes, want) || !bytes.Equal(written, sent) {
+			t.Errorf("wrote %v, want %v with the same bytes", sizes, want)
 		}
 	})
 }

@@ -41,6 +41,8 @@ type streamWriter struct {
 	x       *exchange
 	written int
 	flushed bool
+	stalled *time.Timer   // resets the stream; nil before the first wait
+	reset   chan struct{} // gets a value when stalled has done that
 }
 
 // Write implements http.ResponseWriter.
@@ -48,11 +50,13 @@ func (w *streamWriter) Write(p []byte) (int, error) {
 	if w.written += len(p); w.written <= heldByServer {
 		return w.ResponseWriter.Write(p)
 	}
-	defer w.setDeadline(time.Time{})
 	for written := 0; ; {
-		w.setDeadline(deadlineIn(w.x.writeTimeout()))
-		n, err := w.ResponseWriter.Write(p[written:min(len(p), written+bufferSize)])
-		if written += n; err != nil || written == len(p) {
+		err := w.withTimeout(func() error {
+			n, err := w.ResponseWriter.Write(p[written:min(len(p), written+bufferSize)])
+			written += n
+			return err
+		})
+		if err != nil || written == len(p) {
 			return written, err
 		}
 	}
@@ -61,9 +65,30 @@ func (w *streamWriter) Write(p []byte) (int, error) {
 // FlushError is for http.ResponseController.
 func (w *streamWriter) FlushError() error {
 	w.flushed = true
-	w.setDeadline(deadlineIn(w.x.writeTimeout()))
-	defer w.setDeadline(time.Time{})
-	return http.NewResponseController(w.ResponseWriter).Flush()
+	return w.withTimeout(http.NewResponseController(w.ResponseWriter).Flush)
+}
+
+// withTimeout resets the stream if write takes too long. A deadline would do the same, but each change of it
+// wakes the goroutine of the connection.
+func (w *streamWriter) withTimeout(write func() error) error {
+	switch timeout := w.x.writeTimeout(); {
+	case timeout == 0:
+		return write()
+	case w.stalled == nil:
+		w.reset = make(chan struct{}, 1)
+		w.stalled = time.AfterFunc(timeout, func() {
+			w.setDeadline(past)
+			w.reset <- struct{}{}
+		})
+	default:
+		w.stalled.Reset(timeout)
+	}
+	defer func() {
+		if !w.stalled.Stop() {
+			<-w.reset // see whenDone
+		}
+	}()
+	return write()
 }
 
 // Unwrap is for http.ResponseController.

@@ -37,7 +37,9 @@ func (s *listenerServer) serve(client *clientConn) {
 	} else if secured := s.secure(client); secured != nil {
 		state := secured.ConnectionState()
 		conn, handed, http2 = secured, true, state.NegotiatedProtocol == "h2"
-		if !http2 {
+		if http2 {
+			client.cork.records = &s.gw.corkBuffers
+		} else {
 			c := http1.NewBufferedConn(lingeringConn{secured, client})
 			conn, handed = framedTLS{&http1.FramedConn{BufferedConn: c}, secured}, s.serveUsual(withClient(s.upgrades, client), c, &state)
 		}

@@ -21,6 +21,7 @@ type handshake struct {
 // secure performs the TLS handshake, and returns nil if that fails. http.Server would do that itself, but
 // then read HTTP/1 without a http1.FramedConn.
 func (s *listenerServer) secure(client *clientConn) *tls.Conn {
+	growStack(0)
 	ctx, cancel := context.WithTimeout(s.upgrades, headerTimeout)
 	defer cancel()
 	c := tls.Server(client, s.tls)
