@@ -26,7 +26,8 @@ type clientConn struct {
 	headBytes   atomic.Int64 // read since the last request
 	patience    atomic.Int64 // how long a write may make no progress; 0 is no limit
 
-	cork cork
+	cork    cork
+	windows windowCharge
 
 	mu       sync.Mutex
 	deadline time.Time // that others have set for writes

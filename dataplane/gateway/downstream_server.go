@@ -44,7 +44,7 @@ const (
 )
 
 var http2Bounds = &http.HTTP2Config{
-	MaxConcurrentStreams: 100, MaxReceiveBufferPerStream: 64 << 10, MaxReceiveBufferPerConnection: 1 << 20, MaxReadFrameSize: 16 << 10,
+	MaxConcurrentStreams: 100, MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connectionWindow, MaxReadFrameSize: 16 << 10,
 }
 
 var errNoServerName = errors.New("no filter chain matches the server name")

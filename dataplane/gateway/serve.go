@@ -28,6 +28,7 @@ func (s *listenerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer x.end()
 	if _, x.buffered = r.Body.(*http1.BufferedBody); r.ProtoMajor > 1 {
 		growStack(0)
+		defer r.Body.Close() // frees its window, also if the client does not read the response
 		stream := &streamWriter{ResponseWriter: w, x: x}
 		defer stream.end()
 		x.w = stream
@@ -88,7 +89,7 @@ func (x *exchange) admit() bool {
 		return false
 	}
 	x.cost = cost
-	return true
+	return x.chargeWindow()
 }
 
 // respond answers a request, and logs it once filters have written the end of the body.
