@@ -218,6 +218,11 @@ const (
 	// GlobalRedirects: A global rule can have `redirect` with `http_to_https`. `muster ingress` then applies that of an ApisixGlobalRule to all
 	// requests, and below the level only to the Ingresses and ApisixRoutes of its namespace.
 	GlobalRedirects
+	// UploadWindows: Envoy lets an HTTP/2 upload advance by 512 KiB in each round trip instead of 64 KiB, as gateways do. It buffers
+	// as much for each stream whose node or client is slow.
+	//
+	// Remedy: Check that the Envoys' `--max-heap` has room for 512 KiB for each slow transfer over HTTP/2.
+	UploadWindows
 	// APISIXIngressPaths: `muster ingress` matches the paths of [Ingresses for APISIX](kubernetes.md#ingresses-for-apisix) as
 	// APISIX's controller does. Below this level an `ImplementationSpecific` path is a prefix, and gets an Event.
 	APISIXIngressPaths = level5 | Feature(General) | iota

@@ -114,8 +114,8 @@ func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen tel
 		},
 		Http2ProtocolOptions: &corev3.Http2ProtocolOptions{
 			MaxConcurrentStreams:        wrapperspb.UInt32(100),
-			InitialStreamWindowSize:     wrapperspb.UInt32(64 << 10),
-			InitialConnectionWindowSize: wrapperspb.UInt32(1 << 20),
+			InitialStreamWindowSize:     wrapperspb.UInt32(512 << 10), // also what Envoy buffers for a stream, half of HTTP/1.1's
+			InitialConnectionWindowSize: wrapperspb.UInt32(3 << 20),
 		},
 	}
 	if at.Has(level.RepeatedLogins) && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it

@@ -12,6 +12,7 @@ import (
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/level"
@@ -62,13 +63,17 @@ func RouteConfigurationForEnvoy(body []byte) ([]byte, bool) {
 	return marshal(config), true
 }
 
-// managerAt removes from a connection manager what the gateways of a level reject.
+// managerAt removes from a connection manager what a level lacks.
 func managerAt(at level.Level, m *hcmv3.HttpConnectionManager) *hcmv3.HttpConnectionManager {
 	if !at.Has(level.CustomMethods) {
 		m.HttpProtocolOptions.AllowCustomMethods = false
 	}
 	if !at.Has(level.IgnoredUpgrades) {
 		m.HttpProtocolOptions.IgnoreHttp_11Upgrade = nil
+	}
+	if !at.Has(level.UploadWindows) {
+		m.Http2ProtocolOptions.InitialStreamWindowSize = wrapperspb.UInt32(64 << 10)
+		m.Http2ProtocolOptions.InitialConnectionWindowSize = wrapperspb.UInt32(1 << 20)
 	}
 	if !at.Has(level.BreakerResponses) {
 		m.LocalReplyConfig.Mappers = m.LocalReplyConfig.Mappers[1:] // the first is that of api-breaker

@@ -11,6 +11,7 @@ import (
 	luav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/lua/v3"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/wire"
@@ -74,6 +75,23 @@ func TestLevel3_HasTheReleasedScriptsExceptForEnvoy(t *testing.T) {
 		old.RequestHeadersToRemove = nil
 		if _, changed := forEnvoy(old); changed {
 			t.Errorf("level %d: the scripts of an older server are replaced", level)
+		}
+	}
+}
+
+func TestListeners_HaveLargerWindowsFromTheLevelOfUploadWindows(t *testing.T) {
+	for at, want := range map[level.Level]string{
+		level.UploadWindows.Level() - 1: `"initialconnectionwindowsize":1048576,"initialstreamwindowsize":65536`,
+		level.UploadWindows.Level():     `"initialconnectionwindowsize":3145728,"initialstreamwindowsize":524288`,
+	} {
+		view, _ := storeOfLevel(t, uint32(at)).commit([]*musterv1.Resource{certificate("a", "cert")})
+		_, delta, _ := compile.Full(view)
+		var all strings.Builder
+		for _, r := range delta.Upsert {
+			all.WriteString(strings.ToLower(strings.NewReplacer("_", "", " ", "", "\n", "").Replace(asJSON(t, r))))
+		}
+		if n := strings.Count(all.String(), want); n < 2 || n != strings.Count(all.String(), "initialstreamwindowsize") {
+			t.Errorf("level %s: %d connection managers have %s", at, n, want)
 		}
 	}
 }
