@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"compress/gzip"
 	"context"
@@ -29,7 +30,8 @@ func (r *runner) traffic(ctx context.Context) error {
 	}
 	app := newTrafficApp()
 	if err := r.onTestbed(ctx, r.envoy, app, func(b *testbed) error {
-		return errors.Join(r.gzipRows(ctx, b, app), r.transferRows(ctx, b, app), r.handshakeRow(ctx, b))
+		return errors.Join(r.gzipRows(ctx, b, app), r.transferRows(ctx, b, app),
+			r.handshakeRow(ctx, b, "CPU for a full TLS handshake", false), r.handshakeRow(ctx, b, "CPU for that handshake and one request", true))
 	}); err != nil {
 		return err
 	}
@@ -163,8 +165,8 @@ func (r *runner) transferRows(ctx context.Context, b *testbed, app *trafficApp) 
 	return nil
 }
 
-// handshakeRow measures connections that carry no request.
-func (r *runner) handshakeRow(ctx context.Context, b *testbed) error {
+// handshakeRow measures new connections, which carry a request if withRequest is set.
+func (r *runner) handshakeRow(ctx context.Context, b *testbed, what string, withRequest bool) error {
 	cpu, err := b.cpuSamples(r.samples, workload{proxyClients, r.size(25, 5), func(p *testbedProxy, _ int) error {
 		dialer := tls.Dialer{Config: b.trust.Clone()}
 		dialer.Config.ClientSessionCache = tls.NewLRUClientSessionCache(1) // asks for tickets, as browsers do
@@ -173,16 +175,19 @@ func (r *runner) handshakeRow(ctx context.Context, b *testbed) error {
 			return err
 		}
 		defer conn.Close()
-		if err := conn.(*tls.Conn).CloseWrite(); err != nil {
+		if withRequest {
+			err = (&proxyClient{conn, bufio.NewReader(conn)}).get("/s0/x")
+		}
+		if err := errors.Join(err, conn.(*tls.Conn).CloseWrite()); err != nil {
 			return err
 		}
 		_, err = io.Copy(io.Discard, conn) // until the proxy has done its part
 		return err
 	}})
 	if err != nil {
-		return fmt.Errorf("handshakes: %w", err)
+		return fmt.Errorf("%s: %w", what, err)
 	}
-	r.trafficRow(b, "CPU for a full TLS handshake", "µs", cpu, 1e6, 2)
+	r.trafficRow(b, what, "µs", cpu, 1e6, 2)
 	return nil
 }
 

@@ -66,7 +66,7 @@ type shortage struct {
 const (
 	connectionCost = 32 << 10
 	requestCost    = 64 << 10 // with its upstream connection
-	uploadCost     = 64 << 10 // more, for a body that is streamed
+	uploadCost     = 96 << 10 // more, for a body that is streamed
 )
 
 // Shares of the memory limit, in percent. The rest is room for garbage and the runtime.

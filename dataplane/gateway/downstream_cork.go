@@ -7,8 +7,8 @@ import (
 )
 
 // cork joins the writes of an HTTP/2 connection, because they are the most expensive step of a response. net/http
-// flushes a HEADERS frame before it gets the DATA frame, and TLS writes each record of a frame separately. The zero
-// value joins nothing.
+// flushes a HEADERS frame before it gets the DATA frame, and a WINDOW_UPDATE for each read of a body. TLS writes each
+// record of a frame separately. The zero value joins nothing.
 type cork struct {
 	wanted atomic.Bool // the next write is about to be followed by another
 	// records has the buffers for joining TLS records. It is nil without TLS, and set before the first write.
@@ -35,7 +35,7 @@ type corkBuffer [bufferSize + 2<<10]byte
 func (k *cork) write(b []byte, out func([]byte) (int, error)) (int, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.held != nil && len(k.held)+len(b) > len(corkBuffer{}) {
+	if len(k.held) > 0 && len(k.held)+len(b) > len(corkBuffer{}) {
 		k.flush(nil, out)
 	}
 	switch {
@@ -48,13 +48,11 @@ func (k *cork) write(b []byte, out func([]byte) (int, error)) (int, error) {
 			k.held = append(k.taken[:0], k.held...)
 		}
 		k.hold(b, out)
-	case k.held != nil:
-		k.flush(b, out)
-	case len(b) == 0:
-	case k.wanted.Swap(false) && len(b) <= maxCorked:
-		k.held = make([]byte, 0, 512)
+	case len(b) > 0 && k.wanted.Swap(false) && len(k.held)+len(b) <= maxCorked:
 		k.hold(b, out)
-	default:
+	case len(k.held) > 0:
+		k.flush(b, out)
+	case len(b) > 0:
 		return out(b)
 	}
 	if k.err != nil {
@@ -63,12 +61,17 @@ func (k *cork) write(b []byte, out func([]byte) (int, error)) (int, error) {
 	return len(b), nil
 }
 
+// hold adds to the held bytes. The delay counts from the first of them.
 func (k *cork) hold(b []byte, out func([]byte) (int, error)) {
-	if k.held = append(k.held, b...); k.timer == nil {
+	if k.timer == nil {
 		k.timer = time.AfterFunc(corkDelay, func() { _, _ = k.write(nil, out) })
-	} else {
+	} else if len(k.held) == 0 {
 		k.timer.Reset(corkDelay)
 	}
+	if k.held == nil {
+		k.held = make([]byte, 0, 512)
+	}
+	k.held = append(k.held, b...)
 }
 
 // flush writes the held bytes together with b.

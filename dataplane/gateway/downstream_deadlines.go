@@ -50,6 +50,9 @@ func (w *streamWriter) Write(p []byte) (int, error) {
 	if w.written += len(p); w.written <= heldByServer {
 		return w.ResponseWriter.Write(p)
 	}
+	if w.written == len(p) && len(p) > maxCorked && !w.flushed { // HEADERS and DATA go out now
+		w.x.conn.cork.wanted.Store(w.x.conn.requests.Load() == 1)
+	}
 	for written := 0; ; {
 		err := w.withTimeout(func() error {
 			n, err := w.ResponseWriter.Write(p[written:min(len(p), written+bufferSize)])

@@ -46,7 +46,11 @@ func (x *exchange) chargeWindow() bool {
 		return false
 	}
 	release := sync.OnceFunc(func() { x.conn.windows.add(x.gw.admission, -n) })
-	x.in.Body, x.atEnd = windowedBody{x.in.Body, release}, append(x.atEnd, release)
+	body := windowedBody{ReadCloser: x.in.Body, release: release}
+	if x.in.ContentLength > streamWindow { // a stream of messages has no length, and must not be delayed
+		body.cork = &x.conn.cork
+	}
+	x.in.Body, x.atEnd = body, append(x.atEnd, release)
 	return true
 }
 
@@ -54,10 +58,14 @@ func (x *exchange) chargeWindow() bool {
 type windowedBody struct {
 	io.ReadCloser
 	release func()
+	cork    *cork // joins the updates of the windows; nil for none
 }
 
 // Read implements io.Reader.
 func (b windowedBody) Read(p []byte) (int, error) {
+	if b.cork != nil {
+		b.cork.wanted.Store(true)
+	}
 	n, err := b.ReadCloser.Read(p)
 	if err != nil {
 		b.release()

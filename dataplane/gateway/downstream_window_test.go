@@ -38,18 +38,18 @@ func TestAdmission_ChargesTheWindowsOfOpenBodies(t *testing.T) {
 			return rest >= 0 && rest < 32<<10 // heads, and the first bytes of bodies
 		})
 	}
-	c.request(1, "/held", 100<<10)
+	c.request(1, "/held", 50<<10)
 	<-arrived
-	wantWindows(1, 100<<10)
+	wantWindows(1, 50<<10)
 	c.request(3, "/held", -1)
 	<-arrived
-	wantWindows(2, 100<<10+streamWindow)
+	wantWindows(2, 50<<10+streamWindow)
 	if err := c.WriteData(3, true, nil); err != nil {
 		t.Fatal(err)
 	}
-	wantWindows(2, 100<<10)
+	wantWindows(2, 50<<10)
 	for i := range uint32(8) {
-		c.request(5+2*i, "/held", 1<<30)
+		c.request(5+2*i, "/held", -1)
 		<-arrived
 	}
 	wantWindows(10, connectionWindow)

@@ -80,7 +80,7 @@ var overloaded = &reply{status: http.StatusServiceUnavailable, reason: "overload
 func (x *exchange) admit() bool {
 	cost := requestCost + x.headCost
 	if x.in.ContentLength != 0 && !x.buffered {
-		cost += uploadCost
+		cost += max(uploadCost, min(x.in.ContentLength, sizedUploadBuffer))
 	}
 	if c := x.cluster.cluster; c != nil && c.cfg.transport.http2 {
 		cost += upstreamWindow / 4 // few clients are slow, and measurements correct this

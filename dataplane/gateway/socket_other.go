@@ -10,4 +10,6 @@ func silent(syscall.RawConn) bool { return false }
 
 func hasNothing(uintptr) bool { return false }
 
+func hasInput(syscall.RawConn) bool { return false }
+
 func outOfDescriptors(error) bool { return false }

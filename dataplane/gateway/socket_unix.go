@@ -23,6 +23,12 @@ func hasNothing(fd uintptr) bool {
 	return errors.Is(err, syscall.EAGAIN)
 }
 
+// hasInput reports whether a read of a socket would return bytes at once. It does not block.
+func hasInput(socket syscall.RawConn) bool {
+	n := 0
+	return socket.Control(func(fd uintptr) { n, _, _ = syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK) }) == nil && n > 0
+}
+
 func outOfDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }

@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -83,6 +84,19 @@ func (c *upstreamConn) Write(b []byte) (n int, err error) {
 		<-body.ctx.Done() // net/http closes the connection once it has read the response, or failed to
 	}
 	return n, err
+}
+
+// ReadFrom is how net/http sends a body of known length. It takes fewer system calls and copies than io.Copy.
+func (c *upstreamConn) ReadFrom(body io.Reader) (int64, error) {
+	size := int64(sizedUploadBuffer)
+	if sized, ok := body.(*io.LimitedReader); ok {
+		size = max(1, min(size, sized.N))
+	}
+	buf := make([]byte, size)
+	if t := c.current.Load(); t != nil && t.body.Load() != nil {
+		t.body.Load().lend(buf)
+	}
+	return io.CopyBuffer(struct{ io.Writer }{c}, body, buf)
 }
 
 // Close implements net.Conn. It ends the reading of the request's body.

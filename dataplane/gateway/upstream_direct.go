@@ -139,7 +139,7 @@ func (d *direct) exchange(ctx context.Context, c *directConn, req *http.Request)
 		return nil, err
 	}
 	c.head = -1
-	body := &directBody{ReadCloser: resp.Body, pool: d, conn: c, last: req.Close || resp.Close || resp.StatusCode < 200 || resp.ProtoMinor == 0}
+	body := &directBody{ReadCloser: resp.Body, pool: d, conn: c, sized: resp.ContentLength > 0, last: req.Close || resp.Close || resp.StatusCode < 200 || resp.ProtoMinor == 0}
 	if resp.Body == http.NoBody {
 		body.end(true)
 	} else {
@@ -254,14 +254,22 @@ func (c *directConn) Read(b []byte) (int, error) {
 // directBody is the body of a response. Its end frees the connection for the next request.
 type directBody struct {
 	io.ReadCloser
-	pool *direct
-	conn *directConn // nil after the end
-	last bool        // the connection takes no other request
+	pool  *direct
+	conn  *directConn // nil after the end
+	last  bool        // the connection takes no other request
+	sized bool        // it has a length, so any input can be read without waiting
 }
 
 // Read implements io.Reader.
 func (b *directBody) Read(p []byte) (int, error) {
+	withHead := b.sized && b.conn != nil && b.conn.in.Buffered() > 0
 	n, err := b.ReadCloser.Read(p)
+	if withHead && err == nil && n < len(p) && hasInput(b.conn.raw) {
+		// Only a few kilobytes came with the head. To compress and send them alone would cost as much as the rest.
+		var more int
+		more, err = b.ReadCloser.Read(p[n:])
+		n += more
+	}
 	if err != nil {
 		b.end(errors.Is(err, io.EOF))
 	}

@@ -2,6 +2,8 @@ package gateway
 
 import (
 	"bufio"
+	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -165,5 +167,38 @@ func TestDirect_UnsolicitedResponseIsNeverUsed(t *testing.T) {
 			t.Error("a request got the response that nobody had asked for")
 		}
 		_, _ = io.WriteString(<-conns, "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nevil")
+	}
+}
+
+// A body comes in as few parts as possible, because each is flushed. But no part waits for the next.
+func TestDirect_FirstReadTakesWhatHasArrived(t *testing.T) {
+	const head, length = "HTTP/1.1 200 OK\r\nContent-Length: 9000\r\n\r\n", 9000
+	for _, arrived := range []int{100, 4096 - len(head), length - 1, length} {
+		node, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer node.Close()
+		d := &direct{cfg: &transportConfig{}, buffers: &buffers{}, closed: true, dial: func(_ context.Context, network, address string) (net.Conn, error) {
+			near, err := net.Dial(network, address)
+			if err != nil {
+				return nil, err
+			}
+			far, err := node.Accept()
+			if err == nil {
+				t.Cleanup(func() { _ = far.Close() })
+				_, err = io.WriteString(far, head+strings.Repeat("x", arrived))
+			}
+			return near, err
+		}}
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+node.Addr().String()+"/", nil)
+		resp, err := d.roundTrip(t.Context(), req, &trip{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n, err := resp.Body.Read(make([]byte, bufferSize)); n != arrived || errors.Is(err, io.EOF) != (arrived == length) {
+			t.Errorf("read %d of %d bytes: %v", n, arrived, err)
+		}
+		_ = resp.Body.Close()
 	}
 }

@@ -14,8 +14,11 @@ const (
 	keepForRetry     = 1 << 20  // the route retries and has no limit of its own; Envoy's default too
 )
 
-// firstRead is the size of a body's first buffer, which doubles whenever it is full.
+// firstRead is the size of a body's first buffer, which grows fourfold whenever it is full.
 const firstRead = 4 << 10
+
+// How much of a long body is read at a time: in general, and if it goes to an HTTP/1.1 node with its length.
+const uploadBuffer, sizedUploadBuffer = 64 << 10, 128 << 10
 
 var errNotReplayable = errors.New("the body is too large to be retried")
 
@@ -46,6 +49,15 @@ type replayReader struct {
 	off    int
 	ctx    context.Context // of the try; also ends with Close
 	cancel context.CancelCauseFunc
+	lent   []byte // see lend; guarded by body.mu
+}
+
+// lend tells the reader the buffer that each Read gets. Once the body cannot be read again, the client's bytes go
+// there without a copy. They may do so after a Read has failed, so the buffer must have no later use.
+func (r *replayReader) lend(buf []byte) {
+	r.body.mu.Lock()
+	defer r.body.mu.Unlock()
+	r.lent = buf
 }
 
 // reader returns the body from its beginning, for a try that ends with ctx. Earlier readers get no more bytes.
@@ -190,14 +202,18 @@ func (b *replay) makeSpace() []byte {
 	b.begun = true
 	if b.start == 0 {
 		fits, most := len(b.held) <= b.limit, b.limit+1 // the last byte shows that the body goes on
-		if fits {
-			b.held, fits = growBody(b.held, max(1, min(firstRead, most)-len(b.held)), most, b.room.takeSpare)
+		if fits && len(b.held) == cap(b.held) {
+			b.held, fits = growBody(b.held, min(max(firstRead, 4*len(b.held)+1), most)-len(b.held), most, b.room.takeSpare)
 		}
 		if fits {
 			return b.held[len(b.held):cap(b.held)]
 		}
 		b.room.release(cap(b.held) - freeBody)
-		b.start, b.held = len(b.held), make([]byte, 0, bufferSize)
+		if b.start = len(b.held); b.current != nil && b.current.lent != nil {
+			b.held = b.current.lent[:0]
+		} else {
+			b.held = make([]byte, 0, uploadBuffer)
+		}
 	}
 	b.start, b.held = b.start+len(b.held), b.held[:0]
 	return b.held[:cap(b.held)]

@@ -182,28 +182,10 @@ func (x *exchange) switchProtocols(try context.Context, resp *http.Response) {
 	}
 	var both sync.WaitGroup
 	both.Go(func() {
-		x.copyStream(client, upstream)
+		_ = copyTunnel(client, upstream, &x.gw.buffers, x.progress) // either end closes both
 		_ = client.Close()
 	})
-	x.copyStream(upstream, rw)
+	_ = copyTunnel(upstream, rw, &x.gw.buffers, x.progress)
 	_ = upstream.Close()
 	both.Wait()
-}
-
-// copyStream copies one direction of an upgraded connection until it ends.
-func (x *exchange) copyStream(to io.Writer, from io.Reader) {
-	buf := x.gw.buffers.get()
-	defer x.gw.buffers.put(buf)
-	for {
-		n, err := from.Read(*buf)
-		if n > 0 {
-			x.progress()
-			if _, werr := to.Write((*buf)[:n]); werr != nil {
-				return
-			}
-		}
-		if err != nil {
-			return
-		}
-	}
 }

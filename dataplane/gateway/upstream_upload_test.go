@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"io"
 	"math/rand/v2"
@@ -176,6 +177,43 @@ func TestReplay_EachTryReadsTheSameBytes(t *testing.T) {
 				t.Fatalf("%d of %d bytes with a limit of %d: %v", len(got)+len(rest), len(whole), b.limit, err)
 			}
 			break
+		}
+	}
+}
+
+// Long bodies change buffers on their way, and each kind of client and length has its own.
+func TestForward_LongUploadsArriveUnchanged(t *testing.T) {
+	t.Parallel()
+	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		digest := sha256.New()
+		_, _ = io.Copy(digest, r.Body)
+		_, _ = w.Write(digest.Sum(nil))
+	}))
+	t.Cleanup(up.Close)
+	l := newLab(t, append(edsCluster("c", up.URL), catchAll(to("/retried", "c", `,"retryPolicy":{"retryOn":"connect-failure"}`), to("/", "c")))...)
+	data := make([]byte, 3<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
+	for _, http2 := range []bool{false, true} {
+		client := &http.Transport{Protocols: new(http.Protocols)}
+		client.Protocols.SetHTTP1(!http2)
+		client.Protocols.SetUnencryptedHTTP2(http2)
+		defer client.CloseIdleConnections()
+		for _, size := range []int{keepForReconnect, keepForReconnect + 1, keepForReconnect + 2, sizedUploadBuffer + 1, keepForRetry + 2, len(data)} {
+			for _, path := range []string{"/", "/retried"} {
+				for _, length := range []int{size, -1} {
+					req, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, l.base+path, bytes.NewReader(data[:size]))
+					req.ContentLength = int64(length)
+					resp, err := client.RoundTrip(req)
+					if err != nil {
+						t.Fatal(err)
+					}
+					got, err := io.ReadAll(resp.Body)
+					_ = resp.Body.Close()
+					if want := sha256.Sum256(data[:size]); err != nil || !bytes.Equal(got, want[:]) {
+						t.Errorf("%s %s, %d bytes with the length %d: the node got other bytes: %v", resp.Proto, path, size, length, err)
+					}
+				}
+			}
 		}
 	}
 }
