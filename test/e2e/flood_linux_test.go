@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"io"
@@ -95,10 +96,9 @@ func (f *flood) request(t *testing.T, n int, text []byte) {
 	})
 }
 
-// streams opens n connections with TLS and HTTP/2, and sends as many requests on each as the gateway allows.
-func (f *flood) streams(t *testing.T, n int) {
+// streams opens n connections with TLS and HTTP/2, and sends the same number of requests on each.
+func (f *flood) streams(t *testing.T, n, each int, method, path string, body []byte) {
 	t.Helper()
-	const each = 100
 	f.sent.Add(int64(n * each))
 	f.connect(t, n, f.gateway.HTTPS, func(conn net.Conn) {
 		client, dialErr := (&http.Transport{
@@ -108,7 +108,7 @@ func (f *flood) streams(t *testing.T, n int) {
 		var requests sync.WaitGroup
 		defer requests.Wait()
 		for range each {
-			req, err := http.NewRequestWithContext(f.ctx, http.MethodGet, "https://a.test/held", nil)
+			req, err := http.NewRequestWithContext(f.ctx, method, "https://a.test"+path, bytes.NewReader(body))
 			if err != nil || dialErr != nil {
 				f.record(nil, net.ErrClosed)
 				continue
@@ -119,11 +119,17 @@ func (f *flood) streams(t *testing.T, n int) {
 }
 
 // startFloodedNode starts a node that holds the requests of the current flood, except downloads and those with the query `quick`.
+// It reads the body of /stalled only afterwards.
 func startFloodedNode(t *testing.T, current *atomic.Pointer[flood]) string {
 	t.Helper()
 	piece := make([]byte, 32<<10)
 	node := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, err := io.Copy(io.Discard, r.Body)
+		var err error
+		if r.URL.Path == "/stalled" {
+			defer func() { _, _ = io.Copy(io.Discard, r.Body) }()
+		} else {
+			_, err = io.Copy(io.Discard, r.Body)
+		}
 		for err == nil && r.URL.Path == "/download" {
 			_, err = w.Write(piece)
 		}

@@ -20,6 +20,7 @@ func nginxDifferences() []nginxDifference {
 		{pattern: `.* \S+/original-dots (client: 400|node: nothing), .*`, reason: "The node might resolve the dots differently than the guards did."},
 		{pattern: `.* \S+/post-without-length node: .* length 0, 0 bytes, .*`, reason: "RFC 9110 (8.6) advises the length, and some servers respond with 411 without it."},
 		{pattern: `.* \S+/refuses-first client: 413, nginx: 502`, reason: "nginx drops the response if a write to the node fails first.", race: true},
+		{pattern: `.* time/distant-upload trips: at most 16, nginx: more than 16`, reason: "Without request buffering, nginx has a window of 64 KiB."},
 
 		{pattern: `gateway \S+/odd-spelling spelling: .*`, reason: "Only the names in one table keep their spelling; others are canonical."},
 		{pattern: `gateway h2/\S+ spelling: .*`, reason: "HTTP/2 has no spelling. nginx leaves the names in lower case, and the gateway spells them as usual."},

@@ -66,7 +66,8 @@ func overloadPhases() []overloadPhase {
 		{"unfinished heads", "memory|connections", false, func(t *testing.T, f *flood) {
 			f.linger(t, 10_000, []byte("GET / HTTP/1.1\r\nHost: a.test\r\nCookie: "+strings.Repeat("x", 56<<10)))
 		}},
-		{"streams of HTTP/2", "memory|descriptors", true, func(t *testing.T, f *flood) { f.streams(t, 200) }},
+		{"streams of HTTP/2", "memory|descriptors", true, func(t *testing.T, f *flood) { f.streams(t, 200, 100, "GET", "/held", nil) }},
+		{"stalled uploads over HTTP/2", "memory", true, func(t *testing.T, f *flood) { f.streams(t, 300, 6, "PUT", "/stalled", make([]byte, 2<<20)) }},
 		{"a node that hangs", "memory|connections", true, func(t *testing.T, f *flood) { f.request(t, 14_000, get("/held")) }},
 		{"uploads with client-control", "bodies", true, func(t *testing.T, f *flood) { f.request(t, 60, upload("/limited", 9e6)) }},
 		{"uploads too large for request-validation", "", false, func(t *testing.T, f *flood) { f.request(t, 500, upload("/validated", 9e6)) }},
