@@ -51,10 +51,10 @@ bench-certificates: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Mea
 bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the CPU per request of plugins that need an agent, and write it into bench/README.md.
 	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
-# nginx is the machine's own: `apt-get install nginx-light`.
+# nginx is the machine's own: `apt-get install nginx-light libnginx-mod-stream`.
 .PHONY: bench-proxies
-bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request against nginx, Caddy and a minimal Envoy, and write it into bench/README.md.
-	$(GO) -C bench run . run -only proxies,requests -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
+bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request, and on real traffic, against nginx, Caddy and a minimal Envoy, and write it into bench/README.md.
+	$(GO) -C bench run . run -only proxies,requests,traffic -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: console-measure
 console-measure: build console-tools ## Measure the console with 200 groups and 10,000 data planes, and write it into bench/README.md.
@@ -99,5 +99,5 @@ sized = $(if $(MUSTER_BENCH_TRIAL),$(2),$(1))
 
 .PHONY: bench-trial
 bench-trial: ## Run every benchmark target once at a tiny size, without judging or writing its figures; for CI.
-	@scripts/debian.sh nginx:nginx-light chromium:chromium
+	@scripts/debian.sh nginx:nginx-light /usr/lib/nginx/modules/ngx_stream_module.so:libnginx-mod-stream chromium:chromium
 	MUSTER_BENCH_TRIAL=1 $(MAKE) --keep-going $(bench_targets)

@@ -2,11 +2,13 @@
 # Installs the Debian packages whose programs are missing. Needs root or sudo only then.
 #
 #   scripts/debian.sh PROGRAM:PACKAGE...
+#
+# For a package without a program, PROGRAM is the absolute path of one of its files.
 set -euo pipefail
 
 missing=()
 for pair in "$@"; do
-  PATH=$PATH:/usr/sbin:/sbin command -v "${pair%%:*}" >/dev/null || missing+=("${pair##*:}")
+  [[ $pair == /* && -e ${pair%%:*} ]] || PATH=$PATH:/usr/sbin:/sbin command -v "${pair%%:*}" >/dev/null || missing+=("${pair##*:}")
 done
 ((${#missing[@]})) || exit 0
 
