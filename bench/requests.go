@@ -17,7 +17,7 @@ type requestKind struct {
 	body       []byte // of a POST; nil for a GET
 	gzip       bool
 	// check reads the body of a response with the status 200.
-	check func(*http.Response) error
+	check func(io.Reader) error
 }
 
 // requests compares the CPU per request of the embedded gateway and nginx, by protocol and method.
@@ -89,15 +89,15 @@ func (k requestKind) send(ctx context.Context, c *http.Transport, p *testbedProx
 		return err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK || (resp.ProtoMajor == 2) != k.http2 {
-		return fmt.Errorf("got status %d over %s", resp.StatusCode, resp.Proto)
+	if encoding := resp.Header.Get("Content-Encoding"); resp.StatusCode != http.StatusOK || (resp.ProtoMajor == 2) != k.http2 || (encoding == "gzip") != k.gzip {
+		return fmt.Errorf("got status %d over %s, with the encoding %q", resp.StatusCode, resp.Proto, encoding)
 	}
-	return k.check(resp)
+	return k.check(resp.Body)
 }
 
-func hasLength(want int64) func(*http.Response) error {
-	return func(resp *http.Response) error {
-		n, err := io.Copy(io.Discard, resp.Body)
+func hasLength(want int64) func(io.Reader) error {
+	return func(body io.Reader) error {
+		n, err := io.Copy(io.Discard, body)
 		if err == nil && n != want {
 			err = fmt.Errorf("got a body of %d bytes, want %d", n, want)
 		}

@@ -119,10 +119,10 @@ func sameContent(r io.Reader, want []byte) error {
 // gzipRows also records the compressed size, because libraries differ in what a level means.
 func (r *runner) gzipRows(ctx context.Context, b *testbed, app *trafficApp) error {
 	kind := requestKind{name: "CPU for a gzipped response of 20 KB, HTTP/2 with TLS", tls: true, http2: true, gzip: true, path: "/s2/page"}
-	kind.check = func(resp *http.Response) error {
-		plain, err := gzip.NewReader(resp.Body)
-		if err != nil || resp.Header.Get("Content-Encoding") != "gzip" {
-			return errors.Join(errors.New("the response is not gzipped"), err)
+	kind.check = func(body io.Reader) error {
+		plain, err := gzip.NewReader(body)
+		if err != nil {
+			return err
 		}
 		return sameContent(plain, app.page)
 	}
@@ -132,8 +132,8 @@ func (r *runner) gzipRows(ctx context.Context, b *testbed, app *trafficApp) erro
 	}
 	r.trafficRow(b, kind.name, "µs", cpu, 1e6, 2)
 	var sizes [][]float64
-	kind.check = func(resp *http.Response) error {
-		n, err := io.Copy(io.Discard, resp.Body)
+	kind.check = func(body io.Reader) error {
+		n, err := io.Copy(io.Discard, body)
 		sizes = append(sizes, []float64{float64(n)})
 		return err
 	}
@@ -154,7 +154,7 @@ func (r *runner) transferRows(ctx context.Context, b *testbed, app *trafficApp) 
 	} {
 		kind.path, kind.check = "/s1/file", hasLength(0) // the node checks an upload
 		if kind.body == nil {
-			kind.check = func(resp *http.Response) error { return sameContent(resp.Body, app.file) }
+			kind.check = func(body io.Reader) error { return sameContent(body, app.file) }
 		}
 		cpu, err := b.requestSamples(ctx, r.samples, kind, 4, r.size(5, 1))
 		if err != nil {

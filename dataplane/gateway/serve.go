@@ -41,8 +41,8 @@ func (s *listenerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x.finishBody()
 }
 
-// growStack makes the goroutine's stack as large as a request needs. Each HTTP/2 request has a new goroutine,
-// and a stack is much cheaper to copy while it has few frames. The argument must be 0.
+// growStack makes the goroutine's stack as large as a request or a TLS handshake needs. Over HTTP/2 each has a new
+// goroutine, and a stack is much cheaper to copy while it has few frames. The argument must be 0.
 //
 //go:noinline
 func growStack(i int) byte {

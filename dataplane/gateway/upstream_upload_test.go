@@ -117,7 +117,7 @@ func TestUpload_ClientThatSendsFirstGetsItsRefusal(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode != 401 || !resp.Close {
+	if resp.StatusCode != http.StatusUnauthorized || !resp.Close {
 		t.Errorf("status %d, Connection: close is %t", resp.StatusCode, resp.Close)
 	}
 }
