@@ -28,6 +28,7 @@ func (s *listenerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer x.end()
 	if _, x.buffered = r.Body.(*http1.BufferedBody); r.ProtoMajor > 1 {
 		growStack(0)
+		defer r.Body.Close() // frees its window, also if the client does not read the response
 		stream := &streamWriter{ResponseWriter: w, x: x}
 		defer stream.end()
 		x.w = stream
@@ -40,8 +41,8 @@ func (s *listenerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x.finishBody()
 }
 
-// growStack makes the goroutine's stack as large as a request needs. Each HTTP/2 request has a new goroutine,
-// and a stack is much cheaper to copy while it has few frames. The argument must be 0.
+// growStack makes the goroutine's stack as large as a request or a TLS handshake needs. Over HTTP/2 each has a new
+// goroutine, and a stack is much cheaper to copy while it has few frames. The argument must be 0.
 //
 //go:noinline
 func growStack(i int) byte {
@@ -79,7 +80,7 @@ var overloaded = &reply{status: http.StatusServiceUnavailable, reason: "overload
 func (x *exchange) admit() bool {
 	cost := requestCost + x.headCost
 	if x.in.ContentLength != 0 && !x.buffered {
-		cost += uploadCost
+		cost += max(uploadCost, min(x.in.ContentLength, sizedUploadBuffer))
 	}
 	if c := x.cluster.cluster; c != nil && c.cfg.transport.http2 {
 		cost += upstreamWindow / 4 // few clients are slow, and measurements correct this
@@ -88,7 +89,7 @@ func (x *exchange) admit() bool {
 		return false
 	}
 	x.cost = cost
-	return true
+	return x.chargeWindow()
 }
 
 // respond answers a request, and logs it once filters have written the end of the body.
