@@ -41,7 +41,9 @@ func (l bodyLimit) begin(override any) activeFilter {
 
 func (l bodyLimit) request(x *exchange) *reply {
 	tooLong := &reply{status: http.StatusRequestEntityTooLarge, body: "Payload Too Large", reason: "request_payload_too_large"}
-	if complete := x.in.ContentLength == 0 || x.buffered; complete && x.in.ContentLength <= int64(l) {
+	// Only an upstream needs the body. A redirect to HTTPS must not make the client send it in plaintext first.
+	needless := x.in.ContentLength == 0 || x.buffered || x.in.ContentLength > 0 && x.route.forward == nil
+	if needless && x.in.ContentLength <= int64(l) {
 		return nil
 	}
 	switch _, err := x.holdBody(int64(l)); {

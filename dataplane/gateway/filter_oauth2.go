@@ -247,6 +247,7 @@ type flow struct {
 func (l *loginRequest) askProvider(x *exchange) *reply {
 	id := newUUID()
 	verifier := oauth2.GenerateVerifier()
+	x.restorePath()
 	to := flow{URL: x.scheme + "://" + x.host + x.fullPath(), Token: id + "." + l.key.sign(id), ID: id}
 	state, _ := json.Marshal(to) // texts only
 	at := *l.authorize

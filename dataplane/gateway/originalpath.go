@@ -25,6 +25,15 @@ func (x *exchange) keepOriginalPath() *reply {
 	return nil
 }
 
+// restorePath makes the client's own path the one with which it repeats its request after a redirect. Normalized, the
+// path could name another resource of an upstream that gets original paths. The virtual host decides, because a
+// redirect can precede the request's route; the repeated request is routed and guarded again.
+func (x *exchange) restorePath() {
+	if x.vhost.originalPaths && !beginsWithHost(x.clientPath) {
+		x.path = x.clientPath
+	}
+}
+
 // hasDotSegment reports whether an upstream may find the segment `.` or `..` in a path. Upstreams differ in
 // whether they decode first, take a backslash for a slash, and ignore what follows a semicolon.
 func hasDotSegment(path string) bool {

@@ -52,6 +52,9 @@ func newRedirect(m *routev3.RedirectAction) (*redirect, error) {
 
 // reply returns the redirection of a request.
 func (r *redirect) reply(x *exchange) *reply {
+	if r.regex == nil {
+		x.restorePath()
+	}
 	scheme, host, path := cmp.Or(r.scheme, x.scheme), cmp.Or(r.host, x.host), x.fullPath()
 	if r.port != 0 {
 		if colon := strings.LastIndexByte(host, ':'); colon > strings.LastIndexByte(host, ']') {

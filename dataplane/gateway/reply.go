@@ -96,6 +96,7 @@ func (x *exchange) denied(policy *rbacPolicy) *reply {
 	r := &reply{status: http.StatusForbidden, body: "RBAC: access denied", reason: "rbac_access_denied_matched_policy[" + policy.name + "]"}
 	if policy.name == openid.EndedPolicy {
 		cookies, _ := x.headerValue(headerName(openid.CookiesHeader))
+		x.restorePath()
 		return redirectTo(x.scheme+"://"+x.host+x.fullPath(), r.reason, []string{cookies + "session" + openid.Deleted, cookies + "refresh" + openid.Deleted})
 	}
 	for _, d := range x.chain.denials {

@@ -499,6 +499,9 @@ func (x *exchange) serve() {
 	x.routing = true
 	switch {
 	case x.route.direct != nil:
+		if x.route.direct.status/100 == 3 {
+			x.restorePath() // for Location
+		}
 		x.answer(x.route.direct)
 	case x.route.redirect != nil:
 		x.answer(x.route.redirect.reply(x))

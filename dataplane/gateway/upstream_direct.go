@@ -84,10 +84,10 @@ func (d *direct) roundTrip(ctx context.Context, req *http.Request, t *trip) (*ht
 		}
 		t.gotConn()
 		resp, err := d.exchange(ctx, c, req)
-		t.sent.Store(c.final)
 		if err == nil {
-			return resp, nil
+			return resp, nil // c may serve another request already
 		}
+		t.sent.Store(c.final)
 		_ = c.Close()
 		if c.final || !reused || ctx.Err() != nil {
 			return nil, err

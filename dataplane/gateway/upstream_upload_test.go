@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/iotest"
@@ -120,6 +121,25 @@ func TestUpload_ClientThatSendsFirstGetsItsRefusal(t *testing.T) {
 	if resp.StatusCode != http.StatusUnauthorized || !resp.Close {
 		t.Errorf("status %d, Connection: close is %t", resp.StatusCode, resp.Close)
 	}
+}
+
+// The connection of a response without a body is free before its try returns. The race detector judges.
+func TestDirect_TrySharesNothingWithTheNextRequest(t *testing.T) {
+	t.Parallel()
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
+	t.Cleanup(node.Close)
+	l := newLab(t, append(edsCluster("c", node.URL), catchAll(to("/", "c")))...)
+	var clients sync.WaitGroup
+	for range 8 {
+		clients.Go(func() {
+			for range 50 {
+				if a, err := l.try("GET", "/"); a.status != http.StatusNoContent {
+					t.Errorf("status %d, %v", a.status, err)
+				}
+			}
+		})
+	}
+	clients.Wait()
 }
 
 // halfClosing is a pipe with CloseWrite.

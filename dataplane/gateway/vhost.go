@@ -18,6 +18,7 @@ type virtualHost struct {
 	routes                []*route
 	perFilter             map[string]perFilter
 	onRequest, onResponse mutations
+	originalPaths         bool // one of its routes forwards the path as the client wrote it
 }
 
 func (g *Gateway) decodeVirtualHost(body *anypb.Any) (*virtualHost, error) {
@@ -55,7 +56,7 @@ func (g *Gateway) newVirtualHost(m *routev3.VirtualHost) (*virtualHost, error) {
 		if err != nil {
 			return nil, fmt.Errorf("routes[%d] %q: %w", i, rm.GetName(), err)
 		}
-		v.routes = append(v.routes, r)
+		v.routes, v.originalPaths = append(v.routes, r), v.originalPaths || r.match.original
 	}
 	return v, nil
 }

@@ -4,7 +4,7 @@ package level
 
 func descriptions() []Description {
 	return []Description{
-		{KeptAuthorization, "KeptAuthorization", "After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless the access token goes there. Below the level, the header is removed.", "If the upstream trusts that header, set `access_token_in_authorization_header`, or remove the header with `proxy-rewrite`."},
+		{KeptAuthorization, "KeptAuthorization", "After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless the access token goes there. Below the level, the header is removed.", "If the upstream trusts that header, set `access_token_in_authorization_header` and keep `set_access_token_header`, or remove the header with `proxy-rewrite`."},
 		{StandardUserinfo, "StandardUserinfo", "`openid-connect` writes `X-Userinfo` and `X-ID-Token` in standard base64, as APISIX does. Below the level, they are in base64url.", "Have the upstream accept both alphabets, or set `set_userinfo_header: false` if it does not read them."},
 		{BufferedRequests, "BufferedRequests", "`proxy-control` with an explicit `request_buffering: true` holds each body in memory until it is complete. One above the limit of `client-control`, or else above 8 MiB, gets 413. Below the level, bodies are streamed.", "Remove the field to keep streaming, or set `max_body_size` of `client-control` for larger bodies."},
 		{ClosedConsumerLimits, "ClosedConsumerLimits", "An Envoy that reaches no agent responds with 503 to a consumer that has a shared limit, or whose consumer group has one. Below the level it does not enforce the limit.", "Give each Envoy an agent, or set `allow_degradation: true` in the limit."},

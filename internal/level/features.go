@@ -9,7 +9,7 @@ const (
 	// KeptAuthorization: After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless
 	// the access token goes there. Below the level, the header is removed.
 	//
-	// Remedy: If the upstream trusts that header, set `access_token_in_authorization_header`, or remove the header with `proxy-rewrite`.
+	// Remedy: If the upstream trusts that header, set `access_token_in_authorization_header` and keep `set_access_token_header`, or remove the header with `proxy-rewrite`.
 	KeptAuthorization = level6 | Feature(Checked) | iota
 	// StandardUserinfo: `openid-connect` writes `X-Userinfo` and `X-ID-Token` in standard base64, as APISIX does. Below the level, they are
 	// in base64url.

@@ -67,7 +67,7 @@ func needGateway(s *snapshot.Snapshot) []string {
 	if named == "" {
 		return nil
 	}
-	return []string{"responds with 503 for " + named + ": only the embedded gateway supports use_real_request_uri_unsafe; see docs/traffic/routes.md"}
+	return []string{"responds with 503 for " + named + ": only the embedded gateway supports use_real_request_uri_unsafe; see docs/traffic/applications.md"}
 }
 
 // maxNamed bounds the objects in a warning.

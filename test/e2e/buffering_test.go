@@ -65,3 +65,21 @@ services:
 		}
 	}
 }
+
+func TestBuffering_GatewayRedirectsWithoutTheBody(t *testing.T) {
+	t.Parallel()
+	_, planes := extendedPlanes(t, "buffering-redirect", `
+routes:
+- {id: a, uri: /*, upstream: {nodes: {"127.0.0.1:%d": 1}}, plugins: {client-control: {max_body_size: 1000000}, redirect: {http_to_https: true}}}
+`)
+	conn, err := net.Dial("tcp", planes[len(planes)-1].gate.HTTP)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(ackTimeout))
+	_, _ = io.WriteString(conn, "POST / HTTP/1.1\r\nHost: any.test\r\nContent-Length: 500000\r\nExpect: 100-continue\r\n\r\n")
+	if line, err := bufio.NewReader(conn).ReadString('\n'); line != "HTTP/1.1 308 Permanent Redirect\r\n" {
+		t.Errorf("the response begins with %q, %v", line, err)
+	}
+}

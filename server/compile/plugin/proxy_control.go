@@ -57,7 +57,9 @@ func compileProxyControl(out *Output, config Config) {
 	var limit uint32
 	for _, c := range out.configs {
 		if c.Name == BodyLimit && !c.Disabled() {
-			limit = maxBodySize(Config{Struct: c.Config})
+			if limit = maxBodySize(Config{Struct: c.Config}); limit == 0 {
+				out.warn(field, "limits bodies to 8 MiB, although client-control has no limit", "set max_body_size to the largest body that is to be held in memory")
+			}
 		}
 	}
 	out.Buffered = true
