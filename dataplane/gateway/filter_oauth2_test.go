@@ -76,7 +76,8 @@ func (j cookieJar) request(target string) *http.Request {
 // cookies above 4,096 bytes.
 func (l *loginLab) send(jar cookieJar, r *http.Request) *reply {
 	x := &exchange{
-		in: r, gw: l.gw, table: l.gw.table.Load(), on: &listenerServer{upgrades: l.Context()},
+		vhost: &virtualHost{},
+		in:    r, gw: l.gw, table: l.gw.table.Load(), on: &listenerServer{upgrades: l.Context()},
 		scheme: "https", host: "shop.test", path: r.URL.Path, query: r.URL.RawQuery,
 	}
 	filter, header := l.filter.begin(nil), http.Header{}
