@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -253,6 +254,24 @@ func finalResponse(in *bufio.Reader, method string) (*http.Response, error) {
 	}
 }
 
+// readableSocket returns a socket with unread input. It stands for that of a scriptedConn, whose reads never wait.
+func readableSocket(tb testing.TB) syscall.RawConn {
+	tb.Helper()
+	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() { _ = conn.Close() })
+	if _, err := conn.WriteTo([]byte("x"), conn.LocalAddr()); err != nil {
+		tb.Fatal(err)
+	}
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return raw
+}
+
 // FuzzUpstreamConnection covers the responses on a direct connection, and when it is used again.
 func FuzzUpstreamConnection(f *testing.F) {
 	const ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -269,11 +288,12 @@ func FuzzUpstreamConnection(f *testing.F) {
 		body, err := io.ReadAll(resp.Body)
 		return fmt.Sprintf("%d %q %d %q %t %q", resp.StatusCode, withoutImplied(resp.Header), resp.ContentLength, body, err == nil, resp.Trailer), err == nil
 	}
+	socket := readableSocket(f)
 	f.Fuzz(func(t *testing.T, text string, pieces []byte, heads byte) {
 		pool := newDirect(&transportConfig{}, dialer{gw: &Gateway{}})
 		pool.sweeping = time.NewTimer(time.Hour) // a sweep would read from a socket
 		defer pool.close()
-		c := &directConn{Conn: newScriptedConn(text, pieces), address: "a"}
+		c := &directConn{Conn: newScriptedConn(text, pieces), raw: socket, address: "a"}
 		c.in = bufio.NewReader(c)
 		in := bufio.NewReader(strings.NewReader(text))
 		for i := 0; i == len(pool.idle["a"]); i++ { // each reuse adds c again
