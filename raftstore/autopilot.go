@@ -44,7 +44,7 @@ func (s *Store) updateOwnAddress(ctx context.Context) {
 // pilotRaft is raft as autopilot sees it. Autopilot's view of the cluster may be a second
 // old; without the check in AddVoter it would bring back a server that was just removed.
 type pilotRaft struct {
-	*raft.Raft
+	*raftNode
 	s *Store
 }
 
@@ -57,7 +57,7 @@ func (r pilotRaft) AddVoter(id raft.ServerID, _ raft.ServerAddress, _ uint64, ti
 		case server.Suffrage == raft.Voter:
 			return doneFuture{index: index}
 		default:
-			return r.Raft.AddVoter(id, server.Address, index, timeout)
+			return r.raftNode.AddVoter(id, server.Address, index, timeout)
 		}
 	}
 	return doneFuture{err: fmt.Errorf("server %q: %w", id, ErrNotMember)}

@@ -201,8 +201,8 @@ func (s *Store) configuration() ([]raft.Server, uint64) {
 	return future.Configuration().Servers, future.Index()
 }
 
-// await waits for a raft future until ctx ends. Raft answers every future, at the latest when
-// it stops; Run waits for the gate, and so for the goroutine here.
+// await waits for a raft future until ctx ends. Every future ends, at the latest when
+// raft stops; Run waits for the gate, and so for the goroutine here.
 func (s *Store) await(ctx context.Context, future raft.Future) error {
 	s.gate.RLock()
 	done := make(chan error, 1)

@@ -40,7 +40,7 @@ type Store struct {
 	trans  raft.Transport
 
 	// raft is set by Run before started is closed.
-	raft    *raft.Raft
+	raft    *raftNode
 	started chan struct{}
 	stopped chan struct{}
 	running atomic.Bool
@@ -322,7 +322,7 @@ func (s *Store) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	s.raft = r
+	s.raft = &raftNode{Raft: r, stopped: make(chan struct{})}
 	var away sync.Map // the followers that do not answer
 	// The filter runs inside raft and must not block; the observer itself gets nothing.
 	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
@@ -392,7 +392,7 @@ func (s *Store) Run(ctx context.Context) error {
 	if s.wire != nil {
 		s.wire.hangUp()
 	}
-	if stopErr := r.Shutdown().Error(); err == nil && stopErr != nil {
+	if stopErr := s.raft.stop(); err == nil && stopErr != nil {
 		err = fmt.Errorf("stop raft: %w", stopErr)
 	}
 	s.heartbeats.Lock() // wait for those that are being answered; raft ignores any after them
