@@ -230,7 +230,8 @@ func (c comparison) evaluate() []finding {
 		}
 		if gate := &gates[len(gates)-1]; gate.result != off {
 			for _, route := range routes {
-				*gate = gate.worse(c.judge(c.scope.measureAt(m, route), route))
+				f, _ := c.judge(c.scope.measureAt(m, route), route)
+				*gate = gate.worse(f)
 			}
 		}
 	}
@@ -249,115 +250,6 @@ func (c comparison) measured(m measure, route string, p counterparts) finding {
 	f := finding{gate: m.gate, route: route, result: passed, contrast: p.by(m.of)}
 	if c.margin(m.gate) == 0 || m.gate == gateRefused && c.own.requests() > 0 && c.own[allRoutes].GetClassified() == 0 { // older programs do not count them
 		f.result = off
-	}
-	return f
-}
-
-// confidence returns the confidence at which a difference on a route makes a step wait.
-func (c comparison) confidence(route string) float64 {
-	switch {
-	case isSum(route):
-		return likely(1)
-	case c.scope.reached[route] || c.scope.isNew(route):
-		return likely(len(c.scope.reached) + len(c.scope.Added))
-	}
-	return likely(len(c.own))
-}
-
-// judge returns what a measure says of a route.
-func (c comparison) judge(m measure, route string) finding {
-	p := c.counterpartsOf(route)
-	f, margin, z := c.measured(m, route, p), c.margin(m.gate), c.confidence(route)
-	switch {
-	case f.own.all == 0:
-		return f
-	case p.ownBefore == nil && c.ownBefore.requests() > 0 && !c.scope.reaches(route) && !c.scope.isNew(route): // it may always have differed
-		return f
-	case p.reference.GetRequests() == 0:
-		return c.judgeAlone(m, f)
-	case f.reference.all == 0:
-		return f
-	case m.isRefusal() && c.scope.guarded(route):
-		plain := contrast{own: f.own, reference: f.reference, past: f.past} // a short baseline must not excuse these
-		for _, direction := range []contrast{f.contrast, f.others(), plain, plain.others()} {
-			f.result, f.weight = max(f.result, grade(direction, margin*guardMargin, z, guarded)), max(f.weight, direction.certainRise())
-			if f.result == passed && direction.outgrew(margin*guardMargin) {
-				f.result = undecided
-			}
-		}
-		return f
-	}
-	f.result, f.weight = grade(f.contrast, margin, z, failed), f.certainRise()
-	if f.result == passed && (c.scope.reached[route] || isSum(route)) && f.outgrew(margin) {
-		f.result = undecided
-	}
-	if f.result == passed {
-		return f
-	}
-	// Only a loss of successes reverts, so a repair never does.
-	lost := p.by(unsuccessful)
-	repairs := lost.others().likelyRose(0, z)
-	switch {
-	case repairs && (isSum(route) || lost.others().rise() > 0.75*f.rise()):
-		f.result = passed
-	case m.intended && lost.rise() < margin/2 && p.by(failures).others().rise() > 0.75*f.rise(): // a broken route now redirects
-		f.result = passed
-	case route == allRoutes && m.isRefusal() && lost.rise() < margin/2: // a new route refuses what had no route
-		f.result = passed
-	case c.site && c.ownBefore.requests() == 0 && (route == allRoutes || !c.scope.reaches(route)): // the site may always have differed
-		f.result = min(f.result, held)
-	case !repairs && m.gate == gateLatency:
-	case repairs || lost.rise() < margin/2 || m.intended || p.borrowed && m.isRefusal():
-		f.result = min(f.result, held)
-	}
-	// Among many rarely used routes that the change does not name, one always looks bad by chance.
-	if f.result == undecided && !c.scope.reached[route] && !c.scope.isNew(route) && f.own.all < uint64(c.plan.GetRequests()) {
-		f.result = passed
-	}
-	return f
-}
-
-// grade returns clear for a certain rise above a margin, undecided for a likely one, and otherwise passed.
-func grade(c contrast, margin, z float64, clear result) result {
-	switch {
-	case c.certainRise() > margin:
-		return clear
-	case c.likelyRose(margin, z):
-		return undecided
-	}
-	return passed
-}
-
-// judgeAlone judges a route that only the cohort has requests for. A new route may be slow or guarded by design, but
-// not broken.
-func (c comparison) judgeAlone(m measure, f finding) finding {
-	margin, z, isNew := c.margin(m.gate), c.confidence(f.route), c.scope.isNew(f.route)
-	above := func(limit float64, clear result) finding {
-		if f.weight = f.own.bound(-certain); f.own.bad >= certainCount && f.weight > limit {
-			f.result = clear
-		} else if f.own.bad >= likelyCount && f.own.bound(-z) > limit {
-			f.result = undecided
-		}
-		return f
-	}
-	switch {
-	case !isNew && !c.scope.reaches(f.route):
-	case m.gate == gateErrors && c.rest.requests() > 0:
-		f.contrast = contrast{own: f.own, reference: m.of(c.rest[allRoutes])}
-		f.result, f.weight = grade(f.contrast, margin, z, failed), f.certainRise()
-	case m.gate == gateErrors:
-		if above(max(absoluteShare, margin), failed).result == failed {
-			return f
-		}
-		return above(min(absoluteErrors*margin, absoluteShare), held) // it may be what a repair leaves
-	case isNew || !m.isRefusal() || f.route == "":
-	case c.scope.guarded(f.route): // nothing shows which refusals came or went
-		if c.alone && isSum(f.route) && f.own.all >= fewRequests {
-			f.result = guarded
-		}
-		return above(absoluteShare, guarded)
-	default:
-		return above(absoluteShare, held)
 	}
 	return f
 }
