@@ -8,12 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/names"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
-	"github.com/musterhq/muster/server/internal/impact"
 	"github.com/musterhq/muster/server/internal/rollout"
 )
 
@@ -95,8 +93,10 @@ func (r *rollouts) run(ctx context.Context) error {
 		for g := range r.s.store.State().Groups() {
 			w := r.watchOf(g.ID())
 			if g.Rollout() != nil && r.s.leads() && r.s.Ready() == nil && !w.watches(g) {
-				w = newRolloutWatch(g, w)
-				running.Go(func() { r.watch(ctx, g.ID(), w) })
+				if judge := r.judgeOf(g); judge != nil {
+					w = newRolloutWatch(g, judge, w)
+					running.Go(func() { r.watch(ctx, g.ID(), w) })
+				}
 			}
 			if w != nil {
 				watches[g.ID()] = w
@@ -108,12 +108,24 @@ func (r *rollouts) run(ctx context.Context) error {
 	})
 }
 
+// judgeOf returns a judge of the group's running rollout, or nil if this server is still compiling the rollout.
+func (r *rollouts) judgeOf(g *state.Group) *rollout.Judge {
+	served, stable := r.s.pub.CurrentRollout(g.ID())
+	switch {
+	case served != nil && served.Epoch() == g.Epoch() && served.Rollout().GetId() == g.Rollout().GetId():
+		return rollout.JudgeOf(served, stable)
+	case r.s.pub.Withheld(g.ID()) != "":
+		return rollout.JudgeOf(g, nil)
+	}
+	return nil
+}
+
 // newRolloutWatch returns a watch of the group's running rollout. previous is the group's last watch, or nil.
-func newRolloutWatch(g *state.Group, previous *rolloutWatch) *rolloutWatch {
+func newRolloutWatch(g *state.Group, judge *rollout.Judge, previous *rolloutWatch) *rolloutWatch {
 	r := g.Rollout()
 	w := &rolloutWatch{
 		id: r.GetId(), epoch: g.Epoch(), started: r.GetStartedAt().AsTime(),
-		judge: rollout.NewJudge(r, changeOf(g), g.View().Level()), lastSaw: &musterv1.RolloutProgress{},
+		judge: judge, lastSaw: &musterv1.RolloutProgress{},
 	}
 	if previous != nil && previous.id == w.id && !previous.isOf(g) {
 		previous.mu.Lock()
@@ -121,16 +133,6 @@ func newRolloutWatch(g *state.Group, previous *rolloutWatch) *rolloutWatch {
 		w.judge.SameIDRanAt(cmp.Or(previous.ended, time.Now()))
 	}
 	return w
-}
-
-// changeOf returns what the group's rollout may do to requests.
-func changeOf(g *state.Group) impact.Traffic {
-	t := impact.Difference{Before: g.Stable().View(), After: g.View(), Changes: g.Staged()}.Traffic()
-	if !g.View().Level().Has(level.RolloutDeadlines) { // every change waits for traffic
-		t.Changed, t.Added = slices.Sorted(slices.Values(slices.Concat(t.Changed, t.Added))), nil
-		t.Wide = t.Wide || len(t.Changed)+len(t.Deleted) == 0
-	}
-	return t
 }
 
 // isOf reports whether the watch is of the group's running rollout. Ids alone repeat after a restore, and in a group
@@ -169,7 +171,7 @@ func (r *rollouts) watch(ctx context.Context, group string, w *rolloutWatch) {
 			stop()
 			return
 		}
-		planes := r.s.fleet.List(group, fleet.ListOptions{Served: true})
+		planes := r.s.fleet.List(group, fleet.ListOptions{Served: true, Health: true})
 		w.mu.Lock()
 		began := time.Now()
 		v := w.judge.Decide(g.Rollout(), g.Epoch(), planes, began)

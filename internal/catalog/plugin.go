@@ -62,6 +62,16 @@ const (
 	Optional
 	// Limits marks the rate and concurrency limits that muster has. Their policy says where they count.
 	Limits
+
+	// The last traits tell a rollout what shows that a change of the plugin fails. Nothing does for a plugin without any.
+
+	// Measured plugins show in the outcomes of requests.
+	Measured
+	// Reported plugins call a service, and data planes report when that fails.
+	Reported
+	// Unnoticed plugins can stop working without a change in any outcome, like a logger or an unchallenged guard.
+	// Outcomes show only whether adding one harms requests.
+	Unnoticed
 )
 
 // Is reports whether the plugin has any of the traits.

@@ -227,6 +227,12 @@ const (
 	//
 	// Remedy: The raise drains the old listeners, which can still crash. If the group has shards, change no credential until the drain time has passed.
 	DirectKeyShards = level6 | Feature(General) | iota
+	// EvidenceGates: A step of a rollout passes only on [evidence](gates.md#what-is-measured). It waits for approval if nothing
+	// measures a change, such as that of a stream route, if a dependency fails only in the cohort, or if a narrowed route leaves
+	// requests behind. A change that compiles to the same configuration no longer waits for traffic.
+	//
+	// Remedy: Add `quiet=proceed` or a webhook to the plan of a group whose stream routes or guards must change unattended.
+	EvidenceGates
 	// RepeatedCallbacks: Envoy redirects a browser with a session to `/` if it returns from a login that is over, as the embedded
 	// gateway does at every level. Below the level, Envoy shows a link there.
 	RepeatedCallbacks

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // maxTaken bounds the result of [Index.TakenBy].
@@ -167,6 +168,27 @@ func SameRequests(a *musterv1.Route, ofA *musterv1.Service, b *musterv1.Route, o
 		}
 	}
 	return proto.Equal(matching(a, ofA), matching(b, ofB))
+}
+
+// Covers reports whether route a certainly matches all requests of route b, with at least its priority. Their
+// services may be nil.
+func Covers(a *musterv1.Route, ofA *musterv1.Service, b *musterv1.Route, ofB *musterv1.Service) bool {
+	if len(patternsOf(b, ofB)) == 0 {
+		return true
+	}
+	hosts := map[string]bool{}
+	for _, host := range firstOf(a.GetHosts(), ofA.GetHosts()) {
+		hosts[canonicalHost(host)] = true
+	}
+	for _, host := range firstOf(b.GetHosts(), ofB.GetHosts()) {
+		if !hosts[canonicalHost(host)] { // another route may lie between it and a wider host
+			return false
+		}
+	}
+	uris := slices.Sorted(slices.Values(b.GetUris()))
+	wider, narrower := matchOf(a, ofA), matchOf(b, ofB)
+	return len(patternsOf(a, ofA)) > 0 && ofA.GetPathPrefix() == ofB.GetPathPrefix() && resource.RoutePriority(a) >= resource.RoutePriority(b) &&
+		len(common(uris, slices.Sorted(slices.Values(a.GetUris())))) == len(uris) && wider.covers(&narrower, &narrower)
 }
 
 // literalStart returns the decoded path before its first parameter or wildcard.

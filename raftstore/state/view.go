@@ -231,6 +231,17 @@ func checkKey(key resource.Key) string {
 // maxID bounds ids, in bytes; a credential's is two ids and a slash.
 const maxID = 1024
 
+// With returns the view with entries in place of those with the same keys. It checks nothing, and adds no secrets.
+func (v View) With(entries []*Entry) View {
+	t := v.txn()
+	for _, e := range entries {
+		t.set(e)
+	}
+	changed := t.commit()
+	v.entries, v.members = changed.entries, changed.members
+	return v
+}
+
 // viewTxn changes a View.
 type viewTxn struct {
 	entries, members *radix.Txn[*Entry]

@@ -149,6 +149,9 @@ func nameRollout(g *state.Group, resp *musterv1.GetRolloutResponse) {
 	for _, gate := range p.GetGates() {
 		gate.Route = names.In(gate.GetRoute())
 	}
+	for _, c := range p.GetChanges() {
+		c.Key, c.Detail = names.Key(resource.KeyFromProto(c.GetKey())), names.In(c.GetDetail())
+	}
 	resp.Progress, p.Status = p, names.In(p.GetStatus())
 }
 

@@ -25,3 +25,16 @@ func (p *Publisher) CurrentStable(id string) (*state.Group, *compile.Compiled) {
 	}
 	return nil, nil
 }
+
+// CurrentRollout returns the state that this server serves for a group, with its rollout if it has one, and what its
+// stable side compiles to. The compilation is nil if the candidate does not compile.
+func (p *Publisher) CurrentRollout(id string) (*state.Group, *compile.Compiled) {
+	if g := p.group(id); g != nil {
+		if pub := g.current.Load(); pub != nil && pub.staged != nil && pub.staged.failure != nil {
+			return pub.group, nil
+		} else if pub != nil {
+			return pub.group, pub.stable()
+		}
+	}
+	return nil, nil
+}

@@ -388,6 +388,7 @@ func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *muster
 	if len(p.GetOffline()) > 0 {
 		t.Row("offline", firstFew(p.GetOffline())+"; they keep what they have until they reconnect")
 	}
+	fillStaged(t, p)
 	if len(p.GetGates()) > 0 {
 		t.Text("")
 		t.Header("GATE", "RESULT", "ROUTE", "COHORT", "REST")
@@ -397,7 +398,26 @@ func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *muster
 	}
 }
 
+// fillStaged says what measures each staged object.
+func fillStaged(t *cmdline.Table, p *musterv1.RolloutProgress) {
+	if len(p.GetChanges()) == 0 {
+		return
+	}
+	t.Text("")
+	t.Header("CHANGE", "EVIDENCE", "DETAIL")
+	for _, c := range p.GetChanges() {
+		class := strings.ToLower(strings.TrimPrefix(c.GetEvidence().String(), "CHANGE_EVIDENCE_"))
+		t.Row(display.Title(c.GetKey()), strings.ReplaceAll(class, "_", " "), c.GetDetail())
+	}
+	if n := p.GetOmittedChanges(); n > 0 {
+		t.Text("and %d more", n)
+	}
+}
+
 func shareOf(gate string, share float64, requests uint64) string {
+	if gate == "dependencies" {
+		return fmt.Sprintf("%.0f of %s", share*float64(requests), cmdline.Plural(int(requests), "data plane"))
+	}
 	if gate == "volume" && (share > 0 || requests > 0) { // its share is of the expected requests
 		return fmt.Sprintf("%.1f%% missing, %d seen", 100*share, requests)
 	}

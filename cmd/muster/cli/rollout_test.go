@@ -109,6 +109,22 @@ func TestRollout_StepsSurviveAFailoverAndDelayNothingUrgent(t *testing.T) {
 	s.shows("rollout status", "finished", "passed with too little traffic")
 }
 
+func TestRollout_StatusSaysWhatMeasuresEachChange(t *testing.T) {
+	t.Parallel()
+	s := startStaged(t, 1)
+	const labelled = "routes: [{name: shop, labels: {team: b}, uris: [/], plugins: {mocking: {response_example: a}}}]\n"
+	s.write("labels.yaml", labelled)
+	s.muster("apply", "labels.yaml", "--rollout", "25%:0s", "--wait") // without a request
+	s.shows("rollout status", "finished", "route/shop", "no effect")
+
+	s.write("mirror.yaml", strings.Replace(labelled, "plugins: {", `plugins: {proxy-mirror: {host: "http://127.0.0.1:1"}, `, 1)+"global_rules: {request-id: {}}\n")
+	s.muster("apply", "mirror.yaml", "--rollout", "25%:0s")
+	s.shows("rollout status", "waiting for approval: route/shop cannot be measured: nothing shows whether proxy-mirror works",
+		"unmeasured", "the outcomes of all requests", "0 of 1 data plane", "muster rollout approve")
+	s.muster("rollout", "approve")
+	s.shows("history", "step 1 was approved although route/shop cannot be measured")
+}
+
 func TestRollout_ARestoreRevertsIt(t *testing.T) {
 	t.Parallel()
 	s := startStaged(t, 1)

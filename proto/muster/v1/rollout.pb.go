@@ -23,6 +23,62 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// ChangeEvidence is the class of a staged change.
+type ChangeEvidence int32
+
+const (
+	ChangeEvidence_CHANGE_EVIDENCE_UNSPECIFIED ChangeEvidence = 0
+	// It changes no compiled resource, and waits for no traffic.
+	ChangeEvidence_CHANGE_EVIDENCE_NO_EFFECT ChangeEvidence = 1
+	// The gates measure it.
+	ChangeEvidence_CHANGE_EVIDENCE_MEASURED ChangeEvidence = 2
+	// Each step waits for an approval, unless the plan has a webhook or `quiet=proceed`.
+	ChangeEvidence_CHANGE_EVIDENCE_UNMEASURED ChangeEvidence = 3
+)
+
+// Enum value maps for ChangeEvidence.
+var (
+	ChangeEvidence_name = map[int32]string{
+		0: "CHANGE_EVIDENCE_UNSPECIFIED",
+		1: "CHANGE_EVIDENCE_NO_EFFECT",
+		2: "CHANGE_EVIDENCE_MEASURED",
+		3: "CHANGE_EVIDENCE_UNMEASURED",
+	}
+	ChangeEvidence_value = map[string]int32{
+		"CHANGE_EVIDENCE_UNSPECIFIED": 0,
+		"CHANGE_EVIDENCE_NO_EFFECT":   1,
+		"CHANGE_EVIDENCE_MEASURED":    2,
+		"CHANGE_EVIDENCE_UNMEASURED":  3,
+	}
+)
+
+func (x ChangeEvidence) Enum() *ChangeEvidence {
+	p := new(ChangeEvidence)
+	*p = x
+	return p
+}
+
+func (x ChangeEvidence) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ChangeEvidence) Descriptor() protoreflect.EnumDescriptor {
+	return file_muster_v1_rollout_proto_enumTypes[0].Descriptor()
+}
+
+func (ChangeEvidence) Type() protoreflect.EnumType {
+	return &file_muster_v1_rollout_proto_enumTypes[0]
+}
+
+func (x ChangeEvidence) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ChangeEvidence.Descriptor instead.
+func (ChangeEvidence) EnumDescriptor() ([]byte, []int) {
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{0}
+}
+
 // RolloutState is whether a rollout runs, or how it ended.
 type RolloutState int32
 
@@ -70,11 +126,11 @@ func (x RolloutState) String() string {
 }
 
 func (RolloutState) Descriptor() protoreflect.EnumDescriptor {
-	return file_muster_v1_rollout_proto_enumTypes[0].Descriptor()
+	return file_muster_v1_rollout_proto_enumTypes[1].Descriptor()
 }
 
 func (RolloutState) Type() protoreflect.EnumType {
-	return &file_muster_v1_rollout_proto_enumTypes[0]
+	return &file_muster_v1_rollout_proto_enumTypes[1]
 }
 
 func (x RolloutState) Number() protoreflect.EnumNumber {
@@ -83,7 +139,7 @@ func (x RolloutState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RolloutState.Descriptor instead.
 func (RolloutState) EnumDescriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{0}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{1}
 }
 
 // RolloutAction is a transition of a rollout.
@@ -148,11 +204,11 @@ func (x RolloutAction) String() string {
 }
 
 func (RolloutAction) Descriptor() protoreflect.EnumDescriptor {
-	return file_muster_v1_rollout_proto_enumTypes[1].Descriptor()
+	return file_muster_v1_rollout_proto_enumTypes[2].Descriptor()
 }
 
 func (RolloutAction) Type() protoreflect.EnumType {
-	return &file_muster_v1_rollout_proto_enumTypes[1]
+	return &file_muster_v1_rollout_proto_enumTypes[2]
 }
 
 func (x RolloutAction) Number() protoreflect.EnumNumber {
@@ -161,7 +217,7 @@ func (x RolloutAction) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RolloutAction.Descriptor instead.
 func (RolloutAction) EnumDescriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{1}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{2}
 }
 
 type GetRolloutRequest struct {
@@ -426,8 +482,12 @@ type RolloutProgress struct {
 	Points []*RolloutPoint `protobuf:"bytes,10,rep,name=points,proto3" json:"points,omitempty"`
 	// Whether the step cannot be expected to pass without an approval.
 	WaitsForApproval bool `protobuf:"varint,11,opt,name=waits_for_approval,json=waitsForApproval,proto3" json:"waits_for_approval,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// What measures each staged object, the unmeasured ones first; at most 100. Only in groups of level 6.
+	Changes []*StagedChange `protobuf:"bytes,12,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The number of further staged objects.
+	OmittedChanges uint32 `protobuf:"varint,13,opt,name=omitted_changes,json=omittedChanges,proto3" json:"omitted_changes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RolloutProgress) Reset() {
@@ -537,17 +597,93 @@ func (x *RolloutProgress) GetWaitsForApproval() bool {
 	return false
 }
 
+func (x *RolloutProgress) GetChanges() []*StagedChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *RolloutProgress) GetOmittedChanges() uint32 {
+	if x != nil {
+		return x.OmittedChanges
+	}
+	return 0
+}
+
+// StagedChange says what would show that the change of a staged object fails.
+type StagedChange struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Key      *ResourceKey           `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Evidence ChangeEvidence         `protobuf:"varint,2,opt,name=evidence,proto3,enum=muster.v1.ChangeEvidence" json:"evidence,omitempty"`
+	// What measures it, or why nothing does.
+	Detail        string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StagedChange) Reset() {
+	*x = StagedChange{}
+	mi := &file_muster_v1_rollout_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StagedChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StagedChange) ProtoMessage() {}
+
+func (x *StagedChange) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_rollout_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StagedChange.ProtoReflect.Descriptor instead.
+func (*StagedChange) Descriptor() ([]byte, []int) {
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StagedChange) GetKey() *ResourceKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *StagedChange) GetEvidence() ChangeEvidence {
+	if x != nil {
+		return x.Evidence
+	}
+	return ChangeEvidence_CHANGE_EVIDENCE_UNSPECIFIED
+}
+
+func (x *StagedChange) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 // RolloutGate is the result of a gate during the current step.
 type RolloutGate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `errors`, `denied`, `latency`, `refused` or `volume`.
+	// `errors`, `denied`, `latency`, `refused`, `volume` or `dependencies`.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// `pass`, `fail`, `off`, `too little traffic` or `needs approval`.
 	Result string `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
 	// The route that decides it, or `*` for all routes together.
 	Route string `protobuf:"bytes,3,opt,name=route,proto3" json:"route,omitempty"`
 	// The share of requests that the gate counts as bad, from 0 to 1, and the requests, on each side. For `volume`,
-	// the share of the expected requests that is missing.
+	// the share of the expected requests that is missing. For `dependencies`, data planes take the place of requests.
 	CohortShare    float64 `protobuf:"fixed64,4,opt,name=cohort_share,json=cohortShare,proto3" json:"cohort_share,omitempty"`
 	RestShare      float64 `protobuf:"fixed64,5,opt,name=rest_share,json=restShare,proto3" json:"rest_share,omitempty"`
 	CohortRequests uint64  `protobuf:"varint,6,opt,name=cohort_requests,json=cohortRequests,proto3" json:"cohort_requests,omitempty"`
@@ -558,7 +694,7 @@ type RolloutGate struct {
 
 func (x *RolloutGate) Reset() {
 	*x = RolloutGate{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[5]
+	mi := &file_muster_v1_rollout_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -570,7 +706,7 @@ func (x *RolloutGate) String() string {
 func (*RolloutGate) ProtoMessage() {}
 
 func (x *RolloutGate) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[5]
+	mi := &file_muster_v1_rollout_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -583,7 +719,7 @@ func (x *RolloutGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutGate.ProtoReflect.Descriptor instead.
 func (*RolloutGate) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{5}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RolloutGate) GetName() string {
@@ -647,7 +783,7 @@ type RolloutPoint struct {
 
 func (x *RolloutPoint) Reset() {
 	*x = RolloutPoint{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[6]
+	mi := &file_muster_v1_rollout_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -659,7 +795,7 @@ func (x *RolloutPoint) String() string {
 func (*RolloutPoint) ProtoMessage() {}
 
 func (x *RolloutPoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[6]
+	mi := &file_muster_v1_rollout_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -672,7 +808,7 @@ func (x *RolloutPoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutPoint.ProtoReflect.Descriptor instead.
 func (*RolloutPoint) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{6}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RolloutPoint) GetAt() *timestamppb.Timestamp {
@@ -726,7 +862,7 @@ type RouteTraffic struct {
 
 func (x *RouteTraffic) Reset() {
 	*x = RouteTraffic{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[7]
+	mi := &file_muster_v1_rollout_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +874,7 @@ func (x *RouteTraffic) String() string {
 func (*RouteTraffic) ProtoMessage() {}
 
 func (x *RouteTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[7]
+	mi := &file_muster_v1_rollout_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +887,7 @@ func (x *RouteTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteTraffic.ProtoReflect.Descriptor instead.
 func (*RouteTraffic) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{7}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RouteTraffic) GetRoute() string {
@@ -844,7 +980,7 @@ type RolloutBaseline struct {
 
 func (x *RolloutBaseline) Reset() {
 	*x = RolloutBaseline{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[8]
+	mi := &file_muster_v1_rollout_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +992,7 @@ func (x *RolloutBaseline) String() string {
 func (*RolloutBaseline) ProtoMessage() {}
 
 func (x *RolloutBaseline) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[8]
+	mi := &file_muster_v1_rollout_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +1005,7 @@ func (x *RolloutBaseline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutBaseline.ProtoReflect.Descriptor instead.
 func (*RolloutBaseline) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{8}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RolloutBaseline) GetJoining() []*RouteTraffic {
@@ -906,7 +1042,7 @@ type RolloutSteps struct {
 
 func (x *RolloutSteps) Reset() {
 	*x = RolloutSteps{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[9]
+	mi := &file_muster_v1_rollout_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1054,7 @@ func (x *RolloutSteps) String() string {
 func (*RolloutSteps) ProtoMessage() {}
 
 func (x *RolloutSteps) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[9]
+	mi := &file_muster_v1_rollout_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1067,7 @@ func (x *RolloutSteps) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutSteps.ProtoReflect.Descriptor instead.
 func (*RolloutSteps) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{9}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RolloutSteps) GetCurrent() []uint32 {
@@ -963,7 +1099,7 @@ type RolloutTraffic struct {
 
 func (x *RolloutTraffic) Reset() {
 	*x = RolloutTraffic{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[10]
+	mi := &file_muster_v1_rollout_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -975,7 +1111,7 @@ func (x *RolloutTraffic) String() string {
 func (*RolloutTraffic) ProtoMessage() {}
 
 func (x *RolloutTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[10]
+	mi := &file_muster_v1_rollout_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -988,7 +1124,7 @@ func (x *RolloutTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutTraffic.ProtoReflect.Descriptor instead.
 func (*RolloutTraffic) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{10}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RolloutTraffic) GetGroup() string {
@@ -1068,7 +1204,7 @@ type Rollout struct {
 
 func (x *Rollout) Reset() {
 	*x = Rollout{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[11]
+	mi := &file_muster_v1_rollout_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1216,7 @@ func (x *Rollout) String() string {
 func (*Rollout) ProtoMessage() {}
 
 func (x *Rollout) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[11]
+	mi := &file_muster_v1_rollout_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1229,7 @@ func (x *Rollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rollout.ProtoReflect.Descriptor instead.
 func (*Rollout) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{11}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Rollout) GetId() uint64 {
@@ -1277,7 +1413,7 @@ type RolloutPlan struct {
 
 func (x *RolloutPlan) Reset() {
 	*x = RolloutPlan{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[12]
+	mi := &file_muster_v1_rollout_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1289,7 +1425,7 @@ func (x *RolloutPlan) String() string {
 func (*RolloutPlan) ProtoMessage() {}
 
 func (x *RolloutPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[12]
+	mi := &file_muster_v1_rollout_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1302,7 +1438,7 @@ func (x *RolloutPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutPlan.ProtoReflect.Descriptor instead.
 func (*RolloutPlan) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RolloutPlan) GetText() string {
@@ -1390,7 +1526,7 @@ type RolloutStep struct {
 
 func (x *RolloutStep) Reset() {
 	*x = RolloutStep{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[13]
+	mi := &file_muster_v1_rollout_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1402,7 +1538,7 @@ func (x *RolloutStep) String() string {
 func (*RolloutStep) ProtoMessage() {}
 
 func (x *RolloutStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[13]
+	mi := &file_muster_v1_rollout_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1415,7 +1551,7 @@ func (x *RolloutStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutStep.ProtoReflect.Descriptor instead.
 func (*RolloutStep) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{13}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RolloutStep) GetPercent() uint32 {
@@ -1472,7 +1608,7 @@ type RolloutTransition struct {
 
 func (x *RolloutTransition) Reset() {
 	*x = RolloutTransition{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[14]
+	mi := &file_muster_v1_rollout_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1484,7 +1620,7 @@ func (x *RolloutTransition) String() string {
 func (*RolloutTransition) ProtoMessage() {}
 
 func (x *RolloutTransition) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[14]
+	mi := &file_muster_v1_rollout_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1497,7 +1633,7 @@ func (x *RolloutTransition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutTransition.ProtoReflect.Descriptor instead.
 func (*RolloutTransition) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{14}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RolloutTransition) GetAction() RolloutAction {
@@ -1579,7 +1715,7 @@ type RolloutEvent struct {
 
 func (x *RolloutEvent) Reset() {
 	*x = RolloutEvent{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[15]
+	mi := &file_muster_v1_rollout_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1727,7 @@ func (x *RolloutEvent) String() string {
 func (*RolloutEvent) ProtoMessage() {}
 
 func (x *RolloutEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[15]
+	mi := &file_muster_v1_rollout_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1740,7 @@ func (x *RolloutEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutEvent.ProtoReflect.Descriptor instead.
 func (*RolloutEvent) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{15}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RolloutEvent) GetAction() RolloutAction {
@@ -1656,7 +1792,7 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"request_id\x18\x06 \x01(\tR\trequestIdB\a\n" +
 	"\x05_step\"3\n" +
 	"\x15ChangeRolloutResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xd6\x02\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xb2\x03\n" +
 	"\x0fRolloutProgress\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\rR\x04step\x12\x16\n" +
@@ -1671,7 +1807,13 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\x05gates\x18\t \x03(\v2\x16.muster.v1.RolloutGateR\x05gates\x12/\n" +
 	"\x06points\x18\n" +
 	" \x03(\v2\x17.muster.v1.RolloutPointR\x06points\x12,\n" +
-	"\x12waits_for_approval\x18\v \x01(\bR\x10waitsForApproval\"\xdf\x01\n" +
+	"\x12waits_for_approval\x18\v \x01(\bR\x10waitsForApproval\x121\n" +
+	"\achanges\x18\f \x03(\v2\x17.muster.v1.StagedChangeR\achanges\x12'\n" +
+	"\x0fomitted_changes\x18\r \x01(\rR\x0eomittedChanges\"\x87\x01\n" +
+	"\fStagedChange\x12(\n" +
+	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x125\n" +
+	"\bevidence\x18\x02 \x01(\x0e2\x19.muster.v1.ChangeEvidenceR\bevidence\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\"\xdf\x01\n" +
 	"\vRolloutGate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06result\x18\x02 \x01(\tR\x06result\x12\x14\n" +
@@ -1776,7 +1918,12 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\arollout\x18\x02 \x01(\v2\x12.muster.v1.RolloutR\arollout\x12\x1f\n" +
 	"\vcohort_size\x18\x03 \x01(\rR\n" +
 	"cohortSize\x12.\n" +
-	"\breplaced\x18\x04 \x01(\v2\x12.muster.v1.RolloutR\breplaced*\xb5\x01\n" +
+	"\breplaced\x18\x04 \x01(\v2\x12.muster.v1.RolloutR\breplaced*\x8e\x01\n" +
+	"\x0eChangeEvidence\x12\x1f\n" +
+	"\x1bCHANGE_EVIDENCE_UNSPECIFIED\x10\x00\x12\x1d\n" +
+	"\x19CHANGE_EVIDENCE_NO_EFFECT\x10\x01\x12\x1c\n" +
+	"\x18CHANGE_EVIDENCE_MEASURED\x10\x02\x12\x1e\n" +
+	"\x1aCHANGE_EVIDENCE_UNMEASURED\x10\x03*\xb5\x01\n" +
 	"\fRolloutState\x12\x1d\n" +
 	"\x19ROLLOUT_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ROLLOUT_STATE_RUNNING\x10\x01\x12\x18\n" +
@@ -1814,76 +1961,81 @@ func file_muster_v1_rollout_proto_rawDescGZIP() []byte {
 	return file_muster_v1_rollout_proto_rawDescData
 }
 
-var file_muster_v1_rollout_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_muster_v1_rollout_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_muster_v1_rollout_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_muster_v1_rollout_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_muster_v1_rollout_proto_goTypes = []any{
-	(RolloutState)(0),             // 0: muster.v1.RolloutState
-	(RolloutAction)(0),            // 1: muster.v1.RolloutAction
-	(*GetRolloutRequest)(nil),     // 2: muster.v1.GetRolloutRequest
-	(*GetRolloutResponse)(nil),    // 3: muster.v1.GetRolloutResponse
-	(*ChangeRolloutRequest)(nil),  // 4: muster.v1.ChangeRolloutRequest
-	(*ChangeRolloutResponse)(nil), // 5: muster.v1.ChangeRolloutResponse
-	(*RolloutProgress)(nil),       // 6: muster.v1.RolloutProgress
-	(*RolloutGate)(nil),           // 7: muster.v1.RolloutGate
-	(*RolloutPoint)(nil),          // 8: muster.v1.RolloutPoint
-	(*RouteTraffic)(nil),          // 9: muster.v1.RouteTraffic
-	(*RolloutBaseline)(nil),       // 10: muster.v1.RolloutBaseline
-	(*RolloutSteps)(nil),          // 11: muster.v1.RolloutSteps
-	(*RolloutTraffic)(nil),        // 12: muster.v1.RolloutTraffic
-	(*Rollout)(nil),               // 13: muster.v1.Rollout
-	(*RolloutPlan)(nil),           // 14: muster.v1.RolloutPlan
-	(*RolloutStep)(nil),           // 15: muster.v1.RolloutStep
-	(*RolloutTransition)(nil),     // 16: muster.v1.RolloutTransition
-	(*RolloutEvent)(nil),          // 17: muster.v1.RolloutEvent
-	nil,                           // 18: muster.v1.RolloutStep.SelectorEntry
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
-	(*ResourceKey)(nil),           // 20: muster.v1.ResourceKey
-	(*durationpb.Duration)(nil),   // 21: google.protobuf.Duration
+	(ChangeEvidence)(0),           // 0: muster.v1.ChangeEvidence
+	(RolloutState)(0),             // 1: muster.v1.RolloutState
+	(RolloutAction)(0),            // 2: muster.v1.RolloutAction
+	(*GetRolloutRequest)(nil),     // 3: muster.v1.GetRolloutRequest
+	(*GetRolloutResponse)(nil),    // 4: muster.v1.GetRolloutResponse
+	(*ChangeRolloutRequest)(nil),  // 5: muster.v1.ChangeRolloutRequest
+	(*ChangeRolloutResponse)(nil), // 6: muster.v1.ChangeRolloutResponse
+	(*RolloutProgress)(nil),       // 7: muster.v1.RolloutProgress
+	(*StagedChange)(nil),          // 8: muster.v1.StagedChange
+	(*RolloutGate)(nil),           // 9: muster.v1.RolloutGate
+	(*RolloutPoint)(nil),          // 10: muster.v1.RolloutPoint
+	(*RouteTraffic)(nil),          // 11: muster.v1.RouteTraffic
+	(*RolloutBaseline)(nil),       // 12: muster.v1.RolloutBaseline
+	(*RolloutSteps)(nil),          // 13: muster.v1.RolloutSteps
+	(*RolloutTraffic)(nil),        // 14: muster.v1.RolloutTraffic
+	(*Rollout)(nil),               // 15: muster.v1.Rollout
+	(*RolloutPlan)(nil),           // 16: muster.v1.RolloutPlan
+	(*RolloutStep)(nil),           // 17: muster.v1.RolloutStep
+	(*RolloutTransition)(nil),     // 18: muster.v1.RolloutTransition
+	(*RolloutEvent)(nil),          // 19: muster.v1.RolloutEvent
+	nil,                           // 20: muster.v1.RolloutStep.SelectorEntry
+	(*ResourceKey)(nil),           // 21: muster.v1.ResourceKey
+	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 23: google.protobuf.Duration
 }
 var file_muster_v1_rollout_proto_depIdxs = []int32{
-	13, // 0: muster.v1.GetRolloutResponse.rollout:type_name -> muster.v1.Rollout
-	6,  // 1: muster.v1.GetRolloutResponse.progress:type_name -> muster.v1.RolloutProgress
-	1,  // 2: muster.v1.ChangeRolloutRequest.action:type_name -> muster.v1.RolloutAction
-	7,  // 3: muster.v1.RolloutProgress.gates:type_name -> muster.v1.RolloutGate
-	8,  // 4: muster.v1.RolloutProgress.points:type_name -> muster.v1.RolloutPoint
-	19, // 5: muster.v1.RolloutPoint.at:type_name -> google.protobuf.Timestamp
-	9,  // 6: muster.v1.RolloutPoint.cohort:type_name -> muster.v1.RouteTraffic
-	9,  // 7: muster.v1.RolloutPoint.rest:type_name -> muster.v1.RouteTraffic
-	9,  // 8: muster.v1.RolloutBaseline.joining:type_name -> muster.v1.RouteTraffic
-	9,  // 9: muster.v1.RolloutBaseline.earlier:type_name -> muster.v1.RouteTraffic
-	9,  // 10: muster.v1.RolloutBaseline.rest:type_name -> muster.v1.RouteTraffic
-	9,  // 11: muster.v1.RolloutTraffic.cohort:type_name -> muster.v1.RouteTraffic
-	9,  // 12: muster.v1.RolloutTraffic.rest:type_name -> muster.v1.RouteTraffic
-	0,  // 13: muster.v1.Rollout.state:type_name -> muster.v1.RolloutState
-	14, // 14: muster.v1.Rollout.plan:type_name -> muster.v1.RolloutPlan
-	19, // 15: muster.v1.Rollout.started_at:type_name -> google.protobuf.Timestamp
-	19, // 16: muster.v1.Rollout.step_started_at:type_name -> google.protobuf.Timestamp
-	20, // 17: muster.v1.Rollout.staged:type_name -> muster.v1.ResourceKey
-	19, // 18: muster.v1.Rollout.deadline:type_name -> google.protobuf.Timestamp
-	21, // 19: muster.v1.Rollout.grace:type_name -> google.protobuf.Duration
-	11, // 20: muster.v1.Rollout.members:type_name -> muster.v1.RolloutSteps
-	10, // 21: muster.v1.Rollout.baseline:type_name -> muster.v1.RolloutBaseline
-	15, // 22: muster.v1.RolloutPlan.steps:type_name -> muster.v1.RolloutStep
-	21, // 23: muster.v1.RolloutPlan.deadline:type_name -> google.protobuf.Duration
-	18, // 24: muster.v1.RolloutStep.selector:type_name -> muster.v1.RolloutStep.SelectorEntry
-	21, // 25: muster.v1.RolloutStep.hold:type_name -> google.protobuf.Duration
-	1,  // 26: muster.v1.RolloutTransition.action:type_name -> muster.v1.RolloutAction
-	14, // 27: muster.v1.RolloutTransition.plan:type_name -> muster.v1.RolloutPlan
-	20, // 28: muster.v1.RolloutTransition.urgent:type_name -> muster.v1.ResourceKey
-	11, // 29: muster.v1.RolloutTransition.members:type_name -> muster.v1.RolloutSteps
-	10, // 30: muster.v1.RolloutTransition.baseline:type_name -> muster.v1.RolloutBaseline
-	1,  // 31: muster.v1.RolloutEvent.action:type_name -> muster.v1.RolloutAction
-	13, // 32: muster.v1.RolloutEvent.rollout:type_name -> muster.v1.Rollout
-	13, // 33: muster.v1.RolloutEvent.replaced:type_name -> muster.v1.Rollout
-	2,  // 34: muster.v1.RolloutService.GetRollout:input_type -> muster.v1.GetRolloutRequest
-	4,  // 35: muster.v1.RolloutService.ChangeRollout:input_type -> muster.v1.ChangeRolloutRequest
-	3,  // 36: muster.v1.RolloutService.GetRollout:output_type -> muster.v1.GetRolloutResponse
-	5,  // 37: muster.v1.RolloutService.ChangeRollout:output_type -> muster.v1.ChangeRolloutResponse
-	36, // [36:38] is the sub-list for method output_type
-	34, // [34:36] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	15, // 0: muster.v1.GetRolloutResponse.rollout:type_name -> muster.v1.Rollout
+	7,  // 1: muster.v1.GetRolloutResponse.progress:type_name -> muster.v1.RolloutProgress
+	2,  // 2: muster.v1.ChangeRolloutRequest.action:type_name -> muster.v1.RolloutAction
+	9,  // 3: muster.v1.RolloutProgress.gates:type_name -> muster.v1.RolloutGate
+	10, // 4: muster.v1.RolloutProgress.points:type_name -> muster.v1.RolloutPoint
+	8,  // 5: muster.v1.RolloutProgress.changes:type_name -> muster.v1.StagedChange
+	21, // 6: muster.v1.StagedChange.key:type_name -> muster.v1.ResourceKey
+	0,  // 7: muster.v1.StagedChange.evidence:type_name -> muster.v1.ChangeEvidence
+	22, // 8: muster.v1.RolloutPoint.at:type_name -> google.protobuf.Timestamp
+	11, // 9: muster.v1.RolloutPoint.cohort:type_name -> muster.v1.RouteTraffic
+	11, // 10: muster.v1.RolloutPoint.rest:type_name -> muster.v1.RouteTraffic
+	11, // 11: muster.v1.RolloutBaseline.joining:type_name -> muster.v1.RouteTraffic
+	11, // 12: muster.v1.RolloutBaseline.earlier:type_name -> muster.v1.RouteTraffic
+	11, // 13: muster.v1.RolloutBaseline.rest:type_name -> muster.v1.RouteTraffic
+	11, // 14: muster.v1.RolloutTraffic.cohort:type_name -> muster.v1.RouteTraffic
+	11, // 15: muster.v1.RolloutTraffic.rest:type_name -> muster.v1.RouteTraffic
+	1,  // 16: muster.v1.Rollout.state:type_name -> muster.v1.RolloutState
+	16, // 17: muster.v1.Rollout.plan:type_name -> muster.v1.RolloutPlan
+	22, // 18: muster.v1.Rollout.started_at:type_name -> google.protobuf.Timestamp
+	22, // 19: muster.v1.Rollout.step_started_at:type_name -> google.protobuf.Timestamp
+	21, // 20: muster.v1.Rollout.staged:type_name -> muster.v1.ResourceKey
+	22, // 21: muster.v1.Rollout.deadline:type_name -> google.protobuf.Timestamp
+	23, // 22: muster.v1.Rollout.grace:type_name -> google.protobuf.Duration
+	13, // 23: muster.v1.Rollout.members:type_name -> muster.v1.RolloutSteps
+	12, // 24: muster.v1.Rollout.baseline:type_name -> muster.v1.RolloutBaseline
+	17, // 25: muster.v1.RolloutPlan.steps:type_name -> muster.v1.RolloutStep
+	23, // 26: muster.v1.RolloutPlan.deadline:type_name -> google.protobuf.Duration
+	20, // 27: muster.v1.RolloutStep.selector:type_name -> muster.v1.RolloutStep.SelectorEntry
+	23, // 28: muster.v1.RolloutStep.hold:type_name -> google.protobuf.Duration
+	2,  // 29: muster.v1.RolloutTransition.action:type_name -> muster.v1.RolloutAction
+	16, // 30: muster.v1.RolloutTransition.plan:type_name -> muster.v1.RolloutPlan
+	21, // 31: muster.v1.RolloutTransition.urgent:type_name -> muster.v1.ResourceKey
+	13, // 32: muster.v1.RolloutTransition.members:type_name -> muster.v1.RolloutSteps
+	12, // 33: muster.v1.RolloutTransition.baseline:type_name -> muster.v1.RolloutBaseline
+	2,  // 34: muster.v1.RolloutEvent.action:type_name -> muster.v1.RolloutAction
+	15, // 35: muster.v1.RolloutEvent.rollout:type_name -> muster.v1.Rollout
+	15, // 36: muster.v1.RolloutEvent.replaced:type_name -> muster.v1.Rollout
+	3,  // 37: muster.v1.RolloutService.GetRollout:input_type -> muster.v1.GetRolloutRequest
+	5,  // 38: muster.v1.RolloutService.ChangeRollout:input_type -> muster.v1.ChangeRolloutRequest
+	4,  // 39: muster.v1.RolloutService.GetRollout:output_type -> muster.v1.GetRolloutResponse
+	6,  // 40: muster.v1.RolloutService.ChangeRollout:output_type -> muster.v1.ChangeRolloutResponse
+	39, // [39:41] is the sub-list for method output_type
+	37, // [37:39] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_rollout_proto_init() }
@@ -1898,8 +2050,8 @@ func file_muster_v1_rollout_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_rollout_proto_rawDesc), len(file_muster_v1_rollout_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   17,
+			NumEnums:      3,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

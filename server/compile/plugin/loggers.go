@@ -1,11 +1,13 @@
 package plugin
 
 import (
+	"cmp"
 	_ "embed" // the script
 	"fmt"
 	"maps"
 	"regexp"
 	"strings"
+	"time"
 
 	luav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/lua/v3"
 	"google.golang.org/protobuf/proto"
@@ -42,6 +44,30 @@ const loggerFields = entryFields + `,
 	"buffer_duration": {"type": "integer", "minimum": 1, "maximum": 86400, "default": 60, "description": "A batch is sent when its oldest entry is this many seconds old."},
 	"max_retry_count": {"type": "integer", "minimum": 0, "maximum": 1000000, "default": 0, "description": "Number of retries before a batch is dropped."},
 	"retry_delay": {"type": "integer", "minimum": 0, "maximum": 86400, "default": 1, "description": "Seconds between retries."}`
+
+// BatchTime returns how long a logger takes at most to learn whether its store accepts an entry. It is 0 for plugins
+// that send no batches.
+func (s *Plugins) BatchTime(plugin string, config *structpb.Struct) time.Duration {
+	schema := s.Named(plugin).Schemas[resource.WhereRoute]
+	if schema == nil || schema.Properties["buffer_duration"] == nil {
+		return 0
+	}
+	number := func(field string) (given, usual float64) {
+		if p := schema.Properties[field]; p != nil {
+			usual, _ = p.Default.(float64)
+		}
+		return cmp.Or(config.GetFields()[field].GetNumberValue(), usual), usual
+	}
+	seconds, usual := number("timeout")
+	if usual >= 1000 { // APISIX gives some timeouts in milliseconds
+		seconds /= 1000
+	}
+	if size, _ := number("batch_max_size"); size > 1 {
+		buffered, _ := number("buffer_duration")
+		seconds += buffered
+	}
+	return time.Duration(seconds * float64(time.Second))
+}
 
 // storeLogger completes a plugin of which name, texts and own checks are given. schema has its own fields.
 func storeLogger(p Plugin, schema string) Plugin {

@@ -1,5 +1,5 @@
 // Package impact tells what the difference between two views of a group means for requests: which routes it
-// reaches, which requests it may move between routes, and which guards it changes.
+// reaches, which requests it may move between routes, which guards it changes, and what would show that it fails.
 //
 // The package is pure.
 package impact

@@ -30,7 +30,10 @@ type Traffic struct {
 }
 
 // Traffic costs O(routes of the group) if a route is added or moves, and otherwise O(changed routes).
-func (d Difference) Traffic() Traffic {
+func (d Difference) Traffic() Traffic { return d.traffic(func(state.Change) bool { return true }) }
+
+// traffic is Traffic for the routes and stream routes that counted selects.
+func (d Difference) traffic(counted func(state.Change) bool) Traffic {
 	t := Traffic{Takes: map[string][]string{}, Renamed: map[string]string{}, Guarded: map[string]bool{}}
 	for _, c := range d.Changes {
 		if !isRoute(c.Key.Kind) && !servesRoutes(c.Key.Kind) {
@@ -38,6 +41,7 @@ func (d Difference) Traffic() Traffic {
 		}
 	}
 	routes, moving := d.routes(func(state.Change) bool { return true }), map[resource.Key]bool{}
+	routes = slices.DeleteFunc(routes, func(c state.Change) bool { return !counted(c) })
 	for _, c := range routes {
 		moving[c.Key] = d.moves(c)
 		if c.Before != nil && c.After != nil && nameOf(d.Before, c.Before) != nameOf(d.After, c.After) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -46,7 +45,7 @@ type canary struct {
 func (m *canary) observe(dp *musterv1.DataPlane, now time.Time) (dropped bool) {
 	if dp != nil {
 		m.stopped = dp.GetOfflineReason() == musterv1.OfflineReason_OFFLINE_REASON_STOPPED
-		m.unannounced = isEnvoy(dp) && !dp.GetAgent() || strings.HasPrefix(dp.GetUserAgent(), "gRPC")
+		m.unannounced = !reportsItself(dp)
 		m.excused = m.excused && !connected(dp)
 	}
 	if offline := dp == nil || !connected(dp); offline != m.offline {

@@ -14,6 +14,7 @@ import (
 var (
 	runs      = flag.Int("runs", 1, "how often each simulated change runs with each size of fleet")
 	firstSeed = flag.Uint64("first-seed", 0, "the first seed of the simulated changes")
+	kinds     = flag.String("kinds", "", "simulate only the changes whose names contain this text")
 )
 
 const (
@@ -26,10 +27,16 @@ const (
 	newHeader    = `global_rules: {response-rewrite: {headers: {set: {X-Edge: "1"}}}}`
 	newLimit     = `routes: [{id: search, uri: /search, upstream_id: backend, plugins: {limit-count: {count: 1, time_window: 1}}}]`
 	newCartRoute = `routes: [{id: cart, uri: /shop/cart, upstream_id: backend}]`
+	shopForGET   = `routes: [{id: shop, uri: /shop/*, methods: [GET], upstream_id: backend}]`
+	database     = `stream_routes: [{id: db, server_port: 5432, upstream: {nodes: {"10.0.0.3:5432": 1}}}]`
+	newDatabase  = `stream_routes: [{id: db, server_port: 5432, upstream: {nodes: {"10.0.0.4:5432": 1}}}]`
+	logger       = `global_rules: {http-logger: {uri: "http://logs.test:8080"}}`
+	newLogger    = `global_rules: {http-logger: {uri: "http://logs.test:8081"}}`
+	frontPage    = `routes: [{id: front, uri: /*, upstream_id: backend}]`
 )
 
 func edited(route, uri string) string {
-	return fmt.Sprintf(`routes: [{id: %s, uri: %q, upstream_id: backend, desc: edited}]`, route, uri)
+	return fmt.Sprintf(`routes: [{id: %s, uri: %q, upstream_id: backend, timeout: {connect: 5, send: 30, read: 30}}]`, route, uri)
 }
 
 // onRoutes changes the flows of all routes.
@@ -67,6 +74,36 @@ func replacing(reason musterv1.OfflineReason, after time.Duration, atOnce int) f
 	}
 }
 
+func allowing(origins string) string {
+	return fmt.Sprintf(`routes: [{id: shop, uri: /shop/*, upstream_id: backend, plugins: {cors: {allow_origins: %q}}}]`, origins)
+}
+
+// withOrders makes the flow cart 6% of the requests.
+func withOrders(all flows) { all["shop"].weight, all["cart"].weight = 0.28, 0.06 }
+
+// withFrontPage gives the route of frontPage a tenth of the requests, and those that had no route.
+func withFrontPage(all flows) { *all["scans"] = flow{route: "front", weight: 0.1} }
+
+// reporting has each data plane report a failing dependency once it has had the candidate for some time.
+func reporting(kind string, after time.Duration) func(*simulation) {
+	return func(s *simulation) {
+		for _, dp := range s.canariesFor(after) {
+			dp.FailingDependencies = []*musterv1.FailingDependency{{Kind: kind, Address: "new.test"}}
+		}
+	}
+}
+
+// reportingEverywhere has all data planes report a failing dependency from some time on.
+func reportingEverywhere(kind string, from time.Duration) func(*simulation) {
+	return func(s *simulation) {
+		for _, dp := range s.connected() {
+			if s.elapsed() >= from {
+				dp.FailingDependencies = []*musterv1.FailingDependency{{Kind: kind, Address: "old.test"}}
+			}
+		}
+	}
+}
+
 func badChanges() []scenario {
 	shop, pay := edited("shop", "/shop/*"), edited("pay", "/pay")
 	return []scenario{
@@ -98,7 +135,7 @@ func badChanges() []scenario {
 		{name: "a busy route is deleted, with a short hold", deleted: []string{"route/pay"}, plan: "25%:5s", after: time.Second, candidate: on(unrouted, "pay")},
 		{name: "a busy route is deleted", deleted: []string{"route/pay"}, candidate: on(unrouted, "pay")},
 		{name: "a deleted route's requests go to a wider one", deleted: []string{"route/partners"}, candidate: on(func(f *flow) { f.route = "shop" }, "partners")},
-		{name: "a mistyped path beside a good change", put: `routes: [{id: pay, uri: /pya, upstream_id: backend}, {id: shop, uri: /shop/*, upstream_id: backend, desc: x}]`, candidate: on(unrouted, "pay")},
+		{name: "a mistyped path beside a good change", put: `routes: [{id: pay, uri: /pya, upstream_id: backend}, {id: shop, uri: /shop/*, upstream_id: backend, enable_websocket: true}]`, candidate: on(unrouted, "pay")},
 		{name: "a disabled route", put: `routes: [{id: pay, uri: /pay, upstream_id: backend, status: 0}]`, candidate: on(unrouted, "pay")},
 		{name: "a new route takes requests and refuses them", put: newCartRoute, candidate: on(func(f *flow) { f.route, f.denied = "cart", 1 }, "cart")},
 		{name: "a guard is removed", guard: true, put: edited("api", "/api/*"), candidate: on(func(f *flow) { f.denied = 0 }, "api")},
@@ -114,13 +151,33 @@ func badChanges() []scenario {
 				replacing(stopped, 10*time.Second, 1)(s)
 			}
 		}},
+		{name: "a route loses a method", put: shopForGET, stable: withOrders, candidate: on(unrouted, "cart")},
+		{name: "a route loses a host", given: `routes: [{id: shop, uri: /shop/*, hosts: [a.test, b.test], upstream_id: backend}]`, put: `routes: [{id: shop, uri: /shop/*, hosts: [a.test], upstream_id: backend}]`, stable: withOrders, candidate: on(unrouted, "cart")},
+		{name: "a route loses a path", given: `routes: [{id: shop, uris: [/shop/*, /cart], upstream_id: backend}]`, put: shop, stable: withOrders, candidate: on(unrouted, "cart")},
+		{name: "a route gets a new id and loses a method", put: strings.Replace(shopForGET, "id: shop", "id: store", 1), deleted: []string{"route/shop"}, stable: withOrders, candidate: func(all flows) {
+			all["shop"].route = "store"
+			unrouted(all["cart"])
+		}},
+		{name: "a wider route serves what a route loses", given: frontPage, put: shopForGET, stable: withFrontPage, candidate: on(func(f *flow) { *f = flow{route: "front", weight: 0.12} }, "cart")},
+		{name: "a TCP route is deleted", given: database, deleted: []string{"stream_route/db"}},
+		{name: "a TCP route gets a dead node beside a good change", given: database, put: newDatabase + "\n" + shop},
+		{name: "a logger gets a wrong port", given: logger, put: newLogger, platform: reporting("http-logger", time.Minute)},
+		{name: "a logger gets a wrong port, with a short hold", given: logger, put: newLogger, plan: "25%:10s", platform: reporting("http-logger", 65*time.Second)},
+		{name: "a logger is deleted", given: logger, deleted: []string{"global_rule/http-logger"}},
+		{name: "a CORS origin is dropped", given: allowing("https://a.test,https://b.test"), put: allowing("https://a.test")},
+		{name: "a guard is removed while nobody tries it", guard: true, put: edited("api", "/api/*"), stable: on(func(f *flow) { f.denied = 0 }, "api")},
+		{name: "retries hide a dead node", put: newBackend, platform: func(s *simulation) {
+			for _, dp := range s.canariesFor(5 * time.Second) {
+				dp.UpstreamHealth = &musterv1.UpstreamHealth{Down: []*musterv1.DownNode{{Cluster: "backend", Address: "10.0.0.9:80"}}}
+			}
+		}},
 	}
 }
 
 func goodChanges() []scenario {
 	shop := edited("shop", "/shop/*")
 	return []scenario{
-		{name: "a description", put: shop},
+		{name: "a timeout", put: shop},
 		{name: "a small route", put: edited("pay", "/pay")},
 		{name: "another backend", put: newBackend},
 		{name: "a slightly slower backend", put: newBackend, candidate: onRoutes(func(f *flow) { f.bucket++ })},
@@ -164,6 +221,15 @@ func goodChanges() []scenario {
 		}},
 		{name: "a guard against a scraper", guard: true, put: `routes: [{id: shop, uri: /shop/*, upstream_id: backend, plugins: {ua-restriction: {denylist: [scraper]}}}]`, candidate: on(func(f *flow) { f.denied += 0.3 }, "shop", "cart")},
 		{name: "a guard that refuses nobody", guard: true, put: `global_rules: {ip-restriction: {blacklist: [10.0.0.1]}}`},
+		{name: "the labels of an idle route", put: `routes: [{id: reports, uri: /reports, upstream_id: backend, labels: {team: b}}]`, stable: func(all flows) { delete(all, "reports") }},
+		{name: "the labels of a TCP route beside a timeout", given: database, put: strings.Replace(database, "id: db", "id: db, labels: {team: b}", 1) + "\n" + shop},
+		{name: "a new TCP route on its own port", given: database, put: strings.NewReplacer("db", "cache", "5432", "6379").Replace(database)},
+		{name: "a TCP route gets another node", guard: true, given: database, put: newDatabase},
+		{name: "a route loses an unused method", put: shopForGET},
+		{name: "a route loses an unused method above a wider route", given: frontPage, put: shopForGET, stable: withFrontPage},
+		{name: "a logger gets another store", given: logger, put: newLogger},
+		{name: "a change while the log store is down", given: logger, put: shop, platform: reportingEverywhere("http-logger", 0)},
+		{name: "a CORS origin is added", given: allowing("https://a.test"), put: allowing("https://a.test,https://b.test")},
 	}
 }
 
@@ -175,6 +241,9 @@ func eachRun(t *testing.T, scenarios []scenario, check func(c scenario, run, out
 		limit /= 2
 	}
 	for i, c := range scenarios {
+		if !strings.Contains(c.name, *kinds) {
+			continue
+		}
 		for _, planes := range []int{1, 2, 4, 40} {
 			for n := range uint64(*runs) {
 				seed := *firstSeed + n

@@ -19,6 +19,11 @@ func connected(dp *musterv1.DataPlane) bool {
 
 func isEnvoy(dp *musterv1.DataPlane) bool { return strings.HasPrefix(dp.GetUserAgent(), "envoy/") }
 
+// reportsItself reports whether a data plane announces its stop and its failing dependencies.
+func reportsItself(dp *musterv1.DataPlane) bool {
+	return (!isEnvoy(dp) || dp.GetAgent()) && !strings.HasPrefix(dp.GetUserAgent(), "gRPC")
+}
+
 func member(cohort []string, dp *musterv1.DataPlane) bool {
 	_, found := slices.BinarySearch(cohort, dp.GetId())
 	return found

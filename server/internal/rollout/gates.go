@@ -12,11 +12,12 @@ import (
 
 // The gates, in the order of RolloutProgress.gates.
 const (
-	gateErrors  = "errors"
-	gateDenied  = "denied"
-	gateLatency = "latency"
-	gateRefused = "refused"
-	gateVolume  = "volume"
+	gateErrors       = "errors"
+	gateDenied       = "denied"
+	gateLatency      = "latency"
+	gateRefused      = "refused"
+	gateVolume       = "volume"
+	gateDependencies = "dependencies"
 )
 
 // result is the state of a gate. A higher one takes precedence.

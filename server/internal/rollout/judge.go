@@ -31,6 +31,8 @@ type Judge struct {
 	started, vacated bool
 	born             time.Time // of the first decision
 
+	dependencies dependencyGate
+
 	canaries *canaries
 	acked    time.Time       // since when the cohort has had the candidate; zero before
 	dropped  map[string]bool // the members that went offline during the hold
@@ -111,6 +113,8 @@ type situation struct {
 	traffic comparison
 	silent  bool
 	young   bool // see comparison
+	// unmeasured names what no gate measures, if anything.
+	unmeasured string
 }
 
 func (s *situation) act(action musterv1.RolloutAction, format string, args ...any) Verdict {
@@ -187,6 +191,11 @@ func (j *Judge) observe(r *musterv1.Rollout, planes []*musterv1.DataPlane, now t
 	var gates []finding
 	gates, s.traffic = j.findings(s, !j.acked.IsZero() && j.holdLeft(s) <= 0)
 	s.silent = j.silent(s.traffic, now)
+	if j.scope.level.Has(level.EvidenceGates) && j.scope.hasEffect() {
+		gates = append(gates, j.dependencies.evaluate(r, planes))
+	}
+	j.scope.showChanges(p)
+	s.unmeasured = j.unmeasured(s)
 	for _, f := range gates {
 		if p.Gates = append(p.Gates, f.proto()); f.result > s.worst.result {
 			s.worst = f
@@ -246,6 +255,8 @@ func (j *Judge) proceed(s *situation) Verdict {
 	}
 	if unused := s.traffic.unused(); s.worst.result >= held {
 		how += " although " + s.worst.String()
+	} else if s.unmeasured != "" {
+		how += " although " + s.unmeasured
 	} else if s.worst.result == undecided {
 		how += " with too little traffic for its gates"
 	} else if len(unused) > 0 {
@@ -336,6 +347,9 @@ func (j *Judge) waitingFor(s *situation) string {
 		j.acked, j.counting = s.now, s.now
 	}
 	left, early := j.holdLeft(s), s.now.Sub(j.counting) < countsDelay
+	// A webhook decides on what no gate measures.
+	hook := r.GetPlan().GetWebhook() != ""
+	quiet := r.GetPlan().GetProceedWhenQuiet() || hook && j.scope.onlyUnmeasured()
 	approval := func(status string) string {
 		p.WaitsForApproval = true
 		return status
@@ -350,21 +364,25 @@ func (j *Judge) waitingFor(s *situation) string {
 		return approval("waiting for approval: " + r.GetHeld())
 	case s.worst.result == guarded, s.worst.result == held && (step.GetApprove() || left <= 0 || !early):
 		return approval("waiting for approval: " + s.worst.String())
+	case s.unmeasured != "" && (step.GetApprove() || left <= 0 && !quiet && !hook):
+		return approval("waiting for approval: " + s.unmeasured)
 	case step.GetApprove():
 		return approval("waiting for approval")
 	case left > 0:
 		return "holding for " + left.Round(time.Second).String()
 	case !j.mixedUntil.IsZero():
 		return "waiting for request counts that cannot be from an earlier rollout with this number"
-	case !r.GetPlan().GetProceedWhenQuiet() && j.onlyFirstMoments(s):
+	case !quiet && j.onlyFirstMoments(s):
 		return "waiting for request counts"
 	case s.silent && !early:
 		return approval("the step's data planes no longer get requests, unlike before it" + approveHint)
-	case s.silent, s.worst.result == undecided && !r.GetPlan().GetProceedWhenQuiet():
+	case s.silent, s.worst.result == undecided && !quiet:
 		if early {
 			return "waiting for request counts"
 		}
 		return approval("too little traffic: " + s.worst.String() + approveHint)
+	default:
+		return j.awaitedCalls(s)
 	}
 	return ""
 }

@@ -16,6 +16,8 @@ type scope struct {
 	reached map[string]bool
 	takers  map[string][]string
 	level   level.Level // of the group
+	// evidence is empty below level.EvidenceGates.
+	evidence impact.Evidence
 }
 
 func newScope(t impact.Traffic, l level.Level) *scope {

@@ -88,6 +88,15 @@ func (c contrast) certainRise() float64 {
 	return c.own.bound(-certain) - c.reference.bound(certain) - most
 }
 
+// possibleRise returns by how much the change may have raised the share, given how few requests were counted.
+func (c contrast) possibleRise() float64 {
+	least, _ := c.always()
+	if least > 0 { // a short baseline may have differed by chance
+		least = max(0, c.ownBefore.minus(c.restBefore, -usual))
+	}
+	return c.own.minus(c.reference, usual) - least
+}
+
 // likelyRose reports whether the share seems to have risen by more than a margin, and chance does not explain a rise
 // at z standard deviations.
 func (c contrast) likelyRose(margin, z float64) bool {

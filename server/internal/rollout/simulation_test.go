@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,8 +17,9 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
-	"github.com/musterhq/muster/server/internal/impact"
+	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/internal/rollout"
+	"github.com/musterhq/muster/test/e2e/pki"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -81,9 +83,9 @@ func (all flows) clone() flows {
 // scenario is a change, and what it does to requests.
 type scenario struct {
 	name string
-	// put and deleted are the changed objects.
-	put     string
-	deleted []string
+	// given are more objects of the stable side, and put and deleted the changed ones.
+	given, put string
+	deleted    []string
 	// stable changes the requests on both sides, site those of the data planes with the label site=0, and then
 	// candidate those of the cohort.
 	stable, site, candidate func(flows)
@@ -91,7 +93,7 @@ type scenario struct {
 	after time.Duration
 	// platform is called each second, and may stop and start data planes.
 	platform func(*simulation)
-	// guard is set if the change touches a guard.
+	// guard is set if the change touches a guard or a stream route.
 	guard bool
 	plan  string // default: one of several
 }
@@ -131,6 +133,14 @@ type reportKey struct {
 	route     string
 }
 
+var simulatedCertificate = sync.OnceValues(func() (*pki.Leaf, error) {
+	ca, err := pki.New("simulation")
+	if err != nil {
+		return nil, err
+	}
+	return ca.Leaf("partners.test")
+})
+
 func putsOf(t *testing.T, text string) (changes []*musterv1.Change) {
 	t.Helper()
 	file, problems := resource.Decoder{}.File("test.yaml", []byte(text))
@@ -138,6 +148,15 @@ func putsOf(t *testing.T, text string) (changes []*musterv1.Change) {
 		t.Fatal(problems)
 	}
 	for _, r := range file.Resources {
+		if ssl := r.GetSsl(); ssl != nil { // one that does not compile would have no effect
+			leaf, err := simulatedCertificate()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if ssl.Cert, ssl.Key = leaf.CertPEM, leaf.KeyPEM; ssl.GetClient() != nil {
+				ssl.Client.Ca = leaf.CertPEM
+			}
+		}
 		changes = append(changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
 	}
 	return changes
@@ -166,6 +185,9 @@ func simulate(t *testing.T, stable *state.State, c scenario, planes int, seed ui
 	s := &simulation{
 		t: t, scenario: c, random: random, now: time.Unix(1e9, 0), state: stable, rate: 10 + 50*random.Float64(), envoys: random.IntN(3) == 0,
 		open: map[reportKey]*musterv1.RouteTraffic{}, onTheWay: map[int64]*musterv1.RolloutTraffic{},
+	}
+	if c.given != "" {
+		s.commit(&musterv1.CommitCommand{Changes: putsOf(t, c.given)})
 	}
 	for range planes {
 		s.addPlane()
@@ -239,8 +261,8 @@ func (s *simulation) act(action musterv1.RolloutAction) {
 }
 
 func (s *simulation) newLeader() {
-	g := s.group()
-	s.judge = rollout.NewJudge(g.Rollout(), impact.Difference{Before: g.Stable().View(), After: g.View(), Changes: g.Staged()}.Traffic(), g.View().Level())
+	stable, _, _ := compile.Full(s.group().Stable().View())
+	s.judge = rollout.JudgeOf(s.group(), stable)
 }
 
 // addPlane starts a data plane at the site that has the fewest.

@@ -39,6 +39,8 @@ type tally struct {
 	next, stays side
 	// ownHeard and restHeard tell when requests were last reported.
 	ownHeard, restHeard heard
+	// firstRequests is when the step's data planes first reported requests that met the change; zero before.
+	firstRequests time.Time
 
 	open   *musterv1.RolloutPoint
 	points []*musterv1.RolloutPoint
@@ -75,7 +77,7 @@ func newPoint() *musterv1.RolloutPoint {
 // begin starts the counts of a rollout's step afresh.
 func (t *tally) begin(r *musterv1.Rollout, before period) {
 	t.step, t.apart, t.before = r.GetStep()+1, len(r.GetMembers().GetCurrent()) > 0, before
-	t.last, t.ownHeard, t.restHeard = period{}, heard{}, heard{}
+	t.last, t.ownHeard, t.restHeard, t.firstRequests = period{}, heard{}, heard{}, time.Time{}
 	t.whole, t.recent, t.opened, t.closed, t.next, t.stays = newPeriod(), newPeriod(), time.Time{}, nil, side{}, side{}
 }
 
@@ -177,7 +179,10 @@ func (t *tally) findings(s *situation, due bool) ([]finding, comparison) {
 		t.opened = s.now
 	}
 	gates, own := evaluate(t.whole)
-	if why := own.missingRequests(); why != "" {
+	if t.firstRequests.IsZero() && own.own.sum(t.scope.witnesses()).GetRequests() > 0 {
+		t.firstRequests = s.now
+	}
+	if why := cmp.Or(own.missingRequests(), t.untried(s.rollout)); why != "" {
 		witness := changedRoutes
 		if routes := t.scope.witnesses(); len(routes) == 1 {
 			witness = routes[0]

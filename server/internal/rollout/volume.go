@@ -42,7 +42,7 @@ func (c comparison) volume() finding {
 		}
 		gate = gate.worse(c.volumeOf(route, likely(n)))
 	}
-	return gate.worse(c.unrouted())
+	return gate.worse(c.unrouted()).worse(c.strays())
 }
 
 // unrouted finds more requests without a route while a changed or deleted route has none. They may be that route's,

@@ -124,6 +124,8 @@ test("the chart shows the cohort's errors, and the history why the rollout rever
   await open("groups/default/rollout");
   await whileRequesting(() => page.getByRole("img", { name: /^Failed requests: cohort [1-9][\d.]* %, rest 0 %$/ }).isVisible());
   await whileRequesting(async () => (await page.locator('.line.cohort[d*="L"]').count()) === 3);
+  await see(rows(page, "Staged objects"), /measured.*The outcomes of its requests/s);
+  await see(rows(page, "Gates").filter({ hasText: "Failing dependencies" }), "0 of 1 data plane");
   await inspect(page, "rollout");
   await button(page, "Switch between light and dark").click();
   await page.setViewportSize({ width: 390, height: 800 });

@@ -113,6 +113,11 @@ function Details({ group, rollout, progress }: Props) {
           <Steps rollout={rollout} progress={progress} />
         </Panel>
       </div>
+      {progress?.changes && (
+        <Panel title="What measures the change">
+          <Changes progress={progress} />
+        </Panel>
+      )}
       {progress?.gates && (
         <>
           <Panel title={ended ? "Gates at the end" : "Gates of this step"}>
@@ -225,15 +230,47 @@ const gateTitles: Record<string, string> = {
   latency: "Slow requests",
   refused: "Other refusals",
   volume: "Missing requests",
+  dependencies: "Failing dependencies",
 };
 /** Any other result, such as too little traffic or the need of an approval, is a warning. */
 const gateTones: Record<string, Tone> = { pass: "ok", fail: "bad", off: "off" };
+
+const classes: Record<string, [Tone, string]> = {
+  CHANGE_EVIDENCE_NO_EFFECT: ["ok", "no effect"],
+  CHANGE_EVIDENCE_MEASURED: ["ok", "measured"],
+};
+
+function Changes({ progress: { changes = [], omitted_changes: omitted } }: { progress: RolloutProgress }) {
+  return (
+    <>
+      <Table
+        label="Staged objects"
+        rows={changes}
+        id={({ key }) => `${key?.kind}/${key?.id}`}
+        columns={[
+          { title: "Object", class: "wraps", cell: ({ key = {} }) => titleOf(key) },
+          {
+            title: "Evidence",
+            cell: ({ evidence = "" }) => {
+              const [tone, text] = classes[evidence] ?? ["warn", "unmeasured"];
+              return <Status tone={tone}>{text}</Status>;
+            },
+          },
+          { title: "Detail", class: "wraps", cell: ({ detail = "" }) => capitalize(detail) },
+        ]}
+      />
+      {omitted ? <p class="muted">And {number(omitted)} more.</p> : null}
+    </>
+  );
+}
 
 function Gates({ rollout: { plan = {} }, gates }: { rollout: Rollout; gates: RolloutGate[] }) {
   const margins: Record<string, unknown> = { errors: plan.errors, denied: plan.denied, latency: plan.latency };
   // The share of volume is of the expected requests, and matters most when there are none.
   const side = (name: unknown, share: unknown, requests?: string) =>
-    name === "volume" && (share || requests) ? (
+    name === "dependencies" ? (
+      `${Math.round(Number(share ?? 0) * Number(requests ?? 0))} of ${plural(Number(requests ?? 0), "data plane")}`
+    ) : name === "volume" && (share || requests) ? (
       `${(100 * Number(share ?? 0)).toFixed(1)} % missing, ${number(Number(requests ?? 0))} seen`
     ) : requests ? (
       `${(100 * Number(share ?? 0)).toFixed(1)} % of ${number(Number(requests))}`

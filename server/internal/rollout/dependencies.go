@@ -1,0 +1,88 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// dependencyExcess is how many times as large a share of the cohort as of the rest must report a failure. One data
+// plane with a bad network then does not excuse a failure in the whole cohort.
+const dependencyExcess = 2
+
+// dependency is an external service or an upstream node.
+type dependency struct{ kind, address string }
+
+// failingFor returns what a data plane reports as failing or down.
+func failingFor(dp *musterv1.DataPlane) (all []dependency) {
+	for _, d := range dp.GetFailingDependencies() {
+		all = append(all, dependency{d.GetKind(), d.GetAddress()})
+	}
+	for _, node := range dp.GetUpstreamHealth().GetDown() { // the same node may have another cluster on each side
+		if d := (dependency{"an upstream node", cmp.Or(node.GetAddress(), node.GetCluster())}); !slices.Contains(all, d) {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// dependencyGate finds dependencies that fail in the cohort, but did not before and do not in the rest.
+type dependencyGate struct {
+	// before is the last report of each data plane on the stable side, if anything failed. A new leader lacks those of
+	// the cohort, and so errs towards holding the step.
+	before map[string]*musterv1.DataPlane
+}
+
+// evaluate holds the step at most: the service may be down by itself, or not have been started yet.
+func (g *dependencyGate) evaluate(r *musterv1.Rollout, planes []*musterv1.DataPlane) finding {
+	f := finding{gate: gateDependencies, result: passed}
+	if !hasGates(r.GetPlan()) {
+		f.result = off
+		return f
+	}
+	before, failing := map[string]*musterv1.DataPlane{}, map[dependency][]string{}
+	var rest []*musterv1.DataPlane
+	for _, dp := range planes {
+		id := dp.GetId()
+		switch {
+		case member(r.GetCohort(), dp):
+			before[id] = g.before[id]
+			if !connected(dp) || !reportsItself(dp) {
+				continue
+			}
+			f.own.all++
+			known := failingFor(before[id])
+			for _, d := range failingFor(dp) {
+				if !slices.Contains(known, d) {
+					failing[d] = append(failing[d], id)
+				}
+			}
+		case connected(dp) && reportsItself(dp):
+			if f.reference.all++; len(dp.GetFailingDependencies())+len(dp.GetUpstreamHealth().GetDown()) > 0 {
+				before[id], rest = dp, append(rest, dp)
+			}
+		}
+	}
+	if g.before = before; len(failing) == 0 {
+		return f
+	}
+	inRest := map[dependency]uint64{}
+	for _, dp := range rest {
+		for _, d := range failingFor(dp) {
+			inRest[d]++
+		}
+	}
+	for _, d := range slices.SortedFunc(maps.Keys(failing), func(a, b dependency) int { return cmp.Compare(a.kind+a.address, b.kind+b.address) }) {
+		own, reference := share{uint64(len(failing[d])), f.own.all}, share{inRest[d], f.reference.all}
+		if own.value() > dependencyExcess*reference.value() && own.bad > f.own.bad {
+			f.result, f.own, f.reference = held, own, reference
+			// The address may be a secret, which only the status of data planes knows how to hide.
+			f.why = fmt.Sprintf("%s fails for %d of %d data planes in the cohort, and for %d of %d in the rest; see muster dp show %s",
+				d.kind, own.bad, own.all, reference.bad, reference.all, failing[d][0])
+		}
+	}
+	return f
+}
