@@ -34,9 +34,18 @@ func Of(r *musterv1.Resource, get func(resource.Key) *musterv1.Resource) Set {
 func Global(rules []*musterv1.Resource) Set {
 	all := Set{}
 	for _, r := range rules {
-		maps.Copy(all, Of(r, nil))
+		all.Add(Of(r, nil))
 	}
 	return all
+}
+
+// Add adds guards that apply beside those of the set. Of two configurations of a plugin, one with an allow list stays.
+func (s Set) Add(other Set) {
+	for name, config := range other {
+		if !dropsAllowList(s[name], config) {
+			s[name] = config
+		}
+	}
 }
 
 func (s Set) addOwn(r *musterv1.Resource) {
@@ -93,17 +102,30 @@ func (s Set) Equal(other Set) bool {
 	return maps.EqualFunc(s, other, func(a, b *structpb.Struct) bool { return a == b || proto.Equal(a, b) })
 }
 
-// Without returns the names of the guards that none of the other sets has, sorted. A multi-auth stands in for the
-// plugins that it lists.
+// Without names the guards that none of the other sets has, sorted. A multi-auth stands in for the plugins that it
+// lists, but a deny list not for an allow list.
 func (s Set) Without(others ...Set) (names []string) {
-	for name := range s {
-		if !slices.ContainsFunc(others, func(other Set) bool { return other.Uses(name) }) {
+	for name, config := range s {
+		switch {
+		case !slices.ContainsFunc(others, func(other Set) bool { return other.Uses(name) }):
 			names = append(names, name)
+		case !slices.ContainsFunc(others, func(other Set) bool { return !dropsAllowList(config, other[name]) }):
+			names = append(names, allowListOf+name)
 		}
 	}
 	slices.Sort(names)
 	return names
 }
+
+const allowListOf = "the allow list of "
+
+// hasAllowList reports whether a plugin refuses everybody whom it does not list. APISIX has two names for that field.
+func hasAllowList(config *structpb.Struct) bool {
+	return config.GetFields()["whitelist"] != nil || config.GetFields()["allowlist"] != nil
+}
+
+// dropsAllowList reports whether only the first of two configurations of a plugin has an allow list.
+func dropsAllowList(from, to *structpb.Struct) bool { return hasAllowList(from) && !hasAllowList(to) }
 
 // Uses reports whether the set has a guard, by itself or in its multi-auth.
 func (s Set) Uses(name string) bool { return s.holder(name) != "" }
@@ -125,7 +147,7 @@ func alternatives(config *structpb.Struct) []*structpb.Value {
 	return config.GetFields()["auth_plugins"].GetListValue().GetValues()
 }
 
-// AvoidedBy returns the names of the plugins that requests avoid on a route with other guards, sorted. A plugin that the
+// AvoidedBy names the plugins and allow lists that requests avoid on a route with other guards, sorted. A plugin that the
 // route has counts unless it is optional there and not in the set. One of the global rules must be configured alike, except for
 // authentication.
 func (s Set) AvoidedBy(route, global Set) (names []string) {
@@ -134,8 +156,12 @@ func (s Set) AvoidedBy(route, global Set) (names []string) {
 			holder := other.holder(name)
 			return holder != "" && (!optional(other[holder]) || optional(config))
 		}
-		if !enforces(route) && (!enforces(global) || !catalog.PluginNamed(name).Is(catalog.Credential) && !proto.Equal(global[name], config)) {
+		switch {
+		case enforces(global) && (catalog.PluginNamed(name).Is(catalog.Credential) || proto.Equal(global[name], config)):
+		case !enforces(route):
 			names = append(names, name)
+		case dropsAllowList(config, route[name]):
+			names = append(names, allowListOf+name)
 		}
 	}
 	slices.Sort(names)
@@ -144,7 +170,9 @@ func (s Set) AvoidedBy(route, global Set) (names []string) {
 
 // Like reports whether [Set.AvoidedBy] cannot tell two sets apart.
 func (s Set) Like(other Set) bool {
-	return maps.EqualFunc(s, other, func(a, b *structpb.Struct) bool { return optional(a) == optional(b) })
+	return maps.EqualFunc(s, other, func(a, b *structpb.Struct) bool {
+		return optional(a) == optional(b) && hasAllowList(a) == hasAllowList(b)
+	})
 }
 
 // optional reports whether a client can pass a plugin without meeting its demands.

@@ -42,7 +42,7 @@ func guards(objects Objects) map[resource.Key]guard.Set {
 	for key, r := range objects {
 		if r.GetRoute() != nil {
 			all[key] = guard.Of(r, func(key resource.Key) *musterv1.Resource { return objects[key] })
-			maps.Copy(all[key], global)
+			all[key].Add(global)
 		}
 	}
 	return all
