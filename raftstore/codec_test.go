@@ -446,6 +446,18 @@ func TestCodec_FieldSetAheadNeedsItsLevel(t *testing.T) {
 	}
 }
 
+func TestCodec_ARollbackWithOverridesNeedsLevel6(t *testing.T) {
+	commit := &musterv1.CommitCommand{Group: "g", RollbackTo: 1}
+	cmd := &musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}}
+	if got := commandType(cmd); got != typeCommit {
+		t.Errorf("a plain rollback has the type %d", got)
+	}
+	commit.RollbackOverrides = []*musterv1.Resource{{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: "s"}}}}
+	if got := commandType(cmd); got != level.Sixth.Release().Entry {
+		t.Errorf("one with overrides has the type %d", got)
+	}
+}
+
 func TestCodec_DeletingASecretNeedsLevel4(t *testing.T) {
 	cmd := &musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", DeletedSecrets: []string{"$env://A"}}}}
 	entry, err := encodeCommand(cmd)

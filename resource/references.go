@@ -19,48 +19,61 @@ type Reference struct {
 // References returns what the resource refers to.
 func References(r *musterv1.Resource) []Reference {
 	var refs []Reference
-	refer := func(path string, kind musterv1.Kind, id string) {
-		if id != "" {
-			refs = append(refs, Reference{path, Key{kind, id}})
+	eachReference(r, func(ref Reference, _ *string) { refs = append(refs, ref) })
+	return refs
+}
+
+// RewriteReferences modifies the resource: each of its [References] gets the id that rewrite returns for it.
+func RewriteReferences(r *musterv1.Resource, rewrite func(Reference) (id string)) {
+	eachReference(r, func(ref Reference, id *string) { *id = rewrite(ref) })
+}
+
+// eachReference visits the references with the fields that hold them.
+func eachReference(r *musterv1.Resource, visit func(ref Reference, id *string)) {
+	refer := func(path string, kind musterv1.Kind, id *string) {
+		if *id != "" {
+			visit(Reference{path, Key{kind, *id}}, id)
 		}
 	}
 	upstream := func(path string, u *musterv1.Upstream) {
-		refer(joinPath(path, "tls.client_cert_id"), musterv1.Kind_KIND_SSL, u.GetTls().GetClientCertId())
+		if u.GetTls() != nil {
+			refer(joinPath(path, "tls.client_cert_id"), musterv1.Kind_KIND_SSL, &u.Tls.ClientCertId)
+		}
 	}
 	list := func(field string, kind musterv1.Kind, ids []string) {
-		for i, id := range ids {
-			refer(joinPath(field, indexSegment(i)), kind, id)
+		for i := range ids {
+			refer(joinPath(field, indexSegment(i)), kind, &ids[i])
 		}
 	}
-	switch kind := r.GetKind().(type) {
-	case *musterv1.Resource_Listener:
-		list("ssl_ids", musterv1.Kind_KIND_SSL, kind.Listener.GetSslIds())
-	case *musterv1.Resource_Upstream:
-		upstream("", kind.Upstream)
-	case *musterv1.Resource_Service:
-		refer("upstream_id", musterv1.Kind_KIND_UPSTREAM, kind.Service.GetUpstreamId())
-		list("listener_ids", musterv1.Kind_KIND_LISTENER, kind.Service.GetListenerIds())
-		upstream("upstream", kind.Service.GetUpstream())
-		for i, u := range kind.Service.GetUpstreams() {
+	list("ssl_ids", musterv1.Kind_KIND_SSL, r.GetListener().GetSslIds())
+	upstream("", r.GetUpstream())
+	if service := r.GetService(); service != nil {
+		refer("upstream_id", musterv1.Kind_KIND_UPSTREAM, &service.UpstreamId)
+		list("listener_ids", musterv1.Kind_KIND_LISTENER, service.GetListenerIds())
+		upstream("upstream", service.GetUpstream())
+		for i, u := range service.GetUpstreams() {
 			upstream(joinPath("upstreams", indexSegment(i)), u)
 		}
-	case *musterv1.Resource_Route:
-		refer("service_id", musterv1.Kind_KIND_SERVICE, kind.Route.GetServiceId())
-		refer("upstream_id", musterv1.Kind_KIND_UPSTREAM, kind.Route.GetUpstreamId())
-		refer("plugin_config_id", musterv1.Kind_KIND_PLUGIN_CONFIG, kind.Route.GetPluginConfigId())
-		list("listener_ids", musterv1.Kind_KIND_LISTENER, kind.Route.GetListenerIds())
-		upstream("upstream", kind.Route.GetUpstream())
-	case *musterv1.Resource_StreamRoute:
-		refer("service_id", musterv1.Kind_KIND_SERVICE, kind.StreamRoute.GetServiceId())
-		refer("upstream_id", musterv1.Kind_KIND_UPSTREAM, kind.StreamRoute.GetUpstreamId())
-		refer("listener_id", musterv1.Kind_KIND_LISTENER, kind.StreamRoute.GetListenerId())
-		upstream("upstream", kind.StreamRoute.GetUpstream())
-	case *musterv1.Resource_Consumer:
-		refer("group_id", musterv1.Kind_KIND_CONSUMER_GROUP, kind.Consumer.GetGroupId())
-	case *musterv1.Resource_Credential:
-		refer("consumer", musterv1.Kind_KIND_CONSUMER, kind.Credential.GetConsumer())
 	}
-	return refs
+	if route := r.GetRoute(); route != nil {
+		refer("service_id", musterv1.Kind_KIND_SERVICE, &route.ServiceId)
+		refer("upstream_id", musterv1.Kind_KIND_UPSTREAM, &route.UpstreamId)
+		refer("plugin_config_id", musterv1.Kind_KIND_PLUGIN_CONFIG, &route.PluginConfigId)
+		list("listener_ids", musterv1.Kind_KIND_LISTENER, route.GetListenerIds())
+		upstream("upstream", route.GetUpstream())
+	}
+	if route := r.GetStreamRoute(); route != nil {
+		refer("service_id", musterv1.Kind_KIND_SERVICE, &route.ServiceId)
+		refer("upstream_id", musterv1.Kind_KIND_UPSTREAM, &route.UpstreamId)
+		refer("listener_id", musterv1.Kind_KIND_LISTENER, &route.ListenerId)
+		upstream("upstream", route.GetUpstream())
+	}
+	if consumer := r.GetConsumer(); consumer != nil {
+		refer("group_id", musterv1.Kind_KIND_CONSUMER_GROUP, &consumer.GroupId)
+	}
+	if credential := r.GetCredential(); credential != nil {
+		refer("consumer", musterv1.Kind_KIND_CONSUMER, &credential.Consumer)
+	}
 }
 
 // ForConnections reports whether stream routes stand on a listener, not routes.

@@ -125,7 +125,7 @@ func (c *checker) add(path, code, message, hint string) {
 	c.problems = append(c.problems, Problem{Object: c.object, Path: shownPath(path), Code: code, Message: message, Hint: hint})
 }
 
-// warn notes a setting without effect.
+// warn notes a setting that is valid, but may not have the intended effect.
 func (c *checker) warn(path, message, hint string) {
 	c.problems = append(c.problems, Problem{Object: c.object, Path: shownPath(path), Code: CodeUnsupported, Message: message, Hint: hint, Warning: true})
 }

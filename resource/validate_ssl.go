@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/certificate"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -43,6 +44,11 @@ func (c *checker) ssl(ssl *musterv1.Ssl) {
 	} else {
 		for i, cert := range ssl.GetCerts() {
 			pair(joinPath("certs", indexSegment(i)), cert, joinPath("keys", indexSegment(i)), ssl.GetKeys()[i])
+		}
+	}
+	if refused, _ := c.problems.Warnings(); len(refused) == 0 { // the names and certificates are well-formed
+		if message := certificate.CoverageWarning(ssl); message != "" {
+			c.warn("snis", message, certificate.CoverageHint)
 		}
 	}
 	if ssl.GetClient() != nil {
@@ -210,7 +216,7 @@ func (c *checker) validNow(path string, i int, cert *x509.Certificate) {
 	}
 	switch {
 	case now.After(cert.NotAfter):
-		c.add(path, CodeInvalid, fmt.Sprintf("%s expired at %s", which, cert.NotAfter.UTC().Format(time.RFC3339)), "renew it")
+		c.add(path, CodeInvalid, which+" "+certificate.ExpiredAt(cert), "renew it")
 		c.problems[len(c.problems)-1].Warning = true
 	case now.Add(startTolerance).Before(cert.NotBefore):
 		c.add(path, CodeInvalid, fmt.Sprintf("%s is not valid before %s", which, cert.NotBefore.UTC().Format(time.RFC3339)), "")

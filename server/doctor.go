@@ -49,6 +49,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 		f.FleetError = status.Convert(err).Message()
 	}
 	f.SharedTLS, f.KeyShards = map[string]bool{}, map[string]level.Level{}
+	f.Ssls = map[string][]*musterv1.Resource{}
 	visible, relaysOf := map[string]bool{}, s.fleet.RelayLister()
 	for g := range s.store.State().Groups() {
 		if !caller.Sees(g.Meta()) {
@@ -62,6 +63,9 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 			f.KeyShards[g.ID()] = g.View().Level()
 		}
 		f.SecretsUnchecked = f.SecretsUnchecked || !secretsChecked && refersToSecrets(g)
+		for e := range g.View().All(musterv1.Kind_KIND_SSL) {
+			f.Ssls[g.ID()] = append(f.Ssls[g.ID()], e.Served())
+		}
 		if r := g.Rollout(); r != nil {
 			f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
 		}

@@ -59,6 +59,24 @@ func Title(key *musterv1.ResourceKey) string {
 // TitleOf is [Title] for an object.
 func TitleOf(r *musterv1.Resource) string { return Title(Key(r)) }
 
+// RouteBeside is [TitleOf] for a route in a message that is also about another. If they have the same name, it adds the
+// route's service, which may be nil, as in `route/SERVICE/NAME`; and if that is the same too, the id.
+func RouteBeside(route *musterv1.Route, service *musterv1.Service, other *musterv1.Route) string {
+	nameOf := func(r *musterv1.Route) string {
+		return Name(&musterv1.Resource{Kind: &musterv1.Resource_Route{Route: r}})
+	}
+	switch name := nameOf(route); {
+	case name != nameOf(other):
+		return "route/" + name
+	case route.GetServiceId() == other.GetServiceId():
+		return "route/" + name + " with the id " + Verbatim(route.GetId())
+	case service == nil:
+		return "route/" + name + " without a service"
+	default:
+		return "route/" + Name(&musterv1.Resource{Kind: &musterv1.Resource_Service{Service: service}}) + "/" + name
+	}
+}
+
 // Given returns the name field of an object; "" if its kind has none.
 func Given(r *musterv1.Resource) string {
 	return cmp.Or(r.GetRoute().GetName(), r.GetService().GetName(), r.GetCredential().GetName(), r.GetUpstream().GetName(),

@@ -128,8 +128,11 @@ func (n Namer) Key(key resource.Key) *musterv1.ResourceKey {
 // Of is [Title] for an object that n may know.
 func (n Namer) Of(key resource.Key) string { return Title(n.Key(key)) }
 
-// In returns a text with display names in place of the derived ids that n knows. The ids may stand alone, or in keys and
-// the names of clusters. `route "ID"` and `route ID` become `route/NAME`, which commands accept.
+// Verbatim quotes an id for a message, so that [Namer.In] does not replace it.
+func Verbatim(id string) string { return "`" + id + "`" }
+
+// In returns a text with display names in place of the derived ids that n knows, except [Verbatim] ones. The ids may stand
+// alone, or in keys and the names of clusters. `route "ID"` and `route ID` become `route/NAME`, which commands accept.
 func (n Namer) In(text string) string {
 	if !mayMention(text) {
 		return text
@@ -140,7 +143,7 @@ func (n Namer) In(text string) string {
 		start, end := at[0], at[1]
 		word, gap := lastWord(text[:start])
 		name := n.after(text[:start-len(gap)-len(word)], word, gap, text[start:end])
-		if name == "" {
+		if name == "" || strings.HasSuffix(text[:start], "`") && strings.HasPrefix(text[end:], "`") {
 			continue
 		}
 		if kindNamed(word) != 0 && (gap == " " || gap == ` "` && strings.HasPrefix(text[end:], `"`)) {

@@ -111,6 +111,7 @@ func descriptions() []Description {
 		{EarlyOptOuts, "EarlyOptOuts", "`deadline=off` in the default plan of a group below level 5.", ""},
 		{LevelPreviews, "LevelPreviews", "The preview of a change of a group's level.", ""},
 		{ClusterIDs, "ClusterIDs", "Servers refuse those of another cluster with the same CA, once a group has had the level.", ""},
+		{KeptCertificates, "KeptCertificates", "A rollback keeps a valid certificate whose earlier one has expired. With an older server, such a rollback is refused.", ""},
 		{Notifications, "Notifications", "A group's webhook for notifications.", ""},
 		{Rollouts, "Rollouts", "Rollouts, and a group's default plan.", ""},
 		{CARotation, "CARotation", "Rotating the built-in CA, and restoring a backup with another CA.", ""},

@@ -381,6 +381,9 @@ const (
 	LevelPreviews
 	// ClusterIDs: Servers refuse those of [another cluster](../operate/servers.md#identity) with the same CA, once a group has had the level.
 	ClusterIDs
+	// KeptCertificates: A [rollback](../change/rollbacks.md#expired-certificates) keeps a valid certificate whose earlier one has expired. With an older
+	// server, such a rollback is refused.
+	KeptCertificates
 	// Notifications: A group's webhook for [notifications](../change/notifications.md).
 	Notifications = level5 | Feature(OfServers) | iota
 	// Rollouts: [Rollouts](../change/rollouts.md), and a group's default plan.

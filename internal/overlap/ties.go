@@ -20,6 +20,7 @@ type Route struct {
 	// Written is set if the change is about the route, also through an object from which it inherits.
 	Written bool
 
+	service        *musterv1.Service
 	match          match
 	guards, global guard.Set
 	// inert is set for a route that passes no request on: it is closed, or only responds to preflights.
@@ -42,7 +43,7 @@ func NewRoute(r *musterv1.Resource, get func(resource.Key) *musterv1.Resource, g
 	preflights := slices.Equal(route.GetMethods(), []string{"OPTIONS"}) &&
 		route.GetUpstream() == nil && service.GetUpstream() == nil && route.GetUpstreamId()+service.GetUpstreamId() == ""
 	return &Route{
-		Route: route, match: matchOf(route, service), guards: guard.Of(r, get).Plugins(), global: global,
+		Route: route, service: service, match: matchOf(route, service), guards: guard.Of(r, get).Plugins(), global: global,
 		inert: preflights || closed.Is(plugins), mocks: plugins[closed.Plugin] != nil && plugins[closed.Plugin].GetFields()["_meta"] == nil,
 	}
 }
@@ -55,9 +56,9 @@ func (r *Route) lacks(other *Route) []string {
 	return other.guards.AvoidedBy(r.guards, r.global)
 }
 
-// called returns what users know the route as.
-func (r *Route) called() string {
-	return display.TitleOf(&musterv1.Resource{Kind: &musterv1.Resource_Route{Route: r.Route}})
+// called returns what users know the route as, in a message that is also about another.
+func (r *Route) called(beside Entry) string {
+	return display.RouteBeside(r.Route, r.service, beside.Route.Route)
 }
 
 // Entry is a route at one host and path.
@@ -167,7 +168,7 @@ func (f *Finder) CompareHosts(host string, winner, loser Entry) {
 		if host == "*" {
 			hint = "add the guard, or remove the host * and use priorities"
 		}
-		f.keep(Tie{at, fmt.Sprintf("%s has the host %s, so it gets requests of %s without %s", winner.called(), host, loser.called(), strings.Join(lacks, ", ")), hint, unguarded})
+		f.keep(Tie{at, fmt.Sprintf("%s has the host %s, so it gets requests of %s without %s", winner.called(loser), host, loser.called(winner), strings.Join(lacks, ", ")), hint, unguarded})
 	}
 }
 
@@ -189,7 +190,8 @@ func (f *Finder) compareEqual(entries []Entry, past past) {
 		for other := range candidates(e) {
 			if *work += e.match.cost(&other.match); *work > maxWork {
 				f.note(e, severity, func() string {
-					return e.called() + " has the same host, path and priority as more routes than can be compared, and may get their requests"
+					return display.TitleOf(&musterv1.Resource{Kind: &musterv1.Resource_Route{Route: e.Route.Route}}) +
+						" has the same host, path and priority as more routes than can be compared, and may get their requests"
 				})
 				break
 			}
@@ -225,7 +227,7 @@ func (f *Finder) judge(e, other Entry, past past, work *int) bool {
 		if len(lacks) > 0 {
 			outcome = " without " + strings.Join(lacks, ", ")
 		}
-		return fmt.Sprintf("%s matches %sthe same requests as %s, and %s gets them%s", at.called(), some, second.called(), winner.called(), outcome)
+		return fmt.Sprintf("%s matches %sthe same requests as %s, and %s gets them%s", at.called(second), some, second.called(at), winner.called(loser), outcome)
 	})
 	return at == e
 }

@@ -91,7 +91,7 @@ func (g *Group) evaluate(cmd *musterv1.CommitCommand, author string, at *timesta
 			return nil, &InvalidError{"rollback_to", "cannot be combined with changes"}
 		}
 		var err error
-		if changes, err = g.changesBackTo(to); err != nil {
+		if changes, err = g.changesBackTo(to, cmd.GetRollbackOverrides()); err != nil {
 			return nil, err
 		}
 	}
@@ -137,27 +137,6 @@ func (t *transaction) run(group string, changes []*musterv1.Change, secrets map[
 		}
 	}
 	return t.finish(secrets)
-}
-
-// changesBackTo returns the changes that restore a kept revision. Puts come first, so that no
-// cascade deletes a route that only moved to another service.
-func (g *Group) changesBackTo(to uint64) ([]*musterv1.Change, error) {
-	if to > g.Revision() {
-		return nil, &InvalidError{"rollback_to", fmt.Sprintf("revision %d does not exist yet", to)}
-	}
-	diff, ok := g.Changes(g.Revision(), to)
-	if !ok {
-		return nil, &TrimmedError{Group: g.ID(), Revision: to, Oldest: g.Oldest()}
-	}
-	var puts, deletes []*musterv1.Change
-	for _, c := range diff {
-		if c.After != nil {
-			puts = append(puts, &musterv1.Change{Action: &musterv1.Change_Put{Put: proto.CloneOf(c.After.Resource)}})
-		} else {
-			deletes = append(deletes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: c.Key.Proto()}})
-		}
-	}
-	return append(puts, deletes...), nil
 }
 
 func (t *transaction) apply(group string, i int, c *musterv1.Change) error {

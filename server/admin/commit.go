@@ -96,36 +96,6 @@ func (s *Service) commitOf(ctx context.Context, req *musterv1.CommitRequest) (*t
 	}, nil
 }
 
-// Rollback implements AdminService.
-func (s *Service) Rollback(ctx context.Context, req *musterv1.RollbackRequest) (*musterv1.RollbackResponse, error) {
-	tx, err := s.rollbackOf(req)
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	resp, err := s.write(ctx, tx)
-	s.noteCommit(ctx, tx, resp, err)
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	return &musterv1.RollbackResponse{Revision: resp.GetRevision(), Epoch: resp.GetEpoch(), Changes: resp.GetChanges(), Warnings: resp.GetWarnings()}, nil
-}
-
-func (s *Service) rollbackOf(req *musterv1.RollbackRequest) (*transaction, error) {
-	if req.GetToRevision() == 0 {
-		return nil, requiredField("to_revision")
-	}
-	return &transaction{
-		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(),
-		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Rollback{Rollback: req}},
-		command: func(g *state.Group) (draft, error) {
-			if err := checkManager(g.Meta(), ""); err != nil && !req.GetDryRun() {
-				return draft{}, err
-			}
-			return draft{commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), RollbackTo: req.GetToRevision()}}, nil
-		},
-	}, nil
-}
-
 // redactAll masks the secrets in a diff. It replaces the bodies, which the store shares.
 func redactAll(changes []*musterv1.ResourceChange) {
 	for _, c := range changes {

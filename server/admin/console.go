@@ -104,6 +104,7 @@ func (s *Service) CheckText(ctx context.Context, req *musterv1.CheckTextRequest)
 		if size > 4*maxCheckedText {
 			return nil, toStatus(&state.InvalidError{Field: "text", Reason: "expands to more than 4 MiB through its aliases; use muster apply"})
 		}
+		problems = append(problems, file.Positions.Locate(display.Resolve(file.Resources, s.lookupIn(g)))...)
 		problems = append(problems, s.validateFile(file, g.View())...)
 		if refused, _ := problems.Warnings(); len(refused) == 0 {
 			for _, r := range file.Resources {

@@ -16,6 +16,7 @@ import (
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/internal/impact"
+	"github.com/musterhq/muster/server/internal/rollback"
 )
 
 // errLeavesShards ends the stages of a transaction after which the group's API keys would not be in shards any more.
@@ -38,6 +39,9 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 	e, err := s.runStages(ctx, tx, g, base, false)
 	if errors.Is(err, errLeavesShards) {
 		return s.runStages(ctx, tx, g, base, true)
+	}
+	if invalid, ok := errors.AsType[*invalidError](err); ok {
+		suggestIDs(invalid.violations, g.View(), tx.forward.GetCommit().GetChanges())
 	}
 	return e, err
 }
@@ -74,6 +78,10 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if tx.forward.GetCommit().GetManager() == "" { // a controller shows them to nobody
 		e.warnings = append(e.warnings, s.guardWarnings(e)...)
 	}
+	e.warnings = append(e.warnings, s.certificateWarnings(e)...)
+	if e.commit.GetRollbackTo() != 0 {
+		e.warnings = append(e.warnings, asWarnings(slices.Concat(e.kept, rollback.Restored(servedChanges(g, e.outcome), e.kept)), nil)...)
+	}
 	if req := tx.forward.GetCommit(); req != nil {
 		e.warnings = append(e.warnings, rolloutWarnings(g, req, e.outcome)...)
 	}
@@ -82,19 +90,33 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 }
 
 // guardWarnings names the objects that lose a guard. With an abort, that is against the side that most data planes serve.
-func (s *Service) guardWarnings(e *evaluation) (warnings []*musterv1.Warning) {
-	d := impact.Difference{Before: e.before.View(), After: e.outcome.Group.View(), Changes: e.outcome.Changes, Find: s.routesAfter(e)}
-	if e.before.Rollout() != nil && e.outcome.Group.Rollout() == nil {
-		d.Before, d.Changes = e.before.Stable().View(), e.outcome.Group.StableChanges(e.before)
+func (s *Service) guardWarnings(e *evaluation) []*musterv1.Warning {
+	d := impact.Difference{Before: e.before.View(), After: e.outcome.Group.View(), Changes: servedChanges(e.before, e.outcome), Find: s.routesAfter(e)}
+	if e.outcome.Group.Rollout() == nil {
+		d.Before = e.before.Stable().View()
 	}
 	lost := d.LostGuards()
 	if e.outcome.Answer.GetRollout() != 0 { // a start visits all objects anyway, and only keyless requests would show it
 		lost = append(lost, d.Bypasses()...)
 	}
-	if len(lost) > 0 {
-		for _, v := range violationsOf(lost, e.commit.GetChanges()) {
-			warnings = append(warnings, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint})
-		}
+	return asWarnings(lost, e.commit.GetChanges())
+}
+
+// servedChanges returns the changes of an outcome; if it ends a rollout, those of the side that most data planes serve.
+func servedChanges(before *state.Group, after state.Outcome) []state.Change {
+	if before.Rollout() != nil && after.Group.Rollout() == nil {
+		return after.Group.StableChanges(before)
+	}
+	return after.Changes
+}
+
+// asWarnings returns problems as warnings with paths in a request's changes.
+func asWarnings(problems resource.Problems, changes []*musterv1.Change) (warnings []*musterv1.Warning) {
+	if len(problems) == 0 {
+		return nil
+	}
+	for _, v := range violationsOf(problems, changes) {
+		warnings = append(warnings, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint})
 	}
 	return warnings
 }
@@ -158,9 +180,8 @@ func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile
 		proxyless = compiled.ProxylessWarnings(ctx, after.Group.View(), keysOf(after.Changes), s.backend.hasGRPCClients(before.ID()))
 	}
 	if len(problems) == 0 {
-		for _, v := range violationsOf(withoutSecrets(after.Group.View(), slices.Concat(e.warningsOf(compiled, before, after), proxyless)), e.commit.GetChanges()) {
-			e.warnings = append(e.warnings, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint})
-		}
+		warnings := withoutSecrets(after.Group.View(), slices.Concat(e.warningsOf(compiled, before, after), proxyless))
+		e.warnings = append(e.warnings, asWarnings(warnings, e.commit.GetChanges())...)
 	}
 	return compiled, e.refuse(problems)
 }
@@ -188,6 +209,11 @@ func (e *evaluation) keepKeyShards(compiled *compile.Compiled) {
 // trial checks the secrets and references of the changed objects, and then compiles them within the group's
 // limit on the compiled size.
 func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compiled, before *state.Group, after state.Outcome) (*compile.Compiled, resource.Problems, error) {
+	if onlyLearns(e.commit) {
+		if err := checkRenewals(after.Changes, s.cfg.Now()); err != nil {
+			return nil, nil, err
+		}
+	}
 	problems, err := s.checkSecrets(after.Group, after.Changes, onlyLearns(e.commit))
 	if err != nil {
 		return nil, nil, err

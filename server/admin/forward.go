@@ -47,7 +47,7 @@ func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteReques
 	case *musterv1.WriteRequest_ChangeRollout:
 		tx, err = changeRolloutOf(w.ChangeRollout)
 	case *musterv1.WriteRequest_Rollback:
-		tx, err = s.rollbackOf(w.Rollback)
+		tx, err = s.rollbackOf(ctx, w.Rollback)
 	default:
 		return nil, errors.New("unknown kind of write")
 	}

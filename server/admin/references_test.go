@@ -60,3 +60,43 @@ func TestSecrets_AResolvedValueIsCheckedAndNotQuoted(t *testing.T) {
 		}
 	}
 }
+
+func TestCommit_RefusesANameWithTheIDToWrite(t *testing.T) {
+	const twin = "0123456789012345678901234567890123456789"
+	h := history(t, `services: [{name: harbour}, {name: my shop}, {id: s1, name: given}, {name: twin}, {id: "`+twin+`", name: twin}]`)
+	for name, want := range map[string]string{
+		"harbour": "`" + resource.GeneratedID("harbour") + "`", "my shop": "`" + resource.GeneratedID("my shop") + "`", "given": "`s1`",
+		"twin": "`" + twin + "`, `" + resource.GeneratedID("twin") + "`", "missing": "create the service",
+	} {
+		_, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{put(routeOf("r", name, "/"))}})
+		if hint := violationsIn(err)["changes[0].put.route.service_id"].GetLocalizedMessage().GetMessage(); !strings.Contains(hint, want) {
+			t.Errorf("%s: %v; the hint %q lacks %s", name, err, hint, want)
+		}
+	}
+}
+
+func TestSuggestIDs_CoversTheUpstreamsOfSplits(t *testing.T) {
+	changes := changesOf(t, "routes: [{id: r, uri: /, plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream_id: canary}]}]}}}]")
+	refused := []violation{{field: "changes[0].put.route.plugins.traffic-split.rules[0].weighted_upstreams[0].upstream_id"}}
+	suggestIDs(refused, history(t, "upstreams: [{name: canary, nodes: []}]").current().View(), changes)
+	if !strings.Contains(refused[0].hint, resource.GeneratedID("canary")) {
+		t.Errorf("got the hint %q", refused[0].hint)
+	}
+}
+
+func TestCheckText_ResolvesNames(t *testing.T) {
+	h := history(t, `services: [{name: my shop}, {name: twin}, {id: "0123456789012345678901234567890123456789", name: twin}]`)
+	check := func(service string) *musterv1.CheckTextResponse {
+		resp, err := h.svc.CheckText(t.Context(), &musterv1.CheckTextRequest{Group: "g", Text: "routes:\n- id: r\n  uri: /\n  service_id: " + service})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return resp
+	}
+	if resp := check("my shop"); len(resp.GetChanges()) != 1 || resp.GetChanges()[0].GetPut().GetRoute().GetServiceId() != resource.GeneratedID("my shop") {
+		t.Errorf("got %v", resp)
+	}
+	if p := check("twin").GetProblems(); len(p) != 1 || p[0].GetLine() != 4 || !strings.Contains(p[0].GetHint(), resource.GeneratedID("twin")) {
+		t.Errorf("an ambiguous name: %v", p)
+	}
+}

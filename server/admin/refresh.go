@@ -87,7 +87,7 @@ func (s *Service) refreshGroup(ctx context.Context, g *state.Group, refs []strin
 		}
 	}
 	if len(changed) > 0 {
-		s.commitSecrets(ctx, g.ID(), changed, unusable)
+		s.commitSecrets(ctx, g, changed, unusable)
 	}
 	return errors.Join(s.reportSecrets(g.ID(), managerDependency, refs, unreadable), s.reportSecrets(g.ID(), secretDependency, refs, unusable))
 }
@@ -161,21 +161,27 @@ func (s *Service) commitDeletions(ctx context.Context, group string, refs []stri
 	return s.commitLearned(ctx, group, secretsMessage("deleted", refs), nil, refs...)
 }
 
-// commitSecrets commits new secrets; if one of several is faulty, each by itself. It adds those that it
-// cannot commit to failures.
-func (s *Service) commitSecrets(ctx context.Context, group string, changed map[string]string, failures map[string]error) {
-	refs := slices.Sorted(maps.Keys(changed))
-	err := s.commitLearned(ctx, group, secretsMessage("new", refs), changed)
-	invalid, isInvalid := errors.AsType[*invalidError](err)
-	for _, ref := range refs {
-		switch {
-		case !isInvalid:
+// commitSecrets commits new secrets; if one of several is faulty, each of their [renewalUnits] by itself. It adds those
+// that it cannot commit to failures.
+func (s *Service) commitSecrets(ctx context.Context, g *state.Group, changed map[string]string, failures map[string]error) {
+	commit := func(secrets map[string]string) (faulty bool) {
+		refs := slices.Sorted(maps.Keys(secrets))
+		err := s.commitLearned(ctx, g.ID(), secretsMessage("new", refs), secrets)
+		_, faulty = errors.AsType[*renewalError](err)
+		if invalid, ok := errors.AsType[*invalidError](err); ok { // a message may quote the secret, and this one is logged
+			faulty, err = true, fmt.Errorf("the new secret is not valid for %s, keeping the old one", invalid.violations[0].field)
+		}
+		for _, ref := range refs {
 			failures[ref] = err
-		case len(refs) == 1:
-			// A message may quote the secret, and this one is logged.
-			failures[ref] = fmt.Errorf("the new secret is not valid for %s, keeping the old one", invalid.violations[0].field)
-		default:
-			s.commitSecrets(ctx, group, map[string]string{ref: changed[ref]}, failures)
+		}
+		return faulty
+	}
+	if !commit(changed) {
+		return
+	}
+	if units := renewalUnits(g, changed); len(units) > 1 {
+		for _, unit := range units {
+			commit(unit)
 		}
 	}
 }

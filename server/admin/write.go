@@ -11,6 +11,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
 )
 
@@ -41,6 +42,8 @@ type transaction struct {
 type draft struct {
 	commit   *musterv1.CommitCommand
 	warnings []*musterv1.Warning // about its objects
+	// kept has a warning for each certificate that a rollback keeps.
+	kept resource.Problems
 	// startRefusal is why the rollout that the command requests cannot start; see checkStart.
 	startRefusal *state.RolloutError
 }

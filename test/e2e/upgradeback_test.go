@@ -11,8 +11,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/testcert"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/test/e2e/control"
@@ -48,6 +51,7 @@ func newRecords() []newRecord {
 				c.t.Errorf("a backup has the cluster's ID %s", id)
 			}
 		}, func(c *backCluster) { c.run("group", "update", "raised", "--level", "4") }},
+		{"a rollback that kept a certificate", level.Sixth, "", (*backCluster).rollBackPastAnExpiry, nil},
 		{"a webhook", level.Fifth, "--notify-url",
 			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "http://"+c.dev.EchoAddr()) },
 			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "") }},
@@ -244,6 +248,24 @@ func (c *backCluster) clientSSL(clientFields string) string {
 	leaf, err := authority.Leaf("client.test")
 	c.check(err)
 	return fmt.Sprintf("ssls: [{id: client, snis: [client.test], cert: %q, key: %q, client: {ca: %[1]q, %[3]s}}]\n", leaf.CertPEM, leaf.KeyPEM, clientFields)
+}
+
+// rollBackPastAnExpiry rolls back to a revision whose certificate has been renewed and has expired.
+func (c *backCluster) rollBackPastAnExpiry() {
+	ssl := func(p testcert.Pair) string {
+		return "ssls: [{id: renewed, snis: [renewed.test], " + p.Fields("") + "}]\n"
+	}
+	const life = 5 * time.Second
+	expired := time.Now().Add(life + time.Second)
+	c.apply(ssl(testcert.New(c.t, life, "", "renewed.test")))
+	g, _ := c.read(c.save(muster)).Group("default")
+	renewed := testcert.New(c.t, time.Hour, "", "renewed.test")
+	c.apply(ssl(renewed) + c.route("undone", ""))
+	testwait.Until(c.t, "the first certificate has expired", func() bool { return time.Now().After(expired) })
+	c.run("rollback", "--to", fmt.Sprint("r", g.Revision()), "--yes")
+	if dump := c.run("dump"); strings.Contains(dump, "undone") || !strings.Contains(dump, strings.Split(renewed.Cert, "\n")[1]) {
+		c.t.Errorf("after the rollback:\n%s", dump)
+	}
 }
 
 func (c *backCluster) checkServes(paths ...string) {

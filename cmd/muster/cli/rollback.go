@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -19,7 +20,10 @@ func rollbackCommand(a *cmdline.App) *cobra.Command {
 		Use:   "rollback --to rN",
 		Short: "Restore the content of an earlier revision, as a new revision",
 		Long: `Restore the group's content at an earlier revision, as a new revision: the history is never
-rewritten. The command shows the changes and asks for confirmation.`,
+rewritten. The command shows the changes and asks for confirmation.
+
+It warns of each consumer, credential and certificate that comes back. A valid certificate
+stays if the earlier one has expired.`,
 		Example: `  muster rollback --to r41 -g edge
   muster rollback --to r41 --dry-run
   muster rollback --to r41 --yes -m "r42 broke checkout" --wait`,
@@ -39,6 +43,12 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		n, err := parseRev(to)
 		if err != nil {
 			return err
+		}
+		if n == 0 {
+			return &cmdline.UsageError{
+				Err: errors.New("r0 is the empty group before its first change, and a rollback does not empty a group"),
+				Try: "muster history for the revisions; to delete all objects, muster sync a file with only `services: []`",
+			}
 		}
 		c, err := connect(a)
 		if err != nil {
@@ -69,7 +79,11 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		}
 		// The preview compares with the candidate, which most data planes may not have.
 		if running == nil && different(nil, preview.GetChanges()) == nil {
-			a.Say("Group %s already has the content of %s.", c.Group, rev(n))
+			except := ""
+			if len(preview.GetWarnings()) > 0 {
+				except = ", except for the certificates that it keeps"
+			}
+			a.Say("Group %s already has the content of %s%s.", c.Group, rev(n), except)
 			return printChanges(a, c.Group, rolledBack(preview), called, false)
 		}
 		if !yes {

@@ -72,7 +72,7 @@ type AdminServiceClient interface {
 	ListRevisions(ctx context.Context, in *ListRevisionsRequest, opts ...grpc.CallOption) (*ListRevisionsResponse, error)
 	// DiffRevisions compares any two kept revisions.
 	DiffRevisions(ctx context.Context, in *DiffRevisionsRequest, opts ...grpc.CallOption) (*DiffRevisionsResponse, error)
-	// Rollback restores a kept revision's content as a new revision.
+	// Rollback restores a kept revision's content as a new revision. It never replaces a valid certificate with an expired one.
 	Rollback(ctx context.Context, in *RollbackRequest, opts ...grpc.CallOption) (*RollbackResponse, error)
 	// GetServerInfo returns which server answered, and its version.
 	GetServerInfo(ctx context.Context, in *GetServerInfoRequest, opts ...grpc.CallOption) (*GetServerInfoResponse, error)
@@ -257,7 +257,7 @@ type AdminServiceServer interface {
 	ListRevisions(context.Context, *ListRevisionsRequest) (*ListRevisionsResponse, error)
 	// DiffRevisions compares any two kept revisions.
 	DiffRevisions(context.Context, *DiffRevisionsRequest) (*DiffRevisionsResponse, error)
-	// Rollback restores a kept revision's content as a new revision.
+	// Rollback restores a kept revision's content as a new revision. It never replaces a valid certificate with an expired one.
 	Rollback(context.Context, *RollbackRequest) (*RollbackResponse, error)
 	// GetServerInfo returns which server answered, and its version.
 	GetServerInfo(context.Context, *GetServerInfoRequest) (*GetServerInfoResponse, error)

@@ -909,9 +909,12 @@ type CommitCommand struct {
 	// Needs servers of level 4. Only START and ABORT can be combined with changes.
 	Rollout *RolloutTransition `protobuf:"bytes,40,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	// Sets the group's key_shards. Ignored below level 4.
-	KeyShards     bool `protobuf:"varint,41,opt,name=key_shards,json=keyShards,proto3" json:"key_shards,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeyShards bool `protobuf:"varint,41,opt,name=key_shards,json=keyShards,proto3" json:"key_shards,omitempty"`
+	// Objects that a rollback writes in place of those of its revision, because they keep certificates that are still valid.
+	// The leader chooses them by its clock. Needs servers of level 6.
+	RollbackOverrides []*Resource `protobuf:"bytes,60,rep,name=rollback_overrides,json=rollbackOverrides,proto3" json:"rollback_overrides,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CommitCommand) Reset() {
@@ -1033,6 +1036,13 @@ func (x *CommitCommand) GetKeyShards() bool {
 		return x.KeyShards
 	}
 	return false
+}
+
+func (x *CommitCommand) GetRollbackOverrides() []*Resource {
+	if x != nil {
+		return x.RollbackOverrides
+	}
+	return nil
 }
 
 type RaiseEpochCommand struct {
@@ -1868,7 +1878,7 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\x05quota\x18\x02 \x01(\v2\x10.muster.v1.QuotaR\x05quota\":\n" +
 	"\x12DeleteGroupCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"\xcd\x04\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"\x91\x05\n" +
 	"\rCommitCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -1885,7 +1895,8 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"seriesBase\x126\n" +
 	"\arollout\x18( \x01(\v2\x1c.muster.v1.RolloutTransitionR\arollout\x12\x1d\n" +
 	"\n" +
-	"key_shards\x18) \x01(\bR\tkeyShards\x1a:\n" +
+	"key_shards\x18) \x01(\bR\tkeyShards\x12B\n" +
+	"\x12rollback_overrides\x18< \x03(\v2\x13.muster.v1.ResourceR\x11rollbackOverrides\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +
@@ -1990,11 +2001,12 @@ var file_muster_v1_command_proto_goTypes = []any{
 	(*Quota)(nil),                 // 28: muster.v1.Quota
 	(*Change)(nil),                // 29: muster.v1.Change
 	(*RolloutTransition)(nil),     // 30: muster.v1.RolloutTransition
-	(*Revocations)(nil),           // 31: muster.v1.Revocations
-	(*Rollout)(nil),               // 32: muster.v1.Rollout
-	(*ResourceKey)(nil),           // 33: muster.v1.ResourceKey
-	(*StoredResource)(nil),        // 34: muster.v1.StoredResource
-	(*Revision)(nil),              // 35: muster.v1.Revision
+	(*Resource)(nil),              // 31: muster.v1.Resource
+	(*Revocations)(nil),           // 32: muster.v1.Revocations
+	(*Rollout)(nil),               // 33: muster.v1.Rollout
+	(*ResourceKey)(nil),           // 34: muster.v1.ResourceKey
+	(*StoredResource)(nil),        // 35: muster.v1.StoredResource
+	(*Revision)(nil),              // 36: muster.v1.Revision
 }
 var file_muster_v1_command_proto_depIdxs = []int32{
 	20, // 0: muster.v1.Command.time:type_name -> google.protobuf.Timestamp
@@ -2025,30 +2037,31 @@ var file_muster_v1_command_proto_depIdxs = []int32{
 	29, // 25: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
 	19, // 26: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
 	30, // 27: muster.v1.CommitCommand.rollout:type_name -> muster.v1.RolloutTransition
-	12, // 28: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
-	21, // 29: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
-	15, // 30: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
-	16, // 31: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
-	17, // 32: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
-	18, // 33: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
-	13, // 34: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
-	27, // 35: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
-	25, // 36: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
-	26, // 37: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
-	31, // 38: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
-	24, // 39: muster.v1.SnapshotRecord.readmission:type_name -> muster.v1.Readmission
-	32, // 40: muster.v1.SnapshotRecord.rollout:type_name -> muster.v1.Rollout
-	14, // 41: muster.v1.SnapshotRecord.form:type_name -> muster.v1.SnapshotForm
-	22, // 42: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
-	33, // 43: muster.v1.SnapshotForm.key:type_name -> muster.v1.ResourceKey
-	34, // 44: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
-	33, // 45: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
-	35, // 46: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	31, // 28: muster.v1.CommitCommand.rollback_overrides:type_name -> muster.v1.Resource
+	12, // 29: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
+	21, // 30: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
+	15, // 31: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
+	16, // 32: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
+	17, // 33: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
+	18, // 34: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
+	13, // 35: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
+	27, // 36: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
+	25, // 37: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
+	26, // 38: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
+	32, // 39: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
+	24, // 40: muster.v1.SnapshotRecord.readmission:type_name -> muster.v1.Readmission
+	33, // 41: muster.v1.SnapshotRecord.rollout:type_name -> muster.v1.Rollout
+	14, // 42: muster.v1.SnapshotRecord.form:type_name -> muster.v1.SnapshotForm
+	22, // 43: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
+	34, // 44: muster.v1.SnapshotForm.key:type_name -> muster.v1.ResourceKey
+	35, // 45: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
+	34, // 46: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
+	36, // 47: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
+	48, // [48:48] is the sub-list for method output_type
+	48, // [48:48] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_command_proto_init() }

@@ -57,6 +57,8 @@ type Facts struct {
 	Upstreams []Upstreams
 	// Rollouts has the running rollout and the ended ones in the history, by group.
 	Rollouts map[string][]*musterv1.Rollout
+	// Ssls has the ssls of each group that has any, with their secrets resolved.
+	Ssls map[string][]*musterv1.Resource
 	// Expirations leaves out those in the servers' reports.
 	Expirations []*musterv1.Expiration
 	Costs       []*musterv1.GroupCost
@@ -90,6 +92,7 @@ func Diagnose(f *Facts) *musterv1.DiagnoseResponse {
 		{"backups", servers, missing.reports, f.checkBackups},
 		{"api-keys", servers, missing.reports, f.checkFirstKey},
 		{"expiry", true, cmp.Or(missing.state, missing.reports, missing.fleet), func(out *findings) string { return f.checkExpiry(out, expirations) }},
+		{"certificates", len(f.Ssls) > 0, missing.state, f.checkCertificates},
 		{"data-planes", true, missing.fleet, f.checkDataPlanes},
 		{"versions", f.Fleet != nil, cmp.Or(missing.fleet, missing.versions), f.checkVersions},
 		{"addresses", f.Fleet != nil && !f.Tenant, missing.fleet, f.checkAddresses},

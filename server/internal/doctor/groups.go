@@ -271,7 +271,7 @@ func (f *Facts) checkSecrets(out *findings) string {
 		since := span(f.Now.Sub(d.GetSince().AsTime()))
 		switch d.GetKind() {
 		case "secret":
-			out.add(failure, d.GetGroup(), "Restore the secret at its manager, or change the objects that use it.", "a secret of %s has been unusable for %s: %s", d.GetAddress(), since, d.GetCause())
+			out.add(failure, d.GetGroup(), "Restore or correct the secret at its manager, or change the objects that use it.", "a secret of %s has been unusable for %s: %s", d.GetAddress(), since, d.GetCause())
 		case "secret-manager":
 			out.add(warning, d.GetGroup(), "Check the manager and the leader's access to it. Until then, rotations do not take effect.",
 				"the secrets of %s have been stale for %s: %s", d.GetAddress(), since, d.GetCause())

@@ -58,7 +58,7 @@ func (d Difference) LostGuards() (warnings resource.Problems) {
 	for _, route := range added {
 		had := guard.Set{}
 		for _, e := range d.takenBy(&deleted, route) {
-			maps.Copy(had, guardsOf(d.Before, e).Plugins())
+			had.Add(guardsOf(d.Before, e).Plugins())
 		}
 		if len(had) > 0 {
 			warn(route.Key, "takes the requests of a deleted route, but is not restricted by", had, guardsOf(d.After, route))
@@ -84,7 +84,7 @@ func (d Difference) exposures(deleted []*state.Entry) (warnings resource.Problem
 			wider, _ := d.After.Get(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: id})
 			if lost := guardsOf(d.Before, route).Plugins().Without(guardsOf(d.After, wider), global); len(lost) > 0 {
 				warnings = append(warnings, resource.Problem{Object: route.Key, Warning: true, Message: fmt.Sprintf(
-					"is deleted, and its requests may go to %s, which is not restricted by %s", display.TitleOf(wider.Resource), strings.Join(lost, ", "))})
+					"is deleted, and its requests may go to %s, which is not restricted by %s", titleBeside(d.After, wider, route), strings.Join(lost, ", "))})
 				break
 			}
 		}
@@ -112,12 +112,17 @@ func (d Difference) Bypasses() (warnings resource.Problems) {
 		for _, other := range d.takenBy(guarded(), c.After) {
 			if lost := guardsOf(d.Before, other).Plugins().Without(guardsOf(d.After, c.After), global); len(lost) > 0 {
 				warnings = append(warnings, resource.Problem{Object: c.Key, Warning: true, Message: fmt.Sprintf(
-					"may take requests from %s, but is not restricted by %s", display.TitleOf(other.Resource), strings.Join(lost, ", "))})
+					"may take requests from %s, but is not restricted by %s", titleBeside(d.Before, other, c.After), strings.Join(lost, ", "))})
 				break
 			}
 		}
 	}
 	return warnings
+}
+
+// titleBeside returns the title of a route of a view, for a message about another route.
+func titleBeside(view state.View, route, other *state.Entry) string {
+	return display.RouteBeside(route.Resource.GetRoute(), serviceOf(view, route), other.Resource.GetRoute())
 }
 
 // Migration is a consumer whose credential is replaced by one for another plugin, while routes move to that plugin.

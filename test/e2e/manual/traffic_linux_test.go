@@ -21,6 +21,7 @@ func trafficPages() []page {
 		}},
 		{"docs/change/files.md", withDev, nil},
 		{"docs/change/rollouts.md", func(s *shell) { startDevWith(s, "2") }, nil},
+		{"docs/change/rollbacks.md", withDev, nil},
 		{"docs/change/promotion.md", withStagingAndProduction, nil},
 		{"docs/change/notifications.md", withDev, []rule{{match: "curl", poll: true}}},
 		{"docs/moving/from-apisix.md", withDev, nil},

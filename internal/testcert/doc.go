@@ -1,0 +1,2 @@
+// Package testcert makes self-signed certificates for tests of stored objects.
+package testcert

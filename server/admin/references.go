@@ -1,0 +1,83 @@
+package admin
+
+import (
+	"slices"
+
+	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/plan"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+)
+
+// A commit's references are ids, so that programs read back what they wrote. The CLI and the console's editor resolve names first.
+
+// lookupIn returns the lookup of a group's current objects.
+func (s *Service) lookupIn(g *state.Group) display.Lookup {
+	return func(keys []resource.Key) (found []*musterv1.Resource, _ error) {
+		names := map[musterv1.Kind][]string{}
+		for _, key := range keys {
+			if e, exists := g.View().Get(key); exists {
+				found = append(found, e.Resource)
+			} else {
+				names[key.Kind] = append(names[key.Kind], key.ID)
+			}
+		}
+		for kind, names := range names {
+			for e := range s.selected(g, g.View(), g.Revision(), kind, &musterv1.ListResourcesRequest{Names: names}, "") {
+				found = append(found, e.Resource)
+			}
+		}
+		return found, nil
+	}
+}
+
+// suggestIDs puts the id to write into the hint of each refused reference that is the name of an object, in the view or in the changes.
+func suggestIDs(violations []violation, v state.View, changes []*musterv1.Change) {
+	var index map[resource.Key][]string
+	var written map[resource.Key]*musterv1.Resource // nil for a deletion
+	for i, refused := range violations {
+		key, path := plan.Locate(refused.field, changes)
+		if key == (resource.Key{}) {
+			continue
+		}
+		if written == nil {
+			written = map[resource.Key]*musterv1.Resource{}
+			for _, c := range changes {
+				written[plan.Key(c)] = c.GetPut()
+			}
+		}
+		for _, ref := range append(resource.References(written[key]), resource.PluginReferences(written[key])...) {
+			if _, stored := v.Get(ref.To); ref.Path != path || stored || written[ref.To] != nil {
+				continue
+			}
+			if index == nil {
+				index = idsByName(v, written)
+			}
+			if ids := index[ref.To]; len(ids) > 0 {
+				violations[i].hint = display.WriteID(ids)
+			}
+		}
+	}
+}
+
+// idsByName indexes the objects after a transaction by kind and name, also those whose display name is their id.
+func idsByName(v state.View, written map[resource.Key]*musterv1.Resource) map[resource.Key][]string {
+	index := map[resource.Key][]string{}
+	add := func(key resource.Key, r *musterv1.Resource) {
+		for _, name := range slices.Compact(append(display.Names(r), display.Given(r))) {
+			index[resource.Key{Kind: key.Kind, ID: name}] = append(index[resource.Key{Kind: key.Kind, ID: name}], key.ID)
+		}
+	}
+	for e := range v.Entries() {
+		if _, changed := written[e.Key]; !changed {
+			add(e.Key, e.Resource)
+		}
+	}
+	for key, r := range written {
+		if r != nil {
+			add(key, r)
+		}
+	}
+	return index
+}

@@ -1,0 +1,87 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/rollback"
+)
+
+// Rollback implements AdminService.
+func (s *Service) Rollback(ctx context.Context, req *musterv1.RollbackRequest) (*musterv1.RollbackResponse, error) {
+	tx, err := s.rollbackOf(ctx, req)
+	if err == nil {
+		err = s.checkBeforeOlderLeader(ctx, tx)
+	}
+	if err != nil {
+		return nil, namedStatus(s.namesWith(req.GetGroup(), nil), err)
+	}
+	resp, err := s.write(ctx, tx)
+	s.noteCommit(ctx, tx, resp, err)
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	return &musterv1.RollbackResponse{Revision: resp.GetRevision(), Epoch: resp.GetEpoch(), Changes: resp.GetChanges(), Warnings: resp.GetWarnings()}, nil
+}
+
+func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest) (*transaction, error) {
+	if req.GetToRevision() == 0 {
+		return nil, &invalidError{[]violation{{"to_revision", resource.CodeRequired, "must be 1 or later", "revision 0 is the empty group; to return to it, delete the objects"}}}
+	}
+	tx := &transaction{
+		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(),
+		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Rollback{Rollback: req}},
+	}
+	tx.command = func(g *state.Group) (draft, error) {
+		if err := checkManager(g.Meta(), ""); err != nil && !req.GetDryRun() {
+			return draft{}, err
+		}
+		d := draft{commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), RollbackTo: req.GetToRevision(), Secrets: tx.secrets}}
+		err := s.keepCertificates(ctx, &d, g)
+		return d, err
+	}
+	return tx, nil
+}
+
+// keepCertificates completes the draft of a rollback with the certificates that must stay. The state machine has no clock.
+func (s *Service) keepCertificates(ctx context.Context, d *draft, g *state.Group) error {
+	plain, err := state.Preview(g, d.commit, "", nil)
+	if err != nil {
+		return nil //nolint:nilerr // the evaluation reports it, with the fields at fault
+	}
+	sides := []rollback.Difference{{Before: g.Stable().View(), After: plain.Group.View(), Changes: servedChanges(g, plain)}}
+	if g.Rollout() != nil {
+		sides = append(sides, rollback.Difference{Before: g.View(), After: plain.Group.View(), Changes: plain.Changes})
+	}
+	objects, problems := rollback.KeepCertificates(s.cfg.Now(), sides...)
+	if refused, _ := problems.Warnings(); len(refused) > 0 {
+		return &invalidError{violationsOf(refused, nil)}
+	}
+	if len(objects) == 0 {
+		return nil
+	}
+	what := "the earlier certificate of " + resource.KeyOf(objects[0]).String() + " has expired, and keeping the current one"
+	if err := s.requireServers(ctx, level.KeptCertificates, what); err != nil {
+		return err
+	}
+	d.commit.RollbackOverrides, d.kept = objects, problems
+	return nil
+}
+
+// checkBeforeOlderLeader validates a rollback at the server that got it, if the leader may know nothing of keepCertificates.
+func (s *Service) checkBeforeOlderLeader(ctx context.Context, tx *transaction) error {
+	_, _, leads := s.cfg.Store.Leader()
+	if has, _ := s.oldestServer(ctx, level.First); leads || tx.dryRun || has.Has(level.KeptCertificates) {
+		return nil
+	}
+	ctx, cancel := withDeadline(ctx, commitTimeout)
+	defer cancel()
+	_, err := s.preview(ctx, tx)
+	if _, repeated := s.replay(ctx, tx); repeated {
+		return nil
+	}
+	return err
+}
