@@ -1,6 +1,9 @@
 package cli
 
 import (
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -71,6 +74,60 @@ func TestRollout_AWatchRepairsOtherObjectsAfterARevert(t *testing.T) {
 	s.muster("delete", "consumer/ann", "--yes")
 	s.shows("get consumers", "ann")
 	s.shows("rollout status", "2, aborted")
+}
+
+func TestRollout_AWatchRecognizesARevertedChangeByItsContent(t *testing.T) {
+	t.Parallel()
+	s := startStaged(t, 1)
+	route := func(id, path, body string) {
+		s.write("config/"+id+".yaml", fmt.Sprintf("routes: [{name: %s, uris: [%s], plugins: {mocking: {response_example: %s}}}]\n", id, path, body))
+	}
+	if err := os.Mkdir(filepath.Join(s.dir, "config"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	route("shop", "/", "b")
+	route("innocent", "/innocent", "x")
+	_, said, _ := background(t, s.dir, s.vars, strings.Fields("sync config --watch"+oneCanary)...)
+	s.serves("baaa")
+	s.muster("rollout", "abort")
+	said.await(t, `Not syncing again.*an edit of route/innocent, route/shop`)
+
+	route("shop", "/", "'b'") // other bytes, the same object
+	said.await(t, `(?s)(Not syncing again.*){2}`)
+	s.shows("rollout status", "2, aborted")
+
+	route("unrelated", "/unrelated", "x")
+	s.shows("rollout status", "4, running", "route/unrelated")
+	s.serves("aaaa")
+	s.fails(cmdline.ExitNotFound, "get", "route/innocent")
+
+	// A second revert does not release the first one, and the repair of one object retries those reverted with it.
+	s.muster("rollout", "abort")
+	said.await(t, `an edit of route/unrelated`)
+	s.shows("rollout status", "4, aborted")
+	route("shop", "/", "c")
+	s.serves("caaa")
+	s.shows("rollout status", "6, running", "route/innocent")
+	s.fails(cmdline.ExitNotFound, "get", "route/unrelated")
+}
+
+func TestRollout_AWatchDeletesNothingThatARevertedObjectNeeds(t *testing.T) {
+	t.Parallel()
+	s := startStaged(t, 1)
+	files := func(services, used string) {
+		s.write("live.yaml", "services: ["+services+"]\nroutes: [{name: shop, uris: [/], service_id: "+used+"}]\n")
+	}
+	const a, b = "{id: a, plugins: {mocking: {response_example: a}}}", "{id: b, plugins: {mocking: {response_example: b}}}"
+	files(a+", "+b, "a")
+	s.muster("sync", "live.yaml", "--yes")
+	files(a+", "+b, "b")
+	_, said, _ := background(t, s.dir, s.vars, strings.Fields("sync live.yaml --watch"+oneCanary)...)
+	s.serves("baaa")
+	s.muster("rollout", "abort")
+	said.await(t, `Not syncing again`)
+	files(b+", {id: c, plugins: {mocking: {response_example: c}}}", "b")
+	s.shows("rollout status", "running", "service/c")
+	s.muster("get", "service/a", "route/shop")
 }
 
 func TestRollout_APromotionThatWaitsKeepsItsSource(t *testing.T) {

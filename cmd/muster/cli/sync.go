@@ -27,9 +27,11 @@ type syncing struct {
 	watch bool
 	write writeFlags
 	scope scopeFlags
-	// files is the state of the files at the last transaction, and undone has their objects whose rollouts failed.
-	files  string
-	undone map[resource.Key]bool
+	// synced are the files of the last transaction, and revision is the group's after it.
+	synced   *apply.Source
+	revision uint64
+	// reverted are the changes that the files still have although their rollouts did not finish.
+	reverted []apply.Reverted
 }
 
 func syncCommand(a *cmdline.App) *cobra.Command {
@@ -52,7 +54,8 @@ Changes made together form one transaction, which is committed once the files ha
 unchanged for a second, or for five seconds if it deletes something. Empty, truncated or
 invalid files change nothing; a file that ended with #END must keep that line. Failures are
 retried, and changes that others make to the synced objects are reverted. It asks before
-deleting only at startup, and only on a terminal.`,
+deleting only at startup, and only on a terminal. A change whose rollout was reverted or
+aborted is not sent again until the files change one of its objects.`,
 		Example: `  muster sync config/ -g edge
   muster sync config/ -g edge --dry-run
   muster sync config/ -g edge --yes --wait
@@ -136,11 +139,13 @@ func (s *syncing) sync(ctx context.Context, c *client, src *apply.Source, how ap
 	if _, err := s.write.base(d.Revision); err != nil { // before any question
 		return 0, err
 	}
-	if how.Repair && len(d.Puts)+len(d.Deletions) == 0 {
-		return d.Revision, nil
+	reverted, err := s.leaveOutReverted(ctx, c, d, how)
+	if err != nil {
+		return 0, err
 	}
-	if nothingLeft, err := s.leaveOutUndone(ctx, c, d, how.Files); nothingLeft || err != nil {
-		return d.Revision, err
+	if (how.Repair || len(reverted) > 0) && len(d.Puts)+len(d.Deletions) == 0 {
+		s.reverted = reverted
+		return d.Revision, nil
 	}
 	if s.write.now {
 		if err := d.AbortRollout(ctx, c, &s.scope.Scope); err != nil {
@@ -163,9 +168,7 @@ func (s *syncing) sync(ctx context.Context, c *client, src *apply.Source, how ap
 	if err != nil {
 		return 0, err
 	}
-	if s.files != how.Files {
-		s.files, s.write.staged, s.undone = how.Files, 0, nil
-	}
+	s.synced, s.revision, s.reverted = src, resp.GetRevision(), reverted
 	s.yes = true // a watch asks only at startup
 	s.scope.Remember(src.Resources)
 	if how.Repair {
@@ -181,37 +184,53 @@ func (s *syncing) sync(ctx context.Context, c *client, src *apply.Source, how ap
 	return resp.GetRevision(), s.write.waitFor(ctx, c, resp)
 }
 
-// leaveOutUndone removes the objects from a difference whose rollout failed with the files in this state, and reports
-// whether that leaves nothing. Repairs and retries would start that rollout again and again.
-func (s *syncing) leaveOutUndone(ctx context.Context, c *client, d *apply.Difference, files string) (bool, error) {
-	if files != s.files {
-		return false, nil
+// leaveOutReverted removes the reverted changes from a difference, and returns those that the files still have. Repairs, retries
+// and unrelated edits would start their rollouts again and again.
+func (s *syncing) leaveOutReverted(ctx context.Context, c *client, d *apply.Difference, how apply.Attempt) (remaining []apply.Reverted, err error) {
+	known := len(s.reverted)
+	if err := s.noteRevert(ctx, c, d); err != nil {
+		return nil, err
 	}
-	if s.write.staged != 0 {
-		resp, err := c.getRollout(ctx, s.write.staged)
+	for i, r := range s.reverted {
+		left, err := d.LeaveOut(ctx, c, r, how.MayDelete)
 		if err != nil {
-			return false, err
+			return nil, err
 		}
-		if r := resp.GetRollout(); r.GetEndedRevision() != 0 && c.outcome(ctx, r) != nil {
-			s.Say("Not syncing again until the files change: %s. Objects that it did not stage are still repaired.", c.outcome(ctx, r))
-			if s.write.staged = 0; s.undone == nil {
-				s.undone = map[resource.Key]bool{}
-			}
-			keys := each(d.Changes(), plan.Key) // all that differ, unless the history tells
-			if end, err := c.DiffRevisions(ctx, &musterv1.DiffRevisionsRequest{Group: c.Group, From: r.GetEndedRevision() - 1, To: r.GetEndedRevision()}); err == nil {
-				keys = each(end.GetChanges(), func(change *musterv1.ResourceChange) resource.Key { return resource.KeyFromProto(change.GetKey()) })
-			}
-			for _, key := range keys {
-				s.undone[key] = true
-			}
+		if len(left) == 0 {
+			continue
+		}
+		if remaining = append(remaining, r); i >= known || how.Edited {
+			s.Say("Not syncing again until the files change: %s. It is retried after an edit of %s; other objects are still synced.", r.Outcome, firstFew(each(left, d.Names.Of)))
 		}
 	}
-	if len(s.undone) == 0 {
-		return false, nil
+	return remaining, nil
+}
+
+// noteRevert records the change of the last transactions if their rollout has ended without it by the compared revision.
+func (s *syncing) noteRevert(ctx context.Context, c *client, d *apply.Difference) error {
+	if s.write.staged == 0 {
+		return nil
 	}
-	isUndone := func(change *musterv1.Change) bool { return s.undone[plan.Key(change)] }
-	d.Puts, d.Deletions = slices.DeleteFunc(d.Puts, isUndone), slices.DeleteFunc(d.Deletions, isUndone)
-	return len(d.Puts)+len(d.Deletions) == 0, nil
+	resp, err := c.getRollout(ctx, s.write.staged)
+	if status.Code(err) == codes.NotFound { // a restore or the history's limit has removed it
+		s.write.staged = 0
+		return nil
+	}
+	ended := resp.GetRollout().GetEndedRevision()
+	if err != nil || ended == 0 || ended > d.Revision {
+		return err
+	}
+	s.write.staged = 0
+	outcome := c.outcome(ctx, resp.GetRollout())
+	if outcome == nil || ended <= s.revision { // the files themselves took the change back
+		return nil
+	}
+	keys := d.Unedited(s.synced) // unless the history tells
+	if end, err := c.DiffRevisions(ctx, &musterv1.DiffRevisionsRequest{Group: c.Group, From: ended - 1, To: ended}); err == nil {
+		keys = each(end.GetChanges(), func(change *musterv1.ResourceChange) resource.Key { return resource.KeyFromProto(change.GetKey()) })
+	}
+	s.reverted = append(s.reverted, apply.NewReverted(s.synced, keys, outcome.Error()))
+	return nil
 }
 
 // declinedError is the refusal to confirm deletions.

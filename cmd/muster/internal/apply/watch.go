@@ -144,7 +144,7 @@ func (w *watcher) sync(ctx context.Context) error {
 	maps.Copy(w.texts, src.texts)
 	outdated := false
 	revision, err := w.group.Sync(ctx, src, Attempt{
-		MayDelete: mayDelete, Repair: w.synced && w.backoff == 0, Files: w.state,
+		MayDelete: mayDelete, Repair: w.synced && w.backoff == 0, Edited: !w.synced && w.backoff == 0,
 		Outdated: func() bool { outdated = outdated || w.look(); return outdated },
 	})
 	if outdated {
@@ -187,8 +187,8 @@ type Attempt struct {
 	MayDelete bool
 	// Repair is set if the group matched these files before. No difference means no commit and no output.
 	Repair bool
-	// Files identifies the state of watched files.
-	Files string
+	// Edited is set until a sync of watched files in their present state has succeeded or failed.
+	Edited bool
 	// Outdated reports whether watched files have changed since. A sync that waits should then return, with any error.
 	// It is nil without a watch.
 	Outdated func() bool
