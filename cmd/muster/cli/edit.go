@@ -133,7 +133,9 @@ func runEditor(ctx context.Context, env cmdline.Env, file string) error {
 // applyEdited commits the edited object, unless somebody else has changed it since before.
 func applyEdited(ctx context.Context, env cmdline.Env, c *client, file string, before *musterv1.StoredResource, reveal bool, w *writeFlags) (*musterv1.CommitResponse, error) {
 	key, title := resource.KeyOf(before.GetResource()), display.TitleOf(before.GetResource())
-	src, err := newReader(env).Read([]string{file})
+	reader := newReader(env)
+	reader.Lookup = func(keys []resource.Key) ([]*musterv1.Resource, error) { return c.lookUp(ctx, keys) }
+	src, err := reader.Read([]string{file})
 	if err != nil {
 		return nil, err
 	}

@@ -68,25 +68,43 @@ func (f *fileFlags) reader(env cmdline.Env) apply.Reader {
 func (f *fileFlags) readForGroup(ctx context.Context, a *cmdline.App) (*apply.Source, error) {
 	r := f.reader(a.Env)
 	r.Stored = sync.OnceValue(func() []*musterv1.StoredResource { return storedDigests(ctx, a) })
+	r.Lookup = func(keys []resource.Key) ([]*musterv1.Resource, error) {
+		c, err := reach(ctx, a)
+		if err != nil {
+			return nil, err
+		}
+		defer c.Close()
+		return c.lookUp(ctx, keys)
+	}
 	return r.Read(f.names)
 }
 
 // reachTimeout bounds the wait for a server before problems in files are reported without it.
 const reachTimeout = 3 * time.Second
 
+// reach is connect for a caller that can do without a server. It fails unless one responds soon.
+func reach(ctx context.Context, a *cmdline.App) (*client, error) {
+	c, err := connect(a)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+	defer cancel()
+	if _, err := c.revisionOf(ctx); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
 // storedDigests lists the objects of the group. It returns none if that fails, so that the problems
 // in the files are reported instead.
 func storedDigests(ctx context.Context, a *cmdline.App) []*musterv1.StoredResource {
-	c, err := connect(a)
+	c, err := reach(ctx, a)
 	if err != nil {
 		return nil
 	}
 	defer c.Close()
-	reach, cancel := context.WithTimeout(ctx, reachTimeout)
-	defer cancel()
-	if _, err := c.revisionOf(reach); err != nil {
-		return nil
-	}
 	stored, _, err := c.Digests(ctx, 0)
 	if err != nil {
 		return nil

@@ -100,6 +100,20 @@ func (c *client) find(ctx context.Context, key resource.Key, revision uint64, re
 	return choose(key, stored, c.namer(ctx, c.Group, revision), err)
 }
 
+// lookUp is a [display.Lookup]. It asks for names only if an id is missing, because a server may have to index them.
+func (c *client) lookUp(ctx context.Context, keys []resource.Key) ([]*musterv1.Resource, error) {
+	kinds := slices.Compact(slices.Sorted(slices.Values(each(keys, func(key resource.Key) musterv1.Kind { return key.Kind }))))
+	var ids []string // none: all objects of the kinds
+	if len(keys) <= plan.MaxSelected/2 {
+		ids = each(keys, func(key resource.Key) string { return key.ID })
+	}
+	stored, _, err := c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Kinds: kinds, Ids: ids, PageSize: listPage})
+	if held := plan.ByKey(stored); err == nil && ids != nil && slices.ContainsFunc(keys, func(key resource.Key) bool { return held[key] == nil }) {
+		stored, _, err = c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Kinds: kinds, Ids: ids, Names: ids, PageSize: listPage})
+	}
+	return each(stored, (*musterv1.StoredResource).GetResource), err
+}
+
 // warnOfNamesakes says so if the id that selected an object is also the name of another one. Scripts rely on the id
 // taking precedence, so that is no error.
 func (c *client) warnOfNamesakes(ctx context.Context, key resource.Key) {

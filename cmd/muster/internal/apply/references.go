@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -17,31 +18,13 @@ func (s *Source) declares(key resource.Key) bool {
 	return declared
 }
 
-// resolveNames lets references name an object of the files that has no id. In files of adc 0.5 its name is its id.
-func (s *Source) resolveNames() {
-	resolve := func(kind musterv1.Kind, id *string) {
-		if *id == "" || s.declares(resource.Key{Kind: kind, ID: *id}) {
-			return
-		}
-		if derived := resource.GeneratedID(*id); s.declares(resource.Key{Kind: kind, ID: derived}) {
-			*id = derived
-		}
+// resolveNames lets references name an object of the files, or of the group if there is a lookup.
+func (s *Source) resolveNames(lookup display.Lookup) resource.Problems {
+	problems := display.Resolve(s.Resources, lookup)
+	for i, p := range problems {
+		problems[i] = at(p, s.places[p.Object], p.Object)
 	}
-	for _, r := range s.Resources {
-		switch kind := r.GetKind().(type) {
-		case *musterv1.Resource_Route:
-			resolve(musterv1.Kind_KIND_SERVICE, &kind.Route.ServiceId)
-			resolve(musterv1.Kind_KIND_UPSTREAM, &kind.Route.UpstreamId)
-			resolve(musterv1.Kind_KIND_PLUGIN_CONFIG, &kind.Route.PluginConfigId)
-		case *musterv1.Resource_StreamRoute:
-			resolve(musterv1.Kind_KIND_SERVICE, &kind.StreamRoute.ServiceId)
-			resolve(musterv1.Kind_KIND_UPSTREAM, &kind.StreamRoute.UpstreamId)
-		case *musterv1.Resource_Service:
-			resolve(musterv1.Kind_KIND_UPSTREAM, &kind.Service.UpstreamId)
-		case *musterv1.Resource_Consumer:
-			resolve(musterv1.Kind_KIND_CONSUMER_GROUP, &kind.Consumer.GroupId)
-		}
-	}
+	return problems
 }
 
 // Needs returns a warning for each object and each masked secret that the files expect the group to have.

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
@@ -55,6 +56,8 @@ type Reader struct {
 	// Stored lists the digests of the group, and may be nil. An object that the group stores unchanged passes
 	// the checks, even if this version would refuse it.
 	Stored func() []*musterv1.StoredResource
+	// Lookup finds the objects of the group that references name, and may be nil.
+	Lookup display.Lookup
 }
 
 // Read decodes and validates files, directories or stdin. It returns all problems of all files in an
@@ -65,7 +68,8 @@ func (r Reader) Read(args []string) (*Source, error) {
 	}
 	s := &Source{stored: r.Stored, compile: r.Compile, places: map[resource.Key]resource.Positions{}, texts: map[string][]byte{}}
 	r.Decoder.All, r.Validator.Masked = r.SkipInvalid, true
-	var problems, invalid resource.Problems
+	var problems resource.Problems
+	var files []*resource.File
 	readWhole := true
 	state, err := r.Files.stateOf(args)
 	if err != nil {
@@ -96,10 +100,7 @@ func (r Reader) Read(args []string) (*Source, error) {
 			file, ps := r.Decoder.File(shown, data)
 			readWhole = readWhole && len(ps) == 0
 			if file != nil {
-				// The server checks references: a file may refer to existing objects of the
-				// group.
-				invalid = append(invalid, r.Validator.File(file)...)
-				ps = append(ps, s.add(file)...)
+				files, ps = append(files, file), append(ps, s.add(file)...)
 			}
 			problems = append(problems, ps...)
 			declared[path] = file == nil || !file.Blank
@@ -112,7 +113,11 @@ func (r Reader) Read(args []string) (*Source, error) {
 	if now, err := r.Files.stateOf(args); err != nil || now != state {
 		return nil, errFilesChanged
 	}
-	s.resolveNames()
+	invalid := s.resolveNames(r.Lookup) // first, because a name need not be a valid id
+	for _, file := range files {
+		// The server checks references: a file may refer to existing objects of the group.
+		invalid = append(invalid, r.Validator.File(file)...)
+	}
 	invalid = s.tolerate(invalid)
 	unread, _ := problems.Warnings()
 	problems, s.Warnings = InOrder(slices.Concat(problems, invalid, s.lateRedirects())).Warnings()

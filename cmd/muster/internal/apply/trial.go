@@ -158,9 +158,9 @@ func (r Reader) Lint(name string, data []byte) (resource.Problems, error) {
 		return problems, nil
 	}
 	s := &Source{compile: r.Compile, places: map[resource.Key]resource.Positions{}}
-	problems = append(problems, r.Validator.File(file)...)
 	problems = append(problems, s.add(file)...)
-	s.resolveNames()
+	problems = append(problems, s.resolveNames(r.Lookup)...)
+	problems = append(problems, r.Validator.File(file)...)
 	if refused, _ := problems.Warnings(); len(refused) > 0 {
 		return refused, nil
 	}
