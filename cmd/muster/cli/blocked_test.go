@@ -127,7 +127,8 @@ func TestRollout_AWatchDeletesNothingThatARevertedObjectNeeds(t *testing.T) {
 	said.await(t, `Not syncing again`)
 	files(b+", {id: c, plugins: {mocking: {response_example: c}}}", "b")
 	s.shows("rollout status", "running", "service/c")
-	s.muster("get", "service/a", "route/shop")
+	s.muster("get", "service/a")
+	s.muster("get", "route/shop")
 }
 
 func TestRollout_APromotionThatWaitsKeepsItsSource(t *testing.T) {
