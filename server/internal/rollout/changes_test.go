@@ -106,7 +106,7 @@ func reportingEverywhere(kind string, from time.Duration) func(*simulation) {
 
 func badChanges() []scenario {
 	shop, pay := edited("shop", "/shop/*"), edited("pay", "/pay")
-	return []scenario{
+	return append([]scenario{
 		{name: "every request fails", put: newBackend, candidate: onRoutes(failing(1))},
 		{name: "one of three nodes is dead", put: newBackend, candidate: onRoutes(failing(0.33))},
 		{name: "a tenth of a route fails", put: shop, candidate: on(failing(0.1), "shop", "cart")},
@@ -171,7 +171,7 @@ func badChanges() []scenario {
 				dp.UpstreamHealth = &musterv1.UpstreamHealth{Down: []*musterv1.DownNode{{Cluster: "backend", Address: "10.0.0.9:80"}}}
 			}
 		}},
-	}
+	}, inventedChanges()...)
 }
 
 func goodChanges() []scenario {
