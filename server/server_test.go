@@ -81,7 +81,7 @@ func TestOpsPort_NeedsNoKey(t *testing.T) {
 		for _, want := range []string{
 			`muster_group_revision{group="g"} 0`, "muster_store_leader 1", "muster_store_ready 1",
 			`muster_admin_calls_total{code="OK",method="/muster.v1.AdminService/CreateGroup"} 1`,
-			`muster_data_planes{group="g",state="synced"} 0`,
+			`muster_data_planes{group="g",state="synced"} 0`, `muster_fleet_data_planes{group="g",state="offline"} 0`,
 		} {
 			if !strings.Contains(string(body), want) {
 				return false

@@ -352,65 +352,6 @@ func preferred(p *plane, reports []*plane) *plane {
 // find is like all, for one data plane.
 func (g *group) find(id string) *plane { return preferred(g.planes[id], g.reports[id]) }
 
-// Counts are the data planes of a group by state.
-type Counts struct{ Synced, Stale, Nacked, Offline int }
-
-// Counts returns, by group, the data planes of this server and its relays in each state, and those
-// that were last connected to a server that is lost.
-func (r *Registry) Counts() map[string]Counts {
-	all := map[string]Counts{}
-	r.count(func(g *group, planes []*plane) {
-		var c Counts
-		for _, p := range planes {
-			switch p.state(g) {
-			case synced:
-				c.Synced++
-			case nacked:
-				c.Nacked++
-			case offline:
-				c.Offline++
-			default:
-				c.Stale++
-			}
-		}
-		all[g.id] = c
-	})
-	return all
-}
-
-// OfflineCounts returns the offline data planes of Counts by group and reason.
-func (r *Registry) OfflineCounts() map[string]map[musterv1.OfflineReason]int {
-	all, rejected := map[string]map[musterv1.OfflineReason]int{}, r.rejections()
-	r.count(func(g *group, planes []*plane) {
-		all[g.id] = map[musterv1.OfflineReason]int{}
-		for _, p := range planes {
-			if !p.live() {
-				all[g.id][p.offlineReason(g, rejected)]++
-			}
-		}
-	})
-	return all
-}
-
-// count calls f for each group, with its lock, with the data planes that this server counts.
-func (r *Registry) count(f func(*group, []*plane)) {
-	r.expireRelays(r.cfg.Now())
-	for _, g := range r.allGroups() {
-		g.mu.Lock()
-		var planes []*plane
-		everywhere := g.all()
-		for id, p := range g.local() {
-			if best := everywhere[id]; p.live() {
-				planes = append(planes, p)
-			} else if g.remote[best.server][id] == nil { // else that server counts it
-				planes = append(planes, best)
-			}
-		}
-		f(g, planes)
-		g.mu.Unlock()
-	}
-}
-
 func (r *Registry) allGroups() []*group {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
