@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/setup"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -126,11 +127,15 @@ func sayHowToJoin(a *cmdline.App, i joinTokenInfo, servers []string) {
 		a.Say("Only this machine can use it. For others, the servers' xds_addr must be an address that they can reach.")
 		return
 	}
-	daemon, token := strings.Replace(i.For, "data-plane", "agent", 1), "TOKEN"
+	token := "TOKEN"
 	if a.Env.StdoutTTY && a.Env.StderrTTY {
 		token = i.Token
 	}
-	a.Say("Next, on the new host:\n  muster setup %s --join-token %s", daemon, token)
+	daemon, flags := i.For, ""
+	if joinRoles[i.For] == musterv1.JoinRole_JOIN_ROLE_DATA_PLANE {
+		daemon, flags = "agent", " "+setup.DataPlanePorts
+	}
+	a.Say("Next, on the new host:\n  muster setup %s --join-token %s%s", daemon, token, flags)
 }
 
 // forWhom returns `a data-plane of group edge`.

@@ -19,7 +19,11 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/daemon"
 	"github.com/musterhq/muster/internal/names"
+	"github.com/musterhq/muster/join"
 )
+
+// DataPlanePorts are the flags with which a data plane serves the standard ports, and its health and metrics to other hosts.
+const DataPlanePorts = "--http-addr :80 --https-addr :443 --ops-addr :9902"
 
 // Command returns `muster setup`.
 func Command(a *cmdline.App) *cobra.Command {
@@ -34,7 +38,7 @@ After a failure, run it again, with other flags if necessary. After a success, r
 changes nothing, and settings are changed in the file.`,
 		Example: `  muster setup server --bootstrap
   muster setup server --join-token TOKEN
-  muster setup agent --join-token TOKEN --http-addr :80 --https-addr :443`,
+  muster setup agent --join-token TOKEN ` + DataPlanePorts,
 		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -141,10 +145,11 @@ func (r role) sayNext(ctx context.Context, a *cmdline.App, given, s settings, ho
 	case "server":
 		a.Say("Server %s is ready at %s. Its console is https://%s/console/", id, s.text("raft_advertise"), s.advertised("admin_addr"))
 	case "relay":
-		a.Say("Relay %s is ready. Next, create a token for its data planes:\n  muster join-token create --for data-plane -g GROUP --servers %s", id, hostname)
+		a.Say("Relay %s is ready. Where you have an API key, create a token for its data planes, with all relays of the site in --servers:\n"+
+			"  muster join-token create --for data-plane -g %s --servers %s", id, joinedGroup(s), hostname)
 		return nil
 	default:
-		a.Say("Data plane %s is ready. Next, check it with: muster dp status -g GROUP", id)
+		a.Say("Data plane %s is ready. Check it where you have an API key:\n  muster dp status -g %s", id, joinedGroup(s))
 		return nil
 	}
 	if err := saveContext(a, s); err != nil {
@@ -161,6 +166,15 @@ func (r role) sayNext(ctx context.Context, a *cmdline.App, given, s settings, ho
 	a.Say("Next, within an hour, on two more servers:")
 	_, err = fmt.Fprintln(a.Env.Stdout, "  "+joinCommand(given, s, token))
 	return err
+}
+
+// joinedGroup returns the group in the daemon's certificate. It returns a placeholder for a relay of all groups, and if the
+// certificate cannot be read.
+func joinedGroup(s settings) string {
+	if id, err := join.Read(filepath.Join(s.text("data_dir"), "tls")); err == nil && id.Subject().Group != "" {
+		return cmdline.ShellQuote(id.Subject().Group)
+	}
+	return "GROUP"
 }
 
 // addressTowards returns the source address of the route to a host:port. It sends no packet there.
