@@ -26,7 +26,7 @@ func readText(t *testing.T, path string) string {
 func dashboardQueries(t *testing.T) (queries []string) {
 	t.Helper()
 	files, _ := filepath.Glob(filepath.Join(examples, "grafana", "*.json"))
-	variables := strings.NewReplacer("$job", "muster", "$group", ".*", "$instance", ".*", "$__rate_interval", "1m")
+	variables := strings.NewReplacer("$job", "muster", "$group", ".*", "$instance", ".*", "$service", ".*", "$__rate_interval", "1m")
 	for _, file := range files {
 		var dashboard struct {
 			Panels []struct{ Targets []struct{ Expr string } }
@@ -60,7 +60,7 @@ func TestDashboards_UseDocumentedMetrics(t *testing.T) {
 
 func TestAlerts_EachHasATest(t *testing.T) {
 	tests := readText(t, alertTests)
-	for _, m := range regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(readText(t, filepath.Join(examples, "alerts.yaml")), -1) {
+	for _, m := range regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(readText(t, alertRules), -1) {
 		if !strings.Contains(tests, "alertname: "+m[1]+",") {
 			t.Errorf("%s has no test of %s", alertTests, m[1])
 		}
@@ -76,12 +76,19 @@ func TestPromtool_AcceptsRulesAndQueries(t *testing.T) {
 	for i, query := range dashboardQueries(t) {
 		rules = fmt.Appendf(rules, "      - {record: query%d, expr: %q}\n", i, query)
 	}
-	file := filepath.Join(t.TempDir(), "queries.yaml")
-	if err := os.WriteFile(file, rules, 0o600); err != nil {
-		t.Fatal(err)
+	dir, shipped := t.TempDir(), readText(t, alertRules)
+	for name, text := range map[string]string{
+		"queries.yaml": string(rules), "shipped.yaml": shipped, "tests.yaml": readText(t, alertTests),
+		"alerts.yaml": annotations.ReplaceAllString(shipped, ""), // else each test would have to repeat them
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
-	for _, args := range [][]string{{"check", "rules", file}, {"test", "rules", alertTests}} {
-		if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {
+	for _, args := range [][]string{{"check", "rules", "queries.yaml", "shipped.yaml"}, {"test", "rules", "tests.yaml"}} {
+		cmd := exec.CommandContext(t.Context(), promtool, args...)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 		}
 	}

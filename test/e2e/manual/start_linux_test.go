@@ -40,5 +40,10 @@ func afterQuickStart(s *shell) {
 	s.until("! kill -0 -- -$job")
 }
 
-// hostPages have only commands for hosts, which the production suite runs.
-func hostPages() []page { return []page{{file: "docs/start/production.md"}} }
+const (
+	productionPage = "docs/start/production.md"
+	monitoringPage = "docs/operate/monitoring.md"
+)
+
+// hostPages have only commands for hosts, which the suites production and monitoring run.
+func hostPages() []page { return []page{{file: productionPage}, {file: monitoringPage}} }

@@ -1,5 +1,6 @@
 # Tests for promtool. Each series is healthy for nine minutes; then something goes wrong.
-rule_files: [../../../examples/alerts.yaml]
+# `make alerts` runs them beside a copy of the rules without annotations.
+rule_files: [alerts.yaml]
 tests:
   - interval: 1m
     input_series:
@@ -142,11 +143,65 @@ tests:
       - {alertname: MusterDataPlanesStale, eval_time: 18m, exp_alerts: [exp_labels: {severity: warning, state: stale}]}
   - interval: 1m
     input_series:
-      - {series: 'muster_data_planes{state="offline"}', values: 2x9 3x9}
-      - {series: 'muster_data_planes{state="stopped"}', values: 0+1x19}
+      - {series: 'muster_store_leader{instance="a"}', values: 1x99}
+      - {series: 'muster_store_leader{instance="cut off"}', values: 0x99}
+      - {series: 'muster_fleet_data_planes{instance="a", state="offline"}', values: 0x9 3x79 0x9}
+      - {series: 'muster_fleet_data_planes{instance="a", state="stopped"}', values: 0+1x99}
+      - {series: 'muster_fleet_data_planes{instance="cut off", state="offline"}', values: 5x99}
+      - {series: 'muster_fleet_relays{instance="a", relay="north", state="offline"}', values: _x10 1x79 stale}
+      - {series: 'muster_fleet_relays{instance="a", relay="west", state="stopped"}', values: 1x99}
+      - {series: 'muster_fleet_relays{instance="cut off", relay="south", state="offline"}', values: 1x99}
     alert_rule_test:
       - {alertname: MusterDataPlanesOffline, eval_time: 9m}
       - {alertname: MusterDataPlanesOffline, eval_time: 17m, exp_alerts: [exp_labels: {severity: warning, state: offline}]}
+      - {alertname: MusterDataPlanesOffline, eval_time: 89m, exp_alerts: [exp_labels: {severity: warning, state: offline}]}
+      - {alertname: MusterDataPlanesOffline, eval_time: 91m}
+      - {alertname: MusterRelayOffline, eval_time: 9m}
+      - {alertname: MusterRelayOffline, eval_time: 89m, exp_alerts: [exp_labels: {severity: warning, relay: north, state: offline}]}
+      - {alertname: MusterRelayOffline, eval_time: 91m}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_fleet_data_planes{instance="a", group="lost", state="synced"}', values: 1x9 0x79 1x9}
+      - {series: 'muster_fleet_data_planes{instance="a", group="lost", state="offline"}', values: 1x9 2x79 1x9}
+      - {series: 'muster_fleet_data_planes{instance="cut off", group="lost", state="offline"}', values: 2x99}
+      - {series: 'muster_fleet_data_planes{instance="a", group="stopped", state="synced"}', values: 2x9 0x89}
+      - {series: 'muster_fleet_data_planes{instance="a", group="stopped", state="stopped"}', values: 0x9 2x89}
+      - {series: 'muster_fleet_data_planes{instance="a", group="few", state="synced"}', values: 2x9 1x79 2x9}
+      - {series: 'muster_fleet_data_planes{instance="b", group="few", state="synced"}', values: 2x9 1x79 2x9}
+      - {series: 'muster_fleet_data_planes{instance="a", group="few", state="nacked"}', values: 1x99}
+      - {series: 'muster_fleet_min_data_planes{instance="a", group="few"}', values: 3x99}
+    alert_rule_test:
+      - {alertname: MusterGroupDown, eval_time: 9m}
+      - {alertname: MusterGroupDown, eval_time: 89m, exp_alerts: [exp_labels: {severity: critical, group: lost}]}
+      - {alertname: MusterGroupDown, eval_time: 91m}
+      - {alertname: MusterGroupBelowMinimum, eval_time: 9m}
+      - {alertname: MusterGroupBelowMinimum, eval_time: 89m, exp_alerts: [exp_labels: {severity: critical, group: few}]}
+      - {alertname: MusterGroupBelowMinimum, eval_time: 91m}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_fleet_relays{instance="a", relay="north", state="behind"}', values: _x10 1x9}
+      - {series: 'muster_fleet_relays{instance="b", relay="north", state="behind"}', values: _x10 1x9}
+      - {series: 'muster_fleet_relays_with_failing_disk{instance="a", relay="north"}', values: _x10 1x9}
+    alert_rule_test:
+      - {alertname: MusterRelayBehind, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, relay: north}]}
+      - {alertname: MusterRelayDiskFails, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, relay: north}]}
+  - interval: 1m
+    input_series:
+      - {series: 'up{muster="gateway"}', values: 1x9 0x9}
+      - {series: 'up{job="other"}', values: 0x19}
+    alert_rule_test:
+      - {alertname: MusterDataPlaneNotScraped, eval_time: 9m}
+      - {alertname: MusterDataPlaneNotScraped, eval_time: 17m, exp_alerts: [exp_labels: {severity: warning, muster: gateway}]}
+      # No server has ever been scraped.
+      - {alertname: MusterClusterDown, eval_time: 5m, exp_alerts: [exp_labels: {severity: critical}]}
+  # One cluster has not been scraped within a day, and another is well.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="dead", muster="server"}', values: 0x9}
+      - {series: 'up{job="well", muster="server"}', values: 1x9}
+      - {series: 'muster_store_voters{job="well", muster="server"}', values: 1x9}
+    alert_rule_test:
+      - {alertname: MusterClusterDown, eval_time: 5m, exp_alerts: [exp_labels: {severity: critical, job: dead}]}
   - interval: 1m
     input_series:
       - {series: 'muster_data_planes{state="rejected"}', values: 0x9 1x9}
