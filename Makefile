@@ -39,6 +39,7 @@ GOLANGCI_VERSION   := 2.12.2
 ACTIONLINT_VERSION := 1.7.12
 OPA_VERSION        := 1.17.0
 VAULT_VERSION      := 2.0.1
+PROMETHEUS_VERSION := 2.34.0
 
 BUF         := .tmp/buf/node_modules/.bin/buf
 STATICCHECK := $(GO) tool -modfile=tools/go.mod staticcheck
@@ -51,6 +52,7 @@ VAULT       := .tmp/vault/$(VAULT_VERSION)/bin/vault
 HELM        := .tmp/helm/$(HELM_VERSION)/bin
 KUBERNETES  := .tmp/kubernetes/$(KUBERNETES_VERSION)
 H2SPEC      := .tmp/h2spec/h2spec
+PROMETHEUS  := .tmp/prometheus/$(PROMETHEUS_VERSION)/bin/prometheus
 PROMTOOL    := $(or $(shell command -v promtool),$(CURDIR)/.tmp/promtool)
 E2E_TIMEOUT ?= 40m
 
@@ -75,6 +77,7 @@ generate: generate-go ## Generate Go from the protos, and the reference pages of
 	$(GO) test ./cmd/muster/cli -run TestPages -rewrite
 	$(GO) test ./convert -run 'Page$$' -rewrite
 	$(GO) test ./test/e2e/behaviour -run Differences -rewrite
+	$(GO) test ./test/examples -run Annotations -rewrite
 
 CONSOLE := server/internal/console/web
 # The browser that the console's tests drive, and where they leave their screenshots.

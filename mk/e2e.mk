@@ -145,15 +145,26 @@ chart-e2e: build envoy kubernetes $(HELM)/helm ## Upgrade, roll back and reinsta
 OLD_PACKAGE  := .tmp/packages/6b2267e
 LAST_PACKAGE := .tmp/packages/$(lastword $(RELEASES))
 
-.PHONY: production
-production: .tmp/debian $(OLD_PACKAGE) $(LAST_PACKAGE) envoy-newest ## Run the production page on Debian hosts with systemd, in namespaces. Needs root on Linux.
+LAB_TEST = LAB_ROOT=$(CURDIR)/.tmp/debian LAB_FILES=$(CURDIR)/.tmp/lab \
+	$(GO) test -tags production -count 1 -vet off -timeout 20m -exec $(CURDIR)/test/e2e/manual/lab/enter ./test/e2e/manual
+
+# The files that each host of the laboratory has in /mnt.
+.PHONY: lab-files
+lab-files: .tmp/debian envoy-newest
 	@scripts/debian.sh systemd-nspawn:systemd-container ip:iproute2 nft:nftables
 	packaging/release.sh linux/$$($(GO) env GOARCH)
 	rm -rf .tmp/lab && mkdir -p .tmp/lab/old .tmp/lab/last
 	cp dist/*.deb .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy examples/cluster/certificates.sh .tmp/lab
+
+.PHONY: production
+production: lab-files $(OLD_PACKAGE) $(LAST_PACKAGE) ## Run the production page on Debian hosts with systemd, in namespaces. Needs root on Linux.
 	cp $(OLD_PACKAGE)/dist/*.deb .tmp/lab/old && cp $(LAST_PACKAGE)/dist/*.deb .tmp/lab/last
-	LAB_ROOT=$(CURDIR)/.tmp/debian LAB_FILES=$(CURDIR)/.tmp/lab \
-		$(GO) test -tags production -count 1 -vet off -timeout 20m -exec $(CURDIR)/test/e2e/manual/lab/enter -run TestHosts ./test/e2e/manual
+	$(LAB_TEST) -run TestHosts
+
+.PHONY: monitoring
+monitoring: lab-files $(PROMETHEUS) ## Cause failures on those hosts, and check a real Prometheus's alerts and the dashboards. FAILURE=lost_relay runs one.
+	cp $(PROMETHEUS) examples/refused.yaml .tmp/lab
+	$(LAB_TEST) -v -run 'TestMonitoring/$(FAILURE)'
 
 .tmp/debian:
 	@scripts/debian.sh mmdebstrap:mmdebstrap

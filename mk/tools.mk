@@ -105,6 +105,12 @@ vault: $(VAULT)
 .tmp/vault/%/bin/vault:
 	micromamba create --quiet --yes --prefix $(CURDIR)/.tmp/vault/$* --channel conda-forge vault=$*
 
+.PHONY: prometheus
+prometheus: $(PROMETHEUS)
+
+$(PROMETHEUS):
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(@D)) --channel conda-forge prometheus=$(PROMETHEUS_VERSION)
+
 $(PROMTOOL):
 	scripts/promtool.sh $@
 

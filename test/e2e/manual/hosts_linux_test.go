@@ -22,6 +22,9 @@ type lab struct {
 	printed map[string]string
 }
 
+// crashUnits ends muster's processes on a host without notice, and keeps systemd from restarting them.
+const crashUnits = "systemctl kill --signal KILL 'muster*'; systemctl stop 'muster*'"
+
 var secret = regexp.MustCompile(`\b(age1|mjt-|mst-)[\w-]{20,}`)
 
 func newLab(t *testing.T) *lab {
@@ -87,7 +90,7 @@ func (l *lab) prepare(host, ports string) {
 	if out, err := exec.CommandContext(l.Context(), "ip", "netns", "exec", host, "nft", rules).CombinedOutput(); err != nil {
 		l.Fatalf("firewall of %s: %v: %s", host, err, out)
 	}
-	l.Cleanup(func() { _, _ = l.try(host, "systemctl kill --signal KILL 'muster*'; systemctl stop 'muster*'") }) // leaves the CPU to the next test
+	l.Cleanup(func() { _, _ = l.try(host, crashUnits) }) // leaves the CPU to the next test
 }
 
 // followOnHosts runs the commands of a page that name their hosts, and returns how many there are.
@@ -122,7 +125,7 @@ func (l *lab) followOnHosts(file string) (n int) {
 // portsOf returns the ports that the production page says to open on the hosts whose row begins with a name.
 func portsOf(t *testing.T, host string) string {
 	t.Helper()
-	row := regexp.MustCompile("(?m)^\\| `" + host + "`.*\\| (.*) \\|$").FindStringSubmatch(read(t, "docs/start/production.md"))
+	row := regexp.MustCompile("(?m)^\\| `" + host + "`.*\\| (.*) \\|$").FindStringSubmatch(read(t, productionPage))
 	if row == nil {
 		t.Fatalf("the table of hosts has no row for %s", host)
 	}
@@ -146,24 +149,42 @@ func (l *lab) copy(from, file, to, as string) {
 	}
 }
 
-func TestHosts_Production(t *testing.T) {
-	const file = "docs/start/production.md"
-	l := newLab(t)
-	for host, like := range map[string]string{"a": "a", "b": "a", "c": "a", "d": "a", "north": "north", "gw-1": "gw-1"} {
-		l.prepare(host, portsOf(t, like))
+// prepareProduction boots the hosts of the production page.
+func (l *lab) prepareProduction() {
+	l.Helper()
+	for host, like := range map[string]string{"a": "a", "b": "a", "c": "a", "north-1": "north-1", "north-2": "north-1", "gw-1": "gw-1"} {
+		l.prepare(host, portsOf(l.T, like))
 	}
 	l.must("workstation", "dpkg -i /mnt/muster_*.deb")
-	if n, all := l.followOnHosts(file), len((page{file: file}).commands(t)); n != all || n > 12 {
-		t.Errorf("%s has %d commands, of which %d name their hosts; want at most 12, all with hosts", file, all, n)
+}
+
+// followProduction follows the production page on the hosts of prepareProduction, and gives the workstation the CA.
+func (l *lab) followProduction() {
+	l.Helper()
+	commands := (page{file: productionPage}).commands(l.T)
+	if n := l.followOnHosts(productionPage); n != len(commands) {
+		l.Errorf("%s has %d commands, of which only %d name their hosts", productionPage, len(commands), n)
 	}
 	l.until("a", "! muster doctor | grep -E '^(WARN|FAIL)'")
-	l.until("a", "muster dp status -g shop | grep 'gw-1 .*SYNCED.*north'")
-	l.must("workstation", "curl -fsS http://gw-1:9902/readyz")
 	l.copy("a", "/var/lib/muster/tls/ca.pem", "workstation", "ca.pem")
+}
+
+func TestHosts_Production(t *testing.T) {
+	setUp := slices.DeleteFunc((page{file: productionPage}).commands(t), func(c command) bool { return c.section == "## The first request" })
+	if len(setUp) > 12 {
+		t.Errorf("%s takes %d commands to set up and check the hosts, want at most 12", productionPage, len(setUp))
+	}
+	l := newLab(t)
+	l.prepareProduction()
+	l.prepare("d", portsOf(t, "a"))
+	l.followProduction()
+	l.until("a", "muster dp status -g shop | grep 'gw-1 .*SYNCED.*north'")
+	l.until("a", "test $(muster dp status -g shop | grep -c '^north-. *CONNECTED') = 2")
+	l.must("workstation", "curl -fsS http://gw-1:9902/readyz")
 	l.must("workstation", "curl -fsSL --cacert ca.pem https://b:7443/ | grep -i '<html'")
 	l.publish("c", "first")
 	l.refused("workstation", "MUSTER_API_KEY="+l.printed["tenant"]+" muster group create other --addr https://a:7443 --ca-file ca.pem", "shop-team")
-	for _, host := range []string{"a", "b", "north", "gw-1"} {
+	for _, host := range []string{"a", "b", "north-1", "gw-1"} {
 		l.must(host, "! { journalctl --unit 'muster*'; cat /etc/muster*/*; } | grep -E 'm[sj]t-[[:alnum:]_-]{20}' && ! find /etc/muster* -type f -perm /077 | grep .")
 	}
 
