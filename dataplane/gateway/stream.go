@@ -307,8 +307,13 @@ func (s *streamServer) dial(t *table, chain *streamChain) (net.Conn, *host) {
 		if d.tls != nil && d.tls.autoHost {
 			ctx = withTarget(ctx, target{serverName: serverNameOf(h.hostname)})
 		}
-		if conn, err := d.dial(ctx, "tcp", h.address); err == nil {
+		conn, err := d.dial(ctx, "tcp", h.address)
+		if err == nil {
+			h.countConnected()
 			return conn, h
+		}
+		if !errors.Is(err, errOverloaded) {
+			h.countConnectFailure()
 		}
 		h.requests.Add(-1)
 	}

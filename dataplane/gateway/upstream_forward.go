@@ -227,6 +227,7 @@ func (x *exchange) tryUntilDone() (*outcome, int) {
 		tried = append(tried, h)
 		last = x.try(h)
 		x.observe(last)
+		x.countConnection(last)
 		if policy == nil || attempt >= x.maxRetries(policy) || !policy.shouldRetry(last, x.resendable) || !x.retryAllowed() {
 			return last, attempt
 		}
@@ -280,6 +281,20 @@ func (x *exchange) observe(o *outcome) {
 		x.cluster.observeFailure(o.host, http.StatusGatewayTimeout)
 	default:
 		x.cluster.observeFailure(o.host, http.StatusServiceUnavailable)
+	}
+}
+
+// abandonedAfter is how long a try must have waited for a connection to count as a failure to connect. Most clients
+// leave before the connect timeout of a node that drops packets.
+const abandonedAfter = 2 * time.Second
+
+// countConnection feeds the health report.
+func (x *exchange) countConnection(o *outcome) {
+	switch {
+	case o.failure == nil, o.sent.Load():
+		o.host.countConnected()
+	case errors.Is(o.failure, errConnect), errors.Is(o.failure, errTimeout), x.gw.now().Sub(x.tried) >= abandonedAfter:
+		o.host.countConnectFailure()
 	}
 }
 

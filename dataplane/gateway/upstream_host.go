@@ -3,8 +3,11 @@ package gateway
 import (
 	"net"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/musterhq/muster/internal/node"
 )
 
 // hostKey identifies an endpoint of a cluster across changes of the cluster.
@@ -26,6 +29,33 @@ type host struct {
 	consecutive5xx, consecutiveGateway, consecutiveLocal atomic.Uint32
 	ejections                                            atomic.Uint32
 	ejectedUntil                                         atomic.Int64 // Unix nanoseconds
+
+	// attempts has what happened since the last health report: the bit hasConnected, and above it the number of
+	// connections that failed after the last success.
+	attempts atomic.Uint64
+	// connections has what the reports have taken from attempts. Versions of a cluster share it, so it has its own lock.
+	connectionsMu sync.Mutex
+	connections   node.Connections
+}
+
+const hasConnected = 1
+
+// countConnected records that a request had a connection. It writes only once between two reports.
+func (h *host) countConnected() {
+	if h.attempts.Load() != hasConnected {
+		h.attempts.Store(hasConnected)
+	}
+}
+
+func (h *host) countConnectFailure() { h.attempts.Add(hasConnected << 1) }
+
+// observeConnections ends an interval, and returns what is known of the host's connections.
+func (h *host) observeConnections(now time.Time) node.Connections {
+	h.connectionsMu.Lock()
+	defer h.connectionsMu.Unlock()
+	attempts := h.attempts.Swap(0)
+	h.connections.Observe(attempts&hasConnected != 0, attempts>>1, now)
+	return h.connections
 }
 
 // endpoint is one endpoint as an assignment lists it.

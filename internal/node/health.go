@@ -23,9 +23,10 @@ const (
 
 // Short names of the reasons.
 const (
-	Active    = musterv1.DownReason_DOWN_REASON_ACTIVE_CHECK
-	Passive   = musterv1.DownReason_DOWN_REASON_PASSIVE_CHECK
-	NoAddress = musterv1.DownReason_DOWN_REASON_NO_ADDRESS
+	Active      = musterv1.DownReason_DOWN_REASON_ACTIVE_CHECK
+	Passive     = musterv1.DownReason_DOWN_REASON_PASSIVE_CHECK
+	NoAddress   = musterv1.DownReason_DOWN_REASON_NO_ADDRESS
+	Unreachable = musterv1.DownReason_DOWN_REASON_CONNECTIONS_FAIL
 )
 
 // NextHealth returns the report that follows previous, which may be nil. It takes over down, in any order. The

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/test/e2e/control"
 )
 
 // An agent reports for its Envoy. An Envoy without one counts as unknown.
@@ -29,4 +30,31 @@ func TestInspect_Envoys(t *testing.T) {
 	s.site.awaitOutput(t, "Hostname: not reported…Nodes down: unknown", "dp", "show", plain.id)
 	revive()
 	s.site.awaitOutput(t, "PLANES\nservice/empty", "upstream", "status")
+}
+
+func TestInspect_AgentsReportFailingConnections(t *testing.T) {
+	t.Parallel()
+	for _, way := range []string{"direct", "relayed"} {
+		t.Run(way, func(t *testing.T) {
+			s := newSiteHere(t)
+			above := s
+			if way == "relayed" {
+				above = s.below(startRelay(t, func() (*control.Relay, error) { return control.StartRelay(muster, t.TempDir(), "edge", s.XDSAddr()) }))
+			}
+			s.expectUnreachable(t, func() []*plane {
+				_, planes := above.startSupervised(t)
+				return planes
+			})
+		})
+	}
+}
+
+func TestInspect_AgentReportsAStreamRoutesConnections(t *testing.T) {
+	t.Parallel()
+	if len(envoys) == 0 {
+		t.Skip("MUSTER_E2E_ENVOYS names no Envoy")
+	}
+	s := newSupervised(t)
+	s.start()
+	s.site.expectUnreachableStream(t, s.stream)
 }

@@ -32,8 +32,8 @@ func upstreamStatusCommand(a *cmdline.App) *cobra.Command {
 		Short: "Show which upstream nodes are down, and for which data planes",
 		Long: `Show the upstream nodes that fail active or passive health checks, and the upstreams that have
 no address, with the data planes that report each. Embedded gateways and agents that run their
-Envoy report this. Other data planes are counted as unknown. Nothing is known about the nodes
-of an upstream without health checks.`,
+Envoy report this. Other data planes are counted as unknown. A node without an active check
+is listed while its recent connections all fail.`,
 		Example: `  muster upstream status -g edge
   muster upstream status -A
   muster upstream status -o json | jq '.down[].address'`,
@@ -125,7 +125,7 @@ func upstreamStatusTable(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetUp
 	if resp.GetUnknown() > 0 {
 		t.Text("Unknown: %s (see docs/on-call/troubleshooting.md#upstream-nodes-that-are-down)", someOf(resp.GetUnknownIds(), resp.GetUnknown()))
 	}
-	t.Text("Upstreams: %d with health checks, %d without (their nodes may be down unnoticed)", resp.GetCheckedUpstreams(), resp.GetUncheckedUpstreams())
+	t.Text("Upstreams: %d with health checks, %d without (their nodes are down only once connections fail)", resp.GetCheckedUpstreams(), resp.GetUncheckedUpstreams())
 }
 
 func downReason(r musterv1.DownReason) string {

@@ -48,16 +48,18 @@ func (m *metricsTracker) enabledIn(snap *snapshot.Snapshot) bool {
 	return len(m.rules.found)+len(m.routes.found) > 0
 }
 
-// fallible follows the clusters about which Envoy can have something to report. The others have fixed addresses, and
+// fallible follows the clusters whose nodes can be down without any request. The others have fixed addresses, and
 // no checks.
 type fallible struct {
-	clusters selection[*dnsNodes]
+	clusters selection[*fallibleCluster]
 	empty    selection[struct{}]
 }
 
-// dnsNodes are the nodes of a cluster that have a DNS name.
-type dnsNodes struct {
-	// addresses has NAME:port, by the hostname under which Envoy lists the name's addresses.
+// fallibleCluster is what Envoy's list does not tell about a cluster.
+type fallibleCluster struct {
+	// checked is set if it has an active check.
+	checked bool
+	// addresses has NAME:port of the nodes with a DNS name, by the hostname under which Envoy lists the name's addresses.
 	addresses map[string][]string
 	// settled is false at first, because Envoy may still have the cluster's previous version.
 	settled bool
@@ -67,12 +69,12 @@ func (f *fallible) update(snap *snapshot.Snapshot) {
 	for _, nodes := range f.clusters.found {
 		nodes.settled = true
 	}
-	f.clusters.update(snap, wire.ClusterType, func(r *snapshot.Resource) (*dnsNodes, bool) {
+	f.clusters.update(snap, wire.ClusterType, func(r *snapshot.Resource) (*fallibleCluster, bool) {
 		c := &clusterv3.Cluster{}
 		fixed := proto.Unmarshal(r.Body, c) == nil && c.GetType() == clusterv3.Cluster_EDS && c.GetEdsClusterConfig().GetServiceName() == "" &&
 			len(c.GetHealthChecks()) == 0 && c.GetOutlierDetection() == nil
 		_, hasEndpoints := snap.Set(wire.EndpointType, snapshot.View{Client: compile.ViewDelta}).Get(r.Name)
-		return dnsNodesOf(c), !fixed || !hasEndpoints || strings.HasPrefix(r.Name, wire.CalloutPrefix)
+		return newFallibleCluster(c), !fixed || !hasEndpoints || strings.HasPrefix(r.Name, wire.CalloutPrefix)
 	})
 	f.empty.update(snap, wire.EndpointType, func(r *snapshot.Resource) (struct{}, bool) {
 		assignment := &endpointv3.ClusterLoadAssignment{}
@@ -87,8 +89,8 @@ func (f *fallible) update(snap *snapshot.Snapshot) {
 	})
 }
 
-func dnsNodesOf(c *clusterv3.Cluster) *dnsNodes {
-	nodes := &dnsNodes{}
+func newFallibleCluster(c *clusterv3.Cluster) *fallibleCluster {
+	nodes := &fallibleCluster{checked: len(c.GetHealthChecks()) > 0}
 	if c.GetType() != clusterv3.Cluster_STRICT_DNS {
 		return nodes
 	}

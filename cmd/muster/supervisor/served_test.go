@@ -97,7 +97,7 @@ func TestParseClusters_ReportsNamesWithoutAnAddress(t *testing.T) {
 some::10.0.0.1:80::hostname::a.test
 some::10.0.0.1:80::health_flags::healthy
 none::added_via_api::true
-`), outcomes{}, f.clusters.found)
+`), outcomes{}, f.clusters.found, &connectionHistory{})
 		var got []string
 		for _, n := range down {
 			got = append(got, fmt.Sprint(n.GetCluster(), " ", n.GetAddress(), " ", n.HealthyNodes != nil))

@@ -63,7 +63,7 @@ type Config struct {
 	ReportDependency func(kind, address string, err error)
 
 	// Served, if set, returns the configuration that Envoy is to have, or nil, and whether a rollout or a watch wants
-	// its requests counted. Envoy is then asked only about clusters that can fail.
+	// its requests counted. Envoy is then asked less often about clusters that show no failure.
 	Served func() (snap *snapshot.Snapshot, counts bool)
 	// FlushOnAdmin says that the bootstrap has stats_flush_on_admin. The supervisor then causes the flushes that are needed.
 	FlushOnAdmin bool
@@ -108,9 +108,10 @@ type Supervisor struct {
 	flushed    atomic.Pointer[time.Time] // when Envoy was last asked for statistics
 
 	// These belong to watchUpstreams.
-	fallible fallible
-	keySets  selection[struct{}] // the filters that fetch key sets
-	keysDue  time.Time           // when the fetches of key sets may be read again
+	fallible    fallible
+	connections connectionHistory
+	keySets     selection[struct{}] // the filters that fetch key sets
+	keysDue     time.Time           // when the fetches of key sets may be read again
 
 	// The remaining fields belong to Run.
 	current, parent *process    // parent is the predecessor in a hot restart, or nil

@@ -17,6 +17,7 @@ import (
 
 	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
 )
 
 // Envoy lists all clusters in its main thread. The pause between two lists is clustersPauseFactor times as
@@ -77,15 +78,18 @@ func (s *Supervisor) poll(ctx context.Context, before *outcomes) ([]*musterv1.Do
 // maxFilter bounds the regular expression that names clusters, in bytes. Envoy compiles it for each request.
 const maxFilter = 16 << 10
 
-// clustersPath returns the request that lists at least the clusters that can fail.
+// allClusters is the request that lists all clusters.
+const allClusters = "/clusters"
+
+// clustersPath returns the request that lists at least the fallible clusters, and those with failing connections.
 func (s *Supervisor) clustersPath() string {
 	snap, _ := s.cfg.Served()
 	if snap == nil {
-		return "/clusters"
+		return allClusters
 	}
 	s.fallible.update(snap)
 	names := slices.AppendSeq(slices.Collect(maps.Keys(s.fallible.clusters.found)), maps.Keys(s.fallible.empty.found))
-	if len(names) == 0 {
+	if names = append(names, s.connections.suspects()...); len(names) == 0 {
 		return "/memory" // lists none, but shows that Envoy responds
 	}
 	for i, name := range names {
@@ -94,13 +98,17 @@ func (s *Supervisor) clustersPath() string {
 	if filter := url.QueryEscape("^(?:" + strings.Join(names, "|") + ")$"); len(filter) <= maxFilter {
 		return "/clusters?filter=" + filter
 	}
-	return "/clusters"
+	return allClusters
 }
 
 func (s *Supervisor) downNodes(ctx context.Context, calls outcomes) ([]*musterv1.DownNode, error) {
 	ctx, cancel := context.WithTimeout(ctx, clustersTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://envoy"+s.clustersPath(), nil)
+	began, path := time.Now(), s.clustersPath()
+	if !began.Before(s.connections.sweepDue) {
+		path = allClusters
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://envoy"+path, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -112,56 +120,92 @@ func (s *Supervisor) downNodes(ctx context.Context, calls outcomes) ([]*musterv1
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("GET /clusters: status %d", resp.StatusCode)
 	}
-	return parseClusters(resp.Body, calls, s.fallible.clusters.found)
+	down, err := parseClusters(resp.Body, calls, s.fallible.clusters.found, &s.connections)
+	if err == nil && path == allClusters {
+		s.connections.swept(began, time.Since(began))
+	}
+	return down, err
 }
 
 // parseClusters reads the text form of /clusters, which unlike JSON can be read line by line. Each cluster has a
-// line NAME::added_via_api::BOOL, and after it a line NAME::ADDRESS::health_flags::FLAGS for each node. Clusters
-// of the bootstrap are no upstreams. It adds the calls that plugins had Envoy make to calls. A node of names, which
-// is by cluster, is down if Envoy lists no address for it.
-func parseClusters(r io.Reader, calls outcomes, names map[string]*dnsNodes) ([]*musterv1.DownNode, error) {
+// line NAME::added_via_api::BOOL, and for each node its counters and then a line NAME::ADDRESS::health_flags::FLAGS.
+// Clusters of the bootstrap are no upstreams. It adds the calls that plugins had Envoy make to calls, and the other
+// connections to history. A node with a name in known is down if Envoy lists no address for it.
+func parseClusters(r io.Reader, calls outcomes, known map[string]*fallibleCluster, history *connectionHistory) ([]*musterv1.DownNode, error) {
 	var down []*musterv1.DownNode
-	var cluster string
-	var first, healthy int             // where the cluster's nodes begin in down, and how many have not failed
-	var unresolved map[string][]string // of the cluster, as in dnsNodes
-	end := func() {
-		if cluster != "" {
-			down = node.Complete(down, first, cluster, healthy, slices.Concat(slices.Collect(maps.Values(unresolved))...))
-		}
-		cluster, first, healthy, unresolved = "", len(down), 0, nil
-	}
-	lines := bufio.NewScanner(r)
+	var cluster listedCluster
+	now, lines := time.Now(), bufio.NewScanner(r)
 	for lines.Scan() {
 		if name, dynamic, found := bytes.Cut(lines.Bytes(), []byte("::added_via_api::")); found {
-			if end(); string(dynamic) == "true" {
-				cluster = string(name)
+			down, cluster = cluster.appendDown(down, history, now), listedCluster{}
+			if string(dynamic) == "true" {
+				cluster = newListedCluster(string(name), known[string(name)])
 			}
-			if nodes := names[cluster]; nodes != nil && nodes.settled {
-				unresolved = maps.Clone(nodes.addresses)
-			}
+		} else if cluster.name != "" {
+			calls.addNode(cluster.name, lines.Bytes())
+			cluster.add(lines.Bytes())
 		}
-		if _, name, found := bytes.Cut(lines.Bytes(), []byte("::hostname::")); found {
-			delete(unresolved, string(name))
-		}
-		calls.addNode(cluster, lines.Bytes())
-		host, flags, found := bytes.Cut(lines.Bytes(), []byte("::health_flags::"))
-		if !found || cluster == "" {
-			continue
-		}
-		n := &musterv1.DownNode{Cluster: cluster, Address: string(bytes.TrimPrefix(host, []byte(cluster+"::")))}
-		switch {
-		case bytes.Contains(flags, []byte("/failed_active_hc")):
-			if n.Reason = node.Active; bytes.Contains(flags, []byte("/pending_active_hc")) {
-				healthy++
-			}
-		case bytes.Contains(flags, []byte("/failed_outlier_check")):
-			n.Reason = node.Passive
-		default:
-			healthy++
-			continue
-		}
-		down = append(down, n)
 	}
-	end()
-	return down, lines.Err()
+	if err := lines.Err(); err != nil {
+		return nil, err // the last cluster may lack nodes, whose history must stay
+	}
+	return cluster.appendDown(down, history, now), nil
+}
+
+// listedCluster collects the lines of one cluster. The zero value stands for one that is no upstream.
+type listedCluster struct {
+	name       string
+	down       []*musterv1.DownNode
+	healthy    int                 // the nodes that have not failed, without those in unchecked
+	unresolved map[string][]string // as in fallibleCluster
+	// unchecked has the counters by address. It is nil if the cluster has an active check, or is reported as a dependency.
+	unchecked map[string]attempts
+	counters  attempts // of the node whose lines are being read
+}
+
+func newListedCluster(name string, known *fallibleCluster) listedCluster {
+	c := listedCluster{name: name}
+	if known != nil && known.settled {
+		c.unresolved = maps.Clone(known.addresses)
+	}
+	if (known == nil || !known.checked) && !strings.HasPrefix(name, wire.CalloutPrefix) {
+		c.unchecked = map[string]attempts{}
+	}
+	return c
+}
+
+func (c *listedCluster) add(line []byte) {
+	if _, name, found := bytes.Cut(line, []byte("::hostname::")); found {
+		delete(c.unresolved, string(name))
+	}
+	host, flags, found := bytes.Cut(line, []byte("::health_flags::"))
+	if !found {
+		c.counters.add(line)
+		return
+	}
+	address := string(bytes.TrimPrefix(host, []byte(c.name+"::")))
+	switch {
+	case bytes.Contains(flags, []byte("/failed_active_hc")):
+		c.down = append(c.down, &musterv1.DownNode{Cluster: c.name, Address: address, Reason: node.Active})
+		if bytes.Contains(flags, []byte("/pending_active_hc")) {
+			c.healthy++
+		}
+	case bytes.Contains(flags, []byte("/failed_outlier_check")):
+		c.down = append(c.down, &musterv1.DownNode{Cluster: c.name, Address: address, Reason: node.Passive})
+	case c.unchecked == nil:
+		c.healthy++
+	default: // two names can have one address
+		sum := c.unchecked[address]
+		c.unchecked[address] = attempts{failed: sum.failed + c.counters.failed, connected: sum.connected + c.counters.connected}
+	}
+	c.counters = attempts{}
+}
+
+func (c *listedCluster) appendDown(down []*musterv1.DownNode, history *connectionHistory, now time.Time) []*musterv1.DownNode {
+	if c.name == "" {
+		return down
+	}
+	first := len(down)
+	down, reachable := node.AppendUnreachable(append(down, c.down...), c.name, history.observe(c.name, c.unchecked, now), now)
+	return node.Complete(down, first, c.name, c.healthy+reachable, slices.Concat(slices.Collect(maps.Values(c.unresolved))...))
 }

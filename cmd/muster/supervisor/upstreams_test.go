@@ -60,7 +60,7 @@ service/a::10.0.0.1:80::health_flags::healthy
 service/a::[::1]:80::health_flags::/failed_active_hc/failed_outlier_check/active_hc_timeout
 service/a::10.0.0.3:80::health_flags::/failed_outlier_check
 service/last::added_via_api::true
-`), outcomes{}, nil)
+`), outcomes{}, nil, &connectionHistory{})
 	var got []string
 	for _, n := range down {
 		got = append(got, fmt.Sprint(n.GetCluster(), " ", n.GetAddress(), " ", n.GetReason()))
@@ -72,7 +72,7 @@ service/last::added_via_api::true
 	if err != nil || !slices.Equal(got, want) {
 		t.Fatalf("got %q, %v; want %q", got, err, want)
 	}
-	fresh, _ := parseClusters(strings.NewReader("new::added_via_api::true\nnew::10.0.0.1:80::health_flags::/failed_active_hc/pending_active_hc\n"), outcomes{}, nil)
+	fresh, _ := parseClusters(strings.NewReader("new::added_via_api::true\nnew::10.0.0.1:80::health_flags::/failed_active_hc/pending_active_hc\n"), outcomes{}, nil, &connectionHistory{})
 	if len(fresh) != 1 || fresh[0].GetHealthyNodes() != 1 {
 		t.Errorf("got %v, want a node that has not failed yet", fresh)
 	}

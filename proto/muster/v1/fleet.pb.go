@@ -151,6 +151,8 @@ const (
 	DownReason_DOWN_REASON_PASSIVE_CHECK DownReason = 2
 	// The node's name does not resolve, or the upstream has no nodes.
 	DownReason_DOWN_REASON_NO_ADDRESS DownReason = 3
+	// It has no active check, and its recent connections all failed. It still gets requests.
+	DownReason_DOWN_REASON_CONNECTIONS_FAIL DownReason = 4
 )
 
 // Enum value maps for DownReason.
@@ -160,12 +162,14 @@ var (
 		1: "DOWN_REASON_ACTIVE_CHECK",
 		2: "DOWN_REASON_PASSIVE_CHECK",
 		3: "DOWN_REASON_NO_ADDRESS",
+		4: "DOWN_REASON_CONNECTIONS_FAIL",
 	}
 	DownReason_value = map[string]int32{
-		"DOWN_REASON_UNSPECIFIED":   0,
-		"DOWN_REASON_ACTIVE_CHECK":  1,
-		"DOWN_REASON_PASSIVE_CHECK": 2,
-		"DOWN_REASON_NO_ADDRESS":    3,
+		"DOWN_REASON_UNSPECIFIED":      0,
+		"DOWN_REASON_ACTIVE_CHECK":     1,
+		"DOWN_REASON_PASSIVE_CHECK":    2,
+		"DOWN_REASON_NO_ADDRESS":       3,
+		"DOWN_REASON_CONNECTIONS_FAIL": 4,
 	}
 )
 
@@ -659,8 +663,8 @@ type DownNode struct {
 	Reason  DownReason `protobuf:"varint,3,opt,name=reason,proto3,enum=muster.v1.DownReason" json:"reason,omitempty"`
 	// When the data plane first reported it.
 	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
-	// How many nodes of the cluster are up, or await their first probe. Absent from gateways and agents, and through
-	// relays and servers, below level 5.
+	// How many nodes of the cluster are up, or await their first probe; with CONNECTIONS_FAIL, how many have had a
+	// recent connection. Absent from gateways and agents, and through relays and servers, below level 5.
 	HealthyNodes *uint32 `protobuf:"varint,5,opt,name=healthy_nodes,json=healthyNodes,proto3,oneof" json:"healthy_nodes,omitempty"`
 	// Set by the server in responses if `cluster` has derived ids: the same with display names in their place.
 	ClusterDisplayName string `protobuf:"bytes,50,opt,name=cluster_display_name,json=clusterDisplayName,proto3" json:"cluster_display_name,omitempty"`
@@ -3262,13 +3266,14 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x1aOFFLINE_REASON_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13OFFLINE_REASON_LOST\x10\x01\x12\x1a\n" +
 	"\x16OFFLINE_REASON_STOPPED\x10\x02\x12\x1b\n" +
-	"\x17OFFLINE_REASON_REJECTED\x10\x03*\x82\x01\n" +
+	"\x17OFFLINE_REASON_REJECTED\x10\x03*\xa4\x01\n" +
 	"\n" +
 	"DownReason\x12\x1b\n" +
 	"\x17DOWN_REASON_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18DOWN_REASON_ACTIVE_CHECK\x10\x01\x12\x1d\n" +
 	"\x19DOWN_REASON_PASSIVE_CHECK\x10\x02\x12\x1a\n" +
-	"\x16DOWN_REASON_NO_ADDRESS\x10\x032\xc5\x03\n" +
+	"\x16DOWN_REASON_NO_ADDRESS\x10\x03\x12 \n" +
+	"\x1cDOWN_REASON_CONNECTIONS_FAIL\x10\x042\xc5\x03\n" +
 	"\fFleetService\x12U\n" +
 	"\x0eListDataPlanes\x12 .muster.v1.ListDataPlanesRequest\x1a!.muster.v1.ListDataPlanesResponse\x129\n" +
 	"\x04Wait\x12\x16.muster.v1.WaitRequest\x1a\x17.muster.v1.WaitResponse0\x01\x12X\n" +

@@ -28,7 +28,7 @@ type Health int32
 const (
 	// The object has no upstream, or the server is below level 5.
 	Health_HEALTH_UNSPECIFIED Health = 0
-	// It has no health checks, so nobody knows whether its nodes are up.
+	// It has no health checks, and no data plane reports that its connections fail. It may have had none.
 	Health_HEALTH_NOT_CHECKED Health = 1
 	// It has health checks, but no data plane has a complete report on it.
 	Health_HEALTH_UNKNOWN Health = 2

@@ -2,5 +2,6 @@
 // metrics all ask it, so they agree.
 //
 // Data planes report only the nodes that are down. An upstream is therefore healthy only if it has an active check,
-// and some data plane that has the upstream sends a complete report.
+// and some data plane that has the upstream sends a complete report. One without a check is down or degraded while
+// its connections fail, and otherwise not checked.
 package health

@@ -85,6 +85,9 @@ type Group struct {
 	reports []Report
 	// troubles has the upstreams with nodes that are down, by cluster.
 	troubles map[string]*trouble
+	// unreachable has the worst health among the routes' copies whose connections fail, by the original's cluster.
+	// The original may get no requests, and so no report.
+	unreachable map[string]musterv1.Health
 }
 
 // trouble merges the reports on one cluster.
@@ -99,6 +102,8 @@ type trouble struct {
 	// reporting counts the data planes that report a node, and dead those among them without a healthy one.
 	reporting, dead uint32
 	since           *timestamppb.Timestamp
+	// unreachable is set if the connections to a node fail.
+	unreachable bool
 }
 
 func (t *trouble) state() (health musterv1.Health, dataPlanes uint32) {
@@ -110,7 +115,7 @@ func (t *trouble) state() (health musterv1.Health, dataPlanes uint32) {
 
 // Of merges reports, which it keeps. The cost depends on the reports, not on the size of the group.
 func Of(sides Sides, reports []Report) *Group {
-	g := &Group{sides: sides, reports: reports, troubles: map[string]*trouble{}}
+	g := &Group{sides: sides, reports: reports, troubles: map[string]*trouble{}, unreachable: map[string]musterv1.Health{}}
 	if sides[0].Compiled == nil {
 		return g
 	}
@@ -133,6 +138,11 @@ func Of(sides Sides, reports []Report) *Group {
 		}
 	}
 	maps.DeleteFunc(g.troubles, func(_ string, t *trouble) bool { return t == nil })
+	for cluster, t := range g.troubles {
+		if h, _ := t.state(); t.unreachable && cluster != t.Original && rank(h) > rank(g.unreachable[t.Original]) {
+			g.unreachable[t.Original] = h
+		}
+	}
 	return g
 }
 
@@ -173,6 +183,7 @@ func (t *trouble) add(nodes []*musterv1.DownNode) {
 		if t.down[address] = true; t.literals[address] {
 			configured++
 		}
+		t.unreachable = t.unreachable || n.GetReason() == musterv1.DownReason_DOWN_REASON_CONNECTIONS_FAIL
 		if t.since == nil || n.GetSince().AsTime().Before(t.since.AsTime()) {
 			t.since = n.GetSince()
 		}
@@ -242,6 +253,9 @@ func (g *Group) Object(key resource.Key) (worst musterv1.Health, source *musterv
 			}
 		} else {
 			h = g.untroubled(cluster, u)
+		}
+		if ofCopy := g.unreachable[cluster]; key.Kind != musterv1.Kind_KIND_ROUTE && rank(ofCopy) > rank(h) {
+			h = ofCopy
 		}
 		if source = cmp.Or(source, u.Source); rank(h) > rank(worst) {
 			worst = h

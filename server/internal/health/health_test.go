@@ -196,3 +196,13 @@ func TestDescribe_MarksNodes(t *testing.T) {
 		}
 	}
 }
+
+func TestObject_FailingConnectionsOfARoutesCopyCountForItsService(t *testing.T) {
+	side := sideOf(t, file)
+	report := reportOf(side, "route/breaker 10.0.2.1:80 0")
+	report.Health.Down[0].Reason = musterv1.DownReason_DOWN_REASON_CONNECTIONS_FAIL
+	g := health.Of(health.Sides{side, side}, []health.Report{report})
+	if h, _ := g.Object(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: "plain"}); h != musterv1.Health_HEALTH_DOWN {
+		t.Errorf("the service is %s, although its only route cannot connect", h)
+	}
+}
