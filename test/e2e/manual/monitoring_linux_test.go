@@ -39,7 +39,11 @@ type outage struct {
 func TestMonitoring(t *testing.T) {
 	m := newMonitored(t)
 	run := func(name string, test func(*monitored)) {
+		broken := t.Failed()
 		t.Run(name, func(t *testing.T) {
+			if broken {
+				t.Skip("an earlier failure was not repaired")
+			}
 			own := *m
 			own.lab = &lab{t, m.printed}
 			own.untilHealthy()
@@ -82,7 +86,7 @@ func newMonitored(t *testing.T) *monitored {
 
 	m := &monitored{service: &service{}, observer: "a"}
 	m.service.start(t)
-	t.Cleanup(m.service.stop)
+	t.Cleanup(func() { m.service.stop() })
 	l.must("a", `muster apply -g shop --wait - <<'END'
 global_rules: {prometheus: {}}
 services:
@@ -163,10 +167,8 @@ func (m *monitored) hold(o outage, d time.Duration) {
 	}
 }
 
-// observe checks that the alerts of an outage fire, outlast what their rules remember, and end with it.
+// observe checks that the alerts of an outage fire and outlast what their rules remember, and end with it.
 func (m *monitored) observe(o outage) {
-	repair := sync.OnceFunc(o.repair)
-	defer repair() // for the next failure
 	began := time.Now()
 	m.await(func() string { return o.mismatch(m.firing()) })
 	m.Logf("after %s: %q", time.Since(began).Round(time.Second), slices.Sorted(maps.Keys(m.firing())))
@@ -176,8 +178,8 @@ func (m *monitored) observe(o outage) {
 	}
 	m.hold(o, longest)
 	m.untilPanelsAgree()
-	repair()
-	m.observer = "a"
+	o.repair()
+	m.spare()
 	m.untilHealthy()
 }
 
@@ -327,6 +329,12 @@ func (m *monitored) cutOffServer() outage {
 		}
 	}
 	nft("table inet cut { chain in { type filter hook input priority -1; policy drop; iif lo accept; tcp dport 7443 accept; }; }")
+	m.await(func() string {
+		if lost := m.shown(query(`muster_fleet_data_planes{state="offline"}`, "{{instance}}")); lost[server+":7443"] != 2 {
+			return fmt.Sprintf("the servers take %v data planes for lost, want 2 at %s", lost, server)
+		}
+		return ""
+	})
 	return outage{
 		fires: []string{"MusterLeaderNotHeard " + server}, mayFire: []string{"MusterServerNotReady"},
 		repair: func() { nft("delete table inet cut") },
@@ -361,15 +369,15 @@ func (m *monitored) loseDataPlanes() outage {
 func (m *monitored) stopService() outage {
 	m.service.stop()
 	return outage{fires: []string{"MusterUpstreamDown service/till", "MusterGatewayErrors gw-2"}, repair: func() {
-		defer m.service.start(m.T)
 		m.untilShown("requests.json", "Errors by service", "till")
 		m.untilShown("fleet.json", "Unhealthy upstreams", "shop: service/till down")
+		m.service.start(m.T)
 	}}
 }
 
 func (m *monitored) applyRefused() outage {
 	m.must("a", "muster apply -g shop -f /mnt/refused.yaml")
-	return outage{fires: []string{"MusterChangeRefused shop"}, repair: func() { m.must("a", "muster delete -g shop -f /mnt/refused.yaml --yes") }}
+	return outage{fires: []string{"MusterChangeRefused shop"}, repair: func() { m.must("a", "muster delete -g shop xds_resource/broken --yes") }}
 }
 
 // smallDisks are the data directories that can be filled, by host.
