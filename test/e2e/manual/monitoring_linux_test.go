@@ -388,8 +388,9 @@ func (m *monitored) fillDisks() outage {
 	for host, dir := range smallDisks {
 		m.must(host, "mount -o remount,size=100m "+dir+" && ! cat /dev/zero >"+dir+"/filler")
 	}
-	m.until("a", `echo "routes: [{name: large, uris: [/large], plugins: {mocking: {response_example: x$(head -c 9000 /dev/urandom | base64 -w 0 | tr -d +/=)}}}]" |
-		muster apply -g shop -`)
+	for i := range 3 { // more than fits into the last blocks of their files
+		m.until("a", fmt.Sprintf(`echo "routes: [{name: r%d, uris: [/r%[1]d], plugins: {mocking: {response_example: x$(openssl rand -hex 2000)}}}]" | muster apply -g shop -`, i))
+	}
 	return outage{
 		fires: []string{"MusterDiskFull b", "MusterRelayDiskFails north-2"}, mayFire: []string{"MusterServerNotReady"},
 		repair: func() {
