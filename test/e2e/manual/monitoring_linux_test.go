@@ -392,7 +392,7 @@ func (m *monitored) fillDisks() outage {
 		m.until("a", fmt.Sprintf(`echo "routes: [{name: r%d, uris: [/r%[1]d], plugins: {mocking: {response_example: x$(openssl rand -hex 2000)}}}]" | muster apply -g shop -`, i))
 	}
 	return outage{
-		fires: []string{"MusterDiskFull b", "MusterRelayDiskFails north-2"}, mayFire: []string{"MusterServerNotReady"},
+		fires: []string{"MusterDiskFull b", "MusterRelayDiskFails north-2"}, mayFire: []string{"MusterServerNotReady", "MusterBackupOld"},
 		repair: func() {
 			for host, dir := range smallDisks {
 				m.must(host, "rm "+dir+"/filler && mount -o remount,size=4g "+dir)
