@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -24,9 +25,11 @@ const (
 type Evidence struct {
 	// Changes has an entry for each changed object. The unmeasured ones come first, and those without effect last.
 	Changes []*musterv1.StagedChange
-	// Narrowed are the routes that may no longer match some of their requests, and Heirs the routes that would get
-	// those without having changed. Both are sorted, and have names as in [Traffic].
+	// Narrowed are the routes that may no longer match some of their requests, and Heirs the wider routes that would get
+	// those. Both are sorted, and have names as in [Traffic].
 	Narrowed, Heirs []string
+	// Witnesses has for each measured object the routes whose requests show its effect, unless all or none do.
+	Witnesses [][]string
 	// Callers are the changed plugins whose failures show in the status of dependencies, sorted. BatchTime is the
 	// longest time that one of them takes to call its service after a request.
 	Callers   []string
@@ -50,18 +53,13 @@ func (d Difference) Evidence(before *compile.Compiled) (Traffic, Evidence) {
 	http := d
 	http.Changes = slices.DeleteFunc(slices.Clone(d.Changes), onlyForStreams)
 	traffic := http.traffic(func(c state.Change) bool { return c.Key.Kind == musterv1.Kind_KIND_ROUTE })
-	e.Narrowed, e.Heirs = d.narrowed()
 
 	k := &classifier{
-		Difference: d, traffic: traffic, evidence: &e, global: globalPlugins(d.After), streamPorts: streamPorts(d.Before),
-		opened: map[resource.Key]string{}, deleted: map[string]*state.Entry{},
+		Difference: d, evidence: &e, moved: d.movements(), streams: indexStreams(d.Before), global: globalPlugins(d.After),
+		names: serverNames(d.After), opened: map[resource.Key]string{},
 	}
-	for _, c := range d.Changes {
-		if c.Key.Kind == musterv1.Kind_KIND_ROUTE && c.After == nil {
-			k.deleted[d.nameAfter(c)] = c.Before
-		}
-	}
-	for _, p := range slices.Concat(d.LostGuards(), d.Bypasses()) {
+	e.Narrowed, e.Heirs = k.moved.narrowed, k.moved.heirs
+	for _, p := range d.LostGuards() {
 		k.opened[p.Object] = p.Message
 	}
 	for _, c := range d.Changes {
@@ -79,106 +77,108 @@ func (d Difference) Evidence(before *compile.Compiled) (Traffic, Evidence) {
 // classifier has what the changes of one difference share, and collects their callers in evidence.
 type classifier struct {
 	Difference
-	traffic  Traffic
 	evidence *Evidence
-	// global are the plugins of the global rules after the change, and streamPorts the ports of stream routes before it.
-	global      pluginSet
-	streamPorts map[int32]bool
+	moved    movements
+	// streams are the stream routes before the change. global has the plugins of the global rules after it, and names
+	// the server names with a certificate.
+	streams streamIndex
+	global  pluginSet
+	names   map[string]bool
 	// opened says for each object which guard its requests no longer meet.
 	opened map[resource.Key]string
-	// deleted has the deleted routes, by the names in traffic.
-	deleted map[string]*state.Entry
 }
 
-// classify returns the class of a change that has an effect, and the reason. A kind that is not named here is unmeasured.
+// assessment is what measures a change, unless gap says what nothing measures.
+type assessment struct {
+	signals []string
+	gap     string
+	plugins []pluginChange
+	// witnesses are the routes that had requests before, or take some, by name.
+	witnesses []string
+}
+
+// classify returns the class of a change that has an effect, and the reason.
 func (k *classifier) classify(c state.Change) (musterv1.ChangeEvidence, string) {
-	if why := cmp.Or(k.streamsOf(c), k.opensRoutes(c)); why != "" {
-		return unmeasured, why
+	a := k.assess(c)
+	if why := k.opened[c.Key]; why != "" {
+		a.gap = "it " + why
 	}
-	signals := []string{"the outcomes of all requests"}
+	a.gap = cmp.Or(k.streamsOf(c), a.gap, untriedBackup(c))
+	for _, p := range a.plugins {
+		if a.gap = cmp.Or(a.gap, p.unmeasured()); p.calls() && !slices.Contains(a.signals, "the status of "+p.name) {
+			a.signals, k.evidence.Callers = append(a.signals, "the status of "+p.name), append(k.evidence.Callers, p.name)
+		}
+		if p.calls() {
+			k.evidence.BatchTime = max(k.evidence.BatchTime, p.batchTime())
+		}
+	}
+	if a.gap != "" {
+		return unmeasured, a.gap
+	}
+	if len(a.witnesses) > 0 {
+		k.evidence.Witnesses = append(k.evidence.Witnesses, a.witnesses)
+	}
+	return measured, cmp.Or(strings.Join(a.signals, ", "), "it takes no requests from others, so it waits for none")
+}
+
+// assess says what measures each kind. Nothing measures one that is not named here.
+func (k *classifier) assess(c state.Change) assessment {
+	a := assessment{signals: []string{"the outcomes of all requests"}}
 	switch c.Key.Kind {
 	case musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG:
-		signals = k.routeSignals(c)
+		return k.assessRoutes(c)
+	case musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_CONSUMER_GROUP, musterv1.Kind_KIND_SSL:
+		a.plugins = k.differences(pluginsOf(k.Before, c.Before), pluginsOf(k.After, c.After))
+		if name := k.lostName(c); name != "" {
+			a.gap = "nothing counts the handshakes for " + name + ", which loses its certificate"
+		}
+	case musterv1.Kind_KIND_PLUGIN_METADATA:
+		if !catalog.PluginNamed(c.Key.ID).Is(catalog.Measured) {
+			a.gap = "no request shows whether " + c.Key.ID + " still does its job"
+		}
 	case musterv1.Kind_KIND_LISTENER:
 		if onlyForStreams(c) {
-			signals = nil
+			a.signals = nil
+		} else if c.Before != nil || c.Key.ID == "http" || c.Key.ID == "https" { // the default listeners need no object
+			a.gap = "nothing counts requests by listener"
 		}
 	case musterv1.Kind_KIND_SETTINGS:
 		if !proto.Equal(unmeasuredSettings(c.Before), unmeasuredSettings(c.After)) {
-			return unmeasured, "no request shows whether the access log still arrives"
+			a.gap = "only proxy_protocol and charset show in requests"
 		}
-	case musterv1.Kind_KIND_SSL, musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_CONSUMER_GROUP, musterv1.Kind_KIND_PLUGIN_METADATA:
 	default:
-		return unmeasured, "no gate knows what an object of its kind does"
+		a.gap = "no gate knows what an object of its kind does"
 	}
-	if len(signals) == 0 {
-		return measured, "it takes no requests from others, so it waits for none"
-	}
-	for _, p := range k.pluginChanges(c) {
-		if why := p.unmeasured(); why != "" {
-			return unmeasured, why
-		}
-		if p.calls() {
-			signals = append(signals, "the status of "+p.name)
-			k.evidence.Callers, k.evidence.BatchTime = append(k.evidence.Callers, p.name), max(k.evidence.BatchTime, p.batchTime())
-		}
-	}
-	return measured, strings.Join(signals, ", ")
+	return a
 }
 
-// routesOf returns the routes and stream routes that one change reaches.
-func (d Difference) routesOf(c state.Change) []state.Change {
-	d.Changes = []state.Change{c}
-	return d.routes(func(state.Change) bool { return true })
-}
-
-// opensRoutes says which guard a change removes, or returns "". Outcomes show that only if an intruder happens to come.
-func (k *classifier) opensRoutes(c state.Change) string {
-	if why := k.opened[c.Key]; why != "" {
-		return "it " + why
-	}
-	if servesRoutes(c.Key.Kind) && len(k.opened) > 0 && k.changesGuards(c) {
-		for _, route := range k.routesOf(c) {
-			if why := k.opened[route.Key]; why != "" {
-				return route.Key.String() + " " + why
-			}
-		}
-	}
-	return ""
-}
-
-// routeSignals names what measures the routes that a change reaches. It is empty if they have no requests to lose.
-func (k *classifier) routeSignals(c state.Change) (signals []string) {
+// assessRoutes assesses an object that acts through routes. There are no signals if they have no requests to lose.
+func (k *classifier) assessRoutes(c state.Change) (a assessment) {
 	var served, narrowed bool
-	for _, route := range k.routesOf(c) {
-		if route.Key.Kind == musterv1.Kind_KIND_ROUTE {
-			name := k.nameAfter(route)
-			served = served || route.Before != nil || len(k.traffic.Takes[name]) > 0
-			_, found := slices.BinarySearch(k.evidence.Narrowed, name)
-			narrowed = narrowed || found
+	one := k.Difference
+	one.Changes = []state.Change{c}
+	for _, route := range one.routes(func(state.Change) bool { return true }) {
+		if route.Key.Kind != musterv1.Kind_KIND_ROUTE {
+			continue
+		}
+		_, leaves := k.moved.leaves[route.Key]
+		busy := route.Before != nil || len(k.moved.takes[route.Key]) > 0
+		if served, narrowed = served || busy, narrowed || leaves; busy && route.After != nil {
+			a.witnesses = append(a.witnesses, nameOf(k.After, route.After))
+		}
+		if c.Key.Kind == musterv1.Kind_KIND_UPSTREAM {
+			continue
+		}
+		a.plugins = append(a.plugins, k.pluginsOnRequests(route)...)
+		if why := k.opened[route.Key]; why != "" {
+			a.gap = route.Key.String() + " " + why
 		}
 	}
 	if served {
-		signals = append(signals, "the outcomes of its requests")
+		a.signals = append(a.signals, "the outcomes of its requests")
 	}
 	if narrowed {
-		signals = append(signals, "the requests that it leaves to other routes or to none")
+		a.signals = append(a.signals, "the requests that it leaves to other routes or to none")
 	}
-	return signals
-}
-
-// nameAfter returns the name of a route after the change, or its last one.
-func (d Difference) nameAfter(route state.Change) string {
-	if route.After == nil {
-		return nameOf(d.Before, route.Before)
-	}
-	return nameOf(d.After, route.After)
-}
-
-// unmeasuredSettings returns the settings of an entry, which may be nil, without those that show in outcomes.
-func unmeasuredSettings(e *state.Entry) *musterv1.Settings {
-	s := &musterv1.Settings{}
-	proto.Merge(s, resourceOf(e).GetSettings())
-	s.TrustedProxies, s.ProxyProtocol, s.Charset = nil, nil, ""
-	return s
+	return a
 }

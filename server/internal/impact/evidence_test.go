@@ -71,10 +71,14 @@ func TestEvidence_Objects(t *testing.T) {
 		`-stream_route/db `:                                   "stream_route/db UNMEASURED: nothing counts its connections",
 		`upstreams: [{id: db, ` + others + `}]`:               "upstream/db UNMEASURED: nothing counts the connections of stream_route/db",
 		`listeners: [{id: cache, port: 6380, protocol: tcp}]`: "listener/cache UNMEASURED: nothing counts the connections of stream_route/cache",
-		`stream_routes: [{id: new, server_port: 5432, remote_addr: 10.0.0.1, service_id: tcp}]`: "stream_route/new UNMEASURED: it may take the connections of another stream route, which nothing counts",
-		`settings: {access_log: {enabled: false}}`:                                              "settings/group UNMEASURED: no request shows whether the access log still arrives",
-		`services: [{id: s, upstream_id: web}]`:                                                 "service/s UNMEASURED: route/private is no longer restricted by key-auth",
-		`routes: [{id: open, uri: /private/x, upstream_id: web}]`:                               "route/open UNMEASURED: it may take requests from route/private, but is not restricted by key-auth",
+		`stream_routes: [{id: new, server_port: 5432, remote_addr: 10.0.0.1, service_id: tcp}]`:                                       "stream_route/new UNMEASURED: it may take the connections of another stream route, which nothing counts",
+		`settings: {access_log: {enabled: false}}`:                                                                                    "settings/group UNMEASURED: only proxy_protocol and charset show in requests",
+		`services: [{id: s, upstream_id: web}]`:                                                                                       "service/s UNMEASURED: route/private is no longer restricted by key-auth",
+		`routes: [{id: open, uri: /private/x, upstream_id: web}]`:                                                                     "route/open UNMEASURED: no request shows whether key-auth is missed",
+		`routes: [{id: private, uri: /private/*, methods: [GET], service_id: s}, {id: all, uri: /*, upstream_id: web}]`:               "route/all UNMEASURED: no request shows whether key-auth is missed; route/private UNMEASURED: no request shows whether key-auth is missed",
+		`listeners: [{id: http, port: 9081}]`:                                                                                         "listener/http UNMEASURED: nothing counts requests by listener",
+		`plugin_metadata: {http-logger: {max_pending_entries: 1}}`:                                                                    "plugin_metadata/http-logger UNMEASURED: no request shows whether http-logger still does its job",
+		`upstreams: [{id: web, nodes: [{host: 10.0.0.1, port: 80, weight: 1}, {host: 10.0.0.2, port: 80, weight: 1, priority: -1}]}]`: "upstream/web UNMEASURED: no request and no check tries the backup node 10.0.0.2:80",
 	} {
 		if _, e := evidenceOf(t, serving, text); classes(e) != want {
 			t.Errorf("%s:\n got %s\nwant %s", text, classes(e), want)
@@ -91,6 +95,27 @@ func TestEvidence_WithoutACompilationEverythingHasAnEffect(t *testing.T) {
 	} {
 		if _, e := change(t, serving, text).Evidence(nil); classes(e) != want {
 			t.Errorf("%s:\n got %s\nwant %s", text, classes(e), want)
+		}
+	}
+}
+
+func TestEvidence_InOtherGroups(t *testing.T) {
+	const (
+		shared = `upstreams: [{id: "1", ` + nodes + `}], stream_routes: [{id: db, server_port: 5432, upstream: {` + nodes + `}}], `
+		ones   = shared + `services: [{id: "1", upstream_id: "1"}], routes: [{id: "1", uri: /a, service_id: "1"}]`
+		ssl    = `ssls: [{id: tls, snis: [a.test, b.test], client: {ca: x}}]`
+		office = `routes: [{id: r, uri: /a/*, remote_addrs: [10.0.0.0/8], plugins: {forward-auth: {uri: "http://admins.test"}}}], global_rules: {forward-auth: {uri: "http://all.test"}}`
+	)
+	for _, c := range []struct{ objects, change, want string }{
+		{ones, `upstreams: [{id: "1", ` + others + `}]`, "upstream/1 MEASURED: the outcomes of its requests"},
+		{ssl, `ssls: [{id: tls, snis: [a.test, b.test], client: {ca: y}}]`, "ssl/tls UNMEASURED: no request shows whether client.ca still does its job"},
+		{ssl, `ssls: [{id: tls, snis: [a.test], client: {ca: x}}]`, "ssl/tls UNMEASURED: nothing counts the handshakes for b.test, which loses its certificate"},
+		{ssl, `ssls: [{id: tls, snis: ["*.test"], client: {ca: x}}]`, "ssl/tls MEASURED: the outcomes of all requests"},
+		{office, `routes: [{id: r, uri: /a/*, remote_addrs: [10.0.0.0/8]}]`, "route/r UNMEASURED: no request shows whether forward-auth is missed"},
+		{office, `routes: [{id: new, uri: /a/b, plugins: {forward-auth: {uri: "http://admins.test"}}}]`, "route/new UNMEASURED: no request shows whether remote_addrs is missed"},
+	} {
+		if traffic, e := change(t, c.objects, c.change).Evidence(nil); classes(e) != c.want || len(traffic.Changed) == 0 && !traffic.Wide {
+			t.Errorf("%s:\n got %s, %+v\nwant %s", c.change, classes(e), traffic, c.want)
 		}
 	}
 }
@@ -121,11 +146,12 @@ func TestEvidence_Plugins(t *testing.T) {
 
 		{logger, ``, "whether http-logger is missed", nothing},
 		{logger, `http-logger: {uri: "http://a.test", _meta: {disable: true}}`, "whether http-logger is missed", nothing},
-		{logger, `http-logger: {uri: "http://a.test", match: [[[uri, "==", /x]]]}`, "which requests http-logger now skips", nothing},
+		{logger, `http-logger: {uri: "http://a.test", match: [[[uri, "==", /x]]]}`, "whether http-logger still does its job", 63 * time.Second},
 		{`cors: {}`, `cors: {allow_origins: "http://a.test"}`, "whether cors still does its job", nothing},
 		{`ip-restriction: {whitelist: [10.0.0.1]}`, `ip-restriction: {whitelist: [10.0.0.1, 0.0.0.0/0]}`, "whether ip-restriction still does its job", nothing},
+		{`forward-auth: {uri: "http://a.test"}`, `forward-auth: {uri: "http://a.test", allow_degradation: true}`, "whether forward-auth still does its job", 0},
 		{``, `proxy-mirror: {host: "http://a.test"}`, "whether proxy-mirror works", nothing},
-		{``, `syslog: {host: a.test, port: 1, sock_type: udp}`, "whether syslog works", nothing},
+		{``, `syslog: {host: a.test, port: 1, sock_type: udp}`, "whether syslog works", 63 * time.Second},
 		{``, `a-later-plugin: {}`, "whether a-later-plugin works", nothing},
 	} {
 		for _, form := range []string{
@@ -166,7 +192,7 @@ func TestEvidence_ARouteUnderANewIDIsComparedWithTheDeletedOne(t *testing.T) {
 func TestEvidence_OnlyThesePluginsAreNeverMeasured(t *testing.T) {
 	declared := catalog.PluginsWith(catalog.Measured | catalog.Reported | catalog.Unnoticed)
 	got := slices.DeleteFunc(catalog.Plugins(), func(p catalog.Plugin) bool { return !p.Present() || slices.Contains(declared, p.Name) })
-	if want := []string{"file-logger", "proxy-mirror", "udp-logger"}; !slices.EqualFunc(got, want, func(p catalog.Plugin, name string) bool { return p.Name == name }) {
+	if want := []string{"file-logger", "proxy-mirror", "real-ip", "udp-logger"}; !slices.EqualFunc(got, want, func(p catalog.Plugin, name string) bool { return p.Name == name }) {
 		t.Errorf("got %v; give a new plugin its traits, or name it in docs/reference/gates.md", got)
 	}
 }

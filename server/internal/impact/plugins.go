@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -16,6 +17,9 @@ import (
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
+
+// The fields that restrict access, which a pluginSet has like plugins.
+const addressField, listenerField, clientField = "remote_addrs", "listener_ids", "client.ca"
 
 // pluginSet has the configurations of enabled plugins, by name.
 type pluginSet map[string]*structpb.Struct
@@ -37,9 +41,25 @@ func pluginsOf(view state.View, e *state.Entry) pluginSet {
 				set[name] = cmp.Or(config, &structpb.Struct{})
 			}
 		}
+		set.addField(addressField, r.GetRoute().GetRemoteAddrs()...)
+		set.addField(listenerField, slices.Concat(r.GetRoute().GetListenerIds(), r.GetService().GetListenerIds())...)
+		if client := r.GetSsl().GetClient(); client != nil {
+			set.addField(clientField, prototext.Format(client))
+		}
 	}
-	maps.DeleteFunc(set, func(_ string, config *structpb.Struct) bool { return metaOf(config, "disable").GetBoolValue() })
+	maps.DeleteFunc(set, func(_ string, config *structpb.Struct) bool {
+		return config.GetFields()["_meta"].GetStructValue().GetFields()["disable"].GetBoolValue()
+	})
 	return set
+}
+
+func (s pluginSet) addField(name string, values ...string) {
+	if len(values) > 0 {
+		s[name] = &structpb.Struct{Fields: map[string]*structpb.Value{}}
+	}
+	for _, value := range values {
+		s[name].Fields[value] = structpb.NewNullValue()
+	}
 }
 
 func globalPlugins(view state.View) pluginSet {
@@ -50,46 +70,53 @@ func globalPlugins(view state.View) pluginSet {
 	return all
 }
 
-func metaOf(config *structpb.Struct, field string) *structpb.Value {
-	return config.GetFields()["_meta"].GetStructValue().GetFields()[field]
-}
-
 // pluginChange is the configuration of a plugin before and after; nil where it does not run.
 type pluginChange struct {
 	name          string
 	before, after *structpb.Struct
 }
 
-// pluginChanges returns the plugins of an object that differ, by name. Metadata counts as a configuration. The
-// plugins of a deleted object end only if requests remain that they served, which are those of global rules.
-func (k *classifier) pluginChanges(c state.Change) (changes []pluginChange) {
-	if c.Key.Kind == musterv1.Kind_KIND_PLUGIN_METADATA {
-		of := func(e *state.Entry) *structpb.Struct {
-			return cmp.Or(resourceOf(e).GetPluginMetadata().GetMetadata(), &structpb.Struct{})
-		}
-		return []pluginChange{{c.Key.ID, of(c.Before), of(c.After)}}
-	}
-	if c.After == nil && c.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE {
-		return nil
-	}
-	before, after := pluginsOf(k.Before, c.Before), pluginsOf(k.After, c.After)
-	if c.Before == nil && c.Key.Kind == musterv1.Kind_KIND_ROUTE { // it may be a deleted route under a new id
-		for _, name := range k.traffic.Takes[k.nameAfter(c)] {
-			maps.Copy(before, pluginsOf(k.Before, k.deleted[name]))
-		}
-	}
+// differences returns the plugins that differ between two sets, by name. One that the global rules have in the same
+// form still runs.
+func (k *classifier) differences(before, after pluginSet) (changes []pluginChange) {
 	names := slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))))
 	for _, name := range slices.Compact(names) {
-		if now := cmp.Or(after[name], k.global[name]); !proto.Equal(before[name], now) {
-			changes = append(changes, pluginChange{name, before[name], now})
+		if moved := after[name] == nil && proto.Equal(before[name], k.global[name]); !moved && !proto.Equal(before[name], after[name]) {
+			changes = append(changes, pluginChange{name, before[name], after[name]})
 		}
 	}
 	return changes
 }
 
+// pluginsOnRequests returns what differs for the requests that a changed route has, takes from others or leaves to
+// them. The gates follow requests that it leaves, so only their guards count.
+func (k *classifier) pluginsOnRequests(route state.Change) (changes []pluginChange) {
+	before, after := pluginsOf(k.Before, route.Before), pluginsOf(k.After, route.After)
+	if route.Before != nil && route.After != nil {
+		changes = k.differences(before, after)
+	}
+	for _, taken := range k.moved.takes[route.Key] {
+		changes = append(changes, k.differences(pluginsOf(k.Before, taken), after)...)
+	}
+	for _, heir := range k.moved.leaves[route.Key] {
+		changes = append(changes, slices.DeleteFunc(k.differences(before, pluginsOf(k.After, heir)), func(p pluginChange) bool {
+			return p.before == nil || !p.row().Is(catalog.Guard)
+		})...)
+	}
+	return changes
+}
+
+// row returns the plugin's row of the catalog. A field that restricts access is like a guard that calls no service.
+func (p pluginChange) row() catalog.Plugin {
+	if slices.Contains([]string{addressField, listenerField, clientField}, p.name) {
+		return catalog.Plugin{Traits: catalog.Guard | catalog.Unnoticed}
+	}
+	return catalog.PluginNamed(p.name)
+}
+
 // unmeasured says why nothing would show that the change fails, or returns "".
 func (p pluginChange) unmeasured() string {
-	row := catalog.PluginNamed(p.name)
+	row := p.row()
 	switch {
 	case !row.Is(catalog.Measured|catalog.Reported|catalog.Unnoticed) || p.after.GetFields()["sock_type"].GetStringValue() == "udp":
 		return "nothing shows whether " + p.name + " works"
@@ -97,9 +124,7 @@ func (p pluginChange) unmeasured() string {
 		return ""
 	case p.after == nil:
 		return "no request shows whether " + p.name + " is missed"
-	case !slices.EqualFunc(selection(p.before), selection(p.after), func(a, b *structpb.Value) bool { return proto.Equal(a, b) }):
-		return "nothing shows which requests " + p.name + " now skips"
-	case p.calls(), !row.Is(catalog.Guard) && onlyGrows(p.before, p.after):
+	case p.calls() && p.keepsItsJob(), !row.Is(catalog.Guard) && onlyGrows(p.before, p.after):
 		return ""
 	}
 	return "no request shows whether " + p.name + " still does its job"
@@ -107,16 +132,23 @@ func (p pluginChange) unmeasured() string {
 
 // calls reports whether the plugin calls a service after the change, which a limit does only with a shared policy.
 func (p pluginChange) calls() bool {
-	row, policy := catalog.PluginNamed(p.name), p.after.GetFields()["policy"].GetStringValue()
+	row, policy := p.row(), p.after.GetFields()["policy"].GetStringValue()
 	return p.after != nil && row.Is(catalog.Reported) && (!row.Is(catalog.Limits) || policy != "" && policy != "local")
 }
 
 func (p pluginChange) batchTime() time.Duration { return plugin.Set().BatchTime(p.name, p.after) }
 
-// selection returns the fields that say on which requests a plugin acts.
-func selection(config *structpb.Struct) []*structpb.Value {
-	fields := config.GetFields()
-	return []*structpb.Value{metaOf(config, "filter"), fields["match"], fields["sampler"], fields["sample_ratio"]}
+// deliveryFields say how a plugin calls its service and what it sends, but not for which requests or to what end.
+const deliveryFields = "timeout ssl_verify name batch_max_size buffer_duration inactive_timeout max_retry_count retry_delay log_format log_format_extra"
+
+// keepsItsJob reports whether only the address of the plugin's service, its credentials or deliveryFields differ.
+func (p pluginChange) keepsItsJob() bool {
+	before, after, env := maps.Clone(p.before.GetFields()), maps.Clone(p.after.GetFields()), plugin.Set().Named(p.name).Environment
+	for field := range strings.FieldsSeq(deliveryFields + " " + env.Needed + " " + env.Related) {
+		delete(before, field)
+		delete(after, field)
+	}
+	return proto.Equal(&structpb.Struct{Fields: before}, &structpb.Struct{Fields: after})
 }
 
 // onlyGrows reports whether a configuration has the same fields as before, and at most more entries in their lists,

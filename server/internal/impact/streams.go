@@ -2,6 +2,7 @@ package impact
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"strings"
 
@@ -10,17 +11,40 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
+// streamIndex finds stream routes by their port, and by the server names of the ssls that can end their TLS.
+type streamIndex struct {
+	ports map[int32]bool
+	names map[string]*state.Entry
+}
+
+func indexStreams(view state.View) streamIndex {
+	index := streamIndex{map[int32]bool{}, map[string]*state.Entry{}}
+	for e := range view.All(musterv1.Kind_KIND_STREAM_ROUTE) {
+		index.ports[portOf(view, e)] = true
+		if route := e.Resource.GetStreamRoute(); route.GetSni() != "" && !route.GetTlsPassthrough() {
+			for _, name := range append(sniPatterns(route.GetSni()), "*") {
+				index.names[name] = e
+			}
+		}
+	}
+	return index
+}
+
 // streamsOf says how a change reaches the connections of a stream route, or returns "" if it reaches none.
 func (k *classifier) streamsOf(c state.Change) string {
 	switch {
-	case len(k.streamPorts) == 0:
+	case len(k.streams.ports) == 0:
 	case c.Key.Kind != musterv1.Kind_KIND_STREAM_ROUTE:
-		if route := cmp.Or(streamUsing(k.Before, c.Key), streamWithName(k.Before, c)); route != nil {
+		route := streamUsing(k.Before, c.Key)
+		for _, name := range slices.Concat(resourceOf(c.Before).GetSsl().GetSnis(), resourceOf(c.After).GetSsl().GetSnis()) {
+			route = cmp.Or(route, k.streams.names[strings.ToLower(name)])
+		}
+		if route != nil {
 			return "nothing counts the connections of " + route.Key.String()
 		}
 	case c.Before != nil:
 		return "nothing counts its connections"
-	case k.streamPorts[portOf(k.After, c.After)]:
+	case k.streams.ports[portOf(k.After, c.After)]:
 		return "it may take the connections of another stream route, which nothing counts"
 	}
 	return ""
@@ -34,14 +58,6 @@ func onlyForStreams(c state.Change) bool {
 	})
 }
 
-func streamPorts(view state.View) map[int32]bool {
-	ports := map[int32]bool{}
-	for e := range view.All(musterv1.Kind_KIND_STREAM_ROUTE) {
-		ports[portOf(view, e)] = true
-	}
-	return ports
-}
-
 func portOf(view state.View, stream *state.Entry) int32 {
 	route := stream.Resource.GetStreamRoute()
 	return cmp.Or(route.GetServerPort(), get(view, resource.Key{Kind: musterv1.Kind_KIND_LISTENER, ID: route.GetListenerId()}).GetListener().GetPort())
@@ -49,9 +65,14 @@ func portOf(view state.View, stream *state.Entry) int32 {
 
 // streamUsing returns a stream route that refers to an object, also through others; nil if there is none.
 func streamUsing(view state.View, key resource.Key) *state.Entry {
-	users := view.Referrers(key)
-	if key.Kind == musterv1.Kind_KIND_SERVICE {
+	var users iter.Seq[*state.Entry]
+	switch key.Kind {
+	case musterv1.Kind_KIND_SERVICE:
 		users = view.StreamRoutesOf(key.ID)
+	case musterv1.Kind_KIND_SSL, musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_LISTENER:
+		users = view.Referrers(key)
+	default:
+		return nil
 	}
 	for user := range users {
 		if user.Key.Kind == musterv1.Kind_KIND_STREAM_ROUTE {
@@ -59,24 +80,6 @@ func streamUsing(view state.View, key resource.Key) *state.Entry {
 		}
 		if route := streamUsing(view, user.Key); route != nil {
 			return route
-		}
-	}
-	return nil
-}
-
-// streamWithName returns a stream route that ends TLS for a name of a changed ssl; nil if there is none.
-func streamWithName(view state.View, c state.Change) *state.Entry {
-	names := slices.Concat(resourceOf(c.Before).GetSsl().GetSnis(), resourceOf(c.After).GetSsl().GetSnis())
-	if len(names) == 0 {
-		return nil
-	}
-	for e := range view.All(musterv1.Kind_KIND_STREAM_ROUTE) {
-		route := e.Resource.GetStreamRoute()
-		_, domain, _ := strings.Cut(route.GetSni(), ".")
-		if route.GetSni() != "" && !route.GetTlsPassthrough() && slices.ContainsFunc(names, func(name string) bool {
-			return name == "*" || strings.EqualFold(name, route.GetSni()) || strings.EqualFold(name, "*."+domain)
-		}) {
-			return e
 		}
 	}
 	return nil

@@ -3,9 +3,7 @@ package impact
 import (
 	"cmp"
 	"slices"
-	"sync"
 
-	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -48,13 +46,7 @@ func (d Difference) traffic(counted func(state.Change) bool) Traffic {
 			t.Renamed[nameOf(d.Before, c.Before)] = nameOf(d.After, c.After)
 		}
 	}
-	index := sync.OnceValue(func() *overlap.Index {
-		var index overlap.Index
-		for e := range d.Before.All(musterv1.Kind_KIND_ROUTE) {
-			index.Add(e.Resource.GetRoute(), serviceOf(d.Before, e), moving[e.Key])
-		}
-		return &index
-	})
+	index := lazyIndex(d.Before, moving)
 	hasStreams := false
 	for range d.Before.All(musterv1.Kind_KIND_STREAM_ROUTE) {
 		hasStreams = true

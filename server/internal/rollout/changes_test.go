@@ -229,6 +229,14 @@ func goodChanges() []scenario {
 		{name: "a route loses an unused method above a wider route", given: frontPage, put: shopForGET, stable: withFrontPage},
 		{name: "a logger gets another store", given: logger, put: newLogger},
 		{name: "a change while the log store is down", given: logger, put: shop, platform: reportingEverywhere("http-logger", 0)},
+		{name: "a node goes down everywhere", put: shop, otherSites: true, platform: func(s *simulation) {
+			for _, dp := range s.connected() {
+				if s.elapsed() >= 30*time.Second {
+					dp.UpstreamHealth = &musterv1.UpstreamHealth{Down: []*musterv1.DownNode{{Cluster: "archive", Address: "10.0.0.2:80"}}}
+				}
+			}
+		}},
+		{name: "a route is split by method", put: `routes: [{id: shop, uri: /shop/*, methods: [GET], upstream_id: backend}, {id: cart, uri: /shop/*, methods: [POST], upstream_id: backend}]`, candidate: on(func(f *flow) { f.route = "cart" }, "cart")},
 		{name: "a CORS origin is added", given: allowing("https://a.test"), put: allowing("https://a.test,https://b.test")},
 	}
 }
@@ -245,6 +253,9 @@ func eachRun(t *testing.T, scenarios []scenario, check func(c scenario, run, out
 			continue
 		}
 		for _, planes := range []int{1, 2, 4, 40} {
+			if planes == 1 && c.otherSites {
+				continue
+			}
 			for n := range uint64(*runs) {
 				seed := *firstSeed + n
 				s := simulate(t, stable, c, planes, 1000*seed+uint64(i))

@@ -16,15 +16,14 @@ const dependencyExcess = 2
 // dependency is an external service or an upstream node.
 type dependency struct{ kind, address string }
 
-// failingFor returns what a data plane reports as failing or down.
-func failingFor(dp *musterv1.DataPlane) (all []dependency) {
+// failingFor returns what a data plane reports as failing or down, each with its cause.
+func failingFor(dp *musterv1.DataPlane) map[dependency]string {
+	all := map[dependency]string{}
 	for _, d := range dp.GetFailingDependencies() {
-		all = append(all, dependency{d.GetKind(), d.GetAddress()})
+		all[dependency{d.GetKind(), d.GetAddress()}] = d.GetCause()
 	}
 	for _, node := range dp.GetUpstreamHealth().GetDown() { // the same node may have another cluster on each side
-		if d := (dependency{"an upstream node", cmp.Or(node.GetAddress(), node.GetCluster())}); !slices.Contains(all, d) {
-			all = append(all, d)
-		}
+		all[dependency{"an upstream node", cmp.Or(node.GetAddress(), node.GetCluster())}] = ""
 	}
 	return all
 }
@@ -34,6 +33,9 @@ type dependencyGate struct {
 	// before is the last report of each data plane on the stable side, if anything failed. A new leader lacks those of
 	// the cohort, and so errs towards holding the step.
 	before map[string]*musterv1.DataPlane
+	// rest are the data planes of the rest that report failures, and restSize counts all. Both outlast a step of 100%.
+	rest     []*musterv1.DataPlane
+	restSize uint64
 }
 
 // evaluate holds the step at most: the service may be down by itself, or not have been started yet.
@@ -55,28 +57,32 @@ func (g *dependencyGate) evaluate(r *musterv1.Rollout, planes []*musterv1.DataPl
 			}
 			f.own.all++
 			known := failingFor(before[id])
-			for _, d := range failingFor(dp) {
-				if !slices.Contains(known, d) {
+			for d, cause := range failingFor(dp) {
+				if was, failed := known[d]; !failed || was != cause {
 					failing[d] = append(failing[d], id)
 				}
 			}
 		case connected(dp) && reportsItself(dp):
 			if f.reference.all++; len(dp.GetFailingDependencies())+len(dp.GetUpstreamHealth().GetDown()) > 0 {
-				before[id], rest = dp, append(rest, dp)
+				before[id] = &musterv1.DataPlane{FailingDependencies: dp.GetFailingDependencies(), UpstreamHealth: dp.GetUpstreamHealth()}
+				rest = append(rest, before[id])
 			}
 		}
 	}
-	if g.before = before; len(failing) == 0 {
+	if g.before = before; f.reference.all > 0 && f.own.all > 0 {
+		g.rest, g.restSize = rest, f.reference.all
+	}
+	if len(failing) == 0 {
 		return f
 	}
 	inRest := map[dependency]uint64{}
-	for _, dp := range rest {
-		for _, d := range failingFor(dp) {
+	for _, dp := range g.rest {
+		for d := range failingFor(dp) {
 			inRest[d]++
 		}
 	}
 	for _, d := range slices.SortedFunc(maps.Keys(failing), func(a, b dependency) int { return cmp.Compare(a.kind+a.address, b.kind+b.address) }) {
-		own, reference := share{uint64(len(failing[d])), f.own.all}, share{inRest[d], f.reference.all}
+		own, reference := share{uint64(len(failing[d])), f.own.all}, share{inRest[d], g.restSize}
 		if own.value() > dependencyExcess*reference.value() && own.bad > f.own.bad {
 			f.result, f.own, f.reference = held, own, reference
 			// The address may be a secret, which only the status of data planes knows how to hide.

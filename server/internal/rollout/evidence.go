@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +22,8 @@ const (
 	callTime = 10 * time.Second
 	// notableShare is the share of the rest's requests above which a changed route must be tried in the cohort.
 	notableShare = 0.01
+	// objectPart divides the plan's requests, to give those that each staged object needs by itself.
+	objectPart = 5
 )
 
 // JudgeOf returns the Judge of a group's running rollout. stable is the compilation of the stable side, or nil if
@@ -85,23 +88,37 @@ func (j *Judge) awaitedCalls(s *situation) string {
 	return ""
 }
 
-// untried describes a changed route that matters in the rest and has had next to no requests in the cohort, as when only
-// another site uses it, or returns "". Busy routes would otherwise let the last step pass without it.
+// untried describes a part of the change that has had too few requests, or returns "". Busy routes would otherwise let
+// the last step pass without it.
 func (t *tally) untried(r *musterv1.Rollout) string {
 	if !t.scope.level.Has(level.EvidenceGates) || int(r.GetStep()) != len(r.GetPlan().GetSteps())-1 {
 		return ""
 	}
-	for _, route := range t.scope.Changed {
+	tried := func(routes []string) (s share) {
+		for _, cohort := range []side{t.whole.joining, t.whole.earlier, t.before.earlier} {
+			s.bad, s.all = s.bad+cohort.sum(routes).GetRequests(), s.all+cohort.requests()
+		}
+		return s
+	}
+	least := uint64(r.GetPlan().GetRequests())
+	for _, routes := range t.scope.evidence.Witnesses {
+		// An object is excused once its routes are known to have less than one of as many requests as the plan asks for.
+		own := tried(routes)
+		if both := (share{own.bad + t.whole.rest.sum(routes).GetRequests(), own.all + t.whole.rest.requests()}); own.bad < least/objectPart && both.bound(usual)*float64(least) > 1 {
+			return fmt.Sprintf("route %s had %d requests in the cohort, but needs %d", some(routes), own.bad, least/objectPart)
+		}
+	}
+	routes := t.scope.Changed
+	if t.scope.Wide {
+		routes = slices.DeleteFunc(slices.Sorted(maps.Keys(t.whole.rest)), t.scope.dropped)
+	}
+	for _, route := range routes { // as when only another site uses the route
 		rest := share{unsuccessful(t.whole.rest[route]).others().bad, t.whole.rest.requests()}
 		if rest.bad < fewRequests || rest.value() < notableShare {
 			continue
 		}
-		var tried uint64
-		for _, s := range []side{t.whole.joining, t.whole.earlier, t.before.earlier} {
-			tried += s.sum(append([]string{route}, t.scope.takers[route]...)).GetRequests()
-		}
-		if tried < certainCount {
-			return fmt.Sprintf("route %s had %d requests in the cohort, and %d successful ones in the rest", route, tried, rest.bad)
+		if own := tried(append([]string{route}, t.scope.takers[route]...)); own.bad < certainCount {
+			return fmt.Sprintf("route %s had %d requests in the cohort, and %d successful ones in the rest", route, own.bad, rest.bad)
 		}
 	}
 	return ""

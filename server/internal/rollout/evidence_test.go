@@ -81,8 +81,7 @@ func TestDependencies(t *testing.T) {
 	failing := func(when func(s *simulation, dp *simulatedPlane) bool) func(*simulation) {
 		return func(s *simulation) {
 			for _, dp := range s.planes {
-				next := &musterv1.DataPlane{Id: dp.GetId(), Stageable: true, Epoch: dp.GetEpoch(), State: dp.GetState(), Labels: dp.GetLabels()}
-				if dp.DataPlane = next; when(s, dp) {
+				if dp.FailingDependencies = nil; when(s, dp) {
 					dp.FailingDependencies = []*musterv1.FailingDependency{{Kind: "redis", Address: "secret.test", Cause: "secret.test refuses"}}
 				}
 			}

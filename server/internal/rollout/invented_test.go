@@ -93,7 +93,7 @@ func inventedChanges() []scenario {
 			candidate: on(func(f *flow) { f.lost = 0.25 }, "partners"),
 		},
 		{
-			name: "a host that only other sites serve fails every handshake", put: newCiphers, plan: "site=0:2m,100%",
+			name: "a host that only other sites serve fails every handshake", put: newCiphers, plan: "site=0:2m,100%", otherSites: true,
 			site: on(func(f *flow) { f.weight = 0 }, "partners"), candidate: on(func(f *flow) { f.lost = 1 }, "partners"),
 		},
 		{name: "a backup node gets a wrong port", given: fmt.Sprintf(withBackup, 80), put: fmt.Sprintf(withBackup, 81)},
@@ -110,7 +110,10 @@ func inventedChanges() []scenario {
 			platform: func(s *simulation) { // a failure stays listed until a batch succeeds
 				for _, dp := range s.connected() {
 					if dp.FailingDependencies = nil; s.elapsed() < 30*time.Second || !dp.since.IsZero() {
-						dp.FailingDependencies = []*musterv1.FailingDependency{{Kind: "http-logger", Address: "http://logs.test:8080"}}
+						dp.FailingDependencies = []*musterv1.FailingDependency{{Kind: "http-logger", Address: "http://logs.test:8080", Cause: "connection refused"}}
+						if s.elapsed() >= 30*time.Second {
+							dp.FailingDependencies[0].Cause = "responded with 401"
+						}
 					}
 				}
 			},

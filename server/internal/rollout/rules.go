@@ -1,6 +1,10 @@
 package rollout
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/musterhq/muster/internal/level"
+)
 
 // trial is one measure of one route, which the rules judge.
 type trial struct {
@@ -25,6 +29,8 @@ const (
 	explainedRise = 0.75
 	// noticeableLoss is the part of a gate's margin by which successes must fall in order to count as lost.
 	noticeableLoss = 0.5
+	// suspectRise is the multiple of the margin from which errors among few requests make a step wait for more.
+	suspectRise = 2
 )
 
 // rules are tried in order, and the first that applies decides. Those after "within the margin" see only rises.
@@ -41,6 +47,13 @@ var rules = []rule{
 	{"reference without the measure", func(t *trial) bool { return t.shown.reference.all == 0 }, (*trial).pass},
 	// Refusals that come or go may be the purpose of a guard, so a person must decide.
 	{"changed guard", func(t *trial) bool { return t.measure.isRefusal() && t.scope.guarded(t.shown.route) }, (*trial).inBothDirections},
+	// A few requests make no rise clear, so a changed route that seems to fail must get more of them.
+	{"errors among few requests", func(t *trial) bool {
+		f := t.shown
+		return t.scope.level.Has(level.EvidenceGates) && f.gate == gateErrors && t.scope.reached[f.route] &&
+			f.own.all < uint64(t.plan.GetRequests()) && float64(f.own.all) >= notableShare*float64(t.own.requests()) &&
+			f.rise() > suspectRise*t.limit && t.byMargin().result == passed
+	}, (*trial).wait},
 	// The plan's margin says how much worse is acceptable.
 	{"within the margin", func(t *trial) bool { return t.byMargin().result == passed }, (*trial).pass},
 	// If successes rose by about as much, the bad outcome has only replaced a worse one.
@@ -105,6 +118,12 @@ func (t *trial) losesSuccesses() bool { return t.lost().rise() >= noticeableLoss
 func (t *trial) explainedBy(other contrast) bool { return other.rise() > explainedRise*t.shown.rise() }
 
 func (t *trial) pass() finding { return t.shown }
+
+func (t *trial) wait() finding {
+	f := t.shown
+	f.result = undecided
+	return f
+}
 
 // byMargin fails a certain rise above the margin, and leaves a likely one undecided.
 func (t *trial) byMargin() finding {

@@ -53,6 +53,7 @@ func TestRules(t *testing.T) {
 		{"changed guard", denied, "guarded", good, outcomes{fast: 900, denied: 100}, nil, guarded},
 		{"changed guard", denied, "guarded", outcomes{fast: 900, denied: 100}, good, nil, guarded},
 		{"changed guard", denied, "guarded", good, good, nil, passed},
+		{"errors among few requests", errors, "shop", outcomes{fast: 5, errors: 1}, good, nil, undecided},
 		{"within the margin", errors, "shop", outcomes{fast: 985, errors: 15}, good, nil, passed},
 		{"repair", refused, "shop", outcomes{fast: 700, refused: 300}, outcomes{errors: 1000}, nil, passed},
 		{"redirects replace errors", redirected, "shop", outcomes{redirected: 1000}, outcomes{errors: 1000}, nil, passed},

@@ -93,6 +93,8 @@ type scenario struct {
 	after time.Duration
 	// platform is called each second, and may stop and start data planes.
 	platform func(*simulation)
+	// otherSites is set if the scenario needs more than one data plane.
+	otherSites bool
 	// guard is set if the change touches a guard or a stream route.
 	guard bool
 	plan  string // default: one of several

@@ -45,14 +45,20 @@ func (c comparison) volume() finding {
 	return gate.worse(c.unrouted()).worse(c.strays())
 }
 
-// unrouted finds more requests without a route while a changed or deleted route has none. They may be that route's,
-// even if it has too few elsewhere to tell.
-func (c comparison) unrouted() finding {
-	of := func(s side) share { return share{s[""].GetDenied(), s.requests()} }
+// shareOfAll compares the share of some requests among all with the rest, or else with the baseline.
+func (c comparison) shareOfAll(count func(side) uint64) finding {
+	of := func(s side) share { return share{count(s), s.requests()} }
 	f := finding{gate: gateVolume, result: passed, contrast: contrast{of(c.own), of(c.rest), false, of(c.ownBefore), of(c.restBefore)}}
 	if f.reference.all == 0 {
 		f.reference, f.past = f.ownBefore, true
 	}
+	return f
+}
+
+// unrouted finds more requests without a route while a changed or deleted route has none. They may be that route's,
+// even if it has too few elsewhere to tell.
+func (c comparison) unrouted() finding {
+	f := c.shareOfAll(func(s side) uint64 { return s[""].GetDenied() })
 	rose := f.likelyRose(unroutedMargin, likely(1)) || f.outgrew(unroutedMargin) || c.young && f.own.bad >= likelyCount && f.rise() > unroutedMargin
 	if f.reference.all == 0 || !rose {
 		return f
