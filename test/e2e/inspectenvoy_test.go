@@ -58,3 +58,18 @@ func TestInspect_AgentReportsAStreamRoutesConnections(t *testing.T) {
 	s.start()
 	s.site.expectUnreachableStream(t, s.stream)
 }
+
+func TestUpgrade_OlderServerAndRelayShowFailingConnections(t *testing.T) {
+	old := released(t, "1BC0432")
+	dev, err := control.StartDev(t.Context(), control.DevConfig{Binary: old, DataDir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(dev.Close)
+	s := &site{Dev: dev}
+	below := s.below(startRelay(t, func() (*control.Relay, error) { return control.StartRelay(old, t.TempDir(), "edge", s.XDSAddr()) }))
+	s.expectUnreachable(t, func() []*plane {
+		_, planes := below.startSupervised(t)
+		return append(planes, s.startGateway(t, "default"), below.startGateway(t, "default"))
+	})
+}
