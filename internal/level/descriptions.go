@@ -94,6 +94,7 @@ func descriptions() []Description {
 		{SeriesBases, "SeriesBases", "The history records the revision at which a series of writes, such as a sync by adc, began.", ""},
 		{ThinnedHistory, "ThinnedHistory", "The history keeps older revisions with gaps.", ""},
 		{PerGroupLimits, "PerGroupLimits", "Once any group has the level, audit records and join tokens are limited for each group, not only for the cluster.", ""},
+		{TrafficResponders, "TrafficResponders", "Live traffic says whether an Envoy or the application answered an error, as it does for gateways at every level.", ""},
 		{TrafficWatches, "TrafficWatches", "`muster top` and the console show the group's live traffic. Gateways below the level do not count for it, and neither do the data planes of such agents and relays.", ""},
 		{ComputedRewrites, "ComputedRewrites", "`proxy-rewrite` can have a query in `uri` and `regex_uri`, variables in `uri`, and groups such as `$1` in headers.", ""},
 		{OptionalUpstreams, "OptionalUpstreams", "A route needs no upstream if its `fault-injection` aborts, or if a plugin that responds has a `_meta.filter`.", ""},

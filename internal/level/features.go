@@ -341,6 +341,9 @@ const (
 
 // A group at the level also gets these:
 const (
+	// TrafficResponders: [Live traffic](../traffic/observability.md#live-traffic) says whether an Envoy or the application answered an error, as it does
+	// for gateways at every level.
+	TrafficResponders = level6 | Feature(Additive) | iota
 	// TrafficWatches: `muster top` and the console show the group's [live traffic](../traffic/observability.md#live-traffic). Gateways below the
 	// level do not count for it, and neither do the data planes of such agents and relays.
 	TrafficWatches = level5 | Feature(Additive) | iota

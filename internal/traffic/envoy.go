@@ -77,7 +77,19 @@ func describe(point *metricsv1.HistogramDataPoint) (service, route string, o Out
 		Status:     status,
 		GRPCStatus: strings.Trim(attribute(tags, wire.TrafficGRPCStatus), "-"),
 		Truncated:  slices.ContainsFunc(strings.Split(attribute(tags, wire.TrafficFlags), ","), truncates),
+		Responder:  responder(tag(tags, wire.TrafficViaUpstream)),
 	}
+}
+
+// responder reads the tag wire.TrafficViaUpstream, which may be absent.
+func responder(viaUpstream string) musterv1.Responder {
+	switch viaUpstream {
+	case "true":
+		return musterv1.Responder_RESPONDER_APPLICATION
+	case "false":
+		return musterv1.Responder_RESPONDER_GATEWAY
+	}
+	return musterv1.Responder_RESPONDER_UNSPECIFIED
 }
 
 // durations yields the buckets of a series that have requests: the upper bound in milliseconds, and their number.

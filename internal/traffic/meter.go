@@ -139,8 +139,10 @@ func (g *watched) count(name counts.Name, o Outcome, milliseconds float64, n uin
 	switch o.class() {
 	case failed:
 		t.Errors += n
+		t.ErrorCauses.Add(o.cause(), n)
 	case denied, refused:
 		t.ClientErrors += n
+		t.ClientErrorCauses.Add(o.cause(), n)
 	case succeeded, redirected:
 	}
 }

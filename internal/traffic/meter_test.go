@@ -46,7 +46,11 @@ func TestMeter_ReportsOnlyWatchedGroupsAndTheirSample(t *testing.T) {
 		m.Count("other", "a/b", "c", Outcome{Status: 200}, 0)
 		m.Add("g", &musterv1.WatchedTraffic{DataPlanes: []uint32{6, 7}})
 		want := &musterv1.WatchedTraffic{Group: "g", DataPlanes: []uint32{6}, Routes: []*musterv1.WatchedRoute{
-			{Service: "a/b", Route: "c", Errors: 1, ClientErrors: 2, Latency: []uint64{1: 5, 11: 0}},
+			{
+				Service: "a/b", Route: "c", Errors: 1, ClientErrors: 2, Latency: []uint64{1: 5, 11: 0},
+				ErrorCounts:       []*musterv1.ErrorCount{{Status: 503, Requests: 1}},
+				ClientErrorCounts: []*musterv1.ErrorCount{{Status: 404, Requests: 1}, {Status: 429, Requests: 1}},
+			},
 		}}
 		if got := <-sent; !proto.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)

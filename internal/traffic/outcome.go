@@ -5,6 +5,9 @@ import (
 	"strconv"
 
 	"google.golang.org/grpc/codes"
+
+	"github.com/musterhq/muster/internal/traffic/counts"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // Outcome is how a request ended.
@@ -15,6 +18,24 @@ type Outcome struct {
 	GRPCStatus string
 	// Truncated is set if the upstream failed or timed out after the response had begun.
 	Truncated bool
+	// Responder is who chose the status, if that is known. Only watches use it.
+	Responder musterv1.Responder
+}
+
+// cause describes an outcome that is an error or a 4xx.
+func (o Outcome) cause() counts.Cause {
+	c := counts.Cause{Status: uint32(o.Status), Responder: o.Responder}
+	code, _ := strconv.ParseUint(o.GRPCStatus, 10, 32) // 0 if it is not a number
+	switch {
+	case o.Status == 0:
+		return counts.Cause{}
+	case o.Status >= http.StatusInternalServerError:
+	case o.Status == http.StatusOK && code != 0:
+		c.GRPCStatus = uint32(code)
+	case o.Truncated && o.Status != http.StatusRequestTimeout: // Envoy's own 408 has the flag of an idle timeout
+		c.Truncated, c.Responder = true, musterv1.Responder_RESPONDER_APPLICATION // Envoy's details then name the reset
+	}
+	return c
 }
 
 // class is what happened to a request. Every outcome has exactly one.

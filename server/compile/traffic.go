@@ -1,6 +1,8 @@
 package compile
 
 import (
+	"slices"
+
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
 	statsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stats/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
@@ -10,9 +12,14 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
+// agentLoggerName and agentLoggerWithResponders are names of the agent's logger, which every connection manager has. The
+// second tells addTrafficLoggers of level.TrafficResponders: relays and agents add loggers without knowing the level.
+const agentLoggerName, agentLoggerWithResponders = "agent", "agent/responders"
+
 // addTrafficLoggers adds a logger for each side of a rollout. They are always there, and off: adding them
 // at the start of a rollout would drain the listener.
 func addTrafficLoggers(m *hcmv3.HttpConnectionManager) {
+	responders := slices.ContainsFunc(m.GetAccessLog(), func(log *accesslogv3.AccessLog) bool { return log.GetName() == agentLoggerWithResponders })
 	for _, side := range []string{wire.TrafficCohort, wire.TrafficRest} {
 		config := &statsv3.Config{Histograms: []*statsv3.Config_Histogram{{
 			Unit: statsv3.Config_Histogram_Milliseconds, ValueFormat: "%DURATION%",
@@ -25,6 +32,9 @@ func addTrafficLoggers(m *hcmv3.HttpConnectionManager) {
 				{Name: wire.TrafficFlags, ValueFormat: "%RESPONSE_FLAGS%"},
 			}},
 		}}}
+		if stat := config.GetHistograms()[0].GetStat(); responders { // the details themselves would not bound the series, and take no length
+			stat.Tags = append(stat.Tags, &statsv3.Config_Tag{Name: wire.TrafficViaUpstream, ValueFormat: "%CEL(" + wire.AnsweredExpression + ")%"})
+		}
 		//lint:ignore SA1019 older Envoys know nothing else
 		config.StatPrefix = wire.TrafficPrefix
 		on := &accesslogv3.RuntimeFilter{RuntimeKey: wire.TrafficPrefix + "." + side, UseIndependentRandomness: true}

@@ -38,7 +38,8 @@ service with its routes, or of one route. The figures cover up to the last 5 min
 
 Data planes count only while somebody watches, so the command first waits 5 to 15 seconds,
 unless the group is already watched. Errors are 5xx responses and requests without a complete
-response. The output says how many data planes the figures cover: about 200 at most.`,
+response. A second table has them and the 4xx responses by status, and says whether the gateway or
+the application answered. The output says how many data planes the figures cover: about 200 at most.`,
 		Example: `  muster top -g edge
   muster top service/orders --watch
   muster top --sort errors --for 1m -o json | jq '.routes[0]'`,
@@ -154,14 +155,15 @@ func topTable(t *cmdline.Table, group string, resp *musterv1.GetTrafficResponse)
 		t.Text("The traffic is unknown: %s counting (see docs/traffic/observability.md#live-traffic).", coverage(resp))
 		return
 	}
-	t.Header("NAME", "SERVICE", "REQ/S", "REQUESTS", "ERRORS", "4XX", "P50", "P90", "P99")
+	t.Header("NAME", "SERVICE", "REQ/S", "REQUESTS", "ERRORS", "4XX", "P50", "P90", "P99", "MAIN ERROR")
 	shared := false
 	row := func(name, service string, f *musterv1.TrafficFigures) {
 		if f.GetSharedRequests() > 0 {
 			name, shared = name+" *", true
 		}
 		t.Row(name, cmdline.OrDash(service), strconv.FormatFloat(f.GetRequestsPerSecond(), 'f', 1, 64), strconv.FormatUint(f.GetRequests(), 10),
-			percentOf(f.GetErrors(), f.GetRequests()), percentOf(f.GetClientErrors(), f.GetRequests()), latency(f.GetP50Ms()), latency(f.GetP90Ms()), latency(f.GetP99Ms()))
+			percentOf(f.GetErrors(), f.GetRequests()), percentOf(f.GetClientErrors(), f.GetRequests()), latency(f.GetP50Ms()), latency(f.GetP90Ms()), latency(f.GetP99Ms()),
+			mainError(f))
 	}
 	if resp.GetKey() == nil {
 		row("group/"+group, "", resp.GetTotal())
@@ -173,6 +175,7 @@ func topTable(t *cmdline.Table, group string, resp *musterv1.GetTrafficResponse)
 			row(display.Title(r.GetKey()), cmp.Or(r.GetService().GetDisplayName(), r.GetService().GetId()), r.GetFigures())
 		}
 	}
+	errorsTable(t, resp.GetTotal())
 	t.Text("\nLast %s; counting since %s; %s counting.", cmdline.ExactDuration(resp.GetUntil().AsTime().Sub(resp.GetSince().AsTime()).Round(time.Second)),
 		resp.GetCountingSince().AsTime().Format(time.RFC3339), coverage(resp))
 	switch {

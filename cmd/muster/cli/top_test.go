@@ -19,6 +19,11 @@ func TestTop_SaysWhatTheFiguresAre(t *testing.T) {
 			"group/g - 200.0 3000 <0.1% 0.0% <5ms 1.8s >10s", "route/pay * shop 0.0 4 0.0% 25.0%", "3 requests matched no route", "0 services and 1 route with requests",
 			"Last 15s; counting since 2030-01-31T13:00:00Z; 2 of 2 connected data planes counting. Not shown", "* Includes",
 		},
+		`"total": {"requests": 100, "errors": 20, "client_errors": 5, "error_counts": [{"status": 503, "responder": "RESPONDER_GATEWAY", "requests": 8},
+		{"status": 200, "grpc_status": 14, "responder": "RESPONDER_APPLICATION", "requests": 4}, {"status": 502, "requests": 2}, {"requests": 1}]}`: {
+			"- - - 503 by gateway STATUS", "503 gateway 8 8.0% unknown unknown 5 5.0% gRPC 14 application 4 4.0% 502 unknown 2 2.0% no response nobody 1 1.0% 4xx unknown 5 5.0% Unknown:",
+		},
+		`"total": {"requests": 100, "errors": 20}`: {"- - - unknown STATUS ANSWERED BY REQUESTS SHARE unknown unknown 20 20.0%"},
 		`"covered_data_planes": 190, "connected_data_planes": 1000, "sample": 5, "partial": true, "points": [{"covered_data_planes": 190}]`: {"not totals, but the figures of a sample: one in 5"},
 		`"covered_data_planes": 1, "connected_data_planes": 2, "sample": 1, "partial": true, "points": [{"covered_data_planes": 1}]`:        {"not totals: some data planes did not count"},
 		`"connected_data_planes": 2, "partial": true, "points": [{}]`:                                                                       {"The traffic is unknown: 0 of 2"},

@@ -32,6 +32,8 @@ func clip(name string) string {
 // Tally counts requests for a watch.
 type Tally struct {
 	Errors, ClientErrors uint64
+	// ErrorCauses and ClientErrorCauses describe those of them that are known.
+	ErrorCauses, ClientErrorCauses Causes
 	// Latency has every request once, by wire.TrafficBounds.
 	Latency [Buckets]uint64
 }
@@ -48,6 +50,8 @@ func (t *Tally) Requests() (n uint64) {
 func (t *Tally) Add(other *Tally) {
 	t.Errors += other.Errors
 	t.ClientErrors += other.ClientErrors
+	t.ErrorCauses.addAll(other.ErrorCauses)
+	t.ClientErrorCauses.addAll(other.ClientErrorCauses)
 	for i, n := range other.Latency {
 		t.Latency[i] += n
 	}
@@ -77,11 +81,15 @@ func tallyOf(r *musterv1.WatchedRoute) *Tally {
 	}
 	t.Errors = min(r.GetErrors(), t.Requests())
 	t.ClientErrors = min(r.GetClientErrors(), t.Requests()-t.Errors)
+	t.ErrorCauses, t.ClientErrorCauses = causesOf(r.GetErrorCounts(), t.Errors), causesOf(r.GetClientErrorCounts(), t.ClientErrors)
 	return t
 }
 
 func (t *Tally) report(name Name) *musterv1.WatchedRoute {
-	return &musterv1.WatchedRoute{Service: name.Service, Route: name.Route, Errors: t.Errors, ClientErrors: t.ClientErrors, Latency: t.Latency[:]}
+	return &musterv1.WatchedRoute{
+		Service: name.Service, Route: name.Route, Errors: t.Errors, ClientErrors: t.ClientErrors, Latency: t.Latency[:],
+		ErrorCounts: t.ErrorCauses.Report(), ClientErrorCounts: t.ClientErrorCauses.Report(),
+	}
 }
 
 // Sums is the requests of a group by name. The zero value is empty.

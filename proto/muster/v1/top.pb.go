@@ -352,8 +352,12 @@ type TrafficFigures struct {
 	// The requests that may have been for another service or route. Data planes count by the names of both, so
 	// objects with the same names have the same requests.
 	SharedRequests uint64 `protobuf:"varint,8,opt,name=shared_requests,json=sharedRequests,proto3" json:"shared_requests,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// `errors` and `client_errors` by status and by who answered, the most frequent first. Absent in points. The
+	// requests that are missing here are unknown: they came through a program below level 6, or beyond 16 entries.
+	ErrorCounts       []*ErrorCount `protobuf:"bytes,9,rep,name=error_counts,json=errorCounts,proto3" json:"error_counts,omitempty"`
+	ClientErrorCounts []*ErrorCount `protobuf:"bytes,10,rep,name=client_error_counts,json=clientErrorCounts,proto3" json:"client_error_counts,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TrafficFigures) Reset() {
@@ -440,6 +444,20 @@ func (x *TrafficFigures) GetSharedRequests() uint64 {
 		return x.SharedRequests
 	}
 	return 0
+}
+
+func (x *TrafficFigures) GetErrorCounts() []*ErrorCount {
+	if x != nil {
+		return x.ErrorCounts
+	}
+	return nil
+}
+
+func (x *TrafficFigures) GetClientErrorCounts() []*ErrorCount {
+	if x != nil {
+		return x.ClientErrorCounts
+	}
+	return nil
 }
 
 // TrafficPoint is the traffic of one interval, which is usually 10 s.
@@ -580,7 +598,7 @@ var File_muster_v1_top_proto protoreflect.FileDescriptor
 
 const file_muster_v1_top_proto_rawDesc = "" +
 	"\n" +
-	"\x13muster/v1/top.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\x9c\x01\n" +
+	"\x13muster/v1/top.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/traffic.proto\"\x9c\x01\n" +
 	"\x11GetTrafficRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x14\n" +
@@ -604,7 +622,7 @@ const file_muster_v1_top_proto_rawDesc = "" +
 	"\x0eservices_total\x18\r \x01(\rR\rservicesTotal\x12!\n" +
 	"\froutes_total\x18\x0e \x01(\rR\vroutesTotal\x12+\n" +
 	"\x11unrouted_requests\x18\x0f \x01(\x04R\x10unroutedRequests\x12)\n" +
-	"\x10omitted_requests\x18\x10 \x01(\x04R\x0fomittedRequests\"\x87\x02\n" +
+	"\x10omitted_requests\x18\x10 \x01(\x04R\x0fomittedRequests\"\x88\x03\n" +
 	"\x0eTrafficFigures\x12\x1a\n" +
 	"\brequests\x18\x01 \x01(\x04R\brequests\x12.\n" +
 	"\x13requests_per_second\x18\x02 \x01(\x01R\x11requestsPerSecond\x12\x16\n" +
@@ -613,7 +631,10 @@ const file_muster_v1_top_proto_rawDesc = "" +
 	"\x06p50_ms\x18\x05 \x01(\x01R\x05p50Ms\x12\x15\n" +
 	"\x06p90_ms\x18\x06 \x01(\x01R\x05p90Ms\x12\x15\n" +
 	"\x06p99_ms\x18\a \x01(\x01R\x05p99Ms\x12'\n" +
-	"\x0fshared_requests\x18\b \x01(\x04R\x0esharedRequests\"\xb9\x01\n" +
+	"\x0fshared_requests\x18\b \x01(\x04R\x0esharedRequests\x128\n" +
+	"\ferror_counts\x18\t \x03(\v2\x15.muster.v1.ErrorCountR\verrorCounts\x12E\n" +
+	"\x13client_error_counts\x18\n" +
+	" \x03(\v2\x15.muster.v1.ErrorCountR\x11clientErrorCounts\"\xb9\x01\n" +
 	"\fTrafficPoint\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x123\n" +
 	"\afigures\x18\x02 \x01(\v2\x19.muster.v1.TrafficFiguresR\afigures\x12.\n" +
@@ -657,6 +678,7 @@ var file_muster_v1_top_proto_goTypes = []any{
 	(*TrafficRow)(nil),            // 5: muster.v1.TrafficRow
 	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
 	(*ResourceKey)(nil),           // 7: muster.v1.ResourceKey
+	(*ErrorCount)(nil),            // 8: muster.v1.ErrorCount
 }
 var file_muster_v1_top_proto_depIdxs = []int32{
 	0,  // 0: muster.v1.GetTrafficRequest.sort:type_name -> muster.v1.TrafficOrder
@@ -668,18 +690,20 @@ var file_muster_v1_top_proto_depIdxs = []int32{
 	4,  // 6: muster.v1.GetTrafficResponse.points:type_name -> muster.v1.TrafficPoint
 	5,  // 7: muster.v1.GetTrafficResponse.services:type_name -> muster.v1.TrafficRow
 	5,  // 8: muster.v1.GetTrafficResponse.routes:type_name -> muster.v1.TrafficRow
-	6,  // 9: muster.v1.TrafficPoint.at:type_name -> google.protobuf.Timestamp
-	3,  // 10: muster.v1.TrafficPoint.figures:type_name -> muster.v1.TrafficFigures
-	7,  // 11: muster.v1.TrafficRow.key:type_name -> muster.v1.ResourceKey
-	7,  // 12: muster.v1.TrafficRow.service:type_name -> muster.v1.ResourceKey
-	3,  // 13: muster.v1.TrafficRow.figures:type_name -> muster.v1.TrafficFigures
-	1,  // 14: muster.v1.TopService.GetTraffic:input_type -> muster.v1.GetTrafficRequest
-	2,  // 15: muster.v1.TopService.GetTraffic:output_type -> muster.v1.GetTrafficResponse
-	15, // [15:16] is the sub-list for method output_type
-	14, // [14:15] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	8,  // 9: muster.v1.TrafficFigures.error_counts:type_name -> muster.v1.ErrorCount
+	8,  // 10: muster.v1.TrafficFigures.client_error_counts:type_name -> muster.v1.ErrorCount
+	6,  // 11: muster.v1.TrafficPoint.at:type_name -> google.protobuf.Timestamp
+	3,  // 12: muster.v1.TrafficPoint.figures:type_name -> muster.v1.TrafficFigures
+	7,  // 13: muster.v1.TrafficRow.key:type_name -> muster.v1.ResourceKey
+	7,  // 14: muster.v1.TrafficRow.service:type_name -> muster.v1.ResourceKey
+	3,  // 15: muster.v1.TrafficRow.figures:type_name -> muster.v1.TrafficFigures
+	1,  // 16: muster.v1.TopService.GetTraffic:input_type -> muster.v1.GetTrafficRequest
+	2,  // 17: muster.v1.TopService.GetTraffic:output_type -> muster.v1.GetTrafficResponse
+	17, // [17:18] is the sub-list for method output_type
+	16, // [16:17] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_top_proto_init() }
@@ -688,6 +712,7 @@ func file_muster_v1_top_proto_init() {
 		return
 	}
 	file_muster_v1_resources_proto_init()
+	file_muster_v1_traffic_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

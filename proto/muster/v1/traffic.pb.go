@@ -21,6 +21,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Responder is who chose the status of a response.
+type Responder int32
+
+const (
+	// There was no response, or the data plane does not tell: an Envoy in a group, or with an agent or relay, below level 6.
+	Responder_RESPONDER_UNSPECIFIED Responder = 0
+	// The data plane or one of its plugins, for example because it reached no node.
+	Responder_RESPONDER_GATEWAY Responder = 1
+	// A node of the upstream.
+	Responder_RESPONDER_APPLICATION Responder = 2
+)
+
+// Enum value maps for Responder.
+var (
+	Responder_name = map[int32]string{
+		0: "RESPONDER_UNSPECIFIED",
+		1: "RESPONDER_GATEWAY",
+		2: "RESPONDER_APPLICATION",
+	}
+	Responder_value = map[string]int32{
+		"RESPONDER_UNSPECIFIED": 0,
+		"RESPONDER_GATEWAY":     1,
+		"RESPONDER_APPLICATION": 2,
+	}
+)
+
+func (x Responder) Enum() *Responder {
+	p := new(Responder)
+	*p = x
+	return p
+}
+
+func (x Responder) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Responder) Descriptor() protoreflect.EnumDescriptor {
+	return file_muster_v1_traffic_proto_enumTypes[0].Descriptor()
+}
+
+func (Responder) Type() protoreflect.EnumType {
+	return &file_muster_v1_traffic_proto_enumTypes[0]
+}
+
+func (x Responder) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Responder.Descriptor instead.
+func (Responder) EnumDescriptor() ([]byte, []int) {
+	return file_muster_v1_traffic_proto_rawDescGZIP(), []int{0}
+}
+
 // ReportTrafficRequest comes from a data plane, or from an agent or relay for all data planes below it.
 type ReportTrafficRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -276,9 +329,12 @@ type WatchedRoute struct {
 	Errors       uint64 `protobuf:"varint,3,opt,name=errors,proto3" json:"errors,omitempty"`
 	ClientErrors uint64 `protobuf:"varint,4,opt,name=client_errors,json=clientErrors,proto3" json:"client_errors,omitempty"`
 	// All requests, as in RouteTraffic.latency.
-	Latency       []uint64 `protobuf:"varint,5,rep,packed,name=latency,proto3" json:"latency,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Latency []uint64 `protobuf:"varint,5,rep,packed,name=latency,proto3" json:"latency,omitempty"`
+	// As in TrafficFigures.
+	ErrorCounts       []*ErrorCount `protobuf:"bytes,6,rep,name=error_counts,json=errorCounts,proto3" json:"error_counts,omitempty"`
+	ClientErrorCounts []*ErrorCount `protobuf:"bytes,7,rep,name=client_error_counts,json=clientErrorCounts,proto3" json:"client_error_counts,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *WatchedRoute) Reset() {
@@ -346,6 +402,100 @@ func (x *WatchedRoute) GetLatency() []uint64 {
 	return nil
 }
 
+func (x *WatchedRoute) GetErrorCounts() []*ErrorCount {
+	if x != nil {
+		return x.ErrorCounts
+	}
+	return nil
+}
+
+func (x *WatchedRoute) GetClientErrorCounts() []*ErrorCount {
+	if x != nil {
+		return x.ClientErrorCounts
+	}
+	return nil
+}
+
+// ErrorCount counts the requests that failed in the same way.
+type ErrorCount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The HTTP status; 0 if the client left before a response.
+	Status uint32 `protobuf:"varint,1,opt,name=status,proto3" json:"status,omitempty"`
+	// The grpc-status, if that made the request fail.
+	GrpcStatus uint32 `protobuf:"varint,2,opt,name=grpc_status,json=grpcStatus,proto3" json:"grpc_status,omitempty"`
+	// The upstream cut the response off, which would otherwise be no error.
+	Truncated     bool      `protobuf:"varint,3,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	Responder     Responder `protobuf:"varint,4,opt,name=responder,proto3,enum=muster.v1.Responder" json:"responder,omitempty"`
+	Requests      uint64    `protobuf:"varint,5,opt,name=requests,proto3" json:"requests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErrorCount) Reset() {
+	*x = ErrorCount{}
+	mi := &file_muster_v1_traffic_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErrorCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErrorCount) ProtoMessage() {}
+
+func (x *ErrorCount) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_traffic_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErrorCount.ProtoReflect.Descriptor instead.
+func (*ErrorCount) Descriptor() ([]byte, []int) {
+	return file_muster_v1_traffic_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ErrorCount) GetStatus() uint32 {
+	if x != nil {
+		return x.Status
+	}
+	return 0
+}
+
+func (x *ErrorCount) GetGrpcStatus() uint32 {
+	if x != nil {
+		return x.GrpcStatus
+	}
+	return 0
+}
+
+func (x *ErrorCount) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+func (x *ErrorCount) GetResponder() Responder {
+	if x != nil {
+		return x.Responder
+	}
+	return Responder_RESPONDER_UNSPECIFIED
+}
+
+func (x *ErrorCount) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
 var File_muster_v1_traffic_proto protoreflect.FileDescriptor
 
 const file_muster_v1_traffic_proto_rawDesc = "" +
@@ -366,13 +516,27 @@ const file_muster_v1_traffic_proto_rawDesc = "" +
 	"\x06routes\x18\x02 \x03(\v2\x17.muster.v1.WatchedRouteR\x06routes\x121\n" +
 	"\aomitted\x18\x03 \x01(\v2\x17.muster.v1.WatchedRouteR\aomitted\x12\x1f\n" +
 	"\vdata_planes\x18\x04 \x03(\aR\n" +
-	"dataPlanes\"\x95\x01\n" +
+	"dataPlanes\"\x96\x02\n" +
 	"\fWatchedRoute\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05route\x18\x02 \x01(\tR\x05route\x12\x16\n" +
 	"\x06errors\x18\x03 \x01(\x04R\x06errors\x12#\n" +
 	"\rclient_errors\x18\x04 \x01(\x04R\fclientErrors\x12\x18\n" +
-	"\alatency\x18\x05 \x03(\x04R\alatency2d\n" +
+	"\alatency\x18\x05 \x03(\x04R\alatency\x128\n" +
+	"\ferror_counts\x18\x06 \x03(\v2\x15.muster.v1.ErrorCountR\verrorCounts\x12E\n" +
+	"\x13client_error_counts\x18\a \x03(\v2\x15.muster.v1.ErrorCountR\x11clientErrorCounts\"\xb3\x01\n" +
+	"\n" +
+	"ErrorCount\x12\x16\n" +
+	"\x06status\x18\x01 \x01(\rR\x06status\x12\x1f\n" +
+	"\vgrpc_status\x18\x02 \x01(\rR\n" +
+	"grpcStatus\x12\x1c\n" +
+	"\ttruncated\x18\x03 \x01(\bR\ttruncated\x122\n" +
+	"\tresponder\x18\x04 \x01(\x0e2\x14.muster.v1.ResponderR\tresponder\x12\x1a\n" +
+	"\brequests\x18\x05 \x01(\x04R\brequests*X\n" +
+	"\tResponder\x12\x19\n" +
+	"\x15RESPONDER_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11RESPONDER_GATEWAY\x10\x01\x12\x19\n" +
+	"\x15RESPONDER_APPLICATION\x10\x022d\n" +
 	"\x0eTrafficService\x12R\n" +
 	"\rReportTraffic\x12\x1f.muster.v1.ReportTrafficRequest\x1a .muster.v1.ReportTrafficResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
@@ -388,27 +552,33 @@ func file_muster_v1_traffic_proto_rawDescGZIP() []byte {
 	return file_muster_v1_traffic_proto_rawDescData
 }
 
-var file_muster_v1_traffic_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_muster_v1_traffic_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_muster_v1_traffic_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_muster_v1_traffic_proto_goTypes = []any{
-	(*ReportTrafficRequest)(nil),  // 0: muster.v1.ReportTrafficRequest
-	(*ReportTrafficResponse)(nil), // 1: muster.v1.ReportTrafficResponse
-	(*TrafficWatch)(nil),          // 2: muster.v1.TrafficWatch
-	(*WatchedTraffic)(nil),        // 3: muster.v1.WatchedTraffic
-	(*WatchedRoute)(nil),          // 4: muster.v1.WatchedRoute
-	(*RolloutTraffic)(nil),        // 5: muster.v1.RolloutTraffic
+	(Responder)(0),                // 0: muster.v1.Responder
+	(*ReportTrafficRequest)(nil),  // 1: muster.v1.ReportTrafficRequest
+	(*ReportTrafficResponse)(nil), // 2: muster.v1.ReportTrafficResponse
+	(*TrafficWatch)(nil),          // 3: muster.v1.TrafficWatch
+	(*WatchedTraffic)(nil),        // 4: muster.v1.WatchedTraffic
+	(*WatchedRoute)(nil),          // 5: muster.v1.WatchedRoute
+	(*ErrorCount)(nil),            // 6: muster.v1.ErrorCount
+	(*RolloutTraffic)(nil),        // 7: muster.v1.RolloutTraffic
 }
 var file_muster_v1_traffic_proto_depIdxs = []int32{
-	5, // 0: muster.v1.ReportTrafficRequest.traffic:type_name -> muster.v1.RolloutTraffic
-	3, // 1: muster.v1.ReportTrafficRequest.watched:type_name -> muster.v1.WatchedTraffic
-	4, // 2: muster.v1.WatchedTraffic.routes:type_name -> muster.v1.WatchedRoute
-	4, // 3: muster.v1.WatchedTraffic.omitted:type_name -> muster.v1.WatchedRoute
-	0, // 4: muster.v1.TrafficService.ReportTraffic:input_type -> muster.v1.ReportTrafficRequest
-	1, // 5: muster.v1.TrafficService.ReportTraffic:output_type -> muster.v1.ReportTrafficResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	7, // 0: muster.v1.ReportTrafficRequest.traffic:type_name -> muster.v1.RolloutTraffic
+	4, // 1: muster.v1.ReportTrafficRequest.watched:type_name -> muster.v1.WatchedTraffic
+	5, // 2: muster.v1.WatchedTraffic.routes:type_name -> muster.v1.WatchedRoute
+	5, // 3: muster.v1.WatchedTraffic.omitted:type_name -> muster.v1.WatchedRoute
+	6, // 4: muster.v1.WatchedRoute.error_counts:type_name -> muster.v1.ErrorCount
+	6, // 5: muster.v1.WatchedRoute.client_error_counts:type_name -> muster.v1.ErrorCount
+	0, // 6: muster.v1.ErrorCount.responder:type_name -> muster.v1.Responder
+	1, // 7: muster.v1.TrafficService.ReportTraffic:input_type -> muster.v1.ReportTrafficRequest
+	2, // 8: muster.v1.TrafficService.ReportTraffic:output_type -> muster.v1.ReportTrafficResponse
+	8, // [8:9] is the sub-list for method output_type
+	7, // [7:8] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_traffic_proto_init() }
@@ -422,13 +592,14 @@ func file_muster_v1_traffic_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_traffic_proto_rawDesc), len(file_muster_v1_traffic_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   5,
+			NumEnums:      1,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_muster_v1_traffic_proto_goTypes,
 		DependencyIndexes: file_muster_v1_traffic_proto_depIdxs,
+		EnumInfos:         file_muster_v1_traffic_proto_enumTypes,
 		MessageInfos:      file_muster_v1_traffic_proto_msgTypes,
 	}.Build()
 	File_muster_v1_traffic_proto = out.File

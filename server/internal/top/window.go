@@ -41,6 +41,15 @@ func (c *cell) figures(over time.Duration) *musterv1.TrafficFigures {
 	}
 }
 
+// detailedFigures is figures with the causes of the errors.
+func (c *cell) detailedFigures(over time.Duration) *musterv1.TrafficFigures {
+	f := c.figures(over)
+	if c != nil {
+		f.ErrorCounts, f.ClientErrorCounts = c.ErrorCauses.Report(), c.ClientErrorCauses.Report()
+	}
+	return f
+}
+
 // cells are by service or route. The zero key is the group.
 type cells map[resource.Key]*cell
 
@@ -62,7 +71,8 @@ type interval struct {
 
 // attribute fills the interval. It keeps the busiest services and routes, at most limit.
 func (in *interval) attribute(sums *counts.Sums, ownersOf func(counts.Name) owners, limit int) {
-	all, total := cells{}, &cell{Tally: sums.Omitted}
+	all, total := cells{}, &cell{}
+	total.Add(&sums.Omitted)
 	for name, t := range sums.Routes {
 		total.Add(t)
 		o := ownersOf(name)
@@ -169,7 +179,7 @@ func (w *window) describe(g *state.Group, req *musterv1.GetTrafficRequest, resp 
 		return
 	}
 	from, to := w.intervals[0].from, w.intervals[len(w.intervals)-1].to
-	resp.Since, resp.Until, resp.Total = timestamp(from), timestamp(to), w.sums[subject].figures(to.Sub(from))
+	resp.Since, resp.Until, resp.Total = timestamp(from), timestamp(to), w.sums[subject].detailedFigures(to.Sub(from))
 	for _, in := range w.intervals {
 		resp.Points = append(resp.Points, &musterv1.TrafficPoint{
 			At: timestamp(in.to), Figures: in.cells[subject].figures(in.to.Sub(in.from)), CoveredDataPlanes: uint32(in.covered), Partial: in.partial,
@@ -214,7 +224,7 @@ func (w *window) rows(g *state.Group, keys []resource.Key, limit int, over time.
 			total--
 			continue
 		}
-		row := &musterv1.TrafficRow{Key: display.Key(object), Figures: w.sums[key].figures(over)}
+		row := &musterv1.TrafficRow{Key: display.Key(object), Figures: w.sums[key].detailedFigures(over)}
 		if id := object.GetRoute().GetServiceId(); id != "" {
 			row.Service = keyOf(g, serviceKey(id))
 		}
