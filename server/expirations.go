@@ -9,6 +9,7 @@ import (
 	"github.com/musterhq/muster/internal/expiry"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // expirations collects what expires for the doctor, from the sources of the expiry metrics.
@@ -58,6 +59,10 @@ func (s *Server) clusterExpirations() (all expirations) {
 	for _, e := range all {
 		if g, found := st.Group(e.GetGroup()); found && e.GetKind() == "stored_certificate" {
 			e.DisplayName = display.Namer(g.DisplayName).Instead(e.GetName())
+			key, _ := resource.ParseKey(e.GetName())
+			if stored, found := g.View().Get(key); found {
+				e.Object = display.Key(stored.Resource)
+			}
 		}
 	}
 	listAPIKeys(func(p expiry.Period, l ...string) { all.add(p, "api_key", "", l[0]) }, st, s.cfg.Keys, now)

@@ -91,7 +91,14 @@ type Finding struct {
 	// What was found. It may quote users and data planes.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// What to do about it. Always set unless the severity is OK.
-	Action        string `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
+	Action string `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
+	// The first few objects and data planes of the group that it concerns.
+	Objects    []*ResourceKey `protobuf:"bytes,60,rep,name=objects,proto3" json:"objects,omitempty"`
+	DataPlanes []string       `protobuf:"bytes,61,rep,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
+	// Set if the console can do what `action` does with commands: the same advice for its users.
+	ConsoleAction string `protobuf:"bytes,62,opt,name=console_action,json=consoleAction,proto3" json:"console_action,omitempty"`
+	// The page for that, as a path below the group or, without one, below the console. It may be empty.
+	ConsolePage   string `protobuf:"bytes,63,opt,name=console_page,json=consolePage,proto3" json:"console_page,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -161,6 +168,34 @@ func (x *Finding) GetAction() string {
 	return ""
 }
 
+func (x *Finding) GetObjects() []*ResourceKey {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+func (x *Finding) GetDataPlanes() []string {
+	if x != nil {
+		return x.DataPlanes
+	}
+	return nil
+}
+
+func (x *Finding) GetConsoleAction() string {
+	if x != nil {
+		return x.ConsoleAction
+	}
+	return ""
+}
+
+func (x *Finding) GetConsolePage() string {
+	if x != nil {
+		return x.ConsolePage
+	}
+	return ""
+}
+
 // Expiration is a certificate, key or token that expires.
 type Expiration struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -175,7 +210,9 @@ type Expiration struct {
 	// When its replacement is overdue.
 	WarningAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=warning_at,json=warningAt,proto3" json:"warning_at,omitempty"`
 	// Set if `name` has a derived id: the same with the object's display name in its place.
-	DisplayName   string `protobuf:"bytes,50,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
+	DisplayName string `protobuf:"bytes,50,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
+	// Of a stored certificate: the object that has it.
+	Object        *ResourceKey `protobuf:"bytes,60,opt,name=object,proto3" json:"object,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -250,6 +287,13 @@ func (x *Expiration) GetDisplayName() string {
 		return x.DisplayName
 	}
 	return ""
+}
+
+func (x *Expiration) GetObject() *ResourceKey {
+	if x != nil {
+		return x.Object
+	}
+	return nil
 }
 
 // GroupCost is the load that a group puts on the responding server.
@@ -777,13 +821,18 @@ var File_muster_v1_doctor_proto protoreflect.FileDescriptor
 
 const file_muster_v1_doctor_proto_rawDesc = "" +
 	"\n" +
-	"\x16muster/v1/doctor.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x98\x01\n" +
+	"\x16muster/v1/doctor.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\xb5\x02\n" +
 	"\aFinding\x12\x14\n" +
 	"\x05check\x18\x01 \x01(\tR\x05check\x12/\n" +
 	"\bseverity\x18\x02 \x01(\x0e2\x13.muster.v1.SeverityR\bseverity\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xe3\x01\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\x120\n" +
+	"\aobjects\x18< \x03(\v2\x16.muster.v1.ResourceKeyR\aobjects\x12\x1f\n" +
+	"\vdata_planes\x18= \x03(\tR\n" +
+	"dataPlanes\x12%\n" +
+	"\x0econsole_action\x18> \x01(\tR\rconsoleAction\x12!\n" +
+	"\fconsole_page\x18? \x01(\tR\vconsolePage\"\x93\x02\n" +
 	"\n" +
 	"Expiration\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -793,7 +842,8 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"expires_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x129\n" +
 	"\n" +
 	"warning_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\twarningAt\x12!\n" +
-	"\fdisplay_name\x182 \x01(\tR\vdisplayName\"\xd9\x01\n" +
+	"\fdisplay_name\x182 \x01(\tR\vdisplayName\x12.\n" +
+	"\x06object\x18< \x01(\v2\x16.muster.v1.ResourceKeyR\x06object\"\xd9\x01\n" +
 	"\tGroupCost\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12%\n" +
 	"\x0ecompiled_bytes\x18\x02 \x01(\x04R\rcompiledBytes\x120\n" +
@@ -867,32 +917,35 @@ var file_muster_v1_doctor_proto_goTypes = []any{
 	(*ServerReportRequest)(nil),   // 8: muster.v1.ServerReportRequest
 	(*ServerReport)(nil),          // 9: muster.v1.ServerReport
 	(*BackupStatus)(nil),          // 10: muster.v1.BackupStatus
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 12: google.protobuf.Duration
+	(*ResourceKey)(nil),           // 11: muster.v1.ResourceKey
+	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
 }
 var file_muster_v1_doctor_proto_depIdxs = []int32{
 	0,  // 0: muster.v1.Finding.severity:type_name -> muster.v1.Severity
-	11, // 1: muster.v1.Expiration.expires_at:type_name -> google.protobuf.Timestamp
-	11, // 2: muster.v1.Expiration.warning_at:type_name -> google.protobuf.Timestamp
-	12, // 3: muster.v1.GroupCost.compile_time:type_name -> google.protobuf.Duration
-	1,  // 4: muster.v1.DiagnoseResponse.findings:type_name -> muster.v1.Finding
-	2,  // 5: muster.v1.DiagnoseResponse.expirations:type_name -> muster.v1.Expiration
-	3,  // 6: muster.v1.DiagnoseResponse.costs:type_name -> muster.v1.GroupCost
-	11, // 7: muster.v1.ServerReport.time:type_name -> google.protobuf.Timestamp
-	2,  // 8: muster.v1.ServerReport.expirations:type_name -> muster.v1.Expiration
-	10, // 9: muster.v1.ServerReport.backups:type_name -> muster.v1.BackupStatus
-	7,  // 10: muster.v1.ServerReport.debug:type_name -> muster.v1.GetDebugInfoResponse
-	12, // 11: muster.v1.BackupStatus.interval:type_name -> google.protobuf.Duration
-	11, // 12: muster.v1.BackupStatus.newest_at:type_name -> google.protobuf.Timestamp
-	4,  // 13: muster.v1.DoctorService.Diagnose:input_type -> muster.v1.DiagnoseRequest
-	6,  // 14: muster.v1.DoctorService.GetDebugInfo:input_type -> muster.v1.GetDebugInfoRequest
-	5,  // 15: muster.v1.DoctorService.Diagnose:output_type -> muster.v1.DiagnoseResponse
-	7,  // 16: muster.v1.DoctorService.GetDebugInfo:output_type -> muster.v1.GetDebugInfoResponse
-	15, // [15:17] is the sub-list for method output_type
-	13, // [13:15] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	11, // 1: muster.v1.Finding.objects:type_name -> muster.v1.ResourceKey
+	12, // 2: muster.v1.Expiration.expires_at:type_name -> google.protobuf.Timestamp
+	12, // 3: muster.v1.Expiration.warning_at:type_name -> google.protobuf.Timestamp
+	11, // 4: muster.v1.Expiration.object:type_name -> muster.v1.ResourceKey
+	13, // 5: muster.v1.GroupCost.compile_time:type_name -> google.protobuf.Duration
+	1,  // 6: muster.v1.DiagnoseResponse.findings:type_name -> muster.v1.Finding
+	2,  // 7: muster.v1.DiagnoseResponse.expirations:type_name -> muster.v1.Expiration
+	3,  // 8: muster.v1.DiagnoseResponse.costs:type_name -> muster.v1.GroupCost
+	12, // 9: muster.v1.ServerReport.time:type_name -> google.protobuf.Timestamp
+	2,  // 10: muster.v1.ServerReport.expirations:type_name -> muster.v1.Expiration
+	10, // 11: muster.v1.ServerReport.backups:type_name -> muster.v1.BackupStatus
+	7,  // 12: muster.v1.ServerReport.debug:type_name -> muster.v1.GetDebugInfoResponse
+	13, // 13: muster.v1.BackupStatus.interval:type_name -> google.protobuf.Duration
+	12, // 14: muster.v1.BackupStatus.newest_at:type_name -> google.protobuf.Timestamp
+	4,  // 15: muster.v1.DoctorService.Diagnose:input_type -> muster.v1.DiagnoseRequest
+	6,  // 16: muster.v1.DoctorService.GetDebugInfo:input_type -> muster.v1.GetDebugInfoRequest
+	5,  // 17: muster.v1.DoctorService.Diagnose:output_type -> muster.v1.DiagnoseResponse
+	7,  // 18: muster.v1.DoctorService.GetDebugInfo:output_type -> muster.v1.GetDebugInfoResponse
+	17, // [17:19] is the sub-list for method output_type
+	15, // [15:17] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_doctor_proto_init() }
@@ -900,6 +953,7 @@ func file_muster_v1_doctor_proto_init() {
 	if File_muster_v1_doctor_proto != nil {
 		return
 	}
+	file_muster_v1_resources_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -144,7 +144,7 @@ func (f *findings) bounded() []*musterv1.Finding {
 	if more := len(f.list) - maxFindings; more > 1 {
 		severity := f.list[maxFindings].GetSeverity()
 		f.list = f.list[:maxFindings]
-		f.add(severity, "", "Fix those above, and run muster doctor again.", "%d more findings of this check are not shown", more)
+		f.addRemedy(severity, "", remedy{action: "Fix those above, and run muster doctor again.", inConsole: "Fix those above."}, "%d more findings of this check are not shown", more)
 	}
 	return f.list
 }

@@ -49,9 +49,9 @@ func (f *Facts) checkExpiry(out *findings, all []*musterv1.Expiration) string {
 		switch {
 		case temporary || f.Now.Before(due):
 		case f.Now.Before(end):
-			out.add(warning, e.GetGroup(), action, "%s expires in %s", what, span(end.Sub(f.Now)))
+			out.addRemedy(warning, e.GetGroup(), remedy{action: action}, "%s expires in %s", what, span(end.Sub(f.Now))).Objects = objects(e.GetObject())
 		default:
-			out.add(failure, e.GetGroup(), action, "%s expired %s ago", what, span(f.Now.Sub(end)))
+			out.addRemedy(failure, e.GetGroup(), remedy{action: action}, "%s expired %s ago", what, span(f.Now.Sub(end))).Objects = objects(e.GetObject())
 		}
 	}
 	scope := "nothing"

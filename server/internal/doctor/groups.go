@@ -23,8 +23,9 @@ const staleAfter = 30 * time.Second
 
 // problem is something that several data planes of a group can have in common.
 type problem struct {
-	severity               musterv1.Severity
-	group, message, action string
+	severity       musterv1.Severity
+	group, message string
+	remedy
 }
 
 // affected collects the names that have each problem.
@@ -32,14 +33,22 @@ type affected map[problem][]string
 
 func (a affected) add(name string, p problem) { a[p] = append(a[p], name) }
 
-// report adds one finding for each problem.
-func (a affected) report(out *findings, noun string) {
+// dataPlaneNoun is the noun for which report links the names.
+const dataPlaneNoun = "data plane"
+
+// report adds one finding for each problem, and returns them.
+func (a affected) report(out *findings, noun string) map[problem]*musterv1.Finding {
+	added := map[problem]*musterv1.Finding{}
 	for _, p := range slices.SortedFunc(maps.Keys(a), func(x, y problem) int {
 		return cmp.Or(cmp.Compare(x.group, y.group), cmp.Compare(x.message, y.message))
 	}) {
 		names := slices.Compact(slices.Sorted(slices.Values(a[p])))
-		out.add(p.severity, p.group, p.action, "%s (%s) %s", count(len(names), noun), some(names), p.message)
+		added[p] = out.addRemedy(p.severity, p.group, p.remedy, "%s (%s) %s", count(len(names), noun), some(names), p.message)
+		if noun == dataPlaneNoun {
+			added[p].DataPlanes = names[:min(len(names), maxNames)]
+		}
 	}
+	return added
 }
 
 func connected(dp *musterv1.DataPlane) bool {
@@ -50,9 +59,10 @@ func connected(dp *musterv1.DataPlane) bool {
 func offline(group string, reason musterv1.OfflineReason) (p problem, found bool) {
 	status := "muster dp status -g " + group
 	if reason == musterv1.OfflineReason_OFFLINE_REASON_REJECTED {
-		return problem{failure, group, "rejected when connecting", status + " has the reason and the remedy."}, true
+		return problem{failure, group, "rejected when connecting", remedy{status + " has the reason and the remedy.", "The list of data planes has the reason and the remedy.", dataPlanesPage}}, true
 	}
-	return problem{failure, group, "lost", "Check the process and its network. If it is gone for good, run muster dp forget -g " + group + " ID."},
+	const check = "Check the process and its network. If it is gone for good, "
+	return problem{failure, group, "lost", remedy{action: check + "run muster dp forget -g " + group + " ID.", inConsole: check + "choose Forget on its page."}},
 		reason != musterv1.OfflineReason_OFFLINE_REASON_STOPPED
 }
 
@@ -71,7 +81,7 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 			continue
 		}
 		live++
-		show := "Run muster dp show -g " + group + " ID."
+		show := remedy{action: "Run muster dp show -g " + group + " ID.", inConsole: "Its page has the details."}
 		if dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_STALE && dp.GetLag().AsDuration() >= staleAfter {
 			planes.add(dp.GetId(), problem{failure, group, "without the current revision for more than " + span(staleAfter), show})
 		}
@@ -86,13 +96,13 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 		if f.admittedSince(t) {
 			continue
 		}
-		strangers.add(cmp.Or(t.GetId(), t.GetAddress()), problem{warning, "", "refused at the xDS port within the last hour", "muster dp status -A has the reasons."})
+		strangers.add(cmp.Or(t.GetId(), t.GetAddress()), problem{warning, "", "refused at the xDS port within the last hour", remedy{"muster dp status -A has the reasons.", "The list of data planes has the reasons.", dataPlanesPage}})
 	}
 	f.offlineRelays().report(out, "relay")
-	planes.report(out, "data plane")
+	planes.report(out, dataPlaneNoun)
 	strangers.report(out, "client")
 	for _, s := range f.Fleet.GetShortfalls() {
-		out.add(failure, s.GetGroup(), "Start more, or lower the minimum with muster group update --min-data-planes.",
+		out.addRemedy(failure, s.GetGroup(), remedy{"Start more, or lower the minimum with muster group update --min-data-planes.", "Start more, or lower the minimum.", settingsPage},
 			"%s connected, but the group requires %d", count(int(s.GetConnected()), "data plane"), s.GetMinDataPlanes())
 	}
 	return count(live, "data plane") + " connected, none lost"
@@ -105,7 +115,7 @@ func (f *Facts) exposure(dp *musterv1.DataPlane) (p problem, found bool) {
 	if slices.Contains(dp.GetWarnings(), node.ExposedToUploads) {
 		return problem{
 			failure, group, "on an Envoy before 1.40 whose heap any client can use up with refused uploads",
-			"Upgrade to Envoy 1.40, run it below an agent without --shared-ssls, or write its bootstrap with --separate-ssls.",
+			remedy{action: "Upgrade to Envoy 1.40, run it below an agent without --shared-ssls, or write its bootstrap with --separate-ssls."},
 		}, true
 	}
 	silent := func(r *musterv1.Relay) bool {
@@ -113,7 +123,7 @@ func (f *Facts) exposure(dp *musterv1.DataPlane) (p problem, found bool) {
 	}
 	return problem{
 		failure, group, "on an Envoy before 1.40 whose heap any client can use up with refused uploads, unless it has --separate-ssls",
-		"Upgrade to Envoy 1.40, or upgrade its agent or relay, which is too old to tell.",
+		remedy{action: "Upgrade to Envoy 1.40, or upgrade its agent or relay, which is too old to tell."},
 	}, f.SharedTLS[group] && node.KeepsRefusedUploads(dp.GetUserAgent()) && slices.ContainsFunc(f.Relays[group], silent)
 }
 
@@ -162,6 +172,9 @@ func (f *Facts) offlineRelays() affected {
 			slices.Sort(groups)
 			p, _ = offline("GROUP", o.reason)
 			p.group, p.message = "", p.message+", in the groups "+some(groups)
+		}
+		if p.page == "" { // a relay has no page of its own
+			p.inConsole = ""
 		}
 		if found {
 			relays.add(o.id, p)
@@ -236,18 +249,20 @@ func (f *Facts) unreachableRelays() []string {
 
 func (f *Facts) checkObjects(out *findings) string {
 	for _, r := range f.Fleet.GetCompileReports() {
-		action := "Fix the object, roll back, or upgrade the server; muster dp status -g " + r.GetGroup() + " has the reasons."
+		const fix = "Fix the object, roll back, or upgrade the server; "
+		action := remedy{fix + "muster dp status -g " + r.GetGroup() + " has the reasons.", fix + "the page of the object or group has the reason.", historyPage}
 		if r.GetWithheld() != "" {
-			out.add(failure, r.GetGroup(), action, "revision %d is withheld", r.GetRevision()) // the reason may quote an object
+			out.addRemedy(failure, r.GetGroup(), action, "revision %d is withheld", r.GetRevision()) // the reason may quote an object
 			continue
 		}
 		var names []string
+		var keys []*musterv1.ResourceKey
 		for _, fault := range r.GetFaults()[:min(len(r.GetFaults()), maxNames)] {
-			names = append(names, display.Title(fault.GetObject()))
+			names, keys = append(names, display.Title(fault.GetObject())), append(keys, objects(fault.GetObject())...)
 		}
-		out.add(failure, r.GetGroup(), action, "%s cannot be served as stored: %s", count(int(r.GetTotal()), "object"), strings.Join(names, ", "))
+		out.addRemedy(failure, r.GetGroup(), action, "%s cannot be served as stored: %s", count(int(r.GetTotal()), "object"), strings.Join(names, ", ")).Objects = keys
 	}
-	refusing := affected{}
+	refusing, refused := affected{}, map[problem][]*musterv1.ResourceKey{}
 	for _, dp := range f.Fleet.GetDataPlanes() {
 		for _, r := range dp.GetRefusals() {
 			what := cmp.Or(r.GetResourceDisplayName(), r.GetResourceName())
@@ -255,14 +270,18 @@ func (f *Facts) checkObjects(out *findings) string {
 				what = display.Title(r.GetObjects()[0])
 			}
 			if connected(dp) {
-				refusing.add(dp.GetId(), problem{
+				p := problem{
 					failure, dp.GetGroup(), fmt.Sprintf("refused %s, of revision %d by %s", what, r.GetRevision(), cmp.Or(r.GetAuthor(), "an unknown author")),
-					"muster dp status -g " + dp.GetGroup() + " has the error. Fix the object, or run muster rollback.",
-				})
+					remedy{"muster dp status -g " + dp.GetGroup() + " has the error. Fix the object, or run muster rollback.", "The data plane's page has the error. Fix the object, or roll back.", historyPage},
+				}
+				refusing.add(dp.GetId(), p)
+				refused[p] = r.GetObjects()[:min(len(r.GetObjects()), 1)]
 			}
 		}
 	}
-	refusing.report(out, "data plane")
+	for p, finding := range refusing.report(out, dataPlaneNoun) {
+		finding.Objects = refused[p]
+	}
 	return "every object compiles, and no data plane refuses one"
 }
 
@@ -297,22 +316,23 @@ func (f *Facts) checkDependencies(out *findings) string {
 	failing := affected{}
 	for _, dp := range f.Fleet.GetDataPlanes() {
 		for _, d := range dp.GetFailingDependencies() {
-			p := problem{warning, dp.GetGroup(), "cannot use " + d.GetKind() + " " + d.GetAddress(), action(dp.GetGroup())}
+			p := problem{warning, dp.GetGroup(), "cannot use " + d.GetKind() + " " + d.GetAddress(), remedy{action: action(dp.GetGroup()), inConsole: "Check that service; the data plane's page has the cause."}}
 			if wire.IsOverload(d.GetKind()) {
 				p.message = "reached the limit on " + d.GetAddress() + ", and shed load"
 				p.action = "Add data planes, or raise the limit that muster dp status -g " + dp.GetGroup() + " names."
+				p.inConsole = "Add data planes, or raise the limit that the data plane's page names."
 			}
 			failing.add(dp.GetId(), p)
 		}
 	}
-	failing.report(out, "data plane")
+	failing.report(out, dataPlaneNoun)
 	relays, named := affected{}, map[[3]string]bool{} // each once, however many groups it serves
 	for _, group := range slices.Sorted(maps.Keys(f.Relays)) {
 		for _, r := range f.Relays[group] {
 			for _, d := range r.GetFailingDependencies() {
 				if key := [3]string{r.GetId(), d.GetKind(), d.GetAddress()}; !named[key] {
 					named[key] = true
-					relays.add(r.GetId(), problem{warning, group, "cannot use " + d.GetKind() + " " + d.GetAddress(), action(group)})
+					relays.add(r.GetId(), problem{warning, group, "cannot use " + d.GetKind() + " " + d.GetAddress(), remedy{action: action(group)}})
 				}
 			}
 		}

@@ -26,12 +26,12 @@ func (f *Facts) checkRollouts(out *findings) string {
 			if missedUndo(dp, r) {
 				cutOff.add(dp.GetId(), problem{
 					warning, dp.GetGroup(), fmt.Sprintf("lost during rollout %d, whose change was undone but may still be served there", r.GetId()),
-					"Reconnect or stop it, or take it out of the load balancer.",
+					remedy{action: "Reconnect or stop it, or take it out of the load balancer."},
 				})
 			}
 		}
 	}
-	cutOff.report(out, "data plane")
+	cutOff.report(out, dataPlaneNoun)
 	return "no rollout is overdue"
 }
 
@@ -57,7 +57,8 @@ func (f *Facts) checkStep(out *findings, group string, r *musterv1.Rollout) {
 	} else if r.GetDeadline() != nil {
 		more = "; it reverts in " + span(left)
 	}
-	out.add(warning, group, fmt.Sprintf(action, group), "rollout %d %s at step %d of %d, which began %s ago; until it ends, its objects cannot be changed%s",
+	out.addRemedy(warning, group, remedy{fmt.Sprintf(action, group), "See what it waits for, and let it go on or abort it.", rolloutPage},
+		"rollout %d %s at step %d of %d, which began %s ago; until it ends, its objects cannot be changed%s",
 		r.GetId(), state, r.GetStep()+1, len(steps), span(age), more)
 }
 

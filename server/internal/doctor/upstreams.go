@@ -21,21 +21,22 @@ type Upstreams struct {
 func (f *Facts) checkUpstreams(out *findings) string {
 	var checked, unchecked int
 	for _, g := range f.Upstreams {
-		action := "Check the nodes; muster upstream status -g " + g.Group + " lists them."
+		action := remedy{"Check the nodes; muster upstream status -g " + g.Group + " lists them.", "Check the nodes.", upstreamsPage}
 		for _, u := range g.Unhealthy {
 			severity := warning
 			if u.GetHealth() == musterv1.Health_HEALTH_DOWN {
 				severity = failure
 			}
-			out.add(severity, g.Group, action, "%s, for %s",
+			finding := out.addRemedy(severity, g.Group, action, "%s, for %s",
 				health.Phrase(u.GetTitle(), u.GetHealth(), u.GetAffectedDataPlanes(), len(g.Reports)), span(f.Now.Sub(u.GetSince().AsTime())))
+			finding.Objects = objects(u.GetSource())
 		}
 		unchecked += int(g.Unchecked)
 		switch {
 		case slices.ContainsFunc(g.Reports, health.Report.Complete):
 			checked += int(g.Checked)
 		case slices.ContainsFunc(g.Reports, func(r health.Report) bool { return r.Health != nil }):
-			out.add(warning, g.Group, action, "more upstreams may be down: data planes report only 64 nodes each")
+			out.addRemedy(warning, g.Group, action, "more upstreams may be down: data planes report only 64 nodes each")
 		case g.Checked > 0 && len(g.Reports) > 0:
 			out.add(warning, g.Group, "Run each Envoy below muster agent, which reports the results of its health checks.",
 				"the health of %s is unknown: no data plane reports it", count(int(g.Checked), "upstream"))
