@@ -56,9 +56,10 @@ services:
 - {name: blog, upstream: {nodes: [{host: 10.0.0.2, port: 80}]}}
 - {name: shop, upstream: {nodes: [{host: 10.0.0.3, port: 80}], checks: {active: {}}}}`)
 	inspect := musterv1.NewInspectServiceClient(n.conn)
-	listed := func() string {
+	listed := func(health ...musterv1.Health) string {
 		resp := must[*musterv1.ListResourcesResponse](t)(n.admin.ListResources(n.ctx(), &musterv1.ListResourcesRequest{
 			Group: "g", Kinds: []musterv1.Kind{musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE}, Order: musterv1.ListOrder_LIST_ORDER_NAME, Summaries: true,
+			Health: health,
 		}))
 		var rows []string
 		for _, r := range resp.GetResources() {
@@ -81,6 +82,9 @@ services:
 	testwait.Until(t, "the list has the report", func() bool { return listed() == "blog NOT_CHECKED, shop HEALTHY, till DOWN, pay DOWN" })
 	if got := n.finding("upstreams"); got != "SEVERITY_FAILURE service/till has no healthy node on 1 of 1 data planes, for 3 hours" {
 		t.Errorf("doctor: %s", got)
+	}
+	if got := listed(musterv1.Health_HEALTH_DOWN, musterv1.Health_HEALTH_NOT_CHECKED); got != "blog NOT_CHECKED, till DOWN, pay DOWN" {
+		t.Errorf("by health: %s", got)
 	}
 	summaries := must[*musterv1.ListGroupSummariesResponse](t)(musterv1.NewFleetServiceClient(n.conn).ListGroupSummaries(n.ctx(), &musterv1.ListGroupSummariesRequest{}))
 	if s := summaries.GetSummaries()[0]; s.GetDownUpstreams() != 1 || s.GetDegradedUpstreams() != 0 {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"iter"
 	"slices"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -21,16 +22,35 @@ func (s *Service) pageInOrder(g *state.Group, kinds []musterv1.Kind, req *muster
 	}
 	var entries []*state.Entry
 	var err error
-	if req.GetParent() != "" || selectsSingly(req) {
+	switch {
+	case req.GetParent() != "" || selectsSingly(req):
 		for _, kind := range kinds {
 			entries = slices.AppendSeq(entries, s.selected(g, view, g.Revision(), kind, req, ""))
 		}
-		entries, err = listing.InOrder(view, slices.Values(entries), kinds, req, resp)
-	} else {
+		entries, err = listing.InOrder(view, s.withHealth(g, slices.Values(entries), req.GetHealth()), kinds, req, resp)
+	case len(req.GetHealth()) > 0: // of all kinds, for the counts
+		entries, err = listing.InOrder(view, s.withHealth(g, view.Entries(), req.GetHealth()), kinds, req, resp)
+	default:
 		entries, err = s.indexesOf(g).orders[order].Page(g, kinds, req, resp)
 	}
 	if err != nil {
 		return view, nil, errPageToken()
 	}
 	return view, entries, nil
+}
+
+// withHealth yields the entries whose summary has one of the states; without states, all.
+func (s *Service) withHealth(g *state.Group, entries iter.Seq[*state.Entry], states []musterv1.Health) iter.Seq[*state.Entry] {
+	if len(states) == 0 {
+		return entries
+	}
+	upstreams, states := s.healthOf(g.ID()), slices.Compact(slices.Sorted(slices.Values(states)))
+	return func(yield func(*state.Entry) bool) {
+		for e := range entries {
+			h, _ := upstreams.Object(e.Key)
+			if _, wanted := slices.BinarySearch(states, h); wanted && !yield(e) {
+				return
+			}
+		}
+	}
 }

@@ -169,6 +169,9 @@ func (s *Service) pageByID(g *state.Group, kinds []musterv1.Kind, req *musterv1.
 	if req.GetDescending() {
 		return state.View{}, nil, &state.InvalidError{Field: "descending", Reason: "needs an order"}
 	}
+	if len(req.GetHealth()) > 0 {
+		return state.View{}, nil, &state.InvalidError{Field: "health", Reason: "needs an order"}
+	}
 	if req.GetOffset() > 0 {
 		return state.View{}, nil, &state.InvalidError{Field: "offset", Reason: "needs an order"}
 	}

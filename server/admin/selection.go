@@ -38,15 +38,25 @@ func (s *Service) selected(g *state.Group, view state.View, revision uint64, kin
 	}
 	ids := slices.Clone(req.GetIds())
 	if len(req.GetNames()) > 0 {
-		candidates, wanted, terms := view.All(kind), map[string]bool{}, []string(nil)
-		for _, name := range req.GetNames() {
-			wanted[name], terms = true, append(terms, listing.NameTerm(name))
+		// wanted has the texts of the request, by the display names that each may mean.
+		candidates, wanted, terms := view.All(kind), map[string][]string{}, []string(nil)
+		for _, text := range req.GetNames() {
+			for _, name := range display.Candidates(text) {
+				wanted[name], terms = append(wanted[name], text), append(terms, listing.NameTerm(name))
+			}
 		}
 		if revision == g.Revision() {
 			candidates = s.indexesOf(g).names.Find(g, g, terms)
 		}
+		names := display.Among(func(key resource.Key) *musterv1.Resource {
+			if e, found := view.Get(key); found {
+				return e.Resource
+			}
+			return nil
+		})
 		for e := range candidates {
-			if e.Key.Kind == kind && slices.ContainsFunc(display.Names(e.Resource), func(name string) bool { return wanted[name] }) {
+			selects := func(text string) bool { return names.Selects(text, e.Resource) }
+			if e.Key.Kind == kind && slices.ContainsFunc(display.Names(e.Resource), func(name string) bool { return slices.ContainsFunc(wanted[name], selects) }) {
 				ids = append(ids, e.Key.ID)
 			}
 		}

@@ -47,6 +47,7 @@ func TestListResources_SelectsAndOrders(t *testing.T) {
 	for req, want := range map[*musterv1.ListResourcesRequest]string{
 		{Ids: []string{"z", "s", "none", "z"}, PageSize: 2}:                "service/s,route/s|route/z",
 		{Ids: []string{"g"}, Names: []string{long, "g", "old"}}:            "route/longlo,route/g",
+		{Names: []string{"st/ss", "s/s", "none/g"}}:                        "route/ss",
 		{Names: []string{"long", "LONG", "ol"}}:                            "",
 		{Names: []string{"old", "g"}, Revision: 2}:                         "route/old",
 		{Ids: []string{"z", "g"}, Order: byCreation}:                       "route/z,route/g",
@@ -65,6 +66,7 @@ func TestListResources_SelectsAndOrders(t *testing.T) {
 		{Ids: []string{"a"}, Parent: "s"},
 		{Names: []string{"a"}, Counts: true},
 		{Offset: 1},
+		{Health: []musterv1.Health{musterv1.Health_HEALTH_DOWN}},
 		{Offset: 1, Order: byID, PageToken: "PgMDAGc"},
 		{Order: byCreation + 1},
 		{Order: -1},

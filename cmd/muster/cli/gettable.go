@@ -46,7 +46,7 @@ func resourceRows(stored, all []*musterv1.StoredResource, names display.Namer) [
 	for i := range rows {
 		row := &rows[i]
 		if named := (resource.Key{Kind: row.key.Kind, ID: row.label}); named != row.key && uses[named] > 1 {
-			if longer := withService(row.GetResource(), names); longer != "" {
+			if longer := names.WithService(row.GetResource()); longer != "" {
 				row.label = longer
 			} else if ids[named] { // commands would take the name for that other object
 				row.label = row.key.ID

@@ -85,14 +85,8 @@ func (c *client) find(ctx context.Context, key resource.Key, revision uint64, re
 	if status.Code(err) != codes.NotFound {
 		return resp.GetResource(), err
 	}
-	names := []string{key.ID} // and what may follow the name of a service
-	for rest, found := key.ID, true; found && len(names) < plan.MaxSelected; {
-		if _, rest, found = strings.Cut(rest, "/"); found {
-			names = append(names, rest)
-		}
-	}
 	stored, _, lerr := c.pages(ctx, &musterv1.ListResourcesRequest{
-		Group: c.Group, Kinds: []musterv1.Kind{key.Kind}, Names: names, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale,
+		Group: c.Group, Kinds: []musterv1.Kind{key.Kind}, Names: display.Candidates(key.ID), Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale,
 	})
 	if lerr != nil {
 		return nil, err
@@ -121,7 +115,7 @@ func (c *client) warnOfNamesakes(ctx context.Context, key resource.Key) {
 func choose(key resource.Key, among []*musterv1.StoredResource, names display.Namer, notFound error) (*musterv1.StoredResource, error) {
 	var found []*musterv1.StoredResource
 	for _, sr := range among {
-		if r := sr.GetResource(); display.Is(r, key.ID) || strings.HasSuffix(key.ID, "/"+display.Name(r)) && withService(r, names) == key.ID {
+		if names.Selects(key.ID, sr.GetResource()) {
 			found = append(found, sr)
 		}
 	}
@@ -132,7 +126,7 @@ func choose(key resource.Key, among []*musterv1.StoredResource, names display.Na
 		return found[0], nil
 	}
 	uses := map[string]int{key.ID: 1, "": 1}
-	longer := each(found, func(sr *musterv1.StoredResource) string { return withService(sr.GetResource(), names) })
+	longer := each(found, func(sr *musterv1.StoredResource) string { return names.WithService(sr.GetResource()) })
 	for _, name := range longer {
 		uses[name]++
 	}
@@ -147,15 +141,6 @@ func choose(key resource.Key, among []*musterv1.StoredResource, names display.Na
 		Err: fmt.Errorf("%s is ambiguous, %d objects have this name: %s", key, len(found), firstFew(longer)),
 		Try: "one of these; muster get " + resource.KindPlural(key.Kind) + " -o json has all objects with their ids",
 	}
-}
-
-// withService returns `SERVICE/NAME` for a route or stream route of a service, and "" for other objects.
-func withService(r *musterv1.Resource, names display.Namer) string {
-	service := r.GetRoute().GetServiceId() + r.GetStreamRoute().GetServiceId()
-	if service == "" {
-		return ""
-	}
-	return names.Name(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: service}) + "/" + display.Name(r)
 }
 
 // parseKey reads KIND/ID or KIND/NAME. Unlike an id, a name may have slashes.

@@ -1310,8 +1310,11 @@ type ListResourcesRequest struct {
 	// Only resources with one of these ids or `names`, at most 1,000 in all. Such a list does not take longer in a
 	// large group. Neither can be combined with `parent`. Servers below level 5 ignore both.
 	Ids []string `protobuf:"bytes,54,rep,name=ids,proto3" json:"ids,omitempty"`
-	// Display names, as they are shown or unshortened.
-	Names         []string `protobuf:"bytes,55,rep,name=names,proto3" json:"names,omitempty"`
+	// Display names, as they are shown or unshortened. From level 6 on, a route's may follow its service's and a slash.
+	Names []string `protobuf:"bytes,55,rep,name=names,proto3" json:"names,omitempty"`
+	// With an order: only resources whose summary has one of these states. It applies to `counts` too. Servers below
+	// level 6 ignore it.
+	Health        []Health `protobuf:"varint,65,rep,packed,name=health,proto3,enum=muster.v1.Health" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1468,6 +1471,13 @@ func (x *ListResourcesRequest) GetIds() []string {
 func (x *ListResourcesRequest) GetNames() []string {
 	if x != nil {
 		return x.Names
+	}
+	return nil
+}
+
+func (x *ListResourcesRequest) GetHealth() []Health {
+	if x != nil {
+		return x.Health
 	}
 	return nil
 }
@@ -2262,7 +2272,7 @@ var File_muster_v1_admin_proto protoreflect.FileDescriptor
 
 const file_muster_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/admin.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/group.proto\x1a\x19muster/v1/resources.proto\"[\n" +
+	"\x15muster/v1/admin.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/group.proto\x1a\x17muster/v1/objects.proto\x1a\x19muster/v1/resources.proto\"[\n" +
 	"\x12CreateGroupRequest\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12\x1d\n" +
 	"\n" +
@@ -2349,7 +2359,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x13GetResourceResponse\x125\n" +
 	"\bresource\x18\x01 \x01(\v2\x19.muster.v1.StoredResourceR\bresource\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
-	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\"\x90\x04\n" +
+	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\"\xbb\x04\n" +
 	"\x14ListResourcesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12%\n" +
 	"\x05kinds\x18\x02 \x03(\x0e2\x0f.muster.v1.KindR\x05kinds\x12\x16\n" +
@@ -2371,7 +2381,8 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\tsummaries\x184 \x01(\bR\tsummaries\x12\x16\n" +
 	"\x06offset\x185 \x01(\rR\x06offset\x12\x10\n" +
 	"\x03ids\x186 \x03(\tR\x03ids\x12\x14\n" +
-	"\x05names\x187 \x03(\tR\x05names\"\xf3\x02\n" +
+	"\x05names\x187 \x03(\tR\x05names\x12)\n" +
+	"\x06health\x18A \x03(\x0e2\x11.muster.v1.HealthR\x06health\"\xf3\x02\n" +
 	"\x15ListResourcesResponse\x127\n" +
 	"\tresources\x18\x01 \x03(\v2\x19.muster.v1.StoredResourceR\tresources\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12&\n" +
@@ -2520,7 +2531,8 @@ var file_muster_v1_admin_proto_goTypes = []any{
 	(*ResourceChange)(nil),        // 36: muster.v1.ResourceChange
 	(*StoredResource)(nil),        // 37: muster.v1.StoredResource
 	(Kind)(0),                     // 38: muster.v1.Kind
-	(*Revision)(nil),              // 39: muster.v1.Revision
+	(Health)(0),                   // 39: muster.v1.Health
+	(*Revision)(nil),              // 40: muster.v1.Revision
 }
 var file_muster_v1_admin_proto_depIdxs = []int32{
 	32, // 0: muster.v1.CreateGroupRequest.group:type_name -> muster.v1.Group
@@ -2543,46 +2555,47 @@ var file_muster_v1_admin_proto_depIdxs = []int32{
 	37, // 17: muster.v1.GetResourceResponse.resource:type_name -> muster.v1.StoredResource
 	38, // 18: muster.v1.ListResourcesRequest.kinds:type_name -> muster.v1.Kind
 	0,  // 19: muster.v1.ListResourcesRequest.order:type_name -> muster.v1.ListOrder
-	37, // 20: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
-	30, // 21: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
-	35, // 22: muster.v1.ListRevisionsRequest.object:type_name -> muster.v1.ResourceKey
-	39, // 23: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
-	31, // 24: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
-	36, // 25: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
-	36, // 26: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
-	16, // 27: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
-	29, // 28: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
-	1,  // 29: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
-	3,  // 30: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
-	5,  // 31: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
-	7,  // 32: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
-	9,  // 33: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
-	11, // 34: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
-	13, // 35: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
-	17, // 36: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
-	19, // 37: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
-	21, // 38: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
-	23, // 39: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
-	25, // 40: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
-	27, // 41: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
-	2,  // 42: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
-	4,  // 43: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
-	6,  // 44: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
-	8,  // 45: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
-	10, // 46: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
-	15, // 47: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
-	14, // 48: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
-	18, // 49: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
-	20, // 50: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
-	22, // 51: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
-	24, // 52: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
-	26, // 53: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
-	28, // 54: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
-	42, // [42:55] is the sub-list for method output_type
-	29, // [29:42] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	39, // 20: muster.v1.ListResourcesRequest.health:type_name -> muster.v1.Health
+	37, // 21: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
+	30, // 22: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
+	35, // 23: muster.v1.ListRevisionsRequest.object:type_name -> muster.v1.ResourceKey
+	40, // 24: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
+	31, // 25: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
+	36, // 26: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
+	36, // 27: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
+	16, // 28: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
+	29, // 29: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
+	1,  // 30: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
+	3,  // 31: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
+	5,  // 32: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
+	7,  // 33: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
+	9,  // 34: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
+	11, // 35: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
+	13, // 36: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
+	17, // 37: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
+	19, // 38: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
+	21, // 39: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
+	23, // 40: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
+	25, // 41: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
+	27, // 42: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
+	2,  // 43: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
+	4,  // 44: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
+	6,  // 45: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
+	8,  // 46: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
+	10, // 47: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
+	15, // 48: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
+	14, // 49: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
+	18, // 50: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
+	20, // 51: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
+	22, // 52: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
+	24, // 53: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
+	26, // 54: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
+	28, // 55: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
+	43, // [43:56] is the sub-list for method output_type
+	30, // [30:43] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_admin_proto_init() }
@@ -2591,6 +2604,7 @@ func file_muster_v1_admin_proto_init() {
 		return
 	}
 	file_muster_v1_group_proto_init()
+	file_muster_v1_objects_proto_init()
 	file_muster_v1_resources_proto_init()
 	file_muster_v1_admin_proto_msgTypes[10].OneofWrappers = []any{}
 	file_muster_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
