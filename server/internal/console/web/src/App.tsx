@@ -1,6 +1,6 @@
 // The frame of every view: top bar, navigation, and the banners about the connection.
 import { effect, signal } from "@preact/signals";
-import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
+import { useEffect, useErrorBoundary, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { useAction } from "./api/hooks";
 import { root, token } from "./api/http";
 import { asOf, connected, hasLeader, summaries } from "./api/live";
@@ -15,7 +15,7 @@ import { Audit } from "./pages/Audit";
 import { Overview } from "./pages/Overview";
 import { SignIn } from "./pages/SignIn";
 import { sections } from "./places";
-import { groupUrl, pageUrl, param, segments, url } from "./router";
+import { groupUrl, navigate, pageUrl, param, segments, url, withParams } from "./router";
 import { Breadcrumbs, ManualLink } from "./ui/Breadcrumbs";
 import { Banner, Empty, Failure, Header } from "./ui/Page";
 import { Status } from "./ui/Status";
@@ -161,10 +161,26 @@ function Navigation({ open }: { open: boolean }) {
   );
 }
 
+/** Returns the URL with the group's id, if it has the group's name instead. */
+function withGroupId(): string | undefined {
+  const [section, inPath, ...rest] = segments.value;
+  const name = section === "groups" ? inPath : param("group");
+  if (!name || summaries.value?.has(name)) return undefined;
+  const id = [...(summaries.value?.values() ?? [])].find(({ group }) => group?.name === name)?.group?.id;
+  if (!id) return undefined;
+  if (section !== "groups") return withParams({ group: id });
+  return groupUrl(id, rest.map((segment) => `/${encodeURIComponent(segment)}`).join("")) + url.value.search;
+}
+
 function View() {
   const [error] = useErrorBoundary();
   const [section, id, ...rest] = segments.value;
+  const canonical = withGroupId();
+  useLayoutEffect(() => {
+    if (canonical) navigate(canonical, { replace: true });
+  }, [canonical]);
   if (error) return <Failure error={error} />;
+  if (canonical) return null;
   if (section === "groups" && id) return <GroupPage id={id} path={rest} />;
   switch (section) {
     case undefined:

@@ -158,6 +158,24 @@ test("services are in the order of their names, with their health", async () => 
   await eventually(async () => assert.deepEqual(await cells("Objects", 1), sorted.toReversed().slice(0, 100)));
 });
 
+test("the health filter finds the services that are down or degraded", async () => {
+  await open("groups/default?kind=service");
+  const listed = (...want: string[]) => eventually(async () => assert.deepEqual(await cells("Objects", 1), want));
+  await page.getByRole("combobox", { name: "Health" }).selectOption("down or degraded");
+  await listed("billing-api", "catalog-api");
+  await page.getByRole("link", { name: "Routes 4", exact: true }).waitFor();
+  await look("services-unhealthy", false);
+  await page.getByRole("combobox", { name: "Health" }).selectOption("degraded");
+  await listed("catalog-api");
+  await page.getByRole("searchbox").fill("billing");
+  await see(page, "No object matches");
+  await open("groups/default?kind=service&health=not-checked");
+  await see(page, /1–100 of 1\d\d/);
+  await link(page, "Next").click();
+  await see(page, /101–1\d\d of/);
+  assert.deepEqual([...new Set(await cells("Objects", 2))], ["not checked"]);
+});
+
 test("every page is live, and leads to its neighbours", async () => {
   await open("groups/default?kind=service");
   await link(page, "Next").click();

@@ -48,11 +48,13 @@ export class ApiError extends Error {
 
 export const hasCode = (error: unknown, code: number) => error instanceof ApiError && error.code === code;
 
-export type Query = Record<string, string | number | boolean | null | undefined>;
+export type Query = Record<string, string | string[] | number | boolean | null | undefined>;
 
-/** Returns `?a=1`, without the parameters that are null or undefined. */
+/** Returns `?a=1`, without the parameters that are null or undefined. A list repeats its parameter. */
 export function queryString(query: Query = {}): string {
-  const text = new URLSearchParams(Object.entries(query).flatMap(([name, value]) => (value == null ? [] : [[name, `${value}`]])));
+  const text = new URLSearchParams(
+    Object.entries(query).flatMap(([name, value]) => [value ?? []].flat().map((one) => [name, `${one}`])),
+  );
   return text.size ? `?${text}` : "";
 }
 

@@ -43,7 +43,8 @@ export function Upstreams({ group }: { group: string }) {
                   ? `Of ${plural(reporting + unknown, "data plane")}, ${number(unknown)} sent no report or an incomplete one,`
                   : `Reported by ${plural(reporting, "data plane")},`}{" "}
                 for {plural(checked_upstreams, "upstream")} with health checks.
-                {unchecked_upstreams && ` Not checked: ${plural(unchecked_upstreams, "upstream")}.`}
+                {unchecked_upstreams &&
+                  ` Not checked, and listed only while connections fail: ${plural(unchecked_upstreams, "upstream")}.`}
                 {down && down_total > down.length && ` ${number(down_total - down.length)} more nodes are down.`}
               </p>
               {down ? (
@@ -61,7 +62,9 @@ export function Upstreams({ group }: { group: string }) {
                     {
                       title: "Reason",
                       cell: (node) => (
-                        <Status tone="bad">{node.reasons?.map((r) => enumWord(r, "DOWN_REASON_")).join(", ")}</Status>
+                        <Status tone="bad">
+                          {node.reasons?.map((r) => enumWord(r, "DOWN_REASON_").replace("-", " ")).join(", ")}
+                        </Status>
                       ),
                     },
                     { title: "Since", class: "optional", cell: (node) => <Time at={node.since} /> },
@@ -74,7 +77,7 @@ export function Upstreams({ group }: { group: string }) {
                 />
               ) : (
                 <Empty title="No node is reported down">
-                  To find failing nodes, give each upstream a health check in its field checks.
+                  To find failing nodes before requests do, give each upstream a health check in its field checks.
                 </Empty>
               )}
             </>

@@ -7,6 +7,7 @@ import { DataPlanePage } from "../fleet/DataPlanePage";
 import { DataPlanes } from "../fleet/DataPlanes";
 import { Upstreams } from "../fleet/Upstreams";
 import { rev } from "../format";
+import { Named } from "../objects/Named";
 import { groupViews, tabPath } from "../places";
 import { RolloutMark } from "../rollout/marks";
 import { RolloutPage } from "../rollout/RolloutPage";
@@ -81,10 +82,15 @@ export function GroupPage({ id, path }: { id: string; path: string[] }) {
   );
 }
 
-function View({ id, group, path: [view = "objects", first, second] }: { id: string; group: Group; path: string[] }) {
+function View({ id, group, path: [view = "objects", first, ...rest] }: { id: string; group: Group; path: string[] }) {
   switch (view) {
     case "objects":
-      return first && second ? <ObjectPage group={id} kind={first} id={second} /> : <Objects group={id} />;
+      if (!first || rest.length === 0) return <Objects group={id} />;
+      return (
+        <Named group={id} kind={first} name={rest.join("/")}>
+          {(found) => <ObjectPage group={id} kind={first} id={found} />}
+        </Named>
+      );
     case "new":
       return <NewObject group={id} />;
     case "plugins":

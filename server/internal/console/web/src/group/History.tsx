@@ -2,8 +2,9 @@ import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import { command, number, plural, rev } from "../format";
 import { titleOf } from "../objects";
+import { Named } from "../objects/Named";
 import { RolloutEventLink } from "../rollout/marks";
-import { groupUrl, navigate, param, revisionUrl } from "../router";
+import { groupUrl, navigate, param, revisionUrl, withParams } from "../router";
 import { Search } from "../ui/Filters";
 import { valuesOf } from "../ui/Form";
 import { Banner, Command, Empty, Loaded, Panel, Time, useTitle } from "../ui/Page";
@@ -55,7 +56,18 @@ function Compare({ group, from, to }: { group: string; from: string; to: string 
 }
 
 export function History({ group }: { group: string }) {
-  const object = { "object.kind": param("kind"), "object.id": param("id") };
+  const [kind, name] = [param("kind"), param("id")];
+  if (!kind || !name) return <Revisions group={group} />;
+  // A deleted object still has a history.
+  return (
+    <Named key={`${kind}/${name}`} absent group={group} kind={kind} name={name} href={(id) => withParams({ id })}>
+      {(id) => <Revisions group={group} kind={kind} id={id} />}
+    </Named>
+  );
+}
+
+function Revisions({ group, kind, id }: { group: string; kind?: string; id?: string }) {
+  const object = { "object.kind": kind, "object.id": id };
   const query = { ...object, search: param("q"), limit: pageSize, max_changes: 3, page_token: param("page") };
   async function load() {
     const page = await api.revisions(group, query);
@@ -69,7 +81,7 @@ export function History({ group }: { group: string }) {
       <Panel>
         <div class="toolbar">
           <Search label="Search author, message or object" />
-          {object["object.id"] && (
+          {id && (
             <span class="muted">
               Revisions of one object. <a href={groupUrl(group, "/history")}>Show all</a>
             </span>

@@ -1,6 +1,7 @@
 import { RefusalBanners, useRefusals } from "../fleet/Refusals";
 import { command } from "../format";
 import { kinds } from "../objects";
+import { HealthSelect } from "../objects/Health";
 import { ObjectList, useObjects } from "../objects/ObjectList";
 import { groupUrl, param } from "../router";
 import { Facet, Search } from "../ui/Filters";
@@ -24,6 +25,7 @@ export function Objects({ group }: { group: string }) {
       <Panel>
         <div class="toolbar">
           <Search label="Search name, host, path, plugin or label" />
+          <HealthSelect />
           <div class="actions">{create}</div>
         </div>
         <nav class="toolbar facets" aria-label="Kinds">
@@ -42,6 +44,8 @@ export function Objects({ group }: { group: string }) {
           {(page) =>
             page.total ? (
               <ObjectList group={group} label="Objects" kind={kind} list={page} refusals={refusals} />
+            ) : param("health") ? (
+              <Empty title="No object matches">None has this health. Only services, routes and upstreams have one.</Empty>
             ) : search ? (
               <Empty title="No object matches">Every word must occur in a name, host, path, node, plugin or label.</Empty>
             ) : !create ? (

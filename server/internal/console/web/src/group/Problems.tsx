@@ -22,7 +22,8 @@ function candidates(summary: Summary): Problem[] {
   const { nacked = 0, stale = 0 } = summary.data_planes ?? {};
   const { uncompiled_objects: uncompiled = 0, offline_relays: relays = 0 } = summary;
   const { down_upstreams: down = 0, degraded_upstreams: degraded = 0 } = summary;
-  const missing = Math.max(0, (summary.group?.min_data_planes ?? 0) - connectedOf(summary.data_planes));
+  const connected = connectedOf(summary.data_planes);
+  const missing = Math.max(0, (summary.group?.min_data_planes ?? 0) - connected);
   return [
     { tone: "bad", count: summary.withheld ? 1 : 0, text: "not published" },
     { tone: "bad", count: down, text: `${plural(down, "upstream")} down`, view: "/upstreams" },
@@ -31,7 +32,7 @@ function candidates(summary: Summary): Problem[] {
     { tone: "bad", count: missing, text: `${number(missing)} below the minimum` },
     { tone: "warn", count: degraded, text: `${plural(degraded, "upstream")} degraded`, view: "/upstreams" },
     { tone: "warn", count: stale, text: `${number(stale)} stale`, state: "stale" },
-    { tone: "off", count: lostOf(summary), text: `${number(lostOf(summary))} lost`, state: "offline" },
+    { tone: connected ? "off" : "bad", count: lostOf(summary), text: `${number(lostOf(summary))} lost`, state: "offline" },
     { tone: "off", count: relays, text: `${plural(relays, "relay")} offline` },
   ];
 }

@@ -1,6 +1,8 @@
 // The health of upstreams and their nodes, and the expiry of certificates.
 import type { Health, ObjectSummary, TracedUpstream } from "../api/types";
 import { absoluteTime, now, plural, relativeTime } from "../format";
+import { param } from "../router";
+import { Select } from "../ui/Filters";
 import { Status, type Tone } from "../ui/Status";
 import { ObjectLink } from "./ObjectLink";
 
@@ -9,10 +11,32 @@ const states: Partial<Record<Health, { tone: Tone; word: string; meaning: string
   HEALTH_DEGRADED: { tone: "warn", word: "degraded", meaning: "Some nodes are down" },
   HEALTH_HEALTHY: { tone: "ok", word: "healthy", meaning: "No node is down" },
   HEALTH_UNKNOWN: { tone: "off", word: "unknown", meaning: "No data plane reports the results of its health checks" },
-  HEALTH_NOT_CHECKED: { tone: "off", word: "not checked", meaning: "It has no health check" },
+  HEALTH_NOT_CHECKED: {
+    tone: "off",
+    word: "not checked",
+    meaning: "It has no health check, and no connections are known to fail",
+  },
 };
 
 export const toneOf = (health?: Health) => (health && states[health]?.tone) ?? "off";
+
+/** The values of the URL's parameter `health`, each with its text and the states that it selects. */
+const filters: [string, string, Health[]][] = [
+  ["unhealthy", "down or degraded", ["HEALTH_DOWN", "HEALTH_DEGRADED"]],
+  ...Object.entries(states).map(([health, { word }]): [string, string, Health[]] => [
+    word.replace(" ", "-"),
+    word,
+    [health as Health],
+  ]),
+];
+
+/** Returns the states that the URL selects. The server refuses a value that is none. */
+export function wantedHealth(): string[] | undefined {
+  const value = param("health");
+  return value ? (filters.find(([name]) => name === value)?.[2] ?? [value]) : undefined;
+}
+
+export const HealthSelect = () => <Select label="Health" name="health" options={filters.map(([value, text]) => [value, text])} />;
 
 export function HealthMark({ of }: { of?: Health }) {
   const state = of && states[of];

@@ -10,7 +10,7 @@ import { Tags } from "../ui/Page";
 import { Pager } from "../ui/Pager";
 import { Status } from "../ui/Status";
 import { type Column, pageSize, Table } from "../ui/Table";
-import { Expiry, HealthMark } from "./Health";
+import { Expiry, HealthMark, wantedHealth } from "./Health";
 import { ObjectLink } from "./ObjectLink";
 
 /** Loads the page and order that the URL names. */
@@ -24,6 +24,7 @@ export function useObjects(
     kinds: kind,
     order: kind === "ssl" && sort.endsWith("expiry") ? "expiry" : "name",
     descending: sort.startsWith("-"),
+    health: wantedHealth(),
     settings: true,
     counts: true,
     summaries: true,

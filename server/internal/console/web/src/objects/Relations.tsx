@@ -6,8 +6,8 @@ import { enumWord, number, rev } from "../format";
 import { versionOf } from "../group/state";
 import { kindOf, kinds, titleOf } from "../objects";
 import { groupUrl, revisionUrl } from "../router";
-import { Facts, Loaded, Panel, Time } from "../ui/Page";
-import { Expiry } from "./Health";
+import { Empty, Facts, Loaded, Panel, Time } from "../ui/Page";
+import { Expiry, HealthSelect } from "./Health";
 import { ObjectLink } from "./ObjectLink";
 import { ObjectList, useObjects } from "./ObjectList";
 
@@ -45,9 +45,15 @@ function MemberList({
   const list = useObjects(group, kind, { parent, page_size: 20 });
   const title = kinds[kind]?.title ?? kind;
   return (
-    <Panel title={title}>
+    <Panel title={title} actions={kind !== "credential" && <HealthSelect />}>
       <Loaded query={list}>
-        {(list) => <ObjectList members group={group} label={title} kind={kind} list={list} refusals={refusals} />}
+        {(list) =>
+          list.total ? (
+            <ObjectList members group={group} label={title} kind={kind} list={list} refusals={refusals} />
+          ) : (
+            <Empty title="No object matches" />
+          )
+        }
       </Loaded>
     </Panel>
   );

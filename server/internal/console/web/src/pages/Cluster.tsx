@@ -2,13 +2,14 @@
 import type { ComponentChildren } from "preact";
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
-import type { Diagnosis, Peer } from "../api/types";
+import type { Peer } from "../api/types";
 import { mergeRelays, RelayStatus } from "../fleet/relays";
-import { every, number, plural } from "../format";
-import { groupUrl, pageUrl } from "../router";
+import { every, number } from "../format";
+import { pageUrl } from "../router";
 import { Loaded, Panel } from "../ui/Page";
 import { Status } from "../ui/Status";
 import { Table } from "../ui/Table";
+import { Findings } from "./Findings";
 import { Costs, Expirations, Safeguards } from "./OnCall";
 
 export function Stat({
@@ -126,40 +127,4 @@ function PeerStatus({ of: peer }: { of: Peer }) {
   if (!peer.reachable) return <Status tone="bad">unreachable</Status>;
   if (peer.disk_full) return <Status tone="bad">disk full</Status>;
   return peer.ready ? <Status tone="ok">ready</Status> : <Status tone="warn">{peer.not_ready_reason || "not ready"}</Status>;
-}
-
-function Findings({ diagnosis: { findings = [] } }: { diagnosis: Diagnosis }) {
-  const problems = findings.filter((finding) => finding.severity !== "SEVERITY_OK");
-  const passed = findings.filter((finding) => finding.severity === "SEVERITY_OK");
-  return (
-    <ul class="list">
-      {problems.map(({ severity, check, group, message = "", action = "" }) => (
-        <li key={`${check} ${group} ${message}`}>
-          <div class="inline">
-            <Status tone={severity === "SEVERITY_FAILURE" ? "bad" : "warn"}>
-              {severity === "SEVERITY_FAILURE" ? "Failure" : "Warning"}: {check}
-            </Status>
-            {group && <a href={groupUrl(group)}>{group}</a>}
-          </div>
-          <div>{message}</div>
-          <div class="muted">To do: {action}</div>
-        </li>
-      ))}
-      <li>
-        <details open={problems.length === 0}>
-          <summary>
-            <Status tone="ok">{plural(passed.length, "check")} passed</Status>
-          </summary>
-          <dl class="facts">
-            {passed.map(({ check, message }) => (
-              <div key={`${check} ${message}`}>
-                <dt>{check}</dt>
-                <dd>{message}</dd>
-              </div>
-            ))}
-          </dl>
-        </details>
-      </li>
-    </ul>
-  );
 }

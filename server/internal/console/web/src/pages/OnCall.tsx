@@ -3,13 +3,14 @@ import { summaries } from "../api/live";
 import type { Diagnosis } from "../api/types";
 import { milliseconds } from "../fleet/relays";
 import { bytes, capitalize, duration, now, number } from "../format";
+import { ObjectLink } from "../objects/ObjectLink";
 import { manualUrl } from "../places";
 import { groupUrl } from "../router";
 import { Facts, Panel, Time } from "../ui/Page";
 import { Status } from "../ui/Status";
 import { Table } from "../ui/Table";
 
-const groupLink = (id?: string) => id && <a href={groupUrl(id)}>{summaries.value?.get(id)?.group?.name ?? id}</a>;
+export const groupLink = (id?: string) => id && <a href={groupUrl(id)}>{summaries.value?.get(id)?.group?.name ?? id}</a>;
 
 /** Shows the checks of backups and secrets, whether they passed or not. */
 export function Safeguards({ of: findings = [] }: { of: Diagnosis["findings"] }) {
@@ -73,7 +74,12 @@ export function Expirations({ of: rows }: { of: Diagnosis["expirations"] }) {
             ),
           },
           { title: "Kind", cell: ({ kind = "" }) => expiring[kind] ?? kind },
-          { title: "Name", class: "text fill line", cell: ({ name, display_name }) => display_name ?? name },
+          {
+            title: "Name",
+            class: "text fill line",
+            cell: ({ name, display_name, group = "", object }) =>
+              object ? <ObjectLink group={group} of={object} /> : (display_name ?? name),
+          },
           rows.some(({ group }) => group) && { title: "Group", cell: ({ group }) => groupLink(group) },
         ]}
       />

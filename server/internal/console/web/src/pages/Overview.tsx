@@ -44,12 +44,17 @@ function Content({ groups, mayCreate }: { groups: Summary[]; mayCreate?: boolean
     groups.reduce((total, summary) => total + (count(summary) ?? 0), 0);
   const [connected, synced, lost] = [sum((s) => connectedOf(s.data_planes)), sum((s) => s.data_planes?.synced), sum(lostOf)];
   const [nacked, stale] = [sum((s) => s.data_planes?.nacked), sum((s) => s.data_planes?.stale)];
-  const troubled = groups.filter((summary) => problemsOf(summary).length > 0).length;
+  const troubled = groups.map(problemsOf).filter((problems) => problems.length > 0);
+  const tone = troubled.flat().some((problem) => problem.tone === "bad") ? "bad" : "warn";
   return (
     <>
       <div class="stats">
         <Stat title="Groups" value={number(groups.length)}>
-          {troubled > 0 ? <Status tone="warn">{number(troubled)} with problems</Status> : <span class="muted">No problems</span>}
+          {troubled.length > 0 ? (
+            <Status tone={tone}>{number(troubled.length)} with problems</Status>
+          ) : (
+            <span class="muted">No problems</span>
+          )}
         </Stat>
         <Stat title="Data planes synced" value={number(synced)} of={connected}>
           {stateLink("nacked", "bad", nacked, "refusing")}
@@ -111,7 +116,7 @@ function Groups({ groups }: { groups: Summary[] }) {
           { title: "Acknowledged", class: "end", cell: ({ data_planes }) => <Share counts={data_planes} /> },
           {
             title: "Problems",
-            class: "text line",
+            class: "text line problems-cell",
             cell: (summary) => (
               <>
                 <Problems of={summary} />

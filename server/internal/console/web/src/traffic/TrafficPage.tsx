@@ -7,6 +7,7 @@ import { Facet } from "../ui/Filters";
 import { Command, Panel } from "../ui/Page";
 import { Status } from "../ui/Status";
 import { Table } from "../ui/Table";
+import { mainError } from "./Errors";
 import { latency, percent, type Row, rate, shareOf, useTraffic } from "./figures";
 import { known, Overview, sharedNames } from "./TrafficPanel";
 
@@ -64,6 +65,11 @@ function Rows({ group, kind, rows, total }: { group: string; kind: string; rows?
             class: "figure",
             cell: ({ figures }) =>
               figures?.errors ? <Status tone="bad">{percent(shareOf(figures, "errors"))}</Status> : percent(0),
+          },
+          rows.some(({ figures }) => figures?.errors) && {
+            title: "Main error",
+            class: "optional",
+            cell: ({ figures }) => mainError(figures),
           },
           { title: "4xx", class: "figure optional", cell: ({ figures }) => percent(shareOf(figures, "client_errors")) },
           { title: "p50", class: "figure optional", cell: ({ figures }) => latency(figures?.p50_ms) },

@@ -9,6 +9,7 @@ import { groupUrl } from "../router";
 import { Chart } from "../ui/Chart";
 import { Loaded, Panel } from "../ui/Page";
 import { Status } from "../ui/Status";
+import { Errors } from "./Errors";
 import { type Figures, latency, percent, rate, shareOf, type Traffic, useTraffic } from "./figures";
 
 const failedPrecondition = 9;
@@ -103,6 +104,7 @@ function Totals({ traffic }: { traffic: Traffic }) {
           />
         </Measure>
       </div>
+      <Errors of={total} />
       <div class="traffic-note muted">
         <p>
           The last {seconds < 120 ? `${seconds} s` : `${Number((seconds / 60).toFixed(1))} min`}. Counting since{" "}
