@@ -12,8 +12,8 @@ func (f *Facts) checkCertificates(out *findings) string {
 	for _, group := range slices.Sorted(maps.Keys(f.Ssls)) {
 		for _, r := range f.Ssls[group] {
 			if names := certificate.Uncovered(r.GetSsl()); len(names) > 0 {
-				out.add(warning, group, "Use a certificate with each of the snis as a subject alternative name, or correct the snis.",
-					"no certificate of %s covers %s", display.TitleOf(r), some(names))
+				out.addRemedy(warning, group, remedy{action: "Use a certificate with each of the snis as a subject alternative name, or correct the snis."},
+					"no certificate of %s covers %s", display.TitleOf(r), some(names)).Objects = objects(display.Key(r))
 			}
 		}
 	}

@@ -159,3 +159,20 @@ test("a URL can name its group", async () => {
   await open("data-planes?group=quay");
   await page.waitForURL(/group=g-17$/);
 });
+
+test("the editor takes a name for a reference", async () => {
+  await open("groups/default/new?kind=route");
+  const write = async (service: string) => {
+    await page
+      .getByRole("textbox", { name: "YAML" })
+      .fill(`routes:\n  - {name: berth, uris: [/berth], service_id: ${service}}\n`);
+    await button(page, "Review changes").click();
+  };
+  await write("harbor");
+  await see(page.getByRole("list", { name: "Problems" }), "does not exist");
+  await write("harbour");
+  await button(page, "Publish").click();
+  await page.waitForURL(/diff/);
+  await open("groups/default/objects/route/harbour/berth");
+  await see(page.getByRole("list", { name: /^Path of/ }), "service/harbour");
+});
