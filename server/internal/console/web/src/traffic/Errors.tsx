@@ -47,13 +47,18 @@ export function Errors({ of: figures }: { of: Figures }) {
         columns={[
           {
             title: "Status",
+            class: "traffic-status",
             cell: ({ status, error }) => (
               <Status tone={error ? "bad" : "off"}>{status === "unknown" && !error ? "4xx" : status}</Status>
             ),
           },
           { title: "Answered by", class: "traffic-name", cell: ({ responder }) => responder },
           { title: "Requests", class: "figure", cell: ({ requests }) => number(requests) },
-          { title: "Share", class: "figure", cell: ({ requests }) => percent((100 * requests) / Number(figures.requests)) },
+          {
+            title: "Share",
+            class: "figure traffic-share",
+            cell: ({ requests }) => percent((100 * requests) / Number(figures.requests)),
+          },
         ]}
       />
       {causes.some(({ responder }) => responder === "unknown") && (
