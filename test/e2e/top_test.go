@@ -297,7 +297,7 @@ func TestTop_SaysWhoAnsweredErrors(t *testing.T) {
 		status, _ := strconv.Atoi(path.Base(r.URL.Path))
 		if status == http.StatusOK { // the body ends early
 			w.Header().Set("Content-Length", "1000000")
-			defer w.Write(make([]byte, 500_000))
+			defer func() { _, _ = w.Write(make([]byte, 500_000)) }()
 		}
 		w.WriteHeader(status)
 	}))
