@@ -127,6 +127,7 @@ for release in "${@:?the commits of releases}"; do
   has 'kind: DaemonSet'
   render --set groupDefaults.autoscaling.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true,groups.go.dataPlane=gateway
   has 'minReplicas: 2' PodMonitor NetworkPolicy 'name: gateway' 'name: envoy'
+  has '"replacement":"'{server,agent,gateway}'","targetLabel":"muster"'
 done
 
 ((!failed)) || exit 1
