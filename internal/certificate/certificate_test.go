@@ -51,7 +51,8 @@ func TestUncovered_Exemptions(t *testing.T) {
 }
 
 func TestRegression(t *testing.T) {
-	valid := func(names ...string) string { return testcert.New(t, time.Hour, "", names...).Cert }
+	valid := func(names ...string) string { return testcert.New(t, 48*time.Hour, "", names...).Cert }
+	ending := testcert.New(t, time.Hour, "", "a.test").Cert
 	expired := func(names ...string) string { return testcert.New(t, -time.Hour, "", names...).Cert }
 	oldRoot := expired("root.test")
 	ssl := func(certs ...string) *musterv1.Resource {
@@ -64,21 +65,33 @@ func TestRegression(t *testing.T) {
 		previous, next *musterv1.Resource
 		want           string
 	}{
-		"a renewal":                       {ssl(valid("a.test", "b.test")), ssl(valid("*.test")), ""},
-		"a lost name":                     {ssl(valid("a.test", "b.test")), ssl(valid("a.test")), "does not cover b.test"},
-		"a name that was never covered":   {ssl(valid("a.test")), ssl(valid("a.test")), ""},
-		"a name that moves":               {ssl(valid("a.test"), valid("b.test")), ssl(valid("b.test"), valid("a.test")), ""},
-		"expired":                         {ssl(valid("a.test")), ssl(expired("a.test")), "expired at"},
-		"one of two expired":              {ssl(expired("a.test"), valid("b.test")), ssl(valid("a.test"), expired("b.test")), "expired at"},
-		"an expired intermediate":         {ssl(valid("a.test")), ssl(valid("a.test") + oldRoot), "expired at"},
-		"the same expired intermediate":   {ssl(valid("a.test") + oldRoot), ssl(valid("a.test") + oldRoot), ""},
-		"after the previous one expired":  {ssl(expired("a.test")), ssl(expired("other.test")), ""},
-		"after the previous one was gone": {ssl("$env://CERT"), ssl(expired("other.test")), ""},
-		"an expired client certificate":   {upstream(valid("a.test")), upstream(expired("a.test")), "expired at"},
-		"another client certificate":      {upstream(valid("a.test")), upstream(valid("b.test")), ""},
+		"a renewal":                               {ssl(valid("a.test", "b.test")), ssl(valid("*.test")), ""},
+		"a lost name":                             {ssl(valid("a.test", "b.test")), ssl(valid("a.test")), "does not cover b.test"},
+		"a name that was never covered":           {ssl(valid("a.test")), ssl(valid("a.test")), ""},
+		"a name that moves":                       {ssl(valid("a.test"), valid("b.test")), ssl(valid("b.test"), valid("a.test")), ""},
+		"expired":                                 {ssl(valid("a.test")), ssl(expired("a.test")), "expired at"},
+		"one of two expired":                      {ssl(expired("a.test"), valid("b.test")), ssl(valid("a.test"), expired("b.test")), "expired at"},
+		"an expired intermediate":                 {ssl(valid("a.test")), ssl(valid("a.test") + oldRoot), "expired at"},
+		"an expired intermediate on the last day": {ssl(ending), ssl(valid("a.test") + oldRoot), ""},
+		"only the expired one of two stays":       {ssl(valid("a.test"), oldRoot), ssl(oldRoot), "expired at"},
+		"the same expired intermediate":           {ssl(valid("a.test") + oldRoot), ssl(valid("a.test") + oldRoot), ""},
+		"after the previous one expired":          {ssl(expired("a.test")), ssl(expired("other.test")), ""},
+		"after the previous one was gone":         {ssl("$env://CERT"), ssl(expired("other.test")), ""},
+		"an expired client certificate":           {upstream(valid("a.test")), upstream(expired("a.test")), "expired at"},
+		"another client certificate":              {upstream(valid("a.test")), upstream(valid("b.test")), ""},
 	} {
 		if got := certificate.Regression(c.previous, c.next, time.Now()); !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestRegression_ACertificateThatIsNotValidYet(t *testing.T) {
+	ssl := func(cert string) *musterv1.Resource {
+		return &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: sslOf("a.test", cert)}}
+	}
+	previous, next := ssl(testcert.New(t, time.Hour, "", "a.test").Cert), ssl(testcert.New(t, 2*time.Hour, "", "a.test").Cert)
+	if got := certificate.Regression(previous, next, time.Now().AddDate(-1, 0, -1)); !strings.HasPrefix(got, "is not valid before") {
+		t.Errorf("got %q", got)
 	}
 }

@@ -18,17 +18,26 @@ type Chains [][]*x509.Certificate
 // Chains parses the slot's certificates. It returns none if one of them is not PEM, such as a reference to a secret.
 func (s Slot) Chains() (chains Chains) {
 	for _, text := range s.Certs() {
-		var der []byte
-		for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
-			der = append(der, block.Bytes...)
-		}
-		chain, _ := x509.ParseCertificates(der) // none on an error, which validation reports
+		chain := parse(text)
 		if len(chain) == 0 {
 			return nil
 		}
 		chains = append(chains, chain)
 	}
 	return chains
+}
+
+// Authorities parses a bundle of CAs, each as a chain of its own.
+func Authorities(text string) Chains { return slices.Collect(slices.Chunk(parse(text), 1)) }
+
+// parse returns no certificates on an error, which validation reports.
+func parse(text string) []*x509.Certificate {
+	var der []byte
+	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
+		der = append(der, block.Bytes...)
+	}
+	certs, _ := x509.ParseCertificates(der)
+	return certs
 }
 
 // Valid returns the chains whose leaves have not expired.
@@ -56,6 +65,9 @@ func (c Chains) Expired(now time.Time, known Chains) *x509.Certificate {
 func (c Chains) ExpiredInPlaceOf(previous Chains, now time.Time) *x509.Certificate {
 	if len(previous.Valid(now)) == 0 {
 		return nil
+	}
+	if len(c.Valid(now)) < min(len(c), len(previous.Valid(now))) { // a leaf may have been kept beside its successor
+		return c[slices.IndexFunc(c, func(chain []*x509.Certificate) bool { return now.After(chain[0].NotAfter) })][0]
 	}
 	return c.Expired(now, previous)
 }
@@ -102,8 +114,15 @@ func CoverageWarning(ssl *musterv1.Ssl) string {
 	return ""
 }
 
+const (
+	// lastDay is how long before a leaf expires its successor is taken even with an expired intermediate.
+	lastDay = 24 * time.Hour
+	// clockSkew is by how much an issuer's clock may be ahead.
+	clockSkew = time.Minute
+)
+
 // Regression says why the certificates of an object, with its secrets resolved, must not replace those of its previous
-// version: one has expired, or they leave one of the snis uncovered. It returns "" if they may, as they always may once the
+// version: one has expired or is not valid yet, or they leave one of the snis uncovered. It returns "" if they may, as they always may once the
 // previous ones have expired. The text quotes only the snis and a time.
 func Regression(previous, next *musterv1.Resource, now time.Time) string {
 	for _, slot := range Slots(next) {
@@ -111,11 +130,20 @@ func Regression(previous, next *musterv1.Resource, now time.Time) string {
 		if slices.Equal(old.Certs(), slot.Certs()) {
 			continue
 		}
-		had := old.Chains()
-		if cert := slot.Chains().ExpiredInPlaceOf(had, now); cert != nil {
-			return ExpiredAt(cert)
-		}
+		had, has := old.Chains(), slot.Chains()
 		valid := had.Valid(now)
+		switch cert := has.ExpiredInPlaceOf(had, now); {
+		case cert == nil:
+		case len(has.Valid(now)) < len(has):
+			return ExpiredAt(cert)
+		case len(had.Valid(now.Add(lastDay))) == len(valid): // most clients ignore an expired cross-signed root, but none an expired leaf
+			return ExpiredAt(cert) + " (an intermediate in its chain)"
+		}
+		for _, chain := range has {
+			if from := chain[0].NotBefore; len(valid) > 0 && from.After(now.Add(clockSkew)) {
+				return "is not valid before " + from.UTC().Format(time.RFC3339)
+			}
+		}
 		if lost := slices.DeleteFunc(Uncovered(slot.ssl), func(name string) bool { return !valid.Covers(name) }); len(lost) > 0 {
 			return "does not cover " + firstFew(lost)
 		}

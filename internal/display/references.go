@@ -15,7 +15,7 @@ type Lookup func(keys []resource.Key) ([]*musterv1.Resource, error)
 
 // Resolve replaces the names in the references of written objects with ids, and returns a problem for each ambiguous one. A name
 // is a display name of a written object, or of one that lookup finds; lookup may be nil. An id takes precedence over a name, except over
-// that of a written object without an id, as in files of adc. What matches nothing stays, for the server to refuse, and so do the
+// that of a written object without an id, as in files of adc; see storedIDWins. What matches nothing stays, for the server to refuse, and so do the
 // names in the group if lookup fails.
 func Resolve(written []*musterv1.Resource, lookup Lookup) (problems resource.Problems) {
 	objects, unknown := make(map[resource.Key]*musterv1.Resource, len(written)), map[resource.Key]bool{}
@@ -27,7 +27,7 @@ func Resolve(written []*musterv1.Resource, lookup Lookup) (problems resource.Pro
 			if objects[ref.To] != nil || ref.To.Kind == musterv1.Kind_KIND_CONSUMER {
 				return ref.To.ID
 			}
-			if derived := resource.GeneratedID(ref.To.ID); objects[resource.Key{Kind: ref.To.Kind, ID: derived}] != nil {
+			if derived := resource.GeneratedID(ref.To.ID); objects[resource.Key{Kind: ref.To.Kind, ID: derived}] != nil && !storedIDWins(ref.To.Kind) {
 				return derived
 			}
 			if !Derived(ref.To) {
@@ -74,6 +74,11 @@ func Resolve(written []*musterv1.Resource, lookup Lookup) (problems resource.Pro
 		})
 	}
 	return problems
+}
+
+// storedIDWins reports whether references to a kind were always ids, so that a name in the files must not take one over.
+func storedIDWins(kind musterv1.Kind) bool {
+	return kind == musterv1.Kind_KIND_SSL || kind == musterv1.Kind_KIND_LISTENER
 }
 
 // WriteID returns the hint for a reference with the name of the objects that have these ids.

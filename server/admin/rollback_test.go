@@ -93,23 +93,29 @@ func TestRollback_NeverReplacesAValidCertificateWithAnExpiredOne(t *testing.T) {
 		back          = ": an earlier certificate and its key come back"
 	)
 	for name, c := range map[string]struct{ earlier, later, want, warning string }{
-		"a renewal":                   {ssls(ssl("s", "old", a)), ssls(ssl("s", "new", a)), "ssl/s=new", "ssl/s.cert" + keeps},
-		"the earlier one is valid":    {ssls(ssl("s", "fine", a)), ssls(ssl("s", "new", a)), "ssl/s=fine", "ssl/s.cert" + back},
-		"both have expired":           {ssls(ssl("s", "older", a)), ssls(ssl("s", "old", a)), "ssl/s=older", "ssl/s.cert: a certificate expired; ssl/s.cert" + back},
-		"it replaces nothing":         {ssls(ssl("s", "old", a)), "-ssl/s", "ssl/s=old", "ssl/s.cert: a certificate expired; ssl/s.cert" + back},
-		"a second one has expired":    {ssls(ssl("s", "fine", fmt.Sprintf("%s, certs: [%q], keys: [%q]", a, pairs["old"].Cert, pairs["old"].Key))), ssls(ssl("s", "new", a)), "ssl/s=new", "ssl/s.cert" + keeps},
-		"a name was dropped":          {ssls(ssl("s", "old", ab)), ssls(ssl("s", "a", a)), "ssl/s=a", "ssl/s.snis: no certificate covers b.test"},
-		"the id has changed":          {ssls(ssl("s", "old", a)), "-ssl/s " + ssls(ssl("t", "new", ab)), "ssl/s=new", "ssl/s.cert" + gets + "ssl/t"},
-		"a wildcard took over":        {ssls(ssl("s", "old", a), ssl("w", "wild", "snis: ['*.test']")), "-ssl/s", "ssl/s=wild ssl/w=wild", "ssl/s.cert" + gets + "ssl/w"},
-		"the default is for others":   {ssls(ssl("s", "old", a), ssl("d", "b", "snis: ['*']")), "-ssl/s", "ssl/d=b ssl/s=old", "ssl/s.cert: a certificate expired"},
-		"an expired placeholder":      {ssls(ssl("d", "placeholder", "snis: ['*']")), ssls(ssl("s", "a", a)), "ssl/d=placeholder", ""},
-		"a listener has another ssl":  {ssls(ssl("s", "old", "type: listener")) + listener("s"), ssls(ssl("t", "new", "type: listener")) + listener("t"), "ssl/s=new", "ssl/s.cert" + gets + "ssl/t"},
-		"an upstream":                 {"upstreams: [{id: u, " + tls("old") + "}]", "upstreams: [{id: u, " + tls("a") + "}]", "upstream/u=a", "upstream/u.tls.client_cert" + keeps},
-		"in a route":                  {"routes: [{id: r, uri: /, upstream: {" + tls("old") + "}}]", "routes: [{id: r, uri: /, upstream: {" + tls("a") + "}}]", "route/r=a", "route/r.upstream.tls.client_cert" + keeps},
-		"in a reordered list":         {"services: [{id: s, upstreams: [{id: x, " + tls("old") + "}]}]", "services: [{id: s, upstreams: [{id: y, " + tls("b") + "}, {id: x, " + tls("a") + "}]}]", "service/s=a", "service/s.upstreams[0].tls.client_cert" + keeps},
-		"a renamed upstream":          {"upstreams: [{id: u, " + tls("old") + "}]", "-upstream/u upstreams: [{id: v, " + tls("new") + "}]", "upstream/u=new", "upstream/u.tls.client_cert" + gets + "upstream/v"},
-		"another client's upstream":   {"upstreams: [{id: u, " + tls("old") + "}]", "-upstream/u upstreams: [{id: v, " + tls("a") + "}]", "upstream/u=old", "upstream/u.tls.client_cert: a certificate expired"},
-		"an ssl of type client":       {ssls(ssl("s", "old", client)) + byID("s"), ssls(ssl("s", "new", client)) + strings.Replace(byID("s"), "id: u", "id: u, desc: d", 1), "ssl/s=new", "ssl/s.cert" + keeps},
+		"a renewal":                      {ssls(ssl("s", "old", a)), ssls(ssl("s", "new", a)), "ssl/s=new", "ssl/s.cert" + keeps},
+		"the earlier one is valid":       {ssls(ssl("s", "fine", a)), ssls(ssl("s", "new", a)), "ssl/s=fine", "ssl/s.cert" + back},
+		"both have expired":              {ssls(ssl("s", "older", a)), ssls(ssl("s", "old", a)), "ssl/s=older", "ssl/s.cert: a certificate expired; ssl/s.cert" + back},
+		"it replaces nothing":            {ssls(ssl("s", "old", a)), "-ssl/s", "ssl/s=old", "ssl/s.cert: a certificate expired; ssl/s.cert" + back},
+		"a second one has expired":       {ssls(ssl("s", "fine", fmt.Sprintf("%s, certs: [%q], keys: [%q]", a, pairs["old"].Cert, pairs["old"].Key))), ssls(ssl("s", "new", a)), "ssl/s=new", "ssl/s.cert" + keeps},
+		"a name was dropped":             {ssls(ssl("s", "old", ab)), ssls(ssl("s", "a", a)), "ssl/s=a", "ssl/s.snis: no certificate covers b.test"},
+		"the id has changed":             {ssls(ssl("s", "old", a)), "-ssl/s " + ssls(ssl("t", "new", ab)), "ssl/s=new", "ssl/s.cert" + gets + "ssl/t"},
+		"a wildcard took over":           {ssls(ssl("s", "old", a), ssl("w", "wild", "snis: ['*.test']")), "-ssl/s", "ssl/s=wild ssl/w=wild", "ssl/s.cert" + gets + "ssl/w"},
+		"the default is for others":      {ssls(ssl("s", "old", a), ssl("d", "b", "snis: ['*']")), "-ssl/s", "ssl/d=b ssl/s=old", "ssl/s.cert: a certificate expired"},
+		"an expired placeholder":         {ssls(ssl("d", "placeholder", "snis: ['*']")), ssls(ssl("s", "a", a)), "ssl/d=placeholder", ""},
+		"a listener has another ssl":     {ssls(ssl("s", "old", "type: listener")) + listener("s"), ssls(ssl("t", "new", "type: listener")) + listener("t"), "ssl/s=new", "ssl/s.cert" + gets + "ssl/t"},
+		"an upstream":                    {"upstreams: [{id: u, " + tls("old") + "}]", "upstreams: [{id: u, " + tls("a") + "}]", "upstream/u=a", "upstream/u.tls.client_cert" + keeps},
+		"in a route":                     {"routes: [{id: r, uri: /, upstream: {" + tls("old") + "}}]", "routes: [{id: r, uri: /, upstream: {" + tls("a") + "}}]", "route/r=a", "route/r.upstream.tls.client_cert" + keeps},
+		"in a reordered list":            {"services: [{id: s, upstreams: [{id: x, " + tls("old") + "}]}]", "services: [{id: s, upstreams: [{id: y, " + tls("b") + "}, {id: x, " + tls("a") + "}]}]", "service/s=a", "service/s.upstreams[0].tls.client_cert" + keeps},
+		"a renamed upstream":             {"upstreams: [{id: u, " + tls("old") + "}]", "-upstream/u upstreams: [{id: v, " + tls("new") + "}]", "upstream/u=new", "upstream/u.tls.client_cert" + gets + "upstream/v"},
+		"another client's upstream":      {"upstreams: [{id: u, " + tls("old") + "}]", "-upstream/u upstreams: [{id: v, " + tls("a") + "}]", "upstream/u=old", "upstream/u.tls.client_cert: a certificate expired"},
+		"an ssl of type client":          {ssls(ssl("s", "old", client)) + byID("s"), ssls(ssl("s", "new", client)) + strings.Replace(byID("s"), "id: u", "id: u, desc: d", 1), "ssl/s=new", "ssl/s.cert" + keeps},
+		"it was kept beside the new one": {ssls(ssl("s", "old", a)), ssls(ssl("s", "new", fmt.Sprintf("%s, certs: [%q], keys: [%q]", a, pairs["old"].Cert, pairs["old"].Key))), "ssl/s=new ssl/s=old", "ssl/s.cert" + keeps},
+		"it was disabled":                {ssls(ssl("s", "fine", a)), ssls(ssl("s", "fine", a+", status: 0")), "ssl/s=fine", "ssl/s.cert" + back},
+		"a route goes back to an upstream": {
+			"upstreams: [{id: u, " + tls("old") + "}], routes: [{id: r, uri: /, upstream_id: u}]", "upstreams: [{id: v, " + tls("new") + "}], routes: [{id: r, uri: /, upstream_id: v}]",
+			"upstream/u=new", "upstream/u.tls.client_cert" + gets + "upstream/v",
+		},
 		"a reference to a second ssl": {ssls(ssl("s", "old", client)) + byID("s"), ssls(ssl("t", "new", client)) + byID("t"), "ssl/s=old upstream/u=new", "upstream/u.tls.client_cert" + gets + "ssl/t"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -131,6 +137,17 @@ func TestRollback_NeverReplacesAValidCertificateWithAnExpiredOne(t *testing.T) {
 		h := history(t, ssls(ssl("s", "old", ab)), "-ssl/s "+ssls(ssl("x", "a", a), ssl("y", "b", "snis: [b.test]")))
 		_, err := h.rollBack()
 		wantText(t, err, "ssl/s.cert: expired at", "the valid certificate of ssl/y for b.test")
+	})
+	t.Run("a client CA", func(t *testing.T) {
+		with := func(ca string) string {
+			return ssls(ssl("s", "fine", fmt.Sprintf("%s, client: {ca: %q}", a, pairs[ca].Cert)))
+		}
+		h := history(t, with("old"), with("new"))
+		warnings, err := h.rollBack()
+		kept := slices.Collect(h.current().View().Entries())[0].Resource.GetSsl().GetClient().GetCa() == pairs["new"].Cert
+		if want := "ssl/s.client.ca: keeps the current CA, because the earlier one expired"; err != nil || !kept || warnings != want {
+			t.Errorf("kept: %v, %v; warnings: %s", kept, err, warnings)
+		}
 	})
 	t.Run("other fields go back", func(t *testing.T) {
 		h := history(t, ssls(ssl("s", "old", a+", desc: first")), ssls(ssl("s", "new", ab)))

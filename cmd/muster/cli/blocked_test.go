@@ -131,6 +131,29 @@ func TestRollout_AWatchDeletesNothingThatARevertedObjectNeeds(t *testing.T) {
 	s.muster("get", "route/shop")
 }
 
+func TestRollout_ARevertedChangeOfAWatchBlocksNoRevocation(t *testing.T) {
+	t.Parallel()
+	s := startStaged(t, 1)
+	const shop, service = "{name: shop, uris: [/], plugins: {mocking: {response_example: a}}}", "services: [{id: new, plugins: {mocking: {response_example: b}}}]\n"
+	files := func(routes, consumers string) {
+		s.write("live.yaml", service+"routes: ["+routes+"]\nconsumers: ["+consumers+"]\n")
+	}
+	s.write("ann.yaml", "consumers: [{username: ann}, {username: bob}]\n")
+	s.muster("apply", "ann.yaml")
+	files(shop, "{username: ann}")
+	_, said, _ := background(t, s.dir, s.vars, strings.Fields("sync live.yaml --watch"+oneCanary)...)
+	s.shows("rollout status", "3, running", "service/new")
+	s.muster("rollback", "--to", "2", "--yes") // ends the rollout, and brings bob back
+	said.await(t, `Not syncing again.*an edit of service/new;`)
+	s.shows("history", "r5")
+	s.fails(cmdline.ExitNotFound, "get", "consumer/bob")
+
+	files(shop+", {id: user, uris: [/user], service_id: new}", "{username: cy}")
+	said.await(t, `Also not syncing what depends on it: route/user`)
+	s.shows("get consumers", "cy")
+	s.fails(cmdline.ExitNotFound, "get", "consumer/ann")
+}
+
 func TestRollout_APromotionThatWaitsKeepsItsSource(t *testing.T) {
 	t.Parallel()
 	s := startStaged(t, 1)

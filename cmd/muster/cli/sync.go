@@ -16,6 +16,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -192,7 +193,7 @@ func (s *syncing) leaveOutReverted(ctx context.Context, c *client, d *apply.Diff
 		return nil, err
 	}
 	for i, r := range s.reverted {
-		left, err := d.LeaveOut(ctx, c, r, how.MayDelete)
+		left, waiting, err := d.LeaveOut(ctx, c, r, how.MayDelete)
 		if err != nil {
 			return nil, err
 		}
@@ -201,6 +202,9 @@ func (s *syncing) leaveOutReverted(ctx context.Context, c *client, d *apply.Diff
 		}
 		if remaining = append(remaining, r); i >= known || how.Edited {
 			s.Say("Not syncing again until the files change: %s. It is retried after an edit of %s; other objects are still synced.", r.Outcome, firstFew(each(left, d.Names.Of)))
+			if len(waiting) > 0 {
+				s.Say("Also not syncing what depends on it: %s.", firstFew(each(waiting, d.Names.Of)))
+			}
 		}
 	}
 	return remaining, nil
@@ -229,6 +233,8 @@ func (s *syncing) noteRevert(ctx context.Context, c *client, d *apply.Difference
 	if end, err := c.DiffRevisions(ctx, &musterv1.DiffRevisionsRequest{Group: c.Group, From: ended - 1, To: ended}); err == nil {
 		keys = each(end.GetChanges(), func(change *musterv1.ResourceChange) resource.Key { return resource.KeyFromProto(change.GetKey()) })
 	}
+	// A rollback may have ended the rollout, and brought back a credential that the files revoke.
+	keys = slices.DeleteFunc(keys, func(key resource.Key) bool { return state.NeverStaged(key.Kind) })
 	s.reverted = append(s.reverted, apply.NewReverted(s.synced, keys, outcome.Error()))
 	return nil
 }

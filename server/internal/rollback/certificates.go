@@ -3,6 +3,7 @@ package rollback
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -50,6 +51,8 @@ type keeper struct {
 	problems resource.Problems
 }
 
+const clientCAPath = "client.ca"
+
 type slotKey struct {
 	object resource.Key
 	path   string
@@ -89,10 +92,7 @@ func (k *keeper) keep(today, earlier holder) {
 	if expired == nil || k.chains[earlier.slotKey] != nil {
 		return
 	}
-	if k.kept[earlier.object] == nil {
-		k.kept[earlier.object] = proto.CloneOf(earlier.entry.Resource)
-	}
-	earlier.slot.In(k.kept[earlier.object]).Set(today.slot)
+	earlier.slot.In(k.override(earlier.entry)).Set(today.slot)
 	k.chains[earlier.slotKey] = today.chains
 	message := "keeps the current certificate and key"
 	if today.object != earlier.object {
@@ -108,8 +108,31 @@ func (k *keeper) keepSsls(d Difference) {
 	for _, c := range d.Changes {
 		if c.Key.Kind == musterv1.Kind_KIND_SSL && c.Before != nil && c.After != nil {
 			k.keep(sslHolder(c.Before), sslHolder(c.After))
+			k.keepClientCA(c)
 		}
 	}
+}
+
+// keepClientCA gives an ssl today's client CA, if its own would admit nobody.
+func (k *keeper) keepClientCA(c state.Change) {
+	of := func(r *musterv1.Resource) string { return r.GetSsl().GetClient().GetCa() }
+	today, earlier := certificate.Authorities(of(c.Before.Served())), certificate.Authorities(of(c.After.Served()))
+	slot := slotKey{c.Key, clientCAPath}
+	if len(earlier) == 0 || len(earlier.Valid(k.now)) > 0 || len(today.Valid(k.now)) == 0 || k.chains[slot] != nil {
+		return
+	}
+	k.override(c.After).GetSsl().Client.Ca, k.chains[slot] = of(c.Before.Resource), today
+	k.problems = append(k.problems, resource.Problem{
+		Object: c.Key, Path: clientCAPath, Warning: true, Message: "keeps the current CA, because the earlier one " + certificate.ExpiredAt(earlier[0][0]),
+	})
+}
+
+// override returns the object that is written in place of an earlier one.
+func (k *keeper) override(earlier *state.Entry) *musterv1.Resource {
+	if k.kept[earlier.Key] == nil {
+		k.kept[earlier.Key] = proto.CloneOf(earlier.Resource)
+	}
+	return k.kept[earlier.Key]
 }
 
 // keepServerNames covers the names that go to another ssl, as after a renewal that changed the snis and so the derived id.
@@ -147,21 +170,22 @@ func (k *keeper) keepServerNames(d Difference) {
 // keepClientCertificates covers the upstreams.
 func (k *keeper) keepClientCertificates(d Difference) {
 	var replaced []holder // what the changed objects present today
-	for _, c := range d.Changes {
-		for _, h := range upstreamHolders(c.Before) {
+	for e := range withUpstreams(d.Before, d.Changes, func(c state.Change) *state.Entry { return c.Before }) {
+		for _, h := range upstreamHolders(e) {
 			if h = h.presented(d.Before); len(h.chains.Valid(k.now)) > 0 {
 				replaced = append(replaced, h)
 			}
 		}
 	}
-	for _, c := range d.Changes {
-		for _, earlier := range upstreamHolders(c.After) {
+	for e := range withUpstreams(d.After, d.Changes, func(c state.Change) *state.Entry { return c.After }) {
+		for _, earlier := range upstreamHolders(e) {
 			source := earlier.presented(d.After)
 			if earlier.chains = source.chains; k.chains[source.slotKey] != nil || earlier.chains.Expired(k.now, nil) == nil {
 				continue
 			}
-			today := holderOf(c.Before, earlier.slot).presented(d.Before)
-			if today.chains == nil { // the upstream may have another name today, or be in another object
+			current, _ := d.Before.Get(e.Key)
+			today := holderOf(current, earlier.slot).presented(d.Before)
+			if today.chains == nil || current == e && len(today.chains.Valid(k.now)) == 0 { // the upstream may have another name today, or be in another object
 				if i := slices.IndexFunc(replaced, func(h holder) bool { return h.chains.SameSubject(earlier.chains) }); i >= 0 {
 					today = replaced[i]
 				}
@@ -169,6 +193,29 @@ func (k *keeper) keepClientCertificates(d Difference) {
 			k.keep(today, earlier)
 		}
 	}
+}
+
+// withUpstreams yields one side of each change, and the services and upstreams that it refers to, each once.
+func withUpstreams(v state.View, changes []state.Change, side func(state.Change) *state.Entry) iter.Seq[*state.Entry] {
+	var entries []*state.Entry
+	seen := map[resource.Key]bool{}
+	add := func(e *state.Entry) {
+		if e != nil && !seen[e.Key] {
+			seen[e.Key], entries = true, append(entries, e)
+		}
+	}
+	for _, c := range changes {
+		add(side(c))
+	}
+	for i := 0; i < len(entries); i++ { //nolint:intrange // it grows
+		for _, ref := range append(resource.References(entries[i].Resource), resource.PluginReferences(entries[i].Resource)...) {
+			if ref.To.Kind == musterv1.Kind_KIND_UPSTREAM || ref.To.Kind == musterv1.Kind_KIND_SERVICE {
+				e, _ := v.Get(ref.To)
+				add(e)
+			}
+		}
+	}
+	return slices.Values(entries)
 }
 
 // upstreamHolders returns the slots of the upstreams in an entry, which may be nil.

@@ -22,7 +22,7 @@ func Restored(changes []state.Change, kept resource.Problems) (warnings resource
 		current[slotKey{p.Object, p.Path}] = true
 	}
 	for _, c := range changes {
-		if c.Before == nil {
+		if c.Before == nil || disabled(c.Before) && (c.After == nil || !disabled(c.After)) {
 			continue
 		}
 		for _, slot := range certificate.Slots(c.Before.Resource) {
@@ -55,11 +55,16 @@ func Restored(changes []state.Change, kept resource.Problems) (warnings resource
 				warn(slot.Path, "an earlier certificate and its key come back")
 			}
 		}
-		if ca := after.GetSsl().GetClient().GetCa(); ca != "" && ca != before.GetSsl().GetClient().GetCa() {
-			warn("client.ca", "an earlier CA comes back, and its clients are accepted")
+		if ca := after.GetSsl().GetClient().GetCa(); ca != "" && ca != before.GetSsl().GetClient().GetCa() && !current[slotKey{c.Key, clientCAPath}] {
+			warn(clientCAPath, "an earlier CA comes back, and its clients are accepted")
 		}
 	}
 	return warnings
+}
+
+func disabled(e *state.Entry) bool {
+	ssl := e.Resource.GetSsl()
+	return ssl != nil && ssl.Status != nil && ssl.GetStatus() == 0
 }
 
 // changedCredentials returns the plugins for which a consumer or credential has another credential than before, sorted.

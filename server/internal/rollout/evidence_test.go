@@ -59,6 +59,11 @@ func TestEvidence_LowerLevelsKeepTheirGates(t *testing.T) {
 	}
 }
 
+func TestEvidence_AHoldLastsWhileRequestsStayAway(t *testing.T) {
+	c := scenario{put: newCiphers, plan: "25%:10m", after: 9 * time.Minute, candidate: on(func(f *flow) { f.lost = 1 }, "partners")}
+	expect(t, "three minutes after the step was due", gateways(t, c, 4).run(13*time.Minute), "waits: waiting for approval: route partners had 0 requests")
+}
+
 func TestEvidence_ALaterStepMayTryARoute(t *testing.T) {
 	c := scenario{put: newBackend, plan: "site=0:1m,site=1:1m", site: func(all flows) { delete(all, "pay") }}
 	expect(t, "the rollout", gateways(t, c, 4).run(3*time.Minute), "finished")

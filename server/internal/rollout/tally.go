@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/traffic/counts"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -29,8 +30,8 @@ type tally struct {
 	apart bool
 
 	before period
-	// whole is the traffic of the step, and recent that of the window since opened. last is the window before, and
-	// closed its findings.
+	// whole is the traffic of the step, and recent that of the window since opened. closed has the findings of the
+	// window before, and last is the window with which the open one is compared.
 	whole, recent, last period
 	opened              time.Time
 	closed              []finding
@@ -173,8 +174,11 @@ func (t *tally) findings(s *situation, due bool) ([]finding, comparison) {
 	}
 	if s.now.Sub(t.opened) >= window {
 		if !t.opened.IsZero() {
-			t.closed = ofWindow()
-			t.last, t.recent = t.recent, newPeriod()
+			// A window that lacks requests does not become the standard for the next, or the hold would end by itself.
+			if t.closed = ofWindow(); t.closed[len(t.closed)-1].result < held || !t.scope.level.Has(level.EvidenceGates) {
+				t.last = t.recent
+			}
+			t.recent = newPeriod()
 		}
 		t.opened = s.now
 	}

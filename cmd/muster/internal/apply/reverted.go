@@ -50,19 +50,19 @@ func (d *Difference) Unedited(synced *Source) (keys []resource.Key) {
 }
 
 // LeaveOut removes a reverted change from the difference, and returns the objects that it has left out. With none the change is
-// over: the files have edited it, or the group has got it in another way.
+// over: the files have edited it, or the group has got it in another way. waiting are the other objects that cannot change without it.
 //
 // Unless mayDelete is set, it returns [ErrNotYet] if an object of the change is missing, because its file may come back.
-func (d *Difference) LeaveOut(ctx context.Context, g Group, r Reverted, mayDelete bool) (left []resource.Key, err error) {
+func (d *Difference) LeaveOut(ctx context.Context, g Group, r Reverted, mayDelete bool) (left, waiting []resource.Key, err error) {
 	edited := false
 	for key, digest := range d.src.digests(slices.Collect(maps.Keys(r.digests))) {
 		if digest == nil && r.digests[key] != nil && !mayDelete {
-			return nil, ErrNotYet
+			return nil, nil, ErrNotYet
 		}
 		edited = edited || !bytes.Equal(digest, r.digests[key])
 	}
 	if edited {
-		return nil, nil
+		return nil, nil, nil
 	}
 	leave := func(c *musterv1.Change) bool {
 		_, reverted := r.digests[plan.Key(c)]
@@ -72,18 +72,40 @@ func (d *Difference) LeaveOut(ctx context.Context, g Group, r Reverted, mayDelet
 		return reverted
 	}
 	d.Puts, d.Deletions = slices.DeleteFunc(d.Puts, leave), slices.DeleteFunc(d.Deletions, leave)
-	return left, d.keepNeeded(ctx, g, left)
+	all := d.leaveOutUsers(slices.Clone(left))
+	kept, err := d.keepNeeded(ctx, g, all)
+	return left, append(all[len(left):], kept...), err
 }
 
-// keepNeeded drops the deletions of what the stored versions of some objects need, also indirectly. The deletion of a service
-// would take its routes along.
-func (d *Difference) keepNeeded(ctx context.Context, g Group, staying []resource.Key) error {
+// leaveOutUsers drops the puts that refer to a left-out object which the group lacks, also indirectly, and adds them to
+// left. The server would refuse the whole transaction for them, with any revocation in it.
+func (d *Difference) leaveOutUsers(left []resource.Key) []resource.Key {
+	held, missing := plan.ByKey(d.stored), map[resource.Key]bool{}
+	for done := 0; done < len(left); {
+		for _, key := range left[done:] {
+			missing[key] = held[key] == nil
+		}
+		done = len(left)
+		d.Puts = slices.DeleteFunc(d.Puts, func(c *musterv1.Change) bool {
+			uses := slices.ContainsFunc(append(resource.References(c.GetPut()), resource.PluginReferences(c.GetPut())...), func(ref resource.Reference) bool { return missing[ref.To] })
+			if uses {
+				left = append(left, plan.Key(c))
+			}
+			return uses
+		})
+	}
+	return left
+}
+
+// keepNeeded drops the deletions of what the stored versions of some objects need, also indirectly, and returns them. The
+// deletion of a service would take its routes along.
+func (d *Difference) keepNeeded(ctx context.Context, g Group, staying []resource.Key) (kept []resource.Key, _ error) {
 	held := plan.ByKey(d.stored)
 	staying = slices.DeleteFunc(slices.Clone(staying), func(key resource.Key) bool { return held[key] == nil })
 	for len(staying) > 0 && len(d.Deletions) > 0 {
 		stored, err := g.Fetch(ctx, d.Revision, staying)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		needed := map[resource.Key]bool{}
 		for _, key := range staying {
@@ -98,6 +120,7 @@ func (d *Difference) keepNeeded(ctx context.Context, g Group, staying []resource
 			}
 			return needed[plan.Key(c)]
 		})
+		kept = append(kept, staying...)
 	}
-	return nil
+	return kept, nil
 }
