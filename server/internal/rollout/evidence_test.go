@@ -64,6 +64,11 @@ func TestEvidence_AHoldLastsWhileRequestsStayAway(t *testing.T) {
 	expect(t, "three minutes after the step was due", gateways(t, c, 4).run(13*time.Minute), "waits: waiting for approval: route partners had 0 requests")
 }
 
+func TestEvidence_ADeletedRouteIsNamedAsSuch(t *testing.T) {
+	c := scenario{deleted: []string{"route/pay"}, plan: "25%:1m", candidate: on(unrouted, "pay")}
+	expect(t, "the status", gateways(t, c, 4).run(2*time.Minute), "waits: waiting for approval: the change deletes route pay")
+}
+
 func TestEvidence_ALaterStepMayTryARoute(t *testing.T) {
 	c := scenario{put: newBackend, plan: "site=0:1m,site=1:1m", site: func(all flows) { delete(all, "pay") }}
 	expect(t, "the rollout", gateways(t, c, 4).run(3*time.Minute), "finished")

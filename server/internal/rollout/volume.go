@@ -42,7 +42,11 @@ func (c comparison) volume() finding {
 		}
 		gate = gate.worse(c.volumeOf(route, likely(n)))
 	}
-	return gate.worse(c.unrouted()).worse(c.strays())
+	gate = gate.worse(c.unrouted())
+	if f := c.strays(); f.result > gate.result { // the other findings are more exact
+		return f
+	}
+	return gate
 }
 
 // shareOfAll compares the share of some requests among all with the rest, or else with the baseline.
