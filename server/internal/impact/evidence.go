@@ -129,6 +129,9 @@ func (k *classifier) assess(c state.Change) assessment {
 		return k.assessRoutes(c)
 	case musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_CONSUMER_GROUP, musterv1.Kind_KIND_SSL:
 		a.plugins = k.differences(pluginsOf(k.Before, c.Before), pluginsOf(k.After, c.After))
+		if c.Key.Kind == musterv1.Kind_KIND_CONSUMER_GROUP {
+			a.plugins = append(a.plugins, k.overridden(a.plugins)...)
+		}
 		if name := k.lostName(c); name != "" {
 			a.gap = "nothing counts the handshakes for " + name + ", which loses its certificate"
 		}

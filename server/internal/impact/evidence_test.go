@@ -101,13 +101,16 @@ func TestEvidence_WithoutACompilationEverythingHasAnEffect(t *testing.T) {
 
 func TestEvidence_InOtherGroups(t *testing.T) {
 	const (
-		shared = `upstreams: [{id: "1", ` + nodes + `}], stream_routes: [{id: db, server_port: 5432, upstream: {` + nodes + `}}], `
-		ones   = shared + `services: [{id: "1", upstream_id: "1"}], routes: [{id: "1", uri: /a, service_id: "1"}]`
-		ssl    = `ssls: [{id: tls, snis: [a.test, b.test], client: {ca: x}}]`
-		office = `routes: [{id: r, uri: /a/*, remote_addrs: [10.0.0.0/8], plugins: {forward-auth: {uri: "http://admins.test"}}}], global_rules: {forward-auth: {uri: "http://all.test"}}`
+		shared   = `upstreams: [{id: "1", ` + nodes + `}], stream_routes: [{id: db, server_port: 5432, upstream: {` + nodes + `}}], `
+		ones     = shared + `services: [{id: "1", upstream_id: "1"}], routes: [{id: "1", uri: /a, service_id: "1"}]`
+		ssl      = `ssls: [{id: tls, snis: [a.test, b.test], client: {ca: x}}]`
+		partners = `consumer_groups: [{id: p}], routes: [{id: r, uri: /a, plugins: {key-auth: {}, ip-restriction: {whitelist: [10.0.0.0/8]}}}]`
+		office   = `routes: [{id: r, uri: /a/*, remote_addrs: [10.0.0.0/8], plugins: {forward-auth: {uri: "http://admins.test"}}}], global_rules: {forward-auth: {uri: "http://all.test"}}`
 	)
 	for _, c := range []struct{ objects, change, want string }{
 		{ones, `upstreams: [{id: "1", ` + others + `}]`, "upstream/1 MEASURED: the outcomes of its requests"},
+		{partners, `consumer_groups: [{id: p, plugins: {ip-restriction: {blacklist: [10.9.9.9]}}}]`, "consumer_group/p UNMEASURED: no request shows whether ip-restriction still does its job"},
+		{partners, `consumer_groups: [{id: p, plugins: {ua-restriction: {denylist: [bot]}}}]`, "consumer_group/p MEASURED: the outcomes of all requests"},
 		{ssl, `ssls: [{id: tls, snis: [a.test, b.test], client: {ca: y}}]`, "ssl/tls UNMEASURED: no request shows whether client.ca still does its job"},
 		{ssl, `ssls: [{id: tls, snis: [a.test], client: {ca: x}}]`, "ssl/tls UNMEASURED: nothing counts the handshakes for b.test, which loses its certificate"},
 		{ssl, `ssls: [{id: tls, snis: ["*.test"], client: {ca: x}}]`, "ssl/tls MEASURED: the outcomes of all requests"},

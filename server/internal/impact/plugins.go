@@ -106,6 +106,21 @@ func (k *classifier) pluginsOnRequests(route state.Change) (changes []pluginChan
 	return changes
 }
 
+// overridden returns the plugins of routes that a consumer group's new ones replace for its consumers.
+func (k *classifier) overridden(ofGroup []pluginChange) (changes []pluginChange) {
+	for _, p := range ofGroup {
+		if p.before != nil || !p.row().Is(catalog.Unnoticed) {
+			continue
+		}
+		for route := range k.After.All(musterv1.Kind_KIND_ROUTE) {
+			if p.before = pluginsOf(k.After, route)[p.name]; p.before != nil && !proto.Equal(p.before, p.after) {
+				changes = append(changes, p)
+			}
+		}
+	}
+	return changes
+}
+
 // row returns the plugin's row of the catalog. A field that restricts access is like a guard that calls no service.
 func (p pluginChange) row() catalog.Plugin {
 	if slices.Contains([]string{addressField, listenerField, clientField}, p.name) {
