@@ -103,7 +103,7 @@ func (g *Group) evaluate(cmd *musterv1.CommitCommand, author string, at *timesta
 	tx := newTransaction(g.view, stamp{revision, author, at.GetSeconds()})
 	if reverts(cmd) && g.staging != nil {
 		tx.stableOnly, tx.aborted = g.deletedFromStable(changes), g.staging
-		changes, secrets = g.withStable(changes, secrets)
+		changes, secrets = g.withStable(changes, cmd.GetRollbackOverrides(), secrets)
 	}
 	if l := cmd.GetLevel(); l != 0 {
 		if err := checkLevel(l); err != nil {

@@ -189,9 +189,9 @@ func (g *Group) checkTransition(cmd *musterv1.CommitCommand) error {
 	return nil
 }
 
-// withStable adds the changes that put the staged keys back, except where the given ones take precedence. The
+// withStable adds the changes that put the staged keys back, except where the given ones or overrides take precedence. The
 // secrets come from the stable side, so an abort needs no secret manager.
-func (g *Group) withStable(changes []*musterv1.Change, secrets map[string]string) ([]*musterv1.Change, map[string]string) {
+func (g *Group) withStable(changes []*musterv1.Change, overrides []*musterv1.Resource, secrets map[string]string) ([]*musterv1.Change, map[string]string) {
 	put, deleted := map[resource.Key]bool{}, map[resource.Key]bool{}
 	for _, c := range changes {
 		if c.GetDelete() != nil {
@@ -201,6 +201,11 @@ func (g *Group) withStable(changes []*musterv1.Change, secrets map[string]string
 		}
 	}
 	var back []Change
+	for _, r := range overrides {
+		if key := resource.KeyOf(r); !put[key] && !deleted[key] {
+			put[key], back = true, append(back, Change{Key: key, After: &Entry{Resource: r}})
+		}
+	}
 	for _, c := range g.Staged() {
 		if c.Before != nil {
 			if _, parent := parentOf(c.Before); deleted[parent] && parent.ID != "" {

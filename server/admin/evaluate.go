@@ -127,6 +127,7 @@ func (s *Service) buildCommand(ctx context.Context, e *evaluation, keyShards boo
 		return err
 	}
 	e.commit.Group, e.commit.Secrets, e.commit.KeyShards = e.before.ID(), e.tx.secrets, keyShards
+	s.keepCohortCertificates(ctx, &e.draft, e.before)
 	if !e.tx.dryRun {
 		e.commit.Mark = 1 + rand.Uint64N(math.MaxUint64)
 	}

@@ -2,8 +2,12 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -69,6 +73,35 @@ func (s *Service) keepCertificates(ctx context.Context, d *draft, g *state.Group
 	}
 	d.commit.RollbackOverrides, d.kept = objects, problems
 	return nil
+}
+
+// keepCohortCertificates applies the rule of keepCertificates to an abort or revert, but never refuses one. The message names what stays,
+// because a revert has no response.
+func (s *Service) keepCohortCertificates(ctx context.Context, d *draft, g *state.Group) {
+	if g.Rollout() == nil || !aborts(d.commit) && d.commit.GetRollout().GetAction() != musterv1.RolloutAction_ROLLOUT_ACTION_REVERT {
+		return
+	}
+	var back []state.Change
+	for _, c := range g.Staged() {
+		back = append(back, state.Change{Key: c.Key, Before: c.After, After: c.Before})
+	}
+	objects, _ := rollback.KeepCertificates(s.cfg.Now(), rollback.Difference{Before: g.View(), After: g.Stable().View(), Changes: back})
+	objects = slices.DeleteFunc(objects, func(r *musterv1.Resource) bool {
+		return slices.ContainsFunc(d.commit.GetChanges(), func(c *musterv1.Change) bool { return plan.Key(c) == resource.KeyOf(r) })
+	})
+	if len(objects) == 0 || s.requireServers(ctx, level.KeptCertificates, "keeping a certificate") != nil {
+		return
+	}
+	d.commit.RollbackOverrides = objects
+	if _, err := state.Preview(g, d.commit, "", nil); err != nil { // the request may delete what an object needs
+		d.commit.RollbackOverrides = nil
+		return
+	}
+	note := fmt.Sprintf("%s keeps the rollout's certificate, because the earlier one has expired", resource.KeyOf(objects[0]))
+	d.warnings = append(d.warnings, &musterv1.Warning{Message: note})
+	if message := strings.TrimPrefix(d.commit.GetMessage()+"; "+note, "; "); len(message) <= state.MaxMessage {
+		d.commit.Message = message
+	}
 }
 
 // checkBeforeOlderLeader validates a rollback at the server that got it, if the leader may know nothing of keepCertificates.

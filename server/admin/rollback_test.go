@@ -16,6 +16,7 @@ import (
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testcert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // history returns a harness whose group g has a revision for each text. They are not validated, so they may have expired.
@@ -176,6 +177,59 @@ func TestRollback_NeverReplacesAValidCertificateWithAnExpiredOne(t *testing.T) {
 			t.Errorf("got %s, %v; warnings: %s", h.presents(pairs), err, warnings)
 		}
 	})
+}
+
+func TestRollout_EndsWithoutRestoringAnExpiredCertificate(t *testing.T) {
+	pairs := map[string]testcert.Pair{"old": testcert.New(t, time.Hour, "me"), "new": testcert.New(t, 3*time.Hour, "me")}
+	upstream := func(desc, tls string) string {
+		return "upstreams: [{id: u, desc: " + desc + ", nodes: [], scheme: https, tls: {" + tls + "}}]"
+	}
+	abort := func(h *harness) error {
+		_, err := h.svc.ChangeRollout(h.as(adminKey), &musterv1.ChangeRolloutRequest{Group: "g", Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT})
+		return err
+	}
+	revert := func(h *harness) error {
+		return h.svc.TransitionRollout(h.as(adminKey), "g", &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, Id: 2}, "errors")
+	}
+	now := func(text string) func(*harness) error {
+		return func(h *harness) error {
+			_, err := h.admin.Commit(h.as(adminKey), &musterv1.CommitRequest{Group: "g", Now: true, Changes: changesOf(t, text)})
+			return err
+		}
+	}
+	for name, c := range map[string]struct {
+		end    func(*harness) error
+		after  time.Duration
+		oldest level.Level
+		want   string
+	}{
+		"an abort":             {abort, 2 * time.Hour, level.Sixth, "upstream/u=new"},
+		"a revert":             {revert, 2 * time.Hour, level.Sixth, "upstream/u=new"},
+		"an urgent change":     {now("upstreams: [{id: v, nodes: []}]"), 2 * time.Hour, level.Sixth, "upstream/u=new"},
+		"an urgent deletion":   {now("-upstream/u"), 2 * time.Hour, level.Sixth, ""},
+		"while both are valid": {abort, 0, level.Sixth, "upstream/u=old"},
+		"with an older server": {abort, 2 * time.Hour, level.Fifth, "upstream/u=old"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := history(t, upstream("earlier", pairs["old"].Fields("client_")))
+			renewal := starting(changesOf(t, upstream("staged", "client_cert: $env://CERT, client_key: $env://KEY"))...)
+			renewal.Secrets = map[string]string{"$env://CERT": pairs["new"].Cert, "$env://KEY": pairs["new"].Key}
+			h.stored(renewal)
+			h.oldestServerAt(c.oldest)
+			h.ahead.Store(int64(c.after))
+			if err := c.end(h); err != nil {
+				t.Fatal(err, violationsIn(err))
+			}
+			g := h.current()
+			e, found := g.View().Get(resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: "u"})
+			if got := h.presents(pairs); got != c.want || g.Rollout() != nil || found && e.Resource.GetUpstream().GetDesc() != "earlier" {
+				t.Errorf("got %s, want %s, with the earlier description", got, c.want)
+			}
+			if info, _ := g.RevisionInfo(g.Revision()); strings.Contains(info.GetMessage(), "upstream/u keeps") != (c.want == "upstream/u=new") {
+				t.Errorf("the history says %q", info.GetMessage())
+			}
+		})
+	}
 }
 
 func TestRollback_IsRefusedWhileAServerCouldNotKeepTheCertificate(t *testing.T) {

@@ -910,8 +910,8 @@ type CommitCommand struct {
 	Rollout *RolloutTransition `protobuf:"bytes,40,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	// Sets the group's key_shards. Ignored below level 4.
 	KeyShards bool `protobuf:"varint,41,opt,name=key_shards,json=keyShards,proto3" json:"key_shards,omitempty"`
-	// Objects that a rollback writes in place of those of its revision, because they keep certificates that are still valid.
-	// The leader chooses them by its clock. Needs servers of level 6.
+	// Objects that a rollback writes in place of those of its revision, or an abort in place of those of the stable side,
+	// because they keep certificates that are still valid. The leader chooses them by its clock. Needs servers of level 6.
 	RollbackOverrides []*Resource `protobuf:"bytes,60,rep,name=rollback_overrides,json=rollbackOverrides,proto3" json:"rollback_overrides,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
