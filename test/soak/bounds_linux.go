@@ -50,6 +50,12 @@ func bounds() []bound {
 			cost: map[measure]float64{heap: 5000, disk: 1000},
 		},
 		{
+			// muster_fleet_relays names each one, so that an alert can.
+			name: "offline relays", roles: servers, limit: 1000,
+			per:  map[string]float64{visitingRelays: 1},
+			cost: map[measure]float64{series: 1},
+		},
+		{
 			// Each change removes names of five types, in several views.
 			name: "removed xDS names", roles: []string{serverRole, relayRole, agentRole}, limit: 1024,
 			per:  map[string]float64{changes: 1},
@@ -72,7 +78,7 @@ func bounds() []bound {
 		{
 			// Snapshots and renewals have periods of their own, and are most of these logs.
 			name: "three lines in a cycle", roles: []string{serverRole, relayRole},
-			step: map[measure]float64{logRate: 30},
+			step: map[measure]float64{logBytes: 3 * 250},
 		},
 	}
 }

@@ -47,6 +47,8 @@ const (
 	revocations = "revocations"
 	visitors    = "data planes and relays"
 	watches     = "watches"
+
+	visitingRelays = "relays" // among the visitors
 )
 
 // churn replaces names by new ones. Each cycle does the same work, and leaves the same live state.

@@ -24,13 +24,12 @@ type process struct {
 	cmd    *exec.Cmd
 	exited chan struct{}
 
-	logged    int64 // bytes at the last sample
-	sampledAt time.Time
+	logged int64 // bytes of the log that samples have read
 }
 
 // run starts a command of muster, such as server, in a data directory of its own.
 func (s *site) run(role, name string, args ...string) (*process, error) {
-	p := &process{name: name, role: role, dir: filepath.Join(s.dir, name), exited: make(chan struct{}), sampledAt: time.Now()}
+	p := &process{name: name, role: role, dir: filepath.Join(s.dir, name), exited: make(chan struct{})}
 	p.log = p.dir + ".log"
 	log, err := os.Create(p.log)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math"
 	"os"
@@ -56,13 +57,28 @@ func (p *process) sample(ctx context.Context) (sample, error) {
 	if m.values[disk], err = sizeOf(p.dir); err != nil {
 		return m, err
 	}
-	log, err := os.Stat(p.log)
+	m.values[logBytes], err = p.newLogBytes()
+	return m, err
+}
+
+// newLogBytes returns the size of the complete lines that the process has logged since the last call. It leaves out the
+// access log of the steady requests, whose size follows the machine's speed and the moment at which Envoy flushes it.
+func (p *process) newLogBytes() (size float64, err error) {
+	log, err := os.Open(p.log)
 	if err != nil {
-		return m, err
+		return 0, err
 	}
-	m.values[logRate] = float64(log.Size()-p.logged) / time.Since(p.sampledAt).Seconds()
-	p.logged, p.sampledAt = log.Size(), time.Now()
-	return m, nil
+	text, err := io.ReadAll(io.NewSectionReader(log, p.logged, math.MaxInt64-p.logged))
+	for line := range strings.Lines(string(text)) {
+		if !strings.HasSuffix(line, "\n") {
+			break
+		}
+		p.logged += int64(len(line))
+		if !strings.Contains(line, `"route":"steady"`) {
+			size += float64(len(line))
+		}
+	}
+	return size, errors.Join(err, log.Close())
 }
 
 // atRest records the lowest of several counts of descriptors, so that a request under way does not count. It calls

@@ -19,12 +19,12 @@ const (
 	goroutines
 	series
 	disk
-	logRate
+	logBytes
 	measures // their number
 )
 
 func (m measure) String() string {
-	return [...]string{"Heap after GC, MB", "Descriptors", "Goroutines", "Series", "Disk, MB", "Log, bytes/s"}[m]
+	return [...]string{"Heap after GC, MB", "Descriptors", "Goroutines", "Series", "Disk, MB", "Log, bytes/cycle"}[m]
 }
 
 func (m measure) format(value float64) string {

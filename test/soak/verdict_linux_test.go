@@ -21,6 +21,15 @@ func runOf(role string, what measure, changesPerCycle int, value func(cycle floa
 	return r
 }
 
+// relayVisits returns a run in which a relay leaves in each cycle, and a server gains so many series for it.
+func relayVisits(seriesEach float64) *result {
+	r := runOf(serverRole, series, 0, func(n float64) float64 { return n * seriesEach })
+	for n, c := range r.cycles {
+		c.made[visitingRelays] = n
+	}
+	return r
+}
+
 func TestFailure(t *testing.T) {
 	growing := func(n float64) float64 { return 10e6 + n*0.5e6 }
 	failedRequest, unmeasured := runOf(gatewayRole, heap, 1, func(float64) float64 { return 1 }), runOf(gatewayRole, heap, 1, func(float64) float64 { return 1 })
@@ -36,6 +45,9 @@ func TestFailure(t *testing.T) {
 		"a bound that is not reached":   {runOf(relayRole, heap, 34, growing), ""},
 		"a bound that has been reached": {runOf(relayRole, heap, 100, growing), "stated bounds explain 0.0"},
 		"a bound of other processes":    {runOf(gatewayRole, heap, 34, growing), "stated bounds explain 0.0"},
+		"a series for each relay":       {relayVisits(1), ""},
+		"two series for each relay":     {relayVisits(2), "server: Series: grew from 38 to 58, of which stated bounds explain 10"},
+		"a line more in each cycle":     {runOf(agentRole, logBytes, 1, func(n float64) float64 { return 200 * n }), "agent: Log, bytes/cycle: grew"},
 		"a failed request":              {failedRequest, "steady requests failed"},
 		"a missing measure":             {unmeasured, "is not exported"},
 	} {

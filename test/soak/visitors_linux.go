@@ -99,6 +99,7 @@ func (c *churn) visitAs(ctx context.Context, role, group string, viaRelay bool, 
 		args = append(args, c.flag(role, "--xds-addr", "--addr"), "127.0.0.1:0")
 	case relayRole:
 		holder, args = relayRole, []string{"--groups", group, "--relay-id", id, "--xds-addr", "127.0.0.1:0"}
+		c.count(visitingRelays, 1)
 	}
 	scope := []string{"-g", group}
 	if viaRelay {
