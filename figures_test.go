@@ -182,7 +182,6 @@ func TestManual_FiguresMatchTheirSources(t *testing.T) {
 		// These have no table.
 		citing("among 100 or 10,000 | 0.1 ms of CPU"),
 		citing("about 3 KB of heap for each change"),
-		citing("a run of 60 minutes"),
 	)
 	for file, rest := range map[string]string{"README.md": readme, performancePage: performance} {
 		if found := measurement.FindAllString(rest, -1); len(found) > 0 {
