@@ -393,6 +393,12 @@ const (
 	// KeptCertificates: A [rollback](../change/rollbacks.md#expired-certificates) keeps a valid certificate whose earlier one has expired. With an older
 	// server, such a rollback is refused.
 	KeptCertificates
+	// Owners: [Owners](../operate/owners.md) of objects, and grants that list them.
+	Owners
+	// Templates: [Template groups](../operate/owners.md#new-groups).
+	Templates
+	// Reverts: [`muster revert`](../change/rollbacks.md#undoing-one-change).
+	Reverts
 	// Notifications: A group's webhook for [notifications](../change/notifications.md).
 	Notifications = level5 | Feature(OfServers) | iota
 	// Rollouts: [Rollouts](../change/rollouts.md), and a group's default plan.

@@ -70,7 +70,7 @@ func (s *Service) commitOf(ctx context.Context, req *musterv1.CommitRequest) (*t
 	}
 	by := author(ctx)
 	return &transaction{
-		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(),
+		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(), owner: req.GetOwner(), editsAll: editsAllGroups(ctx),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Commit{Commit: req}},
 		command: func(g *state.Group) (draft, error) {
 			if err := checkManager(g.Meta(), req.GetManager()); err != nil && !req.GetDryRun() {

@@ -61,6 +61,9 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if deletesSecrets(e.commit) || onlyTransition(e.commit) {
 		return e, nil
 	}
+	if err := s.checkOwners(ctx, e); err != nil {
+		return nil, err
+	}
 	if err := e.refuse(checkGroupLevel(g.View().Level(), e.outcome.Group.View().Level(), e.outcome)); err != nil {
 		return nil, err
 	}
@@ -73,6 +76,9 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 		return nil, err
 	}
 	if err := s.checkStable(ctx, e); err != nil {
+		return nil, err
+	}
+	if err := s.checkOwnedGuards(e); err != nil {
 		return nil, err
 	}
 	if tx.forward.GetCommit().GetManager() == "" { // a controller shows them to nobody

@@ -17,7 +17,7 @@ import (
 // forward has the leader commit a transaction for the caller.
 func (s *Service) forward(ctx context.Context, tx *transaction) (*musterv1.CommitResponse, error) {
 	req := proto.CloneOf(tx.forward)
-	req.Author = author(ctx)
+	req.Author, req.EditsAllGroups = author(ctx), editsAllGroups(ctx)
 	answer, err := s.cfg.Forward(ctx, tx.requestID != "", req)
 	if err != nil || answer.GetStatus() == nil {
 		return answer.GetCommit(), err
@@ -33,7 +33,11 @@ func (s *Service) forward(ctx context.Context, tx *transaction) (*musterv1.Commi
 // caller. The error is a *raftstore.NotLeaderError when this server does not lead; nothing
 // was done then.
 func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteRequest) (*musterv1.WriteResponse, error) {
-	ctx, cancel := withDeadline(auth.WithIdentity(ctx, auth.Identity{Name: req.GetAuthor()}), commitTimeout)
+	caller := auth.Identity{Name: req.GetAuthor()}
+	if req.GetEditsAllGroups() {
+		caller.Role = auth.RoleEditor
+	}
+	ctx, cancel := withDeadline(auth.WithIdentity(ctx, caller), commitTimeout)
 	defer cancel()
 	var tx *transaction
 	var err error

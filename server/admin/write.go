@@ -23,7 +23,11 @@ type transaction struct {
 	group     string // id or name
 	requestID string
 	dryRun    bool
-	counted   bool // it has been counted against the quota of changes, or is exempt
+	// owner is the owner that the request names, which the caller may use; empty for none.
+	owner string
+	// editsAll is true if the caller is an editor of all groups.
+	editsAll bool
+	counted  bool // it has been counted against the quota of changes, or is exempt
 	// slack is compile.Limit.Slack.
 	slack uint32
 	// command returns the command for the group as it is. It is called for each evaluation.

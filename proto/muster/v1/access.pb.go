@@ -94,7 +94,10 @@ type Grant struct {
 	// All groups, later ones included, and the cluster itself.
 	AllGroups bool `protobuf:"varint,4,opt,name=all_groups,json=allGroups,proto3" json:"all_groups,omitempty"`
 	// What is allowed in these groups beyond the role.
-	Rules         []*Rule `protobuf:"bytes,5,rep,name=rules,proto3" json:"rules,omitempty"`
+	Rules []*Rule `protobuf:"bytes,5,rep,name=rules,proto3" json:"rules,omitempty"`
+	// The owners that requests may name in these groups, and whose secrets the role covers. An editor of all groups may use
+	// every owner. Needs servers of level 6.
+	Owners        []string `protobuf:"bytes,60,rep,name=owners,proto3" json:"owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -160,6 +163,13 @@ func (x *Grant) GetAllGroups() bool {
 func (x *Grant) GetRules() []*Rule {
 	if x != nil {
 		return x.Rules
+	}
+	return nil
+}
+
+func (x *Grant) GetOwners() []string {
+	if x != nil {
+		return x.Owners
 	}
 	return nil
 }
@@ -1381,14 +1391,15 @@ var File_muster_v1_access_proto protoreflect.FileDescriptor
 
 const file_muster_v1_access_proto_rawDesc = "" +
 	"\n" +
-	"\x16muster/v1/access.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\"\xfb\x01\n" +
+	"\x16muster/v1/access.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\"\x93\x02\n" +
 	"\x05Grant\x12#\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x0f.muster.v1.RoleR\x04role\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\x124\n" +
 	"\x06labels\x18\x03 \x03(\v2\x1c.muster.v1.Grant.LabelsEntryR\x06labels\x12\x1d\n" +
 	"\n" +
 	"all_groups\x18\x04 \x01(\bR\tallGroups\x12%\n" +
-	"\x05rules\x18\x05 \x03(\v2\x0f.muster.v1.RuleR\x05rules\x1a9\n" +
+	"\x05rules\x18\x05 \x03(\v2\x0f.muster.v1.RuleR\x05rules\x12\x16\n" +
+	"\x06owners\x18< \x03(\tR\x06owners\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\".\n" +

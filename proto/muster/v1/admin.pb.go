@@ -691,8 +691,11 @@ type CommitRequest struct {
 	CompareOnly bool `protobuf:"varint,43,opt,name=compare_only,json=compareOnly,proto3" json:"compare_only,omitempty"`
 	// The routes have their whole priorities, as those of a file do, so none keeps a stored `wide_priority`.
 	WholePriorities bool `protobuf:"varint,50,opt,name=whole_priorities,json=wholePriorities,proto3" json:"whole_priorities,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Objects with the label `muster/owner` change only in a request that names the label's value here. The caller's
+	// grant must list the owner, unless the caller is an editor of all groups. Needs servers of level 6.
+	Owner         string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitRequest) Reset() {
@@ -828,6 +831,13 @@ func (x *CommitRequest) GetWholePriorities() bool {
 		return x.WholePriorities
 	}
 	return false
+}
+
+func (x *CommitRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 // Precondition requires that a resource is as the caller read it.
@@ -1314,7 +1324,12 @@ type ListResourcesRequest struct {
 	Names []string `protobuf:"bytes,55,rep,name=names,proto3" json:"names,omitempty"`
 	// With an order: only resources whose summary has one of these states. It applies to `counts` too. Servers below
 	// level 6 ignore it.
-	Health        []Health `protobuf:"varint,65,rep,packed,name=health,proto3,enum=muster.v1.Health" json:"health,omitempty"`
+	Health []Health `protobuf:"varint,65,rep,packed,name=health,proto3,enum=muster.v1.Health" json:"health,omitempty"`
+	// Also list the objects of this owner. Without `owner` and `all_owners`, objects that have an owner are left out, so
+	// that a program which deletes what its files lack leaves them alone.
+	Owner string `protobuf:"bytes,66,opt,name=owner,proto3" json:"owner,omitempty"`
+	// List the objects of all owners.
+	AllOwners     bool `protobuf:"varint,67,opt,name=all_owners,json=allOwners,proto3" json:"all_owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1480,6 +1495,20 @@ func (x *ListResourcesRequest) GetHealth() []Health {
 		return x.Health
 	}
 	return nil
+}
+
+func (x *ListResourcesRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *ListResourcesRequest) GetAllOwners() bool {
+	if x != nil {
+		return x.AllOwners
+	}
+	return false
 }
 
 type ListResourcesResponse struct {
@@ -1918,8 +1947,10 @@ type RollbackRequest struct {
 	RequestId        string  `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	DryRun           bool    `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	Message          string  `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// As in CommitRequest. The objects of other owners stay as they are.
+	Owner         string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RollbackRequest) Reset() {
@@ -1990,6 +2021,13 @@ func (x *RollbackRequest) GetDryRun() bool {
 func (x *RollbackRequest) GetMessage() string {
 	if x != nil {
 		return x.Message
+	}
+	return ""
+}
+
+func (x *RollbackRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
 	}
 	return ""
 }
@@ -2311,7 +2349,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\"\x15\n" +
-	"\x13DeleteGroupResponse\"\x95\x04\n" +
+	"\x13DeleteGroupResponse\"\xab\x04\n" +
 	"\rCommitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -2330,7 +2368,8 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\vurgent_only\x18* \x01(\bR\n" +
 	"urgentOnly\x12!\n" +
 	"\fcompare_only\x18+ \x01(\bR\vcompareOnly\x12)\n" +
-	"\x10whole_priorities\x182 \x01(\bR\x0fwholePrioritiesB\x14\n" +
+	"\x10whole_priorities\x182 \x01(\bR\x0fwholePriorities\x12\x14\n" +
+	"\x05owner\x18< \x01(\tR\x05ownerB\x14\n" +
 	"\x12_expected_revision\"T\n" +
 	"\fPrecondition\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12\x1a\n" +
@@ -2359,7 +2398,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x13GetResourceResponse\x125\n" +
 	"\bresource\x18\x01 \x01(\v2\x19.muster.v1.StoredResourceR\bresource\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
-	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\"\xbb\x04\n" +
+	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\"\xf0\x04\n" +
 	"\x14ListResourcesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12%\n" +
 	"\x05kinds\x18\x02 \x03(\x0e2\x0f.muster.v1.KindR\x05kinds\x12\x16\n" +
@@ -2382,7 +2421,10 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x06offset\x185 \x01(\rR\x06offset\x12\x10\n" +
 	"\x03ids\x186 \x03(\tR\x03ids\x12\x14\n" +
 	"\x05names\x187 \x03(\tR\x05names\x12)\n" +
-	"\x06health\x18A \x03(\x0e2\x11.muster.v1.HealthR\x06health\"\xf3\x02\n" +
+	"\x06health\x18A \x03(\x0e2\x11.muster.v1.HealthR\x06health\x12\x14\n" +
+	"\x05owner\x18B \x01(\tR\x05owner\x12\x1d\n" +
+	"\n" +
+	"all_owners\x18C \x01(\bR\tallOwners\"\xf3\x02\n" +
 	"\x15ListResourcesResponse\x127\n" +
 	"\tresources\x18\x01 \x03(\v2\x19.muster.v1.StoredResourceR\tresources\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12&\n" +
@@ -2425,7 +2467,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\x12&\n" +
 	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05total\x18\x05 \x01(\rR\x05total\"\xe2\x01\n" +
+	"\x05total\x18\x05 \x01(\rR\x05total\"\xf8\x01\n" +
 	"\x0fRollbackRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1f\n" +
 	"\vto_revision\x18\x02 \x01(\x04R\n" +
@@ -2434,7 +2476,8 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x04 \x01(\tR\trequestId\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x18\n" +
-	"\amessage\x18\x06 \x01(\tR\amessageB\x14\n" +
+	"\amessage\x18\x06 \x01(\tR\amessage\x12\x14\n" +
+	"\x05owner\x18< \x01(\tR\x05ownerB\x14\n" +
 	"\x12_expected_revision\"\xa9\x01\n" +
 	"\x10RollbackResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +

@@ -1928,9 +1928,12 @@ type WriteRequest struct {
 	//	*WriteRequest_Rollback
 	//	*WriteRequest_SetLevel
 	//	*WriteRequest_ChangeRollout
-	Write         isWriteRequest_Write `protobuf_oneof:"write"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	//	*WriteRequest_Revert
+	Write isWriteRequest_Write `protobuf_oneof:"write"`
+	// The author is an editor of all groups.
+	EditsAllGroups bool `protobuf:"varint,61,opt,name=edits_all_groups,json=editsAllGroups,proto3" json:"edits_all_groups,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *WriteRequest) Reset() {
@@ -2013,6 +2016,22 @@ func (x *WriteRequest) GetChangeRollout() *ChangeRolloutRequest {
 	return nil
 }
 
+func (x *WriteRequest) GetRevert() *RevertRequest {
+	if x != nil {
+		if x, ok := x.Write.(*WriteRequest_Revert); ok {
+			return x.Revert
+		}
+	}
+	return nil
+}
+
+func (x *WriteRequest) GetEditsAllGroups() bool {
+	if x != nil {
+		return x.EditsAllGroups
+	}
+	return false
+}
+
 type isWriteRequest_Write interface {
 	isWriteRequest_Write()
 }
@@ -2034,6 +2053,10 @@ type WriteRequest_ChangeRollout struct {
 	ChangeRollout *ChangeRolloutRequest `protobuf:"bytes,40,opt,name=change_rollout,json=changeRollout,proto3,oneof"`
 }
 
+type WriteRequest_Revert struct {
+	Revert *RevertRequest `protobuf:"bytes,60,opt,name=revert,proto3,oneof"`
+}
+
 func (*WriteRequest_Commit) isWriteRequest_Write() {}
 
 func (*WriteRequest_Rollback) isWriteRequest_Write() {}
@@ -2041,6 +2064,8 @@ func (*WriteRequest_Rollback) isWriteRequest_Write() {}
 func (*WriteRequest_SetLevel) isWriteRequest_Write() {}
 
 func (*WriteRequest_ChangeRollout) isWriteRequest_Write() {}
+
+func (*WriteRequest_Revert) isWriteRequest_Write() {}
 
 // WriteResponse is the leader's answer to the caller.
 type WriteResponse struct {
@@ -2433,7 +2458,7 @@ var File_muster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\x1a\x13muster/v1/top.proto\x1a\x17muster/v1/traffic.proto\"\x8c\x04\n" +
+	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x19muster/v1/resources.proto\x1a\x16muster/v1/revert.proto\x1a\x17muster/v1/rollout.proto\x1a\x13muster/v1/top.proto\x1a\x17muster/v1/traffic.proto\"\x8c\x04\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -2565,13 +2590,15 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x0fwatched_traffic\x18+ \x01(\v2\x19.muster.v1.WatchedTrafficH\x00R\x0ewatchedTraffic\x12G\n" +
 	"\x0ftraffic_request\x18, \x01(\v2\x1c.muster.v1.GetTrafficRequestH\x00R\x0etrafficRequest\x12J\n" +
 	"\x10traffic_response\x18- \x01(\v2\x1d.muster.v1.GetTrafficResponseH\x00R\x0ftrafficResponseB\t\n" +
-	"\amessage\"\xa5\x02\n" +
+	"\amessage\"\x83\x03\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x122\n" +
 	"\x06commit\x18\x02 \x01(\v2\x18.muster.v1.CommitRequestH\x00R\x06commit\x128\n" +
 	"\brollback\x18\x03 \x01(\v2\x1a.muster.v1.RollbackRequestH\x00R\brollback\x12<\n" +
 	"\tset_level\x18\x04 \x01(\v2\x1d.muster.v1.UpdateGroupRequestH\x00R\bsetLevel\x12H\n" +
-	"\x0echange_rollout\x18( \x01(\v2\x1f.muster.v1.ChangeRolloutRequestH\x00R\rchangeRolloutB\a\n" +
+	"\x0echange_rollout\x18( \x01(\v2\x1f.muster.v1.ChangeRolloutRequestH\x00R\rchangeRollout\x122\n" +
+	"\x06revert\x18< \x01(\v2\x18.muster.v1.RevertRequestH\x00R\x06revert\x12(\n" +
+	"\x10edits_all_groups\x18= \x01(\bR\x0eeditsAllGroupsB\a\n" +
 	"\x05write\"i\n" +
 	"\rWriteResponse\x123\n" +
 	"\x06commit\x18\x01 \x01(\v2\x19.muster.v1.CommitResponseH\x00R\x06commit\x12\x18\n" +
@@ -2682,15 +2709,16 @@ var file_muster_v1_cluster_proto_goTypes = []any{
 	(*RollbackRequest)(nil),          // 46: muster.v1.RollbackRequest
 	(*UpdateGroupRequest)(nil),       // 47: muster.v1.UpdateGroupRequest
 	(*ChangeRolloutRequest)(nil),     // 48: muster.v1.ChangeRolloutRequest
-	(*CommitResponse)(nil),           // 49: muster.v1.CommitResponse
-	(*DataPlane)(nil),                // 50: muster.v1.DataPlane
-	(*DataPlaneSet)(nil),             // 51: muster.v1.DataPlaneSet
-	(*RelayState)(nil),               // 52: muster.v1.RelayState
-	(*TurnedAway)(nil),               // 53: muster.v1.TurnedAway
-	(*FailingDependency)(nil),        // 54: muster.v1.FailingDependency
-	(*Cohorts)(nil),                  // 55: muster.v1.Cohorts
-	(*TrafficWatch)(nil),             // 56: muster.v1.TrafficWatch
-	(*timestamppb.Timestamp)(nil),    // 57: google.protobuf.Timestamp
+	(*RevertRequest)(nil),            // 49: muster.v1.RevertRequest
+	(*CommitResponse)(nil),           // 50: muster.v1.CommitResponse
+	(*DataPlane)(nil),                // 51: muster.v1.DataPlane
+	(*DataPlaneSet)(nil),             // 52: muster.v1.DataPlaneSet
+	(*RelayState)(nil),               // 53: muster.v1.RelayState
+	(*TurnedAway)(nil),               // 54: muster.v1.TurnedAway
+	(*FailingDependency)(nil),        // 55: muster.v1.FailingDependency
+	(*Cohorts)(nil),                  // 56: muster.v1.Cohorts
+	(*TrafficWatch)(nil),             // 57: muster.v1.TrafficWatch
+	(*timestamppb.Timestamp)(nil),    // 58: google.protobuf.Timestamp
 }
 var file_muster_v1_cluster_proto_depIdxs = []int32{
 	29, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
@@ -2726,41 +2754,42 @@ var file_muster_v1_cluster_proto_depIdxs = []int32{
 	46, // 30: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
 	47, // 31: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
 	48, // 32: muster.v1.WriteRequest.change_rollout:type_name -> muster.v1.ChangeRolloutRequest
-	49, // 33: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
-	50, // 34: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
-	51, // 35: muster.v1.PresenceRequest.unknown:type_name -> muster.v1.DataPlaneSet
-	50, // 36: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
-	52, // 37: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
-	53, // 38: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
-	54, // 39: muster.v1.PresenceResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
-	55, // 40: muster.v1.PresenceResponse.cohorts:type_name -> muster.v1.Cohorts
-	56, // 41: muster.v1.PresenceResponse.traffic_watches:type_name -> muster.v1.TrafficWatch
-	57, // 42: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
-	50, // 43: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
-	52, // 44: muster.v1.RememberedFleet.relays:type_name -> muster.v1.RelayState
-	1,  // 45: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
-	3,  // 46: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
-	8,  // 47: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
-	10, // 48: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
-	12, // 49: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
-	17, // 50: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
-	19, // 51: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
-	21, // 52: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
-	5,  // 53: muster.v1.ClusterService.RotateAtRestKey:input_type -> muster.v1.RotateAtRestKeyRequest
-	2,  // 54: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
-	4,  // 55: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
-	9,  // 56: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
-	11, // 57: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
-	13, // 58: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
-	18, // 59: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
-	20, // 60: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
-	22, // 61: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
-	6,  // 62: muster.v1.ClusterService.RotateAtRestKey:output_type -> muster.v1.RotateAtRestKeyResponse
-	54, // [54:63] is the sub-list for method output_type
-	45, // [45:54] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	49, // 33: muster.v1.WriteRequest.revert:type_name -> muster.v1.RevertRequest
+	50, // 34: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
+	51, // 35: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
+	52, // 36: muster.v1.PresenceRequest.unknown:type_name -> muster.v1.DataPlaneSet
+	51, // 37: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
+	53, // 38: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
+	54, // 39: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
+	55, // 40: muster.v1.PresenceResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
+	56, // 41: muster.v1.PresenceResponse.cohorts:type_name -> muster.v1.Cohorts
+	57, // 42: muster.v1.PresenceResponse.traffic_watches:type_name -> muster.v1.TrafficWatch
+	58, // 43: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
+	51, // 44: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
+	53, // 45: muster.v1.RememberedFleet.relays:type_name -> muster.v1.RelayState
+	1,  // 46: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
+	3,  // 47: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
+	8,  // 48: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
+	10, // 49: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
+	12, // 50: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
+	17, // 51: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
+	19, // 52: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
+	21, // 53: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
+	5,  // 54: muster.v1.ClusterService.RotateAtRestKey:input_type -> muster.v1.RotateAtRestKeyRequest
+	2,  // 55: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
+	4,  // 56: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
+	9,  // 57: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
+	11, // 58: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
+	13, // 59: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
+	18, // 60: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
+	20, // 61: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
+	22, // 62: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
+	6,  // 63: muster.v1.ClusterService.RotateAtRestKey:output_type -> muster.v1.RotateAtRestKeyResponse
+	55, // [55:64] is the sub-list for method output_type
+	46, // [46:55] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_cluster_proto_init() }
@@ -2777,6 +2806,7 @@ func file_muster_v1_cluster_proto_init() {
 	file_muster_v1_peer_proto_init()
 	file_muster_v1_relay_proto_init()
 	file_muster_v1_resources_proto_init()
+	file_muster_v1_revert_proto_init()
 	file_muster_v1_rollout_proto_init()
 	file_muster_v1_top_proto_init()
 	file_muster_v1_traffic_proto_init()
@@ -2807,6 +2837,7 @@ func file_muster_v1_cluster_proto_init() {
 		(*WriteRequest_Rollback)(nil),
 		(*WriteRequest_SetLevel)(nil),
 		(*WriteRequest_ChangeRollout)(nil),
+		(*WriteRequest_Revert)(nil),
 	}
 	file_muster_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{
 		(*WriteResponse_Commit)(nil),

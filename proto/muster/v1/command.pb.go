@@ -913,8 +913,10 @@ type CommitCommand struct {
 	// Objects that a rollback writes in place of those of its revision, or an abort in place of those of the stable side,
 	// because they keep certificates that are still valid. The leader chooses them by its clock. Needs servers of level 6.
 	RollbackOverrides []*Resource `protobuf:"bytes,60,rep,name=rollback_overrides,json=rollbackOverrides,proto3" json:"rollback_overrides,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Objects that a rollback leaves as they are, because they have another owner. Needs servers of level 6.
+	RollbackKeeps []*ResourceKey `protobuf:"bytes,61,rep,name=rollback_keeps,json=rollbackKeeps,proto3" json:"rollback_keeps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitCommand) Reset() {
@@ -1041,6 +1043,13 @@ func (x *CommitCommand) GetKeyShards() bool {
 func (x *CommitCommand) GetRollbackOverrides() []*Resource {
 	if x != nil {
 		return x.RollbackOverrides
+	}
+	return nil
+}
+
+func (x *CommitCommand) GetRollbackKeeps() []*ResourceKey {
+	if x != nil {
+		return x.RollbackKeeps
 	}
 	return nil
 }
@@ -1878,7 +1887,7 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\x05quota\x18\x02 \x01(\v2\x10.muster.v1.QuotaR\x05quota\":\n" +
 	"\x12DeleteGroupCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"\x91\x05\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"\xd0\x05\n" +
 	"\rCommitCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -1896,7 +1905,8 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\arollout\x18( \x01(\v2\x1c.muster.v1.RolloutTransitionR\arollout\x12\x1d\n" +
 	"\n" +
 	"key_shards\x18) \x01(\bR\tkeyShards\x12B\n" +
-	"\x12rollback_overrides\x18< \x03(\v2\x13.muster.v1.ResourceR\x11rollbackOverrides\x1a:\n" +
+	"\x12rollback_overrides\x18< \x03(\v2\x13.muster.v1.ResourceR\x11rollbackOverrides\x12=\n" +
+	"\x0erollback_keeps\x18= \x03(\v2\x16.muster.v1.ResourceKeyR\rrollbackKeeps\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +
@@ -2002,9 +2012,9 @@ var file_muster_v1_command_proto_goTypes = []any{
 	(*Change)(nil),                // 29: muster.v1.Change
 	(*RolloutTransition)(nil),     // 30: muster.v1.RolloutTransition
 	(*Resource)(nil),              // 31: muster.v1.Resource
-	(*Revocations)(nil),           // 32: muster.v1.Revocations
-	(*Rollout)(nil),               // 33: muster.v1.Rollout
-	(*ResourceKey)(nil),           // 34: muster.v1.ResourceKey
+	(*ResourceKey)(nil),           // 32: muster.v1.ResourceKey
+	(*Revocations)(nil),           // 33: muster.v1.Revocations
+	(*Rollout)(nil),               // 34: muster.v1.Rollout
 	(*StoredResource)(nil),        // 35: muster.v1.StoredResource
 	(*Revision)(nil),              // 36: muster.v1.Revision
 }
@@ -2038,30 +2048,31 @@ var file_muster_v1_command_proto_depIdxs = []int32{
 	19, // 26: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
 	30, // 27: muster.v1.CommitCommand.rollout:type_name -> muster.v1.RolloutTransition
 	31, // 28: muster.v1.CommitCommand.rollback_overrides:type_name -> muster.v1.Resource
-	12, // 29: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
-	21, // 30: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
-	15, // 31: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
-	16, // 32: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
-	17, // 33: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
-	18, // 34: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
-	13, // 35: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
-	27, // 36: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
-	25, // 37: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
-	26, // 38: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
-	32, // 39: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
-	24, // 40: muster.v1.SnapshotRecord.readmission:type_name -> muster.v1.Readmission
-	33, // 41: muster.v1.SnapshotRecord.rollout:type_name -> muster.v1.Rollout
-	14, // 42: muster.v1.SnapshotRecord.form:type_name -> muster.v1.SnapshotForm
-	22, // 43: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
-	34, // 44: muster.v1.SnapshotForm.key:type_name -> muster.v1.ResourceKey
-	35, // 45: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
-	34, // 46: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
-	36, // 47: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
-	48, // [48:48] is the sub-list for method output_type
-	48, // [48:48] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	32, // 29: muster.v1.CommitCommand.rollback_keeps:type_name -> muster.v1.ResourceKey
+	12, // 30: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
+	21, // 31: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
+	15, // 32: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
+	16, // 33: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
+	17, // 34: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
+	18, // 35: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
+	13, // 36: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
+	27, // 37: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
+	25, // 38: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
+	26, // 39: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
+	33, // 40: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
+	24, // 41: muster.v1.SnapshotRecord.readmission:type_name -> muster.v1.Readmission
+	34, // 42: muster.v1.SnapshotRecord.rollout:type_name -> muster.v1.Rollout
+	14, // 43: muster.v1.SnapshotRecord.form:type_name -> muster.v1.SnapshotForm
+	22, // 44: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
+	32, // 45: muster.v1.SnapshotForm.key:type_name -> muster.v1.ResourceKey
+	35, // 46: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
+	32, // 47: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
+	36, // 48: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_command_proto_init() }

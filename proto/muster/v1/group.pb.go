@@ -173,6 +173,11 @@ type Group struct {
 	// The webhook that is [notified](../change/notifications.md) of rollouts and refusals. Only an update that names
 	// this field changes it. It needs servers of level 5.
 	Notifications *Notifications `protobuf:"bytes,44,opt,name=notifications,proto3" json:"notifications,omitempty"`
+	// Makes the group a template with the objects of this owner. New groups that have all its labels start with copies
+	// of them. Fixed at creation. It needs servers of level 6.
+	//
+	// Example: platform
+	Template      string `protobuf:"bytes,45,opt,name=template,proto3" json:"template,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -366,6 +371,13 @@ func (x *Group) GetNotifications() *Notifications {
 		return x.Notifications
 	}
 	return nil
+}
+
+func (x *Group) GetTemplate() string {
+	if x != nil {
+		return x.Template
+	}
+	return ""
 }
 
 // Notifications is where a group's events are sent. Reads show `***` for the URL and the secret, and writing `***`
@@ -1007,7 +1019,7 @@ var File_muster_v1_group_proto protoreflect.FileDescriptor
 
 const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/objects.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xe9\a\n" +
+	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/objects.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\x85\b\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -1038,7 +1050,8 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"key_shards\x18* \x01(\bH\x02R\tkeyShards\x88\x01\x01\x12=\n" +
 	"\frequested_at\x18+ \x01(\v2\x1a.google.protobuf.TimestampR\vrequestedAt\x12>\n" +
-	"\rnotifications\x18, \x01(\v2\x18.muster.v1.NotificationsR\rnotifications\x1a9\n" +
+	"\rnotifications\x18, \x01(\v2\x18.muster.v1.NotificationsR\rnotifications\x12\x1a\n" +
+	"\btemplate\x18- \x01(\tR\btemplate\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +

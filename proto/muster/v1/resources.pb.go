@@ -3478,7 +3478,11 @@ type PluginMetadata struct {
 	// name.
 	//
 	// Example: {}
-	Metadata      *structpb.Struct `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Metadata *structpb.Struct `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// User-defined keys and values. In files they are written beside the plugin's settings.
+	//
+	// Example: {team: platform}
+	Labels        map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3523,6 +3527,13 @@ func (x *PluginMetadata) GetId() string {
 func (x *PluginMetadata) GetMetadata() *structpb.Struct {
 	if x != nil {
 		return x.Metadata
+	}
+	return nil
+}
+
+func (x *PluginMetadata) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
 	}
 	return nil
 }
@@ -3670,7 +3681,11 @@ type Settings struct {
 	//
 	// Default: utf-8
 	// Example: iso-8859-1
-	Charset       string `protobuf:"bytes,4,opt,name=charset,proto3" json:"charset,omitempty"`
+	Charset string `protobuf:"bytes,4,opt,name=charset,proto3" json:"charset,omitempty"`
+	// User-defined keys and values.
+	//
+	// Example: {team: platform}
+	Labels        map[string]string `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3731,6 +3746,13 @@ func (x *Settings) GetCharset() string {
 		return x.Charset
 	}
 	return ""
+}
+
+func (x *Settings) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
 }
 
 // AccessLog configures the [access log](../traffic/observability.md).
@@ -4228,10 +4250,14 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.google.protobuf.StructR\x05value:\x028\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"U\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcf\x01\n" +
 	"\x0ePluginMetadata\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x123\n" +
-	"\bmetadata\x18\x02 \x01(\v2\x17.google.protobuf.StructR\bmetadata\"\x9c\x02\n" +
+	"\bmetadata\x18\x02 \x01(\v2\x17.google.protobuf.StructR\bmetadata\x12=\n" +
+	"\x06labels\x18\x03 \x03(\v2%.muster.v1.PluginMetadata.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9c\x02\n" +
 	"\vXdsResource\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
@@ -4243,13 +4269,17 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"updateTime\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdc\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x02\n" +
 	"\bSettings\x12B\n" +
 	"\x0ftrusted_proxies\x18\x01 \x01(\v2\x19.muster.v1.TrustedProxiesR\x0etrustedProxies\x12*\n" +
 	"\x0eproxy_protocol\x18\x02 \x01(\bH\x00R\rproxyProtocol\x88\x01\x01\x123\n" +
 	"\n" +
 	"access_log\x18\x03 \x01(\v2\x14.muster.v1.AccessLogR\taccessLog\x12\x18\n" +
-	"\acharset\x18\x04 \x01(\tR\acharsetB\x11\n" +
+	"\acharset\x18\x04 \x01(\tR\acharset\x127\n" +
+	"\x06labels\x18\x05 \x03(\v2\x1f.muster.v1.Settings.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x11\n" +
 	"\x0f_proxy_protocol\"[\n" +
 	"\tAccessLog\x12\x1d\n" +
 	"\aenabled\x18\x01 \x01(\bH\x00R\aenabled\x88\x01\x01\x12#\n" +
@@ -4293,7 +4323,7 @@ func file_muster_v1_resources_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_resources_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_resources_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_muster_v1_resources_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_muster_v1_resources_proto_goTypes = []any{
 	(Kind)(0),                  // 0: muster.v1.Kind
 	(*ResourceKey)(nil),        // 1: muster.v1.ResourceKey
@@ -4343,10 +4373,12 @@ var file_muster_v1_resources_proto_goTypes = []any{
 	nil,                        // 45: muster.v1.ConsumerGroup.PluginsEntry
 	nil,                        // 46: muster.v1.GlobalRule.PluginsEntry
 	nil,                        // 47: muster.v1.GlobalRule.LabelsEntry
-	nil,                        // 48: muster.v1.XdsResource.LabelsEntry
-	(*structpb.ListValue)(nil), // 49: google.protobuf.ListValue
-	(*structpb.Struct)(nil),    // 50: google.protobuf.Struct
-	(*anypb.Any)(nil),          // 51: google.protobuf.Any
+	nil,                        // 48: muster.v1.PluginMetadata.LabelsEntry
+	nil,                        // 49: muster.v1.XdsResource.LabelsEntry
+	nil,                        // 50: muster.v1.Settings.LabelsEntry
+	(*structpb.ListValue)(nil), // 51: google.protobuf.ListValue
+	(*structpb.Struct)(nil),    // 52: google.protobuf.Struct
+	(*anypb.Any)(nil),          // 53: google.protobuf.Any
 }
 var file_muster_v1_resources_proto_depIdxs = []int32{
 	0,  // 0: muster.v1.ResourceKey.kind:type_name -> muster.v1.Kind
@@ -4369,7 +4401,7 @@ var file_muster_v1_resources_proto_depIdxs = []int32{
 	7,  // 17: muster.v1.Service.upstreams:type_name -> muster.v1.Upstream
 	30, // 18: muster.v1.Service.plugins:type_name -> muster.v1.Service.PluginsEntry
 	31, // 19: muster.v1.Route.labels:type_name -> muster.v1.Route.LabelsEntry
-	49, // 20: muster.v1.Route.vars:type_name -> google.protobuf.ListValue
+	51, // 20: muster.v1.Route.vars:type_name -> google.protobuf.ListValue
 	9,  // 21: muster.v1.Route.timeout:type_name -> muster.v1.Timeout
 	32, // 22: muster.v1.Route.plugins:type_name -> muster.v1.Route.PluginsEntry
 	7,  // 23: muster.v1.Route.upstream:type_name -> muster.v1.Upstream
@@ -4383,8 +4415,8 @@ var file_muster_v1_resources_proto_depIdxs = []int32{
 	10, // 31: muster.v1.Upstream.keepalive_pool:type_name -> muster.v1.KeepalivePool
 	11, // 32: muster.v1.Upstream.tls:type_name -> muster.v1.UpstreamTls
 	12, // 33: muster.v1.Upstream.checks:type_name -> muster.v1.Checks
-	50, // 34: muster.v1.Upstream.discovery_args:type_name -> google.protobuf.Struct
-	50, // 35: muster.v1.Node.metadata:type_name -> google.protobuf.Struct
+	52, // 34: muster.v1.Upstream.discovery_args:type_name -> google.protobuf.Struct
+	52, // 35: muster.v1.Node.metadata:type_name -> google.protobuf.Struct
 	13, // 36: muster.v1.Checks.active:type_name -> muster.v1.ActiveCheck
 	14, // 37: muster.v1.Checks.passive:type_name -> muster.v1.PassiveCheck
 	15, // 38: muster.v1.ActiveCheck.healthy:type_name -> muster.v1.HealthyThreshold
@@ -4403,24 +4435,26 @@ var file_muster_v1_resources_proto_depIdxs = []int32{
 	45, // 51: muster.v1.ConsumerGroup.plugins:type_name -> muster.v1.ConsumerGroup.PluginsEntry
 	46, // 52: muster.v1.GlobalRule.plugins:type_name -> muster.v1.GlobalRule.PluginsEntry
 	47, // 53: muster.v1.GlobalRule.labels:type_name -> muster.v1.GlobalRule.LabelsEntry
-	50, // 54: muster.v1.PluginMetadata.metadata:type_name -> google.protobuf.Struct
-	51, // 55: muster.v1.XdsResource.resource:type_name -> google.protobuf.Any
-	48, // 56: muster.v1.XdsResource.labels:type_name -> muster.v1.XdsResource.LabelsEntry
-	28, // 57: muster.v1.Settings.trusted_proxies:type_name -> muster.v1.TrustedProxies
-	27, // 58: muster.v1.Settings.access_log:type_name -> muster.v1.AccessLog
-	50, // 59: muster.v1.Service.PluginsEntry.value:type_name -> google.protobuf.Struct
-	50, // 60: muster.v1.Route.PluginsEntry.value:type_name -> google.protobuf.Struct
-	50, // 61: muster.v1.StreamRoute.PluginsEntry.value:type_name -> google.protobuf.Struct
-	50, // 62: muster.v1.Consumer.PluginsEntry.value:type_name -> google.protobuf.Struct
-	50, // 63: muster.v1.Credential.PluginsEntry.value:type_name -> google.protobuf.Struct
-	50, // 64: muster.v1.PluginConfig.PluginsEntry.value:type_name -> google.protobuf.Struct
-	50, // 65: muster.v1.ConsumerGroup.PluginsEntry.value:type_name -> google.protobuf.Struct
-	50, // 66: muster.v1.GlobalRule.PluginsEntry.value:type_name -> google.protobuf.Struct
-	67, // [67:67] is the sub-list for method output_type
-	67, // [67:67] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	52, // 54: muster.v1.PluginMetadata.metadata:type_name -> google.protobuf.Struct
+	48, // 55: muster.v1.PluginMetadata.labels:type_name -> muster.v1.PluginMetadata.LabelsEntry
+	53, // 56: muster.v1.XdsResource.resource:type_name -> google.protobuf.Any
+	49, // 57: muster.v1.XdsResource.labels:type_name -> muster.v1.XdsResource.LabelsEntry
+	28, // 58: muster.v1.Settings.trusted_proxies:type_name -> muster.v1.TrustedProxies
+	27, // 59: muster.v1.Settings.access_log:type_name -> muster.v1.AccessLog
+	50, // 60: muster.v1.Settings.labels:type_name -> muster.v1.Settings.LabelsEntry
+	52, // 61: muster.v1.Service.PluginsEntry.value:type_name -> google.protobuf.Struct
+	52, // 62: muster.v1.Route.PluginsEntry.value:type_name -> google.protobuf.Struct
+	52, // 63: muster.v1.StreamRoute.PluginsEntry.value:type_name -> google.protobuf.Struct
+	52, // 64: muster.v1.Consumer.PluginsEntry.value:type_name -> google.protobuf.Struct
+	52, // 65: muster.v1.Credential.PluginsEntry.value:type_name -> google.protobuf.Struct
+	52, // 66: muster.v1.PluginConfig.PluginsEntry.value:type_name -> google.protobuf.Struct
+	52, // 67: muster.v1.ConsumerGroup.PluginsEntry.value:type_name -> google.protobuf.Struct
+	52, // 68: muster.v1.GlobalRule.PluginsEntry.value:type_name -> google.protobuf.Struct
+	69, // [69:69] is the sub-list for method output_type
+	69, // [69:69] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_resources_proto_init() }
@@ -4465,7 +4499,7 @@ func file_muster_v1_resources_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_resources_proto_rawDesc), len(file_muster_v1_resources_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   48,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

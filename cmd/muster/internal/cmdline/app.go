@@ -22,6 +22,7 @@ type App struct {
 	profile.Flags
 	Insecure       bool
 	Group          string
+	Owner          string
 	Output         string
 	RequestTimeout time.Duration
 

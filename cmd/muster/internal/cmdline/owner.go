@@ -1,0 +1,23 @@
+package cmdline
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/internal/owner"
+)
+
+// OwnerFlag adds --owner to a command that reads or changes owned objects.
+func (a *App) OwnerFlag(cmd *cobra.Command, usage string) {
+	cmd.Flags().Var((*ownerValue)(&a.Owner), "owner", usage)
+}
+
+// ownerValue refuses an empty name, with which a sync would replace the objects that have no owner.
+type ownerValue string
+
+func (v *ownerValue) String() string { return string(*v) }
+func (*ownerValue) Type() string     { return "string" }
+
+func (v *ownerValue) Set(name string) error {
+	*v = ownerValue(name)
+	return owner.CheckName(name)
+}
