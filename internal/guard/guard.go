@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -30,11 +31,19 @@ func Of(r *musterv1.Resource, get func(resource.Key) *musterv1.Resource) Set {
 	return s
 }
 
-// Global returns the guards of global rules together.
+// IPRestriction is the only plugin that can be in the global rules of several owners.
+const IPRestriction = "ip-restriction"
+
+// Global returns the guards of global rules that stand in for those of routes. An owner's ip-restriction does not: it applies
+// beside the lists of others, and no route may depend on its content, or that route could block a ban.
 func Global(rules []*musterv1.Resource) Set {
 	all := Set{}
 	for _, r := range rules {
-		all.Add(Of(r, nil))
+		own := Of(r, nil)
+		if owner.Of(r) != "" {
+			delete(own, IPRestriction)
+		}
+		all.Add(own)
 	}
 	return all
 }
@@ -115,6 +124,14 @@ func (s Set) Without(others ...Set) (names []string) {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// NotIn names the guards that another set lacks or configures differently, sorted.
+func (s Set) NotIn(other Set) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s)), func(name string) bool {
+		config, found := other[name]
+		return found && proto.Equal(s[name], config)
+	})
 }
 
 const allowListOf = "the allow list of "

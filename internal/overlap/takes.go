@@ -3,6 +3,7 @@ package overlap
 import (
 	"cmp"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -31,6 +32,8 @@ type pattern struct {
 	exact   bool
 	route   *musterv1.Route
 	leaving bool
+	// hostless is set for a route without hosts, which comes after those with the host `*`.
+	hostless bool
 }
 
 func patternsOf(route *musterv1.Route, service *musterv1.Service) (patterns []pattern) {
@@ -49,7 +52,7 @@ func (x *Index) Add(route *musterv1.Route, service *musterv1.Service, leaving bo
 		x.hosts = map[string][]pattern{}
 	}
 	for _, p := range patternsOf(route, service) {
-		p.leaving = leaving
+		p.leaving, p.hostless = leaving, len(route.GetHosts())+len(service.GetHosts()) == 0
 		for _, host := range firstOf(route.GetHosts(), service.GetHosts()) {
 			x.hosts[canonicalHost(host)] = append(x.hosts[canonicalHost(host)], p)
 		}
@@ -88,7 +91,7 @@ func (x *Index) TakenBy(route *musterv1.Route, service *musterv1.Service) []stri
 				}
 				if !own.exact {
 					take(x.hosts[wider], own.start,
-						func(p pattern) bool { return strings.HasPrefix(p.start, own.start) }, func(p pattern) bool { return i > 0 || parameter || p.leaving })
+						func(p pattern) bool { return strings.HasPrefix(p.start, own.start) }, func(p pattern) bool { return i > 0 || parameter || p.leaving || host == "*" && p.hostless })
 				}
 			}
 		}
@@ -131,7 +134,7 @@ func (r *Reach) Add(route *musterv1.Route, service *musterv1.Service) bool {
 				for n := len(wider) + 1; n <= len(below); n++ {
 					r.Prefixes = append(r.Prefixes, below[:n]+"\x00")
 				}
-				if !own.exact && (i > 0 || parameter) {
+				if !own.exact && (i > 0 || parameter || host == "*") {
 					r.Prefixes = append(r.Prefixes, below)
 				}
 			}
@@ -197,11 +200,21 @@ func literalStart(service *musterv1.Service, uri string) string {
 	if i := strings.IndexAny(path, ":*"); i >= 0 {
 		path = path[:i]
 	}
-	if plain, err := url.PathUnescape(path); err == nil {
-		path = plain
-	}
-	start, _, _ := strings.Cut(path, ":") // it may have been encoded
+	start, _, _ := strings.Cut(decoded(path), ":") // it may have been encoded
 	return start
+}
+
+var percentEscape = regexp.MustCompile(`%[[:xdigit:]]{2}`)
+
+// decoded is equal for the spellings of a path that the compiler takes for the same.
+func decoded(path string) string {
+	if !strings.ContainsAny(path, `%\`) {
+		return path
+	}
+	return strings.ReplaceAll(percentEscape.ReplaceAllStringFunc(path, func(escape string) string {
+		plain, _ := url.PathUnescape(escape) // the pattern matches only valid ones
+		return plain
+	}), `\`, "/")
 }
 
 // canonicalHost is empty for any host.

@@ -12,10 +12,13 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	guards "github.com/musterhq/muster/internal/guard"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
+	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -78,10 +81,9 @@ func (t *txn) compileShared() {
 	t.warnOfCounters()
 }
 
-// globalRules compiles all global rules into the route configuration. Of rules with the same
-// plugin the first by id has it.
+// globalRules compiles all global rules into the route configuration.
 func (t *txn) globalRules() {
-	taken := map[string]resource.Key{}
+	taken := map[string][]*state.Entry{}
 	perFilter := map[string]*anypb.Any{}
 	settings, _ := t.settings()
 	headers, hidden := responseDefaults(t.view, settings)
@@ -90,19 +92,7 @@ func (t *txn) globalRules() {
 	var private []string
 	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
 		origins = append(origins, e.Key)
-		var configs []plugin.Configured
-		for _, c := range plugin.Of(e.Key, resource.WhereGlobalRule, e.Served().GetGlobalRule().GetPlugins()) {
-			if other, found := taken[c.Name]; found {
-				t.problem(e.Key, resource.Problem{
-					Path: "plugins." + c.Name, Code: resource.CodeConflict,
-					Message: "the plugin is already configured in " + other.String(), Hint: "a plugin can be in one global rule only",
-				})
-				continue
-			}
-			taken[c.Name] = e.Key
-			configs = append(configs, c)
-		}
-		output, problems := t.plugins.Compile(e.Key, configs)
+		output, problems := t.plugins.Compile(e.Key, t.pluginsOfRule(e, taken))
 		t.problem(e.Key, problems...)
 		if err := t.acceptance.output(output); err != nil {
 			// A stored rule is tolerated. Withholding the revision would stop the data planes that accept it,
@@ -165,6 +155,28 @@ func (t *txn) globalRules() {
 			ResponseHeadersToRemove: hidden,
 		}),
 	})
+}
+
+// pluginsOfRule returns the plugins of a global rule that no earlier rule has, and adds the rule to taken, which lists the
+// rules by plugin. Each owner can have an ip-restriction.
+func (t *txn) pluginsOfRule(rule *state.Entry, taken map[string][]*state.Entry) (configs []plugin.Configured) {
+	for _, c := range plugin.Of(rule.Key, resource.WhereGlobalRule, rule.Served().GetGlobalRule().GetPlugins()) {
+		sameOwner := func(e *state.Entry) bool { return owner.Of(e.Resource) == owner.Of(rule.Resource) }
+		earlier := taken[c.Name]
+		if i := slices.IndexFunc(earlier, func(e *state.Entry) bool { return c.Name != guards.IPRestriction || sameOwner(e) }); i >= 0 {
+			hint := "a plugin can be in one global rule only"
+			if !sameOwner(earlier[i]) {
+				hint = "only ip-restriction can be in the global rules of several owners; move one of the two plugins to services"
+			}
+			t.problem(rule.Key, resource.Problem{
+				Path: "plugins." + c.Name, Code: resource.CodeConflict, Message: "the plugin is already configured in " + earlier[i].Key.String(), Hint: hint,
+			})
+			continue
+		}
+		c.Repeated, taken[c.Name] = len(earlier) > 0, append(earlier, rule)
+		configs = append(configs, c)
+	}
+	return configs
 }
 
 // settings returns those of the group, nil when it has none, and where they come from.

@@ -12,8 +12,10 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -39,6 +41,8 @@ type site struct {
 	always string
 	// level is that of the groups that group creates; 0 is the default.
 	level level.Level
+	// ownedRules has the matches of ownedRule in each group's last configuration. It may be nil if there are never any.
+	ownedRules *sync.Map
 }
 
 // newSiteHere starts a server in this process for one test.
@@ -54,7 +58,7 @@ func newSiteHere(t *testing.T) *site {
 			t.Errorf("the server did not stop cleanly: %v", err)
 		}
 	})
-	return &site{Dev: &control.Dev{API: api}}
+	return &site{Dev: &control.Dev{API: api}, ownedRules: &sync.Map{}}
 }
 
 // group creates a group that the test deletes at its end.
@@ -70,14 +74,41 @@ func (s *site) group(t testing.TB, id string) {
 	})
 }
 
-// sync makes a group hold exactly what a file declares, by the command line,
-// and returns the group's revision.
-func (s *site) sync(ctx context.Context, group, config string) (uint64, error) {
-	args := []string{"sync", "-f", "-", "--group", group, "--yes", "-o", "json"}
+// ownedRule matches a global rule with an owner, which a configuration has on one line of a list, with its id and its owner.
+var ownedRule = regexp.MustCompile(`(?m)^- \{id: ([\w.-]+), labels: \{muster/owner: (\w+)\}.*\n`)
+
+// sync makes a group hold exactly what a file declares, by the command line, and returns the group's revision.
+// Owned rules are deleted first and written last, because they forbid some changes of other objects.
+func (s *site) sync(ctx context.Context, group, config string) (revision uint64, err error) {
+	run := func(stdin string, args ...string) {
+		if err == nil {
+			var r uint64
+			r, err = s.commitBy(ctx, stdin, append(args, "--group", group)...)
+			revision = max(revision, r)
+		}
+	}
+	rules := ownedRule.FindAllStringSubmatch(config, -1)
+	if s.ownedRules != nil {
+		if earlier, found := s.ownedRules.Swap(group, rules); found {
+			for _, rule := range earlier.([][]string) {
+				run("", "delete", "global_rule/"+rule[1], "--owner", rule[2], "--yes")
+			}
+		}
+	}
+	args := []string{"sync", "-f", "-", "--yes"}
 	if s.always != "" {
 		args = append(args, "-f", s.always)
 	}
-	out, err := s.CLI(ctx, config, args...)
+	run(ownedRule.ReplaceAllString(config, ""), args...)
+	for _, rule := range rules {
+		run("global_rules:\n"+rule[0], "apply", "-f", "-", "--owner", rule[2])
+	}
+	return revision, err
+}
+
+// commitBy runs a command that writes, and returns its revision.
+func (s *site) commitBy(ctx context.Context, stdin string, args ...string) (uint64, error) {
+	out, err := s.CLI(ctx, stdin, append(args, "-o", "json")...)
 	if err != nil {
 		return 0, err
 	}
@@ -85,7 +116,7 @@ func (s *site) sync(ctx context.Context, group, config string) (uint64, error) {
 		Revision json.Number `json:"revision"`
 	}
 	if err := json.Unmarshal([]byte(out), &resp); err != nil {
-		return 0, fmt.Errorf("muster sync -o json printed %q: %w", out, err)
+		return 0, fmt.Errorf("muster %s -o json printed %q: %w", args[0], out, err)
 	}
 	if resp.Revision == "" {
 		return 0, nil

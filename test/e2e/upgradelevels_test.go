@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	plugins "github.com/musterhq/muster/server/compile/plugin"
@@ -74,7 +75,7 @@ func TestUpgrade_TableOfLevel1IsTrue(t *testing.T) {
 			req, lacks := &musterv1.CommitRequest{Group: "empty", DryRun: true}, ""
 			for _, r := range file.Resources {
 				req.Changes = append(req.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
-				lacks += level.First.Lacks(r)
+				lacks += level.First.Lacks(r) + owner.Of(r) // owners are a feature of servers, which the table does not list
 			}
 			_, err := dev.Admin.Commit(t.Context(), req)
 			if lacks == "" && err != nil { // the compiler knows the level of conditions

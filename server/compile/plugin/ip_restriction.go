@@ -3,6 +3,7 @@ package plugin
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strconv"
 
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
@@ -20,7 +21,10 @@ func ipRestriction() Plugin {
 the connection is closed.
 
 The address is the connection's peer address, unless the group's settings list trusted proxies or the real-ip
-plugin overrides it.`,
+plugin overrides it.
+
+Unlike other plugins, it can be in one global rule of each owner, and in one without an owner. A client must
+pass all of them.`,
 		Example: `
 services:
   - name: admin
@@ -107,7 +111,11 @@ func compileIPRestriction(out *Output, config Config) {
 		Message string `json:"message"`
 	}
 	config.decode(&c)
-	out.refusePolicy("ip-restriction", c.Status, said("message", c.Message), keptOut(out, config))
+	name := "ip-restriction"
+	if slices.ContainsFunc(out.configs, func(c Configured) bool { return c.Repeated }) {
+		name += "/" + out.object.ID // the rules share a filter, in which a policy replaces another of the same name
+	}
+	out.refusePolicy(name, c.Status, said("message", c.Message), keptOut(out, config))
 }
 
 // keptOut matches clients that do not get in.

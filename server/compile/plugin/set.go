@@ -311,6 +311,8 @@ type Configured struct {
 	Where  resource.Where
 	// Part is the only one that this is, of a plugin with several (Plugin.Parts); "" for all.
 	Part string
+	// Repeated is set if an earlier global rule has the plugin too, and both apply. Only ip-restriction supports that.
+	Repeated bool
 }
 
 // guards reports whether the plugin restricts access to routes. On a consumer it says who that is.

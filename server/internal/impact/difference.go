@@ -7,6 +7,7 @@ import (
 
 	"github.com/musterhq/muster/internal/guard"
 	"github.com/musterhq/muster/internal/overlap"
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -41,6 +42,23 @@ func (d Difference) near(routes []*state.Entry) iter.Seq[*state.Entry] {
 		}
 	}
 	return d.Find(reach.Prefixes)
+}
+
+// Near yields at least the routes of After whose requests some routes of After may take.
+func (d Difference) Near(routes []*state.Entry) iter.Seq[*state.Entry] {
+	d.Before = d.After
+	return d.near(routes)
+}
+
+// Rerouted returns the routes of After that are new, match other requests, or have other guards or another owner than before.
+func (d Difference) Rerouted() (routes []*state.Entry) {
+	for _, c := range d.routes(func(c state.Change) bool { return c.Key.Kind != musterv1.Kind_KIND_UPSTREAM }) {
+		if c.Key.Kind == musterv1.Kind_KIND_ROUTE && c.After != nil &&
+			(d.moves(c) || d.changesGuards(c) || owner.Of(c.Before.Resource) != owner.Of(c.After.Resource)) {
+			routes = append(routes, c.After)
+		}
+	}
+	return routes
 }
 
 // routes returns the routes and stream routes that change, also through the objects that they use. follow selects

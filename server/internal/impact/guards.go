@@ -21,9 +21,19 @@ import (
 // Find, all routes of the group.
 func (d Difference) LostGuards() (warnings resource.Problems) {
 	global := sync.OnceValue(func() guard.Set { return globalGuards(d.After) })
+	// A guard can move between the changed rules. In an unchanged one it is another owner's ip-restriction.
+	rewritten := sync.OnceValue(func() guard.Set {
+		all := guard.Set{}
+		for _, c := range d.Changes {
+			if c.Key.Kind == musterv1.Kind_KIND_GLOBAL_RULE {
+				all.Add(guardsOf(d.After, c.After))
+			}
+		}
+		return all
+	})
 	warn := func(key resource.Key, text string, had, has guard.Set) {
 		lost := had.Without(has)
-		if len(lost) > 0 && (key.Kind == musterv1.Kind_KIND_ROUTE || key.Kind == musterv1.Kind_KIND_GLOBAL_RULE) {
+		if len(lost) > 0 && key.Kind == musterv1.Kind_KIND_ROUTE {
 			lost = had.Without(has, global())
 		}
 		if len(lost) > 0 {
@@ -35,7 +45,7 @@ func (d Difference) LostGuards() (warnings resource.Problems) {
 		switch kind := c.Key.Kind; {
 		case c.Before == nil || isRoute(kind) || servesRoutes(kind):
 		case kind == musterv1.Kind_KIND_GLOBAL_RULE:
-			warn(c.Key, "no longer restricts all routes by", guardsOf(d.Before, c.Before), nil)
+			warn(c.Key, "no longer restricts all routes by", guardsOf(d.Before, c.Before), rewritten())
 		case c.After != nil:
 			warn(c.Key, lost, guardsOf(d.Before, c.Before), guardsOf(d.After, c.After))
 		}

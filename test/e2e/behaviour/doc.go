@@ -20,6 +20,8 @@
 // A configuration with a line "# convert" is in a format of another gateway, and is applied as `muster
 // convert` writes it. Kubernetes Services become 127.0.0.1.
 //
+// A global rule with the label muster/owner stands on one line of a list, and is written in a request of its owner.
+//
 // In configurations a dollar sign marks a value that the test supplies:
 //
 //	$a $b $c        the port on 127.0.0.1 of an HTTP backend

@@ -28,6 +28,8 @@ type API struct {
 	Binary, Key, Home string
 	// CAFile verifies AdminAddrs that are https URLs. Only CLI supports those.
 	CAFile string
+	// Editor is the command that `muster edit` runs.
+	Editor string
 	// AdminAddrs and XDSAddrs are host:port of the servers.
 	AdminAddrs, XDSAddrs []string
 
@@ -74,6 +76,18 @@ func dial(api API) (*API, error) {
 	api.Top = musterv1.NewTopServiceClient(api.conn)
 	return &api, nil
 }
+
+// Connect returns a client with the fields of api that are not clients, and a function that closes it.
+func Connect(api API) (*API, func(), error) {
+	a, err := dial(api)
+	if err != nil {
+		return nil, nil, err
+	}
+	return a, a.close, nil
+}
+
+// Conn returns the connection, for the services that have no field.
+func (a *API) Conn() grpc.ClientConnInterface { return a.conn }
 
 func (a *API) close() { _ = a.conn.Close() }
 
@@ -137,7 +151,7 @@ func (a *API) CLI(ctx context.Context, stdin string, args ...string) (string, er
 func (a *API) CLIOutputs(ctx context.Context, stdin string, args ...string) (string, string, error) {
 	vars := map[string]string{
 		"MUSTER_ADDR": strings.Join(a.AdminAddrs, ","), "MUSTER_API_KEY": a.Key, "NO_COLOR": "1", "XDG_CONFIG_HOME": a.Home,
-		"MUSTER_CA_FILE": a.CAFile,
+		"MUSTER_CA_FILE": a.CAFile, "VISUAL": a.Editor,
 	}
 	var stdout, stderr bytes.Buffer
 	if a.Binary == "" {

@@ -1,0 +1,142 @@
+package ownership
+
+import (
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/guard"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/impact"
+)
+
+// maxNamed bounds the objects that one warning names.
+const maxNamed = 3
+
+// gapFinder has the state of one call of [Gaps].
+type gapFinder struct {
+	impact.Difference
+	owner    string
+	warnings resource.Problems
+	// checked has the messages whose gaps were looked for, so that each costs one search and one warning.
+	checked map[string]bool
+}
+
+// Gaps returns a warning for each kind of way that remains around the objects that a request writes for its owner. Most are
+// objects of others that [Check] would refuse if they were new. Only a change of a guard, an ssl, an owner or a reference to a
+// secret costs more than O(changes): one visit of the objects that could get around it.
+func Gaps(owner string, d impact.Difference) resource.Problems {
+	if owner == "" {
+		return nil
+	}
+	g := &gapFinder{Difference: edits(d), owner: owner, checked: map[string]bool{}}
+	var ssls, secrets, takenOver []*state.Entry
+	for _, change := range g.Changes {
+		e := change.After
+		if g.isOthers(e) {
+			continue
+		}
+		g.guardGaps(change)
+		if len(namesOf(e)) > 0 {
+			ssls = append(ssls, e)
+		}
+		if len(newSecretRefs(change)) > 0 {
+			secrets = append(secrets, e)
+		}
+		if change.Before != nil && g.isOthers(change.Before) {
+			takenOver = append(takenOver, referrersOf(g.After, e.Key)...)
+		}
+	}
+	if names := serverNamesOf(slices.Values(ssls)); len(ssls) > 0 {
+		g.warnOfOthers(resource.Key{}, "these ssls serve names that the owner's cover", g.After.All(musterv1.Kind_KIND_SSL), func(e *state.Entry) bool {
+			_, covering := names.cover(e)
+			return covering != nil
+		})
+	}
+	if users := secretUsersOf(secrets); len(secrets) > 0 {
+		g.warnOfOthers(resource.Key{}, "these objects use a secret of the owner too, and can pass it on", g.After.Entries(), func(e *state.Entry) bool {
+			return slices.ContainsFunc(secretRefsOf(e), func(ref string) bool { return users.of(ref) != nil })
+		})
+	}
+	g.warnOfOthers(resource.Key{}, "these objects still refer to those that are taken over", slices.Values(takenOver), nil)
+	g.routeGaps()
+	return g.warnings
+}
+
+// guardGaps warns of the ways around a global rule or an ssl. What the owner cannot remedy is said only when it begins.
+func (g *gapFinder) guardGaps(change state.Change) {
+	e, rule := change.After, change.Key.Kind == musterv1.Kind_KIND_GLOBAL_RULE
+	if !rule && len(namesOf(e)) == 0 {
+		return
+	}
+	if g.isOthers(change.Before) {
+		change.Before = nil
+	}
+	if isGroupGuard(e) {
+		g.warnOfOthers(e.Key, "does not apply to the traffic of these objects", entriesOf(g.After, musterv1.Kind_KIND_STREAM_ROUTE, musterv1.Kind_KIND_XDS_RESOURCE), nil)
+	}
+	if rule {
+		g.warnOfOthers(resource.Key{}, "these objects configure plugins of the owner's global rules", g.After.All(musterv1.Kind_KIND_PLUGIN_METADATA), func(metadata *state.Entry) bool {
+			return first(g.After.All(musterv1.Kind_KIND_GLOBAL_RULE), func(e *state.Entry) bool { return !g.isOthers(e) && enables(e, metadata.Key.ID) }) != nil
+		})
+	}
+	if enables(e, guard.IPRestriction) {
+		sources := entriesOf(g.After, musterv1.Kind_KIND_SETTINGS, musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_ROUTE)
+		g.warnOfOthers(e.Key, "restricts the address that a proxy or client reports, because of real-ip, trusted_proxies or proxy_protocol in these objects", sources, func(source *state.Entry) bool {
+			settings := source.Resource.GetSettings() // usual behind a load balancer, and frozen from now on
+			return enables(source, realIP) || !enables(change.Before, guard.IPRestriction) && (settings.GetTrustedProxies() != nil || settings.GetProxyProtocol())
+		})
+	}
+	if authenticates(guard.Of(e.Resource, nil)) && changesAuthentication(change) {
+		g.warn(e.Key, "accepts every consumer of the group, also those that others create", "to decide centrally, use forward-auth or openid-connect")
+	}
+	if ssl := e.Resource.GetSsl(); ssl.GetType() == "listener" && ssl.GetClient() != nil {
+		g.warn(e.Key, "requires client certificates only on its listeners, and others can serve its names on theirs", "use the type server")
+	}
+	if holdsSecret(e) && !holdsSecret(change.Before) {
+		g.warn(e.Key, "has a secret, which every data plane of the group receives", "whoever runs one of them can read it")
+	}
+}
+
+func changesAuthentication(change state.Change) bool {
+	return slices.ContainsFunc(catalog.PluginsWith(catalog.Credential), func(name string) bool { return changesPlugin(change, name) })
+}
+
+func holdsSecret(e *state.Entry) bool {
+	return e != nil && (len(secretRefsOf(e)) > 0 || resource.MaskedDigest(e.Resource) != nil)
+}
+
+// isOthers reports whether an entry is nil, has another owner, or has none.
+func (g *gapFinder) isOthers(e *state.Entry) bool { return ownerOf(e) != g.owner }
+
+func (g *gapFinder) warn(object resource.Key, message, hint string) {
+	if !g.checked[message] {
+		g.checked[message] = true
+		g.warnings = append(g.warnings, resource.Problem{Object: object, Message: message, Hint: hint, Warning: true})
+	}
+}
+
+// warnOfOthers names the first entries of others that match, if there are any. matches may be nil for all.
+func (g *gapFinder) warnOfOthers(object resource.Key, message string, entries iter.Seq[*state.Entry], matches func(*state.Entry) bool) {
+	if g.checked[message] {
+		return
+	}
+	g.checked[message] = true
+	var names []string
+	for e := range entries {
+		if !g.isOthers(e) || matches != nil && !matches(e) {
+			continue
+		}
+		if len(names) == maxNamed {
+			names = append(names, "and more")
+			break
+		}
+		names = append(names, e.Key.String())
+	}
+	if len(names) > 0 {
+		g.warn(object, message+": "+strings.Join(names, ", "), "they do not belong to "+g.owner+"; have them removed, or take them over")
+	}
+}

@@ -1,0 +1,111 @@
+package ownership
+
+import (
+	"iter"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/guard"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+)
+
+// This file has the rules for objects that change what an owner's plugins see or do.
+
+const realIP = "real-ip"
+
+func (c *checker) checkMetadata(change state.Change) {
+	if rule := c.rules[change.Key.ID]; change.Key.Kind == musterv1.Kind_KIND_PLUGIN_METADATA && rule != nil {
+		c.refuse(change.Key, "", "configures the plugin of %s", rule, "")
+	}
+}
+
+// checkClientAddress refuses changes of where the client's address comes from. After a removal, a restriction would see the
+// address of a proxy. Deleting a route or service is harmless, because its requests go with it.
+func (c *checker) checkClientAddress(change state.Change) {
+	had, has := resourceOf(change.Before).GetSettings(), resourceOf(change.After).GetSettings()
+	allRoutes := change.Key.Kind == musterv1.Kind_KIND_SETTINGS || change.Key.Kind == musterv1.Kind_KIND_GLOBAL_RULE
+	var path string
+	switch {
+	case !proto.Equal(had.GetTrustedProxies(), has.GetTrustedProxies()):
+		path = "trusted_proxies"
+	case had.GetProxyProtocol() != has.GetProxyProtocol():
+		path = "proxy_protocol"
+	case (allRoutes || change.After != nil) && changesPlugin(change, realIP):
+		path = "plugins." + realIP
+	default:
+		return
+	}
+	restricted := c.rules[guard.IPRestriction]
+	if restricted == nil && allRoutes {
+		restricted = first(slices.Values(c.protected()), func(e *state.Entry) bool {
+			return enables(e, guard.IPRestriction) || len(e.Resource.GetRoute().GetRemoteAddrs()) > 0
+		})
+	}
+	if restricted != nil {
+		c.refuse(change.Key, path, "changes the client address that %s restricts", restricted, "")
+	}
+}
+
+func changesPlugin(change state.Change, name string) bool {
+	return !proto.Equal(pluginsOf(change.Before)[name], pluginsOf(change.After)[name])
+}
+
+// checkConsumers refuses a consumer's restriction that would replace the one of a protected route. A global rule that begins
+// to authenticate gives all routes consumers, with the restrictions that those have already.
+func (c *checker) checkConsumers(change state.Change) {
+	switch change.Key.Kind {
+	case musterv1.Kind_KIND_CONSUMER, musterv1.Kind_KIND_CONSUMER_GROUP:
+		for _, name := range slices.Sorted(maps.Keys(pluginsOf(change.After))) {
+			if isRestriction(name) && changesPlugin(change, name) && c.restrictions()[name] != nil {
+				c.refuse(change.Key, "plugins."+name, "would replace the plugin of %s", c.restrictions()[name], "put the plugin on your routes")
+			}
+		}
+	case musterv1.Kind_KIND_GLOBAL_RULE:
+		if !authenticates(guard.Of(change.After.Resource, nil)) || authenticates(guard.Of(resourceOf(change.Before), nil)) {
+			return
+		}
+		for _, name := range slices.Sorted(maps.Keys(c.restrictions())) {
+			route := c.restrictions()[name]
+			if first(consumersOf(c.After), func(e *state.Entry) bool { return pluginsOf(e)[name] != nil && ownerOf(e) != ownerOf(route) }) != nil {
+				c.refuse(change.Key, "plugins", "would let the "+name+" of consumers replace that of %s", route, "authenticate on your services")
+			}
+		}
+	default:
+	}
+}
+
+// replaceableGuards returns one of some routes for each restriction that a consumer's plugin of the same name would replace.
+func replaceableGuards(view state.View, routes []*state.Entry) map[string]*state.Entry {
+	global := first(view.All(musterv1.Kind_KIND_GLOBAL_RULE), func(e *state.Entry) bool { return authenticates(guard.Of(e.Resource, nil)) })
+	byPlugin := map[string]*state.Entry{}
+	for _, e := range routes {
+		if e.Key.Kind != musterv1.Kind_KIND_ROUTE {
+			continue
+		}
+		guards := guard.Of(e.Resource, getter(view)).Plugins()
+		for name := range guards {
+			if isRestriction(name) && (global != nil || authenticates(guards)) {
+				byPlugin[name] = e
+			}
+		}
+	}
+	return byPlugin
+}
+
+func isRestriction(name string) bool {
+	row := catalog.PluginNamed(name)
+	return row.Is(catalog.Guard) && !row.Is(catalog.Authenticates)
+}
+
+// authenticates reports whether some guards identify a consumer.
+func authenticates(guards guard.Set) bool {
+	return slices.ContainsFunc(catalog.PluginsWith(catalog.Credential), guards.Uses)
+}
+
+func consumersOf(view state.View) iter.Seq[*state.Entry] {
+	return entriesOf(view, musterv1.Kind_KIND_CONSUMER_GROUP, musterv1.Kind_KIND_CONSUMER)
+}

@@ -1,0 +1,72 @@
+package ownership
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/musterhq/muster/internal/overlap"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+)
+
+// fewOwned is the number of owned objects up to which visiting them is cheaper than keeping an index of the group's routes.
+const fewOwned = 256
+
+// checkRoutes refuses the routes that begin to take requests from a protected one, by a tie or past a guard.
+func (c *checker) checkRoutes() {
+	routes := c.Rerouted()
+	if len(routes) == 0 {
+		return
+	}
+	rivals, owned := c.After.Owned(), 0
+	if first(rivals, func(*state.Entry) bool { owned++; return owned > fewOwned }) != nil {
+		rivals = c.Near(routes)
+	}
+	claims := claimsOf(c.After, filter(rivals, c.protects))
+	for _, e := range routes {
+		capture, found := claims.CaptureBy(routeOf(c.After, e))
+		if !found {
+			continue
+		}
+		message, remedy := "matches the same requests as %s", "use another host or path, or a lower priority"
+		if len(capture.Avoided) > 0 {
+			message, remedy = "may take requests from %s, past its "+strings.Join(capture.Avoided, ", "), "use another host or path"
+		}
+		from, _ := c.After.Get(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: capture.From})
+		c.refuseBeside(e.Key, "uris", message, capture.Title, ownerOf(from), remedy)
+	}
+}
+
+func routeOf(view state.View, e *state.Entry) *overlap.Route {
+	return overlap.NewRoute(e.Resource, getter(view), nil)
+}
+
+// claimsOf returns the claims of the routes among some entries.
+func claimsOf(view state.View, entries iter.Seq[*state.Entry]) *overlap.Claims {
+	claims := &overlap.Claims{}
+	for e := range entries {
+		if e.Key.Kind == musterv1.Kind_KIND_ROUTE {
+			claims.Add(routeOf(view, e))
+		}
+	}
+	return claims
+}
+
+// routeGaps warns of the other objects that get around the guards of the owner's new or changed routes.
+func (g *gapFinder) routeGaps() {
+	routes := slices.DeleteFunc(g.Rerouted(), func(e *state.Entry) bool { return g.isOthers(e) || !routeOf(g.After, e).Guarded() })
+	if len(routes) == 0 {
+		return
+	}
+	claims, restrictions := claimsOf(g.After, slices.Values(routes)), replaceableGuards(g.After, routes)
+	g.warnOfOthers(resource.Key{}, "these routes may take requests from the owner's, past their guards", g.After.All(musterv1.Kind_KIND_ROUTE), func(e *state.Entry) bool {
+		capture, _ := claims.CaptureBy(routeOf(g.After, e))
+		return len(capture.Avoided) > 0
+	})
+	for _, name := range slices.Sorted(maps.Keys(restrictions)) {
+		g.warnOfOthers(restrictions[name].Key, "consumers replace the route's "+name+" with their own", consumersOf(g.After), func(e *state.Entry) bool { return pluginsOf(e)[name] != nil })
+	}
+}
