@@ -127,6 +127,7 @@ func commandLevel(cmd *musterv1.Command) level.Level {
 		With(level.Notifications, created.GetNotifications() != nil || slices.ContainsFunc(change.GetFields(), state.IsNotificationField)).
 		With(level.DeletedSecrets, len(commit.GetDeletedSecrets()) > 0).
 		With(level.KeptCertificates, len(commit.GetRollbackOverrides()) > 0).
+		With(level.Owners, len(commit.GetRollbackKeeps())+len(cmd.GetChangeApiKeys().GetCreate().GetGrant().GetOwners()) > 0).
 		With(level.GroupPreconditions, change.GetExpectedUpdatedAt() != nil).
 		With(level.CARotation, cmd.GetChangeJoining().GetAuthority().GetVersion() != 0).
 		With(level.ClusterIDs, cmd.GetClusterId() != "").

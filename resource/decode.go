@@ -25,7 +25,8 @@ type decoder struct {
 	plugins PluginFields
 	// file selects the dialect of declarative files: `description` for `desc`.
 	file     bool
-	all      bool // no limit on problems
+	all      bool   // no limit on problems
+	owner    string // as in Decoder
 	problems Problems
 	dropped  int
 }

@@ -103,7 +103,11 @@ func (f *fileEncoder) add(r *musterv1.Resource) error {
 		*section = *n
 	case r.GetPluginMetadata() != nil:
 		section.kind = mapNode
-		section.add(key.ID, freeStruct(r.GetPluginMetadata().GetMetadata()))
+		metadata := freeStruct(r.GetPluginMetadata().GetMetadata())
+		if len(r.GetPluginMetadata().GetLabels()) > 0 {
+			metadata.add("labels", n.get("labels"))
+		}
+		section.add(key.ID, metadata)
 	default:
 		section.items = append(section.items, n)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -292,6 +293,11 @@ func (d *fileDecoder) keep(r *musterv1.Resource, n *node, c *cursor) {
 		d.report(c, n.at, CodeDuplicate, fmt.Sprintf("the file already contains the same object, at %s: %s", before, key),
 			"rename one of them, or give it an explicit id")
 		return
+	}
+	if written := owner.Of(r); d.owner != "" && written != "" && written != d.owner {
+		d.report(c, n.at, CodeConflict, fmt.Sprintf("%s has the label %s=%s, but the files are read for owner %s", key, owner.Label, written, d.owner), "remove the label")
+	} else if d.owner != "" {
+		owner.SetLabel(r, owner.Label, d.owner)
 	}
 	d.seen[key] = c
 	d.file.Resources = append(d.file.Resources, r)

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -272,7 +273,7 @@ func (d *fileDecoder) globalRules(n *node, c *cursor) {
 	}
 	d.plugins(n, c, func(f *field, c *cursor) {
 		at := &cursor{parent: c.parent, seg: c.seg, place: c.place.child("plugins", f.value.at).child(shownSegment(f.key), f.value.at)}
-		rule := &musterv1.GlobalRule{Id: f.key, Plugins: map[string]*structpb.Struct{
+		rule := &musterv1.GlobalRule{Id: owner.RuleID(d.owner, f.key), Plugins: map[string]*structpb.Struct{
 			f.key: {Fields: d.freeFields(f.value, at, d.pluginRule("muster.v1.GlobalRule", f.key))},
 		}}
 		d.keep(&musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: rule}}, f.value, c)
@@ -295,7 +296,9 @@ func (d *fileDecoder) pluginMetadata(n *node, c *cursor) {
 	}
 	d.plugins(n, c, func(f *field, c *cursor) {
 		at := &cursor{parent: c.parent, seg: c.seg, place: c.place.child("metadata", f.value.at)}
-		metadata := &musterv1.PluginMetadata{Id: f.key, Metadata: &structpb.Struct{Fields: d.freeFields(f.value, at, d.pluginRule("muster.v1.PluginMetadata", f.key))}}
+		metadata := &musterv1.PluginMetadata{Id: f.key}
+		body := d.metadataLabels(metadata, f.value, c)
+		metadata.Metadata = &structpb.Struct{Fields: d.freeFields(body, at, d.pluginRule("muster.v1.PluginMetadata", f.key))}
 		d.keep(&musterv1.Resource{Kind: &musterv1.Resource_PluginMetadata{PluginMetadata: metadata}}, f.value, c)
 	})
 }

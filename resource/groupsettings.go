@@ -42,6 +42,7 @@ var (
 )
 
 func (c *checker) settings(s *musterv1.Settings) {
+	c.labels(s.GetLabels())
 	if endpoint := s.GetAccessLog().GetOtlpEndpoint(); endpoint != "" && !isEndpoint(endpoint) {
 		c.add("access_log.otlp_endpoint", CodeInvalid, quote(endpoint)+" is not the URL of a server", "for example http://collector.internal:4318/v1/logs")
 	}

@@ -2,6 +2,7 @@ package resource
 
 import (
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -24,6 +25,9 @@ type Decoder struct {
 	// All has every problem of a text listed, not only the first 1,000, and File sets
 	// their Object.
 	All bool
+	// Owner, if set, makes File give every object the label `muster/owner` with this value, and derive the id of a
+	// global rule as OWNER.PLUGIN, so that it does not replace another owner's rule for the plugin.
+	Owner string
 }
 
 // DecodeObject is Decoder.Object of the zero Decoder.
@@ -61,7 +65,7 @@ func (d Decoder) Object(kind musterv1.Kind, data []byte) (*musterv1.Resource, Po
 }
 
 func (d Decoder) decoder(src *source) *decoder {
-	w := &decoder{src: src, types: d.Types, plugins: d.Plugins, all: d.All}
+	w := &decoder{src: src, types: d.Types, plugins: d.Plugins, all: d.All, owner: d.Owner}
 	if w.types == nil {
 		w.types = protoregistry.GlobalTypes
 	}
@@ -74,20 +78,28 @@ func (d *decoder) metadata(m *musterv1.PluginMetadata, n *node, c *cursor) {
 		d.mismatch(c, n, "an object", false)
 		return
 	}
-	body := &node{kind: mapNode, at: n.at}
-	for _, f := range n.fields {
-		if f.key != "id" {
-			body.fields = append(body.fields, f)
-			continue
-		}
+	body := d.metadataLabels(m, n, c)
+	if given := body.get("id"); given != nil {
 		id := m.ProtoReflect().Descriptor().Fields().ByName("id")
-		if value, ok := d.scalar(id, f.value, c.field("id", "id", f.value.at), false); ok {
+		if value, ok := d.scalar(id, given, c.field("id", "id", given.at), false); ok {
 			m.Id = value.String()
 		}
+		body.remove("id")
 	}
 	// The canonical path has the field `metadata`, the text does not.
 	inner := &cursor{parent: c.parent, seg: c.seg, place: c.place.child("metadata", n.at)}
 	m.Metadata = &structpb.Struct{Fields: d.freeFields(body, inner, d.pluginRule("muster.v1.PluginMetadata", m.GetId()))}
+}
+
+// metadataLabels reads the labels of a bare object of metadata, and returns a copy of the object without them.
+func (d *decoder) metadataLabels(m *musterv1.PluginMetadata, n *node, c *cursor) *node {
+	body := *n
+	body.fields = slices.Clone(n.fields)
+	if i := slices.IndexFunc(n.fields, func(f field) bool { return f.key == "labels" }); i >= 0 {
+		d.message(m.ProtoReflect(), &node{kind: mapNode, at: n.at, fields: n.fields[i : i+1]}, c, nil)
+		body.remove("labels")
+	}
+	return &body
 }
 
 // newResource returns an empty resource of the kind and its message, nil for an

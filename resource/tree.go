@@ -31,9 +31,11 @@ func (w writer) tree(r *musterv1.Resource) (*node, error) {
 	}
 	if metadata := r.GetPluginMetadata(); metadata != nil {
 		n := freeStruct(metadata.GetMetadata())
-		if metadata.GetId() != "" {
-			n.fields = slices.Insert(n.fields, 0, field{key: "id", value: newString(metadata.GetId())})
+		own, err := w.message((&musterv1.PluginMetadata{Id: metadata.GetId(), Labels: metadata.GetLabels()}).ProtoReflect())
+		if err != nil {
+			return nil, err
 		}
+		n.fields = slices.Concat(own.fields, n.fields)
 		return n, nil
 	}
 	n, err := w.message(m)

@@ -249,6 +249,7 @@ func (c *checker) globalRule(rule *musterv1.GlobalRule) {
 
 func (c *checker) metadata(metadata *musterv1.PluginMetadata) {
 	c.id("id", metadata.GetId())
+	c.labels(metadata.GetLabels())
 	if metadata.GetId() != "" {
 		c.plugin("metadata", metadata.GetId(), WhereMetadata, metadata.GetMetadata())
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -31,6 +32,9 @@ func (l Level) Lacks(r *musterv1.Resource) string {
 	w := walk{table: tables()[max(l, First)], kind: kindOf(r), values: true}
 	if path := w.message(r.ProtoReflect()); path != "" {
 		return path[1:]
+	}
+	if !l.Has(Owners) && owner.Of(r) != "" {
+		return w.kind + ".labels." + owner.Label
 	}
 	if !l.Has(WidePriorities) && r.GetRoute().GetWidePriority() != 0 {
 		return WidePriority

@@ -26,7 +26,15 @@ func CheckName(name string) error {
 // Of returns the owner of an object, which may be nil. It is empty if the object has none.
 func Of(r *musterv1.Resource) string { return Labels(r)[Label] }
 
-// Labels returns the labels of an object, which may be nil. Callers must not change them.
+// RuleID returns the derived id of the global rule for a plugin. name is the rule's owner, or empty.
+func RuleID(name, plugin string) string {
+	if name == "" {
+		return plugin
+	}
+	return name + "." + plugin
+}
+
+// Labels returns the labels of an object, which may be nil. The map is the object's own.
 func Labels(r *musterv1.Resource) map[string]string {
 	if object := objectIn(r); object != nil {
 		return object.Interface().(interface{ GetLabels() map[string]string }).GetLabels()

@@ -86,12 +86,12 @@ func (g *Group) evaluate(cmd *musterv1.CommitCommand, author string, at *timesta
 		return nil, &InvalidError{"message", fmt.Sprintf("is longer than %d bytes or contains a control character", MaxMessage)}
 	}
 	changes := cmd.GetChanges()
-	if to := cmd.GetRollbackTo(); to != 0 {
+	if cmd.GetRollbackTo() != 0 {
 		if len(changes) != 0 {
 			return nil, &InvalidError{"rollback_to", "cannot be combined with changes"}
 		}
 		var err error
-		if changes, err = g.changesBackTo(to, cmd.GetRollbackOverrides()); err != nil {
+		if changes, err = g.changesBackTo(cmd); err != nil {
 			return nil, err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/openid"
+	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -42,7 +43,7 @@ type View struct {
 	// entries holds every resource at `<kind>/<id>`.
 	entries *radix.Tree[*Entry]
 	// members indexes routes and stream routes by their service, and all resources that
-	// refer to a shared one or to a secret by that.
+	// refer to a shared one or to a secret by that. It also lists the resources that have an owner.
 	members *radix.Tree[*Entry]
 	// secrets holds what references to secrets stand for.
 	secrets *radix.Tree[string]
@@ -183,6 +184,9 @@ func memberKeys(e *Entry) [][]byte {
 	var keys [][]byte
 	if service := parentService(e.Resource); service != "" {
 		keys = append(keys, append(memberPrefix(e.Key.Kind, service), e.Key.ID...))
+	}
+	if owner.Of(e.Resource) != "" {
+		keys = append(keys, []byte(ownedMembers+e.Key.String()))
 	}
 	refs := append(resource.References(e.Resource), resource.PluginReferences(e.Resource)...)
 	if e.served != nil { // a secret can name an upstream

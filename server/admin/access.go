@@ -51,6 +51,11 @@ func (s *Service) checkKey(ctx context.Context, key *musterv1.ApiKey) error {
 	if err := auth.CheckGrant(key.GetGrant()); err != nil {
 		return &state.InvalidError{Field: "key.grant", Reason: err.Error()}
 	}
+	if len(key.GetGrant().GetOwners()) > 0 {
+		if err := s.requireServers(ctx, level.Owners, "a grant with owners"); err != nil {
+			return err
+		}
+	}
 	for i, idOrName := range key.GetGrant().GetGroups() {
 		g, err := s.readGroup(ctx, idOrName, i > 0) // the first one brings this server up to date
 		if err != nil {

@@ -69,31 +69,35 @@ func (s *Service) commitOf(ctx context.Context, req *musterv1.CommitRequest) (*t
 		return nil, err
 	}
 	by := author(ctx)
-	return &transaction{
+	tx := &transaction{
 		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(), owner: req.GetOwner(), editsAll: editsAllGroups(ctx),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Commit{Commit: req}},
-		command: func(g *state.Group) (draft, error) {
-			if err := checkManager(g.Meta(), req.GetManager()); err != nil && !req.GetDryRun() {
-				return draft{}, err
-			}
-			if err := checkPreconditions(g, req.GetPreconditions()); err != nil {
-				return draft{}, err
-			}
-			changes, warnings, err := s.prepareObjects(g, req.GetChanges())
-			if err != nil {
-				return draft{}, err
-			}
-			d := draft{warnings: warnings, commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes, SeriesBase: req.GetSeriesBase()}}
-			if err := s.stage(&d, g, req, by); err != nil {
-				return draft{}, err
-			}
-			planes := func() []*musterv1.DataPlane { return s.planesOf(g, fleet.ListOptions{}) }
-			changes = d.commit.GetChanges()
-			d.warnings = append(d.warnings, fixWarnings(fixes(), g, changes, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes(), s.relaysOf(g) })...)
-			d.warnings = append(d.warnings, withdrawalWarnings(g, changes, planes)...)
-			return d, nil
-		},
-	}, nil
+	}
+	tx.command = func(g *state.Group) (draft, error) {
+		if err := checkManager(g.Meta(), req.GetManager()); err != nil && !req.GetDryRun() && !tx.enforces() {
+			return draft{}, err
+		}
+		if err := checkPreconditions(g, req.GetPreconditions()); err != nil {
+			return draft{}, err
+		}
+		if err := checkNamedOwner(g, tx.owner, req.GetChanges()); err != nil {
+			return draft{}, err
+		}
+		changes, warnings, err := s.prepareObjects(g, tx.owner, req.GetChanges())
+		if err != nil {
+			return draft{}, err
+		}
+		d := draft{warnings: warnings, commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes, SeriesBase: req.GetSeriesBase()}}
+		if err := s.stage(&d, g, req, by); err != nil {
+			return draft{}, err
+		}
+		planes := func() []*musterv1.DataPlane { return s.planesOf(g, fleet.ListOptions{}) }
+		changes = d.commit.GetChanges()
+		d.warnings = append(d.warnings, fixWarnings(fixes(), g, changes, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes(), s.relaysOf(g) })...)
+		d.warnings = append(d.warnings, withdrawalWarnings(g, changes, planes)...)
+		return d, nil
+	}
+	return tx, nil
 }
 
 // redactAll masks the secrets in a diff. It replaces the bodies, which the store shares.

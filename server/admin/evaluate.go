@@ -165,7 +165,7 @@ func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile
 		return base, nil
 	}
 	// The two groups differ only for an abort, which may keep the size of either side.
-	if err := s.checkRoom(before, after.Group); err != nil && s.checkRoom(e.before, after.Group) != nil {
+	if err := s.checkRoom(before, after.Group); err != nil && s.checkRoom(e.before, after.Group) != nil && !e.tx.enforces() {
 		return nil, err
 	}
 	if err := s.checkRawResources(before.ID(), after.Changes); err != nil {

@@ -47,7 +47,7 @@ func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteReques
 			err = s.checkServers(ctx, w.Commit.GetChanges())
 		}
 	case *musterv1.WriteRequest_SetLevel:
-		tx = levelTransaction(w.SetLevel)
+		tx = levelTransaction(ctx, w.SetLevel)
 	case *musterv1.WriteRequest_ChangeRollout:
 		tx, err = changeRolloutOf(w.ChangeRollout)
 	case *musterv1.WriteRequest_Rollback:

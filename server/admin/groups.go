@@ -222,6 +222,9 @@ func (s *Service) DeleteGroup(ctx context.Context, req *musterv1.DeleteGroupRequ
 	if g, ok := st.Group(id); ok {
 		id = g.ID()
 		auth.NoteChange(ctx, deletionOf(g))
+		if err := checkDeleter(ctx, g); err != nil {
+			return nil, err
+		}
 		s.cfg.Refresh(ctx)
 		if n := s.cfg.Fleet.Live(id); n > 0 && !req.GetForce() {
 			return nil, toStatus(&dataPlanesError{group: id, n: n})

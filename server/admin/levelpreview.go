@@ -114,7 +114,7 @@ func previewedFeatures(from, to level.Level, effects level.Effects, names displa
 // levelRefusals runs the checks of setLevel without its write, and returns what they refuse.
 func (s *Service) levelRefusals(ctx context.Context, g *state.Group, req *musterv1.PreviewLevelRequest) (refusals []*musterv1.Warning, _ error) {
 	update := &musterv1.UpdateGroupRequest{Group: &musterv1.Group{Id: g.ID(), Level: req.GetLevel()}, Force: req.GetForce()}
-	tx, names := levelTransaction(update), namesOf(g)
+	tx, names := levelTransaction(ctx, update), namesOf(g)
 	tx.dryRun = true
 	_, ofObjects := s.write(ctx, tx)
 	for _, err := range []error{toStatus(s.checkLevelChange(ctx, g, update)), ofObjects} {

@@ -87,7 +87,7 @@ func checkGroupLevel(before, l level.Level, after state.Outcome) (problems resou
 			return
 		}
 		if p.Hint = "remove it before you lower the level"; !stored {
-			p.Hint = fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %s`", after.Group.ID(), level.Of(e.Resource, l))
+			p.Hint = fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %s`", after.Group.ID(), level.OfGroup(e.Resource, l))
 		}
 		problems = append(problems, p)
 	}
@@ -167,7 +167,7 @@ func (s *Service) setLevel(ctx context.Context, req *musterv1.UpdateGroupRequest
 	if err := s.checkLevelChange(ctx, g, req); err != nil {
 		return err
 	}
-	resp, err := s.write(ctx, levelTransaction(req))
+	resp, err := s.write(ctx, levelTransaction(ctx, req))
 	auth.NoteChange(ctx, auth.Change{Group: g.ID(), Revision: resp.GetRevision(), Objects: "level " + l.String()})
 	return err
 }
@@ -225,10 +225,10 @@ func checkSeparateSSLs(g *state.Group, l level.Level, planes []*musterv1.DataPla
 }
 
 // levelTransaction needs no request id: setting a level twice changes nothing.
-func levelTransaction(req *musterv1.UpdateGroupRequest) *transaction {
+func levelTransaction(ctx context.Context, req *musterv1.UpdateGroupRequest) *transaction {
 	l := req.GetGroup().GetLevel()
 	return &transaction{
-		group:   req.GetGroup().GetId(),
+		group: req.GetGroup().GetId(), editsAll: editsAllGroups(ctx),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_SetLevel{SetLevel: req}},
 		command: func(*state.Group) (draft, error) {
 			return draft{commit: &musterv1.CommitCommand{Level: l, Message: fmt.Sprintf("set level %d", l)}}, nil

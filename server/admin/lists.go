@@ -51,10 +51,10 @@ func pageOfGroups(ctx context.Context, st *state.State, req groupQuery) (page []
 }
 
 // countResources counts the matching resources of each kind.
-func countResources(view state.View, search listing.Search) map[string]uint32 {
+func countResources(view state.View, search listing.Search, req *musterv1.ListResourcesRequest) map[string]uint32 {
 	counts := map[string]uint32{}
 	for e := range view.Entries() {
-		if search.Resource(view, e.Resource) {
+		if !listing.Hidden(req, e) && search.Resource(view, e.Resource) {
 			counts[resource.KindName(e.Key.Kind)]++
 		}
 	}

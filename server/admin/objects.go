@@ -13,8 +13,8 @@ import (
 
 // prepareObjects restores the stored secrets in objects that hold masks, and validates each
 // object by itself. It does not modify changes: a second attempt needs the masks again.
-func (s *Service) prepareObjects(g *state.Group, changes []*musterv1.Change) ([]*musterv1.Change, []*musterv1.Warning, error) {
-	stored := &storedObjects{view: g.View(), changes: changes}
+func (s *Service) prepareObjects(g *state.Group, owner string, changes []*musterv1.Change) ([]*musterv1.Change, []*musterv1.Warning, error) {
+	stored := &storedObjects{view: g.View(), owner: owner, changes: changes}
 	validator := resource.Validator{Plugins: s.cfg.Plugins, Now: s.cfg.Now()}
 	out := slices.Clone(changes)
 	var vs []violation
@@ -76,7 +76,9 @@ func hasProblem(problems resource.Problems, p resource.Problem) bool {
 
 // storedObjects finds the stored object that a put replaces or renames.
 type storedObjects struct {
-	view    state.View
+	view state.View
+	// owner is the one that the request names. A copy of another owner's object must not get its secrets.
+	owner   string
 	changes []*musterv1.Change
 	// alike indexes the stored objects of a kind by resource.Likeness. The value is nil
 	// where several are alike. It is built on demand.
@@ -101,7 +103,11 @@ func (o *storedObjects) before(put *musterv1.Resource) *musterv1.Resource {
 
 func (o *storedObjects) index(kind musterv1.Kind) {
 	alike := map[string]*musterv1.Resource{}
-	add := func(r *musterv1.Resource) {
+	add := func(e *state.Entry) {
+		if otherOwner(o.owner, e) != "" {
+			return
+		}
+		r := e.Resource
 		likeness := resource.Likeness(r)
 		_, several := alike[likeness]
 		if alike[likeness] = r; several {
@@ -113,12 +119,12 @@ func (o *storedObjects) index(kind musterv1.Kind) {
 		// have been renamed.
 		for _, c := range o.changes {
 			if e, ok := o.view.Get(resource.KeyFromProto(c.GetDelete())); ok && e.Key.Kind == kind {
-				add(e.Resource)
+				add(e)
 			}
 		}
 	} else {
 		for e := range o.view.All(kind) {
-			add(e.Resource)
+			add(e)
 		}
 	}
 	if o.alike == nil {

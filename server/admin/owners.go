@@ -2,14 +2,171 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/owner"
+	"github.com/musterhq/muster/internal/plan"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
 )
 
-// editsAllGroups reports whether the caller is an editor of all groups. A server without authentication has no other callers.
+// This file has the rule that an owned object changes only in a request that names its owner. The interceptor has checked that
+// the caller may use the named owner.
+
+// editsAllGroups reports whether the caller is an editor of all groups.
 func editsAllGroups(ctx context.Context) bool {
-	caller, known := auth.FromContext(ctx)
-	return !known || caller.EditsAllGroups()
+	caller, _ := auth.FromContext(ctx)
+	return caller.EditsAllGroups()
 }
 
-func (s *Service) checkOwners(context.Context, *evaluation) error { return nil }
+// enforces reports whether an editor of all groups writes as an owner. A group's quota of objects, bytes and changes, and its
+// controller, cannot block such a transaction.
+func (tx *transaction) enforces() bool { return tx.owner != "" && tx.editsAll }
+
+// otherOwner returns the first owner of some versions of an object that is not the named one; empty if there is none.
+func otherOwner(named string, versions ...*state.Entry) string {
+	for _, e := range versions {
+		if name := e.Owner(); name != "" && name != named {
+			return name
+		}
+	}
+	return ""
+}
+
+// onEitherSide returns the versions of an object that data planes get. They are nil where a side lacks it.
+func onEitherSide(g *state.Group, key resource.Key) []*state.Entry {
+	candidate, _ := g.View().Get(key)
+	stable, _ := g.Stable().View().Get(key)
+	return []*state.Entry{candidate, stable}
+}
+
+func ownedProblem(key resource.Key, name string) resource.Problem {
+	return resource.Problem{
+		Object: key, Code: resource.CodeConflict, Message: fmt.Sprintf("belongs to owner %q, which the request does not name", name),
+		Hint: fmt.Sprintf("leave it out or use another id; its owner changes it with --owner %s", name),
+	}
+}
+
+// checkNamedOwner refuses the changes of a request that concern another owner's objects, even those that would change nothing:
+// the difference between the two responses would let the caller test guesses of a secret.
+func checkNamedOwner(g *state.Group, named string, changes []*musterv1.Change) error {
+	var problems resource.Problems
+	hasOwned := g.View().HasOwned() || g.Stable().View().HasOwned()
+	for _, c := range changes {
+		name := owner.Of(c.GetPut())
+		if hasOwned && (name == "" || name == named) {
+			name = otherOwner(named, onEitherSide(g, plan.Key(c))...)
+		}
+		if name != "" && name != named {
+			problems = append(problems, ownedProblem(plan.Key(c), name))
+		}
+	}
+	if len(problems) > 0 {
+		return &invalidError{violationsOf(problems, changes)}
+	}
+	return nil
+}
+
+// checkOwners refuses an outcome that changes another owner's object, by whatever means. Only the servers' refresh of secrets, and what
+// an abort restores, are exempt.
+func (s *Service) checkOwners(ctx context.Context, e *evaluation) error {
+	if e.tx.owner != "" { // an older server forwards the field without checking the grant
+		if err := s.requireServers(ctx, level.Owners, "an owner"); err != nil {
+			return err
+		}
+	}
+	before, after := e.before, e.outcome.Group
+	if after.View().Level() < before.View().Level() && before.View().HasOwned() && !e.tx.editsAll {
+		return status.Errorf(codes.PermissionDenied, "lowering the level of group %q requires role editor for all groups, because the group has "+
+			"owned objects, whose protection may depend on the level", before.ID())
+	}
+	sides := []state.View{before.View(), after.View(), before.Stable().View(), after.Stable().View()}
+	if onlyLearns(e.commit) || !slices.ContainsFunc(sides, state.View.HasOwned) {
+		return nil
+	}
+	changes := servedChanges(before, e.outcome)
+	if before.Rollout() != nil && after.Rollout() != nil {
+		changes = slices.Concat(changes, after.StableChanges(before))
+	}
+	exempt := map[resource.Key]bool{}
+	if before.Rollout() != nil {
+		for _, r := range e.commit.GetRollbackOverrides() { // the cohort's certificate, in place of an expired one
+			exempt[resource.KeyOf(r)] = stagedKeys(before)[resource.KeyOf(r)]
+		}
+	}
+	var problems resource.Problems
+	for _, c := range changes {
+		name := otherOwner(e.tx.owner, c.Before, c.After)
+		if name != "" && !exempt[c.Key] && c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
+			exempt[c.Key], problems = true, append(problems, ownedProblem(c.Key, name))
+		}
+	}
+	return e.refuse(problems)
+}
+
+// keepOwned completes the draft of a rollback with the objects that it must leave to their owners.
+func keepOwned(d *draft, g *state.Group, named string) {
+	back, _ := g.Changes(g.Revision(), d.commit.GetRollbackTo()) // the evaluation reports a missing revision
+	kept := map[resource.Key]bool{}
+	for _, c := range slices.Concat(back, g.Staged()) {
+		name := otherOwner(named, append(onEitherSide(g, c.Key), c.After)...)
+		if name == "" || kept[c.Key] {
+			continue
+		}
+		kept[c.Key], d.commit.RollbackKeeps = true, append(d.commit.RollbackKeeps, c.Key.Proto())
+		if len(d.warnings) < maxViolations && c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
+			d.warnings = append(d.warnings, &musterv1.Warning{Field: c.Key.String(), Message: fmt.Sprintf("is not rolled back, because it belongs to owner %q", name)})
+		}
+	}
+}
+
+// checkDeleter refuses to delete a group with objects that the caller could not delete.
+func checkDeleter(ctx context.Context, g *state.Group) error {
+	caller, _ := auth.FromContext(ctx)
+	for _, side := range []state.View{g.View(), g.Stable().View()} {
+		for e := range side.Owned() {
+			if !caller.ForOwner(e.Owner()).Allows(auth.Action{Verb: auth.Delete, Kind: auth.KindGroup}, g.Meta()) {
+				return status.Errorf(codes.PermissionDenied, "deleting group %q requires role editor for all groups, because %s belongs to owner %q", g.ID(), e.Key, e.Owner())
+			}
+		}
+	}
+	return nil
+}
+
+// secretReader decides whose secrets the caller of a request may read. It remembers the decisions.
+type secretReader struct {
+	caller  auth.Identity
+	group   *musterv1.Group
+	decided map[ownedKind]bool
+}
+
+type ownedKind struct {
+	owner string
+	kind  musterv1.Kind
+}
+
+func newSecretReader(ctx context.Context, g *state.Group) *secretReader {
+	caller, _ := auth.FromContext(ctx)
+	return &secretReader{caller: caller, group: g.Meta(), decided: map[ownedKind]bool{}}
+}
+
+// mayRead reports whether the caller's grants cover the secrets of an object.
+func (r *secretReader) mayRead(e *state.Entry) bool {
+	of := ownedKind{e.Owner(), e.Key.Kind}
+	allowed, known := r.decided[of]
+	if !known {
+		allowed = r.caller.ForOwner(of.owner).Allows(auth.Action{Verb: auth.Reveal, Kind: resource.KindName(of.kind)}, r.group)
+		r.decided[of] = allowed
+	}
+	return allowed
+}
+
+// reveals reports whether a request that was authorised to reveal secrets gets those of an object. Another owner's stay masked.
+func (r *secretReader) reveals(e *state.Entry) bool { return e.Owner() == "" || r.mayRead(e) }

@@ -95,7 +95,8 @@ func (s *Service) getResource(ctx context.Context, req *musterv1.GetResourceRequ
 	if err := checkReader(s.clientLevel(ctx), e.Resource); err != nil {
 		return nil, err
 	}
-	return &musterv1.GetResourceResponse{Resource: stored(g, e, req.GetRevealSecrets()), Revision: revision, Epoch: g.Epoch()}, nil
+	reveal := req.GetRevealSecrets() && newSecretReader(ctx, g).reveals(e)
+	return &musterv1.GetResourceResponse{Resource: stored(g, e, reveal), Revision: revision, Epoch: g.Epoch()}, nil
 }
 
 // ListResources implements AdminService.
@@ -136,18 +137,14 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 		return nil, err
 	}
 	client := s.clientLevel(ctx)
-	caller, _ := auth.FromContext(ctx)
+	secrets := newSecretReader(ctx, g)
 	upstreams := sync.OnceValue(func() *health.Group { return s.healthOf(g.ID()) })
-	var secrets bool
-	for i, e := range entries {
+	for _, e := range entries {
 		var r *musterv1.StoredResource
 		if req.GetDigests() {
-			if i == 0 || e.Key.Kind != entries[i-1].Key.Kind {
-				secrets = caller.Allows(auth.Action{Verb: auth.Reveal, Kind: resource.KindName(e.Key.Kind)}, g.Meta())
-			}
-			r = digested(e, secrets)
+			r = digested(e, secrets.mayRead(e))
 		} else {
-			r = stored(g, e, req.GetRevealSecrets())
+			r = stored(g, e, req.GetRevealSecrets() && secrets.reveals(e))
 		}
 		if err := checkReader(client, r.GetResource()); err != nil {
 			return nil, err
@@ -183,9 +180,10 @@ func (s *Service) pageByID(g *state.Group, kinds []musterv1.Kind, req *musterv1.
 	resp.Revision = revision
 	search := listing.NewSearch(req.GetSearch())
 	if req.GetCounts() {
-		resp.Counts = countResources(view, search)
+		resp.Counts = countResources(view, search, req)
 	}
 	var entries []*state.Entry
+	hides := view.HasOwned()
 	for _, kind := range kinds {
 		if kind < page.after.Kind {
 			continue
@@ -195,7 +193,7 @@ func (s *Service) pageByID(g *state.Group, kinds []musterv1.Kind, req *musterv1.
 			after = page.after.ID
 		}
 		for e := range s.selected(g, view, revision, kind, req, after) {
-			if !search.Resource(view, e.Resource) {
+			if hides && listing.Hidden(req, e) || !search.Resource(view, e.Resource) {
 				continue
 			}
 			if n := req.GetPageSize(); n > 0 && len(entries) == int(n) {

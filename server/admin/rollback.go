@@ -36,7 +36,7 @@ func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest)
 		return nil, &invalidError{[]violation{{"to_revision", resource.CodeRequired, "must be 1 or later", "revision 0 is the empty group; to return to it, delete the objects"}}}
 	}
 	tx := &transaction{
-		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(),
+		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(), owner: req.GetOwner(), editsAll: editsAllGroups(ctx),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Rollback{Rollback: req}},
 	}
 	tx.command = func(g *state.Group) (draft, error) {
@@ -44,6 +44,7 @@ func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest)
 			return draft{}, err
 		}
 		d := draft{commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), RollbackTo: req.GetToRevision(), Secrets: tx.secrets}}
+		keepOwned(&d, g, tx.owner)
 		err := s.keepCertificates(ctx, &d, g)
 		return d, err
 	}

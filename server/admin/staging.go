@@ -274,7 +274,7 @@ func (s *Service) checkStable(ctx context.Context, e *evaluation) error {
 	if len(stable.Changes) == 0 {
 		return nil
 	}
-	if err := s.checkRoom(e.before.Stable(), stable.Group); err != nil { // a later abort checks no quota
+	if err := s.checkRoom(e.before.Stable(), stable.Group); err != nil && !e.tx.enforces() { // a later abort checks no quota
 		return err
 	}
 	_, problems, err := s.trial(ctx, e, nil, e.before.Stable(), stable)

@@ -113,7 +113,7 @@ type traceBasis struct {
 // which needs no quorum.
 func (s *inspector) traced(ctx context.Context, req *musterv1.TraceRequestRequest) (*state.Group, *compile.Compiled, traceBasis, error) {
 	if len(req.GetChanges()) > 0 {
-		tx, err := s.commitOf(ctx, &musterv1.CommitRequest{Group: req.GetGroup(), Changes: req.GetChanges(), DryRun: true, CompareOnly: true})
+		tx, err := s.commitOf(ctx, &musterv1.CommitRequest{Group: req.GetGroup(), Changes: req.GetChanges(), Owner: req.GetOwner(), DryRun: true, CompareOnly: true})
 		if err == nil {
 			err = s.checkServers(ctx, req.GetChanges())
 		}

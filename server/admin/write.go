@@ -202,7 +202,7 @@ func (s *Service) propose(ctx context.Context, tx *transaction) (*proposal, erro
 		p.resp = p.answer(p.outcome.Answer)
 		return p, nil
 	}
-	if !tx.counted {
+	if !tx.counted && !tx.enforces() {
 		if p.invalid = s.countChange(p.group.ID()); p.invalid != nil {
 			return p, nil
 		}

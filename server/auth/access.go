@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -100,6 +101,14 @@ func CheckGrant(g *musterv1.Grant) error {
 	}
 	if len(g.GetGroups()) > maxGrantGroups || len(g.GetLabels()) > maxGrantGroups || len(g.GetRules()) > maxGrantGroups {
 		return fmt.Errorf("has more than %d groups, labels or rules", maxGrantGroups)
+	}
+	if len(g.GetOwners()) > maxGrantGroups {
+		return fmt.Errorf("has more than %d owners", maxGrantGroups)
+	}
+	for _, name := range g.GetOwners() {
+		if err := owner.CheckName(name); err != nil {
+			return fmt.Errorf("has the owner %q: %w", name, err)
+		}
 	}
 	for _, r := range g.GetRules() {
 		if parsed, err := ParseRule(r.GetVerb() + ":" + r.GetKind()); err != nil {
@@ -238,7 +247,11 @@ func Describe(grants ...*musterv1.Grant) string {
 		if g.GetAllGroups() {
 			groups = []string{"all groups"}
 		}
-		all = append(all, role+" of "+strings.Join(groups, ","))
+		text := role + " of " + strings.Join(groups, ",")
+		if len(g.GetOwners()) > 0 {
+			text += " as owner " + strings.Join(g.GetOwners(), ",")
+		}
+		all = append(all, text)
 	}
 	return strings.Join(all, "; ")
 }

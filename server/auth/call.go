@@ -16,6 +16,8 @@ type Call struct {
 	Method string   // full gRPC method name
 	// Group is the id or name of the group that the request names; empty when it names none.
 	Group string
+	// Owner is the owner in whose name the request changes objects; empty when it names none.
+	Owner string
 }
 
 // Record is a finished call, for an audit log.

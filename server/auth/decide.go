@@ -47,7 +47,7 @@ func (c *call) decide(req any) error {
 		return nil
 	}
 	if role := Role(everywhere.GetRole()); everywhere == c.held || role.includes(RoleEditor) && role.includes(n.role()) {
-		return nil // the group makes no difference
+		return c.checkOwner(n, req) // the group makes no other difference
 	}
 	if c.group = c.find(c.record.Group); c.group == nil {
 		setGroup(req, noGroup)
@@ -63,7 +63,7 @@ func (c *call) decide(req any) error {
 	if why := reserved(req, c.group); why != "" {
 		return denied(Action{Write, KindGroup}, why)
 	}
-	return nil
+	return c.checkOwner(n, req)
 }
 
 // authorizeMore decides about a later message of a stream.

@@ -233,7 +233,7 @@ func (a *Authenticator) authenticate(secret string) (Identity, bool) {
 
 // authorize decides about a call with its request, nil when a stream begins.
 func (c *call) authorize(req any) error {
-	c.record.Group, c.record.Reveals = groupOf(req), len(revealed(req)) > 0
+	c.record.Group, c.record.Owner, c.record.Reveals = groupOf(req), namedOwner(req), len(revealed(req)) > 0
 	var err error
 	if c.cfg.Authorize != nil {
 		err = c.cfg.Authorize(c.ctx, c.record.Call)

@@ -36,11 +36,12 @@ type fileKey struct {
 	Groups  []string          `json:"groups,omitempty"` // ids
 	Labels  map[string]string `json:"labels,omitempty"`
 	Allow   []string          `json:"allow,omitempty"` // rules, such as write:route
+	Owners  []string          `json:"owners,omitempty"`
 	Expires *time.Time        `json:"expires_at,omitempty"`
 }
 
 // ReadKeys reads a key file: a JSON array of objects with name, role and sha256, and where
-// needed groups (ids), labels, allow and expires_at.
+// needed groups (ids), labels, allow, owners and expires_at.
 func ReadKeys(path string) ([]Key, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -106,10 +107,10 @@ func (r fileKey) key() (Key, error) {
 	if r.Expires != nil {
 		key.Expires = *r.Expires
 	}
-	if len(r.Groups)+len(r.Labels)+len(r.Allow) == 0 {
+	if len(r.Groups)+len(r.Labels)+len(r.Allow)+len(r.Owners) == 0 {
 		return key, nil
 	}
-	key.Grant = &musterv1.Grant{Role: musterv1.Role(role), Groups: r.Groups, Labels: r.Labels, AllGroups: len(r.Groups)+len(r.Labels) == 0}
+	key.Grant = &musterv1.Grant{Role: musterv1.Role(role), Groups: r.Groups, Labels: r.Labels, Owners: r.Owners, AllGroups: len(r.Groups)+len(r.Labels) == 0}
 	for _, rule := range r.Allow {
 		parsed, err := ParseRule(rule)
 		if err != nil {
@@ -124,7 +125,7 @@ func (r fileKey) key() (Key, error) {
 func WriteKeys(path string, keys []Key) error {
 	raw := make([]fileKey, 0, len(keys))
 	for _, k := range keys {
-		f := fileKey{Name: k.Name, Role: k.Role.String(), SHA256: hex.EncodeToString(k.Hash[:]), Groups: k.Grant.GetGroups(), Labels: k.Grant.GetLabels()}
+		f := fileKey{Name: k.Name, Role: k.Role.String(), SHA256: hex.EncodeToString(k.Hash[:]), Groups: k.Grant.GetGroups(), Labels: k.Grant.GetLabels(), Owners: k.Grant.GetOwners()}
 		for _, r := range k.Grant.GetRules() {
 			f.Allow = append(f.Allow, r.GetVerb()+":"+r.GetKind())
 		}

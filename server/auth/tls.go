@@ -163,15 +163,15 @@ func (l *loadedTLS) valid(now time.Time) error {
 // canReplace returns an error if the certificate is not valid or belongs to another server
 // than the one in use.
 func (l *loadedTLS) canReplace(inUse *loadedTLS, now time.Time) error {
-	if is, was := owner(l.leaf()), owner(inUse.leaf()); is != "" && was != "" && is != was {
+	if is, was := holderOf(l.leaf()), holderOf(inUse.leaf()); is != "" && was != "" && is != was {
 		return fmt.Errorf("the certificate belongs to %s, the one in use to %s", is, was)
 	}
 	return l.valid(now)
 }
 
-// owner returns the server or relay that a certificate names, such as `server/a`; empty when
+// holderOf returns the server or relay that a certificate names, such as `server/a`; empty when
 // it names none, as one of a public authority. The groups of a relay may change.
-func owner(leaf *x509.Certificate) string {
+func holderOf(leaf *x509.Certificate) string {
 	for _, uri := range leaf.URIs {
 		role, rest, _ := strings.Cut(strings.TrimPrefix(uri.Path, "/"), "/")
 		id, _, _ := strings.Cut(rest, "/")

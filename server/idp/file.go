@@ -46,6 +46,7 @@ type binding struct {
 	Labels    map[string]string `yaml:"labels"`
 	AllGroups bool              `yaml:"all_groups"`
 	Allow     []string          `yaml:"allow"`
+	Owners    []string          `yaml:"owners"`
 
 	grant *musterv1.Grant
 }
@@ -118,7 +119,7 @@ func (b *binding) prepare() error {
 	if err != nil {
 		return err
 	}
-	b.grant = &musterv1.Grant{Role: musterv1.Role(role), Groups: b.Groups, Labels: b.Labels, AllGroups: b.AllGroups}
+	b.grant = &musterv1.Grant{Role: musterv1.Role(role), Groups: b.Groups, Labels: b.Labels, AllGroups: b.AllGroups, Owners: b.Owners}
 	for _, text := range b.Allow {
 		rule, err := auth.ParseRule(text)
 		if err != nil {

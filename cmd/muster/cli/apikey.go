@@ -20,6 +20,8 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/daemon"
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 )
@@ -37,6 +39,7 @@ type apiKeyInfo struct {
 	Allow     []string          `json:"allow,omitempty"`
 	ExpiresAt *time.Time        `json:"expires_at,omitempty"`
 	UsedAt    *time.Time        `json:"used_at,omitempty"`
+	Owners    []string          `json:"owners,omitempty"`
 	InFile    bool              `json:"in_file,omitempty"` // only there, not in the cluster
 	Key       string            `json:"key,omitempty"`
 	createdAt time.Time
@@ -57,7 +60,7 @@ func (i apiKeyInfo) lastUsed(now time.Time) string {
 func infoOfKey(k *musterv1.ApiKey) apiKeyInfo {
 	g := k.GetGrant()
 	info := apiKeyInfo{
-		Name: k.GetName(), Role: auth.Role(g.GetRole()).String(), AllGroups: g.GetAllGroups(), Groups: g.GetGroups(), Labels: g.GetLabels(),
+		Name: k.GetName(), Role: auth.Role(g.GetRole()).String(), AllGroups: g.GetAllGroups(), Groups: g.GetGroups(), Labels: g.GetLabels(), Owners: g.GetOwners(),
 		createdAt: k.GetCreatedAt().AsTime(),
 		Allow:     each(g.GetRules(), func(r *musterv1.Rule) string { return r.GetVerb() + ":" + r.GetKind() }),
 	}
@@ -81,7 +84,10 @@ func (i apiKeyInfo) groups() string {
 	return strings.Join(i.Groups, ",") + joinLabels(i.Labels)
 }
 
-func (i apiKeyInfo) roles() string { return strings.Join(append([]string{i.Role}, i.Allow...), ",") }
+func (i apiKeyInfo) roles() string {
+	owners := each(i.Owners, func(name string) string { return "owner:" + name })
+	return strings.Join(slices.Concat([]string{i.Role}, i.Allow, owners), ",")
+}
 
 // keyFileFlags locate a server's file of API keys, with the server's own settings.
 type keyFileFlags struct {
@@ -147,9 +153,9 @@ func (f keyFileFlags) path(env cmdline.Env, cmd *cobra.Command) (string, error) 
 
 // grantFlags say what a key may do.
 type grantFlags struct {
-	role                  string
-	groups, labels, rules []string
-	allGroups             bool
+	role                          string
+	groups, labels, rules, owners []string
+	allGroups                     bool
 }
 
 func (f *grantFlags) add(a *cmdline.App, cmd *cobra.Command) {
@@ -158,6 +164,7 @@ func (f *grantFlags) add(a *cmdline.App, cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.labels, "selector", nil, "apply the role to groups with these labels, such as team=a")
 	cmd.Flags().BoolVar(&f.allGroups, "all-groups", false, "apply the role to all current and future groups, and to the cluster")
 	cmd.Flags().StringSliceVar(&f.rules, "allow", nil, "additional permissions in those groups, as VERB:KIND, such as write:route")
+	cmd.Flags().StringSliceVar(&f.owners, "owner", nil, "owner whose objects the role also covers; may be repeated")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(auth.RoleNames(), cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("group", func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 		return a.CompleteGroups(cmd, nil, typed)
@@ -169,7 +176,7 @@ func (f *grantFlags) grant() (*musterv1.Grant, error) {
 	if err != nil {
 		return nil, cmdline.Usagef("--role %q is not one of %s", f.role, strings.Join(auth.RoleNames(), ", "))
 	}
-	g := &musterv1.Grant{Role: musterv1.Role(role), Groups: f.groups, AllGroups: f.allGroups}
+	g := &musterv1.Grant{Role: musterv1.Role(role), Groups: f.groups, AllGroups: f.allGroups, Owners: f.owners}
 	if g.Labels, err = parseLabels(f.labels); err != nil {
 		return nil, err
 	}
@@ -181,6 +188,11 @@ func (f *grantFlags) grant() (*musterv1.Grant, error) {
 	}
 	if chosen != 1 {
 		return nil, cmdline.Usagef("one of --group, --selector and --all-groups is required: the context's group is not used for keys")
+	}
+	for _, name := range f.owners {
+		if err := owner.CheckName(name); err != nil {
+			return nil, cmdline.Usagef("--owner %q: %s", name, err)
+		}
 	}
 	for _, text := range f.rules {
 		rule, err := auth.ParseRule(text)
@@ -250,6 +262,9 @@ manage API keys. Groups outside a key's scope are invisible to its holder.`,
 			if len(info.Allow) > 0 {
 				of += " and allowed " + strings.Join(info.Allow, ",")
 			}
+			if len(info.Owners) > 0 {
+				of += " as owner " + strings.Join(info.Owners, ",")
+			}
 			a.Say("Key %q, %s of %s, is stored as a hash in %s.", key.GetName(), info.Role, of, kept)
 		})
 	}
@@ -262,6 +277,11 @@ func createInCluster(ctx context.Context, a *cmdline.App, key *musterv1.ApiKey, 
 		return err
 	}
 	defer c.Close()
+	if len(key.GetGrant().GetOwners()) > 0 { // an older server would accept the key, and ignore them
+		if err := c.requireServer(ctx, level.Owners, "--owner"); err != nil {
+			return err
+		}
+	}
 	hash := sha256.Sum256([]byte(secret))
 	key.Sha256 = hash[:]
 	_, err = c.Access.CreateApiKey(ctx, &musterv1.CreateApiKeyRequest{Key: key})
@@ -277,7 +297,7 @@ func (where keyFileFlags) create(env cmdline.Env, cmd *cobra.Command, key *muste
 		return "", err
 	}
 	added := auth.NewKey(key.GetName(), auth.Role(key.GetGrant().GetRole()), secret)
-	if !key.GetGrant().GetAllGroups() || len(key.GetGrant().GetRules()) > 0 {
+	if !key.GetGrant().GetAllGroups() || len(key.GetGrant().GetRules())+len(key.GetGrant().GetOwners()) > 0 {
 		added.Grant = key.GetGrant()
 	}
 	if key.ExpiresAt != nil {

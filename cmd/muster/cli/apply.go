@@ -36,12 +36,12 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 	files.add(cmd)
 	w.add(cmd)
 	w.addRollout(cmd, true)
-	part.add(cmd)
+	part.add(a, cmd)
 	cmd.Flags().BoolVar(&files.skipInvalid, "skip-invalid", false, "apply the valid resources, close the invalid routes, and list the problems")
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := part.parse(); err != nil {
+		if err := part.parse(a); err != nil {
 			return err
 		}
 		files.names = append(files.names, args...)

@@ -55,12 +55,20 @@ func each[T, U any](all []T, get func(T) U) []U {
 const listPage = 1000
 
 // List returns the group's resources of some kinds (none: all) at one revision
-// (0: the current one), page by page.
+// (0: the current one), page by page. It leaves out those of other owners.
 func (c *client) List(ctx context.Context, revision uint64, reveal bool, kinds ...musterv1.Kind) ([]*musterv1.StoredResource, uint64, error) {
-	return c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Settings: true, Kinds: kinds, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale})
+	return c.ownPages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Settings: true, Kinds: kinds, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale})
 }
 
+// pages lists the objects of all owners.
 func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) ([]*musterv1.StoredResource, uint64, error) {
+	req.AllOwners = true
+	return c.ownPages(ctx, req)
+}
+
+// ownPages lists the objects that the command can change: those of --owner, and those without an owner.
+func (c *client) ownPages(ctx context.Context, req *musterv1.ListResourcesRequest) ([]*musterv1.StoredResource, uint64, error) {
+	req.Owner = c.App.Owner
 	resp, err := c.API.List(ctx, req)
 	if err != nil {
 		if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
@@ -73,12 +81,12 @@ func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) 
 
 // Digests lists the names and digests of at least some objects (none: all) at a revision (0: the current one).
 func (c *client) Digests(ctx context.Context, revision uint64, of ...*musterv1.Resource) ([]*musterv1.StoredResource, uint64, error) {
-	return c.pages(ctx, plan.Digests(c.Group, revision, of...))
+	return c.ownPages(ctx, plan.Digests(c.Group, revision, of...))
 }
 
 // Versions lists at least the stored versions of some objects (none: all), with masked secrets.
 func (c *client) Versions(ctx context.Context, of ...*musterv1.Resource) ([]*musterv1.StoredResource, uint64, error) {
-	return c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Settings: true, PageSize: listPage, Stale: c.stale, Ids: plan.IDs(of)})
+	return c.ownPages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Settings: true, PageSize: listPage, Stale: c.stale, Ids: plan.IDs(of)})
 }
 
 // Fetch returns objects that exist at a revision, with masked secrets.

@@ -24,7 +24,7 @@ import (
 
 // Transact sends one transaction. Problems are reported with their places in src, which may be nil.
 func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, src *apply.Source) (*musterv1.CommitResponse, error) {
-	req.Group, req.Lint, req.WholePriorities = c.Group, true, true
+	req.Group, req.Owner, req.Lint, req.WholePriorities = c.Group, c.App.Owner, true, true
 	var aborted *musterv1.Rollout
 	if req.GetNow() && !req.GetDryRun() {
 		aborted, _ = c.RunningRollout(ctx) // only for the message

@@ -40,6 +40,7 @@ for confirmation.`,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	w.add(cmd)
 	w.addRollout(cmd, true)
+	a.OwnerFlag(cmd, "owner of the objects")
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -103,7 +104,7 @@ func (c *client) deleteObjects(ctx context.Context, keys []resource.Key, args []
 		try += " " + cmdline.ShellQuote(arg)
 	}
 	action := fmt.Sprintf("delete %s from group %s", cmdline.Plural(gone, "resource"), c.Group)
-	if err := c.App.Confirm(yes, action, c.Group, try+" -g "+cmdline.ShellQuote(c.Group)+w.rolloutFlags()); err != nil {
+	if err := c.App.Confirm(yes, action, c.Group, try+" -g "+cmdline.ShellQuote(c.Group)+c.App.OwnerArgs()+w.rolloutFlags()); err != nil {
 		return err
 	}
 	resp, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, Message: w.message, Rollout: w.rollout, Now: w.now}, nil)

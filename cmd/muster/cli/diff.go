@@ -39,7 +39,7 @@ difference gives 0 too, so that a CI job fails only on errors.`,
 	files.add(cmd)
 	cmd.Flags().BoolVar(&del, "delete", false, "include the deletions that sync would make")
 	cmd.Flags().BoolVar(&exitZero, "exit-zero", false, "exit with 0 instead of 1 if there are differences")
-	part.add(cmd)
+	part.add(a, cmd)
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
 	compare := func(args []string) error {
@@ -54,7 +54,7 @@ difference gives 0 too, so that a CI job fails only on errors.`,
 		case revisions:
 			return diffRevisions(a, cmd, args)
 		}
-		if err := part.parse(); err != nil {
+		if err := part.parse(a); err != nil {
 			return err
 		}
 		files.names = append(files.names, args...)

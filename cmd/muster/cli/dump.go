@@ -38,10 +38,11 @@ read it.`,
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "write private keys and credentials in plaintext; needs a key with write access")
 	cmd.Flags().BoolVar(&stale, "stale", false, "write what the responding server has applied, without a quorum")
 	cmd.Flags().StringSliceVar(&part.selector, "selector", nil, "write only objects with these labels, such as team=a")
+	a.OwnerFlag(cmd, "write only the objects of this owner (default: those without one)")
 	a.GroupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var at uint64
-		err := part.parse()
+		err := part.parse(a)
 		if err != nil {
 			return err
 		}
@@ -79,7 +80,7 @@ read it.`,
 			}
 		}
 		if one && len(rs) == 0 {
-			return &cmdline.Failure{Err: fmt.Errorf("%s does not have the labels of --selector", key), Code: cmdline.ExitNotFound}
+			return &cmdline.Failure{Err: fmt.Errorf("%s does not have the labels of --selector, or the owner of --owner", key), Code: cmdline.ExitNotFound}
 		}
 		data, err := resource.EncodeFile(rs)
 		if err != nil {
@@ -89,7 +90,10 @@ read it.`,
 		if stale {
 			note = "# Possibly stale: it was read without a quorum.\n"
 		}
-		if part.Limits() {
+		if a.Owner != "" {
+			note += "# Only objects of owner " + a.Owner + ".\n"
+		}
+		if len(part.selector) > 0 {
 			note += fmt.Sprintf("# Only objects with the labels %q.\n", strings.Join(part.selector, ","))
 		}
 		_, err = fmt.Fprintf(a.Env.Stdout, "# Group %s at %s, written by muster dump.\n%s%s", c.Group, rev(seen), note, data)

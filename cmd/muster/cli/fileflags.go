@@ -41,6 +41,9 @@ func (f *fileFlags) repeat(part *scopeFlags) string {
 	for _, name := range part.kindNames {
 		words = append(words, "--kind "+name)
 	}
+	if part.Owner != "" {
+		words = append(words, "--owner "+part.Owner)
+	}
 	if part.TakeOver {
 		words = append(words, "--take-over")
 	}
@@ -56,17 +59,18 @@ func newReader(env cmdline.Env) apply.Reader {
 	}
 }
 
-func (f *fileFlags) reader(env cmdline.Env) apply.Reader {
-	r := newReader(env)
+func (f *fileFlags) reader(a *cmdline.App) apply.Reader {
+	r := newReader(a.Env)
+	r.Decoder.Owner = a.Owner
 	if r.SkipInvalid = f.skipInvalid; f.useEnv {
-		r.Decoder.Env = env.LookupEnv
+		r.Decoder.Env = a.Env.LookupEnv
 	}
 	return r
 }
 
 // readForGroup reads files that are compared with the group, so that checks apply only to changed objects.
 func (f *fileFlags) readForGroup(ctx context.Context, a *cmdline.App) (*apply.Source, error) {
-	r := f.reader(a.Env)
+	r := f.reader(a)
 	r.Stored = sync.OnceValue(func() []*musterv1.StoredResource { return storedDigests(ctx, a) })
 	r.Lookup = func(keys []resource.Key) ([]*musterv1.Resource, error) {
 		c, err := reach(ctx, a)
@@ -118,14 +122,16 @@ type scopeFlags struct {
 	selector, kindNames []string
 }
 
-func (s *scopeFlags) add(cmd *cobra.Command) {
+func (s *scopeFlags) add(a *cmdline.App, cmd *cobra.Command) {
+	a.OwnerFlag(cmd, "consider only the objects of this owner; the files' objects get it, and nobody else can change them")
 	cmd.Flags().StringSliceVar(&s.selector, "selector", nil, "consider only objects with these labels, such as team=a; the files' objects get them")
 	cmd.Flags().StringSliceVar(&s.kindNames, "kind", nil, "consider only these kinds and what is nested in them, such as services,consumers")
-	cmd.Flags().BoolVar(&s.TakeOver, "take-over", false, "replace objects of the files that exist without the labels of --selector")
+	cmd.Flags().BoolVar(&s.TakeOver, "take-over", false, "replace objects of the files that exist without the labels of --selector, or without an owner")
 }
 
-func (s *scopeFlags) parse() error {
+func (s *scopeFlags) parse(a *cmdline.App) error {
 	var err error
+	s.Owner = a.Owner
 	if s.Labels, err = cmdline.ParseSelector(s.selector); err != nil {
 		return err
 	}
@@ -134,8 +140,8 @@ func (s *scopeFlags) parse() error {
 			return cmdline.Usagef("--selector has two values for %s, but an object has only one", name)
 		}
 	}
-	if s.TakeOver && len(s.Labels) == 0 {
-		return cmdline.Usagef("--take-over needs --selector")
+	if s.TakeOver && len(s.Labels) == 0 && s.Owner == "" {
+		return cmdline.Usagef("--take-over needs --selector or --owner")
 	}
 	for _, name := range s.kindNames {
 		kind, err := resource.ParseKind(name)

@@ -40,11 +40,12 @@ is sorted by name, JSON and YAML by id. Secrets are shown as *** unless you ask 
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "show private keys and credentials; needs a key with write access")
 	cmd.Flags().StringSliceVarP(&part.selector, "selector", "l", nil, "list only objects with these labels, such as team=a")
 	cmd.Flags().StringVar(&search, "search", "", "list only objects that have each of these words in their id, name, description, hosts, paths, nodes, plugin names or labels; a route also has those of its service")
+	a.OwnerFlag(cmd, "list only the objects of this owner")
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var at uint64
-		err := part.parse()
+		err := part.parse(a)
 		if err != nil {
 			return err
 		}
@@ -63,7 +64,7 @@ is sorted by name, JSON and YAML by id. Secrets are shown as *** unless you ask 
 		if err != nil {
 			return err
 		} else if one && filtered {
-			return cmdline.Usagef("--selector and --search filter a list: name a kind or nothing, not %s", key)
+			return cmdline.Usagef("--selector, --owner and --search filter a list: name a kind or nothing, not %s", key)
 		} else if one {
 			return getOne(cmd.Context(), a, c, key, at, reveal)
 		}
@@ -97,7 +98,7 @@ is sorted by name, JSON and YAML by id. Secrets are shown as *** unless you ask 
 		return a.Print(cmdline.Messages(stored), func(t *cmdline.Table) {
 			var all []*musterv1.StoredResource
 			if filtered { // a label must not select an object that the filter hides
-				all, _, _ = c.List(cmd.Context(), at, false, kinds...)
+				all, _, _ = c.pages(cmd.Context(), &musterv1.ListResourcesRequest{Group: c.Group, Settings: true, Kinds: kinds, Revision: at, PageSize: listPage})
 			}
 			resourceTable(t, stored, all, a.Env.Now(), c.namer(cmd.Context(), c.Group, at))
 		})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -77,19 +78,23 @@ func resourceTable(t *cmdline.Table, stored, all []*musterv1.StoredResource, now
 	rows := resourceRows(stored, all, names)
 	health := slices.ContainsFunc(rows, func(row resourceRow) bool { return hasHealth(row.key.Kind) })
 	expiry := slices.ContainsFunc(rows, func(row resourceRow) bool { return row.key.Kind == musterv1.Kind_KIND_SSL })
-	add := func(healthCell, expiryCell string, cells ...string) {
+	owned := slices.ContainsFunc(rows, func(row resourceRow) bool { return owner.Of(row.GetResource()) != "" })
+	add := func(healthCell, expiryCell, ownerCell string, cells ...string) {
 		if health {
 			cells = append(cells, healthCell)
 		}
 		if expiry {
 			cells = append(cells, expiryCell)
 		}
+		if owned {
+			cells = append(cells, ownerCell)
+		}
 		t.Row(cells...)
 	}
-	add(t.Paint(cmdline.Plain, "HEALTH"), "EXPIRES", "RESOURCE", "NAME", "REVISION", "AUTHOR", "SUMMARY")
+	add(t.Paint(cmdline.Plain, "HEALTH"), "EXPIRES", "OWNER", "RESOURCE", "NAME", "REVISION", "AUTHOR", "SUMMARY")
 	for _, row := range rows {
 		r, s := row.GetResource(), row.GetSummary()
-		add(healthCell(t, s.GetHealth()), expiryCell(s, now), resource.KindName(row.key.Kind)+"/"+row.label, cmdline.OrDash(display.Given(r)),
+		add(healthCell(t, s.GetHealth()), expiryCell(s, now), cmdline.OrDash(owner.Of(r)), resource.KindName(row.key.Kind)+"/"+row.label, cmdline.OrDash(display.Given(r)),
 			rev(row.GetRevision()), cmdline.OrDash(row.GetAuthor()), resourceSummary(r, s, names))
 	}
 }

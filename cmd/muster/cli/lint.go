@@ -54,7 +54,7 @@ level would not have says so.`,
 		if at < level.Oldest || at > level.Newest {
 			return cmdline.Usagef("--level must be %s to %s; `muster group get GROUP` shows a group's level", level.Oldest, level.Newest)
 		}
-		reader := files.reader(a.Env)
+		reader := files.reader(a)
 		reader.Compile = compilerAt(at)
 		src, err := reader.Read(args)
 		var problems, warnings resource.Problems

@@ -43,7 +43,7 @@ func (c *client) namer(ctx context.Context, group string, revisions ...uint64) d
 			ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 			defer cancel()
 			if asked++; asked > fewLookups {
-				all, _ := c.API.List(ctx, &musterv1.ListResourcesRequest{Group: group, Kinds: []musterv1.Kind{key.Kind}, Revision: revision, PageSize: listPage, Stale: true})
+				all, _ := c.API.List(ctx, &musterv1.ListResourcesRequest{Group: group, Kinds: []musterv1.Kind{key.Kind}, Revision: revision, PageSize: listPage, Stale: true, AllOwners: true})
 				listed[key.Kind] = plan.ByKey(all.GetResources())
 				return listed[key.Kind][key].GetResource()
 			}
@@ -101,9 +101,9 @@ func (c *client) lookUp(ctx context.Context, keys []resource.Key) ([]*musterv1.R
 	if len(keys) <= plan.MaxSelected/2 {
 		ids = each(keys, func(key resource.Key) string { return key.ID })
 	}
-	stored, _, err := c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Kinds: kinds, Ids: ids, PageSize: listPage})
+	stored, _, err := c.ownPages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Kinds: kinds, Ids: ids, PageSize: listPage})
 	if held := plan.ByKey(stored); err == nil && ids != nil && slices.ContainsFunc(keys, func(key resource.Key) bool { return held[key] == nil }) {
-		stored, _, err = c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Kinds: kinds, Ids: ids, Names: ids, PageSize: listPage})
+		stored, _, err = c.ownPages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Kinds: kinds, Ids: ids, Names: ids, PageSize: listPage})
 	}
 	return each(stored, (*musterv1.StoredResource).GetResource), err
 }

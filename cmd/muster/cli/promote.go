@@ -16,6 +16,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/promote"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -67,13 +68,14 @@ credentials and certificates are never copied.`,
 	p.files.add(cmd)
 	p.write.add(cmd)
 	p.write.addRollout(cmd, false)
+	a.OwnerFlag(cmd, "copy the objects of this owner (default: those without one)")
 	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		if p.from == "" || p.to == "" || p.from == p.to {
 			return cmdline.Usagef("--from and --to must name two groups")
 		}
 		if len(p.files.names) > 0 {
-			src, err := p.files.reader(p.Env).Read(p.files.names)
+			src, err := p.files.reader(p.App).Read(p.files.names)
 			if err != nil {
 				return err
 			}
@@ -96,7 +98,9 @@ func (p *promotion) objects(ctx context.Context, c *client, group string, at uin
 	}
 	objects := promote.Objects{}
 	for key, sr := range plan.ByKey(stored) {
-		objects[key] = sr.GetResource()
+		if p.Owner == "" || owner.Of(sr.GetResource()) == p.Owner {
+			objects[key] = sr.GetResource()
+		}
 	}
 	return objects, revision, err
 }
@@ -128,6 +132,9 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	}
 	planned, err := p.plan(promote.Request{Source: source, Target: target, Named: named, Delete: p.delete, Name: called.Of})
 	if err != nil {
+		return err
+	}
+	if err := p.checkUnowned(ctx, c, planned.Puts, target); err != nil {
 		return err
 	}
 	req := p.write.request()
@@ -175,6 +182,21 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	return p.write.waitFor(ctx, c, resp)
 }
 
+// checkUnowned refuses to replace objects without an owner by those of --owner. target has only the owner's objects.
+func (p *promotion) checkUnowned(ctx context.Context, c *client, puts []*musterv1.Resource, target promote.Objects) error {
+	if p.Owner == "" || len(puts) == 0 {
+		return nil
+	}
+	stored, _, err := c.Digests(ctx, 0, puts...)
+	held := plan.ByKey(stored)
+	for _, r := range puts {
+		if key := resource.KeyOf(r); held[key] != nil && target[key] == nil {
+			return cmdline.Usagef("%s exists in group %s without an owner; apply it there with --owner %s --take-over first", display.TitleOf(r), p.to, p.Owner)
+		}
+	}
+	return err
+}
+
 // command returns a command line that makes the same change.
 func (p *promotion) command() string {
 	line := "muster promote --from " + cmdline.ShellQuote(p.from) + " --to " + cmdline.ShellQuote(p.to)
@@ -187,7 +209,7 @@ func (p *promotion) command() string {
 	if p.delete {
 		line += " --delete"
 	}
-	return line + p.write.rolloutFlags()
+	return line + p.OwnerArgs() + p.write.rolloutFlags()
 }
 
 // named resolves --only in the source, and with --delete also in the target. It leaves the target selected in c.

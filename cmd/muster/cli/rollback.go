@@ -33,6 +33,7 @@ stays if the earlier one has expired.`,
 	_ = cmd.RegisterFlagCompletionFunc("to", completeRevisions(a))
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	w.add(cmd)
+	a.OwnerFlag(cmd, "also roll back the objects of this owner")
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -63,7 +64,7 @@ stays if the earlier one has expired.`,
 		if err != nil {
 			return err
 		}
-		req := &musterv1.RollbackRequest{Group: c.Group, ToRevision: n, ExpectedRevision: expected, DryRun: true, Message: w.message}
+		req := &musterv1.RollbackRequest{Group: c.Group, ToRevision: n, ExpectedRevision: expected, DryRun: true, Message: w.message, Owner: a.Owner}
 		preview, err := c.Rollback(ctx, req)
 		if err != nil {
 			return c.conflict(ctx, c.noRevision(err), expected)
@@ -81,7 +82,7 @@ stays if the earlier one has expired.`,
 		if running == nil && different(nil, preview.GetChanges()) == nil {
 			except := ""
 			if len(preview.GetWarnings()) > 0 {
-				except = ", except for the certificates that it keeps"
+				except = ", except for what it keeps"
 			}
 			a.Say("Group %s already has the content of %s%s.", c.Group, rev(n), except)
 			return printChanges(a, c.Group, rolledBack(preview), called, false)
@@ -97,7 +98,7 @@ stays if the earlier one has expired.`,
 		if running != nil {
 			action = fmt.Sprintf("abort rollout %d and %s", running.GetId(), action)
 		}
-		if err := a.Confirm(yes, action, c.Group, fmt.Sprintf("muster rollback --to %s -g %s", rev(n), cmdline.ShellQuote(c.Group))); err != nil {
+		if err := a.Confirm(yes, action, c.Group, fmt.Sprintf("muster rollback --to %s -g %s%s", rev(n), cmdline.ShellQuote(c.Group), a.OwnerArgs())); err != nil {
 			return err
 		}
 		req.DryRun = false

@@ -65,7 +65,7 @@ aborted is not sent again until the files change one of its objects.`,
 		Args: cobra.ArbitraryArgs,
 	}
 	s.input.add(cmd)
-	s.scope.add(cmd)
+	s.scope.add(a, cmd)
 	for _, name := range []string{"file", "selector", "kind"} {
 		flag := cmd.Flags().Lookup(name)
 		flag.Value = notEmpty{flag.Value}
@@ -78,7 +78,7 @@ aborted is not sent again until the files change one of its objects.`,
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := s.scope.parse(); err != nil {
+		if err := s.scope.parse(a); err != nil {
 			return err
 		}
 		s.input.names = append(s.input.names, args...)

@@ -50,6 +50,7 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 	fl.BoolVar(&req.Stable, "stable", false, "during a rollout, answer for the data planes outside its cohort")
 	files.add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("stable", "file")
+	a.OwnerFlag(cmd, "owner of the objects in the files")
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -61,6 +62,7 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 		}
 		var src *apply.Source
 		if len(files.names) > 0 {
+			req.Owner = a.Owner
 			var err error
 			if src, err = files.readForGroup(cmd.Context(), a); err != nil {
 				return err

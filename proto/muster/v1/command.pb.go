@@ -913,7 +913,7 @@ type CommitCommand struct {
 	// Objects that a rollback writes in place of those of its revision, or an abort in place of those of the stable side,
 	// because they keep certificates that are still valid. The leader chooses them by its clock. Needs servers of level 6.
 	RollbackOverrides []*Resource `protobuf:"bytes,60,rep,name=rollback_overrides,json=rollbackOverrides,proto3" json:"rollback_overrides,omitempty"`
-	// Objects that a rollback leaves as they are, because they have another owner. Needs servers of level 6.
+	// Objects that a rollback leaves as the stable side has them, because they have another owner. Needs servers of level 6.
 	RollbackKeeps []*ResourceKey `protobuf:"bytes,61,rep,name=rollback_keeps,json=rollbackKeeps,proto3" json:"rollback_keeps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

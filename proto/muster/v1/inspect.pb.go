@@ -100,7 +100,9 @@ type TraceRequestRequest struct {
 	// Traces as if these changes had been committed. They need the same permissions as a dry run of Commit.
 	Changes []*Change `protobuf:"bytes,7,rep,name=changes,proto3" json:"changes,omitempty"`
 	// During a rollout, traces what data planes outside the cohort do. Default: the candidate. Not with `changes`.
-	Stable        bool `protobuf:"varint,8,opt,name=stable,proto3" json:"stable,omitempty"`
+	Stable bool `protobuf:"varint,8,opt,name=stable,proto3" json:"stable,omitempty"`
+	// The owner that `changes` name, as in CommitRequest.
+	Owner         string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -189,6 +191,13 @@ func (x *TraceRequestRequest) GetStable() bool {
 		return x.Stable
 	}
 	return false
+}
+
+func (x *TraceRequestRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 type TraceRequestResponse struct {
@@ -1570,7 +1579,7 @@ var File_muster_v1_inspect_proto protoreflect.FileDescriptor
 
 const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/inspect.proto\x12\tmuster.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x17muster/v1/objects.proto\x1a\x19muster/v1/resources.proto\"\xf7\x01\n" +
+	"\x17muster/v1/inspect.proto\x12\tmuster.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x17muster/v1/objects.proto\x1a\x19muster/v1/resources.proto\"\x8d\x02\n" +
 	"\x13TraceRequestRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x10\n" +
@@ -1579,7 +1588,8 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\x0eclient_address\x18\x05 \x01(\tR\rclientAddress\x12\x1a\n" +
 	"\blistener\x18\x06 \x01(\tR\blistener\x12+\n" +
 	"\achanges\x18\a \x03(\v2\x11.muster.v1.ChangeR\achanges\x12\x16\n" +
-	"\x06stable\x18\b \x01(\bR\x06stable\"\xac\x04\n" +
+	"\x06stable\x18\b \x01(\bR\x06stable\x12\x14\n" +
+	"\x05owner\x18< \x01(\tR\x05owner\"\xac\x04\n" +
 	"\x14TraceRequestResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x121\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x17.muster.v1.TraceOutcomeR\aoutcome\x12\x16\n" +

@@ -81,7 +81,7 @@ const pageAfter, pageEnding = '>', '<'
 
 // page returns the requested entries, and sets the counts, tokens, offset and total of resp.
 func (s sorted) page(view state.View, kinds []musterv1.Kind, req *musterv1.ListResourcesRequest, resp *musterv1.ListResourcesResponse) ([]*state.Entry, error) {
-	s = s.matching(view, NewSearch(req.GetSearch()))
+	s = s.withoutHidden(view, req).matching(view, NewSearch(req.GetSearch()))
 	if req.GetCounts() {
 		resp.Counts = map[string]uint32{}
 		for kind, positions := range s {

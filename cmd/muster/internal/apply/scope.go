@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/reflect/protoreflect"
-
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -18,7 +17,9 @@ import (
 type Scope struct {
 	Labels map[string]string
 	Kinds  []musterv1.Kind // none: all
-	// TakeOver allows replacing objects that exist without the labels.
+	// Owner is empty for any. The objects of the files must have been decoded for it.
+	Owner string
+	// TakeOver allows replacing objects that exist without the labels or without an owner.
 	TakeOver bool
 
 	// synced are the objects of the last sync of a watch.
@@ -26,7 +27,7 @@ type Scope struct {
 }
 
 // Limits reports whether the scope is less than the group.
-func (s *Scope) Limits() bool { return len(s.Labels)+len(s.Kinds) > 0 }
+func (s *Scope) Limits() bool { return len(s.Labels)+len(s.Kinds)+len(s.Owner) > 0 }
 
 // Restrict limits src to the scope and labels its objects. With deletions, it also keeps a comparison from
 // deleting objects outside the scope.
@@ -79,7 +80,7 @@ func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bo
 		}
 		for _, ref := range resource.References(r) {
 			if gone[ref.To] {
-				return fmt.Errorf("%s is not in the files, but %s needs it, which --selector and --kind exclude", display.Stored(stored).Of(ref.To), display.TitleOf(r))
+				return fmt.Errorf("%s is not in the files, but %s needs it, which --selector, --kind or --owner excludes", display.Stored(stored).Of(ref.To), display.TitleOf(r))
 			}
 		}
 		if _, declared := src.places[key]; !declared && s.Owns(r) && slices.Contains(s.Kinds, parentKind(r)) {
@@ -98,6 +99,9 @@ func (s *Scope) claim(ctx context.Context, g Group, src *Source, held map[resour
 	var digests map[resource.Key]*musterv1.StoredResource
 	for _, r := range src.Resources {
 		if key := resource.KeyOf(r); held[key] != nil && !s.mayReplace(held[key].GetResource()) {
+			if s.Owner != "" && owner.Of(held[key].GetResource()) != s.Owner {
+				return fmt.Errorf("%s exists without an owner; use a different id or name, or --take-over", display.TitleOf(r))
+			}
 			if digests == nil {
 				stored, _, err := g.Digests(ctx, src.revision, src.Resources...)
 				if err != nil {
@@ -123,7 +127,7 @@ func (s *Scope) mayReplace(stored *musterv1.Resource) bool {
 		return true
 	}
 	for name, want := range s.Labels {
-		if value, has := labelsIn(stored)[name]; has && value != want {
+		if value, has := owner.Labels(stored)[name]; has && value != want {
 			return false
 		}
 	}
@@ -193,10 +197,13 @@ func membersOf(values []*resource.Value) []resource.Member {
 	return all
 }
 
-// Owns reports whether an object has the labels of the scope.
+// Owns reports whether an object has the owner and the labels of the scope.
 func (s *Scope) Owns(r *musterv1.Resource) bool {
+	if s.Owner != "" && owner.Of(r) != s.Owner {
+		return false
+	}
 	for name, want := range s.Labels {
-		if value, has := labelsIn(r)[name]; !has || value != want {
+		if value, has := owner.Labels(r)[name]; !has || value != want {
 			return false
 		}
 	}
@@ -206,40 +213,13 @@ func (s *Scope) Owns(r *musterv1.Resource) bool {
 // label gives an object the labels of the scope.
 func (s *Scope) label(r *musterv1.Resource) error {
 	for name, want := range s.Labels {
-		if value, has := labelsIn(r)[name]; has && value != want {
+		if value, has := owner.Labels(r)[name]; has && value != want {
 			return fmt.Errorf("%s has the label %s=%s, but --selector requires %s", display.TitleOf(r), name, value, want)
 		}
-		if !setLabel(r, name, want) {
-			return fmt.Errorf("%s has no labels: sync it without --selector", display.TitleOf(r))
+		if s.Owner == "" && (r.GetSettings() != nil || r.GetPluginMetadata() != nil) {
+			return fmt.Errorf("%s applies to the whole group: sync it without --selector, or with --owner", display.TitleOf(r))
 		}
+		owner.SetLabel(r, name, want)
 	}
 	return nil
-}
-
-// labelsIn returns the labels of an object.
-func labelsIn(r *musterv1.Resource) map[string]string {
-	object, field := labelsField(r)
-	if field == nil {
-		return nil
-	}
-	return object.Interface().(interface{ GetLabels() map[string]string }).GetLabels()
-}
-
-// setLabel returns false if the object's kind has no labels.
-func setLabel(r *musterv1.Resource, name, value string) bool {
-	object, field := labelsField(r)
-	if field != nil {
-		object.Mutable(field).Map().Set(protoreflect.ValueOfString(name).MapKey(), protoreflect.ValueOfString(value))
-	}
-	return field != nil
-}
-
-// labelsField returns the object in a resource and its field for labels, nil if it has none.
-func labelsField(r *musterv1.Resource) (object protoreflect.Message, field protoreflect.FieldDescriptor) {
-	r.ProtoReflect().Range(func(_ protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		object = v.Message()
-		field = object.Descriptor().Fields().ByName("labels")
-		return false
-	})
-	return object, field
 }

@@ -197,7 +197,7 @@ func (s *skipping) closeStored(ctx context.Context, skipped []*musterv1.Resource
 		if r == nil { // a stream service, which the files make one for HTTP
 			return s.refuse(key, "its stored version cannot be closed")
 		}
-		if level.Of(r, has) > has {
+		if level.OfGroup(r, has) > has {
 			return s.refuse(key, "its stored version cannot be closed in a group of level "+has.String())
 		}
 		s.Resources, s.copies[key] = append(s.Resources, r), true

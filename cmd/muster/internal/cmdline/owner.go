@@ -11,6 +11,14 @@ func (a *App) OwnerFlag(cmd *cobra.Command, usage string) {
 	cmd.Flags().Var((*ownerValue)(&a.Owner), "owner", usage)
 }
 
+// OwnerArgs returns what a suggested command needs to name the same owner, with a leading space.
+func (a *App) OwnerArgs() string {
+	if a.Owner == "" {
+		return ""
+	}
+	return " --owner " + a.Owner
+}
+
 // ownerValue refuses an empty name, with which a sync would replace the objects that have no owner.
 type ownerValue string
 

@@ -1,0 +1,40 @@
+package state
+
+import (
+	"iter"
+
+	"github.com/musterhq/muster/internal/owner"
+)
+
+// ownedMembers begins the keys of the resources that have an owner, in a view's members.
+const ownedMembers = "owned\x00"
+
+// Owner returns the value of the label `muster/owner`. It is empty for a nil entry.
+func (e *Entry) Owner() string {
+	if e == nil {
+		return ""
+	}
+	return owner.Of(e.Resource)
+}
+
+// Owned yields the resources that have an owner, ordered by kind name, then id. It visits no others.
+func (v View) Owned() iter.Seq[*Entry] { return scan(v.members, []byte(ownedMembers)) }
+
+// HasOwned reports whether a resource has an owner.
+func (v View) HasOwned() bool {
+	for range v.Owned() {
+		return true
+	}
+	return false
+}
+
+// hasOwnerGrants reports whether a stored API key lists owners. Older servers would let it use none, and would drop the list
+// in a rotation.
+func (s *State) hasOwnerGrants() bool {
+	for k := range s.APIKeys() {
+		if len(k.GetGrant().GetOwners()) > 0 {
+			return true
+		}
+	}
+	return false
+}
