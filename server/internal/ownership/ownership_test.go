@@ -136,7 +136,7 @@ func TestCheck(t *testing.T) {
 		{"a higher priority", status, `routes: [{id: r, uri: "/users/:name", priority: 6}]`, "matches the same requests"},
 		{"no tie by priority", status, `routes: [{id: r, uri: /status}]`, ""},
 		{"no tie by method", status, `routes: [{id: r, uri: /status, priority: 5, methods: [POST]}]`, ""},
-		{"a tie of namesakes", `services: [{id: a, OWNED}, {id: b}], routes: [{id: "1", OWNED, name: u, uri: /u, service_id: a}]`, `routes: [{id: "2", name: u, uri: /u, service_id: b}]`, "as route/a/u of"},
+		{"a tie of namesakes", `services: [{name: a, OWNED, routes: [{name: u, OWNED, uris: [/u]}]}]`, `services: [{name: b, routes: [{name: u, uris: [/u]}]}]`, "as route/a/u of"},
 
 		{"a consumer's restriction", pay, `consumers: [{username: ann, plugins: {ip-restriction: {whitelist: [0.0.0.0/0]}}}]`, "plugins.ip-restriction: would replace the plugin of route/pay"},
 		{"a consumer group's restriction", pay, `consumer_groups: [{id: g, plugins: {ip-restriction: {_meta: {disable: true}}}}]`, "would replace"},
