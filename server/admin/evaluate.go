@@ -49,6 +49,7 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 // runStages stops at the first stage that refuses the transaction.
 func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group, base *compile.Compiled, keyShards bool) (_ *evaluation, err error) {
 	e := &evaluation{tx: tx, before: g}
+	defer func() { e.useKeyPaths(err) }()
 	if err := s.buildCommand(ctx, e, keyShards); err != nil {
 		return nil, err
 	}

@@ -46,6 +46,8 @@ func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteReques
 		if tx, err = s.commitOf(ctx, w.Commit); err == nil {
 			err = s.checkServers(ctx, w.Commit.GetChanges())
 		}
+	case *musterv1.WriteRequest_Revert:
+		tx = s.revertOf(ctx, w.Revert)
 	case *musterv1.WriteRequest_SetLevel:
 		tx = levelTransaction(w.SetLevel)
 	case *musterv1.WriteRequest_ChangeRollout:

@@ -196,6 +196,7 @@ func (s *Service) Register(r grpc.ServiceRegistrar) {
 	musterv1.RegisterAuthorityServiceServer(r, s)
 	musterv1.RegisterRolloutServiceServer(r, s)
 	musterv1.RegisterLevelServiceServer(r, levelService{s: s})
+	musterv1.RegisterRevertServiceServer(r, revertService{s: s})
 	musterv1.RegisterTopServiceServer(r, topService{s: s})
 }
 

@@ -175,6 +175,7 @@ InspectService/TraceRequest       viewer viewer
 InspectService/GetDataPlane       viewer viewer
 InspectService/DescribeObject     viewer viewer
 InspectService/GetUpstreamStatus  viewer viewer
+RevertService/Revert              editor editor
 LevelService/PreviewLevel         viewer viewer
 TopService/GetTraffic             viewer viewer
 `

@@ -106,6 +106,8 @@ var needs = map[string]need{
 	"/muster.v1.RolloutService/GetRollout":    {inGroup, Action{Read, KindAny}},
 	"/muster.v1.RolloutService/ChangeRollout": {inGroup, Action{Write, KindAny}},
 
+	"/muster.v1.RevertService/Revert": {inGroup, Action{Write, KindAny}},
+
 	"/muster.v1.LevelService/PreviewLevel": {inGroup, Action{Read, KindAny}},
 
 	"/muster.v1.TopService/GetTraffic": {inGroup, Action{Read, KindAny}},
@@ -144,6 +146,9 @@ func Known(method string) bool {
 // refused returns the first action of a request that a grant does not allow in its groups.
 func (n need) refused(g *musterv1.Grant, request any) (Action, bool) {
 	may := func(a Action) bool { _, ok := permits(g, a); return ok }
+	if r, ok := request.(*musterv1.RevertRequest); ok {
+		return refusedRevert(g, r)
+	}
 	changes, writes := changesOf(request)
 	if !writes || len(changes) == 0 || may(Action{Write, KindAny}) && may(Action{Delete, KindAny}) {
 		changes = nil

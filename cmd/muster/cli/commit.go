@@ -196,8 +196,12 @@ type writeFlags struct {
 }
 
 func (w *writeFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&w.expected, "expected-revision", "", "refuse unless the group is at this revision (default: the one at the start of the command)")
+	w.addWithoutBase(cmd)
+}
+
+func (w *writeFlags) addWithoutBase(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.StringVar(&w.expected, "expected-revision", "", "refuse unless the group is at this revision (default: the one at the start of the command)")
 	fl.StringVarP(&w.message, "message", "m", "", "message for the history")
 	fl.BoolVar(&w.dryRun, "dry-run", false, "check everything and show the result, but change nothing")
 	fl.BoolVar(&w.wait, "wait", false, "wait until every connected data plane has acknowledged the revision")

@@ -33,6 +33,7 @@ var routes = []route{
 	{"GET", "/v1/groups/{group}/level-preview", "LevelService.PreviewLevel", ""},
 	{"POST", "/v1/groups/{group}/commit", "AdminService.Commit", wholeRequest},
 	{"POST", "/v1/groups/{group}/rollback", "AdminService.Rollback", wholeRequest},
+	{"POST", "/v1/groups/{group}/revert", "RevertService.Revert", wholeRequest},
 	{"GET", "/v1/groups/{group}/resources", "AdminService.ListResources", ""},
 	{"GET", "/v1/groups/{group}/resources/{kind}/{id}", "AdminService.GetResource", ""},
 	{"GET", "/v1/groups/{group}/revisions", "AdminService.ListRevisions", ""},
@@ -106,6 +107,7 @@ var grpcOnly = map[string]string{
 // writesRevision holds the methods that can make a revision. They take the parameters of [ParseWait].
 var writesRevision = map[string]bool{
 	"AdminService.Commit": true, "AdminService.Rollback": true, "AdminService.UpdateGroup": true, "RolloutService.ChangeRollout": true,
+	"RevertService.Revert": true,
 }
 
 const waitMethod = "FleetService.Wait"

@@ -129,6 +129,8 @@ func awaitResponse(ctx context.Context, fleet musterv1.FleetServiceClient, req *
 	switch r := resp.(type) {
 	case *musterv1.UpdateGroupResponse: // the request may have had the old name
 		req.Group, req.Revision = r.GetGroup().GetId(), r.GetGroup().GetRevision()
+	case *musterv1.RevertResponse:
+		req.Revision = r.GetCommit().GetRevision()
 	case interface{ GetRevision() uint64 }:
 		req.Revision = r.GetRevision()
 	}

@@ -1,7 +1,6 @@
 package rollback
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
 	"maps"
@@ -37,7 +36,7 @@ func KeepCertificates(now time.Time, sides ...Difference) (objects []*musterv1.R
 	for _, d := range sides { // upstreams may refer to the ssls
 		k.keepClientCertificates(d)
 	}
-	for _, key := range slices.SortedFunc(maps.Keys(k.kept), func(a, b resource.Key) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.ID, b.ID)) }) {
+	for _, key := range slices.SortedFunc(maps.Keys(k.kept), compareKeys) {
 		objects = append(objects, k.kept[key])
 	}
 	return objects, k.problems
