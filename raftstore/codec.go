@@ -129,6 +129,7 @@ func commandLevel(cmd *musterv1.Command) level.Level {
 		With(level.KeptCertificates, len(commit.GetRollbackOverrides()) > 0).
 		With(level.GroupPreconditions, change.GetExpectedUpdatedAt() != nil).
 		With(level.CARotation, cmd.GetChangeJoining().GetAuthority().GetVersion() != 0).
+		With(level.Templates, created.GetTemplate() != "" || len(cmd.GetTemplateCopies()) > 0).
 		With(level.ClusterIDs, cmd.GetClusterId() != "").
 		With(level.Readmissions, cmd.GetReadmit() != nil)
 }

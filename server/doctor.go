@@ -55,6 +55,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 		if !caller.Sees(g.Meta()) {
 			continue
 		}
+		f.Groups = append(f.Groups, g)
 		visible[g.ID()], f.Relays[g.ID()] = true, relaysOf(g.ID())
 		f.Upstreams = append(f.Upstreams, s.upstreamFacts(g.ID()))
 		compiled := s.pub.Compiled(g.ID())
@@ -81,6 +82,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 		return f.Tenant && (!visible[e.GetGroup()] || e.GetKind() == "join_token")
 	})
 	if !f.Tenant {
+		f.Templates = s.store.State().Templates()
 		f.ManualBackup = lastManualBackup(s.store.State())
 		f.RelayStates = s.fleet.AllRelayStates()
 		f.FirstKey = slices.ContainsFunc(slices.Collect(s.store.State().APIKeys()), isFirstKey)

@@ -37,6 +37,9 @@ func (g servedGroups) Groups() ([]*musterv1.RelayedGroup, error) {
 			continue // a relay would wait for it, and not be ready for the others
 		}
 		meta := group.Meta()
+		if meta.GetTemplate() != "" {
+			continue
+		}
 		out = append(out, &musterv1.RelayedGroup{
 			Id: group.ID(), Name: meta.GetName(), Labels: meta.GetLabels(), CreatedAt: meta.GetCreatedAt(),
 			GrpcClients: g.srv.grpcGroups.has(group.ID()),
@@ -48,7 +51,7 @@ func (g servedGroups) Groups() ([]*musterv1.RelayedGroup, error) {
 // Pending returns the groups that Groups omits.
 func (g servedGroups) Pending() (out []*musterv1.RelayedGroup) {
 	for group := range g.srv.store.State().Groups() {
-		if publish.Uncommitted(group) {
+		if publish.Uncommitted(group) && group.Meta().GetTemplate() == "" {
 			out = append(out, &musterv1.RelayedGroup{Id: group.ID(), CreatedAt: group.Meta().GetCreatedAt()})
 		}
 	}
@@ -93,6 +96,9 @@ func (g servedGroups) Find(ctx context.Context, name string, node *corev3.Node) 
 	}
 	if node.GetUserAgentName() == wire.RelayAgent && store.State().WasDeleted(name) { // a relay means the id, not another group's name
 		return "", relayapi.NoGroup(fmt.Sprintf("group %q was deleted", name), true)
+	}
+	if group.Meta().GetTemplate() != "" {
+		return "", relayapi.NoGroup(fmt.Sprintf("group %q is a template for new groups, and has no data planes", name), false)
 	}
 	if !g.srv.pub.WaitGroup(ctx, group.ID()) {
 		return "", status.Errorf(codes.Unavailable, "group %q is not served yet", name)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -277,6 +278,9 @@ func checkGroup(meta *musterv1.Group) error {
 		return &InvalidError{"history_limit", "must be at most 10000"}
 	case len(meta.GetLabels()) > MaxLabels:
 		return &InvalidError{"labels", "must have at most 64 entries"}
+	}
+	if err := owner.CheckName(meta.GetTemplate()); err != nil && meta.GetTemplate() != "" {
+		return &InvalidError{"template", err.Error()}
 	}
 	for k, v := range meta.GetLabels() {
 		if k == "" || len(k) > MaxLabel || len(v) > MaxLabel {

@@ -44,6 +44,9 @@ func DropAbove(l level.Level, g *musterv1.Group) {
 	if !l.Has(level.KeptKeyShards) {
 		g.KeyShards = nil
 	}
+	if !l.Has(level.Templates) {
+		g.Template = ""
+	}
 	if q := g.GetQuota(); q != nil && !l.Has(level.CompilerQuotas) {
 		q.CompiledBytes, q.DenyXdsResources = nil, nil
 	}

@@ -88,6 +88,7 @@ func (g *Group) recordNeeds(above level.Level) iter.Seq[Need] {
 		usage{level.ManagedGroups.Level(), g.meta.GetManagedBy() != "", "--managed-by"},
 		usage{level.MinDataPlanes.Level(), g.meta.GetMinDataPlanes() > 0, "--min-data-planes"},
 		usage{level.Notifications.Level(), g.meta.GetNotifications() != nil, "--notify-url"},
+		usage{level.Templates.Level(), g.meta.GetTemplate() != "", "being a template"},
 		usage{level.DeletedSecrets.Level(), g.view.hasDeletedSecrets(), "a secret that was deleted at its manager"},
 		usage{level.Rollouts.Level(), g.meta.GetRollout() != "", "--rollout"},
 		usage{level.EarlyOptOuts.Level(), earlyDeadline, "deadline=off below " + level.RolloutDeadlines.String()},

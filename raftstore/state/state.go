@@ -200,7 +200,7 @@ func (s *State) Take(cmd *musterv1.Command) (*State, Result) {
 func (s *State) apply(cmd *musterv1.Command) (*State, Result) {
 	switch c := cmd.GetCommand().(type) {
 	case *musterv1.Command_CreateGroup:
-		return s.createGroup(c.CreateGroup, cmd.GetTime())
+		return s.createFromTemplates(cmd)
 	case *musterv1.Command_UpdateGroup:
 		return s.changeGroup(c.UpdateGroup, GroupFields(), cmd.GetTime())
 	case *musterv1.Command_ChangeGroup:

@@ -62,6 +62,9 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if deletesSecrets(e.commit) || onlyTransition(e.commit) {
 		return e, nil
 	}
+	if err := e.checkTemplate(); err != nil {
+		return nil, err
+	}
 	if err := s.checkOwners(ctx, e); err != nil {
 		return nil, err
 	}

@@ -11,9 +11,11 @@ import (
 
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/internal/rollout"
 )
 
 // CreateGroup implements AdminService.
@@ -44,24 +46,75 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 		}
 		objects = "fields " + state.FieldNotifications
 	}
-	l, err := s.levelOfNewGroup(ctx, g.GetLevel())
+	if g.GetTemplate() != "" {
+		if err := s.requireServers(ctx, level.Templates, "group.template"); err != nil {
+			return nil, toStatus(err)
+		}
+	}
+	for attempt := 1; ; attempt++ {
+		cmd, warnings, err := s.creationOf(ctx, proto.CloneOf(g), req.GetRequestId())
+		if err != nil {
+			return nil, toStatus(err)
+		}
+		res, err := s.apply(ctx, cmd)
+		if _, changed := errors.AsType[*state.RevisionConflict](err); changed {
+			if attempt < creationAttempts {
+				continue
+			}
+			err = fmt.Errorf("%w: group %q was not created, because its templates keep changing; try again", raftstore.ErrRefused, g.GetId())
+		}
+		for _, c := range cmd.GetTemplateCopies() {
+			objects = strings.TrimPrefix(objects+"; "+c.GetCommit().GetMessage(), "; ")
+		}
+		auth.NoteChange(ctx, auth.Change{Group: g.GetId(), Objects: objects})
+		if err != nil {
+			return nil, toStatus(underGroup(err))
+		}
+		return &musterv1.CreateGroupResponse{Group: written(res, generated), Warnings: append(warnings, s.planWarnings(ctx, res.Group)...)}, nil
+	}
+}
+
+// creationAttempts bounds the creations of a group that changes of its templates overtake.
+const creationAttempts = 20
+
+// creationOf sets the level of a new group, and returns the command that creates it with the objects of its templates.
+func (s *Service) creationOf(ctx context.Context, g *musterv1.Group, requestID string) (*musterv1.Command, []*musterv1.Warning, error) {
+	st, err := s.read(ctx, false)
+	if err != nil {
+		return nil, nil, err
+	}
+	// The state machine refuses a tie or an existing group too, and first looks whether the request is a repetition.
+	templates, _ := st.Templates().For(g)
+	if _, exists := st.Group(g.GetId()); exists {
+		templates = nil
+	}
+	l, err := s.levelWithTemplates(ctx, g.GetLevel(), templates)
 	if err == nil {
 		err = s.checkDefaultPlan(ctx, g.GetRollout(), l)
 	}
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, nil, err
 	}
 	if g.Level = 0; l > level.Oldest { // older servers would store a 2
 		g.Level = uint32(l)
 	}
-	cmd := s.command(ctx, req.GetRequestId())
+	cmd := s.command(ctx, requestID)
 	cmd.Command = &musterv1.Command_CreateGroup{CreateGroup: g}
-	res, err := s.apply(ctx, cmd)
-	auth.NoteChange(ctx, auth.Change{Group: g.GetId(), Objects: objects})
-	if err != nil {
-		return nil, toStatus(underGroup(err))
+	warnings, err := s.copyTemplates(ctx, st, cmd, templates)
+	return cmd, warnings, err
+}
+
+// CheckGroup returns a *state.InvalidError for a field of a new group that no cluster would accept, or nil.
+func CheckGroup(g *musterv1.Group) error {
+	if _, err := state.New().PreviewGroup(g); err != nil {
+		return err
 	}
-	return &musterv1.CreateGroupResponse{Group: written(res, generated), Warnings: s.planWarnings(ctx, res.Group)}, nil
+	if plan := defaultPlan(g.GetRollout()); plan != "" {
+		if _, err := rollout.Parse(plan); err != nil {
+			return &state.InvalidError{Field: state.FieldRollout, Reason: err.Error()}
+		}
+	}
+	return nil
 }
 
 // GetGroup implements AdminService.
@@ -109,6 +162,9 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 		return nil, toStatus(requiredField("group.id"))
 	}
 	fields, err := changedFields(req.GetUpdateMask())
+	if err == nil {
+		err = s.checkTemplateUpdate(ctx, req.GetGroup())
+	}
 	if err == nil && slices.Contains(fields, "name") {
 		err = checkGroupName(req.GetGroup())
 	}
@@ -220,6 +276,9 @@ func (s *Service) DeleteGroup(ctx context.Context, req *musterv1.DeleteGroupRequ
 	}
 	id := req.GetGroup()
 	if g, ok := st.Group(id); ok {
+		if err := checkTemplateEditor(g.Meta(), editsAllGroups(ctx)); err != nil {
+			return nil, err
+		}
 		id = g.ID()
 		auth.NoteChange(ctx, deletionOf(g))
 		s.cfg.Refresh(ctx)

@@ -86,6 +86,9 @@ func (s *Service) newJoinToken(ctx context.Context, req *musterv1.CreateJoinToke
 	if err := may(ctx, auth.Action{Verb: auth.Write, Kind: auth.KindJoinToken}, of); err != nil {
 		return nil, err
 	}
+	if of.GetTemplate() != "" {
+		return nil, &state.InvalidError{Field: "group", Reason: "is a template for new groups, and has no data planes"}
+	}
 	return &musterv1.JoinToken{Role: req.GetRole(), ExpiresAt: timestamppb.New(s.cfg.Now().Add(ttl)), Uses: req.Uses, Group: of.GetId()}, nil
 }
 

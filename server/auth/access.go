@@ -155,6 +155,8 @@ func sees(g *musterv1.Grant, group *musterv1.Group) bool {
 		return true
 	case group == nil:
 		return false
+	case group.GetTemplate() != "" && !slices.Contains(g.GetOwners(), group.GetTemplate()): // it has the labels of the tenants' groups
+		return false
 	case slices.Contains(g.GetGroups(), group.GetId()):
 		return true
 	}

@@ -34,6 +34,8 @@ type Command struct {
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Becomes the cluster's ID if the command succeeds and the cluster has none. It needs level 6, and no `command`.
 	ClusterId string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// With `create_group`: the first revisions of the group, one for each of its templates, in the order of their owners. It needs level 6.
+	TemplateCopies []*TemplateCopy `protobuf:"bytes,5,rep,name=template_copies,json=templateCopies,proto3" json:"template_copies,omitempty"`
 	// Types that are valid to be assigned to Command:
 	//
 	//	*Command_CreateGroup
@@ -109,6 +111,13 @@ func (x *Command) GetClusterId() string {
 		return x.ClusterId
 	}
 	return ""
+}
+
+func (x *Command) GetTemplateCopies() []*TemplateCopy {
+	if x != nil {
+		return x.TemplateCopies
+	}
+	return nil
 }
 
 func (x *Command) GetCommand() isCommand_Command {
@@ -303,6 +312,70 @@ func (*Command_RevokeCertificates) isCommand_Command() {}
 
 func (*Command_Readmit) isCommand_Command() {}
 
+// TemplateCopy gives a new group the objects of a template.
+type TemplateCopy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The template's id.
+	Template string `protobuf:"bytes,1,opt,name=template,proto3" json:"template,omitempty"`
+	// The template's revision. With another one, the command is refused as a conflict.
+	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Puts the objects, with the secrets of the new group.
+	Commit        *CommitCommand `protobuf:"bytes,3,opt,name=commit,proto3" json:"commit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TemplateCopy) Reset() {
+	*x = TemplateCopy{}
+	mi := &file_muster_v1_command_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TemplateCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TemplateCopy) ProtoMessage() {}
+
+func (x *TemplateCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_command_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TemplateCopy.ProtoReflect.Descriptor instead.
+func (*TemplateCopy) Descriptor() ([]byte, []int) {
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TemplateCopy) GetTemplate() string {
+	if x != nil {
+		return x.Template
+	}
+	return ""
+}
+
+func (x *TemplateCopy) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *TemplateCopy) GetCommit() *CommitCommand {
+	if x != nil {
+		return x.Commit
+	}
+	return nil
+}
+
 // ChangeJoiningCommand is one change of how processes join.
 type ChangeJoiningCommand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -319,7 +392,7 @@ type ChangeJoiningCommand struct {
 
 func (x *ChangeJoiningCommand) Reset() {
 	*x = ChangeJoiningCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[1]
+	mi := &file_muster_v1_command_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -331,7 +404,7 @@ func (x *ChangeJoiningCommand) String() string {
 func (*ChangeJoiningCommand) ProtoMessage() {}
 
 func (x *ChangeJoiningCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[1]
+	mi := &file_muster_v1_command_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -344,7 +417,7 @@ func (x *ChangeJoiningCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJoiningCommand.ProtoReflect.Descriptor instead.
 func (*ChangeJoiningCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{1}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ChangeJoiningCommand) GetChange() isChangeJoiningCommand_Change {
@@ -437,7 +510,7 @@ type ChangeApiKeysCommand struct {
 
 func (x *ChangeApiKeysCommand) Reset() {
 	*x = ChangeApiKeysCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[2]
+	mi := &file_muster_v1_command_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -449,7 +522,7 @@ func (x *ChangeApiKeysCommand) String() string {
 func (*ChangeApiKeysCommand) ProtoMessage() {}
 
 func (x *ChangeApiKeysCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[2]
+	mi := &file_muster_v1_command_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -462,7 +535,7 @@ func (x *ChangeApiKeysCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeApiKeysCommand.ProtoReflect.Descriptor instead.
 func (*ChangeApiKeysCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{2}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ChangeApiKeysCommand) GetChange() isChangeApiKeysCommand_Change {
@@ -549,7 +622,7 @@ type RevokeApiKeysCommand struct {
 
 func (x *RevokeApiKeysCommand) Reset() {
 	*x = RevokeApiKeysCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[3]
+	mi := &file_muster_v1_command_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -561,7 +634,7 @@ func (x *RevokeApiKeysCommand) String() string {
 func (*RevokeApiKeysCommand) ProtoMessage() {}
 
 func (x *RevokeApiKeysCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[3]
+	mi := &file_muster_v1_command_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -574,7 +647,7 @@ func (x *RevokeApiKeysCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeApiKeysCommand.ProtoReflect.Descriptor instead.
 func (*RevokeApiKeysCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{3}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RevokeApiKeysCommand) GetName() string {
@@ -605,7 +678,7 @@ type RotateApiKeyCommand struct {
 
 func (x *RotateApiKeyCommand) Reset() {
 	*x = RotateApiKeyCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[4]
+	mi := &file_muster_v1_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -617,7 +690,7 @@ func (x *RotateApiKeyCommand) String() string {
 func (*RotateApiKeyCommand) ProtoMessage() {}
 
 func (x *RotateApiKeyCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[4]
+	mi := &file_muster_v1_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -630,7 +703,7 @@ func (x *RotateApiKeyCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateApiKeyCommand.ProtoReflect.Descriptor instead.
 func (*RotateApiKeyCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{4}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RotateApiKeyCommand) GetName() string {
@@ -672,7 +745,7 @@ type ApiKeysUsedCommand struct {
 
 func (x *ApiKeysUsedCommand) Reset() {
 	*x = ApiKeysUsedCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[5]
+	mi := &file_muster_v1_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -684,7 +757,7 @@ func (x *ApiKeysUsedCommand) String() string {
 func (*ApiKeysUsedCommand) ProtoMessage() {}
 
 func (x *ApiKeysUsedCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[5]
+	mi := &file_muster_v1_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -697,7 +770,7 @@ func (x *ApiKeysUsedCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiKeysUsedCommand.ProtoReflect.Descriptor instead.
 func (*ApiKeysUsedCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ApiKeysUsedCommand) GetSha256() [][]byte {
@@ -730,7 +803,7 @@ type ChangeGroupCommand struct {
 
 func (x *ChangeGroupCommand) Reset() {
 	*x = ChangeGroupCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[6]
+	mi := &file_muster_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -742,7 +815,7 @@ func (x *ChangeGroupCommand) String() string {
 func (*ChangeGroupCommand) ProtoMessage() {}
 
 func (x *ChangeGroupCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[6]
+	mi := &file_muster_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -755,7 +828,7 @@ func (x *ChangeGroupCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGroupCommand.ProtoReflect.Descriptor instead.
 func (*ChangeGroupCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ChangeGroupCommand) GetGroup() *Group {
@@ -790,7 +863,7 @@ type SetQuotaCommand struct {
 
 func (x *SetQuotaCommand) Reset() {
 	*x = SetQuotaCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[7]
+	mi := &file_muster_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +875,7 @@ func (x *SetQuotaCommand) String() string {
 func (*SetQuotaCommand) ProtoMessage() {}
 
 func (x *SetQuotaCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[7]
+	mi := &file_muster_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +888,7 @@ func (x *SetQuotaCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaCommand.ProtoReflect.Descriptor instead.
 func (*SetQuotaCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SetQuotaCommand) GetGroup() string {
@@ -843,7 +916,7 @@ type DeleteGroupCommand struct {
 
 func (x *DeleteGroupCommand) Reset() {
 	*x = DeleteGroupCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[8]
+	mi := &file_muster_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -855,7 +928,7 @@ func (x *DeleteGroupCommand) String() string {
 func (*DeleteGroupCommand) ProtoMessage() {}
 
 func (x *DeleteGroupCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[8]
+	mi := &file_muster_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -868,7 +941,7 @@ func (x *DeleteGroupCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupCommand.ProtoReflect.Descriptor instead.
 func (*DeleteGroupCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteGroupCommand) GetId() string {
@@ -921,7 +994,7 @@ type CommitCommand struct {
 
 func (x *CommitCommand) Reset() {
 	*x = CommitCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[9]
+	mi := &file_muster_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -933,7 +1006,7 @@ func (x *CommitCommand) String() string {
 func (*CommitCommand) ProtoMessage() {}
 
 func (x *CommitCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[9]
+	mi := &file_muster_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -946,7 +1019,7 @@ func (x *CommitCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCommand.ProtoReflect.Descriptor instead.
 func (*CommitCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CommitCommand) GetGroup() string {
@@ -1064,7 +1137,7 @@ type RaiseEpochCommand struct {
 
 func (x *RaiseEpochCommand) Reset() {
 	*x = RaiseEpochCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[10]
+	mi := &file_muster_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1076,7 +1149,7 @@ func (x *RaiseEpochCommand) String() string {
 func (*RaiseEpochCommand) ProtoMessage() {}
 
 func (x *RaiseEpochCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[10]
+	mi := &file_muster_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1089,7 +1162,7 @@ func (x *RaiseEpochCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseEpochCommand.ProtoReflect.Descriptor instead.
 func (*RaiseEpochCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RaiseEpochCommand) GetAtLeast() uint64 {
@@ -1127,7 +1200,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_muster_v1_command_proto_msgTypes[11]
+	mi := &file_muster_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1139,7 +1212,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[11]
+	mi := &file_muster_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1152,7 +1225,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SnapshotRecord) GetRecord() isSnapshotRecord_Record {
@@ -1398,7 +1471,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_v1_command_proto_msgTypes[12]
+	mi := &file_muster_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1483,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[12]
+	mi := &file_muster_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1496,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -1489,7 +1562,7 @@ type SnapshotSecret struct {
 
 func (x *SnapshotSecret) Reset() {
 	*x = SnapshotSecret{}
-	mi := &file_muster_v1_command_proto_msgTypes[13]
+	mi := &file_muster_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1574,7 @@ func (x *SnapshotSecret) String() string {
 func (*SnapshotSecret) ProtoMessage() {}
 
 func (x *SnapshotSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[13]
+	mi := &file_muster_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1587,7 @@ func (x *SnapshotSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSecret.ProtoReflect.Descriptor instead.
 func (*SnapshotSecret) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SnapshotSecret) GetGroup() string {
@@ -1558,7 +1631,7 @@ type SnapshotForm struct {
 
 func (x *SnapshotForm) Reset() {
 	*x = SnapshotForm{}
-	mi := &file_muster_v1_command_proto_msgTypes[14]
+	mi := &file_muster_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1643,7 @@ func (x *SnapshotForm) String() string {
 func (*SnapshotForm) ProtoMessage() {}
 
 func (x *SnapshotForm) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[14]
+	mi := &file_muster_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1656,7 @@ func (x *SnapshotForm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotForm.ProtoReflect.Descriptor instead.
 func (*SnapshotForm) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SnapshotForm) GetKey() *ResourceKey {
@@ -1611,7 +1684,7 @@ type SnapshotResource struct {
 
 func (x *SnapshotResource) Reset() {
 	*x = SnapshotResource{}
-	mi := &file_muster_v1_command_proto_msgTypes[15]
+	mi := &file_muster_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1623,7 +1696,7 @@ func (x *SnapshotResource) String() string {
 func (*SnapshotResource) ProtoMessage() {}
 
 func (x *SnapshotResource) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[15]
+	mi := &file_muster_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1636,7 +1709,7 @@ func (x *SnapshotResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResource.ProtoReflect.Descriptor instead.
 func (*SnapshotResource) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SnapshotResource) GetGroup() string {
@@ -1673,7 +1746,7 @@ type SnapshotRevision struct {
 
 func (x *SnapshotRevision) Reset() {
 	*x = SnapshotRevision{}
-	mi := &file_muster_v1_command_proto_msgTypes[16]
+	mi := &file_muster_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1685,7 +1758,7 @@ func (x *SnapshotRevision) String() string {
 func (*SnapshotRevision) ProtoMessage() {}
 
 func (x *SnapshotRevision) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[16]
+	mi := &file_muster_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1698,7 +1771,7 @@ func (x *SnapshotRevision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRevision.ProtoReflect.Descriptor instead.
 func (*SnapshotRevision) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SnapshotRevision) GetGroup() string {
@@ -1732,7 +1805,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_muster_v1_command_proto_msgTypes[17]
+	mi := &file_muster_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1817,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[17]
+	mi := &file_muster_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1830,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SnapshotRequest) GetRequestId() string {
@@ -1786,7 +1859,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_v1_command_proto_msgTypes[18]
+	mi := &file_muster_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1871,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[18]
+	mi := &file_muster_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1884,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -1832,14 +1905,15 @@ var File_muster_v1_command_proto protoreflect.FileDescriptor
 
 const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\x89\a\n" +
+	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xcb\a\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x04 \x01(\tR\tclusterId\x125\n" +
+	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12@\n" +
+	"\x0ftemplate_copies\x18\x05 \x03(\v2\x17.muster.v1.TemplateCopyR\x0etemplateCopies\x125\n" +
 	"\fcreate_group\x18\n" +
 	" \x01(\v2\x10.muster.v1.GroupH\x00R\vcreateGroup\x125\n" +
 	"\fupdate_group\x18\v \x01(\v2\x10.muster.v1.GroupH\x00R\vupdateGroup\x12B\n" +
@@ -1854,7 +1928,11 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\tset_quota\x18\x19 \x01(\v2\x1a.muster.v1.SetQuotaCommandH\x00R\bsetQuota\x12H\n" +
 	"\x13revoke_certificates\x18\x1c \x01(\v2\x15.muster.v1.RevocationH\x00R\x12revokeCertificates\x122\n" +
 	"\areadmit\x18) \x01(\v2\x16.muster.v1.ReadmissionH\x00R\areadmitB\t\n" +
-	"\acommand\"\xdc\x01\n" +
+	"\acommand\"x\n" +
+	"\fTemplateCopy\x12\x1a\n" +
+	"\btemplate\x18\x01 \x01(\tR\btemplate\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x120\n" +
+	"\x06commit\x18\x03 \x01(\v2\x18.muster.v1.CommitCommandR\x06commit\"\xdc\x01\n" +
 	"\x14ChangeJoiningCommand\x12;\n" +
 	"\tauthority\x18\x01 \x01(\v2\x1b.muster.v1.ClusterAuthorityH\x00R\tauthority\x129\n" +
 	"\fcreate_token\x18\x02 \x01(\v2\x14.muster.v1.JoinTokenH\x00R\vcreateToken\x12\x1d\n" +
@@ -1978,101 +2056,104 @@ func file_muster_v1_command_proto_rawDescGZIP() []byte {
 	return file_muster_v1_command_proto_rawDescData
 }
 
-var file_muster_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_muster_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_muster_v1_command_proto_goTypes = []any{
 	(*Command)(nil),               // 0: muster.v1.Command
-	(*ChangeJoiningCommand)(nil),  // 1: muster.v1.ChangeJoiningCommand
-	(*ChangeApiKeysCommand)(nil),  // 2: muster.v1.ChangeApiKeysCommand
-	(*RevokeApiKeysCommand)(nil),  // 3: muster.v1.RevokeApiKeysCommand
-	(*RotateApiKeyCommand)(nil),   // 4: muster.v1.RotateApiKeyCommand
-	(*ApiKeysUsedCommand)(nil),    // 5: muster.v1.ApiKeysUsedCommand
-	(*ChangeGroupCommand)(nil),    // 6: muster.v1.ChangeGroupCommand
-	(*SetQuotaCommand)(nil),       // 7: muster.v1.SetQuotaCommand
-	(*DeleteGroupCommand)(nil),    // 8: muster.v1.DeleteGroupCommand
-	(*CommitCommand)(nil),         // 9: muster.v1.CommitCommand
-	(*RaiseEpochCommand)(nil),     // 10: muster.v1.RaiseEpochCommand
-	(*SnapshotRecord)(nil),        // 11: muster.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 12: muster.v1.SnapshotHeader
-	(*SnapshotSecret)(nil),        // 13: muster.v1.SnapshotSecret
-	(*SnapshotForm)(nil),          // 14: muster.v1.SnapshotForm
-	(*SnapshotResource)(nil),      // 15: muster.v1.SnapshotResource
-	(*SnapshotRevision)(nil),      // 16: muster.v1.SnapshotRevision
-	(*SnapshotRequest)(nil),       // 17: muster.v1.SnapshotRequest
-	(*SnapshotTrailer)(nil),       // 18: muster.v1.SnapshotTrailer
-	nil,                           // 19: muster.v1.CommitCommand.SecretsEntry
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
-	(*Group)(nil),                 // 21: muster.v1.Group
-	(*AuditBatch)(nil),            // 22: muster.v1.AuditBatch
-	(*Revocation)(nil),            // 23: muster.v1.Revocation
-	(*Readmission)(nil),           // 24: muster.v1.Readmission
-	(*ClusterAuthority)(nil),      // 25: muster.v1.ClusterAuthority
-	(*JoinToken)(nil),             // 26: muster.v1.JoinToken
-	(*ApiKey)(nil),                // 27: muster.v1.ApiKey
-	(*Quota)(nil),                 // 28: muster.v1.Quota
-	(*Change)(nil),                // 29: muster.v1.Change
-	(*RolloutTransition)(nil),     // 30: muster.v1.RolloutTransition
-	(*Resource)(nil),              // 31: muster.v1.Resource
-	(*ResourceKey)(nil),           // 32: muster.v1.ResourceKey
-	(*Revocations)(nil),           // 33: muster.v1.Revocations
-	(*Rollout)(nil),               // 34: muster.v1.Rollout
-	(*StoredResource)(nil),        // 35: muster.v1.StoredResource
-	(*Revision)(nil),              // 36: muster.v1.Revision
+	(*TemplateCopy)(nil),          // 1: muster.v1.TemplateCopy
+	(*ChangeJoiningCommand)(nil),  // 2: muster.v1.ChangeJoiningCommand
+	(*ChangeApiKeysCommand)(nil),  // 3: muster.v1.ChangeApiKeysCommand
+	(*RevokeApiKeysCommand)(nil),  // 4: muster.v1.RevokeApiKeysCommand
+	(*RotateApiKeyCommand)(nil),   // 5: muster.v1.RotateApiKeyCommand
+	(*ApiKeysUsedCommand)(nil),    // 6: muster.v1.ApiKeysUsedCommand
+	(*ChangeGroupCommand)(nil),    // 7: muster.v1.ChangeGroupCommand
+	(*SetQuotaCommand)(nil),       // 8: muster.v1.SetQuotaCommand
+	(*DeleteGroupCommand)(nil),    // 9: muster.v1.DeleteGroupCommand
+	(*CommitCommand)(nil),         // 10: muster.v1.CommitCommand
+	(*RaiseEpochCommand)(nil),     // 11: muster.v1.RaiseEpochCommand
+	(*SnapshotRecord)(nil),        // 12: muster.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),        // 13: muster.v1.SnapshotHeader
+	(*SnapshotSecret)(nil),        // 14: muster.v1.SnapshotSecret
+	(*SnapshotForm)(nil),          // 15: muster.v1.SnapshotForm
+	(*SnapshotResource)(nil),      // 16: muster.v1.SnapshotResource
+	(*SnapshotRevision)(nil),      // 17: muster.v1.SnapshotRevision
+	(*SnapshotRequest)(nil),       // 18: muster.v1.SnapshotRequest
+	(*SnapshotTrailer)(nil),       // 19: muster.v1.SnapshotTrailer
+	nil,                           // 20: muster.v1.CommitCommand.SecretsEntry
+	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
+	(*Group)(nil),                 // 22: muster.v1.Group
+	(*AuditBatch)(nil),            // 23: muster.v1.AuditBatch
+	(*Revocation)(nil),            // 24: muster.v1.Revocation
+	(*Readmission)(nil),           // 25: muster.v1.Readmission
+	(*ClusterAuthority)(nil),      // 26: muster.v1.ClusterAuthority
+	(*JoinToken)(nil),             // 27: muster.v1.JoinToken
+	(*ApiKey)(nil),                // 28: muster.v1.ApiKey
+	(*Quota)(nil),                 // 29: muster.v1.Quota
+	(*Change)(nil),                // 30: muster.v1.Change
+	(*RolloutTransition)(nil),     // 31: muster.v1.RolloutTransition
+	(*Resource)(nil),              // 32: muster.v1.Resource
+	(*ResourceKey)(nil),           // 33: muster.v1.ResourceKey
+	(*Revocations)(nil),           // 34: muster.v1.Revocations
+	(*Rollout)(nil),               // 35: muster.v1.Rollout
+	(*StoredResource)(nil),        // 36: muster.v1.StoredResource
+	(*Revision)(nil),              // 37: muster.v1.Revision
 }
 var file_muster_v1_command_proto_depIdxs = []int32{
-	20, // 0: muster.v1.Command.time:type_name -> google.protobuf.Timestamp
-	21, // 1: muster.v1.Command.create_group:type_name -> muster.v1.Group
-	21, // 2: muster.v1.Command.update_group:type_name -> muster.v1.Group
-	8,  // 3: muster.v1.Command.delete_group:type_name -> muster.v1.DeleteGroupCommand
-	9,  // 4: muster.v1.Command.commit:type_name -> muster.v1.CommitCommand
-	10, // 5: muster.v1.Command.raise_epoch:type_name -> muster.v1.RaiseEpochCommand
-	6,  // 6: muster.v1.Command.change_group:type_name -> muster.v1.ChangeGroupCommand
-	2,  // 7: muster.v1.Command.change_api_keys:type_name -> muster.v1.ChangeApiKeysCommand
-	22, // 8: muster.v1.Command.add_audit:type_name -> muster.v1.AuditBatch
-	1,  // 9: muster.v1.Command.change_joining:type_name -> muster.v1.ChangeJoiningCommand
-	7,  // 10: muster.v1.Command.set_quota:type_name -> muster.v1.SetQuotaCommand
-	23, // 11: muster.v1.Command.revoke_certificates:type_name -> muster.v1.Revocation
-	24, // 12: muster.v1.Command.readmit:type_name -> muster.v1.Readmission
-	25, // 13: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
-	26, // 14: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
-	27, // 15: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
-	3,  // 16: muster.v1.ChangeApiKeysCommand.revoke:type_name -> muster.v1.RevokeApiKeysCommand
-	4,  // 17: muster.v1.ChangeApiKeysCommand.rotate:type_name -> muster.v1.RotateApiKeyCommand
-	5,  // 18: muster.v1.ChangeApiKeysCommand.used:type_name -> muster.v1.ApiKeysUsedCommand
-	20, // 19: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
-	20, // 20: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
-	20, // 21: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
-	21, // 22: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
-	20, // 23: muster.v1.ChangeGroupCommand.expected_updated_at:type_name -> google.protobuf.Timestamp
-	28, // 24: muster.v1.SetQuotaCommand.quota:type_name -> muster.v1.Quota
-	29, // 25: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
-	19, // 26: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
-	30, // 27: muster.v1.CommitCommand.rollout:type_name -> muster.v1.RolloutTransition
-	31, // 28: muster.v1.CommitCommand.rollback_overrides:type_name -> muster.v1.Resource
-	32, // 29: muster.v1.CommitCommand.rollback_keeps:type_name -> muster.v1.ResourceKey
-	12, // 30: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
-	21, // 31: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
-	15, // 32: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
-	16, // 33: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
-	17, // 34: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
-	18, // 35: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
-	13, // 36: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
-	27, // 37: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
-	25, // 38: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
-	26, // 39: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
-	33, // 40: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
-	24, // 41: muster.v1.SnapshotRecord.readmission:type_name -> muster.v1.Readmission
-	34, // 42: muster.v1.SnapshotRecord.rollout:type_name -> muster.v1.Rollout
-	14, // 43: muster.v1.SnapshotRecord.form:type_name -> muster.v1.SnapshotForm
-	22, // 44: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
-	32, // 45: muster.v1.SnapshotForm.key:type_name -> muster.v1.ResourceKey
-	35, // 46: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
-	32, // 47: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
-	36, // 48: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	21, // 0: muster.v1.Command.time:type_name -> google.protobuf.Timestamp
+	1,  // 1: muster.v1.Command.template_copies:type_name -> muster.v1.TemplateCopy
+	22, // 2: muster.v1.Command.create_group:type_name -> muster.v1.Group
+	22, // 3: muster.v1.Command.update_group:type_name -> muster.v1.Group
+	9,  // 4: muster.v1.Command.delete_group:type_name -> muster.v1.DeleteGroupCommand
+	10, // 5: muster.v1.Command.commit:type_name -> muster.v1.CommitCommand
+	11, // 6: muster.v1.Command.raise_epoch:type_name -> muster.v1.RaiseEpochCommand
+	7,  // 7: muster.v1.Command.change_group:type_name -> muster.v1.ChangeGroupCommand
+	3,  // 8: muster.v1.Command.change_api_keys:type_name -> muster.v1.ChangeApiKeysCommand
+	23, // 9: muster.v1.Command.add_audit:type_name -> muster.v1.AuditBatch
+	2,  // 10: muster.v1.Command.change_joining:type_name -> muster.v1.ChangeJoiningCommand
+	8,  // 11: muster.v1.Command.set_quota:type_name -> muster.v1.SetQuotaCommand
+	24, // 12: muster.v1.Command.revoke_certificates:type_name -> muster.v1.Revocation
+	25, // 13: muster.v1.Command.readmit:type_name -> muster.v1.Readmission
+	10, // 14: muster.v1.TemplateCopy.commit:type_name -> muster.v1.CommitCommand
+	26, // 15: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
+	27, // 16: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
+	28, // 17: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
+	4,  // 18: muster.v1.ChangeApiKeysCommand.revoke:type_name -> muster.v1.RevokeApiKeysCommand
+	5,  // 19: muster.v1.ChangeApiKeysCommand.rotate:type_name -> muster.v1.RotateApiKeyCommand
+	6,  // 20: muster.v1.ChangeApiKeysCommand.used:type_name -> muster.v1.ApiKeysUsedCommand
+	21, // 21: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
+	21, // 22: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
+	21, // 23: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
+	22, // 24: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
+	21, // 25: muster.v1.ChangeGroupCommand.expected_updated_at:type_name -> google.protobuf.Timestamp
+	29, // 26: muster.v1.SetQuotaCommand.quota:type_name -> muster.v1.Quota
+	30, // 27: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
+	20, // 28: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
+	31, // 29: muster.v1.CommitCommand.rollout:type_name -> muster.v1.RolloutTransition
+	32, // 30: muster.v1.CommitCommand.rollback_overrides:type_name -> muster.v1.Resource
+	33, // 31: muster.v1.CommitCommand.rollback_keeps:type_name -> muster.v1.ResourceKey
+	13, // 32: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
+	22, // 33: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
+	16, // 34: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
+	17, // 35: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
+	18, // 36: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
+	19, // 37: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
+	14, // 38: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
+	28, // 39: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
+	26, // 40: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
+	27, // 41: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
+	34, // 42: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
+	25, // 43: muster.v1.SnapshotRecord.readmission:type_name -> muster.v1.Readmission
+	35, // 44: muster.v1.SnapshotRecord.rollout:type_name -> muster.v1.Rollout
+	15, // 45: muster.v1.SnapshotRecord.form:type_name -> muster.v1.SnapshotForm
+	23, // 46: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
+	33, // 47: muster.v1.SnapshotForm.key:type_name -> muster.v1.ResourceKey
+	36, // 48: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
+	33, // 49: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
+	37, // 50: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_command_proto_init() }
@@ -2100,20 +2181,20 @@ func file_muster_v1_command_proto_init() {
 		(*Command_RevokeCertificates)(nil),
 		(*Command_Readmit)(nil),
 	}
-	file_muster_v1_command_proto_msgTypes[1].OneofWrappers = []any{
+	file_muster_v1_command_proto_msgTypes[2].OneofWrappers = []any{
 		(*ChangeJoiningCommand_Authority)(nil),
 		(*ChangeJoiningCommand_CreateToken)(nil),
 		(*ChangeJoiningCommand_UseToken)(nil),
 		(*ChangeJoiningCommand_RevokeToken)(nil),
 	}
-	file_muster_v1_command_proto_msgTypes[2].OneofWrappers = []any{
+	file_muster_v1_command_proto_msgTypes[3].OneofWrappers = []any{
 		(*ChangeApiKeysCommand_Create)(nil),
 		(*ChangeApiKeysCommand_Revoke)(nil),
 		(*ChangeApiKeysCommand_Rotate)(nil),
 		(*ChangeApiKeysCommand_Used)(nil),
 	}
-	file_muster_v1_command_proto_msgTypes[9].OneofWrappers = []any{}
-	file_muster_v1_command_proto_msgTypes[11].OneofWrappers = []any{
+	file_muster_v1_command_proto_msgTypes[10].OneofWrappers = []any{}
+	file_muster_v1_command_proto_msgTypes[12].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Group)(nil),
 		(*SnapshotRecord_Resource)(nil),
@@ -2135,7 +2216,7 @@ func file_muster_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_command_proto_rawDesc), len(file_muster_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -80,8 +80,8 @@ func (ChangeResult) EnumDescriptor() ([]byte, []int) {
 
 // Group is a gateway group: a set of data planes that share one configuration.
 //
-// It cannot be defined in files. `muster group create` and `muster group update` set its
-// fields.
+// It is not defined in files of objects. `muster group create`, `muster group update` and
+// `muster group apply` set its fields.
 type Group struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Fixed at creation.

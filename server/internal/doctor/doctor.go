@@ -9,6 +9,7 @@ import (
 
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 )
 
 // The limits of a diagnosis.
@@ -59,6 +60,9 @@ type Facts struct {
 	Rollouts map[string][]*musterv1.Rollout
 	// Ssls has the ssls of each group that has any, with their secrets resolved.
 	Ssls map[string][]*musterv1.Resource
+	// Groups are those that the caller sees. Templates is empty for a tenant, who cannot copy their objects.
+	Groups    []*state.Group
+	Templates state.Templates
 	// Expirations leaves out those in the servers' reports.
 	Expirations []*musterv1.Expiration
 	Costs       []*musterv1.GroupCost
@@ -93,6 +97,7 @@ func Diagnose(f *Facts) *musterv1.DiagnoseResponse {
 		{"api-keys", servers, missing.reports, f.checkFirstKey},
 		{"expiry", true, cmp.Or(missing.state, missing.reports, missing.fleet), func(out *findings) string { return f.checkExpiry(out, expirations) }},
 		{"certificates", len(f.Ssls) > 0, missing.state, f.checkCertificates},
+		{"templates", len(f.Templates) > 0, missing.state, f.checkTemplates},
 		{"data-planes", true, missing.fleet, f.checkDataPlanes},
 		{"versions", f.Fleet != nil, cmp.Or(missing.fleet, missing.versions), f.checkVersions},
 		{"addresses", f.Fleet != nil && !f.Tenant, missing.fleet, f.checkAddresses},

@@ -16,7 +16,7 @@ import (
 
 // fixedGroupFields are the fields of a group that a PATCH cannot change, but may have because a read returned them.
 var fixedGroupFields = []string{
-	"type", "control_plane_key_prefix", "quota",
+	"type", "control_plane_key_prefix", "template", "quota",
 	"created_at", "requested_at", "updated_at", "changed_at", "revision", "epoch", "resources", "data_planes", "key_shards",
 }
 
@@ -76,7 +76,7 @@ func checkFixed(names []string, sent, now *musterv1.Group) error {
 	for _, name := range names {
 		ok, problem := unchanged(name, sent, now), "is set by the server: send it back unchanged, or omit it"
 		switch name {
-		case "type", "control_plane_key_prefix":
+		case "type", "control_plane_key_prefix", "template":
 			problem = "cannot be changed after creation"
 		case "quota":
 			problem = "cannot be changed here: use PATCH /v1/groups/{group}/quota"

@@ -1,0 +1,119 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/owner"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile"
+)
+
+// This file has the rules of template groups, whose objects new groups start with.
+
+// levelWithTemplates returns the level of a new group, which is at least that of its templates.
+func (s *Service) levelWithTemplates(ctx context.Context, requested uint32, templates state.Templates) (level.Level, error) {
+	l, err := s.levelOfNewGroup(ctx, requested)
+	if err != nil {
+		return 0, err
+	}
+	for _, t := range templates {
+		if need := t.View().Level(); requested != 0 && l < need {
+			return 0, &state.InvalidError{Field: "group.level", Reason: fmt.Sprintf("must be at least %s, the level of the group's template %q", need, t.ID())}
+		}
+		l = max(l, t.View().Level())
+	}
+	return l, nil
+}
+
+// copyTemplates adds a validated transaction for each template to the command that creates a group, and returns their warnings. Each
+// is made in the name of the template's owner, on the result of the one before.
+func (s *Service) copyTemplates(ctx context.Context, st *state.State, cmd *musterv1.Command, templates state.Templates) (warnings []*musterv1.Warning, _ error) {
+	if len(templates) == 0 {
+		return nil, nil
+	}
+	g, err := st.PreviewGroup(cmd.GetCreateGroup())
+	if err != nil {
+		return nil, underGroup(err)
+	}
+	compiled, _, _ := compile.Full(g.View())
+	for _, t := range templates {
+		e, err := s.evaluateCopy(ctx, t, g, compiled)
+		if invalid, ok := errors.AsType[*invalidError](err); ok {
+			for i, v := range invalid.violations {
+				invalid.violations[i].message = fmt.Sprintf("in the copy of template %q: %s", t.ID(), v.message)
+			}
+		}
+		if err != nil {
+			return nil, namedStatus(t.DisplayName, err)
+		}
+		cmd.TemplateCopies = append(cmd.TemplateCopies, &musterv1.TemplateCopy{Template: t.ID(), Revision: t.Revision(), Commit: e.commit})
+		for _, w := range e.warnings {
+			warnings = append(warnings, namedWarning(t.DisplayName, w))
+		}
+		g, compiled = e.outcome.Group, e.compiled
+	}
+	return warnings, nil
+}
+
+// evaluateCopy validates the copy of a template's objects to a group. Secrets are looked up for that group, which may not be allowed the template's.
+func (s *Service) evaluateCopy(ctx context.Context, template, g *state.Group, base *compile.Compiled) (*evaluation, error) {
+	tx := &transaction{group: g.ID(), owner: template.Meta().GetTemplate(), editsAll: true, command: func(*state.Group) (draft, error) {
+		commit := &musterv1.CommitCommand{Message: fmt.Sprintf("copy template %s at r%d", template.ID(), template.Revision())}
+		for e := range template.Stable().View().Entries() {
+			commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: proto.CloneOf(e.Resource)}})
+		}
+		return draft{commit: commit}, nil
+	}}
+	return s.evaluateWithLookups(ctx, tx, g.ID(), func() (*evaluation, error) { return s.evaluate(ctx, tx, g, base) })
+}
+
+// checkTemplateEditor refuses a change of a template by anybody but an editor of all groups. Its objects reach groups that do not exist yet.
+func checkTemplateEditor(g *musterv1.Group, editsAll bool) error {
+	if g.GetTemplate() == "" || editsAll {
+		return nil
+	}
+	return status.Errorf(codes.PermissionDenied, "changing group %q requires role editor for all groups, because it is a template for new groups", g.GetId())
+}
+
+// checkTemplateUpdate refuses an update of a template that the caller may not make, and a change of the field template. The state machine
+// cannot refuse that change, because older servers would apply it.
+func (s *Service) checkTemplateUpdate(ctx context.Context, update *musterv1.Group) error {
+	g, err := s.readGroup(ctx, update.GetId(), true)
+	if err != nil {
+		return err
+	}
+	if name := update.GetTemplate(); name != "" && name != g.Meta().GetTemplate() {
+		return &state.InvalidError{Field: "group.template", Reason: "cannot be changed after creation"}
+	}
+	return checkTemplateEditor(g.Meta(), editsAllGroups(ctx))
+}
+
+// checkTemplate refuses a transaction of a template that its caller may not make, or that gives it an object without its owner.
+func (e *evaluation) checkTemplate() error {
+	name := e.before.Meta().GetTemplate()
+	if name == "" || onlyLearns(e.commit) {
+		return nil
+	}
+	if err := checkTemplateEditor(e.before.Meta(), e.tx.editsAll); err != nil {
+		return err
+	}
+	var problems resource.Problems
+	for _, c := range e.outcome.Changes {
+		if c.After != nil && owner.Of(c.After.Resource) != name {
+			problems = append(problems, resource.Problem{
+				Object: c.Key, Code: resource.CodeConflict, Message: fmt.Sprintf("does not belong to owner %q, whose template the group is", name),
+				Hint: "write it with --owner " + name,
+			})
+		}
+	}
+	return e.refuse(problems)
+}

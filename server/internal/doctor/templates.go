@@ -1,0 +1,30 @@
+package doctor
+
+import (
+	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/owner"
+)
+
+// checkTemplates finds the groups that got their labels later than their creation, or missed a change of the policy.
+func (f *Facts) checkTemplates(out *findings) string {
+	for _, g := range f.Groups {
+		templates, err := f.Templates.For(g.Meta())
+		if err != nil {
+			out.add(warning, g.ID(), "Until then, no group with these labels can be created.", "%v", err)
+		}
+		for _, t := range templates {
+			name := t.Meta().GetTemplate()
+			var lacking []string
+			for e := range t.Stable().View().Entries() {
+				if has, found := g.Stable().View().Get(e.Key); !found || owner.Of(has.Resource) != name {
+					lacking = append(lacking, display.TitleOf(e.Resource))
+				}
+			}
+			if len(lacking) > 0 {
+				out.add(warning, g.ID(), "Sync the files of the template to the group, with --owner "+name+".",
+					"%s of template %s missing: %s", count(len(lacking), "object"), t.ID(), some(lacking))
+			}
+		}
+	}
+	return "every group has the objects of its templates"
+}
