@@ -16,7 +16,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/groupfile"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/admin"
 )
@@ -30,7 +32,7 @@ func groupCommand(a *cmdline.App) *cobra.Command {
 		Args:    cmdline.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(groupCreateCommand(a), groupGetCommand(a), groupListCommand(a), groupUpdateCommand(a), groupQuotaCommand(a), groupDeleteCommand(a))
+	cmd.AddCommand(groupCreateCommand(a), groupGetCommand(a), groupListCommand(a), groupUpdateCommand(a), groupApplyCommand(a), groupQuotaCommand(a), groupDeleteCommand(a))
 	return cmd
 }
 
@@ -72,24 +74,29 @@ func parseLabels(pairs []string) (map[string]string, error) {
 
 func groupCreateCommand(a *cmdline.App) *cobra.Command {
 	var f groupFields
-	var typ, prefix string
+	var typ, prefix, template string
 	cmd := &cobra.Command{
 		Use:   "create ID",
-		Short: "Create a group without resources",
+		Short: "Create a group, with the objects of the templates whose labels it has",
 		Example: `  muster group create edge
   muster group create edge --name "Edge gateways" --label env=prod
-  muster group create ingress --type api7_ingress_controller`,
+  muster group create ingress --type api7_ingress_controller
+  muster group create new-tenants --label env=tenant --template platform`,
 		Args: cmdline.ExactArgs("ID"),
 	}
 	f.add(cmd)
 	cmd.Flags().StringVar(&typ, "type", "", "api7_gateway (default) or api7_ingress_controller")
 	cmd.Flags().StringVar(&prefix, "control-plane-key-prefix", "", "path of the group in the store; unique, cannot change (default /gateway_groups/ID)")
+	cmd.Flags().StringVar(&template, "template", "", "make it a template with this owner's objects, which new groups with its labels start with")
 	_ = cmd.RegisterFlagCompletionFunc("type", cobra.FixedCompletions([]string{"api7_gateway", "api7_ingress_controller"}, cobra.ShellCompDirectiveNoFileComp))
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		labels, err := parseLabels(f.labels)
 		if err != nil {
 			return err
+		}
+		if err := owner.CheckName(template); err != nil && cmd.Flags().Changed("template") {
+			return cmdline.Usagef("--template %q: %v", template, err)
 		}
 		hook, _, err := f.notify.read(cmd, a.Env)
 		if err != nil {
@@ -100,33 +107,15 @@ func groupCreateCommand(a *cmdline.App) *cobra.Command {
 			return err
 		}
 		defer c.Close()
-		if f.level != 0 { // an older server would store the field without acting on it
-			if err := c.requireServer(cmd.Context(), level.GroupLevels, "--level"); err != nil {
-				return err
-			}
+		group := &musterv1.Group{
+			Id: args[0], Name: f.name, Description: f.description, Labels: labels, Type: typ,
+			ControlPlaneKeyPrefix: prefix, ImageTag: f.imageTag, HistoryLimit: f.historyLimit, Level: f.level, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
+			Notifications: hook, Template: template,
 		}
-		if f.minDataPlanes != 0 {
-			if err := c.requireServer(cmd.Context(), level.MinDataPlanes, "--min-data-planes"); err != nil {
-				return err
-			}
+		if err := c.requireGroupFields(cmd.Context(), group); err != nil {
+			return err
 		}
-		if f.rollout != "" {
-			if err := c.requireServer(cmd.Context(), level.Rollouts, "--rollout"); err != nil {
-				return err
-			}
-		}
-		if hook != nil { // an older server would show it to every reader
-			if err := c.requireServer(cmd.Context(), level.Notifications, "--notify-url"); err != nil {
-				return err
-			}
-		}
-		resp, err := c.CreateGroup(cmd.Context(), &musterv1.CreateGroupRequest{
-			Group: &musterv1.Group{
-				Id: args[0], Name: f.name, Description: f.description, Labels: labels, Type: typ,
-				ControlPlaneKeyPrefix: prefix, ImageTag: f.imageTag, HistoryLimit: f.historyLimit, Level: f.level, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
-				Notifications: hook,
-			},
-		})
+		resp, err := c.CreateGroup(cmd.Context(), &musterv1.CreateGroupRequest{Group: group})
 		if err != nil {
 			if status.Code(err) == codes.AlreadyExists {
 				return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster group get " + cmdline.ShellQuote(args[0])}
@@ -136,10 +125,35 @@ func groupCreateCommand(a *cmdline.App) *cobra.Command {
 		c.sayWarnings(resp.GetWarnings())
 		return a.Print(resp.GetGroup(), func(t *cmdline.Table) {
 			t.Text("group/%s created", resp.GetGroup().GetId())
+			if n := resp.GetGroup().GetResources(); n > 0 {
+				t.Text("%s copied from templates", cmdline.Plural(int(n), "object"))
+			}
 			generatedSecret(t, hook, resp.GetGroup())
 		})
 	}
 	return cmd
+}
+
+// requireGroupFields refuses a new group with a field that the server would store without acting on it. It would also show a webhook to every reader.
+func (c *client) requireGroupFields(ctx context.Context, g *musterv1.Group) error {
+	for _, field := range []struct {
+		set     bool
+		feature level.Feature
+		flag    string
+	}{
+		{g.GetLevel() != 0, level.GroupLevels, "--level"},
+		{g.GetMinDataPlanes() != 0, level.MinDataPlanes, "--min-data-planes"},
+		{g.GetRollout() != "", level.Rollouts, "--rollout"},
+		{g.GetNotifications() != nil, level.Notifications, "--notify-url"},
+		{g.GetTemplate() != "", level.Templates, "--template"},
+	} {
+		if field.set {
+			if err := c.requireServer(ctx, field.feature, field.flag); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func groupGetCommand(a *cmdline.App) *cobra.Command {
@@ -166,6 +180,9 @@ func groupGetCommand(a *cmdline.App) *cobra.Command {
 			t.Row("type", g.GetType())
 			if len(g.GetLabels()) > 0 {
 				t.Row("labels", joinLabels(g.GetLabels()))
+			}
+			if g.GetTemplate() != "" {
+				t.Row("template", "of owner "+g.GetTemplate())
 			}
 			t.Row("prefix", g.GetControlPlaneKeyPrefix())
 			if g.GetImageTag() != "" {
@@ -235,11 +252,13 @@ func lastChange(g *musterv1.Group) *timestamppb.Timestamp {
 
 func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 	var f groupFields
+	var edits labelEdits
 	cmd := &cobra.Command{
 		Use:   "update GROUP",
 		Short: "Change a group's description, labels or limits; other fields are unchanged",
 		Example: `  muster group update edge --description "Edge, all regions"
-  muster group update edge --image-tag 1.40.0 --label env=prod
+  muster group update edge --image-tag 1.40.0
+  muster group update edge --add-label wave=2 --remove-label canary
   muster group update edge --min-data-planes 3
   muster group update edge --notify-url-file slack.url
   muster group update edge --level 5 --dry-run
@@ -248,6 +267,7 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		ValidArgsFunction: a.CompleteGroups,
 	}
 	f.add(cmd)
+	edits.add(cmd)
 	force := cmd.Flags().Bool("force", false, "raise the level even if the group has older gateways, agents or relays")
 	dryRun := cmd.Flags().Bool("dry-run", false, "with --level: list what the level would change for the stored objects, and change nothing")
 	managedBy := cmd.Flags().String("managed-by", "", `manual pauses the group's Kubernetes controller and allows manual changes; "" lets a controller claim the group`)
@@ -266,6 +286,13 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 				mask = append(mask, m.field)
 			}
 		}
+		editsLabels, err := edits.read(cmd)
+		if err != nil {
+			return err
+		}
+		if editsLabels {
+			mask = append(mask, "labels")
+		}
 		hook, notifies, err := f.notify.read(cmd, a.Env)
 		if err != nil {
 			return err
@@ -277,7 +304,7 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 			return cmdline.Usagef("--dry-run previews a change of the level: pass --level, and no other field")
 		}
 		if len(mask) == 0 {
-			return &cmdline.UsageError{Err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit, --level, --min-data-planes, --rollout, --notify-url"), Try: cmd.CommandPath() + " --help"}
+			return &cmdline.UsageError{Err: errors.New("nothing to change: set at least one of --name, --description, --label, --add-label, --remove-label, --image-tag, --history-limit, --level, --min-data-planes, --rollout, --notify-url"), Try: cmd.CommandPath() + " --help"}
 		}
 		c, err := connect(a)
 		if err != nil {
@@ -296,7 +323,7 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		if cmd.Flags().Changed("level") {
 			announce = c.announceLevel(cmd.Context(), level.OrOldest(got.GetGroup().GetLevel()), preview)
 		}
-		resp, err := c.UpdateGroup(cmd.Context(), &musterv1.UpdateGroupRequest{
+		req := &musterv1.UpdateGroupRequest{
 			Group: &musterv1.Group{
 				Id: got.GetGroup().GetId(), Name: f.name, Description: f.description, Labels: labels,
 				ImageTag: f.imageTag, HistoryLimit: f.historyLimit, ManagedBy: managedBy, Level: f.level, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
@@ -304,7 +331,14 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 			},
 			UpdateMask: mask,
 			Force:      *force,
-		})
+		}
+		before := got.GetGroup()
+		var resp *musterv1.UpdateGroupResponse
+		if editsLabels {
+			before, resp, err = edits.update(cmd.Context(), c, before, req)
+		} else {
+			resp, err = c.UpdateGroup(cmd.Context(), req)
+		}
 		if info, _ := cmdline.Detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonDataPlanesOlder {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster dp forget for gateways that are gone; or --force, and older ones may refuse the group's configuration"}
 		}
@@ -327,7 +361,11 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 			return fieldProblems(noGroup(err))
 		}
 		c.sayWarnings(resp.GetWarnings())
-		if !maps.Equal(got.GetGroup().GetLabels(), resp.GetGroup().GetLabels()) {
+		if removed := groupfile.RemovedLabels(before.GetLabels(), resp.GetGroup().GetLabels()); len(removed) > 0 && slices.Contains(mask, "labels") {
+			a.Say("Removed %s: %s. Keys and selectors that need one no longer match the group.%s", cmdline.Plural(len(removed), "label"), strings.Join(removed, ","),
+				mark(!editsLabels, " --label replaces all labels; --add-label keeps the others."))
+		}
+		if !maps.Equal(before.GetLabels(), resp.GetGroup().GetLabels()) {
 			c.warnOfSelectors(cmd.Context(), resp.GetGroup().GetId())
 		}
 		announce()
