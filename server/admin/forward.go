@@ -49,7 +49,7 @@ func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteReques
 	case *musterv1.WriteRequest_Revert:
 		tx = s.revertOf(ctx, w.Revert)
 	case *musterv1.WriteRequest_SetLevel:
-		tx = levelTransaction(w.SetLevel)
+		tx = levelTransaction(ctx, w.SetLevel)
 	case *musterv1.WriteRequest_ChangeRollout:
 		tx, err = changeRolloutOf(w.ChangeRollout)
 	case *musterv1.WriteRequest_Rollback:
