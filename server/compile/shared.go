@@ -15,7 +15,6 @@ import (
 	guards "github.com/musterhq/muster/internal/guard"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
-	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -161,7 +160,7 @@ func (t *txn) globalRules() {
 // rules by plugin. Each owner can have an ip-restriction.
 func (t *txn) pluginsOfRule(rule *state.Entry, taken map[string][]*state.Entry) (configs []plugin.Configured) {
 	for _, c := range plugin.Of(rule.Key, resource.WhereGlobalRule, rule.Served().GetGlobalRule().GetPlugins()) {
-		sameOwner := func(e *state.Entry) bool { return owner.Of(e.Resource) == owner.Of(rule.Resource) }
+		sameOwner := func(e *state.Entry) bool { return e.Owner() == rule.Owner() }
 		earlier := taken[c.Name]
 		if i := slices.IndexFunc(earlier, func(e *state.Entry) bool { return c.Name != guards.IPRestriction || sameOwner(e) }); i >= 0 {
 			hint := "a plugin can be in one global rule only"

@@ -331,9 +331,9 @@ func (w *tenancy) steeringRequests(anyOwner func() string) (all []tenantRequest)
 			return shown(api.Rollouts.ChangeRollout(ctx, &musterv1.ChangeRolloutRequest{Group: tenantGroup, Action: musterv1.RolloutAction(musterv1.RolloutAction_value["ROLLOUT_ACTION_"+action])}))
 		})
 	}
-	for _, field := range []string{"level", "desc"} {
+	for _, field := range []string{"level", "description"} {
 		add("update of the group's "+field, func() (string, error) {
-			group := &musterv1.Group{Id: tenantGroup, Level: uint32(pick(w, level.Third, level.Fourth, level.Fifth)), Desc: "changed"}
+			group := &musterv1.Group{Id: tenantGroup, Level: uint32(pick(w, level.Third, level.Fourth, level.Fifth)), Description: "changed"}
 			return shown(api.Admin.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{Group: group, UpdateMask: []string{field}, Force: true}))
 		})
 	}
@@ -350,7 +350,7 @@ func (w *tenancy) readingRequests() (all []tenantRequest) {
 	for _, name := range []string{"consumer/partner", "consumer/auditor", "ssl/wildcard"} {
 		key, _ := resource.ParseKey(name)
 		add("GetResource "+name, func() (string, error) {
-			return shown(api.Admin.GetResource(ctx, &musterv1.GetResourceRequest{Group: tenantGroup, Key: key.Proto(), RevealSecrets: true, Revision: pick(w, 0, 3)}))
+			return shown(api.Admin.GetResource(ctx, &musterv1.GetResourceRequest{Group: tenantGroup, Key: key.Proto(), RevealSecrets: true, Revision: pick[uint64](w, 0, 3)}))
 		})
 		add("DescribeObject "+name, func() (string, error) {
 			return shown(api.Inspect.DescribeObject(ctx, &musterv1.DescribeObjectRequest{Group: tenantGroup, Key: key.Proto()}))

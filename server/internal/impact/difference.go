@@ -7,7 +7,6 @@ import (
 
 	"github.com/musterhq/muster/internal/guard"
 	"github.com/musterhq/muster/internal/overlap"
-	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -54,7 +53,7 @@ func (d Difference) Near(routes []*state.Entry) iter.Seq[*state.Entry] {
 func (d Difference) Rerouted() (routes []*state.Entry) {
 	for _, c := range d.routes(func(c state.Change) bool { return c.Key.Kind != musterv1.Kind_KIND_UPSTREAM }) {
 		if c.Key.Kind == musterv1.Kind_KIND_ROUTE && c.After != nil &&
-			(d.moves(c) || d.changesGuards(c) || owner.Of(c.Before.Resource) != owner.Of(c.After.Resource)) {
+			(d.moves(c) || d.changesGuards(c) || c.Before.Owner() != c.After.Owner()) {
 			routes = append(routes, c.After)
 		}
 	}

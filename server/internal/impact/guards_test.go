@@ -30,3 +30,24 @@ func TestLostGuards_AnAllowListBecomesADenyList(t *testing.T) {
 		}
 	}
 }
+
+func TestLostGuards_AnotherOwnersListIsNoReplacement(t *testing.T) {
+	const deny = "plugins: {ip-restriction: {blacklist: [10.0.0.66]}}"
+	const ban = "{id: ban, labels: {muster/owner: platform}, " + deny + "}"
+	const objects = "global_rules: [" + ban + ", {id: own, " + deny + "}]"
+	for _, c := range []struct{ before, change, want string }{
+		{objects, "-global_rule/ban", "global_rule/ban"},
+		{objects, "-global_rule/own", "global_rule/own"},
+		{objects, "-global_rule/own global_rules: [{id: renamed, " + deny + "}]", ""},
+		{objects, "global_rules: [" + strings.Replace(ban, "66", "67", 1) + "]", ""},
+		{"global_rules: [" + ban + "], routes: [{id: r, uri: /, " + deny + "}]", "routes: [{id: r, uri: /}]", "route/r"},
+	} {
+		var got []string
+		for _, p := range change(t, c.before, c.change).LostGuards() {
+			got = append(got, p.Object.String())
+		}
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("%s, then %s: got %q, want %s", c.before, c.change, got, c.want)
+		}
+	}
+}

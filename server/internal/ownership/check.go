@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -25,7 +24,7 @@ type Request struct {
 
 // protects reports whether an entry, which may be nil, is protected against the request.
 func (r Request) protects(e *state.Entry) bool {
-	name := ownerOf(e)
+	name := e.Owner()
 	return name != "" && name != r.Owner && !(r.EditsAll && r.Owner != "")
 }
 
@@ -85,7 +84,7 @@ func edits(d impact.Difference) impact.Difference {
 
 // refuse adds a problem whose message has one verb, for the protected object. remedy may be empty.
 func (c *checker) refuse(object resource.Key, path, message string, protected *state.Entry, remedy string) {
-	c.refuseBeside(object, path, message, protected.Key.String(), ownerOf(protected), remedy)
+	c.refuseBeside(object, path, message, protected.Key.String(), protected.Owner(), remedy)
 }
 
 // refuseBeside is refuse with the title and the owner of the protected object.
@@ -105,8 +104,6 @@ func resourceOf(e *state.Entry) *musterv1.Resource {
 	}
 	return e.Resource
 }
-
-func ownerOf(e *state.Entry) string { return owner.Of(resourceOf(e)) }
 
 // getter returns a function that returns the objects of a view, and nil for other keys.
 func getter(view state.View) func(resource.Key) *musterv1.Resource {

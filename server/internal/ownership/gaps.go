@@ -110,7 +110,7 @@ func holdsSecret(e *state.Entry) bool {
 }
 
 // isOthers reports whether an entry is nil, has another owner, or has none.
-func (g *gapFinder) isOthers(e *state.Entry) bool { return ownerOf(e) != g.owner }
+func (g *gapFinder) isOthers(e *state.Entry) bool { return e.Owner() != g.owner }
 
 func (g *gapFinder) warn(object resource.Key, message, hint string) {
 	if !g.checked[message] {

@@ -70,7 +70,7 @@ func (c *checker) checkConsumers(change state.Change) {
 		}
 		for _, name := range slices.Sorted(maps.Keys(c.restrictions())) {
 			route := c.restrictions()[name]
-			if first(consumersOf(c.After), func(e *state.Entry) bool { return pluginsOf(e)[name] != nil && ownerOf(e) != ownerOf(route) }) != nil {
+			if first(consumersOf(c.After), func(e *state.Entry) bool { return pluginsOf(e)[name] != nil && e.Owner() != route.Owner() }) != nil {
 				c.refuse(change.Key, "plugins", "would let the "+name+" of consumers replace that of %s", route, "authenticate on your services")
 			}
 		}

@@ -23,13 +23,13 @@ func referencesOf(e *state.Entry) []resource.Reference {
 // joining an owned object, or blocking its deletion. An object can keep a reference from before its target had an owner,
 // but not change while it is a part of the target.
 func (c *checker) checkReferences(change state.Change) {
-	name, had := ownerOf(change.After), map[resource.Key]bool{}
+	name, had := change.After.Owner(), map[resource.Key]bool{}
 	for _, ref := range referencesOf(change.Before) {
 		had[ref.To] = ref.To.Kind != musterv1.Kind_KIND_SERVICE && ref.To.Kind != musterv1.Kind_KIND_CONSUMER
 	}
 	for _, ref := range referencesOf(change.After) {
 		switch target, found := c.After.Get(ref.To); {
-		case !found || ownerOf(target) == name:
+		case !found || target.Owner() == name:
 		case name != "":
 			c.problems = append(c.problems, resource.Problem{
 				Object: change.Key, Path: ref.Path, Code: resource.CodeReference,
@@ -45,13 +45,13 @@ func (c *checker) checkReferences(change state.Change) {
 // checkReferrers is checkReferences for unchanged owned objects whose target loses its owner, or appears: the group's upstream
 // takes precedence over a service's own with the same id.
 func (c *checker) checkReferrers(change state.Change) {
-	name := ownerOf(change.After)
-	if change.Before != nil && ownerOf(change.Before) == name {
+	name := change.After.Owner()
+	if change.Before != nil && change.Before.Owner() == name {
 		return
 	}
 	for _, e := range referrersOf(c.After, change.Key) {
 		before, _ := c.Before.Get(e.Key)
-		if other := ownerOf(e); before == e && other != "" && other != name && (c.protects(e) || other == ownerOf(change.Before)) {
+		if other := e.Owner(); before == e && other != "" && other != name && (c.protects(e) || other == change.Before.Owner()) {
 			c.problems = append(c.problems, resource.Problem{
 				Object: change.Key, Code: resource.CodeReferenced, Message: fmt.Sprintf("%s of the owner %s refers to this id", e.Key, other),
 				Hint: "an owned object refers only to objects of its owner: use another id, or change both objects together",

@@ -36,7 +36,7 @@ func (c *checker) checkRoutes() {
 			message, remedy = "may take requests from %s, past its "+strings.Join(capture.Avoided, ", "), "use another host or path"
 		}
 		from, _ := c.After.Get(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: capture.From})
-		c.refuseBeside(e.Key, "uris", message, capture.Title, ownerOf(from), remedy)
+		c.refuseBeside(e.Key, "uris", message, capture.Title, from.Owner(), remedy)
 	}
 }
 
