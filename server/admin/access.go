@@ -232,7 +232,9 @@ func (s *Service) CanI(ctx context.Context, req *musterv1.CanIRequest) (*musterv
 	}
 	caller, _ := auth.FromContext(ctx)
 	resp := &musterv1.CanIResponse{}
-	resp.Allowed, resp.Why = caller.May(action, group)
+	if resp.Allowed, resp.Why = caller.May(action, group); resp.GetAllowed() && action.Verb != auth.Read && !caller.ForOwner(req.GetOwner()).Allows(action, group) {
+		resp.Allowed, resp.Why = false, fmt.Sprintf("%s has no such grant that lists owner %q", caller.Name, req.GetOwner())
+	}
 	return resp, nil
 }
 

@@ -43,7 +43,7 @@ func (s *Service) GetObjectText(ctx context.Context, req *musterv1.GetObjectText
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	resp := &musterv1.GetObjectTextResponse{Text: text, Revision: e.Revision, Author: e.Author, Key: display.Key(e.Resource)}
+	resp := &musterv1.GetObjectTextResponse{Text: text, Revision: e.Revision, Author: e.Author, Key: display.Key(e.Resource), Owner: e.Owner()}
 	for r := range dependents(g.View(), key) {
 		if resp.ReferrerCount++; resp.GetReferrerCount() <= maxReferrers {
 			resp.Referrers = append(resp.Referrers, resource.Stub(r.Resource))

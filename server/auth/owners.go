@@ -23,7 +23,7 @@ func (id Identity) ForOwner(name string) Identity {
 // namedOwner returns the owner in whose name a request, which may be nil, changes objects.
 func namedOwner(request any) string {
 	switch r := request.(type) {
-	case *musterv1.ListResourcesRequest: // every viewer may list owned objects
+	case *musterv1.ListResourcesRequest, *musterv1.CanIRequest: // every viewer may ask about owned objects
 		return ""
 	case *musterv1.CommitInPartsRequest:
 		return r.GetPart().GetOwner()

@@ -37,6 +37,7 @@ cluster, server, snapshot, api-key, ca, connection.`,
 		Args: cmdline.ExactArgs("VERB", "KIND"),
 	}
 	a.GroupFlag(cmd)
+	a.OwnerFlag(cmd, "check for the objects of this owner")
 	cmd.Flags().BoolVar(&allGroups, "all-groups", false, "check for all current and future groups")
 	cmd.Flags().BoolVar(&why, "why", false, "also show the deciding role or rule")
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
@@ -44,7 +45,7 @@ cluster, server, snapshot, api-key, ca, connection.`,
 		if err != nil {
 			return cmdline.Usagef("%s", err)
 		}
-		req := &musterv1.CanIRequest{Verb: action.Verb, Kind: action.Kind, Group: c.Group}
+		req := &musterv1.CanIRequest{Verb: action.Verb, Kind: action.Kind, Group: c.Group, Owner: a.Owner}
 		if allGroups || action.OfCluster() {
 			req.Group = ""
 		}

@@ -3,11 +3,14 @@ package cli
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
@@ -68,14 +71,17 @@ read it.`,
 		} else if kinds, bad := kindArgs(args); bad != nil {
 			return bad
 		} else {
-			stored, seen, err = c.List(cmd.Context(), at, reveal, kinds...)
+			stored, seen, err = c.listAll(cmd.Context(), at, reveal, kinds...)
 		}
 		if err != nil {
 			return err
 		}
 		var rs []*musterv1.Resource
+		others := map[string]bool{}
 		for _, sr := range stored {
-			if part.Owns(sr.GetResource()) {
+			if name := owner.Of(sr.GetResource()); name != "" && a.Owner == "" && !one {
+				others[name] = true // a sync of the file would be refused
+			} else if part.Owns(sr.GetResource()) {
 				rs = append(rs, sr.GetResource())
 			}
 		}
@@ -89,6 +95,11 @@ read it.`,
 		var note string
 		if stale {
 			note = "# Possibly stale: it was read without a quorum.\n"
+		}
+		if len(others) > 0 {
+			without := fmt.Sprintf("Without the objects of the owners %q; dump them with --owner.", slices.Sorted(maps.Keys(others)))
+			note += "# " + without + "\n"
+			a.Say("%s", without)
 		}
 		if a.Owner != "" {
 			note += "# Only objects of owner " + a.Owner + ".\n"
@@ -115,4 +126,11 @@ func (c *client) listOne(ctx context.Context, key resource.Key, revision uint64,
 		return nil, 0, c.noResource(err, key)
 	}
 	return []*musterv1.StoredResource{found}, revision, nil
+}
+
+// listAll is List with the objects of all owners.
+func (c *client) listAll(ctx context.Context, revision uint64, reveal bool, kinds ...musterv1.Kind) ([]*musterv1.StoredResource, uint64, error) {
+	return c.pages(ctx, &musterv1.ListResourcesRequest{
+		Group: c.Group, Settings: true, Kinds: kinds, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale,
+	})
 }

@@ -744,7 +744,9 @@ type CanIRequest struct {
 	// `*` is every kind of object.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Id or name; empty: all groups.
-	Group         string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	// Asks about the objects of this owner. Servers below level 6 ignore it.
+	Owner         string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -796,6 +798,13 @@ func (x *CanIRequest) GetKind() string {
 func (x *CanIRequest) GetGroup() string {
 	if x != nil {
 		return x.Group
+	}
+	return ""
+}
+
+func (x *CanIRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
 	}
 	return ""
 }
@@ -1442,11 +1451,12 @@ const file_muster_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x04 \x01(\tR\trequestId\";\n" +
 	"\x14RotateApiKeyResponse\x12#\n" +
-	"\x03key\x18\x01 \x01(\v2\x11.muster.v1.ApiKeyR\x03key\"K\n" +
+	"\x03key\x18\x01 \x01(\v2\x11.muster.v1.ApiKeyR\x03key\"a\n" +
 	"\vCanIRequest\x12\x12\n" +
 	"\x04verb\x18\x01 \x01(\tR\x04verb\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
-	"\x05group\x18\x03 \x01(\tR\x05group\":\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x12\x14\n" +
+	"\x05owner\x18< \x01(\tR\x05owner\":\n" +
 	"\fCanIResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x10\n" +
 	"\x03why\x18\x02 \x01(\tR\x03why\"\x1c\n" +

@@ -98,8 +98,10 @@ type GetObjectTextResponse struct {
 	// Of an ssl: when the first of its certificates expires.
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// The keys of the object and of `referrers`, with their display names.
-	Key           *ResourceKey   `protobuf:"bytes,7,opt,name=key,proto3" json:"key,omitempty"`
-	ReferrerKeys  []*ResourceKey `protobuf:"bytes,8,rep,name=referrer_keys,json=referrerKeys,proto3" json:"referrer_keys,omitempty"`
+	Key          *ResourceKey   `protobuf:"bytes,7,opt,name=key,proto3" json:"key,omitempty"`
+	ReferrerKeys []*ResourceKey `protobuf:"bytes,8,rep,name=referrer_keys,json=referrerKeys,proto3" json:"referrer_keys,omitempty"`
+	// The value of its label `muster/owner`.
+	Owner         string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -188,6 +190,13 @@ func (x *GetObjectTextResponse) GetReferrerKeys() []*ResourceKey {
 		return x.ReferrerKeys
 	}
 	return nil
+}
+
+func (x *GetObjectTextResponse) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 type CheckTextRequest struct {
@@ -1298,7 +1307,7 @@ const file_muster_v1_console_proto_rawDesc = "" +
 	"\x14GetObjectTextRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12(\n" +
 	"\x03key\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12\x14\n" +
-	"\x05stale\x18\x03 \x01(\bR\x05stale\"\xdb\x02\n" +
+	"\x05stale\x18\x03 \x01(\bR\x05stale\"\xf1\x02\n" +
 	"\x15GetObjectTextResponse\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -1308,7 +1317,8 @@ const file_muster_v1_console_proto_rawDesc = "" +
 	"\n" +
 	"expires_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12(\n" +
 	"\x03key\x18\a \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12;\n" +
-	"\rreferrer_keys\x18\b \x03(\v2\x16.muster.v1.ResourceKeyR\freferrerKeys\"p\n" +
+	"\rreferrer_keys\x18\b \x03(\v2\x16.muster.v1.ResourceKeyR\freferrerKeys\x12\x14\n" +
+	"\x05owner\x18< \x01(\tR\x05owner\"p\n" +
 	"\x10CheckTextRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x122\n" +

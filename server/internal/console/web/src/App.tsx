@@ -12,6 +12,7 @@ import { GroupPage } from "./group/GroupPage";
 import { NewGroup } from "./group/Settings";
 import { Access } from "./pages/Access";
 import { Audit } from "./pages/Audit";
+import { ObjectSearch } from "./pages/ObjectSearch";
 import { Overview } from "./pages/Overview";
 import { SignIn } from "./pages/SignIn";
 import { sections } from "./places";
@@ -23,6 +24,7 @@ import { Status } from "./ui/Status";
 /** The entries of the navigation, each with the outline of its icon. */
 const icons = {
   "": "M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z",
+  search: "M7 2.5a4.5 4.5 0 1 0 0 9 4.5 4.5 0 0 0 0-9zM10.5 10.5L14 14",
   "data-planes": "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1",
   topology: "M6 2h4v3.5H6zM1.5 10.5h4V14h-4zM10.5 10.5h4V14h-4zM8 5.5V8M3.5 10.5V8h9v2.5",
   access: "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2M8 9.5v2",
@@ -194,6 +196,8 @@ function View() {
           <DataPlanes group={param("group")} chooseGroup />
         </>
       );
+    case "search":
+      return <ObjectSearch />;
     case "topology":
       return <Topology />;
     case "access":

@@ -59,7 +59,13 @@ export interface Body {
   nodes?: Upstream["nodes"];
   status?: number;
   plugins?: object;
+  labels?: Record<string, string>;
 }
+
+export const ownerOf = (body: Body) => body.labels?.["muster/owner"];
+
+/** Returns labels as `name=value`. */
+export const labelTexts = (labels: Record<string, string> = {}) => Object.entries(labels).map(([name, value]) => `${name}=${value}`);
 
 export const bodyOf = (resource: Resource = {}) => (Object.values(resource)[0] ?? {}) as Body;
 

@@ -14,6 +14,7 @@ interface Place {
 export const sections = new Map<string, Place>([
   ["", { title: "Overview", manual: "docs/change/console.md" }],
   ["new-group", { title: "New group", manual: "docs/reference/objects.md#group", below: "" }],
+  ["search", { title: "Search", manual: "docs/change/many-groups.md" }],
   ["data-planes", { title: "Data planes", manual: "docs/operate/data-planes.md" }],
   ["topology", { title: "Topology", manual: "docs/operate/relays.md" }],
   ["access", { title: "Access", manual: "docs/operate/access.md" }],

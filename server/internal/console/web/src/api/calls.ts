@@ -8,7 +8,7 @@ const post = <T>(url: string, body: unknown) => call<T>("POST", url, { body });
 const remove = (url: string, query?: Query) => call<unknown>("DELETE", url, { query });
 
 export const whoAmI = () => get<t.Caller>("whoami");
-export const canI = (verb: string, kind: string, group?: string) => get<t.Permission>("can-i", { verb, kind, group });
+export const canI = (verb: string, kind: string, group?: string, owner?: string) => get<t.Permission>("can-i", { verb, kind, group, owner });
 export const serverInfo = () => get<t.ServerInfo>("server");
 export const peers = () => get<t.Peers>("cluster/peers");
 export const diagnose = () => get<t.Diagnosis>("doctor");
@@ -23,7 +23,7 @@ export const deleteGroup = (group: string, force: boolean) => remove(path`groups
 
 // Reads with `stale` also work without a leader.
 export const resources = (group: string, query: Query) =>
-  get<t.Resources>(path`groups/${group}/resources`, { stale: true, ...query });
+  get<t.Resources>(path`groups/${group}/resources`, { stale: true, all_owners: true, ...query });
 export const objectText = (group: string, kind: string, id: string) =>
   get<t.ObjectText>(path`groups/${group}/resources/${kind}/${id}/text`, { stale: true });
 export const revisions = (group: string, query: Query) =>

@@ -95,7 +95,7 @@ export function useAction() {
 }
 
 /** Reports whether the caller may do something; undefined until the server has responded. */
-export function useCan(verb: string, kind: string, group?: string): boolean | undefined {
-  const { data } = useQuery([verb, kind, group], () => canI(verb, kind, group));
+export function useCan(verb: string, kind: string, group?: string, owner?: string): boolean | undefined {
+  const { data } = useQuery([verb, kind, group, owner], () => canI(verb, kind, group, owner));
   return data && (data.allowed ?? false);
 }

@@ -5,7 +5,7 @@ import { ApiError } from "../api/http";
 import { readOnly } from "../api/live";
 import { signedIn } from "../api/session";
 import type { CommitResponse, ResourceKey, TextProblem } from "../api/types";
-import { keyOf, titleOf } from "../objects";
+import { bodyOf, keyOf, ownerOf, titleOf } from "../objects";
 import { useUnsaved } from "../router";
 import type { Editor } from "../ui/editor";
 import { Failure, Panel } from "../ui/Page";
@@ -19,6 +19,8 @@ interface Props {
   title: string;
   /** The stored object that the text replaces. Any other object in the text must be new. */
   editing?: { key: ResourceKey; revision?: string };
+  /** The owner of that object. Without one, the request names the owner that the text has. */
+  owner?: string;
   /** The objects whose ids the text may have. */
   mentioned?: ResourceKey[];
   original: string;
@@ -36,6 +38,7 @@ export function Draft({
   group,
   title,
   editing,
+  owner,
   mentioned = [],
   original,
   text,
@@ -75,7 +78,8 @@ export function Draft({
       .map(({ put }) => keyOf(put))
       .map((key) => (editing && editing.key.kind === key.kind && editing.key.id === key.id ? editing : { key, revision: "0" }));
     try {
-      const response = await api.commit(group, { ...options, changes, preconditions });
+      const named = owner ?? changes.map(({ put }) => ownerOf(bodyOf(put))).find(Boolean);
+      const response = await api.commit(group, { ...options, changes, preconditions, owner: named });
       if (!editing || preconditions.includes(editing)) return response;
       const message = `${titleOf(editing.key)} stays as it is, because the text no longer declares it. Another id is another object.`;
       return { ...response, warnings: [{ message }, ...(response.warnings ?? [])] };

@@ -7,6 +7,7 @@ import { DataPlanePage } from "../fleet/DataPlanePage";
 import { DataPlanes } from "../fleet/DataPlanes";
 import { Upstreams } from "../fleet/Upstreams";
 import { rev } from "../format";
+import { labelTexts } from "../objects";
 import { Named } from "../objects/Named";
 import { groupViews, tabPath } from "../places";
 import { RolloutMark } from "../rollout/marks";
@@ -57,7 +58,7 @@ export function GroupPage({ id, path }: { id: string; path: string[] }) {
               </a>
             )}
             <span>
-              <Tags of={Object.entries(group.labels ?? {}).map(([name, value]) => `${name}=${value}`)} />
+              <Tags of={labelTexts(group.labels)} />
             </span>
           </div>
           {group.description && <p class="muted">{group.description}</p>}

@@ -47,7 +47,8 @@ export function NewObject({ group }: { group: string }) {
 
 export function ObjectPage({ group, kind, id }: { group: string; kind: string; id: string }) {
   const stored = useQuery([group, kind, id], () => api.objectText(group, kind, id), { refresh: versionOf(group) });
-  const editable = useRestriction(group, "write", kind) === "";
+  const owner = stored.data?.owner;
+  const editable = useRestriction(group, "write", kind, owner) === "";
   const deleted = hasCode(stored.error, Code.NotFound) && stored.data;
   const title = stored.data?.key && titleOf(stored.data.key);
   useTitle(title);
@@ -57,7 +58,7 @@ export function ObjectPage({ group, kind, id }: { group: string; kind: string; i
       <Loaded query={deleted ? { ...stored, error: undefined } : stored}>
         {(latest) => <StoredObject group={group} kind={kind} id={id} latest={latest} reload={stored.reload} />}
       </Loaded>
-      {title && <Command text={command(editable ? "edit" : "get", title, ["-g", group], !editable && ["-o", "yaml"])} />}
+      {title && <Command text={command(editable ? "edit" : "get", title, ["-g", group], editable ? ["--owner", owner] : ["-o", "yaml"])} />}
     </>
   );
 }
@@ -83,8 +84,9 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
   const [{ base, original, text }, setDraft] = useState(fresh);
   const [published, setPublished] = useState<CommitResponse>();
   const [deleting, setDeleting] = useState(false);
-  const restriction = useRestriction(group, "write", kind);
-  const mayDelete = useRestriction(group, "delete", kind) === "";
+  const { owner } = latest;
+  const restriction = useRestriction(group, "write", kind, owner);
+  const mayDelete = useRestriction(group, "delete", kind, owner) === "";
   const discard = () => setDraft(fresh);
   // After a restore, the same revision can have other content.
   const outdated = latest.revision !== base.revision || latest.text !== base.text;
@@ -111,6 +113,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
       <div class="header object-title">
         <div class="inline">
           <h2>{title}</h2>
+          {owner && <span class="tag">owner: {owner}</span>}
           <HealthMark of={description?.summary?.health} />
         </div>
         <div class="actions">
@@ -143,7 +146,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
           submit="Delete"
           danger
           wholeGroup
-          send={(options) => api.commit(group, { ...options, changes: [{ delete: key }] })}
+          send={(options) => api.commit(group, { ...options, owner, changes: [{ delete: key }] })}
           onCancel={() => setDeleting(false)}
           onDone={({ rollout }) => navigate(rollout ? rolloutUrl(group) : groupUrl(group))}
         />
@@ -191,6 +194,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
             group={group}
             title="Definition"
             editing={{ key, revision: base.revision }}
+            owner={owner}
             mentioned={[latest.key ?? key, ...(description?.uses ?? [])]}
             original={original}
             text={text}

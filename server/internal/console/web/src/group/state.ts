@@ -18,10 +18,11 @@ export function healthVersionOf(group: string): unknown {
 }
 
 /** Returns why the caller cannot change objects of a kind: empty if they can, undefined while that is unknown. */
-export function useRestriction(group: string, verb: "write" | "delete", kind: string): string | undefined {
-  const allowed = useCan(verb, kind, group);
+export function useRestriction(group: string, verb: "write" | "delete", kind: string, owner?: string): string | undefined {
+  const allowed = useCan(verb, kind, group, owner);
   const manager = summaryOf(group)?.group?.managed_by;
-  if (manager && manager !== "manual") return `The controller ${manager} manages this group, and would undo changes made here.`;
+  if (owner && allowed === false) return `It belongs to the owner ${owner}, whose objects you may not change.`;
+  if (manager && manager !== "manual" && !owner) return `The controller ${manager} manages this group, and would undo changes made here.`;
   if (allowed === undefined) return undefined;
   return allowed ? "" : "Your role does not allow changes here.";
 }

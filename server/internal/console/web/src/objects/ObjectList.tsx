@@ -4,7 +4,7 @@ import { useQuery } from "../api/hooks";
 import type { ObjectSummary, RefusalCount, ResourceKey, Resources } from "../api/types";
 import { rev } from "../format";
 import { healthVersionOf } from "../group/state";
-import { type Body, bodyOf, few, keyOf, kindOf, labelOf, nodesOf, sameKey } from "../objects";
+import { type Body, bodyOf, few, keyOf, kindOf, labelOf, nodesOf, ownerOf, sameKey } from "../objects";
 import { objectUrl, param, revisionUrl } from "../router";
 import { Tags } from "../ui/Page";
 import { Pager } from "../ui/Pager";
@@ -67,6 +67,7 @@ export function ObjectList({ group, label, kind, list, refusals, members }: Prop
           {labelOf(key)}
         </a>
         {body.name && !labelOf(key).endsWith(body.name) && <span class="muted">{body.name}</span>}
+        {ownerOf(body) && <span class="tag">owner: {ownerOf(body)}</span>}
         {refusals.some(({ refusal }) => sameKey(refusal?.objects?.[0], key)) && <Status tone="bad">refused</Status>}
         {body.status === 0 && <Status tone="off">disabled</Status>}
       </span>

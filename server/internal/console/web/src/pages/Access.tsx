@@ -12,8 +12,8 @@ import { type Column, Table } from "../ui/Table";
 function grantColumns<T>(grantOf: (row: T) => Grant | undefined): Column<T>[] {
   const scope = ({ all_groups, groups, labels = {} }: Grant = {}) =>
     all_groups ? "All groups" : <Tags of={groups ?? Object.entries(labels).map(([name, value]) => `${name}=${value}`)} />;
-  const role = ({ role, rules = [] }: Grant = {}) =>
-    [enumWord(role, "ROLE_"), ...rules.map((r) => `${r.verb}:${r.kind}`)].join(" + ");
+  const role = ({ role, rules = [], owners = [] }: Grant = {}) =>
+    [enumWord(role, "ROLE_"), ...rules.map((r) => `${r.verb}:${r.kind}`), ...owners.map((owner) => `owner:${owner}`)].join(" + ");
   return [
     { title: "Role", cell: (row) => role(grantOf(row)) },
     { title: "Groups", class: "text fill line", cell: (row) => scope(grantOf(row)) },

@@ -4,11 +4,12 @@ import type { Summary } from "../api/types";
 import { RefusalBanners } from "../fleet/Refusals";
 import { command, number, plural, rev } from "../format";
 import { lostOf, Problems, problemsOf, worstFirst } from "../group/Problems";
+import { labelTexts } from "../objects";
 import { RolloutMark } from "../rollout/marks";
 import { groupUrl, pageUrl, param, revisionUrl } from "../router";
 import { Search } from "../ui/Filters";
 import { groupMatches } from "../ui/GroupSwitcher";
-import { Command, Empty, Header, Loading, Panel, Time } from "../ui/Page";
+import { Command, Empty, Header, Loading, Panel, Tags, Time } from "../ui/Page";
 import { Pager } from "../ui/Pager";
 import { connectedOf, Share, Status, type Tone } from "../ui/Status";
 import { pageSize, Table } from "../ui/Table";
@@ -95,6 +96,7 @@ function Groups({ groups }: { groups: Summary[] }) {
   const found = groups.filter((summary) => groupMatches(summary.group, param("q") ?? ""));
   const start = Number(param("page")) || 0;
   const rows = found.slice(start, start + groupsPerPage);
+  const labelled = groups.some(({ group }) => group?.labels);
   if (found.length === 0) return <Empty title="No group matches">Search by id, name, description or label.</Empty>;
   return (
     <>
@@ -112,6 +114,7 @@ function Groups({ groups }: { groups: Summary[] }) {
               </a>
             ),
           },
+          labelled && { title: "Labels", class: "optional text", cell: ({ group }) => <Tags of={labelTexts(group?.labels)} /> },
           { title: "Revision", class: "optional", cell: ({ group }) => rev(group?.revision) },
           { title: "Acknowledged", class: "end", cell: ({ data_planes }) => <Share counts={data_planes} /> },
           {

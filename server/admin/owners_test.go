@@ -1,0 +1,234 @@
+package admin
+
+import (
+	"context"
+	"crypto/sha256"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/owner"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/auth"
+)
+
+const tenantKey = "tenant-key"
+
+func ownedBy(name string, r *musterv1.Resource) *musterv1.Resource {
+	owner.SetLabel(r, owner.Label, name)
+	return r
+}
+
+// withTenant returns a group g, and a key of its editor who may use the owner shop.
+func withTenant(t *testing.T) *harness {
+	t.Helper()
+	h := newHarness(t)
+	h.group("g")
+	hash := sha256.Sum256([]byte(tenantKey))
+	key := &musterv1.ApiKey{Name: "tenant", Sha256: hash[:], Grant: &musterv1.Grant{Role: musterv1.Role_ROLE_EDITOR, Groups: []string{"g"}, Owners: []string{"shop"}}}
+	if _, err := h.svc.CreateApiKey(t.Context(), &musterv1.CreateApiKeyRequest{Key: key}); err != nil {
+		t.Fatal(err)
+	}
+	return h
+}
+
+func (h *harness) onlyGroup() *state.Group {
+	g, _ := h.store.State().Group("g")
+	return g
+}
+
+func (h *harness) storeChanges(changes ...*musterv1.Change) {
+	h.t.Helper()
+	h.stored(&musterv1.CommitCommand{Changes: changes})
+}
+
+// nodeOfService returns the first node of a service in the candidate; empty if there is no such service.
+func (h *harness) nodeOfService(id string) string {
+	e, found := h.onlyGroup().View().Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id})
+	if !found {
+		return ""
+	}
+	return e.Resource.GetService().GetUpstream().GetNodes()[0].GetHost()
+}
+
+func serviceWithKey(id, key string) *musterv1.Resource {
+	r := serviceOf(id, "10.0.0.1")
+	r.GetService().Plugins = map[string]*structpb.Struct{"key-auth": {Fields: map[string]*structpb.Value{"key": structpb.NewStringValue(key)}}}
+	return r
+}
+
+func TestOwners_ObjectsChangeOnlyInTheirOwnersName(t *testing.T) {
+	remove := del(musterv1.Kind_KIND_SERVICE, "central")
+	for name, c := range map[string]struct {
+		key, owner string
+		change     *musterv1.Change
+		want       codes.Code
+	}{
+		"deleted":                      {tenantKey, "", remove, codes.InvalidArgument},
+		"replaced without the label":   {tenantKey, "", put(serviceOf("central", "10.0.0.2")), codes.InvalidArgument},
+		"put as it is":                 {tenantKey, "", put(ownedBy("platform", serviceOf("central", "10.0.0.1"))), codes.InvalidArgument},
+		"taken by another owner":       {tenantKey, "shop", put(ownedBy("shop", serviceOf("central", "10.0.0.1"))), codes.InvalidArgument},
+		"created for another owner":    {tenantKey, "shop", put(ownedBy("platform", serviceOf("new", "10.0.0.1"))), codes.InvalidArgument},
+		"deleted with its service":     {tenantKey, "", del(musterv1.Kind_KIND_SERVICE, "plain"), codes.InvalidArgument},
+		"an owner outside the grant":   {tenantKey, "platform", remove, codes.PermissionDenied},
+		"a viewer of all groups":       {viewerKey, "platform", remove, codes.PermissionDenied},
+		"all groups, without the name": {editorKey, "", remove, codes.InvalidArgument},
+		"all groups, with the name":    {editorKey, "platform", remove, codes.OK},
+		"the grant's owner":            {tenantKey, "shop", put(ownedBy("shop", serviceOf("new", "10.0.0.1"))), codes.OK},
+		"an object without an owner":   {tenantKey, "", put(serviceOf("new", "10.0.0.1")), codes.OK},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := withTenant(t)
+			h.storeChanges(put(ownedBy("platform", serviceOf("central", "10.0.0.1"))), put(serviceOf("plain", "10.0.0.1")), put(ownedBy("platform", routeOf("r", "plain", "/"))))
+			req := &musterv1.CommitRequest{Group: "g", Owner: c.owner, Changes: []*musterv1.Change{c.change}, DryRun: true}
+			if _, err := h.admin.Commit(h.as(c.key), req); status.Code(err) != c.want {
+				t.Errorf("dry run: %v %v, want %s", err, violationsIn(err), c.want)
+			}
+			req.DryRun = false
+			stream, err := h.admin.CommitInParts(h.as(c.key))
+			if err == nil {
+				_ = stream.Send(&musterv1.CommitInPartsRequest{Part: req}) // CloseAndRecv returns the error
+				_, err = stream.CloseAndRecv()
+			}
+			if status.Code(err) != c.want {
+				t.Errorf("in parts: %v %v, want %s", err, violationsIn(err), c.want)
+			}
+		})
+	}
+}
+
+func TestOwners_OneGrantMustHaveBothTheRoleAndTheOwner(t *testing.T) {
+	group, write := &musterv1.Group{Id: "g"}, auth.Action{Verb: auth.Write, Kind: auth.KindAny}
+	person := auth.Person("al",
+		&musterv1.Grant{Role: musterv1.Role_ROLE_EDITOR, Groups: []string{"g"}, Owners: []string{"shop"}},
+		&musterv1.Grant{Role: musterv1.Role_ROLE_VIEWER, AllGroups: true, Owners: []string{"audit"}},
+		&musterv1.Grant{Role: musterv1.Role_ROLE_EDITOR, Groups: []string{"other"}, Owners: []string{"pay"}})
+	for name, want := range map[string]bool{"": true, "shop": true, "audit": false, "pay": false, "platform": false} {
+		if got := person.ForOwner(name).Allows(write, group); got != want {
+			t.Errorf("owner %q: %t", name, got)
+		}
+	}
+}
+
+func TestOwners_SecretsStayWithTheirOwner(t *testing.T) {
+	h := withTenant(t)
+	h.storeChanges(put(ownedBy("platform", serviceWithKey("central", "platform-secret"))), put(ownedBy("shop", serviceWithKey("shop", "shop-secret"))))
+	list, err := h.admin.ListResources(h.as(tenantKey), &musterv1.ListResourcesRequest{Group: "g", AllOwners: true, RevealSecrets: true})
+	if text := list.String(); err != nil || strings.Contains(text, "platform-secret") || !strings.Contains(text, "shop-secret") {
+		t.Fatalf("%s %v", text, err)
+	}
+	digests, err := h.admin.ListResources(h.as(tenantKey), &musterv1.ListResourcesRequest{Group: "g", AllOwners: true, Digests: true})
+	if all := digests.GetResources(); err != nil || all[0].GetDigest() != nil || all[1].GetDigest() == nil {
+		t.Errorf("digests over secrets: %v %v", all, err)
+	}
+
+	h.storeChanges(del(musterv1.Kind_KIND_SERVICE, "shop"))
+	renamed := list.GetResources()[0].GetResource()
+	renamed.GetService().Id, renamed.GetService().Name = "copy", "copy"
+	for _, named := range []string{"", "shop"} {
+		renamed.GetService().Labels = map[string]string{owner.Label: named}
+		if _, err := h.admin.Commit(h.as(tenantKey), &musterv1.CommitRequest{Group: "g", Owner: named, Changes: []*musterv1.Change{put(renamed)}}); err == nil {
+			t.Errorf("a copy for owner %q got the secret", named)
+		}
+	}
+}
+
+func TestOwners_ListsLeaveOthersOutBeforePaging(t *testing.T) {
+	h := withTenant(t)
+	h.storeChanges(put(ownedBy("platform", serviceOf("a"))), put(serviceOf("b")), put(ownedBy("shop", serviceOf("c"))), put(serviceOf("d")), put(ownedBy("platform", serviceOf("e"))))
+	for _, order := range []musterv1.ListOrder{musterv1.ListOrder_LIST_ORDER_UNSPECIFIED, musterv1.ListOrder_LIST_ORDER_NAME, musterv1.ListOrder_LIST_ORDER_CREATED} {
+		for want, req := range map[string]*musterv1.ListResourcesRequest{"bd": {}, "bcd": {Owner: "shop"}, "abde": {Owner: "platform"}, "abcde": {AllOwners: true}} {
+			req.Group, req.Order, req.PageSize, req.Counts = "g", order, 1, true
+			var got []string
+			for more := true; more; more = req.GetPageToken() != "" {
+				page, err := h.admin.ListResources(h.as(tenantKey), req)
+				if err != nil || len(page.GetResources()) != 1 || int(page.GetCounts()["service"]) != len(want) {
+					t.Fatalf("%v: %v %v", req, page, err)
+				}
+				got, req.PageToken = append(got, page.GetResources()[0].GetResource().GetService().GetId()), page.GetNextPageToken()
+			}
+			if strings.Join(got, "") != want {
+				t.Errorf("%v: %v, want %s", req, got, want)
+			}
+		}
+	}
+}
+
+func TestOwners_ARollbackKeepsTheStableVersionsOfOthers(t *testing.T) {
+	central := func(id, node string) *musterv1.Change { return put(ownedBy("platform", serviceOf(id, node))) }
+	h := withTenant(t)
+	h.storeChanges(put(serviceOf("own", "10.0.0.1")), put(serviceOf("taken", "10.0.0.1")), central("changed", "10.0.0.1"), central("deleted", "10.0.0.1"), central("staged", "10.0.0.1"))
+	h.storeChanges(put(serviceOf("own", "10.0.0.2")), central("taken", "10.0.0.2"), central("changed", "10.0.0.2"), del(musterv1.Kind_KIND_SERVICE, "deleted"),
+		central("staged", "10.0.0.2"), central("added", "10.0.0.2"))
+	h.stored(starting(central("staged", "10.0.0.3"), central("staged-new", "10.0.0.3"), del(musterv1.Kind_KIND_SERVICE, "added")))
+	resp, err := h.admin.Rollback(h.as(tenantKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1})
+	if err != nil {
+		t.Fatal(err, violationsIn(err))
+	}
+	for id, want := range map[string]string{
+		"own": "10.0.0.1", "taken": "10.0.0.2", "changed": "10.0.0.2", "deleted": "", "added": "10.0.0.2", "staged": "10.0.0.2", "staged-new": "",
+	} {
+		if got := h.nodeOfService(id); got != want {
+			t.Errorf("service %s has node %q, want %q", id, got, want)
+		}
+	}
+	if !slices.ContainsFunc(resp.GetWarnings(), func(w *musterv1.Warning) bool { return w.GetField() == "service/changed" }) {
+		t.Errorf("warnings: %v", resp.GetWarnings())
+	}
+	if _, err := h.admin.Rollback(h.as(editorKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1, Owner: "platform"}); err != nil || h.nodeOfService("deleted") == "" {
+		t.Errorf("the owner's rollback: %v", err)
+	}
+}
+
+func TestOwners_AnAbortRestoresStagedObjectsButChangesNoOthers(t *testing.T) {
+	h := withTenant(t)
+	h.storeChanges(put(ownedBy("platform", serviceOf("central", "10.0.0.1"))), put(ownedBy("platform", serviceOf("leaving", "10.0.0.1"))))
+	h.stored(starting(put(ownedBy("platform", serviceOf("central", "10.0.0.2"))), del(musterv1.Kind_KIND_SERVICE, "leaving")))
+	now := func(c *musterv1.Change) error {
+		_, err := h.admin.Commit(h.as(tenantKey), &musterv1.CommitRequest{Group: "g", Now: true, Changes: []*musterv1.Change{c}})
+		return err
+	}
+	for _, c := range []*musterv1.Change{del(musterv1.Kind_KIND_SERVICE, "leaving"), put(serviceOf("leaving", "10.0.0.9"))} {
+		if err := now(c); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("%v: %v", c, err)
+		}
+	}
+	if err := now(put(serviceOf("own", "10.0.0.1"))); err != nil || h.nodeOfService("central") != "10.0.0.1" || h.nodeOfService("leaving") != "10.0.0.1" {
+		t.Errorf("%v %v", err, violationsIn(err))
+	}
+}
+
+func TestOwners_AForwardedWriteKeepsItsExemptionFromQuotas(t *testing.T) {
+	leader, follower := withTenant(t), withTenant(t)
+	follower.store.follower, follower.toLeader = true, leader.svc.CommitForwarded
+	leader.storeChanges(put(serviceOf("own")))
+	if _, err := leader.svc.SetQuota(t.Context(), &musterv1.SetQuotaRequest{Group: "g", Quota: &musterv1.Quota{Objects: new(uint64(1))}}); err != nil {
+		t.Fatal(err)
+	}
+	req := &musterv1.CommitRequest{Group: "g", Owner: "shop", Changes: []*musterv1.Change{put(ownedBy("shop", serviceOf("new")))}}
+	if _, err := follower.admin.Commit(follower.as(tenantKey), req); status.Code(err) != codes.ResourceExhausted {
+		t.Errorf("the tenant: %v", err)
+	}
+	if _, err := follower.admin.Commit(follower.as(editorKey), req); err != nil {
+		t.Errorf("an editor of all groups: %v", err)
+	}
+}
+
+func TestOwners_NeedTheirLevelOnAllServers(t *testing.T) {
+	h := newHarness(t)
+	h.group("g")
+	h.svc.cfg.OldestServer = func(context.Context, level.Level) (level.Level, string) { return level.Fifth, "server b has level 5" }
+	for _, r := range []*musterv1.Resource{ownedBy("platform", serviceOf("s")), serviceOf("s")} {
+		_, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Owner: "platform", Changes: []*musterv1.Change{put(r)}})
+		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "server b") {
+			t.Errorf("%v: %v", r, err)
+		}
+	}
+}
