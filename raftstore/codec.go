@@ -130,6 +130,7 @@ func commandLevel(cmd *musterv1.Command) level.Level {
 		With(level.Owners, len(commit.GetRollbackKeeps())+len(cmd.GetChangeApiKeys().GetCreate().GetGrant().GetOwners()) > 0).
 		With(level.GroupPreconditions, change.GetExpectedUpdatedAt() != nil).
 		With(level.CARotation, cmd.GetChangeJoining().GetAuthority().GetVersion() != 0).
+		With(level.Templates, created.GetTemplate() != "" || len(cmd.GetTemplateCopies()) > 0).
 		With(level.ClusterIDs, cmd.GetClusterId() != "").
 		With(level.Readmissions, cmd.GetReadmit() != nil)
 }
