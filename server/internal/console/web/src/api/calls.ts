@@ -8,7 +8,8 @@ const post = <T>(url: string, body: unknown) => call<T>("POST", url, { body });
 const remove = (url: string, query?: Query) => call<unknown>("DELETE", url, { query });
 
 export const whoAmI = () => get<t.Caller>("whoami");
-export const canI = (verb: string, kind: string, group?: string, owner?: string) => get<t.Permission>("can-i", { verb, kind, group, owner });
+export const canI = (verb: string, kind: string, group?: string, owner?: string) =>
+  get<t.Permission>("can-i", { verb, kind, group, owner });
 export const serverInfo = () => get<t.ServerInfo>("server");
 export const peers = () => get<t.Peers>("cluster/peers");
 export const diagnose = () => get<t.Diagnosis>("doctor");

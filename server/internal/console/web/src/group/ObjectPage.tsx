@@ -58,7 +58,11 @@ export function ObjectPage({ group, kind, id }: { group: string; kind: string; i
       <Loaded query={deleted ? { ...stored, error: undefined } : stored}>
         {(latest) => <StoredObject group={group} kind={kind} id={id} latest={latest} reload={stored.reload} />}
       </Loaded>
-      {title && <Command text={command(editable ? "edit" : "get", title, ["-g", group], editable ? ["--owner", owner] : ["-o", "yaml"])} />}
+      {title && (
+        <Command
+          text={command(editable ? "edit" : "get", title, ["-g", group], editable ? ["--owner", owner] : ["-o", "yaml"])}
+        />
+      )}
     </>
   );
 }

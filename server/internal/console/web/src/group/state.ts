@@ -22,7 +22,8 @@ export function useRestriction(group: string, verb: "write" | "delete", kind: st
   const allowed = useCan(verb, kind, group, owner);
   const manager = summaryOf(group)?.group?.managed_by;
   if (owner && allowed === false) return `It belongs to the owner ${owner}, whose objects you may not change.`;
-  if (manager && manager !== "manual" && !owner) return `The controller ${manager} manages this group, and would undo changes made here.`;
+  if (manager && manager !== "manual" && !owner)
+    return `The controller ${manager} manages this group, and would undo changes made here.`;
   if (allowed === undefined) return undefined;
   return allowed ? "" : "Your role does not allow changes here.";
 }
