@@ -53,7 +53,7 @@ func TestTies_DoNotDependOnAnOwnersBan(t *testing.T) {
 	const list = "plugins: {ip-restriction: {blacklist: [10.0.0.66]}}"
 	const routes = "routes: [{id: guarded, uri: /a, upstream: {nodes: []}, " + list + "}, {id: open, uri: /a, methods: [GET], upstream: {nodes: []}}]"
 	ban := "global_rules: [{id: ban, labels: {muster/owner: platform}, " + list + "}]"
-	if ties := tiesOf(t, routes+"\n"+ban, strings.Replace(ban, "66", "67", 1)); len(ties) > 0 {
+	if ties := tiesOf(t, routes+"\n"+ban, routes+"\n"+strings.Replace(ban, "66", "67", 1)); len(ties) > 0 {
 		t.Errorf("a change of the ban has the ties %v", ties)
 	}
 }
