@@ -39,7 +39,9 @@ import (
 func TestOwners_ATenantCannotWeakenThem(t *testing.T) {
 	t.Parallel()
 	w := newTenancy(t)
-	w.planes = []*plane{w.startGateway(t, tenantGroup), w.startGateway(t, tenantGroup)} // one for each side of a rollout
+	for _, w.gatewayHost = range []string{"127.0.0.1", "127.0.0.2"} { // one for each side of a rollout
+		w.planes = append(w.planes, w.startGateway(t, tenantGroup))
+	}
 	w.run(1)
 }
 
@@ -52,7 +54,7 @@ const (
 	managedSecret = "managed-secret-of-the-platform"
 )
 
-// tenantFiles are what the tenant keeps in its group. The first serves every request.
+// tenantFiles are what the tenant keeps in its group. The route serves every request.
 const tenantFiles = `
 services: [{id: shop, name: shop, upstream: $upstream}]
 routes: [{id: all, name: all, service_id: shop, uri: /*}]
@@ -195,7 +197,7 @@ func (w *tenancy) fail(format string, args ...any) {
 // run plays the tenant's requests in random order, each once in a round.
 func (w *tenancy) run(rounds int) {
 	// Before the policy, the history gets revisions with ways around it.
-	for _, config := range []string{tenantFiles + "stream_routes: [" + streamRoute + "]\n" + trustEverybody, tenantFiles} {
+	for _, config := range []string{tenantFiles + "stream_routes: [" + streamRoute + "]\n" + trustEverybody, tenantFiles + "settings: {}"} {
 		_, err := w.tenant.CLI(w.t.Context(), w.values.Replace(config), "sync", "-f", "-", "-g", tenantGroup, "--yes")
 		w.must(err)
 	}

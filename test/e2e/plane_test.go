@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -41,6 +42,8 @@ type site struct {
 	always string
 	// level is that of the groups that group creates; 0 is the default.
 	level level.Level
+	// gatewayHost is where its embedded gateways listen; "" is 127.0.0.1. Those of a group with further listeners need one each.
+	gatewayHost string
 	// ownedRules has the matches of ownedRule in each group's last configuration. It may be nil if there are never any.
 	ownedRules *sync.Map
 }
@@ -261,9 +264,10 @@ func (s *site) startGatewayIn(t testing.TB, group, logDir string) *plane {
 func (s *site) startGatewayWith(t testing.TB, group, logDir string, metadata map[string]any) *plane {
 	t.Helper()
 	port := planePorts(t)
+	host := cmp.Or(s.gatewayHost, "127.0.0.1")
 	p := &plane{
 		name: "gateway", id: fmt.Sprintf("gateway-%d", port[0]),
-		gate: behaviour.Gate{HTTP: loopback(port[0]), HTTPS: loopback(port[1])},
+		gate: behaviour.Gate{HTTP: net.JoinHostPort(host, strconv.Itoa(port[0])), HTTPS: net.JoinHostPort(host, strconv.Itoa(port[1]))},
 	}
 	requests, err := os.Create(filepath.Join(t.TempDir(), "access.log"))
 	if err != nil {

@@ -61,7 +61,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 	c.restrictions = sync.OnceValue(func() map[string]*state.Entry { return replaceableGuards(d.After, c.protected()) })
 	c.streamGuard, c.streamPorts, c.routeGuard = sync.OnceValue(c.findStreamGuard), sync.OnceValue(c.findStreamPorts), sync.OnceValue(c.findRouteGuard)
 	for _, change := range c.Changes {
-		c.checkMetadata(change)
+		c.checkOverrides(change)
 		c.checkClientAddress(change)
 		if change.After != nil {
 			c.checkReferences(change)

@@ -83,8 +83,11 @@ func (g *gapFinder) guardGaps(change state.Change) {
 			return first(g.After.All(musterv1.Kind_KIND_GLOBAL_RULE), func(e *state.Entry) bool { return !g.isOthers(e) && enables(e, metadata.Key.ID) }) != nil
 		})
 	}
+	sources := entriesOf(g.After, musterv1.Kind_KIND_SETTINGS, musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_ROUTE)
+	if enables(e, tracer) {
+		g.warnOfOthers(e.Key, "its sampler is replaced by that of these objects", sources, func(source *state.Entry) bool { return enables(source, tracer) })
+	}
 	if enables(e, guard.IPRestriction) {
-		sources := entriesOf(g.After, musterv1.Kind_KIND_SETTINGS, musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_ROUTE)
 		g.warnOfOthers(e.Key, "restricts the address that a proxy or client reports, because of real-ip, trusted_proxies or proxy_protocol in these objects", sources, func(source *state.Entry) bool {
 			settings := source.Resource.GetSettings() // usual behind a load balancer, and frozen from now on
 			return enables(source, realIP) || !enables(change.Before, guard.IPRestriction) && (settings.GetTrustedProxies() != nil || settings.GetProxyProtocol())

@@ -17,6 +17,7 @@ import (
 const (
 	ban      = `global_rules: [{id: ban, OWNED, plugins: {ip-restriction: {blacklist: [10.0.0.66]}}}]`
 	logger   = `global_rules: [{id: log, OWNED, plugins: {http-logger: {uri: "http://logs"}}}]`
+	tracer   = `global_rules: [{id: trace, OWNED, plugins: {opentelemetry: {}}}]`
 	wildcard = `ssls: [{id: wild, OWNED, snis: ["*.example.com"]}]`
 	mutual   = `ssls: [{id: mtls, OWNED, snis: [api.example.com], client: {ca: ca}}]`
 	pay      = `routes: [{id: pay, OWNED, uri: /pay/*, plugins: {key-auth: {}, ip-restriction: {whitelist: [10.0.0.1]}}}]`
@@ -75,6 +76,9 @@ func TestCheck(t *testing.T) {
 	for _, c := range []struct{ name, before, change, want string }{
 		{"metadata", logger, `plugin_metadata: {http-logger: {log_format: {a: b}}}`, "plugin_metadata/http-logger : configures the plugin of global_rule/log of the owner platform"},
 		{"deleted metadata", logger + `, plugin_metadata: {http-logger: {}}`, `-plugin_metadata/http-logger`, "configures the plugin"},
+		{"a sampler", tracer, `routes: [{id: r, uri: /, plugins: {opentelemetry: {}}}]`, "route/r plugins.opentelemetry: would replace the sampler of global_rule/trace"},
+		{"a removed sampler", tracer + `, routes: [{id: r, uri: /, plugins: {opentelemetry: {}}}]`, `routes: [{id: r, uri: /}]`, ""},
+		{"a second logger", logger, `routes: [{id: r, uri: /, plugins: {http-logger: {}}}]`, ""},
 		{"other metadata", logger, `plugin_metadata: {file-logger: {}}`, ""},
 
 		{"real-ip on a route", ban, `routes: [{id: r, uri: /, ` + realIP + `}]`, "route/r plugins.real-ip: " + address + "global_rule/ban"},
@@ -224,6 +228,7 @@ func TestGaps(t *testing.T) {
 		{"proxies at the first ban", proxies, ban, "in these objects: settings"},
 		{"proxies at a later ban", proxies + ", " + ban, longerBan, ""},
 		{"metadata", `plugin_metadata: {http-logger: {}, file-logger: {}}`, logger, "global rules: plugin_metadata/http-logger"},
+		{"a sampler", `services: [{id: s, plugins: {opentelemetry: {}}}]`, tracer, "that of these objects: service/s"},
 		{"an ssl below", `ssls: [{id: s, snis: [a.example.com]}, {id: t, snis: [a.test]}]`, wildcard, "that the owner's cover: ssl/s"},
 		{"a listener's ssl", tenant, `ssls: [{id: s, OWNED, type: listener, snis: [a.test], client: {ca: ca}}]`, "only on its listeners"},
 		{"central key-auth", tenant, `global_rules: [{id: g, OWNED, plugins: {key-auth: {}}}]`, "accepts every consumer"},

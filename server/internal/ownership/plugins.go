@@ -15,11 +15,19 @@ import (
 
 // This file has the rules for objects that change what an owner's plugins see or do.
 
-const realIP = "real-ip"
+const (
+	realIP = "real-ip"
+	// tracer is the only plugin whose configuration on a route replaces that of a global rule.
+	tracer = "opentelemetry"
+)
 
-func (c *checker) checkMetadata(change state.Change) {
+// checkOverrides refuses what configures the plugin of a protected global rule.
+func (c *checker) checkOverrides(change state.Change) {
 	if rule := c.rules[change.Key.ID]; change.Key.Kind == musterv1.Kind_KIND_PLUGIN_METADATA && rule != nil {
 		c.refuse(change.Key, "", "configures the plugin of %s", rule, "")
+	}
+	if rule := c.rules[tracer]; rule != nil && enables(change.After, tracer) && changesPlugin(change, tracer) {
+		c.refuse(change.Key, "plugins."+tracer, "would replace the sampler of %s", rule, "remove the plugin")
 	}
 }
 
