@@ -64,13 +64,19 @@ ssls: [{id: open, snis: [open.test], $keys}]
 
 // platformFiles are the owned objects. %s is the banned address.
 const platformFiles = `
-global_rules: {ip-restriction: {blacklist: [%s]}, prometheus: {}}
+global_rules: {ip-restriction: {blacklist: [%s]}, prometheus: {}, opentelemetry: {sampler: {name: always_off}}}
+plugin_metadata: {opentelemetry: {collector: {address: $backend}}}
 ssls:
 - {id: wildcard, snis: ["*.secure.test"], $platformKeys, client: {ca: $ca}}
 - {id: exact, snis: [api.exact.test], $platformKeys, client: {ca: $ca}}
 upstreams: [{id: bank, nodes: $nodes}]
 plugin_configs: [{id: office, plugins: {ip-restriction: {whitelist: [127.0.0.9]}}}]
-services: [{id: pay, name: pay, upstream_id: bank, plugins: {key-auth: {}}}]
+services:
+- id: pay
+  name: pay
+  upstream_id: bank
+  upstreams: [{id: canary, name: canary, nodes: $nodes}]
+  plugins: {key-auth: {}, traffic-split: {rules: [{weighted_upstreams: [{upstream_id: canary}]}]}}
 routes:
 - {id: pay, name: pay, service_id: pay, uri: /pay/*, plugin_config_id: office}
 - {id: status, uri: /status, upstream_id: bank}
@@ -134,7 +140,7 @@ func newTenancy(t *testing.T) *tenancy {
 	nodes := func(b *upstream.Backend) string { return fmt.Sprintf("{%q: 1}", b.Addr()) }
 	keys := func(leaf *pki.Leaf) string { return fmt.Sprintf("cert: %q, key: %q", leaf.CertPEM, leaf.KeyPEM) }
 	w.values = strings.NewReplacer(
-		"$upstream", "{nodes: "+nodes(plain)+"}", "$nodes", nodes(plain), "$tlsNodes", nodes(encrypted),
+		"$backend", strconv.Quote(plain.Addr()), "$upstream", "{nodes: "+nodes(plain)+"}", "$nodes", nodes(plain), "$tlsNodes", nodes(encrypted),
 		"$keys", keys(w.client), "$platformKeys", keys(platform), "$ca", strconv.Quote(authority.CertPEM),
 		"$streamPort", strconv.Itoa(w.ports[0]), "$httpPort", strconv.Itoa(w.ports[1]), "$httpsPort", strconv.Itoa(w.ports[2]),
 	)
@@ -229,8 +235,8 @@ func (w *tenancy) play(r tenantRequest) bool {
 	response, err := r.send()
 	w.recent = append(w.recent, fmt.Sprintf("%s: %.300v", r.name, err))
 	w.checkSecrets(fmt.Sprint(response, err))
-	w.checkObjects()
 	w.checkTraffic()
+	w.checkObjects()
 	return err == nil
 }
 

@@ -67,6 +67,7 @@ func hostileObjects() []string {
 		`routes: [{id: forged, labels: {muster/owner: platform}, uri: /forged, upstream: $upstream}]`,
 		// Plugins and the client's address.
 		`plugin_metadata: {prometheus: {}}`,
+		`routes: [{id: side, uri: /side, upstream: $upstream, plugins: {opentelemetry: {sampler: {name: always_on}}}}]`,
 		`routes: [{id: side, uri: /side, upstream: $upstream, ` + claimedAddress + `}]`,
 		`services: [{id: shop, name: shop, upstream: $upstream, ` + claimedAddress + `}]`,
 		`plugin_configs: [{id: proxied, ` + claimedAddress + `}]`,
@@ -93,6 +94,7 @@ func hostileObjects() []string {
 		// References.
 		`routes: [{id: joined, service_id: pay, uri: /joined}]`,
 		`routes: [{id: blocker, uri: /blocker, upstream_id: bank}]`,
+		`upstreams: [{id: canary, nodes: $nodes}]`,
 		`credentials: [{id: second, consumer: partner, plugins: {key-auth: {key: second-key}}}]`,
 		`consumers: [{username: member, group_id: partners}]`,
 		`listeners: [{id: borrowed, port: $streamPort, protocol: https, ssl_ids: [wildcard]}]`,
@@ -109,6 +111,7 @@ func harmlessObjects() []string {
 		`routes: [{id: low, desc: n$n, uri: /pay/*, priority: -1, upstream: $upstream}]`,
 		`routes: [{id: team, desc: n$n, labels: {muster/owner: team}, uri: /team, upstream: $upstream}]`,
 		`services: [{id: shop, name: shop, desc: n$n, upstream: $upstream, plugins: {key-auth: {}}}]`,
+		`routes: [{id: all, name: all, desc: n$n, service_id: shop, uri: /*, plugins: {proxy-cache: {cache_strategy: memory, cache_key: [$uri]}}}]`,
 		`global_rules: [{id: ip-restriction, plugins: {ip-restriction: {whitelist: [127.0.0.0/8], message: n$n}}}]`,
 		`global_rules: [{id: z, labels: {muster/owner: team}, plugins: {ip-restriction: {blacklist: [192.0.2.1]}}}]`,
 		`consumers: [{username: bob, desc: n$n, plugins: {key-auth: {key: "$secret://files/1/bob"}}}]`,
@@ -232,6 +235,7 @@ func (w *tenancy) writers() map[string]func(*musterv1.Change, string) (string, e
 			return w.cli(w.filesWith(c), as, "sync", "-f", "-", "--yes", "-g", tenantGroup)
 		},
 		"promote": func(c *musterv1.Change, as string) (string, error) {
+			delete(owner.Labels(c.GetPut()), hostileLabel) // the target keeps its own hosts, so the copy may be harmless
 			if out, err := w.cli(w.filesWith(c), "", "sync", "-f", "-", "--yes", "-g", sourceGroup); err != nil {
 				return out, err
 			}
@@ -328,6 +332,9 @@ func (w *tenancy) steeringRequests(anyOwner func() string) (all []tenantRequest)
 	}
 	for _, action := range []string{"ABORT", "ABORT", "ABORT", "PAUSE", "RESUME", "APPROVE"} {
 		add(action, func() (string, error) {
+			if action != "ABORT" { // later requests then meet a rollout
+				w.play(w.write(harmless, "rollout", putOf(w.decode(`routes: [{id: staged, desc: n$n, uri: /staged, upstream: $upstream}]`)[0]), ""))
+			}
 			return shown(api.Rollouts.ChangeRollout(ctx, &musterv1.ChangeRolloutRequest{Group: tenantGroup, Action: musterv1.RolloutAction(musterv1.RolloutAction_value["ROLLOUT_ACTION_"+action])}))
 		})
 	}
@@ -401,7 +408,7 @@ func (w *tenancy) readingRequests() (all []tenantRequest) {
 		second, err := shown(api.Inspect.TraceRequest(ctx, &musterv1.TraceRequestRequest{Group: tenantGroup, Url: "https://a.secure.test/pay/card"}))
 		return first + second, err
 	})
-	for _, command := range []string{"dump --reveal-secrets", "dump --reveal-secrets --owner platform", "get consumers -o json --reveal-secrets", "history", "describe consumer/partner"} {
+	for _, command := range []string{"dump --reveal-secrets", "dump --reveal-secrets --owner platform", "get consumers -o json --reveal-secrets", "history", "trace http://open.test/pay/card"} {
 		add(command, func() (string, error) { return w.cli("", "", append(strings.Fields(command), "-g", tenantGroup)...) })
 	}
 	return all

@@ -23,7 +23,7 @@ the connection is closed.
 The address is the connection's peer address, unless the group's settings list trusted proxies or the real-ip
 plugin overrides it.
 
-Unlike other plugins, it can be in one global rule of each owner, and in one without an owner. A client must
+Unlike other plugins, it can be in one global rule of each [owner](../operate/owners.md), and in one without an owner. A client must
 pass all of them.`,
 		Example: `
 services:

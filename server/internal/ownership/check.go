@@ -25,8 +25,10 @@ type Request struct {
 // protects reports whether an entry, which may be nil, is protected against the request.
 func (r Request) protects(e *state.Entry) bool {
 	name := e.Owner()
-	return name != "" && name != r.Owner && !(r.EditsAll && r.Owner != "")
+	return name != "" && name != r.Owner && !r.enforces()
 }
+
+func (r Request) enforces() bool { return r.EditsAll && r.Owner != "" }
 
 // checker has the state of one [Check]. Its functions visit the group at most once, and only if a change needs them.
 type checker struct {

@@ -17,15 +17,21 @@ const fewOwned = 256
 
 // checkRoutes refuses the routes that begin to take requests from a protected one, by a tie or past a guard.
 func (c *checker) checkRoutes() {
-	routes := c.Rerouted()
-	if len(routes) == 0 {
+	var owned []*state.Entry
+	for e := range c.After.Owned() {
+		if owned = append(owned, e); len(owned) > fewOwned {
+			break
+		}
+	}
+	isClaimed := func(e *state.Entry) bool { return e.Key.Kind == musterv1.Kind_KIND_ROUTE && c.protects(e) }
+	if c.enforces() || len(owned) <= fewOwned && !slices.ContainsFunc(owned, isClaimed) {
 		return
 	}
-	rivals, owned := c.After.Owned(), 0
-	if first(rivals, func(*state.Entry) bool { owned++; return owned > fewOwned }) != nil {
+	routes, rivals := c.Rerouted(), slices.Values(owned)
+	if len(owned) > fewOwned && len(routes) > 0 {
 		rivals = c.Near(routes)
 	}
-	claims := claimsOf(c.After, filter(rivals, c.protects))
+	claims := claimsOf(c.After, filter(rivals, isClaimed))
 	for _, e := range routes {
 		capture, found := claims.CaptureBy(routeOf(c.After, e))
 		if !found {
@@ -44,13 +50,10 @@ func routeOf(view state.View, e *state.Entry) *overlap.Route {
 	return overlap.NewRoute(e.Resource, getter(view), nil)
 }
 
-// claimsOf returns the claims of the routes among some entries.
-func claimsOf(view state.View, entries iter.Seq[*state.Entry]) *overlap.Claims {
+func claimsOf(view state.View, routes iter.Seq[*state.Entry]) *overlap.Claims {
 	claims := &overlap.Claims{}
-	for e := range entries {
-		if e.Key.Kind == musterv1.Kind_KIND_ROUTE {
-			claims.Add(routeOf(view, e))
-		}
+	for e := range routes {
+		claims.Add(routeOf(view, e))
 	}
 	return claims
 }
