@@ -77,10 +77,15 @@ func examples() map[string]*musterv1.Command {
 		"create_group_level4": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 4}}},
 		"create_group_level5": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 5}}},
 		"create_group_level6": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 6}}},
-		"set_level4":          {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 4}}},
-		"set_level5":          {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 5}}},
-		"cluster_id":          {Author: "muster", Time: at, ClusterId: "ABCDEF"},
-		"set_level6":          {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 6}}},
+		"create_template":     {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "t", Template: "platform"}}},
+		"create_from_template": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g"}},
+			TemplateCopies: []*musterv1.TemplateCopy{{Template: "t", Commit: &musterv1.CommitCommand{Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{
+				Put: &musterv1.Resource{Kind: &musterv1.Resource_Consumer{Consumer: &musterv1.Consumer{Username: "probe", Labels: map[string]string{"muster/owner": "platform"}}}},
+			}}}}}}},
+		"set_level4": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 4}}},
+		"set_level5": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 5}}},
+		"cluster_id": {Author: "muster", Time: at, ClusterId: "ABCDEF"},
+		"set_level6": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 6}}},
 		"commit_plugin": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
 			Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Route{
 				Route: &musterv1.Route{Id: "r", ServiceId: "s", Plugins: map[string]*structpb.Struct{"jwt-auth": {}}},
@@ -191,7 +196,7 @@ func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 		"start_rollout": 34, "abort_rollout": 34, "create_group_with_plan": 34, "set_default_plan": 34,
 		"create_group_level5": 35, "set_level5": 35,
 		"create_group_with_webhook": 35, "remove_webhook": 35, "move_notification_cursor": 35,
-		"create_group_level6": 36, "set_level6": 36,
+		"create_group_level6": 36, "set_level6": 36, "create_template": 36, "create_from_template": 36,
 	} {
 		entry, err := encodeCommand(all[name])
 		if err != nil {

@@ -81,6 +81,16 @@ func TestReadSnapshot_Format5(t *testing.T) {
 	}
 }
 
+func TestReadSnapshot_Template(t *testing.T) {
+	s := fixtureState(t, "template.snap", examples()["create_template"], examples()["create_from_template"])
+	if g, _ := s.Group("g"); len(s.Templates()) != 1 || g.Revision() != 1 || !g.View().HasOwned() {
+		t.Errorf("read %d templates and %v", len(s.Templates()), g.Meta())
+	}
+	if empty, _ := state.New().Apply(examples()["create_template"]); savedFormat(empty) != 5 {
+		t.Errorf("an empty template is saved in format %d", savedFormat(empty))
+	}
+}
+
 func savedFormat(s *state.State) uint32 {
 	for r := range s.Snapshot() {
 		return r.GetHeader().GetFormat()

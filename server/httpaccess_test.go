@@ -155,6 +155,8 @@ func (op operation) in(group string) (e exchange, named bool) {
 		e.body = `{"changes": [{"put": {"consumer": {"username": "x"}}}]}`
 	case strings.HasSuffix(op.template, "/rollback"):
 		e.body = `{"to_revision": "1"}`
+	case strings.HasSuffix(op.template, "/revert"):
+		e.body = `{"revision": "1"}`
 	case strings.HasSuffix(op.template, "{path}"):
 		e.body = `"changed"`
 	case strings.HasSuffix(op.template, "{group}"):

@@ -46,6 +46,7 @@ func TestHTTP_WaitsAndAnswersOnce(t *testing.T) {
 		{"GET /v1/groups/shop/wait", "", 424, []string{"revision 2 is stored, but 1 of 1 data planes rejected it"}},
 		{"POST /v1/groups/shop/rollback?wait=acked&wait_timeout=120", `{"to_revision": "1"}`, 200, []string{`"revision":"3"`}},
 		{"POST /v1/groups/shop/commit?wait=acked&dry_run=true", service("other"), 400, []string{"cannot be combined with dry_run"}},
+		{"POST /v1/groups/shop/revert?wait=acked&wait_timeout=120", `{"revision": "3"}`, 424, []string{"stored as revision 4, but 1 of 1 data planes rejected it"}},
 		{"POST /v1/groups/idle/commit?wait=acked", service("good"), 424, []string{"stored as revision 1, but no data plane is connected"}},
 		{"PATCH /v1/groups/idle?wait=acked", `{"level": 4}`, 424, []string{"stored as revision 2"}},
 		{"GET /v1/groups/idle/wait?timeout=0.01s", "", 424, []string{"no data plane is connected"}},

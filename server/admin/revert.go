@@ -67,7 +67,7 @@ func (s *Service) revertOf(ctx context.Context, req *musterv1.RevertRequest) *tr
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Revert{Revert: req}},
 	}
 	tx.command = func(g *state.Group) (draft, error) {
-		if err := checkManager(g.Meta(), ""); err != nil && !req.GetDryRun() {
+		if err := checkManager(g.Meta(), ""); err != nil && !req.GetDryRun() && !tx.enforces() {
 			return draft{}, err
 		}
 		commit, warnings, err := rollback.Revert(g, req.GetRevision(), tx.secrets, s.cfg.Now())

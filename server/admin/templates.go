@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -108,7 +107,7 @@ func (e *evaluation) checkTemplate() error {
 	}
 	var problems resource.Problems
 	for _, c := range e.outcome.Changes {
-		if c.After != nil && owner.Of(c.After.Resource) != name {
+		if c.After != nil && c.After.Owner() != name {
 			problems = append(problems, resource.Problem{
 				Object: c.Key, Code: resource.CodeConflict, Message: fmt.Sprintf("does not belong to owner %q, whose template the group is", name),
 				Hint: "write it with --owner " + name,

@@ -52,6 +52,21 @@ func newRecords() []newRecord {
 			}
 		}, func(c *backCluster) { c.run("group", "update", "raised", "--level", "4") }},
 		{"a rollback that kept a certificate", level.Sixth, "", (*backCluster).rollBackPastAnExpiry, nil},
+		{"a template", level.Sixth, "being a template",
+			func(c *backCluster) {
+				c.run("group", "create", "new-tenants", "--label", "env=tenant", "--template", "platform")
+				c.apply("consumers: [{username: probe}]", "-g", "new-tenants", "--owner", "platform")
+				c.run("group", "create", "tenant", "--label", "env=tenant")
+			},
+			func(c *backCluster) {
+				c.run("group", "delete", "new-tenants", "--force", "--yes")
+				c.run("group", "delete", "tenant", "--force", "--yes")
+			}},
+		{"a revert", level.Sixth, "", func(c *backCluster) {
+			c.apply(c.route("reverted", ""))
+			g, _ := c.read(c.save(muster)).Group("default")
+			c.run("revert", fmt.Sprint("r", g.Revision()), "--yes")
+		}, nil},
 		{"a webhook", level.Fifth, "--notify-url",
 			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "http://"+c.dev.EchoAddr()) },
 			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "") }},

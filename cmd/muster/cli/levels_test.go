@@ -50,6 +50,8 @@ func asLevel5(next grpc.UnaryHandler) grpc.UnaryHandler {
 			return &musterv1.GetServerInfoResponse{ServerId: "s1", Version: "0.5.0", Level: 5}, nil
 		case *musterv1.PreviewLevelRequest:
 			return nil, status.Error(codes.Unimplemented, "unknown service muster.v1.LevelService")
+		case *musterv1.RevertRequest:
+			return nil, status.Error(codes.Unimplemented, "unknown service muster.v1.RevertService")
 		case interface{ GetGroup() *musterv1.Group }:
 			if req.GetGroup().GetLevel() > 5 {
 				return nil, status.Error(codes.InvalidArgument, "group.level: must be 2 to 5")

@@ -1,9 +1,6 @@
 package doctor
 
-import (
-	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/owner"
-)
+import "github.com/musterhq/muster/internal/display"
 
 // checkTemplates finds the groups that got their labels later than their creation, or missed a change of the policy.
 func (f *Facts) checkTemplates(out *findings) string {
@@ -16,7 +13,7 @@ func (f *Facts) checkTemplates(out *findings) string {
 			name := t.Meta().GetTemplate()
 			var lacking []string
 			for e := range t.Stable().View().Entries() {
-				if has, found := g.Stable().View().Get(e.Key); !found || owner.Of(has.Resource) != name {
+				if has, _ := g.Stable().View().Get(e.Key); has.Owner() != name {
 					lacking = append(lacking, display.TitleOf(e.Resource))
 				}
 			}
