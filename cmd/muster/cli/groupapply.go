@@ -177,7 +177,11 @@ func (g *groupApplier) create(ctx context.Context, e groupfile.Entry, row *appli
 	if n := resp.GetGroup().GetResources(); n > 0 {
 		row.Changes = append(row.Changes, cmdline.Plural(int(n), "object")+" from templates")
 	}
-	return g.update(ctx, e, resp.GetGroup(), &appliedGroup{Group: row.Group}) // a creation sets no quota and no manager
+	if err := g.update(ctx, e, resp.GetGroup(), &appliedGroup{Group: row.Group}); err != nil { // a creation sets no quota and no manager
+		row.Changes = append(row.Changes, "created")
+		return err
+	}
+	return nil
 }
 
 // update raises the level before the other changes and lowers it after them, because a plan may need the higher one.

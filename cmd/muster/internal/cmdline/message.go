@@ -50,7 +50,8 @@ func writeMessage(b *bytes.Buffer, m protoreflect.Message, sparse bool) error {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		fd := fields.Get(i)
-		if !m.Has(fd) && (sparse || fd.HasPresence() || strings.HasSuffix(string(fd.Name()), "display_name")) || fd.Name() == "wide_priority" {
+		rare := strings.HasSuffix(string(fd.Name()), "display_name") || fd.FullName() == "muster.v1.Group.template"
+		if !m.Has(fd) && (sparse || fd.HasPresence() || rare) || fd.Name() == "wide_priority" {
 			continue
 		}
 		value := m.Get(fd)
