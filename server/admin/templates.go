@@ -55,6 +55,9 @@ func (s *Service) copyTemplates(ctx context.Context, st *state.State, cmd *muste
 			return nil, namedStatus(t.DisplayName, err)
 		}
 		cmd.TemplateCopies = append(cmd.TemplateCopies, &musterv1.TemplateCopy{Template: t.ID(), Revision: t.Revision(), Commit: e.commit})
+		if len(e.commit.GetChanges()) == 0 {
+			warnings = append(warnings, &musterv1.Warning{Message: fmt.Sprintf("template %q is still empty, so the group starts without objects of owner %q", t.ID(), e.tx.owner)})
+		}
 		for _, w := range e.warnings {
 			warnings = append(warnings, namedWarning(t.DisplayName, w))
 		}

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
@@ -172,6 +174,14 @@ func TestTemplate_ChangesOnlyByEditorsOfAllGroups(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestTemplate_HasNoJoinTokens(t *testing.T) {
+	h := tenants(t)
+	h.template("g", "platform", "", "")
+	req := &musterv1.CreateJoinTokenRequest{Group: "g", Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, Ttl: durationpb.New(time.Hour)}
+	_, err := musterv1.NewJoinTokenServiceClient(h.conn).CreateJoinToken(h.as(adminKey), req)
+	wantText(t, err, "is a template")
 }
 
 func TestTemplate_NeedsCurrentServers(t *testing.T) {
