@@ -6,13 +6,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
+	"github.com/musterhq/muster/internal/testcert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -56,12 +57,6 @@ func (h *harness) nodeOfService(id string) string {
 		return ""
 	}
 	return e.Resource.GetService().GetUpstream().GetNodes()[0].GetHost()
-}
-
-func serviceWithKey(id, key string) *musterv1.Resource {
-	r := serviceOf(id, "10.0.0.1")
-	r.GetService().Plugins = map[string]*structpb.Struct{"key-auth": {Fields: map[string]*structpb.Value{"key": structpb.NewStringValue(key)}}}
-	return r
 }
 
 func TestOwners_ObjectsChangeOnlyInTheirOwnersName(t *testing.T) {
@@ -119,23 +114,31 @@ func TestOwners_OneGrantMustHaveBothTheRoleAndTheOwner(t *testing.T) {
 
 func TestOwners_SecretsStayWithTheirOwner(t *testing.T) {
 	h := withTenant(t)
-	h.storeChanges(put(ownedBy("platform", serviceWithKey("central", "platform-secret"))), put(ownedBy("shop", serviceWithKey("shop", "shop-secret"))))
-	list, err := h.admin.ListResources(h.as(tenantKey), &musterv1.ListResourcesRequest{Group: "g", AllOwners: true, RevealSecrets: true})
-	if text := list.String(); err != nil || strings.Contains(text, "platform-secret") || !strings.Contains(text, "shop-secret") {
-		t.Fatalf("%s %v", text, err)
+	for _, name := range []string{"platform", "shop"} {
+		pair := testcert.New(t, time.Hour, name)
+		h.storeChanges(put(ownedBy(name, &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: name, Type: "client", Cert: pair.Cert, Key: pair.Key}}})))
 	}
-	digests, err := h.admin.ListResources(h.as(tenantKey), &musterv1.ListResourcesRequest{Group: "g", AllOwners: true, Digests: true})
-	if all := digests.GetResources(); err != nil || all[0].GetDigest() != nil || all[1].GetDigest() == nil {
-		t.Errorf("digests over secrets: %v %v", all, err)
+	list := func(req *musterv1.ListResourcesRequest) (others, own *musterv1.StoredResource) {
+		req.Group, req.AllOwners = "g", true
+		resp, err := h.admin.ListResources(h.as(tenantKey), req)
+		if err != nil || len(resp.GetResources()) != 2 {
+			t.Fatal(resp, err)
+		}
+		return resp.GetResources()[0], resp.GetResources()[1]
+	}
+	if others, own := list(&musterv1.ListResourcesRequest{RevealSecrets: true}); !resource.HasMask(others.GetResource()) || resource.HasMask(own.GetResource()) {
+		t.Errorf("revealed: %v and %v", others, own)
+	}
+	if others, own := list(&musterv1.ListResourcesRequest{Digests: true}); others.GetDigest() != nil || own.GetDigest() == nil {
+		t.Errorf("digests over secrets: %v and %v", others, own)
 	}
 
-	h.storeChanges(del(musterv1.Kind_KIND_SERVICE, "shop"))
-	renamed := list.GetResources()[0].GetResource()
-	renamed.GetService().Id, renamed.GetService().Name = "copy", "copy"
-	for _, named := range []string{"", "shop"} {
-		renamed.GetService().Labels = map[string]string{owner.Label: named}
-		if _, err := h.admin.Commit(h.as(tenantKey), &musterv1.CommitRequest{Group: "g", Owner: named, Changes: []*musterv1.Change{put(renamed)}}); err == nil {
-			t.Errorf("a copy for owner %q got the secret", named)
+	others, own := list(&musterv1.ListResourcesRequest{})
+	for masked, want := range map[*musterv1.Resource]codes.Code{others.GetResource(): codes.InvalidArgument, own.GetResource(): codes.OK} {
+		masked.GetSsl().Id = "copy"
+		req := &musterv1.CommitRequest{Group: "g", Owner: "shop", DryRun: true, Changes: []*musterv1.Change{put(ownedBy("shop", masked))}}
+		if _, err := h.admin.Commit(h.as(tenantKey), req); status.Code(err) != want {
+			t.Errorf("a copy with the masked key: %v %v, want %s", err, violationsIn(err), want)
 		}
 	}
 }

@@ -52,6 +52,19 @@ func newRecords() []newRecord {
 			}
 		}, func(c *backCluster) { c.run("group", "update", "raised", "--level", "4") }},
 		{"a rollback that kept a certificate", level.Sixth, "", (*backCluster).rollBackPastAnExpiry, nil},
+		{"an owned object", level.Sixth, "labels.muster/owner",
+			func(c *backCluster) { c.apply(c.route("owned", ""), "--owner", "platform") },
+			func(c *backCluster) { c.run("delete", "route/owned", "--owner", "platform", "--yes") }},
+		{"owned metadata", level.Sixth, "labels",
+			func(c *backCluster) {
+				c.apply("plugin_metadata: {http-logger: {log_format: {host: $host}}}", "--owner", "platform")
+			},
+			func(c *backCluster) { c.run("delete", "plugin_metadata/http-logger", "--owner", "platform", "--yes") }},
+		{"a key with an owner", level.Sixth, "an API key with --owner",
+			func(c *backCluster) {
+				c.run("api-key", "create", "team", "--role", "editor", "-g", "default", "--owner", "team")
+			},
+			func(c *backCluster) { c.run("api-key", "revoke", "team") }},
 		{"a webhook", level.Fifth, "--notify-url",
 			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "http://"+c.dev.EchoAddr()) },
 			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "") }},
