@@ -16,7 +16,7 @@ func TestFixedGroupFields_AreThoseThatAreReadOnlyOrSetAtCreation(t *testing.T) {
 	d.message((&musterv1.Group{}).ProtoReflect().Descriptor())
 	properties := d.schemas["Group"].(object)["properties"].(object)
 	maps.DeleteFunc(properties, func(_ string, schema any) bool { return schema.(object)["readOnly"] == nil })
-	want := append(slices.Collect(maps.Keys(properties)), "type", "control_plane_key_prefix")
+	want := append(slices.Collect(maps.Keys(properties)), "type", "control_plane_key_prefix", "template")
 	if got := slices.Sorted(slices.Values(fixedGroupFields)); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 		t.Errorf("got %v, want %v", got, want)
 	}
