@@ -41,6 +41,8 @@ func columnsOf(id string) []string {
 		return []string{"Restarted relay", "Relay that stayed up", "Full download"}
 	case "B14":
 		return []string{"With stalled streams", "Without"}
+	case "ban":
+		return []string{"One command", "Bare commits"}
 	case "B17":
 		return []string{"muster", "Parsing and encoding alone"}
 	}

@@ -465,7 +465,7 @@ func (r *runner) slowReader(ctx context.Context) error {
 }
 
 // plainOnly are scenarios that are the same with TLS, or are not measured with it.
-var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "requests", "traffic", "plugins", "routes", "limits", "logs", "memory", "groups", "certificates", "tree", "rollouts", "rolloutcost"}
+var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "requests", "traffic", "plugins", "routes", "limits", "logs", "memory", "groups", "ban", "certificates", "tree", "rollouts", "rolloutcost"}
 
 // namedOnly are scenarios that take gigabytes or minutes, or need other software.
 var namedOnly = []string{"idle", "agent", "console", "certificates", "tree", "proxies", "requests", "traffic", "plugins", "routes", "limits", "logs", "rollouts", "rolloutcost"}
@@ -507,6 +507,7 @@ func (r *runner) run(ctx context.Context, only []string) error {
 		{[]string{"memory"}, r.groupMemory},
 		{[]string{"agent"}, r.agentMemory},
 		{[]string{"groups"}, r.manyGroups},
+		{[]string{"ban"}, r.ban},
 		{[]string{"console"}, r.console},
 		{[]string{"pages"}, r.pages},
 		{[]string{"growth"}, r.growth},

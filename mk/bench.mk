@@ -30,6 +30,10 @@ bench-rollout-cost: ## Measure a rollout to 10,000 simulated data planes beside 
 bench-pages: build ## Measure what the console's pages cost the server with 10,000 services, and write it into bench/README.md.
 	$(GO) -C bench run . run -only pages -muster $(CURDIR)/bin/muster -out $(CURDIR)/bench/README.md
 
+.PHONY: bench-ban
+bench-ban: build ## Measure a ban in 1,000 groups beside as many bare commits, and write it into bench/README.md.
+	$(GO) -C bench run . run -only ban -muster $(CURDIR)/bin/muster -out $(CURDIR)/bench/README.md
+
 # Release 0.4, which the targets of bench-idle and bench-routes are relative to.
 BENCH_BASELINE := .tmp/6b2267e/muster
 

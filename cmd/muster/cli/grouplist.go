@@ -13,12 +13,20 @@ func groupListCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the groups",
-		Example: "  muster group list\n  muster group list -o json",
+		Example: "  muster group list\n  muster group list --groups env=prod -o json",
 		Args:    cmdline.NoArgs,
 	}
+	var selection groupFlags
+	selection.add(a, cmd)
+	a.OwnerFlag(cmd, "with --groups or --all-groups: also select the templates of this owner")
 	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
-		resp, err := c.ListGroups(cmd.Context(), &musterv1.ListGroupsRequest{})
+		resp, err := new(musterv1.ListGroupsResponse), error(nil)
+		if selection.several {
+			resp.Groups, err = selection.list(cmd.Context(), c)
+		} else {
+			resp, err = c.ListGroups(cmd.Context(), &musterv1.ListGroupsRequest{})
+		}
 		if err != nil {
 			return err
 		}

@@ -180,13 +180,20 @@ func rolloutStatusCommand(a *cmdline.App) *cobra.Command {
 		Long: `Show the steps and gates of the group's rollout, or how the last one ended. With an id from
 muster history it shows that rollout. With --watch it prints the progress until the rollout
 ends, and exits with 8 if it was reverted or aborted.`,
-		Example: "  muster rollout status -g edge\n  muster rollout status --watch\n  muster rollout status 42",
+		Example: "  muster rollout status -g edge\n  muster rollout status --watch\n  muster rollout status 42\n  muster rollout status --groups env=prod",
 		Args:    cobra.MaximumNArgs(1),
 	}
 	watch := cmd.Flags().BoolP("watch", "w", false, "follow the rollout until it ends")
 	a.GroupFlag(cmd)
+	var groups groupFlags
+	groups.add(a, cmd, "group")
 	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
+		if groups.several && len(args) > 0 {
+			return cmdline.Usagef("a rollout's id belongs to one group; select it with -g")
+		} else if groups.several {
+			return showRollouts(cmd.Context(), c, &groups, *watch)
+		}
 		resp, err := c.namedRollout(cmd.Context(), args)
 		if err != nil {
 			return err
@@ -247,20 +254,20 @@ func rolloutActionCommand(a *cmdline.App, action musterv1.RolloutAction, help st
 
 // followRollout prints the progress of a rollout until it ends, in whichever way. It gives up when outdated, which
 // may be nil, returns true.
-func (c *client) followRollout(ctx context.Context, id uint64, outdated func() bool) (*musterv1.GetRolloutResponse, error) {
+func (c *client) followRollout(ctx context.Context, id uint64, outdated func(*musterv1.GetRolloutResponse) bool) (*musterv1.GetRolloutResponse, error) {
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	said := ""
 	last, err := c.API.WaitRollout(ctx, c.Group, id, func(resp *musterv1.GetRolloutResponse) {
-		if outdated != nil && outdated() {
-			giveUp()
-		}
 		r, status := resp.GetRollout(), resp.GetProgress().GetStatus()
 		// Counts and times change with every poll; the words before them say what the step waits for.
 		line := fmt.Sprintf("Step %d of %d, %s: ", r.GetStep()+1, len(r.GetPlan().GetSteps()), cmdline.Plural(int(resp.GetProgress().GetCohort()), "data plane"))
 		if key := line + status[:strings.IndexAny(status+"0", "0123456789")]; status != "" && key != said {
 			c.App.Say("%s%s", line, status)
 			said = key
+		}
+		if outdated != nil && outdated(resp) {
+			giveUp()
 		}
 	})
 	if last.GetRollout().GetEndedRevision() != 0 {
@@ -439,8 +446,10 @@ func describeStep(r *musterv1.Rollout) string {
 	return who + " for " + cmdline.ExactDuration(step.GetHold().AsDuration())
 }
 
-func firstFew(names []string) string {
-	const few = 5
+func firstFew(names []string) string { return firstOf(names, 5) }
+
+// firstOf joins a few names, and counts the others.
+func firstOf(names []string, few int) string {
 	if len(names) > few {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:few], ", "), len(names)-few)
 	}

@@ -25,6 +25,7 @@ func waitCommand(a *cmdline.App) *cobra.Command {
 	var condition, revision string
 	var minimum uint32
 	var timeout time.Duration
+	var groups groupFlags
 	cmd := &cobra.Command{
 		Use:   "wait",
 		Short: "Wait until data planes have acknowledged a revision",
@@ -33,7 +34,8 @@ Exit code 7 means a timeout, or that all other data planes refuse the revision; 
 missing ones are listed. Offline data planes are counted, but not waited for. At least
 --min-data-planes must be connected, or the group's minimum if that is higher.`,
 		Example: `  muster wait --for acked=100% --revision 42 --timeout 30s
-  muster wait -g edge --for acked=95% --min-data-planes 10`,
+  muster wait -g edge --for acked=95% --min-data-planes 10
+  muster wait --groups env=prod`,
 		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
@@ -42,6 +44,7 @@ missing ones are listed. Offline data planes are counted, but not waited for. At
 	fl.Uint32Var(&minimum, "min-data-planes", 1, "data planes that must be connected")
 	fl.DurationVar(&timeout, "timeout", defaultWait, "how long to wait")
 	a.GroupFlag(cmd)
+	groups.add(a, cmd, "group", "revision")
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		percent, err := parseCondition(condition)
@@ -60,22 +63,31 @@ missing ones are listed. Offline data planes are counted, but not waited for. At
 		}
 		defer c.Close()
 		req := &musterv1.WaitRequest{Group: c.Group, Revision: n, AckedPercent: percent, MinDataPlanes: &minimum}
-		last, err := c.wait(cmd.Context(), req, timeout)
-		if last != nil {
-			err = errors.Join(err, a.Print(last, func(t *cmdline.Table) {
-				if last.GetDone() {
-					t.Text("group %s: %d of %s acknowledged %s", c.Group, last.GetAcked(), cmdline.Plural(int(last.GetConnected()), "data plane"), rev(last.GetRevision()))
-				}
-			}))
-			c.sayRefusing(last)
-			if last.GetDone() {
-				c.sayOffline(last)
-				c.sayRollout(cmd.Context())
-			}
+		if groups.several {
+			return waitForGroups(cmd.Context(), c, &groups, req, timeout)
 		}
-		return c.checkServed(cmd.Context(), last.GetRevision(), nil, err)
+		_, err = c.printWait(cmd.Context(), req, timeout)
+		return err
 	}
 	return cmd
+}
+
+// printWait waits, and prints the outcome.
+func (c *client) printWait(ctx context.Context, req *musterv1.WaitRequest, timeout time.Duration) (*musterv1.WaitResponse, error) {
+	last, err := c.wait(ctx, req, timeout)
+	if last != nil {
+		err = errors.Join(err, c.App.Print(last, func(t *cmdline.Table) {
+			if last.GetDone() {
+				t.Text("group %s: %d of %s acknowledged %s", c.Group, last.GetAcked(), cmdline.Plural(int(last.GetConnected()), "data plane"), rev(last.GetRevision()))
+			}
+		}))
+		c.sayRefusing(last)
+		if last.GetDone() {
+			c.sayOffline(last)
+			c.sayRollout(ctx)
+		}
+	}
+	return last, c.checkServed(ctx, last.GetRevision(), nil, err)
 }
 
 // parseCondition parses acked=95%.
@@ -136,37 +148,23 @@ func (c *client) notAcknowledged(ctx context.Context, last *musterv1.WaitRespons
 	return &cmdline.Failure{Err: errors.New(strings.Join(lines, "\n")), Code: cmdline.ExitTimeout, Try: "muster dp status -g " + cmdline.ShellQuote(c.Group)}
 }
 
-// waitFor waits for the revision of a transaction if --wait is set.
+// waitFor waits for the revision of a transaction if --wait is set. In a release it only records the result.
 func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.CommitResponse) error {
-	if w.dryRun {
+	if w.result = resp; w.dryRun {
 		return nil
 	}
-	// Without --wait the transaction is the result, so a failure here only leaves out a note.
 	id, err := c.rolloutOf(ctx, resp, w.wholeGroup)
 	w.staged = cmp.Or(id, w.staged)
-	if !w.wait {
+	switch {
+	case w.pass == commitPass, w.wait && err != nil:
+		return err
+	case !w.wait: // the transaction is the result, so a failure here only leaves out a note
 		if id != resp.GetRollout() {
 			c.App.Say("Rollout %d is not finished: only its cohort has the staged objects, and it may still be reverted.", id)
 		}
 		return nil
-	} else if err != nil {
-		return err
 	}
-	revision := resp.GetRevision()
-	if id != 0 {
-		ended, err := c.followRollout(ctx, id, w.outdated)
-		if err == nil {
-			err = c.outcome(ctx, ended.GetRollout())
-		}
-		if err != nil {
-			return err
-		}
-		revision = ended.GetRollout().GetEndedRevision()
-		c.App.Say("Rollout %d finished: %s.", id, ended.GetRollout().GetReason())
-	}
-	none := uint32(0)
-	last, err := c.wait(ctx, &musterv1.WaitRequest{Group: c.Group, Revision: revision, AckedPercent: 100, MinDataPlanes: &none}, w.timeout)
-	err = c.checkServed(ctx, resp.GetRevision(), resp.GetChanges(), err)
+	last, err := w.follow(ctx, c, resp, id)
 	switch {
 	case err != nil:
 		return err
@@ -179,6 +177,25 @@ func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.Comm
 	c.sayRefusing(last)
 	c.sayOffline(last)
 	return nil
+}
+
+// follow waits for the end of the rollout on which a transaction depends, unless id is 0, and then for all connected data planes.
+func (w *writeFlags) follow(ctx context.Context, c *client, resp *musterv1.CommitResponse, id uint64) (*musterv1.WaitResponse, error) {
+	revision := resp.GetRevision()
+	if id != 0 {
+		ended, err := c.followRollout(ctx, id, w.outdated)
+		if err == nil {
+			err = c.outcome(ctx, ended.GetRollout())
+		}
+		if err != nil {
+			return nil, err
+		}
+		revision = ended.GetRollout().GetEndedRevision()
+		c.App.Say("Rollout %d finished: %s.", id, ended.GetRollout().GetReason())
+	}
+	none := uint32(0)
+	last, err := c.wait(ctx, &musterv1.WaitRequest{Group: c.Group, Revision: revision, AckedPercent: 100, MinDataPlanes: &none}, w.timeout)
+	return last, c.checkServed(ctx, resp.GetRevision(), resp.GetChanges(), err)
 }
 
 // minimumOf returns how many data planes a wait requires. Older servers do not say.

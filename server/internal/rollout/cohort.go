@@ -33,7 +33,7 @@ func member(cohort []string, dp *musterv1.DataPlane) bool {
 func Start(id uint64, plan *musterv1.RolloutPlan, planes []*musterv1.DataPlane) ([]string, error) {
 	for _, step := range plan.GetSteps() {
 		if why := unmatched(step, planes); why != "" {
-			return nil, fmt.Errorf("%s in a rollout; see muster dp status, or apply the change with --now", why)
+			return nil, fmt.Errorf("%s in a rollout; see muster dp status, or apply the change with --rollout none", why)
 		}
 	}
 	return joining(id, plan.GetSteps()[0], nil, planes, drawn(nil)), nil

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -148,6 +149,57 @@ func (f Files) ReadFile(name string) ([]byte, error) {
 		return nil, fmt.Errorf("%s is larger than %d MiB", name, maxFile>>20)
 	}
 	return data, nil
+}
+
+// Texts are the contents of the files of some arguments, at one time.
+type Texts []argument
+
+// argument has the same *text as other arguments for a file that they name too.
+type argument struct {
+	name  string
+	files []*text
+}
+
+type text struct {
+	name string
+	data []byte
+}
+
+// errFilesChanged means that what was read may be a mix of two versions.
+var errFilesChanged = errors.New("the files changed while they were read; run the command again")
+
+// Load reads files, directories or stdin.
+func (f Files) Load(args []string) (Texts, error) {
+	if len(args) == 0 {
+		return nil, errors.New("no file: -f FILE, -f DIR or -f -")
+	}
+	state, err := f.stateOf(args)
+	if err != nil {
+		return nil, err
+	}
+	texts, byPath := make(Texts, len(args)), map[string]*text{}
+	for i, arg := range args {
+		names, err := f.Expand(arg)
+		if err != nil {
+			return nil, err
+		}
+		texts[i].name = arg
+		for _, name := range names {
+			path := f.realPath(name)
+			if byPath[path] == nil {
+				data, err := f.ReadFile(name)
+				if err != nil {
+					return nil, err
+				}
+				byPath[path] = &text{name, data}
+			}
+			texts[i].files = append(texts[i].files, byPath[path])
+		}
+	}
+	if now, err := f.stateOf(args); err != nil || now != state {
+		return nil, errFilesChanged
+	}
+	return texts, nil
 }
 
 // stateOf describes the regular files of arguments. It changes when one is added, removed or written,

@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,9 +12,6 @@ import (
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
 )
-
-// errFilesChanged means that what was read may be a mix of two versions.
-var errFilesChanged = errors.New("the files changed while they were read; run the command again")
 
 // Source holds the objects that files declare, with their places. The zero value declares none.
 type Source struct {
@@ -63,55 +59,45 @@ type Reader struct {
 // Read decodes and validates files, directories or stdin. It returns all problems of all files in an
 // [InvalidError], together with the source.
 func (r Reader) Read(args []string) (*Source, error) {
-	if len(args) == 0 {
-		return nil, errors.New("no file: -f FILE, -f DIR or -f -")
+	texts, err := r.Files.Load(args)
+	if err != nil {
+		return nil, err
 	}
+	return r.Decode(texts)
+}
+
+// Decode is Read for files that have been loaded. It does not change them, and may run concurrently.
+func (r Reader) Decode(texts Texts) (*Source, error) {
 	s := &Source{stored: r.Stored, compile: r.Compile, places: map[resource.Key]resource.Positions{}, texts: map[string][]byte{}}
 	r.Decoder.All, r.Validator.Masked = r.SkipInvalid, true
 	var problems resource.Problems
 	var files []*resource.File
 	readWhole := true
-	state, err := r.Files.stateOf(args)
-	if err != nil {
-		return nil, err
-	}
-	declared := map[string]bool{} // by resolved path: whether the file has a section
-	for _, arg := range args {
-		names, err := r.Files.Expand(arg)
-		if err != nil {
-			return nil, err
-		}
+	declared := map[*text]bool{} // whether the file has a section
+	for _, arg := range texts {
 		declares := false
-		for _, name := range names {
-			path := r.Files.realPath(name)
-			if has, again := declared[path]; again {
+		for _, text := range arg.files {
+			if has, again := declared[text]; again {
 				declares = declares || has
 				continue
 			}
-			data, err := r.Files.ReadFile(name)
-			if err != nil {
-				return nil, err
-			}
-			s.texts[name] = data
-			shown := name
-			if name == "-" {
+			s.texts[text.name] = text.data
+			shown := text.name
+			if shown == "-" {
 				shown = "stdin"
 			}
-			file, ps := r.Decoder.File(shown, data)
+			file, ps := r.Decoder.File(shown, text.data)
 			readWhole = readWhole && len(ps) == 0
 			if file != nil {
 				files, ps = append(files, file), append(ps, s.add(file)...)
 			}
 			problems = append(problems, ps...)
-			declared[path] = file == nil || !file.Blank
-			declares = declares || declared[path]
+			declared[text] = file == nil || !file.Blank
+			declares = declares || declared[text]
 		}
 		if !declares {
-			s.blank = append(s.blank, arg)
+			s.blank = append(s.blank, arg.name)
 		}
-	}
-	if now, err := r.Files.stateOf(args); err != nil || now != state {
-		return nil, errFilesChanged
 	}
 	invalid := s.resolveNames(r.Lookup) // first, because a name need not be a valid id
 	for _, file := range files {

@@ -32,10 +32,7 @@ type App struct {
 
 // GroupFlag adds --group to a command that works on one group.
 func (a *App) GroupFlag(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&a.Group, "group", "g", "", `group id or name (default: the context's, else "default")`)
-	_ = cmd.RegisterFlagCompletionFunc("group", func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-		return a.CompleteGroups(cmd, nil, typed)
-	})
+	a.GroupVar(cmd, &a.Group, "group", "g", `group id or name (default: the context's, else "default")`)
 }
 
 // OutputFlag adds --output to a command that prints data.

@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/musterhq/muster/cmd/muster/internal/apply"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/fanout"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// groupFiles returns the objects that a command's files declare for the group of a client. The caller may modify them.
+type groupFiles func(context.Context, *client) (*apply.Source, error)
+
+// readForGroups reads the files once, so that every group gets the same version. It also decodes them only once,
+// unless they have values or depend on what a group stores.
+func (f *fileFlags) readForGroups(a *cmdline.App, groups *groupFlags) (groupFiles, error) {
+	reader := f.reader(a)
+	texts, err := reader.Files.Load(f.names)
+	if err != nil {
+		return nil, err
+	}
+	if groups.valuesFile == "" && !f.skipInvalid {
+		probe, asked := reader, false
+		probe.Stored = func() []*musterv1.StoredResource { asked = true; return nil }
+		probe.Lookup = func([]resource.Key) ([]*musterv1.Resource, error) { asked = true; return nil, errors.ErrUnsupported }
+		if src, err := probe.Decode(texts); !asked {
+			return func(context.Context, *client) (*apply.Source, error) { return src.Clone(), nil }, err
+		}
+	}
+	return func(ctx context.Context, c *client) (_ *apply.Source, err error) {
+		r := reader
+		if r.Decoder.Env, err = groups.variables(c.Group, r.Decoder.Env); err != nil {
+			return nil, err
+		}
+		r.Lookup = func(keys []resource.Key) ([]*musterv1.Resource, error) { return c.lookUp(ctx, keys) }
+		r.Stored = sync.OnceValue(func() []*musterv1.StoredResource {
+			stored, _, _ := c.Digests(ctx, 0) // without them, the problems in the files are reported
+			return stored
+		})
+		return r.Decode(texts)
+	}, nil
+}
+
+// variables returns the variables of a group's files. env is nil without --env.
+func (f *groupFlags) variables(group string, env fanout.Lookup) (fanout.Lookup, error) {
+	if f.valuesFile == "" {
+		return env, nil
+	}
+	lookup, listed := f.values.Of(group, env)
+	if !listed {
+		return nil, &cmdline.UsageError{Err: fmt.Errorf("%s has no values for group %s", f.valuesFile, group), Try: fmt.Sprintf("add them, or `%s: {}` if it needs none", group)}
+	}
+	return lookup, nil
+}

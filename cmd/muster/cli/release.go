@@ -1,0 +1,280 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/fanout"
+	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// writePass says why the code for one group runs. In a release it neither asks nor waits: the release does.
+type writePass int
+
+const (
+	onlyPass    writePass = iota // the command has one group
+	dryRunPass                   // a release checks the group
+	comparePass                  // as dryRunPass, regardless of the group's rollout and plan
+	commitPass                   // a release changes the group
+)
+
+// groupWrite is a command's transaction in any one group.
+type groupWrite struct {
+	write *writeFlags
+	// run is the code for one group. It ends with w.waitFor.
+	run func(ctx context.Context, c *client, w *writeFlags) error
+	// confirms selects the changes that need a confirmation unless yes is set, and may be nil. verb says what they do.
+	confirms func(*musterv1.ResourceChange) bool
+	verb     string
+	yes      bool
+	// revokes is set if the command only deletes consumers and credentials.
+	revokes bool
+	// check is set for a command that names objects, which a group may lack. It fails if all groups have lacked one.
+	check func() error
+}
+
+// release is a write in several groups. It keeps no state between runs: a repeated command finds the groups that are
+// equal, and still follows their rollouts and waits for their data planes.
+type release struct {
+	*groupJob
+	groupWrite
+	// urgent makes all groups change at once. keepGoing is also set then.
+	urgent, keepGoing bool
+	calls             chan struct{} // bounds the writes of a large wave
+
+	mu sync.Mutex
+	// failure is the error that has stopped the release, and failedGroup its group.
+	failure     error
+	failedGroup string
+	// changed are the groups in which this run has made a revision, oldest first.
+	changed []*target
+	ended   int
+}
+
+// target is a group of a release.
+type target struct {
+	*groupRun
+	// preview and result are the responses to the dry run and to the transaction.
+	preview, result *musterv1.CommitResponse
+	// revisit is set if the release has left the group's rollout running, to look at it again at the end.
+	revisit bool
+}
+
+// releaseRounds is how often a release includes the groups that were created or relabelled while it ran.
+const releaseRounds = 3
+
+// runRelease makes a write in the selected groups, and prints a row for each.
+func runRelease(ctx context.Context, c *client, flags *groupFlags, command groupWrite) error {
+	if flags.undo {
+		if err := c.requireServer(ctx, level.Reverts, "--undo"); err != nil {
+			return err
+		}
+	}
+	job, err := newGroupJob(ctx, c, flags)
+	if err != nil {
+		return err
+	}
+	r := &release{groupJob: job, groupWrite: command, calls: make(chan struct{}, parallelCalls)}
+	r.urgent = (command.revokes || command.write.rollout == "none") && len(flags.waves) == 0 && !flags.undo
+	r.keepGoing = r.urgent || flags.keepGoing
+	for round, runs := 1, job.runs; len(runs) > 0; round++ {
+		err = r.round(ctx, each(runs, func(g *groupRun) *target { return &target{groupRun: g} }))
+		if err != nil && round == 1 {
+			return err // not confirmed
+		}
+		if err != nil || r.failure != nil || ctx.Err() != nil || command.write.dryRun || len(flags.selector.Names) > 0 {
+			break
+		}
+		if runs, err = job.addGroups(ctx); len(runs) > 0 {
+			r.App.Say("Also selected since the start: %s.", firstFew(each(runs, func(g *groupRun) string { return g.row.Group })))
+		}
+		if len(runs) > 0 && round == releaseRounds {
+			err = &cmdline.Failure{Err: errors.New("new groups keep appearing"), Code: cmdline.ExitConflict, Try: "the same command again"}
+			break
+		}
+	}
+	if r.failure != nil && flags.undo && ctx.Err() == nil {
+		r.undo(ctx)
+	}
+	if err == nil && command.check != nil && !slices.ContainsFunc(job.runs, func(g *groupRun) bool { return !g.row.OK }) {
+		err = command.check()
+	}
+	if finished := job.finish(ctx, cmp.Or(r.failure, err), job.fillRows); err == nil || ctx.Err() != nil {
+		return finished
+	}
+	return err
+}
+
+// round checks, confirms and changes some groups. It returns an error only if the changes are not confirmed.
+func (r *release) round(ctx context.Context, targets []*target) error {
+	if !r.urgent || r.confirms != nil || r.write.dryRun {
+		inParallel(ctx, parallelCalls, targets, func(t *target) { r.dryRun(ctx, t) })
+		if r.write.dryRun || ctx.Err() != nil {
+			return nil
+		}
+		if r.failure != nil {
+			r.App.Say("The dry run has failed in group %s, so the groups are not changed. --keep-going changes those that pass.", r.failedGroup)
+			return nil
+		}
+		targets = slices.DeleteFunc(targets, func(t *target) bool { return t.err != nil })
+		if err := r.confirm(targets); err != nil {
+			return err
+		}
+	}
+	if r.urgent { // no write may queue behind a wait
+		inParallel(ctx, parallelCalls, targets, func(t *target) { r.commit(ctx, t) })
+		inParallel(ctx, parallelWaits, targets, func(t *target) { r.settle(ctx, t, 0) })
+		return nil
+	}
+	patience := longestHolds
+	if len(r.flags.waves) == 0 { // the user has not asked for a pace, so a slow plan must not delay the others
+		patience = r.write.timeout
+	}
+	waves := fanout.Waves(targets, r.flags.waves, func(t *target) bool { return fanout.Offline(t.group) })
+	for i, wave := range waves {
+		if r.stopped() || ctx.Err() != nil {
+			break
+		}
+		r.App.Say("Wave %d of %d: %s", i+1, len(waves), firstFew(each(wave, func(t *target) string { return t.row.Group })))
+		inParallel(ctx, parallelWaits, wave, func(t *target) {
+			r.commit(ctx, t)
+			r.settle(ctx, t, patience)
+		})
+	}
+	left := slices.DeleteFunc(targets, func(t *target) bool { return !t.revisit })
+	inParallel(ctx, parallelWaits, left, func(t *target) { r.settle(ctx, t, longestHolds) })
+	return nil
+}
+
+// attempt runs the code for one group, and returns the flags in which that code has left its result.
+func (r *release) attempt(ctx context.Context, t *target, pass writePass) (*writeFlags, error) {
+	r.calls <- struct{}{}
+	defer func() { <-r.calls }()
+	w := *r.write
+	w.pass, w.dryRun, w.wait = pass, pass != commitPass, false
+	if t.group.GetTemplate() != "" { // it never has data planes
+		w.rollout = "none"
+	}
+	t.stdout.Reset()
+	return &w, r.run(ctx, t.client, &w)
+}
+
+// dryRun checks a group. A refusal by a rollout is final only if the release would neither wait for that rollout nor
+// continue without the group: otherwise the real transaction is still sent, and commits its urgent part.
+func (r *release) dryRun(ctx context.Context, t *target) {
+	w, err := r.attempt(ctx, t, dryRunPass)
+	if blocked, ok := errors.AsType[blockedError](err); ok && !r.write.dryRun && (r.keepGoing || r.write.wait && blocked.rollout != 0 || t.refusedAsOffline(err)) {
+		w, err = r.attempt(ctx, t, comparePass)
+	}
+	if t.preview = w.result; err != nil {
+		r.fail(ctx, t, err)
+	} else if r.write.dryRun {
+		t.row.Revision = t.preview.GetRevision()
+		t.succeed("checked", summary(t.preview.GetChanges()))
+	} else {
+		t.stdout.Reset() // a group that is skipped has no output
+	}
+}
+
+// refusedAsOffline reports whether the group's plan refuses a change for lack of data planes. That says nothing about the change.
+func (t *target) refusedAsOffline(err error) bool {
+	blocked, ok := errors.AsType[blockedError](err)
+	return ok && blocked.rollout == 0 && fanout.Offline(t.group)
+}
+
+// confirm lists the changes that need a confirmation, and asks once.
+func (r *release) confirm(targets []*target) error {
+	if r.confirms == nil {
+		return nil
+	}
+	objects, groups := 0, 0
+	for _, t := range targets {
+		if !r.yes { // the transaction must not touch an object that has changed since
+			t.base = &t.preview.Revision
+		}
+		var names []string
+		called := display.Changes(t.preview.GetChanges())
+		for _, change := range t.preview.GetChanges() {
+			if r.confirms(change) {
+				names = append(names, called.Of(resource.KeyFromProto(change.GetKey())))
+			}
+		}
+		if len(names) > 0 {
+			objects, groups = objects+len(names), groups+1
+			t.App.Say("will %s %s", r.verb, firstOf(names, 20))
+		}
+	}
+	action := fmt.Sprintf("%s %s in %s", r.verb, cmdline.Plural(objects, "resource"), cmdline.Plural(groups, "group"))
+	return r.App.Confirm(r.yes || groups == 0, action, cmdline.Plural(groups, "group"), "the same command with")
+}
+
+// commit sends the transaction of a group. Afterwards t.result is nil unless it has succeeded.
+func (r *release) commit(ctx context.Context, t *target) {
+	for !r.stopped() {
+		w, err := r.attempt(ctx, t, commitPass)
+		if blocked, _ := errors.AsType[blockedError](err); blocked.rollout != 0 && r.write.wait && !r.keepGoing {
+			t.App.Say("Waiting for rollout %d to end, because the change must be staged after it.", blocked.rollout)
+			if _, err = t.followRollout(ctx, blocked.rollout, func(*musterv1.GetRolloutResponse) bool { return r.stopped() }); err == nil || r.stopped() {
+				continue
+			}
+		}
+		if w.result != nil {
+			t.row.Revision, t.row.Rollout = w.result.GetRevision(), w.staged
+			r.noteChange(t, w.result)
+		}
+		if err != nil {
+			r.fail(ctx, t, err)
+		} else {
+			t.result = w.result
+			t.row.Result, t.row.Detail = "committed", "not acknowledged yet; run the command again to continue"
+		}
+		return
+	}
+}
+
+// stopped reports whether a group has failed, and the release must not change others.
+func (r *release) stopped() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.failure != nil
+}
+
+// fail ends a group with an error, and stops the release unless it keeps going.
+func (r *release) fail(ctx context.Context, t *target, err error) {
+	result, offline := "failed", t.refusedAsOffline(err)
+	code, _ := cmdline.Classify(err)
+	switch blocked, _ := errors.AsType[blockedError](err); {
+	case blocked.rollout != 0:
+		why, _, _ := strings.Cut(blocked.Error(), "; ") // its advice is for one group
+		result, err = "waiting", &cmdline.Failure{Err: errors.New(why), Code: code, Try: fmt.Sprintf("muster rollout status %d -g %s, and this command again when it has ended", blocked.rollout, t.row.Group)}
+	case code == cmdline.ExitReverted:
+		result = "reverted"
+	case code == cmdline.ExitInvalid || code == cmdline.ExitConflict || code == cmdline.ExitDenied:
+		result = "refused"
+	}
+	r.mu.Lock()
+	if r.failure == nil && !r.keepGoing && !offline && ctx.Err() == nil {
+		r.failure, r.failedGroup = err, t.row.Group
+	}
+	r.mu.Unlock()
+	t.fail(ctx, result, err)
+	r.sayEnded(t)
+}
+
+// sayEnded prints the progress.
+func (r *release) sayEnded(t *target) {
+	r.mu.Lock()
+	r.ended++
+	ended := r.ended
+	r.mu.Unlock()
+	t.App.Say("%s (%d of %d)", t.row.Result, ended, len(r.runs))
+}
