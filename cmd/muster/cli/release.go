@@ -219,7 +219,7 @@ func (r *release) confirm(targets []*target) error {
 
 // commit sends the transaction of a group. Afterwards t.result is nil unless it has succeeded.
 func (r *release) commit(ctx context.Context, t *target) {
-	for !r.stopped() {
+	for confirmed := t.base; !r.stopped(); t.base = confirmed {
 		w, err := r.attempt(ctx, t, commitPass)
 		if blocked, _ := errors.AsType[blockedError](err); blocked.rollout != 0 && r.write.wait && !r.keepGoing {
 			t.App.Say("Waiting for rollout %d to end, because the change must be staged after it.", blocked.rollout)

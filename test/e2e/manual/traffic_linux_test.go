@@ -23,6 +23,7 @@ func trafficPages() []page {
 		{"docs/change/rollouts.md", func(s *shell) { startDevWith(s, "2") }, nil},
 		{"docs/change/rollbacks.md", withDev, nil},
 		{"docs/change/promotion.md", withStagingAndProduction, nil},
+		{"docs/change/many-groups.md", withDev, []rule{{match: "muster group apply", until: startRegions}}},
 		{"docs/change/notifications.md", withDev, []rule{{match: "curl", poll: true}}},
 		{"docs/moving/from-apisix.md", withDev, nil},
 		{"docs/moving/apisix-controller.md", withDev, []rule{{match: "kubectl", skip: "needs Kubernetes with APISIX's controller; server/internal/apisixapi replays its requests"}}},
@@ -62,6 +63,12 @@ func withDevAndOpenSSL(s *shell) {
 	}
 	withDev(s)
 }
+
+// startRegions starts a gateway in each group of the page on many groups, and gives two of them a consumer.
+const startRegions = `for g in eu us ap acme; do
+	muster gateway -g $g --node-id $g --cache-dir cache-$g --servers 127.0.0.1:7943 --insecure --http-addr 127.0.0.1:0 --https-addr= --status-addr= > $g.log 2>&1 &
+done
+echo 'consumers: [{username: mallory}]' | muster apply - --groups eu,us && muster wait -A --timeout 100s`
 
 // withStagingAndProduction adds two groups whose shops differ in a limit.
 func withStagingAndProduction(s *shell) {
