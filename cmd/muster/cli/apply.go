@@ -14,6 +14,7 @@ func applyCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	var w writeFlags
 	var part scopeFlags
+	var groups groupFlags
 	cmd := &cobra.Command{
 		Use:   "apply FILE|DIR|- ...",
 		Short: "Create and update what files declare; never deletes",
@@ -29,6 +30,7 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 		Example: `  muster apply shop.yaml
   muster apply config/ -g edge -m "release 12" --wait
   muster apply shop.yaml --rollout 5%:2m,100% --wait
+  muster apply ban.yaml --owner platform -A --rollout none
   cat shop.yaml | muster apply - --dry-run
   muster apply apisix.yaml --skip-invalid -o json | jq .skipped`,
 		Args: cobra.ArbitraryArgs,
@@ -39,12 +41,20 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 	part.add(a, cmd)
 	cmd.Flags().BoolVar(&files.skipInvalid, "skip-invalid", false, "apply the valid resources, close the invalid routes, and list the problems")
 	a.GroupFlag(cmd)
+	groups.addRelease(a, cmd, "group")
+	groups.addValues(cmd)
 	a.OutputFlag(cmd)
+	write := func(ctx context.Context, c *client, w *writeFlags, src *apply.Source) error {
+		return c.applyFiles(ctx, src, &part, w, files.skipInvalid)
+	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := part.parse(a); err != nil {
 			return err
 		}
 		files.names = append(files.names, args...)
+		if groups.several {
+			return files.release(cmd.Context(), a, &groups, groupWrite{write: &w}, write)
+		}
 		src, err := files.readForGroup(cmd.Context(), a)
 		if err != nil {
 			return err
@@ -54,30 +64,35 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 			return err
 		}
 		defer c.Close()
-		opts := apply.Options{Request: w.request(), CheckBase: func(seen uint64) error { return w.checkBase(cmd.Context(), c, seen) }}
-		commit := (*apply.Source).Apply
-		if files.skipInvalid {
-			commit = (*apply.Source).ApplyValid
-		}
-		var done *apply.Result
-		if err := w.retrying(cmd.Context(), c, func() (err error) {
-			src := w.forAttempt(src)
-			if err = part.Restrict(cmd.Context(), c, src, false); err == nil {
-				done, err = commit(src, cmd.Context(), c, opts)
-			}
-			return err
-		}); err != nil {
-			return err
-		}
-		if files.skipInvalid {
-			return c.printValid(cmd.Context(), done, &w)
-		}
-		if err := printChanges(a, c.Group, done.Response, done.Names, w.dryRun); err != nil {
-			return err
-		}
-		return w.waitFor(cmd.Context(), c, done.Response)
+		return write(cmd.Context(), c, &w, src)
 	}
 	return cmd
+}
+
+// applyFiles commits the objects of the files, which it does not modify, and prints the result.
+func (c *client) applyFiles(ctx context.Context, files *apply.Source, part *scopeFlags, w *writeFlags, skipInvalid bool) error {
+	opts := apply.Options{Request: w.request(), CheckBase: func(seen uint64) error { return w.checkBase(ctx, c, seen) }}
+	commit := (*apply.Source).Apply
+	if skipInvalid {
+		commit = (*apply.Source).ApplyValid
+	}
+	var done *apply.Result
+	if err := w.retrying(ctx, c, func() (err error) {
+		src := files.Clone()
+		if err = part.Restrict(ctx, c, src, false); err == nil {
+			done, err = commit(src, ctx, c, opts)
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	if skipInvalid {
+		return c.printValid(ctx, done, w)
+	}
+	if err := printChanges(c.App, c.Group, done.Response, done.Names, w.dryRun); err != nil {
+		return err
+	}
+	return w.waitFor(ctx, c, done.Response)
 }
 
 // printValid ends apply --skip-invalid. It prints what was done, what was closed and what was left out.

@@ -84,7 +84,7 @@ func (w *writeFlags) retrying(ctx context.Context, c *client, attempt func() err
 // deletes. Otherwise it makes no change that the comparison at c.base did not have.
 func (c *client) checkUntouched(ctx context.Context, req *musterv1.CommitRequest) error {
 	compared := req.GetExpectedRevision()
-	if c.base == nil || *c.base == compared {
+	if c.base == nil || req.ExpectedRevision == nil || *c.base == compared {
 		return nil
 	}
 	deletes := map[resource.Key]bool{} // has every object of the transaction

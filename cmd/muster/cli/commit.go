@@ -25,6 +25,12 @@ import (
 // Transact sends one transaction. Problems are reported with their places in src, which may be nil.
 func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, src *apply.Source) (*musterv1.CommitResponse, error) {
 	req.Group, req.Owner, req.Lint, req.WholePriorities = c.Group, c.App.Owner, true, true
+	if err := c.checkUntouched(ctx, req); err != nil {
+		return nil, err
+	}
+	if !req.GetDryRun() {
+		c.base = req.ExpectedRevision
+	}
 	var aborted *musterv1.Rollout
 	if req.GetNow() && !req.GetDryRun() {
 		aborted, _ = c.RunningRollout(ctx) // only for the message
@@ -76,18 +82,25 @@ func (c *client) conflict(ctx context.Context, err error, expected *uint64) erro
 	if status.Code(err) != codes.Aborted || expected == nil {
 		return err
 	}
-	lines := []string{fmt.Sprintf("group %s is no longer at %s; nothing was changed", c.Group, rev(*expected))}
+	failure := c.newerRevisions(ctx, *expected)
+	failure.Err = overtakenError{failure.Err}
+	return failure
+}
+
+// newerRevisions returns the error for a transaction that is based on an outdated revision.
+func (c *client) newerRevisions(ctx context.Context, expected uint64) *cmdline.Failure {
+	lines := []string{fmt.Sprintf("group %s is no longer at %s; nothing was changed", c.Group, rev(expected))}
 	if resp, lerr := c.ListRevisions(ctx, &musterv1.ListRevisionsRequest{Group: c.Group, Limit: 10}); lerr == nil {
 		for _, r := range resp.GetRevisions() {
-			if r.GetRevision() > *expected {
+			if r.GetRevision() > expected {
 				lines = append(lines, "  "+revisionLine(c.App.Env, r))
 			}
 		}
 	}
 	return &cmdline.Failure{
-		Err:  overtakenError{errors.New(strings.Join(lines, "\n"))},
+		Err:  errors.New(strings.Join(lines, "\n")),
 		Code: cmdline.ExitConflict,
-		Try:  "muster diff " + rev(*expected) + " -g " + cmdline.ShellQuote(c.Group) + " to see what changed, then retry",
+		Try:  "muster diff " + rev(expected) + " -g " + cmdline.ShellQuote(c.Group) + " to see what changed, then retry",
 	}
 }
 
@@ -192,11 +205,14 @@ type writeFlags struct {
 	// staged is the last rollout on which a transaction depended, or 0. waitFor sets it.
 	staged uint64
 	// outdated, if set, reports whether to stop following that rollout, because the command has a newer change.
-	outdated func() bool
+	outdated func(*musterv1.GetRolloutResponse) bool
+	pass     writePass
+	// result is the response to the last transaction. waitFor sets it.
+	result *musterv1.CommitResponse
 }
 
 func (w *writeFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&w.expected, "expected-revision", "", "refuse unless the group is at this revision (default: the one at the start of the command)")
+	cmd.Flags().StringVar(&w.expected, "expected-revision", "", "refuse unless the group is at this revision (default: refuse only if another write has changed the difference)")
 	w.addWithoutBase(cmd)
 }
 
@@ -232,7 +248,7 @@ func (w *writeFlags) rolloutFlags() string {
 
 // request returns a transaction without changes.
 func (w *writeFlags) request() *musterv1.CommitRequest {
-	return &musterv1.CommitRequest{DryRun: w.dryRun, Message: w.message, Rollout: w.rollout, Now: w.now}
+	return &musterv1.CommitRequest{DryRun: w.dryRun, CompareOnly: w.pass == comparePass, Message: w.message, Rollout: w.rollout, Now: w.now}
 }
 
 // base returns the revision on which the transaction is based.

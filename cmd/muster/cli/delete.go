@@ -5,21 +5,25 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
 
 func deleteCommand(a *cmdline.App) *cobra.Command {
 	var yes bool
 	var w writeFlags
+	var groups groupFlags
 	cmd := &cobra.Command{
 		Use:   "delete KIND ID | KIND/ID ...",
 		Short: "Delete resources of a group, as one transaction",
@@ -28,7 +32,8 @@ routes, deleting a consumer its credentials. The command lists what it will dele
 for confirmation.`,
 		Example: `  muster delete route orders
   muster delete route/orders service/shop -g edge --yes
-  muster delete service/shop --dry-run`,
+  muster delete service/shop --dry-run
+  muster delete consumer/acme -A`,
 		ValidArgsFunction: completeResources(a),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -42,6 +47,7 @@ for confirmation.`,
 	w.addRollout(cmd, true)
 	a.OwnerFlag(cmd, "owner of the objects")
 	a.GroupFlag(cmd)
+	groups.addRelease(a, cmd, "group")
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx := cmd.Context()
@@ -54,26 +60,77 @@ for confirmation.`,
 			return err
 		}
 		defer c.Close()
-		return w.retrying(ctx, c, func() error { return c.deleteObjects(ctx, keys, args, yes, &w) })
+		d := &deletion{keys: keys, args: args, yes: yes, found: make([]atomic.Bool, len(keys))}
+		if !groups.several {
+			return d.run(ctx, c, &w)
+		}
+		revokes := !slices.ContainsFunc(keys, func(key resource.Key) bool { return !state.NeverStaged(key.Kind) })
+		return runRelease(ctx, c, &groups, groupWrite{write: &w, run: d.run, confirms: isDeletion, verb: "delete", yes: yes, revokes: revokes, check: d.checkFound})
 	}
 	return cmd
 }
 
-// deleteObjects deletes the objects that args name, after a confirmation unless yes is set.
-func (c *client) deleteObjects(ctx context.Context, keys []resource.Key, args []string, yes bool, w *writeFlags) error {
-	changes := make([]*musterv1.Change, len(keys))
-	for i, key := range keys {
+// deletion is one use of the delete command.
+type deletion struct {
+	// keys have the ids or names of args.
+	keys []resource.Key
+	args []string
+	yes  bool
+	// found says for each key whether some group has had the object.
+	found []atomic.Bool
+}
+
+func isDeletion(change *musterv1.ResourceChange) bool {
+	return change.GetResult() == musterv1.ChangeResult_CHANGE_RESULT_DELETED
+}
+
+// checkFound returns an error if no group has had one of the objects.
+func (d *deletion) checkFound() error {
+	for i, key := range d.keys {
+		if !d.found[i].Load() {
+			return inNoGroup(key)
+		}
+	}
+	return nil
+}
+
+// resolve returns the deletions in a group. In a release the group may lack objects, and staged has those of them that its
+// running rollout deletes.
+func (d *deletion) resolve(ctx context.Context, c *client, w *writeFlags) (changes []*musterv1.Change, staged []*musterv1.ResourceChange, _ error) {
+	for i, key := range d.keys {
 		found, err := c.find(ctx, key, 0, false)
-		if w.now && status.Code(err) == codes.NotFound {
+		missing := status.Code(err) == codes.NotFound
+		if missing && (w.now || w.pass != onlyPass) {
 			found, err = c.findStable(ctx, key, err)
 		}
-		if err != nil {
-			return c.noResource(err, key)
+		if missing && err != nil && w.pass != onlyPass {
+			continue
+		} else if err != nil {
+			return nil, nil, c.noResource(err, key)
 		}
-		if resource.KeyOf(found.GetResource()) == key {
+		d.found[i].Store(true)
+		stored := resource.KeyOf(found.GetResource())
+		if missing && !w.now {
+			staged = append(staged, &musterv1.ResourceChange{Key: stored.Proto(), Result: musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED})
+			continue
+		}
+		if stored == key && w.pass != commitPass {
 			c.warnOfNamesakes(ctx, key)
 		}
-		changes[i] = &musterv1.Change{Action: &musterv1.Change_Delete{Delete: resource.KeyOf(found.GetResource()).Proto()}}
+		changes = append(changes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: stored.Proto()}})
+	}
+	return changes, staged, nil
+}
+
+// run deletes the objects of one group, after a confirmation unless yes is set.
+func (d *deletion) run(ctx context.Context, c *client, w *writeFlags) error {
+	return w.retrying(ctx, c, func() error { return d.attempt(ctx, c, w) })
+}
+
+func (d *deletion) attempt(ctx context.Context, c *client, w *writeFlags) error {
+	changes, staged, err := d.resolve(ctx, c, w)
+	if err != nil {
+		return err
 	}
 	seen, err := c.revisionOf(ctx)
 	if err != nil {
@@ -83,38 +140,49 @@ func (c *client) deleteObjects(ctx context.Context, keys []resource.Key, args []
 	if err != nil {
 		return err
 	}
-	// A dry run lists the cascaded deletions.
-	preview, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, DryRun: true, CompareOnly: !w.dryRun, Rollout: w.rollout, Now: w.now}, nil)
+	req := w.request()
+	req.Changes, req.ExpectedRevision = changes, expected
+	var called display.Namer
+	if !w.dryRun && w.asks(c) {
+		if called, err = d.confirm(ctx, c, w, req); err != nil {
+			return err
+		}
+	}
+	resp := &musterv1.CommitResponse{Revision: seen}
+	if len(changes) > 0 {
+		if resp, err = c.Transact(ctx, req, nil); err != nil {
+			return c.explainTransaction(ctx, &apply.Source{}, err, changes)
+		}
+	}
+	resp.Changes = append(resp.Changes, staged...)
+	if err := printChanges(c.App, c.Group, resp, called, w.dryRun); err != nil {
+		return err
+	}
+	return w.waitFor(ctx, c, resp)
+}
+
+// confirm lists what a request deletes, with its cascades, and asks for confirmation. It returns the names of those objects.
+func (d *deletion) confirm(ctx context.Context, c *client, w *writeFlags, req *musterv1.CommitRequest) (display.Namer, error) {
+	req = proto.CloneOf(req)
+	req.DryRun, req.CompareOnly = true, true
+	preview, err := c.Transact(ctx, req, nil)
 	if err != nil {
-		return c.explainTransaction(ctx, &apply.Source{}, err, changes)
+		return nil, c.explainTransaction(ctx, &apply.Source{}, err, req.GetChanges())
 	}
 	called := display.Changes(preview.GetChanges())
-	if w.dryRun {
-		return printChanges(c.App, c.Group, preview, called, true)
-	}
 	gone := 0
 	for _, ch := range preview.GetChanges() {
-		if ch.GetResult() == musterv1.ChangeResult_CHANGE_RESULT_DELETED {
+		if isDeletion(ch) {
 			c.App.Say("  %s", called.Of(resource.KeyFromProto(ch.GetKey())))
 			gone++
 		}
 	}
 	try := "muster delete"
-	for _, arg := range args {
+	for _, arg := range d.args {
 		try += " " + cmdline.ShellQuote(arg)
 	}
 	action := fmt.Sprintf("delete %s from group %s", cmdline.Plural(gone, "resource"), c.Group)
-	if err := c.App.Confirm(yes, action, c.Group, try+" -g "+cmdline.ShellQuote(c.Group)+c.App.OwnerArgs()+w.rolloutFlags()); err != nil {
-		return err
-	}
-	resp, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, Message: w.message, Rollout: w.rollout, Now: w.now}, nil)
-	if err != nil {
-		return c.explainTransaction(ctx, &apply.Source{}, err, changes)
-	}
-	if err := printChanges(c.App, c.Group, resp, called, false); err != nil {
-		return err
-	}
-	return w.waitFor(ctx, c, resp)
+	return called, c.App.Confirm(d.yes, action, c.Group, try+" -g "+cmdline.ShellQuote(c.Group)+c.App.OwnerArgs()+w.rolloutFlags())
 }
 
 // findStable finds an object that the running rollout deletes, and that the other data planes still serve. If

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -20,6 +22,7 @@ func diffCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	var del, exitZero bool
 	var part scopeFlags
+	var groups groupFlags
 	cmd := &cobra.Command{
 		Use:   "diff FILE|DIR|- ... | diff rN [rM]",
 		Short: "Show what apply would change, or what changed between revisions",
@@ -32,6 +35,7 @@ difference gives 0 too, so that a CI job fails only on errors.`,
 		Example: `  muster diff shop.yaml
   muster diff --delete config/ -g edge
   muster diff --delete team-a/ -g edge --selector team=a
+  muster diff --delete shop/ --owner shop --groups env=prod --values regions.yaml
   muster diff r41 r42 -g edge`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: completeDiff(a),
@@ -41,6 +45,8 @@ difference gives 0 too, so that a CI job fails only on errors.`,
 	cmd.Flags().BoolVar(&exitZero, "exit-zero", false, "exit with 0 instead of 1 if there are differences")
 	part.add(a, cmd)
 	a.GroupFlag(cmd)
+	groups.add(a, cmd, "group")
+	groups.addValues(cmd)
 	a.OutputFlag(cmd)
 	compare := func(args []string) error {
 		revisions := len(args) > 0 && revisionArg.MatchString(args[0])
@@ -49,6 +55,8 @@ difference gives 0 too, so that a CI job fails only on errors.`,
 			return cmdline.Usagef("give either files or revisions")
 		case revisions && (len(part.selector)+len(part.kindNames) > 0 || part.TakeOver):
 			return cmdline.Usagef("--selector, --kind and --take-over apply to files, not to revisions")
+		case revisions && groups.several:
+			return cmdline.Usagef("revisions belong to one group; select it with -g")
 		case revisions && len(args) > 2:
 			return cmdline.Usagef("unexpected argument %q", args[2])
 		case revisions:
@@ -58,6 +66,11 @@ difference gives 0 too, so that a CI job fails only on errors.`,
 			return err
 		}
 		files.names = append(files.names, args...)
+		if groups.several {
+			return connected(a, func(_ *cobra.Command, _ []string, c *client) error {
+				return diffGroups(cmd.Context(), c, &groups, &files, &part, del)
+			})(cmd, args)
+		}
 		return diffFiles(a, cmd, &files, &part, del)
 	}
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
@@ -119,31 +132,36 @@ func diffFiles(a *cmdline.App, cmd *cobra.Command, files *fileFlags, part *scope
 		return err
 	}
 	defer c.Close()
-	ctx := cmd.Context()
-	if err := part.Restrict(ctx, c, src, del); err != nil {
-		return err
-	}
-	d, err := src.Compare(ctx, c, del)
-	if err != nil {
-		return err
-	}
-	seen := d.Revision
-	resp, err := d.Commit(ctx, c, &musterv1.CommitRequest{DryRun: true, CompareOnly: true})
-	if err != nil {
-		return err
-	}
-	err = a.Print(resp, func(t *cmdline.Table) {
-		printDiff(t, resp.GetChanges(), d.Names.Or(c.namer(ctx, c.Group)))
-		t.Text("%s in group %s at %s", summary(resp.GetChanges()), c.Group, rev(seen))
-	})
+	resp, err := c.printDifference(cmd.Context(), src, part, del)
 	if err = different(err, resp.GetChanges()); errors.Is(err, cmdline.ErrDifferent) {
 		verb := "apply"
 		if del {
 			verb = "sync"
 		}
-		a.Say("To make exactly this change:\n  muster %s %s -g %s --expected-revision %d", verb, files.repeat(part), cmdline.ShellQuote(c.Group), seen)
+		a.Say("To make exactly this change:\n  muster %s %s -g %s --expected-revision %d", verb, files.repeat(part), cmdline.ShellQuote(c.Group), resp.GetRevision())
 	}
 	return err
+}
+
+// printDifference prints what apply would change, or with del what sync would. It does not modify the files.
+func (c *client) printDifference(ctx context.Context, files *apply.Source, part *scopeFlags, del bool) (resp *musterv1.CommitResponse, err error) {
+	var d *apply.Difference
+	if err := new(writeFlags).retrying(ctx, c, func() error {
+		src := files.Clone()
+		if err := part.Restrict(ctx, c, src, del); err != nil {
+			return err
+		}
+		if d, err = src.Compare(ctx, c, del); err == nil {
+			resp, err = d.Commit(ctx, c, &musterv1.CommitRequest{DryRun: true, CompareOnly: true})
+		}
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	return resp, c.App.Print(resp, func(t *cmdline.Table) {
+		printDiff(t, resp.GetChanges(), d.Names.Or(c.namer(ctx, c.Group)))
+		t.Text("%s in group %s at %s", summary(resp.GetChanges()), c.Group, rev(d.Revision))
+	})
 }
 
 // different returns [cmdline.ErrDifferent] if anything would change.

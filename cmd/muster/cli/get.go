@@ -22,6 +22,7 @@ func getCommand(a *cmdline.App) *cobra.Command {
 	var revision, search string
 	var part scopeFlags
 	var reveal bool
+	var groups groupFlags
 	cmd := &cobra.Command{
 		Use:   "get [KIND [ID] | KIND/ID]",
 		Short: "Show resources of a group",
@@ -32,6 +33,7 @@ is sorted by name, JSON and YAML by id. Secrets are shown as *** unless you ask 
   muster get routes --selector team=a
   muster get --search "shop.example.com key-auth"
   muster get service shop -o yaml
+  muster get service/shop -A
   muster get route/orders --revision r41`,
 		Args:              cobra.MaximumNArgs(2),
 		ValidArgsFunction: completeResources(a),
@@ -42,6 +44,7 @@ is sorted by name, JSON and YAML by id. Secrets are shown as *** unless you ask 
 	cmd.Flags().StringVar(&search, "search", "", "list only objects that have each of these words in their id, name, description, hosts, paths, nodes, plugin names or labels; a route also has those of its service")
 	a.OwnerFlag(cmd, "list only the objects of this owner")
 	a.GroupFlag(cmd)
+	groups.add(a, cmd, "group", "revision")
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var at uint64
@@ -65,6 +68,11 @@ is sorted by name, JSON and YAML by id. Secrets are shown as *** unless you ask 
 			return err
 		} else if one && filtered {
 			return cmdline.Usagef("--selector, --owner and --search filter a list: name a kind or nothing, not %s", key)
+		} else if one && groups.several {
+			return getInGroups(cmd.Context(), c, &groups, key, func(c *client) ([]*musterv1.StoredResource, error) {
+				found, err := c.find(cmd.Context(), key, 0, reveal)
+				return []*musterv1.StoredResource{found}, err
+			})
 		} else if one {
 			return getOne(cmd.Context(), a, c, key, at, reveal)
 		}
@@ -77,14 +85,20 @@ is sorted by name, JSON and YAML by id. Secrets are shown as *** unless you ask 
 				return err
 			}
 		}
-		stored, _, err := c.pages(cmd.Context(), &musterv1.ListResourcesRequest{
-			Group: c.Group, Settings: true, Kinds: kinds, Revision: at, PageSize: listPage, RevealSecrets: reveal, Search: search,
-			Summaries: at == 0 && a.Output == "table",
-		})
+		list := func(c *client) ([]*musterv1.StoredResource, error) {
+			stored, _, err := c.pages(cmd.Context(), &musterv1.ListResourcesRequest{
+				Group: c.Group, Settings: true, Kinds: kinds, Revision: at, PageSize: listPage, RevealSecrets: reveal, Search: search,
+				Summaries: at == 0 && a.Output == "table",
+			})
+			return slices.DeleteFunc(stored, func(sr *musterv1.StoredResource) bool { return !part.Owns(sr.GetResource()) }), err
+		}
+		if groups.several {
+			return getInGroups(cmd.Context(), c, &groups, resource.Key{}, list)
+		}
+		stored, err := list(c)
 		if err != nil {
 			return err
 		}
-		stored = slices.DeleteFunc(stored, func(sr *musterv1.StoredResource) bool { return !part.Owns(sr.GetResource()) })
 		if len(stored) == 0 {
 			what := "no resources"
 			if len(kinds) == 1 {

@@ -13,7 +13,7 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// groupFiles returns the objects that a command's files declare for the group of a client. The caller may modify them.
+// groupFiles returns the objects that a command's files declare for the group of a client. Groups may share them.
 type groupFiles func(context.Context, *client) (*apply.Source, error)
 
 // readForGroups reads the files once, so that every group gets the same version. It also decodes them only once,
@@ -29,7 +29,7 @@ func (f *fileFlags) readForGroups(a *cmdline.App, groups *groupFlags) (groupFile
 		probe.Stored = func() []*musterv1.StoredResource { asked = true; return nil }
 		probe.Lookup = func([]resource.Key) ([]*musterv1.Resource, error) { asked = true; return nil, errors.ErrUnsupported }
 		if src, err := probe.Decode(texts); !asked {
-			return func(context.Context, *client) (*apply.Source, error) { return src.Clone(), nil }, err
+			return func(context.Context, *client) (*apply.Source, error) { return src, nil }, err
 		}
 	}
 	return func(ctx context.Context, c *client) (_ *apply.Source, err error) {
@@ -44,6 +44,27 @@ func (f *fileFlags) readForGroups(a *cmdline.App, groups *groupFlags) (groupFile
 		})
 		return r.Decode(texts)
 	}, nil
+}
+
+// release writes the files to several groups. command.run is set to write with the objects for each group.
+func (f *fileFlags) release(ctx context.Context, a *cmdline.App, groups *groupFlags, command groupWrite, write func(context.Context, *client, *writeFlags, *apply.Source) error) error {
+	read, err := f.readForGroups(a, groups)
+	if err != nil {
+		return err
+	}
+	c, err := connect(a)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	command.run = func(ctx context.Context, c *client, w *writeFlags) error {
+		src, err := read(ctx, c)
+		if err != nil {
+			return err
+		}
+		return write(ctx, c, w, src)
+	}
+	return runRelease(ctx, c, groups, command)
 }
 
 // variables returns the variables of a group's files. env is nil without --env.

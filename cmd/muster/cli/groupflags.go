@@ -51,8 +51,9 @@ func (f *groupFlags) addValues(cmd *cobra.Command) {
 	_ = cmd.MarkFlagFilename("values", "yaml", "yml", "json")
 }
 
-// addRelease adds the flags of commands that write.
-func (f *groupFlags) addRelease(cmd *cobra.Command) {
+// addRelease is add for a command that writes.
+func (f *groupFlags) addRelease(a *cmdline.App, cmd *cobra.Command, single ...string) {
+	f.add(a, cmd, append(single, "expected-revision")...)
 	fl := cmd.Flags()
 	fl.IntSliceVar(&f.waves, "waves", nil, "with several groups: how many change together; 1,3 is one, three, then the rest (default: one at a time)")
 	fl.BoolVar(&f.undo, "undo", false, "with several groups: after a failure, revert the groups that this run has changed")

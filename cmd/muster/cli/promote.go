@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/promote"
 	"github.com/musterhq/muster/internal/display"
@@ -30,7 +31,7 @@ type promotion struct {
 	files    fileFlags
 	yes      bool
 	delete   bool
-	write    writeFlags
+	write    *writeFlags
 	// given are the objects of the files.
 	given []*musterv1.Resource
 	// partial is set if a group could be listed only without the kinds that a promotion does not need.
@@ -40,7 +41,8 @@ type promotion struct {
 }
 
 func promoteCommand(a *cmdline.App) *cobra.Command {
-	p := &promotion{App: a}
+	p := &promotion{App: a, write: &writeFlags{}}
+	var groups groupFlags
 	cmd := &cobra.Command{
 		Use:   "promote --from GROUP --to GROUP",
 		Short: "Copy services, routes, plugin configs and global rules to another group",
@@ -56,12 +58,13 @@ credentials and certificates are never copied.`,
 		Example: `  muster promote --from staging --to production
   muster promote --from staging --to production --only service/shop --rollout 5%:2m,100%
   muster promote --from staging --to production --delete --dry-run
-  muster promote --from staging --to production -f production-nodes.yaml --yes`,
+  muster promote --from staging --to production -f production-nodes.yaml --yes
+  muster promote --from staging --groups env=prod --waves 1,3`,
 		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&p.from, "from", "", "the group to copy from")
-	fl.StringVar(&p.to, "to", "", "the group to change")
+	a.GroupVar(cmd, &p.from, "from", "", "the group to copy from")
+	a.GroupVar(cmd, &p.to, "to", "", "the group to change")
 	fl.StringSliceVar(&p.only, "only", nil, "copy only KIND/NAME, a service with its routes; may be repeated")
 	fl.BoolVar(&p.delete, "delete", false, "also delete the objects of these kinds that only the target has, within --only")
 	fl.BoolVarP(&p.yes, "yes", "y", false, "do not ask for confirmation")
@@ -69,8 +72,13 @@ credentials and certificates are never copied.`,
 	p.write.add(cmd)
 	p.write.addRollout(cmd, false)
 	a.OwnerFlag(cmd, "copy the objects of this owner (default: those without one)")
+	groups.addRelease(a, cmd, "to")
+	groups.addValues(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
+		if groups.several && p.from != "" {
+			return p.release(cmd.Context(), c, &groups)
+		}
 		if p.from == "" || p.to == "" || p.from == p.to {
 			return cmdline.Usagef("--from and --to must name two groups")
 		}
@@ -85,6 +93,31 @@ credentials and certificates are never copied.`,
 		return p.write.retrying(cmd.Context(), c, func() error { return p.run(cmd.Context(), c) })
 	})
 	return cmd
+}
+
+// release promotes one revision of the source to several groups.
+func (p *promotion) release(ctx context.Context, c *client, groups *groupFlags) error {
+	groups.except, p.write.wholeGroup = p.from, p.delete && len(p.only) == 0
+	if _, err := p.readSource(ctx, c); err != nil {
+		return err
+	}
+	write := func(ctx context.Context, c *client, w *writeFlags, files *apply.Source) error {
+		one := *p
+		one.App, one.to, one.write, one.given = c.App, c.Group, w, files.Resources
+		defer func() { c.Group = one.to }()
+		return w.retrying(ctx, c, func() error { return one.run(ctx, c) })
+	}
+	command := groupWrite{write: p.write, verb: "change", yes: p.yes, confirms: func(change *musterv1.ResourceChange) bool {
+		return change.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED
+	}}
+	if len(p.files.names) > 0 {
+		return p.files.release(ctx, p.App, groups, command, write)
+	}
+	if groups.valuesFile != "" {
+		return cmdline.Usagef("--values needs files with variables: -f FILE")
+	}
+	command.run = func(ctx context.Context, c *client, w *writeFlags) error { return write(ctx, c, w, &apply.Source{}) }
+	return runRelease(ctx, c, groups, command)
 }
 
 // objects lists a group with masked secrets, and leaves it selected in c.
@@ -105,22 +138,32 @@ func (p *promotion) objects(ctx context.Context, c *client, group string, at uin
 	return objects, revision, err
 }
 
-// run reads, compares, confirms and commits. It may be called again, and then promotes the same revision.
-func (p *promotion) run(ctx context.Context, c *client) error {
+// readSource lists the source. The first call fixes its revision, and fails if a rollout may still revert that.
+func (p *promotion) readSource(ctx context.Context, c *client) (promote.Objects, error) {
 	p.partial = false
-	source, sourceRevision, err := p.objects(ctx, c, p.from, p.source)
-	if err != nil {
-		return err
+	source, revision, err := p.objects(ctx, c, p.from, p.source)
+	if err != nil || p.source != 0 {
+		return source, err
 	}
 	newest, err := c.getRollout(ctx, 0)
 	if err != nil && status.Code(err) != codes.Unimplemented {
-		return err
+		return nil, err
 	}
 	// One that has ended since the listing may have been reverted.
-	if r := newest.GetRollout(); r != nil && p.source == 0 && (r.GetEndedRevision() == 0 || r.GetEndedRevision() > sourceRevision) {
-		return &cmdline.Failure{Err: fmt.Errorf("group %s is in rollout %d, which may still be reverted", p.from, r.GetId()), Code: cmdline.ExitConflict, Try: "muster rollout status --watch -g " + cmdline.ShellQuote(p.from)}
+	if r := newest.GetRollout(); r != nil && (r.GetEndedRevision() == 0 || r.GetEndedRevision() > revision) {
+		return nil, &cmdline.Failure{Err: fmt.Errorf("group %s is in rollout %d, which may still be reverted", p.from, r.GetId()), Code: cmdline.ExitConflict, Try: "muster rollout status --watch -g " + cmdline.ShellQuote(p.from)}
 	}
-	p.source = sourceRevision
+	p.source = revision
+	return source, nil
+}
+
+// run reads, compares, confirms and commits. It may be called again, and then promotes the same revision.
+func (p *promotion) run(ctx context.Context, c *client) error {
+	source, err := p.readSource(ctx, c)
+	if err != nil {
+		return err
+	}
+	sourceRevision := p.source
 	target, seen, err := p.objects(ctx, c, p.to, 0)
 	if err != nil {
 		return err
@@ -156,19 +199,21 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	if err != nil {
 		return err
 	}
-	req.DryRun, req.CompareOnly, c.reviewed = true, true, slices.Concat(planned.Problems, ties)
+	req.DryRun, req.CompareOnly, c.reviewed = true, p.write.pass != dryRunPass, slices.Concat(planned.Problems, ties)
 	resp, err := c.Transact(ctx, req, nil)
 	if status.Code(err) == codes.InvalidArgument { // the target has no name for what it lacks
 		return &cmdline.Failure{Err: errors.New(called.In(cmdline.Message(err))), Code: cmdline.ExitInvalid}
 	} else if err != nil {
 		return err
 	}
-	if err := p.review(resp.GetChanges(), planned, ties, called); err != nil {
-		return err
+	if p.write.asks(c) || p.write.pass != onlyPass && p.write.dryRun {
+		if err := p.review(resp.GetChanges(), planned, ties, called); err != nil {
+			return err
+		}
 	}
 	if !p.write.dryRun && different(nil, resp.GetChanges()) != nil {
 		action := fmt.Sprintf("promote %s %s to group %s (%s)", p.from, rev(sourceRevision), p.to, summary(resp.GetChanges()))
-		if err := p.Confirm(p.yes, action, p.to, p.command()); err != nil {
+		if err := p.Confirm(p.yes || !p.write.asks(c), action, p.to, p.command()); err != nil {
 			return err
 		}
 		req.DryRun = false

@@ -23,7 +23,10 @@ func startRegions(t *testing.T, ids ...string) regions {
 	for _, version := range []string{"a", "b"} {
 		r.write(version+".yaml", fmt.Sprintf("routes: [{id: shop, uris: [/], plugins: {mocking: {response_example: %s}}}]\n", version))
 	}
-	xds := r.members[0].said.await(t, `xDS on (\S+)\. `)[1]
+	var xds string
+	for _, m := range r.members {
+		xds = m.said.await(t, `xDS on (\S+)\. `)[1]
+	}
 	for _, id := range ids {
 		r.muster("group", "create", id, "--label", "env=prod")
 		background(t, r.dir, nil, "gateway", "--group", id, "--node-id", id, "--cache-dir", id, "--servers", xds, "--insecure", "--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", "")

@@ -26,7 +26,7 @@ type syncing struct {
 	input fileFlags
 	yes   bool
 	watch bool
-	write writeFlags
+	write *writeFlags
 	scope scopeFlags
 	// synced are the files of the last transaction, and revision is the group's after it.
 	synced   *apply.Source
@@ -36,7 +36,8 @@ type syncing struct {
 }
 
 func syncCommand(a *cmdline.App) *cobra.Command {
-	s := &syncing{App: a}
+	s := &syncing{App: a, write: &writeFlags{}}
+	var groups groupFlags
 	cmd := &cobra.Command{
 		Use:   "sync FILE|DIR|- ...",
 		Short: "Make a group match the files exactly; deletes the rest",
@@ -61,6 +62,7 @@ aborted is not sent again until the files change one of its objects.`,
   muster sync config/ -g edge --dry-run
   muster sync config/ -g edge --yes --wait
   muster sync team-a/ -g edge --selector team=a
+  muster sync shop/ --owner shop --groups env=prod --values regions.yaml --waves 1,3 --undo
   muster sync /etc/muster/config -g edge --watch`,
 		Args: cobra.ArbitraryArgs,
 	}
@@ -68,7 +70,7 @@ aborted is not sent again until the files change one of its objects.`,
 	s.scope.add(a, cmd)
 	for _, name := range []string{"file", "selector", "kind"} {
 		flag := cmd.Flags().Lookup(name)
-		flag.Value = notEmpty{flag.Value}
+		flag.Value = notEmpty{flag.Value, "delete more"}
 		flag.DefValue = "" // the help hides an empty default only for pflag's own list types
 	}
 	cmd.Flags().BoolVarP(&s.yes, "yes", "y", false, "do not ask before deleting")
@@ -76,6 +78,10 @@ aborted is not sent again until the files change one of its objects.`,
 	s.write.add(cmd)
 	s.write.addRollout(cmd, true)
 	a.GroupFlag(cmd)
+	group := cmd.Flags().Lookup("group")
+	group.Value = notEmpty{group.Value, "replace the default group"}
+	groups.addRelease(a, cmd, "group", "watch")
+	groups.addValues(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := s.scope.parse(a); err != nil {
@@ -85,11 +91,11 @@ aborted is not sent again until the files change one of its objects.`,
 		if s.watch {
 			return s.follow(cmd.Context())
 		}
+		if groups.several {
+			return s.input.release(cmd.Context(), a, &groups, groupWrite{write: s.write, confirms: isDeletion, verb: "delete", yes: s.yes}, s.once)
+		}
 		src, err := s.Read(cmd.Context())
 		if err != nil {
-			return err
-		}
-		if err := src.CheckDeclared(); err != nil {
 			return err
 		}
 		c, err := connect(a)
@@ -97,20 +103,34 @@ aborted is not sent again until the files change one of its objects.`,
 			return err
 		}
 		defer c.Close()
-		return s.write.retrying(cmd.Context(), c, func() error {
-			_, err := s.sync(cmd.Context(), c, s.write.forAttempt(src), apply.Attempt{MayDelete: true})
-			return err
-		})
+		return s.once(cmd.Context(), c, s.write, src)
 	}
 	return cmd
 }
 
-// notEmpty is a list flag that refuses an empty value, which would add nothing to the list.
-type notEmpty struct{ pflag.Value }
+// once syncs one group. It modifies neither s nor the files.
+func (s *syncing) once(ctx context.Context, c *client, w *writeFlags, files *apply.Source) error {
+	if err := files.CheckDeclared(); err != nil {
+		return err
+	}
+	one := *s
+	one.App, one.write = c.App, w
+	return w.retrying(ctx, c, func() error {
+		_, err := one.sync(ctx, c, files.Clone(), apply.Attempt{MayDelete: true})
+		return err
+	})
+}
+
+// notEmpty is a flag that refuses an empty value, as from an unset variable.
+type notEmpty struct {
+	pflag.Value
+	// risk is what sync would do without the flag.
+	risk string
+}
 
 func (v notEmpty) Set(text string) error {
 	if text == "" {
-		return errors.New("without it, sync would delete more; give a value, or leave the flag out")
+		return fmt.Errorf("without it, sync would %s; give a value, or leave the flag out", v.risk)
 	}
 	return v.Value.Set(text)
 }
@@ -157,7 +177,7 @@ func (s *syncing) sync(ctx context.Context, c *client, src *apply.Source, how ap
 	case len(d.Deletions) > 0 && !how.MayDelete:
 		return 0, apply.ErrNotYet
 	case len(d.Deletions) > 0:
-		if err := s.allowDeletions(c.Group, src, d); err != nil {
+		if err := s.allowDeletions(c, src, d); err != nil {
 			return 0, err
 		}
 	}
@@ -181,7 +201,7 @@ func (s *syncing) sync(ctx context.Context, c *client, src *apply.Source, how ap
 	if err := printChanges(s.App, c.Group, resp, d.Names, s.write.dryRun); err != nil {
 		return 0, err
 	}
-	s.write.outdated = how.Outdated
+	s.write.outdated = func(*musterv1.GetRolloutResponse) bool { return how.Outdated != nil && how.Outdated() }
 	return resp.GetRevision(), s.write.waitFor(ctx, c, resp)
 }
 
@@ -245,10 +265,11 @@ type declinedError struct{ error }
 func (e declinedError) Unwrap() error { return e.error }
 
 // allowDeletions lists the deletions and asks for confirmation.
-func (s *syncing) allowDeletions(group string, src *apply.Source, d *apply.Difference) error {
-	if err := src.CheckDeletions(d); err != nil || s.write.dryRun {
+func (s *syncing) allowDeletions(c *client, src *apply.Source, d *apply.Difference) error {
+	if err := src.CheckDeletions(d); err != nil || s.write.dryRun || !s.write.asks(c) {
 		return err
 	}
+	group := c.Group
 	s.Say("%s in group %s missing in the files:", cmdline.Plural(len(d.Deletions), "resource"), group)
 	for i, del := range d.Deletions {
 		if i == 20 {
