@@ -44,7 +44,7 @@ func (r regions) start(command string) (said *lines, end func(code int, results 
 		if code != cmdline.ExitInterrupted {
 			out.await(r.t, `(?m)^\]$`)
 		}
-		if code != cmdline.ExitInterrupted && code != 0 {
+		if code != cmdline.ExitInterrupted && code > cmdline.ExitDifferent {
 			said.await(r.t, `(?m)^Error: `)
 		}
 		gotCode, err := stop(), json.Unmarshal([]byte(out.String()), &rows)
