@@ -103,7 +103,7 @@ func CheckLevel(ctx context.Context, conn grpc.ClientConnInterface, req *musterv
 	if len(changes) <= few && !slices.ContainsFunc(changes, func(c *musterv1.Change) bool { return level.First.Lacks(c.GetPut()) != "" }) {
 		return nil
 	}
-	o, err := serverOf(ctx, conn)
+	o, err := recentServerOf(ctx, conn)
 	if err != nil || o.level >= level.Newest {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/musterhq/muster/internal/failover"
@@ -35,6 +36,8 @@ type fakeServer struct {
 	fleet *fakeFleet
 	grpc  *grpc.Server
 	done  chan struct{}
+	// groupCalls counts the unary calls that name a group.
+	groupCalls atomic.Int64
 
 	mu       sync.Mutex
 	failures int    // calls to refuse as unavailable, before they are carried out
@@ -122,6 +125,9 @@ func (s *fakeServer) option(name string) error {
 }
 
 func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	if _, ok := req.(interface{ GetGroup() string }); ok {
+		s.groupCalls.Add(1)
+	}
 	s.mu.Lock()
 	if s.level1 {
 		if resp, err := asLevel1(req, info.FullMethod); resp != nil || err != nil {

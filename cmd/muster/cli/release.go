@@ -12,6 +12,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/fanout"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -79,6 +80,7 @@ func runRelease(ctx context.Context, c *client, flags *groupFlags, command group
 			return err
 		}
 	}
+	ctx = failover.WithLevelCache(ctx)
 	job, err := newGroupJob(ctx, c, flags)
 	if err != nil {
 		return err

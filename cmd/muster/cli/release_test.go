@@ -170,3 +170,29 @@ func TestSync_TeamsDoNotFailForEachOther(t *testing.T) {
 		}
 	}
 }
+
+// The time of a ban in many groups depends on the calls for each.
+func TestRelease_ABanTakesTwoCallsForEachGroup(t *testing.T) {
+	t.Parallel()
+	srv, err := startFakeServer()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer srv.stop()
+	dir, vars := t.TempDir(), map[string]string{"MUSTER_ADDR": srv.addr, "MUSTER_API_KEY": "alice-key"}
+	const groups = 3
+	for i := range groups {
+		run(t, dir, vars, "group", "create", fmt.Sprint("g", i))
+	}
+	run(t, dir, vars, "group", "create", "tenants", "--label", "env=tenant", "--template", "other")
+	for _, address := range []string{"192.0.2.1", "192.0.2.2"} {
+		if err := os.WriteFile(filepath.Join(dir, "ban.yaml"), []byte("global_rules: {ip-restriction: {blacklist: ["+address+"]}}\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		before := srv.groupCalls.Load()
+		code, out, said := run(t, dir, vars, "apply", "ban.yaml", "--owner", "platform", "-A", "--rollout", "none")
+		if calls := srv.groupCalls.Load() - before; code != 0 || strings.Count(out, " stored ") != groups || calls != 2*groups {
+			t.Errorf("exit code %d after %d calls\n%s%s", code, calls, out, said)
+		}
+	}
+}

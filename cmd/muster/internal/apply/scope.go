@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -52,10 +53,12 @@ func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bo
 		return err
 	}
 	src.revision = revision // somebody else's newer object would look like one to delete
-	if err := s.claim(ctx, g, src, plan.ByKey(stored)); err != nil {
+	held := plan.ByKey(stored)
+	if err := s.claim(ctx, g, src, held); err != nil {
 		return err
 	}
 	if !deletions {
+		src.versions, src.allDiffer = stored, !slices.ContainsFunc(src.Resources, func(r *musterv1.Resource) bool { return mayHold(held[resource.KeyOf(r)], r) })
 		return nil
 	}
 	src.foreign = map[resource.Key]bool{}
@@ -91,6 +94,12 @@ func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bo
 		}
 	}
 	return nil
+}
+
+// mayHold normalizes r, and reports whether a stored object, which may be nil, equals it apart from secrets.
+func mayHold(masked *musterv1.StoredResource, r *musterv1.Resource) bool {
+	resource.Normalize(r)
+	return masked != nil && bytes.Equal(resource.Digest(resource.Redact(r)), resource.Digest(masked.GetResource()))
 }
 
 // claim gives the objects of the files the labels of the scope. A stored object without the labels has

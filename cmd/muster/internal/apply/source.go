@@ -26,6 +26,10 @@ type Source struct {
 	compile  Compiler
 	// stored lists the objects of the group. It is nil for a command that compares with none.
 	stored func() []*musterv1.StoredResource
+	// versions are the stored versions of the objects at revision, with masked secrets, as [Scope.Restrict] has listed them.
+	// If all objects differ from them, a comparison needs no digests.
+	versions  []*musterv1.StoredResource
+	allDiffer bool
 	// skipped are the problems that --skip-invalid found so far.
 	skipped resource.Problems
 }

@@ -33,9 +33,12 @@ func (s *Source) Compare(ctx context.Context, g Group, deletions bool) (*Differe
 	if deletions {
 		of = nil
 	}
-	stored, revision, err := g.Digests(ctx, s.revision, of...)
-	if err != nil {
-		return nil, err
+	stored, revision := s.versions, s.revision
+	if deletions || !s.allDiffer {
+		var err error
+		if stored, revision, err = g.Digests(ctx, s.revision, of...); err != nil {
+			return nil, err
+		}
 	}
 	d := &Difference{src: s, Revision: revision, stored: stored, Names: s.Names().Or(display.Stored(stored))}
 	var deleted []*musterv1.Change
