@@ -34,7 +34,7 @@ func (t *target) revertCommand() string {
 func (r *release) undo(ctx context.Context) {
 	var undone []*target
 	for _, t := range slices.Backward(r.changed) {
-		if t.row.Result == "reverted" || t.row.Result == "aborted" {
+		if t.result.GetRollout() != 0 && (t.row.Result == "reverted" || t.row.Result == "aborted") {
 			continue
 		}
 		command, revision := t.revertCommand(), t.row.Revision

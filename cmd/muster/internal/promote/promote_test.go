@@ -64,3 +64,28 @@ func TestPromote_ANewUpstreamKeepsTheSourcesScheme(t *testing.T) {
 		t.Errorf("got %v and the problems %v", u, problems)
 	}
 }
+
+func TestVariants_IgnoreWhatAPromotionKeeps(t *testing.T) {
+	key := resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: "shop"}
+	shop := func(description, node string) promote.Objects {
+		return promote.Objects{key: {Kind: &musterv1.Resource_Service{Service: &musterv1.Service{
+			Id: key.ID, Desc: description, Hosts: []string{node + ".example.com"}, Upstream: &musterv1.Upstream{Nodes: []*musterv1.Node{{Host: node, Port: 80}}},
+		}}}}
+	}
+	groups := []promote.Objects{shop("", "eu"), shop("new", "us"), nil, shop("", "ap")}
+	for i := range 26 {
+		groups = append(groups, shop(string(rune('a'+i)), "eu"))
+	}
+	for _, objects := range groups {
+		if objects != nil {
+			resource.Normalize(objects[key])
+		}
+	}
+	got := ""
+	for _, variants := range promote.Variants(groups) {
+		got += variants[key]
+	}
+	if want := "ABACDEFGHIJKLMNOPQRSTUVWXYZ??"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
