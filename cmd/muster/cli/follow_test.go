@@ -99,7 +99,7 @@ func TestSync_RepairWithoutDifferenceIsSilent(t *testing.T) {
 	srv.sent = -1
 
 	output := newLines()
-	s := &syncing{App: testEnv(dir, vars, output, output).newApp()}
+	s := &syncing{write: &writeFlags{}, App: testEnv(dir, vars, output, output).newApp()}
 	s.input.names = []string{"a.yaml"}
 	src, err := s.Read(t.Context())
 	if err != nil {
