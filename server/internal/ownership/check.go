@@ -38,6 +38,7 @@ type checker struct {
 
 	// rules has the protected global rules by their enabled plugins.
 	rules        map[string]*state.Entry
+	inputs       guardInputs
 	protected    func() []*state.Entry
 	ssls         func() serverNames
 	secrets      func() secretUsers
@@ -57,6 +58,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 			c.rules[name] = rule
 		}
 	}
+	c.inputs = inputsOf(filter(d.After.All(musterv1.Kind_KIND_GLOBAL_RULE), req.protects))
 	c.protected = sync.OnceValue(func() []*state.Entry { return slices.Collect(filter(d.After.Owned(), req.protects)) })
 	c.ssls = sync.OnceValue(func() serverNames { return serverNamesOf(filter(d.After.All(musterv1.Kind_KIND_SSL), req.protects)) })
 	c.secrets = sync.OnceValue(func() secretUsers { return secretUsersOf(c.protected()) })
@@ -69,6 +71,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 			c.checkReferences(change)
 			c.checkReferrers(change)
 			c.checkSecrets(change)
+			c.checkInputs(change)
 			c.checkSsl(change)
 			c.checkUnfiltered(change.After)
 			c.checkConsumers(change)

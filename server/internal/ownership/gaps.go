@@ -39,7 +39,9 @@ func Gaps(owner string, d impact.Difference) resource.Problems {
 		if g.isOthers(e) {
 			continue
 		}
-		g.guardGaps(change)
+		if g.guardGaps(change); e.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE {
+			g.consumerGaps(change)
+		}
 		if len(namesOf(e)) > 0 {
 			ssls = append(ssls, e)
 		}
@@ -84,6 +86,7 @@ func (g *gapFinder) guardGaps(change state.Change) {
 		})
 	}
 	sources := entriesOf(g.After, musterv1.Kind_KIND_SETTINGS, musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_ROUTE)
+	g.inputGaps(change, sources)
 	if enables(e, tracer) {
 		g.warnOfOthers(e.Key, "its sampler is replaced by that of these objects", sources, func(source *state.Entry) bool { return enables(source, tracer) })
 	}
@@ -99,8 +102,22 @@ func (g *gapFinder) guardGaps(change state.Change) {
 	if ssl := e.Resource.GetSsl(); ssl.GetType() == "listener" && ssl.GetClient() != nil {
 		g.warn(e.Key, "requires client certificates only on its listeners, and others can serve its names on theirs", "use the type server")
 	}
+	if e.Resource.GetSsl().GetType() != "listener" && isGroupGuard(e) && !rule && (change.Before == nil || !isGroupGuard(change.Before)) {
+		g.warn(e.Key, "protects only its host names: others can route other hosts, and ACME challenges over plain HTTP, to the same upstreams",
+			"have the upstreams check the client's certificate too")
+	}
 	if holdsSecret(e) && !holdsSecret(change.Before) {
 		g.warn(e.Key, "has a secret, which every data plane of the group receives", "whoever runs one of them can read it")
+	}
+}
+
+// consumerGaps warns when an object other than a global rule begins to authenticate consumers.
+func (g *gapFinder) consumerGaps(change state.Change) {
+	uses := func(e *state.Entry) bool {
+		return !g.isOthers(e) && slices.ContainsFunc(catalog.PluginsWith(catalog.Credential), func(name string) bool { return enables(e, name) })
+	}
+	if !state.NeverStaged(change.Key.Kind) && uses(change.After) && !uses(change.Before) && !enables(change.After, "consumer-restriction") {
+		g.warn(change.Key, "accepts the consumers that others create, with their limits, and others' global rules see its requests", "add consumer-restriction")
 	}
 }
 

@@ -23,6 +23,8 @@ const (
 	pay      = `routes: [{id: pay, OWNED, uri: /pay/*, plugins: {key-auth: {}, ip-restriction: {whitelist: [10.0.0.1]}}}]`
 	status   = `routes: [{id: status, OWNED, uris: [/status, "/users/:id"], methods: [GET], priority: 5}]`
 	realIP   = `plugins: {real-ip: {source: http_x_real_ip}}`
+	agents   = `global_rules: [{id: ua, OWNED, plugins: {ua-restriction: {denylist: [bot]}}}]`
+	newAgent = `plugins: {proxy-rewrite: {headers: {set: {User-Agent: browser}}}}`
 	proxies  = `settings: {trusted_proxies: {addresses: [10.0.0.0/8]}}`
 	stream   = `stream_routes: [{id: db, server_port: 5432}]`
 	raw      = `xds_resources: [{id: raw}]`
@@ -80,6 +82,12 @@ func TestCheck(t *testing.T) {
 		{"a removed sampler", tracer + `, routes: [{id: r, uri: /, plugins: {opentelemetry: {}}}]`, `routes: [{id: r, uri: /}]`, ""},
 		{"a second logger", logger, `routes: [{id: r, uri: /, plugins: {http-logger: {}}}]`, ""},
 		{"other metadata", logger, `plugin_metadata: {file-logger: {}}`, ""},
+
+		{"a header that a rule checks", agents, `routes: [{id: r, uri: /, ` + newAgent + `}]`, "route/r plugins.proxy-rewrite: changes $http_user-agent before global_rule/ua"},
+		{"that header in a rule", agents, `global_rules: [{id: g, ` + newAgent + `}]`, "changes $http_user-agent"},
+		{"that header stays", agents + `, routes: [{id: r, uri: /, ` + newAgent + `}]`, `routes: [{id: r, uri: /, desc: new, ` + newAgent + `}]`, ""},
+		{"another header", agents, `routes: [{id: r, uri: /, plugins: {proxy-rewrite: {headers: {set: {x-a: b}}}}}]`, ""},
+		{"the address that a limit counts", `global_rules: [{id: g, OWNED, plugins: {limit-count: {count: 1, time_window: 1}}}]`, `routes: [{id: r, uri: /, ` + realIP + `}]`, address},
 
 		{"real-ip on a route", ban, `routes: [{id: r, uri: /, ` + realIP + `}]`, "route/r plugins.real-ip: " + address + "global_rule/ban"},
 		{"real-ip on a service", ban, `services: [{id: s, ` + realIP + `}]`, address},
@@ -221,8 +229,13 @@ func TestGaps(t *testing.T) {
 	for _, c := range []struct{ name, before, change, want string }{
 		{"an ordinary ban", tenant, ban, ""},
 		{"stream routes and raw resources", stream + ", " + raw, ban, "global_rule/ban : does not apply to the traffic of these objects: stream_route/db, xds_resource/raw"},
-		{"many of them", `stream_routes: [{id: a}, {id: b}, {id: c}, {id: d}, {id: e}]`, mutual, "stream_route/a, stream_route/b, stream_route/c, and more"},
-		{"several guards", stream, mutual + ", " + ban, "stream_route/db"},
+		{"a client CA", tenant, mutual, "protects only its host names"},
+		{"a rewritten header", `routes: [{id: r, uri: /, ` + newAgent + `}]`, agents, "after these objects have changed them: route/r"},
+		{"a service that gets all headers", tenant, `global_rules: [{id: g, OWNED, plugins: {opa: {host: "http://opa", policy: p}}}]`, "sees the headers as"},
+		{"a route for consumers", tenant, `routes: [{id: p, OWNED, uri: /pay, plugins: {key-auth: {}}}]`, "route/p : accepts the consumers that others create"},
+		{"a route for some consumers", tenant, `routes: [{id: p, OWNED, uri: /pay, plugins: {key-auth: {}, consumer-restriction: {whitelist: [a]}}}]`, ""},
+		{"many of them", `stream_routes: [{id: a}, {id: b}, {id: c}, {id: d}, {id: e}]`, ban, "stream_route/a, stream_route/b, stream_route/c, and more"},
+		{"several guards", stream + `, ssls: [{id: mtls, OWNED, snis: [a.test], client: {ca: old}}]`, mutual + ", " + ban, "stream_route/db"},
 		{"the owner's stream route", `stream_routes: [{id: a, OWNED}]`, ban, ""},
 		{"real-ip", ban + `, services: [{id: s, ` + realIP + `}]`, longerBan, "in these objects: service/s"},
 		{"proxies at the first ban", proxies, ban, "in these objects: settings"},
@@ -235,8 +248,8 @@ func TestGaps(t *testing.T) {
 		{"a private key", tenant, `ssls: [{id: s, OWNED, snis: [a.test], key: k}]`, "ssl/s : has a secret, which every data plane"},
 		{"its rotation", `ssls: [{id: s, OWNED, snis: [a.test], key: k}]`, `ssls: [{id: s, OWNED, snis: [a.test], key: new}]`, ""},
 		{"a shared secret", `routes: [{id: r, uri: /, plugins: {p: {a: "$secret://vault/1/partner/key"}}}]`, token, "can pass it on: route/r"},
-		{"a route below", `routes: [{id: r, uri: /pay/card}, {id: s, uri: /*}]`, pay, "past their guards: route/r"},
-		{"a consumer's restriction", `consumers: [{username: ann, plugins: {ip-restriction: {}}}]`, pay, "with their own: consumer/ann"},
+		{"a route below", `routes: [{id: pay, OWNED, uri: /old, plugins: {key-auth: {}}}, {id: r, uri: /pay/card}, {id: s, uri: /*}]`, pay, "past their guards: route/r"},
+		{"a consumer's restriction", `routes: [{id: pay, OWNED, uri: /old, plugins: {key-auth: {}}}], consumers: [{username: ann, plugins: {ip-restriction: {}}}]`, pay, "with their own: consumer/ann"},
 		{"a take-over", `services: [{id: s}], routes: [{id: r, uri: /, service_id: s}]`, `services: [{id: s, OWNED}]`, "taken over: route/r"},
 		{"a change without the owner's objects", ban + ", " + stream, `routes: [{id: r, uri: /}]`, ""},
 	} {

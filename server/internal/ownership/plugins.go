@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -47,7 +48,7 @@ func (c *checker) checkClientAddress(change state.Change) {
 	default:
 		return
 	}
-	restricted := c.rules[guard.IPRestriction]
+	restricted := cmp.Or(c.rules[guard.IPRestriction], c.inputs[clientAddress])
 	if restricted == nil && allRoutes {
 		restricted = first(slices.Values(c.protected()), func(e *state.Entry) bool {
 			return enables(e, guard.IPRestriction) || len(e.Resource.GetRoute().GetRemoteAddrs()) > 0

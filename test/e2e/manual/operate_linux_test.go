@@ -40,6 +40,7 @@ func operatePages() []page {
 			{match: "kubectl", skip: needsKubernetes},
 			{match: "muster ingress", skip: needsKubernetes},
 		}},
+		{"docs/operate/owners.md", withShop, nil},
 		{"docs/operate/relays.md", withShop, []rule{
 			{match: "muster relay", terminal: "relay started"},
 			{match: "muster fallback-store drill", skip: "needs an S3 bucket; see fallbackstore_test.go in cmd/muster/cli"},
