@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -56,6 +55,9 @@ func (s *Service) copyTemplates(ctx context.Context, st *state.State, cmd *muste
 			return nil, namedStatus(t.DisplayName, err)
 		}
 		cmd.TemplateCopies = append(cmd.TemplateCopies, &musterv1.TemplateCopy{Template: t.ID(), Revision: t.Revision(), Commit: e.commit})
+		if len(e.commit.GetChanges()) == 0 {
+			warnings = append(warnings, &musterv1.Warning{Message: fmt.Sprintf("template %q is still empty, so the group starts without objects of owner %q", t.ID(), e.tx.owner)})
+		}
 		for _, w := range e.warnings {
 			warnings = append(warnings, namedWarning(t.DisplayName, w))
 		}
@@ -108,7 +110,7 @@ func (e *evaluation) checkTemplate() error {
 	}
 	var problems resource.Problems
 	for _, c := range e.outcome.Changes {
-		if c.After != nil && owner.Of(c.After.Resource) != name {
+		if c.After != nil && c.After.Owner() != name {
 			problems = append(problems, resource.Problem{
 				Object: c.Key, Code: resource.CodeConflict, Message: fmt.Sprintf("does not belong to owner %q, whose template the group is", name),
 				Hint: "write it with --owner " + name,
