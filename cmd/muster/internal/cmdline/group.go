@@ -7,6 +7,8 @@ type groupValue struct {
 	app   *App
 	name  string
 	group *string
+	// setting is set for a long-running command, which logs its empty settings itself.
+	setting bool
 }
 
 func (v *groupValue) String() string { return *v.group }
@@ -16,7 +18,7 @@ func (v *groupValue) Set(group string) error {
 	if *v.group != "" && *v.group != group {
 		v.app.Say("warning: --%s takes one group, so %s is ignored", v.name, *v.group)
 	}
-	if group == "" {
+	if group == "" && !v.setting {
 		v.app.Say("warning: --%s is empty, so it is ignored", v.name)
 	}
 	*v.group = group
@@ -25,8 +27,17 @@ func (v *groupValue) Set(group string) error {
 
 // GroupVar adds a flag that names one group, and warns of a value that it ignores.
 func (a *App) GroupVar(cmd *cobra.Command, group *string, name, shorthand, usage string) {
-	cmd.Flags().VarP(&groupValue{a, name, group}, name, shorthand, usage)
-	_ = cmd.RegisterFlagCompletionFunc(name, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
+	a.addGroupFlag(cmd, &groupValue{app: a, name: name, group: group}, shorthand, usage)
+}
+
+// GroupSetting is [App.GroupFlag] for a long-running command.
+func (a *App) GroupSetting(cmd *cobra.Command, usage string) {
+	a.addGroupFlag(cmd, &groupValue{app: a, name: "group", group: &a.Group, setting: true}, "g", usage)
+}
+
+func (a *App) addGroupFlag(cmd *cobra.Command, v *groupValue, shorthand, usage string) {
+	cmd.Flags().VarP(v, v.name, shorthand, usage)
+	_ = cmd.RegisterFlagCompletionFunc(v.name, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 		return a.CompleteGroups(cmd, nil, typed)
 	})
 }

@@ -64,8 +64,7 @@ func (f *planeFlags) add(a *cmdline.App, cmd *cobra.Command, kind string) {
 	fl.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	fl.StringVar(&f.logFormat, "log-format", "text", "text or json")
 	f.store.Register(fl)
-	a.GroupFlag(cmd)
-	fl.Lookup("group").Usage = `group id or name (default: that of a join token or SPIFFE certificate, else the context's, else "default")`
+	a.GroupSetting(cmd, `group id or name (default: that of a join token or SPIFFE certificate, else the context's, else "default")`)
 }
 
 // settings reads the flags. servers are the given xDS addresses, dir is where the certificate of
