@@ -125,6 +125,7 @@ func TestSync_RepairAndOwners(t *testing.T) {
 
 	output := newLines()
 	s := &syncing{
+		write: &writeFlags{},
 		App:   testEnv(dir, vars, output, output).newApp(),
 		input: fileFlags{names: []string{"team.yaml"}},
 		scope: scopeFlags{Scope: apply.Scope{Labels: map[string]string{"team": "a"}}},
