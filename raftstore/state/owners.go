@@ -28,6 +28,18 @@ func (v View) HasOwned() bool {
 	return false
 }
 
+// HasOwner reports whether an object of any group has an owner. It costs O(groups + owned objects).
+func (s *State) HasOwner(name string) bool {
+	for g := range s.Groups() {
+		for e := range g.view.Owned() {
+			if e.Owner() == name {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // hasOwnerGrants reports whether a stored API key lists owners. Older servers would let it use none, and would drop the list
 // in a rotation.
 func (s *State) hasOwnerGrants() bool {

@@ -236,6 +236,9 @@ func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compil
 		return nil, withoutSecrets(after.Group.View(), problems), nil // the compiler would repeat them
 	}
 	limit := compile.Limit{Bytes: s.quotaOf(before.ID()).GetCompiledBytes(), Slack: e.tx.slack}
+	if e.tx.enforces() {
+		limit.Slack = policySlack
+	}
 	compiled, problems, err := s.backend.trial(ctx, limit, base, before, after.Group, after.Changes)
 	if size, ok := errors.AsType[*compile.SizeError](err); ok {
 		return nil, nil, sizeRefusal(before.ID(), size)

@@ -1,13 +1,16 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/plan"
@@ -25,6 +28,9 @@ func editsAllGroups(ctx context.Context) bool {
 	caller, _ := auth.FromContext(ctx)
 	return caller.EditsAllGroups()
 }
+
+// policySlack is how far a transaction that enforces may exceed the limit on the compiled size, which a tenant may have reached.
+const policySlack = 1 << 20
 
 // enforces reports whether an editor of all groups writes as an owner. A group's quota of objects, bytes and changes, and its
 // controller, cannot block such a transaction.
@@ -87,6 +93,9 @@ func (s *Service) checkOwners(ctx context.Context, e *evaluation) error {
 		return status.Errorf(codes.PermissionDenied, "lowering the level of group %q requires role editor for all groups, because the group has "+
 			"owned objects, whose protection may depend on the level", before.ID())
 	}
+	if err := e.refuse(s.checkRuleIDs(e.outcome.Changes)); err != nil {
+		return err
+	}
 	sides := []state.View{before.View(), after.View(), before.Stable().View(), after.Stable().View()}
 	if onlyLearns(e.commit) || !slices.ContainsFunc(sides, state.View.HasOwned) {
 		return nil
@@ -109,6 +118,47 @@ func (s *Service) checkOwners(ctx context.Context, e *evaluation) error {
 		}
 	}
 	return e.refuse(problems)
+}
+
+// checkRuleIDs refuses a new global rule with the derived id of another owner's, which could block that owner's policy. Rules without
+// an owner had such ids before there were owners, so for them the name must be in use.
+func (s *Service) checkRuleIDs(changes []state.Change) (problems resource.Problems) {
+	for _, c := range changes {
+		if c.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE || c.After == nil || c.Before != nil && c.Before.Owner() == c.After.Owner() {
+			continue
+		}
+		name, plugin, _ := strings.Cut(c.Key.ID, ".")
+		if own := c.After.Owner(); name == own || name == c.Before.Owner() || !catalog.PluginNamed(plugin).Present() || own == "" && !s.cfg.Store.State().HasOwner(name) {
+			continue
+		}
+		problems = append(problems, resource.Problem{
+			Object: c.Key, Path: "id", Code: resource.CodeConflict, Message: fmt.Sprintf("is reserved for the %s of owner %q", plugin, name), Hint: "use another id",
+		})
+	}
+	return problems
+}
+
+// checkApprover refuses to approve the changes of owned objects for a caller who could not make them. It puts the rollout's id into
+// the request, so that the leader refuses it for a later one.
+func (s *Service) checkApprover(ctx context.Context, req *musterv1.ChangeRolloutRequest) error {
+	caller, known := auth.FromContext(ctx)
+	if req.GetAction() != musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE || !known || caller.EditsAllGroups() {
+		return nil
+	}
+	g, err := s.readGroup(ctx, req.GetGroup(), false)
+	if err != nil {
+		return err
+	}
+	if g.Rollout() == nil || req.GetId() > g.Revision() {
+		req.Id = max(g.Revision(), 1) // no later rollout gets this id
+	}
+	req.Id = cmp.Or(req.GetId(), g.Rollout().GetId())
+	for _, c := range g.Staged() {
+		if name := otherOwner("", c.Before, c.After); name != "" && !caller.ForOwner(name).Allows(auth.Action{Verb: auth.Write, Kind: auth.KindAny}, g.Meta()) {
+			return status.Errorf(codes.PermissionDenied, "approving rollout %d requires a grant that lists owner %q, because it stages %s", g.Rollout().GetId(), name, c.Key)
+		}
+	}
+	return nil
 }
 
 // keepOwned completes the draft of a rollback with the objects that it must leave to their owners.
@@ -143,7 +193,7 @@ func checkDeleter(ctx context.Context, g *state.Group) error {
 // secretReader decides whose secrets the caller of a request may read. It remembers the decisions.
 type secretReader struct {
 	caller  auth.Identity
-	group   *musterv1.Group
+	group   *state.Group
 	decided map[ownedKind]bool
 }
 
@@ -154,19 +204,33 @@ type ownedKind struct {
 
 func newSecretReader(ctx context.Context, g *state.Group) *secretReader {
 	caller, _ := auth.FromContext(ctx)
-	return &secretReader{caller: caller, group: g.Meta(), decided: map[ownedKind]bool{}}
+	return &secretReader{caller: caller, group: g, decided: map[ownedKind]bool{}}
+}
+
+// ownersOf returns the owner of a version of an object, and that of the current version: an earlier one may have the same secrets.
+func (r *secretReader) ownersOf(e *state.Entry) [2]string {
+	if !r.group.View().HasOwned() {
+		return [2]string{e.Owner()}
+	}
+	current, _ := r.group.View().Get(e.Key)
+	return [2]string{e.Owner(), current.Owner()}
 }
 
 // mayRead reports whether the caller's grants cover the secrets of an object.
 func (r *secretReader) mayRead(e *state.Entry) bool {
-	of := ownedKind{e.Owner(), e.Key.Kind}
-	allowed, known := r.decided[of]
-	if !known {
-		allowed = r.caller.ForOwner(of.owner).Allows(auth.Action{Verb: auth.Reveal, Kind: resource.KindName(of.kind)}, r.group)
-		r.decided[of] = allowed
+	for _, name := range r.ownersOf(e) {
+		of := ownedKind{name, e.Key.Kind}
+		if _, known := r.decided[of]; !known {
+			r.decided[of] = r.caller.ForOwner(name).Allows(auth.Action{Verb: auth.Reveal, Kind: resource.KindName(of.kind)}, r.group.Meta())
+		}
+		if !r.decided[of] {
+			return false
+		}
 	}
-	return allowed
+	return true
 }
 
 // reveals reports whether a request that was authorised to reveal secrets gets those of an object. Another owner's stay masked.
-func (r *secretReader) reveals(e *state.Entry) bool { return e.Owner() == "" || r.mayRead(e) }
+func (r *secretReader) reveals(e *state.Entry) bool {
+	return r.ownersOf(e) == [2]string{} || r.mayRead(e)
+}

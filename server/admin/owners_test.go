@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
@@ -232,6 +233,83 @@ func TestOwners_NeedTheirLevelOnAllServers(t *testing.T) {
 		_, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Owner: "platform", Changes: []*musterv1.Change{put(r)}})
 		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "server b") {
 			t.Errorf("%v: %v", r, err)
+		}
+	}
+}
+
+func TestOwners_AnExpiredCertificateGetsNoKeyOfAnother(t *testing.T) {
+	ssl := func(id, name string, pair testcert.Pair) *musterv1.Resource {
+		return &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: id, Snis: []string{name}, Cert: pair.Cert, Key: pair.Key}}}
+	}
+	expired, valid := testcert.New(t, -time.Hour, "tenant", "a.test"), testcert.New(t, time.Hour, "platform", "a.test")
+	for name, undo := range map[string]func(*harness) error{
+		"a rollback beside the default certificate": func(h *harness) error {
+			h.storeChanges(del(musterv1.Kind_KIND_SSL, "own"), put(ownedBy("platform", ssl("default", "*", valid))))
+			_, err := h.admin.Rollback(h.as(tenantKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1})
+			return err
+		},
+		"the abort of a take-over": func(h *harness) error {
+			h.stored(starting(put(ownedBy("platform", ssl("own", "a.test", valid)))))
+			_, err := musterv1.NewRolloutServiceClient(h.conn).ChangeRollout(h.as(tenantKey), &musterv1.ChangeRolloutRequest{Group: "g", Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := withTenant(t)
+			h.storeChanges(put(ssl("own", "a.test", expired)))
+			if err := undo(h); err != nil {
+				t.Fatal(err, violationsIn(err))
+			}
+			if e, _ := h.onlyGroup().View().Get(resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: "own"}); e.Resource.GetSsl().GetKey() != expired.Key {
+				t.Error("the tenant's ssl has the platform's key")
+			}
+		})
+	}
+}
+
+func TestOwners_TheHistoryOfAnOwnedObjectHasNoSecretsForOthers(t *testing.T) {
+	h, pair := withTenant(t), testcert.New(t, time.Hour, "platform")
+	ssl := func() *musterv1.Resource {
+		return &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: "s", Type: "client", Cert: pair.Cert, Key: pair.Key}}}
+	}
+	h.storeChanges(put(ssl()))
+	h.storeChanges(put(ownedBy("platform", ssl())))
+	resp, err := h.admin.GetResource(h.as(tenantKey), &musterv1.GetResourceRequest{Group: "g", Key: resource.KeyOf(ssl()).Proto(), Revision: 1, RevealSecrets: true})
+	if err != nil || !resource.HasMask(resp.GetResource().GetResource()) {
+		t.Errorf("the version before the take-over is revealed; %v", err)
+	}
+}
+
+func TestOwners_TheDerivedIDsOfRulesAreReserved(t *testing.T) {
+	h := withTenant(t)
+	h.group("other")
+	if result := h.store.commit(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
+		Group: "other", Changes: []*musterv1.Change{put(ownedBy("platform", serviceOf("s")))},
+	}}}); result.Err != nil {
+		t.Fatal(result.Err)
+	}
+	for _, c := range []struct {
+		id, owner string
+		want      codes.Code
+	}{
+		{"platform.ip-restriction", "", codes.InvalidArgument}, {"future.ip-restriction", "shop", codes.InvalidArgument},
+		{"shop.cors", "shop", codes.OK}, {"v1.cors", "", codes.OK}, {"platform.notes", "", codes.OK},
+	} {
+		rule := &musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: &musterv1.GlobalRule{Id: c.id, Plugins: map[string]*structpb.Struct{"cors": {}}}}}
+		req := &musterv1.CommitRequest{Group: "g", Owner: c.owner, DryRun: true, Changes: []*musterv1.Change{put(ownedBy(c.owner, rule))}}
+		if _, err := h.admin.Commit(h.as(tenantKey), req); status.Code(err) != c.want {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestOwners_OnlyWhoMayUseTheOwnerApprovesItsRollout(t *testing.T) {
+	for name, want := range map[string]codes.Code{"platform": codes.PermissionDenied, "shop": codes.OK, "": codes.OK} {
+		h := withTenant(t)
+		h.stored(starting(put(ownedBy(name, serviceOf("s", "10.0.0.1")))))
+		req := &musterv1.ChangeRolloutRequest{Group: "g", Action: musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE}
+		if _, err := musterv1.NewRolloutServiceClient(h.conn).ChangeRollout(h.as(tenantKey), req); status.Code(err) != want {
+			t.Errorf("owner %q: %v", name, err)
 		}
 	}
 }

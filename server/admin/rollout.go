@@ -90,6 +90,9 @@ func briefRollout(g *state.Group) *musterv1.Rollout {
 
 // ChangeRollout implements RolloutService.
 func (s *Service) ChangeRollout(ctx context.Context, req *musterv1.ChangeRolloutRequest) (*musterv1.ChangeRolloutResponse, error) {
+	if err := s.checkApprover(ctx, req); err != nil {
+		return nil, toStatus(err)
+	}
 	tx, err := changeRolloutOf(req)
 	// Every leader of a cluster with a rollout knows this request, and an older follower must not block an abort.
 	if g, found := s.cfg.Store.State().Group(req.GetGroup()); err == nil && (!found || g.Rollout() == nil) {

@@ -21,6 +21,9 @@ func ownFields(kind musterv1.Kind) []string {
 	if kind == musterv1.Kind_KIND_SSL {
 		return []string{"client.allow_plain_http"}
 	}
+	if kind == musterv1.Kind_KIND_PLUGIN_METADATA {
+		return []string{"labels"}
+	}
 	fields := map[musterv1.Kind][]string{
 		musterv1.Kind_KIND_SERVICE:      {"listener_ids"},
 		musterv1.Kind_KIND_ROUTE:        {"listener_ids", "timeout.total"},

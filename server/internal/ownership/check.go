@@ -43,6 +43,7 @@ type checker struct {
 	ssls         func() serverNames
 	secrets      func() secretUsers
 	restrictions func() map[string]*state.Entry
+	admitted     func() map[resource.Key]*state.Entry
 	streamGuard  func() *state.Entry
 	streamPorts  func() map[int32][]*state.Entry
 	routeGuard   func() *state.Entry
@@ -61,6 +62,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 	c.inputs = inputsOf(filter(d.After.All(musterv1.Kind_KIND_GLOBAL_RULE), req.protects))
 	c.protected = sync.OnceValue(func() []*state.Entry { return slices.Collect(filter(d.After.Owned(), req.protects)) })
 	c.ssls = sync.OnceValue(func() serverNames { return serverNamesOf(filter(d.After.All(musterv1.Kind_KIND_SSL), req.protects)) })
+	c.admitted = sync.OnceValue(func() map[resource.Key]*state.Entry { return admittedBy(slices.Values(c.protected())) })
 	c.secrets = sync.OnceValue(func() secretUsers { return secretUsersOf(c.protected()) })
 	c.restrictions = sync.OnceValue(func() map[string]*state.Entry { return replaceableGuards(d.After, c.protected()) })
 	c.streamGuard, c.streamPorts, c.routeGuard = sync.OnceValue(c.findStreamGuard), sync.OnceValue(c.findStreamPorts), sync.OnceValue(c.findRouteGuard)
@@ -73,7 +75,9 @@ func Check(req Request, d impact.Difference) resource.Problems {
 			c.checkSecrets(change)
 			c.checkInputs(change)
 			c.checkSsl(change)
-			c.checkUnfiltered(change.After)
+			c.checkDefaultListener(change)
+			c.checkUnfiltered(change)
+			c.checkAdmitted(change)
 			c.checkConsumers(change)
 		}
 	}

@@ -65,6 +65,7 @@ func Gaps(owner string, d impact.Difference) resource.Problems {
 	}
 	g.warnOfOthers(resource.Key{}, "these objects still refer to those that are taken over", slices.Values(takenOver), nil)
 	g.routeGaps()
+	g.admittedGaps()
 	return g.warnings
 }
 
@@ -116,7 +117,7 @@ func (g *gapFinder) consumerGaps(change state.Change) {
 	uses := func(e *state.Entry) bool {
 		return !g.isOthers(e) && slices.ContainsFunc(catalog.PluginsWith(catalog.Credential), func(name string) bool { return enables(e, name) })
 	}
-	if !state.NeverStaged(change.Key.Kind) && uses(change.After) && !uses(change.Before) && !enables(change.After, "consumer-restriction") {
+	if !state.NeverStaged(change.Key.Kind) && uses(change.After) && !uses(change.Before) && !enables(change.After, consumerRestriction) {
 		g.warn(change.Key, "accepts the consumers that others create, with their limits, and others' global rules see its requests", "add consumer-restriction")
 	}
 }

@@ -25,6 +25,7 @@ const (
 	realIP   = `plugins: {real-ip: {source: http_x_real_ip}}`
 	agents   = `global_rules: [{id: ua, OWNED, plugins: {ua-restriction: {denylist: [bot]}}}]`
 	newAgent = `plugins: {proxy-rewrite: {headers: {set: {User-Agent: browser}}}}`
+	partners = `routes: [{id: p, OWNED, uri: /p, plugins: {key-auth: {}, consumer-restriction: {whitelist: [acme]}}}]`
 	proxies  = `settings: {trusted_proxies: {addresses: [10.0.0.0/8]}}`
 	stream   = `stream_routes: [{id: db, server_port: 5432}]`
 	raw      = `xds_resources: [{id: raw}]`
@@ -109,6 +110,7 @@ func TestCheck(t *testing.T) {
 
 		{"a stream route", ban, stream, "stream_route/db : its connections would not pass global_rule/ban"},
 		{"a changed stream route", logger + ", " + stream, `stream_routes: [{id: db, server_port: 5433}]`, "would not pass global_rule/log"},
+		{"the nodes of a stream route", logger + ", " + stream, `stream_routes: [{id: db, server_port: 5432, upstream: {nodes: {"db:1": 1}}}]`, ""},
 		{"an unchanged stream route", ban + ", " + stream, stream + `, routes: [{id: r, uri: /}]`, ""},
 		{"a deleted stream route", ban + ", " + stream, `-stream_route/db`, ""},
 		{"TLS passthrough", mutual, `stream_routes: [{id: s, server_port: 443, sni: api.example.com, tls_passthrough: true}]`, "would not pass ssl/mtls"},
@@ -121,6 +123,12 @@ func TestCheck(t *testing.T) {
 		{"a raw resource beside a guarded route", pay, raw, "could get around route/pay"},
 		{"a raw resource beside no guard", status, raw, ""},
 
+		{"an admitted consumer", partners, `consumers: [{username: acme}]`, "consumer/acme : would be admitted by the consumer-restriction of route/p"},
+		{"another consumer", partners, `consumers: [{username: ann}], consumer_groups: [{id: acme}]`, ""},
+		{"an admitted consumer group", strings.Replace(partners, "whitelist", "type: consumer_group_id, whitelist", 1), `consumer_groups: [{id: acme}]`, "would be admitted"},
+
+		{"the default listener's certificates", wildcard, `ssls: [{id: s, type: listener}], listeners: [{id: https, port: 443, ssl_ids: [s]}]`, "ssl_ids: the default listener would no longer serve ssl/wild"},
+		{"the default listener's port", wildcard, `listeners: [{id: https, port: 8443}]`, ""},
 		{"a name below a wildcard", wildcard, `ssls: [{id: s, snis: [other.test, A.b.Example.com]}]`, "ssl/s snis[1]: the name is covered by ssl/wild"},
 		{"a wildcard below a wildcard", wildcard, `ssls: [{id: s, snis: ["*.b.example.com"]}]`, "is covered"},
 		{"the same name on a listener", mutual, `ssls: [{id: s, type: listener, snis: [api.example.com]}]`, "is covered by ssl/mtls"},
@@ -229,6 +237,7 @@ func TestGaps(t *testing.T) {
 	for _, c := range []struct{ name, before, change, want string }{
 		{"an ordinary ban", tenant, ban, ""},
 		{"stream routes and raw resources", stream + ", " + raw, ban, "global_rule/ban : does not apply to the traffic of these objects: stream_route/db, xds_resource/raw"},
+		{"an admitted consumer of others", `consumers: [{username: acme}, {username: ann}]`, partners, "admitted objects: consumer/acme"},
 		{"a client CA", tenant, mutual, "protects only its host names"},
 		{"a rewritten header", `routes: [{id: r, uri: /, ` + newAgent + `}]`, agents, "after these objects have changed them: route/r"},
 		{"a service that gets all headers", tenant, `global_rules: [{id: g, OWNED, plugins: {opa: {host: "http://opa", policy: p}}}]`, "sees the headers as"},

@@ -3,6 +3,7 @@ package ownership
 import (
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/musterhq/muster/raftstore/state"
@@ -16,6 +17,17 @@ func (c *checker) checkSsl(change state.Change) {
 	}
 	if i, covering := c.ssls().cover(change.After); covering != nil {
 		c.refuse(change.Key, fmt.Sprintf("snis[%d]", i), "the name is covered by %s", covering, "remove it, and that certificate is served")
+	}
+}
+
+// checkDefaultListener refuses own certificates for the listener https, which would stop serving the protected ones.
+func (c *checker) checkDefaultListener(change state.Change) {
+	ids := change.After.Resource.GetListener().GetSslIds()
+	if change.Key.ID != "https" || len(ids) == 0 || slices.Equal(ids, resourceOf(change.Before).GetListener().GetSslIds()) {
+		return
+	}
+	if served := first(slices.Values(c.protected()), func(e *state.Entry) bool { return len(namesOf(e)) > 0 }); served != nil {
+		c.refuse(change.Key, "ssl_ids", "the default listener would no longer serve %s", served, "add a listener with another id")
 	}
 }
 

@@ -5,16 +5,21 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/musterhq/muster/internal/guard"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
 
 // checkUnfiltered refuses the objects whose traffic passes no HTTP filter.
-func (c *checker) checkUnfiltered(e *state.Entry) {
-	switch e.Key.Kind {
+func (c *checker) checkUnfiltered(change state.Change) {
+	switch e := change.After; e.Key.Kind {
 	case musterv1.Kind_KIND_STREAM_ROUTE:
 		own := e.Resource.GetStreamRoute()
+		if differsInUpstream(resourceOf(change.Before).GetStreamRoute(), own) { // it takes no further connections, and a failover must not wait
+			return
+		}
 		if skipped := c.streamGuard(); skipped != nil {
 			c.refuse(e.Key, "", "its connections would not pass %s", skipped, "use an HTTP route")
 		} else if rival := first(slices.Values(c.streamPorts()[own.GetServerPort()]), func(other *state.Entry) bool {
@@ -28,6 +33,16 @@ func (c *checker) checkUnfiltered(e *state.Entry) {
 		}
 	default:
 	}
+}
+
+// differsInUpstream reports whether two versions of a stream route are equal apart from their upstreams. before may be nil.
+func differsInUpstream(before, after *musterv1.StreamRoute) bool {
+	if before == nil {
+		return false
+	}
+	before = proto.CloneOf(before)
+	before.Upstream, before.UpdateTime = after.GetUpstream(), after.GetUpdateTime()
+	return proto.Equal(before, after)
 }
 
 // findStreamGuard returns a protected object that is meant for all requests of the group or of a host, or nil.

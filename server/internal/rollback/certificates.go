@@ -23,7 +23,7 @@ type Difference struct {
 
 // KeepCertificates returns the objects to write in place of the earlier ones, in key order, so that no expired certificate takes
 // over from a valid one. They are the earlier objects with today's certificates and keys. A certificate takes over in the same
-// object, for the same server name, or as a client certificate with the same subject.
+// object, for the same server name, or as a client certificate with the same subject. An owner's keys stay in that owner's objects.
 //
 // During a rollout there is a difference for each side, with the same After; the first one has precedence. The problems have a
 // warning for each certificate that stays, and a refusal where one ssl would need the certificates of several.
@@ -89,6 +89,9 @@ func (h holder) presented(v state.View) holder {
 func (k *keeper) keep(today, earlier holder) {
 	expired := earlier.chains.ExpiredInPlaceOf(today.chains, k.now)
 	if expired == nil || k.chains[earlier.slotKey] != nil {
+		return
+	}
+	if name := today.entry.Owner(); name != "" && name != earlier.entry.Owner() { // others could read the key in its new place
 		return
 	}
 	earlier.slot.In(k.override(earlier.entry)).Set(today.slot)
