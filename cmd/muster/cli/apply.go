@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -98,6 +99,9 @@ func (c *client) applyFiles(ctx context.Context, files *apply.Source, part *scop
 // printValid ends apply --skip-invalid. It prints what was done, what was closed and what was left out.
 func (c *client) printValid(ctx context.Context, done *apply.Result, w *writeFlags) error {
 	cmdline.PrintProblems(c.App.Env.Stderr, done.Problems, done.Names)
+	if done.Skipped > 0 {
+		c.partial = fmt.Sprintf("%s skipped, %d closed", cmdline.Plural(done.Skipped, "resource"), len(done.Closed))
+	}
 	answer, err := responseJSON(done.Response, struct {
 		Skipped []problemJSON `json:"skipped"`
 		Closed  []string      `json:"closed"`

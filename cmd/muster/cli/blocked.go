@@ -38,6 +38,7 @@ func (c *client) blocked(ctx context.Context, req *musterv1.CommitRequest, refus
 		if err != nil {
 			return c.conflict(ctx, fmt.Errorf("a rollout refuses the change, and its urgent part failed: %w", err), req.ExpectedRevision)
 		}
+		c.partial = "the urgent part is committed as " + rev(resp.GetRevision())
 		c.App.Say("The urgent part of the change reaches all data planes at once, as %s:", rev(resp.GetRevision()))
 		for _, change := range resp.GetChanges() {
 			c.App.Say("  %s %s", display.Title(change.GetKey()), strings.ToLower(cmdline.EnumName(change.GetResult())))

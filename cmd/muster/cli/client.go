@@ -22,6 +22,8 @@ type client struct {
 	warned resource.Problems
 	// reviewed are warnings that the command prints itself, so the server's are left out.
 	reviewed resource.Problems
+	// partial says for a group's row which part of the last transaction was made, if not all or nothing.
+	partial string
 	// base is the revision on which the command has already confirmed or sent its changes; nil before that.
 	base *uint64
 }

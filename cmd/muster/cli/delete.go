@@ -15,6 +15,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -45,7 +46,7 @@ for confirmation.`,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	w.add(cmd)
 	w.addRollout(cmd, true)
-	a.OwnerFlag(cmd, "owner of the objects")
+	a.OwnerFlag(cmd, "delete only objects of this owner")
 	a.GroupFlag(cmd)
 	groups.addRelease(a, cmd, "group")
 	a.OutputFlag(cmd)
@@ -107,6 +108,12 @@ func (d *deletion) resolve(ctx context.Context, c *client, w *writeFlags) (chang
 			continue
 		} else if err != nil {
 			return nil, nil, c.noResource(err, key)
+		}
+		if c.App.Owner != "" && owner.Of(found.GetResource()) != c.App.Owner { // somebody else's namesake
+			if w.pass != onlyPass {
+				continue
+			}
+			return nil, nil, &cmdline.Failure{Err: fmt.Errorf("%s does not belong to owner %s", key, c.App.Owner), Code: cmdline.ExitNotFound, Try: "muster get -g " + cmdline.ShellQuote(c.Group)}
 		}
 		d.found[i].Store(true)
 		stored := resource.KeyOf(found.GetResource())

@@ -8,7 +8,6 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/cmd/muster/internal/fanout"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -32,17 +31,14 @@ func (f *fileFlags) readForGroups(a *cmdline.App, groups *groupFlags) (groupFile
 			return func(context.Context, *client) (*apply.Source, error) { return src, nil }, err
 		}
 	}
-	return func(ctx context.Context, c *client) (_ *apply.Source, err error) {
+	return func(ctx context.Context, c *client) (*apply.Source, error) {
 		r := reader
-		if r.Decoder.Env, err = groups.variables(c.Group, r.Decoder.Env); err != nil {
-			return nil, err
-		}
 		r.Lookup = func(keys []resource.Key) ([]*musterv1.Resource, error) { return c.lookUp(ctx, keys) }
 		r.Stored = sync.OnceValue(func() []*musterv1.StoredResource {
 			stored, _, _ := c.Digests(ctx, 0) // without them, the problems in the files are reported
 			return stored
 		})
-		return r.Decode(texts)
+		return groups.decode(r, texts, c.Group)
 	}, nil
 }
 
@@ -67,14 +63,33 @@ func (f *fileFlags) release(ctx context.Context, a *cmdline.App, groups *groupFl
 	return runRelease(ctx, c, groups, command)
 }
 
-// variables returns the variables of a group's files. env is nil without --env.
-func (f *groupFlags) variables(group string, env fanout.Lookup) (fanout.Lookup, error) {
+// decode reads files with the values of a group. It warns of values that no file uses: a default would hide a misspelt name.
+func (f *groupFlags) decode(r apply.Reader, texts apply.Texts, group string) (*apply.Source, error) {
 	if f.valuesFile == "" {
-		return env, nil
+		return r.Decode(texts)
 	}
-	lookup, listed := f.values.Of(group, env)
+	lookup, listed := f.values.Of(group, r.Decoder.Env)
 	if !listed {
 		return nil, &cmdline.UsageError{Err: fmt.Errorf("%s has no values for group %s", f.valuesFile, group), Try: fmt.Sprintf("add them, or `%s: {}` if it needs none", group)}
 	}
-	return lookup, nil
+	used := map[string]bool{}
+	r.Decoder.Env = func(name string) (string, bool) {
+		used[name] = true
+		return lookup(name)
+	}
+	src, err := r.Decode(texts)
+	if invalid, ok := errors.AsType[*apply.InvalidError](err); ok {
+		for i, p := range invalid.Problems {
+			var name string
+			if n, _ := fmt.Sscanf(p.Message, "the environment variable %s is not set", &name); n == 1 {
+				invalid.Problems[i].Message, invalid.Problems[i].Hint = fmt.Sprintf("%s has no %s for group %s", f.valuesFile, name, group), "add it there"
+			}
+		}
+	}
+	for _, name := range f.values.Names(group) {
+		if err == nil && !used[name] {
+			src.Warnings = append(src.Warnings, resource.Problem{Warning: true, Message: fmt.Sprintf("no file uses the variable %s of %s", name, f.valuesFile)})
+		}
+	}
+	return src, err
 }

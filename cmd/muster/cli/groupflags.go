@@ -15,16 +15,17 @@ import (
 type groupFlags struct {
 	terms           []string
 	all             bool
-	valuesFile      string
+	valuesFiles     []string
 	waves           []int
 	undo, keepGoing bool
 
 	// The other fields are set before the command runs.
 
 	// several is false if the command works on one group.
-	several  bool
-	selector fanout.Selector
-	values   fanout.Values
+	several    bool
+	selector   fanout.Selector
+	valuesFile string
+	values     fanout.Values
 	// except is the id or name of a group that labels do not select.
 	except string
 }
@@ -47,7 +48,7 @@ func (f *groupFlags) add(a *cmdline.App, cmd *cobra.Command, single ...string) {
 
 // addValues adds the flag of commands that read files.
 func (f *groupFlags) addValues(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.valuesFile, "values", "", "with several groups: file that maps each group's id to its variables, which are substituted as by --env")
+	cmd.Flags().StringArrayVar(&f.valuesFiles, "values", nil, "with several groups: `file` that maps each group's id to its variables, which are substituted as by --env")
 	_ = cmd.MarkFlagFilename("values", "yaml", "yml", "json")
 }
 
@@ -94,6 +95,9 @@ func (f *groupFlags) parse(env cmdline.Env, cmd *cobra.Command, single []string)
 	}
 	if !given("values") {
 		return nil
+	}
+	if f.valuesFile = f.valuesFiles[0]; len(f.valuesFiles) > 1 {
+		return cmdline.Usagef("--values takes one file, with the values of all groups")
 	}
 	data, err := env.Files().ReadFile(f.valuesFile)
 	if err == nil {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 
@@ -95,6 +96,12 @@ type groupJob struct {
 func newGroupJob(ctx context.Context, c *client, flags *groupFlags) (*groupJob, error) {
 	job := &groupJob{client: c, flags: flags}
 	_, err := job.addGroups(ctx)
+	unselected := slices.DeleteFunc(slices.Clone(flags.values.Order), func(id string) bool {
+		return slices.ContainsFunc(job.runs, func(g *groupRun) bool { return g.row.Group == id })
+	})
+	if err == nil && len(unselected) > 0 && len(flags.selector.Names) == 0 { // they may lack a label
+		c.App.Say("warning: %s has values for groups that are not selected: %s", flags.valuesFile, firstFew(unselected))
+	}
 	return job, err
 }
 
@@ -174,7 +181,10 @@ func (j *groupJob) fillRows(t *cmdline.Table) {
 		if g.row.OK {
 			colour = cmdline.Green
 		}
-		detail, _, _ := strings.Cut(g.row.Detail, "\n")
+		detail, rest, _ := strings.Cut(g.row.Detail, "\n") // the whole text has been printed
+		if cause, _, _ := strings.Cut(rest, "\n"); !errors.As(g.err, new(*apply.InvalidError)) {
+			detail = joinDetails(detail, strings.TrimSpace(cause))
+		}
 		t.Row(g.row.Group, t.Paint(colour, g.row.Result), rev(g.row.Revision), cmdline.OrDash(detail))
 	}
 }

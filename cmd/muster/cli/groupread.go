@@ -29,6 +29,7 @@ func diffGroups(ctx context.Context, c *client, groups *groupFlags, files *fileF
 		if err != nil {
 			return err
 		}
+		resp.Rollout = 0 // the one that the change would start
 		if g.row.Rollout, err = g.rolloutOf(ctx, resp, del && !part.Limits()); err != nil {
 			return err
 		}

@@ -51,6 +51,8 @@ type release struct {
 	// urgent makes all groups change at once. keepGoing is also set then.
 	urgent, keepGoing bool
 	calls             chan struct{} // bounds the writes of a large wave
+	// offlineCounts returns what a wait would find in the groups without connected data planes, from one call for all.
+	offlineCounts func() map[string]*musterv1.WaitResponse
 
 	mu sync.Mutex
 	// failure is the error that has stopped the release, and failedGroup its group.
@@ -68,6 +70,8 @@ type target struct {
 	preview, result *musterv1.CommitResponse
 	// revisit is set if the release has left the group's rollout running, to look at it again at the end.
 	revisit bool
+	// overrides is set once the group's rollout has held back an owner's urgent write. The write then aborts the rollout.
+	overrides bool
 }
 
 // releaseRounds is how often a release includes the groups that were created or relabelled while it ran.
@@ -88,6 +92,7 @@ func runRelease(ctx context.Context, c *client, flags *groupFlags, command group
 	r := &release{groupJob: job, groupWrite: command, calls: make(chan struct{}, parallelCalls)}
 	r.urgent = (command.revokes || command.write.rollout == "none") && len(flags.waves) == 0 && !flags.undo
 	r.keepGoing = r.urgent || flags.keepGoing
+	r.offlineCounts = sync.OnceValue(func() map[string]*musterv1.WaitResponse { return c.offlineGroups(ctx) })
 	for round, runs := 1, job.runs; len(runs) > 0; round++ {
 		err = r.round(ctx, each(runs, func(g *groupRun) *target { return &target{groupRun: g} }))
 		if err != nil && round == 1 {
@@ -104,7 +109,7 @@ func runRelease(ctx context.Context, c *client, flags *groupFlags, command group
 			break
 		}
 	}
-	if r.failure != nil && flags.undo && ctx.Err() == nil {
+	if r.failure != nil && flags.undo {
 		r.undo(ctx)
 	}
 	if err == nil && command.check != nil && !slices.ContainsFunc(job.runs, func(g *groupRun) bool { return !g.row.OK }) {
@@ -162,11 +167,12 @@ func (r *release) attempt(ctx context.Context, t *target, pass writePass) (*writ
 	r.calls <- struct{}{}
 	defer func() { <-r.calls }()
 	w := *r.write
-	w.pass, w.dryRun, w.wait = pass, pass != commitPass, false
+	w.pass, w.dryRun, w.wait, w.now = pass, pass != commitPass, false, t.overrides
 	if t.group.GetTemplate() != "" { // it never has data planes
 		w.rollout = "none"
 	}
 	t.stdout.Reset()
+	t.partial = ""
 	return &w, r.run(ctx, t.client, &w)
 }
 
@@ -181,7 +187,7 @@ func (r *release) dryRun(ctx context.Context, t *target) {
 		r.fail(ctx, t, err)
 	} else if r.write.dryRun {
 		t.row.Revision = t.preview.GetRevision()
-		t.succeed("checked", summary(t.preview.GetChanges()))
+		t.succeed("checked", summary(t.preview.GetChanges()), t.partial)
 	} else {
 		t.stdout.Reset() // a group that is skipped has no output
 	}
@@ -223,7 +229,13 @@ func (r *release) confirm(targets []*target) error {
 func (r *release) commit(ctx context.Context, t *target) {
 	for confirmed := t.base; !r.stopped(); t.base = confirmed {
 		w, err := r.attempt(ctx, t, commitPass)
-		if blocked, _ := errors.AsType[blockedError](err); blocked.rollout != 0 && r.write.wait && !r.keepGoing {
+		blocked, isBlocked := errors.AsType[blockedError](err)
+		// Only a rollout that stages one of the owner's objects holds such a write back, and a tenant could pause it for ever.
+		if (isBlocked || w.staged != 0) && r.urgent && r.write.rollout == "none" && t.App.Owner != "" && !t.overrides {
+			t.overrides = true
+			continue
+		}
+		if blocked.rollout != 0 && r.write.wait && !r.keepGoing {
 			t.App.Say("Waiting for rollout %d to end, because the change must be staged after it.", blocked.rollout)
 			if _, err = t.followRollout(ctx, blocked.rollout, func(*musterv1.GetRolloutResponse) bool { return r.stopped() }); err == nil || r.stopped() {
 				continue
@@ -269,6 +281,7 @@ func (r *release) fail(ctx context.Context, t *target, err error) {
 	}
 	r.mu.Unlock()
 	t.fail(ctx, result, err)
+	t.row.Detail = joinDetails(t.partial, t.row.Detail)
 	r.sayEnded(t)
 }
 

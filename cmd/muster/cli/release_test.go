@@ -10,16 +10,18 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // regions is a cluster whose groups have the label env=prod, and one gateway each.
 type regions struct {
 	*testCluster
+	stopGateway map[string]func() int
 }
 
 func startRegions(t *testing.T, ids ...string) regions {
 	t.Helper()
-	r := regions{startCluster(t, 1)}
+	r := regions{startCluster(t, 1), map[string]func() int{}}
 	for _, version := range []string{"a", "b"} {
 		r.write(version+".yaml", fmt.Sprintf("routes: [{id: shop, uris: [/], plugins: {mocking: {response_example: %s}}}]\n", version))
 	}
@@ -29,7 +31,7 @@ func startRegions(t *testing.T, ids ...string) regions {
 	}
 	for _, id := range ids {
 		r.muster("group", "create", id, "--label", "env=prod")
-		background(t, r.dir, nil, "gateway", "--group", id, "--node-id", id, "--cache-dir", id, "--servers", xds, "--insecure", "--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", "")
+		_, _, r.stopGateway[id] = background(t, r.dir, nil, "gateway", "--group", id, "--node-id", id, "--cache-dir", id, "--servers", xds, "--insecure", "--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", "")
 	}
 	r.muster("apply", "a.yaml", "-A", "--rollout", "none")
 	r.muster("wait", "-A", "--timeout", "2m")
@@ -139,6 +141,45 @@ func TestRelease_NoTenantBlocksAPolicy(t *testing.T) {
 	r.expect("apply ban.yaml --rollout none", 0, "approves:done busy:done slow:done willing:done")
 	r.expect("rollout status", 0, "approves:running busy:paused slow:running willing:none")
 	r.expect("apply policy.yaml --rollout none", cmdline.ExitTimeout, "approves:waiting busy:done slow:waiting willing:unchanged")
+}
+
+func TestRelease_ABanEndsOnlyARolloutThatStagesIt(t *testing.T) {
+	t.Parallel()
+	r := startRegions(t, "holds", "other")
+	r.muster("apply", "b.yaml", "-g", "other", "--rollout", "100%:approve")
+	for _, addresses := range [][2]string{{"1", "2"}, {"3", "3"}} { // staged, then urgent
+		const policy = "global_rules: {request-id: {header_name: x-%[1]s}, ip-restriction: {blacklist: [192.0.2.%[2]s]}}\n"
+		r.write("policy.yaml", fmt.Sprintf(policy, addresses[0], addresses[0]))
+		r.muster("sync", "policy.yaml", "--owner", "platform", "-g", "holds", "--rollout", "100%:approve")
+		r.write("policy.yaml", fmt.Sprintf(policy, addresses[0], addresses[1]))
+		r.expect("sync policy.yaml --owner platform --rollout none", 0, "holds:done other:done")
+		r.expect("diff policy.yaml --owner platform", 0, "holds:equal other:equal")
+	}
+	if _, out, _ := run(t, r.dir, r.vars, "rollout", "status", "-g", "other"); !strings.Contains(out, "running") {
+		t.Errorf("the other group's rollout:\n%s", out)
+	}
+	r.muster("group", "update", "holds", "--rollout", "100%:approve")
+	if rows := r.expect("diff b.yaml", cmdline.ExitDifferent, "holds:differs other:staged"); rows[0].Rollout != 0 {
+		t.Errorf("a diff names a rollout that has not begun: %+v", rows[0])
+	}
+}
+
+func TestRelease_StopsAtAGroupThatHasLostItsDataPlanes(t *testing.T) {
+	t.Parallel()
+	r := startRegions(t, "a", "b", "c")
+	said, end := r.start("apply b.yaml --rollout 100%:approve")
+	approve := r.awaitApproval(said, "a")
+	r.muster("apply", "b.yaml", "-g", "b")
+	r.stopGateway["b"]()
+	testwait.Until(t, "the gateway is offline", func() bool {
+		_, out, _ := run(t, r.dir, r.vars, "dp", "status", "-g", "b")
+		return !strings.Contains(out, "SYNCED")
+	})
+	r.muster(approve...)
+	end(cmdline.ExitTimeout, "a:done b:failed c:skipped")
+	if rows := r.expect("apply a.yaml --rollout none", 0, "a:done b:stored c:unchanged"); !strings.Contains(rows[1].Detail, "1 known data plane is offline") {
+		t.Errorf("the offline group: %s", rows[1].Detail)
+	}
 }
 
 func TestSync_TeamsDoNotFailForEachOther(t *testing.T) {

@@ -38,6 +38,11 @@ func (r *release) undo(ctx context.Context) {
 			continue
 		}
 		command, revision := t.revertCommand(), t.row.Revision
+		if ctx.Err() != nil { // another run could not undo it
+			t.App.Say("Not undone: %s", command)
+			t.row.OK, t.row.Result, t.row.Detail, t.row.Try = false, "interrupted", "not undone; run "+command, command
+			continue
+		}
 		t.App.Say("Undoing: %s", command)
 		req := &musterv1.RevertRequest{Group: t.Group, Revision: revision, Owner: t.App.Owner, Message: "the same change has failed in another group"}
 		if t.row.Group == r.failedGroup {
@@ -50,7 +55,7 @@ func (r *release) undo(ctx context.Context) {
 			resp, err = t.revert(ctx, req)
 		}
 		if err != nil {
-			t.fail(ctx, "failed", &cmdline.Failure{Err: fmt.Errorf("%s was not undone: %s", rev(revision), cmdline.Message(err)), Code: cmdline.ExitConflict, Try: command})
+			t.fail(context.WithoutCancel(ctx), "failed", &cmdline.Failure{Err: fmt.Errorf("%s was not undone: %s", rev(revision), cmdline.Message(err)), Code: cmdline.ExitConflict, Try: command})
 			continue
 		}
 		detail := "reverts " + rev(revision)
@@ -61,7 +66,7 @@ func (r *release) undo(ctx context.Context) {
 		undone = append(undone, t)
 	}
 	inParallel(ctx, parallelWaits, undone, func(t *target) {
-		if _, err := r.write.follow(ctx, t.client, t.result, 0); err != nil {
+		if _, err := r.write.follow(ctx, t.client, t.result, 0); err != nil && ctx.Err() == nil {
 			t.fail(ctx, "undone", err)
 		}
 	})

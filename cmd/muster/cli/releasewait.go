@@ -24,8 +24,8 @@ func (r *release) settle(ctx context.Context, t *target, holds time.Duration) {
 		return
 	}
 	id, last := t.row.Rollout, t.revisit || r.urgent
-	if r.urgent && id == 0 && fanout.Offline(t.group) && t.group.GetMinDataPlanes() == 0 { // saves calls
-		r.succeed(t, &musterv1.WaitResponse{})
+	if r.urgent && id == 0 && fanout.Offline(t.group) && t.group.GetMinDataPlanes() == 0 && r.offlineCounts()[t.Group] != nil {
+		r.succeed(t, r.offlineCounts()[t.Group])
 		return
 	}
 	patience := fanout.Patience{Holds: holds, Grace: r.write.timeout}
@@ -44,6 +44,10 @@ func (r *release) settle(ctx context.Context, t *target, holds time.Duration) {
 	acks, err := w.follow(ctx, t.client, t.result, id)
 	if err == nil {
 		err = t.checkRefusals(ctx, acks)
+	}
+	if err == nil && acks.GetConnected() == 0 && !fanout.Offline(t.group) { // the change may have ended them
+		lost := joinDetails("the group has lost all its data planes since the command began", offlineNote(acks))
+		err = &cmdline.Failure{Err: errors.New(lost), Code: cmdline.ExitTimeout, Try: "muster dp status -g " + t.Group}
 	}
 	switch code, _ := cmdline.Classify(err); {
 	case err == nil:
@@ -64,6 +68,18 @@ func (r *release) settle(ctx context.Context, t *target, holds time.Duration) {
 	}
 }
 
+// offlineGroups returns the counts of the groups that have no connected data plane; none if the call fails.
+func (c *client) offlineGroups(ctx context.Context) map[string]*musterv1.WaitResponse {
+	resp, _ := c.Fleet.ListGroupSummaries(ctx, &musterv1.ListGroupSummariesRequest{})
+	groups := map[string]*musterv1.WaitResponse{}
+	for _, summary := range resp.GetSummaries() {
+		if n := summary.GetDataPlanes(); n.GetSynced()+n.GetStale()+n.GetNacked() == 0 {
+			groups[summary.GetGroup().GetId()] = &musterv1.WaitResponse{Offline: n.GetOffline() - n.GetStopped(), Stopped: n.GetStopped()}
+		}
+	}
+	return groups
+}
+
 // succeed ends a group whose connected data planes all have the change.
 func (r *release) succeed(t *target, acks *musterv1.WaitResponse) {
 	changes, result := t.result.GetChanges(), "done"
@@ -75,7 +91,7 @@ func (r *release) succeed(t *target, acks *musterv1.WaitResponse) {
 	case different(nil, changes) == nil && t.row.Rollout == 0:
 		result = "unchanged"
 	}
-	t.succeed(result, summary(changes), ackNote(acks))
+	t.succeed(result, summary(changes), t.partial, ackNote(acks))
 	r.sayEnded(t)
 }
 

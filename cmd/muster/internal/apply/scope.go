@@ -53,6 +53,7 @@ func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bo
 		return err
 	}
 	src.revision = revision // somebody else's newer object would look like one to delete
+	src.emptyGroup = revision == 0
 	held := plan.ByKey(stored)
 	if err := s.claim(ctx, g, src, held); err != nil {
 		return err

@@ -30,6 +30,8 @@ type Source struct {
 	// If all objects differ from them, a comparison needs no digests.
 	versions  []*musterv1.StoredResource
 	allDiffer bool
+	// emptyGroup is set if Restrict has seen revision 0, which a list request would take for the current one.
+	emptyGroup bool
 	// skipped are the problems that --skip-invalid found so far.
 	skipped resource.Problems
 }

@@ -34,7 +34,7 @@ func (s *Source) Compare(ctx context.Context, g Group, deletions bool) (*Differe
 		of = nil
 	}
 	stored, revision := s.versions, s.revision
-	if deletions || !s.allDiffer {
+	if !s.emptyGroup && (deletions || !s.allDiffer) {
 		var err error
 		if stored, revision, err = g.Digests(ctx, s.revision, of...); err != nil {
 			return nil, err

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -40,7 +42,7 @@ func ParseValues(data []byte) (Values, error) {
 		}
 		var variables map[string]*string
 		if pairs[1].Decode(&variables) != nil {
-			return v, fmt.Errorf("line %d: group %s must have an object with one text or number for each variable", line, id)
+			return v, fmt.Errorf("line %d: group %s must have an object with each variable once, as a text or number", line, id)
 		}
 		v.Order, v.byGroup[id] = append(v.Order, id), map[string]string{}
 		for name, value := range variables {
@@ -65,3 +67,6 @@ func (v Values) Of(group string, env Lookup) (Lookup, bool) {
 		return value, found
 	}, listed
 }
+
+// Names returns the names of a group's variables, sorted.
+func (v Values) Names(group string) []string { return slices.Sorted(maps.Keys(v.byGroup[group])) }
