@@ -69,12 +69,16 @@ func newRecords() []newRecord {
 		}, nil},
 		{"an owned object", level.Sixth, "labels.muster/owner",
 			func(c *backCluster) { c.apply(c.route("owned", ""), "--owner", "platform") },
-			func(c *backCluster) { c.run("delete", "route/owned", "--owner", "platform", "--rollout", "none", "--yes") }},
+			func(c *backCluster) {
+				c.run("delete", "route/owned", "--owner", "platform", "--rollout", "none", "--yes")
+			}},
 		{"owned metadata", level.Sixth, "labels",
 			func(c *backCluster) {
 				c.apply("plugin_metadata: {http-logger: {log_format: {host: $host}}}", "--owner", "platform")
 			},
-			func(c *backCluster) { c.run("delete", "plugin_metadata/http-logger", "--owner", "platform", "--rollout", "none", "--yes") }},
+			func(c *backCluster) {
+				c.run("delete", "plugin_metadata/http-logger", "--owner", "platform", "--rollout", "none", "--yes")
+			}},
 		{"a key with an owner", level.Sixth, "an API key with --owner",
 			func(c *backCluster) {
 				c.run("api-key", "create", "team", "--role", "editor", "-g", "default", "--owner", "team")
