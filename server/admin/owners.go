@@ -61,9 +61,11 @@ func ownedProblem(key resource.Key, name string) resource.Problem {
 }
 
 // checkNamedOwner refuses the changes of a request that concern another owner's objects, even those that would change nothing:
-// the difference between the two responses would let the caller test guesses of a secret.
-func checkNamedOwner(g *state.Group, named string, changes []*musterv1.Change) error {
+// the difference between the two responses would let the caller test guesses of a secret. It also refuses to take over an object
+// that the caller has not read, as it has if the request has an expected revision or preconditions.
+func checkNamedOwner(g *state.Group, req *musterv1.CommitRequest) error {
 	var problems resource.Problems
+	named, changes, hasRead := req.GetOwner(), req.GetChanges(), req.ExpectedRevision != nil || len(req.GetPreconditions()) > 0
 	hasOwned := g.View().HasOwned() || g.Stable().View().HasOwned()
 	for _, c := range changes {
 		name := owner.Of(c.GetPut())
@@ -72,6 +74,14 @@ func checkNamedOwner(g *state.Group, named string, changes []*musterv1.Change) e
 		}
 		if name != "" && name != named {
 			problems = append(problems, ownedProblem(plan.Key(c), name))
+		}
+		if named == "" || hasRead || owner.Of(c.GetPut()) != named {
+			continue
+		}
+		if stored, exists := g.View().Get(plan.Key(c)); exists && stored.Owner() == "" {
+			problems = append(problems, resource.Problem{
+				Object: stored.Key, Code: resource.CodeConflict, Message: "exists without an owner", Hint: "use a different id or name, or --take-over",
+			})
 		}
 	}
 	if len(problems) > 0 {

@@ -72,6 +72,7 @@ func TestOwners_ObjectsChangeOnlyInTheirOwnersName(t *testing.T) {
 		"put as it is":                 {tenantKey, "", put(ownedBy("platform", serviceOf("central", "10.0.0.1"))), codes.InvalidArgument},
 		"taken by another owner":       {tenantKey, "shop", put(ownedBy("shop", serviceOf("central", "10.0.0.1"))), codes.InvalidArgument},
 		"created for another owner":    {tenantKey, "shop", put(ownedBy("platform", serviceOf("new", "10.0.0.1"))), codes.InvalidArgument},
+		"taken over unseen":            {editorKey, "platform", put(ownedBy("platform", serviceOf("plain", "10.0.0.1"))), codes.InvalidArgument},
 		"deleted with its service":     {tenantKey, "", del(musterv1.Kind_KIND_SERVICE, "plain"), codes.InvalidArgument},
 		"an owner outside the grant":   {tenantKey, "platform", remove, codes.PermissionDenied},
 		"a viewer of all groups":       {viewerKey, "platform", remove, codes.PermissionDenied},

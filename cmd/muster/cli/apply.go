@@ -77,10 +77,16 @@ func (c *client) applyFiles(ctx context.Context, files *apply.Source, part *scop
 	if skipInvalid {
 		commit = (*apply.Source).ApplyValid
 	}
+	// In many groups, the calls for a comparison would take as long as those that write a ban.
+	const few = 16
+	direct := w.pass == commitPass && w.rollout == "none" && !w.now && !skipInvalid && len(files.Resources) <= few &&
+		part.Owner != "" && len(part.Labels)+len(part.Kinds) == 0 && !part.TakeOver
 	var done *apply.Result
 	if err := w.retrying(ctx, c, func() (err error) {
 		src := files.Clone()
-		if err = part.Restrict(ctx, c, src, false); err == nil {
+		if direct {
+			done, err = src.Put(ctx, c, opts)
+		} else if err = part.Restrict(ctx, c, src, false); err == nil {
 			done, err = commit(src, ctx, c, opts)
 		}
 		return err

@@ -213,7 +213,7 @@ func TestSync_TeamsDoNotFailForEachOther(t *testing.T) {
 }
 
 // The time of a ban in many groups depends on the calls for each.
-func TestRelease_ABanTakesTwoCallsForEachGroup(t *testing.T) {
+func TestRelease_ABanTakesOneCallForEachGroup(t *testing.T) {
 	t.Parallel()
 	srv, err := startFakeServer()
 	if err != nil {
@@ -232,7 +232,7 @@ func TestRelease_ABanTakesTwoCallsForEachGroup(t *testing.T) {
 		}
 		before := srv.groupCalls.Load()
 		code, out, said := run(t, dir, vars, "apply", "ban.yaml", "--owner", "platform", "-A", "--rollout", "none")
-		if calls := srv.groupCalls.Load() - before; code != 0 || strings.Count(out, " stored ") != groups || calls != 2*groups {
+		if calls := srv.groupCalls.Load() - before; code != 0 || strings.Count(out, " stored ") != groups || calls != groups {
 			t.Errorf("exit code %d after %d calls\n%s%s", code, calls, out, said)
 		}
 	}

@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -54,12 +53,10 @@ func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bo
 	}
 	src.revision = revision // somebody else's newer object would look like one to delete
 	src.emptyGroup = revision == 0
-	held := plan.ByKey(stored)
-	if err := s.claim(ctx, g, src, held); err != nil {
+	if err := s.claim(ctx, g, src, plan.ByKey(stored)); err != nil {
 		return err
 	}
 	if !deletions {
-		src.versions, src.allDiffer = stored, !slices.ContainsFunc(src.Resources, func(r *musterv1.Resource) bool { return mayHold(held[resource.KeyOf(r)], r) })
 		return nil
 	}
 	src.foreign = map[resource.Key]bool{}
@@ -95,12 +92,6 @@ func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bo
 		}
 	}
 	return nil
-}
-
-// mayHold normalizes r, and reports whether a stored object, which may be nil, equals it apart from secrets.
-func mayHold(masked *musterv1.StoredResource, r *musterv1.Resource) bool {
-	resource.Normalize(r)
-	return masked != nil && bytes.Equal(resource.Digest(resource.Redact(r)), resource.Digest(masked.GetResource()))
 }
 
 // claim gives the objects of the files the labels of the scope. A stored object without the labels has

@@ -39,7 +39,7 @@ func (s *Source) ApplyValid(ctx context.Context, g Group, opts Options) (*Result
 	if err != nil {
 		return nil, err
 	}
-	s.revision, s.allDiffer = revision, false // closing changes the objects
+	s.revision, s.emptyGroup = revision, revision == 0
 	run := &skipping{
 		Source: s, group: g, called: display.Resources(slices.Clone(s.Resources)).Or(display.Stored(stored)), held: plan.ByKey(stored),
 		done: map[resource.Key]closed.Action{}, copies: map[resource.Key]bool{}, moved: map[resource.Key]bool{},

@@ -26,10 +26,6 @@ type Source struct {
 	compile  Compiler
 	// stored lists the objects of the group. It is nil for a command that compares with none.
 	stored func() []*musterv1.StoredResource
-	// versions are the stored versions of the objects at revision, with masked secrets, as [Scope.Restrict] has listed them.
-	// If all objects differ from them, a comparison needs no digests.
-	versions  []*musterv1.StoredResource
-	allDiffer bool
 	// emptyGroup is set if Restrict has seen revision 0, which a list request would take for the current one.
 	emptyGroup bool
 	// skipped are the problems that --skip-invalid found so far.

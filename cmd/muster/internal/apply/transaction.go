@@ -33,8 +33,9 @@ func (s *Source) Compare(ctx context.Context, g Group, deletions bool) (*Differe
 	if deletions {
 		of = nil
 	}
-	stored, revision := s.versions, s.revision
-	if !s.emptyGroup && (deletions || !s.allDiffer) {
+	var stored []*musterv1.StoredResource
+	var revision uint64
+	if !s.emptyGroup {
 		var err error
 		if stored, revision, err = g.Digests(ctx, s.revision, of...); err != nil {
 			return nil, err
@@ -165,4 +166,13 @@ func (s *Source) Apply(ctx context.Context, g Group, opts Options) (*Result, err
 		return nil, err
 	}
 	return &Result{Response: resp, Names: d.Names}, nil
+}
+
+// Put commits all objects of the files without a comparison, which saves a call if they are few. The server finds those that
+// are unchanged, and refuses to give an existing one an owner.
+func (s *Source) Put(ctx context.Context, g Group, opts Options) (*Result, error) {
+	req := proto.CloneOf(opts.Request)
+	req.Changes = plan.New(s.Resources, nil, nil).Changes()
+	resp, err := g.Transact(ctx, req, s)
+	return &Result{Response: resp, Names: s.Names()}, err
 }

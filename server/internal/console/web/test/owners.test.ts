@@ -28,7 +28,7 @@ before(async () => {
     await processes.muster(["group", "create", group, "--label=env=tenant"]);
     await processes.muster(["apply", "-", "-g", group, "--owner=platform"], ban);
   }
-  const services = Array.from({ length: 11 }, (_, i) => service(`shop-${i}`));
+  const services = Array.from({ length: 11 }, (_, i) => service(`shop-${i}`).services).flat();
   await processes.muster(["apply", "-", "-g", "tenant-2"], JSON.stringify({ services }));
   muster.keys.tenant = await processes.muster(["api-key", "create", "tenant", "--role=editor", "--group=tenant-1"]);
   browser = await launch();
