@@ -72,7 +72,7 @@ func (s *Service) revertOf(ctx context.Context, req *musterv1.RevertRequest) *tr
 		}
 		commit, warnings, err := rollback.Revert(g, req.GetRevision(), tx.secrets, s.cfg.Now())
 		if _, refused := errors.AsType[*rollback.RevertError](err); refused {
-			err = fmt.Errorf("%w: %w", raftstore.ErrRefused, err)
+			err = cmp.Or(s.needsSecrets(g, commit), fmt.Errorf("%w: %w", raftstore.ErrRefused, err))
 		}
 		if err != nil {
 			return draft{}, err
@@ -81,6 +81,17 @@ func (s *Service) revertOf(ctx context.Context, req *musterv1.RevertRequest) *tr
 		return draft{commit: commit, warnings: asWarnings(warnings, nil)}, checkListed(g, commit, req.GetChanges())
 	}
 	return tx
+}
+
+// needsSecrets returns [unknownSecrets] if a command, which may be nil, restores references that the group cannot resolve. Their values
+// can lift the refusal of a revert: an expired certificate is not restored, so the object may be as it should be.
+func (s *Service) needsSecrets(g *state.Group, commit *musterv1.CommitCommand) error {
+	if commit == nil {
+		return nil
+	}
+	after, _ := state.Preview(g, commit, "", nil) // an invalid command has no changes
+	_, err := s.checkSecrets(after.Group, after.Changes, false)
+	return err
 }
 
 // checkListed refuses a command that does more than the listed changes, by which the caller was authorized. Without a list, the caller

@@ -167,6 +167,22 @@ func TestRevert_KeepsAValidCertificate(t *testing.T) {
 	}
 }
 
+// The group has dropped the secrets of the expired certificate, so only a lookup shows that the first revert kept the current one.
+func TestRevert_CanBeRepeatedWhenTheExpiredCertificateIsASecret(t *testing.T) {
+	pairs := map[string]testcert.Pair{"old": testcert.New(t, -time.Hour, "me", "a.test", "b.test"), "new": testcert.New(t, time.Hour, "me", "a.test", "b.test")}
+	secrets := secretsIn{"$env://CERT": pairs["old"].Cert, "$env://KEY": pairs["old"].Key}
+	h := history(t)
+	h.svc.cfg.Secrets = secrets
+	h.stored(&musterv1.CommitCommand{Changes: changesOf(t, `ssls: [{id: s, cert: "$env://CERT", key: "$env://KEY", snis: [a.test]}]`), Secrets: secrets})
+	h.step(fmt.Sprintf("ssls: [{id: s, %s, snis: [a.test, b.test]}]", pairs["new"].Fields("")))
+	for _, attempt := range []string{"first", "second"} {
+		resp, err := h.revert(editorKey, &musterv1.RevertRequest{Revision: 2})
+		if got := h.presents(pairs); err != nil || resp.GetRevision() != 3 || got != "ssl/s=new" {
+			t.Errorf("the %s revert: revision %d with %s, %v", attempt, resp.GetRevision(), got, err)
+		}
+	}
+}
+
 func TestRevert_IsAuthorizedByTheListedChanges(t *testing.T) {
 	h := history(t, routes("a/1"), routes("a/2", "b/2"), "upstreams: [{id: u, nodes: []}], "+routes("c/3"))
 	grant := func(rules ...*musterv1.Rule) *musterv1.Grant {

@@ -28,7 +28,8 @@ func (e *RevertError) Error() string {
 
 // Revert returns the command that undoes one revision and nothing later, with warnings of what stays and what comes back. The command
 // has no changes if the revision is already undone, and is an abort if the revision started the running rollout. secrets has those
-// of the restored objects that the group lacks. The error is a [RevertError], [resource.Problems], or one of package state.
+// of the restored objects that the group lacks. The error is a [RevertError], [resource.Problems], or one of package state. A refusal
+// because of later changes comes with the refused command.
 func Revert(g *state.Group, revision uint64, secrets map[string]string, now time.Time) (*musterv1.CommitCommand, resource.Problems, error) {
 	cmd := &musterv1.CommitCommand{Secrets: secrets}
 	starts, last := rolloutChain(g, revision)
