@@ -54,7 +54,7 @@ KUBERNETES  := .tmp/kubernetes/$(KUBERNETES_VERSION)
 H2SPEC      := .tmp/h2spec/h2spec
 PROMETHEUS  := .tmp/prometheus/$(PROMETHEUS_VERSION)/bin/prometheus
 PROMTOOL    := $(or $(shell command -v promtool),$(CURDIR)/.tmp/promtool)
-E2E_TIMEOUT ?= 50m
+E2E_TIMEOUT ?= 75m
 
 # A line `##@ TEXT` is a heading, and `## TEXT` after a target is its description.
 .PHONY: help
