@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	grpcmetadata "google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
@@ -435,6 +437,34 @@ func TestServer_TransportWithoutWriteStatus(t *testing.T) {
 	recv(t, s)
 	f.hub.Remove("default")
 	wantEnd(t, s, codes.Unavailable, "not ready")
+}
+
+// beforeHeaders calls a function when the server has admitted a stream and has not begun to read it.
+type beforeHeaders struct {
+	grpc.ServerStream
+	call func()
+}
+
+func (b beforeHeaders) SendHeader(md grpcmetadata.MD) error {
+	b.call()
+	return b.ServerStream.SendHeader(md)
+}
+
+func TestDrain_EndsAStreamThatWasJustAdmitted(t *testing.T) {
+	for name, wrap := range map[string]func(grpc.ServerStream) grpc.ServerStream{
+		"with WriteStatus":    func(ss grpc.ServerStream) grpc.ServerStream { return ss },
+		"without WriteStatus": func(ss grpc.ServerStream) grpc.ServerStream { return apart{ss} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			var server atomic.Pointer[Server]
+			drain := func() { _ = server.Load().drain(t.Context(), "go elsewhere") }
+			f := serve(t, Config{}, grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
+				return h(srv, beforeHeaders{wrap(ss), drain})
+			}))
+			server.Store(f.srv)
+			wantEnd(t, f.delta(f.dial()), codes.Unavailable, "go elsewhere")
+		})
+	}
 }
 
 func TestServer_ShutdownSpreadsDisconnections(t *testing.T) {

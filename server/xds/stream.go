@@ -78,6 +78,13 @@ func (s *Server) serve(ss grpc.ServerStream, method string, delta bool, typeURL 
 		st.conn, st.cert = p.Addr.String(), ClientCertificate(p.AuthInfo)
 	}
 	st.inbound, st.outbound = s.meters(ss.Context())
+	// A drain can end the stream as soon as it is admitted, so abort is set first.
+	var aborted context.Context // nil if the transport can end the stream itself
+	if st.abort = streamEnder(ss.Context()); st.abort == nil {
+		ctx, cancel := context.WithCancel(ss.Context())
+		defer cancel()
+		aborted, st.abort = ctx, func(error) { cancel() }
+	}
 	if err := s.admit(st); err != nil {
 		return err
 	}
@@ -91,17 +98,14 @@ func (s *Server) serve(ss grpc.ServerStream, method string, delta bool, typeURL 
 	if err := ss.SendHeader(nil); err != nil {
 		return err
 	}
-	if st.abort = streamEnder(ss.Context()); st.abort != nil {
+	if aborted == nil {
 		return st.handle()
 	}
-	return st.handleApart()
+	return st.handleApart(aborted)
 }
 
 // handleApart is handle for a transport whose streams end only when their handler returns.
-func (st *stream) handleApart() error {
-	ctx, cancel := context.WithCancel(st.ss.Context())
-	defer cancel()
-	st.abort = func(error) { cancel() }
+func (st *stream) handleApart(ctx context.Context) error {
 	done := make(chan error, 1)
 	st.srv.pool.detach(func() { done <- st.handle() })
 	select {
