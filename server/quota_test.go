@@ -17,8 +17,8 @@ import (
 )
 
 // Only the refusal before decoding speaks of the request alone.
+// Not parallel: with the race detector, its last commit needs seconds of a core, and has a deadline.
 func TestQuota_RefusesLargeRequestsBeforeDecoding(t *testing.T) {
-	t.Parallel()
 	n := start(t, testConfig(t))
 	for group, quota := range map[string]*musterv1.Quota{"small": {CompiledBytes: proto.Uint64(4 << 20)}, "few": {Objects: proto.Uint64(2)}, "hidden": {}} {
 		n.group(group)
