@@ -80,7 +80,7 @@ func (s *Service) commitOf(ctx context.Context, req *musterv1.CommitRequest) (*t
 		if err := checkPreconditions(g, req.GetPreconditions()); err != nil {
 			return draft{}, err
 		}
-		if err := checkNamedOwner(g, req); err != nil {
+		if err := tx.checkNamedOwner(g, req); err != nil {
 			return draft{}, err
 		}
 		changes, warnings, err := s.prepareObjects(g, tx.owner, req.GetChanges())

@@ -36,6 +36,12 @@ const policySlack = 1 << 20
 // controller, cannot block such a transaction.
 func (tx *transaction) enforces() bool { return tx.owner != "" && tx.editsAll }
 
+// mayTransfer reports whether the transaction may give an object, which may be nil, to another owner. It names the present owner,
+// and its caller could name the next one too. In two steps, the object would be unprotected between them.
+func (tx *transaction) mayTransfer(e *state.Entry) bool {
+	return tx.enforces() && e.Owner() == tx.owner
+}
+
 // otherOwner returns the first owner of some versions of an object that is not the named one; empty if there is none.
 func otherOwner(named string, versions ...*state.Entry) string {
 	for _, e := range versions {
@@ -63,14 +69,16 @@ func ownedProblem(key resource.Key, name string) resource.Problem {
 // checkNamedOwner refuses the changes of a request that concern another owner's objects, even those that would change nothing:
 // the difference between the two responses would let the caller test guesses of a secret. It also refuses to take over an object
 // that the caller has not read, as it has if the request has an expected revision or preconditions.
-func checkNamedOwner(g *state.Group, req *musterv1.CommitRequest) error {
+func (tx *transaction) checkNamedOwner(g *state.Group, req *musterv1.CommitRequest) error {
 	var problems resource.Problems
 	named, changes, hasRead := req.GetOwner(), req.GetChanges(), req.ExpectedRevision != nil || len(req.GetPreconditions()) > 0
 	hasOwned := g.View().HasOwned() || g.Stable().View().HasOwned()
 	for _, c := range changes {
 		name := owner.Of(c.GetPut())
-		if hasOwned && (name == "" || name == named) {
-			name = otherOwner(named, onEitherSide(g, plan.Key(c))...)
+		if hasOwned {
+			if sides := onEitherSide(g, plan.Key(c)); name == "" || name == named || slices.ContainsFunc(sides, tx.mayTransfer) {
+				name = otherOwner(named, sides...)
+			}
 		}
 		if name != "" && name != named {
 			problems = append(problems, ownedProblem(plan.Key(c), name))
@@ -123,7 +131,7 @@ func (s *Service) checkOwners(ctx context.Context, e *evaluation) error {
 	var problems resource.Problems
 	for _, c := range changes {
 		name := otherOwner(e.tx.owner, c.Before, c.After)
-		if name != "" && !exempt[c.Key] && c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
+		if name != "" && !exempt[c.Key] && !e.tx.mayTransfer(c.Before) && c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
 			exempt[c.Key], problems = true, append(problems, ownedProblem(c.Key, name))
 		}
 	}

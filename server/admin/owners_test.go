@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"crypto/sha256"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -96,6 +97,44 @@ func TestOwners_ObjectsChangeOnlyInTheirOwnersName(t *testing.T) {
 			}
 			if status.Code(err) != c.want {
 				t.Errorf("in parts: %v %v, want %s", err, violationsIn(err), c.want)
+			}
+		})
+	}
+}
+
+func TestOwners_AnEditorOfAllGroupsTransfersAnObjectInOneStep(t *testing.T) {
+	service := func(name string) *musterv1.Change { return put(ownedBy(name, serviceOf("s", "10.0.0.1"))) }
+	route := func(name string) *musterv1.Change { return put(ownedBy(name, routeOf("r", "s", "/"))) }
+	type changes = []*musterv1.Change
+	for name, c := range map[string]struct {
+		key, owner string
+		staged     changes
+		changes    changes
+		says       string // in the refusal
+	}{
+		"a service with its route":   {key: editorKey, owner: "shop", changes: changes{service("pay"), route("pay")}},
+		"a service alone":            {key: editorKey, owner: "shop", changes: changes{service("pay")}, says: "change both objects together"},
+		"a route alone":              {key: editorKey, owner: "shop", changes: changes{route("pay")}, says: "does not belong to the owner pay"},
+		"in the next owner's name":   {key: editorKey, owner: "pay", changes: changes{service("pay"), route("pay")}, says: `belongs to owner "shop"`},
+		"without a name":             {key: editorKey, changes: changes{service("pay"), route("pay")}, says: `belongs to owner "pay"`},
+		"by the group's editor":      {key: tenantKey, owner: "shop", changes: changes{service("pay"), route("pay")}, says: `belongs to owner "pay"`},
+		"a new object":               {key: editorKey, owner: "shop", changes: changes{put(ownedBy("pay", serviceOf("new")))}, says: `belongs to owner "pay"`},
+		"what is staged for a third": {key: editorKey, owner: "shop", staged: changes{service("web"), route("web")}, changes: changes{service("pay"), route("pay")}, says: `belongs to owner "web"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := withTenant(t)
+			h.storeChanges(service("shop"), route("shop"))
+			if c.staged != nil {
+				h.stored(starting(c.staged...))
+			}
+			_, err := h.admin.Commit(h.as(c.key), &musterv1.CommitRequest{Group: "g", Owner: c.owner, Changes: c.changes})
+			if said := fmt.Sprint(err, violationsIn(err)); (err != nil) != (c.says != "") || !strings.Contains(strings.ReplaceAll(said, `\"`, `"`), c.says) {
+				t.Fatalf("got %s, want %q", said, c.says)
+			}
+			for e := range h.onlyGroup().View().Entries() {
+				if (e.Owner() == "pay") != (err == nil) {
+					t.Errorf("%s belongs to %q", e.Key, e.Owner())
+				}
 			}
 		})
 	}
