@@ -205,6 +205,49 @@ func TestCluster_StoppedLeaderHandsOver(t *testing.T) {
 	}
 }
 
+func TestCluster_RevertsOutliveTheLeader(t *testing.T) {
+	t.Parallel()
+	const services = 10
+	c := startTrio(t)
+	leader, n := c.leader(), c.followers()[0]
+	n.group("g")
+	for i := range services {
+		n.commit("g", put(serviceOf(fmt.Sprintf("s%d", i), 8080)))
+	}
+	revert := func(revision uint64) uint64 {
+		resp, err := musterv1.NewRevertServiceClient(n.conn).Revert(n.ctx(), &musterv1.RevertRequest{Group: "g", Revision: revision, RequestId: fmt.Sprint("revert-", revision)})
+		if err != nil {
+			t.Errorf("the revert of r%d: %v", revision, err)
+		}
+		return resp.GetCommit().GetRevision()
+	}
+	var wg sync.WaitGroup
+	for i := uint64(1); i <= services; i++ {
+		if got := revert(i); got != services+i {
+			t.Errorf("the revert of r%d is r%d", i, got)
+		}
+		if i == 1 {
+			wg.Go(func() {
+				if err := c.nodes[leader].stop(); err != nil {
+					t.Error(err)
+				}
+			})
+		} else if i == services-1 {
+			wg.Wait() // at least the last one is the new leader's
+		}
+	}
+
+	// A client that lost the old leader's response sends the request again, after somebody has restored the service.
+	restored := n.commit("g", put(serviceOf("s0", 8080))).GetRevision()
+	if got := revert(1); got != services+1 {
+		t.Errorf("the repeated revert is r%d", got)
+	}
+	g, err := n.admin.GetGroup(n.ctx(), &musterv1.GetGroupRequest{Group: "g"})
+	if err != nil || g.GetGroup().GetRevision() != restored || g.GetGroup().GetResources() != 1 {
+		t.Errorf("the group is %v, %v", g.GetGroup(), err)
+	}
+}
+
 func TestCluster_RemovePeerAndTransferLeader(t *testing.T) {
 	t.Parallel()
 	c := startTrio(t)

@@ -1,11 +1,15 @@
 package server
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 
 	"github.com/musterhq/muster/internal/testwait"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 func TestCluster_EveryServerTellsRelaysOfGRPCClients(t *testing.T) {
@@ -25,5 +29,21 @@ func TestCluster_EveryServerTellsRelaysOfGRPCClients(t *testing.T) {
 			}
 			return listed["mesh"] && !listed["plain"]
 		})
+	}
+}
+
+func TestOwners_TheDryRunOfABanNamesGRPCClients(t *testing.T) {
+	t.Parallel()
+	n := start(t, testConfig(t))
+	n.group("mesh")
+	n.dataPlane("client", "mesh", func(_ *adsClient, n *corev3.Node) { n.UserAgentName = "gRPC Go" })
+	testwait.Until(t, "the client is known", func() bool { return n.srv.fleet.HasGRPCClients("mesh") })
+	file, problems := resource.DecodeFile("ban.yaml", []byte(`global_rules: [{id: ban, labels: {muster/owner: platform}, plugins: {ip-restriction: {blacklist: [192.0.2.7]}}}]`))
+	if len(problems) > 0 {
+		t.Fatal(problems)
+	}
+	resp, err := n.admin.Commit(n.ctx(), &musterv1.CommitRequest{Group: "mesh", Owner: "platform", DryRun: true, Changes: []*musterv1.Change{put(file.Resources[0])}})
+	if said := fmt.Sprint(resp.GetWarnings()); err != nil || !strings.Contains(said, "a proxyless gRPC client bypasses the gateway") {
+		t.Errorf("the warnings are %s; %v", said, err)
 	}
 }
