@@ -31,11 +31,12 @@ func TestCompile_NoECDSResourceOfAChainSubscribes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	listeners := listenerFilters{}
 	for _, c := range cases {
 		for name, config := range c.Configs {
 			group, _ := stored(t, level.Newest, withFixedValues(t, config), io.Discard)
 			for form, g := range map[string]*state.Group{"as it is": group, "with shards and TLS": withShardsAndTLS(t, group)} {
-				if found := subscribingFilters(t, g.View()); len(found) > 0 {
+				if found := subscribingFilters(t, g.View(), listeners); len(found) > 0 {
 					t.Errorf("%s, %s, %s: %v subscribe to other resources", c.Name, name, form, found)
 				}
 			}
@@ -45,7 +46,7 @@ func TestCompile_NoECDSResourceOfAChainSubscribes(t *testing.T) {
 
 func TestCompile_KeyFiltersOfLowerLevelsSubscribe(t *testing.T) {
 	group, _ := stored(t, level.DirectKeyShards.Level()-1, "routes: [{id: r, uri: /, plugins: {mocking: {response_example: ok}}}]", io.Discard)
-	if got, want := subscribingFilters(t, withShardsAndTLS(t, group).View()), []string{"global.key-auth", "key-auth"}; !slices.Equal(got, want) {
+	if got, want := subscribingFilters(t, withShardsAndTLS(t, group).View(), listenerFilters{}), []string{"global.key-auth", "key-auth"}; !slices.Equal(got, want) {
 		t.Errorf("subscribing filters = %v, want %v", got, want)
 	}
 }
@@ -70,23 +71,12 @@ func withShardsAndTLS(t *testing.T, g *state.Group) *state.Group {
 }
 
 // subscribingFilters returns the sorted names of the ECDS resources that a listener for Envoy uses and that have a config source.
-func subscribingFilters(t *testing.T, v state.View) []string {
+func subscribingFilters(t *testing.T, v state.View, listeners listenerFilters) []string {
 	_, delta, _ := compile.Full(v)
 	used, found := map[string]bool{}, map[string]bool{}
 	for _, r := range delta.Upsert {
-		if r.TypeURL != wire.ListenerType {
-			continue
-		}
-		outer, internal, err := compile.HTTPSForEnvoy(r.Body, true)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, body := range [][]byte{outer, internal} {
-			eachMessage(t, body, &listenerv3.Listener{}, func(m proto.Message) {
-				if f, ok := m.(discoverable); ok && f.GetConfigDiscovery() != nil {
-					used[f.GetName()] = true
-				}
-			})
+		if r.TypeURL == wire.ListenerType {
+			maps.Copy(used, listeners.of(t, r.Body))
 		}
 	}
 	for _, r := range delta.Upsert {
@@ -99,6 +89,29 @@ func subscribingFilters(t *testing.T, v state.View) []string {
 		}
 	}
 	return slices.Sorted(maps.Keys(found))
+}
+
+// listenerFilters caches the ECDS names of listeners by their bodies, which most cases share and which are slow to visit.
+type listenerFilters map[string]map[string]bool
+
+func (l listenerFilters) of(t *testing.T, listener []byte) map[string]bool {
+	if used, known := l[string(listener)]; known {
+		return used
+	}
+	outer, internal, err := compile.HTTPSForEnvoy(listener, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	used := map[string]bool{}
+	for _, body := range [][]byte{outer, internal} {
+		eachMessage(t, body, &listenerv3.Listener{}, func(m proto.Message) {
+			if f, ok := m.(discoverable); ok && f.GetConfigDiscovery() != nil {
+				used[f.GetName()] = true
+			}
+		})
+	}
+	l[string(listener)] = used
+	return used
 }
 
 // discoverable is a listener, network or HTTP filter, or one in a composite.
