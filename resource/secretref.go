@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/claim"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -21,9 +22,12 @@ func IsSecretRef(text string) bool {
 }
 
 // SecretRefs returns the references to secrets in an object, each once. They may stand in
-// configurations of plugins, certificates and keys.
+// configurations of plugins, certificates and keys. An ssl with acme has one for each name, which [IsSecretRef] does not accept.
 func SecretRefs(r *musterv1.Resource) []string {
 	var refs []string
+	for _, c := range claim.Of(r.GetSsl()) {
+		refs = append(refs, c.Ref())
+	}
 	eachValue(r, func(text *string) {
 		if IsSecretRef(*text) && !slices.Contains(refs, *text) {
 			refs = append(refs, *text)
@@ -57,6 +61,7 @@ func WithSecrets(r *musterv1.Resource, secret func(ref string) (string, bool)) *
 			}
 		}
 	})
+	claim.Fill(r.GetSsl(), secret)
 	return r
 }
 

@@ -173,6 +173,9 @@ func Likeness(r *musterv1.Resource) string {
 	like := Redact(r)
 	switch kind := like.GetKind().(type) {
 	case *musterv1.Resource_Ssl:
+		if kind.Ssl.GetAcme() != "" {
+			return ""
+		}
 		kind.Ssl = &musterv1.Ssl{Cert: kind.Ssl.GetCert(), Certs: kind.Ssl.GetCerts()}
 	case *musterv1.Resource_Credential:
 		plugins := map[string]*structpb.Struct{}

@@ -38,7 +38,11 @@ func (c *checker) ssl(ssl *musterv1.Ssl) {
 			c.served(certPath, chain[0])
 		}
 	}
-	pair("cert", ssl.GetCert(), "key", ssl.GetKey())
+	if ssl.GetAcme() != "" {
+		c.acme(ssl)
+	} else {
+		pair("cert", ssl.GetCert(), "key", ssl.GetKey())
+	}
 	if len(ssl.GetCerts()) != len(ssl.GetKeys()) {
 		c.add("keys", CodeInvalid, fmt.Sprintf("there are %d additional certificates and %d additional keys", len(ssl.GetCerts()), len(ssl.GetKeys())), "give each certificate its key, in the same order")
 	} else {

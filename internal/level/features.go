@@ -350,6 +350,10 @@ const (
 	// TrafficResponders: [Live traffic](../traffic/observability.md#live-traffic) says whether an Envoy or the application answered an error, as it does
 	// for gateways at every level.
 	TrafficResponders = level6 | Feature(Additive) | iota
+	// ACME: An `ssl` with `acme` gets [automatic certificates](../traffic/https.md).
+	ACME
+	// ThinnedSecrets: The [history](limits.md#history) drops revisions that changed only secrets before any others.
+	ThinnedSecrets
 	// TrafficWatches: `muster top` and the console show the group's [live traffic](../traffic/observability.md#live-traffic). Gateways below the
 	// level do not count for it, and neither do the data planes of such agents and relays.
 	TrafficWatches = level5 | Feature(Additive) | iota

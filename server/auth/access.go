@@ -36,11 +36,12 @@ const (
 	KindConnection = "connection"
 	KindQuota      = "quota"
 	kindCA         = "ca"
+	kindIssuer     = "issuer" // its ACME account and its private keys
 )
 
 var (
 	verbs      = []string{Read, Write, Delete, Reveal}
-	otherKinds = []string{KindGroup, KindDataPlane, KindServer, KindSnapshot, KindAPIKey, KindJoinToken, KindRevocation, KindConnection, KindQuota, kindCA}
+	otherKinds = []string{KindGroup, KindDataPlane, KindServer, KindSnapshot, KindAPIKey, KindJoinToken, KindRevocation, KindConnection, KindQuota, kindCA, kindIssuer}
 )
 
 // ParseAction reads a verb and a kind, which may be in the plural.
@@ -129,7 +130,7 @@ func (a Action) ofObjects() bool { return !slices.Contains(otherKinds, a.Kind) }
 // role returns the weakest role that may do it.
 func (a Action) role() Role {
 	switch {
-	case a.Kind == KindSnapshot, a.Kind == kindCA, a.Kind == KindAPIKey, a.Kind == KindJoinToken, a.Kind == KindRevocation, a.Kind == KindConnection, (a.Kind == KindServer || a.Kind == KindQuota) && a.Verb != Read:
+	case a.Kind == KindSnapshot, a.Kind == kindCA, a.Kind == kindIssuer, a.Kind == KindAPIKey, a.Kind == KindJoinToken, a.Kind == KindRevocation, a.Kind == KindConnection, (a.Kind == KindServer || a.Kind == KindQuota) && a.Verb != Read:
 		return RoleAdmin // a snapshot holds every secret of every group
 	case a.Verb == Read:
 		return RoleViewer

@@ -108,6 +108,12 @@ var needs = map[string]need{
 
 	"/muster.v1.RevertService/Revert": {inGroup, Action{Write, KindAny}},
 
+	"/muster.v1.AcmeService/ListAcmeNames":     {inGroup, Action{Read, KindAny}}, // or all that the caller may see
+	"/muster.v1.AcmeService/RenewAcmeName":     {inGroup, Action{Write, resource.KindName(musterv1.Kind_KIND_SSL)}},
+	"/muster.v1.AcmeService/ExportAcmeSsls":    {inAll, Action{Read, kindIssuer}},
+	"/muster.v1.AcmeService/ResetAcmeAccount":  {inAll, Action{Write, kindIssuer}},
+	"/muster.v1.AcmeService/ForgetAcmeRecords": {inAll, Action{Delete, kindIssuer}},
+
 	"/muster.v1.LevelService/PreviewLevel": {inGroup, Action{Read, KindAny}},
 
 	"/muster.v1.TopService/GetTraffic": {inGroup, Action{Read, KindAny}},

@@ -50,6 +50,7 @@ type Command struct {
 	//	*Command_SetQuota
 	//	*Command_RevokeCertificates
 	//	*Command_Readmit
+	//	*Command_ChangeAcme
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -235,6 +236,15 @@ func (x *Command) GetReadmit() *Readmission {
 	return nil
 }
 
+func (x *Command) GetChangeAcme() *ChangeAcmeCommand {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ChangeAcme); ok {
+			return x.ChangeAcme
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -288,6 +298,10 @@ type Command_Readmit struct {
 	Readmit *Readmission `protobuf:"bytes,41,opt,name=readmit,proto3,oneof"`
 }
 
+type Command_ChangeAcme struct {
+	ChangeAcme *ChangeAcmeCommand `protobuf:"bytes,60,opt,name=change_acme,json=changeAcme,proto3,oneof"`
+}
+
 func (*Command_CreateGroup) isCommand_Command() {}
 
 func (*Command_UpdateGroup) isCommand_Command() {}
@@ -311,6 +325,8 @@ func (*Command_SetQuota) isCommand_Command() {}
 func (*Command_RevokeCertificates) isCommand_Command() {}
 
 func (*Command_Readmit) isCommand_Command() {}
+
+func (*Command_ChangeAcme) isCommand_Command() {}
 
 // TemplateCopy gives a new group the objects of a template.
 type TemplateCopy struct {
@@ -1193,6 +1209,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Readmission
 	//	*SnapshotRecord_Rollout
 	//	*SnapshotRecord_Form
+	//	*SnapshotRecord_Acme
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1361,6 +1378,15 @@ func (x *SnapshotRecord) GetForm() *SnapshotForm {
 	return nil
 }
 
+func (x *SnapshotRecord) GetAcme() *AcmeRecord {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Acme); ok {
+			return x.Acme
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -1424,6 +1450,11 @@ type SnapshotRecord_Form struct {
 	Form *SnapshotForm `protobuf:"bytes,50,opt,name=form,proto3,oneof"`
 }
 
+type SnapshotRecord_Acme struct {
+	// Only in snapshots of format 5 or later.
+	Acme *AcmeRecord `protobuf:"bytes,60,opt,name=acme,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Group) isSnapshotRecord_Record() {}
@@ -1451,6 +1482,8 @@ func (*SnapshotRecord_Readmission) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Rollout) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Form) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Acme) isSnapshotRecord_Record() {}
 
 type SnapshotHeader struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1905,7 +1938,7 @@ var File_muster_v1_command_proto protoreflect.FileDescriptor
 
 const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xcb\a\n" +
+	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x14muster/v1/acme.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\x8c\b\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -1927,7 +1960,9 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\x0echange_joining\x18\x17 \x01(\v2\x1f.muster.v1.ChangeJoiningCommandH\x00R\rchangeJoining\x129\n" +
 	"\tset_quota\x18\x19 \x01(\v2\x1a.muster.v1.SetQuotaCommandH\x00R\bsetQuota\x12H\n" +
 	"\x13revoke_certificates\x18\x1c \x01(\v2\x15.muster.v1.RevocationH\x00R\x12revokeCertificates\x122\n" +
-	"\areadmit\x18) \x01(\v2\x16.muster.v1.ReadmissionH\x00R\areadmitB\t\n" +
+	"\areadmit\x18) \x01(\v2\x16.muster.v1.ReadmissionH\x00R\areadmit\x12?\n" +
+	"\vchange_acme\x18< \x01(\v2\x1c.muster.v1.ChangeAcmeCommandH\x00R\n" +
+	"changeAcmeB\t\n" +
 	"\acommand\"x\n" +
 	"\fTemplateCopy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\tR\btemplate\x12\x1a\n" +
@@ -1992,7 +2027,7 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"_judged_on\".\n" +
 	"\x11RaiseEpochCommand\x12\x19\n" +
-	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\x8d\x06\n" +
+	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\xba\x06\n" +
 	"\x0eSnapshotRecord\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.muster.v1.SnapshotHeaderH\x00R\x06header\x12(\n" +
 	"\x05group\x18\x02 \x01(\v2\x10.muster.v1.GroupH\x00R\x05group\x129\n" +
@@ -2009,7 +2044,8 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\vrevocations\x18\x1c \x01(\v2\x16.muster.v1.RevocationsH\x00R\vrevocations\x12:\n" +
 	"\vreadmission\x18) \x01(\v2\x16.muster.v1.ReadmissionH\x00R\vreadmission\x12.\n" +
 	"\arollout\x18* \x01(\v2\x12.muster.v1.RolloutH\x00R\arollout\x12-\n" +
-	"\x04form\x182 \x01(\v2\x17.muster.v1.SnapshotFormH\x00R\x04formB\b\n" +
+	"\x04form\x182 \x01(\v2\x17.muster.v1.SnapshotFormH\x00R\x04form\x12+\n" +
+	"\x04acme\x18< \x01(\v2\x15.muster.v1.AcmeRecordH\x00R\x04acmeB\b\n" +
 	"\x06record\"\xca\x01\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
@@ -2084,18 +2120,20 @@ var file_muster_v1_command_proto_goTypes = []any{
 	(*AuditBatch)(nil),            // 23: muster.v1.AuditBatch
 	(*Revocation)(nil),            // 24: muster.v1.Revocation
 	(*Readmission)(nil),           // 25: muster.v1.Readmission
-	(*ClusterAuthority)(nil),      // 26: muster.v1.ClusterAuthority
-	(*JoinToken)(nil),             // 27: muster.v1.JoinToken
-	(*ApiKey)(nil),                // 28: muster.v1.ApiKey
-	(*Quota)(nil),                 // 29: muster.v1.Quota
-	(*Change)(nil),                // 30: muster.v1.Change
-	(*RolloutTransition)(nil),     // 31: muster.v1.RolloutTransition
-	(*Resource)(nil),              // 32: muster.v1.Resource
-	(*ResourceKey)(nil),           // 33: muster.v1.ResourceKey
-	(*Revocations)(nil),           // 34: muster.v1.Revocations
-	(*Rollout)(nil),               // 35: muster.v1.Rollout
-	(*StoredResource)(nil),        // 36: muster.v1.StoredResource
-	(*Revision)(nil),              // 37: muster.v1.Revision
+	(*ChangeAcmeCommand)(nil),     // 26: muster.v1.ChangeAcmeCommand
+	(*ClusterAuthority)(nil),      // 27: muster.v1.ClusterAuthority
+	(*JoinToken)(nil),             // 28: muster.v1.JoinToken
+	(*ApiKey)(nil),                // 29: muster.v1.ApiKey
+	(*Quota)(nil),                 // 30: muster.v1.Quota
+	(*Change)(nil),                // 31: muster.v1.Change
+	(*RolloutTransition)(nil),     // 32: muster.v1.RolloutTransition
+	(*Resource)(nil),              // 33: muster.v1.Resource
+	(*ResourceKey)(nil),           // 34: muster.v1.ResourceKey
+	(*Revocations)(nil),           // 35: muster.v1.Revocations
+	(*Rollout)(nil),               // 36: muster.v1.Rollout
+	(*AcmeRecord)(nil),            // 37: muster.v1.AcmeRecord
+	(*StoredResource)(nil),        // 38: muster.v1.StoredResource
+	(*Revision)(nil),              // 39: muster.v1.Revision
 }
 var file_muster_v1_command_proto_depIdxs = []int32{
 	21, // 0: muster.v1.Command.time:type_name -> google.protobuf.Timestamp
@@ -2112,48 +2150,50 @@ var file_muster_v1_command_proto_depIdxs = []int32{
 	8,  // 11: muster.v1.Command.set_quota:type_name -> muster.v1.SetQuotaCommand
 	24, // 12: muster.v1.Command.revoke_certificates:type_name -> muster.v1.Revocation
 	25, // 13: muster.v1.Command.readmit:type_name -> muster.v1.Readmission
-	10, // 14: muster.v1.TemplateCopy.commit:type_name -> muster.v1.CommitCommand
-	26, // 15: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
-	27, // 16: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
-	28, // 17: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
-	4,  // 18: muster.v1.ChangeApiKeysCommand.revoke:type_name -> muster.v1.RevokeApiKeysCommand
-	5,  // 19: muster.v1.ChangeApiKeysCommand.rotate:type_name -> muster.v1.RotateApiKeyCommand
-	6,  // 20: muster.v1.ChangeApiKeysCommand.used:type_name -> muster.v1.ApiKeysUsedCommand
-	21, // 21: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
-	21, // 22: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
-	21, // 23: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
-	22, // 24: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
-	21, // 25: muster.v1.ChangeGroupCommand.expected_updated_at:type_name -> google.protobuf.Timestamp
-	29, // 26: muster.v1.SetQuotaCommand.quota:type_name -> muster.v1.Quota
-	30, // 27: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
-	20, // 28: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
-	31, // 29: muster.v1.CommitCommand.rollout:type_name -> muster.v1.RolloutTransition
-	32, // 30: muster.v1.CommitCommand.rollback_overrides:type_name -> muster.v1.Resource
-	33, // 31: muster.v1.CommitCommand.rollback_keeps:type_name -> muster.v1.ResourceKey
-	13, // 32: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
-	22, // 33: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
-	16, // 34: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
-	17, // 35: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
-	18, // 36: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
-	19, // 37: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
-	14, // 38: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
-	28, // 39: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
-	26, // 40: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
-	27, // 41: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
-	34, // 42: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
-	25, // 43: muster.v1.SnapshotRecord.readmission:type_name -> muster.v1.Readmission
-	35, // 44: muster.v1.SnapshotRecord.rollout:type_name -> muster.v1.Rollout
-	15, // 45: muster.v1.SnapshotRecord.form:type_name -> muster.v1.SnapshotForm
-	23, // 46: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
-	33, // 47: muster.v1.SnapshotForm.key:type_name -> muster.v1.ResourceKey
-	36, // 48: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
-	33, // 49: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
-	37, // 50: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	26, // 14: muster.v1.Command.change_acme:type_name -> muster.v1.ChangeAcmeCommand
+	10, // 15: muster.v1.TemplateCopy.commit:type_name -> muster.v1.CommitCommand
+	27, // 16: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
+	28, // 17: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
+	29, // 18: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
+	4,  // 19: muster.v1.ChangeApiKeysCommand.revoke:type_name -> muster.v1.RevokeApiKeysCommand
+	5,  // 20: muster.v1.ChangeApiKeysCommand.rotate:type_name -> muster.v1.RotateApiKeyCommand
+	6,  // 21: muster.v1.ChangeApiKeysCommand.used:type_name -> muster.v1.ApiKeysUsedCommand
+	21, // 22: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
+	21, // 23: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
+	21, // 24: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
+	22, // 25: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
+	21, // 26: muster.v1.ChangeGroupCommand.expected_updated_at:type_name -> google.protobuf.Timestamp
+	30, // 27: muster.v1.SetQuotaCommand.quota:type_name -> muster.v1.Quota
+	31, // 28: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
+	20, // 29: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
+	32, // 30: muster.v1.CommitCommand.rollout:type_name -> muster.v1.RolloutTransition
+	33, // 31: muster.v1.CommitCommand.rollback_overrides:type_name -> muster.v1.Resource
+	34, // 32: muster.v1.CommitCommand.rollback_keeps:type_name -> muster.v1.ResourceKey
+	13, // 33: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
+	22, // 34: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
+	16, // 35: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
+	17, // 36: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
+	18, // 37: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
+	19, // 38: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
+	14, // 39: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
+	29, // 40: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
+	27, // 41: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
+	28, // 42: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
+	35, // 43: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
+	25, // 44: muster.v1.SnapshotRecord.readmission:type_name -> muster.v1.Readmission
+	36, // 45: muster.v1.SnapshotRecord.rollout:type_name -> muster.v1.Rollout
+	15, // 46: muster.v1.SnapshotRecord.form:type_name -> muster.v1.SnapshotForm
+	37, // 47: muster.v1.SnapshotRecord.acme:type_name -> muster.v1.AcmeRecord
+	23, // 48: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
+	34, // 49: muster.v1.SnapshotForm.key:type_name -> muster.v1.ResourceKey
+	38, // 50: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
+	34, // 51: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
+	39, // 52: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_command_proto_init() }
@@ -2162,6 +2202,7 @@ func file_muster_v1_command_proto_init() {
 		return
 	}
 	file_muster_v1_access_proto_init()
+	file_muster_v1_acme_proto_init()
 	file_muster_v1_audit_proto_init()
 	file_muster_v1_group_proto_init()
 	file_muster_v1_join_proto_init()
@@ -2180,6 +2221,7 @@ func file_muster_v1_command_proto_init() {
 		(*Command_SetQuota)(nil),
 		(*Command_RevokeCertificates)(nil),
 		(*Command_Readmit)(nil),
+		(*Command_ChangeAcme)(nil),
 	}
 	file_muster_v1_command_proto_msgTypes[2].OneofWrappers = []any{
 		(*ChangeJoiningCommand_Authority)(nil),
@@ -2209,6 +2251,7 @@ func file_muster_v1_command_proto_init() {
 		(*SnapshotRecord_Readmission)(nil),
 		(*SnapshotRecord_Rollout)(nil),
 		(*SnapshotRecord_Form)(nil),
+		(*SnapshotRecord_Acme)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -2905,7 +2905,12 @@ type Ssl struct {
 	// Set by the server: when the ssl was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,13,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the ssl last changed, in Unix seconds.
-	UpdateTime    int64 `protobuf:"varint,14,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
+	UpdateTime int64 `protobuf:"varint,14,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
+	// The issuer from which the servers obtain and renew a certificate for each of the `snis`, in
+	// place of `cert` and `key`: `le` for the manager `acme/le`. At most 100 names, without `*` and IP addresses.
+	//
+	// Example: le
+	Acme          string `protobuf:"bytes,60,opt,name=acme,proto3" json:"acme,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3036,6 +3041,13 @@ func (x *Ssl) GetUpdateTime() int64 {
 		return x.UpdateTime
 	}
 	return 0
+}
+
+func (x *Ssl) GetAcme() string {
+	if x != nil {
+		return x.Acme
+	}
+	return ""
 }
 
 // SslClient requires and verifies client certificates (mTLS).
@@ -4174,7 +4186,7 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aS\n" +
 	"\fPluginsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.google.protobuf.StructR\x05value:\x028\x01\"\xcd\x03\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.google.protobuf.StructR\x05value:\x028\x01\"\xe1\x03\n" +
 	"\x03Ssl\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
 	"\x06labels\x18\x02 \x03(\v2\x1a.muster.v1.Ssl.LabelsEntryR\x06labels\x12\x12\n" +
@@ -4192,7 +4204,8 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\vcreate_time\x18\r \x01(\x03R\n" +
 	"createTime\x12\x1f\n" +
 	"\vupdate_time\x18\x0e \x01(\x03R\n" +
-	"updateTime\x1a9\n" +
+	"updateTime\x12\x12\n" +
+	"\x04acme\x18< \x01(\tR\x04acme\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +
