@@ -141,6 +141,9 @@ const (
 	TextTypesPattern = `^(?i:text/(?:html|plain|xml)|application/(?:javascript|rss\+xml))$`
 )
 
+// LastSegmentExpression gives what follows the last slash of the path. It needs feature level 6.
+const LastSegmentExpression = `re.capture(request.url_path, '.*/(.*)')`
+
 // UntrustedKey of a request's metadata under RealIP holds the address that UntrustedPattern has found. UntrustedFormat reads it.
 const (
 	UntrustedKey    = "untrusted"

@@ -43,6 +43,8 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 		return strictPath, nil
 	case wire.PortExpression, wire.OtherPortExpression: // writing the same port again changes nothing
 		return func(x *exchange, _ http.Header) string { _, port := splitPort(x.host); return port }, nil
+	case wire.LastSegmentExpression:
+		return func(x *exchange, _ http.Header) string { return x.path[strings.LastIndexByte(x.path, '/')+1:] }, nil
 	case wire.QueryExpression:
 		return func(x *exchange, _ http.Header) string { return x.query }, nil
 	case wire.QueryMarkExpression:

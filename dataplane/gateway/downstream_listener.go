@@ -445,6 +445,9 @@ func (d *downstreamTLS) configFor(t *table) (*tls.Config, error) {
 		MinVersion: d.common.minVersion, MaxVersion: d.common.maxVersion,
 		Certificates: certificates, NextProtos: d.common.alpn, CipherSuites: t.cipherSuites(),
 	}
+	if len(certificates) > 1 {
+		cfg.GetCertificate = byServerName(certificates)
+	}
 	if len(d.common.certificateSecrets) > 0 {
 		secrets[len(secrets)-1].tickets.protect(cfg)
 	}

@@ -37,6 +37,8 @@ type route struct {
 	forward  *forward
 	direct   *reply
 	redirect *redirect
+
+	directBody *format // replaces the body of direct; may be nil
 }
 
 // routeMatch is a compiled RouteMatch.
@@ -128,12 +130,36 @@ func (g *Gateway) newRoute(m *routev3.Route) (*route, error) {
 		r.rateLimits, err = newRateLimits(a.Route.GetRateLimits())
 	case *routev3.Route_DirectResponse:
 		r.direct = &reply{status: int(a.DirectResponse.GetStatus()), body: dataOf(a.DirectResponse.GetBody()), reason: "direct_response"}
+		r.directBody, err = newBodyFormat(a.DirectResponse.GetBodyFormat())
 	case *routev3.Route_Redirect:
 		r.redirect, err = newRedirect(a.Redirect)
 	default:
 		err = errors.New("it has no action")
 	}
 	return r, err
+}
+
+// newBodyFormat returns nil for a body without a format.
+func newBodyFormat(m *corev3.SubstitutionFormatString) (*format, error) {
+	if m == nil {
+		return nil, nil
+	}
+	text := m.GetTextFormatSource().GetInlineString()
+	if text == "" || m.GetContentType() != "" {
+		return nil, errors.New("body_format: only an inline text without content_type is supported")
+	}
+	f, err := newFormat(text)
+	return &f, err
+}
+
+// directReply returns the reply of a route with a direct response.
+func (r *route) directReply(x *exchange) *reply {
+	if r.directBody == nil {
+		return r.direct
+	}
+	own := *r.direct
+	own.body = r.directBody.eval(x, nil)
+	return &own
 }
 
 // setMetadata reads what the compiler says to the gateway, and keeps the rest for formats.

@@ -502,7 +502,7 @@ func (x *exchange) serve() {
 		if x.route.direct.status/100 == 3 {
 			x.restorePath() // for Location
 		}
-		x.answer(x.route.direct)
+		x.answer(x.route.directReply(x))
 	case x.route.redirect != nil:
 		x.answer(x.route.redirect.reply(x))
 	default:

@@ -174,7 +174,7 @@ envoy.extensions.retry.priority.previous_priorities.v3.PreviousPrioritiesConfig:
 envoy.config.route.v3.RetryPolicy.RetryBackOff: base_interval max_interval
 envoy.config.route.v3.RetryPolicy.RetryHostPredicate: name typed_config
 envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate:
-envoy.config.route.v3.DirectResponseAction: status body
+envoy.config.route.v3.DirectResponseAction: status body body_format
 envoy.config.route.v3.RedirectAction: https_redirect scheme_redirect host_redirect port_redirect path_redirect regex_rewrite response_code strip_query
 `
 

@@ -167,6 +167,23 @@ func (l *lab) subject(sni string, ca *authority) string {
 	return conn.ConnectionState().PeerCertificates[0].Subject.CommonName
 }
 
+func TestTLS_OneChainChoosesAsEnvoyDoes(t *testing.T) {
+	ca, several := newAuthority(t, "ca"), chain("wild", "", "*.example.com", "example.com")
+	context := &tlsv3.DownstreamTlsContext{CommonTlsContext: &tlsv3.CommonTlsContext{}}
+	for _, name := range []string{"wild", "api", "both"} {
+		common := context.CommonTlsContext
+		common.TlsCertificateSdsSecretConfigs = append(common.TlsCertificateSdsSecretConfigs, &tlsv3.SdsSecretConfig{Name: name, SdsConfig: ads()})
+	}
+	several.TransportSocket.ConfigType = &corev3.TransportSocket_TypedConfig{TypedConfig: pack(context)}
+	l := newLab(t, httpsListener(several), ca.certificate(t, "wild", "wild", "*.example.com"), ca.certificate(t, "api", "api", "api.example.com"),
+		ca.certificate(t, "both", "both", "api.example.com", "*.example.com", "example.com"))
+	for sni, want := range map[string]string{"API.example.com": "api", "www.example.com": "wild", "example.com": "both"} {
+		if got := l.subject(sni, ca); got != want {
+			t.Errorf("%s gets the certificate %q, want %q", sni, got, want)
+		}
+	}
+}
+
 func TestTLS_CertificateBySNI(t *testing.T) {
 	ca := newAuthority(t, "ca")
 	l := newLab(t,

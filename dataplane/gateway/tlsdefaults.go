@@ -3,6 +3,7 @@ package gateway
 import (
 	"crypto/sha256"
 	"crypto/tls"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,6 +20,33 @@ func (t *table) cipherSuites() []uint16 {
 		tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 		tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
 		tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+	}
+}
+
+// byServerName chooses a certificate as Envoy does: the first that the client supports of those with its server name, then of
+// those with the wildcard above it. crypto/tls would try all in order, and still does if none fits.
+func byServerName(certificates []tls.Certificate) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	index := map[string][]*tls.Certificate{}
+	for i, c := range certificates {
+		if c.Leaf == nil { // with GODEBUG=x509keypairleaf=0
+			continue
+		}
+		for _, name := range c.Leaf.DNSNames {
+			name = strings.ToLower(name)
+			index[name] = append(index[name], &certificates[i])
+		}
+	}
+	return func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		name := strings.ToLower(hello.ServerName)
+		_, parent, _ := strings.Cut(name, ".")
+		for _, key := range [...]string{name, "*." + parent} {
+			for _, c := range index[key] {
+				if hello.SupportsCertificate(c) == nil {
+					return c, nil
+				}
+			}
+		}
+		return nil, nil
 	}
 }
 

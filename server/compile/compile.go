@@ -69,6 +69,8 @@ type Compiled struct {
 	tree     tree
 	// redirect holds the routes with which virtual hosts begin: see txn.globalRedirect.
 	redirect string
+	// challenges is nil without claims to names that HTTP-01 may validate.
+	challenges *challenges
 	// routes holds the placements of each route, by id.
 	routes *radix.Tree[placedRoute]
 	// owned lists the xDS resources that an object has to itself, by key.
@@ -202,4 +204,5 @@ func (t *txn) compile(changes []state.Change) {
 	t.warnOfTies()
 	t.warnOfHiddenKeys()
 	t.compileShared()
+	t.compileChallengeNodes()
 }

@@ -13,12 +13,14 @@ import (
 type store struct {
 	t     testing.TB
 	state *state.State
+	// secrets go with each commit.
+	secrets map[string]string
 }
 
 func newStore(t testing.TB) *store { return storeOfLevel(t, uint32(level.Oldest)) }
 
 func storeOfLevel(t testing.TB, level uint32) *store {
-	s := &store{t, state.New()}
+	s := &store{t: t, state: state.New()}
 	s.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{
 		Id: "g", Name: "g", Type: "api7_gateway", ControlPlaneKeyPrefix: "/gateway_groups/g", Level: level,
 	}}})
@@ -45,7 +47,7 @@ func (s *store) apply(cmd *musterv1.Command) {
 func (s *store) commit(put []*musterv1.Resource, remove ...resource.Key) (state.View, []state.Change) {
 	s.t.Helper()
 	before := s.group().Revision()
-	cmd := &musterv1.CommitCommand{Group: "g"}
+	cmd := &musterv1.CommitCommand{Group: "g", Secrets: s.secrets}
 	for _, r := range put {
 		cmd.Changes = append(cmd.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
 	}

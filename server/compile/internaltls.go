@@ -292,5 +292,5 @@ func sslOf(c *listenerv3.FilterChain) (string, error) {
 	if len(secrets) == 0 {
 		return "", fmt.Errorf("filter chain %q has no certificate", c.GetName())
 	}
-	return strings.TrimPrefix(secrets[0].GetName(), sslSecret("")), nil
+	return sslOfSecret(secrets[0].GetName()), nil
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"pgregory.net/rapid"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -291,6 +292,15 @@ func TestNext_EqualsFull(t *testing.T) {
 // change commits a random transaction.
 func (w *world) change(rt *rapid.T, t testing.TB) (state.View, []state.Change) {
 	put := map[resource.Key]*musterv1.Resource{}
+	if w.store.group().View().Level().Has(level.ACME) {
+		objects, secrets := drawClaims(rt)
+		for _, r := range objects {
+			put[resource.KeyOf(r)] = r
+		}
+		if w.store.secrets == nil || rapid.Bool().Draw(rt, "a delivery") {
+			w.store.secrets = secrets
+		}
+	}
 	for range rapid.IntRange(1, 6).Draw(rt, "puts") {
 		r := draw(rt, t)
 		put[resource.KeyOf(r)] = r

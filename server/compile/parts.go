@@ -66,7 +66,7 @@ func (t *txn) share(owner resource.Key, parts []plugin.Part) {
 			t.stale[p.Name] = struct{}{}
 		}
 		if p.Field != "" {
-			t.unique = append(t.unique, claim{p, owner})
+			t.unique = append(t.unique, uniquePart{p, owner})
 		}
 		have = append(have, at)
 	}
@@ -85,8 +85,8 @@ func (t *txn) share(owner resource.Key, parts []plugin.Part) {
 	}
 }
 
-// claim is a part with a value that must be unique.
-type claim struct {
+// uniquePart is a part with a value that must be unique.
+type uniquePart struct {
 	plugin.Part
 	owner resource.Key
 }

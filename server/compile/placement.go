@@ -116,10 +116,12 @@ type placement struct {
 	tier tier
 	// route and service made it; service may be zero.
 	route, service resource.Key
+	// owner is the route's, empty for none.
+	owner string
 }
 
 func (p *placement) equal(q *placement) bool {
-	return p.order == q.order && p.conditional == q.conditional && string(p.body) == string(q.body) && string(p.open) == string(q.open)
+	return p.order == q.order && p.owner == q.owner && p.conditional == q.conditional && string(p.body) == string(q.body) && string(p.open) == string(q.open)
 }
 
 // orderOf is the precedence within a tier: longest path first, exact before

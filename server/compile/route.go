@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/level"
+	owners "github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -437,7 +438,7 @@ func (c *routeCompiler) placed(hosts []string, p pattern, priority int64, condit
 	for i, h := range hosts {
 		one := &placement{
 			order: order, pattern: p, conditional: conditions.n > 0 || p.parameters != "", body: body,
-			tier: tierOf(h), route: c.key, service: service,
+			tier: tierOf(h), route: c.key, service: service, owner: c.route.GetLabels()[owners.Label],
 		}
 		if isWildcard(one.tier) {
 			one.open = openBody(routes, one.tier)

@@ -80,7 +80,7 @@ func (t *txn) compileShared() {
 	t.warnOfCounters()
 }
 
-// globalRules compiles all global rules into the route configuration.
+// globalRules compiles all global rules into the route configuration, and the responses to challenges, which pass none.
 func (t *txn) globalRules() {
 	taken := map[string][]*state.Entry{}
 	perFilter := map[string]*anypb.Any{}
@@ -140,6 +140,7 @@ func (t *txn) globalRules() {
 	if t.plugins.UseLegacyScripts(perFilter) {
 		private = append(private, oldScriptsMark)
 	}
+	t.compileChallenges(perFilter)
 	t.put(Resource{
 		Key:     Key{wire.RouteConfigurationType, RouteConfig},
 		Origins: origins,

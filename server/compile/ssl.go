@@ -3,6 +3,7 @@ package compile
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
@@ -19,8 +20,14 @@ import (
 // defaultSNI is the name of the certificate for handshakes that no other name matches.
 const defaultSNI = "*"
 
-// Names of secrets. An ssl's further certificates count from 2.
+// sslSecret is the name of an ssl's first secret, or what the names of all begin with.
 func sslSecret(id string) string { return "ssl/" + id }
+
+// sslOfSecret returns the id in the name of an ssl's secret. No id has a slash.
+func sslOfSecret(name string) string {
+	id, _, _ := strings.Cut(strings.TrimPrefix(name, sslSecret("")), "/")
+	return id
+}
 
 // sds names secrets that are discovered.
 func sds(names ...string) []*tlsv3.SdsSecretConfig {
@@ -42,14 +49,27 @@ func certificate(name, chain, key string) *tlsv3.Secret {
 	}}}
 }
 
+// pairSecrets names the secret of each of an ssl's pairs. Further pairs count from 2. With acme they have their DNS names instead:
+// Envoy gets secrets before listeners, so by position it would briefly serve the wrong certificate when a name is added.
+func pairSecrets(s *musterv1.Ssl) []string {
+	names := make([]string, 1+min(len(s.GetCerts()), len(s.GetKeys())))
+	for i := range names {
+		switch names[i] = sslSecret(s.GetId()); {
+		case s.GetAcme() != "" && i < len(s.GetSnis()):
+			names[i] += "/" + lower(s.GetSnis()[i])
+		case i > 0:
+			names[i] += "/" + strconv.Itoa(i+1)
+		}
+	}
+	return names
+}
+
 // secretsOf lists the secrets of an ssl: its certificates, then its client CA.
 func secretsOf(s *musterv1.Ssl) []*tlsv3.Secret {
-	id := s.GetId()
-	secrets := []*tlsv3.Secret{certificate(sslSecret(id), s.GetCert(), s.GetKey())}
-	for i, cert := range s.GetCerts() {
-		if i < len(s.GetKeys()) {
-			secrets = append(secrets, certificate(extraSecret(id, i), cert, s.GetKeys()[i]))
-		}
+	id, names := s.GetId(), pairSecrets(s)
+	secrets := []*tlsv3.Secret{certificate(names[0], s.GetCert(), s.GetKey())}
+	for i, name := range names[1:] {
+		secrets = append(secrets, certificate(name, s.GetCerts()[i], s.GetKeys()[i]))
 	}
 	if ca := s.GetClient().GetCa(); ca != "" {
 		v := &tlsv3.CertificateValidationContext{TrustedCa: inline(ca), MaxVerifyDepth: wrapperspb.UInt32(verifyDepth(s.GetClient()))}
@@ -67,8 +87,7 @@ func verifyDepth(c *musterv1.SslClient) uint32 {
 	return uint32(max(0, c.GetDepth())) + 1
 }
 
-func extraSecret(id string, i int) string { return sslSecret(id) + "/" + strconv.Itoa(i+2) }
-func caSecret(id string) string           { return sslSecret(id) + "/ca" }
+func caSecret(id string) string { return sslSecret(id) + "/ca" }
 
 // enabled reports whether a status of API7 means on.
 func enabled(status *int32) bool { return status == nil || *status != 0 }
@@ -166,14 +185,10 @@ func verification(s *musterv1.Ssl) *musterv1.SslClient {
 
 // tlsOf is how data planes end TLS with the certificates of an ssl.
 func tlsOf(s *musterv1.Ssl) *tlsv3.DownstreamTlsContext {
-	names := []string{sslSecret(s.GetId())}
-	for i := range min(len(s.GetCerts()), len(s.GetKeys())) {
-		names = append(names, extraSecret(s.GetId(), i))
-	}
 	context := &tlsv3.DownstreamTlsContext{CommonTlsContext: &tlsv3.CommonTlsContext{
 		AlpnProtocols:                  []string{"h2", "http/1.1"},
 		TlsParams:                      tlsVersions(s.GetSslProtocols()),
-		TlsCertificateSdsSecretConfigs: sds(names...),
+		TlsCertificateSdsSecretConfigs: sds(pairSecrets(s)...),
 	}}
 	if s.GetClient().GetCa() != "" {
 		context.RequireClientCertificate = wrapperspb.Bool(true)

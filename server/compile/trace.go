@@ -19,6 +19,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/claim"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
@@ -60,8 +61,9 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 	if t.match, err = matcher(routing.Config{Listener: listener.Body, RouteConfiguration: routes.Body, VirtualHosts: c.virtualHosts}, req); err != nil {
 		return nil, err
 	}
-	t.out.Ssl, t.out.Path = strings.TrimPrefix(t.match.Certificate, sslSecret("")), t.match.Path
+	t.out.Ssl, t.out.Path = sslOfSecret(t.match.Certificate), t.match.Path
 	t.out.SslKey = shownKey(v, resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: t.out.GetSsl()})
+	t.noteClaim()
 	if t.match.ProxyProtocol {
 		t.note("The connection must begin with a PROXY protocol header.")
 	}
@@ -93,6 +95,23 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 
 func (t *requestTrace) note(format string, args ...any) {
 	t.out.Notes = append(t.out.Notes, fmt.Sprintf(format, args...))
+}
+
+// noteClaim says which certificate an ssl with acme has for the server name.
+func (t *requestTrace) noteClaim() {
+	e, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: t.out.GetSsl()})
+	if !found {
+		return
+	}
+	claims := claim.Of(e.Resource.GetSsl())
+	for _, name := range tiersOf(lower(t.req.ServerName)) {
+		if c := (claim.Claim{Issuer: e.Resource.GetSsl().GetAcme(), Name: name}); slices.Contains(claims, c) {
+			if source := c.Secret(t.view.Secret).Source; source != claim.Issued {
+				t.note("The issuer %s has not delivered a certificate for %s yet, so the %s one is served. See `muster acme status`.", c.Issuer, name, source)
+			}
+			return
+		}
+	}
 }
 
 func (t *requestTrace) respond(status int, reason string) {
@@ -193,6 +212,9 @@ func (t *requestTrace) routed() error {
 		t.note("Only the embedded gateway forwards the original path, as traced. Envoy responds with 503.")
 	}
 	switch {
+	case !raw && first.GetDirectResponse().GetBodyFormat() != nil && !first.RefusesUpgrade:
+		t.respond(first.Status, "data planes respond to the ACME challenges of this name themselves; no route or global rule applies, except for logs and metrics")
+		return nil
 	case t.refusesPlainHTTP(first.Route):
 		t.respond(403, "the host's ssl requires client certificates, so it is not served over plain HTTP; see client.allow_plain_http")
 		return nil

@@ -42,13 +42,15 @@ type txn struct {
 	// changed are the changed objects.
 	changed map[resource.Key]struct{}
 	// unique are their parts with values that no two objects may have.
-	unique []claim
+	unique []uniquePart
 	// What must be compiled again: shared configurations of plugins, by name, the listeners,
 	// the global rules, everything.
 	stale                             map[string]struct{}
 	listener, ruleSet, start, streams bool
 	// redirect is the result of globalRedirect.
 	redirect string
+	// challenges are those of the result, nil without claims.
+	challenges *challenges
 	// manyKeys is that of the result. It is set when all parts are known.
 	manyKeys bool
 
@@ -72,7 +74,7 @@ func (c *Compiled) txn(v state.View) *txn {
 	return &txn{
 		from: c, view: v, plugins: plugins, acceptance: newAcceptance(plugins),
 		tree: c.tree.txn(), routes: c.routes.Txn(), owned: c.owned.Txn(), parts: c.parts.Txn(), partsOf: c.partsOf.Txn(),
-		out: c.out.Txn(), raw: c.raw.Txn(),
+		out: c.out.Txn(), raw: c.raw.Txn(), challenges: c.challenges,
 		todo: map[string]struct{}{}, touched: map[Key]*Resource{}, stale: map[string]struct{}{},
 		changed: map[resource.Key]struct{}{}, checked: map[resource.Key]resource.Problems{}, consumers: map[string]bool{},
 		meter: &meter{size: c.usage.size}, allowance: c.usage.allowance,
@@ -391,7 +393,7 @@ func (t *txn) compileTree() {
 	if t.redirect != t.from.redirect {
 		dirty, catchAll = after.withAllNodes(dirty), true
 	}
-	common := commonRoutes{t.redirect, t.from.fixed.notFound}
+	common := commonRoutes{first: t.redirect, notFound: t.from.fixed.notFound}
 	for _, at := range slices.SortedFunc(maps.Keys(dirty), comparePlaces) {
 		key := Key{wire.VirtualHostType, virtualHostName(at.tier, at.path)}
 		n, found := after.exact.Get(exactKey(at.tier, at.path))
@@ -414,7 +416,7 @@ func (t *txn) compileTree() {
 func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next := &Compiled{
 		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), ingress: t.view.Ingress(), manyKeys: t.manyKeys,
-		tree: t.after, redirect: t.redirect, routes: t.routes.Commit(), owned: t.owned.Commit(),
+		tree: t.after, redirect: t.redirect, challenges: t.challenges, routes: t.routes.Commit(), owned: t.owned.Commit(),
 		parts: t.parts.Commit(), partsOf: t.partsOf.Commit(),
 		out: t.out.Commit(), raw: t.raw.Commit(), findings: &findings{leftShards: t.from.manyKeys && !t.manyKeys},
 		usage: usage{t.view, t.allowance, t.meter.size, t.expansion()},

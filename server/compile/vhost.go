@@ -67,15 +67,18 @@ type virtualHost struct {
 	hidden   int
 }
 
-// commonRoutes are the encoded routes with which all virtual hosts begin and end.
+// commonRoutes are the encoded routes of a virtual host that come from no placement.
 type commonRoutes struct {
-	redirect string
+	first    string
 	notFound []byte
+	// inserted follows the placement after, if the virtual host of a node has that one.
+	inserted []byte
+	after    *placement
 }
 
 func newVirtualHost(name string, common commonRoutes, size, routes int, domains ...string) *virtualHost {
 	v := &virtualHost{
-		body:     make([]byte, 0, size+len(name)+len(common.redirect)+len(common.notFound)+64*len(domains)+16),
+		body:     make([]byte, 0, size+len(name)+len(common.first)+len(common.notFound)+64*len(domains)+16),
 		notFound: common.notFound,
 		origins:  make([]resource.Key, 0, 2*routes),
 		seen:     make(map[resource.Key]struct{}, 2*routes),
@@ -86,7 +89,7 @@ func newVirtualHost(name string, common commonRoutes, size, routes int, domains 
 		v.body = protowire.AppendTag(v.body, virtualHostDomainsField, protowire.BytesType)
 		v.body = protowire.AppendString(v.body, d)
 	}
-	v.body = append(v.body, common.redirect...)
+	v.body = append(v.body, common.first...)
 	return v
 }
 
@@ -198,7 +201,9 @@ func (t tree) nodeHost(n *node, common commonRoutes) Resource {
 			break
 		}
 		for _, p := range t.gather(l, n.path) {
-			v.add(p, p.body)
+			if v.add(p, p.body); p == common.after {
+				v.body = append(v.body, common.inserted...)
+			}
 		}
 		v.shadow.next()
 	}

@@ -134,6 +134,8 @@ func (k *classifier) assess(c state.Change) assessment {
 		}
 		if name := k.lostName(c); name != "" {
 			a.gap = "nothing counts the handshakes for " + name + ", which loses its certificate"
+		} else if name := k.unissuedName(c); name != "" {
+			a.gap = "nothing shows whether " + name + " gets its certificate, which is ordered after the rollout"
 		}
 	case musterv1.Kind_KIND_PLUGIN_METADATA:
 		if !catalog.PluginNamed(c.Key.ID).Is(catalog.Measured) {

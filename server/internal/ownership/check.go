@@ -47,6 +47,7 @@ type checker struct {
 	streamGuard  func() *state.Entry
 	streamPorts  func() map[int32][]*state.Entry
 	routeGuard   func() *state.Entry
+	challenged   func() *state.Entry
 }
 
 // Check returns a problem for each change that would weaken an object of another owner than the request's, and for each
@@ -66,6 +67,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 	c.secrets = sync.OnceValue(func() secretUsers { return secretUsersOf(c.protected()) })
 	c.restrictions = sync.OnceValue(func() map[string]*state.Entry { return replaceableGuards(d.After, c.protected()) })
 	c.streamGuard, c.streamPorts, c.routeGuard = sync.OnceValue(c.findStreamGuard), sync.OnceValue(c.findStreamPorts), sync.OnceValue(c.findRouteGuard)
+	c.challenged = sync.OnceValue(func() *state.Entry { return first(slices.Values(c.protected()), hasChallenges) })
 	for _, change := range c.Changes {
 		c.checkOverrides(change)
 		c.checkClientAddress(change)
@@ -77,6 +79,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 			c.checkSsl(change)
 			c.checkDefaultListener(change)
 			c.checkUnfiltered(change)
+			c.checkChallenges(change)
 			c.checkAdmitted(change)
 			c.checkConsumers(change)
 		}

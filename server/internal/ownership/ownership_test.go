@@ -29,6 +29,8 @@ const (
 	proxies  = `settings: {trusted_proxies: {addresses: [10.0.0.0/8]}}`
 	stream   = `stream_routes: [{id: db, server_port: 5432}]`
 	raw      = `xds_resources: [{id: raw}]`
+	claimed  = `ssls: [{id: shop, OWNED, snis: [shop.test], acme: le}]`
+	rawHost  = `xds_resources: [{id: raw, resource: {"@type": type.googleapis.com/envoy.config.route.v3.VirtualHost, name: muster/raw}}]`
 	token    = `consumers: [{username: partner, OWNED, plugins: {key-auth: {key: "$secret://vault/1/partner/key"}}}]`
 )
 
@@ -83,6 +85,16 @@ func TestCheck(t *testing.T) {
 		{"a removed sampler", tracer + `, routes: [{id: r, uri: /, plugins: {opentelemetry: {}}}]`, `routes: [{id: r, uri: /}]`, ""},
 		{"a second logger", logger, `routes: [{id: r, uri: /, plugins: {http-logger: {}}}]`, ""},
 		{"other metadata", logger, `plugin_metadata: {file-logger: {}}`, ""},
+
+		{"a stream route beside a claim", claimed, stream, "stream_route/db : could take the HTTP-01 challenges of ssl/shop of the owner platform"},
+		{"a stream route for TLS beside a claim", claimed, `stream_routes: [{id: db, server_port: 80, sni: db.test}]`, ""},
+		{"a failover beside a claim", claimed + ", " + stream, `stream_routes: [{id: db, server_port: 5432, upstream: {nodes: []}}]`, ""},
+		{"a TCP listener moves beside a claim", claimed + `, listeners: [{id: l, port: 81, protocol: tcp}]`, `listeners: [{id: l, port: 80, protocol: tcp}]`, "HTTP-01"},
+		{"an HTTP listener beside a claim", claimed, `listeners: [{id: l, port: 80}]`, ""},
+		{"a raw virtual host beside a claim", claimed, rawHost, "HTTP-01"},
+		{"another raw resource beside a claim", claimed, raw, ""},
+		{"a stream route beside a claimed wildcard", strings.Replace(claimed, "shop.test", `"*.shop.test"`, 1), stream, ""},
+		{"another name of the same issuer", claimed, `ssls: [{id: blog, snis: [blog.test], acme: le}]`, ""},
 
 		{"a header that a rule checks", agents, `routes: [{id: r, uri: /, ` + newAgent + `}]`, "route/r plugins.proxy-rewrite: changes $http_user-agent before global_rule/ua"},
 		{"that header in a rule", agents, `global_rules: [{id: g, ` + newAgent + `}]`, "changes $http_user-agent"},
@@ -206,6 +218,27 @@ func TestCheck_AnOwnedObjectRefersOnlyToItsOwners(t *testing.T) {
 		{ownedUpstream + ", " + route, upstream, "upstream/u : route/r of the owner platform refers to this id"},
 		{ownedUpstream + ", " + route, upstream + `, routes: [{id: r, uri: /, upstream_id: u}]`, ""},
 	} {
+		if got := summary(ownership.Check(ownership.Request{Owner: "platform", EditsAll: true}, change(t, c.before, c.change))); got != c.want {
+			t.Errorf("%s, then %s:\ngot  %s\nwant %s", c.before, c.change, got, c.want)
+		}
+	}
+}
+
+func TestCheck_AClaimNeedsItsChallenges(t *testing.T) {
+	const onPort80 = `stream_routes: [{id: web, server_port: 80}]`
+	for _, c := range []struct{ before, change, want string }{
+		{onPort80, claimed, "stream_route/web"},
+		{`listeners: [{id: http, port: 81}, {id: l, port: 9080, protocol: tcp}]`, claimed, "listener/l"},
+		{rawHost, claimed, "xds_resource/raw"},
+		{rawHost + `, ssls: [{id: shop, snis: [shop.test], acme: le}]`, claimed, "xds_resource/raw"},
+		{rawHost + ", " + claimed, strings.Replace(claimed, "acme", "desc: new, acme", 1), ""},
+		{stream, claimed, ""},
+		{strings.Replace(onPort80, "web", "web, OWNED", 1), claimed, ""},
+		{onPort80, `ssls: [{id: shop, snis: [shop.test], acme: le}]`, ""},
+	} {
+		if c.want != "" {
+			c.want = "ssl/shop acme: " + c.want + " could take its HTTP-01 challenges"
+		}
 		if got := summary(ownership.Check(ownership.Request{Owner: "platform", EditsAll: true}, change(t, c.before, c.change))); got != c.want {
 			t.Errorf("%s, then %s:\ngot  %s\nwant %s", c.before, c.change, got, c.want)
 		}
