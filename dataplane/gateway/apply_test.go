@@ -69,6 +69,8 @@ func TestApply_UnsupportedFieldsAreRefusedByName(t *testing.T) {
 		`regular expression "(": error parsing regexp`:                            catchAll(tag("x", `{"safeRegex":{"regex":"("}}`)),
 		`operator %NOPE(x)% is not supported`: catchAll(
 			`{"match":{"prefix":"/"},"directResponse":{"status":200},"responseHeadersToAdd":[{"header":{"key":"a","value":"%NOPE(x)%"}}]}`),
+		`body_format: only an inline text without content_type is supported`: catchAll(
+			`{"match":{"prefix":"/"},"directResponse":{"status":200,"bodyFormat":{"jsonFormat":{"a":"b"}}}}`),
 		`header ":path": :-prefixed or host headers may not be modified`: catchAll(
 			`{"match":{"prefix":"/"},"directResponse":{"status":200},"requestHeadersToRemove":[":path"]}`),
 		`retry_on: "http3-post-connect-failure" is not supported`: catchAll(to("/", "c", `,"retryPolicy":{"retryOn":"http3-post-connect-failure"}`)),
