@@ -131,6 +131,7 @@ func commandLevel(cmd *musterv1.Command) level.Level {
 		With(level.GroupPreconditions, change.GetExpectedUpdatedAt() != nil).
 		With(level.CARotation, cmd.GetChangeJoining().GetAuthority().GetVersion() != 0).
 		With(level.Templates, created.GetTemplate() != "" || len(cmd.GetTemplateCopies()) > 0).
+		With(level.ACME, cmd.GetChangeAcme() != nil).
 		With(level.ClusterIDs, cmd.GetClusterId() != "").
 		With(level.Readmissions, cmd.GetReadmit() != nil)
 }

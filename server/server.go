@@ -29,6 +29,7 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/idp"
+	"github.com/musterhq/muster/server/internal/acme"
 	"github.com/musterhq/muster/server/internal/backup"
 	"github.com/musterhq/muster/server/internal/console"
 	"github.com/musterhq/muster/server/internal/notify"
@@ -56,6 +57,7 @@ type Server struct {
 	present  *presence
 	rollouts *rollouts
 	notifier *notify.Notifier
+	acme     *acme.Manager
 	leases   *lease.Service
 	traffic  *traffic.Collector
 	top      *top.Board
@@ -144,7 +146,7 @@ func New(cfg Config) (_ *Server, err error) {
 	)
 	s.metrics.MustRegister(s.expiryCollectors()...)
 	s.backups, s.rollouts = s.scheduleBackups(), &rollouts{s: s}
-	s.notifier = s.newNotifier()
+	s.acme, s.notifier = s.newACME(), s.newNotifier()
 	s.metrics.MustRegister(newRolloutCollector(s.store.State), newUpstreamCollector(s), s.notifier)
 	s.metrics.MustRegister(newFleetCollector(s.fleet, s.store.State))
 	if s.records, err = audit.New(audit.Config{
@@ -178,6 +180,7 @@ func New(cfg Config) (_ *Server, err error) {
 		Plugins:  schema.NewSet(plugin.Set()),
 		Matcher:  gateway.MatchRequest,
 		Secrets:  secrets.New(cfg.SecretsFile),
+		ACME:     s.acme,
 		Now:      time.Now,
 		Keys:     cfg.Keys,
 		Provider: provider,

@@ -86,6 +86,12 @@ func ExpiredAt(cert *x509.Certificate) string {
 	return "expired at " + cert.NotAfter.UTC().Format(time.RFC3339)
 }
 
+// PlaceholderName is the common name of the self-signed certificate that a name has until its ACME issuer has sent one.
+const PlaceholderName = "muster: no certificate yet"
+
+// IsPlaceholder reports whether a certificate has [PlaceholderName]. No client accepts it, whatever its dates say.
+func IsPlaceholder(cert *x509.Certificate) bool { return cert.Subject.CommonName == PlaceholderName }
+
 // Served reports whether data planes present an ssl, which may be nil, to clients.
 func Served(ssl *musterv1.Ssl) bool {
 	return ssl != nil && ssl.GetType() != "client" && (ssl.Status == nil || ssl.GetStatus() != 0)

@@ -71,12 +71,18 @@ func texts(first string, more []string) []string {
 	return slices.Concat([]string{first}, more)
 }
 
-// Set modifies the object, so that it has the certificates and keys of a slot that is not empty. An upstream takes only the first.
+// Issuer returns the ACME issuer from which an ssl gets its certificates, or "".
+func (s Slot) Issuer() string { return s.ssl.GetAcme() }
+
+// Set modifies the object, so that it has the certificates and keys of a slot that is not empty, or its issuer. An upstream takes
+// only the first certificate.
 func (s Slot) Set(from Slot) {
-	certs, keys := from.Certs(), from.Keys()
-	if s.ssl != nil {
-		s.ssl.Cert, s.ssl.Certs, s.ssl.Key, s.ssl.Keys = certs[0], certs[1:], keys[0], keys[1:]
-	} else {
+	switch certs, keys := from.Certs(), from.Keys(); {
+	case from.Issuer() != "":
+		s.ssl.Cert, s.ssl.Certs, s.ssl.Key, s.ssl.Keys, s.ssl.Acme = "", nil, "", nil, from.Issuer()
+	case s.ssl != nil:
+		s.ssl.Cert, s.ssl.Certs, s.ssl.Key, s.ssl.Keys, s.ssl.Acme = certs[0], certs[1:], keys[0], keys[1:], ""
+	default:
 		s.tls.ClientCert, s.tls.ClientKey, s.tls.ClientCertId = certs[0], keys[0], ""
 	}
 }

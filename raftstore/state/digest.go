@@ -17,7 +17,7 @@ import (
 // Digest summarises a state, to detect servers whose states differ by accident. It is not a defence against
 // forgery.
 //
-// It covers what servers serve and trust: groups, current resources, secrets, API keys, join tokens,
+// It covers what servers serve and trust: groups, current resources, secrets, API keys, ACME records, join tokens,
 // revocations, readmissions and the CA. It omits history, audit records and remembered requests, which
 // depend on the version that applied an entry or wrote a snapshot.
 type Digest struct {
@@ -57,6 +57,9 @@ func (d *Digester) Of(s *State) Digest {
 	sum := hashMessage("authority", s.Authority())
 	for k := range s.APIKeys() {
 		sum += hashMessage("API key", k)
+	}
+	for r := range s.ACMERecords() {
+		sum += r.GetVersion() // it is random, and new with each write
 	}
 	for t := range s.JoinTokens() {
 		sum += hashMessage("join token", t)
@@ -122,7 +125,7 @@ func hashBytes(label string, data []byte) uint64 {
 }
 
 // digestVersion must change with the definition of Digest.Sum: not every build has a version.
-const digestVersion = "2"
+const digestVersion = "3"
 
 // encoding returns Digest.Encoding.
 func encoding() uint64 {

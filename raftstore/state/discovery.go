@@ -43,7 +43,9 @@ func (t *transaction) dropDocuments() {
 	for at := range t.base.Documents() {
 		if _, known := t.base.Secret(at); known && t.edit.refusesDocument(at) {
 			t.edit.secrets.Delete([]byte(at))
-			t.renew(at)
+			for _, e := range t.edit.referrers(secretPrefix(at)) {
+				t.renew(e)
+			}
 		}
 	}
 }

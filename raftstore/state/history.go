@@ -39,12 +39,14 @@ type record struct {
 	before *View
 	// endpoints is set if the revision changed nothing but the nodes of upstreams.
 	endpoints bool
+	// secrets is set if the revision changed nothing but the values of secrets.
+	secrets bool
 }
 
 func (r *record) revision() uint64 { return r.info.GetRevision() }
 
 func newRecord(whole *musterv1.Revision, view View, mark uint64) *record {
-	return &record{info: withoutBodies(whole), mark: mark, whole: whole, size: proto.Size(whole), view: view, endpoints: onlyEndpoints(whole)}
+	return &record{info: withoutBodies(whole), mark: mark, whole: whole, size: proto.Size(whole), view: view, endpoints: onlyEndpoints(whole), secrets: onlySecrets(whole)}
 }
 
 // withoutBodies copies a revision with display names in place of the objects before and after.
@@ -128,7 +130,7 @@ func (h history) with(r *record, limit uint32) history {
 	records[len(h.records)] = r
 	h.records, limit = records, max(limit, 1)
 	if len(h.records) > int(limit) && r.view.Level().Has(level.ThinnedHistory) {
-		h = h.thinned()
+		h = h.thinned(r.view.Level())
 	}
 	if excess := len(h.records) - int(limit); excess > 0 {
 		h = h.from(excess)
@@ -183,7 +185,7 @@ var (
 func (r *record) pack() *record {
 	// Marshalling cannot fail: the message came from the log or a snapshot.
 	encoded, _ := marshal.Marshal(r.whole)
-	return &record{info: r.info, mark: r.mark, before: r.before, endpoints: r.endpoints, packed: packer.EncodeAll(encoded, nil)}
+	return &record{info: r.info, mark: r.mark, before: r.before, endpoints: r.endpoints, secrets: r.secrets, packed: packer.EncodeAll(encoded, nil)}
 }
 
 // open returns the revision with the objects before and after.

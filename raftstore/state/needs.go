@@ -74,6 +74,7 @@ func (s *State) contentNeeds(above level.Level) iter.Seq[Need] {
 		usage{level.TrustInRestores.Level(), bounded, "revoked certificates of a reused group ID"},
 		usage{level.StoredAPIKeys.Level(), s.apiKeys.Len() > 0, "API keys"},
 		usage{level.Owners.Level(), s.hasOwnerGrants(), "an API key with --owner"},
+		usage{level.ACME.Level(), s.acme.Len() > 0, "records of ACME issuers, which `muster acme forget` deletes"},
 		usage{level.JoinTokens.Level(), s.joining.authority != nil, "the built-in CA"},
 		usage{level.JoinTokens.Level(), s.joining.tokens.Len() > 0, "join tokens"},
 		usage{level.Revocations.Level(), s.joining.revoked != nil, "revoked certificates"},

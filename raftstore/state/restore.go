@@ -138,6 +138,8 @@ func (b *builder) add(data []byte) error {
 			b.tail = true
 			b.state.joining, err = b.state.joining.restored(&r)
 		}
+	case r.GetAcme() != nil:
+		err = b.acmeRecord(r.GetAcme())
 	case r.GetRequest() != nil:
 		err = b.request(r.GetRequest())
 	default:

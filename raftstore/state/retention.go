@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -13,11 +14,38 @@ import (
 // it must be the same on every server.
 const burstPause = time.Minute
 
-// thinned drops one minor revision from the older half of a history that exceeds its limit by one, so that
-// the others stay: the oldest change of endpoints, or else the oldest revision that its author followed up
-// within a burst or a series. The revision before a series is never minor, nor are the start and the end of a
-// rollout. The newer half stays complete, for readers that catch up. The caller must own the records.
-func (h history) thinned() history {
+// thinned drops one minor revision from a history that exceeds its limit by one, so that the others stay. The caller must own
+// the records.
+func (h history) thinned(at level.Level) history {
+	drop := 0
+	if at.Has(level.ThinnedSecrets) {
+		drop = h.oldestOfSecrets()
+	}
+	if drop == 0 {
+		drop = h.oldestMinor()
+	}
+	if drop == 0 {
+		return h
+	}
+	if next := *h.records[drop+1]; next.before == nil {
+		before, _ := h.at(next.revision() - 1)
+		next.before = &before
+		h.records[drop+1] = &next
+	}
+	h.records = slices.Delete(h.records, drop, drop+1)
+	return h
+}
+
+// oldestOfSecrets returns the index of the oldest revision that changed only secrets. The newest twentieth stays, for readers that
+// catch up. Without one it returns 0, as it does for the first record, which is trimmed instead.
+func (h history) oldestOfSecrets() int {
+	return max(0, slices.IndexFunc(h.records[:len(h.records)-1-len(h.records)/20], func(r *record) bool { return r.secrets }))
+}
+
+// oldestMinor returns the index of the oldest change of endpoints in the older half, or else that of the oldest revision that its
+// author followed up within a burst or a series; 0 if there is none. The revision before a series is never minor, nor are the
+// start and the end of a rollout. The newer half stays complete, for readers that catch up.
+func (h history) oldestMinor() int {
 	drop, ends := 0, h.seriesEnds()
 	for i := 1; i < len(h.records)/2; i++ { // the oldest anchors the base
 		if drop != 0 && !h.records[i].endpoints {
@@ -34,16 +62,7 @@ func (h history) thinned() history {
 			drop = i
 		}
 	}
-	if drop == 0 {
-		return h
-	}
-	if next := *h.records[drop+1]; next.before == nil {
-		before, _ := h.at(next.revision() - 1)
-		next.before = &before
-		h.records[drop+1] = &next
-	}
-	h.records = slices.Delete(h.records, drop, drop+1)
-	return h
+	return drop
 }
 
 // boundsRollout reports whether a revision starts or ends a rollout. The start keeps the content before the
@@ -106,6 +125,13 @@ func onlyEndpoints(whole *musterv1.Revision) bool {
 		}
 	}
 	return len(whole.GetChanges()) > 0 && whole.GetLevel() == 0 && whole.GetRollbackTo() == 0
+}
+
+func onlySecrets(whole *musterv1.Revision) bool {
+	edits := slices.ContainsFunc(whole.GetChanges(), func(c *musterv1.ResourceChange) bool {
+		return c.GetBefore() == nil || c.GetAfter() == nil || !proto.Equal(c.GetBefore(), c.GetAfter())
+	})
+	return !edits && len(whole.GetChanges()) > 0 && whole.GetLevel() == 0 && whole.GetRollbackTo() == 0 && whole.GetRollout() == nil
 }
 
 // upstreamOf returns the upstream that a resource is or contains; nil if there is none.

@@ -13,24 +13,33 @@ import (
 
 // learn stores secrets and touches the resources that refer to those that changed.
 func (t *transaction) learn(secrets map[string]string) {
-	for _, ref := range slices.Sorted(maps.Keys(secrets)) {
-		if t.edit.refusesDocument(ref) {
-			continue
-		}
-		if old, known := t.edit.secrets.Insert([]byte(ref), secrets[ref]); !known || old != secrets[ref] {
-			t.renew(ref)
-		}
+	for _, e := range t.edit.learn(secrets) {
+		t.renew(e)
 	}
 }
 
-// renew touches the resources that refer to a secret.
-func (t *transaction) renew(ref string) {
-	for _, e := range t.edit.referrers(secretPrefix(ref)) {
-		renewed := *e
-		renewed.Revision, renewed.Author = t.stamp.revision, t.stamp.author
-		t.edit.set(t.edit.withSecrets(&renewed))
-		t.touched[e.Key] = false
+// renew touches a resource whose secrets have changed.
+func (t *transaction) renew(e *Entry) {
+	renewed := *e
+	renewed.Revision, renewed.Author = t.stamp.revision, t.stamp.author
+	t.edit.set(t.edit.withSecrets(&renewed))
+	t.touched[e.Key] = false
+}
+
+// learn stores secrets, and returns the resources that refer to those that changed.
+func (t viewTxn) learn(secrets map[string]string) map[resource.Key]*Entry {
+	outdated := map[resource.Key]*Entry{}
+	for ref, secret := range secrets {
+		if t.refusesDocument(ref) {
+			continue
+		}
+		if old, known := t.secrets.Insert([]byte(ref), secret); !known || old != secret {
+			for _, e := range t.referrers(secretPrefix(ref)) {
+				outdated[e.Key] = e
+			}
+		}
 	}
+	return outdated
 }
 
 // forget drops secrets to which no resource refers any more, and those that were not needed.

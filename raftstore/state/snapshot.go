@@ -19,7 +19,7 @@ const SnapshotFormat = 1
 // Snapshot yields the state as records: the header, with the audit records; for each group by id its
 // description, the resources at the revision before its oldest kept one, and
 // the kept revisions and the forms; a group record without a prefix for each deleted group
-// whose last revision is remembered; the API keys; the remembered requests,
+// whose last revision is remembered; the API keys; the ACME records; the remembered requests,
 // oldest first; the trailer. Equal states yield equal records.
 func (s *State) Snapshot() iter.Seq2[*musterv1.SnapshotRecord, error] {
 	return func(yield func(*musterv1.SnapshotRecord, error) bool) {
@@ -135,6 +135,11 @@ func (s *State) records(needs, reader level.Level) iter.Seq[*musterv1.SnapshotRe
 		}
 		for k := range s.APIKeys() {
 			if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_ApiKey{ApiKey: k}}) {
+				return
+			}
+		}
+		for r := range s.ACMERecords() {
+			if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Acme{Acme: r}}) {
 				return
 			}
 		}

@@ -25,6 +25,7 @@ type State struct {
 	// made again under the same id never goes back in revision.
 	tombstones *radix.Tree[uint64]
 	apiKeys    *radix.Tree[*musterv1.ApiKey] // by SHA-256
+	acme       *radix.Tree[*musterv1.AcmeRecord]
 	audit      auditLog
 	joining    joining
 	requests   requests
@@ -62,6 +63,7 @@ func New() *State {
 		prefixes:   radix.New[string](),
 		tombstones: radix.New[uint64](),
 		apiKeys:    radix.New[*musterv1.ApiKey](),
+		acme:       radix.New[*musterv1.AcmeRecord](),
 		audit:      newAuditLog(),
 		joining:    joining{tokens: radix.New[*musterv1.JoinToken]()},
 		requests:   newRequests(),
@@ -226,6 +228,8 @@ func (s *State) apply(cmd *musterv1.Command) (*State, Result) {
 		return s.readmit(c.Readmit, cmd.GetTime().AsTime())
 	case *musterv1.Command_ChangeJoining:
 		return s.changeJoining(c.ChangeJoining, cmd)
+	case *musterv1.Command_ChangeAcme:
+		return s.changeACME(c.ChangeAcme)
 	case nil:
 		if cmd.GetClusterId() != "" {
 			return s, Result{}

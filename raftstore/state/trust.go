@@ -60,7 +60,8 @@ func (s *State) sameGroup(other *State, id string) bool {
 // the backup's history keeps its own and takes none from the backup. Any other cluster has those of
 // both, and marks the backup's as imported: a later backup that lacks one of them has revoked it.
 // Readmissions never come from the backup, because they may have been ended since. Credentials of
-// another group with the id of a restored one lose their access. Groups keep their key shards.
+// another group with the id of a restored one lose their access. Groups keep their key shards, and
+// the certificates from ACME issuers.
 func (s *State) WithTrustOf(current *State, ca *musterv1.ClusterAuthority, servers level.Level, now time.Time) *State {
 	m := trustMerge{
 		backup: s, current: current, savedAt: s.lastRecorded(), reused: current.reusedIDs(s),
@@ -73,7 +74,7 @@ func (s *State) WithTrustOf(current *State, ca *musterv1.ClusterAuthority, serve
 			revocations = append(revocations, &musterv1.Revocation{Group: id, Since: timestamppb.New(since), At: timestamppb.New(until), By: "muster"})
 		}
 	}
-	next := s.withKeyShardsOf(current).WithAuthority(ca).WithRevoked(revocations...)
+	next := s.withKeyShardsOf(current).withACMEOf(current).WithAuthority(ca).WithRevoked(revocations...)
 	next.joining.readmitted = new(slices.DeleteFunc(slices.Clone(current.joining.readmissions()), func(r *musterv1.Readmission) bool { return !m.remains(r.GetGroup()) }))
 	next.apiKeys = m.keys(now)
 	next = next.withTokens(m.tokens(ca))

@@ -25,7 +25,7 @@ func (e *renewalError) Error() string {
 // checkRenewals refuses new secrets that make an object's certificates worse.
 func checkRenewals(changes []state.Change, now time.Time) error {
 	for _, c := range changes {
-		if c.Before == nil || c.After == nil {
+		if c.Before == nil || c.After == nil || c.After.Resource.GetSsl().GetAcme() != "" { // a claim must not hold back the others of its ssl
 			continue
 		}
 		if reason := certificate.Regression(c.Before.Served(), c.After.Served(), now); reason != "" {

@@ -71,6 +71,9 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if err := e.refuse(checkGroupLevel(g.View().Level(), e.outcome.Group.View().Level(), e.outcome)); err != nil {
 		return nil, err
 	}
+	if err := e.refuse(s.checkNameLimits(e)); err != nil {
+		return nil, err
+	}
 	if aborts(e.commit) {
 		err = s.checkAbort(ctx, e)
 	} else {
@@ -88,7 +91,7 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if tx.forward.GetCommit().GetManager() == "" { // a controller shows them to nobody
 		e.warnings = append(e.warnings, s.guardWarnings(e)...)
 	}
-	e.warnings = append(e.warnings, s.certificateWarnings(e)...)
+	e.warnings = slices.Concat(e.warnings, s.certificateWarnings(e), e.claimWarnings())
 	if e.commit.GetRollbackTo() != 0 {
 		e.warnings = append(e.warnings, asWarnings(slices.Concat(e.kept, rollback.Restored(servedChanges(g, e.outcome), e.kept)), nil)...)
 	}
@@ -133,6 +136,7 @@ func asWarnings(problems resource.Problems, changes []*musterv1.Change) (warning
 
 // buildCommand sets the draft and the command, which every server must be able to read.
 func (s *Service) buildCommand(ctx context.Context, e *evaluation, keyShards bool) (err error) {
+	e.tx.dropKnownClaims(e.before)
 	if e.draft, err = e.tx.command(e.before); err != nil {
 		return err
 	}

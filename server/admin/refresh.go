@@ -45,7 +45,7 @@ func (s *Service) RefreshSecrets(ctx context.Context) error {
 			s.backend.resetDependencies() // only the leader calls services for groups
 			break
 		}
-		if refs := onBothSides(g, state.View.SecretRefs); len(refs) > 0 {
+		if refs := withoutClaims(onBothSides(g, state.View.SecretRefs)); len(refs) > 0 {
 			groups.Go(func() error {
 				err := s.refreshGroup(ctx, g, refs)
 				mu.Lock()

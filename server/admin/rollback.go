@@ -94,7 +94,8 @@ func (s *Service) keepCohortCertificates(ctx context.Context, d *draft, g *state
 		return
 	}
 	d.commit.RollbackOverrides = objects
-	if _, err := state.Preview(g, d.commit, "", nil); err != nil { // the request may delete what an object needs
+	// The request may delete what an object needs, and an issuer may not have the names of the earlier ssl.
+	if after, err := state.Preview(g, d.commit, "", nil); err != nil || lacksClaims(after.Group.View(), objects) {
 		d.commit.RollbackOverrides = nil
 		return
 	}

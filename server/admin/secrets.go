@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/claim"
 	"github.com/musterhq/muster/internal/overlap"
 	"github.com/musterhq/muster/internal/secretref"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -64,6 +65,9 @@ func (s *Service) checkSecrets(after *state.Group, changes []state.Change, toler
 		if tolerateDeleted && len(after.View().DeletedSecrets(c.After)) > 0 {
 			continue // it is closed, and is checked when it gets its last secret back
 		}
+		if c.After.Resource.GetSsl().GetAcme() != "" {
+			continue // the servers made or checked each pair
+		}
 		var old resource.Problems // tolerated, as in prepareObjects
 		if c.Before != nil {
 			old = validator.Resource(c.Before.Served())
@@ -111,16 +115,20 @@ const whenResolved = "with its secrets resolved: "
 
 // lookUp adds the secrets to a transaction that it lacks. It is called while other
 // transactions of the group can go on.
-func (s *Service) lookUp(ctx context.Context, tx *transaction, group string, unknown *unknownSecrets) error {
+func (s *Service) lookUp(ctx context.Context, tx *transaction, g *state.Group, unknown *unknownSecrets) error {
+	if tx.secrets == nil {
+		tx.secrets = map[string]string{}
+	}
 	timeout := refreshTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline)*3/4) // leaves time to commit, or to return the reasons
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	found, failed := s.cfg.Secrets.Lookup(ctx, group, unknown.refs)
-	var problems resource.Problems
-	for _, ref := range unknown.refs {
+	problems := s.lookUpClaims(tx, g, unknown)
+	refs := withoutClaims(unknown.refs)
+	found, failed := s.cfg.Secrets.Lookup(ctx, g.ID(), refs)
+	for _, ref := range refs {
 		if _, ok := found[ref]; !ok {
 			problems = append(problems, resource.Problem{
 				Object: unknown.of[ref], Code: resource.CodeReference, Message: fmt.Sprintf("%s: %v", ref, failed[ref]),
@@ -129,9 +137,6 @@ func (s *Service) lookUp(ctx context.Context, tx *transaction, group string, unk
 	}
 	if len(problems) > 0 {
 		return &invalidError{violationsOf(problems, tx.forward.GetCommit().GetChanges())}
-	}
-	if tx.secrets == nil {
-		tx.secrets = map[string]string{}
 	}
 	for ref, secret := range found {
 		tx.secrets[ref] = secret
@@ -157,6 +162,11 @@ func (s *Service) commitLearned(ctx context.Context, group, message string, secr
 		})
 	}
 	return err
+}
+
+// withoutClaims returns the references that secret managers resolve.
+func withoutClaims(refs []string) []string {
+	return slices.DeleteFunc(slices.Clone(refs), func(ref string) bool { return strings.HasPrefix(ref, claim.Prefix) })
 }
 
 // onBothSides returns the references of the group, and during a rollout also those of its stable side.

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/server/internal/acme"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/routing"
@@ -88,6 +89,8 @@ type Config struct {
 	Matcher routing.Matcher
 	// Secrets looks up what references to secrets stand for.
 	Secrets Secrets
+	// ACME obtains the certificates of ssls with acme. If it is nil, there are no issuers.
+	ACME *acme.Manager
 	// DiscoveryHosts are the hosts from which the leader may read OpenID Connect discovery documents. It may be nil.
 	DiscoveryHosts []string
 	// RolloutWebhookHosts are the hosts that the webhooks of rollout plans and notifications may name. It may be nil.
@@ -173,6 +176,9 @@ var (
 // New returns the services.
 func New(cfg Config) *Service {
 	cfg.useOldFields()
+	if cfg.ACME == nil {
+		cfg.ACME = acme.New(acme.Config{Store: cfg.Store, Fleet: cfg.Fleet, Now: cfg.Now})
+	}
 	s := &Service{cfg: cfg, backend: newBackend(cfg)}
 	s.legacyClients, _ = lru.New[net.Addr, struct{}](rememberedConnections) // fails only for a size below 1
 	s.indexes, _ = lru.New[string, *groupIndexes](maxIndexes)
@@ -197,6 +203,7 @@ func (s *Service) Register(r grpc.ServiceRegistrar) {
 	musterv1.RegisterRolloutServiceServer(r, s)
 	musterv1.RegisterLevelServiceServer(r, levelService{s: s})
 	musterv1.RegisterRevertServiceServer(r, revertService{s: s})
+	musterv1.RegisterAcmeServiceServer(r, acmeService{s: s})
 	musterv1.RegisterTopServiceServer(r, topService{s: s})
 }
 

@@ -75,7 +75,7 @@ func (s *Service) evaluateCopy(ctx context.Context, template, g *state.Group, ba
 		}
 		return draft{commit: commit}, nil
 	}}
-	return s.evaluateWithLookups(ctx, tx, g.ID(), func() (*evaluation, error) { return s.evaluate(ctx, tx, g, base) })
+	return s.evaluateWithLookups(ctx, tx, g, func() (*evaluation, error) { return s.evaluate(ctx, tx, g, base) })
 }
 
 // checkTemplateEditor refuses a change of a template by anybody but an editor of all groups. Its objects reach groups that do not exist yet.

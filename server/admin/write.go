@@ -131,7 +131,7 @@ func (s *Service) commit(ctx context.Context, tx *transaction) (*musterv1.Commit
 			return p.answer(res.Commit), err
 		}
 		if unknown, ok := errors.AsType[*unknownSecrets](p.invalid); ok {
-			if err := s.lookUp(ctx, tx, p.group.ID(), unknown); err != nil {
+			if err := s.lookUp(ctx, tx, p.group, unknown); err != nil {
 				return nil, err
 			}
 			continue
@@ -247,18 +247,18 @@ func (s *Service) preview(ctx context.Context, tx *transaction) (*evaluation, er
 		defer turn.end()
 		return s.evaluate(ctx, tx, g, nil)
 	}
-	return s.evaluateWithLookups(ctx, tx, g.ID(), evaluate)
+	return s.evaluateWithLookups(ctx, tx, g, evaluate)
 }
 
 // evaluateWithLookups repeats an evaluation until the transaction has the secrets and documents that it needs.
-func (s *Service) evaluateWithLookups(ctx context.Context, tx *transaction, group string, evaluate func() (*evaluation, error)) (*evaluation, error) {
+func (s *Service) evaluateWithLookups(ctx context.Context, tx *transaction, g *state.Group, evaluate func() (*evaluation, error)) (*evaluation, error) {
 	for { // a document's URL may be a secret; each step is repeated only for what it has not tried
 		e, err := evaluate()
 		if unread, ok := errors.AsType[*unreadDocuments](err); ok {
 			s.readDocuments(ctx, tx, unread)
 		} else if unknown, ok := errors.AsType[*unknownSecrets](err); !ok || ctx.Err() != nil {
 			return e, err
-		} else if err := s.lookUp(ctx, tx, group, unknown); err != nil {
+		} else if err := s.lookUp(ctx, tx, g, unknown); err != nil {
 			return nil, err
 		}
 	}

@@ -11,4 +11,7 @@
 //	  - name: env                   # $env://NAME
 //	    groups: [shop]
 //	    variables: ["SHOP_*"]
+//	  - name: acme/le               # an ssl with `acme: le`
+//	    groups: [shop]
+//	    acme: {url: "https://ca.example/directory", accept_terms: true, names: ["*.example.com"]}
 package secrets

@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/musterhq/muster/internal/names"
+	"github.com/musterhq/muster/server/internal/acme"
 )
 
 // manager is an entry of the file.
@@ -23,10 +24,14 @@ type manager struct {
 	Groups []string `yaml:"groups"`
 
 	// One of these is set.
-	Vault     *vault   `yaml:"vault"`
-	Directory string   `yaml:"directory"`
-	Variables []string `yaml:"variables"`
+	Vault     *vault       `yaml:"vault"`
+	Directory string       `yaml:"directory"`
+	Variables []string     `yaml:"variables"`
+	ACME      *acme.Issuer `yaml:"acme"`
 }
+
+// issuerPrefix begins the names of ACME issuers. Objects leave it out.
+const issuerPrefix = "acme/"
 
 var managerName = regexp.MustCompile(`^[a-zA-Z0-9_-]+/[a-zA-Z0-9_-]+$`)
 
@@ -63,7 +68,7 @@ func readFile(name string, resolver *names.Resolver) ([]manager, error) {
 
 func (m manager) check() error {
 	sources := 0
-	for _, set := range []bool{m.Vault != nil, m.Directory != "", m.Variables != nil} {
+	for _, set := range []bool{m.Vault != nil, m.Directory != "", m.Variables != nil, m.ACME != nil} {
 		if set {
 			sources++
 		}
@@ -75,7 +80,7 @@ func (m manager) check() error {
 	}
 	switch {
 	case sources != 1:
-		return errors.New("needs one of vault, directory and variables")
+		return errors.New("needs one of vault, directory, variables and acme")
 	case len(m.Groups) == 0:
 		return errors.New("no group may use it: list at least one in groups")
 	case (m.Name == "env") != (m.Variables != nil):
@@ -84,6 +89,10 @@ func (m manager) check() error {
 		return errors.New("the name must be two words with a slash, such as vault/1")
 	case m.Vault != nil:
 		return m.Vault.check()
+	case m.ACME != nil && !strings.HasPrefix(m.Name, issuerPrefix):
+		return errors.New("the name of an issuer must begin with acme/, as in acme/le")
+	case m.ACME != nil:
+		return m.ACME.Check()
 	}
 	return nil
 }

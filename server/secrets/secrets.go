@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/musterhq/muster/internal/names"
+	"github.com/musterhq/muster/server/internal/acme"
 )
 
 const (
@@ -62,6 +63,22 @@ func (m Managers) Check() error {
 	return err
 }
 
+// Issuers returns the ACME issuers. Lookup reads nothing from them.
+func (m Managers) Issuers() (acme.Issuers, error) {
+	if m.File == "" {
+		return acme.Issuers{}, nil
+	}
+	managers, err := readFile(m.File, m.names)
+	issuers := acme.Issuers{}
+	for _, one := range managers {
+		if one.ACME != nil {
+			one.ACME.Serves = one.serves
+			issuers[strings.TrimPrefix(one.Name, issuerPrefix)] = one.ACME
+		}
+	}
+	return issuers, err
+}
+
 // Lookup implements admin.Secrets. A group learns nothing about managers that it may not use.
 func (m Managers) Lookup(ctx context.Context, group string, refs []string) (map[string]string, map[string]error) {
 	found, failed := map[string]string{}, map[string]error{}
@@ -82,7 +99,7 @@ func (m Managers) Lookup(ctx context.Context, group string, refs []string) (map[
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	for name, refs := range asked {
-		i := slices.IndexFunc(managers, func(m manager) bool { return m.Name == name && m.serves(group) })
+		i := slices.IndexFunc(managers, func(m manager) bool { return m.Name == name && m.ACME == nil && m.serves(group) })
 		if i < 0 {
 			mu.Lock()
 			for _, ref := range refs {

@@ -75,6 +75,13 @@ var routes = []route{
 	{"POST", "/v1/revocations", "JoinTokenService.RevokeCertificates", wholeRequest},
 	{"POST", "/v1/readmissions", "JoinTokenService.ReadmitCertificates", wholeRequest},
 
+	{"GET", "/v1/acme/names", "AcmeService.ListAcmeNames", ""},
+	{"GET", "/v1/groups/{group}/acme/names", "AcmeService.ListAcmeNames", ""},
+	{"POST", "/v1/groups/{group}/acme/renew", "AcmeService.RenewAcmeName", wholeRequest},
+	{"POST", "/v1/groups/{group}/acme/export", "AcmeService.ExportAcmeSsls", wholeRequest},
+	{"POST", "/v1/acme/issuers/{issuer}/reset", "AcmeService.ResetAcmeAccount", wholeRequest},
+	{"POST", "/v1/acme/issuers/{issuer}/forget", "AcmeService.ForgetAcmeRecords", wholeRequest},
+
 	{"GET", "/v1/ca", "AuthorityService.GetAuthorityStatus", ""},
 	{"POST", "/v1/ca/rotate", "AuthorityService.RotateAuthority", wholeRequest},
 	{"POST", "/v1/ca/retire", "AuthorityService.RetireAuthority", wholeRequest},

@@ -91,6 +91,9 @@ func (k *keeper) keep(today, earlier holder) {
 	if expired == nil || k.chains[earlier.slotKey] != nil {
 		return
 	}
+	if today.slot.Issuer() != "" && (earlier.slot.Issuer() != "" || !certificate.Served(earlier.entry.Resource.GetSsl())) {
+		return // a claim gets the newest certificate anyway, and no client certificate comes from an issuer
+	}
 	if name := today.entry.Owner(); name != "" && name != earlier.entry.Owner() { // others could read the key in its new place
 		return
 	}
@@ -99,6 +102,9 @@ func (k *keeper) keep(today, earlier holder) {
 	message := "keeps the current certificate and key"
 	if today.object != earlier.object {
 		message = "gets the current certificate and key of " + today.object.String()
+	}
+	if issuer := today.slot.Issuer(); issuer != "" {
+		message = "gets its certificates from the issuer " + issuer
 	}
 	k.problems = append(k.problems, resource.Problem{
 		Object: earlier.object, Path: earlier.path, Warning: true, Message: message + ", because the earlier certificate " + certificate.ExpiredAt(expired),

@@ -1,0 +1,8 @@
+//go:build !unix
+
+package acme
+
+import "os/exec"
+
+// killChildren needs process groups.
+func killChildren(*exec.Cmd) {}

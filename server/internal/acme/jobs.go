@@ -1,0 +1,137 @@
+package acme
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/musterhq/muster/internal/claim"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+const (
+	// jobsPerIssuer bounds the running jobs of each issuer, so that a CA that hangs delays no other.
+	jobsPerIssuer = 4
+	// storePause is how long no job starts after one could not store its result. Otherwise it would call the CA again at once.
+	storePause = 15 * time.Second
+)
+
+// jobKind is what a job does. Lower kinds go first.
+type jobKind int
+
+const (
+	registration jobKind = iota
+	renewal
+	firstOrder
+	windowCheck
+)
+
+// job is one conversation with a CA about a name, or for an empty name about the account.
+type job struct {
+	claim.Claim
+	kind   jobKind
+	issuer *Issuer
+	// record and account are those by which the job was found to be due.
+	record, account *musterv1.AcmeRecord
+	// groups have the claim on their stable side, are permitted to, and have room for it.
+	groups []*groupState
+}
+
+// turnOf returns the key under which a job runs. A wildcard and its apex share a TXT record, so they take turns.
+func turnOf(j job) string { return strings.TrimPrefix(j.Name, "*.") }
+
+// startJobs holds the lock from before it reads the state, so a job that is not running has its result in that state.
+func (l *leader) startJobs(ctx context.Context, issuers Issuers) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	v := l.newView(issuers)
+	if v.now.Sub(l.storeFailedAt).Abs() < storePause {
+		return
+	}
+	l.groups = followGroups(l.groups, v)
+	progress := fleetProgress{l.cfg.Fleet, map[groupVersion]*musterv1.WaitResponse{}}
+	for _, j := range l.dueJobs(v) {
+		running := l.busy[j.Issuer]
+		if len(running) >= jobsPerIssuer || running[turnOf(j)] {
+			continue
+		}
+		if j.kind != windowCheck && j.issuer.DNSCommand == "" && !isInterrupted(j.record) && !progress.canRespond(ctx, v, j.Claim, j.groups) {
+			continue
+		}
+		if j.kind != windowCheck && j.account.GetAccountUrl() == "" {
+			if j.kind, j.Name = registration, ""; running[turnOf(j)] {
+				continue
+			}
+		}
+		l.start(ctx, j)
+	}
+}
+
+// dueJobs returns the jobs that no pause holds back, the most urgent first.
+func (l *leader) dueJobs(v view) (jobs []job) {
+	claimants := map[claim.Claim][]*groupState{}
+	for _, g := range l.groups {
+		for _, c := range g.claims {
+			if i, _ := v.issuers.permit(g.ID(), c.Claim); i != nil && c.stable && counts(v.record(c.Claim), g.ID()) {
+				claimants[c.Claim] = append(claimants[c.Claim], g)
+			}
+		}
+	}
+	maps.DeleteFunc(l.windowChecks, func(c claim.Claim, _ time.Time) bool { return claimants[c] == nil })
+	for c, groups := range claimants {
+		j := job{Claim: c, kind: renewal, issuer: v.issuers[c.Issuer], record: v.record(c), account: v.account(c.Issuer), groups: groups}
+		switch {
+		case isPaused(j.account, v.now) || j.account.GetDirectory() != j.issuer.URL || j.record.GetDirectory() != j.issuer.URL:
+			continue
+		case !isDue(j.record, v.now):
+			if j.kind = windowCheck; isAhead(l.windowChecks[c], v.now) {
+				continue
+			}
+		case isPaused(j.record, v.now) && !isInterrupted(j.record):
+			continue
+		case j.record.GetChain() == "":
+			j.kind = firstOrder
+		}
+		jobs = append(jobs, j)
+	}
+	slices.SortFunc(jobs, func(a, b job) int {
+		return cmp.Or(cmp.Compare(a.kind, b.kind), timeOf(a.record.GetNextAttemptAt()).Compare(timeOf(b.record.GetNextAttemptAt())),
+			timeOf(a.record.GetNotAfter()).Compare(timeOf(b.record.GetNotAfter())), cmp.Compare(a.Name, b.Name))
+	})
+	return jobs
+}
+
+// start needs the lock.
+func (l *leader) start(ctx context.Context, j job) {
+	if l.busy[j.Issuer] == nil {
+		l.busy[j.Issuer] = map[string]bool{}
+	}
+	l.busy[j.Issuer][turnOf(j)] = true
+	w := &worker{Manager: l.Manager, job: j, log: l.cfg.Logger.With("issuer", j.Issuer, "name", j.Name)}
+	for _, g := range j.groups {
+		w.claimants = append(w.claimants, g.ID())
+	}
+	l.jobs.Go(func() {
+		err := w.run(ctx)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if err != nil && !errors.Is(err, errObsolete) && ctx.Err() == nil {
+			w.log.Warn("cannot store the result of a call to the CA", "error", err)
+			l.storeFailedAt = l.cfg.Now()
+		}
+		if !w.nextCheck.IsZero() {
+			l.windowChecks[j.Claim] = w.nextCheck
+		}
+		if delete(l.busy[j.Issuer], turnOf(j)); len(l.busy[j.Issuer]) == 0 {
+			delete(l.busy, j.Issuer)
+		}
+		select {
+		case l.jobEnded <- struct{}{}:
+		default:
+		}
+	})
+}

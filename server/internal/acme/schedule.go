@@ -1,0 +1,132 @@
+package acme
+
+import (
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/binary"
+	"math"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// This file has the rules about time. Its functions take nil for a missing record.
+
+const (
+	day  = 24 * time.Hour
+	week = 7 * day
+	// retryInterval is the pause after a CA was unreachable or refused the account.
+	retryInterval = time.Minute
+	// requestInterval is the least time between two renewals of a name that users ask for.
+	requestInterval = time.Hour
+	// maxPause bounds Retry-After. A time that is further away was stored by a server whose clock was wrong.
+	maxPause = week
+	// clockSkew is by how much a CA's clock may be ahead.
+	clockSkew = time.Minute
+)
+
+// backoff returns the pause after a number of failures in a row. Let's Encrypt allows a name five failures an hour, and the
+// pauses leave one of them for `acme renew`.
+func backoff(r *musterv1.AcmeRecord, now time.Time) time.Duration {
+	first := []time.Duration{15 * time.Second, 2 * time.Minute, 15 * time.Minute, time.Hour}
+	switch n := int(max(r.GetFailures(), 1)); {
+	case n <= len(first):
+		return first[n-1]
+	case isValid(r, now):
+		return 4 * time.Hour
+	}
+	return day
+}
+
+// timeOf returns the zero time for an absent one.
+func timeOf(t *timestamppb.Timestamp) time.Time {
+	if t == nil {
+		return time.Time{}
+	}
+	return t.AsTime()
+}
+
+// isAhead reports whether a stored time has yet to come, and is plausible.
+func isAhead(t, now time.Time) bool { return t.After(now) && !t.After(now.Add(maxPause+time.Hour)) }
+
+// isPaused reports whether the next attempt of a name or an account must wait.
+func isPaused(r *musterv1.AcmeRecord, now time.Time) bool {
+	return isAhead(timeOf(r.GetNextAttemptAt()), now)
+}
+
+// isValid reports whether a record has a certificate that clients accept now.
+func isValid(r *musterv1.AcmeRecord, now time.Time) bool {
+	return now.Before(timeOf(r.GetNotAfter())) && timeOf(r.GetNotBefore()).Before(now.Add(clockSkew))
+}
+
+// isDue reports whether a name needs a new certificate.
+func isDue(r *musterv1.AcmeRecord, now time.Time) bool { return !now.Before(timeOf(r.GetRenewAt())) }
+
+// isInterrupted reports whether an attempt has an order that it did not follow to its end, because the leader changed or the CA
+// was unreachable. Going on with the order is no new attempt.
+func isInterrupted(r *musterv1.AcmeRecord) bool { return r.GetAttempting() && r.GetOrderUrl() != "" }
+
+func lifetimeOf(r *musterv1.AcmeRecord) time.Duration {
+	return timeOf(r.GetNotAfter()).Sub(timeOf(r.GetNotBefore()))
+}
+
+// latestRenewal is after two thirds of the lifetime, or after half of one under ten days.
+func latestRenewal(notBefore, notAfter time.Time) time.Time {
+	lifetime := notAfter.Sub(notBefore)
+	if lifetime < 10*day {
+		return notBefore.Add(lifetime / 2)
+	}
+	return notBefore.Add(lifetime / 3 * 2)
+}
+
+// window is the time in which a CA wants a certificate renewed (RFC 9773). It is zero if the CA named none.
+type window struct {
+	start, end time.Time
+	// askAt is when to ask again; zero if the CA did not say.
+	askAt time.Time
+}
+
+// renewalTime returns a time in the window that is not after [latestRenewal]. It depends on the certificate and not on chance, so
+// that asking for the same window again changes no record.
+func renewalTime(leaf *x509.Certificate, w window) time.Time {
+	latest := latestRenewal(leaf.NotBefore, leaf.NotAfter)
+	if w.start.IsZero() || !w.start.Before(latest) {
+		return latest
+	}
+	sum := sha256.Sum256(leaf.Raw)
+	span := min(w.end.Sub(w.start), latest.Sub(w.start))
+	return w.start.Add(time.Duration(float64(span) * float64(binary.BigEndian.Uint32(sum[:])) / math.MaxUint32))
+}
+
+// nextWindowCheck returns when to ask for the window of a record's certificate again.
+func nextWindowCheck(r *musterv1.AcmeRecord, w window, now time.Time) time.Time {
+	pause := 6 * time.Hour
+	if !w.askAt.IsZero() {
+		pause = min(max(w.askAt.Sub(now), time.Minute), day)
+	}
+	return now.Add(min(pause, lifetimeOf(r)/10))
+}
+
+// isRoutine reports whether a record's certificate can stay in service for a while after its successor has arrived. It cannot if a
+// user asked for the renewal, or the CA moved it forward, as it does before a revocation.
+func isRoutine(r *musterv1.AcmeRecord, successor *x509.Certificate, now time.Time) bool {
+	usual := latestRenewal(timeOf(r.GetNotBefore()), timeOf(r.GetNotAfter()))
+	return r.GetRenewAt() != nil && timeOf(r.GetRenewAt()).After(usual.Add(-lifetimeOf(r)/10)) &&
+		timeOf(r.GetNotAfter()).Sub(now) > successor.NotAfter.Sub(successor.NotBefore)/10
+}
+
+// deliveryTime returns when groups with an earlier certificate from the issuer must get the record's.
+func deliveryTime(r *musterv1.AcmeRecord) time.Time {
+	if !r.GetRoutine() {
+		return time.Time{}
+	}
+	return timeOf(r.GetNotBefore()).Add(lifetimeOf(r) / 100)
+}
+
+// isExpired reports whether the record of a name that nobody claims can go. Until then, claiming the name again gets the same
+// certificate and the same backoff.
+func isExpired(r *musterv1.AcmeRecord, now time.Time) bool {
+	return now.After(timeOf(r.GetNotAfter())) && (r.GetFailures() == 0 || now.After(timeOf(r.GetNextAttemptAt()).Add(week)))
+}

@@ -1,0 +1,130 @@
+package acme
+
+import (
+	"cmp"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/musterhq/muster/internal/claim"
+	"github.com/musterhq/muster/internal/display"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+)
+
+// Status returns the names that a group's enabled ssls claim, ordered by issuer and name. It judges by the certificates that the group
+// has, and by the clock.
+func (m *Manager) Status(g *state.Group) (names []*musterv1.AcmeName) {
+	claims := claimsOf(g)
+	if len(claims) == 0 {
+		return nil
+	}
+	r := reporter{view: m.newView(m.recentIssuers()), group: g.ID(), live: sync.OnceValue(func() int { return m.cfg.Fleet.Live(g.ID()) }), counted: map[string]int{}}
+	for _, c := range claims {
+		if c.enabled {
+			names = append(names, r.status(c))
+		}
+	}
+	return names
+}
+
+// reporter makes the status of one group.
+type reporter struct {
+	view
+	group   string
+	live    func() int
+	counted map[string]int // the names that count against max_names, by issuer
+}
+
+func (r reporter) status(c *groupClaim) *musterv1.AcmeName {
+	record := r.record(c.Claim)
+	n := &musterv1.AcmeName{Group: r.group, Issuer: c.Issuer, Name: c.Name, Ssl: display.Key(c.ssl.Resource)}
+	from, until := timeOf(record.GetNotBefore()), timeOf(record.GetNotAfter())
+	if c.secret.Cert != record.GetChain() && c.secret.Source != claim.SelfSigned {
+		if leaf := leafOf(c.secret.Cert); leaf != nil {
+			from, until = leaf.NotBefore, leaf.NotAfter
+		}
+	}
+	if c.secret.Source == claim.Issued || c.secret.Source == claim.Inherited {
+		n.ExpiresAt = timestamppb.New(until)
+	}
+	failure := r.failure(c)
+	if r.refusal(c) == nil {
+		r.addSchedule(n, c)
+	}
+	// A renewal and its delivery take a small part of the lifetime, unless something that no record knows holds them up.
+	overdue := r.now.After(latestRenewal(from, until).Add(max(until.Sub(from)/20, 2*maxSettleTime)))
+	switch issued := c.secret.Source == claim.Issued; {
+	case issued && r.now.After(until):
+		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_EXPIRED, cmp.Or(failure, r.delay(c))
+	case failure != "":
+		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_FAILING, failure
+	case !issued:
+		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_PENDING, r.delay(c)
+	case overdue:
+		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_FAILING, "the renewal is overdue: "+r.delay(c)
+	default:
+		n.State = musterv1.AcmeState_ACME_STATE_ISSUED
+	}
+	return n
+}
+
+// refusal returns why nothing is ordered for the group's claim, whatever the CA would say; nil if it may be.
+func (r reporter) refusal(c *groupClaim) *Refusal {
+	i, refusal := r.issuers.permit(r.group, c.Claim)
+	if i == nil || counts(r.record(c.Claim), r.group) {
+		return refusal
+	}
+	if _, known := r.counted[c.Issuer]; !known {
+		r.counted[c.Issuer] = len(countedNames(r.State, c.Issuer, r.group))
+	}
+	if r.counted[c.Issuer] >= i.maxNames() {
+		return i.tooManyNames(c.Issuer)
+	}
+	return nil
+}
+
+// failure returns why a claim gets no certificate although it needs one, or will not when it does; "" if nothing has failed.
+func (r reporter) failure(c *groupClaim) string {
+	record, account := r.record(c.Claim), r.account(c.Issuer)
+	// An account's error stays when nothing is due any more, and is outdated then.
+	recent := r.now.Before(timeOf(account.GetNextAttemptAt()).Add(10 * retryInterval))
+	switch refusal := r.refusal(c); {
+	case refusal != nil:
+		return refusal.Error()
+	case !isDue(record, r.now):
+		return ""
+	case account.GetError() != "" && recent && c.stable:
+		return account.GetError()
+	}
+	return record.GetError()
+}
+
+// delay says what a claim without a failure waits for.
+func (r reporter) delay(c *groupClaim) string {
+	switch record := r.record(c.Claim); {
+	case !isDue(record, r.now):
+		return "the leader has a certificate, and has yet to give it to the group"
+	case !c.stable:
+		return "it is ordered when the rollout has finished"
+	case record.GetAttempting():
+		return "the order is under way"
+	case r.issuers[c.Issuer].DNSCommand == "" && r.live() == 0:
+		return "no data plane of the group is connected to respond to the CA's challenge"
+	}
+	return "the order has yet to begin"
+}
+
+func (r reporter) addSchedule(n *musterv1.AcmeName, c *groupClaim) {
+	record, account := r.record(c.Claim), r.account(c.Issuer)
+	if n.Failures = record.GetFailures(); record.GetAttempting() {
+		n.Failures = max(n.GetFailures(), 1) - 1
+	}
+	var next time.Time
+	for _, t := range []*timestamppb.Timestamp{record.GetRenewAt(), record.GetNextAttemptAt(), account.GetNextAttemptAt()} {
+		if timeOf(t).After(next) && timeOf(t).After(r.now) && c.stable {
+			next, n.NextAttemptAt = timeOf(t), t
+		}
+	}
+}

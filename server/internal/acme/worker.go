@@ -1,0 +1,258 @@
+package acme
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/musterhq/muster/internal/claim"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+const (
+	// maxError bounds a stored error, in characters.
+	maxError = 500
+	// attemptsPerOrder is the number of failures from which each attempt makes a new order. Until then it goes on with an open one,
+	// whose certificate may exist already.
+	attemptsPerOrder = 4
+)
+
+// authority is a connection to a CA, with an issuer's account. Errors may be a *caError.
+type authority interface {
+	// register creates the account, or finds it, and returns its URL.
+	register(ctx context.Context) (string, error)
+	deactivate(ctx context.Context) error
+	// newOrder returns the URL of a new order. replaces may be nil.
+	newOrder(ctx context.Context, name string, replaces *x509.Certificate) (string, error)
+	// isOpen reports whether an order can still lead to a certificate. In doubt it can.
+	isOpen(ctx context.Context, url string) bool
+	// complete takes an order from whatever step it is at to its certificate chain, for the key.
+	complete(ctx context.Context, url, name, key string) (string, error)
+	// window returns the zero value if the CA names none.
+	window(ctx context.Context, leaf *x509.Certificate) window
+	close()
+}
+
+// caError is a failed call of a CA.
+type caError struct {
+	reason string
+	// unreachable is set if the CA did not respond, or said that it is unavailable.
+	unreachable bool
+	// noAccount is set if the CA does not know the account.
+	noAccount bool
+	// retryAt is the time in Retry-After, or zero.
+	retryAt time.Time
+}
+
+func (e *caError) Error() string { return e.reason }
+
+func asCAError(err error) *caError {
+	if e, ok := errors.AsType[*caError](err); ok {
+		return e
+	}
+	return &caError{reason: err.Error()}
+}
+
+// storeIn sets a record's error, and its next attempt to after a pause or Retry-After.
+func (e *caError) storeIn(r *musterv1.AcmeRecord, pause time.Duration, now time.Time) {
+	r.Error = fmt.Sprintf("%.*s", maxError, strings.Map(func(r rune) rune {
+		if resource.IsUnprintable(r) {
+			return ' '
+		}
+		return r
+	}, e.reason))
+	r.RateLimited = e.retryAt.After(now)
+	r.NextAttemptAt = timestamppb.New(now.Add(max(pause, min(e.retryAt.Sub(now), maxPause))))
+}
+
+// worker runs one job. Its methods store what the CA says, and return only errors of the store.
+type worker struct {
+	*Manager
+	job
+	log       *slog.Logger
+	claimants []string // the ids of job.groups, which only the leader's goroutine may read
+	ca        authority
+	// nextCheck is set to the time of the next windowCheck.
+	nextCheck time.Time
+}
+
+func (w *worker) run(ctx context.Context) (err error) {
+	if w.ca, err = w.connect(ctx, w.issuer, w.account); err != nil {
+		if w.kind == windowCheck { // nothing is due, so nothing fails
+			w.nextCheck = nextWindowCheck(w.record, window{askAt: w.cfg.Now().Add(time.Hour)}, w.cfg.Now())
+			return nil
+		}
+		return w.pauseIssuer(ctx, asCAError(err))
+	}
+	defer w.ca.close()
+	switch w.kind {
+	case registration:
+		url, err := w.ca.register(ctx)
+		if err != nil {
+			return w.pauseIssuer(ctx, asCAError(err))
+		}
+		return w.updateAccount(ctx, func(r *musterv1.AcmeRecord) { r.AccountUrl = url; endAttempts(r) })
+	case windowCheck:
+		return w.checkWindow(ctx)
+	default:
+		return w.attempt(ctx)
+	}
+}
+
+func (w *worker) updateAccount(ctx context.Context, edit func(*musterv1.AcmeRecord)) error {
+	_, err := w.update(ctx, claim.Claim{Issuer: w.Issuer}, func(r *musterv1.AcmeRecord) error {
+		if r.GetKey() != w.account.GetKey() || r.GetDirectory() != w.account.GetDirectory() {
+			return errObsolete
+		}
+		edit(r)
+		return nil
+	})
+	return err
+}
+
+// pauseIssuer records a failure that is no name's fault, and holds back all names.
+func (w *worker) pauseIssuer(ctx context.Context, e *caError) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return w.updateAccount(ctx, func(r *musterv1.AcmeRecord) {
+		logged := r.GetError() != ""
+		if e.storeIn(r, retryInterval, w.cfg.Now()); !logged {
+			w.log.Warn("cannot use the ACME issuer", "error", r.GetError())
+		}
+	})
+}
+
+// checkWindow moves a renewal when the CA has moved its window.
+func (w *worker) checkWindow(ctx context.Context) error {
+	leaf := leafOf(w.record.GetChain())
+	suggested, now := w.ca.window(ctx, leaf), w.cfg.Now()
+	if w.nextCheck = nextWindowCheck(w.record, suggested, now); suggested.start.IsZero() {
+		return nil
+	}
+	_, err := w.update(ctx, w.Claim, func(r *musterv1.AcmeRecord) error {
+		if r.GetChain() != w.record.GetChain() || isDue(r, now) {
+			return errObsolete
+		}
+		if r.RenewAt = timestamppb.New(renewalTime(leaf, suggested)); isDue(r, now) {
+			r.RenewAt = nil
+		}
+		return nil
+	})
+	return err
+}
+
+// edit updates the name's record, unless another attempt has taken over. A result is worth storing also after the leader has changed.
+func (w *worker) edit(ctx context.Context, edit func(*musterv1.AcmeRecord)) error {
+	r, err := w.update(context.WithoutCancel(ctx), w.Claim, func(r *musterv1.AcmeRecord) error {
+		if r.GetOrderKey() != w.record.GetOrderKey() || r.GetChain() != w.record.GetChain() || r.GetDirectory() != w.record.GetDirectory() {
+			return errObsolete
+		}
+		edit(r)
+		return nil
+	})
+	if err == nil {
+		w.record = r
+	}
+	return err
+}
+
+// attempt obtains a certificate. It counts as failed before the CA gets an order, so that no crash can cause a second one early.
+func (w *worker) attempt(ctx context.Context) error {
+	if !isInterrupted(w.record) {
+		url := w.record.GetOrderUrl()
+		open := url != "" && w.record.GetFailures() < attemptsPerOrder && w.ca.isOpen(ctx, url)
+		if err := w.edit(ctx, func(r *musterv1.AcmeRecord) { begin(r, open, w.cfg.Now()) }); err != nil {
+			return err
+		}
+	}
+	if w.record.GetOrderUrl() == "" {
+		url, err := w.ca.newOrder(ctx, w.Name, leafOf(w.record.GetChain()))
+		if err != nil {
+			return w.fail(ctx, asCAError(err))
+		}
+		if err := w.edit(ctx, func(r *musterv1.AcmeRecord) { r.OrderUrl = url }); err != nil {
+			return err
+		}
+	}
+	chain, err := w.ca.complete(ctx, w.record.GetOrderUrl(), w.Name, w.record.GetOrderKey())
+	if err != nil {
+		return w.fail(ctx, asCAError(err))
+	}
+	leaf, err := checkIssued(w.Name, chain, w.record.GetOrderKey(), w.cfg.Now())
+	if err != nil {
+		return w.fail(ctx, asCAError(err))
+	}
+	return w.succeed(ctx, chain, leaf)
+}
+
+// begin counts an attempt, and gives it a new key unless it goes on with the last attempt's order.
+func begin(r *musterv1.AcmeRecord, keepOrder bool, now time.Time) {
+	if !keepOrder {
+		r.OrderUrl, r.OrderKey = "", newKey()
+	}
+	r.Attempting, r.RateLimited, r.Failures = true, false, r.GetFailures()+1
+	r.NextAttemptAt = timestamppb.New(now.Add(backoff(r, now)))
+}
+
+func (w *worker) fail(ctx context.Context, e *caError) error {
+	if ctx.Err() != nil {
+		return ctx.Err() // the next leader goes on
+	}
+	now := w.cfg.Now()
+	err := w.edit(ctx, func(r *musterv1.AcmeRecord) {
+		switch {
+		case !e.unreachable:
+			r.Attempting = false
+			e.storeIn(r, backoff(r, now), now)
+		case r.GetOrderUrl() == "": // the attempt does not count; with an order, it has not ended
+			r.Attempting, r.Failures, r.NextAttemptAt = false, max(r.GetFailures(), 1)-1, timestamppb.New(now.Add(retryInterval))
+		}
+	})
+	if e.unreachable {
+		return errors.Join(err, w.pauseIssuer(ctx, e))
+	}
+	w.log.Warn("cannot obtain a certificate", "error", w.record.GetError(), "failures", w.record.GetFailures(), "next_attempt", timeOf(w.record.GetNextAttemptAt()))
+	return errors.Join(err, w.updateAccount(ctx, func(r *musterv1.AcmeRecord) {
+		if resumeIssuer(r); e.noAccount {
+			r.AccountUrl = ""
+		}
+	}))
+}
+
+// resumeIssuer ends an account's pause after the CA has responded, unless the CA asked for the pause.
+func resumeIssuer(account *musterv1.AcmeRecord) {
+	if !account.GetRateLimited() {
+		endAttempts(account)
+	}
+}
+
+func (w *worker) succeed(ctx context.Context, chain string, leaf *x509.Certificate) error {
+	suggested, now := w.ca.window(ctx, leaf), w.cfg.Now()
+	err := w.edit(ctx, func(r *musterv1.AcmeRecord) {
+		failures := r.GetFailures()
+		r.Routine = isRoutine(r, leaf, now)
+		r.Chain, r.Key, r.NotBefore, r.NotAfter = chain, r.GetOrderKey(), timestamppb.New(leaf.NotBefore), timestamppb.New(leaf.NotAfter)
+		r.RenewAt = timestamppb.New(renewalTime(leaf, suggested))
+		// Groups that dropped the name earlier did not cause this certificate.
+		r.Groups = slices.DeleteFunc(r.GetGroups(), func(id string) bool { return !slices.Contains(w.claimants, id) })
+		if endAttempts(r); isDue(r, now) {
+			r.Failures, r.RenewAt = failures, nil
+			(&caError{reason: "the CA's new certificate is already due for renewal"}).storeIn(r, backoff(r, now), now)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	w.nextCheck = nextWindowCheck(w.record, suggested, now)
+	w.log.Info("certificate obtained", "expires", leaf.NotAfter, "renewal", timeOf(w.record.GetRenewAt()))
+	return w.updateAccount(ctx, resumeIssuer)
+}
