@@ -104,7 +104,8 @@ func (t *txn) httpClaims() map[string][]httpClaim {
 			}
 			own, at := httpClaim{e.Key, "snis[" + itoa(i) + "]", e.Owner(), c.Issuer, secret.Thumbprint}, len(claims[c.Name])
 			for _, other := range claims[c.Name] {
-				if other.issuer != own.issuer { // a change of either may be the cause
+				// A change of either may be the cause. Without secrets, as in lint, nothing tells how the issuers validate.
+				if other.issuer != own.issuer && secret.Source != "" {
 					t.problem(own.ssl, own.conflictWith(other))
 					t.problem(other.ssl, other.conflictWith(own))
 				}
