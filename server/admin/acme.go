@@ -61,7 +61,7 @@ func (a acmeService) RenewAcmeName(ctx context.Context, req *musterv1.RenewAcmeN
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	auth.NoteChange(ctx, auth.Change{Group: g.ID(), Objects: fmt.Sprintf("%.253s", req.GetName())})
+	auth.Note(ctx, "name", fmt.Sprintf("%.253s", req.GetName()))
 	var claims []claim.Claim
 	var owner string
 	for e := range g.Stable().View().All(musterv1.Kind_KIND_SSL) {
@@ -95,7 +95,7 @@ func (a acmeService) ExportAcmeSsls(ctx context.Context, req *musterv1.ExportAcm
 		return nil, toStatus(err)
 	}
 	resp := acme.Export(g.View())
-	auth.NoteChange(ctx, auth.Change{Group: g.ID(), Objects: fmt.Sprintf("the private keys of %d ssls", len(resp.GetSsls()))})
+	auth.Note(ctx, "ssls", len(resp.GetSsls()))
 	return resp, nil
 }
 
@@ -104,7 +104,7 @@ func (a acmeService) ResetAcmeAccount(ctx context.Context, req *musterv1.ResetAc
 	if err := a.readIssuer(ctx, req.GetIssuer()); err != nil {
 		return nil, toStatus(err)
 	}
-	auth.NoteChange(ctx, auth.Change{Objects: "issuer " + req.GetIssuer()})
+	auth.Note(ctx, "issuer", req.GetIssuer())
 	if err := a.s.cfg.ACME.Reset(ctx, req.GetIssuer()); err != nil {
 		return nil, acmeStatus(err)
 	}
@@ -121,7 +121,7 @@ func (a acmeService) ForgetAcmeRecords(ctx context.Context, req *musterv1.Forget
 		return nil, acmeStatus(err)
 	}
 	if !req.GetDryRun() {
-		auth.NoteChange(ctx, auth.Change{Objects: fmt.Sprintf("%d names of issuer %s", resp.GetForgotten(), req.GetIssuer())})
+		auth.Note(ctx, "issuer", req.GetIssuer(), "names", resp.GetForgotten())
 	}
 	return resp, nil
 }

@@ -176,6 +176,11 @@ InspectService/GetDataPlane       viewer viewer
 InspectService/DescribeObject     viewer viewer
 InspectService/GetUpstreamStatus  viewer viewer
 RevertService/Revert              editor editor
+AcmeService/ListAcmeNames         viewer viewer
+AcmeService/RenewAcmeName         editor editor
+AcmeService/ExportAcmeSsls        admin  -
+AcmeService/ResetAcmeAccount      admin  -
+AcmeService/ForgetAcmeRecords     admin  -
 LevelService/PreviewLevel         viewer viewer
 TopService/GetTraffic             viewer viewer
 `

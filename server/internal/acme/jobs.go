@@ -56,7 +56,7 @@ func (l *leader) startJobs(ctx context.Context, issuers Issuers) {
 	progress := fleetProgress{l.cfg.Fleet, map[groupVersion]*musterv1.WaitResponse{}}
 	for _, j := range l.dueJobs(v) {
 		running := l.busy[j.Issuer]
-		if len(running) >= jobsPerIssuer || running[turnOf(j)] {
+		if len(running) >= l.slots || running[turnOf(j)] {
 			continue
 		}
 		if j.kind != windowCheck && j.issuer.DNSCommand == "" && !isInterrupted(j.record) && !progress.canRespond(ctx, v, j.Claim, j.groups) {

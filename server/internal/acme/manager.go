@@ -127,6 +127,7 @@ func (m *Manager) lead(ctx context.Context) {
 type leader struct {
 	*Manager
 	groups   []*groupState // those with claims, by id
+	slots    int           // for the jobs of each issuer
 	jobs     sync.WaitGroup
 	jobEnded chan struct{}
 
@@ -140,7 +141,7 @@ type leader struct {
 }
 
 func (m *Manager) newLeader() *leader {
-	return &leader{Manager: m, jobEnded: make(chan struct{}, 1), busy: map[string]map[string]bool{}, windowChecks: map[claim.Claim]time.Time{}}
+	return &leader{Manager: m, slots: jobsPerIssuer, jobEnded: make(chan struct{}, 1), busy: map[string]map[string]bool{}, windowChecks: map[claim.Claim]time.Time{}}
 }
 
 // step updates the records, delivers certificates, and starts the jobs that are due.

@@ -88,16 +88,17 @@ type window struct {
 	askAt time.Time
 }
 
-// renewalTime returns a time in the window that is not after [latestRenewal]. It depends on the certificate and not on chance, so
-// that asking for the same window again changes no record.
+// renewalTime returns a time in the window that is not after [latestRenewal]. Of a long window it uses only the end, a tenth of the
+// lifetime. It depends on the certificate and not on chance, so that asking for the same window again changes no record.
 func renewalTime(leaf *x509.Certificate, w window) time.Time {
 	latest := latestRenewal(leaf.NotBefore, leaf.NotAfter)
 	if w.start.IsZero() || !w.start.Before(latest) {
 		return latest
 	}
 	sum := sha256.Sum256(leaf.Raw)
-	span := min(w.end.Sub(w.start), latest.Sub(w.start))
-	return w.start.Add(time.Duration(float64(span) * float64(binary.BigEndian.Uint32(sum[:])) / math.MaxUint32))
+	usable := min(w.end.Sub(w.start), latest.Sub(w.start))
+	spread := min(usable, leaf.NotAfter.Sub(leaf.NotBefore)/10)
+	return w.start.Add(usable - time.Duration(float64(spread)*float64(binary.BigEndian.Uint32(sum[:]))/math.MaxUint32))
 }
 
 // nextWindowCheck returns when to ask for the window of a record's certificate again.
