@@ -205,3 +205,26 @@ func checkRevisions(t *rapid.T, g *Group, was map[uint64]string) {
 		}
 	}
 }
+
+func TestHistory_RevisionsOfSecretsGoFirst(t *testing.T) {
+	const ref = "$env://CERT"
+	ssl := put(&musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: "s", Cert: ref}}})
+	for l, want := range map[uint32]string{5: "93 94 95 96 97 98 99 100", 6: "1 15 30 45 60 75 90 100"} {
+		first := commit("g", ssl)
+		first.Secrets = map[string]string{ref: "1"}
+		s := do(t, New(), &musterv1.Group{Id: "g", HistoryLimit: 8, Level: l}, by("ann", 1, first))
+		for i := 2; i <= 100; i++ {
+			next := by("muster", i*3600, &musterv1.CommitCommand{Group: "g", Secrets: map[string]string{ref: itoa(i)}})
+			if i%15 == 0 {
+				next = by("ann", i*3600, commit("g", put(service("a", itoa(i)))))
+			}
+			var err error
+			if s, err = Restore(do(t, s, next).Snapshot()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := keptRevisions(group(t, s, "g")); got != want {
+			t.Errorf("level %d kept %s, want %s", l, got, want)
+		}
+	}
+}

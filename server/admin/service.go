@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/server/internal/acme"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/routing"
@@ -23,6 +22,7 @@ import (
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/acme"
 )
 
 // Store is the replicated store.

@@ -69,6 +69,7 @@ func TestLookup(t *testing.T) {
   - {name: vault/down, groups: [shop], vault: {url: "http://127.0.0.1:1", mount: old, token_file: %[2]s}}
   - {name: files/tls, groups: [shop], directory: %[4]s}
   - {name: env, groups: [shop], variables: ["SHOP_*"]}
+  - {name: acme/le, groups: [shop], acme: {url: "https://ca.test", accept_terms: true, names: ["*"]}}
 `, vault.URL, token, wrong, dir+"/mount"))}
 	if err := managers.Check(); err != nil {
 		t.Fatal(err)
@@ -94,6 +95,7 @@ func TestLookup(t *testing.T) {
 		{"shop", "$env://OTHER_KEY", "", "may not read"},
 		{"blog", "$env://SHOP_KEY", "", "no secret manager env for this group"},
 		{"blog", "$secret://files/tls/tls.key", "", "no secret manager files/tls for this group"},
+		{"shop", "$secret://acme/le/SHOP_KEY", "", "no secret manager acme/le for this group"},
 		{"shop", "$secret://none/1/key", "", "no secret manager none/1 for this group"},
 	} {
 		t.Run(c.group+" "+strings.ReplaceAll(c.ref, "/", "|"), func(t *testing.T) {
@@ -123,6 +125,29 @@ func TestCheck_RefusesFaultyFiles(t *testing.T) {
 		err := Managers{File: write(t, filepath.Join(t.TempDir(), "secrets.yaml"), text)}.Check()
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestIssuers(t *testing.T) {
+	const valid = `url: "https://ca.test/dir", accept_terms: true, names: [a.test]`
+	for fields, want := range map[string]string{
+		valid: "<nil>",
+		valid + ", dns_command: /bin/update, dns_wait: 0s":                         "<nil>",
+		valid + ", dns_wait: 5s":                                                   "dns_wait needs dns_command",
+		valid + ", eab_key_id: k":                                                  "need each other",
+		valid + ", max_names: -1":                                                  "max_names",
+		valid + ", serves: x":                                                      "serves not found",
+		`url: "http://ca.test/dir", accept_terms: true, names: [a.test]`:           "https URL",
+		`url: "https://ca.test/dir", names: [a.test]`:                              "accept_terms",
+		`url: "https://ca.test/dir", accept_terms: true`:                           "allows no name",
+		`url: "https://ca.test/dir", accept_terms: true, names: ["*example.test"]`: "is neither a DNS name",
+		`url: "https://ca.test", accept_terms: true, names: ["*"], dns_command: x`: "list the zones",
+	} {
+		file := write(t, filepath.Join(t.TempDir(), "secrets.yaml"), "managers: [{name: acme/le, groups: [a*], acme: {"+fields+"}}]")
+		issuers, err := Managers{File: file}.Issuers()
+		if !strings.Contains(fmt.Sprint(err), want) || err == nil && (!issuers["le"].Serves("ab") || issuers["le"].Serves("b")) {
+			t.Errorf("%s: %v, want %q", fields, err, want)
 		}
 	}
 }

@@ -95,7 +95,7 @@ type Issuers map[string]*Issuer
 func (all Issuers) permit(group string, c claim.Claim) (*Issuer, *Refusal) {
 	switch i := all[c.Issuer]; {
 	case all == nil:
-		return nil, &Refusal{"the servers' secrets file cannot be read", "an admin finds the reason in the leader's log"}
+		return nil, &Refusal{"the servers' secrets file cannot be read", "an admin finds the reason in the servers' logs"}
 	case i == nil || !i.Serves(group):
 		return nil, &Refusal{
 			fmt.Sprintf("the servers have no issuer %s for this group", c.Issuer),

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/claim"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
 )
 
 const (
@@ -64,7 +64,7 @@ func asCAError(err error) *caError {
 // storeIn sets a record's error, and its next attempt to after a pause or Retry-After.
 func (e *caError) storeIn(r *musterv1.AcmeRecord, pause time.Duration, now time.Time) {
 	r.Error = fmt.Sprintf("%.*s", maxError, strings.Map(func(r rune) rune {
-		if resource.IsUnprintable(r) {
+		if !unicode.IsPrint(r) {
 			return ' '
 		}
 		return r
