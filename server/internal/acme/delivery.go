@@ -159,18 +159,20 @@ func (f fleetProgress) of(ctx context.Context, key groupVersion) *musterv1.WaitR
 }
 
 // canRespond reports whether the data planes of some groups can be expected to pass a claim's HTTP-01 challenge: some are connected, and
-// they have its route or have had the time to get it. A failed validation would count against the CA's limits.
-func (f fleetProgress) canRespond(ctx context.Context, v view, c claim.Claim, groups []*groupState) (some bool) {
+// they have its route. A failed validation would count against the CA's limits. The oldest claim ends the wait, so that no group can
+// delay the others' renewal by claiming the name again and again.
+func (f fleetProgress) canRespond(ctx context.Context, v view, c claim.Claim, groups []*groupState) bool {
+	some, all := false, true
 	for _, g := range groups {
 		route := g.routes[c]
 		progress, waited := f.of(ctx, groupVersion{g.ID(), route.version}), v.now.Sub(route.since).Abs()
 		if route.thumbprint != v.thumbprint(c.Issuer) || progress.GetConnected() == 0 {
 			continue
 		}
-		if waited < settleTime || waited < maxSettleTime && !progress.GetDone() {
-			return false
+		if waited >= maxSettleTime {
+			return true
 		}
-		some = true
+		some, all = true, all && waited >= settleTime && progress.GetDone()
 	}
-	return some
+	return some && all
 }

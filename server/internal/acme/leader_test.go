@@ -67,6 +67,16 @@ func TestLeader_WaitsForTheDataPlanes(t *testing.T) {
 	}
 }
 
+func TestLeader_NoGroupDelaysTheRenewalOfAnother(t *testing.T) {
+	s := newSimulation(t, "a", "b")
+	s.claim("a", "x.test")
+	s.settle()
+	s.now = s.now.Add(60 * day)
+	s.claim("b", "x.test")
+	s.run(time.Second, time.Second)
+	s.wantOrders(2)
+}
+
 func TestLeader_NothingShortensTheBackoff(t *testing.T) {
 	s := newSimulation(t, "g")
 	s.fault = failOn("validate", "typo.test", errCAA)
