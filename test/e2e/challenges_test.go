@@ -86,7 +86,6 @@ global_rules:
   request-validation: {header_schema: {required: [x-missing]}}
   limit-count: {count: 1, time_window: 600}
   limit-req: {rate: 1, burst: 0, key: remote_addr}
-  fault-injection: {abort: {http_status: 418}}
   cors: {}
   gzip: {min_length: 1, types: "*"}
   response-rewrite: {status_code: 410, body: closed, headers: {set: {content-type: text/html}}, vars: [[status, "==", 200]]}
@@ -168,7 +167,7 @@ func TestChallenges_PassEveryGuard(t *testing.T) {
 			} {
 				words := strings.Split(request, " ")
 				resp, body, err := ask(words[0], p.gate.HTTP, words[1]+".example.test", directory+words[2])
-				if err != nil || !slices.Contains([]int{400, 401, 403, 418}, resp.StatusCode) {
+				if err != nil || !slices.Contains([]int{400, 401, 403}, resp.StatusCode) {
 					t.Errorf("%s: got %v %q, %v; want a guard's refusal", request, resp, body, err)
 				}
 			}
