@@ -14,6 +14,9 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -54,8 +57,13 @@ type testServer struct {
 
 func start(t *testing.T) *testServer {
 	t.Helper()
+	ca := httptest.NewTLSServer(http.NotFoundHandler()) // nothing is ordered without a data plane
+	t.Cleanup(ca.Close)
+	secrets := filepath.Join(t.TempDir(), "secrets.yaml")
+	must(t, os.WriteFile(secrets, []byte("managers: [{name: acme/le, groups: [edge], acme: {url: '"+ca.URL+"', accept_terms: true, names: ['*']}}]"), 0o600))
 	srv, err := server.New(server.Config{
-		ServerID: "one", DataDir: t.TempDir(), Bootstrap: true, Insecure: true, AdminAddr: "127.0.0.1:0", XDSAddr: "127.0.0.1:0",
+		SecretsFile: secrets,
+		ServerID:    "one", DataDir: t.TempDir(), Bootstrap: true, Insecure: true, AdminAddr: "127.0.0.1:0", XDSAddr: "127.0.0.1:0",
 		Keys:   auth.NewKeys(auth.NewKey("ann", auth.RoleAdmin, "admin"), auth.NewKey("vic", auth.RoleViewer, "viewer")),
 		Logger: slog.New(slog.DiscardHandler), ShutdownGrace: 20 * time.Second,
 		HeartbeatTimeout: 2 * time.Second, LeaderLease: 2 * time.Second, // a busy machine must cause no election

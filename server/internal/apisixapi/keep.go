@@ -19,7 +19,7 @@ func ownFields(kind musterv1.Kind) []string {
 		return ofUpstream
 	}
 	if kind == musterv1.Kind_KIND_SSL {
-		return []string{"client.allow_plain_http"}
+		return []string{"acme", "client.allow_plain_http"}
 	}
 	if kind == musterv1.Kind_KIND_PLUGIN_METADATA {
 		return []string{"labels"}

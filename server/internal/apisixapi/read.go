@@ -101,8 +101,10 @@ func (c *call) page(ctx context.Context, at address) (page []*musterv1.StoredRes
 		c.query.Del("page_size")
 	}
 	splitsRules := !c.exact && c.tool == adc && at.kind == musterv1.Kind_KIND_GLOBAL_RULE
+	// adc's files cannot have an ssl without a certificate, so each sync would delete it.
+	hidesAcme := !c.exact && c.tool.isADC() && at.kind == musterv1.Kind_KIND_SSL
 	req := &musterv1.ListResourcesRequest{Group: c.group, Kinds: []musterv1.Kind{at.kind}, Parent: at.parent + f.fields["service_id"]}
-	if p, err := pagingOf(c.query); err == nil && p.size > 0 && f.isEmpty() && !at.named && !splitsRules { // the server can cut the page
+	if p, err := pagingOf(c.query); err == nil && p.size > 0 && f.isEmpty() && !at.named && !splitsRules && !hidesAcme { // the server can cut the page
 		req.Order, req.Offset, req.PageSize = musterv1.ListOrder_LIST_ORDER_ID, uint32(min(p.offset, math.MaxUint32)), uint32(p.size)
 		if c.exact {
 			req.Order = musterv1.ListOrder_LIST_ORDER_CREATED
@@ -114,7 +116,9 @@ func (c *call) page(ctx context.Context, at address) (page []*musterv1.StoredRes
 	if err != nil {
 		return nil, 0, err
 	}
-	all := slices.DeleteFunc(resp.GetResources(), func(s *musterv1.StoredResource) bool { return !f.matches(s.GetResource()) })
+	all := slices.DeleteFunc(resp.GetResources(), func(s *musterv1.StoredResource) bool {
+		return !f.matches(s.GetResource()) || hidesAcme && s.GetResource().GetSsl().GetAcme() != ""
+	})
 	if c.exact {
 		slices.SortStableFunc(all, func(a, b *musterv1.StoredResource) int {
 			return cmp.Compare(a.GetCreatedRevision(), b.GetCreatedRevision())

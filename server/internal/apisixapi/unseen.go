@@ -20,6 +20,8 @@ import (
 // checkPut rejects a tool's PUT of r, which has its kept fields, in place of old, which may be nil.
 func (tx *transaction) checkPut(ctx context.Context, r, old *musterv1.Resource, sent object) error {
 	switch {
+	case tx.tool.isADC() && old.GetSsl().GetAcme() != "":
+		return tx.conflict("%s gets its certificates by acme, which this tool cannot see. Leave it out of the file, or remove it first with muster", display.TitleOf(old))
 	case (tx.tool.isADC() || tx.tool == a7 && r.GetSsl() != nil) && disabled(old) && !disabled(r): // they send status 1 unasked
 		return tx.conflict("%s is disabled, and this tool would enable it. Enable it with PATCH first, or delete it", display.TitleOf(old))
 	case tx.tool != a7:
@@ -143,7 +145,7 @@ func (tx *transaction) checkUnguarded(all ...*musterv1.Resource) error {
 // unseenGuard names a field that restricts an object and that the client cannot send, if there is one.
 func (c *call) unseenGuard(r *musterv1.Resource) string {
 	guards := []string{
-		"listener_ids", "listener_id", "hosts", "path_prefix", "remote_addrs", "vars", "plugin_config_id", "sni", "ssl_protocols", "tls.ca", "tls.subject_alt_names",
+		"listener_ids", "listener_id", "hosts", "path_prefix", "remote_addrs", "vars", "plugin_config_id", "sni", "ssl_protocols", "tls.ca", "tls.subject_alt_names", "acme",
 	}
 	scratch := messageOf(proto.CloneOf(r))
 	for _, path := range c.unsendable(resource.KeyOf(r).Kind) {
