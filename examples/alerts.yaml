@@ -139,6 +139,21 @@ groups:
         annotations:
           summary: "An object's certificate expires soon."
           runbook_url: https://github.com/musterhq/muster/blob/main/docs/on-call/alerts.md#musterstoredcertificateexpires
+      # The sum keeps the hour running when a pending name begins to fail.
+      - alert: MusterAcmeNameFailing
+        expr: max by (job, group, issuer) (sum without (state) (muster_acme_names{state=~"pending|failing"})) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "A name has not got its certificate or renewal for an hour."
+          runbook_url: https://github.com/musterhq/muster/blob/main/docs/on-call/alerts.md#musteracmenamefailing
+      - alert: MusterAcmeNameExpired
+        expr: max by (job, group, issuer) (muster_acme_names{state="expired"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A name's automatic certificate has expired, and clients refuse it."
+          runbook_url: https://github.com/musterhq/muster/blob/main/docs/on-call/alerts.md#musteracmenameexpired
       # Keys and tokens that last four days or less are meant to expire.
       - alert: MusterAPIKeyExpires
         expr: >-

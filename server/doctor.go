@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/claim"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -67,6 +68,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 		for e := range g.View().All(musterv1.Kind_KIND_SSL) {
 			f.Ssls[g.ID()] = append(f.Ssls[g.ID()], e.Served())
 		}
+		f.AcmeNames = append(f.AcmeNames, s.acme.Status(g)...)
 		if r := g.Rollout(); r != nil {
 			f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
 		}
@@ -128,10 +130,13 @@ func (d doctorService) fleet(ctx context.Context, tenant bool) (*musterv1.ListDa
 	return fleet, err
 }
 
+// refersToSecrets reports whether a group has secrets that the leader looks up periodically, as it does not those of claims.
 func refersToSecrets(g *state.Group) bool {
 	for _, v := range []state.View{g.View(), g.Stable().View()} {
-		for range v.SecretRefs() {
-			return true
+		for ref := range v.SecretRefs() {
+			if _, claimed := claim.Parse(ref); !claimed {
+				return true
+			}
 		}
 	}
 	return false

@@ -148,7 +148,7 @@ func New(cfg Config) (_ *Server, err error) {
 	s.backups, s.rollouts = s.scheduleBackups(), &rollouts{s: s}
 	s.acme, s.notifier = s.newACME(), s.newNotifier()
 	s.metrics.MustRegister(newRolloutCollector(s.store.State), newUpstreamCollector(s), s.notifier)
-	s.metrics.MustRegister(newFleetCollector(s.fleet, s.store.State))
+	s.metrics.MustRegister(newFleetCollector(s.fleet, s.store.State), newAcmeCollector(s))
 	if s.records, err = audit.New(audit.Config{
 		ServerID: cfg.ServerID, Store: s.store, File: cfg.AuditFile, Now: time.Now, Logger: cfg.Logger,
 		OTLP: cfg.AuditOTLP, OTLPHeadersFile: cfg.AuditOTLPHeadersFile,

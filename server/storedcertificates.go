@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/certificate"
 	"github.com/musterhq/muster/internal/expiry"
 	"github.com/musterhq/muster/internal/expiry/expirymetrics"
 	"github.com/musterhq/muster/raftstore/state"
@@ -74,14 +75,14 @@ func certificatesOf(g *state.Group, before *groupCertificates) *groupCertificate
 }
 
 // firstToExpire returns the life of the first certificate to expire in an object that is in use;
-// the zero Period if there is none.
+// the zero Period if there is none. The placeholder of an ACME name does not count: its date would look healthy.
 func firstToExpire(e *state.Entry) (first expiry.Period) {
 	if ssl := e.Resource.GetSsl(); ssl != nil && ssl.Status != nil && ssl.GetStatus() == 0 {
 		return first
 	}
 	data, _ := proto.Marshal(e.Served()) // it was decoded from these bytes
 	for _, cert := range expiry.Find(data) {
-		if first.End.IsZero() || cert.NotAfter.Before(first.End) {
+		if !certificate.IsPlaceholder(cert) && (first.End.IsZero() || cert.NotAfter.Before(first.End)) {
 			first = expiry.Of(cert)
 		}
 	}

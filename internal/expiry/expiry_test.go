@@ -8,6 +8,15 @@ import (
 
 const day = 24 * time.Hour
 
+func TestWarning_IsAfterTheDeliveryOfAnAcmeRenewal(t *testing.T) {
+	issued := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	for _, life := range []time.Duration{time.Minute, time.Hour, 6 * day, 10 * day, 45 * day, 90 * day, 398 * day} {
+		if delivered, warning := issued.Add(life/3*2+life/100), OfCertificate(issued, issued.Add(life)).Warning(); !warning.After(delivered) {
+			t.Errorf("a certificate of %s warns at %s, and may be replaced at %s", life, warning, delivered)
+		}
+	}
+}
+
 func TestWarning_ScalesWithLifetime(t *testing.T) {
 	issued := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {

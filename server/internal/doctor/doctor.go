@@ -60,6 +60,8 @@ type Facts struct {
 	Rollouts map[string][]*musterv1.Rollout
 	// Ssls has the ssls of each group that has any, with their secrets resolved.
 	Ssls map[string][]*musterv1.Resource
+	// AcmeNames are the claimed names of all groups.
+	AcmeNames []*musterv1.AcmeName
 	// Groups are those that the caller sees. Templates is empty for a tenant, who cannot copy their objects.
 	Groups    []*state.Group
 	Templates state.Templates
@@ -97,6 +99,7 @@ func Diagnose(f *Facts) *musterv1.DiagnoseResponse {
 		{"api-keys", servers, missing.reports, f.checkFirstKey},
 		{"expiry", true, cmp.Or(missing.state, missing.reports, missing.fleet), func(out *findings) string { return f.checkExpiry(out, expirations) }},
 		{"certificates", len(f.Ssls) > 0, missing.state, f.checkCertificates},
+		{"acme", len(f.AcmeNames) > 0, cmp.Or(missing.state, missing.fleet), f.checkAcme},
 		{"templates", len(f.Templates) > 0, missing.state, f.checkTemplates},
 		{"data-planes", true, missing.fleet, f.checkDataPlanes},
 		{"versions", f.Fleet != nil, cmp.Or(missing.fleet, missing.versions), f.checkVersions},

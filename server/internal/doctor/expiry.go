@@ -43,6 +43,9 @@ func describe(e *musterv1.Expiration) (what, action string) {
 func (f *Facts) checkExpiry(out *findings, all []*musterv1.Expiration) string {
 	for _, e := range all {
 		what, action := describe(e)
+		if f.ssl(e.GetGroup(), e.GetObject()).GetAcme() != "" {
+			action = "It should have been renewed; muster acme status -g " + e.GetGroup() + " has the reason."
+		}
 		end, due := e.GetExpiresAt().AsTime(), e.GetWarningAt().AsTime()
 		// As in the alert rules, keys and tokens that last four days or less are meant to expire.
 		temporary := (e.GetKind() == "api_key" || e.GetKind() == "join_token") && end.Sub(due) <= 24*time.Hour

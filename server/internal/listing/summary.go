@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/certificate"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/expiry"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -68,13 +69,16 @@ func pathsOf(service *musterv1.Service, route *musterv1.Route) (paths []string) 
 }
 
 // Life returns the validity of the certificate of an ssl that expires first, also if it comes from a secret. It is
-// zero for other kinds.
+// zero for other kinds, and while a name has only a placeholder: the dates of the others would make the ssl look healthy.
 func Life(e *state.Entry) (first expiry.Period) {
 	ssl := e.Served().GetSsl()
 	if ssl == nil {
 		return first
 	}
 	for _, cert := range expiry.Find([]byte(ssl.GetCert() + "\n" + strings.Join(ssl.GetCerts(), "\n"))) {
+		if certificate.IsPlaceholder(cert) {
+			return expiry.Period{}
+		}
 		if first.End.IsZero() || cert.NotAfter.Before(first.End) {
 			first = expiry.Of(cert)
 		}

@@ -256,7 +256,7 @@ func (m *monitored) staysQuiet() {
 	m.untilShown("requests.json", "Requests by data plane", "gw-1:9902", "gw-2:9902")
 	empty := []string{
 		"Next stored certificate expires", "Groups with data planes that are not synced", "Failing dependencies", "Unhealthy upstreams",
-		"Errors by service", "Errors by route", "Errors by node",
+		"Errors by service", "Errors by route", "Errors by node", "ACME names that are not issued",
 	}
 	for file := range strings.FieldsSeq(m.must("workstation", "ls /usr/share/doc/muster/examples/grafana")) {
 		for title, x := range m.panels(file) {

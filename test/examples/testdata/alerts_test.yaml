@@ -115,6 +115,18 @@ tests:
       - {alertname: MusterStoredCertificateExpires, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical, group: g}]}
   - interval: 1m
     input_series:
+      - {series: 'muster_acme_names{group="g",issuer="le",state="pending"}', values: 1x29 0x49}
+      - {series: 'muster_acme_names{group="g",issuer="le",state="failing"}', values: 0x29 1x39 0x9}
+      - {series: 'muster_acme_names{group="g",issuer="le",state="expired"}', values: 0x69 1x9}
+      - {series: 'muster_acme_names{group="fine",issuer="le",state="pending"}', values: 1x4 0x74}
+      - {series: 'muster_acme_names{group="fine",issuer="le",state="issued"}', values: 0x4 1x74}
+    alert_rule_test:
+      - {alertname: MusterAcmeNameFailing, eval_time: 59m}
+      - {alertname: MusterAcmeNameFailing, eval_time: 65m, exp_alerts: [exp_labels: {severity: warning, group: g, issuer: le}]}
+      - {alertname: MusterAcmeNameExpired, eval_time: 69m}
+      - {alertname: MusterAcmeNameExpired, eval_time: 75m, exp_alerts: [exp_labels: {severity: critical, group: g, issuer: le}]}
+  - interval: 1m
+    input_series:
       - {series: 'muster_api_key_warning_timestamp_seconds{name="ci"}', values: 600x19}
       - {series: 'muster_api_key_expiry_timestamp_seconds{name="ci"}', values: 900000x19}
       - {series: 'muster_api_key_warning_timestamp_seconds{name="short"}', values: 1x19}
