@@ -50,6 +50,7 @@ export interface Body {
   username?: string;
   consumer?: string;
   snis?: string[];
+  acme?: string;
   methods?: string[];
   type?: string;
   protocol?: string;

@@ -25,8 +25,8 @@ export const deleteGroup = (group: string, force: boolean) => remove(path`groups
 // Reads with `stale` also work without a leader.
 export const resources = (group: string, query: Query) =>
   get<t.Resources>(path`groups/${group}/resources`, { stale: true, all_owners: true, ...query });
-export const objectText = (group: string, kind: string, id: string) =>
-  get<t.ObjectText>(path`groups/${group}/resources/${kind}/${id}/text`, { stale: true });
+export const objectText = (group: string, kind: string, id: string, stale = true) =>
+  get<t.ObjectText>(path`groups/${group}/resources/${kind}/${id}/text`, { stale });
 export const revisions = (group: string, query: Query) =>
   get<t.Revisions>(path`groups/${group}/revisions`, { stale: true, ...query });
 export const diff = (group: string, query: Query) => get<t.Diff>(path`groups/${group}/diff`, { stale: true, ...query });
@@ -45,6 +45,7 @@ export const changeRollout = (group: string, req: t.RolloutChange) => post(path`
 export const trace = (group: string, req: t.TraceRequest) => post<t.Trace>(path`groups/${group}/trace`, req);
 export const describeObject = (group: string, kind: string, id: string) =>
   get<t.ObjectDescription>(path`groups/${group}/resources/${kind}/${id}/description`);
+export const acmeNames = (group: string) => get<t.AcmeNames>(path`groups/${group}/acme/names`);
 export const upstreamStatus = (group: string) => get<t.UpstreamStatus>(path`groups/${group}/upstream-status`);
 
 /** Lists the data planes of a group, or of all groups. */

@@ -1,5 +1,6 @@
 // The messages of the JSON API, derived from the protos. Zero values are absent, and 64-bit integers are strings.
 import type * as access from "../gen/muster/v1/access_pb";
+import type * as acme from "../gen/muster/v1/acme_pb";
 import type * as admin from "../gen/muster/v1/admin_pb";
 import type * as audit from "../gen/muster/v1/audit_pb";
 import type * as cluster from "../gen/muster/v1/cluster_pb";
@@ -25,6 +26,9 @@ export type ApiKeys = Api<access.ListApiKeysResponseJson>;
 export type Caller = Api<access.WhoAmIResponseJson>;
 export type Grant = Api<access.GrantJson>;
 export type Permission = Api<access.CanIResponseJson>;
+
+export type AcmeName = Api<acme.AcmeNameJson>;
+export type AcmeNames = Api<acme.ListAcmeNamesResponseJson>;
 
 export type CommitRequest = Api<admin.CommitRequestJson>;
 export type CommitResponse = Api<admin.CommitResponseJson>;

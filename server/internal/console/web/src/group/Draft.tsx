@@ -4,13 +4,14 @@ import * as api from "../api/calls";
 import { ApiError } from "../api/http";
 import { readOnly } from "../api/live";
 import { signedIn } from "../api/session";
-import type { CommitResponse, ResourceKey, TextProblem } from "../api/types";
-import { bodyOf, keyOf, ownerOf, titleOf } from "../objects";
+import type { CommitResponse, ObjectText, ResourceKey, TextProblem } from "../api/types";
+import { bodyOf, keyOf, ownerOf, sameKey, titleOf } from "../objects";
 import { useUnsaved } from "../router";
 import type { Editor } from "../ui/editor";
 import { Failure, Panel } from "../ui/Page";
 import { Status } from "../ui/Status";
 import { YamlEditor } from "../ui/YamlEditor";
+import { pastDeliveries, sameEdition } from "./deliveries";
 import { AddPlugin, useSchema } from "./Plugins";
 import { Review, type SendOptions } from "./Review";
 
@@ -18,7 +19,7 @@ interface Props {
   group: string;
   title: string;
   /** The stored object that the text replaces. Any other object in the text must be new. */
-  editing?: { key: ResourceKey; revision?: string };
+  editing?: { key: ResourceKey; kind: string; base: ObjectText };
   /** The owner of that object. Without one, the request names the owner that the text has. */
   owner?: string;
   /** The objects whose ids the text may have. */
@@ -74,13 +75,20 @@ export function Draft({
     setChecked({ text, problems });
     if (!changes)
       throw new Error(problems ? "Correct the problems that are listed below the text." : "The text declares no object.");
-    const preconditions = changes
-      .map(({ put }) => keyOf(put))
-      .map((key) => (editing && editing.key.kind === key.kind && editing.key.id === key.id ? editing : { key, revision: "0" }));
+    const keys = changes.map(({ put }) => keyOf(put));
+    const isEdited = (key: ResourceKey) => sameKey(key, editing?.key);
+    async function storedRevision() {
+      const stored = editing && (await api.objectText(group, editing.kind, editing.key.id ?? "", false).catch(() => undefined));
+      return editing && stored && sameEdition(stored, editing.base) ? stored.revision : undefined;
+    }
     try {
       const named = owner ?? changes.map(({ put }) => ownerOf(bodyOf(put))).find(Boolean);
-      const response = await api.commit(group, { ...options, changes, preconditions, owner: named });
-      if (!editing || preconditions.includes(editing)) return response;
+      const commit = (revision?: string) => {
+        const preconditions = keys.map((key) => ({ key, revision: isEdited(key) ? revision : "0" }));
+        return api.commit(group, { ...options, changes, preconditions, owner: named });
+      };
+      const response = await pastDeliveries(editing?.base.revision, commit, storedRevision);
+      if (!editing || keys.some(isEdited)) return response;
       const message = `${titleOf(editing.key)} stays as it is, because the text no longer declares it. Another id is another object.`;
       return { ...response, warnings: [{ message }, ...(response.warnings ?? [])] };
     } catch (error) {
@@ -156,7 +164,7 @@ export function Draft({
       )}
       {reviewing && (
         <Review
-          key={editing?.revision}
+          key={editing?.base.revision}
           group={group}
           title="Review"
           submit="Publish"

@@ -8,6 +8,7 @@ import type { CommitResponse, ObjectDescription, ObjectText } from "../api/types
 import { RefusalBanner, useRefusals } from "../fleet/Refusals";
 import { capitalize, command, plural, rev } from "../format";
 import { keyFrom, kinds, sameKey, titleOf } from "../objects";
+import { AcmePanel } from "../objects/Acme";
 import { HealthMark, toneOf } from "../objects/Health";
 import { Details, Members, OwnHistory } from "../objects/Relations";
 import { Serving } from "../objects/Serving";
@@ -17,6 +18,7 @@ import { TrafficPanel } from "../traffic/TrafficPanel";
 import { Banner, Command, Loaded, Panel, useTitle, Warnings } from "../ui/Page";
 import { TextDiff } from "./Changes";
 import { Draft } from "./Draft";
+import { sameEdition } from "./deliveries";
 import { Review } from "./Review";
 import { healthVersionOf, useRestriction, versionOf } from "./state";
 
@@ -92,8 +94,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
   const restriction = useRestriction(group, "write", kind, owner);
   const mayDelete = useRestriction(group, "delete", kind, owner) === "";
   const discard = () => setDraft(fresh);
-  // After a restore, the same revision can have other content.
-  const outdated = latest.revision !== base.revision || latest.text !== base.text;
+  const outdated = !sameEdition(latest, base);
   const edited = text !== original;
   useEffect(() => {
     if (outdated && !edited) discard();
@@ -155,6 +156,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
           onDone={({ rollout }) => navigate(rollout ? rolloutUrl(group) : groupUrl(group))}
         />
       )}
+      {kind === "ssl" && <AcmePanel group={group} id={id} revision={latest.revision} />}
       {description && <Serving group={group} of={description} />}
       {description?.example && <TrafficPanel group={group} of={key} />}
       <Members group={group} of={key} text={latest} refusals={allRefusals} />
@@ -197,7 +199,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
           <Draft
             group={group}
             title="Definition"
-            editing={{ key, revision: base.revision }}
+            editing={{ key, base, kind }}
             owner={owner}
             mentioned={[latest.key ?? key, ...(description?.uses ?? [])]}
             original={original}

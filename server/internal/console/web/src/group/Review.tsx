@@ -9,6 +9,7 @@ import { Field, Form } from "../ui/Form";
 import { Banner, Empty, Failure, Loading, Panel, Warnings } from "../ui/Page";
 import { connectedOf } from "../ui/Status";
 import { Changes } from "./Changes";
+import { afterDeliveries, pastDeliveries } from "./deliveries";
 import { summaryOf } from "./state";
 
 export type SendOptions = Pick<CommitRequest, "dry_run" | "message" | "request_id" | "expected_revision" | "now" | "rollout">;
@@ -82,16 +83,18 @@ export function Review({ group, title, submit, danger, wholeGroup, unstaged, sen
   }, []);
 
   async function publish(message?: string) {
-    const expected_revision = wholeGroup ? (plan?.revision ?? "0") : undefined;
+    const reviewed = wholeGroup ? (plan?.revision ?? "0") : undefined;
     // With a plan of its own, a change that was reviewed as a rollout cannot reach all data planes, whatever the group's level.
     const rollout = plan?.rollout ? plan.group?.rollout : undefined;
+    const sendAt = (expected_revision?: string) =>
+      send({ message, request_id: plan?.requestId, expected_revision, rollout, now: now || undefined });
     const abort = plan?.aborts ? `Abort rollout ${plan.aborts}, and change` : "Change";
     if (now && !confirm(`${abort} all data planes at once?`)) return;
     try {
       // A rollout that started since must not be aborted unseen. One that ended may have been aborted by a first click.
       const running = now ? await runningRollout(group) : undefined;
       if (basisOf((await api.getGroup(group)).group) === basisOf(plan?.group) && (!running || running === plan?.aborts))
-        return onDone(await send({ message, request_id: plan?.requestId, expected_revision, rollout, now: now || undefined }));
+        return onDone(await pastDeliveries(reviewed, sendAt, (base) => afterDeliveries(group, base)));
     } catch (error) {
       if (!hasCode(error, Code.Aborted)) throw error;
     }

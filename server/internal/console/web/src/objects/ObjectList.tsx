@@ -10,6 +10,7 @@ import { Tags } from "../ui/Page";
 import { Pager } from "../ui/Pager";
 import { Status } from "../ui/Status";
 import { type Column, pageSize, Table } from "../ui/Table";
+import { AcmeMark, useAcmeNames } from "./Acme";
 import { Expiry, HealthMark, wantedHealth } from "./Health";
 import { ObjectLink } from "./ObjectLink";
 
@@ -73,6 +74,13 @@ export function ObjectList({ group, label, kind, list, refusals, members }: Prop
       </span>
     ),
   };
+  const claims = kind === "ssl" && rows.some(({ body }) => body.acme);
+  const acme = useAcmeNames(group, claims);
+  const issuer: Column<Row> | false = claims && {
+    title: "Issuer",
+    class: "line text fill",
+    cell: ({ body }) => body.acme && (body.status === 0 ? body.acme : <AcmeMark query={acme} of={body} />),
+  };
   const changed: Column<Row> = {
     title: "Changed",
     class: "optional",
@@ -88,7 +96,7 @@ export function ObjectList({ group, label, kind, list, refusals, members }: Prop
         label={label}
         rows={rows}
         id={({ key }) => `${key.kind}/${key.id}`}
-        columns={[name, ...columnsOf(group, kind, members), changed]}
+        columns={[name, ...columnsOf(group, kind, members), issuer, changed]}
       />
       <Pager
         shown={rows.length}
@@ -159,7 +167,12 @@ function columnsOf(group: string, kind: string | undefined, members = false): (C
       return [health, { title: "Nodes", class: "line", cell: ({ body }) => code(nodesOf(body)) }, description];
     case "ssl":
       return [
-        { title: "Expires", sort: "expiry", cell: ({ summary }) => <Expiry of={summary} /> },
+        {
+          title: "Expires",
+          sort: "expiry",
+          cell: ({ body, summary }) =>
+            body.acme && !summary.expires_at ? <Status tone="warn">self-signed</Status> : <Expiry of={summary} />,
+        },
         { title: "Hosts", class: "optional text fill", cell: ({ summary }) => code(hostsOf(summary)) },
         text("Type", (body) => body.type ?? "server"),
       ];
