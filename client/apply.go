@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -17,13 +18,17 @@ import (
 // maxComparisons is how often Apply and Sync compare while other writers keep changing the group.
 const maxComparisons = 5
 
+// maxOvertakenBySecrets bounds the further comparisons after revisions that changed only secrets.
+const maxOvertakenBySecrets = 50
+
 // Options are those of Apply and Sync. The zero value is valid.
 type Options struct {
 	// Message is kept in the group's history.
 	Message string
 	// ExpectedRevision, if set, makes the call fail with ErrConflict unless the group is at this revision.
 	// Otherwise, if another change comes first, the objects are compared again, five times in all. Then Sync
-	// and Now fail, and Apply sends all objects regardless of the revision.
+	// and Now fail, and Apply sends all objects regardless of the revision. Up to 50 comparisons that only new secrets
+	// or certificates have overtaken do not count.
 	ExpectedRevision *uint64
 	// DryRun checks everything and returns the changes with their objects, but commits nothing.
 	DryRun bool
@@ -96,26 +101,31 @@ func (c *Client) converge(ctx context.Context, group string, objects []*musterv1
 		keys[key] = true
 	}
 	keep := func(key resource.Key) bool { return why == applying || keys[key] }
-	for n := 1; ; n++ {
-		resp, err := c.compareAndCommit(ctx, group, wanted, keep, opts, why, n == maxComparisons)
-		e, _ := errors.AsType[*Error](err)
-		if e == nil || e.Reason != "REVISION_CONFLICT" || opts.ExpectedRevision != nil || n == maxComparisons {
+	digests := plan.Digests(group, 0)
+	if why == applying {
+		digests = plan.Digests(group, 0, wanted...)
+	}
+	for n, spared := 1, 0; ; {
+		stored, err := c.List(ctx, digests)
+		if err != nil {
+			return nil, err
+		}
+		resp, err := c.compareAndCommit(ctx, group, wanted, stored, keep, opts, why, n == maxComparisons)
+		if e, _ := errors.AsType[*Error](err); e == nil || e.Reason != "REVISION_CONFLICT" || opts.ExpectedRevision != nil {
+			return resp, err
+		}
+		if _, only := failover.OnlySecretsSince(ctx, c, group, stored.GetRevision()); only && spared < maxOvertakenBySecrets {
+			spared++
+		} else if n++; n > maxComparisons {
 			return resp, err
 		}
 	}
 }
 
-func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*musterv1.Resource, keep func(resource.Key) bool, opts Options, why purpose, last bool) (*musterv1.CommitResponse, error) {
-	prune := why != applying
-	digests := plan.Digests(group, 0)
-	if !prune {
-		digests = plan.Digests(group, 0, wanted...)
-	}
-	stored, err := c.List(ctx, digests)
-	if err != nil {
-		return nil, err
-	}
-	revision := stored.GetRevision()
+func (c *Client) compareAndCommit(
+	ctx context.Context, group string, wanted []*musterv1.Resource, stored *musterv1.ListResourcesResponse, keep func(resource.Key) bool, opts Options, why purpose, last bool,
+) (*musterv1.CommitResponse, error) {
+	prune, revision := why != applying, stored.GetRevision()
 	if want := opts.ExpectedRevision; want != nil && *want != revision {
 		return nil, &Error{Reason: "REVISION_CONFLICT", kind: ErrConflict, cause: status.Errorf(codes.Aborted, "group %s is at revision %d, not %d", group, revision, *want)}
 	}

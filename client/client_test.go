@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -134,6 +135,48 @@ func TestApply_SucceedsWhileAnotherWriterIsAlwaysFaster(t *testing.T) {
 	if _, err := c.Sync(t.Context(), "edge", ours, client.Options{}); !errors.Is(err, client.ErrConflict) {
 		t.Errorf("Sync, which must know what it deletes: %v", err)
 	}
+}
+
+func TestSync_OutlastsRevisionsOfSecrets(t *testing.T) {
+	t.Parallel()
+	server := &overtakenAdmin{deliveries: 12}
+	ln, srv := listen(t), grpc.NewServer()
+	musterv1.RegisterAdminServiceServer(srv, server)
+	serve(t, ln, srv)
+	resp, err := dial(t, ln.Addr().String()).Sync(t.Context(), "edge", objects(t, "consumers: [{username: ours}]"), client.Options{})
+	if err != nil || resp.GetRevision() != 14 {
+		t.Errorf("%v, %v", resp, err)
+	}
+}
+
+// overtakenAdmin has an empty group, to which the servers deliver a secret just before each of the first commits.
+type overtakenAdmin struct {
+	musterv1.UnimplementedAdminServiceServer
+	deliveries uint64
+	delivered  atomic.Uint64
+}
+
+func (*overtakenAdmin) GetServerInfo(context.Context, *musterv1.GetServerInfoRequest) (*musterv1.GetServerInfoResponse, error) {
+	return &musterv1.GetServerInfoResponse{Level: 6}, nil
+}
+
+func (a *overtakenAdmin) ListResources(context.Context, *musterv1.ListResourcesRequest) (*musterv1.ListResourcesResponse, error) {
+	return &musterv1.ListResourcesResponse{Revision: 1 + a.delivered.Load()}, nil
+}
+
+func (a *overtakenAdmin) ListRevisions(context.Context, *musterv1.ListRevisionsRequest) (*musterv1.ListRevisionsResponse, error) {
+	return &musterv1.ListRevisionsResponse{Revisions: []*musterv1.Revision{{Revision: 1 + a.delivered.Load(), Author: "muster"}, {Revision: 1, Author: "ann"}}}, nil
+}
+
+func (*overtakenAdmin) DiffRevisions(context.Context, *musterv1.DiffRevisionsRequest) (*musterv1.DiffRevisionsResponse, error) {
+	return &musterv1.DiffRevisionsResponse{}, nil
+}
+
+func (a *overtakenAdmin) Commit(_ context.Context, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
+	if a.delivered.Add(1) <= a.deliveries {
+		return nil, withReason(codes.Aborted, "REVISION_CONFLICT", nil)
+	}
+	return &musterv1.CommitResponse{Revision: req.GetExpectedRevision() + 1}, nil
 }
 
 func TestClient_Errors(t *testing.T) {

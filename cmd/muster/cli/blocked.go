@@ -75,10 +75,17 @@ func (w *writeFlags) retrying(ctx context.Context, c *client, attempt func() err
 		case !sleep.For(ctx, rand.N(time.Duration(n)*10*time.Millisecond)): // so that the writers do not collide again
 			return ctx.Err()
 		}
-		if waited || w.now {
-			c.base = nil
+		if (waited || w.now) && c.base != nil {
+			// Without the base the command asks again, and a person may never answer before the next certificate arrives.
+			if _, only := c.onlySecretsSince(ctx, *c.base); !only || !c.App.Env.StdinTTY {
+				c.base = nil
+			}
 		}
 	}
+}
+
+func (c *client) onlySecretsSince(ctx context.Context, base uint64) (current uint64, only bool) {
+	return failover.OnlySecretsSince(ctx, c.Servers, c.Group, base)
 }
 
 // checkUntouched refuses a transaction if one of its objects has changed since c.base, or one that refers to an object that it
@@ -99,6 +106,11 @@ func (c *client) checkUntouched(ctx context.Context, req *musterv1.CommitRequest
 	since, err := c.DiffRevisions(ctx, &musterv1.DiffRevisionsRequest{Group: c.Group, From: *c.base, To: compared})
 	if err == nil && *c.base < compared && !slices.ContainsFunc(since.GetChanges(), touches) {
 		return nil
+	}
+	if err != nil { // the history drops revisions of secrets first
+		if _, only := c.onlySecretsSince(ctx, *c.base); only {
+			return nil
+		}
 	}
 	return c.newerRevisions(ctx, *c.base)
 }

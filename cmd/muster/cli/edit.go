@@ -17,6 +17,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/failover"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
@@ -150,8 +151,7 @@ func applyEdited(ctx context.Context, env cmdline.Env, c *client, file string, b
 	if err != nil {
 		return nil, err
 	}
-	// Revisions alone do not tell: a restore reuses their numbers.
-	if at := now[0]; !proto.Equal(at, before) {
+	if at := now[0]; !sameEdition(at, before) {
 		return nil, &cmdline.Failure{Code: cmdline.ExitConflict, Err: fmt.Errorf("%s was changed by %s at %s while you edited it; nothing was overwritten", title, cmdline.OrDash(at.GetAuthor()), rev(at.GetRevision()))}
 	}
 	expected, err := w.base(seen)
@@ -160,4 +160,10 @@ func applyEdited(ctx context.Context, env cmdline.Env, c *client, file string, b
 	}
 	put := &musterv1.Change{Action: &musterv1.Change_Put{Put: src.Resources[0]}}
 	return c.Transact(ctx, &musterv1.CommitRequest{Changes: []*musterv1.Change{put}, ExpectedRevision: expected, DryRun: w.dryRun, Message: w.message, Rollout: w.rollout, Now: w.now}, src)
+}
+
+// sameEdition reports whether an object is as it was read, apart from the new secrets that the servers have looked up or obtained.
+// Revisions alone do not tell: a restore reuses their numbers.
+func sameEdition(now, before *musterv1.StoredResource) bool {
+	return proto.Equal(now, before) || now.GetAuthor() == failover.ServersAuthor && proto.Equal(now.GetResource(), before.GetResource())
 }

@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
@@ -56,18 +59,17 @@ stays if the earlier one has expired.`,
 			return err
 		}
 		defer c.Close()
+		req := &musterv1.RollbackRequest{Group: c.Group, ToRevision: n, DryRun: true, Message: w.message, Owner: a.Owner}
 		seen, err := c.revisionOf(ctx)
 		if err != nil {
 			return err
 		}
-		expected, err := w.base(seen)
-		if err != nil {
+		if req.ExpectedRevision, err = w.base(seen); err != nil {
 			return err
 		}
-		req := &musterv1.RollbackRequest{Group: c.Group, ToRevision: n, ExpectedRevision: expected, DryRun: true, Message: w.message, Owner: a.Owner}
-		preview, err := c.Rollback(ctx, req)
+		preview, err := c.rollback(ctx, req, &w)
 		if err != nil {
-			return c.conflict(ctx, c.noRevision(err), expected)
+			return err
 		}
 		called := display.Changes(preview.GetChanges())
 		c.warn(ctx, &apply.Source{}, rolledBack(preview), nil)
@@ -102,9 +104,9 @@ stays if the earlier one has expired.`,
 			return err
 		}
 		req.DryRun = false
-		resp, err := c.Rollback(ctx, req)
+		resp, err := c.rollback(ctx, req, &w)
 		if err != nil {
-			return c.conflict(ctx, c.noRevision(err), expected)
+			return err
 		}
 		if err := printChanges(a, c.Group, rolledBack(resp), called, false); err != nil {
 			return err
@@ -112,6 +114,20 @@ stays if the earlier one has expired.`,
 		return w.waitFor(ctx, c, rolledBack(resp))
 	}
 	return cmd
+}
+
+// rollback sends a request. Unless the user has named its expected revision, it advances that past revisions of secrets alone.
+func (c *client) rollback(ctx context.Context, req *musterv1.RollbackRequest, w *writeFlags) (*musterv1.RollbackResponse, error) {
+	for n := 1; ; n++ {
+		resp, err := c.Rollback(ctx, req)
+		if status.Code(err) == codes.Aborted && w.expected == "" && n < maxConflicts {
+			if current, only := c.onlySecretsSince(ctx, req.GetExpectedRevision()); only {
+				req.ExpectedRevision = &current
+				continue
+			}
+		}
+		return resp, c.conflict(ctx, c.noRevision(err), req.ExpectedRevision)
+	}
 }
 
 // rolledBack converts the answer to a rollback into that to a commit.

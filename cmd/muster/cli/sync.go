@@ -145,7 +145,13 @@ func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt
 		return 0, err
 	}
 	defer c.Close()
-	return s.sync(ctx, c, src, how)
+	var revision uint64
+	// Without --wait, because the watch itself retries after a rollout, with the files as they are then.
+	err = (&writeFlags{now: s.write.now}).retrying(ctx, c, func() (err error) {
+		revision, err = s.sync(ctx, c, src.Clone(), how)
+		return err
+	})
+	return revision, err
 }
 
 func (s *syncing) sync(ctx context.Context, c *client, src *apply.Source, how apply.Attempt) (uint64, error) {
