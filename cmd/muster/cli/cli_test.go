@@ -12,6 +12,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
 
+	"github.com/musterhq/muster/internal/testcert"
 	"github.com/musterhq/muster/internal/testmode"
 )
 
@@ -42,6 +43,7 @@ func TestScripts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	pair := testcert.New(t, 90*24*time.Hour, "shop", "shop.example.com")
 	testscript.Run(t, testscript.Params{
 		Dir:                "testdata/script",
 		UpdateScripts:      *rewrite,
@@ -52,6 +54,7 @@ func TestScripts(t *testing.T) {
 				return err
 			}
 			e.Defer(srv.stop)
+			srv.acme.pair = pair
 			e.Values[sceneKey{}] = &scene{server: srv}
 			e.Setenv("MUSTER_ADDR", srv.addr)
 			e.Setenv("MUSTER_API_KEY", "alice-key")

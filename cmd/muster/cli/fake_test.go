@@ -49,6 +49,7 @@ type fakeServer struct {
 	level5   bool   // has no preview of levels
 	old      bool   // knows no digests
 	sent     int    // how many changes the last transaction had
+	acme     fakeAcme
 }
 
 func startFakeServer() (*fakeServer, error) {
@@ -119,7 +120,7 @@ func (s *fakeServer) option(name string) error {
 	case "withhold":
 		s.withheld = "requests would pass without global_rule/keys: plugins.key-auth.header: is not supported"
 	default:
-		return fmt.Errorf("unknown option %q", name)
+		return s.acme.option(s.store, name)
 	}
 	return nil
 }
@@ -135,6 +136,7 @@ func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnarySer
 			return resp, err
 		}
 	}
+	next = s.acme.intercept(s.store, req, next)
 	if s.level5 {
 		next = asLevel5(next)
 	}
@@ -158,7 +160,7 @@ func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnarySer
 		s.losses--
 	}
 	rival := ""
-	if isCommit {
+	if rollback, ok := req.(*musterv1.RollbackRequest); isCommit || ok && !rollback.GetDryRun() {
 		rival, s.rival = s.rival, ""
 	}
 	s.mu.Unlock()

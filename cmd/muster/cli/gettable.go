@@ -94,7 +94,7 @@ func resourceTable(t *cmdline.Table, stored, all []*musterv1.StoredResource, now
 	add(t.Paint(cmdline.Plain, "HEALTH"), "EXPIRES", "OWNER", "RESOURCE", "NAME", "REVISION", "AUTHOR", "SUMMARY")
 	for _, row := range rows {
 		r, s := row.GetResource(), row.GetSummary()
-		add(healthCell(t, s.GetHealth()), expiryCell(s, now), cmdline.OrDash(owner.Of(r)), resource.KindName(row.key.Kind)+"/"+row.label, cmdline.OrDash(display.Given(r)),
+		add(healthCell(t, s.GetHealth()), expiryCell(r.GetSsl(), s, now), cmdline.OrDash(owner.Of(r)), resource.KindName(row.key.Kind)+"/"+row.label, cmdline.OrDash(display.Given(r)),
 			rev(row.GetRevision()), cmdline.OrDash(row.GetAuthor()), resourceSummary(r, s, names))
 	}
 }
@@ -117,11 +117,21 @@ func healthCell(t *cmdline.Table, h musterv1.Health) string {
 	}
 }
 
-func expiryCell(s *musterv1.ObjectSummary, now time.Time) string {
-	if s.GetExpiresAt() == nil {
-		return "-"
+// selfSigned stands for the expiry of a certificate that is served until an ACME issuer's arrives.
+const selfSigned = "self-signed"
+
+// expiryCell is a dash for other kinds, and if the server does not say.
+func expiryCell(ssl *musterv1.Ssl, s *musterv1.ObjectSummary, now time.Time) string {
+	switch {
+	case s.GetExpiresAt() != nil:
+		return expiryText(s.GetExpiresAt().AsTime(), now)
+	case s != nil && ssl.GetAcme() != "":
+		return selfSigned
 	}
-	at := s.GetExpiresAt().AsTime()
+	return "-"
+}
+
+func expiryText(at, now time.Time) string {
 	if at.Before(now) {
 		return at.Format(time.RFC3339) + " (expired)"
 	}
@@ -203,6 +213,9 @@ func resourceSummary(r *musterv1.Resource, known *musterv1.ObjectSummary, names 
 		add(pluginNames(r.GetCredential().GetPlugins()))
 	case r.GetSsl() != nil:
 		add(r.GetSsl().GetType(), few(r.GetSsl().GetSnis()))
+		if issuer := r.GetSsl().GetAcme(); issuer != "" {
+			add("acme/" + issuer)
+		}
 		if r.GetSsl().GetClient() != nil {
 			add("client certificates")
 		}

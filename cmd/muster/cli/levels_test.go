@@ -52,6 +52,8 @@ func asLevel5(next grpc.UnaryHandler) grpc.UnaryHandler {
 			return nil, status.Error(codes.Unimplemented, "unknown service muster.v1.LevelService")
 		case *musterv1.RevertRequest:
 			return nil, status.Error(codes.Unimplemented, "unknown service muster.v1.RevertService")
+		case *musterv1.ListAcmeNamesRequest, *musterv1.ExportAcmeSslsRequest:
+			return nil, status.Error(codes.Unimplemented, "unknown service muster.v1.AcmeService")
 		case interface{ GetGroup() *musterv1.Group }:
 			if req.GetGroup().GetLevel() > 5 {
 				return nil, status.Error(codes.InvalidArgument, "group.level: must be 2 to 5")

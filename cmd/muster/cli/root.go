@@ -73,7 +73,7 @@ Start here:  muster dev`,
 	}
 	add("run", daemon.DevCommand(a), setup.Command(a), daemon.ServerCommand(a), daemon.RelayCommand(a), daemon.AgentCommand(a), daemon.GatewayCommand(a), ingressCommand(a, ingress), daemon.ConfigCommand(a))
 	add("config", groupCommand(a), applyCommand(a), syncCommand(a), diffCommand(a), getCommand(a), dumpCommand(a), editCommand(a), deleteCommand(a), historyCommand(a), rollbackCommand(a), revertCommand(a), rolloutCommand(a), promoteCommand(a))
-	add("fleet", dpCommand(a), traceCommand(a), upstreamCommand(a), topCommand(a), waitCommand(a), bootstrapCommand(a))
+	add("fleet", dpCommand(a), traceCommand(a), upstreamCommand(a), acmeCommand(a), topCommand(a), waitCommand(a), bootstrapCommand(a))
 	add("cluster", doctorCommand(a), debugCommand(a), clusterCommand(a), snapshotCommand(a), fallbackStoreCommand(a), apiKeyCommand(a), authCommand(a), joinTokenCommand(a), certificateCommand(a), caCommand(a), auditCommand(a))
 	add("local", lintCommand(a), convertCommand(a), explainCommand(a), pluginCommand(a), contextCommand(a), loginCommand(a), logoutCommand(a), versionCommand(a))
 	oldBackup := snapshotCommand(a)

@@ -79,6 +79,7 @@ func (l *localizer) differingFields(source, target *musterv1.Resource) (paths []
 	case *musterv1.Resource_Ssl:
 		s, t := k.Ssl, target.GetSsl()
 		s.Snis, s.Cert, s.Key, s.Certs, s.Keys = t.GetSnis(), t.GetCert(), t.GetKey(), t.GetCerts(), t.GetKeys()
+		s.Acme = t.GetAcme() // like a certificate, an issuer belongs to its environment
 		if s.GetClient() != nil && t.GetClient() != nil {
 			s.Client.Ca = t.GetClient().GetCa()
 		}

@@ -89,3 +89,17 @@ func TestVariants_IgnoreWhatAPromotionKeeps(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestVariants_AnIssuerBelongsToItsGroup(t *testing.T) {
+	key := resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: "shop"}
+	var groups []promote.Objects
+	for _, ssl := range []*musterv1.Ssl{{Acme: "staging"}, {Acme: "le"}, {Cert: "cert", Key: "***"}} {
+		ssl.Id, ssl.Snis = key.ID, []string{"shop.example.com"}
+		r := &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: ssl}}
+		resource.Normalize(r)
+		groups = append(groups, promote.Objects{key: r})
+	}
+	if v := promote.Variants(groups); v[1][key] != v[0][key] || v[2][key] != v[0][key] {
+		t.Errorf("got %v", v)
+	}
+}
