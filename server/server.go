@@ -146,7 +146,8 @@ func New(cfg Config) (_ *Server, err error) {
 	)
 	s.metrics.MustRegister(s.expiryCollectors()...)
 	s.backups, s.rollouts = s.scheduleBackups(), &rollouts{s: s}
-	s.acme, s.notifier = s.newACME(), s.newNotifier()
+	s.acme = s.newACME()
+	s.notifier = s.newNotifier()
 	s.metrics.MustRegister(newRolloutCollector(s.store.State), newUpstreamCollector(s), s.notifier)
 	s.metrics.MustRegister(newFleetCollector(s.fleet, s.store.State), newAcmeCollector(s))
 	if s.records, err = audit.New(audit.Config{

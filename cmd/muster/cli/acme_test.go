@@ -143,17 +143,18 @@ func TestAcme_ANameWithoutACertificateShowsEverywhereAndItsKeyNowhere(t *testing
 		}
 		return stdout
 	}
-	expectMetric := func(line string) {
+	expectPage := func(path, part string) {
 		t.Helper()
-		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+vars["MUSTER_ADDR"]+"/metrics", nil)
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+vars["MUSTER_ADDR"]+path, nil)
 		req.Close, req.Header["X-Api-Key"] = true, []string{vars["MUSTER_API_KEY"]}
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer resp.Body.Close()
-		if text, _ := io.ReadAll(resp.Body); !strings.Contains(string(text), line) || strings.Contains(string(text), "muster_stored_certificate") {
-			t.Fatalf("the metrics lack %s, or have the expiry of a placeholder:\n%s", line, text)
+		text, _ := io.ReadAll(resp.Body)
+		if !strings.Contains(string(text), part) || regexp.MustCompile(`muster_stored_certificate|expires_at|PRIVATE KEY`).Match(text) {
+			t.Fatalf("%s lacks %s, or has a key or the expiry of a placeholder:\n%s", path, part, text)
 		}
 	}
 	expect(0, "", "group create default")
@@ -167,13 +168,16 @@ func TestAcme_ANameWithoutACertificateShowsEverywhereAndItsKeyNowhere(t *testing
 	expect(0, `"acme": "le"`, "get --reveal-secrets -o json")
 	expect(0, `no change|unchanged`, "diff -f ssl.yaml")
 	expect(0, `www.example.com`, "trace https://www.example.com/ -o json")
-	expectMetric(`muster_acme_names{group="default",issuer="le",state="pending"} 3`)
+	expectPage("/metrics", `muster_acme_names{group="default",issuer="le",state="pending"} 3`)
+	expectPage("/v1/groups/default/resources/ssl/owned/description", "shop.example.com")
+	expectPage("/v1/groups/default/resources/ssl/owned/text", "acme: le")
+	expectPage("/groups/default/apisix/admin/ssls", `"acme":"le"`)
 	expect(5, `--owner shop`, "acme renew shop.example.com")
 	expect(3, `no enabled ssl`, "acme renew other.example.com")
 
 	write("secrets.yaml", "managers: []")
 	testwait.Until(t, "the names fail", func() bool { return strings.Contains(expect(0, "", "acme status"), "failing") })
-	expectMetric(`muster_acme_names{group="default",issuer="le",state="failing"} 3`)
+	expectPage("/metrics", `muster_acme_names{group="default",issuer="le",state="failing"} 3`)
 	if found := expect(7, `3 names .* failing at issuer le, with only a self-signed certificate: `, "doctor"); strings.Contains(found, "not checked:") {
 		t.Errorf("doctor says:\n%s", found)
 	}

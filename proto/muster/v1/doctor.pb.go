@@ -82,8 +82,8 @@ func (Severity) EnumDescriptor() ([]byte, []int) {
 // Finding is a result of a check.
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `quorum`, `servers`, `disks`, `clocks`, `versions`, `addresses`, `expiry`, `certificates`, `backups`, `secrets`,
-	// `dependencies`, `objects`, `upstreams`, `rollouts`, `data-planes` or `cost`.
+	// `quorum`, `servers`, `disks`, `clocks`, `versions`, `addresses`, `expiry`, `certificates`, `acme`, `backups`,
+	// `secrets`, `dependencies`, `objects`, `upstreams`, `rollouts`, `data-planes` or `cost`.
 	Check    string   `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"`
 	Severity Severity `protobuf:"varint,2,opt,name=severity,proto3,enum=muster.v1.Severity" json:"severity,omitempty"`
 	// The id of the group that it concerns; empty for the cluster.

@@ -458,7 +458,9 @@ type NotificationCursor struct {
 	// Set by the server: the id of the last event of a rollout, which may be newer.
 	LastEvent string `protobuf:"bytes,2,opt,name=last_event,json=lastEvent,proto3" json:"last_event,omitempty"`
 	// Set by the server: hashes of recent refusals.
-	Refusals      []uint64 `protobuf:"fixed64,3,rep,packed,name=refusals,proto3" json:"refusals,omitempty"`
+	Refusals []uint64 `protobuf:"fixed64,3,rep,packed,name=refusals,proto3" json:"refusals,omitempty"`
+	// Set by the server: hashes of the ACME names that were reported as failing, and have not been issued since.
+	FailingNames  []uint64 `protobuf:"fixed64,4,rep,packed,name=failing_names,json=failingNames,proto3" json:"failing_names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -510,6 +512,13 @@ func (x *NotificationCursor) GetLastEvent() string {
 func (x *NotificationCursor) GetRefusals() []uint64 {
 	if x != nil {
 		return x.Refusals
+	}
+	return nil
+}
+
+func (x *NotificationCursor) GetFailingNames() []uint64 {
+	if x != nil {
+		return x.FailingNames
 	}
 	return nil
 }
@@ -1061,12 +1070,13 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\rNotifications\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\tR\x06secret\x125\n" +
-	"\x06cursor\x18\x03 \x01(\v2\x1d.muster.v1.NotificationCursorR\x06cursor\"k\n" +
+	"\x06cursor\x18\x03 \x01(\v2\x1d.muster.v1.NotificationCursorR\x06cursor\"\x90\x01\n" +
 	"\x12NotificationCursor\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1d\n" +
 	"\n" +
 	"last_event\x18\x02 \x01(\tR\tlastEvent\x12\x1a\n" +
-	"\brefusals\x18\x03 \x03(\x06R\brefusals\"\xaa\x02\n" +
+	"\brefusals\x18\x03 \x03(\x06R\brefusals\x12#\n" +
+	"\rfailing_names\x18\x04 \x03(\x06R\ffailingNames\"\xaa\x02\n" +
 	"\x05Quota\x12\x1d\n" +
 	"\aobjects\x18\x01 \x01(\x04H\x00R\aobjects\x88\x01\x01\x12\x19\n" +
 	"\x05bytes\x18\x02 \x01(\x04H\x01R\x05bytes\x88\x01\x01\x121\n" +

@@ -1,8 +1,8 @@
-// Package notify sends a group's events to its webhook: a rollout starts, waits for approval or ends, or data planes
-// refuse configuration.
+// Package notify sends a group's events to its webhook: a rollout starts, waits for approval or ends, data planes
+// refuse configuration, or a certificate cannot be obtained.
 //
 // The leader derives the events from what it can read anyway: the history, the judge's progress and the status of the
-// data planes. So no write and no data plane waits for a notification. An outbox turns these observations into a
+// data planes and ACME names. So no write and no data plane waits for a notification. An outbox turns these observations into a
 // queue, without I/O or a clock, and one goroutine for each group empties it in order.
 //
 // The queue is not replicated. After each delivery the leader commits a cursor to the group, from which the next

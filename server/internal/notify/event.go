@@ -18,7 +18,7 @@ import (
 const (
 	// maxText bounds a text of a user or a data plane, in characters.
 	maxText = 500
-	// maxListed bounds the refusals that an event describes.
+	// maxListed bounds the refusals or names that an event describes.
 	maxListed = 5
 )
 
@@ -31,6 +31,7 @@ const (
 	aborted  = "rollout.aborted"
 	replaced = "rollout.replaced"
 	refused  = "config.refused"
+	failing  = "certificate.failing"
 )
 
 // event is the body of a request. It has no field `type`, which Mattermost takes for the type of its post.
@@ -45,6 +46,9 @@ type event struct {
 
 	Refusals       []refusalFields `json:"refusals,omitempty"`
 	RefusedObjects int             `json:"refused_objects,omitempty"`
+
+	Certificates []certificateFields `json:"certificates,omitempty"`
+	FailingNames int                 `json:"failing_names,omitempty"`
 
 	// cursor is the group's once this event and all before it are done.
 	cursor *musterv1.NotificationCursor

@@ -47,6 +47,8 @@ type Config struct {
 	Progress func(group string) *musterv1.RolloutProgress
 	// Refusals returns what a group's data planes refuse now, in a new slice.
 	Refusals func(group string) []*musterv1.RefusalCount
+	// AcmeNames returns the state of a group's claimed names.
+	AcmeNames func(*state.Group) []*musterv1.AcmeName
 	// Report gets the outcome of each request, and nil when a group's webhook is no longer called.
 	Report func(group string, err error)
 	// ClockLead returns how far the clock may be ahead of the true time, which delays the expiry of events. It may be nil.
@@ -98,6 +100,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 			if !c.serves(g) {
 				c = n.start(ctx, g, &running)
 			}
+			n.observeNames(c, g)
 			if next[g.ID()] = c; n.observe(c, g, limit) {
 				backlogged++
 			}
@@ -182,10 +185,23 @@ func (n *Notifier) observe(c *webhookSender, g *state.Group, limit int) bool {
 		c.log.Warn("notifications dropped: too old, or too many are waiting", "events", dropped)
 	}
 	if waiting || dropped > 0 {
-		select {
-		case c.queued <- struct{}{}:
-		default:
-		}
+		c.wake()
 	}
 	return waiting
+}
+
+// observeNames updates a group's outbox with its ACME names, if that is due. Only Run calls it.
+func (n *Notifier) observeNames(c *webhookSender, g *state.Group) {
+	now := time.Now()
+	if now.Before(c.namesDue) {
+		return
+	}
+	c.namesDue = now.Add(namesInterval)
+	names := n.cfg.AcmeNames(g)
+	c.mu.Lock()
+	moved := c.outbox.readNames(g, names, now)
+	c.mu.Unlock()
+	if moved {
+		c.wake()
+	}
 }

@@ -37,6 +37,7 @@ type world struct {
 	readOnly  bool
 	progress  *musterv1.RolloutProgress
 	refusals  []*musterv1.RefusalCount
+	names     []*musterv1.AcmeName
 	status    map[string]int // by path; 200 by default
 	rejected  []string       // the names of events that get 400
 	delay     time.Duration  // of each response
@@ -72,6 +73,7 @@ func (w *world) newLeader() {
 		Refusals: func(string) (r []*musterv1.RefusalCount) { w.locked(func() { r = slices.Clone(w.refusals) }); return r },
 		Report:   func(_ string, err error) { w.locked(func() { w.failure = err }) },
 
+		AcmeNames: func(*state.Group) (names []*musterv1.AcmeName) { w.locked(func() { names = w.names }); return names },
 		ClockLead: func() (lead time.Duration) { w.locked(func() { lead = w.clockLead }); return lead },
 	})
 	n.transport = w

@@ -36,6 +36,10 @@ type outbox struct {
 	gathered      map[uint64]*musterv1.RefusalCount // new refusals, by key
 	gatheredSince time.Time
 	refilled      time.Time // when the whole burst is available again
+
+	failuresDue    time.Time            // the earliest time of the next event about certificates
+	retrying       map[uint64]time.Time // since when each unreported name has had one failed attempt
+	failureNoticed bool                 // the last look found a failure that is not reported yet
 }
 
 func newOutbox(stored *musterv1.NotificationCursor) *outbox {

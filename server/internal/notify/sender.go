@@ -30,10 +30,18 @@ type webhookSender struct {
 	stop               context.CancelFunc
 	delivered, dropped prometheus.Counter
 	log                *slog.Logger
+	namesDue           time.Time // of the next look at the ACME names
 
 	mu     sync.Mutex
 	outbox *outbox
 	queued chan struct{} // holds a signal if the outbox may have changed
+}
+
+func (c *webhookSender) wake() {
+	select {
+	case c.queued <- struct{}{}:
+	default:
+	}
 }
 
 // next returns the oldest event or nil, and the cursor before it.

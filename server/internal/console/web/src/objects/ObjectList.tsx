@@ -96,7 +96,7 @@ export function ObjectList({ group, label, kind, list, refusals, members }: Prop
         label={label}
         rows={rows}
         id={({ key }) => `${key.kind}/${key.id}`}
-        columns={[name, ...columnsOf(group, kind, members), issuer, changed]}
+        columns={[name, ...columnsOf(group, kind, members, issuer), changed]}
       />
       <Pager
         shown={rows.length}
@@ -114,7 +114,12 @@ const pathsOf = ({ body, summary }: Row) => [body.methods?.join(","), few(summar
 const code = (text: string) => text && <code title={text}>{text}</code>;
 
 /** Returns the columns between the name and the last change. On a narrow screen, `line` columns get a line each. */
-function columnsOf(group: string, kind: string | undefined, members = false): (Column<Row> | false)[] {
+function columnsOf(
+  group: string,
+  kind: string | undefined,
+  members = false,
+  issuer: Column<Row> | false = false,
+): (Column<Row> | false)[] {
   const health: Column<Row> = { title: "Health", class: "end", cell: ({ summary }) => <HealthMark of={summary.health} /> };
   const hosts: Column<Row> = {
     title: "Hosts",
@@ -173,7 +178,8 @@ function columnsOf(group: string, kind: string | undefined, members = false): (C
           cell: ({ body, summary }) =>
             body.acme && !summary.expires_at ? <Status tone="warn">self-signed</Status> : <Expiry of={summary} />,
         },
-        { title: "Hosts", class: "optional text fill", cell: ({ summary }) => code(hostsOf(summary)) },
+        { title: "Hosts", class: issuer ? "optional text" : "optional text fill", cell: ({ summary }) => code(hostsOf(summary)) },
+        issuer,
         text("Type", (body) => body.type ?? "server"),
       ];
     case "credential":
