@@ -69,6 +69,11 @@ test-vault: $(VAULT) ## Look secrets up in a real Vault, which micromamba instal
 oidc: .tmp/oidc/installed ## Test `muster login` at a real identity provider, which comes from npm.
 	MUSTER_TEST_OIDC=$(CURDIR)/.tmp/oidc/provider.mjs $(GO) test -count 1 -run TestLogin ./cmd/muster/cli
 
+.PHONY: acme
+acme: envoy pebble bind .tmp/1bc0432/muster ## Obtain and renew certificates from Pebble, on the gateway and on Envoy. Installs Debian's BIND.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_PEBBLE=$(CURDIR)/$(PEBBLE) $(released_programs) PATH="$$PATH:/usr/sbin" \
+		$(GO) test -tags e2e -count 1 -vet off -parallel 6 -timeout 40m -v -run '^TestACME_' ./test/e2e ./test/e2e/manual
+
 .PHONY: kafka
 kafka: ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Needs Java 17.
 	$(MVN) --batch-mode --quiet -f extension/loggers/testdata/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/.tmp/kafka
@@ -114,8 +119,8 @@ relay-faults: ## Let each fault of relays happen a hundred times: kills, stalls,
 SOAK_TIME ?= 10m
 
 .PHONY: soak
-soak: build envoy-newest ## Let names come and go for SOAK_TIME, and fail if a process grows. SOAK_FLAGS: see test/soak/README.md. Needs Linux.
-	$(GO) run ./test/soak -envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -time $(SOAK_TIME) $(SOAK_FLAGS)
+soak: build envoy-newest pebble ## Let names come and go for SOAK_TIME, and fail if a process grows. SOAK_FLAGS: see test/soak/README.md. Needs Linux.
+	$(GO) run ./test/soak -envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -pebble $(CURDIR)/$(PEBBLE) -time $(SOAK_TIME) $(SOAK_FLAGS)
 
 ##@ Kubernetes and Debian
 
@@ -157,8 +162,9 @@ lab-files: .tmp/debian envoy-newest
 	cp dist/*.deb .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy examples/cluster/certificates.sh .tmp/lab
 
 .PHONY: production
-production: lab-files $(OLD_PACKAGE) $(LAST_PACKAGE) ## Run the production page on Debian hosts with systemd, in namespaces. Needs root on Linux.
+production: lab-files pebble $(OLD_PACKAGE) $(LAST_PACKAGE) ## Run the production page on Debian hosts with systemd, in namespaces. Needs root on Linux.
 	cp $(OLD_PACKAGE)/dist/*.deb .tmp/lab/old && cp $(LAST_PACKAGE)/dist/*.deb .tmp/lab/last
+	cp $(PEBBLE)/* .tmp/lab && cp test/e2e/manual/lab/pebble .tmp/lab/run-pebble
 	$(LAB_TEST) -run TestHosts
 
 .PHONY: monitoring

@@ -117,6 +117,17 @@ $(PROMTOOL):
 .tmp/caddy/%/caddy:
 	GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/caddyserver/caddy/v2/cmd/caddy@v$*
 
+.PHONY: pebble
+pebble: $(PEBBLE)/pebble ## Install Pebble, the ACME server for tests, under .tmp/.
+
+# Without cgo, it also runs on the hosts of `make production`.
+$(PEBBLE)/pebble:
+	CGO_ENABLED=0 GOBIN=$(CURDIR)/$(@D) $(GO) install $(foreach p,pebble-challtestsrv pebble,github.com/letsencrypt/pebble/v2/cmd/$(p)@v$(PEBBLE_VERSION))
+
+.PHONY: bind
+bind:
+	@scripts/debian.sh named:bind9 nsupdate:bind9-dnsutils
+
 .PHONY: oidc-provider
 oidc-provider: .tmp/oidc/installed
 

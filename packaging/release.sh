@@ -26,10 +26,11 @@ package() {
     install -d "$root/lib/systemd/system"
     sed 's#/usr/local/bin/muster#/usr/bin/muster#' "$unit" >"$root/lib/systemd/system/$(basename "$unit")"
   done
-  install -D -m 0644 -t "$root/usr/share/muster" packaging/deb/server.yaml examples/systemd/{relay,agent,gateway}.yaml
+  install -D -m 0644 -t "$root/usr/share/muster" packaging/deb/{server,secrets}.yaml examples/systemd/{relay,agent,gateway}.yaml
   install -D -m 0644 LICENSE "$root/usr/share/doc/muster/copyright"
   install -D -m 0644 examples/systemd/server.yaml "$root/usr/share/doc/muster/examples/cluster-server.yaml"
   install -D -m 0644 examples/alerts.yaml "$root/usr/share/doc/muster/examples/alerts.yaml"
+  install -D -m 0755 -t "$root/usr/share/doc/muster/examples" examples/acme-nsupdate.sh
   install -D -m 0644 -t "$root/usr/share/doc/muster/examples/grafana" examples/grafana/*.json
   install -D -m 0755 -t "$root/DEBIAN" packaging/deb/{preinst,postinst,prerm,postrm}
   cat >"$root/DEBIAN/control" <<CONTROL

@@ -10,6 +10,8 @@ join_token: ""
 
 data_dir: /var/lib/muster
 first_api_key_file: /var/lib/muster/first-api-key
+# Secret managers and ACME issuers. The file must exist, and can have just "managers: []".
+# secrets_file: /etc/muster/secrets.yaml
 admin_addr: ":7443"
 xds_addr: ":7943"
 raft_addr: ":7100"

@@ -85,7 +85,7 @@ func newRecords() []newRecord {
 			},
 			func(c *backCluster) { c.run("api-key", "revoke", "team") }},
 		{"a webhook", level.Fifth, "--notify-url",
-			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "http://"+c.dev.EchoAddr()) },
+			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "http://"+c.backend) },
 			func(c *backCluster) { c.run("group", "update", "default", "--notify-url", "") }},
 		{"a plan with an early opt-out", level.Sixth, "deadline=off below level 5",
 			func(c *backCluster) {
@@ -110,6 +110,19 @@ func newRecords() []newRecord {
 				c.apply(c.route("abort", "plugins: {fault-injection: {abort: {http_status: 418, headers: {x-a: b}}}}"))
 			},
 			func(c *backCluster) { c.run("delete", "route/abort", "--yes") }},
+		{"the records of an issuer", level.Sixth, "records of ACME issuers, which `muster acme forget` deletes",
+			func(c *backCluster) {
+				c.apply("ssls: [{id: dropped, snis: [dropped.test], acme: ca}]")
+				c.awaitRecord("dropped.test")
+				c.run("delete", "ssl/dropped", "--yes")
+			},
+			func(c *backCluster) { c.run("acme", "forget", "ca", "--yes") }},
+		{"an ssl with acme", level.Sixth, "acme",
+			func(c *backCluster) {
+				c.apply("ssls: [{id: claimed, snis: [a.claimed.test, b.claimed.test], acme: ca}]")
+				c.awaitRecord("b.claimed.test")
+			},
+			func(c *backCluster) { c.apply(c.run("acme", "export"), "--rollout", "none") }},
 		{"a default plan with a deadline", level.Fifth, "--rollout",
 			func(c *backCluster) { c.run("group", "update", "default", "--rollout", "100%:approve;deadline=1h") },
 			func(c *backCluster) { c.run("group", "update", "default", "--rollout", "") }},
@@ -132,7 +145,7 @@ func TestUpgrade_TheWayBack(t *testing.T) {
 }
 
 func takeBack(t *testing.T, old string, to level.Level) {
-	c, release := startBackCluster(t, muster), to.Release().Number
+	c, release := startBackServer(t), to.Release().Number
 	c.apply(c.route("kept", "desc: stable"))
 	records := newRecords()
 	for _, r := range records {
@@ -224,6 +237,26 @@ func startBackCluster(t *testing.T, binary string) *backCluster {
 	c.check(err)
 	t.Cleanup(c.dev.Close)
 	return c
+}
+
+// startBackServer runs `muster server` instead, because `muster dev` has no secrets file. Its issuer ca gets no certificate.
+func startBackServer(t *testing.T) *backCluster {
+	t.Helper()
+	c, dir := &backCluster{t: t, backend: startBackend(t, "a").Addr()}, t.TempDir()
+	secrets := filepath.Join(dir, "secrets.yaml")
+	c.check(os.WriteFile(secrets, fmt.Appendf(nil, `managers: [{name: acme/ca, groups: [default], acme: {url: "https://%s", accept_terms: true, names: ["*.test"]}}]`, c.backend), 0o600))
+	cluster, err := control.StartClusterWith(t.Context(), muster, dir, 1, "--secrets-file", secrets, "--rollout-webhook-hosts", "http://"+c.backend)
+	c.check(err)
+	t.Cleanup(cluster.Close)
+	c.dev = &control.Dev{API: cluster.API, Config: control.DevConfig{Binary: muster}}
+	c.run("group", "create", "default")
+	(&site{Dev: c.dev}).startGateway(t, "default")
+	return c
+}
+
+func (c *backCluster) awaitRecord(name string) {
+	c.t.Helper()
+	testwait.Until(c.t, "the record of "+name, func() bool { return c.read(c.save(muster)).ACMERecord("ca", name) != nil })
 }
 
 func (c *backCluster) check(err error) {

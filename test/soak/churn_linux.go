@@ -47,6 +47,7 @@ const (
 	revocations = "revocations"
 	visitors    = "data planes and relays"
 	watches     = "watches"
+	claims      = "ACME names"
 
 	visitingRelays = "relays" // among the visitors
 )
@@ -138,7 +139,7 @@ func (c *churn) cycle(ctx context.Context, n int) error {
 	if err := c.replaceListeners(ctx); err != nil {
 		return err
 	}
-	err := atOnce(ctx, n, c.replaceTenants, c.rollOut, c.review, c.useKeys, c.renew)
+	err := atOnce(ctx, n, c.replaceTenants, c.rollOut, c.review, c.useKeys, c.renew, c.claimNames)
 	if err != nil {
 		return err
 	}

@@ -28,15 +28,16 @@ const (
 )
 
 type options struct {
-	muster, envoy string
-	duration      time.Duration
-	keep, page    string
+	muster, envoy, pebble string
+	duration              time.Duration
+	keep, page            string
 }
 
 func main() {
 	var o options
 	flag.StringVar(&o.muster, "muster", "bin/muster", "the binary to test, which may be of a release")
 	flag.StringVar(&o.envoy, "envoy", "envoy", "the Envoy binary")
+	flag.StringVar(&o.pebble, "pebble", "", "directory of Pebble's programs; without one, no name is claimed by ACME")
 	flag.DurationVar(&o.duration, "time", 10*time.Minute, "how long names come and go")
 	flag.StringVar(&o.keep, "keep", "", "new directory that keeps the data, the logs, all samples and heap profiles")
 	flag.StringVar(&o.page, "page", "", "Markdown file whose section Result is replaced")
@@ -60,7 +61,7 @@ func run(ctx context.Context, o options) (err error) {
 	if err != nil {
 		return err
 	}
-	s := &site{muster: o.muster, envoy: o.envoy}
+	s := &site{muster: o.muster, envoy: o.envoy, pebble: o.pebble}
 	if s.dir, err = filepath.Abs(dir); err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func run(ctx context.Context, o options) (err error) {
 			return err
 		}
 	}
-	return r.failure()
+	return errors.Join(r.failure(), s.checkClaimsAreGone(ctx))
 }
 
 // soak runs cycles of churn, and samples each process after each of them.

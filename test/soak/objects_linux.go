@@ -26,6 +26,12 @@ ssls:
 - {id: steady, snis: [` + steadyHost + `], cert: CERTIFICATE, key: PRIVATE}
 `
 
+// claimFile has names whose certificates come from Pebble.
+const claimFile = `
+ssls:
+- {id: claimed-#, snis: [NAMES], acme: ca}
+`
+
 // tenantFile has one object of most kinds, and the plugins that keep state by name.
 const tenantFile = `
 upstreams:

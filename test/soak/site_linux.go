@@ -20,6 +20,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/ports"
+	"github.com/musterhq/muster/test/internal/pebble"
 )
 
 // The roles of processes. All but Envoy's are commands of muster.
@@ -37,7 +38,7 @@ const shop = "shop"
 // site is the recommended set-up on loopback: three servers with the built-in CA, a relay, an agent with Envoy
 // below the relay, and a gateway that connects to the servers.
 type site struct {
-	muster, envoy, dir string
+	muster, envoy, pebble, dir string
 
 	help       map[string]string // by role
 	processes  []*process
@@ -46,6 +47,7 @@ type site struct {
 	relayAddr  string
 	envoyAdmin string
 	envoyPid   int
+	ca         *pebble.CA // nil without Pebble
 
 	cli    control.API
 	client *client.Client
@@ -104,6 +106,9 @@ func (s *site) stop() {
 	for _, p := range slices.Backward(s.processes) {
 		p.end(syscall.SIGTERM)
 	}
+	if s.ca != nil {
+		s.ca.Close()
+	}
 }
 
 // checkRunning returns an error if a lasting process has exited, or the agent's first Envoy.
@@ -146,7 +151,14 @@ func (s *site) token(ctx context.Context, role string, args ...string) (string, 
 
 func (s *site) startServers(ctx context.Context) error {
 	managers := filepath.Join(s.dir, "secrets.yaml")
-	text := fmt.Sprintf("managers: [{name: files/shop, groups: [%s], directory: %q}]", shop, s.secrets())
+	text := fmt.Sprintf("managers:\n- {name: files/shop, groups: [%s], directory: %q}\n", shop, s.secrets())
+	if s.pebble != "" {
+		issuer, err := s.startCA(ctx)
+		if err != nil {
+			return err
+		}
+		text += "- " + issuer
+	}
 	if err := errors.Join(os.Mkdir(s.secrets(), 0o700), os.WriteFile(managers, []byte(text), 0o600)); err != nil {
 		return err
 	}

@@ -36,6 +36,11 @@ type Member struct {
 // StartCluster runs n servers and returns when all are ready and have a vote.
 // Everything is kept below dir.
 func StartCluster(ctx context.Context, binary, dir string, n int) (*Cluster, error) {
+	return StartClusterWith(ctx, binary, dir, n)
+}
+
+// StartClusterWith is StartCluster with further flags for each server.
+func StartClusterWith(ctx context.Context, binary, dir string, n int, flags ...string) (*Cluster, error) {
 	c := &Cluster{}
 	api := API{Binary: binary, Home: dir}
 	var raft string // of the first
@@ -53,6 +58,7 @@ func StartCluster(ctx context.Context, binary, dir string, n int) (*Cluster, err
 			"server", "--insecure", "--server-id", m.ID, "--data-dir", filepath.Join(dir, m.ID),
 			"--admin-addr", addr[0], "--xds-addr", addr[1], "--raft-addr", addr[2],
 		}
+		m.args = append(m.args, flags...)
 		if i == 0 {
 			raft = addr[2]
 			m.args = append(m.args, "--bootstrap")

@@ -94,9 +94,14 @@ func (l *lab) prepare(host, ports string) {
 }
 
 // followOnHosts runs the commands of a page that name their hosts, and returns how many there are.
-func (l *lab) followOnHosts(file string) (n int) {
+func (l *lab) followOnHosts(file string) int {
 	l.Helper()
-	for _, c := range (page{file: file}).commands(l.T) {
+	return l.runOnHosts(file, (page{file: file}).commands(l.T))
+}
+
+func (l *lab) runOnHosts(file string, commands []command) (n int) {
+	l.Helper()
+	for _, c := range commands {
 		text := c.text
 		for prefix, value := range l.printed {
 			text = strings.ReplaceAll(text, prefix+"...", value)
@@ -169,6 +174,22 @@ func (l *lab) followProduction() {
 	l.copy("a", "/var/lib/muster/tls/ca.pem", "workstation", "ca.pem")
 }
 
+// followHTTPS obtains certificates as the HTTPS page says, from Pebble on the workstation, and removes them again.
+func (l *lab) followHTTPS() {
+	l.Helper()
+	const caFile = "/etc/muster/pebble.pem"
+	l.must("workstation", `systemd-run --unit pebble --same-dir /mnt/run-pebble /mnt workstation $(awk '$2 == "gw-1" {print $1}' /etc/hosts)`)
+	l.until("workstation", "test -s root.pem")
+	for _, host := range []string{"a", "b", "c"} {
+		l.copy("workstation", "pebble.pem", host, caFile)
+		l.must(host, "chmod 0644 "+caFile)
+	}
+	l.runOnHosts(httpsPage, acmeSetup(l.T, "workstation", caFile))
+	l.until("workstation", "curl -fsS --cacert root.pem --connect-to ::gw-1: https://www.example.com/hello", "hello")
+	l.must("a", "muster delete ssl/site -g shop --yes && muster acme forget le --yes")
+	l.must("workstation", "systemctl stop pebble")
+}
+
 func TestHosts_Production(t *testing.T) {
 	setUp := slices.DeleteFunc((page{file: productionPage}).commands(t), func(c command) bool { return c.section == "## The first request" })
 	if len(setUp) > 12 {
@@ -188,10 +209,13 @@ func TestHosts_Production(t *testing.T) {
 		l.must(host, "! { journalctl --unit 'muster*'; cat /etc/muster*/*; } | grep -E 'm[sj]t-[[:alnum:]_-]{20}' && ! find /etc/muster* -type f -perm /077 | grep .")
 	}
 
+	t.Log("the servers obtain certificates")
+	l.followHTTPS()
+
 	t.Log("repeating a command changes nothing, and other settings are refused")
 	const pid = "systemctl show --property MainPID muster"
 	before := l.must("a", pid)
-	l.must("a", "muster setup server --bootstrap --backup-store /var/lib/muster/backups --backup-recipient "+l.printed["age1"])
+	l.must("a", "muster setup server --bootstrap --secrets-file /etc/muster/secrets.yaml --backup-store /var/lib/muster/backups --backup-recipient "+l.printed["age1"])
 	l.refused("a", "muster setup server --bootstrap", "edit /etc/muster/server.yaml")
 	if after := l.must("a", pid); after != before {
 		t.Errorf("the server was restarted: %s, then %s", before, after)

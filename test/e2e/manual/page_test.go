@@ -17,7 +17,7 @@ type command struct {
 
 var (
 	fence   = regexp.MustCompile("^ *```(.*)$")
-	heredoc = regexp.MustCompile(`<<'?(\w+)'?$`)
+	heredoc = regexp.MustCompile(`<<'?(\w+)'?(  # on .*)?$`)
 )
 
 // parse returns the commands in the sh and console blocks of a page. Every block must name its
@@ -57,6 +57,7 @@ func parse(page string) ([]command, error) {
 // hosts returns the hosts that a command names in a comment such as "# on a, b"; nil if it has none.
 func (c command) hosts() []string {
 	if _, list, ok := strings.Cut(c.text, "  # on "); ok {
+		list, _, _ = strings.Cut(list, "\n") // a here-document follows
 		return strings.Split(list, ", ")
 	}
 	return nil

@@ -7,7 +7,7 @@ func trafficPages() []page {
 	return []page{
 		{"docs/traffic/applications.md", withDev, nil},
 		{"docs/traffic/routes.md", withDev, []rule{{match: "muster upstream status", poll: true}}},
-		{"docs/traffic/https.md", withDevAndOpenSSL, nil},
+		{httpsPage, withDevAndOpenSSL, nil},
 		{"docs/traffic/authentication.md", withDevAndOpenSSL, nil},
 		{"docs/traffic/rate-limits.md", withDev, nil},
 		{"docs/traffic/observability.md", withDev, []rule{
