@@ -10,9 +10,11 @@ import (
 	"io/fs"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/internal/pebble"
 )
@@ -26,7 +28,7 @@ func TestACME_ATenantGetsOnlyItsOwnNames(t *testing.T) {
 	c.with(c.startGateway(t, "tenant"))
 	keyOf := func(role string) *control.API {
 		api := *c.API
-		api.Key = strings.TrimSpace(c.run("api-key", "create", role, "--role", role, "-g", "tenant"))
+		api.Key = strings.TrimSpace(c.run("api-key", "create", "tenant-"+role, "--role", role, "-g", "tenant"))
 		return &api
 	}
 	editor, viewer, admin := keyOf("editor"), keyOf("viewer"), keyOf("admin")
@@ -59,7 +61,8 @@ func TestACME_ATenantGetsOnlyItsOwnNames(t *testing.T) {
 		{editor, "apply -g tenant -", acmeSSL("own", "own", "c.tenant.test"), "max_names"},
 		{editor, "apply -g tenant -", mocking("$secret://acme/own/b.tenant.test"), "acme/own"},
 	} {
-		if out, err := refused.api.CLI(t.Context(), refused.stdin, strings.Fields(refused.command)...); err == nil || !strings.Contains(out+err.(*control.CLIError).Stderr, refused.want) {
+		out, stderr, err := refused.api.CLIOutputs(t.Context(), refused.stdin, strings.Fields(refused.command)...)
+		if err == nil || !strings.Contains(out+stderr, refused.want) {
 			t.Errorf("muster %s with %q: %v, want a refusal with %q\n%s", refused.command, refused.stdin, err, refused.want, out)
 		}
 	}
@@ -85,14 +88,17 @@ func TestACME_NoKeyIsShownOrStoredInPlaintext(t *testing.T) {
 	c.awaitState(failing, stateFailing, "")
 
 	// An unencrypted backup has all keys, including the account's.
-	c.run("backup", "save", c.path("backup"))
+	backup := c.run("backup", "save", "-")
+	st, err := raftstore.ReadSnapshot(strings.NewReader(backup))
+	c.check(err)
+	keys := regexp.MustCompile(`-----BEGIN [A-Z ]*PRIVATE KEY-----\n[\w+/=\n]+-----END [A-Z ]+-----\n`).FindAllString(backup, -1)
+	if !slices.Contains(keys, st.ACMERecord("ca", "").GetKey()) || !slices.Contains(keys, st.ACMERecord("ca", shopName).GetKey()) {
+		t.Fatalf("the %d keys found in a backup lack the account's or the certificate's", len(keys))
+	}
 	forms := []string{"PRIVATE KEY"}
-	for _, text := range privateKeysIn(t, c.path("backup")) {
+	for _, text := range keys {
 		block, _ := pem.Decode([]byte(text))
 		forms = append(forms, string(block.Bytes), strings.Split(text, "\n")[2], base64.StdEncoding.EncodeToString([]byte(text))[:200])
-	}
-	if keys := len(forms) / 3; keys < 3 {
-		t.Fatalf("the backup has %d keys, want the account's and those of both names", keys)
 	}
 	search := func(where, text string) {
 		for _, form := range forms {
@@ -129,14 +135,4 @@ func TestACME_NoKeyIsShownOrStoredInPlaintext(t *testing.T) {
 	server.Kill()
 	search("the server's log", server.Output())
 	searchFiles("the server's disk", os.DirFS(c.path(server.ID)))
-}
-
-// privateKeysIn returns the keys of an unencrypted backup, in PEM.
-func privateKeysIn(t *testing.T, backup string) []string {
-	t.Helper()
-	text, err := os.ReadFile(backup)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return regexp.MustCompile(`-----BEGIN [A-Z ]*PRIVATE KEY-----\n[\w+/=\n]+-----END [A-Z ]+-----\n`).FindAllString(string(text), -1)
 }
