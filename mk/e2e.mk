@@ -73,6 +73,7 @@ oidc: .tmp/oidc/installed ## Test `muster login` at a real identity provider, wh
 acme: envoy pebble bind .tmp/1bc0432/muster ## Obtain and renew certificates from Pebble, on the gateway and on Envoy. Installs Debian's BIND.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_PEBBLE=$(CURDIR)/$(PEBBLE) $(released_programs) PATH="$$PATH:/usr/sbin" \
 		$(GO) test -tags e2e -count 1 -vet off -parallel 9 -timeout 40m -v -run '^TestACME_' ./test/e2e ./test/e2e/manual
+	$(GO) test -tags e2e -count 1 -v -run '^TestYear_AThousandNames' ./server/internal/acme
 
 .PHONY: kafka
 kafka: ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Needs Java 17.

@@ -14,18 +14,16 @@ import (
 // it must be the same on every server.
 const burstPause = time.Minute
 
-// thinned drops one minor revision from a history that exceeds its limit by one, so that the others stay. The caller must own
-// the records.
+// thinned drops one minor revision from a history that exceeds its limit by one, so that the others stay: first one that
+// changed only secrets. The caller must own the records.
 func (h history) thinned(at level.Level) history {
-	drop := 0
-	if at.Has(level.ThinnedSecrets) {
-		drop = h.oldestOfSecrets()
-	}
-	if drop == 0 {
+	// The newest twentieth stays, for readers that catch up.
+	drop := slices.IndexFunc(h.records[:len(h.records)-1-len(h.records)/20], func(r *record) bool { return r.secrets })
+	if drop < 0 || !at.Has(level.ThinnedSecrets) {
 		drop = h.oldestMinor()
 	}
 	if drop == 0 {
-		return h
+		return h // the caller trims the oldest
 	}
 	if next := *h.records[drop+1]; next.before == nil {
 		before, _ := h.at(next.revision() - 1)
@@ -34,12 +32,6 @@ func (h history) thinned(at level.Level) history {
 	}
 	h.records = slices.Delete(h.records, drop, drop+1)
 	return h
-}
-
-// oldestOfSecrets returns the index of the oldest revision that changed only secrets. The newest twentieth stays, for readers that
-// catch up. Without one it returns 0, as it does for the first record, which is trimmed instead.
-func (h history) oldestOfSecrets() int {
-	return max(0, slices.IndexFunc(h.records[:len(h.records)-1-len(h.records)/20], func(r *record) bool { return r.secrets }))
 }
 
 // oldestMinor returns the index of the oldest change of endpoints in the older half, or else that of the oldest revision that its

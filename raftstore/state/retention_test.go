@@ -228,3 +228,10 @@ func TestHistory_RevisionsOfSecretsGoFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestHistory_TheOldestRevisionGoesIfItIsOfSecrets(t *testing.T) {
+	h := history{records: []*record{{secrets: true}, {}, {endpoints: true}, {}, {}, {}, {}, {}}}
+	if got := h.thinned(level.Newest); len(got.records) != len(h.records) {
+		t.Error("a user's revision was dropped")
+	}
+}

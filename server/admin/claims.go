@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/internal/certificate"
 	"github.com/musterhq/muster/internal/claim"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -40,6 +41,7 @@ func (s *Service) lookUpClaims(tx *transaction, g *state.Group, unknown *unknown
 	for _, ref := range unknown.refs {
 		if c, is := claim.Parse(ref); is {
 			claims = append(claims, c)
+			tx.heldClaims[ref], _ = secretOf(g, ref)
 		}
 	}
 	found, refused := s.cfg.ACME.Lookup(g, claims, func(e *state.Entry) bool { return tx.editsAll || otherOwner(tx.owner, e) == "" })
@@ -55,14 +57,31 @@ func (s *Service) lookUpClaims(tx *transaction, g *state.Group, unknown *unknown
 	return problems
 }
 
-// dropKnownClaims keeps a user's transaction from replacing a certificate that the group got after the lookup.
-func (tx *transaction) dropKnownClaims(g *state.Group) {
-	if tx.forward != nil {
-		maps.DeleteFunc(tx.secrets, func(ref, _ string) bool {
-			_, known := g.View().Secret(ref)
-			return known && strings.HasPrefix(ref, claim.Prefix)
-		})
+// dropStaleClaims makes a transaction look up a claim again if the group's secret has changed since. It could otherwise replace
+// a certificate that has just arrived.
+func (tx *transaction) dropStaleClaims(g *state.Group) {
+	for ref, then := range tx.heldClaims {
+		if now, _ := secretOf(g, ref); now != then {
+			delete(tx.secrets, ref)
+		}
 	}
+}
+
+// checkClaims returns [unknownSecrets] for the new claims that the transaction has not looked up, even if the group has secrets
+// for them, and refuses those beyond a limit.
+func (s *Service) checkClaims(e *evaluation) error {
+	unknown := &unknownSecrets{of: map[string]resource.Key{}}
+	for _, change := range e.outcome.Changes {
+		for _, c := range newClaims(change) {
+			if _, found := e.tx.secrets[c.Ref()]; !found && unknown.of[c.Ref()] == (resource.Key{}) {
+				unknown.refs, unknown.of[c.Ref()] = append(unknown.refs, c.Ref()), change.Key
+			}
+		}
+	}
+	if len(unknown.refs) > 0 {
+		return unknown
+	}
+	return e.refuse(s.checkNameLimits(e))
 }
 
 // lacksClaims reports whether a view has no secret for a claim of one of the objects.
@@ -72,12 +91,17 @@ func lacksClaims(v state.View, objects []*musterv1.Resource) bool {
 	})
 }
 
-// newClaims returns the claims of a changed ssl that the group did not make before.
-func (e *evaluation) newClaims(c state.Change) []claim.Claim {
-	if c.After == nil {
-		return nil
+// newClaims returns the claims that a changed ssl did not make before, or made only while it was disabled.
+func newClaims(c state.Change) []claim.Claim {
+	var before, after *musterv1.Ssl
+	if c.After != nil {
+		after = c.After.Resource.GetSsl()
 	}
-	return slices.DeleteFunc(claim.Of(c.After.Resource.GetSsl()), func(c claim.Claim) bool { return c.Secret(e.before.View().Secret).Source != "" })
+	if c.Before != nil && (certificate.Served(c.Before.Resource.GetSsl()) || !certificate.Served(after)) {
+		before = c.Before.Resource.GetSsl()
+	}
+	had := claim.Of(before)
+	return slices.DeleteFunc(claim.Of(after), func(one claim.Claim) bool { return slices.Contains(had, one) })
 }
 
 // checkNameLimits refuses new claims beyond an issuer's max_names. A rollback must always be possible; the leader then orders
@@ -85,7 +109,7 @@ func (e *evaluation) newClaims(c state.Change) []claim.Claim {
 func (s *Service) checkNameLimits(e *evaluation) (problems resource.Problems) {
 	added, in := []claim.Claim{}, map[claim.Claim]resource.Key{}
 	for _, change := range e.outcome.Changes {
-		for _, c := range e.newClaims(change) {
+		for _, c := range newClaims(change) {
 			added, in[c] = append(added, c), change.Key
 		}
 	}
@@ -103,7 +127,7 @@ func (e *evaluation) claimWarnings() []*musterv1.Warning {
 	var problems resource.Problems
 	for _, change := range e.outcome.Changes {
 		names := map[claim.Source][]string{}
-		for _, c := range e.newClaims(change) {
+		for _, c := range newClaims(change) {
 			source := c.Secret(e.outcome.Group.View().Secret).Source
 			names[source] = append(names[source], c.Name)
 		}

@@ -16,12 +16,13 @@ import (
 	"github.com/musterhq/muster/server/internal/acme"
 )
 
-// withIssuers returns [history] with the issuer ca for all groups, and the issuer hidden for none.
+// withIssuers returns [history] with the issuers ca and dns for all groups, and the issuer hidden for none.
 func withIssuers(t *testing.T, texts ...string) *harness {
 	t.Helper()
 	h := history(t, texts...)
 	issuers := acme.Issuers{
 		"ca":     {Names: []string{"example.com", "*.TEST"}, MaxNames: 3, Serves: func(string) bool { return true }},
+		"dns":    {Names: []string{"*.test"}, DNSCommand: "update", Serves: func(string) bool { return true }},
 		"hidden": {Names: []string{"*"}, Serves: func(string) bool { return false }},
 	}
 	h.svc.cfg.Secrets = secretsIn{}
@@ -89,13 +90,51 @@ func TestCommit_AClaimInheritsWhatWasServed(t *testing.T) {
 	}
 }
 
+func TestCommit_AnEarlierClaimDoesNotSpoilASwitch(t *testing.T) {
+	pairs := map[string]testcert.Pair{"own": testcert.New(t, time.Hour, "", "a.test")}
+	for text, want := range map[string]string{
+		"ssls: [{id: files, acme: ca, snis: [a.test]}]":            "ssl/early=own ssl/files=own",
+		"-ssl/files ssls: [{id: early, acme: ca, snis: [a.test]}]": "ssl/early=own",
+	} {
+		h := withIssuers(t)
+		h.commit(changesOf(t, "ssls: [{id: early, acme: ca, snis: [a.test], status: 0}]")...)
+		h.commit(changesOf(t, "ssls: [{id: files, snis: [a.test], "+pairs["own"].Fields("")+"}]")...)
+		if h.commit(changesOf(t, text)...); h.presents(pairs) != want {
+			t.Errorf("%s: %s", text, h.presents(pairs))
+		}
+	}
+}
+
+func TestCommit_AWildcardInheritsACertificateOfSingleNames(t *testing.T) {
+	pairs := map[string]testcert.Pair{"own": testcert.New(t, time.Hour, "", "a.w.test")}
+	h := withIssuers(t, "ssls: [{id: s, snis: ['*.w.test'], "+pairs["own"].Fields("")+"}]")
+	if h.commit(changesOf(t, "ssls: [{id: s, acme: dns, snis: ['*.w.test']}]")...); h.presents(pairs) != "ssl/s=own" {
+		t.Error("a.w.test has lost its certificate")
+	}
+}
+
+func TestCommit_KeepsACertificateThatArrivesAfterTheLookup(t *testing.T) {
+	pairs := map[string]testcert.Pair{"new": testcert.New(t, time.Hour, "", "a.test")}
+	h := withIssuers(t)
+	h.commit(changesOf(t, "ssls: [{id: first, acme: ca, snis: [a.test], status: 0}]")...)
+	h.store.before = func(f *fakeStore) {
+		secret := claim.Secret{Source: claim.Issued, Cert: pairs["new"].Cert, Key: pairs["new"].Key}
+		f.commit(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
+			Group: "g", Secrets: map[string]string{claim.Prefix + "ca/a.test": secret.Encode()},
+		}}})
+	}
+	if h.commit(changesOf(t, "ssls: [{id: second, acme: ca, snis: [a.test]}]")...); h.presents(pairs) != "ssl/first=new ssl/second=new" {
+		t.Errorf("got %q", h.presents(pairs))
+	}
+}
+
 func TestRollback_KeepsTheIssuerInPlaceOfAnExpiredCertificate(t *testing.T) {
 	pairs := map[string]testcert.Pair{"old": testcert.New(t, -time.Hour, "", "a.test"), "new": testcert.New(t, time.Hour, "", "a.test")}
-	h := withIssuers(t, "ssls: [{id: s, snis: [a.test], desc: first, "+pairs["old"].Fields("")+"}]")
+	h := withIssuers(t, "ssls: [{id: s, snis: [a.test, retired.example, '*'], desc: first, "+pairs["old"].Fields("")+"}]")
 	h.commit(changesOf(t, "ssls: [{id: s, acme: ca, snis: [a.test]}]")...)
 	h.issue("a.test", pairs["new"])
 	warnings, err := h.rollBack()
-	if err != nil || h.presents(pairs) != "ssl/s=new" || !strings.Contains(warnings, "gets its certificates from the issuer ca") {
+	if err != nil || h.presents(pairs) != "ssl/s=new" || !strings.Contains(warnings, "from the issuer ca, and only for the names that have one today") {
 		t.Errorf("%s, %q, %v", h.presents(pairs), warnings, err)
 	}
 	for e := range h.current().View().Entries() {

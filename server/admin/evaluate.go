@@ -71,7 +71,7 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if err := e.refuse(checkGroupLevel(g.View().Level(), e.outcome.Group.View().Level(), e.outcome)); err != nil {
 		return nil, err
 	}
-	if err := e.refuse(s.checkNameLimits(e)); err != nil {
+	if err := s.checkClaims(e); err != nil {
 		return nil, err
 	}
 	if aborts(e.commit) {
@@ -136,7 +136,7 @@ func asWarnings(problems resource.Problems, changes []*musterv1.Change) (warning
 
 // buildCommand sets the draft and the command, which every server must be able to read.
 func (s *Service) buildCommand(ctx context.Context, e *evaluation, keyShards bool) (err error) {
-	e.tx.dropKnownClaims(e.before)
+	e.tx.dropStaleClaims(e.before)
 	if e.draft, err = e.tx.command(e.before); err != nil {
 		return err
 	}

@@ -119,6 +119,9 @@ func (s *Service) lookUp(ctx context.Context, tx *transaction, g *state.Group, u
 	if tx.secrets == nil {
 		tx.secrets = map[string]string{}
 	}
+	if tx.heldClaims == nil {
+		tx.heldClaims = map[string]string{}
+	}
 	timeout := refreshTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline)*3/4) // leaves time to commit, or to return the reasons

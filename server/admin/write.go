@@ -34,6 +34,8 @@ type transaction struct {
 	command func(g *state.Group) (draft, error)
 	// secrets holds the secrets that the transaction needs and the group may not have, by reference.
 	secrets map[string]string
+	// heldClaims has what the group had for each claim when the transaction looked it up, by reference.
+	heldClaims map[string]string
 	// documents holds the discovery documents that it has tried to read, by URL, with nil or the error.
 	documents map[string]error
 	// seen is the revision of the group that this server had when the call began, and during its rollout, or 0.

@@ -118,20 +118,20 @@ func TestChallenges_PassEveryGuard(t *testing.T) {
 		t.Errorf("a route for the owner's challenge: %v", err)
 	}
 
-	ask := func(method, address, host, path string) (*http.Response, string, error) {
+	ask := func(method, address, host, path string) (http.Response, string, error) {
 		req, err := http.NewRequestWithContext(t.Context(), method, "http://"+address+path, nil)
 		if err != nil {
-			return nil, "", err
+			return http.Response{}, "", err
 		}
 		req.Host, req.Close = host, true
 		req.Header.Set("Accept-Encoding", "gzip")
 		resp, err := http.DefaultTransport.RoundTrip(req)
 		if err != nil {
-			return nil, "", err
+			return http.Response{}, "", err
 		}
 		defer resp.Body.Close()
 		body, err := io.ReadAll(resp.Body)
-		return resp, string(body), err
+		return *resp, string(body), err
 	}
 	response := regexp.MustCompile(`^` + token + `\.([\w-]{43})$`)
 	thumbprint := func(address, host string) (string, error) {

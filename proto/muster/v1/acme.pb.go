@@ -27,7 +27,8 @@ type AcmeState int32
 
 const (
 	AcmeState_ACME_STATE_UNSPECIFIED AcmeState = 0
-	// The group has no certificate from the issuer yet, and no attempt has failed.
+	// The group waits for its first certificate from the issuer, or for one that a user or the CA has asked for early. No
+	// attempt has failed.
 	AcmeState_ACME_STATE_PENDING AcmeState = 1
 	// The group has a valid certificate from the issuer, and its renewal is not behind.
 	AcmeState_ACME_STATE_ISSUED AcmeState = 2

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/musterhq/muster/internal/certificate"
@@ -22,11 +21,19 @@ type groupClaim struct {
 	enabled, stable bool
 }
 
+// sidesOf returns the stable side of a group, and during a rollout then the candidate.
+func sidesOf(g *state.Group) []state.View {
+	if g.Rollout() == nil {
+		return []state.View{g.View()}
+	}
+	return []state.View{g.Stable().View(), g.View()}
+}
+
 // claimsOf returns the claims of a group, ordered by issuer and name. Those of a template count as disabled, because it serves nothing.
 func claimsOf(g *state.Group) []*groupClaim {
 	found := map[claim.Claim]*groupClaim{}
-	for i, side := range []state.View{g.Stable().View(), g.View()} {
-		if i > 0 && g.Rollout() == nil || !side.HasClaims() {
+	for i, side := range sidesOf(g) {
+		if !side.HasClaims() {
 			continue
 		}
 		for e := range side.All(musterv1.Kind_KIND_SSL) {
@@ -82,8 +89,8 @@ func (m *Manager) CheckLimits(g *state.Group, added []claim.Claim) (claim.Claim,
 	return claim.Claim{}, nil
 }
 
-// Lookup returns the secrets for new claims of a group, by reference, and why the group may not make the others. A name without
-// a certificate inherits one from an ssl that mayInherit accepts. Lookup stores nothing.
+// Lookup returns the secrets for claims that an ssl begins to make, by reference, and why the group may not make the others. A name
+// without a certificate inherits one from an ssl that mayInherit accepts. Lookup stores nothing.
 func (m *Manager) Lookup(g *state.Group, claims []claim.Claim, mayInherit func(*state.Entry) bool) (map[string]string, map[claim.Claim]*Refusal) {
 	found, refused := map[string]string{}, map[claim.Claim]*Refusal{}
 	if len(claims) == 0 {
@@ -91,8 +98,14 @@ func (m *Manager) Lookup(g *state.Group, claims []claim.Claim, mayInherit func(*
 	}
 	v, served := m.newView(m.readIssuers()), &servedCertificates{group: g, accepts: mayInherit}
 	for _, c := range claims {
-		if _, refused[c] = v.issuers.permit(g.ID(), c); refused[c] == nil {
-			found[c.Ref()] = v.secretFor(c, c.Secret(g.Stable().View().Secret), served).Encode()
+		// Another ssl may have the claim already, with a worse certificate than the name has now.
+		held := cmp.Or(c.Secret(g.View().Secret), c.Secret(g.Stable().View().Secret))
+		if _, refusal := v.issuers.permit(g.ID(), c); refusal == nil {
+			found[c.Ref()] = v.secretFor(c, served.improve(c.Name, held, v.now)).Encode()
+		} else if held.Source != "" {
+			found[c.Ref()] = served.improve(c.Name, held, v.now).Encode()
+		} else {
+			refused[c] = refusal
 		}
 	}
 	return found, refused
@@ -121,62 +134,20 @@ func (v view) thumbprint(issuer string) string {
 	return v.thumbprints[issuer]
 }
 
-// secretFor returns what a group should have for a permitted claim. Without a valid certificate it keeps the one that it holds.
-func (v view) secretFor(c claim.Claim, held claim.Secret, served *servedCertificates) claim.Secret {
-	if r := v.record(c); isValid(r, v.now) {
+// secretFor returns what a group should have for a permitted claim, in place of what it holds. The record's certificate replaces an
+// inherited one unless it is due for renewal and ends first, as that of a name which was dropped long ago may be.
+func (v view) secretFor(c claim.Claim, held claim.Secret) claim.Secret {
+	r := v.record(c)
+	worse := held.Source == claim.Inherited && isDue(r, v.now) && outlasts(held, timeOf(r.GetNotAfter()))
+	if isValid(r, v.now) && r.GetDirectory() == v.issuers[c.Issuer].URL && !worse {
 		held = claim.Secret{Source: claim.Issued, Cert: r.GetChain(), Key: r.GetKey()}
-	} else if held.Source == "" {
-		held = served.provisional(c.Name, v.now)
 	}
 	held.Thumbprint = v.thumbprint(c.Issuer)
 	return held
 }
 
-// servedCertificates finds what a group serves for a name. It reads the group's ssls on first use.
-type servedCertificates struct {
-	group   *state.Group
-	accepts func(*state.Entry) bool
-
-	bySNI  map[string][]*musterv1.Ssl
-	chains map[*musterv1.Ssl]certificate.Chains
-}
-
-func (s *servedCertificates) index() {
-	s.bySNI, s.chains = map[string][]*musterv1.Ssl{}, map[*musterv1.Ssl]certificate.Chains{}
-	for e := range s.group.View().All(musterv1.Kind_KIND_SSL) {
-		ssl := e.Served().GetSsl()
-		if !certificate.Served(ssl) || !s.accepts(e) {
-			continue
-		}
-		snis := ssl.GetSnis()
-		if len(snis) == 0 { // a listener's default
-			snis = []string{"*"}
-		}
-		for _, sni := range snis {
-			s.bySNI[strings.ToLower(sni)] = append(s.bySNI[strings.ToLower(sni)], ssl)
-		}
-	}
-}
-
-// provisional returns the valid certificate of the most specific ssl that has one for the name, or else a self-signed one.
-func (s *servedCertificates) provisional(name string, now time.Time) claim.Secret {
-	if s.bySNI == nil {
-		s.index()
-	}
-	ssls := slices.Clone(s.bySNI[name])
-	for _, parent, found := strings.Cut(name, "."); found; _, parent, found = strings.Cut(parent, ".") {
-		ssls = append(ssls, s.bySNI["*."+parent]...)
-	}
-	for _, ssl := range append(ssls, s.bySNI["*"]...) {
-		slot := certificate.Of(ssl)
-		if _, parsed := s.chains[ssl]; !parsed {
-			s.chains[ssl] = slot.Chains()
-		}
-		for i, chain := range s.chains[ssl] {
-			if leaf := chain[0]; now.Before(leaf.NotAfter) && !certificate.IsPlaceholder(leaf) && leaf.VerifyHostname(name) == nil && i < len(slot.Keys()) {
-				return claim.Secret{Source: claim.Inherited, Cert: slot.Certs()[i], Key: slot.Keys()[i]}
-			}
-		}
-	}
-	return selfSigned(name, now)
+// outlasts reports whether a secret has a certificate from a CA that is still valid at a time.
+func outlasts(s claim.Secret, t time.Time) bool {
+	leaf := leafOf(s.Cert)
+	return s.Source != claim.SelfSigned && leaf != nil && leaf.NotAfter.After(t)
 }

@@ -91,6 +91,9 @@ func (c *caClient) explain(err error) error {
 			e.reason += "; " + sub.Detail
 		}
 	}
+	if status := c.transport.status; e.unreachable && status != 0 { // all groups may see it, and the body could name another's claim
+		e.reason = fmt.Sprintf("it responded with %d", status)
+	}
 	if e.unreachable {
 		e.reason = "the CA is unavailable: " + e.reason
 	}

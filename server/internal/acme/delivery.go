@@ -84,14 +84,13 @@ func (v view) delivery(g *groupState) map[string]string {
 		pause = max(pause, 15*time.Second)
 	}
 	rested := v.now.Sub(g.deliveredAt).Abs() >= pause
-	served := &servedCertificates{group: g.Group, accepts: func(e *state.Entry) bool { return e.Owner() == "" }}
 	changed, due := map[claim.Claim]claim.Secret{}, false
 	for _, c := range g.claims {
 		if i, _ := v.issuers.permit(g.ID(), c.Claim); i == nil {
 			continue // it keeps its certificate, and gets no further key
 		}
-		switch want := v.secretFor(c.Claim, c.secret, served); {
-		case want == c.secret:
+		switch want := v.secretFor(c.Claim, c.secret); {
+		case want == c.secret, want.Source == "":
 		case want.Thumbprint != c.secret.Thumbprint: // orders wait for it
 			changed[c.Claim], due = want, due || rested || !g.deliveryFailed
 		default:
@@ -112,8 +111,7 @@ func (v view) delivery(g *groupState) map[string]string {
 // canWait reports whether a group holds a certificate from the issuer that outlasts the delay of a routine delivery. After a restore,
 // it may hold an older one than the predecessor of the record's.
 func (v view) canWait(c *groupClaim) bool {
-	leaf := leafOf(c.secret.Cert)
-	return c.secret.Source == claim.Issued && leaf != nil && leaf.NotAfter.Sub(v.now) > lifetimeOf(v.record(c.Claim))/20
+	return c.secret.Source == claim.Issued && outlasts(c.secret, v.now.Add(lifetimeOf(v.record(c.Claim))/20))
 }
 
 func (l *leader) deliver(ctx context.Context, v view) {

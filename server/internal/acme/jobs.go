@@ -27,6 +27,7 @@ const (
 	registration jobKind = iota
 	renewal
 	firstOrder
+	retry // after the others, so that names which always fail cannot take every slot
 	windowCheck
 )
 
@@ -91,8 +92,11 @@ func (l *leader) dueJobs(v view) (jobs []job) {
 			if j.kind = windowCheck; isAhead(l.windowChecks[c], v.now) {
 				continue
 			}
-		case isPaused(j.record, v.now) && !isInterrupted(j.record):
+		case isInterrupted(j.record):
+		case isPaused(j.record, v.now):
 			continue
+		case j.record.GetNextAttemptAt() != nil:
+			j.kind = retry
 		case j.record.GetChain() == "":
 			j.kind = firstOrder
 		}

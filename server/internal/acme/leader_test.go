@@ -12,6 +12,7 @@ import (
 
 	"github.com/musterhq/muster/internal/claim"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/testcert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -124,8 +125,9 @@ func TestLeader_AnInterruptedOrderGivesOneCertificate(t *testing.T) {
 				s := newSimulation(t, "g")
 				ctx, stop := context.WithCancel(t.Context())
 				defer stop()
+				down := false
 				s.fault = func(c, _ string) error {
-					if c == call {
+					if down = c == call || down && name == "the CA is down"; down {
 						return fail(s, stop)
 					}
 					return nil
@@ -139,7 +141,7 @@ func TestLeader_AnInterruptedOrderGivesOneCertificate(t *testing.T) {
 				}
 				if name == "the CA is down" {
 					s.wantStatus("g", "x.test FAILING: the CA is unavailable")
-					if n := s.manager.Status(s.group("g"))[0]; n.GetFailures() != 0 || n.GetNextAttemptAt().AsTime().Sub(s.now) > time.Minute {
+					if n := s.manager.Status(s.group("g"))[0]; int(n.GetFailures()) > len(s.orders) || n.GetNextAttemptAt().AsTime().Sub(s.now) > time.Minute {
 						t.Errorf("an outage counts: %v", n)
 					}
 				}
@@ -229,6 +231,58 @@ func TestLeader_AWindowInThePast(t *testing.T) {
 	s.wantOrders(1 + 5 + 2) // then every four hours
 }
 
+func TestLeader_AWindowThatIsAlwaysNearCausesNoLoop(t *testing.T) {
+	s := newSimulation(t, "g")
+	s.suggest = func(*x509.Certificate) window {
+		return window{start: s.now.Add(time.Second), end: s.now.Add(5 * time.Second)}
+	}
+	s.claim("g", "x.test")
+	s.run(10*time.Minute, time.Second)
+	s.wantOrders(3)
+}
+
+func TestLeader_WindowsThatAlwaysMoveCauseNoLoop(t *testing.T) {
+	s := newSimulation(t, "g")
+	s.suggest = func(leaf *x509.Certificate) window {
+		if s.now.After(leaf.NotBefore) {
+			return window{start: leaf.NotBefore, end: s.now}
+		}
+		return window{askAt: s.now}
+	}
+	s.claim("g", "x.test")
+	s.run(9*time.Hour, time.Minute)
+	s.wantOrders(4)
+}
+
+func TestLeader_AnOutageOfSomeOrdersPausesNoOther(t *testing.T) {
+	s := newSimulation(t, "g")
+	s.fault = failOn("validate", "bad.test", errDown)
+	s.claim("g", "bad.test")
+	s.settle()
+	s.claim("g", "bad.test", "x.test")
+	s.settle()
+	s.wantStatus("g", "bad.test FAILING: the CA is unavailable, x.test ISSUED")
+}
+
+func TestLookup_KeepsABetterCertificateThanTheRecords(t *testing.T) {
+	own := testcert.New(t, 20*365*day, "", "x.test")
+	for name, spoil := range map[string]func(*simulation){
+		"of another CA":   func(s *simulation) { s.issuers["ca"].URL = "https://production.test/dir" },
+		"about to expire": func(s *simulation) { s.run(89*day, day) },
+	} {
+		s := newSimulation(t, "g")
+		s.claim("g", "x.test")
+		s.settle()
+		s.commit("g", "ssls: [{id: s, snis: [x.test], "+own.Fields("")+"}]")
+		spoil(s)
+		s.fault = failOn("validate", "", errCAA)
+		s.claim("g", "x.test")
+		if s.settle(); s.secret("g", "x.test").Cert != own.Cert {
+			t.Errorf("a certificate %s has replaced a valid one", name)
+		}
+	}
+}
+
 func TestLeader_AWrongClockHoldsNothingBack(t *testing.T) {
 	s := newSimulation(t, "g")
 	s.fault, s.now = failOn("validate", "", errCAA), s.now.AddDate(1, 0, 0)
@@ -245,6 +299,8 @@ func TestLeader_AnotherCAReplacesTheCertificates(t *testing.T) {
 	s.settle()
 	staging := s.secret("g", "x.test")
 	s.issuers["ca"].URL = "https://production.test/dir"
+	s.run(time.Second, time.Second)
+	s.wantStatus("g", "x.test PENDING")
 	s.settle()
 	if s.wantOrders(2); s.secret("g", "x.test").Cert == staging.Cert {
 		t.Error("the other CA's certificate is still served")
@@ -331,6 +387,7 @@ func TestRenew_OnceAnHour(t *testing.T) {
 	for i, wantErr := range []bool{false, true, false} {
 		before := s.secret("g", c.Name)
 		err := s.manager.Renew(t.Context(), "g", c)
+		s.wantStatus("g", map[bool]string{false: "x.test PENDING", true: "x.test ISSUED"}[wantErr])
 		if s.settle(); (err != nil) != wantErr || (s.secret("g", c.Name) == before) != wantErr {
 			t.Errorf("request %d: %v", i, err)
 		}
@@ -352,6 +409,19 @@ func TestReset_ReplacesTheAccountOnlyOnceItIsDeactivated(t *testing.T) {
 			t.Errorf("with %v: %v, thumbprint %s after %s", fault, err, after.Thumbprint, before.Thumbprint)
 		}
 	}
+}
+
+func TestReset_TriesFailingNamesAgain(t *testing.T) {
+	s := newSimulation(t, "g")
+	s.fault = failOn("order", "", &caError{reason: "unauthorized: the account is deactivated"})
+	s.claim("g", "x.test")
+	s.run(3*time.Hour, time.Minute)
+	s.fault = failOn("", "", nil)
+	if err := s.manager.Reset(t.Context(), "ca"); err != nil {
+		t.Fatal(err)
+	}
+	s.settle()
+	s.wantStatus("g", "x.test ISSUED")
 }
 
 func TestForget_LeavesNothingThatNeedsTheLevel(t *testing.T) {

@@ -125,9 +125,11 @@ func (v view) recordChanges(groups []*groupState, expiry time.Time) (changes []*
 	return changes
 }
 
-// startAt makes a record, which may be new, start afresh at a CA. A certificate stays in service until that CA has sent one.
+// startAt makes a record, which may be new, start afresh at a CA. Groups keep their certificates until that CA has sent one.
 func startAt(r *musterv1.AcmeRecord, directory string) {
-	if r.GetName() == "" && r.GetKey() == "" {
+	if r.GetName() != "" {
+		r.Chain, r.Key, r.NotBefore, r.NotAfter = "", "", nil, nil
+	} else if r.GetKey() == "" {
 		r.Key = newKey()
 	}
 	r.Directory, r.AccountUrl, r.RenewAt = directory, "", nil

@@ -42,7 +42,8 @@ func (m *Manager) Renew(ctx context.Context, group string, c claim.Claim) error 
 	return err
 }
 
-// Reset deactivates an issuer's account at the CA, and then gives it a new key. It can be repeated after any error.
+// Reset deactivates an issuer's account at the CA, gives it a new key, and has failing names tried again. It can
+// be repeated after any error.
 func (m *Manager) Reset(ctx context.Context, issuer string) error {
 	v := m.newView(m.readIssuers())
 	i, account := v.issuers[issuer], v.account(issuer)
@@ -67,6 +68,14 @@ func (m *Manager) Reset(ctx context.Context, issuer string) error {
 		}
 		return nil
 	})
+	for r := range v.ACMERecords() { // the old account may be why they failed
+		if err == nil && r.GetIssuer() == issuer && r.GetName() != "" && r.GetError() != "" && !r.GetRateLimited() {
+			_, err = m.update(ctx, claim.Claim{Issuer: issuer, Name: r.GetName()}, func(r *musterv1.AcmeRecord) error {
+				r.NextAttemptAt = timestamppb.New(v.now)
+				return nil
+			})
+		}
+	}
 	return err
 }
 

@@ -19,6 +19,8 @@ const (
 	week = 7 * day
 	// retryInterval is the pause after a CA was unreachable or refused the account.
 	retryInterval = time.Minute
+	// longPause is the time between two orders for a name with a valid certificate, if they keep failing or coming early.
+	longPause = 4 * time.Hour
 	// requestInterval is the least time between two renewals of a name that users ask for.
 	requestInterval = time.Hour
 	// maxPause bounds Retry-After. A time that is further away was stored by a server whose clock was wrong.
@@ -35,7 +37,7 @@ func backoff(r *musterv1.AcmeRecord, now time.Time) time.Duration {
 	case n <= len(first):
 		return first[n-1]
 	case isValid(r, now):
-		return 4 * time.Hour
+		return longPause
 	}
 	return day
 }
@@ -64,8 +66,8 @@ func isValid(r *musterv1.AcmeRecord, now time.Time) bool {
 // isDue reports whether a name needs a new certificate.
 func isDue(r *musterv1.AcmeRecord, now time.Time) bool { return !now.Before(timeOf(r.GetRenewAt())) }
 
-// isInterrupted reports whether an attempt has an order that it did not follow to its end, because the leader changed or the CA
-// was unreachable. Going on with the order is no new attempt.
+// isInterrupted reports whether an attempt has an order that it did not follow to its end, because the leader changed.
+// Going on with the order is no new attempt.
 func isInterrupted(r *musterv1.AcmeRecord) bool { return r.GetAttempting() && r.GetOrderUrl() != "" }
 
 func lifetimeOf(r *musterv1.AcmeRecord) time.Duration {

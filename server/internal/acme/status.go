@@ -60,10 +60,10 @@ func (r reporter) status(c *groupClaim) *musterv1.AcmeName {
 		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_EXPIRED, cmp.Or(failure, r.delay(c))
 	case failure != "":
 		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_FAILING, failure
-	case !issued:
-		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_PENDING, r.delay(c)
-	case overdue:
+	case issued && overdue:
 		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_FAILING, "the renewal is overdue: "+r.delay(c)
+	case !issued, record.GetRenewAt() == nil, c.secret.Cert != record.GetChain() && !record.GetRoutine(): // or it must be replaced now
+		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_PENDING, r.delay(c)
 	default:
 		n.State = musterv1.AcmeState_ACME_STATE_ISSUED
 	}

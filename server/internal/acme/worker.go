@@ -203,23 +203,22 @@ func begin(r *musterv1.AcmeRecord, keepOrder bool, now time.Time) {
 	r.NextAttemptAt = timestamppb.New(now.Add(backoff(r, now)))
 }
 
+// fail ends an attempt. An outage before the order counts against no name. Afterwards it does, because it may concern only this
+// order; if it does not, the next job finds that out.
 func (w *worker) fail(ctx context.Context, e *caError) error {
 	if ctx.Err() != nil {
 		return ctx.Err() // the next leader goes on
 	}
 	now := w.cfg.Now()
-	err := w.edit(ctx, func(r *musterv1.AcmeRecord) {
-		switch {
-		case !e.unreachable:
-			r.Attempting = false
-			e.storeIn(r, backoff(r, now), now)
-		case r.GetOrderUrl() == "": // the attempt does not count; with an order, it has not ended
+	if e.unreachable && w.record.GetOrderUrl() == "" {
+		return errors.Join(w.edit(ctx, func(r *musterv1.AcmeRecord) {
 			r.Attempting, r.Failures, r.NextAttemptAt = false, max(r.GetFailures(), 1)-1, timestamppb.New(now.Add(retryInterval))
-		}
-	})
-	if e.unreachable {
-		return errors.Join(err, w.pauseIssuer(ctx, e))
+		}), w.pauseIssuer(ctx, e))
 	}
+	err := w.edit(ctx, func(r *musterv1.AcmeRecord) {
+		r.Attempting = false
+		e.storeIn(r, backoff(r, now), now)
+	})
 	w.log.Warn("cannot obtain a certificate", "error", w.record.GetError(), "failures", w.record.GetFailures(), "next_attempt", timeOf(w.record.GetNextAttemptAt()))
 	return errors.Join(err, w.updateAccount(ctx, func(r *musterv1.AcmeRecord) {
 		if resumeIssuer(r); e.noAccount {
@@ -238,15 +237,17 @@ func resumeIssuer(account *musterv1.AcmeRecord) {
 func (w *worker) succeed(ctx context.Context, chain string, leaf *x509.Certificate) error {
 	suggested, now := w.ca.window(ctx, leaf), w.cfg.Now()
 	err := w.edit(ctx, func(r *musterv1.AcmeRecord) {
-		failures := r.GetFailures()
+		failures, early := r.GetFailures(), now.Before(timeOf(r.GetNotBefore()).Add(lifetimeOf(r)/20))
 		r.Routine = isRoutine(r, leaf, now)
 		r.Chain, r.Key, r.NotBefore, r.NotAfter = chain, r.GetOrderKey(), timestamppb.New(leaf.NotBefore), timestamppb.New(leaf.NotAfter)
 		r.RenewAt = timestamppb.New(renewalTime(leaf, suggested))
 		// Groups that dropped the name earlier did not cause this certificate.
 		r.Groups = slices.DeleteFunc(r.GetGroups(), func(id string) bool { return !slices.Contains(w.claimants, id) })
-		if endAttempts(r); isDue(r, now) {
+		if endAttempts(r); isDue(r, now.Add(lifetimeOf(r)/20)) {
 			r.Failures, r.RenewAt = failures, nil
 			(&caError{reason: "the CA's new certificate is already due for renewal"}).storeIn(r, backoff(r, now), now)
+		} else if early { // a CA may move each window into the past soon after it has named it
+			r.NextAttemptAt = timestamppb.New(now.Add(min(longPause, lifetimeOf(r)/20)))
 		}
 	})
 	if err != nil {

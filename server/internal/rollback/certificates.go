@@ -1,6 +1,7 @@
 package rollback
 
 import (
+	"crypto/x509"
 	"fmt"
 	"iter"
 	"maps"
@@ -91,10 +92,11 @@ func (k *keeper) keep(today, earlier holder) {
 	if expired == nil || k.chains[earlier.slotKey] != nil {
 		return
 	}
-	if today.slot.Issuer() != "" && (earlier.slot.Issuer() != "" || !certificate.Served(earlier.entry.Resource.GetSsl())) {
-		return // a claim gets the newest certificate anyway, and no client certificate comes from an issuer
-	}
 	if name := today.entry.Owner(); name != "" && name != earlier.entry.Owner() { // others could read the key in its new place
+		return
+	}
+	if today.slot.Issuer() != "" {
+		k.keepIssuer(today, earlier, expired)
 		return
 	}
 	earlier.slot.In(k.override(earlier.entry)).Set(today.slot)
@@ -103,8 +105,27 @@ func (k *keeper) keep(today, earlier holder) {
 	if today.object != earlier.object {
 		message = "gets the current certificate and key of " + today.object.String()
 	}
-	if issuer := today.slot.Issuer(); issuer != "" {
-		message = "gets its certificates from the issuer " + issuer
+	k.problems = append(k.problems, resource.Problem{
+		Object: earlier.object, Path: earlier.path, Warning: true, Message: message + ", because the earlier certificate " + certificate.ExpiredAt(expired),
+	})
+}
+
+// keepIssuer is keep for a certificate from an ACME issuer, whose key must not be written into an object. The ssl loses the names
+// that have no certificate today, because the issuer may not allow them. With a client CA it keeps them, so that they stay guarded.
+func (k *keeper) keepIssuer(today, earlier holder, expired *x509.Certificate) {
+	ssl := earlier.entry.Resource.GetSsl()
+	names := slices.DeleteFunc(slices.Clone(ssl.GetSnis()), func(name string) bool {
+		return ssl.GetClient() == nil && (name == "*" || !today.chains.Covers(name))
+	})
+	if ssl.GetAcme() != "" || !certificate.Served(ssl) || len(names) == 0 { // a claim gets the newest certificate anyway
+		return
+	}
+	kept := k.override(earlier.entry).GetSsl()
+	certificate.Of(kept).Set(today.slot)
+	kept.Snis, k.chains[earlier.slotKey] = names, today.chains
+	message := "gets its certificates from the issuer " + today.slot.Issuer()
+	if len(names) < len(ssl.GetSnis()) {
+		message += ", and only for the names that have one today"
 	}
 	k.problems = append(k.problems, resource.Problem{
 		Object: earlier.object, Path: earlier.path, Warning: true, Message: message + ", because the earlier certificate " + certificate.ExpiredAt(expired),
