@@ -108,6 +108,9 @@ func examples() map[string]*musterv1.Command {
 		"revoke_certificates": {Author: "alice", Time: at, Command: &musterv1.Command_RevokeCertificates{RevokeCertificates: &musterv1.Revocation{
 			Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, Group: "g", Id: "gw-1",
 		}}},
+		"change_acme": {Author: "muster", Time: at, Command: &musterv1.Command_ChangeAcme{ChangeAcme: &musterv1.ChangeAcmeCommand{Changes: []*musterv1.AcmeRecordChange{
+			{ExpectedVersion: 1, Record: &musterv1.AcmeRecord{Issuer: "le", Name: "example.com", Version: 2, Groups: []string{"g"}, Failures: 1, NextAttemptAt: at}},
+		}}}},
 		"readmit": {Author: "alice", Time: at, Command: &musterv1.Command_Readmit{Readmit: &musterv1.Readmission{
 			Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, Group: "g", Id: "gw-1", Until: at,
 		}}},
@@ -196,7 +199,7 @@ func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 		"start_rollout": 34, "abort_rollout": 34, "create_group_with_plan": 34, "set_default_plan": 34,
 		"create_group_level5": 35, "set_level5": 35,
 		"create_group_with_webhook": 35, "remove_webhook": 35, "move_notification_cursor": 35,
-		"create_group_level6": 36, "set_level6": 36, "create_template": 36, "create_from_template": 36,
+		"create_group_level6": 36, "set_level6": 36, "create_template": 36, "create_from_template": 36, "change_acme": 36,
 	} {
 		entry, err := encodeCommand(all[name])
 		if err != nil {
@@ -249,8 +252,9 @@ func TestDecodeCommand_GoldenEntryForEachType(t *testing.T) {
 	oneof := (&musterv1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("command")
 	for _, cmd := range examples() {
 		seen[commandType(cmd)] = true
-		if commandType(cmd) == level.Fourth.Release().Entry { // the commands that level 4 added share this type
-			seen[uint16(cmd.ProtoReflect().WhichOneof(oneof).Number())] = true
+		// From level 4 on, the new commands of a level share its type.
+		if field := cmd.ProtoReflect().WhichOneof(oneof); field != nil && commandType(cmd) >= level.Fourth.Release().Entry {
+			seen[uint16(field.Number())] = true
 		}
 	}
 	fields := oneof.Fields()
