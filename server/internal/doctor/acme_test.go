@@ -107,7 +107,7 @@ func TestDiagnose_NamesOfflineSitesThatLackARenewal(t *testing.T) {
 		{"it was stopped", renewedGroup(t, 10, -70*day, -10*day), -20 * day, stopped, ""},
 		{"one renewal", renewedGroup(t, 10, -70*day, -10*day), -20 * day, lost, "WARNING acme: 1 SITE" + lacks + "expires at 2030-01-21T00:00:00Z, in 20 days"},
 		{"two renewals", renewedGroup(t, 10, -130*day, -70*day, -10*day), -80 * day, lost, "FAILURE acme: 1 SITE" + lacks + "expired 40 days ago"},
-		{"the history has lost it", renewedGroup(t, 1, -130*day, -70*day, -10*day), -80 * day, lost, "WARNING acme: 1 SITE" + lacks + "may expire from 2029-11-10T19:12:00Z"},
+		{"the history has lost it", renewedGroup(t, 1, -130*day, -70*day, -10*day), -80 * day, lost, "WARNING acme: 1 SITE" + lacks + "may expire from 2029-11-10T19:12:00Z, or earlier if its renewal was overdue"},
 	} {
 		f := withName(musterv1.AcmeState_ACME_STATE_ISSUED, "", in(80*day), 0)
 		offline(f, c.reason)

@@ -57,7 +57,7 @@ func (f *Facts) checkMissedRenewals(out *findings) {
 			p := problem{warning, g.ID(), "offline without a renewed certificate; the old one ", remedy{action: "Reconnect them: clients refuse an expired certificate."}}
 			switch {
 			case !exact:
-				p.message += "may expire from " + end.UTC().Format(time.RFC3339)
+				p.message += "may expire from " + end.UTC().Format(time.RFC3339) + ", or earlier if its renewal was overdue"
 			case end.After(f.Now):
 				p.message += "expires at " + end.UTC().Format(time.RFC3339) + ", in " + span(end.Sub(f.Now))
 			default:
