@@ -30,6 +30,7 @@ var kindNames = [...]struct{ singular, plural string }{
 	musterv1.Kind_KIND_PLUGIN_CONFIG:   {"plugin_config", "plugin_configs"},
 	musterv1.Kind_KIND_CONSUMER_GROUP:  {"consumer_group", "consumer_groups"},
 	musterv1.Kind_KIND_LISTENER:        {"listener", "listeners"},
+	musterv1.Kind_KIND_CUSTOM_PLUGIN:   {"custom_plugin", "custom_plugins"},
 }
 
 // Kinds returns every kind, in the order in which their objects depend on each
@@ -39,6 +40,7 @@ func Kinds() []musterv1.Kind {
 		musterv1.Kind_KIND_SSL,
 		musterv1.Kind_KIND_LISTENER,
 		musterv1.Kind_KIND_UPSTREAM,
+		musterv1.Kind_KIND_CUSTOM_PLUGIN,
 		musterv1.Kind_KIND_PLUGIN_CONFIG,
 		musterv1.Kind_KIND_CONSUMER_GROUP,
 		musterv1.Kind_KIND_SERVICE,
@@ -80,6 +82,9 @@ func CredentialKey(username, id string) Key {
 	return Key{Kind: musterv1.Kind_KIND_CREDENTIAL, ID: username + "/" + id}
 }
 
+// CustomPluginKey names a custom plugin.
+func CustomPluginKey(name string) Key { return Key{musterv1.Kind_KIND_CUSTOM_PLUGIN, name} }
+
 // SettingsKey names the settings of a group.
 func SettingsKey() Key { return Key{musterv1.Kind_KIND_SETTINGS, "group"} }
 
@@ -115,6 +120,8 @@ func KeyOf(r *musterv1.Resource) Key {
 		return Key{musterv1.Kind_KIND_CONSUMER_GROUP, r.GetConsumerGroup().GetId()}
 	case *musterv1.Resource_PluginConfig:
 		return Key{musterv1.Kind_KIND_PLUGIN_CONFIG, r.GetPluginConfig().GetId()}
+	case *musterv1.Resource_CustomPlugin:
+		return CustomPluginKey(r.GetCustomPlugin().GetId())
 	}
 	return Key{}
 }

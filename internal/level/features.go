@@ -352,6 +352,8 @@ const (
 	TrafficResponders = level6 | Feature(Additive) | iota
 	// ACME: An `ssl` with `acme` gets [automatic certificates](../traffic/https.md).
 	ACME
+	// LuaCode: Routes, services and global rules can run [Lua code](../traffic/lua.md).
+	LuaCode
 	// ThinnedSecrets: The [history](limits.md#history) drops revisions that changed only secrets before any others.
 	ThinnedSecrets
 	// TrafficWatches: `muster top` and the console show the group's [live traffic](../traffic/observability.md#live-traffic). Gateways below the

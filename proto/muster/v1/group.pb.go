@@ -547,8 +547,12 @@ type Quota struct {
 	//
 	// Example: true
 	DenyXdsResources *bool `protobuf:"varint,5,opt,name=deny_xds_resources,json=denyXdsResources,proto3,oneof" json:"deny_xds_resources,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Rejects transactions that add or change Lua code. Needs servers of feature level 6.
+	//
+	// Example: true
+	DenyCode      *bool `protobuf:"varint,6,opt,name=deny_code,json=denyCode,proto3,oneof" json:"deny_code,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Quota) Reset() {
@@ -612,6 +616,13 @@ func (x *Quota) GetCompiledBytes() uint64 {
 func (x *Quota) GetDenyXdsResources() bool {
 	if x != nil && x.DenyXdsResources != nil {
 		return *x.DenyXdsResources
+	}
+	return false
+}
+
+func (x *Quota) GetDenyCode() bool {
+	if x != nil && x.DenyCode != nil {
+		return *x.DenyCode
 	}
 	return false
 }
@@ -1076,19 +1087,22 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"last_event\x18\x02 \x01(\tR\tlastEvent\x12\x1a\n" +
 	"\brefusals\x18\x03 \x03(\x06R\brefusals\x12#\n" +
-	"\rfailing_names\x18\x04 \x03(\x06R\ffailingNames\"\xaa\x02\n" +
+	"\rfailing_names\x18\x04 \x03(\x06R\ffailingNames\"\xda\x02\n" +
 	"\x05Quota\x12\x1d\n" +
 	"\aobjects\x18\x01 \x01(\x04H\x00R\aobjects\x88\x01\x01\x12\x19\n" +
 	"\x05bytes\x18\x02 \x01(\x04H\x01R\x05bytes\x88\x01\x01\x121\n" +
 	"\x12changes_per_minute\x18\x03 \x01(\rH\x02R\x10changesPerMinute\x88\x01\x01\x12*\n" +
 	"\x0ecompiled_bytes\x18\x04 \x01(\x04H\x03R\rcompiledBytes\x88\x01\x01\x121\n" +
-	"\x12deny_xds_resources\x18\x05 \x01(\bH\x04R\x10denyXdsResources\x88\x01\x01B\n" +
+	"\x12deny_xds_resources\x18\x05 \x01(\bH\x04R\x10denyXdsResources\x88\x01\x01\x12 \n" +
+	"\tdeny_code\x18\x06 \x01(\bH\x05R\bdenyCode\x88\x01\x01B\n" +
 	"\n" +
 	"\b_objectsB\b\n" +
 	"\x06_bytesB\x15\n" +
 	"\x13_changes_per_minuteB\x11\n" +
 	"\x0f_compiled_bytesB\x15\n" +
-	"\x13_deny_xds_resources\"\x8f\x01\n" +
+	"\x13_deny_xds_resourcesB\f\n" +
+	"\n" +
+	"_deny_code\"\x8f\x01\n" +
 	"\x06Change\x12'\n" +
 	"\x03put\x18\x01 \x01(\v2\x13.muster.v1.ResourceH\x00R\x03put\x120\n" +
 	"\x06delete\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyH\x00R\x06delete\x12\x17\n" +

@@ -47,6 +47,7 @@ const (
 	Kind_KIND_PLUGIN_CONFIG  Kind = 12
 	Kind_KIND_CONSUMER_GROUP Kind = 13
 	Kind_KIND_LISTENER       Kind = 14
+	Kind_KIND_CUSTOM_PLUGIN  Kind = 15
 )
 
 // Enum value maps for Kind.
@@ -67,6 +68,7 @@ var (
 		12: "KIND_PLUGIN_CONFIG",
 		13: "KIND_CONSUMER_GROUP",
 		14: "KIND_LISTENER",
+		15: "KIND_CUSTOM_PLUGIN",
 	}
 	Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":     0,
@@ -84,6 +86,7 @@ var (
 		"KIND_PLUGIN_CONFIG":   12,
 		"KIND_CONSUMER_GROUP":  13,
 		"KIND_LISTENER":        14,
+		"KIND_CUSTOM_PLUGIN":   15,
 	}
 )
 
@@ -196,6 +199,7 @@ type Resource struct {
 	//	*Resource_PluginConfig
 	//	*Resource_ConsumerGroup
 	//	*Resource_Listener
+	//	*Resource_CustomPlugin
 	Kind          isResource_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -364,6 +368,15 @@ func (x *Resource) GetListener() *Listener {
 	return nil
 }
 
+func (x *Resource) GetCustomPlugin() *CustomPlugin {
+	if x != nil {
+		if x, ok := x.Kind.(*Resource_CustomPlugin); ok {
+			return x.CustomPlugin
+		}
+	}
+	return nil
+}
+
 type isResource_Kind interface {
 	isResource_Kind()
 }
@@ -424,6 +437,10 @@ type Resource_Listener struct {
 	Listener *Listener `protobuf:"bytes,14,opt,name=listener,proto3,oneof"`
 }
 
+type Resource_CustomPlugin struct {
+	CustomPlugin *CustomPlugin `protobuf:"bytes,15,opt,name=custom_plugin,json=customPlugin,proto3,oneof"`
+}
+
 func (*Resource_Service) isResource_Kind() {}
 
 func (*Resource_Route) isResource_Kind() {}
@@ -451,6 +468,8 @@ func (*Resource_PluginConfig) isResource_Kind() {}
 func (*Resource_ConsumerGroup) isResource_Kind() {}
 
 func (*Resource_Listener) isResource_Kind() {}
+
+func (*Resource_CustomPlugin) isResource_Kind() {}
 
 // Service groups routes that share an upstream, hosts, a path prefix and plugins.
 //
@@ -3256,6 +3275,259 @@ func (x *PluginConfig) GetUpdateTime() int64 {
 	return 0
 }
 
+// CustomPlugin is a plugin or a library in Lua. Routes, services, plugin configs and global rules
+// use a plugin by its name, like a built-in one. It cannot be deleted while one does.
+//
+// Example:
+//
+//	custom_plugins:
+//	  - name: require-tenant
+//	    source: |
+//	      return {
+//	        name = "require-tenant", priority = 1500,
+//	        access = function(conf, ctx)
+//	          if not ctx.var.http_x_tenant then return 400, {message = "X-Tenant is missing"} end
+//	        end,
+//	      }
+//	routes:
+//	  - uri: /orders
+//	    upstream: {nodes: [{host: 10.0.0.1, port: 8080}]}
+//	    plugins:
+//	      require-tenant: {}
+//
+// In files also:
+//
+//	file: string. The path of a file with the `source`, at or below the directory of the YAML file.
+type CustomPlugin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The plugin's name, unique in the group. It cannot be that of a built-in plugin or module.
+	//
+	// Also: name
+	// Values: 1 to 64 lower-case letters, digits, `-`, `_` and `.`
+	// Example: require-tenant
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// A free-form description.
+	//
+	// Also: description
+	// Example: Rejects requests without a tenant
+	Desc string `protobuf:"bytes,2,opt,name=desc,proto3" json:"desc,omitempty"`
+	// User-defined keys and values.
+	//
+	// Example: {team: platform}
+	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// A Lua module of at most 64 KiB. One without a phase is a library, which other custom plugins can `require`.
+	//
+	// Example: return {}
+	Source string `protobuf:"bytes,4,opt,name=source,proto3" json:"source,omitempty"`
+	// All that `os.getenv` returns to this code. The values are secrets, and can be references to secrets.
+	//
+	// Example: {SCOPE: orders}
+	Env map[string]string `protobuf:"bytes,5,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Set by the server: what the source declares and uses.
+	Module *LuaModule `protobuf:"bytes,6,opt,name=module,proto3" json:"module,omitempty"`
+	// Set by the server: when the plugin was created, in Unix seconds.
+	CreateTime int64 `protobuf:"varint,7,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
+	// Set by the server: when the plugin last changed, in Unix seconds.
+	UpdateTime    int64 `protobuf:"varint,8,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CustomPlugin) Reset() {
+	*x = CustomPlugin{}
+	mi := &file_muster_v1_resources_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CustomPlugin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CustomPlugin) ProtoMessage() {}
+
+func (x *CustomPlugin) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_resources_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CustomPlugin.ProtoReflect.Descriptor instead.
+func (*CustomPlugin) Descriptor() ([]byte, []int) {
+	return file_muster_v1_resources_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *CustomPlugin) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *CustomPlugin) GetDesc() string {
+	if x != nil {
+		return x.Desc
+	}
+	return ""
+}
+
+func (x *CustomPlugin) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *CustomPlugin) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *CustomPlugin) GetEnv() map[string]string {
+	if x != nil {
+		return x.Env
+	}
+	return nil
+}
+
+func (x *CustomPlugin) GetModule() *LuaModule {
+	if x != nil {
+		return x.Module
+	}
+	return nil
+}
+
+func (x *CustomPlugin) GetCreateTime() int64 {
+	if x != nil {
+		return x.CreateTime
+	}
+	return 0
+}
+
+func (x *CustomPlugin) GetUpdateTime() int64 {
+	if x != nil {
+		return x.UpdateTime
+	}
+	return 0
+}
+
+// LuaModule is what the leader found when it loaded a custom plugin. With it no server needs to run code to compile a group.
+type LuaModule struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set by the server: the SHA-256 of the source, in hexadecimal.
+	Digest string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// Set by the server: the plugin's priority in APISIX.
+	Priority int32 `protobuf:"varint,2,opt,name=priority,proto3" json:"priority,omitempty"`
+	// Set by the server: the phases for which the module has a function, in order.
+	Phases []string `protobuf:"bytes,3,rep,name=phases,proto3" json:"phases,omitempty"`
+	// Set by the server: the JSON Schema of the plugin's configuration, as JSON.
+	Schema string `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"`
+	// Set by the server: the names of the custom plugins that the source would get from `require`, sorted.
+	Requires []string `protobuf:"bytes,5,rep,name=requires,proto3" json:"requires,omitempty"`
+	// Set by the server: the variables that the source changes, such as `http_x-user`. `http_` stands for all headers.
+	Sets []string `protobuf:"bytes,6,rep,name=sets,proto3" json:"sets,omitempty"`
+	// Set by the server: whether the source reads or replaces the request's body.
+	ReadsBody bool `protobuf:"varint,7,opt,name=reads_body,json=readsBody,proto3" json:"reads_body,omitempty"`
+	// Set by the server: whether the source changes the path that the upstream gets.
+	SetsPath      bool `protobuf:"varint,8,opt,name=sets_path,json=setsPath,proto3" json:"sets_path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LuaModule) Reset() {
+	*x = LuaModule{}
+	mi := &file_muster_v1_resources_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LuaModule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LuaModule) ProtoMessage() {}
+
+func (x *LuaModule) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_resources_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LuaModule.ProtoReflect.Descriptor instead.
+func (*LuaModule) Descriptor() ([]byte, []int) {
+	return file_muster_v1_resources_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *LuaModule) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *LuaModule) GetPriority() int32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
+func (x *LuaModule) GetPhases() []string {
+	if x != nil {
+		return x.Phases
+	}
+	return nil
+}
+
+func (x *LuaModule) GetSchema() string {
+	if x != nil {
+		return x.Schema
+	}
+	return ""
+}
+
+func (x *LuaModule) GetRequires() []string {
+	if x != nil {
+		return x.Requires
+	}
+	return nil
+}
+
+func (x *LuaModule) GetSets() []string {
+	if x != nil {
+		return x.Sets
+	}
+	return nil
+}
+
+func (x *LuaModule) GetReadsBody() bool {
+	if x != nil {
+		return x.ReadsBody
+	}
+	return false
+}
+
+func (x *LuaModule) GetSetsPath() bool {
+	if x != nil {
+		return x.SetsPath
+	}
+	return false
+}
+
 // ConsumerGroup is a set of plugins that several consumers share: they refer to it with
 // `group_id`. It cannot be deleted while one does.
 //
@@ -3302,7 +3574,7 @@ type ConsumerGroup struct {
 
 func (x *ConsumerGroup) Reset() {
 	*x = ConsumerGroup{}
-	mi := &file_muster_v1_resources_proto_msgTypes[21]
+	mi := &file_muster_v1_resources_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3314,7 +3586,7 @@ func (x *ConsumerGroup) String() string {
 func (*ConsumerGroup) ProtoMessage() {}
 
 func (x *ConsumerGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_resources_proto_msgTypes[21]
+	mi := &file_muster_v1_resources_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3327,7 +3599,7 @@ func (x *ConsumerGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerGroup.ProtoReflect.Descriptor instead.
 func (*ConsumerGroup) Descriptor() ([]byte, []int) {
-	return file_muster_v1_resources_proto_rawDescGZIP(), []int{21}
+	return file_muster_v1_resources_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ConsumerGroup) GetId() string {
@@ -3410,7 +3682,7 @@ type GlobalRule struct {
 
 func (x *GlobalRule) Reset() {
 	*x = GlobalRule{}
-	mi := &file_muster_v1_resources_proto_msgTypes[22]
+	mi := &file_muster_v1_resources_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3422,7 +3694,7 @@ func (x *GlobalRule) String() string {
 func (*GlobalRule) ProtoMessage() {}
 
 func (x *GlobalRule) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_resources_proto_msgTypes[22]
+	mi := &file_muster_v1_resources_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3435,7 +3707,7 @@ func (x *GlobalRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlobalRule.ProtoReflect.Descriptor instead.
 func (*GlobalRule) Descriptor() ([]byte, []int) {
-	return file_muster_v1_resources_proto_rawDescGZIP(), []int{22}
+	return file_muster_v1_resources_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GlobalRule) GetId() string {
@@ -3501,7 +3773,7 @@ type PluginMetadata struct {
 
 func (x *PluginMetadata) Reset() {
 	*x = PluginMetadata{}
-	mi := &file_muster_v1_resources_proto_msgTypes[23]
+	mi := &file_muster_v1_resources_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3513,7 +3785,7 @@ func (x *PluginMetadata) String() string {
 func (*PluginMetadata) ProtoMessage() {}
 
 func (x *PluginMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_resources_proto_msgTypes[23]
+	mi := &file_muster_v1_resources_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3526,7 +3798,7 @@ func (x *PluginMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginMetadata.ProtoReflect.Descriptor instead.
 func (*PluginMetadata) Descriptor() ([]byte, []int) {
-	return file_muster_v1_resources_proto_rawDescGZIP(), []int{23}
+	return file_muster_v1_resources_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PluginMetadata) GetId() string {
@@ -3597,7 +3869,7 @@ type XdsResource struct {
 
 func (x *XdsResource) Reset() {
 	*x = XdsResource{}
-	mi := &file_muster_v1_resources_proto_msgTypes[24]
+	mi := &file_muster_v1_resources_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3609,7 +3881,7 @@ func (x *XdsResource) String() string {
 func (*XdsResource) ProtoMessage() {}
 
 func (x *XdsResource) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_resources_proto_msgTypes[24]
+	mi := &file_muster_v1_resources_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3622,7 +3894,7 @@ func (x *XdsResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XdsResource.ProtoReflect.Descriptor instead.
 func (*XdsResource) Descriptor() ([]byte, []int) {
-	return file_muster_v1_resources_proto_rawDescGZIP(), []int{24}
+	return file_muster_v1_resources_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *XdsResource) GetId() string {
@@ -3704,7 +3976,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_muster_v1_resources_proto_msgTypes[25]
+	mi := &file_muster_v1_resources_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3716,7 +3988,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_resources_proto_msgTypes[25]
+	mi := &file_muster_v1_resources_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3729,7 +4001,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_muster_v1_resources_proto_rawDescGZIP(), []int{25}
+	return file_muster_v1_resources_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Settings) GetTrustedProxies() *TrustedProxies {
@@ -3786,7 +4058,7 @@ type AccessLog struct {
 
 func (x *AccessLog) Reset() {
 	*x = AccessLog{}
-	mi := &file_muster_v1_resources_proto_msgTypes[26]
+	mi := &file_muster_v1_resources_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3798,7 +4070,7 @@ func (x *AccessLog) String() string {
 func (*AccessLog) ProtoMessage() {}
 
 func (x *AccessLog) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_resources_proto_msgTypes[26]
+	mi := &file_muster_v1_resources_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3811,7 +4083,7 @@ func (x *AccessLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessLog.ProtoReflect.Descriptor instead.
 func (*AccessLog) Descriptor() ([]byte, []int) {
-	return file_muster_v1_resources_proto_rawDescGZIP(), []int{26}
+	return file_muster_v1_resources_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AccessLog) GetEnabled() bool {
@@ -3853,7 +4125,7 @@ type TrustedProxies struct {
 
 func (x *TrustedProxies) Reset() {
 	*x = TrustedProxies{}
-	mi := &file_muster_v1_resources_proto_msgTypes[27]
+	mi := &file_muster_v1_resources_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3865,7 +4137,7 @@ func (x *TrustedProxies) String() string {
 func (*TrustedProxies) ProtoMessage() {}
 
 func (x *TrustedProxies) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_resources_proto_msgTypes[27]
+	mi := &file_muster_v1_resources_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3878,7 +4150,7 @@ func (x *TrustedProxies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustedProxies.ProtoReflect.Descriptor instead.
 func (*TrustedProxies) Descriptor() ([]byte, []int) {
-	return file_muster_v1_resources_proto_rawDescGZIP(), []int{27}
+	return file_muster_v1_resources_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TrustedProxies) GetAddresses() []string {
@@ -3910,7 +4182,7 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\vResourceKey\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.muster.v1.KindR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12!\n" +
-	"\fdisplay_name\x182 \x01(\tR\vdisplayName\"\x92\x06\n" +
+	"\fdisplay_name\x182 \x01(\tR\vdisplayName\"\xd2\x06\n" +
 	"\bResource\x12.\n" +
 	"\aservice\x18\x01 \x01(\v2\x12.muster.v1.ServiceH\x00R\aservice\x12(\n" +
 	"\x05route\x18\x02 \x01(\v2\x10.muster.v1.RouteH\x00R\x05route\x12;\n" +
@@ -3929,7 +4201,8 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\bupstream\x18\v \x01(\v2\x13.muster.v1.UpstreamH\x00R\bupstream\x12>\n" +
 	"\rplugin_config\x18\f \x01(\v2\x17.muster.v1.PluginConfigH\x00R\fpluginConfig\x12A\n" +
 	"\x0econsumer_group\x18\r \x01(\v2\x18.muster.v1.ConsumerGroupH\x00R\rconsumerGroup\x121\n" +
-	"\blistener\x18\x0e \x01(\v2\x13.muster.v1.ListenerH\x00R\blistenerB\x06\n" +
+	"\blistener\x18\x0e \x01(\v2\x13.muster.v1.ListenerH\x00R\blistener\x12>\n" +
+	"\rcustom_plugin\x18\x0f \x01(\v2\x17.muster.v1.CustomPluginH\x00R\fcustomPluginB\x06\n" +
 	"\x04kind\"\x85\x06\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -4232,7 +4505,34 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aS\n" +
 	"\fPluginsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.google.protobuf.StructR\x05value:\x028\x01\"\x98\x03\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.google.protobuf.StructR\x05value:\x028\x01\"\x9e\x03\n" +
+	"\fCustomPlugin\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04desc\x18\x02 \x01(\tR\x04desc\x12;\n" +
+	"\x06labels\x18\x03 \x03(\v2#.muster.v1.CustomPlugin.LabelsEntryR\x06labels\x12\x16\n" +
+	"\x06source\x18\x04 \x01(\tR\x06source\x122\n" +
+	"\x03env\x18\x05 \x03(\v2 .muster.v1.CustomPlugin.EnvEntryR\x03env\x12,\n" +
+	"\x06module\x18\x06 \x01(\v2\x14.muster.v1.LuaModuleR\x06module\x12\x1f\n" +
+	"\vcreate_time\x18\a \x01(\x03R\n" +
+	"createTime\x12\x1f\n" +
+	"\vupdate_time\x18\b \x01(\x03R\n" +
+	"updateTime\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +
+	"\bEnvEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdb\x01\n" +
+	"\tLuaModule\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1a\n" +
+	"\bpriority\x18\x02 \x01(\x05R\bpriority\x12\x16\n" +
+	"\x06phases\x18\x03 \x03(\tR\x06phases\x12\x16\n" +
+	"\x06schema\x18\x04 \x01(\tR\x06schema\x12\x1a\n" +
+	"\brequires\x18\x05 \x03(\tR\brequires\x12\x12\n" +
+	"\x04sets\x18\x06 \x03(\tR\x04sets\x12\x1d\n" +
+	"\n" +
+	"reads_body\x18\a \x01(\bR\treadsBody\x12\x1b\n" +
+	"\tsets_path\x18\b \x01(\bR\bsetsPath\"\x98\x03\n" +
 	"\rConsumerGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -4303,7 +4603,7 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\taddresses\x18\x01 \x03(\tR\taddresses\x12\x17\n" +
 	"\x04hops\x18\x02 \x01(\x05H\x00R\x04hops\x88\x01\x01\x12\x16\n" +
 	"\x06header\x18\x03 \x01(\tR\x06headerB\a\n" +
-	"\x05_hops*\xbc\x02\n" +
+	"\x05_hops*\xd4\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_SERVICE\x10\x01\x12\x0e\n" +
@@ -4321,7 +4621,8 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\rKIND_UPSTREAM\x10\v\x12\x16\n" +
 	"\x12KIND_PLUGIN_CONFIG\x10\f\x12\x17\n" +
 	"\x13KIND_CONSUMER_GROUP\x10\r\x12\x11\n" +
-	"\rKIND_LISTENER\x10\x0eB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\rKIND_LISTENER\x10\x0e\x12\x16\n" +
+	"\x12KIND_CUSTOM_PLUGIN\x10\x0fB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_resources_proto_rawDescOnce sync.Once
@@ -4336,7 +4637,7 @@ func file_muster_v1_resources_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_resources_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_resources_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_muster_v1_resources_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_muster_v1_resources_proto_goTypes = []any{
 	(Kind)(0),                  // 0: muster.v1.Kind
 	(*ResourceKey)(nil),        // 1: muster.v1.ResourceKey
@@ -4360,38 +4661,42 @@ var file_muster_v1_resources_proto_goTypes = []any{
 	(*Ssl)(nil),                // 19: muster.v1.Ssl
 	(*SslClient)(nil),          // 20: muster.v1.SslClient
 	(*PluginConfig)(nil),       // 21: muster.v1.PluginConfig
-	(*ConsumerGroup)(nil),      // 22: muster.v1.ConsumerGroup
-	(*GlobalRule)(nil),         // 23: muster.v1.GlobalRule
-	(*PluginMetadata)(nil),     // 24: muster.v1.PluginMetadata
-	(*XdsResource)(nil),        // 25: muster.v1.XdsResource
-	(*Settings)(nil),           // 26: muster.v1.Settings
-	(*AccessLog)(nil),          // 27: muster.v1.AccessLog
-	(*TrustedProxies)(nil),     // 28: muster.v1.TrustedProxies
-	nil,                        // 29: muster.v1.Service.LabelsEntry
-	nil,                        // 30: muster.v1.Service.PluginsEntry
-	nil,                        // 31: muster.v1.Route.LabelsEntry
-	nil,                        // 32: muster.v1.Route.PluginsEntry
-	nil,                        // 33: muster.v1.StreamRoute.LabelsEntry
-	nil,                        // 34: muster.v1.StreamRoute.PluginsEntry
-	nil,                        // 35: muster.v1.Listener.LabelsEntry
-	nil,                        // 36: muster.v1.Upstream.LabelsEntry
-	nil,                        // 37: muster.v1.Consumer.LabelsEntry
-	nil,                        // 38: muster.v1.Consumer.PluginsEntry
-	nil,                        // 39: muster.v1.Credential.LabelsEntry
-	nil,                        // 40: muster.v1.Credential.PluginsEntry
-	nil,                        // 41: muster.v1.Ssl.LabelsEntry
-	nil,                        // 42: muster.v1.PluginConfig.LabelsEntry
-	nil,                        // 43: muster.v1.PluginConfig.PluginsEntry
-	nil,                        // 44: muster.v1.ConsumerGroup.LabelsEntry
-	nil,                        // 45: muster.v1.ConsumerGroup.PluginsEntry
-	nil,                        // 46: muster.v1.GlobalRule.PluginsEntry
-	nil,                        // 47: muster.v1.GlobalRule.LabelsEntry
-	nil,                        // 48: muster.v1.PluginMetadata.LabelsEntry
-	nil,                        // 49: muster.v1.XdsResource.LabelsEntry
-	nil,                        // 50: muster.v1.Settings.LabelsEntry
-	(*structpb.ListValue)(nil), // 51: google.protobuf.ListValue
-	(*structpb.Struct)(nil),    // 52: google.protobuf.Struct
-	(*anypb.Any)(nil),          // 53: google.protobuf.Any
+	(*CustomPlugin)(nil),       // 22: muster.v1.CustomPlugin
+	(*LuaModule)(nil),          // 23: muster.v1.LuaModule
+	(*ConsumerGroup)(nil),      // 24: muster.v1.ConsumerGroup
+	(*GlobalRule)(nil),         // 25: muster.v1.GlobalRule
+	(*PluginMetadata)(nil),     // 26: muster.v1.PluginMetadata
+	(*XdsResource)(nil),        // 27: muster.v1.XdsResource
+	(*Settings)(nil),           // 28: muster.v1.Settings
+	(*AccessLog)(nil),          // 29: muster.v1.AccessLog
+	(*TrustedProxies)(nil),     // 30: muster.v1.TrustedProxies
+	nil,                        // 31: muster.v1.Service.LabelsEntry
+	nil,                        // 32: muster.v1.Service.PluginsEntry
+	nil,                        // 33: muster.v1.Route.LabelsEntry
+	nil,                        // 34: muster.v1.Route.PluginsEntry
+	nil,                        // 35: muster.v1.StreamRoute.LabelsEntry
+	nil,                        // 36: muster.v1.StreamRoute.PluginsEntry
+	nil,                        // 37: muster.v1.Listener.LabelsEntry
+	nil,                        // 38: muster.v1.Upstream.LabelsEntry
+	nil,                        // 39: muster.v1.Consumer.LabelsEntry
+	nil,                        // 40: muster.v1.Consumer.PluginsEntry
+	nil,                        // 41: muster.v1.Credential.LabelsEntry
+	nil,                        // 42: muster.v1.Credential.PluginsEntry
+	nil,                        // 43: muster.v1.Ssl.LabelsEntry
+	nil,                        // 44: muster.v1.PluginConfig.LabelsEntry
+	nil,                        // 45: muster.v1.PluginConfig.PluginsEntry
+	nil,                        // 46: muster.v1.CustomPlugin.LabelsEntry
+	nil,                        // 47: muster.v1.CustomPlugin.EnvEntry
+	nil,                        // 48: muster.v1.ConsumerGroup.LabelsEntry
+	nil,                        // 49: muster.v1.ConsumerGroup.PluginsEntry
+	nil,                        // 50: muster.v1.GlobalRule.PluginsEntry
+	nil,                        // 51: muster.v1.GlobalRule.LabelsEntry
+	nil,                        // 52: muster.v1.PluginMetadata.LabelsEntry
+	nil,                        // 53: muster.v1.XdsResource.LabelsEntry
+	nil,                        // 54: muster.v1.Settings.LabelsEntry
+	(*structpb.ListValue)(nil), // 55: google.protobuf.ListValue
+	(*structpb.Struct)(nil),    // 56: google.protobuf.Struct
+	(*anypb.Any)(nil),          // 57: google.protobuf.Any
 }
 var file_muster_v1_resources_proto_depIdxs = []int32{
 	0,  // 0: muster.v1.ResourceKey.kind:type_name -> muster.v1.Kind
@@ -4401,73 +4706,77 @@ var file_muster_v1_resources_proto_depIdxs = []int32{
 	17, // 4: muster.v1.Resource.consumer:type_name -> muster.v1.Consumer
 	18, // 5: muster.v1.Resource.credential:type_name -> muster.v1.Credential
 	19, // 6: muster.v1.Resource.ssl:type_name -> muster.v1.Ssl
-	23, // 7: muster.v1.Resource.global_rule:type_name -> muster.v1.GlobalRule
-	24, // 8: muster.v1.Resource.plugin_metadata:type_name -> muster.v1.PluginMetadata
-	25, // 9: muster.v1.Resource.xds_resource:type_name -> muster.v1.XdsResource
-	26, // 10: muster.v1.Resource.settings:type_name -> muster.v1.Settings
+	25, // 7: muster.v1.Resource.global_rule:type_name -> muster.v1.GlobalRule
+	26, // 8: muster.v1.Resource.plugin_metadata:type_name -> muster.v1.PluginMetadata
+	27, // 9: muster.v1.Resource.xds_resource:type_name -> muster.v1.XdsResource
+	28, // 10: muster.v1.Resource.settings:type_name -> muster.v1.Settings
 	7,  // 11: muster.v1.Resource.upstream:type_name -> muster.v1.Upstream
 	21, // 12: muster.v1.Resource.plugin_config:type_name -> muster.v1.PluginConfig
-	22, // 13: muster.v1.Resource.consumer_group:type_name -> muster.v1.ConsumerGroup
+	24, // 13: muster.v1.Resource.consumer_group:type_name -> muster.v1.ConsumerGroup
 	6,  // 14: muster.v1.Resource.listener:type_name -> muster.v1.Listener
-	29, // 15: muster.v1.Service.labels:type_name -> muster.v1.Service.LabelsEntry
-	7,  // 16: muster.v1.Service.upstream:type_name -> muster.v1.Upstream
-	7,  // 17: muster.v1.Service.upstreams:type_name -> muster.v1.Upstream
-	30, // 18: muster.v1.Service.plugins:type_name -> muster.v1.Service.PluginsEntry
-	31, // 19: muster.v1.Route.labels:type_name -> muster.v1.Route.LabelsEntry
-	51, // 20: muster.v1.Route.vars:type_name -> google.protobuf.ListValue
-	9,  // 21: muster.v1.Route.timeout:type_name -> muster.v1.Timeout
-	32, // 22: muster.v1.Route.plugins:type_name -> muster.v1.Route.PluginsEntry
-	7,  // 23: muster.v1.Route.upstream:type_name -> muster.v1.Upstream
-	33, // 24: muster.v1.StreamRoute.labels:type_name -> muster.v1.StreamRoute.LabelsEntry
-	34, // 25: muster.v1.StreamRoute.plugins:type_name -> muster.v1.StreamRoute.PluginsEntry
-	7,  // 26: muster.v1.StreamRoute.upstream:type_name -> muster.v1.Upstream
-	35, // 27: muster.v1.Listener.labels:type_name -> muster.v1.Listener.LabelsEntry
-	36, // 28: muster.v1.Upstream.labels:type_name -> muster.v1.Upstream.LabelsEntry
-	8,  // 29: muster.v1.Upstream.nodes:type_name -> muster.v1.Node
-	9,  // 30: muster.v1.Upstream.timeout:type_name -> muster.v1.Timeout
-	10, // 31: muster.v1.Upstream.keepalive_pool:type_name -> muster.v1.KeepalivePool
-	11, // 32: muster.v1.Upstream.tls:type_name -> muster.v1.UpstreamTls
-	12, // 33: muster.v1.Upstream.checks:type_name -> muster.v1.Checks
-	52, // 34: muster.v1.Upstream.discovery_args:type_name -> google.protobuf.Struct
-	52, // 35: muster.v1.Node.metadata:type_name -> google.protobuf.Struct
-	13, // 36: muster.v1.Checks.active:type_name -> muster.v1.ActiveCheck
-	14, // 37: muster.v1.Checks.passive:type_name -> muster.v1.PassiveCheck
-	15, // 38: muster.v1.ActiveCheck.healthy:type_name -> muster.v1.HealthyThreshold
-	16, // 39: muster.v1.ActiveCheck.unhealthy:type_name -> muster.v1.UnhealthyThreshold
-	15, // 40: muster.v1.PassiveCheck.healthy:type_name -> muster.v1.HealthyThreshold
-	16, // 41: muster.v1.PassiveCheck.unhealthy:type_name -> muster.v1.UnhealthyThreshold
-	37, // 42: muster.v1.Consumer.labels:type_name -> muster.v1.Consumer.LabelsEntry
-	38, // 43: muster.v1.Consumer.plugins:type_name -> muster.v1.Consumer.PluginsEntry
-	39, // 44: muster.v1.Credential.labels:type_name -> muster.v1.Credential.LabelsEntry
-	40, // 45: muster.v1.Credential.plugins:type_name -> muster.v1.Credential.PluginsEntry
-	41, // 46: muster.v1.Ssl.labels:type_name -> muster.v1.Ssl.LabelsEntry
-	20, // 47: muster.v1.Ssl.client:type_name -> muster.v1.SslClient
-	42, // 48: muster.v1.PluginConfig.labels:type_name -> muster.v1.PluginConfig.LabelsEntry
-	43, // 49: muster.v1.PluginConfig.plugins:type_name -> muster.v1.PluginConfig.PluginsEntry
-	44, // 50: muster.v1.ConsumerGroup.labels:type_name -> muster.v1.ConsumerGroup.LabelsEntry
-	45, // 51: muster.v1.ConsumerGroup.plugins:type_name -> muster.v1.ConsumerGroup.PluginsEntry
-	46, // 52: muster.v1.GlobalRule.plugins:type_name -> muster.v1.GlobalRule.PluginsEntry
-	47, // 53: muster.v1.GlobalRule.labels:type_name -> muster.v1.GlobalRule.LabelsEntry
-	52, // 54: muster.v1.PluginMetadata.metadata:type_name -> google.protobuf.Struct
-	48, // 55: muster.v1.PluginMetadata.labels:type_name -> muster.v1.PluginMetadata.LabelsEntry
-	53, // 56: muster.v1.XdsResource.resource:type_name -> google.protobuf.Any
-	49, // 57: muster.v1.XdsResource.labels:type_name -> muster.v1.XdsResource.LabelsEntry
-	28, // 58: muster.v1.Settings.trusted_proxies:type_name -> muster.v1.TrustedProxies
-	27, // 59: muster.v1.Settings.access_log:type_name -> muster.v1.AccessLog
-	50, // 60: muster.v1.Settings.labels:type_name -> muster.v1.Settings.LabelsEntry
-	52, // 61: muster.v1.Service.PluginsEntry.value:type_name -> google.protobuf.Struct
-	52, // 62: muster.v1.Route.PluginsEntry.value:type_name -> google.protobuf.Struct
-	52, // 63: muster.v1.StreamRoute.PluginsEntry.value:type_name -> google.protobuf.Struct
-	52, // 64: muster.v1.Consumer.PluginsEntry.value:type_name -> google.protobuf.Struct
-	52, // 65: muster.v1.Credential.PluginsEntry.value:type_name -> google.protobuf.Struct
-	52, // 66: muster.v1.PluginConfig.PluginsEntry.value:type_name -> google.protobuf.Struct
-	52, // 67: muster.v1.ConsumerGroup.PluginsEntry.value:type_name -> google.protobuf.Struct
-	52, // 68: muster.v1.GlobalRule.PluginsEntry.value:type_name -> google.protobuf.Struct
-	69, // [69:69] is the sub-list for method output_type
-	69, // [69:69] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	22, // 15: muster.v1.Resource.custom_plugin:type_name -> muster.v1.CustomPlugin
+	31, // 16: muster.v1.Service.labels:type_name -> muster.v1.Service.LabelsEntry
+	7,  // 17: muster.v1.Service.upstream:type_name -> muster.v1.Upstream
+	7,  // 18: muster.v1.Service.upstreams:type_name -> muster.v1.Upstream
+	32, // 19: muster.v1.Service.plugins:type_name -> muster.v1.Service.PluginsEntry
+	33, // 20: muster.v1.Route.labels:type_name -> muster.v1.Route.LabelsEntry
+	55, // 21: muster.v1.Route.vars:type_name -> google.protobuf.ListValue
+	9,  // 22: muster.v1.Route.timeout:type_name -> muster.v1.Timeout
+	34, // 23: muster.v1.Route.plugins:type_name -> muster.v1.Route.PluginsEntry
+	7,  // 24: muster.v1.Route.upstream:type_name -> muster.v1.Upstream
+	35, // 25: muster.v1.StreamRoute.labels:type_name -> muster.v1.StreamRoute.LabelsEntry
+	36, // 26: muster.v1.StreamRoute.plugins:type_name -> muster.v1.StreamRoute.PluginsEntry
+	7,  // 27: muster.v1.StreamRoute.upstream:type_name -> muster.v1.Upstream
+	37, // 28: muster.v1.Listener.labels:type_name -> muster.v1.Listener.LabelsEntry
+	38, // 29: muster.v1.Upstream.labels:type_name -> muster.v1.Upstream.LabelsEntry
+	8,  // 30: muster.v1.Upstream.nodes:type_name -> muster.v1.Node
+	9,  // 31: muster.v1.Upstream.timeout:type_name -> muster.v1.Timeout
+	10, // 32: muster.v1.Upstream.keepalive_pool:type_name -> muster.v1.KeepalivePool
+	11, // 33: muster.v1.Upstream.tls:type_name -> muster.v1.UpstreamTls
+	12, // 34: muster.v1.Upstream.checks:type_name -> muster.v1.Checks
+	56, // 35: muster.v1.Upstream.discovery_args:type_name -> google.protobuf.Struct
+	56, // 36: muster.v1.Node.metadata:type_name -> google.protobuf.Struct
+	13, // 37: muster.v1.Checks.active:type_name -> muster.v1.ActiveCheck
+	14, // 38: muster.v1.Checks.passive:type_name -> muster.v1.PassiveCheck
+	15, // 39: muster.v1.ActiveCheck.healthy:type_name -> muster.v1.HealthyThreshold
+	16, // 40: muster.v1.ActiveCheck.unhealthy:type_name -> muster.v1.UnhealthyThreshold
+	15, // 41: muster.v1.PassiveCheck.healthy:type_name -> muster.v1.HealthyThreshold
+	16, // 42: muster.v1.PassiveCheck.unhealthy:type_name -> muster.v1.UnhealthyThreshold
+	39, // 43: muster.v1.Consumer.labels:type_name -> muster.v1.Consumer.LabelsEntry
+	40, // 44: muster.v1.Consumer.plugins:type_name -> muster.v1.Consumer.PluginsEntry
+	41, // 45: muster.v1.Credential.labels:type_name -> muster.v1.Credential.LabelsEntry
+	42, // 46: muster.v1.Credential.plugins:type_name -> muster.v1.Credential.PluginsEntry
+	43, // 47: muster.v1.Ssl.labels:type_name -> muster.v1.Ssl.LabelsEntry
+	20, // 48: muster.v1.Ssl.client:type_name -> muster.v1.SslClient
+	44, // 49: muster.v1.PluginConfig.labels:type_name -> muster.v1.PluginConfig.LabelsEntry
+	45, // 50: muster.v1.PluginConfig.plugins:type_name -> muster.v1.PluginConfig.PluginsEntry
+	46, // 51: muster.v1.CustomPlugin.labels:type_name -> muster.v1.CustomPlugin.LabelsEntry
+	47, // 52: muster.v1.CustomPlugin.env:type_name -> muster.v1.CustomPlugin.EnvEntry
+	23, // 53: muster.v1.CustomPlugin.module:type_name -> muster.v1.LuaModule
+	48, // 54: muster.v1.ConsumerGroup.labels:type_name -> muster.v1.ConsumerGroup.LabelsEntry
+	49, // 55: muster.v1.ConsumerGroup.plugins:type_name -> muster.v1.ConsumerGroup.PluginsEntry
+	50, // 56: muster.v1.GlobalRule.plugins:type_name -> muster.v1.GlobalRule.PluginsEntry
+	51, // 57: muster.v1.GlobalRule.labels:type_name -> muster.v1.GlobalRule.LabelsEntry
+	56, // 58: muster.v1.PluginMetadata.metadata:type_name -> google.protobuf.Struct
+	52, // 59: muster.v1.PluginMetadata.labels:type_name -> muster.v1.PluginMetadata.LabelsEntry
+	57, // 60: muster.v1.XdsResource.resource:type_name -> google.protobuf.Any
+	53, // 61: muster.v1.XdsResource.labels:type_name -> muster.v1.XdsResource.LabelsEntry
+	30, // 62: muster.v1.Settings.trusted_proxies:type_name -> muster.v1.TrustedProxies
+	29, // 63: muster.v1.Settings.access_log:type_name -> muster.v1.AccessLog
+	54, // 64: muster.v1.Settings.labels:type_name -> muster.v1.Settings.LabelsEntry
+	56, // 65: muster.v1.Service.PluginsEntry.value:type_name -> google.protobuf.Struct
+	56, // 66: muster.v1.Route.PluginsEntry.value:type_name -> google.protobuf.Struct
+	56, // 67: muster.v1.StreamRoute.PluginsEntry.value:type_name -> google.protobuf.Struct
+	56, // 68: muster.v1.Consumer.PluginsEntry.value:type_name -> google.protobuf.Struct
+	56, // 69: muster.v1.Credential.PluginsEntry.value:type_name -> google.protobuf.Struct
+	56, // 70: muster.v1.PluginConfig.PluginsEntry.value:type_name -> google.protobuf.Struct
+	56, // 71: muster.v1.ConsumerGroup.PluginsEntry.value:type_name -> google.protobuf.Struct
+	56, // 72: muster.v1.GlobalRule.PluginsEntry.value:type_name -> google.protobuf.Struct
+	73, // [73:73] is the sub-list for method output_type
+	73, // [73:73] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_resources_proto_init() }
@@ -4490,6 +4799,7 @@ func file_muster_v1_resources_proto_init() {
 		(*Resource_PluginConfig)(nil),
 		(*Resource_ConsumerGroup)(nil),
 		(*Resource_Listener)(nil),
+		(*Resource_CustomPlugin)(nil),
 	}
 	file_muster_v1_resources_proto_msgTypes[2].OneofWrappers = []any{}
 	file_muster_v1_resources_proto_msgTypes[3].OneofWrappers = []any{}
@@ -4503,16 +4813,16 @@ func file_muster_v1_resources_proto_init() {
 	file_muster_v1_resources_proto_msgTypes[15].OneofWrappers = []any{}
 	file_muster_v1_resources_proto_msgTypes[18].OneofWrappers = []any{}
 	file_muster_v1_resources_proto_msgTypes[19].OneofWrappers = []any{}
-	file_muster_v1_resources_proto_msgTypes[25].OneofWrappers = []any{}
-	file_muster_v1_resources_proto_msgTypes[26].OneofWrappers = []any{}
 	file_muster_v1_resources_proto_msgTypes[27].OneofWrappers = []any{}
+	file_muster_v1_resources_proto_msgTypes[28].OneofWrappers = []any{}
+	file_muster_v1_resources_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_resources_proto_rawDesc), len(file_muster_v1_resources_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   50,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
