@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/dependency"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
@@ -28,6 +29,9 @@ type Plugin struct {
 	// If routes call the configuration, the result is a Step. If it is an io.Closer, the host closes
 	// it a minute after it was replaced or removed.
 	New func(id string, config []byte) (any, error)
+	// Step, if set, is for a plugin without New, whose steps use the configurations of another. It returns the
+	// step for the id that a route gives, nil if there is none.
+	Step func(id string) Step
 	// Authenticates puts the plugin's steps before all others, which may ask for the consumer.
 	// Host.Add sets it for the plugins of which the catalog says so.
 	Authenticates bool
@@ -138,7 +142,7 @@ func (h *Host) Apply(name string, secret []byte) error {
 	if err == nil {
 		err = h.Configure(plugin, id, []byte(m.GetGenericSecret().GetSecret().GetInlineString()))
 	}
-	if _, step := h.Recent(plugin, id).(Step); err != nil && (step || credential) {
+	if _, step := h.Recent(plugin, id).(Step); err != nil && (step || credential || plugin == codeconfig.Programs) {
 		key := configKey{plugin, id}
 		h.replace(key, &config{key: key})
 	}
@@ -150,6 +154,9 @@ func (h *Host) Configure(plugin, id string, text []byte) error {
 	i, err := h.index(plugin)
 	if err != nil {
 		return err
+	}
+	if h.plugins[i].New == nil {
+		return fmt.Errorf("%s takes no configuration in this release; upgrade it", plugin)
 	}
 	value, err := h.plugins[i].New(id, text)
 	if err != nil {

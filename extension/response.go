@@ -21,11 +21,12 @@ type Response struct {
 	// returns false, the body counts as too long.
 	Reserve func(bytes int) bool
 
-	rewrites []func([]byte) []byte
+	rewrites []func(part []byte, last bool) ([]byte, error)
 	copies   []func([]byte)
 	held     []byte
 	reserved int
 	whole    bool // a rewrite needs the whole body
+	begun    bool // the rewrites have seen a part of it
 }
 
 // Text returns an answer in plain text.
@@ -49,16 +50,26 @@ func Unreadable(err error) *Response {
 
 // RewriteBody holds the body back until it is whole, and sends what f makes of it. f must not change its
 // argument. A body of more than MaxResponse bytes breaks the response off: f may be there to hide something.
-func (r *Response) RewriteBody(f func([]byte) []byte) {
-	r.RewriteEvents(f)
-	r.whole = true
-}
+func (r *Response) RewriteBody(f func([]byte) []byte) { r.FilterBody(true, unlessEmpty(f)) }
 
 // RewriteEvents is RewriteBody for a stream of server-sent events: f gets each event, with its empty
 // line, once that has arrived. MaxResponse then limits an event, and CopyBody copies nothing.
-func (r *Response) RewriteEvents(f func([]byte) []byte) {
+func (r *Response) RewriteEvents(f func([]byte) []byte) { r.FilterBody(false, unlessEmpty(f)) }
+
+// FilterBody is RewriteBody if whole is set, and otherwise RewriteEvents. f also learns which part is the last; after
+// events that is usually an empty one. An error breaks the response off.
+func (r *Response) FilterBody(whole bool, f func(part []byte, last bool) ([]byte, error)) {
 	r.Header.Del("Content-Length")
-	r.rewrites = append(r.rewrites, f)
+	r.rewrites, r.whole = append(r.rewrites, f), r.whole || whole
+}
+
+func unlessEmpty(f func([]byte) []byte) func([]byte, bool) ([]byte, error) {
+	return func(part []byte, _ bool) ([]byte, error) {
+		if len(part) == 0 {
+			return part, nil
+		}
+		return f(part), nil
+	}
 }
 
 // CopyBody gives f the upstream's body once all of it has passed, unless it has more than MaxResponse bytes.
@@ -81,7 +92,7 @@ func (r *Response) Pass(part []byte, last bool) ([]byte, error) {
 		r.held, r.copies = nil, nil
 	}
 	if r.Rewrites() && !r.whole {
-		return r.passEvents(part, last), nil
+		return r.passEvents(part, last)
 	}
 	if r.WantsBody() {
 		r.held = append(r.held, part...)
@@ -95,11 +106,12 @@ func (r *Response) Pass(part []byte, last bool) ([]byte, error) {
 	for _, f := range r.copies {
 		f(r.held)
 	}
+	var err error
 	if r.Rewrites() {
-		part = r.rewritten(r.held)
+		part, err = r.rewritten(r.held, true)
 	}
 	r.held, r.copies, r.rewrites = nil, nil, nil
-	return part, nil
+	return part, err
 }
 
 // reserve reports whether size bytes may be held. It counts them twice, for append and for a step's result.
@@ -115,28 +127,35 @@ func (r *Response) reserve(size int) bool {
 // endOfEvent matches the end of a line and an empty one.
 var endOfEvent = regexp.MustCompile(`\n\r?\n|\r\r`)
 
-func (r *Response) passEvents(part []byte, last bool) []byte {
+func (r *Response) passEvents(part []byte, last bool) ([]byte, error) {
 	var out []byte
 	from := max(0, len(r.held)-2) // what precedes it has no end of an event
 	r.held = append(r.held, part...)
 	for at := endOfEvent.FindIndex(r.held[from:]); at != nil; at = endOfEvent.FindIndex(r.held) {
 		end := from + at[1]
-		out = append(out, r.rewritten(r.held[:end:end])...)
-		r.held, from = r.held[end:], 0
+		event, err := r.rewritten(r.held[:end:end], false)
+		if err != nil {
+			return nil, err
+		}
+		out, r.held, from = append(out, event...), r.held[end:], 0
 	}
-	if last {
-		out = append(out, r.rewritten(r.held)...)
-		r.held, r.copies, r.rewrites = nil, nil, nil
+	if !last {
+		return out, nil
 	}
-	return out
+	rest, err := r.rewritten(r.held, true)
+	r.held, r.copies, r.rewrites = nil, nil, nil
+	return append(out, rest...), err
 }
 
-func (r *Response) rewritten(body []byte) []byte {
-	if len(body) == 0 { // Envoy passes on no body that a step could fill
-		return body
+// rewritten returns nil with an error.
+func (r *Response) rewritten(part []byte, last bool) (_ []byte, err error) {
+	if r.begun = r.begun || len(part) > 0; !r.begun { // Envoy passes on no body that a step could fill
+		return part, nil
 	}
 	for _, f := range r.rewrites {
-		body = f(body)
+		if part, err = f(part, last); err != nil {
+			return nil, err
+		}
 	}
-	return body
+	return part, nil
 }

@@ -3,6 +3,7 @@ package extension
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -38,8 +39,13 @@ func (h *Host) WithStep(steps Steps, key, id string) (Steps, error) {
 	if err != nil {
 		return nil, err
 	}
-	step, ok := h.Recent(plugin, id).(Step)
-	if !ok {
+	var step Step
+	if find := h.plugins[rank].Step; find != nil {
+		step = find(id)
+	} else {
+		step, _ = h.Recent(plugin, id).(Step)
+	}
+	if step == nil {
 		return nil, fmt.Errorf("%s has no configuration for %s", plugin, id)
 	}
 	if !h.plugins[rank].Authenticates {
@@ -58,7 +64,10 @@ func (steps Steps) Run(ctx context.Context, r *Request) *Response {
 	for _, s := range steps {
 		if answer := s.Request(ctx, r); answer != nil {
 			r.Respond(answer)
-			answer.Body = answer.rewritten(answer.Body)
+			var err error
+			if answer.Body, err = answer.rewritten(answer.Body, true); err != nil {
+				return Text(http.StatusInternalServerError, "")
+			}
 			return answer
 		}
 	}

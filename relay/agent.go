@@ -142,8 +142,10 @@ func (w *secretWatch) update(cfg *Config, s *snapshot.Snapshot) {
 	defer w.mu.Unlock()
 	cleared, nacked := xds.Cleared{TypeURL: wire.SecretType}, xds.Nacked{TypeURL: wire.SecretType}
 	next := s.Set(wire.SecretType, snapshot.View{})
-	for name, r := range next.Changes(w.last) {
+	changes := maps.Collect(next.Changes(w.last))
+	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		var body []byte
+		r := changes[name]
 		if r != nil {
 			if w.had(r) {
 				continue

@@ -89,7 +89,7 @@ type Config struct {
 	// Agent: the relay serves only the data plane that has its ID.
 	Agent bool
 	// OnSecret, when set, gets each changed xDS Secret before data planes get its revision: encoded, or nil
-	// for a removed one. It is for an agent, which has one group. Errors are logged.
+	// for a removed one, in the order of their names. It is for an agent, which has one group. Errors are logged.
 	OnSecret func(name string, secret []byte) error
 	// FailingDependencies, when set, returns the external services that fail for an agent's plugins, in a
 	// stable order. They are reported upstream as those of its data plane. It must not block.

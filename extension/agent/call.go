@@ -198,8 +198,9 @@ func (c *call) response() error {
 			reply, err = c.responseBody(resp, m.GetResponseBody())
 		default:
 			if resp.Rewrites() { // the trailers end the body
-				reply, _ = c.responseBody(resp, nil) // nothing is never too large
-				err = c.stream.Send(reply)
+				if reply, err = c.responseBody(resp, nil); err == nil {
+					err = c.stream.Send(reply)
+				}
 			}
 			reply = &extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ResponseTrailers{ResponseTrailers: &extprocv3.TrailersResponse{}}}
 		}
@@ -218,7 +219,9 @@ func (c *call) responseHeaders(resp *extension.Response, m *extprocv3.HttpHeader
 	status, _ := strconv.Atoi(take(resp.Header, ":status"))
 	before := resp.Header.Clone()
 	resp.Status = status
+	c.startWork()
 	c.r.Respond(resp)
+	c.stopWork()
 	if m.GetEndOfStream() {
 		_, _ = resp.Pass(nil, true) // nothing is never too large
 	}

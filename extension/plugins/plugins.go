@@ -27,7 +27,7 @@ func Checks(h *extension.Host) []extension.Plugin {
 		{Name: "client-cert-auth", New: decode(clientCertAuth{})},
 		{Name: "htpasswd-auth", New: decode(htpasswdAuth{passwords: newPasswords()})},
 		{Name: "auth-request", New: decode(authRequest{service: service{web: web}})},
-		{Name: "opa", New: decode(opa{service: service{web: web}}, "with_route", "with_service"), Run: web.run},
+		{Name: "opa", New: decode(opa{service: service{web: web}}, "with_route", "with_service"), Run: web.connections.Run},
 		{Name: "authz-keycloak", New: decode(keycloak{provider: oauth, decoding: bodies})},
 	}
 }

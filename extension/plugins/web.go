@@ -2,17 +2,14 @@ package plugins
 
 import (
 	"context"
-	"crypto/tls"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/musterhq/muster/extension"
-	"github.com/musterhq/muster/internal/names"
-	"github.com/musterhq/muster/internal/ttlguard"
+	"github.com/musterhq/muster/extension/internal/outbound"
 )
 
 // maxAnswer bounds what a service answers, in bytes.
@@ -20,32 +17,14 @@ const maxAnswer = 1 << 20
 
 // web holds the connections to the services that plugins ask.
 type web struct {
-	verified, unverified *http.Transport
-	answers              *store[string] // that need not be asked for again
-	names                names.Resolver
-	host                 *extension.Host
-	warned               atomic.Int64 // Unix seconds
+	connections *outbound.Pool
+	answers     *store[string] // that need not be asked for again
+	host        *extension.Host
+	warned      atomic.Int64 // Unix seconds
 }
 
 func newWeb(host *extension.Host) *web {
-	w := &web{host: host}
-	w.verified = &http.Transport{
-		DialContext: w.names.Dialer(net.Dialer{Control: ttlguard.Lower}), ForceAttemptHTTP2: true,
-		MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: time.Minute,
-	}
-	// A request that times out does not close an HTTP/2 connection. After a failover, the next ones would use it too.
-	w.verified.HTTP2 = &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second}
-	w.answers = newStore[string](16 * maxAnswer)
-	w.unverified = w.verified.Clone()
-	w.unverified.TLSClientConfig = &tls.Config{InsecureSkipVerify: true} // for ssl_verify: false
-	return w
-}
-
-func (w *web) run(ctx context.Context) {
-	<-ctx.Done()
-	w.verified.CloseIdleConnections()
-	w.unverified.CloseIdleConnections()
-	w.names.Close()
+	return &web{host: host, connections: outbound.NewPool(), answers: newStore[string](16 * maxAnswer)}
 }
 
 // report records the outcome of a call to a service, and logs a failure. err is nil after a success.
@@ -102,8 +81,5 @@ func (s service) send(req *http.Request) (*http.Response, error) {
 	if req.Header["Idempotency-Key"] == nil {
 		req.Header["Idempotency-Key"] = nil // has net/http ask again if an idle connection was closed
 	}
-	if s.Verify {
-		return s.verified.RoundTrip(req)
-	}
-	return s.unverified.RoundTrip(req)
+	return s.connections.Transport(s.Verify).RoundTrip(req)
 }

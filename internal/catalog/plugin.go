@@ -108,7 +108,9 @@ func PluginsWith(traits Traits) []string {
 func IsGuard(plugin string) bool { return PluginNamed(plugin).Is(Guard | MayGuard) }
 
 // CompareOrder orders two plugins of one object as APISIX runs them. It is negative if a runs first.
-func CompareOrder(a, b string) int {
-	p, q := PluginNamed(a), PluginNamed(b)
+func CompareOrder(a, b string) int { return PluginNamed(a).Compare(PluginNamed(b)) }
+
+// Compare is CompareOrder for rows.
+func (p Plugin) Compare(q Plugin) int {
 	return cmp.Or(cmp.Compare(p.Phase, q.Phase), cmp.Compare(q.Priority, p.Priority))
 }

@@ -114,8 +114,8 @@ var plugins = []Plugin{
 	{"rocketmq-logger", Log, 402, Optional, "", useLogger},
 	{"saml-auth", Rewrite, 2598, Guard | Authenticates, "", useProvider},
 	{"server-info", NoPhase, 990, Optional, "", useMetrics},
-	{"serverless-post-function", Access, -2000, MayGuard, "", useOwnService},
-	{"serverless-pre-function", Access, 10000, MayGuard, "", useOwnService},
+	{"serverless-post-function", Access, -2000, Guard | Measured | Reported, Always, ""},
+	{"serverless-pre-function", Access, 10000, Guard | Measured | Reported, Always, ""},
 	{"skywalking", Rewrite, 12010, Optional, "", "opentelemetry sends traces to a collector, which can forward them"},
 	{"skywalking-logger", Log, 408, Optional, "", useLogger},
 	{"sls-logger", Log, 406, Optional, "", useLogger},
@@ -142,7 +142,7 @@ const (
 	useLLMProxy      = "run an LLM proxy as the upstream"
 	useLogger        = "data planes log every request to stdout, and http-logger or otlp-logger can send it to a collector that forwards it"
 	useMetrics       = "use the metrics and the access log"
-	useOwnService    = "data planes do not run custom code: use forward-auth with your own service, proxy-rewrite or response-rewrite"
+	useOwnService    = "use serverless-pre-function or a custom plugin in Lua, or forward-auth with your own service"
 	usePolicyService = "use opa, or forward-auth with a service that evaluates the policy"
 	useProvider      = "use openid-connect with an identity provider that connects to this system, or forward-auth"
 	useTLSProxy      = "terminate TLS in front of the gateway, or at the upstream with tls_passthrough"

@@ -52,6 +52,10 @@ func (t *txn) filterSecrets() {
 			continue
 		}
 		secret := &tlsv3.Secret{Name: name, Type: &tlsv3.Secret_GenericSecret{GenericSecret: &tlsv3.GenericSecret{Secret: inline(string(parts[0].config))}}}
-		t.put(Resource{Key: key, Body: marshal(secret), Origins: []resource.Key{parts[0].origin}})
+		origins := []resource.Key{parts[0].origin}
+		if origins[0] == allRules() {
+			origins = t.rulesWithCode()
+		}
+		t.put(Resource{Key: key, Body: marshal(secret), Origins: origins})
 	}
 }

@@ -130,6 +130,7 @@ func (t *txn) routeObstacles(service *musterv1.Service, route *musterv1.Route) r
 		t.obstacles(resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: route.GetPluginConfigId()}),
 		t.obstacles(shared),
 		t.obstacles(resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: up.GetTls().GetClientCertId()}),
+		t.codeObstacles(service, route),
 	)
 }
 

@@ -53,8 +53,10 @@ func connectionState(l *musterv1.Listener, httpFilters []*hcmv3.HttpFilter) *set
 		// A default listener's connections are those of an object that takes its place later.
 		stateValue(ListenerKey, "envoy.string", cmp.Or(l.GetId(), l.GetProtocol())),
 	}}
+	written := map[string]bool{"": true}
 	for _, f := range httpFilters {
-		if key := plugin.FilterKey(f.GetName()); key != "" && f.GetDisabled() && !strings.HasPrefix(f.GetName(), plugin.GlobalPrefix) {
+		if key := plugin.FilterKey(f.GetName()); !written[key] && f.GetDisabled() && !strings.HasPrefix(f.GetName(), plugin.GlobalPrefix) {
+			written[key] = true
 			state.OnNewConnection = append(state.OnNewConnection, stateValue(key, "envoy.string", "1"))
 		}
 	}

@@ -49,7 +49,7 @@ func (t *txn) consumerParts(key resource.Key) ([]plugin.Part, resource.Problems)
 		parts = append(parts, plugin.Part{Name: setsPart(key.Kind, inspectedByConsumer), Unique: key.ID, Config: []byte(key.ID + " " + proxyRewrite)})
 	}
 	skipped, conflicts := t.checkGroupsRewrite(key, plugins)
-	parts, problems = append(parts, skipped...), append(problems, conflicts...)
+	parts, problems = slices.Concat(parts, skipped, t.limitEntries(key, plugins)), append(problems, conflicts...)
 	hasID := c.GetLabels()["custom_id"] != ""
 	if hasID {
 		t.plugins.Effects().Add(level.CustomIDs, key, "labels.custom_id")

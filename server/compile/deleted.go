@@ -3,6 +3,7 @@ package compile
 import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
 )
 
 // deletedSecrets returns a problem for each secret that an object needs and that was deleted at its manager.
@@ -19,8 +20,11 @@ func (t *txn) deletedSecrets(key resource.Key) (problems resource.Problems) {
 // revision, as for other faults of a rule, would keep the secret in use.
 func (t *txn) closeRoutesOfRules() {
 	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
-		if causes := t.deletedSecrets(e.Key); t.fail(e.Key, closesDependents, causes) {
+		configs := plugin.Of(e.Key, resource.WhereGlobalRule, e.Served().GetGlobalRule().GetPlugins())
+		if causes := append(t.deletedSecrets(e.Key), t.ofLibraries(configs, t.deletedSecrets)...); t.fail(e.Key, closesDependents, causes) {
 			t.closedByRules = append(t.closedByRules, causes...)
+		} else {
+			t.fail(e.Key, withholds, t.ofLibraries(configs, t.obstacles))
 		}
 	}
 	if len(t.closedByRules) > 0 {

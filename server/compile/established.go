@@ -35,8 +35,8 @@ func setsPart(kind musterv1.Kind, variable string) string {
 func established(object resource.Key, configs []plugin.Configured) []plugin.Part {
 	var parts []plugin.Part
 	for _, c := range configs {
-		// Conditions see the address from a global real-ip. On a consumer, other plugins are credentials.
-		if c.Origin != object || c.Name == plugin.RealIP || c.Where != resource.WhereGlobalRule && c.Name != "proxy-rewrite" {
+		// Conditions see the address from a global real-ip. Code has entries of its own. On a consumer, other plugins are credentials.
+		if c.Origin != object || c.Name == plugin.RealIP || plugin.IsInline(c.Name) || c.Where != resource.WhereGlobalRule && c.Name != "proxy-rewrite" {
 			continue
 		}
 		variables := c.Sets()
@@ -55,6 +55,7 @@ func (t *txn) establishedByRule(key resource.Key, rule *musterv1.GlobalRule) []p
 	configs := plugin.Of(key, resource.WhereGlobalRule, rule.GetPlugins())
 	parts := established(key, configs)
 	for _, c := range configs {
+		parts = append(parts, t.codeEntries(c)...)
 		if variable := pseudoVariable(c); variable != "" {
 			content := key.ID + " " + c.Name
 			if takesForwardedFor(c) {
@@ -79,7 +80,7 @@ func (t *txn) scheduleReaders() {
 			if !ofRule && firstPart(t.parts.Root(), name) == firstPart(t.from.parts.Root(), name) {
 				continue
 			}
-			all = all || strings.HasPrefix(variable, besideGroup) ||
+			all = all || strings.HasPrefix(variable, besideGroup) || variable == codeOfRules ||
 				ofRule && firstPart(t.parts.Root(), setsPart(musterv1.Kind_KIND_CONSUMER, besideGroup+anyHeader)) != ""
 			for _, p := range partsAt(t.parts.Root(), "\x00"+readsPrefix+variable+"\x00") {
 				t.todo[p.origin.ID] = struct{}{}
@@ -108,8 +109,11 @@ func firstPart(parts *radix.Node[part], name string) (content string) {
 	return content
 }
 
-// announce tells the restrictions of consumers the ids that they ask for.
+// announce tells the restrictions of consumers, and the code of global rules, the ids that they ask for.
 func (c *routeCompiler) announce(o *plugin.Output) {
+	if firstPart(c.index.Root(), setsPart(musterv1.Kind_KIND_GLOBAL_RULE, codeOfRules)) != "" {
+		o.NoteIDs()
+	}
 	for _, key := range []resource.Key{c.key, {Kind: musterv1.Kind_KIND_SERVICE, ID: cmp.Or(c.service.GetId(), plugin.NoService)}} {
 		if holds(c.index.Root(), "\x00"+plugin.NamedPrefix+key.String()+"\x00") {
 			o.Announce(key)
@@ -126,7 +130,7 @@ func (c *routeCompiler) checkConditions(configs []plugin.Configured) []plugin.Pa
 			for _, v := range comparisons(vars.All) {
 				variable := plugin.Canonical(v.Var)
 				parts = append(parts, plugin.Part{Name: readsPrefix + variable}, plugin.Part{Name: readsPrefix + plugin.Canonical("consumer_name")})
-				if setter, found := c.setterOf(variable, reader.Name, configs); found {
+				if setter, found := c.setterOf(variable, c.plugins.Row(reader), configs); found {
 					c.unseen(reader, "plugins."+reader.Name+"."+vars.Path+v.Path, v.Var, setter)
 				}
 			}
@@ -147,13 +151,19 @@ func comparisons(all []resource.Condition) (leaves []resource.Condition) {
 }
 
 // setterOf finds a plugin that sets a variable before another runs in APISIX.
-func (c *routeCompiler) setterOf(variable, reader string, configs []plugin.Configured) (setter plugin.Configured, found bool) {
+func (c *routeCompiler) setterOf(variable string, reader catalog.Plugin, configs []plugin.Configured) (setter plugin.Configured, found bool) {
+	covers := func(set string) bool { return slices.Contains(plugin.Families(variable), set) }
 	for _, p := range configs {
-		if catalog.CompareOrder(p.Name, reader) < 0 && slices.Contains(p.Sets(), variable) {
+		if c.plugins.Row(p).Compare(reader) < 0 && slices.ContainsFunc(c.plugins.Sets(p), covers) {
 			return p, true
 		}
 	}
-	late := catalog.PluginNamed(reader).Phase > catalog.Rewrite
+	for _, entry := range partsAt(c.index.Root(), "\x00"+setsPart(musterv1.Kind_KIND_GLOBAL_RULE, codeOfRules)+"\x00") {
+		if words := strings.Fields(string(entry.config)); slices.ContainsFunc(words[2:], covers) {
+			return plugin.Configured{Name: words[1], Origin: resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: words[0]}}, true
+		}
+	}
+	late := reader.Phase > catalog.Rewrite
 	for _, kind := range setters {
 		c.index.Root().WalkPrefix([]byte("\x00"+setsPart(kind, variable)+"\x00"), func(_ []byte, p part) bool {
 			setter.Origin.Kind = kind
@@ -191,7 +201,7 @@ func (c *routeCompiler) unseen(reader plugin.Configured, path, variable string, 
 	if setter.Name == plugin.RealIP {
 		p.Hint = "list the proxies in the group's settings under trusted_proxies instead"
 	}
-	if catalog.PluginNamed(reader.Name).Phase > catalog.Access { // it decides nothing about the request
+	if c.plugins.Row(reader).Phase > catalog.Access { // it decides nothing about the request
 		p.Warning = true
 		c.warnings = append(c.warnings, p)
 		return

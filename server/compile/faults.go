@@ -123,7 +123,8 @@ func (t *txn) missingSecrets(e *state.Entry) resource.Problems {
 // effectOn is the effect of a problem for which the object was not closed explicitly.
 func (t *txn) effectOn(key resource.Key) effect {
 	switch key.Kind {
-	case musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER_GROUP:
+	case musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER_GROUP,
+		musterv1.Kind_KIND_CUSTOM_PLUGIN:
 		return closesDependents
 	case musterv1.Kind_KIND_SETTINGS:
 		return withholds

@@ -59,6 +59,8 @@ type routeCompiler struct {
 	resources []Resource
 	// clusters are the names of all that it sends requests to.
 	clusters []string
+	// programs deliver the code of its variants.
+	programs []plugin.Part
 	// unclear are the requests that its conditions, and those of its plugins, cannot judge.
 	unclear map[string]*conditions
 	// oneCookie is that of all its conditions.
@@ -112,7 +114,7 @@ func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 	c.warnings = append(c.warnings, all.Warnings...)
 	brought, problems := clustersOf(c.view.Level(), all, c.meter, c.key)
 	c.problems = append(c.problems, problems...)
-	reads := slices.Concat(c.checkConditions(configs), c.checkForwarded(configs), c.checkSecondRealIP(configs), c.checkRewrites(configs), c.checkRenaming(configs), c.checkCombinations(configs, all))
+	reads := slices.Concat(c.checkConditions(configs), c.checkForwarded(configs), c.checkSecondRealIP(configs), c.checkRewrites(configs), c.checkRenaming(configs), c.checkCombinations(configs, all), c.checkCode(configs))
 	c.checkComparisons(configs)
 	if c.failed() {
 		return compiledRoute{}
@@ -130,7 +132,7 @@ func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 			inherited += int64(proto.Size(p.Config))
 		}
 	}
-	return compiledRoute{placedRoute{placements, max(c.size, inherited)}, append(c.resources, brought...), append(all.Parts, reads...), all.Skipped}
+	return compiledRoute{placedRoute{placements, max(c.size, inherited)}, append(c.resources, brought...), slices.Concat(all.Parts, c.programs, reads), all.Skipped}
 }
 
 // listenersOf lists the listeners whose requests a route takes, none for all.
@@ -557,7 +559,7 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 	}
 	action := route.GetRoute()
 	defer func() {
-		if action.GetPrefixRewrite() != "" || action.GetRegexRewrite() != nil || rewrite.Computed {
+		if action.GetPrefixRewrite() != "" || action.GetRegexRewrite() != nil || rewrite.Computed || rewrite.ByCode {
 			if route.TypedPerFilterConfig == nil {
 				route.TypedPerFilterConfig = map[string]*anypb.Any{}
 			}
@@ -575,6 +577,8 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 		}
 	}
 	switch {
+	case rewrite.ByCode && (strip != "" || rewrite.ChangesPath() || rewrite.Original):
+		return "code that sets the path cannot be combined with a stripped path prefix, or with a proxy-rewrite of the path"
 	case rewrite.Computed && (rewrite.Path != "" || strip == ""):
 	case rewrite.Path != "" && p.exact:
 		action.PrefixRewrite = rewrite.Path

@@ -89,9 +89,17 @@ func (t *txn) globalRules() {
 	toUpstream := []*corev3.HeaderValueOption{resendHeader()}
 	var origins []resource.Key
 	var private []string
+	var all []plugin.Configured
+	add := func(output *plugin.Output) {
+		plugin.AddFilters(perFilter, output.PerFilter)
+		toUpstream = append(toUpstream, output.RequestHeaders...)
+		headers = append(headers, output.ResponseHeaders...)
+		private = append(private, output.PrivateHeaders...)
+	}
 	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
-		origins = append(origins, e.Key)
-		output, problems := t.plugins.Compile(e.Key, t.pluginsOfRule(e, taken))
+		configs := t.pluginsOfRule(e, taken)
+		origins, all = append(origins, e.Key), append(all, configs...)
+		output, problems := t.plugins.Compile(e.Key, configs)
 		t.problem(e.Key, problems...)
 		if err := t.acceptance.output(output); err != nil {
 			// A stored rule is tolerated. Withholding the revision would stop the data planes that accept it,
@@ -102,12 +110,10 @@ func (t *txn) globalRules() {
 		}
 		t.warn(e.Key, output.Warnings)
 		t.fail(e.Key, withoutPlugin, output.Skipped)
-		plugin.AddFilters(perFilter, output.PerFilter)
-		toUpstream = append(toUpstream, output.RequestHeaders...)
-		headers = append(headers, output.ResponseHeaders...)
-		private = append(private, output.PrivateHeaders...)
+		add(output)
 		t.share(e.Key, append(output.Parts, t.establishedByRule(e.Key, e.Served().GetGlobalRule())...))
 	}
+	add(t.compileGlobalCode(all))
 	plugin.AddFilters(perFilter, t.plainHTTPRefusals())
 	if format := realIPFormat(t.parts.Root()); format != "" {
 		toUpstream = slices.Insert(toUpstream, 1, headerOption(realIP, format, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))

@@ -22,8 +22,8 @@ import (
 const lastStep = 3
 
 // runsAt returns a plugin's step of the request, counting those of global rules and routes apart, and its rank within the step.
-func runsAt(c plugin.Configured) (step, rank int) {
-	at := c.Position()
+func (t *requestTrace) runsAt(c plugin.Configured) (step, rank int) {
+	at := t.plugins().Position(c)
 	if step = 2 * cmp.Or(at.Step, lastStep); c.Where != resource.WhereGlobalRule {
 		step++
 	}
@@ -31,11 +31,13 @@ func runsAt(c plugin.Configured) (step, rank int) {
 }
 
 // compareRuns orders plugins as they run. Those without a position follow, in the catalog's order.
-func compareRuns(a, b plugin.Configured) int {
-	stepA, rankA := runsAt(a)
-	stepB, rankB := runsAt(b)
-	return cmp.Or(cmp.Compare(stepA, stepB), cmp.Compare(rankA, rankB), catalog.CompareOrder(a.Name, b.Name))
+func (t *requestTrace) compareRuns(a, b plugin.Configured) int {
+	stepA, rankA := t.runsAt(a)
+	stepB, rankB := t.runsAt(b)
+	return cmp.Or(cmp.Compare(stepA, stepB), cmp.Compare(rankA, rankB), t.plugins().Row(a).Compare(t.plugins().Row(b)))
 }
+
+func (t *requestTrace) plugins() *plugin.Plugins { return pluginsOfGroup(t.fixed.plugins, t.view) }
 
 // orderedPlugins returns the plugins of global rules, a service and its route, in the order in which they run, and
 // the objects that can have such plugins. The service and the route may be nil.
@@ -49,7 +51,7 @@ func (t *requestTrace) orderedPlugins(service *musterv1.Service, route *musterv1
 		all = append(all, plugin.Of(e.Key, resource.WhereGlobalRule, e.Served().GetGlobalRule().GetPlugins())...)
 	}
 	all = append(all, pluginsOf(t.view, service, route)...)
-	slices.SortStableFunc(all, compareRuns)
+	slices.SortStableFunc(all, t.compareRuns)
 	return all, sources
 }
 
@@ -64,7 +66,7 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 		skipped := t.skipped(c, matched, preflight)
 		t.addPlugin(c, skipped)
 		authenticates = authenticates || skipped == "" && catalog.PluginNamed(c.Name).Is(catalog.Authenticates)
-		if skipped == "" && (catalog.PluginNamed(c.Name).Is(catalog.Guard) || t.fixed.plugins.Named(c.Name).ChangesStatus) && !slices.Contains(deciding, c.Name) {
+		if skipped == "" && (t.plugins().Row(c).Is(catalog.Guard) || t.fixed.plugins.Named(c.Name).ChangesStatus) && !slices.Contains(deciding, c.Name) {
 			deciding = append(deciding, c.Name)
 		}
 		if preflight && skipped == "" && c.Name == "cors" {
@@ -122,7 +124,7 @@ func (t *requestTrace) neverRuns(c plugin.Configured) string {
 	switch {
 	case c.Disabled():
 		return "it is disabled"
-	case !catalog.PluginNamed(c.Name).Present():
+	case !t.plugins().Row(c).Present():
 		return "muster does not implement it"
 	case slices.ContainsFunc(t.faults, func(f fault) bool {
 		return f.effect == withoutPlugin && f.cause.Object == c.Origin && strings.HasPrefix(f.cause.Path+".", "plugins."+c.Name+".")
@@ -134,17 +136,17 @@ func (t *requestTrace) neverRuns(c plugin.Configured) string {
 
 // skipped returns why a plugin does not see the request; "" if it does.
 func (t *requestTrace) skipped(c plugin.Configured, matched *routev3.Route, preflight bool) string {
-	row, global := catalog.PluginNamed(c.Name), c.Where == resource.WhereGlobalRule
+	row, global := t.plugins().Row(c), c.Where == resource.WhereGlobalRule
 	// Only redirectEarly gives a route settings for a filter of global rules.
 	early := matched.GetTypedPerFilterConfig()[plugin.GlobalPrefix+wire.AccessFilter] != nil
-	callsService := c.Name == "forward-auth" || row.Agent == catalog.Always || c.IsSharedLimit()
+	callsService := c.Name == "forward-auth" || row.Agent == catalog.Always && !t.plugins().RunsEarly(c) || c.IsSharedLimit()
 	onlyCors := preflight && !global && matched.GetRoute().GetCluster() == missingCluster && matched.GetTypedPerFilterConfig()["cors"] != nil
 	switch why := t.neverRuns(c); {
 	case why != "":
 		return why
 	case early && row.Phase == catalog.Access && (!global || callsService):
 		return "the route responds before it"
-	case t.preflighted && c.Position().Step != 0, onlyCors && c.Name != "cors":
+	case t.preflighted && t.plugins().Position(c).Step != 0, onlyCors && c.Name != "cors":
 		return "cors responds before it"
 	case onlyCors:
 		return ""

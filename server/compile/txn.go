@@ -41,7 +41,9 @@ type txn struct {
 	touched map[Key]*Resource
 	// changed are the changed objects.
 	changed map[resource.Key]struct{}
-	// unique are their parts with values that no two objects may have.
+	// codeUsers are the objects that were compiled for a changed custom plugin.
+	codeUsers map[resource.Key]struct{}
+	// unique are the changed objects' parts with values that no two objects may have.
 	unique []uniquePart
 	// What must be compiled again: shared configurations of plugins, by name, the listeners,
 	// the global rules, everything.
@@ -70,14 +72,14 @@ type txn struct {
 }
 
 func (c *Compiled) txn(v state.View) *txn {
-	plugins := c.fixed.plugins.AtLevel(v.Level())
+	plugins := pluginsOfGroup(c.fixed.plugins, v)
 	return &txn{
 		from: c, view: v, plugins: plugins, acceptance: newAcceptance(plugins),
 		tree: c.tree.txn(), routes: c.routes.Txn(), owned: c.owned.Txn(), parts: c.parts.Txn(), partsOf: c.partsOf.Txn(),
 		out: c.out.Txn(), raw: c.raw.Txn(), challenges: c.challenges,
 		todo: map[string]struct{}{}, touched: map[Key]*Resource{}, stale: map[string]struct{}{},
 		changed: map[resource.Key]struct{}{}, checked: map[resource.Key]resource.Problems{}, consumers: map[string]bool{},
-		meter: &meter{size: c.usage.size}, allowance: c.usage.allowance,
+		codeUsers: map[resource.Key]struct{}{}, meter: &meter{size: c.usage.size}, allowance: c.usage.allowance,
 	}
 }
 
@@ -152,7 +154,8 @@ func (t *txn) problem(object resource.Key, problems ...resource.Problem) {
 func (t *txn) warn(object resource.Key, warnings resource.Problems) {
 	_, changed := t.changed[object]
 	for _, w := range warnings {
-		if _, ownerChanged := t.changed[w.Object]; changed || ownerChanged {
+		_, ownerChanged := t.changed[w.Object]
+		if _, usesChanged := t.codeUsers[w.Object]; changed || ownerChanged || usesChanged && t.isOfChangedCode(w) {
 			t.warnings = append(t.warnings, w)
 		}
 	}
@@ -185,6 +188,8 @@ func (t *txn) object(key resource.Key) {
 		t.share(key, output.Parts)
 		t.own(key, t.brought(key, output))
 		t.referrers(key)
+	case musterv1.Kind_KIND_CUSTOM_PLUGIN:
+		t.customPlugin(key, r.GetCustomPlugin())
 	case musterv1.Kind_KIND_ROUTE:
 		t.todo[key.ID] = struct{}{}
 	case musterv1.Kind_KIND_CONSUMER:

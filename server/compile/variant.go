@@ -67,7 +67,7 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 			}
 		}
 		output, problems := c.plugins.CompileRoute(c.service, c.route, seen)
-		c.problems = append(c.problems, problems...)
+		c.problems, c.programs = append(c.problems, problems...), append(c.programs, output.Programs...)
 		c.announce(output)
 		c.redirectEarly(output, seen)
 		list := c.alternatives(output)
@@ -103,11 +103,15 @@ func (c *routeCompiler) redirectEarly(output *plugin.Output, configs []plugin.Co
 	}
 	earlier := slices.DeleteFunc(slices.Clone(configs), func(p plugin.Configured) bool {
 		// A computed path replaces the request's, from which the Location is made.
-		return catalog.PluginNamed(p.Name).Phase == catalog.Access || p.Name == proxyRewrite && output.Rewrite.Computed
+		return catalog.PluginNamed(p.Name).Phase == catalog.Access && !c.plugins.IsCode(p.Name) || p.Name == proxyRewrite && output.Rewrite.Computed
 	})
+	for i := range earlier {
+		earlier[i].Redirected = true
+	}
 	early := output
-	if len(earlier) < len(configs) {
+	if len(earlier) < len(configs) || len(output.Programs) > 0 {
 		early, _ = c.plugins.CompileRoute(c.service, c.route, earlier) // all of them were compiled for output
+		c.programs = append(c.programs, early.Programs...)
 		c.announce(early)
 	}
 	for i := range min(len(early.Answers), len(output.Answers)) {

@@ -5,6 +5,7 @@ import (
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 
+	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
@@ -47,8 +48,11 @@ func envoyWarnings(n *corev3.Node, c session.Client, feed Feed) func() []string 
 func needAgent(s *snapshot.Snapshot) []string {
 	named := listSecrets(s, wire.ExtensionSecrets, func(name string, origins []resource.Key) string {
 		plugin, object, _ := strings.Cut(name, "/")
-		if plugin == wire.ConsumerLimit {
-			return "" // local limits have these, too
+		switch plugin {
+		case wire.ConsumerLimit, codeconfig.Sources:
+			return "" // local limits and unused code have these, too
+		case codeconfig.Programs:
+			plugin = "Lua code"
 		}
 		if len(origins) > 0 { // a relay knows none
 			object = origins[0].String()

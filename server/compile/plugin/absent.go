@@ -22,7 +22,7 @@ func (s *Plugins) notKnown(name string) resource.Problem {
 // withoutEffect returns the alternative to a plugin that muster lacks and that only observes
 // requests. Files may have such a plugin. It returns "" for all others.
 func (s *Plugins) withoutEffect(name string) string {
-	if p := catalog.PluginNamed(name); p.Is(catalog.Optional) {
+	if p := catalog.PluginNamed(name); p.Is(catalog.Optional) && s.custom(name) == nil {
 		return p.Alternative
 	}
 	return ""

@@ -25,7 +25,7 @@ type decoded struct {
 }
 
 func (s *Plugins) config(plugin string, where resource.Where, config *structpb.Struct) Config {
-	c := Config{Struct: config, schema: s.byName[plugin].Schemas[where], where: where, cache: &decoded{}}
+	c := Config{Struct: config, schema: s.find(plugin).Schemas[where], where: where, cache: &decoded{}}
 	if _, found := config.GetFields()["_meta"]; found {
 		c.Struct = &structpb.Struct{Fields: maps.Clone(config.GetFields())}
 		delete(c.Fields, "_meta")

@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"slices"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -79,16 +80,21 @@ func (o *Output) call(plugin string, config any, fail failure) {
 
 // callBy is call with a given ext_proc filter.
 func (o *Output) callBy(filter, plugin string, config any, fail failure) {
+	o.addStep(filter, plugin, o.owner.String(), fail)
+	o.deliver(plugin, o.owner.String(), config)
+}
+
+// addStep has an ext_proc filter call a plugin with the id of a configuration.
+func (o *Output) addStep(filter, plugin, id string, fail failure) {
 	key := wire.RouteStep + plugin
 	if o.global() {
 		key = wire.GlobalStep + plugin
 	}
-	step := &extprocv3.ExtProcOverrides{GrpcInitialMetadata: []*corev3.HeaderValue{{Key: key, Value: o.owner.String()}}}
+	step := &extprocv3.ExtProcOverrides{GrpcInitialMetadata: []*corev3.HeaderValue{{Key: key, Value: id}}}
 	if fail == failClosed { // nobody writes true, which would override this
 		step.FailureModeAllow = wrapperspb.Bool(false)
 	}
 	o.configure(filter, &extprocv3.ExtProcPerRoute{Override: &extprocv3.ExtProcPerRoute_Overrides{Overrides: step}})
-	o.deliver(plugin, o.owner.String(), config)
 }
 
 // guardCall compiles a plugin of package extension that keeps some requests out. With the field
@@ -109,6 +115,13 @@ func guardCall(plugin, readsBody string) func(*Output, Config) {
 
 // deliver gives a plugin of package extension a configuration.
 func (o *Output) deliver(plugin, id string, config any) { o.add(Delivered(plugin, id, config)) }
+
+// deliverOnce is deliver for a configuration that the object may have delivered already, under the same id.
+func (o *Output) deliverOnce(plugin, id string, config any) {
+	if part := Delivered(plugin, id, config); !slices.ContainsFunc(o.Parts, func(p Part) bool { return p.Name == part.Name }) {
+		o.add(part)
+	}
+}
 
 // Delivered is the part of an object that gives a plugin of package extension a configuration. It becomes
 // a secret of its own, for which no Envoy asks.

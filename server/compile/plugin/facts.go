@@ -50,26 +50,25 @@ func headerVariables(headers ...string) (variables []string) {
 
 // Named returns a plugin, or the zero Plugin if muster lacks it. The caller must not change its content.
 func (s *Plugins) Named(name string) Plugin {
-	if p := s.byName[name]; p != nil {
+	if p := s.find(name); p != nil {
 		return *p
 	}
 	return Plugin{}
 }
 
 // Position returns the plugin's position, which for a limit depends on its policy.
-func (c Configured) Position() Position {
-	if c.IsSharedLimit() {
-		return sharedLimitPosition()
-	}
-	return Set().Named(c.Name).Position
-}
+func (c Configured) Position() Position { return Set().Position(c) }
 
 // Sets lists the variables to which the plugin gives a value for later plugins, each as [Canonical] has it.
-func (c Configured) Sets() []string { return Set().sets(c) }
+func (c Configured) Sets() []string { return Set().Sets(c) }
 
-func (s *Plugins) sets(c Configured) []string {
+// Sets is [Configured.Sets] that knows the group's code. Code may list one of the [Families] of a variable.
+func (s *Plugins) Sets(c Configured) []string {
 	switch p := s.byName[c.Name]; {
 	case c.Disabled():
+	case s.IsCode(c.Name) && s.Position(c) == Position{}:
+	case s.IsCode(c.Name):
+		return canonicalAll(s.codeFacts(c).Sets)
 	case p != nil && p.Sets != nil:
 		return canonicalAll(p.Sets(Config{Struct: c.Config}))
 	case catalog.PluginNamed(c.Name).Is(catalog.Authenticates):
@@ -81,10 +80,11 @@ func (s *Plugins) sets(c Configured) []string {
 // Inspects lists the variables by which a plugin of APISIX's access phase admits requests, each as
 // [Canonical] has it. "http_" stands for all headers.
 func (s *Plugins) Inspects(c Configured) []string {
-	if p := s.byName[c.Name]; p == nil || p.Schemas[c.Where] == nil || c.Disabled() {
+	p := s.find(c.Name)
+	if p == nil || p.Schemas[c.Where] == nil || c.Disabled() {
 		return nil
 	}
-	return s.byName[c.Name].inspected(s.config(c.Name, c.Where, c.Config))
+	return p.inspected(s.config(c.Name, c.Where, c.Config))
 }
 
 func (p *Plugin) inspected(config Config) []string {
@@ -99,10 +99,25 @@ func (p *Plugin) inspected(config Config) []string {
 func (c Configured) RenamingField() string { return Set().renamingField(c) }
 
 func (s *Plugins) renamingField(c Configured) string {
-	if p := s.byName[c.Name]; p != nil && p.Renames != "" && slices.Contains(s.sets(c), Canonical("consumer_name")) {
+	if p := s.byName[c.Name]; p != nil && p.Renames != "" && slices.Contains(s.Sets(c), Canonical("consumer_name")) {
 		return p.Renames
 	}
 	return ""
+}
+
+// anyHeader stands for all headers in Sets and Inspects.
+const anyHeader = "http_"
+
+// Families returns the names by which code can set a variable, which is as [Canonical] has it: its own, and that of all headers or
+// of the whole query.
+func Families(variable string) []string {
+	switch name := catalog.VariableNamed(variable).Name; {
+	case name == anyHeader && variable != Canonical("consumer_name"):
+		return []string{variable, anyHeader}
+	case slices.Contains([]string{"arg_", "query_string", "is_args"}, name):
+		return []string{variable, "args"}
+	}
+	return []string{variable}
 }
 
 // Canonical returns one name for all variables that have their value from the same header.

@@ -119,9 +119,12 @@ func (o *Output) noteIDs(changes []*mutationrulesv3.HeaderMutation) {
 
 func (o *Output) noteIDsFor(format string) {
 	if strings.Contains(format, wire.FormatRouteID) || strings.Contains(format, wire.FormatServiceID) {
-		o.note(wire.LogMetadata, nil)
+		o.NoteIDs()
 	}
 }
+
+// NoteIDs puts the IDs of route and service into the route's metadata.
+func (o *Output) NoteIDs() { o.note(wire.LogMetadata, nil) }
 
 // answerValue completes the format of a response header for the object.
 func (o *Output) answerValue(format string) string {

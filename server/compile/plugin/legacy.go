@@ -33,6 +33,8 @@ func sharedAt(l level.Level, name string) bool {
 		return l.Has(level.ConsumerPlugins)
 	case strings.TrimPrefix(name, GlobalPrefix) == userinfoFilter:
 		return l.Has(level.StandardUserinfo)
+	case isCodeFilter(name):
+		return l.Has(level.LuaCode)
 	case name == keyHashFilter:
 		return l.Has(level.DirectKeyShards)
 	case IsLimitShard(name):
@@ -48,6 +50,8 @@ func filterAt(l level.Level, f Filter) (_ Filter, exists bool) {
 	switch {
 	case f.Anchor:
 		return f, !l.Has(level.DirectKeyShards)
+	case isCodeFilter(f.Name):
+		return f, l.Has(level.LuaCode)
 	case f.own != "":
 		return f, l.Has(level.ConsumerPlugins)
 	case f.Name == StreamedBodyLimit:
@@ -103,7 +107,7 @@ func (s *Plugins) newerVariables(plugin string, c Config) (problems resource.Pro
 	if plugin == "proxy-rewrite" && oldPath.MatchString(c.GetFields()["uri"].GetStringValue()) {
 		refuse("uri", "the variable uri needs "+level.MoreVariables.String()+" here")
 	}
-	for _, u := range s.byName[plugin].uses(c) {
+	for _, u := range s.find(plugin).uses(c) {
 		if v := catalog.VariableNamed(u.name); v.Name != "" && v.Places&u.place == 0 {
 			refuse(u.path, "the variable "+u.name+" needs "+level.MoreVariables.String()+" here")
 		}

@@ -72,6 +72,8 @@ type Output struct {
 	PreflightHeaders string
 	// Parts are what the object adds to shared configurations.
 	Parts []Part
+	// Programs deliver the code that PerFilter names. Unlike Parts, they are needed of each variant of a route.
+	Programs []Part
 	// Skipped are the problems of plugins that were left out without harm (Plugin.Watches).
 	Skipped resource.Problems
 	// Warnings say where the plugins together behave differently from APISIX. They refuse nothing.
@@ -115,6 +117,8 @@ type Rewrite struct {
 	Computed bool
 	// Original is set if the upstream gets the path as the client wrote it, after Regexes. Path and Computed are not set then.
 	Original bool
+	// ByCode is set if code may give the upstream another path.
+	ByCode bool
 
 	// Deprecated: only [Plugins.Route] sets them. Use Regexes.
 	Pattern, Substitution string

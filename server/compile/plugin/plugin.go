@@ -67,6 +67,8 @@ func All() []Plugin {
 		uaRestriction(),
 		uriBlocker(),
 		zipkin(),
+		serverlessPreFunction(),
+		serverlessPostFunction(),
 	}
 	for i, p := range all {
 		all[i].Watches = catalog.PluginNamed(p.Name).Is(catalog.Optional)
@@ -247,7 +249,7 @@ func chain(plugins []Plugin, stages []stage) []ChainFilter {
 				case f.twin != "":
 					out = append(out, p.chainFilter("", Filter{Name: f.twin, Config: f.Config}))
 				case f.Common == nil && !f.Single:
-					out = append(out, p.chainFilter(GlobalPrefix, f))
+					out = append(append(out, before(plugins, GlobalPrefix+f.Name)...), p.chainFilter(GlobalPrefix, f))
 				}
 			}
 		}

@@ -59,6 +59,9 @@ func (o *Output) refusePolicy(plugin string, status int, body string, policy *rb
 			policy.Permissions = []*rbacconfigv3.Permission{both(anyOf(policy.Permissions), except(replacedByConsumer(o.plugin)))}
 		}
 		o.enable(restrictions, denyRoute(name, policy))
+		if o.plugin == "ip-restriction" {
+			o.restrictCode(name, policy)
+		}
 	}
 }
 

@@ -25,6 +25,10 @@ type Plugins struct {
 	forms *[level.Newest + 1]form
 	// effects is nil unless the set comes from Recording.
 	effects level.Effects
+	// lookup is nil unless the set comes from InGroup.
+	lookup func(resource.Key) *musterv1.Resource
+	// customSchemas are those of every custom plugin, whose own code checks its fields.
+	customSchemas Schemas
 }
 
 // form is what differs between levels for the whole set.
@@ -47,6 +51,7 @@ var set = sync.OnceValue(newSet)
 
 func newSet() *Plugins {
 	s := &Plugins{byName: map[string]*Plugin{}, meta: metaSchema(), level: level.Newest, forms: new([level.Newest + 1]form)}
+	s.customSchemas = onRequests(`{"type": "object", "additionalProperties": {}}`)
 	all := All()
 	for i := range all {
 		s.byName[all[i].Name] = &all[i]
@@ -101,9 +106,9 @@ func metaSchema() *Schema {
 	"properties": {
 		"disable":        {"type": "boolean", "description": "Disables the plugin here."},
 		"error_response": {"x-unsupported": "Envoy's filters send their own response bodies"},
-		"priority":       {"type": "integer", "description": "Has no effect: the order of plugins is fixed."},
+		"priority":       {"type": "integer", "description": "Replaces the priority of Lua code. Has no effect on other plugins, whose order is fixed."},
 		"filter":         {"type": "array", "items": {}, "description": "Expressions as in a route's vars. The plugin applies only to requests that match them. Supported on services and routes."},
-		"pre_function":   {"x-unsupported": "no scripts run in the data plane"}
+		"pre_function":   {"x-unsupported": "use serverless-pre-function"}
 	}
 }`)
 }
@@ -124,15 +129,15 @@ func (s *Plugins) Check(plugin string, where resource.Where, config *structpb.St
 		return resource.Problems{{Code: resource.CodeUnsupported, Message: "has no effect: muster does not support the plugin " + plugin, Hint: why, Warning: true}}
 	}
 	problems := append(faults, c.schema.unused("", structpb.NewStructValue(c.Struct))...)
-	if config.GetFields()["_meta"].GetStructValue().GetFields()["priority"] != nil {
+	if config.GetFields()["_meta"].GetStructValue().GetFields()["priority"] != nil && !s.IsCode(plugin) {
 		problems = append(problems, resource.Problem{
 			Path: "_meta.priority", Code: resource.CodeUnsupported, Message: "has no effect: Envoy's filter chain has a fixed order", Hint: "remove it", Warning: true,
 		})
 	}
-	if check := s.byName[plugin].CheckNew; check != nil {
+	if check := s.find(plugin).CheckNew; check != nil {
 		problems = append(problems, check(c)...)
 	}
-	for _, u := range s.byName[plugin].uses(c) {
+	for _, u := range s.find(plugin).uses(c) {
 		problems = append(problems, u.differencesAt(plugin, where)...)
 	}
 	return problems
@@ -147,11 +152,11 @@ func (s *Plugins) Faults(plugin string, where resource.Where, config *structpb.S
 // checked is Faults that also returns the Config, with what the checks decoded. The Config is valid
 // if the plugin has an effect and the problems are only warnings.
 func (s *Plugins) checked(plugin string, where resource.Where, config *structpb.Struct) (Config, resource.Problems) {
-	p, found := s.byName[plugin]
+	p := s.find(plugin)
 	if s.withoutEffect(plugin) != "" {
 		return Config{}, nil
 	}
-	if !found {
+	if p == nil {
 		return Config{}, resource.Problems{s.notKnown(plugin)}
 	}
 	c := s.config(plugin, where, config)
@@ -206,10 +211,11 @@ func (s *Plugins) Compile(object resource.Key, configs []Configured) (*Output, r
 
 // CompileRoute is Compile for a route, about which plugins may tell others. The service may be nil.
 func (s *Plugins) CompileRoute(service *musterv1.Service, route *musterv1.Route, configs []Configured) (*Output, resource.Problems) {
-	return s.compile(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()}, configs, func(p *Plugin, out *Output, c Config) {
+	out, problems := s.compile(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()}, configs, func(p *Plugin, out *Output, c Config) {
 		out.service, out.route = service, route
 		p.Compile(out, c)
 	})
+	return out, append(problems, out.compileProgram()...)
 }
 
 // Identify translates the plugins by which a consumer is known, which are its own or a
@@ -265,7 +271,7 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 			// unknown fields were accepted with a warning.
 			if found, _ = config.schema.unused("", structpb.NewStructValue(config.Struct)).Warnings(); len(found) == 0 {
 				out.owner, out.plugin, out.conflict = c.Origin, c.Name, nil
-				p := s.byName[c.Name]
+				p := s.find(c.Name)
 				needed = append(needed, out.guardKeysOf(p, func() {
 					out.Guards = c.guards()
 					if len(configs) > 1 || out.global() || out.own != nil {
@@ -313,6 +319,8 @@ type Configured struct {
 	Part string
 	// Repeated is set if an earlier global rule has the plugin too, and both apply. Only ip-restriction supports that.
 	Repeated bool
+	// Redirected is set for the requests that the route redirects. Code then has only the phases that APISIX runs for them.
+	Redirected bool
 }
 
 // guards reports whether the plugin restricts access to routes. On a consumer it says who that is.

@@ -1,0 +1,187 @@
+package code
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/codeconfig"
+	"github.com/musterhq/muster/internal/lua"
+	"github.com/musterhq/muster/internal/luaapi"
+)
+
+// statusClientClosed is nginx's status of a request whose client has left before the response.
+const statusClientClosed = 499
+
+// execution is a program's run for one request. On Envoy each filter calls it from a goroutine of its own.
+type execution struct {
+	*program
+	mu sync.Mutex
+	// states has one for each owner, so that no code sees another owner's ctx.
+	states []*state
+	// ended is set after a failure, and at the end. No more code runs then.
+	ended bool
+
+	// response has the headers that code has set for the response, and later the response itself.
+	response luaapi.Response
+	// responding is set once response is the response itself.
+	responding bool
+	request    request
+}
+
+// state is the Lua state of one owner.
+type state struct {
+	*luaapi.Request
+	owner  string
+	budget budget
+}
+
+func newExecution(p *program, r *extension.Request) *execution {
+	e := &execution{program: p, response: luaapi.Response{Header: http.Header{}}}
+	e.request = request{execution: e, began: time.Now(), target: r.URI()}
+	return e
+}
+
+// stateOf returns the state of an owner's code.
+func (e *execution) stateOf(owner string) *state {
+	for _, s := range e.states {
+		if s.owner == owner {
+			return s
+		}
+	}
+	s := &state{Request: e.runtime.api().Begin(&e.request, owner, &e.response), owner: owner, budget: budget{capacity: e.runtime.capacity}}
+	s.State().Steps, s.State().Bytes = stepSlice, byteSlice
+	s.State().Refill = func(running *lua.State) {
+		if err := s.budget.refill(e.request.ctx, running); err != nil {
+			running.Abort(err)
+		}
+	}
+	e.states = append(e.states, s)
+	return s
+}
+
+// errEnded is the error of code that does not run because other code of the request has failed.
+var errEnded = errors.New("the request's code has failed before")
+
+// each runs the calls that match, until one returns true or fails. It reports a failure.
+func (e *execution) each(ctx context.Context, matches func(codeconfig.Call) bool, run func(*state, *luaapi.Plugin, luaapi.Phase) (bool, error)) (stopped bool, err error) {
+	if e.ended {
+		return false, errEnded
+	}
+	for _, call := range e.Calls {
+		if !matches(call) {
+			continue
+		}
+		u := e.uses[call.Use]
+		var plugin *luaapi.Plugin
+		if plugin, err = u.prepare(); err == nil {
+			s := e.stateOf(u.Owner)
+			e.request.ctx, e.request.use, e.request.budget = ctx, u, &s.budget
+			stopped, err = run(s, plugin, call.Phase)
+			s.budget.pause()
+		}
+		e.runtime.report(u, call.Phase, err)
+		if e.ended = err != nil; e.ended || stopped {
+			return stopped, err
+		}
+	}
+	return false, nil
+}
+
+func inPhase(phase luaapi.Phase) func(codeconfig.Call) bool {
+	return func(c codeconfig.Call) bool { return c.Phase == phase }
+}
+
+// runAt runs the code of a place, and returns its answer or nil.
+func (e *execution) runAt(ctx context.Context, r *extension.Request, place codeconfig.Place) *extension.Response {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.request.enter(r)
+	responded, err := e.each(ctx, func(c codeconfig.Call) bool { return c.Place == place && codeconfig.BeforeUpstream(c.Phase) }, (*state).Run)
+	e.request.leave()
+	switch {
+	case err != nil:
+		return failureResponse(err)
+	case place == e.Places[0] && e.followsResponse():
+		r.OnResponse(func(resp *extension.Response) { e.filterResponse(ctx, resp) })
+	case !responded && len(e.response.Header) > 0:
+		r.OnResponse(func(resp *extension.Response) {
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			e.addHeaders(resp)
+		})
+	}
+	if !responded {
+		return nil
+	}
+	answer := &extension.Response{Status: e.response.Status, Header: e.response.Header, Body: e.response.Body}
+	e.response = luaapi.Response{Header: http.Header{}}
+	return answer
+}
+
+// addHeaders gives a response the headers that code has set before it arrived. As in nginx, the response keeps its own.
+func (e *execution) addHeaders(resp *extension.Response) {
+	for name, values := range e.response.Header {
+		if name != "Content-Type" || resp.Header[name] == nil {
+			resp.Header[name] = append(values, resp.Header[name]...)
+		}
+	}
+	e.response.Header = http.Header{}
+}
+
+// filterResponse runs header_filter, and has body_filter see the body.
+func (e *execution) filterResponse(ctx context.Context, resp *extension.Response) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.ended { // this is the answer to that failure
+		return
+	}
+	e.addHeaders(resp)
+	e.response, e.responding = luaapi.Response{Status: resp.Status, Header: resp.Header}, true
+	exited, err := e.each(ctx, inPhase(luaapi.HeaderFilter), (*state).Run)
+	resp.Status = e.response.Status
+	if err != nil {
+		resp.Status = failureResponse(err).Status
+	}
+	if err != nil || exited { // the code may be there to hide something
+		clear(resp.Header)
+		resp.FilterBody(false, func([]byte, bool) ([]byte, error) { return nil, nil })
+	} else if e.has(luaapi.BodyFilter) {
+		events := strings.HasPrefix(strings.ToLower(resp.Header.Get("Content-Type")), "text/event-stream")
+		resp.FilterBody(!events, func(part []byte, last bool) ([]byte, error) { return e.filterBody(ctx, part, last) })
+	}
+	e.response.Header = resp.Header.Clone() // the data plane's from now on
+}
+
+func (e *execution) filterBody(ctx context.Context, part []byte, last bool) ([]byte, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	_, err := e.each(ctx, inPhase(luaapi.BodyFilter), func(s *state, p *luaapi.Plugin, _ luaapi.Phase) (_ bool, err error) {
+		part, err = s.FilterBody(p, part, last)
+		return false, err
+	})
+	return part, err
+}
+
+// finish runs the log phase, and ends the execution.
+func (e *execution) finish(ctx context.Context) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if !e.responding {
+		e.response, e.responding = luaapi.Response{Status: statusClientClosed, Header: http.Header{}}, true
+	}
+	_, _ = e.each(ctx, inPhase(luaapi.Log), (*state).Run) // each has reported a failure, and the response has been sent
+	e.release()
+}
+
+// release frees the states. A response may still get the headers that code has set.
+func (e *execution) release() {
+	for _, s := range e.states {
+		s.budget.release()
+	}
+	e.states, e.ended = nil, true
+}

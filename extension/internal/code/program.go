@@ -1,0 +1,120 @@
+package code
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/musterhq/muster/internal/codeconfig"
+	"github.com/musterhq/muster/internal/lua"
+	"github.com/musterhq/muster/internal/luaapi"
+	"github.com/musterhq/muster/internal/pluginconfig"
+)
+
+// Sources are parsed and configurations prepared at their first request, so that a data plane with much code applies a
+// revision as fast as any other. The leader has loaded all of it before.
+
+// source returns the compiled form of a source.
+type source func() (*lua.Chunk, error)
+
+func (rt *Runtime) newSource(_ string, text []byte) (any, error) {
+	var s codeconfig.Source
+	if err := pluginconfig.Decode(text, nil, &s); err != nil {
+		return nil, err
+	}
+	return source(sync.OnceValues(func() (*lua.Chunk, error) {
+		rt.loading.Lock()
+		defer rt.loading.Unlock()
+		return lua.Compile(s.Name, s.Text)
+	})), nil
+}
+
+// program is all code of a route, or of the global rules.
+type program struct {
+	codeconfig.Program
+	runtime *Runtime
+	uses    []*use
+	// fetching counts the HTTP calls that its code is making.
+	fetching atomic.Int64
+}
+
+// use is a plugin on an object.
+type use struct {
+	*codeconfig.Use
+	title   string
+	prepare func() (*luaapi.Plugin, error)
+	// lines and errors limit what the code logs, and what is logged about it.
+	lines, errors logLimit
+}
+
+func (rt *Runtime) newProgram(_ string, text []byte) (any, error) {
+	p := &program{runtime: rt}
+	if err := pluginconfig.Decode(text, nil, &p.Program); err != nil {
+		return nil, err
+	}
+	unknown := func(c codeconfig.Call) bool {
+		return c.Use < 0 || c.Use >= len(p.Uses) || !slices.Contains(luaapi.Phases(), c.Phase) || !slices.Contains(p.Places, c.Place)
+	}
+	if len(p.Places) == 0 || slices.ContainsFunc(p.Calls, unknown) {
+		return nil, errors.New("this release does not know a phase of the code; upgrade the data plane")
+	}
+	for i := range p.Uses {
+		u, err := rt.newUse(&p.Uses[i])
+		if err != nil {
+			return nil, err
+		}
+		p.uses = append(p.uses, u)
+	}
+	return p, nil
+}
+
+// newUse keeps the sources of a use, which a later revision may remove while requests still run it.
+func (rt *Runtime) newUse(config *codeconfig.Use) (*use, error) {
+	ids := slices.Clone(config.Functions)
+	for _, m := range config.Modules {
+		ids = append(ids, m.Source)
+	}
+	sources := map[string]source{}
+	for _, id := range ids {
+		s, found := rt.host.Recent(codeconfig.Sources, id).(source)
+		if !found {
+			return nil, fmt.Errorf("%s: the source %s is missing", config.Title(), id)
+		}
+		sources[id] = s
+	}
+	return &use{Use: config, title: config.Title(), prepare: sync.OnceValues(func() (*luaapi.Plugin, error) {
+		chunks := map[string]*lua.Chunk{}
+		for _, id := range ids {
+			chunk, err := sources[id]()
+			if err != nil {
+				return nil, err
+			}
+			chunks[id] = chunk
+		}
+		return rt.api().Prepare(codeOf(config, chunks))
+	})}, nil
+}
+
+// codeOf returns a use with its compiled sources, which chunks has by id.
+func codeOf(u *codeconfig.Use, chunks map[string]*lua.Chunk) luaapi.Code {
+	code := luaapi.Code{Name: u.Plugin, Phases: u.Phases, Config: u.Config, Modules: map[string]luaapi.Module{}}
+	for _, id := range u.Functions {
+		code.Functions = append(code.Functions, chunks[id])
+	}
+	for name, m := range u.Modules {
+		code.Modules[name] = luaapi.Module{Chunk: chunks[m.Source], Env: m.Env}
+	}
+	return code
+}
+
+// has reports whether any of the program's code runs in a phase.
+func (p *program) has(phase luaapi.Phase) bool {
+	return slices.ContainsFunc(p.Calls, func(c codeconfig.Call) bool { return c.Phase == phase })
+}
+
+// followsResponse reports whether any of the program's code runs after the request was forwarded.
+func (p *program) followsResponse() bool {
+	return slices.ContainsFunc(p.Calls, func(c codeconfig.Call) bool { return !codeconfig.BeforeUpstream(c.Phase) })
+}

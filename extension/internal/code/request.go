@@ -1,0 +1,172 @@
+package code
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/codeconfig"
+	"github.com/musterhq/muster/wire"
+)
+
+// request implements luaapi.Host.
+type request struct {
+	execution *execution
+	began     time.Time
+	// target is the path and query before code has changed any.
+	target string
+	id     string
+
+	// current is the request at the place whose code is running. For the phases of the response it is a copy of the last one.
+	current *extension.Request
+	// changed names the headers that code has changed at this place.
+	changed []string
+	// body is valid if hasBody is set.
+	body    []byte
+	hasBody bool
+
+	// These belong to the code that is running.
+	ctx    context.Context //nolint:containedctx // luaapi is pure, and passes no context to its host
+	use    *use
+	budget *budget
+
+	fetches   int
+	fetchTime time.Duration
+}
+
+// enter begins a place.
+func (r *request) enter(current *extension.Request) { r.current, r.changed = current, nil }
+
+// leave ends a place. The cache then keeps callers apart by what code has told the upstream about them.
+func (r *request) leave() {
+	if len(r.changed) > 0 {
+		r.current.Header.Add(wire.AskHeader, strings.Join(r.changed, ","))
+	}
+	if r.execution.followsResponse() { // Envoy shows no later changes, so the gateway must not either
+		seen := *r.current
+		seen.Header, seen.ReadBody = seen.Header.Clone(), nil
+		r.current = &seen
+	}
+}
+
+func (r *request) Header() map[string][]string { return r.current.Header }
+
+// SetHeader also removes the other spellings of the name, which some upstreams take for the same header.
+func (r *request) SetHeader(name string, values []string) {
+	catalog.RemoveHeader(r.current.Header, name)
+	for _, value := range values {
+		r.current.Header.Add(name, value)
+	}
+	if name = strings.ToLower(name); len(values) > 0 && !slices.Contains(r.changed, name) {
+		r.changed = append(r.changed, name)
+	}
+}
+
+func (r *request) Variable(name string) (value string, known bool) {
+	if at := slices.Index(codeconfig.Variables(), name); at >= 0 {
+		values := strings.SplitN(r.current.Header.Get(codeconfig.VariablesHeader), "\t", len(codeconfig.Variables()))
+		if at >= len(values) { // empty values at the end lose their tabs
+			return "", values[0] != ""
+		}
+		return values[at], values[0] != ""
+	}
+	switch name {
+	case "request_uri":
+		return r.target, true
+	case "request_id":
+		return r.requestID(), true
+	case "request":
+		protocol, _ := r.Variable("server_protocol")
+		return r.current.Method + " " + r.target + " " + protocol, true
+	}
+	x := catalog.Exchange{
+		Method: r.current.Method, Scheme: r.current.Scheme, Host: r.current.Host, Query: r.current.Query, Consumer: r.current.Consumer(),
+		Path: cmp.Or(r.current.Header.Get(codeconfig.PathHeader), r.current.Path), Client: r.current.Client.String(),
+		Machine: r.execution.runtime.machine, Start: r.Now(), Duration: time.Since(r.began), ResponseHeader: r.execution.response.Header,
+	}
+	if r.execution.responding {
+		x.Status = r.execution.response.Status
+	}
+	v := catalog.VariableNamed(name)
+	return v.Value(&x), v.Name != "" && !slices.Contains(unmeasuredVariables(), v.Name)
+}
+
+// unmeasuredVariables lists those of which Envoy tells its agent nothing.
+func unmeasuredVariables() []string {
+	return []string{
+		"balancer_ip", "balancer_port", "body_bytes_sent", "bytes_sent", "request_body", "request_length", "resp_body",
+		"upstream_addr", "upstream_response_time", "upstream_status",
+	}
+}
+
+// requestID returns X-Request-Id, or else a random id in nginx's form.
+func (r *request) requestID() string {
+	if id := cmp.Or(r.current.Header.Get("X-Request-Id"), r.id); id != "" {
+		return id
+	}
+	var random [16]byte
+	_, _ = rand.Read(random[:]) // it never fails
+	r.id = hex.EncodeToString(random[:])
+	return r.id
+}
+
+// dotSegment also matches what some servers take for one.
+var dotSegment = regexp.MustCompile(`(?i)(^|/|%2F|%5C)(\.|%2E){1,2}($|[/;]|%2F|%5C)`)
+
+func (r *request) SetPath(escaped string) error {
+	switch {
+	case !r.execution.SetsPath:
+		return errors.New("the route is not prepared for a new path: call ngx.req.set_uri by its name")
+	case dotSegment.MatchString(escaped):
+		return errors.New("the new path has a . or .. segment")
+	}
+	r.SetHeader(codeconfig.PathHeader, []string{escaped})
+	return nil
+}
+
+func (r *request) SetQuery(query string) { r.current.Query = query }
+
+// bodyError is the error of a body that cannot be read. The client is at fault, and not the code.
+type bodyError struct{ error }
+
+func (e bodyError) Unwrap() error { return e.error }
+
+func (r *request) Body() ([]byte, error) {
+	switch {
+	case !r.execution.ReadsBody:
+		return nil, errors.New("the route is not prepared for reading the body: call ngx.req.get_body_data by its name")
+	case r.execution.responding && !r.hasBody:
+		return nil, errors.New("the request's body is gone: read it in rewrite or access")
+	case r.execution.responding:
+		return r.body, nil
+	}
+	r.budget.pause()
+	body, err := r.current.Body()
+	if err != nil {
+		return nil, bodyError{err}
+	}
+	r.body, r.hasBody = body, true
+	return body, nil
+}
+
+func (r *request) SetBody(body []byte) error {
+	if len(body) > wire.MaxBody {
+		return errors.New("the new body is larger than 1 MiB")
+	}
+	if _, err := r.Body(); err != nil {
+		return err
+	}
+	r.body = body
+	r.current.SetBody(body)
+	return nil
+}
+
+func (*request) Now() time.Time { return time.Now() }

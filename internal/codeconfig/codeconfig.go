@@ -1,0 +1,141 @@
+package codeconfig
+
+import (
+	"github.com/musterhq/muster/internal/luaapi"
+	"github.com/musterhq/muster/wire"
+)
+
+// The plugins of package extension that hold the configurations. Data planes apply secrets in the order of their names, so a
+// source arrives before the programs that name it.
+const (
+	// Sources has a [Source] for each id that [SourceID] returns.
+	Sources = "lua-code"
+	// Programs has a [Program] for each id that a route gives to the steps of the places.
+	Programs = "lua-program"
+)
+
+// DependencyKind is the kind under which data planes report failing code.
+const DependencyKind = "lua"
+
+// Place is a point in a request's way at which code runs. Its value names the step.
+type Place string
+
+// The places, in order.
+const (
+	// BeforeAuthentication also runs the phases of the response.
+	BeforeAuthentication Place = "lua-early"
+	AfterAuthentication  Place = "lua-rewrite"
+	BeforeRestrictions   Place = "lua-access"
+	AfterRestrictions    Place = "lua-restricted"
+	AfterLimits          Place = "lua-late"
+)
+
+// PathStep gives the upstream the path in PathHeader, after all guards have seen the client's. Its id has no meaning.
+const PathStep = "lua-path"
+
+// The private headers of code.
+const (
+	// VariablesHeader has the values of [Variables], separated by tabs.
+	VariablesHeader = wire.PrivateHeaderPrefix + "code-variables"
+	// PathHeader has the path that code has chosen for the upstream.
+	PathHeader = wire.PrivateHeaderPrefix + "code-path"
+)
+
+// Variables lists the variables that only the proxy knows. Those that can contain a tab come last.
+func Variables() []string {
+	return []string{"server_addr", "server_port", "server_protocol", "route_id", "service_id", "service_name", "route_name"}
+}
+
+// Places returns the places in order.
+func Places() []Place {
+	return []Place{BeforeAuthentication, AfterAuthentication, BeforeRestrictions, AfterRestrictions, AfterLimits}
+}
+
+// PlaceOf returns the place that is nearest to a phase and priority of APISIX.
+func PlaceOf(phase luaapi.Phase, priority int) Place {
+	const multiAuth, ipRestriction, forwardAuth = 2600, 3000, 2002
+	switch {
+	case !BeforeUpstream(phase), phase == luaapi.Rewrite && priority > multiAuth:
+		return BeforeAuthentication
+	case phase == luaapi.Rewrite:
+		return AfterAuthentication
+	case priority > ipRestriction:
+		return BeforeRestrictions
+	case priority > forwardAuth:
+		return AfterRestrictions
+	}
+	return AfterLimits
+}
+
+// BeforeUpstream reports whether a phase runs before the request is forwarded.
+func BeforeUpstream(phase luaapi.Phase) bool {
+	return phase == luaapi.Rewrite || phase == luaapi.Access
+}
+
+// Source is the text of a custom plugin or of an inline function.
+type Source struct {
+	// Name stands before the line in errors.
+	Name string `json:"name"`
+	Text string `json:"text"`
+}
+
+// SourceID returns the id of a source with the SHA-256 of its text. Changed code has a new id, so no request mixes versions.
+func SourceID(name, digest string) string { return name + "@" + digest }
+
+// Program is all code of a route, or of the global rules.
+type Program struct {
+	Global bool `json:"global,omitempty"`
+	// Places are those at which the data plane calls the program, in order. Some have no Calls: the first begins the phases of the
+	// response, and the last shows them the request as other plugins have left it.
+	Places []Place `json:"places"`
+	// Calls are in the order in which they run.
+	Calls []Call `json:"calls"`
+	Uses  []Use  `json:"uses"`
+	// ReadsBody and SetsPath say what the route is prepared for.
+	ReadsBody bool `json:"reads_body,omitempty"`
+	SetsPath  bool `json:"sets_path,omitempty"`
+}
+
+// StateHeader returns the private header by which later places find the state that the first has made.
+func (p *Program) StateHeader() string {
+	if p.Global {
+		return wire.PrivateHeaderPrefix + "code-of-rules"
+	}
+	return wire.PrivateHeaderPrefix + "code"
+}
+
+// Call is one phase of a plugin.
+type Call struct {
+	// Use is an index into Program.Uses.
+	Use   int          `json:"use"`
+	Phase luaapi.Phase `json:"phase"`
+	Place Place        `json:"place"`
+}
+
+// Use is a plugin on an object.
+type Use struct {
+	Plugin string `json:"plugin"`
+	// Object is the key of the object with the plugin, and Owner the object's owner.
+	Object string         `json:"object"`
+	Owner  string         `json:"owner,omitempty"`
+	Phases []luaapi.Phase `json:"phases"`
+	// Functions has the ids of the sources of an inline plugin. Modules has a custom plugin and its libraries, by name.
+	Functions []string          `json:"functions,omitempty"`
+	Modules   map[string]Module `json:"modules,omitempty"`
+	Config    map[string]any    `json:"config,omitempty"`
+}
+
+// Title names the code in reports: a custom plugin by its name, an inline one with its object.
+func (u *Use) Title() string {
+	if u.Functions == nil {
+		return u.Plugin
+	}
+	return u.Plugin + " of " + u.Object
+}
+
+// Module is a custom plugin or a library.
+type Module struct {
+	// Source is the id of its source.
+	Source string            `json:"source"`
+	Env    map[string]string `json:"env,omitempty"`
+}

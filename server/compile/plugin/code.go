@@ -1,0 +1,172 @@
+package plugin
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/codeconfig"
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/luaapi"
+	"github.com/musterhq/muster/internal/owner"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// This file has what the compiler knows of users' code. It never parses or runs any: the leader has stored what a custom plugin
+// declares, and the tokens of an inline function show the rest.
+
+// maxModules bounds a custom plugin with the libraries that it requires.
+const maxModules = 32
+
+// InGroup returns the set with the custom plugins of a group. lookup returns the group's objects, and nil for other keys.
+func (s *Plugins) InGroup(lookup func(resource.Key) *musterv1.Resource) *Plugins {
+	with := *s
+	with.lookup = lookup
+	return &with
+}
+
+// object returns an object of the set's group, or nil.
+func (s *Plugins) object(key resource.Key) *musterv1.Resource {
+	if s.lookup == nil {
+		return nil
+	}
+	return s.lookup(key)
+}
+
+// custom returns the group's custom plugin or library with a name, or nil.
+func (s *Plugins) custom(name string) *musterv1.CustomPlugin {
+	if s.byName[name] != nil {
+		return nil
+	}
+	return s.object(resource.CustomPluginKey(name)).GetCustomPlugin()
+}
+
+// find returns a built-in or custom plugin, or nil.
+func (s *Plugins) find(name string) *Plugin {
+	custom := s.custom(name)
+	if custom == nil {
+		return s.byName[name]
+	}
+	p := codePlugin(name)
+	p.Text, p.Schemas = custom.GetDesc(), s.customSchemas
+	return &p
+}
+
+// IsCode reports whether a plugin is an inline one, or a custom plugin of the set's group.
+func (s *Plugins) IsCode(name string) bool { return IsInline(name) || s.custom(name) != nil }
+
+// codePlugin returns what inline and custom plugins have in common.
+func codePlugin(name string) Plugin {
+	return Plugin{Name: name, Inspects: always(anyHeader), Compile: compileCode}
+}
+
+// Libraries returns a custom plugin followed by all that it requires, directly or not, of its owner's. It returns nil for other
+// plugins, and stops soon after the limit.
+func (s *Plugins) Libraries(name string) (all []*musterv1.CustomPlugin) {
+	if first := s.custom(name); first != nil {
+		all = append(all, first)
+	}
+	for i := 0; i < len(all) && len(all) <= maxModules; i++ {
+		for _, required := range all[i].GetModule().GetRequires() {
+			if library := s.custom(required); library != nil && ownerOf(library) == ownerOf(all[0]) && !slices.Contains(all, library) {
+				all = append(all, library)
+			}
+		}
+	}
+	return all
+}
+
+func ownerOf(p *musterv1.CustomPlugin) string { return p.GetLabels()[owner.Label] }
+
+// timing returns the phases and the priority of code; no phases for other plugins.
+func (s *Plugins) timing(c Configured) (phases []luaapi.Phase, priority int) {
+	if IsInline(c.Name) {
+		phases = []luaapi.Phase{luaapi.Phase(cmp.Or(c.Config.GetFields()["phase"].GetStringValue(), string(luaapi.Access)))}
+		priority = catalog.PluginNamed(c.Name).Priority
+	} else {
+		module := s.custom(c.Name).GetModule()
+		for _, phase := range module.GetPhases() {
+			phases = append(phases, luaapi.Phase(phase))
+		}
+		priority = int(module.GetPriority())
+	}
+	if given := c.Config.GetFields()["_meta"].GetStructValue().GetFields()["priority"]; given != nil {
+		priority = int(min(max(given.GetNumberValue(), math.MinInt32), math.MaxInt32))
+	}
+	return phases, priority
+}
+
+// codeFacts returns what code and its libraries do to a request.
+func (s *Plugins) codeFacts(c Configured) (all luaapi.Facts) {
+	add := func(sets []string, readsBody, setsPath bool) {
+		all.Sets, all.ReadsBody, all.SetsPath = append(all.Sets, sets...), all.ReadsBody || readsBody, all.SetsPath || setsPath
+	}
+	for _, library := range s.Libraries(c.Name) {
+		add(library.GetModule().GetSets(), library.GetModule().GetReadsBody(), library.GetModule().GetSetsPath())
+	}
+	if IsInline(c.Name) {
+		for _, source := range inlineSources(c) {
+			facts := luaapi.Scan(source.Text)
+			add(facts.Sets, facts.ReadsBody, facts.SetsPath)
+		}
+	}
+	return all
+}
+
+// compileCode checks code for its object. [Output.compileProgram] joins it with the other code of the same requests.
+func compileCode(out *Output, _ Config) {
+	c := out.configs[slices.IndexFunc(out.configs, func(c Configured) bool { return c.Name == out.plugin })]
+	out.Guards, out.Aborts = true, true
+	if message, hint := out.codeFault(c); message != "" {
+		out.conflict = problemAt("", resource.CodeConflict, message, hint)
+		return
+	}
+	if IsInline(c.Name) {
+		for _, source := range inlineSources(c) {
+			out.deliverOnce(codeconfig.Sources, inlineID(source), source)
+		}
+	}
+}
+
+// codeFault returns why the object being compiled cannot have some code.
+func (o *Output) codeFault(c Configured) (message, hint string) {
+	libraries := o.set.Libraries(c.Name)
+	unloaded := slices.IndexFunc(libraries, func(p *musterv1.CustomPlugin) bool { return p.GetModule().GetDigest() == "" })
+	phases, _ := o.set.timing(c)
+	switch {
+	case !o.level.Has(level.LuaCode):
+		return "needs " + level.LuaCode.String(), "raise the group's level"
+	case unloaded >= 0:
+		return fmt.Sprintf("the source of %s has not been loaded", resource.CustomPluginKey(libraries[unloaded].GetId())), "correct the source, and apply it"
+	case len(libraries) > 0 && ownerOf(libraries[0]) != owner.Of(o.set.object(c.Origin)):
+		return "the custom plugin has another owner than this object", "code is used only by its owner's objects: copy it under another name"
+	case len(libraries) > maxModules:
+		return fmt.Sprintf("the custom plugin requires more than %d libraries", maxModules-1), "merge some of them"
+	case len(phases) == 0:
+		return "the custom plugin is a library: it has no phase", "give it a function such as access, or require it from another custom plugin"
+	case !o.global():
+		return "", ""
+	}
+	switch facts := o.set.codeFacts(c); {
+	case facts.ReadsBody:
+		return "a global rule cannot read bodies: Envoy buffers them only per route", "use the plugin on services"
+	case facts.SetsPath:
+		return "a global rule cannot change the path, which routes may rewrite too", "use the plugin on services"
+	}
+	return "", ""
+}
+
+// SourceOf returns the part by which a custom plugin, which may be nil, delivers its source.
+func SourceOf(p *musterv1.CustomPlugin) []Part {
+	if p.GetModule().GetDigest() == "" {
+		return nil
+	}
+	return []Part{Delivered(codeconfig.Sources, customID(p), codeconfig.Source{Name: p.GetId(), Text: p.GetSource()})}
+}
+
+func customID(p *musterv1.CustomPlugin) string {
+	return codeconfig.SourceID(p.GetId(), p.GetModule().GetDigest())
+}
