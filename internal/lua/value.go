@@ -1,0 +1,110 @@
+package lua
+
+import "fmt"
+
+// Value is nil, a bool, a float64, a string, a *Table, a *Function or a *Userdata.
+type Value = any
+
+// Userdata is a Go value that scripts can use only through its metatable.
+type Userdata struct {
+	Data any
+	Meta *Table
+}
+
+// Native is a function in Go. It must not keep args, and may return a part of it. It charges its work and
+// its allocations to s before it does them.
+type Native func(s *State, args []Value) []Value
+
+// Function is a native or a Lua closure.
+type Function struct {
+	name     string
+	native   Native
+	proto    *prototype
+	upvalues []*cell
+	globals  *Table
+}
+
+// cell holds a local variable that a closure captures.
+type cell struct {
+	value  Value
+	frozen bool
+}
+
+// NewFunction returns an immutable function, which states can share. "bad argument" errors show the name.
+func NewFunction(name string, f Native) *Function { return &Function{name: name, native: f} }
+
+// Truthy reports whether v is neither nil nor false.
+func Truthy(v Value) bool {
+	b, isBool := v.(bool)
+	return b || !isBool && v != nil
+}
+
+// TypeName is Lua's type.
+func TypeName(v Value) string { return typeValue(v).(string) }
+
+// typeValue returns constants, which need no allocation.
+func typeValue(v Value) Value {
+	switch v.(type) {
+	case nil:
+		return "nil"
+	case bool:
+		return "boolean"
+	case float64:
+		return "number"
+	case string:
+		return "string"
+	case *Table:
+		return "table"
+	case *Function:
+		return "function"
+	}
+	return "userdata"
+}
+
+// ToString is Lua's tostring. A __tostring metamethod must return a string or a number.
+func (s *State) ToString(v Value) string {
+	if handler := s.metamethod(v, "__tostring"); handler != nil {
+		text, ok := s.asString(s.callOne(handler, v))
+		if !ok {
+			s.Raise("'__tostring' must return a string")
+		}
+		return text
+	}
+	switch v := v.(type) {
+	case nil:
+		return "nil"
+	case bool:
+		return fmt.Sprint(v)
+	}
+	if text, ok := s.asString(v); ok {
+		return text
+	}
+	s.Step(formatSteps)
+	s.Alloc(32)
+	return fmt.Sprintf("%s: 0x%08x", TypeName(v), s.identity(v))
+}
+
+// identity numbers objects in the order of their first use, so that scripts see no address.
+func (s *State) identity(v Value) int {
+	if s.identities[v] == 0 {
+		s.Alloc(entryBytes)
+		if s.identities == nil {
+			s.identities = map[Value]int{}
+		}
+		s.identities[v] = len(s.identities) + 1
+	}
+	return s.identities[v]
+}
+
+// asString converts a string or a number.
+func (s *State) asString(v Value) (string, bool) {
+	switch v := v.(type) {
+	case string:
+		return v, true
+	case float64:
+		s.Step(formatSteps)
+		s.Alloc(24)
+		return FormatNumber(v), true
+	}
+	return "", false
+}
