@@ -243,9 +243,8 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 	if g := cmd.GetCreateGroup(); g != nil {
 		state.DropAbove(level.OfEntry(typ), g)
 	}
-	if q := cmd.GetSetQuota().GetQuota(); q != nil && typ == typeSetQuota {
-		q.CompiledBytes, q.DenyXdsResources = nil, nil // an older server passed them on without acting on them
-	}
+	// An older server passed newer fields on without acting on them.
+	state.DropAbove(level.OfEntry(typ), &musterv1.Group{Quota: cmd.GetSetQuota().GetQuota()})
 	if is := commandType(cmd); is != typ && (is != typeCommit || !isCommit(typ)) {
 		return nil, fmt.Errorf("%w: the entry has type %d, but its command has type %d", ErrPoison, typ, commandType(cmd))
 	}

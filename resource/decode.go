@@ -406,7 +406,8 @@ func (d *decoder) mapKey(fd protoreflect.FieldDescriptor, f *field, c *cursor) (
 // type or out of range is reported.
 func (d *decoder) scalar(fd protoreflect.FieldDescriptor, n *node, c *cursor, secret bool) (protoreflect.Value, bool) {
 	lenient := fd.ParentFile().Package() != "muster.v1"
-	if secret || n.kind == stringNode && (secretRule{}).hides(n.kind, n.text) {
+	rule := secretRule{code: fd.FullName() == sourceField}
+	if secret || n.kind == stringNode && rule.hides(n.kind, n.text) {
 		n.secret, secret = true, true
 	} else {
 		n.public = !guardedFields[fd.FullName()]
@@ -418,6 +419,9 @@ func (d *decoder) scalar(fd protoreflect.FieldDescriptor, n *node, c *cursor, se
 	}
 	switch kind {
 	case protoreflect.StringKind:
+		if n.kind == stringNode && rule.code {
+			return protoreflect.ValueOfString(n.text), true
+		}
 		if n.kind == stringNode {
 			return protoreflect.ValueOfString(mendPEM(n.text)), true
 		}

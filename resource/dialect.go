@@ -44,7 +44,7 @@ type dialect struct {
 
 var (
 	description = alias{field: "desc", fileOnly: true}
-	noScript    = refusal{"scripts are not supported: data planes do not run custom Lua", "use plugins", ""}
+	noScript    = refusal{"scripts are not supported", "use plugins, or a custom plugin", ""}
 	noVersion   = refusal{"published versions of a service are not supported: the group as a whole has revisions", "remove the field; see `muster history` and `muster rollback`", ""}
 )
 
@@ -65,7 +65,7 @@ var dialects = map[protoreflect.FullName]dialect{
 		},
 		unsupported: map[string]refusal{
 			"script": noScript, "script_id": noScript,
-			"filter_func":      {"filter_func is not supported: data planes do not run custom Lua", "use `vars`", ""},
+			"filter_func":      {"filter_func is not supported: code runs only after a route has matched", "use `vars`", ""},
 			"service_protocol": {"service_protocol is not supported", "use an upstream whose scheme is grpc", "http"},
 		},
 	},
@@ -93,6 +93,9 @@ var dialects = map[protoreflect.FullName]dialect{
 	},
 	"muster.v1.PluginConfig": {
 		aliases: map[string]alias{"description": description},
+	},
+	"muster.v1.CustomPlugin": {
+		aliases: map[string]alias{"description": description, "name": {field: "id"}},
 	},
 	"muster.v1.Consumer": {
 		aliases: map[string]alias{"description": description},

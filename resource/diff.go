@@ -17,7 +17,7 @@ type FieldDiff struct {
 
 // DiffFields returns the fields that differ, in the order of the messages'
 // fields. Either resource may be nil, which has no fields. Objects are compared
-// field by field, lists element by element; the times that the server sets are
+// field by field, lists element by element; the fields that the server sets are
 // passed over.
 func DiffFields(before, after *musterv1.Resource) []FieldDiff {
 	d := &differ{}
@@ -39,8 +39,9 @@ func treeOf(r *musterv1.Resource) *node {
 	if err != nil {
 		return nil
 	}
-	n.remove("create_time")
-	n.remove("update_time")
+	for _, name := range serverFields {
+		n.remove(string(name))
+	}
 	return n
 }
 

@@ -10,11 +10,11 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// Digest is a hash, of 16 bytes, over a resource in canonical form without the times
-// that a store gives it. It says something about the secrets in it to whoever can guess
+// Digest is a hash, of 16 bytes, over a resource in canonical form without the fields
+// that servers set. It says something about the secrets in it to whoever can guess
 // them. Between versions of muster, equal resources may have different digests.
 func Digest(r *musterv1.Resource) []byte {
-	timeless := with(r, func(name protoreflect.Name) bool { return !slices.Contains(times, name) })
+	timeless := with(r, func(name protoreflect.Name) bool { return !slices.Contains(serverFields, name) })
 	// It can fail only for text that is not UTF-8, which neither protobuf nor JSON lets in.
 	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(timeless)
 	sum := sha256.Sum256(encoded)
@@ -31,23 +31,23 @@ func MaskedDigest(r *musterv1.Resource) []byte {
 	return Digest(Redact(r))
 }
 
-// times are the fields that the store sets.
-var times = []protoreflect.Name{"create_time", "update_time"}
+// serverFields are the fields that servers set: the times, and a custom plugin's module.
+var serverFields = []protoreflect.Name{"create_time", "update_time", "module"}
 
 // Stub is what of a resource is worth telling to who has the rest: by what people and
-// references name it, and its times.
+// references name it, and the fields that servers set.
 func Stub(r *musterv1.Resource) *musterv1.Resource {
 	naming := []protoreflect.Name{"id", "name", "username", "consumer", "snis"}
 	return with(r, func(name protoreflect.Name) bool {
-		return slices.Contains(naming, name) || slices.Contains(times, name)
+		return slices.Contains(naming, name) || slices.Contains(serverFields, name)
 	})
 }
 
-// SetTimes gives a resource the times of another of its kind.
+// SetTimes gives a resource the times of another of its kind, and a custom plugin also its module.
 func SetTimes(r, from *musterv1.Resource) {
 	to := body(r)
 	body(from).Range(func(fd protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		if slices.Contains(times, fd.Name()) {
+		if slices.Contains(serverFields, fd.Name()) {
 			to.Set(fd, v)
 		}
 		return true

@@ -99,6 +99,10 @@ func (f *fileEncoder) add(r *musterv1.Resource) error {
 	case r.GetGlobalRule() != nil && f.simpleRules:
 		section.kind = mapNode
 		section.add(key.ID, n.get("plugins").get(key.ID))
+	case r.GetCustomPlugin() != nil:
+		n.rename("id", "name")
+		n.remove("module")
+		section.items = append(section.items, n)
 	case r.GetSettings() != nil:
 		*section = *n
 	case r.GetPluginMetadata() != nil:
@@ -241,7 +245,8 @@ func (f *fileEncoder) top() *node {
 	}
 	out := newMap()
 	for _, kind := range []musterv1.Kind{
-		musterv1.Kind_KIND_LISTENER, musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER_GROUP, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE, musterv1.Kind_KIND_SSL,
+		musterv1.Kind_KIND_LISTENER, musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_CUSTOM_PLUGIN,
+		musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER_GROUP, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE, musterv1.Kind_KIND_SSL,
 		musterv1.Kind_KIND_CONSUMER, musterv1.Kind_KIND_CREDENTIAL, musterv1.Kind_KIND_GLOBAL_RULE,
 		musterv1.Kind_KIND_PLUGIN_METADATA, musterv1.Kind_KIND_XDS_RESOURCE, musterv1.Kind_KIND_SETTINGS,
 	} {

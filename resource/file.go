@@ -29,6 +29,7 @@ func DecodeFile(name string, data []byte) (*File, Problems) { return Decoder{}.F
 //
 //	services: [{name, upstream, routes: [...], stream_routes: [...], ...}]
 //	upstreams: [{id, nodes, ...}]
+//	custom_plugins: [{name, source or file, env}]
 //	plugin_configs: [{id, plugins}]
 //	consumer_groups: [{id, plugins}]
 //	listeners: [{id, port, ...}]
@@ -186,7 +187,8 @@ func (d *fileDecoder) top(n *node) {
 			listener.Id = d.id(listener.GetId(), n, c, listener.GetName())
 			d.keep(&musterv1.Resource{Kind: &musterv1.Resource_Listener{Listener: listener}}, n, c)
 		}),
-		"services": d.each(d.service),
+		"custom_plugins": d.each(d.customPlugin),
+		"services":       d.each(d.service),
 		"routes": d.each(func(n *node, c *cursor) {
 			d.route(n, c, nil)
 		}),

@@ -16,8 +16,11 @@ import (
 // The one default that is dropped is the service type `http`: API7's tools
 // always send it and need it back, muster's files never have it. EncodeObject
 // always writes it. A route's URI `*` becomes `/*`, and a wide priority that
-// has no effect is removed.
+// has no effect is removed. So is a custom plugin's module, which only the leader sets.
 func Normalize(r *musterv1.Resource) {
+	if p := r.GetCustomPlugin(); p != nil {
+		p.Module = nil
+	}
 	if service := r.GetService(); service.GetType() == "http" {
 		service.Type = ""
 	}

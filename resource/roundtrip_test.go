@@ -123,6 +123,8 @@ func genGroup() *rapid.Generator[[]*musterv1.Resource] {
 				r.GetConsumerGroup().Id = id(r.GetConsumerGroup().GetName())
 			case r.GetPluginConfig() != nil:
 				r.GetPluginConfig().Id = id(r.GetPluginConfig().GetName())
+			case r.GetCustomPlugin() != nil:
+				r.GetCustomPlugin().Id = id("")
 			case r.GetGlobalRule() != nil:
 				r.GetGlobalRule().Id = id("")
 			case r.GetPluginMetadata() != nil:

@@ -22,7 +22,7 @@ func IsSecretRef(text string) bool {
 }
 
 // SecretRefs returns the references to secrets in an object, each once. They may stand in
-// configurations of plugins, certificates and keys. An ssl with acme has one for each name, which [IsSecretRef] does not accept.
+// configurations of plugins, the env of a custom plugin, certificates and keys. An ssl with acme has one for each name, which [IsSecretRef] does not accept.
 func SecretRefs(r *musterv1.Resource) []string {
 	var refs []string
 	for _, c := range claim.Of(r.GetSsl()) {
@@ -73,8 +73,8 @@ func eachValue(r *musterv1.Resource, visit func(*string)) {
 		}
 	}
 	plugins := func(plugins map[string]*structpb.Struct) {
-		for _, config := range plugins {
-			eachString("", structpb.NewStructValue(config), func(_ string, text *string) { visit(text) })
+		for name, config := range plugins {
+			eachSetting(name, config, func(_ string, text *string) { visit(text) })
 		}
 	}
 	upstream := func(u *musterv1.Upstream) {
@@ -105,11 +105,27 @@ func eachValue(r *musterv1.Resource, visit func(*string)) {
 		plugins(kind.Credential.GetPlugins())
 	case *musterv1.Resource_GlobalRule:
 		plugins(kind.GlobalRule.GetPlugins())
+	case *musterv1.Resource_CustomPlugin:
+		for name, before := range kind.CustomPlugin.GetEnv() {
+			value := before
+			if visit(&value); value != before { // others may be reading the map
+				kind.CustomPlugin.Env[name] = value
+			}
+		}
 	case *musterv1.Resource_Ssl:
 		visit(&kind.Ssl.Cert)
 		visit(&kind.Ssl.Key)
 		list(kind.Ssl.GetCerts())
 		list(kind.Ssl.GetKeys())
+	}
+}
+
+// eachSetting is eachString without inline functions, which never refer to secrets.
+func eachSetting(plugin string, config *structpb.Struct, visit func(path string, text *string)) {
+	for name, field := range config.GetFields() {
+		if name != "functions" || !IsInlineCode(plugin) {
+			eachString(joinPath("", nameSegment(name)), field, visit)
+		}
 	}
 }
 
@@ -131,9 +147,9 @@ func eachString(path string, v *structpb.Value, visit func(path string, text *st
 
 // secretPaths returns where a plugin's configuration refers to secrets. What stands there can
 // be checked only when the secrets are known.
-func secretPaths(config *structpb.Struct) []string {
+func secretPaths(plugin string, config *structpb.Struct) []string {
 	var paths []string
-	eachString("", structpb.NewStructValue(config), func(path string, text *string) {
+	eachSetting(plugin, config, func(path string, text *string) {
 		if IsSecretRef(*text) {
 			paths = append(paths, path)
 		}

@@ -13,18 +13,24 @@ import (
 //   - private keys, and what consumers and credentials prove themselves by;
 //   - the value of a header, query argument, cookie or field whose name says so:
 //     see secretWords and requestWords;
-//   - the password in a URL.
+//   - the password in a URL;
+//   - the env of a custom plugin.
 //
-// Names, descriptions and labels are there to be read, whatever they are called.
+// Names, descriptions and labels are there to be read, whatever they are called. So is Lua source: if a part of it
+// were secret, a change of that part would skip rollouts.
 
 // mask stands in for a secret.
 const mask = "***"
+
+// privateKeyMark ends the first line of each kind of private key in PEM.
+const privateKeyMark = "PRIVATE KEY-----"
 
 // secretFields are fields that hold secrets.
 var secretFields = map[protoreflect.FullName]bool{
 	"muster.v1.Ssl.key":                true,
 	"muster.v1.Ssl.keys":               true,
 	"muster.v1.UpstreamTls.client_key": true,
+	"muster.v1.CustomPlugin.env":       true,
 	// Raw xDS: header values are credentials often enough.
 	"envoy.config.core.v3.HeaderValue.value":     true,
 	"envoy.config.core.v3.HeaderValue.raw_value": true,
@@ -85,6 +91,8 @@ type secretRule struct {
 	request bool
 	// vars is set in the conditions of a route.
 	vars bool
+	// inline is set at the top of a serverless plugin's configuration, and code for Lua source.
+	inline, code bool
 	// guarded is set in plugin configurations, whose fields this package does not know:
 	// a misspelt secret looks like anything else. Excerpts show only the fields in
 	// public, by their paths.
@@ -99,13 +107,14 @@ func fieldRule(fd protoreflect.FieldDescriptor) secretRule {
 		all:     isSecretField(fd),
 		request: fd.FullName() == "muster.v1.ActiveCheck.req_headers",
 		vars:    fd.FullName() == "muster.v1.Route.vars",
+		code:    fd.FullName() == sourceField || fd.FullName() == "muster.v1.LuaModule.schema",
 	}
 }
 
 // pluginSecrets is the rule for a plugin's configuration in a message.
 func pluginSecrets(parent protoreflect.FullName, plugin string) secretRule {
 	auth := parent == "muster.v1.Credential" || parent == "muster.v1.Consumer" && strings.HasSuffix(plugin, "-auth")
-	return secretRule{auth: auth, field: secretFieldOf[plugin], guarded: true}
+	return secretRule{auth: auth, field: secretFieldOf[plugin], inline: IsInlineCode(plugin), guarded: true}
 }
 
 // secretFieldOf has secretRule.field by plugin.
@@ -118,6 +127,7 @@ var headerFields = []string{"headers", "header", "query", "cookies", "req_header
 // below is the rule for what the object holds under a key.
 func (r secretRule) below(key string) secretRule {
 	r.all = r.all || r.auth && key != "username" || r.field != "" && key == r.field || secretName(key) || r.request && requestSecret(key)
+	r.inline, r.code = false, r.inline && key == "functions"
 	r.request = r.request || slices.Contains(headerFields, key)
 	switch {
 	case r.public == nil:
@@ -156,8 +166,11 @@ func (r secretRule) shown(text string) string {
 	if IsSecretRef(text) {
 		return text // says where the secret is, not what
 	}
-	if r.all || strings.Contains(text, "PRIVATE KEY-----") {
+	if r.all || strings.Contains(text, privateKeyMark) {
 		return mask
+	}
+	if r.code {
+		return text
 	}
 	parts := secretParts(text, r.request)
 	for i := len(parts) - 1; i >= 0; i-- {
@@ -170,7 +183,7 @@ func (r secretRule) shown(text string) string {
 // stricter than hides: a text that is being refused may have its secrets in
 // fields that do not exist.
 func (r secretRule) shows(kind nodeKind, text string) bool {
-	free := !r.guarded || r.public[r.path] && !strings.ContainsAny(text, "@:") || kind == boolNode || kind == nullNode
+	free := !r.guarded || r.code || r.public[r.path] && !strings.ContainsAny(text, "@:") || kind == boolNode || kind == nullNode
 	return free && !r.hides(kind, text)
 }
 
@@ -215,7 +228,7 @@ func secretParts(text string, headers bool) []secretPart {
 
 // secretText reports whether a text holds a secret, wherever it stands.
 func secretText(text string) bool {
-	return strings.Contains(text, "PRIVATE KEY-----") || len(secretParts(text, true)) > 0
+	return strings.Contains(text, privateKeyMark) || len(secretParts(text, true)) > 0
 }
 
 // shownSegment is how a path in a problem names a key of the text.

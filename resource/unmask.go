@@ -71,7 +71,7 @@ func isMask(value string) bool { return value == mask || value == changedMask }
 
 // holdsMask reports whether a text is the mask, or has it where a secret belongs.
 func holdsMask(t text) bool {
-	return t.number == nil && (isMask(t.value) || strings.Contains(t.value, mask) && slices.ContainsFunc(secretParts(t.value, t.rule.request), func(p secretPart) bool {
+	return t.number == nil && (isMask(t.value) || !t.rule.code && strings.Contains(t.value, mask) && slices.ContainsFunc(secretParts(t.value, t.rule.request), func(p secretPart) bool {
 		return isMask(t.value[p.from:p.to])
 	}))
 }
@@ -183,7 +183,7 @@ func Likeness(r *musterv1.Resource) string {
 			plugins[name] = &structpb.Struct{}
 		}
 		kind.Credential = &musterv1.Credential{Consumer: kind.Credential.GetConsumer(), Plugins: plugins}
-	case *musterv1.Resource_Consumer, *musterv1.Resource_PluginMetadata, nil:
+	case *musterv1.Resource_Consumer, *musterv1.Resource_PluginMetadata, *musterv1.Resource_CustomPlugin, nil:
 		return ""
 	}
 	m := body(like)

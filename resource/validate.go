@@ -110,6 +110,11 @@ func (v Validator) judge(r *musterv1.Resource) Problems {
 		c.text("desc", kind.PluginConfig.GetDesc())
 		c.labels(kind.PluginConfig.GetLabels())
 		c.plugins(kind.PluginConfig.GetPlugins(), WhereRoute)
+	case *musterv1.Resource_CustomPlugin:
+		c.customPlugin(kind.CustomPlugin)
+	}
+	for _, s := range Sources(r) {
+		c.source(s)
 	}
 	return c.problems
 }
@@ -284,7 +289,7 @@ func (c *checker) plugin(path, name string, where Where, config *structpb.Struct
 	if len(problems) == 0 && resolved {
 		return
 	}
-	secret, hints := secretPaths(config), map[string]string{}
+	secret, hints := secretPaths(name, config), map[string]string{}
 	if !resolved {
 		for _, at := range slices.Sorted(slices.Values(secret)) {
 			problems = append(problems, Problem{

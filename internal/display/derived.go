@@ -25,7 +25,7 @@ var mention = regexp.MustCompile(`\b(?:[0-9a-f]{40}|[0-9a-f]{8}(?:-[0-9a-f]{4}){
 // Derived reports whether a key has a derived id. A username never is one.
 func Derived(key resource.Key) bool {
 	_, id := splitOwner(key.ID)
-	return key.Kind != musterv1.Kind_KIND_CONSUMER && IsDerived(id)
+	return key.Kind != musterv1.Kind_KIND_CONSUMER && key.Kind != musterv1.Kind_KIND_CUSTOM_PLUGIN && IsDerived(id)
 }
 
 // IsDerived reports whether an id, without a consumer before it, has the form of a derived one.

@@ -10,8 +10,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // Of returns the lowest level that understands the whole object, and at least atLeast.
@@ -42,6 +44,11 @@ func (l Level) Lacks(r *musterv1.Resource) string {
 	if !l.Has(ComputedRewrites) {
 		if path := lackedRewrite(r); path != "" {
 			return w.kind + path
+		}
+	}
+	for _, ref := range resource.CodeReferences(r) {
+		if !l.Has(LuaCode) && !catalog.PluginNamed(ref.To.ID).Is(catalog.Optional) { // every level ignores those
+			return w.kind + "." + ref.Path
 		}
 	}
 	if l >= Fourth {

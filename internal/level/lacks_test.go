@@ -1,11 +1,14 @@
 package level
 
 import (
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 func object(t *testing.T, text string) *musterv1.Resource {
@@ -93,5 +96,37 @@ func TestOfFeatures(t *testing.T) {
 	}
 	if got := OfFeatures([]string{"other", featurePrefix + "-1"}); got != 0 {
 		t.Errorf("got %s for a malformed level", got)
+	}
+}
+
+func TestLacks_CodeBelowItsLevel(t *testing.T) {
+	for text, want := range map[string]string{
+		`{"custom_plugin": {"id": "own", "source": "return {}"}}`: "custom_plugin",
+		route(`"plugins": {"own": {"a": 1}}`):                     "route.plugins.own",
+		`{"global_rule": {"id": "g", "plugins": {"own": {}}}}`:    "global_rule.plugins.own",
+		route(`"plugins": {"datadog": {}}`):                       "",
+	} {
+		r := object(t, text)
+		if got := (LuaCode.Level() - 1).Lacks(r); got != want {
+			t.Errorf("%s: lacks %q, want %q", text, got, want)
+		}
+		if got := LuaCode.Level().Lacks(r); got != "" {
+			t.Errorf("%s: the level of code lacks %q", text, got)
+		}
+	}
+}
+
+// The table of the level is frozen with its release. A plugin that a later release adds must keep a custom name, or stored
+// custom plugins of that name would lose their users.
+func TestCustomNames_AreThoseThatTheLevelOfCodeLacks(t *testing.T) {
+	text, err := files.ReadFile(LuaCode.Level().String() + ".txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range catalog.Plugins() {
+		builtIn := strings.Contains(string(text), "\n"+p.Name+"@") || resource.IsInlineCode(p.Name)
+		if resource.IsCustomName(p.Name) == builtIn {
+			t.Errorf("resource.IsCustomName(%q) is %v", p.Name, builtIn)
+		}
 	}
 }

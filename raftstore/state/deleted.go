@@ -69,7 +69,7 @@ func (v View) DeletedSecrets(e *Entry) []string {
 	return refs
 }
 
-// withoutDeleted returns a resource without the plugins and client certificates that refer to deleted
+// withoutDeleted returns a resource without the plugins, variables and client certificates that refer to deleted
 // secrets, so that no reference is taken for a value.
 func (t viewTxn) withoutDeleted(r *musterv1.Resource) *musterv1.Resource {
 	deleted := func(ref string) bool {
@@ -83,6 +83,7 @@ func (t viewTxn) withoutDeleted(r *musterv1.Resource) *musterv1.Resource {
 		alone := &musterv1.Route{Plugins: map[string]*structpb.Struct{name: config}}
 		return slices.ContainsFunc(resource.SecretRefs(&musterv1.Resource{Kind: &musterv1.Resource_Route{Route: alone}}), deleted)
 	})
+	maps.DeleteFunc(r.GetCustomPlugin().GetEnv(), func(_, value string) bool { return deleted(value) })
 	for _, u := range append([]*musterv1.Upstream{r.GetUpstream(), r.GetRoute().GetUpstream(), r.GetService().GetUpstream()}, r.GetService().GetUpstreams()...) {
 		if tls := u.GetTls(); tls != nil && (deleted(tls.GetClientCert()) || deleted(tls.GetClientKey())) {
 			tls.ClientCert, tls.ClientKey = "", ""

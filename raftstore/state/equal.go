@@ -45,6 +45,8 @@ func timesOf(r *musterv1.Resource) (create, update *int64) {
 		return &k.Listener.CreateTime, &k.Listener.UpdateTime
 	case *musterv1.Resource_ConsumerGroup:
 		return &k.ConsumerGroup.CreateTime, &k.ConsumerGroup.UpdateTime
+	case *musterv1.Resource_CustomPlugin:
+		return &k.CustomPlugin.CreateTime, &k.CustomPlugin.UpdateTime
 	case *musterv1.Resource_PluginConfig:
 		return &k.PluginConfig.CreateTime, &k.PluginConfig.UpdateTime
 	}

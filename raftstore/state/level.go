@@ -50,4 +50,7 @@ func DropAbove(l level.Level, g *musterv1.Group) {
 	if q := g.GetQuota(); q != nil && !l.Has(level.CompilerQuotas) {
 		q.CompiledBytes, q.DenyXdsResources = nil, nil
 	}
+	if q := g.GetQuota(); q != nil && !l.Has(level.LuaCode) {
+		q.DenyCode = nil
+	}
 }

@@ -86,7 +86,8 @@ func (g *Group) recordNeeds(above level.Level) iter.Seq[Need] {
 	earlyDeadline := !g.view.Level().Has(level.RolloutDeadlines) && strings.Contains(g.meta.GetRollout(), "deadline=off")
 	return usedAbove(above, g.ID(),
 		usage{level.Quotas.Level(), quota != nil, "a quota"},
-		usage{level.CompilerQuotas.Level(), QuotaLevel(quota).Has(level.CompilerQuotas), "--compiled-bytes or --deny-xds-resources"},
+		usage{level.CompilerQuotas.Level(), quota.GetCompiledBytes() > 0 || quota.GetDenyXdsResources(), "--compiled-bytes or --deny-xds-resources"},
+		usage{level.LuaCode.Level(), quota.GetDenyCode(), "--deny-code"},
 		usage{level.ManagedGroups.Level(), g.meta.GetManagedBy() != "", "--managed-by"},
 		usage{level.MinDataPlanes.Level(), g.meta.GetMinDataPlanes() > 0, "--min-data-planes"},
 		usage{level.Notifications.Level(), g.meta.GetNotifications() != nil, "--notify-url"},

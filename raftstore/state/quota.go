@@ -16,7 +16,7 @@ func (s *State) setQuota(c *musterv1.SetQuotaCommand) (*State, Result) {
 	changed := *g
 	changed.meta = proto.CloneOf(g.meta)
 	proto.Merge(changed.meta, &musterv1.Group{Quota: c.GetQuota()})
-	if q := changed.meta.GetQuota(); q.GetObjects() == 0 && q.GetBytes() == 0 && q.GetChangesPerMinute() == 0 && q.GetCompiledBytes() == 0 && !q.GetDenyXdsResources() {
+	if q := changed.meta.GetQuota(); q.GetObjects() == 0 && q.GetBytes() == 0 && q.GetChangesPerMinute() == 0 && q.GetCompiledBytes() == 0 && !q.GetDenyXdsResources() && !q.GetDenyCode() {
 		changed.meta.Quota = nil
 	} else { // absent, so that a quota without them needs no newer level
 		if q.GetCompiledBytes() == 0 {
@@ -25,6 +25,9 @@ func (s *State) setQuota(c *musterv1.SetQuotaCommand) (*State, Result) {
 		if !q.GetDenyXdsResources() {
 			q.DenyXdsResources = nil
 		}
+		if !q.GetDenyCode() {
+			q.DenyCode = nil
+		}
 	}
 	changed.bytes = changed.bytesAfter(nil)
 	return s.withGroup(&changed), Result{Group: changed.meta}
@@ -32,6 +35,9 @@ func (s *State) setQuota(c *musterv1.SetQuotaCommand) (*State, Result) {
 
 // QuotaLevel returns the lowest feature level whose servers understand a quota or a change of one.
 func QuotaLevel(q *musterv1.Quota) level.Level {
+	if q != nil && q.DenyCode != nil {
+		return level.LuaCode.Level()
+	}
 	if q != nil && (q.CompiledBytes != nil || q.DenyXdsResources != nil) {
 		return level.CompilerQuotas.Level()
 	}

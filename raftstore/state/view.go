@@ -88,7 +88,7 @@ func (v View) StreamRoutesOf(serviceID string) iter.Seq[*Entry] {
 }
 
 // Referrers yields what refers to a shared resource: a certificate, an upstream, a plugin config,
-// a consumer group or a listener.
+// a consumer group or a listener. For a custom plugin it follows [resource.CodeReferences], whether or not the plugin exists.
 func (v View) Referrers(key resource.Key) iter.Seq[*Entry] {
 	return scan(v.members, referrerPrefix(key))
 }
@@ -196,6 +196,9 @@ func memberKeys(e *Entry) [][]byte {
 		if isShared(ref.To.Kind) {
 			keys = append(keys, append(referrerPrefix(ref.To), e.Key.String()...))
 		}
+	}
+	for _, ref := range resource.CodeReferences(e.Resource) {
+		keys = append(keys, append(referrerPrefix(ref.To), e.Key.String()...))
 	}
 	if at := openid.DocumentURL(e.Resource); at != "" {
 		keys = append(keys, append(secretPrefix(at), e.Key.String()...))
