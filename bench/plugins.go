@@ -26,6 +26,7 @@ var pluginRoutes = []struct{ name, plugins, body string }{
 	{name: "proxy-cache, a hit", plugins: "proxy-cache: {cache_ttl: 3600}"},
 	{name: "limit-count with policy group", plugins: limited},
 	{name: "http-logger", plugins: logged},
+	{name: "Lua: a role check", plugins: "serverless-pre-function: {functions: ['" + roleCheck + "']}"},
 	{name: "hmac-auth, limit-count and http-logger", plugins: signed + ", " + limited + ", " + logged},
 }
 
@@ -33,6 +34,12 @@ const (
 	signed  = "hmac-auth: {clock_skew: 3600}"
 	limited = "limit-count: {policy: group, count: 100000000, time_window: 60}"
 	logged  = "http-logger: {uri: NODE, batch_max_size: 100}"
+	// roleCheck reads the claims that openid-connect would leave, as APISIX's users commonly do.
+	roleCheck = `local core = require("apisix.core") return function(conf, ctx) ` +
+		`local user = core.json.decode(ngx.decode_base64(core.request.header(ctx, "X-Claims") or "")) ` +
+		`for _, role in ipairs(user and user.roles or {}) do if role == "admin" then return end end ` +
+		`return 403, {message = "forbidden"} end`
+	claims = `{"sub": "5b1f6c0e", "email": "ann@example.com", "roles": ["reader", "writer", "admin"]}`
 )
 
 func pluginConfig(node *httptest.Server) string {
@@ -98,6 +105,7 @@ func signedRequest(path, body string) string {
 	fmt.Fprintf(mac, "id\ndate: %s\n", date)
 	head := fmt.Sprintf(" %s HTTP/1.1\r\nHost: %s\r\nDate: %s\r\nAuthorization: Signature keyId=\"id\",algorithm=\"hmac-sha256\",headers=\"date\",signature=%q\r\n",
 		path, gatewayHost, date, base64.StdEncoding.EncodeToString(mac.Sum(nil)))
+	head += "X-Claims: " + base64.StdEncoding.EncodeToString([]byte(claims)) + "\r\n"
 	if body == "" {
 		return "GET" + head + "\r\n"
 	}

@@ -156,8 +156,14 @@ func (x *exchange) passReplaced(body io.Reader, stop func()) {
 
 func (w *pluginBody) Write(p []byte) (int, error) { return len(p), w.pass(p, false) }
 
+// errBrokenOff is the error of a body that plugins cannot pass on. The client must not take the response for complete.
+var errBrokenOff = errors.New("a plugin has broken the response off")
+
 func (w *pluginBody) pass(p []byte, last bool) error {
 	p, err := w.resp.Pass(p, last)
+	if err != nil {
+		return errors.Join(errBrokenOff, err)
+	}
 	if len(p) > 0 {
 		_, err = w.ResponseWriter.Write(p)
 	}

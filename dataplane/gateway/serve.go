@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"errors"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -96,8 +97,8 @@ func (x *exchange) admit() bool {
 func (s *listenerServer) respond(x *exchange) {
 	defer x.log()
 	s.handle(x)
-	if c, ok := x.w.(io.Closer); ok {
-		_ = c.Close() // the client may be gone
+	if c, ok := x.w.(io.Closer); ok && errors.Is(c.Close(), errBrokenOff) { // other errors say that the client is gone
+		x.abort()
 	}
 }
 

@@ -15,6 +15,7 @@ func TestDeletedSecret_StopsWorkingUntilItIsRestored(t *testing.T) {
 	const guard = `plugins: {opa: {host: "http://opa.test", policy: "$env://A"}}`
 	const logger = `plugins: {http-logger: {uri: "http://logs.test", auth_header: "$env://A"}}`
 	const clientKey = `scheme: https, nodes: [], tls: {client_cert: c, client_key: "$env://A"}`
+	const code = `custom_plugins: [{id: own, module: {digest: d, phases: [log], requires: [lib]}}, {id: lib, module: {digest: d}, env: {A: "$env://A"}}]`
 	for name, c := range map[string]struct {
 		file, report string
 		admin, other uint32
@@ -25,6 +26,8 @@ func TestDeletedSecret_StopsWorkingUntilItIsRestored(t *testing.T) {
 		"client key":    {guarded(``, `upstream: {`+clientKey+`}`, ``), "route/r responds with 503", 503, 200},
 		"upstream":      {guarded(``, `upstream_id: u`, `upstreams: [{id: u, `+clientKey+`}]`), "route/r responds with 503", 503, 200},
 		"global rule":   {guarded(``, ``, `global_rules: [{id: g, `+guard+`}]`), "route/all responds with 503: global_rule/g", 503, 503},
+		"custom plugin": {guarded(`plugins: {own: {}}`, ``, code), "route/r responds with 503: custom_plugin/lib", 503, 200},
+		"global code":   {guarded(``, ``, code+`, global_rules: [{id: g, plugins: {own: {}}}]`), "route/all responds with 503: custom_plugin/lib", 503, 503},
 		"logger":        {guarded(logger, ``, ``), "", 200, 200},
 		"global logger": {guarded(``, ``, `global_rules: [{id: g, `+logger+`}]`), "", 200, 200},
 		"certificate":   {guarded(``, ``, `ssls: [{id: c, snis: [a.test], cert: c, key: "$env://A"}]`), "ssl/c is not served", 200, 200},

@@ -259,7 +259,7 @@ func grpcStatusOf(status uint32) uint32 {
 
 // refusePlugins warns of an object's plugins that run in gateways only.
 func (c *grpcCompiler) refusePlugins(e *state.Entry) {
-	for _, name := range plugin.Enabled(pluginsIn(e.Served())) {
+	for _, name := range plugin.Enabled(resource.RequestPlugins(e.Served())) {
 		hint := ""
 		carried := e.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE && slices.Contains([]string{splitPlugin, faultPlugin, limitPlugin}, name)
 		if carried {

@@ -101,22 +101,12 @@ func (t *requestTrace) addPlugin(c plugin.Configured, skipped string) {
 // addDroppedPlugins lists the plugins that an object has and that the compiler does not get.
 func (t *requestTrace) addDroppedPlugins(key resource.Key) {
 	if e, found := t.view.Get(key); found {
-		for _, name := range slices.Sorted(maps.Keys(pluginsIn(e.Resource))) {
-			if _, served := pluginsIn(e.Served())[name]; !served {
+		for _, name := range slices.Sorted(maps.Keys(resource.RequestPlugins(e.Resource))) {
+			if _, served := resource.RequestPlugins(e.Served())[name]; !served {
 				t.addPlugin(plugin.Configured{Name: name, Origin: key}, "a secret that it needs was deleted")
 			}
 		}
 	}
-}
-
-// pluginsIn returns the plugins of a route, service, plugin config or global rule.
-func pluginsIn(r *musterv1.Resource) map[string]*structpb.Struct {
-	for _, plugins := range []map[string]*structpb.Struct{r.GetRoute().GetPlugins(), r.GetService().GetPlugins(), r.GetPluginConfig().GetPlugins()} {
-		if plugins != nil {
-			return plugins
-		}
-	}
-	return r.GetGlobalRule().GetPlugins()
 }
 
 // neverRuns returns why a plugin sees no request; "" if it may see some.
@@ -178,7 +168,7 @@ func (t *requestTrace) publicConfig(c plugin.Configured) *structpb.Struct {
 	if !found {
 		return nil
 	}
-	return pluginsIn(resource.Redact(e.Resource))[c.Name]
+	return resource.RequestPlugins(resource.Redact(e.Resource))[c.Name]
 }
 
 // rewritesWithSecret reports whether the path for the upstream would reveal something that publicConfig hides.

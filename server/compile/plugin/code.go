@@ -38,7 +38,7 @@ func (s *Plugins) object(key resource.Key) *musterv1.Resource {
 
 // custom returns the group's custom plugin or library with a name, or nil.
 func (s *Plugins) custom(name string) *musterv1.CustomPlugin {
-	if s.byName[name] != nil {
+	if s.lookup == nil || !resource.IsCustomName(name) {
 		return nil
 	}
 	return s.object(resource.CustomPluginKey(name)).GetCustomPlugin()
@@ -56,7 +56,9 @@ func (s *Plugins) find(name string) *Plugin {
 }
 
 // IsCode reports whether a plugin is an inline one, or a custom plugin of the set's group.
-func (s *Plugins) IsCode(name string) bool { return IsInline(name) || s.custom(name) != nil }
+func (s *Plugins) IsCode(name string) bool {
+	return resource.IsInlineCode(name) || s.custom(name) != nil
+}
 
 // codePlugin returns what inline and custom plugins have in common.
 func codePlugin(name string) Plugin {
@@ -83,7 +85,7 @@ func ownerOf(p *musterv1.CustomPlugin) string { return p.GetLabels()[owner.Label
 
 // timing returns the phases and the priority of code; no phases for other plugins.
 func (s *Plugins) timing(c Configured) (phases []luaapi.Phase, priority int) {
-	if IsInline(c.Name) {
+	if resource.IsInlineCode(c.Name) {
 		phases = []luaapi.Phase{luaapi.Phase(cmp.Or(c.Config.GetFields()["phase"].GetStringValue(), string(luaapi.Access)))}
 		priority = catalog.PluginNamed(c.Name).Priority
 	} else {
@@ -107,7 +109,7 @@ func (s *Plugins) codeFacts(c Configured) (all luaapi.Facts) {
 	for _, library := range s.Libraries(c.Name) {
 		add(library.GetModule().GetSets(), library.GetModule().GetReadsBody(), library.GetModule().GetSetsPath())
 	}
-	if IsInline(c.Name) {
+	if resource.IsInlineCode(c.Name) {
 		for _, source := range inlineSources(c) {
 			facts := luaapi.Scan(source.Text)
 			add(facts.Sets, facts.ReadsBody, facts.SetsPath)
@@ -117,14 +119,14 @@ func (s *Plugins) codeFacts(c Configured) (all luaapi.Facts) {
 }
 
 // compileCode checks code for its object. [Output.compileProgram] joins it with the other code of the same requests.
-func compileCode(out *Output, _ Config) {
-	c := out.configs[slices.IndexFunc(out.configs, func(c Configured) bool { return c.Name == out.plugin })]
+func compileCode(out *Output, config Config) {
+	c := Configured{Name: out.plugin, Config: config.Struct, Origin: out.owner}
 	out.Guards, out.Aborts = true, true
 	if message, hint := out.codeFault(c); message != "" {
 		out.conflict = problemAt("", resource.CodeConflict, message, hint)
 		return
 	}
-	if IsInline(c.Name) {
+	if resource.IsInlineCode(c.Name) {
 		for _, source := range inlineSources(c) {
 			out.deliverOnce(codeconfig.Sources, inlineID(source), source)
 		}

@@ -124,7 +124,7 @@ func (s *Plugins) complete(use *codeconfig.Use, c Configured) {
 	use.Owner, use.Config = owner.Of(s.object(c.Origin)), c.Config.AsMap()
 	use.Phases, _ = s.timing(c)
 	delete(use.Config, "_meta")
-	if IsInline(c.Name) {
+	if resource.IsInlineCode(c.Name) {
 		delete(use.Config, "functions")
 		use.Config["phase"] = use.Phases[0]
 		for _, source := range inlineSources(c) {

@@ -67,6 +67,10 @@ func TestDelivered_DataPlanesKnowEveryField(t *testing.T) {
 			key := resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "r"}
 			out, config := &Output{object: key, owner: key, route: &musterv1.Route{Id: "r"}}, Config{Struct: value, schema: schema, where: where}
 			switch {
+			case where == resource.WhereRoute && resource.IsInlineCode(p.Name):
+				value.Fields["phase"] = structpb.NewStringValue("access")
+				out, _ = Set().CompileRoute(nil, out.route, []Configured{{Name: p.Name, Config: value, Origin: key, Where: where}})
+				out.Parts, delivered[p.Name] = append(out.Parts, out.Programs...), len(out.Programs) > 0
 			case where == resource.WhereRoute:
 				p.Compile(out, config)
 			case where == resource.WhereCredential && p.Identify != nil:

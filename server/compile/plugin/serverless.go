@@ -17,9 +17,6 @@ const (
 	postFunction = "serverless-post-function"
 )
 
-// IsInline reports whether a plugin has Lua functions in its configuration.
-func IsInline(name string) bool { return name == preFunction || name == postFunction }
-
 func serverlessPreFunction() Plugin {
 	p := serverless(preFunction, `Runs your own Lua functions early in their phase, with priority 10000.`, `
       serverless-pre-function:

@@ -12,6 +12,7 @@ func operatePages() []page {
 			{match: "muster audit --result refused --follow", terminal: "sign-in"},
 		}},
 		{"docs/operate/agent-plugins.md", withDev, nil},
+		{"docs/traffic/lua.md", withDev, nil},
 		{"docs/operate/backup.md", withOldCluster, []rule{
 			{match: "age-keygen", skip: "needs age; the test creates the same files with its library"},
 			{match: "muster dp status", until: "muster dp status -g shop | grep 'gw-1 .*SYNCED'"},

@@ -1,0 +1,58 @@
+package code
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+
+	"github.com/musterhq/muster/internal/lua"
+)
+
+func TestBudget_LargeRequestsLeaveMemoryToSmallOnes(t *testing.T) {
+	shared := newCapacity()
+	take := func(bytes int) (*budget, error) {
+		b := &budget{capacity: shared}
+		return b, b.refill(t.Context(), lua.NewState(1, -bytes))
+	}
+	var large []*budget
+	for {
+		b, err := take(16 << 20)
+		if errors.Is(err, errOverloaded) {
+			b.release()
+			break
+		}
+		large = append(large, b)
+	}
+	small, err := take(smallRequest)
+	if len(large) != 12 || err != nil {
+		t.Fatalf("%d large requests have memory, and a small one gets %v", len(large), err)
+	}
+	for _, b := range append(large, small) {
+		b.release()
+	}
+	if held := shared.held.Load(); held != 0 {
+		t.Errorf("%d bytes are still held", held)
+	}
+}
+
+func TestBudget_CodeWaitsForAProcessorInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shared := &capacity{processors: make(chan struct{}, 1)}
+		first, second := &budget{capacity: shared}, &budget{capacity: shared}
+		if err := first.takeTurn(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := second.takeTurn(t.Context()); !errors.Is(err, errOverloaded) {
+			t.Fatalf("without a processor: %v", err)
+		}
+		waited := make(chan error)
+		go func() { waited <- second.takeTurn(t.Context()) }()
+		synctest.Wait()
+		if err := first.takeTurn(t.Context()); !errors.Is(err, errOverloaded) {
+			t.Errorf("running code went ahead of waiting code: %v", err)
+		}
+		if err := <-waited; err != nil {
+			t.Errorf("waiting code: %v", err)
+		}
+	})
+}
