@@ -1,0 +1,260 @@
+package luaapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/musterhq/muster/internal/lua"
+)
+
+// maxJSONDepth is cjson's.
+const maxJSONDepth = 1000
+
+// jsonOptions are cjson's settings. The zero value is what APISIX chooses.
+type jsonOptions struct {
+	emptyAsArray, escapeSlash, plainArrays bool
+	// force writes what JSON lacks as strings.
+	force bool
+}
+
+// jsonOption sets a field, which is stored inverted if its default is true.
+func jsonOption(field func(*jsonOptions) *bool, inverted bool) native {
+	return func(r *Request, args values) values {
+		if v := lua.Arg(args, 0); v != nil {
+			*field(&r.json) = (lua.Truthy(v) && v != "off") != inverted
+		}
+		return values{*field(&r.json) != inverted}
+	}
+}
+
+// safely turns an error into the results nil and a message.
+func safely(f native) native {
+	return func(r *Request, args values) (results values) {
+		if thrown, ok := r.s.Try(func() { results = f(r, args) }); !ok {
+			return values{nil, thrown}
+		}
+		return results
+	}
+}
+
+func encodeJSON(r *Request, args values) values {
+	return values{string(r.appendJSON(nil, lua.Arg(args, 0), 0))}
+}
+
+// arrayLength returns the highest index of a table, and whether all its keys are positive integers.
+func (r *Request) arrayLength(t *lua.Table) (length int, isArray bool) {
+	for k := range r.s.All(t) {
+		index, ok := k.(float64)
+		if !ok || index < 1 || index > math.MaxInt32 || index != math.Trunc(index) {
+			return 0, false
+		}
+		length = max(length, int(index))
+	}
+	return length, true
+}
+
+func (r *Request) appendJSON(to []byte, v lua.Value, depth int) []byte {
+	r.write(32)
+	switch v := v.(type) {
+	case nil:
+		return append(to, "null"...)
+	case bool:
+		return strconv.AppendBool(to, v)
+	case float64:
+		if math.IsNaN(v) || math.IsInf(v, 0) {
+			r.s.Raise("Cannot serialise number: must not be NaN or Infinity")
+		}
+		r.s.Step(8)
+		return append(to, lua.FormatNumber(v)...)
+	case string:
+		return r.appendJSONString(to, v)
+	case *lua.Table:
+		return r.appendJSONTable(to, v, depth+1)
+	case *lua.Userdata:
+		if v == r.api.null {
+			return append(to, "null"...)
+		}
+		if v == r.api.emptyArray {
+			return append(to, "[]"...)
+		}
+	}
+	if r.json.force {
+		return r.appendJSONString(to, r.s.ToString(v))
+	}
+	r.s.Raise("Cannot serialise %s: type not supported", lua.TypeName(v))
+	return nil
+}
+
+func (r *Request) appendJSONTable(to []byte, t *lua.Table, depth int) []byte {
+	if depth > maxJSONDepth {
+		r.s.Raise("Cannot serialise, excessive nesting (%d)", depth)
+	}
+	length, isArray := r.arrayLength(t)
+	switch {
+	case t.Meta() == r.api.arrayMeta:
+		length, isArray = t.Len(), true
+	case length == 0:
+		isArray = isArray && (r.json.emptyAsArray || t.Meta() == r.api.emptyArrayMeta)
+	case length > 10 && length > 2*r.count(t):
+		r.s.Raise("Cannot serialise table: excessively sparse array")
+	}
+	if isArray {
+		to = append(to, '[')
+		for i := range length {
+			if i > 0 {
+				to = append(to, ',')
+			}
+			to = r.appendJSON(to, t.Get(float64(i+1)), depth)
+		}
+		return append(to, ']')
+	}
+	to = append(to, '{')
+	start := len(to)
+	for k, v := range r.s.All(t) {
+		if kind := lua.TypeName(k); kind != "string" && kind != "number" && !r.json.force {
+			r.s.Raise("Cannot serialise %s: table key must be a number or string", kind)
+		}
+		if len(to) > start {
+			to = append(to, ',')
+		}
+		to = r.appendJSON(append(r.appendJSONString(to, r.s.ToString(k)), ':'), v, depth)
+	}
+	return append(to, '}')
+}
+
+// appendJSONString keeps bytes that are not UTF-8, which encoding/json would replace.
+func (r *Request) appendJSONString(to []byte, text string) []byte {
+	r.s.Step(len(text) / 4)
+	r.s.Alloc(2 * len(text))
+	to = append(to, '"')
+	for _, c := range []byte(text) {
+		if c >= ' ' && c != 0x7f && c != '"' && c != '\\' && (c != '/' || !r.json.escapeSlash) {
+			to = append(to, c)
+			continue
+		}
+		r.s.Alloc(10)
+		if at := strings.IndexByte("\"\\/\b\f\n\r\t", c); at >= 0 {
+			to = append(to, '\\', `"\/bfnrt`[at])
+		} else {
+			r.s.Step(4)
+			to = fmt.Appendf(to, `\u%04x`, c)
+		}
+	}
+	return append(to, '"')
+}
+
+func coreEncode(r *Request, args values) values {
+	defer func(before bool) { r.json.force = before }(r.json.force)
+	r.json.force = lua.Truthy(lua.Arg(args, 1))
+	return safely(encodeJSON)(r, args)
+}
+
+func delayEncode(r *Request, args values) values {
+	v, force := lua.Arg(args, 0), lua.Arg(args, 1)
+	t := r.s.NewTable()
+	t.SetMeta(r.table("__tostring", function("__tostring", func(r *Request, _ values) values {
+		return values{r.s.ToString(coreEncode(r, values{v, force})[0])}
+	})))
+	return values{t}
+}
+
+func decodeJSON(r *Request, args values) values {
+	return values{r.decodeJSON(r.text(args, 0), r.api.null)}
+}
+
+func coreDecode(r *Request, args values) values {
+	if options, is := lua.Arg(args, 1).(*lua.Table); is && lua.Truthy(options.Get("null_as_nil")) {
+		return values{r.decodeJSON(r.text(args, 0), nil)}
+	}
+	return decodeJSON(r, args)
+}
+
+// decodeJSON lets encoding/json validate the text, and builds the tables itself: in the order of the text,
+// and charged as they grow.
+func (r *Request) decodeJSON(text string, null lua.Value) lua.Value {
+	r.s.Step(len(text) / 2)
+	r.s.Alloc(len(text))
+	if raw := []byte(text); !json.Valid(raw) {
+		r.s.Step(len(text) / 2)
+		r.s.Raise("invalid JSON: %v", json.Unmarshal(raw, new(struct{})))
+	}
+	return (&jsonReader{r, text, null}).value(1)
+}
+
+// jsonReader reads valid JSON.
+type jsonReader struct {
+	r    *Request
+	rest string
+	null lua.Value
+}
+
+// next skips to the next value or closing bracket, and returns its first byte.
+func (j *jsonReader) next() byte {
+	for c := j.rest[0]; c <= ' ' || c == ',' || c == ':'; c = j.rest[0] {
+		j.rest = j.rest[1:]
+	}
+	return j.rest[0]
+}
+
+func (j *jsonReader) value(depth int) lua.Value {
+	s := j.r.s
+	s.Step(4)
+	s.Alloc(16)
+	switch first := j.next(); first {
+	case '"':
+		return j.text()
+	case '{', '[':
+		if depth > maxJSONDepth {
+			s.Raise("Found too many nested data structures (%d)", depth)
+		}
+		t := s.NewTable()
+		if first == '[' && !j.r.json.plainArrays {
+			t.SetMeta(j.r.api.arrayMeta)
+		}
+		j.rest = j.rest[1:]
+		for index := 1.0; j.next() != ']' && j.next() != '}'; index++ {
+			if first == '[' {
+				s.Set(t, index, j.value(depth+1))
+			} else {
+				key := j.text()
+				s.Set(t, key, j.value(depth+1))
+			}
+		}
+		j.rest = j.rest[1:]
+		return t
+	}
+	word := j.rest
+	if end := strings.IndexAny(word, ",]} \t\r\n"); end >= 0 {
+		word = word[:end]
+	}
+	j.rest = j.rest[len(word):]
+	switch word {
+	case "null":
+		return j.null
+	case "true", "false":
+		return word == "true"
+	}
+	number, _ := strconv.ParseFloat(word, 64) // a number out of range is infinite, as in cjson
+	return number
+}
+
+func (j *jsonReader) text() string {
+	end, escaped := 1, false
+	for ; j.rest[end] != '"'; end++ {
+		if j.rest[end] == '\\' {
+			end, escaped = end+1, true
+		}
+	}
+	quoted := j.rest[:end+1]
+	if j.rest = j.rest[end+1:]; !escaped {
+		return quoted[1:end]
+	}
+	j.r.s.Step(16 + len(quoted)/2)
+	j.r.s.Alloc(3 * len(quoted))
+	var text string
+	j.r.check(json.Unmarshal([]byte(quoted), &text))
+	return text
+}

@@ -1,0 +1,110 @@
+package luaapi
+
+import (
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"strings"
+
+	"github.com/musterhq/muster/internal/jwtauth"
+	"github.com/musterhq/muster/internal/lua"
+)
+
+func loadJWT(r *Request, args values) values {
+	invalid := func(reason string) values {
+		return values{r.table("valid", false, "verified", false, "reason", reason)}
+	}
+	parts := strings.SplitN(r.text(args, 1), ".", 4)
+	if len(parts) != 3 {
+		return invalid("invalid jwt string")
+	}
+	token := r.table("raw_header", parts[0], "raw_payload", parts[1], "signature", parts[2], "valid", true, "verified", false)
+	for i, name := range []string{"header", "payload"} {
+		object, ok := safely(decodeJSON)(r, values{r.decodeBase64(base64.RawURLEncoding, parts[i])})[0].(*lua.Table)
+		if !ok {
+			return invalid("invalid " + name + ": " + parts[i])
+		}
+		r.s.Set(token, name, object)
+	}
+	return values{token}
+}
+
+func verifyJWT(r *Request, args values) values {
+	token := loadJWT(r, values{nil, lua.Arg(args, 2)})[0]
+	return verifyJWTObject(r, append(values{nil, args[1], token}, args[3:]...))
+}
+
+func verifyJWTObject(r *Request, args values) values {
+	token := r.s.CheckTable(args, 2)
+	if !lua.Truthy(token.Get("valid")) {
+		return values{token}
+	}
+	reason := r.signatureFault(token, r.s.OptString(args, 1, ""))
+	if reason == "" {
+		reason = r.claimFault(token, args[3:])
+	}
+	if r.s.Set(token, "verified", reason == ""); reason == "" {
+		reason = "everything is awesome~ :p" // lua-resty-jwt's text, which code compares with
+	}
+	r.s.Set(token, "reason", reason)
+	return values{token}
+}
+
+// signatureFault lets the key choose between HMAC and a public key. Otherwise a client could sign with the public key as a secret.
+func (r *Request) signatureFault(token *lua.Table, key string) string {
+	fields := values{token.Get("raw_header"), token.Get("raw_payload"), token.Get("signature")}
+	header, payload, signature := r.text(fields, 0), r.text(fields, 1), r.text(fields, 2)
+	size := len(header) + len(payload) + len(signature) + len(key)
+	r.s.Step(500 + 8*size)
+	r.s.Alloc(64 * size)
+	algorithm, _ := r.s.Index(token.Get("header"), "alg").(string)
+	raw := []byte(key)
+	if strings.Contains(key, "-----BEGIN") == strings.HasPrefix(algorithm, "HS") {
+		return "the algorithm does not fit the key"
+	}
+	if block, _ := pem.Decode(raw); block != nil {
+		r.s.Step(10_000 + len(block.Bytes)*len(block.Bytes)/20)
+		if algorithm == "ES384" || algorithm == "ES512" {
+			r.s.Step(100_000)
+		}
+		raw = block.Bytes
+		if certificate, err := x509.ParseCertificate(raw); err == nil {
+			raw = certificate.RawSubjectPublicKeyInfo
+		}
+	}
+	if !jwtauth.Signed(header+"."+payload+"."+signature, algorithm, base64.RawURLEncoding.EncodeToString(raw)) {
+		return "signature mismatch: " + signature
+	}
+	return ""
+}
+
+// claimFault checks exp and nbf, and calls the functions that the specifications have for claims.
+func (r *Request) claimFault(token *lua.Table, specifications values) string {
+	payload, grace := token.Get("payload"), 0.0
+	for i := range specifications {
+		if specifications[i] == nil {
+			continue
+		}
+		for key, v := range r.s.All(r.s.CheckTable(specifications, i)) {
+			claim := r.s.ToString(key)
+			if seconds, is := v.(float64); is && claim == "lifetime_grace_period" {
+				grace = seconds
+				continue
+			}
+			if _, is := v.(*lua.Function); !is || claim == "__jwt" {
+				r.unsupported("the option " + claim + " of resty.jwt")
+			}
+			var result lua.Value
+			if _, ok := r.s.Try(func() { result = lua.Arg(r.s.Call(v, r.s.Index(payload, key), key), 0) }); !ok || result == false {
+				return "Claim '" + claim + "' returned failure"
+			}
+		}
+	}
+	for _, claim := range []string{"exp", "nbf"} {
+		if v := r.s.Index(payload, claim); v != nil && !jwtauth.Timely(map[string]any{claim: v}, r.seconds(), grace) {
+			seconds, _ := v.(float64)
+			return "'" + claim + "' claim " + map[string]string{"exp": "expired at ", "nbf": "not valid until "}[claim] + unixTime(seconds).Format(httpTime)
+		}
+	}
+	return ""
+}

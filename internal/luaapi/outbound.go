@@ -1,0 +1,98 @@
+package luaapi
+
+import (
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/net/http/httpguts"
+
+	"github.com/musterhq/muster/internal/lua"
+)
+
+// httpClient is the data of an object of resty.http.
+type httpClient struct{ timeout time.Duration }
+
+// fetchOptions are the options of request_uri that have an effect, and those that need none.
+var fetchOptions = []string{
+	"method", "path", "query", "headers", "body", "ssl_verify",
+	"keepalive", "keepalive_timeout", "keepalive_pool", "pool", "pool_size", "backlog", "version", "timeout",
+}
+
+func newClient(r *Request, _ values) values { return values{r.object("resty.http", &httpClient{})} }
+
+// setTimeouts takes milliseconds. Those for connecting, sending and reading add up to one for the call.
+func setTimeouts(r *Request, args values) values {
+	client := receiver[*httpClient](r, args)
+	client.timeout = 0
+	for i := 1; i <= 3; i++ {
+		client.timeout += duration(float64(max(r.s.OptInt(args, i, 0), 0)) / 1000)
+	}
+	return nil
+}
+
+func requestURI(r *Request, args values) values {
+	client, address := receiver[*httpClient](r, args), r.text(args, 1)
+	options := r.s.NewTable()
+	if lua.Arg(args, 2) != nil {
+		options = r.s.CheckTable(args, 2)
+	}
+	for key := range r.s.All(options) {
+		if name := r.s.ToString(key); !slices.Contains(fetchOptions, name) {
+			r.unsupported("the option " + name + " of request_uri")
+		}
+	}
+	call := Outbound{
+		Method: strings.ToUpper(r.s.OptString(values{options.Get("method")}, 0, "GET")), URL: r.outboundURL(address, options),
+		Header: map[string][]string{}, Timeout: client.timeout, Verify: options.Get("ssl_verify") != false,
+	}
+	if r.write(len(call.Method)); call.URL == "" {
+		return values{nil, "bad uri: " + address}
+	}
+	if !httpguts.ValidHeaderFieldName(call.Method) || call.Method == "CONNECT" {
+		r.abort("request_uri cannot use the method '%s'", call.Method)
+	}
+	if headers := options.Get("headers"); headers != nil {
+		for key, v := range r.s.All(r.s.CheckTable(values{headers}, 0)) {
+			// Code often passes on all headers of its request.
+			name := r.s.ToString(key)
+			if lines := r.headerLines(name, v); lines != nil && !among(framingHeaders, name) && r.mayChange(call.Header, canonical(name), lines) {
+				call.Header[canonical(name)] = lines
+			}
+		}
+	}
+	if body := options.Get("body"); lua.Truthy(body) {
+		call.Body = r.flatten(nil, body, 0)
+	}
+	response, failure, err := r.host.Fetch(call)
+	if r.check(err); response == nil {
+		return values{nil, failure}
+	}
+	r.write(2 * len(response.Body))
+	// Code often passes these on to its own response.
+	header := maps.Clone(response.Header)
+	maps.DeleteFunc(header, func(name string, _ []string) bool { return name != "Content-Length" && among(framingHeaders, name) })
+	headers := r.headerTable(header, true)
+	headers.SetMeta(r.api.fetchedHeaders)
+	return values{r.table("status", float64(response.Status), "headers", headers, "body", string(response.Body), "has_body", len(response.Body) > 0)}
+}
+
+// outboundURL is empty if the address is not one of HTTP.
+func (r *Request) outboundURL(address string, options *lua.Table) string {
+	address, query, _ := strings.Cut(address, "?")
+	u, err := url.Parse(r.escape(address, isURIByte))
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil {
+		return ""
+	}
+	path := r.s.OptString(values{options.Get("path")}, 0, u.EscapedPath())
+	if v := options.Get("query"); v != nil {
+		query = strings.TrimPrefix(r.queryOf(v), "?")
+	}
+	if query != "" {
+		query = "?" + r.escape(query, isURIByte)
+	}
+	// The slash keeps a path from continuing the host.
+	return u.Scheme + "://" + u.Host + "/" + r.escape(strings.TrimPrefix(path, "/"), isURIByte) + query
+}

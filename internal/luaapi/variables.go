@@ -1,0 +1,295 @@
+package luaapi
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/lua"
+)
+
+var (
+	// ctxVariables are fields of ctx that have the value of the variable of the same name.
+	ctxVariables = []string{"consumer_name", "route_id", "route_name", "service_id", "service_name", "balancer_ip", "balancer_port"}
+	// ctxSupplied are the other fields of APISIX's ctx that muster has.
+	ctxSupplied = []string{"var", "consumer", "matched_route", "conf_type", "conf_id", "conf_version"}
+	// ctxMissing are fields with which APISIX routes a request or names its consumer.
+	ctxMissing = []string{
+		"consumer_group_id", "consumer_ver", "curr_req_matched", "global_rules", "matched_upstream", "pass_host", "picked_server", "plugins",
+		"server_picker", "upstream_conf", "upstream_host", "upstream_id", "upstream_key", "upstream_scheme", "upstream_version",
+	}
+	// ctxResults are fields that APISIX's plugins leave for others. Code can read them once it has set them itself.
+	ctxResults = []string{"external_user", "jwt_auth_payload"}
+	// recordFields has the fields of the tables in ctx.
+	recordFields = map[string][]string{
+		"ctx.consumer":            {"username", "consumer_name", "custom_id", "credential_id"},
+		"ctx.matched_route":       {"value"},
+		"ctx.matched_route.value": {"id", "name", "service_id"},
+	}
+)
+
+// variableGetter is a variable from register_var.
+type variableGetter struct {
+	function *lua.Function
+	cached   bool
+}
+
+func (r *Request) context() *lua.Table {
+	if r.ctx == nil {
+		r.ctx = r.s.NewTable()
+		r.ctx.SetMeta(r.api.ctxMeta)
+	}
+	return r.ctx
+}
+
+func (r *Request) ngxContext() lua.Value {
+	if r.needPhase(inRequest, "ngx.ctx"); r.ngxCtx == nil {
+		r.ngxCtx = r.s.NewTable()
+		r.s.Set(r.ngxCtx, "api_ctx", r.context())
+	}
+	return r.ngxCtx
+}
+
+func (r *Request) setNgxContext(v lua.Value) { r.ngxCtx = r.s.CheckTable(values{v}, 0) }
+
+// ctxField is a field of ctx that code has not set.
+func (r *Request) ctxField(key lua.Value) lua.Value {
+	name, _ := key.(string)
+	switch name {
+	case "var":
+		return r.api.ctxVar
+	case "headers":
+		return r.requestHeaders(false)
+	case "conf_type":
+		return "route"
+	case "conf_id":
+		return r.variable("route_id")
+	case "conf_version":
+		return 0.0 // it versions caches, which end with the request
+	case "matched_route":
+		route := r.record("ctx.matched_route.value", r.variable("route_id"), r.variable("route_name"), r.variable("service_id"))
+		return r.record("ctx.matched_route", route)
+	case "consumer":
+		consumer := r.variable("consumer_name")
+		if consumer == nil {
+			return nil
+		}
+		return r.record("ctx.consumer", consumer, consumer, r.variable("http_x_consumer_custom_id"), r.variable("http_x_credential_identifier"))
+	}
+	if slices.Contains(ctxVariables, name) {
+		return r.variable(name)
+	}
+	if slices.Contains(ctxMissing, name) || slices.Contains(ctxResults, name) {
+		r.unsupported("ctx." + name)
+	}
+	return nil
+}
+
+// record returns a table with the values of its recordFields, which may be nil. APISIX's has more fields.
+func (r *Request) record(name string, fields ...lua.Value) *lua.Table {
+	t := r.s.NewTable()
+	for i, key := range recordFields[name] {
+		r.s.Set(t, key, fields[i])
+	}
+	r.s.Step(64)
+	r.s.Alloc(1024)
+	t.SetMeta(proxy{get: func(r *Request, key lua.Value) lua.Value {
+		if field := r.s.ToString(key); !slices.Contains(recordFields[name], field) {
+			r.unsupported(name + "." + field)
+		}
+		return nil
+	}}.meta(nil))
+	return lua.Freeze(t)
+}
+
+func isReadOnlyField(name string) bool {
+	return slices.Contains(ctxVariables, name) || slices.Contains(ctxSupplied, name) || slices.Contains(ctxMissing, name)
+}
+
+func setCtxField(r *Request, args values) values {
+	if name, _ := lua.Arg(args, 1).(string); isReadOnlyField(name) {
+		r.abort("code cannot set ctx.%s", name)
+	}
+	r.s.Set(r.s.CheckTable(args, 0), lua.Arg(args, 1), lua.Arg(args, 2))
+	return nil
+}
+
+// isVariable reports whether ngx.var can give a name.
+func isVariable(name string) bool {
+	return name == "content_type" || name == "content_length" || name != "resp_body" && catalog.VariableNamed(name).Name != "" && !strings.HasPrefix(name, "exact_")
+}
+
+func (r *Request) ngxVariable(key lua.Value) lua.Value {
+	r.needPhase(inRequest, "ngx.var")
+	name := r.text(values{key}, 0)
+	if v, found := r.assigned[name]; found && name == "upstream_uri" {
+		return v
+	}
+	return r.variable(name)
+}
+
+// variable gives what nginx does.
+func (r *Request) variable(name string) lua.Value {
+	if header, is := strings.CutPrefix(name, "http_"); is && !strings.EqualFold(header, "host") {
+		return r.headerVariable(r.host.Header(), header)
+	}
+	if header, is := strings.CutPrefix(name, "sent_http_"); is {
+		return r.headerVariable(r.response.Header, header)
+	}
+	if header, is := strings.CutPrefix(name, "upstream_http_"); is && isPrivate(header) {
+		return nil
+	}
+	if wanted, is := strings.CutPrefix(name, "arg_"); is {
+		for argument := range strings.SplitSeq(r.query(), "&") {
+			if key, value, found := strings.Cut(argument, "="); found && strings.EqualFold(key, wanted) {
+				return value
+			}
+		}
+		return nil
+	}
+	if wanted, is := strings.CutPrefix(name, "cookie_"); is {
+		for key, value := range catalog.RawCookies(r.cookies()) {
+			if strings.EqualFold(key, wanted) {
+				return value
+			}
+		}
+		return nil
+	}
+	switch name {
+	case "content_type", "content_length":
+		return r.headerVariable(r.host.Header(), name)
+	case "request_body":
+		return r.requestBody()
+	case "status":
+		return strconv.Itoa(1000 + r.response.Status)[1:]
+	}
+	r.s.Step(16)
+	name = strings.ToLower(name)
+	value, known := r.host.Variable(name)
+	switch {
+	case !isVariable(name):
+		r.unsupported("the variable " + name)
+	case !known:
+		r.abort("the variable %s is not available in %s", name, r.phase)
+	case value == "" && name != "is_args":
+		return nil
+	}
+	r.write(len(value))
+	return value
+}
+
+func (r *Request) cookies() []string {
+	lines := r.host.Header()["Cookie"]
+	for _, line := range lines {
+		r.s.Step(len(line))
+	}
+	return lines
+}
+
+func (r *Request) setNgxVariable(key, v lua.Value) {
+	r.needPhase(inAccess, "an assignment to a variable")
+	name, value := r.text(values{key}, 0), r.s.OptString(values{nil, v}, 1, "")
+	switch name {
+	case "args":
+		r.setQuery(value)
+	case "upstream_uri":
+		path, query, _ := strings.Cut(value, "?")
+		r.setPath(r.escape(path, isURIByte))
+		r.setQuery(query)
+		r.assign(name, value)
+	default:
+		r.abort("code cannot set the variable %s; it can set args and upstream_uri, and names of its own in ctx.var", name)
+	}
+}
+
+func (r *Request) assign(name string, v lua.Value) {
+	if r.s.Alloc(64); r.assigned == nil {
+		r.assigned = map[string]lua.Value{}
+	}
+	r.assigned[name] = v
+}
+
+// ctxVariable differs from ngx.var as APISIX's does: it decodes arguments, and takes the last cookie of a name.
+func (r *Request) ctxVariable(key lua.Value) (v lua.Value) {
+	name := r.text(values{key}, 0)
+	if v, found := r.assigned[name]; found {
+		return v
+	}
+	if getter, found := r.getters[name]; found {
+		if v = lua.Arg(r.s.Call(getter.function, r.context()), 0); v != nil && getter.cached {
+			r.assign(name, v)
+		}
+		return v
+	}
+	if wanted, is := strings.CutPrefix(name, "cookie_"); is {
+		for key, value := range catalog.RawCookies(r.cookies()) {
+			if key == wanted {
+				v = value
+			}
+		}
+		return v
+	}
+	if wanted, is := strings.CutPrefix(name, "arg_"); is {
+		v = r.decodeArguments(r.query()).Get(wanted)
+	} else if wanted, is := strings.CutPrefix(name, "post_arg_"); !is {
+		return r.variable(name)
+	} else if kind, _ := r.variable("content_type").(string); strings.HasPrefix(kind, "application/x-www-form-urlencoded") {
+		v = getPostArguments(r, nil)[0].(*lua.Table).Get(wanted)
+	}
+	if list, is := v.(*lua.Table); is {
+		return list.Get(1.0)
+	}
+	return v
+}
+
+// isOwnVariable reports whether code can give ctx.var a name. APISIX would show a change of the others to
+// its plugins, or route by it.
+func isOwnVariable(name string) bool {
+	return !isVariable(name) && !strings.HasPrefix(name, "upstream_") && name != "consumer_group_id"
+}
+
+func (r *Request) setCtxVariable(key, v lua.Value) {
+	name := r.text(values{key}, 0)
+	switch {
+	case isOwnVariable(name):
+		r.assign(name, v)
+	case !strings.HasPrefix(name, "http_"):
+		r.setNgxVariable(key, v)
+	case v != nil && v != r.variable(name):
+		// Code refreshes APISIX's cache of a header in this way, which muster does not need.
+		r.abort("code cannot set the variable %s; set the header with core.request.set_header", name)
+	}
+}
+
+func registerVariable(r *Request, args values) values {
+	name, getter := r.text(args, 0), variableGetter{r.s.CheckFunction(args, 1), true}
+	if !isOwnVariable(name) {
+		r.abort("register_var cannot replace the variable %s", name)
+	}
+	if options, is := lua.Arg(args, 2).(*lua.Table); is {
+		getter.cached = !lua.Truthy(options.Get("no_cacheable"))
+	}
+	if r.s.Alloc(64); r.getters == nil {
+		r.getters = map[string]variableGetter{}
+	}
+	r.getters[name] = getter
+	return nil
+}
+
+func variableText(name string) native {
+	return func(r *Request, _ values) values {
+		text, _ := r.variable(name).(string)
+		return values{text}
+	}
+}
+
+func variableNumber(name, prefix string) native {
+	return func(r *Request, _ values) values {
+		text, _ := r.variable(name).(string)
+		if number, ok := lua.ToNumber(strings.TrimPrefix(text, prefix)); ok {
+			return values{number}
+		}
+		return values{nil}
+	}
+}
