@@ -33,10 +33,10 @@ func IsInlineCode(plugin string) bool {
 	return plugin == "serverless-pre-function" || plugin == "serverless-post-function"
 }
 
-// IsCustomName reports whether a plugin of this name can be a custom one: the release that introduced custom plugins has no
-// built-in one of the name. That must stay true if a later release adds one, because a stored custom plugin takes precedence.
+// IsCustomName reports whether a plugin of this name can be a custom one: the name is valid, and the release that introduced custom
+// plugins has no such built-in one. That must stay true if a later release adds one, because a stored custom plugin takes precedence.
 func IsCustomName(plugin string) bool {
-	return !catalog.PluginNamed(plugin).Present() && !IsInlineCode(plugin)
+	return !catalog.PluginNamed(plugin).Present() && !IsInlineCode(plugin) && customNamePattern.MatchString(plugin)
 }
 
 // RequestPlugins returns the plugins of a route, service, plugin config or global rule. Only these objects can run code.
@@ -52,6 +52,11 @@ func RequestPlugins(r *musterv1.Resource) map[string]*structpb.Struct {
 		return kind.GlobalRule.GetPlugins()
 	}
 	return nil
+}
+
+// WithPlugin returns a route that has only one plugin, for the functions that find or hide the secrets in objects.
+func WithPlugin(name string, config *structpb.Struct) *musterv1.Resource {
+	return &musterv1.Resource{Kind: &musterv1.Resource_Route{Route: &musterv1.Route{Plugins: map[string]*structpb.Struct{name: config}}}}
 }
 
 // CodeReferences returns the custom plugins that an object names, sorted: each of its plugins with a custom name, or the
@@ -134,13 +139,4 @@ func (c *checker) source(s Source) {
 		r, _ := utf8.DecodeRuneInString(s.Text[i:])
 		atLine(i, fmt.Sprintf("the source contains the control character %U", r), `remove it, or in a string write an escape such as \27`)
 	}
-}
-
-// AtLine returns the message of a problem at a line of Lua source. [Positions.Locate] turns the line into a place in a
-// file, also when the problem comes from a server.
-func AtLine(line int, message string) string {
-	if line <= 0 {
-		return message
-	}
-	return fmt.Sprintf("line %d: %s", line, message)
 }

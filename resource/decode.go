@@ -420,6 +420,7 @@ func (d *decoder) scalar(fd protoreflect.FieldDescriptor, n *node, c *cursor, se
 	switch kind {
 	case protoreflect.StringKind:
 		if n.kind == stringNode && rule.code {
+			d.noteSource(n, c)
 			return protoreflect.ValueOfString(n.text), true
 		}
 		if n.kind == stringNode {

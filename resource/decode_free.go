@@ -86,6 +86,9 @@ func (d *decoder) free(n *node, c *cursor, rule secretRule) *structpb.Value {
 	case boolNode:
 		return structpb.NewBoolValue(n.bool)
 	case stringNode:
+		if rule.code {
+			d.noteSource(n, c)
+		}
 		return structpb.NewStringValue(n.text)
 	case numberNode:
 		if n.octal {

@@ -90,7 +90,7 @@ func (d Decoder) parseFile(name string, data []byte) (*source, Problems) {
 }
 
 func (d Decoder) fileDecoder(src *source, placing bool) *fileDecoder {
-	w := &fileDecoder{decoder: d.decoder(src), file: &File{}, seen: map[Key]*cursor{}, placing: placing}
+	w := &fileDecoder{decoder: d.decoder(src), file: &File{}, seen: map[Key]*cursor{}, placing: placing, readSource: d.ReadSource}
 	w.decoder.file = true
 	return w
 }
@@ -113,7 +113,8 @@ type fileDecoder struct {
 	// seen holds where each object read stands.
 	seen map[Key]*cursor
 	// placing says that the places of fields are noted.
-	placing bool
+	placing    bool
+	readSource func(path string) (name string, data []byte, err error)
 }
 
 // place returns a new place, nil when places are not noted.

@@ -320,15 +320,6 @@ func (d *fileDecoder) plugins(n *node, c *cursor, read func(f *field, c *cursor)
 	}
 }
 
-func (d *fileDecoder) customPlugin(n *node, c *cursor) {
-	p := &musterv1.CustomPlugin{}
-	d.message(p.ProtoReflect(), n, c, nil)
-	if p.GetId() == "" && c.place.silent("id") {
-		d.report(&cursor{parent: c, seg: "name"}, n.at, CodeRequired, "a custom plugin needs a name", "")
-	}
-	d.keep(&musterv1.Resource{Kind: &musterv1.Resource_CustomPlugin{CustomPlugin: p}}, n, c)
-}
-
 func (d *fileDecoder) xdsResource(n *node, c *cursor) {
 	raw := &musterv1.XdsResource{}
 	d.message(raw.ProtoReflect(), n, c, nil)

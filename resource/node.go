@@ -63,8 +63,8 @@ type node struct {
 	// octal marks a number that begins with 0, which some readers take for an octal
 	// one: text is what is written then.
 	octal bool
-	// plain marks a string that YAML has without quotes.
-	plain bool
+	// plain marks a string that YAML has without quotes, and block one in the lines after `|`.
+	plain, block bool
 	// text is the value of a stringNode, and the literal of a numberNode in JSON's
 	// notation.
 	text   string

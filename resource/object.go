@@ -28,6 +28,9 @@ type Decoder struct {
 	// Owner, if set, makes File give every object the label `muster/owner` with this value, and derive the id of a
 	// global rule as OWNER.PLUGIN, so that it does not replace another owner's rule for the plugin.
 	Owner string
+	// ReadSource reads the `file` of a custom plugin, and returns the name by which problems call it. File may call it again,
+	// also after it has returned, and needs the same result. Nil refuses the field.
+	ReadSource func(path string) (name string, data []byte, err error)
 }
 
 // DecodeObject is Decoder.Object of the zero Decoder.

@@ -34,6 +34,8 @@ type place struct {
 	// became of the value says nothing.
 	faulty bool
 	parts  []part
+	// code has the lines of Lua source, if they are known.
+	code *listing
 }
 
 type part struct {
@@ -126,7 +128,7 @@ func (p Positions) object(key Key) *object {
 }
 
 // Locate fills in Within, file, line, column and excerpt of the problems whose
-// Object is in the text, in place, and returns them.
+// Object is in the text, in place, and returns them. See also [AtLine].
 func (p Positions) Locate(ps Problems) Problems {
 	for i := range ps {
 		if ps[i].Line != 0 || (ps[i].Object == Key{} && p.only == nil) {
@@ -134,7 +136,10 @@ func (p Positions) Locate(ps Problems) Problems {
 		}
 		if file, line, col, excerpt, ok := p.At(ps[i].Object, ps[i].Path); ok {
 			ps[i].File, ps[i].Line, ps[i].Column, ps[i].Excerpt = file, line, col, excerpt
-			ps[i].Within = p.object(ps[i].Object).within
+			o := p.object(ps[i].Object)
+			ps[i].Within = o.within
+			found, _ := o.place.find(ps[i].Path)
+			found.code.locate(&ps[i])
 		}
 	}
 	return ps

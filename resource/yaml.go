@@ -361,7 +361,7 @@ func (c *yamlConverter) scalar(n *yaml.Node) *node {
 		return c.number(n)
 	}
 	made := c.make(stringNode, n)
-	made.text, made.plain = c.text(n), n.Style == 0
+	made.text, made.plain, made.block = c.text(n), n.Style == 0, n.Style&yaml.LiteralStyle != 0
 	return made
 }
 

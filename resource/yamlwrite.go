@@ -95,15 +95,16 @@ func appendInline(b []byte, n *node, indent int) []byte {
 		b = append(b, header...)
 		for _, line := range lines {
 			b = append(b, '\n')
-			b = append(b, strings.Repeat(" ", indent)...)
-			b = append(b, line...)
+			if line != "" {
+				b = append(append(b, strings.Repeat(" ", indent)...), line...)
+			}
 		}
 		return b
 	}
 	return appendScalar(b, n.text)
 }
 
-// literal splits a text of several lines, such as a certificate, for YAML's
+// literal splits a text of several lines, such as a certificate or code, for YAML's
 // literal style, when it can be told back exactly.
 func literal(text string) (lines []string, header string, ok bool) {
 	header = "|"
@@ -112,18 +113,14 @@ func literal(text string) (lines []string, header string, ok bool) {
 		header = "|-"
 	}
 	lines = strings.Split(rest, "\n")
-	if len(lines) < 2 {
-		return nil, "", false
+	if strings.HasSuffix(rest, "\n") {
+		header = "|+"
 	}
-	for _, line := range lines {
-		if line == "" || strings.TrimSpace(line) != line {
-			return nil, "", false
-		}
-		for _, r := range line {
-			if !unicode.IsPrint(r) {
-				return nil, "", false
-			}
-		}
+	// The first line that is not empty sets the indentation.
+	first := strings.TrimLeft(rest, "\n")
+	if len(lines) < 2 || first == "" || first[0] == ' ' || first[0] == '\t' ||
+		strings.ContainsFunc(rest, func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' }) {
+		return nil, "", false
 	}
 	return lines, header, true
 }

@@ -80,8 +80,7 @@ func (t viewTxn) withoutDeleted(r *musterv1.Resource) *musterv1.Resource {
 		return r
 	}
 	r = withoutPlugins(r, func(name string, config *structpb.Struct) bool {
-		alone := &musterv1.Route{Plugins: map[string]*structpb.Struct{name: config}}
-		return slices.ContainsFunc(resource.SecretRefs(&musterv1.Resource{Kind: &musterv1.Resource_Route{Route: alone}}), deleted)
+		return slices.ContainsFunc(resource.SecretRefs(resource.WithPlugin(name, config)), deleted)
 	})
 	maps.DeleteFunc(r.GetCustomPlugin().GetEnv(), func(_, value string) bool { return deleted(value) })
 	for _, u := range append([]*musterv1.Upstream{r.GetUpstream(), r.GetRoute().GetUpstream(), r.GetService().GetUpstream()}, r.GetService().GetUpstreams()...) {
