@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/loader"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -84,7 +85,7 @@ func causesOf(rs []*musterv1.Resource, refused map[resource.Key]resource.Problem
 	var queue []resource.Key
 	for _, r := range rs {
 		key := resource.KeyOf(r)
-		for _, ref := range append(resource.References(r), resource.PluginReferences(r)...) {
+		for _, ref := range slices.Concat(resource.References(r), resource.PluginReferences(r), loader.References(r)) {
 			dependents[ref.To] = append(dependents[ref.To], key)
 		}
 		if refused[key] != nil {

@@ -179,6 +179,20 @@ func (t Partial) LeftOpen(stored []*musterv1.StoredResource, copies, moved map[r
 	return resource.Key{}, ""
 }
 
+// LeftRunning returns one of the outdated custom plugins that a stored object outside the files uses, and the reason. Their new
+// versions are left out, and the stored ones may lack a check. Users in the files are closed instead.
+func (t Partial) LeftRunning(stored []*musterv1.StoredResource, outdated map[resource.Key]bool) (resource.Key, string) {
+	for _, sr := range stored {
+		user := resource.KeyOf(sr.GetResource())
+		for _, ref := range resource.CodeReferences(sr.GetResource()) {
+			if _, declared := t.Places[user]; outdated[ref.To] && !declared {
+				return ref.To, fmt.Sprintf("its stored version cannot be closed for %s, which is not in the files", user)
+			}
+		}
+	}
+	return resource.Key{}, ""
+}
+
 // Moves reports whether the new version of a service names a host, path prefix or listener that the stored one lacks.
 func Moves(stored, service *musterv1.Service) bool {
 	adds := func(old, list []string) bool {

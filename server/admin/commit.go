@@ -88,6 +88,13 @@ func (s *Service) commitOf(ctx context.Context, req *musterv1.CommitRequest) (*t
 			return draft{}, err
 		}
 		d := draft{warnings: warnings, commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes, SeriesBase: req.GetSeriesBase()}}
+		base := g
+		if req.GetNow() { // it aborts the rollout
+			base = g.Stable()
+		}
+		if err := s.fillModules(tx, &d, g.ID(), base.View()); err != nil {
+			return draft{}, err
+		}
 		if err := s.stage(&d, g, req, by); err != nil {
 			return draft{}, err
 		}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -113,6 +114,14 @@ func (s *Service) CheckText(ctx context.Context, req *musterv1.CheckTextRequest)
 				}
 				resp.Changes = append(resp.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
 			}
+			found, err := s.loadText(ctx, g, resp.GetChanges())
+			if err != nil {
+				return nil, toStatus(err)
+			}
+			problems = append(problems, file.Positions.Locate(found)...)
+			if refused, _ := found.Warnings(); len(refused) > 0 {
+				resp.Changes = nil
+			}
 		}
 		for _, p := range req.GetReported()[:min(len(req.GetReported()), maxViolations+1)] {
 			if located := locateReported(file, p); !hasProblem(problems, located) {
@@ -133,7 +142,8 @@ func (s *Service) CheckText(ctx context.Context, req *musterv1.CheckTextRequest)
 // validateFile validates the objects of a file. As in a commit, a problem that the stored object
 // has too is only a warning.
 func (s *Service) validateFile(file *resource.File, view state.View) resource.Problems {
-	validator := resource.Validator{Plugins: s.cfg.Plugins, Now: s.cfg.Now(), Masked: true}
+	validator := s.validator(view, plan.New(file.Resources, nil, nil).Puts)
+	validator.Masked = true
 	problems, old := validator.File(file), map[resource.Key]resource.Problems{}
 	for i, p := range problems {
 		if _, done := old[p.Object]; !done {
@@ -155,7 +165,7 @@ func locateReported(file *resource.File, reported *musterv1.TextProblem) resourc
 	if m := putField.FindStringSubmatch(p.Path); m != nil {
 		if i, err := strconv.Atoi(m[1]); err == nil && i < len(file.Resources) {
 			p.Object, p.Path = resource.KeyOf(file.Resources[i]), m[2]
-			_, p.Line, p.Column, _, _ = file.Positions.At(p.Object, p.Path)
+			return file.Positions.Locate(resource.Problems{p})[0]
 		}
 	}
 	return p

@@ -179,6 +179,11 @@ func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile
 	if err := s.checkRawResources(before.ID(), after.Changes); err != nil {
 		return nil, err
 	}
+	for _, c := range after.Changes {
+		if err := s.checkNewCode(before.ID(), resourceOf(c.After), resourceOf(c.Before)); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.checkDocuments(e.tx, after); err != nil {
 		return nil, err
 	}
@@ -221,7 +226,7 @@ func (e *evaluation) keepKeyShards(compiled *compile.Compiled) {
 	}
 }
 
-// trial checks the secrets and references of the changed objects, and then compiles them within the group's
+// trial checks the secrets, references and code of the changed objects, and then compiles them within the group's
 // limit on the compiled size.
 func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compiled, before *state.Group, after state.Outcome) (*compile.Compiled, resource.Problems, error) {
 	if onlyLearns(e.commit) {
@@ -238,6 +243,16 @@ func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compil
 	}
 	if problems = append(problems, s.checkReferences(after.Group.View(), after.Changes)...); len(problems) > 0 {
 		return nil, withoutSecrets(after.Group.View(), problems), nil // the compiler would repeat them
+	}
+	if problems, err = s.checkCode(e, after.Group.View(), after.Changes); err != nil {
+		return nil, nil, err
+	}
+	problems, warnings := withoutSecrets(after.Group.View(), problems).Warnings()
+	if len(problems) > 0 {
+		return nil, problems, nil
+	}
+	if after.Group == e.outcome.Group { // and not again for the stable side
+		e.warnings = append(e.warnings, asWarnings(warnings, e.commit.GetChanges())...)
 	}
 	limit := compile.Limit{Bytes: s.quotaOf(before.ID()).GetCompiledBytes(), Slack: e.tx.slack}
 	if e.tx.enforces() {

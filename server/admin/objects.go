@@ -15,7 +15,7 @@ import (
 // object by itself. It does not modify changes: a second attempt needs the masks again.
 func (s *Service) prepareObjects(g *state.Group, owner string, changes []*musterv1.Change) ([]*musterv1.Change, []*musterv1.Warning, error) {
 	stored := &storedObjects{view: g.View(), owner: owner, changes: changes}
-	validator := resource.Validator{Plugins: s.cfg.Plugins, Now: s.cfg.Now()}
+	validator := s.validator(g.View(), changes)
 	out := slices.Clone(changes)
 	var vs []violation
 	var warnings []*musterv1.Warning

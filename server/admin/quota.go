@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/loader"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
@@ -43,6 +44,9 @@ func (s *Service) SetQuota(ctx context.Context, req *musterv1.SetQuotaRequest) (
 	if err == nil && g.Meta().GetQuota() == nil { // else the log has such entries already
 		err = s.requireServers(ctx, level.Quotas, "a quota")
 	}
+	if err == nil && state.QuotaLevel(req.GetQuota()).Has(level.LuaCode) {
+		err = s.requireServers(ctx, level.LuaCode, "a quota of deny_code")
+	}
 	if err == nil && state.QuotaLevel(req.GetQuota()).Has(level.CompilerQuotas) {
 		err = s.requireServers(ctx, level.CompilerQuotas, "a quota of compiled_bytes or deny_xds_resources")
 	}
@@ -58,7 +62,7 @@ func (s *Service) SetQuota(ctx context.Context, req *musterv1.SetQuotaRequest) (
 	}
 	q := res.Group.GetQuota()
 	auth.Note(ctx, "objects", q.GetObjects(), "bytes", q.GetBytes(), "changes_per_minute", q.GetChangesPerMinute(),
-		"compiled_bytes", q.GetCompiledBytes(), "deny_xds_resources", q.GetDenyXdsResources())
+		"compiled_bytes", q.GetCompiledBytes(), "deny_xds_resources", q.GetDenyXdsResources(), "deny_code", q.GetDenyCode())
 	return &musterv1.SetQuotaResponse{}, nil
 }
 
@@ -114,6 +118,16 @@ func (s *Service) checkRawResources(group string, changes []state.Change) error 
 		}
 	}
 	return nil
+}
+
+// checkNewCode refuses an object with source that its earlier version lacks, in a group that is denied code. Both may be nil.
+// Stored code stays served, and its plugins can get new users.
+func (s *Service) checkNewCode(group string, r, before *musterv1.Resource) error {
+	if len(loader.NewSources(r, before)) == 0 || !s.quotaOf(group).GetDenyCode() {
+		return nil
+	}
+	return &quotaError{group: group, text: fmt.Sprintf("is denied code, and the transaction adds or changes the code of %s; "+
+		"leave it out, or allow code with `muster group quota %s --deny-code=false`", resource.KeyOf(r), group)}
 }
 
 // countChange counts a change of a group, or refuses it.

@@ -78,7 +78,11 @@ func (s *Service) revertOf(ctx context.Context, req *musterv1.RevertRequest) *tr
 			return draft{}, err
 		}
 		commit.Message = cmp.Or(req.GetMessage(), fmt.Sprintf("revert r%d", req.GetRevision()))
-		return draft{commit: commit, warnings: asWarnings(warnings, nil)}, checkListed(g, commit, req.GetChanges())
+		d := draft{commit: commit, warnings: asWarnings(warnings, nil)}
+		if err := s.fillModules(tx, &d, g.ID(), g.View()); err != nil {
+			return draft{}, err
+		}
+		return d, checkListed(g, commit, req.GetChanges())
 	}
 	return tx
 }

@@ -48,7 +48,6 @@ func (e *unknownSecrets) Error() string {
 // count as unknown unless tolerateDeleted is set.
 func (s *Service) checkSecrets(after *state.Group, changes []state.Change, tolerateDeleted bool) (resource.Problems, error) {
 	unknown := &unknownSecrets{of: map[string]resource.Key{}}
-	validator := resource.Validator{Plugins: s.cfg.Plugins, Now: s.cfg.Now()}
 	var problems resource.Problems
 	for _, c := range changes {
 		if c.After == nil || c.After.Served() == c.After.Resource {
@@ -68,6 +67,7 @@ func (s *Service) checkSecrets(after *state.Group, changes []state.Change, toler
 		if c.After.Resource.GetSsl().GetAcme() != "" {
 			continue // the servers made or checked each pair
 		}
+		validator := s.validator(after.View(), nil)
 		var old resource.Problems // tolerated, as in prepareObjects
 		if c.Before != nil {
 			old = validator.Resource(c.Before.Served())

@@ -155,6 +155,7 @@ type Service struct {
 	dryRuns pipelines
 	rates   changeRates
 	watches watches
+	code    *codeRunner
 	// indexes holds the indexes of recently used groups, by id.
 	indexes *lru.Cache[string, *groupIndexes]
 	// legacyClients holds the connections that noteLegacyClient recorded.
@@ -179,7 +180,7 @@ func New(cfg Config) *Service {
 	if cfg.ACME == nil {
 		cfg.ACME = acme.New(acme.Config{Store: cfg.Store, Fleet: cfg.Fleet, Now: cfg.Now})
 	}
-	s := &Service{cfg: cfg, backend: newBackend(cfg)}
+	s := &Service{cfg: cfg, backend: newBackend(cfg), code: newCodeRunner()}
 	s.legacyClients, _ = lru.New[net.Addr, struct{}](rememberedConnections) // fails only for a size below 1
 	s.indexes, _ = lru.New[string, *groupIndexes](maxIndexes)
 	s.draining, s.drain = context.WithCancel(context.Background())

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/loader"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -38,6 +39,9 @@ type transaction struct {
 	heldClaims map[string]string
 	// documents holds the discovery documents that it has tried to read, by URL, with nil or the error.
 	documents map[string]error
+	// codeResults holds what loading its code has found, and codeSteps what that has cost.
+	codeResults map[loader.Digest]loader.Result
+	codeSteps   int
 	// seen is the revision of the group that this server had when the call began, and during its rollout, or 0.
 	seen, during uint64
 	// forward is the request as another server gets it, without the author.
@@ -140,6 +144,12 @@ func (s *Service) commit(ctx context.Context, tx *transaction) (*musterv1.Commit
 		}
 		if unread, ok := errors.AsType[*unreadDocuments](p.invalid); ok {
 			s.readDocuments(ctx, tx, unread)
+			continue
+		}
+		if unloaded, ok := errors.AsType[*unloadedCode](p.invalid); ok {
+			if err := s.loadCode(ctx, tx, unloaded); err != nil {
+				return nil, err
+			}
 			continue
 		}
 		// Nothing was proposed: the transaction is invalid or changes nothing. That is the
@@ -252,12 +262,16 @@ func (s *Service) preview(ctx context.Context, tx *transaction) (*evaluation, er
 	return s.evaluateWithLookups(ctx, tx, g, evaluate)
 }
 
-// evaluateWithLookups repeats an evaluation until the transaction has the secrets and documents that it needs.
+// evaluateWithLookups repeats an evaluation until the transaction has the secrets, documents and loaded code that it needs.
 func (s *Service) evaluateWithLookups(ctx context.Context, tx *transaction, g *state.Group, evaluate func() (*evaluation, error)) (*evaluation, error) {
 	for { // a document's URL may be a secret; each step is repeated only for what it has not tried
 		e, err := evaluate()
 		if unread, ok := errors.AsType[*unreadDocuments](err); ok {
 			s.readDocuments(ctx, tx, unread)
+		} else if unloaded, ok := errors.AsType[*unloadedCode](err); ok {
+			if err := s.loadCode(ctx, tx, unloaded); err != nil {
+				return nil, err
+			}
 		} else if unknown, ok := errors.AsType[*unknownSecrets](err); !ok || ctx.Err() != nil {
 			return e, err
 		} else if err := s.lookUp(ctx, tx, g, unknown); err != nil {

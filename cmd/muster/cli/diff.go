@@ -196,6 +196,7 @@ func printDiff(t *cmdline.Table, changes []*musterv1.ResourceChange, others disp
 			switch {
 			case f.Before == f.After: // a secret: both are masked
 				t.Text("%s", t.Paint(cmdline.Yellow, fmt.Sprintf("    ~ %s: changed (secret)", f.Path)))
+			case printCodeDiff(t, ch, f.Path):
 			case f.Before == "":
 				t.Text("%s", t.Paint(cmdline.Green, fmt.Sprintf("    + %s: %s", f.Path, oneLine(f.After))))
 			case f.After == "":

@@ -56,6 +56,7 @@ func newReader(env cmdline.Env) apply.Reader {
 	return apply.Reader{
 		Files: env.Files(), Compile: compilerAt(level.Newest),
 		Decoder: resource.Decoder{Plugins: plugins}, Validator: resource.Validator{Plugins: plugins, Now: env.Now()},
+		GroupPlugins: func(lookup func(resource.Key) *musterv1.Resource) resource.PluginSet { return plugins.InGroup(lookup) },
 	}
 }
 

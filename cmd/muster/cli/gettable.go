@@ -202,6 +202,8 @@ func resourceSummary(r *musterv1.Resource, known *musterv1.ObjectSummary, names 
 		add(upstreamSummary(r.GetUpstream()))
 	case r.GetPluginConfig() != nil:
 		add(pluginNames(r.GetPluginConfig().GetPlugins()))
+	case r.GetCustomPlugin() != nil:
+		add(moduleSummary(r.GetCustomPlugin().GetModule()))
 	case r.GetConsumerGroup() != nil:
 		add(pluginNames(r.GetConsumerGroup().GetPlugins()))
 	case r.GetConsumer() != nil:
@@ -237,6 +239,15 @@ func resourceSummary(r *musterv1.Resource, known *musterv1.ObjectSummary, names 
 		}
 	}
 	return strings.Join(parts, " ")
+}
+
+// moduleSummary says when a custom plugin runs, and what it requires.
+func moduleSummary(m *musterv1.LuaModule) string {
+	text := "library"
+	if len(m.GetPhases()) > 0 {
+		text = fmt.Sprintf("%s at priority %d", strings.Join(m.GetPhases(), ","), m.GetPriority())
+	}
+	return text + mark(len(m.GetRequires()) > 0, ", requires "+few(m.GetRequires()))
 }
 
 func few(values []string) string { return fewOf(values, len(values)) }

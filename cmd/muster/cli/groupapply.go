@@ -45,7 +45,7 @@ entry replace all of the group's. FILE is YAML or JSON, or - for standard input:
       template: platform
 
 The other fields are name, description, image_tag, history_limit, level, managed_by, type and
-control_plane_key_prefix, and in a quota compiled_bytes and deny_xds_resources.`,
+control_plane_key_prefix, and in a quota compiled_bytes, deny_xds_resources and deny_code.`,
 		Example: "  muster group apply groups.yaml --dry-run\n  muster group apply groups.yaml",
 		Args:    cmdline.ExactArgs("FILE"),
 	}
@@ -227,7 +227,10 @@ func (g *groupApplier) setQuota(ctx context.Context, e groupfile.Entry, stored *
 		return nil
 	}
 	var err error
-	if state.QuotaLevel(d.Quota).Has(level.CompilerQuotas) { // an older server would store the fields without acting on them
+	switch need := state.QuotaLevel(d.Quota); { // an older server would store the fields without acting on them
+	case need.Has(level.LuaCode):
+		err = g.requireServer(ctx, level.LuaCode, "a quota of deny_code")
+	case need.Has(level.CompilerQuotas):
 		err = g.requireServer(ctx, level.CompilerQuotas, "a quota of compiled_bytes or deny_xds_resources")
 	}
 	if err == nil && !g.dryRun {

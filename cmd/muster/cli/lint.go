@@ -12,6 +12,8 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/loader"
+	"github.com/musterhq/muster/internal/luaapi"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -33,6 +35,9 @@ lists every problem with its location and exits with 2 if there is one. An expir
 certificate is only a warning, as the group may already have it. So is a reference to an object
 that is not in the files, or a masked secret, unless you pass --complete. Only a server can
 check the values of references to secrets.
+
+It loads Lua code, has custom plugins check their configurations, and names the line of each
+error and of each API that muster lacks. It knows only the custom plugins in the files.
 
 It warns when two routes with the same path and priority can match one request. That is a
 problem if the route that gets it lacks a guard of the other.
@@ -135,6 +140,10 @@ func compilerAt(at level.Level) apply.Compiler {
 
 // compileAlone commits objects to an empty group of a level and compiles it, like a server.
 func compileAlone(objects []*musterv1.Resource, at level.Level) (problems, warnings resource.Problems, err error) {
+	unloaded, codeWarnings := loadAlone(objects).Warnings()
+	if len(unloaded) > 0 && at.Has(level.LuaCode) { // the compiler would repeat them
+		return unloaded, codeWarnings, nil
+	}
 	view, problems, err := viewOf(objects, at)
 	if err != nil {
 		return nil, nil, err
@@ -156,7 +165,19 @@ func compileAlone(objects []*musterv1.Resource, at level.Level) (problems, warni
 			Message: fmt.Sprintf("the files compile to %d bytes, so apply fails unless the group's limit is above the default of %d", compiled.Size(), compiled.DefaultLimit()),
 		}}
 	}
-	return slices.Concat(problems, refused), slices.Concat(warnings, compiled.Warnings(), compiled.ProxylessWarnings(context.Background(), view, keys, false)), nil
+	return slices.Concat(problems, refused), slices.Concat(warnings, codeWarnings, compiled.Warnings(), compiled.ProxylessWarnings(context.Background(), view, keys, false)), nil
+}
+
+// loadAlone loads the code of objects that are a whole group, and gives its custom plugins their modules.
+func loadAlone(objects []*musterv1.Resource) resource.Problems {
+	plugins := map[resource.Key]*musterv1.Resource{}
+	for _, r := range objects {
+		if r.GetCustomPlugin() != nil {
+			plugins[resource.KeyOf(r)] = r
+		}
+	}
+	worker := &loader.Worker{API: luaapi.New()}
+	return loader.New(func(key resource.Key) *musterv1.Resource { return plugins[key] }, worker.Run).Load(objects)
 }
 
 // tiesOf warns of the ties that some objects have in a group, whether or not they are new. It modifies the group's objects.

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -28,6 +29,7 @@ given are unchanged.`,
 	changes := cmd.Flags().Uint32("changes-per-minute", 0, "maximum number of revisions per minute")
 	compiled := cmd.Flags().String("compiled-bytes", "", "maximum compiled size of the group, such as 1GiB")
 	denyRaw := cmd.Flags().Bool("deny-xds-resources", false, "reject new and changed xds_resources; =false allows them again")
+	denyCode := cmd.Flags().Bool("deny-code", false, "reject new and changed Lua code; =false allows it again")
 	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		set := &musterv1.Quota{}
@@ -39,6 +41,13 @@ given are unchanged.`,
 		}
 		if cmd.Flags().Changed("deny-xds-resources") {
 			set.DenyXdsResources = denyRaw
+		}
+		if cmd.Flags().Changed("deny-code") {
+			// An older server would store the field without acting on it.
+			if err := c.requireServer(cmd.Context(), level.LuaCode, "--deny-code"); err != nil {
+				return err
+			}
+			set.DenyCode = denyCode
 		}
 		for _, f := range []struct {
 			name, text string
@@ -82,6 +91,9 @@ given are unchanged.`,
 			}
 			if resp.UsedXdsResources != nil {
 				t.Row("xds_resources", cmdline.OrDash(mark(q.GetDenyXdsResources(), "denied")), fmt.Sprint(resp.GetUsedXdsResources()))
+			}
+			if q.GetDenyCode() {
+				t.Row("code", "denied", "-")
 			}
 		})
 	})

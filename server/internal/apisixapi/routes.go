@@ -26,7 +26,7 @@ type route struct {
 // kinds returns the kinds that the API has, in the order in which they depend on each other.
 func kinds() []musterv1.Kind {
 	return slices.DeleteFunc(resource.Kinds(), func(k musterv1.Kind) bool {
-		return k == musterv1.Kind_KIND_LISTENER || k == musterv1.Kind_KIND_SETTINGS || k == musterv1.Kind_KIND_XDS_RESOURCE
+		return k == musterv1.Kind_KIND_LISTENER || k == musterv1.Kind_KIND_SETTINGS || k == musterv1.Kind_KIND_XDS_RESOURCE || k == musterv1.Kind_KIND_CUSTOM_PLUGIN
 	})
 }
 

@@ -163,6 +163,7 @@ type argument struct {
 type text struct {
 	name string
 	data []byte
+	code codeFiles
 }
 
 // errFilesChanged means that what was read may be a mix of two versions.
@@ -191,7 +192,7 @@ func (f Files) Load(args []string) (Texts, error) {
 				if err != nil {
 					return nil, err
 				}
-				byPath[path] = &text{name, data}
+				byPath[path] = &text{name: name, data: data}
 			}
 			texts[i].files = append(texts[i].files, byPath[path])
 		}

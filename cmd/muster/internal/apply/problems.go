@@ -55,13 +55,9 @@ func unplaced(p resource.Problem) int {
 // at fills in the place of a problem in a file.
 func at(p resource.Problem, places resource.Positions, key resource.Key) resource.Problem {
 	p.Object = key
-	if p.Line > 0 {
-		return p
-	}
-	if file, line, col, excerpt, ok := places.At(key, p.Path); ok {
-		p.File, p.Line, p.Column, p.Excerpt = file, line, col, excerpt
-	}
-	return p
+	located := places.Locate(resource.Problems{p})[0]
+	located.Within = p.Within
+	return located
 }
 
 // Locate finds the place in the files of a problem with a field of a transaction.

@@ -69,7 +69,7 @@ func (s *Source) withAllTies(warnings resource.Problems) (resource.Problems, err
 	for _, r := range objects {
 		all = append(all, r)
 	}
-	_, found, err := s.compile(all)
+	_, found, err := s.compileWithStored(all)
 	for _, p := range found {
 		if guessed[p.Object] && overlap.IsTie(p) {
 			p = overlap.Tolerated(p)

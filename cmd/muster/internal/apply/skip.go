@@ -11,6 +11,7 @@ import (
 	"github.com/musterhq/muster/internal/closed"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/loader"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -58,6 +59,9 @@ func (s *Source) ApplyValid(ctx context.Context, g Group, opts Options) (*Result
 		if err := run.checkCopies(ctx); err != nil {
 			return nil, err
 		}
+		if err := run.checkOutdatedCode(ctx); err != nil {
+			return nil, err
+		}
 		result, err := run.try(ctx, opts)
 		var invalid *InvalidError
 		if errors.As(err, &invalid) {
@@ -82,7 +86,7 @@ func (s *Source) ApplyValid(ctx context.Context, g Group, opts Options) (*Result
 // try applies the objects. A local trial comes first: it finds more problems at once than the server,
 // and a refusal by the server leaves an audit record.
 func (s *skipping) try(ctx context.Context, opts Options) (*Result, error) {
-	trial := &Source{places: s.places, stored: s.stored, compile: s.compile} // a trial modifies its objects
+	trial := &Source{places: s.places, stored: s.stored, compile: s.compile, storedPlugins: s.storedPlugins} // a trial modifies its objects
 	for _, r := range s.Resources {
 		if !s.copies[resource.KeyOf(r)] {
 			trial.Resources = append(trial.Resources, proto.CloneOf(r))
@@ -163,7 +167,7 @@ func (s *skipping) noteDependency(r *musterv1.Resource, done map[resource.Key]cl
 		return
 	}
 	needed := resource.Reference{To: done[key].Cause}
-	for _, ref := range slices.Concat(resource.References(r), resource.PluginReferences(r)) {
+	for _, ref := range slices.Concat(resource.References(r), resource.PluginReferences(r), loader.References(r)) {
 		if _, skipped := done[ref.To]; skipped {
 			needed = ref
 			break
@@ -220,6 +224,25 @@ func (s *skipping) checkCopies(ctx context.Context) error {
 		return err
 	}
 	return s.refuse(s.partial().LeftOpen(stored, s.copies, s.moved))
+}
+
+// checkOutdatedCode returns an error if an object outside the files would go on using a custom plugin whose new version is skipped.
+func (s *skipping) checkOutdatedCode(ctx context.Context) error {
+	outdated := map[resource.Key]bool{}
+	for key := range s.done {
+		if key.Kind == musterv1.Kind_KIND_CUSTOM_PLUGIN && s.held[key] != nil {
+			outdated[key] = true
+		}
+	}
+	if len(outdated) == 0 {
+		return nil
+	}
+	stored, _, err := s.group.List(ctx, s.revision, false, musterv1.Kind_KIND_CUSTOM_PLUGIN, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_SERVICE,
+		musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_GLOBAL_RULE)
+	if err != nil {
+		return err
+	}
+	return s.refuse(s.partial().LeftRunning(stored, outdated))
 }
 
 // checkUnread returns an error if a problem of decoding may hide a restriction.

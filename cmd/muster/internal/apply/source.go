@@ -24,6 +24,9 @@ type Source struct {
 	blank    []string              // arguments that declare nothing, not even empty lists
 	texts    map[string][]byte     // by the names of the files
 	compile  Compiler
+	// codeFiles are the files that custom plugins name, and storedPlugins the group's custom plugins that the files need.
+	codeFiles     []string
+	storedPlugins []*musterv1.Resource
 	// stored lists the objects of the group. It is nil for a command that compares with none.
 	stored func() []*musterv1.StoredResource
 	// emptyGroup is set if Restrict has seen revision 0, which a list request would take for the current one.
@@ -49,6 +52,8 @@ type Reader struct {
 	Decoder   resource.Decoder
 	Validator resource.Validator
 	Compile   Compiler
+	// GroupPlugins returns the Validator's plugins together with the custom ones that lookup finds. It may be nil.
+	GroupPlugins func(lookup func(resource.Key) *musterv1.Resource) resource.PluginSet
 	// SkipInvalid makes Read accept invalid objects, which [Source.ApplyValid] closes or leaves out.
 	SkipInvalid bool
 	// Stored lists the digests of the group, and may be nil. An object that the group stores unchanged passes
@@ -88,7 +93,9 @@ func (r Reader) Decode(texts Texts) (*Source, error) {
 			if shown == "-" {
 				shown = "stdin"
 			}
+			r.Decoder.ReadSource = r.Files.sourceReader(text)
 			file, ps := r.Decoder.File(shown, text.data)
+			s.codeFiles = append(s.codeFiles, text.code.names()...)
 			readWhole = readWhole && len(ps) == 0
 			if file != nil {
 				files, ps = append(files, file), append(ps, s.add(file)...)
@@ -102,9 +109,14 @@ func (r Reader) Decode(texts Texts) (*Source, error) {
 		}
 	}
 	invalid := s.resolveNames(r.Lookup) // first, because a name need not be a valid id
+	s.findPlugins(r)
+	validator := s.validator(r)
 	for _, file := range files {
 		// The server checks references: a file may refer to existing objects of the group.
-		invalid = append(invalid, r.Validator.File(file)...)
+		invalid = append(invalid, validator.File(file)...)
+	}
+	if r.Lookup == nil {
+		hintAtGroup(invalid)
 	}
 	invalid = s.tolerate(invalid)
 	unread, _ := problems.Warnings()

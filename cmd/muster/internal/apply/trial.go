@@ -31,7 +31,7 @@ func (s *Source) Trial() (problems, warnings resource.Problems, err error) {
 	keepWhole(whole)
 
 	objects := slices.DeleteFunc(slices.Clone(s.Resources), func(r *musterv1.Resource) bool { return whole[resource.KeyOf(r)] == nil })
-	refused, warnings, err := s.compile(objects)
+	refused, warnings, err := s.compileWithStored(objects)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -160,7 +160,7 @@ func (r Reader) Lint(name string, data []byte) (resource.Problems, error) {
 	s := &Source{compile: r.Compile, places: map[resource.Key]resource.Positions{}}
 	problems = append(problems, s.add(file)...)
 	problems = append(problems, s.resolveNames(r.Lookup)...)
-	problems = append(problems, r.Validator.File(file)...)
+	problems = append(problems, s.validator(r).File(file)...)
 	if refused, _ := problems.Warnings(); len(refused) > 0 {
 		return refused, nil
 	}

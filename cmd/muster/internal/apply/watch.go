@@ -58,6 +58,8 @@ type watcher struct {
 	state string    // of the files
 	since time.Time // when they reached it
 	texts versions
+	// code names the files of custom plugins, as of the last reading.
+	code []string
 	// synced is set once the group has matched the files in this state.
 	synced bool
 
@@ -97,6 +99,10 @@ func (w *watcher) look() bool {
 	if err != nil {
 		state = err.Error()
 	}
+	for _, name := range w.code {
+		code, err := w.files.stateOf([]string{name})
+		state += fmt.Sprint(code, err)
+	}
 	if state == w.state && !w.since.IsZero() {
 		return false
 	}
@@ -126,6 +132,9 @@ func (w *watcher) poll(ctx context.Context) {
 
 func (w *watcher) sync(ctx context.Context) error {
 	src, err := w.group.Read(ctx)
+	if src != nil {
+		w.code = src.codeFiles // if they are new, their state is too, and they are read again
+	}
 	if w.look() || errors.Is(err, errFilesChanged) {
 		return errFilesChanged
 	}

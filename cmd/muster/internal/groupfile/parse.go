@@ -20,7 +20,7 @@ var (
 	fixedFields   = []string{"id", "type", "control_plane_key_prefix", "template"}
 	mutableFields = []string{"name", "description", "labels", "image_tag", "history_limit", "min_data_planes", "rollout", "managed_by"}
 	groupFields   = slices.Concat(fixedFields, mutableFields, []string{"level", "quota"})
-	quotaFields   = []string{"objects", "bytes", "changes_per_minute", "compiled_bytes", "deny_xds_resources"}
+	quotaFields   = []string{"objects", "bytes", "changes_per_minute", "compiled_bytes", "deny_xds_resources", "deny_code"}
 )
 
 // Entry is one group of a file.

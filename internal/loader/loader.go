@@ -1,0 +1,193 @@
+package loader
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/luaapi"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// maxModules bounds a custom plugin and its libraries.
+const maxModules = 32
+
+// Runner returns the result of a job, or false if it has none.
+type Runner func(Job) (Result, bool)
+
+// Loader loads the code of one version of a group. Once its Runner has returned false, it asks for no more jobs, and what it
+// returns means nothing.
+type Loader struct {
+	lookup   func(resource.Key) *musterv1.Resource
+	runner   Runner
+	stopped  bool
+	programs map[string]*program
+}
+
+// New returns a loader for the custom plugins that lookup finds. One without a module counts as not loaded yet.
+func New(lookup func(resource.Key) *musterv1.Resource, runner Runner) *Loader {
+	return &Loader{lookup: lookup, runner: runner, programs: map[string]*program{}}
+}
+
+func (l *Loader) run(job Job) (result Result) {
+	if !l.stopped {
+		var ok bool
+		result, ok = l.runner(job)
+		l.stopped = !ok
+	}
+	return result
+}
+
+func (l *Loader) plugin(name string) *musterv1.CustomPlugin {
+	return l.lookup(resource.CustomPluginKey(name)).GetCustomPlugin()
+}
+
+// program is a custom plugin, followed by the libraries that it can require.
+type program struct {
+	plugins []*musterv1.CustomPlugin
+	digest  Digest
+}
+
+// program returns that of an existing plugin. It ends after one plugin more than maxModules.
+func (l *Loader) program(name string) *program {
+	if p := l.programs[name]; p != nil {
+		return p
+	}
+	p := &program{plugins: []*musterv1.CustomPlugin{l.plugin(name)}}
+	var inputs []any
+	for i := 0; i < len(p.plugins); i++ {
+		module := l.scanned(p.plugins[i])
+		inputs = append(inputs, p.plugins[i].GetId(), module.GetDigest(), envNames(p.plugins[i]))
+		for _, name := range module.GetRequires() {
+			if library := l.plugin(name); library != nil && len(p.plugins) <= maxModules && !slices.Contains(p.plugins, library) {
+				p.plugins = append(p.plugins, library)
+			}
+		}
+	}
+	p.digest, l.programs[name] = digestOf(inputs...), p
+	return p
+}
+
+// scanned returns at least the part of a module that depends only on its own source.
+func (l *Loader) scanned(p *musterv1.CustomPlugin) *musterv1.LuaModule {
+	if p.GetModule() != nil {
+		return p.GetModule()
+	}
+	return l.run(scanJob(p.GetSource())).module
+}
+
+func envNames(p *musterv1.CustomPlugin) []string { return slices.Sorted(maps.Keys(p.GetEnv())) }
+
+// Same reports whether two versions of a custom plugin load alike, given the same libraries. Either may be nil.
+func Same(a, b *musterv1.CustomPlugin) bool {
+	return a.GetSource() == b.GetSource() && slices.Equal(envNames(a), envNames(b))
+}
+
+// Module loads an existing custom plugin. The module is nil if one of the problems is not a warning.
+func (l *Loader) Module(name string) (*musterv1.LuaModule, resource.Problems) {
+	key := resource.CustomPluginKey(name)
+	if luaapi.Reserved(name) {
+		return nil, resource.Problems{{Object: key, Path: "id", Code: resource.CodeConflict, Message: fmt.Sprintf("%q is reserved for a built-in module", name), Hint: "choose another name"}}
+	}
+	p := l.program(name)
+	if len(p.plugins) > maxModules {
+		return nil, Result{failure: fmt.Sprintf("requires more than %d libraries, directly or through others", maxModules-1)}.problems(key, "source")
+	}
+	scanned, described := l.scanned(p.plugins[0]), l.run(describeJob(p))
+	if described.module == nil {
+		return nil, described.problems(key, "source")
+	}
+	module := proto.CloneOf(scanned)
+	module.Priority, module.Phases, module.Schema = described.module.GetPriority(), slices.Clone(described.module.GetPhases()), described.module.GetSchema()
+	return module, described.problems(key, "source")
+}
+
+// Inline checks the inline functions of an object, except those that its earlier version, which may be nil, has too.
+func (l *Loader) Inline(r, before *musterv1.Resource) (problems resource.Problems) {
+	if r.GetCustomPlugin() != nil {
+		return nil
+	}
+	for _, s := range NewSources(r, before) {
+		problems = append(problems, l.run(inlineJob(s)).problems(resource.KeyOf(r), s.Path)...)
+	}
+	return problems
+}
+
+// NewSources returns the sources of an object that its earlier version, which may be nil, lacks.
+func NewSources(r, before *musterv1.Resource) []resource.Source {
+	sources := resource.Sources(r)
+	if len(sources) == 0 {
+		return nil
+	}
+	had := map[string]bool{}
+	for _, s := range resource.Sources(before) {
+		had[s.Text] = true
+	}
+	return slices.DeleteFunc(sources, func(s resource.Source) bool { return had[s.Text] })
+}
+
+// Config has a custom plugin check its configuration in an object. served is the object with its secrets resolved; if it is nil,
+// a failure that an unknown secret may have caused is a warning. The compiler refuses plugins that are missing or have no phase.
+func (l *Loader) Config(r, served *musterv1.Resource, name string) resource.Problems {
+	written := resource.RequestPlugins(r)[name]
+	if l.stopped || written == nil || len(l.plugin(name).GetModule().GetPhases()) == 0 {
+		return nil
+	}
+	alone := resource.WithPlugin(name, written)
+	config := resource.RequestPlugins(served)[name]
+	unresolved := config == nil && (len(resource.SecretRefs(alone)) > 0 || resource.HasMask(alone))
+	if config == nil {
+		config = written
+	}
+	result := l.run(configJob(l.program(name), config, resource.RequestPlugins(resource.Redact(alone))[name]))
+	problems := result.problems(resource.KeyOf(r), resource.FieldPath("plugins", name))
+	if unresolved && len(problems) > 0 {
+		problems[0].Warning, problems[0].Hint = true, "a secret may be the cause: only a server can check its value"
+	}
+	return problems
+}
+
+// Load gives the custom plugins among valid objects their modules, and checks all their code without resolving secrets.
+// The loader must find these very objects.
+func (l *Loader) Load(objects []*musterv1.Resource) (problems resource.Problems) {
+	for _, r := range objects {
+		if p := r.GetCustomPlugin(); p != nil {
+			module, found := l.Module(p.GetId())
+			p.Module, problems = module, append(problems, found...)
+		}
+	}
+	for _, r := range objects {
+		problems = append(problems, l.Inline(r, nil)...)
+		for _, ref := range resource.CodeReferences(r) {
+			problems = append(problems, l.Config(r, nil, ref.To.ID)...)
+		}
+	}
+	return problems
+}
+
+// References is [resource.CodeReferences], also for a custom plugin that is not loaded.
+func References(r *musterv1.Resource) (refs []resource.Reference) {
+	p := r.GetCustomPlugin()
+	if p == nil || p.GetModule() != nil {
+		return resource.CodeReferences(r)
+	}
+	for _, name := range customNames(luaapi.Scan(p.GetSource()).Requires) {
+		refs = append(refs, resource.Reference{Path: "source", To: resource.CustomPluginKey(name)})
+	}
+	return refs
+}
+
+func (r Result) problems(key resource.Key, path string) (problems resource.Problems) {
+	if r.failure != "" {
+		problems = append(problems, resource.Problem{Object: key, Path: path, Code: resource.CodeInvalid, Message: r.failure})
+	}
+	for _, w := range r.warnings {
+		problems = append(problems, resource.Problem{
+			Object: key, Path: path, Code: resource.CodeUnsupported, Message: resource.AtLine(w.Line, w.Message), Hint: w.Hint, Warning: true,
+		})
+	}
+	return problems
+}
