@@ -111,6 +111,14 @@ func examples() map[string]*musterv1.Command {
 		"change_acme": {Author: "muster", Time: at, Command: &musterv1.Command_ChangeAcme{ChangeAcme: &musterv1.ChangeAcmeCommand{Changes: []*musterv1.AcmeRecordChange{
 			{ExpectedVersion: 1, Record: &musterv1.AcmeRecord{Issuer: "le", Name: "example.com", Version: 2, Groups: []string{"g"}, Failures: 1, NextAttemptAt: at}},
 		}}}},
+		"deny_code": {Author: "alice", Time: at, Command: &musterv1.Command_SetQuota{SetQuota: &musterv1.SetQuotaCommand{Group: "g", Quota: &musterv1.Quota{DenyCode: new(true)}}}},
+		"commit_custom_plugin": {Author: "alice", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Changes: []*musterv1.Change{
+			{Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_CustomPlugin{CustomPlugin: &musterv1.CustomPlugin{
+				Id: "own", Source: "return {}", Env: map[string]string{"A": "b"}, Module: &musterv1.LuaModule{
+					Digest: "d", Priority: 1, Phases: []string{"access"}, Schema: "{}", Requires: []string{"lib"}, Sets: []string{"args"}, ReadsBody: true, SetsPath: true,
+				},
+			}}}}},
+		}}}},
 		"readmit": {Author: "alice", Time: at, Command: &musterv1.Command_Readmit{Readmit: &musterv1.Readmission{
 			Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, Group: "g", Id: "gw-1", Until: at,
 		}}},
@@ -199,7 +207,7 @@ func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 		"start_rollout": 34, "abort_rollout": 34, "create_group_with_plan": 34, "set_default_plan": 34,
 		"create_group_level5": 35, "set_level5": 35,
 		"create_group_with_webhook": 35, "remove_webhook": 35, "move_notification_cursor": 35,
-		"create_group_level6": 36, "set_level6": 36, "create_template": 36, "create_from_template": 36, "change_acme": 36,
+		"create_group_level6": 36, "set_level6": 36, "create_template": 36, "create_from_template": 36, "change_acme": 36, "deny_code": 36,
 	} {
 		entry, err := encodeCommand(all[name])
 		if err != nil {

@@ -27,3 +27,16 @@ func TestCodec_QuotaFieldsOfLevel4(t *testing.T) {
 		}
 	}
 }
+
+// A server of level 5 writes the command with an older type, and ignores the field.
+func TestCodec_DenyCodeOfAnOlderServerDoesNotCount(t *testing.T) {
+	quota := &musterv1.Quota{DenyCode: new(true), DenyXdsResources: new(true)}
+	entry, err := encodeCommand(&musterv1.Command{Command: &musterv1.Command_SetQuota{SetQuota: &musterv1.SetQuotaCommand{Group: "g", Quota: quota}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := decodeCommand(sealEntry(codecVersion, flagRequired, level.Fourth.Release().Entry, entry[headerSize:]))
+	if err != nil || !proto.Equal(got.GetSetQuota().GetQuota(), &musterv1.Quota{DenyXdsResources: new(true)}) {
+		t.Errorf("got %v, %v", got, err)
+	}
+}

@@ -59,7 +59,11 @@ type Target struct {
 	DefaultGroup string
 
 	caFile, certFile, keyFile string
+	defaultAddr               bool
 }
+
+// IsDefault reports whether neither a server nor a key is chosen.
+func (t Target) IsDefault() bool { return t.APIKey == "" && t.defaultAddr }
 
 // Target resolves flag > environment > context > default. A context's key goes to that context's
 // address only. insecure allows plaintext to other machines.
@@ -73,6 +77,7 @@ func (e Env) Target(f Flags, insecure bool) (Target, error) {
 	if addr != "" || saved.Addr == "" {
 		saved = Context{}
 	}
+	t.defaultAddr = cmp.Or(addr, saved.Addr) == ""
 	if t.Addresses, err = failover.ParseAddresses(cmp.Or(addr, saved.Addr, DefaultAddr)); err != nil {
 		return Target{}, err
 	}

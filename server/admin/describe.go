@@ -62,7 +62,7 @@ func summaryOf(view state.View, e *state.Entry, upstreams *health.Group) *muster
 // usesOf returns the objects that an entry belongs to or refers to.
 func usesOf(view state.View, e *state.Entry) (keys []*musterv1.ResourceKey) {
 	var seen []resource.Key
-	for _, ref := range append(resource.References(e.Resource), resource.PluginReferences(e.Resource)...) {
+	for _, ref := range slices.Concat(resource.References(e.Resource), resource.PluginReferences(e.Resource), resource.CodeReferences(e.Resource)) {
 		if to, found := view.Get(ref.To); found && len(seen) < maxUses && !slices.Contains(seen, ref.To) {
 			seen, keys = append(seen, ref.To), append(keys, display.Key(to.Resource))
 		}

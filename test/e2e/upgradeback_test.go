@@ -123,6 +123,21 @@ func newRecords() []newRecord {
 				c.awaitRecord("b.claimed.test")
 			},
 			func(c *backCluster) { c.apply(c.run("acme", "export"), "--rollout", "none") }},
+		{"a custom plugin", level.Sixth, "the kind custom_plugin",
+			func(c *backCluster) {
+				c.apply("custom_plugins: [{name: own, source: 'return {priority = 1, access = function() end}'}]\n" + c.route("coded", "plugins: {own: {}}"))
+			},
+			func(c *backCluster) {
+				c.run("delete", "route/coded", "custom_plugin/own", "--rollout", "none", "--yes")
+			}},
+		{"an inline function", level.Sixth, "plugins.serverless-pre-function",
+			func(c *backCluster) {
+				c.apply(c.route("inline", "plugins: {serverless-pre-function: {functions: ['return function() end']}}"))
+			},
+			func(c *backCluster) { c.apply(c.route("inline", ""), "--rollout", "none") }},
+		{"a quota without code", level.Sixth, "--deny-code",
+			func(c *backCluster) { c.run("group", "quota", "default", "--deny-code") },
+			func(c *backCluster) { c.run("group", "quota", "default", "--deny-code=false") }},
 		{"a default plan with a deadline", level.Fifth, "--rollout",
 			func(c *backCluster) { c.run("group", "update", "default", "--rollout", "100%:approve;deadline=1h") },
 			func(c *backCluster) { c.run("group", "update", "default", "--rollout", "") }},

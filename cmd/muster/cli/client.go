@@ -75,7 +75,9 @@ func (c *client) ownPages(ctx context.Context, req *musterv1.ListResourcesReques
 	req.Owner = c.App.Owner
 	resp, err := c.API.List(ctx, req)
 	if err != nil {
-		if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
+		if slices.Contains(req.GetKinds(), musterv1.Kind_KIND_CUSTOM_PLUGIN) {
+			err = c.orOlderServer(ctx, err, level.LuaCode, "the kind custom_plugin")
+		} else if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
 			err = c.orOlderServer(ctx, err, level.MoreKinds, "the kind "+resource.KindName(req.GetKinds()[i]))
 		}
 		return nil, 0, c.noRevision(err)

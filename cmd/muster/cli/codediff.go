@@ -24,7 +24,7 @@ func printCodeDiff(t *cmdline.Table, change *musterv1.ResourceChange, path strin
 	if !found {
 		return false
 	}
-	colours := map[byte]cmdline.Colour{'+': cmdline.Green, '-': cmdline.Red, '~': cmdline.Yellow, ' ': cmdline.Plain, '@': cmdline.Plain}
+	colours := map[byte]string{'+': cmdline.Green, '-': cmdline.Red, '~': cmdline.Yellow, ' ': cmdline.Plain, '@': cmdline.Plain}
 	sign := byte('~')
 	if sides[0] == "" {
 		sign = '+'
@@ -33,7 +33,7 @@ func printCodeDiff(t *cmdline.Table, change *musterv1.ResourceChange, path strin
 	}
 	t.Text("%s", t.Paint(colours[sign], "    "+string(sign)+" "+path+":"))
 	for line := range strings.Lines("@@" + hunks) {
-		t.Text("%s", t.Paint(colours[line[0]], strings.TrimRight("      "+resource.Printable(strings.ReplaceAll(line, "\t", "    ")), " ")))
+		t.Text("%s", t.Paint(colours[line[0]], "      "+strings.TrimRight(strings.ReplaceAll(line, "\t", "    "), "\r\n")))
 	}
 	return true
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/promote"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -21,6 +23,8 @@ type fileFlags struct {
 	names       []string
 	useEnv      bool
 	skipInvalid bool // only apply has this flag
+	// promoted, if set, returns the source group of a promotion, whose custom plugins the files may use.
+	promoted func() promote.Objects
 }
 
 func (f *fileFlags) add(cmd *cobra.Command) {
@@ -63,6 +67,11 @@ func newReader(env cmdline.Env) apply.Reader {
 func (f *fileFlags) reader(a *cmdline.App) apply.Reader {
 	r := newReader(a.Env)
 	r.Decoder.Owner = a.Owner
+	if inGroup := r.GroupPlugins; f.promoted != nil {
+		r.GroupPlugins = func(lookup func(resource.Key) *musterv1.Resource) resource.PluginSet {
+			return inGroup(func(key resource.Key) *musterv1.Resource { return cmp.Or(lookup(key), f.promoted()[key]) })
+		}
+	}
 	if r.SkipInvalid = f.skipInvalid; f.useEnv {
 		r.Decoder.Env = a.Env.LookupEnv
 	}

@@ -23,31 +23,42 @@ type pluginReference struct {
 	Text    string           `json:"text"`
 	Places  []plugin.Section `json:"places"`
 	Example string           `json:"example"`
+	Custom  *customReference `json:"custom,omitempty"`
 }
 
 func referenceOf(p *plugin.Plugin) pluginReference {
-	return pluginReference{p.Name, p.Text, p.Reference(), strings.TrimSpace(p.Example)}
+	return pluginReference{Name: p.Name, Text: p.Text, Places: p.Reference(), Example: strings.TrimSpace(p.Example)}
 }
 
 // summary is the first sentence.
 func (r pluginReference) summary() string {
 	first, _, _ := strings.Cut(strings.Join(strings.Fields(r.Text), " "), ". ")
-	return strings.TrimSuffix(first, ".")
+	first = strings.TrimSuffix(first, ".")
+	if r.Custom != nil {
+		return strings.TrimSpace(first + " (custom: " + r.Custom.summary + ")")
+	}
+	return first
 }
 
 func pluginListCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the plugins",
-		Long:  "List the plugins that this program supports. No server is needed.",
+		Long:  "List the plugins that this program supports, and then the group's custom plugins. Only those\nneed a server.",
 		Args:  cmdline.NoArgs,
 	}
+	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
-	cmd.RunE = func(*cobra.Command, []string) error {
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		custom, err := customReferences(cmd.Context(), a)
+		if err != nil {
+			return err
+		}
 		var all []pluginReference
 		for _, p := range plugin.All() {
 			all = append(all, referenceOf(&p))
 		}
+		all = append(all, custom...)
 		return a.Print(all, func(t *cmdline.Table) {
 			t.Header("PLUGIN", "WHAT IT DOES")
 			for _, r := range all {
@@ -63,7 +74,7 @@ func pluginShowCommand(a *cmdline.App) *cobra.Command {
 		Use:   "show NAME",
 		Short: "Show what a plugin does, its fields and an example",
 		Long: `Show what a plugin does, its fields, which API7 fields are unsupported and why, and an
-example. No server is needed.`,
+example. Of a custom plugin it shows the phases and the schema; only that needs a server.`,
 		Example: "  muster plugin show cors",
 		Args:    cmdline.ExactArgs("NAME"),
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
@@ -73,12 +84,22 @@ example. No server is needed.`,
 			return plugin.Set().Names(), cobra.ShellCompDirectiveNoFileComp
 		},
 	}
+	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, p := range plugin.All() {
 			if p.Name == args[0] {
 				r := referenceOf(&p)
 				return a.Print(r, r.table)
+			}
+		}
+		custom, err := customReferences(cmd.Context(), a)
+		if err != nil {
+			return err
+		}
+		for _, r := range custom {
+			if r.Name == args[0] {
+				return a.Print(r, r.customTable)
 			}
 		}
 		return &cmdline.UsageError{Err: fmt.Errorf("%w", plugin.Set().Check(args[0], resource.WhereRoute, nil)), Try: "muster plugin list"}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -46,9 +47,9 @@ func promoteCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "promote --from GROUP --to GROUP",
 		Short: "Copy services, routes, plugin configs and global rules to another group",
-		Long: `Copy services, routes, plugin configs and global rules from one group to another, as one
-transaction whose message records the source revision. The command shows the changes and asks
-for confirmation. It lists what will still differ between the groups, and deletes nothing
+		Long: `Copy services, routes, plugin configs, global rules and custom plugins from one group to another,
+as one transaction whose message records the source revision. The command shows the changes and
+asks for confirmation. It lists what will still differ between the groups, and deletes nothing
 without --delete.
 
 The target keeps its own hosts, upstream nodes, secrets and the addresses that plugins call. An
@@ -83,6 +84,10 @@ credentials and certificates are never copied.`,
 			return cmdline.Usagef("--from and --to must name two groups")
 		}
 		if len(p.files.names) > 0 {
+			p.files.promoted = sync.OnceValue(func() promote.Objects {
+				source, _ := p.readSource(cmd.Context(), c) // run reports the error
+				return source
+			})
 			src, err := p.files.reader(p.App).Read(p.files.names)
 			if err != nil {
 				return err
@@ -98,9 +103,11 @@ credentials and certificates are never copied.`,
 // release promotes one revision of the source to several groups.
 func (p *promotion) release(ctx context.Context, c *client, groups *groupFlags) error {
 	groups.except, p.write.wholeGroup = p.from, p.delete && len(p.only) == 0
-	if _, err := p.readSource(ctx, c); err != nil {
+	source, err := p.readSource(ctx, c)
+	if err != nil {
 		return err
 	}
+	p.files.promoted = func() promote.Objects { return source }
 	write := func(ctx context.Context, c *client, w *writeFlags, files *apply.Source) error {
 		one := *p
 		one.App, one.to, one.write, one.given = c.App, c.Group, w, files.Resources
@@ -266,7 +273,7 @@ func (p *promotion) named(ctx context.Context, c *client, sourceRevision, target
 			return nil, cmdline.Usagef("--only: %s", err)
 		}
 		if !slices.Contains(promote.Kinds(), key.Kind) {
-			return nil, cmdline.Usagef("--only %s: only services, routes, plugin configs and global rules are promoted", text)
+			return nil, cmdline.Usagef("--only %s: only services, routes, plugin configs, global rules and custom plugins are promoted", text)
 		}
 		c.Group = p.from
 		found, err := c.find(ctx, key, sourceRevision, false)

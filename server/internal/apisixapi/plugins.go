@@ -1,6 +1,7 @@
 package apisixapi
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/http"
@@ -57,12 +58,37 @@ func (c *call) selectPlugins(ctx context.Context) (map[string]plugin.Plugin, err
 	return selected, c.checkReader(ctx)
 }
 
+// customPlugins returns the modules of the group's custom plugins, without libraries. The lists do not depend on a group, so they
+// have none for a caller who cannot read it.
+func (c *call) customPlugins(ctx context.Context) map[string]*musterv1.LuaModule {
+	modules := map[string]*musterv1.LuaModule{}
+	if c.query.Get("subsystem") == "stream" {
+		return modules
+	}
+	stored, _ := c.storedOf(ctx, musterv1.Kind_KIND_CUSTOM_PLUGIN, true)
+	for key, r := range stored {
+		if m := r.GetCustomPlugin().GetModule(); len(m.GetPhases()) > 0 {
+			modules[key.ID] = m
+		}
+	}
+	return modules
+}
+
+func customSchema(m *musterv1.LuaModule) object {
+	if schema, ok := parse([]byte(m.GetSchema())).(object); ok {
+		return schema
+	}
+	return typed("object")
+}
+
 func (c *call) pluginNames(ctx context.Context) (reply, error) {
 	plugins, err := c.selectPlugins(ctx)
 	if err != nil {
 		return reply{}, err
 	}
-	return ok(slices.Sorted(maps.Keys(plugins)))
+	names := slices.AppendSeq(slices.Collect(maps.Keys(plugins)), maps.Keys(c.customPlugins(ctx)))
+	slices.Sort(names)
+	return ok(names)
 }
 
 func (c *call) allPlugins(ctx context.Context) (reply, error) {
@@ -80,6 +106,9 @@ func (c *call) allPlugins(ctx context.Context) (reply, error) {
 		}
 		all[name] = described
 	}
+	for name, m := range c.customPlugins(ctx) {
+		all[name] = object{"priority": m.GetPriority(), "schema": customSchema(m)}
+	}
 	return ok(all)
 }
 
@@ -90,6 +119,11 @@ func (c *call) pluginSchema(ctx context.Context) (reply, error) {
 	}
 	name := c.r.PathValue("name")
 	p, found := plugins[name]
+	if !found && cmp.Or(c.query.Get("schema_type"), "route") == "route" {
+		if m := c.customPlugins(ctx)[name]; m != nil {
+			return ok(customSchema(m))
+		}
+	}
 	if alternative := catalog.PluginNamed(name).Alternative; !found && alternative != "" {
 		return reply{}, fail(http.StatusNotFound, "plugin %q is not supported: %s", name, alternative)
 	} else if !found {

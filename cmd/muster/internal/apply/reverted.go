@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/musterhq/muster/internal/loader"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -87,7 +88,8 @@ func (d *Difference) leaveOutUsers(left []resource.Key) []resource.Key {
 		}
 		done = len(left)
 		d.Puts = slices.DeleteFunc(d.Puts, func(c *musterv1.Change) bool {
-			uses := slices.ContainsFunc(append(resource.References(c.GetPut()), resource.PluginReferences(c.GetPut())...), func(ref resource.Reference) bool { return missing[ref.To] })
+			refs := slices.Concat(resource.References(c.GetPut()), resource.PluginReferences(c.GetPut()), loader.References(c.GetPut()))
+			uses := slices.ContainsFunc(refs, func(ref resource.Reference) bool { return missing[ref.To] })
 			if uses {
 				left = append(left, plan.Key(c))
 			}
@@ -109,7 +111,7 @@ func (d *Difference) keepNeeded(ctx context.Context, g Group, staying []resource
 		}
 		needed := map[resource.Key]bool{}
 		for _, key := range staying {
-			for _, ref := range resource.References(stored[key].GetResource()) {
+			for _, ref := range append(resource.References(stored[key].GetResource()), resource.CodeReferences(stored[key].GetResource())...) {
 				needed[ref.To] = true
 			}
 		}

@@ -200,3 +200,26 @@ func TestVersions_Check(t *testing.T) {
 		}
 	}
 }
+
+func TestWatcher_FollowsTheFileOfACustomPlugin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		writeText(t, dir, "custom_plugins: [{name: own, file: own.lua}]\n")
+		g := &fakeGroup{files: Files{Path: func(name string) string { return filepath.Join(dir, name) }}, start: time.Now()}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for i, source := range []string{"return {}", "return {a = 1}"} { // the file is missing at first
+			time.AfterFunc(time.Duration(i+1)*20*time.Second+time.Second/4, func() {
+				if err := os.WriteFile(filepath.Join(dir, "own.lua"), []byte(source), 0o600); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if err := Watch(ctx, g.files, []string{"."}, g, true); err != nil {
+			t.Fatal(err)
+		}
+		if want := []string{"21.5s", "41.5s"}; !slices.Equal(g.syncs, want) || len(g.reported) != 1 {
+			t.Errorf("synced at %v, want %v; reported %v", g.syncs, want, g.reported)
+		}
+	})
+}

@@ -30,12 +30,20 @@ func (l *localizer) plugins(plugins, given, target map[string]*structpb.Struct) 
 		for _, field := range fields {
 			set(config, field, nil)
 		}
+		var code *structpb.Value // it is copied as it is
+		if resource.IsInlineCode(name) {
+			code = get(config, "functions")
+			set(config, "functions", nil)
+		}
 		inline := inlineUpstreams(config)
 		for _, u := range inline {
 			delete(u.entry.GetFields(), "upstream")
 		}
 		l.value(path, structpb.NewStructValue(config), structpb.NewStructValue(given[name]), structpb.NewStructValue(target[name]))
 		l.inline(path, inline, inlineUpstreams(given[name]), inlineUpstreams(target[name]))
+		if code != nil {
+			set(config, "functions", code)
+		}
 
 		for _, field := range fields {
 			set(config, field, cmp.Or(get(given[name], field), get(target[name], field)))

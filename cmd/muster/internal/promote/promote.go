@@ -16,14 +16,14 @@ import (
 
 // Kinds returns the kinds that are promoted.
 func Kinds() []musterv1.Kind {
-	return []musterv1.Kind{musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_GLOBAL_RULE}
+	return []musterv1.Kind{musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_CUSTOM_PLUGIN}
 }
 
 // Objects are objects by key.
 type Objects map[resource.Key]*musterv1.Resource
 
-// Select returns the keys of the named objects, of the routes of named services, and of the plugin configs of
-// all those routes, in key order. Without names it returns all that can be promoted.
+// Select returns the keys of the named objects, of the routes of named services, of the plugin configs of all those
+// routes, and of the custom plugins that any of them needs, in key order. Without names it returns all that can be promoted.
 func Select(source Objects, named []resource.Key) []resource.Key {
 	var keys []resource.Key
 	for key, r := range source {
@@ -35,6 +35,7 @@ func Select(source Objects, named []resource.Key) []resource.Key {
 			keys = append(keys, resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: r.GetRoute().GetPluginConfigId()})
 		}
 	}
+	keys = withCode(source, keys)
 	slices.SortFunc(keys, compareKeys)
 	return slices.Compact(keys)
 }
@@ -58,7 +59,7 @@ func Promote(keys []resource.Key, source, target, given Objects) (puts []*muster
 		for _, path := range slices.Sorted(slices.Values(l.omitted)) {
 			problems = append(problems, resource.Problem{Object: key, Path: path, Warning: true, Message: "is left out, because the target has none; -f can give it"})
 		}
-		puts = append(puts, r)
+		puts, problems = append(puts, r), append(problems, addressesInCode(r, foreign)...)
 	}
 	return puts, slices.Concat(problems, borrowed(given, foreign))
 }
@@ -145,6 +146,10 @@ func (l *localizer) object(r, given, target *musterv1.Resource) *musterv1.Resour
 		l.plugins(k.PluginConfig.GetPlugins(), given.GetPluginConfig().GetPlugins(), target.GetPluginConfig().GetPlugins())
 	case *musterv1.Resource_GlobalRule:
 		l.plugins(k.GlobalRule.GetPlugins(), given.GetGlobalRule().GetPlugins(), target.GetGlobalRule().GetPlugins())
+	case *musterv1.Resource_CustomPlugin:
+		for name := range k.CustomPlugin.GetEnv() { // references too
+			k.CustomPlugin.Env[name] = "***"
+		}
 	}
 	return r
 }

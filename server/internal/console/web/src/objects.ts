@@ -35,6 +35,19 @@ export const kinds: Record<string, { title: string; example?: string }> = {
   upstream: { title: "Upstreams" },
   stream_route: { title: "Stream routes" },
   plugin_config: { title: "Plugin configs" },
+  custom_plugin: {
+    title: "Custom plugins",
+    example: `custom_plugins:
+  - name: example
+    source: |
+      return {
+        name = "example", priority = 1500,
+        access = function(conf, ctx)
+          if not ctx.var.http_x_tenant then return 400 end
+        end,
+      }
+`,
+  },
   consumer_group: { title: "Consumer groups" },
   listener: { title: "Listeners" },
   plugin_metadata: { title: "Plugin metadata" },
@@ -59,7 +72,9 @@ export interface Body {
   upstream?: Upstream;
   nodes?: Upstream["nodes"];
   status?: number;
-  plugins?: object;
+  plugins?: Record<string, { functions?: unknown }>;
+  source?: string;
+  module?: { phases?: string[] };
   labels?: Record<string, string>;
 }
 
@@ -70,6 +85,15 @@ export const labelTexts = (labels: Record<string, string> = {}) =>
   Object.entries(labels).map(([name, value]) => `${name}=${value}`);
 
 export const bodyOf = (resource: Resource = {}) => (Object.values(resource)[0] ?? {}) as Body;
+
+/** Returns the Lua of an object, by the paths of its fields. */
+export function sourcesOf(resource?: Resource): Record<string, string> {
+  const { source, plugins } = bodyOf(resource);
+  const inline = ["serverless-pre-function", "serverless-post-function"].flatMap((name) =>
+    [plugins?.[name]?.functions ?? []].flat().map((text, index) => [`plugins.${name}.functions[${index}]`, `${text}`]),
+  );
+  return source ? { source } : Object.fromEntries(inline);
+}
 
 export const kindOf = (key: ResourceKey) => key.kind?.slice("KIND_".length).toLowerCase() ?? "";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, afterEach, before, test } from "node:test";
 import type { Browser, Page } from "playwright-core";
 import { button, inspect, launch, link, newProfile, rows, see } from "./browser";
-import { type Fixture, startDev } from "./fixture";
+import { type Fixture, markup, startDev } from "./fixture";
 import { Processes } from "./processes";
 
 const processes = new Processes();
@@ -226,4 +226,33 @@ test("the catalogue finds a plugin by what it does", async () => {
   await page.keyboard.type("limit");
   await dialog().getByText("limit-req", { exact: true }).click();
   await inspect(page, "add-plugin-dark");
+});
+
+test("code is shown as text with its lines, and its problems have theirs", async () => {
+  await page.emulateMedia({ colorScheme: "light" });
+  await page.goto(`${muster.origin}/console/groups/default/new?kind=custom_plugin`);
+  await see(page, "No problems found in this text");
+  const file = (last: string) => `custom_plugins:\n  - name: own\n    source: |\n      -- ${markup}\n\n      ${last}\n`;
+  await write(file("return = 1"));
+  await see(page, "Error in line 6");
+
+  const source = (priority: number) => `-- ${markup}\n\nreturn {priority = ${priority}, access = function() return 204 end}\n`;
+  const plugins = { own: {}, "serverless-post-function": { functions: ["return function()\nend"] } };
+  await muster.apply("default", { custom_plugins: [{ name: "own", source: source(1) }] }, "", "dev");
+  await muster.apply("default", { routes: [{ id: "coded", uri: "/coded", plugins }] }, "", "dev");
+
+  const lines = (path: string) => page.getByRole("list", { name: `Lines of ${path}` }).getByRole("listitem");
+  await page.goto(`${muster.origin}/console/groups/default?kind=custom_plugin`);
+  await see(rows(page, "Custom plugins"), "access");
+  await link(page, "own").click();
+  await lines("source").first().waitFor();
+  assert.deepEqual(await lines("source").allTextContents(), source(1).split("\n").slice(0, 3));
+  await inspect(page, "custom-plugin");
+  await write(file("return {priority = 2, access = function() return 204 end}"));
+  await button(page, "Review changes").click();
+  await see(page.locator(".diff ins"), "priority = 2");
+  await button(page, "Reset").click();
+
+  await link(page, "route/coded").click();
+  await see(lines("plugins.serverless-post-function.functions[0]").nth(1), "end");
 });

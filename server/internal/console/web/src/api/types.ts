@@ -35,6 +35,7 @@ export type CommitResponse = Api<admin.CommitResponseJson>;
 export type Diff = Api<admin.DiffRevisionsResponseJson>;
 export type GroupResponse = Api<admin.GetGroupResponseJson>;
 export type UpdatedGroup = Api<admin.UpdateGroupResponseJson>;
+export type StoredObject = Api<admin.GetResourceResponseJson>;
 export type Resources = Api<admin.ListResourcesResponseJson>;
 export type Revisions = Api<admin.ListRevisionsResponseJson>;
 export type RollbackRequest = Api<admin.RollbackRequestJson>;

@@ -5,7 +5,7 @@ import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import type { ChangeDescription, ResourceChange, ResourceKey } from "../api/types";
 import { enumWord, number } from "../format";
-import { titleOf } from "../objects";
+import { sourcesOf, titleOf } from "../objects";
 import { objectUrl } from "../router";
 import { useNames } from "../ui/names";
 import { Loaded } from "../ui/Page";
@@ -70,6 +70,7 @@ function Change({ group, change, description, named }: Props) {
   const [yaml, setYaml] = useState(result !== "updated");
   const { key = {} } = change;
   const title = titleOf(key);
+  const [oldCode, newCode] = [sourcesOf(change.before), sourcesOf(change.after)];
   const shown = (text = "") => named(text.replace(derivedIdLine, withoutId));
   return (
     <div class="change">
@@ -84,10 +85,16 @@ function Change({ group, change, description, named }: Props) {
         <TextDiff before={shown(description.before)} after={shown(description.after)} />
       ) : (
         <ul class="fields">
-          {description.fields?.map(({ path, before, after }) => (
+          {description.fields?.map(({ path = "", before, after }) => (
             <li key={path}>
-              <span>{path}</span> {before && <del>{named(before)}</del>} {before && after && "→"}{" "}
-              {after && <ins>{named(after)}</ins>}
+              <span>{path}</span>{" "}
+              {(oldCode[path] ?? newCode[path]) ? (
+                <TextDiff before={oldCode[path]} after={newCode[path]} />
+              ) : (
+                <>
+                  {before && <del>{named(before)}</del>} {before && after && "→"} {after && <ins>{named(after)}</ins>}
+                </>
+              )}
             </li>
           ))}
         </ul>

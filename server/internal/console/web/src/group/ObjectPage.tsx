@@ -9,6 +9,7 @@ import { RefusalBanner, useRefusals } from "../fleet/Refusals";
 import { capitalize, command, plural, rev } from "../format";
 import { keyFrom, kinds, sameKey, titleOf } from "../objects";
 import { AcmePanel } from "../objects/Acme";
+import { CodePanels } from "../objects/Code";
 import { HealthMark, toneOf } from "../objects/Health";
 import { Details, Members, OwnHistory } from "../objects/Relations";
 import { Serving } from "../objects/Serving";
@@ -209,6 +210,9 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
             blocked={outdated}
             onPublished={onPublished}
           />
+          {(kind === "custom_plugin" || latest.text?.includes("serverless-")) && (
+            <CodePanels group={group} kind={kind} id={id} revision={latest.revision} />
+          )}
         </div>
         <div class="stack">
           <Panel title="Details">

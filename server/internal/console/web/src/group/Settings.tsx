@@ -95,10 +95,10 @@ function valuesFrom(group: Group): Values {
   };
 }
 
-function quotaOf({ quota: { deny_xds_resources, ...limits } = {} }: Group): string {
+function quotaOf({ quota: { deny_xds_resources, deny_code, ...limits } = {} }: Group): string {
   const set = Object.entries(limits).filter(([, limit]) => Number(limit));
   const texts = set.map(([name, limit]) => `${number(Number(limit))} ${name.replaceAll("_", " ")}`);
-  return [...texts, ...(deny_xds_resources ? ["no xDS resources"] : [])].join(", ");
+  return [...texts, ...(deny_xds_resources ? ["no xDS resources"] : []), ...(deny_code ? ["no new code"] : [])].join(", ");
 }
 
 export function Settings({ group }: { group: Group }) {

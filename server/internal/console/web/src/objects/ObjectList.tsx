@@ -193,6 +193,8 @@ function columnsOf(
         { ...plugins, class: "text fill" },
         { ...description, class: "optional muted" },
       ];
+    case "custom_plugin":
+      return [text("Phases", (body) => body.module?.phases?.join(", ") ?? "library", ""), description];
     case "global_rule":
       return [{ ...plugins, class: "text fill" }];
   }
