@@ -48,7 +48,7 @@ func baseAssert(s *State, args []Value) []Value {
 	if Truthy(s.checkAny(args, 0)) {
 		return args
 	}
-	if Arg(args, 1) == nil {
+	if len(args) < 2 {
 		s.Raise("assertion failed!")
 	}
 	return baseError(s, args[1:2])

@@ -111,7 +111,7 @@ func (s *State) call(callee Value, base int, name string, method bool) {
 		s.frame = frame{function: f, height: below + callHeight, method: method}
 		var results []Value
 		if f.native != nil {
-			s.Step(callSteps)
+			s.Step(callSteps + s.top - base)
 			results, f = f.native(s, s.stack[base:s.top:s.top]), nil
 		} else {
 			results, f = s.interpret(f.proto, base)

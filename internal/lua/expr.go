@@ -299,7 +299,7 @@ func (c *compiler) constructor(e *ast.TableExpr) expression {
 	}
 }
 
-// setList sets the keys from 1 on in a new table. Holes stay in the array, so #{1, nil, 3} is 3, as in LuaJIT.
+// setList sets the keys from 1 on in a new table. Holes stay in the array, so #{1, nil, 3} is 3.
 func (s *State) setList(t *Table, values []Value) {
 	if t.numeric || len(t.array) > 0 {
 		for i, v := range values {

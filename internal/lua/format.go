@@ -128,10 +128,8 @@ func (d directive) integer(f float64) (prefix, digits string) {
 	n := uint64(1 << 63) // what amd64 makes of a number that is out of range
 	if f >= -(1<<63) && f < 1<<63 {
 		n = uint64(int64(f))
-	} else if !signed && f >= 1<<64 {
-		n = 0
-	} else if !signed && f > 0 {
-		n = uint64(f)
+	} else if !signed && f > 0 && f-(1<<64) < 1<<63 {
+		n = uint64(int64(f - (1 << 64)))
 	}
 	base := 10
 	switch {

@@ -119,7 +119,11 @@ var bitLibrary = Freeze(Library(map[string]Value{
 
 // checkBits rounds as LuaJIT does: the addition leaves the integer in the low bits of the mantissa.
 func (s *State) checkBits(args []Value, i int) uint32 {
-	return uint32(math.Float64bits(s.CheckNumber(args, i) + (1<<52 + 1<<51)))
+	f := s.CheckNumber(args, i)
+	if math.IsNaN(f) { // Go's NaN has a low bit set
+		return 0
+	}
+	return uint32(math.Float64bits(f + (1<<52 + 1<<51)))
 }
 
 func bitUnary(f func(uint32) uint32) Native {

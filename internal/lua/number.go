@@ -2,6 +2,7 @@ package lua
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"math/bits"
 	"strconv"
@@ -111,11 +112,7 @@ func formatFloat(f float64, verb byte, precision int, alternate bool) string {
 	case math.IsInf(f, 0):
 		return "inf"
 	case verb == 'a':
-		digits, power := cutExponent(strconv.FormatFloat(f, 'x', precision, 64))
-		if power[2] == '0' {
-			power = power[:2] + power[3:]
-		}
-		text = digits + power
+		text = formatHex(f, precision)
 	case verb == 'g':
 		precision = max(precision, 1)
 		text = roundHalfUp(f, 'e', precision-1)
@@ -133,6 +130,24 @@ func formatFloat(f float64, verb byte, precision int, alternate bool) string {
 		return digits + "." + power
 	}
 	return text
+}
+
+// formatHex is %a. Unlike strconv, LuaJIT rounds a tie up, and keeps a leading 2 that rounding makes.
+func formatHex(f float64, precision int) string {
+	fraction, e := math.Frexp(f)
+	mantissa := uint64(math.Ldexp(fraction, 53))
+	if precision >= 0 && precision < 13 {
+		mantissa += 1 << (51 - 4*precision)
+	}
+	digits := fmt.Sprintf("%014x", mantissa)
+	if precision < 0 {
+		precision = len(strings.TrimRight(digits[1:], "0"))
+	}
+	if f != 0 {
+		e--
+	}
+	digits = digits[:1] + "." + (digits[1:] + strings.Repeat("0", precision))[:precision]
+	return fmt.Sprintf("0x%sp%+d", strings.TrimSuffix(digits, "."), e)
 }
 
 func cutExponent(text string) (digits, power string) {

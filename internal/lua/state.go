@@ -31,7 +31,7 @@ const (
 	cellBytes     = 40
 	tableBytes    = 96
 	functionBytes = 64
-	levelBytes    = 160 // of Go's stack, for a level of the syntax tree
+	levelBytes    = 320 // of Go's stack, for a level of the syntax tree
 )
 
 // Error is a syntax error, an error that no pcall caught, an exceeded limit or an abort.
@@ -189,6 +189,7 @@ func (s *State) unwind(to checkpoint) {
 
 // Abort ends Run with an Error whose Cause is err. pcall does not catch it.
 func (s *State) Abort(err error) {
+	s.thrown = nil
 	panic(s.errorHere(err)) // vet:allow Run recovers it
 }
 

@@ -354,7 +354,7 @@ func (s *State) loopNumber(v Value, what string) float64 {
 func (c *compiler) iteratorLoop(stmt *ast.GenericForStmt) statement {
 	defer c.closeScope(len(c.locals))
 	values, variables, body := c.list(stmt.Exprs), c.declare(stmt.Names...), c.loopBody(stmt.Stmts, false)
-	line := stmt.Line()
+	line := stmt.Exprs[0].Line()
 	return func(s *State) control {
 		base := s.top
 		values(s)

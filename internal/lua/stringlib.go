@@ -173,16 +173,19 @@ func stringMatch(s *State, args []Value) []Value {
 }
 
 func stringGmatch(s *State, args []Value) []Value {
-	subject, pattern, from := s.CheckString(args, 0), s.CheckString(args, 1), 0
-	s.Alloc(2 * functionBytes)
-	return s.Return(NewFunction("gmatch", func(s *State, _ []Value) []Value {
+	subject, pattern := s.CheckString(args, 0), s.CheckString(args, 1)
+	s.Alloc(2*functionBytes + cellBytes)
+	from := &cell{value: 0}
+	iterator := NewFunction("gmatch", func(s *State, _ []Value) []Value {
 		m := s.newMatcher(subject, pattern, false)
-		if !m.search(from) {
+		if !m.search(from.value.(int)) {
 			return nil
 		}
-		from = max(m.end, m.start+1)
+		s.setCell(from, max(m.end, m.start+1))
 		return m.pushCaptures(true)
-	}))
+	})
+	iterator.upvalues = []*cell{from} // for Freeze
+	return s.Return(iterator)
 }
 
 func stringGsub(s *State, args []Value) []Value {
