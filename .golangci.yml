@@ -2,7 +2,7 @@
 # included. It runs go vet, staticcheck and scripts/vet.sh on all code, so they are not repeated here.
 version: "2"
 run:
-  build-tags: [e2e, cluster, production]
+  build-tags: [e2e, cluster, production, lua]
   allow-parallel-runners: true
 issues:
   new-from-rev: "4413781"

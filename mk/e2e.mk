@@ -75,6 +75,12 @@ acme: envoy pebble bind .tmp/1bc0432/muster ## Obtain and renew certificates fro
 		$(GO) test -tags e2e -count 1 -vet off -parallel 9 -timeout 40m -v -run '^TestACME_' ./test/e2e ./test/e2e/manual
 	$(GO) test -tags e2e -count 1 -v -run '^TestYear_AThousandNames' ./server/internal/acme
 
+LUA_TIME ?= 2m
+
+.PHONY: lua
+lua: lua-tools ## Compare the Lua evaluator with LuaJIT for LUA_TIME, and its API with nginx. Installs both from Debian.
+	PATH="$$PATH:/usr/sbin" MUSTER_LUA_TIME=$(LUA_TIME) $(GO) test -tags lua -count 1 -timeout 2h ./internal/lua/... ./internal/luaapi/...
+
 .PHONY: kafka
 kafka: ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Needs Java 17.
 	$(MVN) --batch-mode --quiet -f extension/loggers/testdata/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/.tmp/kafka

@@ -128,6 +128,11 @@ $(PEBBLE)/pebble:
 bind:
 	@scripts/debian.sh named:bind9 nsupdate:bind9-dnsutils
 
+.PHONY: lua-tools
+lua-tools:
+	@scripts/debian.sh luajit:luajit2 nginx:nginx-light /usr/lib/nginx/modules/ngx_http_lua_module.so:libnginx-mod-http-lua \
+		/usr/share/doc/lua-cjson:lua-cjson $(foreach name,dkjson basexx inspect,/usr/share/lua/5.1/$(name).lua:lua-$(name))
+
 .PHONY: oidc-provider
 oidc-provider: .tmp/oidc/installed
 

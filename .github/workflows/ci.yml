@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [gate, race, e2e, acme, services, console, cluster, chaos, soak, fuzz, timed, bench, packages, production, monitoring]
+        suite: [gate, race, e2e, acme, lua, services, console, cluster, chaos, soak, fuzz, timed, bench, packages, production, monitoring]
     steps:
       - uses: actions/checkout@v4
         with:

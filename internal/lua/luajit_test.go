@@ -4,6 +4,7 @@ package lua
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -19,7 +20,7 @@ import (
 )
 
 var (
-	generateFor = flag.Duration("lua.duration", time.Minute, "how long to compare generated programs with LuaJIT")
+	generateFor = flag.String("lua.duration", cmp.Or(os.Getenv("MUSTER_LUA_TIME"), "1m"), "how long to compare generated programs with LuaJIT")
 	programSeed = flag.Uint64("lua.seed", 0, "the seed of the generated programs; by default MUSTER_TEST_SEED, or 1")
 	onlyProgram = flag.Int("lua.program", -1, "compare and print only the generated program with this number")
 )
@@ -67,6 +68,10 @@ func firstDifference(got, want string) string {
 }
 
 func TestLuaJIT_GeneratedPrograms(t *testing.T) {
+	duration, err := time.ParseDuration(*generateFor)
+	if err != nil {
+		t.Fatal(err)
+	}
 	seed := *programSeed
 	if seed == 0 {
 		seed = testseed.Value()
@@ -74,7 +79,7 @@ func TestLuaJIT_GeneratedPrograms(t *testing.T) {
 	luajit, prelude := startLuaJIT(t), compilePrelude(t)
 	var compared, lines, limited, differing int
 	start := time.Now()
-	for i := max(*onlyProgram, 0); time.Since(start) < *generateFor; i++ {
+	for i := max(*onlyProgram, 0); time.Since(start) < duration; i++ {
 		program := generateProgram(seed, uint64(i))
 		got, err := runAfter(prelude, program)
 		if exceedsLimit(err) { // LuaJIT might not end
