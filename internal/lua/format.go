@@ -161,6 +161,8 @@ func (d directive) float(f float64) (prefix, digits string) {
 	digits = formatFloat(math.Abs(f), verb, d.precision, d.has('#'))
 	if !math.IsNaN(f) {
 		prefix = d.sign(math.Signbit(f))
+	} else if d.has(' ') {
+		prefix = " "
 	}
 	if rest, ok := strings.CutPrefix(digits, "0x"); ok {
 		return prefix + "0x", rest
