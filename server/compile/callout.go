@@ -53,7 +53,7 @@ func (t *txn) filterSecrets() {
 		}
 		secret := &tlsv3.Secret{Name: name, Type: &tlsv3.Secret_GenericSecret{GenericSecret: &tlsv3.GenericSecret{Secret: inline(string(parts[0].config))}}}
 		origins := []resource.Key{parts[0].origin}
-		if origins[0] == allRules() {
+		if origins[0] == globalProgram() {
 			origins = t.rulesWithCode()
 		}
 		t.put(Resource{Key: key, Body: marshal(secret), Origins: origins})

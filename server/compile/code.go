@@ -86,12 +86,12 @@ func (t *txn) compileGlobalCode(configs []plugin.Configured) *plugin.Output {
 	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) { // a warning concerns two plugins, which may be in different rules
 		t.warn(e.Key, output.Warnings)
 	}
-	t.share(allRules(), output.Programs)
+	t.share(globalProgram(), output.Programs)
 	return output
 }
 
-// allRules is the key under which the program of the global rules is kept.
-func allRules() resource.Key { return resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE} }
+// globalProgram is the key under which the program of the global rules is kept.
+func globalProgram() resource.Key { return resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE} }
 
 // rulesWithCode returns the origins of that program.
 func (t *txn) rulesWithCode() (rules []resource.Key) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile"
 )
@@ -15,7 +16,7 @@ func TestDeletedSecret_StopsWorkingUntilItIsRestored(t *testing.T) {
 	const guard = `plugins: {opa: {host: "http://opa.test", policy: "$env://A"}}`
 	const logger = `plugins: {http-logger: {uri: "http://logs.test", auth_header: "$env://A"}}`
 	const clientKey = `scheme: https, nodes: [], tls: {client_cert: c, client_key: "$env://A"}`
-	const code = `custom_plugins: [{id: own, module: {digest: d, phases: [log], requires: [lib]}}, {id: lib, module: {digest: d}, env: {A: "$env://A"}}]`
+	const code = `custom_plugins: [{id: own}, {id: lib, env: {A: "$env://A"}}]`
 	for name, c := range map[string]struct {
 		file, report string
 		admin, other uint32
@@ -38,7 +39,16 @@ func TestDeletedSecret_StopsWorkingUntilItIsRestored(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			st := newStore(t)
-			view, _ := st.commit(stored(t, c.file))
+			if strings.Contains(c.file, code) {
+				st = storeOfLevel(t, uint32(level.LuaCode.Level()))
+			}
+			objects := stored(t, c.file)
+			for _, r := range objects {
+				if p := r.GetCustomPlugin(); p != nil { // as the leader would
+					p.Module = &musterv1.LuaModule{Digest: "d", Phases: []string{"log"}, Requires: []string{"lib"}}
+				}
+			}
+			view, _ := st.commit(objects)
 			compiled, delta, _ := compile.Full(view)
 			s := served{view, compiled, byKey(delta)}
 			next := func(cmd *musterv1.CommitCommand) {

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	levels "github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
@@ -85,7 +86,8 @@ func TestPlugins_ExamplesCompile(t *testing.T) {
 	atEachLevel(t, func(t *testing.T, level uint32) {
 		for _, p := range plugin.All() {
 			view, _ := commitText(t, level, p.Name, []byte(p.Example))
-			if _, _, problems := compile.Full(view); len(problems) > 0 || !strings.Contains(p.Example, p.Name+":") {
+			refused := resource.IsInlineCode(p.Name) && !view.Level().Has(levels.LuaCode)
+			if _, _, problems := compile.Full(view); len(problems) > 0 != refused || !strings.Contains(p.Example, p.Name+":") {
 				t.Errorf("the example of %s: %v", p.Name, problems)
 			}
 		}

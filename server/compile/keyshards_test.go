@@ -50,7 +50,8 @@ func TestNext_LevelOfDirectKeyShardsKeepsTheKeyFilters(t *testing.T) {
 				changed = append(changed, r.Key)
 			}
 			for _, k := range changed {
-				if k.TypeURL != wire.ListenerType && !slices.Contains([]string{"key-hash", "openid-userinfo", "global.openid-userinfo", wire.FixedWindows}, k.Name) { // new at the level
+				ofCode := strings.HasPrefix(strings.TrimPrefix(k.Name, "global."), "code-")
+				if k.TypeURL != wire.ListenerType && !ofCode && !slices.Contains([]string{"key-hash", "openid-userinfo", "global.openid-userinfo", wire.FixedWindows}, k.Name) { // new at the level
 					t.Errorf("%d keys, to level %s: %s changes", keys, l, k.Name)
 				}
 			}

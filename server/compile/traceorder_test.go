@@ -33,7 +33,7 @@ func TestRunOrder_FollowsTheFilterChain(t *testing.T) {
 	// The plugins that a filter runs, where it is not named after its only one.
 	shared := map[string][]string{
 		wire.ExtensionFilter: {"hmac-auth", "request-validation"}, "key-auth": {"key-auth", "basic-auth", "jwt-auth", "multi-auth"},
-		wire.AccessFilter: {"opa", "auth-request", "authz-keycloak", "proxy-cache"},
+		wire.AccessFilter: {"opa", "auth-request", "authz-keycloak", "serverless-post-function", "proxy-cache"}, "code-access": {"serverless-pre-function"},
 	}
 	var before []plugin.Configured
 	for _, f := range plugin.Set().Chain() {
@@ -49,7 +49,7 @@ func TestRunOrder_FollowsTheFilterChain(t *testing.T) {
 		earlier := before
 		for _, name := range names {
 			c := plugin.Configured{Name: name, Where: where}
-			if at := slices.IndexFunc(earlier, func(e plugin.Configured) bool { return compareRuns(e, c) > 0 }); at >= 0 {
+			if at := slices.IndexFunc(earlier, func(e plugin.Configured) bool { return compareRuns(plugin.Set(), e, c) > 0 }); at >= 0 {
 				t.Errorf("the filter %s runs %s after %s on a %s, and traces list it before", f.Name, name, earlier[at].Name, earlier[at].Where)
 			}
 			before = append(before, c)

@@ -22,8 +22,8 @@ import (
 const lastStep = 3
 
 // runsAt returns a plugin's step of the request, counting those of global rules and routes apart, and its rank within the step.
-func (t *requestTrace) runsAt(c plugin.Configured) (step, rank int) {
-	at := t.plugins().Position(c)
+func runsAt(set *plugin.Plugins, c plugin.Configured) (step, rank int) {
+	at := set.Position(c)
 	if step = 2 * cmp.Or(at.Step, lastStep); c.Where != resource.WhereGlobalRule {
 		step++
 	}
@@ -31,10 +31,10 @@ func (t *requestTrace) runsAt(c plugin.Configured) (step, rank int) {
 }
 
 // compareRuns orders plugins as they run. Those without a position follow, in the catalog's order.
-func (t *requestTrace) compareRuns(a, b plugin.Configured) int {
-	stepA, rankA := t.runsAt(a)
-	stepB, rankB := t.runsAt(b)
-	return cmp.Or(cmp.Compare(stepA, stepB), cmp.Compare(rankA, rankB), t.plugins().Row(a).Compare(t.plugins().Row(b)))
+func compareRuns(set *plugin.Plugins, a, b plugin.Configured) int {
+	stepA, rankA := runsAt(set, a)
+	stepB, rankB := runsAt(set, b)
+	return cmp.Or(cmp.Compare(stepA, stepB), cmp.Compare(rankA, rankB), set.Row(a).Compare(set.Row(b)))
 }
 
 func (t *requestTrace) plugins() *plugin.Plugins { return pluginsOfGroup(t.fixed.plugins, t.view) }
@@ -51,7 +51,7 @@ func (t *requestTrace) orderedPlugins(service *musterv1.Service, route *musterv1
 		all = append(all, plugin.Of(e.Key, resource.WhereGlobalRule, e.Served().GetGlobalRule().GetPlugins())...)
 	}
 	all = append(all, pluginsOf(t.view, service, route)...)
-	slices.SortStableFunc(all, t.compareRuns)
+	slices.SortStableFunc(all, func(a, b plugin.Configured) int { return compareRuns(t.plugins(), a, b) })
 	return all, sources
 }
 

@@ -8,12 +8,11 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/lua"
+	"github.com/musterhq/muster/internal/luaapi"
 )
 
-// The limits of a request. Each owner's code has them once.
+// Each owner's code has the budget of a request once, and takes it in slices.
 const (
-	maxSteps = 10_000_000
-	maxBytes = 32 << 20
 	// stepSlice is how many steps code takes at a time. Only the first slice needs no processor of the capacity.
 	stepSlice = 100_000
 	// byteSlice is how many bytes code takes at least at a time. The first slice is not counted, like the rest of a request.
@@ -50,7 +49,7 @@ type budget struct {
 
 // refill gives a state more steps or bytes, unless it has reached its limit.
 func (b *budget) refill(ctx context.Context, s *lua.State) error {
-	if more := max(-s.Bytes, byteSlice); s.Bytes < 0 && byteSlice+b.bytes-s.Bytes <= maxBytes {
+	if more := max(-s.Bytes, byteSlice); s.Bytes < 0 && byteSlice+b.bytes-s.Bytes <= luaapi.RequestBytes {
 		limit := int64(maxHeld)
 		if b.bytes += more; b.bytes > smallRequest {
 			limit -= reserved
@@ -60,7 +59,7 @@ func (b *budget) refill(ctx context.Context, s *lua.State) error {
 		}
 		s.Bytes += more
 	}
-	if more := max(-s.Steps, stepSlice); s.Steps < 0 && stepSlice+b.steps-s.Steps <= maxSteps {
+	if more := max(-s.Steps, stepSlice); s.Steps < 0 && stepSlice+b.steps-s.Steps <= luaapi.RequestSteps {
 		b.steps, s.Steps = b.steps+more, s.Steps+more
 		return b.takeTurn(ctx)
 	}

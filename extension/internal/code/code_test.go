@@ -13,8 +13,7 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/testutil"
-	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/builtin"
@@ -117,9 +116,10 @@ func TestFailure_IsLoggedCountedAndReported(t *testing.T) {
 		if failing := p.FailingDependencies(); len(failing) != 1 || failing[0].GetAddress() != "inline of route/r" || !strings.HasPrefix(failing[0].GetCause(), "f:2: ") {
 			t.Errorf("%s: reported %v", reason, failing)
 		}
-		text, err := testutil.CollectAndFormat(p.metrics, expfmt.TypeTextPlain, "muster_lua_failures_total")
-		if err != nil || !strings.Contains(string(text), `{reason="`+reason+`"} 1`) {
-			t.Errorf("%s: counted %s, %v", reason, text, err)
+		scraped := httptest.NewRecorder()
+		promhttp.HandlerFor(p.metrics, promhttp.HandlerOpts{}).ServeHTTP(scraped, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil))
+		if !strings.Contains(scraped.Body.String(), `muster_lua_failures_total{reason="`+reason+`"} 1`) {
+			t.Errorf("%s: counted %s", reason, scraped.Body)
 		}
 	}
 }

@@ -29,9 +29,6 @@ type request struct {
 	current *extension.Request
 	// changed names the headers that code has changed at this place.
 	changed []string
-	// body is valid if hasBody is set.
-	body    []byte
-	hasBody bool
 
 	// These belong to the code that is running.
 	ctx    context.Context //nolint:containedctx // luaapi is pure, and passes no context to its host
@@ -59,9 +56,8 @@ func (r *request) leave() {
 
 func (r *request) Header() map[string][]string { return r.current.Header }
 
-// SetHeader also removes the other spellings of the name, which some upstreams take for the same header.
 func (r *request) SetHeader(name string, values []string) {
-	catalog.RemoveHeader(r.current.Header, name)
+	r.current.Header.Del(name)
 	for _, value := range values {
 		r.current.Header.Add(name, value)
 	}
@@ -90,10 +86,7 @@ func (r *request) Variable(name string) (value string, known bool) {
 	x := catalog.Exchange{
 		Method: r.current.Method, Scheme: r.current.Scheme, Host: r.current.Host, Query: r.current.Query, Consumer: r.current.Consumer(),
 		Path: cmp.Or(r.current.Header.Get(codeconfig.PathHeader), r.current.Path), Client: r.current.Client.String(),
-		Machine: r.execution.runtime.machine, Start: r.Now(), Duration: time.Since(r.began), ResponseHeader: r.execution.response.Header,
-	}
-	if r.execution.responding {
-		x.Status = r.execution.response.Status
+		Machine: r.execution.runtime.machine, Start: r.Now(), Duration: time.Since(r.began),
 	}
 	v := catalog.VariableNamed(name)
 	return v.Value(&x), v.Name != "" && !slices.Contains(unmeasuredVariables(), v.Name)
@@ -140,20 +133,14 @@ type bodyError struct{ error }
 func (e bodyError) Unwrap() error { return e.error }
 
 func (r *request) Body() ([]byte, error) {
-	switch {
-	case !r.execution.ReadsBody:
+	if !r.execution.ReadsBody {
 		return nil, errors.New("the route is not prepared for reading the body: call ngx.req.get_body_data by its name")
-	case r.execution.responding && !r.hasBody:
-		return nil, errors.New("the request's body is gone: read it in rewrite or access")
-	case r.execution.responding:
-		return r.body, nil
 	}
 	r.budget.pause()
 	body, err := r.current.Body()
 	if err != nil {
 		return nil, bodyError{err}
 	}
-	r.body, r.hasBody = body, true
 	return body, nil
 }
 
@@ -164,7 +151,6 @@ func (r *request) SetBody(body []byte) error {
 	if _, err := r.Body(); err != nil {
 		return err
 	}
-	r.body = body
 	r.current.SetBody(body)
 	return nil
 }

@@ -55,7 +55,7 @@ func (o *Output) warnOfLegacyOrder(config Config) {
 		warn("key", "global rules do not know the consumer that a route authenticates")
 	case o.plugin == "hmac-auth" && o.own == nil && o.has("key-auth", "basic-auth", "jwt-auth"):
 		warn("", "the consumer is the one that this plugin finds; in APISIX the other authentication plugin decides")
-	case o.own == nil && (!limit || isShared(config)) && o.rewrites(o.set.byName[o.plugin].inspected(config)):
+	case o.own == nil && (!limit || isShared(config)) && o.rewrites(o.set.find(o.plugin).inspected(config)):
 		warn("", "the plugin decides by the request as it was before proxy-rewrite")
 	case limit && isShared(config) && o.restricted:
 		warn("policy", "requests that the route's restrictions reject use up this limit")
@@ -67,7 +67,7 @@ func (o *Output) warnOfLegacyOrder(config Config) {
 // rewrites reports whether the proxy-rewrite for the same requests changes one of the variables from Plugin.inspected.
 func (o *Output) rewrites(variables []string) bool {
 	return slices.ContainsFunc(o.configs, func(c Configured) bool {
-		return c.Name == "proxy-rewrite" && slices.ContainsFunc(o.set.sets(c), func(set string) bool {
+		return c.Name == "proxy-rewrite" && slices.ContainsFunc(o.set.Sets(c), func(set string) bool {
 			return slices.Contains(variables, set) || strings.HasPrefix(set, "http_") && slices.Contains(variables, "http_")
 		})
 	})

@@ -29,7 +29,7 @@ func serverlessPreFunction() Plugin {
             end`)
 	p.Position = positionOf(codeconfig.BeforeRestrictions)
 	// This plugin has the filters of all code.
-	p.Filters, p.Shared = codeFilters(), ownedRestrictionResources()
+	p.Phase, p.Filters, p.Shared = Restricting, codeFilters(), ownedRestrictionResources()
 	return p
 }
 
