@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"math"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -82,7 +80,7 @@ func (w *Worker) lint(source string, custom bool, exists func(string) bool) []lu
 	return warnings
 }
 
-// modules compiles custom plugins. Each variable in their env is "1", so that no result depends on a secret.
+// modules compiles custom plugins. Describe and Check use only the names in their env.
 func (w *Worker) modules(plugins []*musterv1.CustomPlugin) (_ map[string]luaapi.Module, err error) {
 	modules, chunks := map[string]luaapi.Module{}, map[*musterv1.CustomPlugin]*lua.Chunk{}
 	for _, p := range plugins {
@@ -91,11 +89,7 @@ func (w *Worker) modules(plugins []*musterv1.CustomPlugin) (_ map[string]luaapi.
 				return nil, err
 			}
 		}
-		env := map[string]string{}
-		for name := range p.GetEnv() {
-			env[name] = "1"
-		}
-		modules[p.GetId()] = luaapi.Module{Chunk: chunks[p], Env: env}
+		modules[p.GetId()] = luaapi.Module{Chunk: chunks[p], Env: p.GetEnv()}
 	}
 	w.chunks = chunks
 	return modules, nil
@@ -135,8 +129,6 @@ func describeJob(p *program) Job {
 		switch w.Steps += steps; {
 		case err != nil:
 			result.failure = describe(err, own.GetId())
-		case d.Priority < math.MinInt32 || d.Priority > math.MaxInt32:
-			result.failure = "the priority must be an integer of 32 bits"
 		case !utf8.ValidString(d.Schema):
 			result.failure = "the schema is not valid UTF-8"
 		default:
@@ -157,7 +149,7 @@ func inlineJob(s resource.Source) Job {
 			return Result{failure: describe(err, s.Plugin)}
 		}
 		result := Result{warnings: w.lint(s.Text, false, func(string) bool { return false })}
-		steps, err := w.API.Check(luaapi.Code{Name: s.Plugin, Phases: []luaapi.Phase{luaapi.Access}, Functions: []*lua.Chunk{chunk}, Config: map[string]any{}})
+		steps, err := w.API.Check(luaapi.Code{Name: s.Plugin, Functions: []*lua.Chunk{chunk}})
 		w.Steps += steps
 		result.failure = describe(err, s.Plugin)
 		return result
@@ -178,10 +170,7 @@ func configJob(p *program, config, masked *structpb.Struct) Job {
 		}
 		check := func(config *structpb.Struct) string {
 			code := luaapi.Code{Name: own.GetId(), Modules: modules, Config: config.AsMap()}
-			maps.DeleteFunc(code.Config, func(field string, _ any) bool { return field == "_meta" })
-			for _, phase := range own.GetModule().GetPhases() {
-				code.Phases = append(code.Phases, luaapi.Phase(phase))
-			}
+			delete(code.Config, "_meta")
 			steps, err := w.API.Check(code)
 			w.Steps += steps
 			return describe(err, "")
