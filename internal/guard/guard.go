@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -17,17 +18,18 @@ import (
 type Set map[string]*structpb.Struct
 
 // Of returns the guards of an object, which may be nil. A route inherits those of its service and plugin config, which
-// get returns, but not those of the global rules.
+// get returns, but not those of the global rules. All code counts as a guard; a custom plugin does if get, which may be nil
+// for other objects than routes, returns it.
 func Of(r *musterv1.Resource, get func(resource.Key) *musterv1.Resource) Set {
 	s := Set{}
 	inherit := func(kind musterv1.Kind, id string) {
 		if id != "" {
-			s.addOwn(get(resource.Key{Kind: kind, ID: id}))
+			s.addOwn(get(resource.Key{Kind: kind, ID: id}), get)
 		}
 	}
 	inherit(musterv1.Kind_KIND_SERVICE, r.GetRoute().GetServiceId()+r.GetStreamRoute().GetServiceId())
 	inherit(musterv1.Kind_KIND_PLUGIN_CONFIG, r.GetRoute().GetPluginConfigId())
-	s.addOwn(r)
+	s.addOwn(r, get)
 	return s
 }
 
@@ -36,10 +38,10 @@ const IPRestriction = "ip-restriction"
 
 // Global returns the guards of global rules that stand in for those of routes. An owner's ip-restriction does not: it applies
 // beside the lists of others, and no route may depend on its content, or that route could block a ban.
-func Global(rules []*musterv1.Resource) Set {
+func Global(rules []*musterv1.Resource, get func(resource.Key) *musterv1.Resource) Set {
 	all := Set{}
 	for _, r := range rules {
-		own := Of(r, nil)
+		own := Of(r, get)
 		if owner.Of(r) != "" {
 			delete(own, IPRestriction)
 		}
@@ -57,7 +59,7 @@ func (s Set) Add(other Set) {
 	}
 }
 
-func (s Set) addOwn(r *musterv1.Resource) {
+func (s Set) addOwn(r *musterv1.Resource, get func(resource.Key) *musterv1.Resource) {
 	route, service, stream := r.GetRoute(), r.GetService(), r.GetStreamRoute()
 	hosts := slices.Concat(route.GetHosts(), service.GetHosts())
 	if slices.Contains(hosts, "*") {
@@ -83,8 +85,9 @@ func (s Set) addOwn(r *musterv1.Resource) {
 		r.GetGlobalRule().GetPlugins(), r.GetConsumerGroup().GetPlugins(), consumer.GetPlugins(),
 	} {
 		for name, config := range plugins {
+			custom := get != nil && resource.IsCustomName(name) && get(resource.CustomPluginKey(name)) != nil
 			switch {
-			case !isGuard(name), consumer != nil && catalog.PluginNamed(name).Is(catalog.Credential):
+			case !isGuard(name) && !custom, consumer != nil && catalog.PluginNamed(name).Is(catalog.Credential):
 			case config.GetFields()["_meta"].GetStructValue().GetFields()["disable"].GetBoolValue():
 				delete(s, name)
 			default:
@@ -112,7 +115,7 @@ func (s Set) Equal(other Set) bool {
 }
 
 // Without names the guards that none of the other sets has, sorted. A multi-auth stands in for the plugins that it
-// lists, but a deny list not for an allow list.
+// lists, but a deny list not for an allow list, nor inline code for more functions or another phase.
 func (s Set) Without(others ...Set) (names []string) {
 	for name, config := range s {
 		switch {
@@ -120,14 +123,34 @@ func (s Set) Without(others ...Set) (names []string) {
 			names = append(names, name)
 		case !slices.ContainsFunc(others, func(other Set) bool { return !dropsAllowList(config, other[name]) }):
 			names = append(names, allowListOf+name)
+		case resource.IsInlineCode(name) && !slices.ContainsFunc(others, func(other Set) bool { return keepsFunctions(config, other[name]) }):
+			names = append(names, "a function of "+name+" in the phase "+phaseOf(config))
 		}
 	}
 	slices.Sort(names)
 	return names
 }
 
-// NotIn names the guards that another set lacks or configures differently, sorted.
+func phaseOf(inline *structpb.Struct) string {
+	return cmp.Or(inline.GetFields()["phase"].GetStringValue(), "access")
+}
+
+// keepsFunctions reports whether the second configuration of inline code has as many functions as the first, in the same phase.
+func keepsFunctions(from, to *structpb.Struct) bool {
+	count := func(inline *structpb.Struct) int {
+		return len(inline.GetFields()["functions"].GetListValue().GetValues())
+	}
+	return phaseOf(from) == phaseOf(to) && count(to) >= count(from)
+}
+
+// NotIn names the guards that another set lacks or configures differently, sorted. It names all if that set has other code, which
+// could give a request the credentials that the guards ask for.
 func (s Set) NotIn(other Set) []string {
+	for name, config := range other {
+		if (resource.IsInlineCode(name) || resource.IsCustomName(name)) && config != nil && !proto.Equal(s[name], config) {
+			return slices.Sorted(maps.Keys(s))
+		}
+	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s)), func(name string) bool {
 		config, found := other[name]
 		return found && proto.Equal(s[name], config)

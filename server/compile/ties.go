@@ -132,7 +132,7 @@ func (r *routeReader) globalGuards() guards.Set {
 		for e := range r.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
 			rules = append(rules, e.Resource)
 		}
-		r.global = guards.Global(rules)
+		r.global = guards.Global(rules, r.get)
 	}
 	return r.global
 }

@@ -104,14 +104,19 @@ func (s *Plugins) SeesResponses(c Configured) bool {
 	return slices.ContainsFunc(s.callsOf(c), func(call codeCall) bool { return call.row.Phase == catalog.HeaderFilter })
 }
 
-// PrecedesRule reports whether code sees requests before a guard of a global rule does. It is false for ip-restriction: an
-// owner's runs once more before all code.
-func (s *Plugins) PrecedesRule(c Configured, name string) bool {
-	at, rule := s.Position(c), s.Named(name).Position
+// PrecedesRule reports whether code sees requests before a plugin of a global rule does, or before any phase of that rule's code. It is
+// false for ip-restriction: an owner's runs once more before all code.
+func (s *Plugins) PrecedesRule(c, ofRule Configured) bool {
+	at := s.Position(c)
+	if !s.IsCode(c.Name) || ofRule.Name == guard.IPRestriction || at.Step == 0 {
+		return false
+	}
 	if c.Where != resource.WhereGlobalRule { // in each step, global rules come first
 		at.Rank = math.MaxInt
 	}
-	return s.IsCode(c.Name) && name != guard.IPRestriction && at.Step != 0 && at.precedes(rule)
+	return at.precedes(s.Position(ofRule)) || slices.ContainsFunc(s.callsOf(ofRule), func(call codeCall) bool {
+		return at.precedes(call.position()) || at == call.position() && s.Row(c).Compare(call.row) <= 0
+	})
 }
 
 // PrecedesLimit reports whether code runs before a local limit, although APISIX applies the limit first.

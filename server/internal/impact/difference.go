@@ -81,6 +81,10 @@ func (d Difference) routes(follow func(state.Change) bool) (routes []state.Chang
 			users = slices.AppendSeq(slices.Collect(d.After.RoutesOf(key.ID)), d.After.StreamRoutesOf(key.ID))
 		case musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG:
 			users = slices.Collect(d.After.Referrers(key))
+		case musterv1.Kind_KIND_CUSTOM_PLUGIN:
+			for user := range CodeUsers(d.After, key) {
+				users = append(users, user)
+			}
 		default:
 		}
 		for _, user := range users {
@@ -132,7 +136,7 @@ func globalGuards(view state.View) guard.Set {
 	for e := range view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
 		rules = append(rules, e.Resource)
 	}
-	return guard.Global(rules)
+	return guard.Global(rules, func(key resource.Key) *musterv1.Resource { return get(view, key) })
 }
 
 func (d Difference) changesGuards(c state.Change) bool {

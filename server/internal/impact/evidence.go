@@ -121,12 +121,16 @@ func (k *classifier) classify(c state.Change) (musterv1.ChangeEvidence, string) 
 	return measured, cmp.Or(strings.Join(a.signals, ", "), "it takes no requests from others, so it waits for none")
 }
 
+const allOutcomes = "the outcomes of all requests"
+
 // assess says what measures each kind. Nothing measures one that is not named here.
 func (k *classifier) assess(c state.Change) assessment {
-	a := assessment{signals: []string{"the outcomes of all requests"}}
+	a := assessment{signals: []string{allOutcomes}}
 	switch c.Key.Kind {
 	case musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG:
 		return k.assessRoutes(c)
+	case musterv1.Kind_KIND_CUSTOM_PLUGIN:
+		return k.assessCode(c)
 	case musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_CONSUMER_GROUP, musterv1.Kind_KIND_SSL:
 		a.plugins = k.differences(pluginsOf(k.Before, c.Before), pluginsOf(k.After, c.After))
 		if c.Key.Kind == musterv1.Kind_KIND_CONSUMER_GROUP {

@@ -44,6 +44,8 @@ func (d Difference) LostGuards() (warnings resource.Problems) {
 	for _, c := range d.Changes {
 		switch kind := c.Key.Kind; {
 		case c.Before == nil || isRoute(kind) || servesRoutes(kind):
+		case isCustomPlugin(c):
+			warnings = append(warnings, d.lostPhases(c)...)
 		case kind == musterv1.Kind_KIND_GLOBAL_RULE:
 			warn(c.Key, "no longer restricts all routes by", guardsOf(d.Before, c.Before), rewritten())
 		case c.After != nil:

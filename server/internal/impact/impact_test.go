@@ -38,6 +38,7 @@ func change(t *testing.T, objects, text string) impact.Difference {
 				t.Fatal(problems)
 			}
 			for _, r := range file.Resources {
+				describe(r.GetCustomPlugin())
 				cmd.Changes = append(cmd.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
 			}
 		}

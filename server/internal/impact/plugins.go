@@ -73,6 +73,7 @@ func globalPlugins(view state.View) pluginSet {
 // pluginChange is the configuration of a plugin before and after; nil where it does not run.
 type pluginChange struct {
 	name          string
+	code          bool // inline, or a custom plugin
 	before, after *structpb.Struct
 }
 
@@ -82,7 +83,9 @@ func (k *classifier) differences(before, after pluginSet) (changes []pluginChang
 	names := slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))))
 	for _, name := range slices.Compact(names) {
 		if moved := after[name] == nil && proto.Equal(before[name], k.global[name]); !moved && !proto.Equal(before[name], after[name]) {
-			changes = append(changes, pluginChange{name, before[name], after[name]})
+			custom := resource.CustomPluginKey(name)
+			code := resource.IsInlineCode(name) || get(k.Before, custom) != nil || get(k.After, custom) != nil
+			changes = append(changes, pluginChange{name, code, before[name], after[name]})
 		}
 	}
 	return changes
@@ -121,10 +124,14 @@ func (k *classifier) overridden(ofGroup []pluginChange) (changes []pluginChange)
 	return changes
 }
 
-// row returns the plugin's row of the catalog. A field that restricts access is like a guard that calls no service.
+// row returns the plugin's row of the catalog. A field that restricts access is like a guard that calls no service, and
+// a custom plugin like inline code.
 func (p pluginChange) row() catalog.Plugin {
 	if slices.Contains([]string{addressField, listenerField, clientField}, p.name) {
 		return catalog.Plugin{Traits: catalog.Guard | catalog.Unnoticed}
+	}
+	if p.code {
+		return catalog.PluginNamed("serverless-pre-function")
 	}
 	return catalog.PluginNamed(p.name)
 }
@@ -135,7 +142,7 @@ func (p pluginChange) unmeasured() string {
 	switch {
 	case !row.Is(catalog.Measured|catalog.Reported|catalog.Unnoticed) || p.after.GetFields()["sock_type"].GetStringValue() == "udp":
 		return "nothing shows whether " + p.name + " works"
-	case !row.Is(catalog.Unnoticed) || p.before == nil:
+	case !row.Is(catalog.Unnoticed) && (!p.code || p.after != nil) || p.before == nil:
 		return ""
 	case p.after == nil:
 		return "no request shows whether " + p.name + " is missed"

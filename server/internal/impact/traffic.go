@@ -33,9 +33,19 @@ func (d Difference) Traffic() Traffic { return d.traffic(func(state.Change) bool
 // traffic is Traffic for the routes and stream routes that counted selects.
 func (d Difference) traffic(counted func(state.Change) bool) Traffic {
 	t := Traffic{Takes: map[string][]string{}, Renamed: map[string]string{}, Guarded: map[string]bool{}}
+	code := d // changed code is a changed guard
+	code.Changes = nil
 	for _, c := range d.Changes {
-		if !isRoute(c.Key.Kind) && !servesRoutes(c.Key.Kind) {
+		if isCustomPlugin(c) {
+			global := runsGlobally(d.After, c.Key)
+			code.Changes, t.Wide, t.AllGuarded = append(code.Changes, c), t.Wide || global, t.AllGuarded || global
+		} else if !isRoute(c.Key.Kind) && !servesRoutes(c.Key.Kind) {
 			t.Wide, t.AllGuarded = true, t.AllGuarded || d.changesGuards(c)
+		}
+	}
+	for _, c := range code.routes(isCustomPlugin) {
+		if c.Before != nil {
+			t.Guarded[nameOf(d.After, c.After)] = true
 		}
 	}
 	routes, moving := d.routes(func(state.Change) bool { return true }), map[resource.Key]bool{}

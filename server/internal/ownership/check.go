@@ -60,7 +60,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 			c.rules[name] = rule
 		}
 	}
-	c.inputs = inputsOf(filter(d.After.All(musterv1.Kind_KIND_GLOBAL_RULE), req.protects))
+	c.inputs = inputsOf(d.After, filter(d.After.All(musterv1.Kind_KIND_GLOBAL_RULE), req.protects))
 	c.protected = sync.OnceValue(func() []*state.Entry { return slices.Collect(filter(d.After.Owned(), req.protects)) })
 	c.ssls = sync.OnceValue(func() serverNames { return serverNamesOf(filter(d.After.All(musterv1.Kind_KIND_SSL), req.protects)) })
 	c.admitted = sync.OnceValue(func() map[resource.Key]*state.Entry { return admittedBy(slices.Values(c.protected())) })
@@ -74,6 +74,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 		if change.After != nil {
 			c.checkReferences(change)
 			c.checkReferrers(change)
+			c.checkCodeOwners(change)
 			c.checkSecrets(change)
 			c.checkInputs(change)
 			c.checkSsl(change)
@@ -85,6 +86,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 		}
 	}
 	c.checkRoutes()
+	c.checkCodeOrder()
 	return c.problems
 }
 

@@ -65,6 +65,7 @@ func Gaps(owner string, d impact.Difference) resource.Problems {
 	}
 	g.warnOfOthers(resource.Key{}, "these objects still refer to those that are taken over", slices.Values(takenOver), nil)
 	g.routeGaps()
+	g.codeGaps()
 	g.admittedGaps()
 	return g.warnings
 }

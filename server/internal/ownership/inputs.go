@@ -23,11 +23,11 @@ const clientAddress = "remote_addr"
 // guardInputs has global rules by the variables that their plugins admit requests by.
 type guardInputs map[string]*state.Entry
 
-func inputsOf(rules iter.Seq[*state.Entry]) guardInputs {
+func inputsOf(view state.View, rules iter.Seq[*state.Entry]) guardInputs {
 	inputs := guardInputs{}
 	for rule := range rules {
 		for name, config := range rule.Served().GetGlobalRule().GetPlugins() {
-			for _, variable := range plugin.Set().Inspects(plugin.Configured{Name: name, Where: resource.WhereGlobalRule, Config: config}) {
+			for _, variable := range pluginsIn(view).Inspects(plugin.Configured{Name: name, Where: resource.WhereGlobalRule, Config: config}) {
 				inputs[variable] = rule
 			}
 		}
@@ -36,10 +36,10 @@ func inputsOf(rules iter.Seq[*state.Entry]) guardInputs {
 }
 
 // rewrite returns a variable that one of an object's plugins sets before a rule reads it, and the rule; nil if there is none.
-// Authentication is meant to come first, and checkClientAddress covers real-ip.
+// Authentication is meant to come first, checkClientAddress covers real-ip, and checkCodeOrder code.
 func (inputs guardInputs) rewrite(e *state.Entry, name string) (string, *state.Entry) {
 	p := plugin.Configured{Name: name, Config: pluginsOf(e)[name]}
-	if len(inputs) == 0 || name == realIP || catalog.PluginNamed(name).Is(catalog.Credential) ||
+	if len(inputs) == 0 || name == realIP || resource.IsInlineCode(name) || catalog.PluginNamed(name).Is(catalog.Credential) ||
 		p.Position().Step > 1 && e.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE {
 		return "", nil
 	}
@@ -61,7 +61,7 @@ func (c *checker) checkInputs(change state.Change) {
 
 // inputGaps warns of the plugins that change what a global rule of the owner reads. sources are the objects that can have some.
 func (g *gapFinder) inputGaps(change state.Change, sources iter.Seq[*state.Entry]) {
-	inputs := inputsOf(slices.Values([]*state.Entry{change.After}))
+	inputs := inputsOf(g.After, slices.Values([]*state.Entry{change.After}))
 	if len(inputs) == 0 {
 		return
 	}
@@ -74,6 +74,6 @@ func (g *gapFinder) inputGaps(change state.Change, sources iter.Seq[*state.Entry
 		return false
 	})
 	if inputs[allHeaders] != nil && change.Before == nil {
-		g.warn(change.Key, "sees the headers as the proxy-rewrite of others has changed them", "its service should trust only what it can verify, such as a signed token")
+		g.warn(change.Key, "sees the headers as the proxy-rewrite of others has changed them", "its service or code should trust only what it can verify, such as a signed token")
 	}
 }

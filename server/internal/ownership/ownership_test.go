@@ -3,6 +3,7 @@ package ownership_test
 import (
 	"fmt"
 	"iter"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -31,6 +32,10 @@ const (
 	raw      = `xds_resources: [{id: raw}]`
 	claimed  = `ssls: [{id: shop, OWNED, snis: [shop.test], acme: le}]`
 	rawHost  = `xds_resources: [{id: raw, resource: {"@type": type.googleapis.com/envoy.config.route.v3.VirtualHost, name: muster/raw}}]`
+	early    = `plugins: {serverless-pre-function: {phase: rewrite, functions: [f]}}`
+	late     = `plugins: {serverless-pre-function: {functions: [f]}}`
+	stamp    = `custom_plugins: [{id: stamp, source: rewrite +base}, {id: base, source: library}], services: [{id: s, plugins: {stamp: {}}}]`
+	checker  = `custom_plugins: [{id: check, OWNED, source: rewrite access 1000}], global_rules: [{id: g, OWNED, plugins: {check: {}}}]`
 	token    = `consumers: [{username: partner, OWNED, plugins: {key-auth: {key: "$secret://vault/1/partner/key"}}}]`
 )
 
@@ -53,6 +58,7 @@ func change(t *testing.T, transactions ...string) (d impact.Difference) {
 				t.Fatal(problems)
 			}
 			for _, r := range file.Resources {
+				describe(r.GetCustomPlugin())
 				cmd.Changes = append(cmd.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
 				for _, ref := range resource.SecretRefs(r) {
 					cmd.Secrets[ref] = "secret"
@@ -66,6 +72,23 @@ func change(t *testing.T, transactions ...string) (d impact.Difference) {
 		d, g = impact.Difference{Before: g.View(), After: after.Group.View(), Changes: after.Changes}, after.Group
 	}
 	return d
+}
+
+// describe stands in for the leader. A source is words: its phases, +NAME for a library, and a priority.
+func describe(p *musterv1.CustomPlugin) {
+	if p == nil {
+		return
+	}
+	p.Module = &musterv1.LuaModule{Digest: p.GetSource()}
+	for word := range strings.FieldsSeq(p.GetSource()) {
+		if library, ok := strings.CutPrefix(word, "+"); ok {
+			p.Module.Requires = append(p.Module.Requires, library)
+		} else if priority, err := strconv.Atoi(word); err == nil {
+			p.Module.Priority = int32(priority)
+		} else if word != "library" {
+			p.Module.Phases = append(p.Module.Phases, word)
+		}
+	}
 }
 
 func summary(problems resource.Problems) string {
@@ -101,6 +124,34 @@ func TestCheck(t *testing.T) {
 		{"that header stays", agents + `, routes: [{id: r, uri: /, ` + newAgent + `}]`, `routes: [{id: r, uri: /, desc: new, ` + newAgent + `}]`, ""},
 		{"another header", agents, `routes: [{id: r, uri: /, plugins: {proxy-rewrite: {headers: {set: {x-a: b}}}}}]`, ""},
 		{"the address that a limit counts", `global_rules: [{id: g, OWNED, plugins: {limit-count: {count: 1, time_window: 1}}}]`, `routes: [{id: r, uri: /, ` + realIP + `}]`, address},
+
+		{"code before a guard", agents, `routes: [{id: r, uri: /, ` + early + `}]`, "route/r plugins.serverless-pre-function: would run before the ua-restriction of global_rule/ua of the owner platform"},
+		{"code after a guard", agents, `routes: [{id: r, uri: /, ` + late + `}]`, ""},
+		{"global code before a guard", agents, `global_rules: [{id: g, ` + late + `}]`, "would run before"},
+		{"global code after a guard", agents, `global_rules: {serverless-post-function: {functions: [f]}}`, ""},
+		{"code that sets what a guard reads", agents, `plugin_configs: [{id: p, ` + strings.Replace(early, "[f]", `['ngx.req.set_header("User-Agent", "x")']`, 1) + `}]`, "would run before"},
+		{"code for responses", agents, `global_rules: {serverless-pre-function: {phase: header_filter, functions: [f]}}`, ""},
+		{"disabled code", agents, `routes: [{id: r, uri: /, ` + strings.Replace(early, "phase", "_meta: {disable: true}, phase", 1) + `}]`, ""},
+		{"code beside a ban", ban, `global_rules: [{id: g, ` + early + `}]`, ""},
+		{"code beside a logger", logger, `routes: [{id: r, uri: /, ` + early + `}]`, ""},
+		{"code before a limit by header", `global_rules: [{id: g, OWNED, plugins: {limit-count: {count: 1, time_window: 1, key: http_x_user}}}]`, `routes: [{id: r, uri: /, ` + early + `}]`, "before the limit-count"},
+		{"code before a limit by address", `global_rules: [{id: g, OWNED, plugins: {limit-count: {count: 1, time_window: 1}}}]`, `routes: [{id: r, uri: /, ` + early + `}]`, ""},
+		{"earlier code stays", agents + `, routes: [{id: r, uri: /, ` + early + `}]`, `routes: [{id: r, uri: /, desc: new, ` + early + `}]`, ""},
+		{"earlier code changes", agents + `, routes: [{id: r, uri: /, ` + early + `}]`, `routes: [{id: r, uri: /, ` + strings.Replace(early, "[f]", "[g]", 1) + `}]`, "would run before"},
+		{"a custom plugin", agents, stamp, "service/s plugins.stamp: would run before"},
+		{"its source changes", agents + ", " + stamp, `custom_plugins: [{id: stamp, source: rewrite log}]`, "custom_plugin/stamp source: would run before"},
+		{"it moves behind the guard", agents + ", " + stamp, `custom_plugins: [{id: stamp, source: access}]`, ""},
+		{"it moves before the guard", agents + ", " + strings.Replace(stamp, "rewrite", "access", 1), `custom_plugins: [{id: stamp, source: rewrite}]`, "would run before"},
+		{"its library changes", agents + ", " + stamp, `custom_plugins: [{id: base, source: library 2}]`, "custom_plugin/base source: would run before"},
+		{"its env changes", agents + ", " + stamp, `custom_plugins: [{id: base, source: library, env: {KEY: new}}]`, ""},
+		{"code before an owner's code", checker, `routes: [{id: r, uri: /, ` + early + `}]`, "before the check of global_rule/g"},
+		{"code after an owner's code", checker, `routes: [{id: r, uri: /, ` + late + `}]`, ""},
+		{"global code of the same priority", checker, `global_rules: {serverless-post-function: {functions: [f], _meta: {priority: 1000}}}`, "before the check"},
+		{"global code of a lower priority", checker, `global_rules: {serverless-post-function: {functions: [f], _meta: {priority: 999}}}`, ""},
+		{"the name that an owner requires", `custom_plugins: [{id: check, OWNED, source: access +base}]`, `custom_plugins: [{id: base, source: library}]`, "custom_plugin/check of the owner platform refers to this id"},
+		{"a secret in env", token, `custom_plugins: [{id: p, source: log, env: {KEY: "$secret://vault/1/partner/key"}}]`, "custom_plugin/p : uses a secret of consumer/partner"},
+		{"the same guards after code", pay, `routes: [{id: r, uri: /pay/card, plugins: {key-auth: {}, ip-restriction: {whitelist: [10.0.0.1]}, ` + early[len("plugins: {"):] + `}]`, past},
+		{"a path below a route with code", `custom_plugins: [{id: check, OWNED, source: access}], routes: [{id: pay, OWNED, uri: /pay/*, plugins: {check: {}}}]`, `routes: [{id: r, uri: /pay/card}]`, past + "check"},
 
 		{"real-ip on a route", ban, `routes: [{id: r, uri: /, ` + realIP + `}]`, "route/r plugins.real-ip: " + address + "global_rule/ban"},
 		{"real-ip on a service", ban, `services: [{id: s, ` + realIP + `}]`, address},
@@ -224,6 +275,29 @@ func TestCheck_AnOwnedObjectRefersOnlyToItsOwners(t *testing.T) {
 	}
 }
 
+func TestCheck_CodeDoesNotCrossOwners(t *testing.T) {
+	const owned, unowned = `custom_plugins: [{id: base, OWNED, source: access}]`, `custom_plugins: [{id: base, source: access}]`
+	const requirer, crosses = `custom_plugins: [{id: p, source: access +base}]`, ": custom_plugin/base has another owner than this object"
+	const both = `custom_plugins: [{id: base, source: access}, {id: p, source: access +base}]`
+	for _, c := range []struct{ before, change, want string }{
+		{owned, `routes: [{id: r, uri: /, plugins: {base: {}}}]`, "route/r plugins.base" + crosses},
+		{unowned, `routes: [{id: r, OWNED, uri: /, plugins: {base: {}}}]`, "route/r plugins.base" + crosses},
+		{owned, `routes: [{id: r, OWNED, uri: /, plugins: {base: {}}}]`, ""},
+		{owned, requirer, "custom_plugin/p source" + crosses},
+		{both, owned, "custom_plugin/base : custom_plugin/p has no owner, and could no longer use this code"},
+		{both, `custom_plugins: [{id: base, OWNED, source: access}, {id: p, source: log +base}]`, "custom_plugin/p source" + crosses},
+		{both, `custom_plugins: [{id: p, OWNED, source: access +base}]`, "custom_plugin/p source" + crosses},
+		{both, strings.ReplaceAll(both, "source", "OWNED, source"), ""},
+		{strings.ReplaceAll(both, "source", "OWNED, source"), unowned, "custom_plugin/base : custom_plugin/p of the owner platform refers to this id"},
+		{requirer, owned, ""},
+		{strings.Replace(both, "base, source", "base, OWNED, source", 1), `custom_plugins: [{id: p, source: log +base}]`, ""},
+	} {
+		if got := summary(ownership.Check(ownership.Request{Owner: "platform", EditsAll: true}, change(t, c.before, c.change))); got != c.want {
+			t.Errorf("%s, then %s:\ngot  %s\nwant %s", c.before, c.change, got, c.want)
+		}
+	}
+}
+
 func TestCheck_AClaimNeedsItsChallenges(t *testing.T) {
 	const onPort80 = `stream_routes: [{id: web, server_port: 80}]`
 	for _, c := range []struct{ before, change, want string }{
@@ -274,6 +348,10 @@ func TestGaps(t *testing.T) {
 		{"a client CA", tenant, mutual, "protects only its host names"},
 		{"a rewritten header", `routes: [{id: r, uri: /, ` + newAgent + `}]`, agents, "after these objects have changed them: route/r"},
 		{"a service that gets all headers", tenant, `global_rules: [{id: g, OWNED, plugins: {opa: {host: "http://opa", policy: p}}}]`, "sees the headers as"},
+		{"earlier code", stamp + `, routes: [{id: r, uri: /, ` + early + `}, {id: late, uri: /late, ` + late + `}]`, agents, "answer requests first: service/s, route/r"},
+		{"earlier code beside a ban", stamp, ban, ""},
+		{"the owner's code moves behind it", strings.Replace(checker, "rewrite access", "rewrite", 1) + `, routes: [{id: r, uri: /, ` + early + `}]`, `custom_plugins: [{id: check, OWNED, source: access}]`, "first: route/r"},
+		{"global code beside a guarded route", `global_rules: [{id: g, ` + late + `}]`, `routes: [{id: p, OWNED, uri: /p, plugins: {csrf: {}}}]`, "requests of the owner's routes: global_rule/g"},
 		{"a route for consumers", tenant, `routes: [{id: p, OWNED, uri: /pay, plugins: {key-auth: {}}}]`, "route/p : accepts the consumers that others create"},
 		{"a route for some consumers", tenant, `routes: [{id: p, OWNED, uri: /pay, plugins: {key-auth: {}, consumer-restriction: {whitelist: [a]}}}]`, ""},
 		{"many of them", `stream_routes: [{id: a}, {id: b}, {id: c}, {id: d}, {id: e}]`, ban, "stream_route/a, stream_route/b, stream_route/c, and more"},

@@ -69,6 +69,10 @@ func (g *gapFinder) routeGaps() {
 		capture, _ := claims.CaptureBy(routeOf(g.After, e))
 		return len(capture.Avoided) > 0
 	})
+	set := pluginsIn(g.After)
+	g.warnOfOthers(resource.Key{}, "the code of these objects can read, change and answer the requests of the owner's routes", g.After.All(musterv1.Kind_KIND_GLOBAL_RULE), func(e *state.Entry) bool {
+		return slices.ContainsFunc(slices.Collect(enabledPlugins(e)), set.IsCode)
+	})
 	for _, name := range slices.Sorted(maps.Keys(restrictions)) {
 		g.warnOfOthers(restrictions[name].Key, "consumers replace the route's "+name+" with their own", consumersOf(g.After), func(e *state.Entry) bool { return pluginsOf(e)[name] != nil })
 	}

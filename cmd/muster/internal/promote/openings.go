@@ -37,11 +37,12 @@ func openings(puts []*musterv1.Resource, source, target Objects) (warnings resou
 
 // guards returns the guards of each route, with those of the global rules.
 func guards(objects Objects) map[resource.Key]guard.Set {
-	global := guard.Global(slices.DeleteFunc(slices.Collect(maps.Values(objects)), func(r *musterv1.Resource) bool { return r.GetGlobalRule() == nil }))
+	get := func(key resource.Key) *musterv1.Resource { return objects[key] }
+	global := guard.Global(slices.DeleteFunc(slices.Collect(maps.Values(objects)), func(r *musterv1.Resource) bool { return r.GetGlobalRule() == nil }), get)
 	all := map[resource.Key]guard.Set{}
 	for key, r := range objects {
 		if r.GetRoute() != nil {
-			all[key] = guard.Of(r, func(key resource.Key) *musterv1.Resource { return objects[key] })
+			all[key] = guard.Of(r, get)
 			all[key].Add(global)
 		}
 	}
