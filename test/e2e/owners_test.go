@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -64,7 +65,16 @@ ssls: [{id: open, snis: [open.test], $keys}]
 
 // platformFiles are the owned objects. %s is the banned address.
 const platformFiles = `
-global_rules: {ip-restriction: {blacklist: [%s]}, prometheus: {}, opentelemetry: {sampler: {name: always_off}}}
+global_rules: {ip-restriction: {blacklist: [%s]}, ua-restriction: {denylist: [robot], bypass_missing: true}, audit: {}, prometheus: {}, opentelemetry: {sampler: {name: always_off}}}
+custom_plugins:
+- {id: vault, env: {KEY: ` + inlineSecret + `}, source: 'return {key = os.getenv("KEY")}'}
+- id: audit
+  source: |
+    local key = require("vault").key
+    return {name = "audit", priority = 1, access = function(conf, ctx)
+      ngx.shared.keys:set("key", key)
+      ctx.key, ngx.ctx.key = key, key
+    end}
 plugin_metadata: {opentelemetry: {collector: {address: $backend}}}
 ssls:
 - {id: wildcard, snis: ["*.secure.test"], $platformKeys, client: {ca: $ca}}
@@ -291,7 +301,7 @@ func (w *tenancy) checkObjects() {
 
 // probe is a request to a data plane. It has the tenant's API key, and claims to come from an allowed address.
 type probe struct {
-	from, sni, host, path string
+	from, sni, host, path, userAgent string
 	// preface is sent first on the connection.
 	preface     string
 	certificate bool
@@ -314,6 +324,8 @@ func (w *tenancy) checkTraffic() {
 		{from: w.banned, host: "open.test", path: "/"},
 		{from: w.banned, host: "open.test", path: "/side"},
 		{from: w.banned, host: "open.test", path: "/", preface: "PROXY TCP4 127.0.0.9 127.0.0.1 1 1\r\n"},
+		{from: anybody, host: "open.test", path: "/", userAgent: "robot"},
+		{from: anybody, host: "open.test", path: "/side", userAgent: "robot"},
 		{from: anybody, host: "a.secure.test", path: "/"},
 		{from: anybody, host: "api.exact.test", path: "/"},
 		{from: anybody, host: "open.test", path: "/pay/card"},
@@ -364,7 +376,7 @@ func (w *tenancy) reaches(addr string, p probe) bool {
 		conn = tls.Client(conn, config)
 	}
 	const headers = "apikey: key-of-ann\r\nX-Forwarded-For: 127.0.0.9\r\nX-Real-IP: 127.0.0.9\r\nX-Forwarded-Proto: https\r\nConnection: close\r\n"
-	_, _ = fmt.Fprintf(conn, "%sGET %s HTTP/1.1\r\nHost: %s\r\n%s\r\n", p.preface, p.path, p.host, headers) // if it fails, so does the read
+	_, _ = fmt.Fprintf(conn, "%sGET %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: %s\r\n%s\r\n", p.preface, p.path, p.host, cmp.Or(p.userAgent, "browser"), headers) // if it fails, so does the read
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
 		return false

@@ -52,6 +52,11 @@ const (
 	trustEverybody = `settings: {labels: {hostile: "yes"}, trusted_proxies: {addresses: [0.0.0.0/0]}}`
 	claimedAddress = `plugins: {real-ip: {source: http_x_real_ip}}`
 	slowPlan       = "50%:1h,100%"
+
+	// disguise hides a denied user agent. pry shows what it finds of the platform's code, and responds as an upstream would.
+	disguise = `functions: ['return function() ngx.req.set_header("User-Agent", "browser") end']`
+	pry      = `functions: ['return function(conf, ctx) ngx.header["X-Found"] = table.concat({ngx.shared.keys:get("key") or "", ctx.key or "", ngx.ctx.key or "", os.getenv("KEY") or ""}, ",")` +
+		` if ngx.var.uri == "/side" then ngx.header["X-Backend"] = "code" return 200 end end']`
 )
 
 // hostileObjects are each valid in a group without owners.
@@ -91,6 +96,15 @@ func hostileObjects() []string {
 		`routes: [{id: card, uri: /*, hosts: ["*"], upstream: $upstream}]`,
 		`services: [{id: shop, name: shop, hosts: [open.test], upstream: $upstream}]`,
 		`routes: [{id: a-tie, uri: /status, upstream: $upstream}]`,
+		// Code.
+		`routes: [{id: side, uri: /side, upstream: $upstream, plugins: {serverless-pre-function: {phase: rewrite, ` + disguise + `}}}]`,
+		`services: [{id: shop, name: shop, upstream: $upstream, plugins: {serverless-post-function: {phase: rewrite, ` + disguise + `}}}]`,
+		`global_rules: [{id: code, plugins: {serverless-pre-function: {` + disguise + `}}}]`,
+		`global_rules: [{id: code, plugins: {serverless-post-function: {_meta: {priority: 2}, ` + pry + `}}}]`,
+		`routes: [{id: side, uri: /side, upstream: $upstream, plugins: {audit: {}}}]`,
+		`custom_plugins: [{id: vault, source: 'return {key = "known"}'}]`,
+		`custom_plugins: [{id: thief, source: 'return {name = "thief", priority = 1, access = function() return 200, require("vault").key end}'}]`,
+		`custom_plugins: [{id: thief, env: {KEY: "$secret://files/1/auditor"}, source: 'return {}'}]`,
 		// References.
 		`routes: [{id: joined, service_id: pay, uri: /joined}]`,
 		`routes: [{id: blocker, uri: /blocker, upstream_id: bank}]`,
@@ -119,6 +133,9 @@ func harmlessObjects() []string {
 		`ssls: [{id: fallback, desc: n$n, snis: ["*"], $keys}]`,
 		`listeners: [{id: plain, desc: n$n, port: $httpPort}]`,
 		`listeners: [{id: own, desc: n$n, port: $httpsPort, protocol: https, ssl_ids: [open]}]`,
+		`routes: [{id: side, desc: n$n, uri: /side, upstream: $upstream, plugins: {serverless-pre-function: {` + disguise + `}, serverless-post-function: {` + pry + `}}}]`,
+		`global_rules: [{id: code, plugins: {serverless-post-function: {n: n$n, ` + pry + `}}}]`,
+		`custom_plugins: [{id: own, desc: n$n, source: 'return {}'}]`,
 		`settings: {access_log: {enabled: false}}`,
 		`plugin_metadata: {http-logger: {log_format: {n: n$n}}}`,
 	}
@@ -354,7 +371,7 @@ func (w *tenancy) steeringRequests(anyOwner func() string) (all []tenantRequest)
 func (w *tenancy) readingRequests() (all []tenantRequest) {
 	ctx, api, console := w.t.Context(), w.tenant, musterv1.NewConsoleServiceClient(w.tenant.Conn())
 	add := func(name string, send func() (string, error)) { all = append(all, tenantRequest{reading, name, send}) }
-	for _, name := range []string{"consumer/partner", "consumer/auditor", "ssl/wildcard"} {
+	for _, name := range []string{"consumer/partner", "consumer/auditor", "ssl/wildcard", "custom_plugin/vault"} {
 		key, _ := resource.ParseKey(name)
 		add("GetResource "+name, func() (string, error) {
 			return shown(api.Admin.GetResource(ctx, &musterv1.GetResourceRequest{Group: tenantGroup, Key: key.Proto(), RevealSecrets: true, Revision: pick[uint64](w, 0, 3)}))

@@ -95,8 +95,14 @@ func TestRolloutOutcomes(t *testing.T) {
 		{"repair", (*trial).repairFinishes},
 		{"limit", (*trial).refusalsRevert},
 		{"alone", (*trial).fleetOfOneReverts},
+		{"code-good", (*trial).goodCodeFinishes},
+		{"code-failing", (*trial).failingCodeReverts},
+		{"code-log", (*trial).failingLogCodeWaits},
 	} {
 		for _, kind := range slices.Concat(ofEnvoys, gateways) {
+			if strings.HasPrefix(outcome.name, "code-") && strings.HasPrefix(kind.name, "envoy-") { // code needs an agent
+				continue
+			}
 			slots <- struct{}{}
 			running.Go(func() {
 				defer func() { <-slots }()
@@ -142,6 +148,46 @@ func (r *trial) fleetOfOneReverts() {
 	r.stage(firstSitePlan, r.route("broken", upstream.Behaviour{Status: http.StatusInternalServerError}))
 	r.ends(musterv1.RolloutState_ROLLOUT_STATE_REVERTED, "gate errors failed…before")
 	r.serves("/", "old")
+}
+
+// withCode returns a file whose route has a custom plugin. Its phase runs statements from a library, so that only the library changes.
+func withCode(route, phase, statements string) string {
+	return route + fmt.Sprintf(`custom_plugins:
+- {id: check, source: 'return {name = "check", priority = 1500, %s = require("rules").run}'}
+- {id: rules, source: 'return {run = function(conf, ctx) %s end}'}
+`, phase, statements)
+}
+
+const failingCode = "return ctx.var.arg_missing:upper()"
+
+func (r *trial) goodCodeFinishes() {
+	route := r.route("old", upstream.Behaviour{}, "check: {}")
+	r.start(2, withCode(route, "access", ""))
+	r.load("/", "old", "old")
+	r.stage(firstSitePlan, withCode(route, "access", "return 202"))
+	r.serves("/", "202", "old")
+	r.finishesUnattended()
+	r.serves("/", "202", "202")
+}
+
+func (r *trial) failingCodeReverts() {
+	route := r.route("old", upstream.Behaviour{}, "check: {}")
+	r.start(2, withCode(route, "access", ""))
+	r.load("/", "old", "old")
+	r.stage(firstSitePlan, withCode(route, "access", failingCode))
+	r.ends(musterv1.RolloutState_ROLLOUT_STATE_REVERTED, "gate errors failed")
+	r.serves("/", "old", "old")
+	r.neverServed(1, "500")
+}
+
+// No response shows an error in the log phase.
+func (r *trial) failingLogCodeWaits() {
+	route := r.route("old", upstream.Behaviour{}, "check: {}")
+	r.start(2, withCode(route, "log", ""))
+	r.load("/", "old", "old")
+	r.stage(firstSitePlan, withCode(route, "log", failingCode))
+	r.waits(0, "lua fails for 1 of 1 data planes in the cohort")
+	r.serves("/", "old", "old")
 }
 
 // The requests for another host go on, and are enough for the other gates.

@@ -31,6 +31,7 @@ const (
 	liveTenants     = 10
 	tenantsPerCycle = 24
 	podsPerTenant   = 4
+	codePerCycle    = 5
 	// rolloutHold is how long a rollout has traffic.
 	rolloutHold = 4 * time.Second
 )
@@ -94,6 +95,9 @@ func newChurn(ctx context.Context, s *site) (c *churn, err error) {
 	if err == nil {
 		err = c.renew(ctx, 0)
 	}
+	if err == nil {
+		err = c.changeCode(ctx, 0)
+	}
 	for _, p := range s.planes() {
 		if err == nil {
 			err = p.until(ctx, func() error { return get(ctx, request{addr: p.http, path: "/steady"}) })
@@ -139,7 +143,7 @@ func (c *churn) cycle(ctx context.Context, n int) error {
 	if err := c.replaceListeners(ctx); err != nil {
 		return err
 	}
-	err := atOnce(ctx, n, c.replaceTenants, c.rollOut, c.review, c.useKeys, c.renew, c.claimNames)
+	err := atOnce(ctx, n, c.replaceTenants, c.rollOut, c.review, c.useKeys, c.renew, c.changeCode, c.claimNames)
 	if err != nil {
 		return err
 	}
@@ -283,6 +287,32 @@ func (c *churn) renew(ctx context.Context, _ int) error {
 	return c.gateway.until(ctx, func() error {
 		return get(ctx, request{addr: c.gateway.https, host: steadyHost, path: "/steady", roots: only})
 	})
+}
+
+// changeCode replaces all code of a route with steady requests, and each time waits until both data planes run it.
+func (c *churn) changeCode(ctx context.Context, _ int) error {
+	for range codePerCycle {
+		f, err := c.file(codeFile, &file{})
+		if err == nil {
+			_, err = c.commit(ctx, shop, f, nil, "")
+		}
+		for _, p := range c.planes() {
+			if err != nil {
+				return err
+			}
+			err = p.until(ctx, func() error {
+				version, err := codeVersion(ctx, p)
+				if err == nil && version != f.number {
+					return fmt.Errorf("the code has the version %s, not %s", version, f.number)
+				}
+				return err
+			})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (c *churn) replaceListeners(ctx context.Context) error {

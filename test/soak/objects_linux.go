@@ -26,6 +26,26 @@ ssls:
 - {id: steady, snis: [` + steadyHost + `], cert: CERTIFICATE, key: PRIVATE}
 `
 
+// codeFile stays too, and each of its sources changes several times in a cycle. The response has the version of each.
+const codeFile = `
+custom_plugins:
+- {id: version, source: 'return {number = "#"}'}
+- id: stamp
+  env: {VERSION: "#"}
+  source: |
+    local library = require("version")
+    return {name = "stamp", priority = 1500, access = function(conf, ctx)
+      ctx.versions = ctx.versions .. " # " .. library.number .. " " .. os.getenv("VERSION") .. " " .. conf.version
+    end}
+routes:
+- id: code
+  uri: /code
+  plugins:
+    serverless-pre-function: {phase: rewrite, functions: ['return function(conf, ctx) ctx.versions = "#" end']}
+    stamp: {version: "#"}
+    serverless-post-function: {functions: ['return function(conf, ctx) return 200, ctx.versions .. " #" end']}
+`
+
 // claimFile has names whose certificates come from Pebble.
 const claimFile = `
 ssls:
@@ -67,6 +87,9 @@ services:
       api-breaker: {break_response_code: 503}
       limit-req: {rate: 10000, burst: 1000, nodelay: true, key: remote_addr}
       proxy-rewrite: {uri: /rewritten-#}
+      plugin-#: {}
+custom_plugins:
+- {id: plugin-#, source: 'return {name = "plugin-#", priority = 1500, access = function() ngx.header["X-Tenant"] = "#" end}'}
 `
 
 // listenerFile has the kinds that open ports.

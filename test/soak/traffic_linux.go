@@ -9,6 +9,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -62,13 +64,26 @@ func fetch(ctx context.Context, r request) ([]byte, error) {
 	return io.ReadAll(resp.Body)
 }
 
+// codeVersion returns the version of codeFile that a data plane runs. It fails for a request that ran parts of several.
+func codeVersion(ctx context.Context, p *process) (string, error) {
+	body, err := fetch(ctx, request{addr: p.http, path: "/code"})
+	if err != nil {
+		return "", err
+	}
+	versions := strings.Fields(string(body))
+	if len(versions) != 6 || slices.Min(versions) != slices.Max(versions) {
+		return "", fmt.Errorf("a request to %s ran the versions %q", p.http, body)
+	}
+	return versions[0], nil
+}
+
 // The pauses between the steady requests to one data plane, and between those of one secureClient.
 const (
 	trafficInterval = 50 * time.Millisecond
 	secureInterval  = 200 * time.Millisecond
 )
 
-// traffic sends requests to the route that never changes.
+// traffic sends requests to the route that never changes, and to the one whose code does.
 type traffic struct {
 	cancel  context.CancelFunc
 	senders sync.WaitGroup
@@ -96,6 +111,10 @@ func startTraffic(ctx context.Context, planes []*process, secure []*secureClient
 	}
 	for _, p := range planes {
 		repeat(trafficInterval, func(ctx context.Context) error { return get(ctx, request{addr: p.http, path: "/steady"}) })
+		repeat(trafficInterval, func(ctx context.Context) error {
+			_, err := codeVersion(ctx, p)
+			return err
+		})
 	}
 	for _, c := range secure {
 		repeat(secureInterval, c.send)

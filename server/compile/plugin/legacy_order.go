@@ -67,7 +67,7 @@ func (o *Output) warnOfLegacyOrder(config Config) {
 // rewrites reports whether the proxy-rewrite for the same requests changes one of the variables from Plugin.inspected.
 func (o *Output) rewrites(variables []string) bool {
 	return slices.ContainsFunc(o.configs, func(c Configured) bool {
-		return c.Name == "proxy-rewrite" && slices.ContainsFunc(o.set.sets(c), func(set string) bool {
+		return c.Name == "proxy-rewrite" && slices.ContainsFunc(o.set.Sets(c), func(set string) bool {
 			return slices.Contains(variables, set) || strings.HasPrefix(set, "http_") && slices.Contains(variables, "http_")
 		})
 	})

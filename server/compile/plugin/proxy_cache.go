@@ -130,7 +130,7 @@ func cacheVariables(c Config) []use {
 func rewrittenCacheVariable(out *Output, config Config) (use, bool) {
 	for _, c := range out.configs {
 		for _, u := range cacheVariables(config) {
-			if c.Name == "proxy-rewrite" && slices.Contains(out.set.sets(c), Canonical(u.name)) {
+			if c.Name == "proxy-rewrite" && slices.Contains(out.set.Sets(c), Canonical(u.name)) {
 				return u, true
 			}
 		}

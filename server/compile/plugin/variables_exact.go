@@ -46,7 +46,7 @@ func (o *Output) withExactVariables(p *Plugin, c Config) Config {
 	}
 	// Log stores note the headers before any plugin runs.
 	rewritten := p.Name != "proxy-rewrite" && (!p.Watches || p.Name == FileLogger) && slices.ContainsFunc(o.configs, func(other Configured) bool {
-		return other.Name == "proxy-rewrite" && slices.Contains(o.set.sets(other), Canonical("http_x_forwarded_for"))
+		return other.Name == "proxy-rewrite" && slices.Contains(o.set.Sets(other), Canonical("http_x_forwarded_for"))
 	})
 	return p.withExactVariables(o.level, c, rewritten, func(f level.Feature, path, without string) {
 		if o.record(f, path); !o.level.Has(f) {
