@@ -77,6 +77,7 @@ build: ## Build bin/muster and bin/muster-ingress.
 generate: generate-go ## Generate Go from the protos, and the reference pages of docs/.
 	$(GO) test ./internal/level -run IsCurrent -rewrite
 	$(GO) test ./cmd/muster/cli -run TestPages -rewrite
+	$(GO) test ./internal/luaapi -run Reference -rewrite
 	$(GO) test ./convert -run 'Page$$' -rewrite
 	$(GO) test ./test/e2e/behaviour -run Differences -rewrite
 	$(GO) test ./test/examples -run Annotations -rewrite

@@ -95,13 +95,20 @@ func New() *API {
 	for _, name := range []string{"string", "table"} {
 		libraries["apisix.core."+name] = fieldsOf(globals[name].(*lua.Table))
 	}
-	maps.Copy(a.named, globals)
+	libraries["table"] = fieldsOf(globals["table"].(*lua.Table))
+	for library, fields := range libraries {
+		for key, v := range fields {
+			a.named[strings.TrimPrefix(library+"."+key, ".")] = v
+		}
+	}
 	for _, m := range a.members() {
 		a.declare(libraries, m)
 	}
 	// A library is frozen before the one that contains it.
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(libraries))) {
-		if name != "" && name != "table" { // table.new and the like are modules, and no fields of table
+		if name == "table" { // portable code tests for its members
+			a.define(libraries, name, frozen(libraries[name], nil))
+		} else if name != "" {
 			a.define(libraries, name, a.library(name, libraries[name]))
 		}
 	}

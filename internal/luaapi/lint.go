@@ -289,11 +289,11 @@ func (l *linter) field(line int, parent, key string) string {
 		return "ngx.shared.DICT"
 	case path == "ngx.ctx.api_ctx":
 		return "ctx"
-	case parent == "ngx.var" && !isVariable(strings.ToLower(key)), parent == "ctx.var" && !isVariable(key) && !strings.HasPrefix(key, "post_arg_"):
+	case parent == "ngx.var" && !isVariable(key), parent == "ctx.var" && !isVariable(key) && !strings.HasPrefix(key, "post_arg_"):
 		l.variables = append(l.variables, Warning{Line: line, Message: key})
 	case parent == "ctx" && slices.Contains(ctxMissing, key), recordFields[parent] != nil && !slices.Contains(recordFields[parent], key):
 		l.missing(line, path)
-	case path == "ctx.var", recordFields[path] != nil, l.api.named[path] != nil, path == "table.insert":
+	case path == "ctx.var", recordFields[path] != nil, l.api.named[path] != nil:
 		return path
 	case l.api.objects[parent] != nil:
 		l.missing(line, path)

@@ -45,7 +45,7 @@ func (a *API) members() []member {
 		{"os.getenv(name)", nil, true, "A value from the custom plugin's own `env`, or nil"},
 		{"os.time(date)", nil, osTime, "The seconds since 1970, of now or of a table with a date in UTC"},
 		{"os.date(format, time)", nil, osDate, "Formats a time in UTC, as `strftime` does; `*t` gives a table"},
-		{"table.new()", nil, newTable, "An empty table. This and the next five are modules: `require \"table.new\"`."},
+		{"table.new()", nil, newTable, "An empty table. This and the next five can also be required, as in `require \"table.new\"`."},
 		{"table.clear(t)", nil, clearTable, "Removes all keys"},
 		{"table.clone(t)", nil, cloneTable, "A shallow copy"},
 		{"table.nkeys(t)", nil, countKeys, "The number of keys"},

@@ -28,9 +28,13 @@ type regex struct {
 	*regexp.Regexp
 	// continued first skips a character. It finds a match after the start, where ^ and \b must see what precedes.
 	continued      *regexp.Regexp
+	pattern        string
 	bytewise       bool
 	size, byteCost int
 }
+
+// String implements jsonschema.Regexp.
+func (re *regex) String() string { return re.pattern }
 
 func newRegexKey(pattern, options string) regexKey {
 	return regexKey{pattern, options, !strings.ContainsAny(options, "uU")}
@@ -79,7 +83,7 @@ func compileRegex(k regexKey) (*regex, error) {
 	if err != nil {
 		return nil, errors.New(strings.TrimPrefix(err.Error(), "error parsing regexp: "))
 	}
-	re := &regex{bytewise: k.bytewise, size: regexSize(tree)}
+	re := &regex{pattern: k.pattern, bytewise: k.bytewise, size: regexSize(tree)}
 	if re.size > maxRegexSize {
 		return nil, errors.New("it is too large")
 	}
@@ -118,11 +122,13 @@ func (r *Request) regex(pattern, options string) *regex {
 		r.s.Step(key.parseCost())
 	}
 	if !found {
+		// The cache must not keep a large string that the pattern is a part of.
+		key = newRegexKey(strings.Clone(pattern), strings.Clone(options))
 		var err error
 		if re, err = compileRegex(key); err != nil {
 			r.abort("muster cannot run the regular expression %s: %v", pattern, err)
 		}
-		r.api.regexes.Add(newRegexKey(strings.Clone(pattern), strings.Clone(options)), re)
+		r.api.regexes.Add(key, re)
 	}
 	if charged {
 		r.s.Step(10 * re.size)

@@ -78,7 +78,13 @@ func repairSchema(v any) {
 		_, isList := v.([]any)
 		switch keyword {
 		case "properties", "patternProperties", "definitions", "dependencies":
-			repairSchema(slices.Collect(maps.Values(object)))
+			for name, sub := range object {
+				// A keyword such as required that has slipped into properties is an empty schema to APISIX.
+				if _, isList := sub.([]any); isList && keyword == "properties" {
+					delete(object, name)
+				}
+				repairSchema(sub)
+			}
 		case "default":
 			if isObject && len(object) == 0 && schema["type"] == "array" {
 				schema[keyword] = []any{}

@@ -117,6 +117,7 @@ func setCtxField(r *Request, args values) values {
 
 // isVariable reports whether ngx.var can give a name.
 func isVariable(name string) bool {
+	name = strings.ToLower(name)
 	return name == "content_type" || name == "content_length" || name != "resp_body" && catalog.VariableNamed(name).Name != "" && !strings.HasPrefix(name, "exact_")
 }
 
@@ -131,7 +132,8 @@ func (r *Request) ngxVariable(key lua.Value) lua.Value {
 
 // variable gives what nginx does.
 func (r *Request) variable(name string) lua.Value {
-	if header, is := strings.CutPrefix(name, "http_"); is && !strings.EqualFold(header, "host") {
+	name = strings.ToLower(name)
+	if header, is := strings.CutPrefix(name, "http_"); is && header != "host" {
 		return r.headerVariable(r.host.Header(), header)
 	}
 	if header, is := strings.CutPrefix(name, "sent_http_"); is {
@@ -165,11 +167,11 @@ func (r *Request) variable(name string) lua.Value {
 		return strconv.Itoa(1000 + r.response.Status)[1:]
 	}
 	r.s.Step(16)
-	name = strings.ToLower(name)
+	if !isVariable(name) {
+		r.unsupported("the variable " + name)
+	}
 	value, known := r.host.Variable(name)
 	switch {
-	case !isVariable(name):
-		r.unsupported("the variable " + name)
 	case !known:
 		r.abort("the variable %s is not available in %s", name, r.phase)
 	case value == "" && name != "is_args":

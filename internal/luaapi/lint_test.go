@@ -1,0 +1,105 @@
+package luaapi
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+func TestScan(t *testing.T) {
+	anyHeader := Facts{Sets: []string{"http_"}}
+	for source, want := range map[string]Facts{
+		`require "b" require("apisix.plugins.a") pcall(require, "c") require("cjson") require("resty.x") require("d" .. x) -- require "e"`: {Requires: []string{"a", "b", "c"}},
+		`ngx.req.set_header("X-User", 1) core.request.set_header(ctx, "X-B", 1) ngx.req.clear_header "X-C"`:                                {Sets: []string{"http_x_b", "http_x_c", "http_x_user"}},
+		`core.response.set_header("A", 1) ngx.header.b = 1 local args = 1 t.args = 2 print("set_uri", ngx.var.args)`:                       {},
+		`ngx.req.set_header(name, "X-A")`:          anyHeader,
+		`ngx.req.set_header(ctx, "X-A", 1)`:        anyHeader,
+		`ngx.req.set_header("X-" .. name, 1)`:      anyHeader,
+		`local set = ngx.req.set_header`:           anyHeader,
+		`pcall(ngx.req["clear_header"], name)`:     anyHeader,
+		`ngx.req.set_uri_args({})`:                 {Sets: []string{"args"}},
+		`ngx.var.args = ""`:                        {Sets: []string{"args"}},
+		`ngx.req.set_uri("/")`:                     {SetsPath: true},
+		`ctx.var["upstream_uri"] = "/"`:            {Sets: []string{"args"}, SetsPath: true},
+		`local read = ngx.req.read_body`:           {ReadsBody: true},
+		`core.request.get_body()`:                  {ReadsBody: true},
+		`return ctx.var.post_arg_a`:                {ReadsBody: true},
+		`return ngx.var.request_body`:              {ReadsBody: true},
+		`local request_body = 1 return "get_body"`: {},
+	} {
+		if d := cmp.Diff(want, Scan(source)); d != "" {
+			t.Errorf("%s: %s", source, d)
+		}
+	}
+}
+
+// A line that ends in a comment must get one warning with the comment's text, and the others none.
+const lintSource = `local core = require("apisix.core")
+local http, lib = require "resty.http", require "apisix.plugins.lib"
+local redis = require "resty.redis" -- the module resty.redis is not available
+local other = require "other" -- neither built in nor
+local ok = pcall(require, "ffi") -- the module ffi
+local req, match = ngx.req, ngx.re.match
+local at = ngx.timer.at -- ngx.timer is not available
+local api_key = "sk-4f9a8b7c6d" -- api_key looks like a key
+local defaults = {token_header = "Authorization", token = "access_token", secret = os.getenv("S") or "changeme123"} -- secret looks like a key
+local cache, count, _M = {}, 0, {}
+local dict = ngx.shared.tokens
+core.ctx.register_var("tenant", print)
+function string.trim() end -- cannot set string.trim
+function _M.access(conf, ctx)
+	local debug, t = conf.debug, {}
+	if debug then t.a, ctx.own, ngx.ctx.own, ngx.status, ngx.header.a, ctx.var.mine = 1, 1, 1, 200, 1, 1 end
+	print(ctx.var.tenant, ctx.var.mine, ctx.var.http_x, ngx.var.uri, ctx.consumer.username, core.table.insert, table.unpack, dict:get("a"))
+	print(ngx.var.ssl_cipher) -- the variable ssl_cipher
+	print(ngx.ctx.api_ctx.var["remote_port"]) -- the variable remote_port
+	print(ctx.consumer.labels) -- ctx.consumer.labels is not available
+	print(ctx.upstream_conf) -- ctx.upstream_conf is not available
+	ctx.consumer_name = "ann" -- cannot set ctx.consumer_name
+	ngx.var.target = 1 -- cannot set ngx.var.target
+	req.socket() -- ngx.req.socket is not available
+	req.set_header("Host", "a") -- cannot change the header Host
+	core.request.set_header(ctx, "X-Consumer-Username", "a") -- cannot change the header X-Consumer-Username
+	for _ in io.lines("a") do end -- io is not available
+	local client = http.new()
+	client:request_uri("http://a")
+	client:connect("a") -- resty.http.connect is not available
+	dict:lpush("a", 1) -- lpush is not available
+	match("a", [[^\d+ # digits]], "jox")
+	match("a", "(?<!a)b") -- regular expression
+	ngx.re.gsub("a", "(a)\\1", "") -- regular expression
+	count = count + 1 -- a function changes count
+	cache[1].a = 1 -- a function changes cache
+	table.insert(cache, 1) -- a function changes cache
+	seen = true -- a function changes seen
+	repeat local load = 1 until load
+end
+return _M`
+
+func TestLint(t *testing.T) {
+	byLine := map[int][]string{}
+	for _, w := range testAPI().Lint(lintSource, true, func(name string) bool { return name == "lib" }) {
+		byLine[w.Line] = append(byLine[w.Line], w.Message)
+	}
+	for i, line := range strings.Split(lintSource, "\n") {
+		_, want, warns := strings.Cut(line, " -- ")
+		if got := byLine[i+1]; warns != (len(got) > 0) || len(got) > 1 || !strings.Contains(fmt.Sprint(got), want) {
+			t.Errorf("%s: got %q", line, got)
+		}
+	}
+	if got := testAPI().Lint(`require "lib"`, false, nil); len(got) != 1 || !strings.Contains(got[0].Message, "inline function") {
+		t.Errorf("a require in an inline function: %v", got)
+	}
+}
+
+func TestLint_AcceptsWhatRuns(t *testing.T) {
+	for _, c := range nginxCases {
+		for _, statements := range c.code() {
+			if got := testAPI().Lint(functionSource(statements), false, nil); got != nil {
+				t.Errorf("%s: %v", c.name, got)
+			}
+		}
+	}
+}

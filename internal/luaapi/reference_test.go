@@ -1,0 +1,89 @@
+package luaapi
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"text/template"
+
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/lua"
+)
+
+const referencePage = "../../docs/reference/lua.md"
+
+func codeList[T ~string](names []T) string {
+	var quoted []string
+	for _, name := range names {
+		quoted = append(quoted, "`"+string(name)+"`")
+	}
+	return strings.Join(quoted, ", ")
+}
+
+type librarySection struct {
+	Name string
+	Rows []string
+}
+
+func librarySections() (sections []librarySection) {
+	for _, m := range testAPI().members() {
+		library, _ := splitName(m.path())
+		usage, phases := "`"+strings.TrimLeft(m.usage[len(library):], ".")+"`", codeList(m.phases)
+		if all, is := m.value.(constants); is {
+			usage = codeList(slices.Sorted(maps.Keys(all)))
+		}
+		if slices.Equal(m.phases, inRequest) {
+			phases = "Request"
+		}
+		if library == "" {
+			library = "Globals"
+		}
+		if len(sections) == 0 || sections[len(sections)-1].Name != library {
+			sections = append(sections, librarySection{Name: library})
+		}
+		last := &sections[len(sections)-1]
+		last.Rows = append(last.Rows, usage+" | "+phases+" | "+m.text)
+	}
+	return sections
+}
+
+func TestReference_IsCurrent(t *testing.T) {
+	variables := []string{"content_length", "content_type"}
+	for _, v := range catalog.Variables() {
+		if isVariable(v.String()) {
+			variables = append(variables, v.String())
+		}
+	}
+	slices.Sort(variables)
+	var page strings.Builder
+	err := template.Must(template.ParseFiles("testdata/reference.tmpl")).Execute(&page, map[string]any{
+		"Libraries": librarySections(), "Variables": codeList(variables), "Trusted": codeList(trustedHeaders), "Framing": codeList(framingHeaders),
+		"CtxVariables": codeList(ctxVariables), "CtxMissing": codeList(ctxMissing), "CtxResults": codeList(ctxResults),
+		"Consumer": codeList(recordFields["ctx.consumer"]), "Route": codeList(recordFields["ctx.matched_route.value"]),
+		"Limits": []string{
+			fmt.Sprintf("A source | %d KiB", lua.MaxSource>>10),
+			fmt.Sprintf("Checking a source or a configuration | %d steps and %d MiB. A step is about one operation of Lua.", LoadSteps, LoadBytes>>20),
+			fmt.Sprintf("A request | %d million steps, %d MiB allocated in all, and 200 nested calls", RequestSteps/1_000_000, RequestBytes>>20),
+			"Calls of `resty.http` in a request | 10, with 1 MiB each and 60 s in all",
+			fmt.Sprintf("The body of an answer | %d MiB", maxAnswer>>20),
+			fmt.Sprintf("The headers of a message, after code sets one | %d lines and %d KiB", maxHeaderLines, maxHeaderBytes>>10),
+			fmt.Sprintf("A path or query that code sets | %d KiB", maxPath>>10),
+			fmt.Sprintf("A schema | %d KiB as JSON", maxSchema>>10),
+			fmt.Sprintf("A regular expression | %d bytes, and about %d instructions", maxPattern, maxRegexSize),
+			fmt.Sprintf("A log message | Is cut after %d bytes", maxMessage),
+			fmt.Sprintf("`ngx.shared` | %d MiB for a data plane, and %d MiB for a value", maxShared>>20, maxSharedValue>>20),
+		},
+	})
+	if err == nil && *rewrite {
+		err = os.WriteFile(referencePage, []byte(page.String()), 0o644)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if current, _ := os.ReadFile(referencePage); string(current) != page.String() {
+		t.Error("docs/reference/lua.md is out of date: run make generate")
+	}
+}
