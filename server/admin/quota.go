@@ -14,6 +14,7 @@ import (
 	"github.com/musterhq/muster/internal/loader"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/compile"
 )
