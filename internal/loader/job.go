@@ -52,6 +52,7 @@ type Result struct {
 
 // Worker runs jobs, one at a time.
 type Worker struct {
+	// API is made for the first job if it is nil.
 	API *luaapi.API
 	// Steps counts the work so far, parsing included.
 	Steps int
@@ -60,7 +61,12 @@ type Worker struct {
 }
 
 // Run runs a job, and returns true. It is a [Runner].
-func (w *Worker) Run(job Job) (Result, bool) { return job.run(w), true }
+func (w *Worker) Run(job Job) (Result, bool) {
+	if w.API == nil {
+		w.API = luaapi.New()
+	}
+	return job.run(w), true
+}
 
 func (w *Worker) compile(name, source string) (*lua.Chunk, error) {
 	w.Steps += stepsPerByte * len(source)

@@ -27,8 +27,8 @@ func codeHarness(t *testing.T) *harness {
 	return h
 }
 
-// putsOf returns the changes that write the objects of a file.
-func putsOf(t *testing.T, format string, args ...any) []*musterv1.Change {
+// filePuts returns the changes that write the objects of a file.
+func filePuts(t *testing.T, format string, args ...any) []*musterv1.Change {
 	t.Helper()
 	file, problems := resource.DecodeFile("f.yaml", fmt.Appendf(nil, format, args...))
 	if len(problems) > 0 {
@@ -51,14 +51,14 @@ func TestCode_IsLoadedWithoutTheGroupsTurn(t *testing.T) {
 	}
 	for _, dryRun := range []bool{false, true} {
 		ctx, cancel := context.WithCancel(h.as(editorKey))
-		req := &musterv1.CommitRequest{Group: "g", DryRun: dryRun, Changes: putsOf(t, "custom_plugins: [{name: own, source: 'return {}'}]")}
+		req := &musterv1.CommitRequest{Group: "g", DryRun: dryRun, Changes: filePuts(t, "custom_plugins: [{name: own, source: 'return {}'}]")}
 		done := make(chan error)
 		go func() {
 			_, err := h.admin.Commit(ctx, req)
 			done <- err
 		}()
 		testwait.Until(t, "the code waits for a worker", func() bool { return h.svc.code.groups.Owners() == 1 })
-		if _, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", DryRun: dryRun, Changes: putsOf(t, "consumers: [{username: u%v}]", dryRun)}); err != nil {
+		if _, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", DryRun: dryRun, Changes: filePuts(t, "consumers: [{username: u%v}]", dryRun)}); err != nil {
 			t.Errorf("another write: %v", err)
 		}
 		cancel()
@@ -75,12 +75,12 @@ func TestCode_IsLoadedWithoutTheGroupsTurn(t *testing.T) {
 func TestCode_ALibraryUpdatesItsDependents(t *testing.T) {
 	h := codeHarness(t)
 	const library = "custom_plugins: [{name: lib, source: 'return {priority = %d}'}]"
-	dependents := putsOf(t, `custom_plugins:
+	dependents := filePuts(t, `custom_plugins:
   - {name: middle, source: 'return {priority = require("lib").priority}'}
   - {name: own, source: 'return {priority = require("middle").priority, access = function() end}'}`)
 	dependents[1].GetPut().GetCustomPlugin().Module = &musterv1.LuaModule{Priority: 99} // a client's module does not count
-	h.commit(append(dependents, putsOf(t, library, 1)...)...)
-	second := h.commit(putsOf(t, library, 2)...)
+	h.commit(append(dependents, filePuts(t, library, 1)...)...)
+	second := h.commit(filePuts(t, library, 2)...)
 	if got := h.module("own").GetPriority(); got != 2 {
 		t.Errorf("the priority is %d after the change", got)
 	}
@@ -88,7 +88,7 @@ func TestCode_ALibraryUpdatesItsDependents(t *testing.T) {
 		t.Errorf("the same dependents made a revision: %v", again)
 	}
 
-	h.commit(putsOf(t, `custom_plugins: [{name: late, source: 'return {priority = require("lib").priority, log = function() end}'}]`)...)
+	h.commit(filePuts(t, `custom_plugins: [{name: late, source: 'return {priority = require("lib").priority, log = function() end}'}]`)...)
 	if _, err := musterv1.NewRevertServiceClient(h.conn).Revert(h.as(editorKey), &musterv1.RevertRequest{Group: "g", Revision: second.GetRevision()}); err != nil {
 		t.Fatal(err)
 	}
@@ -101,13 +101,13 @@ func TestCode_ChecksSecretsWithoutQuotingOrDelayingThem(t *testing.T) {
 	h := codeHarness(t)
 	secrets := secretsIn{"$env://A": "bad-secret"}
 	h.svc.cfg.Secrets = secrets
-	h.commit(putsOf(t, `custom_plugins:
+	h.commit(filePuts(t, `custom_plugins:
   - name: own
     source: |
       return {priority = 1, access = function() end, check_schema = function(conf)
         return conf.word == "good", "rejected " .. conf.word:reverse()
       end}`)...)
-	route := putsOf(t, "routes: [{id: r, uri: /, plugins: {own: {word: $env://A}}}]")
+	route := filePuts(t, "routes: [{id: r, uri: /, plugins: {own: {word: $env://A}}}]")
 	_, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Changes: route})
 	if got := violationsIn(err)["changes[0].put.route.plugins.own"].GetDescription(); !strings.Contains(got, "depends on a secret") || strings.Contains(fmt.Sprint(err), "terces") {
 		t.Fatalf("got %v", err)
@@ -125,7 +125,7 @@ func TestCode_ChecksSecretsWithoutQuotingOrDelayingThem(t *testing.T) {
 
 func TestCode_ATransactionHasABudget(t *testing.T) {
 	h := codeHarness(t)
-	tx, err := h.svc.commitOf(t.Context(), &musterv1.CommitRequest{Group: "g", Changes: putsOf(t, "custom_plugins: [{name: own, source: 'return {}'}]")})
+	tx, err := h.svc.commitOf(t.Context(), &musterv1.CommitRequest{Group: "g", Changes: filePuts(t, "custom_plugins: [{name: own, source: 'return {}'}]")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +137,7 @@ func TestCode_ATransactionHasABudget(t *testing.T) {
 
 func TestCheckText_NamesTheLinesOfCode(t *testing.T) {
 	h := codeHarness(t)
-	h.commit(putsOf(t, `custom_plugins: [{name: own, source: 'return {priority = 1, schema = {required = {"a"}}, access = function() end}'}]`)...)
+	h.commit(filePuts(t, `custom_plugins: [{name: own, source: 'return {priority = 1, schema = {required = {"a"}}, access = function() end}'}]`)...)
 	resp, err := musterv1.NewConsoleServiceClient(h.conn).CheckText(h.as(viewerKey), &musterv1.CheckTextRequest{Group: "g", Text: `routes:
   - uri: /
     plugins:

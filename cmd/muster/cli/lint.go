@@ -13,7 +13,6 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/loader"
-	"github.com/musterhq/muster/internal/luaapi"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -140,8 +139,8 @@ func compilerAt(at level.Level) apply.Compiler {
 
 // compileAlone commits objects to an empty group of a level and compiles it, like a server.
 func compileAlone(objects []*musterv1.Resource, at level.Level) (problems, warnings resource.Problems, err error) {
-	unloaded, codeWarnings := loadAlone(objects).Warnings()
-	if len(unloaded) > 0 && at.Has(level.LuaCode) { // the compiler would repeat them
+	unloaded, codeWarnings := loadAlone(objects, at).Warnings()
+	if len(unloaded) > 0 { // the compiler would repeat them
 		return unloaded, codeWarnings, nil
 	}
 	view, problems, err := viewOf(objects, at)
@@ -169,14 +168,17 @@ func compileAlone(objects []*musterv1.Resource, at level.Level) (problems, warni
 }
 
 // loadAlone loads the code of objects that are a whole group, and gives its custom plugins their modules.
-func loadAlone(objects []*musterv1.Resource) resource.Problems {
+func loadAlone(objects []*musterv1.Resource, at level.Level) resource.Problems {
+	if !at.Has(level.LuaCode) {
+		return nil
+	}
 	plugins := map[resource.Key]*musterv1.Resource{}
 	for _, r := range objects {
 		if r.GetCustomPlugin() != nil {
 			plugins[resource.KeyOf(r)] = r
 		}
 	}
-	worker := &loader.Worker{API: luaapi.New()}
+	worker := &loader.Worker{}
 	return loader.New(func(key resource.Key) *musterv1.Resource { return plugins[key] }, worker.Run).Load(objects)
 }
 

@@ -25,11 +25,11 @@ GET /groups/default/apisix/admin/plugins?all=true
 
 PUT /groups/default/apisix/admin/routes/1
 {"uri": "/1", "plugins": {"own": {}}}
-=> 400 {"error_msg": "...plugins.own...tenant..."}
+=> 400 {"error_msg": ".../plugins/own...tenant..."}
 
 PUT /groups/default/apisix/admin/routes/1
 {"uri": "/1", "plugins": {"serverless-post-function": {"functions": ["return function()\n= end"]}}}
-=> 400 {"error_msg": "...functions[0]...line 2..."}
+=> 400 {"error_msg": "...functions/0...line 2..."}
 
 PUT /groups/default/apisix/admin/routes/1
 {"uri": "/1", "plugins": {"own": {"tenant": "a"}, "serverless-post-function": {"functions": ["return function() end"]}}}
