@@ -93,9 +93,10 @@ func (x *exchange) admit() bool {
 	return x.chargeWindow()
 }
 
-// respond answers a request, and logs it once filters have written the end of the body.
+// respond answers a request. It ends the plugins' part, and logs the request, once filters have written the end of the body.
 func (s *listenerServer) respond(x *exchange) {
 	defer x.log()
+	defer func() { x.extended.Done() }()
 	s.handle(x)
 	if c, ok := x.w.(io.Closer); ok && errors.Is(c.Close(), errBrokenOff) { // other errors say that the client is gone
 		x.abort()
@@ -470,7 +471,6 @@ const statusClientGone = 499
 
 // serve runs the filters and answers.
 func (x *exchange) serve() {
-	defer func() { x.extended.Done() }()
 	if x.lacksScript() {
 		x.answer(&reply{status: http.StatusServiceUnavailable, reason: "script_missing"})
 		return
