@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	lru "github.com/hashicorp/golang-lru/v2"
-	"github.com/santhosh-tekuri/jsonschema/v6"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -73,7 +73,7 @@ type API struct {
 
 	shared  *sharedStore
 	regexes *lru.Cache[regexKey, *regex]
-	schemas *lru.Cache[string, *jsonschema.Schema]
+	schemas *lru.Cache[string, cachedSchema]
 }
 
 // New builds the libraries.
@@ -82,13 +82,13 @@ func New() *API {
 		named: map[string]lua.Value{}, objects: map[string]*lua.Table{}, shared: &sharedStore{},
 		null: constantData("userdata: NULL"), emptyArray: constantData("userdata: empty_array"),
 		arrayMeta: frozen(nil, nil), emptyArrayMeta: frozen(nil, nil),
-		ctxMeta:        proxy{(*Request).ctxField, nil}.meta(method("__newindex", setCtxField)),
+		ctxMeta:        proxy{get: (*Request).ctxField}.meta(method("__newindex", setCtxField)),
 		ctxVar:         frozen(nil, proxy{(*Request).ctxVariable, (*Request).setCtxVariable}.meta(nil)),
-		headersMeta:    frozen(method("__index", indexHeaders(dashed)), nil),
+		headersMeta:    frozen(method("__index", indexHeaders(catalog.Dashed)), nil),
 		fetchedHeaders: frozen(method("__index", indexHeaders(canonical)), nil),
 	}
 	a.regexes, _ = lru.New[regexKey, *regex](cachedRegexes) // fails only for a size below 1
-	a.schemas, _ = lru.New[string, *jsonschema.Schema](cachedSchemas)
+	a.schemas, _ = lru.New[string, cachedSchema](cachedSchemas)
 
 	globals := fieldsOf(lua.Base())
 	libraries := map[string]map[string]lua.Value{"": globals}
@@ -198,7 +198,7 @@ func (a *API) moduleGlobals(p *Plugin, env map[string]string) *lua.Table {
 	os := a.named["os"].(*lua.Table)
 	fields := fieldsOf(os)
 	fields["getenv"] = function("getenv", func(r *Request, args values) values {
-		if value, found := env[r.s.CheckString(args, 0)]; found {
+		if value, found := env[r.text(args, 0)]; found {
 			return values{value}
 		}
 		return values{nil}

@@ -70,11 +70,12 @@ func TestAborts_AreNotCaughtAndChangeNothing(t *testing.T) {
 		`ngx.re.match("a", "(?!b)a")`:                                  "cannot run the regular expression",
 		`ngx.re.find("a", "(a)\\1")`:                                   "cannot run the regular expression",
 		`ngx.re.gsub("a", "a", "$x")`:                                  "in a replacement",
-		`core.schema.check({pattern = "(?=a)"}, "a")`:                  "invalid schema",
-		`core.schema.check({["$ref"] = "file:///schema.json"}, 1)`:     "invalid schema",
-		`require("resty.http").new():request_uri("http://a.test", {proxy_opts = {}})`:                  "the option proxy_opts",
-		`require("resty.http").new():request_uri("http://a.test", {method = "GET / HTTP/1.1\r\n"})`:    "cannot use the method",
-		`require("resty.http").new():request_uri("http://a.test", {headers = {["X-Muster-Ask"] = 1}})`: "private",
+		`local t = {} for i = 1, 9 do t[i] = {pattern = "(ab){999}" .. i} end core.schema.check({anyOf = t}, 1)`: "patterns of the schema are too large",
+		`core.schema.check({pattern = "(?=a)"}, "a")`:                                                            "invalid schema",
+		`core.schema.check({["$ref"] = "file:///schema.json"}, 1)`:                                               "invalid schema",
+		`require("resty.http").new():request_uri("http://a.test", {proxy_opts = {}})`:                            "the option proxy_opts",
+		`require("resty.http").new():request_uri("http://a.test", {method = "GET / HTTP/1.1\r\n"})`:              "cannot use the method",
+		`require("resty.http").new():request_uri("http://a.test", {headers = {["X-Muster-Ask"] = 1}})`:           "private",
 	} {
 		request := func() *fakeHost { return newHost("GET /a", "X-A: 1", "X-Muster-Client: 1", "Upgrade: websocket") }
 		h := request()
@@ -137,6 +138,7 @@ func TestNatives_StayWithinTheBudget(t *testing.T) {
 		`require("apisix.core").schema.check({pattern = "(a?){1000}b"}, ("a"):rep(1e5))`,
 		`require("apisix.core").schema.check({}, {[2e9] = 1})`,
 		`ngx.print({[2e9] = 1})`,
+		`for i = 1, 1000 do require("apisix.core").schema.check({pattern = "\\pL{20}" .. i}, 1) end`,
 		`require("cjson").decode("[" .. ("{},"):rep(1e5) .. "1]")`,
 		`ngx.re.gsub(("a"):rep(1e5), "a.*b|a", "")`,
 		`ngx.re.gsub(("a"):rep(1e3), "", ("x"):rep(1e4))`,

@@ -17,6 +17,7 @@ import (
 const (
 	maxHeaderBytes = 40 << 10
 	maxHeaderLines = 500
+	maxHeaderName  = 1024
 	maxPath        = 8 << 10 // and as much for the query
 )
 
@@ -27,8 +28,6 @@ var (
 )
 
 func canonical(name string) string { return textproto.CanonicalMIMEHeaderKey(name) }
-
-func dashed(name string) string { return catalog.Dashed(name) }
 
 func among(names []string, name string) bool {
 	return slices.ContainsFunc(names, func(other string) bool { return catalog.SameHeader(other, name) })
@@ -46,7 +45,7 @@ func (r *Request) headerLines(name string, v lua.Value) (lines []string) {
 	switch {
 	case isPrivate(name):
 		r.abort("the header %s is private to muster", name)
-	case !httpguts.ValidHeaderFieldName(name):
+	case len(name) > maxHeaderName || !httpguts.ValidHeaderFieldName(name):
 		r.abort("'%s' is not a valid header name", name)
 	}
 	add := func(v lua.Value) {
@@ -187,7 +186,7 @@ func (r *Request) responseHeader(key lua.Value) lua.Value {
 	if r.write(2 * len(name)); isPrivate(name) {
 		return nil
 	}
-	return r.oneOrList(r.response.Header[canonical(dashed(name))])
+	return r.oneOrList(r.response.Header[canonical(catalog.Dashed(name))])
 }
 
 func (r *Request) oneOrList(lines []string) lua.Value {
@@ -258,7 +257,7 @@ func coreHeader(r *Request, args values) values {
 	header := r.host.Header()
 	lines := header[canonical(name)]
 	if strings.Contains(name, "_") && (lines == nil || name != strings.ToLower(name)) {
-		lines = header[canonical(dashed(name))]
+		lines = header[canonical(catalog.Dashed(name))]
 	}
 	if len(lines) == 0 || isPrivate(name) {
 		return values{nil}

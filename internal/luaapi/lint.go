@@ -9,6 +9,7 @@ import (
 
 	"github.com/yuin/gopher-lua/ast"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -198,7 +199,7 @@ func (l *linter) checkSecret(name string, value ast.Expr) {
 	if fallback, is := value.(*ast.LogicalOpExpr); is {
 		value = fallback.Rhs
 	}
-	if text, ok := literal(value); ok && secretName.MatchString(name) && secretValue.MatchString(text) && !strings.Contains(dashed(text), dashed(name)) {
+	if text, ok := literal(value); ok && secretName.MatchString(name) && secretValue.MatchString(text) && !strings.Contains(catalog.Dashed(text), catalog.Dashed(name)) {
 		l.warnOfKey(value.Line(), name+" looks like a key")
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,6 +22,7 @@ import (
 	"github.com/rogpeppe/go-internal/txtar"
 
 	"github.com/musterhq/muster/internal/testwait"
+	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 func startUpstream(t *testing.T) string {
@@ -35,15 +36,6 @@ func startUpstream(t *testing.T) string {
 	return server.Listener.Addr().String()
 }
 
-func freeAddress(t *testing.T) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	return listener.Addr().String()
-}
-
 func writeFile(t *testing.T, path, text string) string {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -51,8 +43,8 @@ func writeFile(t *testing.T, path, text string) string {
 	return path
 }
 
-// startServer runs a program until the test ends, and waits until it answers for the first case.
-func startServer(t *testing.T, address, program string, args ...string) {
+// startServer runs a program until the test ends.
+func startServer(t *testing.T, program string, args ...string) {
 	var output bytes.Buffer
 	cmd := exec.Command(program, args...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "TZ=UTC", "HOME="+t.TempDir(), "XDG_CONFIG_HOME="+t.TempDir()), &output, &output
@@ -65,10 +57,6 @@ func startServer(t *testing.T, address, program string, args ...string) {
 		if t.Failed() {
 			t.Logf("%s:\n%s", program, &output)
 		}
-	})
-	testwait.Until(t, program+" answers", func() bool {
-		response, err := nginxCases[0].send(address)
-		return err == nil && response.Status == http.StatusOK
 	})
 }
 
@@ -89,7 +77,7 @@ func (c nginxCase) send(address string) (*Response, error) {
 }
 
 func startNginx(t *testing.T, upstream string) string {
-	dir, address := t.TempDir(), freeAddress(t)
+	dir, address := t.TempDir(), ports.Addr(t)
 	var locations strings.Builder
 	for _, c := range nginxCases {
 		fmt.Fprintf(&locations, "location ~ ^/%s(/|$) { proxy_pass http://%s;\n", c.name, upstream)
@@ -108,7 +96,53 @@ func startNginx(t *testing.T, upstream string) string {
 			client_body_temp_path body; proxy_temp_path proxy; fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi; scgi_temp_path scgi;
 			server { listen `+address+"; "+locations.String()+`}
 		}`)
-	startServer(t, address, "/usr/sbin/nginx", "-p", dir, "-c", config, "-e", "stderr")
+	startServer(t, "nginx", "-p", dir, "-c", config, "-e", "stderr")
+	testwait.Until(t, "nginx answers", func() bool {
+		_, err := nginxCases[0].send(address)
+		return err == nil
+	})
+	return address
+}
+
+// startMuster runs muster dev with a custom plugin and a route for each case, and returns the gateway's address.
+func startMuster(t *testing.T, upstream string) string {
+	const key = "lua-test-0123456789abcdef0123456789"
+	dir := t.TempDir()
+	program := filepath.Join(dir, "muster")
+	if output, err := exec.Command("go", "build", "-o", program, "../../cmd/muster").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	offset, err := ports.Offset(7443, 7943, 7085, 7180, 9080, 9443)
+	if err != nil {
+		t.Fatal(err)
+	}
+	type object = map[string]any
+	var plugins, routes []object
+	for _, c := range nginxCases {
+		source, name := "local plugin = {priority = 1}\n", "case-"+c.name
+		for phase, statements := range c.code() {
+			source += fmt.Sprintf("plugin.%s = (function() %s end)()\n", phase, functionSource(statements))
+		}
+		plugins = append(plugins, object{"name": name, "source": source + "return plugin"})
+		routes = append(routes, object{
+			"id": name, "uris": []string{"/" + c.name, "/" + c.name + "/*"}, "plugins": object{name: object{}}, "upstream": object{"nodes": object{upstream: 1}},
+		})
+	}
+	file, err := json.Marshal(object{"custom_plugins": plugins, "routes": routes})
+	if err != nil {
+		t.Fatal(err)
+	}
+	startServer(t, program, "dev", "--data-dir", filepath.Join(dir, "data"), "--api-key", key, "--listen-offset", strconv.Itoa(offset))
+	address := fmt.Sprint("127.0.0.1:", 9080+offset)
+	testwait.Until(t, "the gateway answers", func() bool {
+		_, err := nginxCases[0].send(address)
+		return err == nil
+	})
+	apply := exec.Command(program, "apply", "--wait", "-f", writeFile(t, filepath.Join(dir, "cases.json"), string(file)))
+	apply.Env = append(os.Environ(), "XDG_CONFIG_HOME="+t.TempDir(), "MUSTER_API_KEY="+key, fmt.Sprint("MUSTER_ADDR=127.0.0.1:", 7443+offset))
+	if output, err := apply.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
 	return address
 }
 
@@ -140,4 +174,6 @@ func TestNginx_GivesTheRecordedAnswers(t *testing.T) {
 	compareAnswers(t, address)
 }
 
-var _ = json.Marshal
+func TestGateway_GivesTheAnswersOfNginx(t *testing.T) {
+	compareAnswers(t, startMuster(t, startUpstream(t)))
+}

@@ -73,6 +73,7 @@ func TestReference_IsCurrent(t *testing.T) {
 			fmt.Sprintf("A path or query that code sets | %d KiB", maxPath>>10),
 			fmt.Sprintf("A schema | %d KiB as JSON", maxSchema>>10),
 			fmt.Sprintf("A regular expression | %d bytes, and about %d instructions", maxPattern, maxRegexSize),
+			fmt.Sprintf("Compiled patterns and schemas that a program keeps | %d patterns of up to %d instructions, and %d schemas", cachedRegexes, maxCachedRegex, cachedSchemas),
 			fmt.Sprintf("A log message | Is cut after %d bytes", maxMessage),
 			fmt.Sprintf("`ngx.shared` | %d MiB for a data plane, and %d MiB for a value", maxShared>>20, maxSharedValue>>20),
 		},

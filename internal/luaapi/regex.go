@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	maxPattern   = 4096
-	maxRegexSize = 5000 // instructions, roughly
+	maxPattern     = 4096
+	maxRegexSize   = 5000 // instructions, roughly
+	maxCachedRegex = 1000
 )
 
 type regexKey struct {
@@ -128,7 +129,9 @@ func (r *Request) regex(pattern, options string) *regex {
 		if re, err = compileRegex(key); err != nil {
 			r.abort("muster cannot run the regular expression %s: %v", pattern, err)
 		}
-		r.api.regexes.Add(key, re)
+		if re.size <= maxCachedRegex {
+			r.api.regexes.Add(key, re)
+		}
 	}
 	if charged {
 		r.s.Step(10 * re.size)

@@ -100,14 +100,28 @@ func repairSchema(v any) {
 	}
 }
 
+// cachedSchema keeps the steps that compiling took, since the result of loading must not depend on the cache.
+type cachedSchema struct {
+	*jsonschema.Schema
+	steps int
+}
+
 func (r *Request) compileSchema(text string) (*jsonschema.Schema, error) {
-	r.s.Step(len(text))
-	if compiled, found := r.api.schemas.Get(text); found {
-		return compiled, nil
+	cached, found := r.api.schemas.Get(text)
+	if found {
+		if r.host == nil {
+			r.s.Step(cached.steps)
+		}
+		return cached.Schema, nil
 	}
-	// The result of loading must not depend on the cache, and its budget allows only a few schemas anyway.
-	if r.host != nil {
-		r.s.Step(10_000 + 50*len(text))
+	// The compiled schema keeps the regexp engine for the format "regex", whose cost schemaWalk charges.
+	compiling, size := r, 0
+	charge := func(steps int) {
+		cached.steps += steps
+		compiling.s.Step(steps)
+	}
+	if charge(2000 + len(text)); r.host != nil {
+		r.s.Step(50 * len(text)) // the true cost, which the budget for loading could not pay even once
 	}
 	var decoded any
 	r.check(json.Unmarshal([]byte(text), &decoded))
@@ -115,42 +129,31 @@ func (r *Request) compileSchema(text string) (*jsonschema.Schema, error) {
 	c := jsonschema.NewCompiler()
 	c.DefaultDraft(jsonschema.Draft7)
 	c.UseLoader(jsonschema.SchemeURLLoader{})
-	// The compiled schema keeps this function for the format "regex", whose cost schemaWalk charges.
-	compiling, budget := true, LoadSteps
 	c.UseRegexpEngine(func(pattern string) (jsonschema.Regexp, error) {
-		if !compiling {
-			return compileRegex(regexKey{pattern: pattern})
+		key := regexKey{pattern: pattern}
+		if compiling == nil {
+			return compileRegex(key)
 		}
-		return schemaRegex(&budget, pattern)
+		charge(key.parseCost())
+		re, err := compileRegex(key)
+		if err == nil {
+			charge(re.size)
+			if size += re.size; size > 4*maxRegexSize {
+				compiling.abort("the patterns of the schema are too large")
+			}
+		}
+		return re, err
 	})
-	r.check(c.AddResource(name, decoded))
-	compiled, err := c.Compile(name)
-	compiling = false
-	if invalid, ok := errors.AsType[*jsonschema.SchemaValidationError](err); ok {
+	err := c.AddResource(name, decoded)
+	if err == nil {
+		cached.Schema, err = c.Compile(name)
+	}
+	if compiling = nil; err == nil {
+		r.api.schemas.Add(text, cached)
+	} else if invalid, ok := errors.AsType[*jsonschema.SchemaValidationError](err); ok {
 		err = invalid.Err
 	}
-	if r.host != nil {
-		r.s.Step(LoadSteps - budget)
-	}
-	if err == nil {
-		r.api.schemas.Add(text, compiled)
-	}
-	return compiled, err
-}
-
-// schemaRegex compiles a pattern within the budget that one schema has for all its patterns.
-func schemaRegex(budget *int, pattern string) (re *regex, err error) {
-	key := regexKey{pattern: pattern}
-	if *budget -= key.parseCost(); *budget >= 0 {
-		if re, err = compileRegex(key); err != nil {
-			return nil, err
-		}
-		*budget -= re.size
-	}
-	if *budget < 0 {
-		return nil, errors.New("the schema's patterns are too large")
-	}
-	return re, nil
+	return cached.Schema, err
 }
 
 func checkSchema(r *Request, args values) values {
