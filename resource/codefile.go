@@ -11,11 +11,10 @@ import (
 
 // This file reads Lua source from files, and finds its lines there.
 
-// listing is a file whose lines, after an offset, are those of a source.
+// listing is a source whose lines are those of a file, after offset others.
 type listing struct {
-	file   string
-	data   []byte
-	offset int
+	file, source string
+	offset       int
 }
 
 func (d *fileDecoder) customPlugin(n *node, c *cursor) {
@@ -54,7 +53,7 @@ func (d *fileDecoder) sourceFile(n *node, c *cursor, hasSource bool) string {
 			return ""
 		}
 		if c.place != nil {
-			c.place.code = &listing{file: name, data: data}
+			c.place.code = &listing{file: name, source: string(data)}
 		}
 		return string(data)
 	}
@@ -64,7 +63,7 @@ func (d *fileDecoder) sourceFile(n *node, c *cursor, hasSource bool) string {
 // noteSource records where the lines of a source are, if the text has each on a line of its own.
 func (d *decoder) noteSource(n *node, c *cursor) {
 	if n.block && c.place != nil {
-		c.place.code = &listing{file: d.src.name, data: d.src.data, offset: int(n.at.line)}
+		c.place.code = &listing{file: d.src.name, source: n.text, offset: int(n.at.line)}
 	}
 }
 
@@ -77,7 +76,8 @@ func AtLine(line int, message string) string {
 	return fmt.Sprintf("line %d: %s", line, message)
 }
 
-// locate moves a problem with a message from [AtLine] to its line. l may be nil.
+// locate moves a problem with a message from [AtLine] to its line. l may be nil. The excerpt has only lines of the source,
+// because those around a block may hold secrets.
 func (l *listing) locate(p *Problem) {
 	rest, prefixed := strings.CutPrefix(p.Message, "line ")
 	number, message, _ := strings.Cut(rest, ": ")
@@ -85,20 +85,19 @@ func (l *listing) locate(p *Problem) {
 	if l == nil || !prefixed || err != nil || line < 1 {
 		return
 	}
-	lines := strings.Split(strings.TrimSuffix(string(l.data), "\n"), "\n")
-	line = min(line+l.offset, len(lines)) // an unfinished block is reported after the last line
-	text := lines[line-1]
-	p.File, p.Line, p.Column, p.Message, p.Excerpt = l.file, line, 1+len(text)-len(strings.TrimLeft(text, " \t")), message, ""
-	if strings.Contains(string(l.data), privateKeyMark) {
+	lines := strings.Split(strings.TrimSuffix(l.source, "\n"), "\n")
+	line = min(line, len(lines)) // an unfinished block is reported after the last line
+	p.File, p.Line, p.Column, p.Message, p.Excerpt = l.file, l.offset+line, 1, message, ""
+	if strings.Contains(l.source, privateKeyMark) {
 		return
 	}
 	var excerpt []string
-	for i := max(l.offset+1, line-excerptLines); i <= line; i++ {
+	for i := max(1, line-excerptLines); i <= line; i++ {
 		marker := " "
 		if i == line {
 			marker = ">"
 		}
-		excerpt = append(excerpt, fmt.Sprintf("%s %*d | %.*s", marker, len(strconv.Itoa(line)), i, maxExcerptWidth, Printable(lines[i-1])))
+		excerpt = append(excerpt, fmt.Sprintf("%s %*d | %.*s", marker, len(strconv.Itoa(p.Line)), l.offset+i, maxExcerptWidth, Printable(lines[i-1])))
 	}
 	p.Excerpt = strings.Join(excerpt, "\n")
 }

@@ -131,7 +131,7 @@ func (s *Source) validator(r Reader) resource.Validator {
 func hintAtGroup(problems resource.Problems) {
 	for i, p := range problems {
 		if name := strings.Trim(strings.TrimPrefix(p.Path, "plugins"), `.[]"`); p.Message == fmt.Sprintf("unknown plugin %q", name) && resource.IsCustomName(name) {
-			problems[i].Hint = strings.TrimPrefix(p.Hint+"; without a server, a custom plugin must be in the files too", "; ")
+			problems[i].Hint = "without a server, a custom plugin must be in the files too; " + p.Hint
 		}
 	}
 }
