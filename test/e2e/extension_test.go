@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"sync"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/extension"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/ports"
@@ -31,6 +33,12 @@ services:
   - {id: both, uris: [/both], plugins: {proxy-cache: {}, hmac-auth: {}}}
   - {name: checked, uris: [/checked], plugins: {request-validation: {body_schema: {type: string}}}}
   - {id: filtered, uris: [/filtered], plugins: {gzip: {}, response-rewrite: {filters: [{regex: secret, replace: hidden}]}}}
+  - id: lua
+    uris: [/lua]
+    plugins:
+      serverless-pre-function: {functions: ['return function(_, ctx) ngx.req.read_body(); ctx.size = #(ngx.req.get_body_data() or "") end']}
+      serverless-post-function: {phase: body_filter, functions: ['return function(_, ctx) assert(not ngx.var.arg_fail); ngx.arg[1] = ctx.size .. " " .. #ngx.arg[1] end']}
+  - {id: runaway, uris: [/runaway], plugins: {serverless-pre-function: {functions: ['return function() while true do end end']}}}
 `
 
 // extendedPlanes runs the data planes of a group. Its upstream repeats the body, or answers ?n=N with
@@ -95,6 +103,10 @@ func TestExtension_LargeBodies(t *testing.T) {
 				{"/checked", text(wire.MaxBody + 1), 413, "Payload Too Large"},
 				{"/checked", "", 400, "the request has no body"},
 				{"/filtered?n=3000000", "", 200, strings.Repeat("x", 3000000) + "hidden"},
+				{"/lua", text(wire.MaxBody), 200, "1048576 1048576"},
+				{"/lua", text(wire.MaxBody + 1), 413, "Payload Too Large"},
+				{"/lua?n=3000000", "", 200, "0 3000006"},
+				{"/lua?n=3000000&fail=1", "", 0, ""},
 				{"/filtered?n=" + strconv.Itoa(extension.MaxResponse), "", 0, ""},
 			} {
 				if status, answer := p.posted(c.path, c.body, http2); status != c.status || answer != c.answer {
@@ -103,6 +115,30 @@ func TestExtension_LargeBodies(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestExtension_RunawayCodeFailsOnlyItsOwnRequests(t *testing.T) {
+	s, planes := extendedPlanes(t, withAgents+"runaway", extended)
+	for _, p := range planes {
+		var runaways sync.WaitGroup
+		for range 8 {
+			runaways.Go(func() {
+				if status, _ := p.posted("/runaway", "", false); status != 500 && status != 503 {
+					t.Errorf("%s: runaway code is answered %d", p.name, status)
+				}
+			})
+		}
+		for range 20 {
+			if status, answer := p.posted("/lua", "x", false); status != 200 || answer != "1 1" {
+				t.Errorf("%s: other code is answered %d %q", p.name, status, answer)
+			}
+		}
+		runaways.Wait()
+	}
+	testwait.Until(t, "dp status names the code", func() bool {
+		status, err := s.CLI(t.Context(), "", "dp", "status", "--group", withAgents+"runaway")
+		return err == nil && strings.Contains(status, "serverless-pre-function of route/runaway") && strings.Contains(status, "functions[0]:1")
+	})
 }
 
 func TestExtension_EnvoyWithoutItsAgent(t *testing.T) {
@@ -120,7 +156,7 @@ func TestExtension_EnvoyWithoutItsAgent(t *testing.T) {
 			if p.agent != nil {
 				p.agent.stop()
 			}
-			for path, want := range map[string]int{"/plain": 200, "/open": 200, "/both": 503, "/checked": 503, "/filtered": 503} {
+			for path, want := range map[string]int{"/plain": 200, "/open": 200, "/both": 503, "/checked": 503, "/filtered": 503, "/lua": 503} {
 				if got, _ := p.posted(path, `"x"`, false); got != want {
 					t.Errorf("%s, %s: %s is answered %d, want %d", group, p.name, path, got, want)
 				}

@@ -30,7 +30,14 @@ func TestRoutesCannotReachLoopbackPorts(t *testing.T) {
 		config += fmt.Sprintf("- {id: %[1]s, upstream: {scheme: %[2]s, nodes: {'%[3]s': 1}, retries: 0, timeout: {connect: 2, send: 20, read: 20}},"+
 			" routes: [{id: %[1]s, uris: [/%[1]s], plugins: {proxy-rewrite: {uri: /ready}}}]}\n", id, scheme, node)
 	}
+	call := func(node string, status int) {
+		id := fmt.Sprint("r", len(want))
+		want["/"+id] = status
+		config += fmt.Sprintf(`- {id: %[1]s, routes: [{id: %[1]s, uris: [/%[1]s], plugins: {serverless-pre-function: {functions: ['return function() `+
+			`local c = require("resty.http").new(); c:set_timeout(2000); local res = c:request_uri("http://%[2]s/ready"); return res and res.status or 502 end']}}}]}`+"\n", id, node)
+	}
 	route("http", open.Listener.Addr().String(), http.StatusOK)
+	call(open.Listener.Addr().String(), http.StatusOK)
 	for _, p := range planes {
 		if p.envoy == nil {
 			continue
@@ -45,6 +52,7 @@ func TestRoutesCannotReachLoopbackPorts(t *testing.T) {
 		route("http", admin.Host, http.StatusServiceUnavailable)
 		route("http", "localhost:"+admin.Port(), http.StatusServiceUnavailable)
 		route("grpc", p.agent.addr, http.StatusServiceUnavailable)
+		call(admin.Host, http.StatusBadGateway)
 	}
 	revision, err := s.sync(t.Context(), group, config)
 	if err == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/node"
@@ -321,6 +322,11 @@ func (f *Facts) checkDependencies(out *findings) string {
 				p.message = "reached the limit on " + d.GetAddress() + ", and shed load"
 				p.action = "Add data planes, or raise the limit that muster dp status -g " + dp.GetGroup() + " names."
 				p.inConsole = "Add data planes, or raise the limit that the data plane's page names."
+			}
+			if d.GetKind() == codeconfig.DependencyKind {
+				p.message = "reported errors of the Lua code " + d.GetAddress()
+				p.action = "Correct the code, or revert it; muster dp status -g " + dp.GetGroup() + " has the line."
+				p.inConsole = "Correct the code, or revert it; the data plane's page has the line."
 			}
 			failing.add(dp.GetId(), p)
 		}
