@@ -44,6 +44,7 @@ type Request struct {
 	read, newBody bool
 	onResponse    []func(*Response)
 	onDone        []func()
+	onResponded   []func()
 }
 
 // Consumer returns the username of the consumer, "" if no plugin has found one.
@@ -80,6 +81,10 @@ func (r *Request) OnResponse(f func(*Response)) { r.onResponse = append(r.onResp
 // OnDone has f run when the request has ended, in whatever way.
 func (r *Request) OnDone(f func()) { r.onDone = append(r.onDone, f) }
 
+// OnResponded has f run when the steps have seen the response's headers, or when the request ends without any. Unlike
+// with OnDone, a long response then no longer depends on Envoy's agent.
+func (r *Request) OnResponded(f func()) { r.onResponded = append(r.onResponded, f) }
+
 // The other methods are for data planes.
 
 // UpgradeBody is ReadBody for an upgrade that declares a body. Envoy cannot tell where that ends, and
@@ -90,7 +95,7 @@ func UpgradeBody() ([]byte, error) { return nil, errors.New("an upgrade has a bo
 func (r *Request) NewBody() (body []byte, set bool) { return r.body, r.newBody }
 
 // WantsResponse reports whether Respond has something to do.
-func (r *Request) WantsResponse() bool { return len(r.onResponse) > 0 }
+func (r *Request) WantsResponse() bool { return len(r.onResponse)+len(r.onResponded) > 0 }
 
 // WantsDone reports whether Done has something to do.
 func (r *Request) WantsDone() bool { return len(r.onDone) > 0 }
@@ -104,6 +109,7 @@ func (r *Request) Respond(resp *Response) {
 		f(resp)
 	}
 	r.onResponse = nil
+	runAll(&r.onResponded)
 	if resp.Status == http.StatusSwitchingProtocols {
 		resp.rewrites, resp.copies = nil, nil
 	}
@@ -114,8 +120,15 @@ func (r *Request) Done() {
 	if r == nil {
 		return
 	}
-	for _, f := range slices.Backward(r.onDone) {
+	runAll(&r.onResponded)
+	runAll(&r.onDone)
+}
+
+// runAll empties a list of functions, and runs the last one first.
+func runAll(list *[]func()) {
+	all := *list
+	*list = nil
+	for _, f := range slices.Backward(all) {
 		f()
 	}
-	r.onDone = nil
 }

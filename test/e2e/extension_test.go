@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"sync"
 	"errors"
 	"fmt"
 	"io"
@@ -13,10 +12,11 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
-	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"

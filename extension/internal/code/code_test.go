@@ -145,6 +145,21 @@ func TestRequest_KeepsTheVersionWithWhichItBegan(t *testing.T) {
 	}
 }
 
+func TestCall_OutlastsTheHeadersOnlyForLaterPhases(t *testing.T) {
+	for phase, lasts := range map[luaapi.Phase]bool{luaapi.Access: false, luaapi.HeaderFilter: false, luaapi.BodyFilter: true, luaapi.Log: true} {
+		p, r := newPlane(t), newRequest()
+		p.load(function{phase, "", ""})
+		p.at(t.Context(), codeconfig.BeforeAuthentication, r)
+		if !r.WantsResponse() {
+			t.Errorf("%s: the call ends before later places have run", phase)
+		}
+		if r.Respond(&extension.Response{Status: http.StatusOK}); r.WantsDone() != lasts || r.WantsResponse() {
+			t.Errorf("%s: after the headers, the call lasts: %v", phase, r.WantsDone())
+		}
+		r.Done()
+	}
+}
+
 func TestOwners_ShareNoState(t *testing.T) {
 	p := newPlane(t)
 	const read = `ngx.req.set_header("X-" .. %q, tostring(ctx.a) .. tostring(ngx.ctx.a) .. tostring(ngx.shared.d:get("a")))`

@@ -89,7 +89,11 @@ func (s step) Request(ctx context.Context, r *extension.Request) *extension.Resp
 	name := rand.Text()
 	p.runtime.open.Store(name, e)
 	r.Header.Set(p.StateHeader(), name)
-	r.OnDone(func() {
+	atEnd := r.OnResponded
+	if p.has(luaapi.BodyFilter) || p.has(luaapi.Log) {
+		atEnd = r.OnDone
+	}
+	atEnd(func() {
 		p.runtime.open.Delete(name)
 		e.finish(context.WithoutCancel(ctx))
 	})
