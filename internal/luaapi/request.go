@@ -20,7 +20,7 @@ const (
 	Access       Phase = "access"
 	HeaderFilter Phase = "header_filter"
 	BodyFilter   Phase = "body_filter"
-	Log          Phase = "log"
+	Log          Phase = "log" // vet:allow the name of a phase, not an import
 
 	// loading is what ngx.get_phase gives without a request.
 	loading Phase = "init"
@@ -293,11 +293,11 @@ func (r *Request) log(level int, args values) values {
 }
 
 func ngxLog(r *Request, args values) values {
-	level := r.s.CheckInt(args, 0)
-	if level < 0 || level > 8 {
-		r.s.Raise("bad log level: %d", level)
+	severity := r.s.CheckInt(args, 0)
+	if severity < 0 || severity > 8 {
+		r.s.Raise("bad log level: %d", severity)
 	}
-	return r.log(level, args[1:])
+	return r.log(severity, args[1:])
 }
 
 func logAt(level int) native {
