@@ -101,7 +101,7 @@ func (a *API) members() []member {
 
 		{"ngx.req.get_method()", inRequest, variableText("request_method"), "The method"},
 		{"ngx.req.http_version()", inRequest, variableNumber("server_protocol", "HTTP/"), "1, 1.1, 2 or 3"},
-		{"ngx.req.start_time()", inRequest, variableNumber("msec", ""), "When the request arrived, in seconds since 1970"},
+		{"ngx.req.start_time()", inRequest, startTime, "When the request arrived, in seconds since 1970"},
 		{"ngx.req.get_headers(limit, raw)", inRequest, getHeaders, "All request headers, by names in lower case; a list for a repeated one"},
 		{"ngx.req.set_header(name, value)", inRequest, requestHeaderSetter(false), "Replaces a request header by a string or a list; nil removes it"},
 		{"ngx.req.add_header(name, value)", inRequest, requestHeaderSetter(true), "Adds a line to a request header"},
@@ -157,7 +157,6 @@ func (a *API) members() []member {
 		{"apisix.core.response.say(...)", inAccess, coreSay, "Adds to the body of an answer"},
 		{"apisix.core.response.set_header(name, value, ...)", inRequest, responseHeaderSetter(false), "Replaces response headers; also takes a table"},
 		{"apisix.core.response.add_header(name, value, ...)", inRequest, responseHeaderSetter(true), "Adds lines to response headers"},
-		{"apisix.core.response.get_upstream_status(ctx)", inRequest, variableNumber("upstream_status", ""), "The upstream's status, or nil"},
 		{"apisix.core.response.clear_header_as_body_modified()", inRequest, clearBodyHeaders, "Removes `Content-Encoding`, `Last-Modified` and `ETag`"},
 		{"apisix.core.response.hold_body_chunk(ctx, pass_on, max_size)", inBodyFilter, holdBodyChunk, "The whole body at its last part, and nil before"},
 		{"apisix.core.json.encode(value, force)", nil, coreEncode, "JSON, or nil and a message. With `force`, functions become strings."},

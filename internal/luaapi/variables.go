@@ -11,13 +11,17 @@ import (
 
 var (
 	// ctxVariables are fields of ctx that have the value of the variable of the same name.
-	ctxVariables = []string{"consumer_name", "route_id", "route_name", "service_id", "service_name", "balancer_ip", "balancer_port"}
+	ctxVariables = []string{"consumer_name", "route_id", "route_name", "service_id", "service_name"}
 	// ctxSupplied are the other fields of APISIX's ctx that muster has.
 	ctxSupplied = []string{"var", "consumer", "matched_route", "conf_type", "conf_id", "conf_version"}
 	// ctxMissing are fields with which APISIX routes a request or names its consumer.
 	ctxMissing = []string{
-		"consumer_group_id", "consumer_ver", "curr_req_matched", "global_rules", "matched_upstream", "pass_host", "picked_server", "plugins",
+		"balancer_ip", "balancer_port", "consumer_group_id", "consumer_ver", "curr_req_matched", "global_rules", "matched_upstream", "pass_host", "picked_server", "plugins",
 		"server_picker", "upstream_conf", "upstream_host", "upstream_id", "upstream_key", "upstream_scheme", "upstream_version",
+	}
+	// missingVariables are those of the catalog of which Envoy tells its agent nothing.
+	missingVariables = []string{
+		"balancer_ip", "balancer_port", "body_bytes_sent", "bytes_sent", "request_length", "resp_body", "upstream_addr", "upstream_response_time", "upstream_status",
 	}
 	// ctxResults are fields that APISIX's plugins leave for others. Code can read them once it has set them itself.
 	ctxResults = []string{"external_user", "jwt_auth_payload"}
@@ -118,7 +122,7 @@ func setCtxField(r *Request, args values) values {
 // isVariable reports whether ngx.var can give a name.
 func isVariable(name string) bool {
 	name = strings.ToLower(name)
-	return name == "content_type" || name == "content_length" || name != "resp_body" && catalog.VariableNamed(name).Name != "" && !strings.HasPrefix(name, "exact_")
+	return name == "content_type" || name == "content_length" || !slices.Contains(missingVariables, name) && catalog.VariableNamed(name).Name != "" && !strings.HasPrefix(name, "exact_")
 }
 
 func (r *Request) ngxVariable(key lua.Value) lua.Value {
@@ -284,6 +288,11 @@ func variableText(name string) native {
 		text, _ := r.variable(name).(string)
 		return values{text}
 	}
+}
+
+func startTime(r *Request, _ values) values {
+	elapsed, _ := lua.ToNumber(r.variable("request_time"))
+	return values{float64(r.now().UnixMilli())/1000 - elapsed}
 }
 
 func variableNumber(name, prefix string) native {

@@ -143,14 +143,17 @@ func (e *execution) filterResponse(ctx context.Context, resp *extension.Response
 	e.addHeaders(resp)
 	e.response, e.responding = luaapi.Response{Status: resp.Status, Header: resp.Header}, true
 	exited, err := e.each(ctx, inPhase(luaapi.HeaderFilter), (*state).Run)
-	resp.Status = e.response.Status
 	if err != nil {
-		resp.Status = failureResponse(err).Status
+		e.response.Status = failureResponse(err).Status
 	}
-	if err != nil || exited { // the code may be there to hide something
+	bodiless := e.response.Status != resp.Status && (e.response.Status == http.StatusNoContent || e.response.Status == http.StatusNotModified)
+	switch resp.Status = e.response.Status; {
+	case err != nil || exited: // the code may be there to hide something
 		clear(resp.Header)
+		fallthrough
+	case bodiless:
 		resp.FilterBody(false, func([]byte, bool) ([]byte, error) { return nil, nil })
-	} else if e.has(luaapi.BodyFilter) {
+	case e.has(luaapi.BodyFilter):
 		events := strings.HasPrefix(strings.ToLower(resp.Header.Get("Content-Type")), "text/event-stream")
 		resp.FilterBody(!events, func(part []byte, last bool) ([]byte, error) { return e.filterBody(ctx, part, last) })
 	}

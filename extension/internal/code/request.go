@@ -89,15 +89,7 @@ func (r *request) Variable(name string) (value string, known bool) {
 		Machine: r.execution.runtime.machine, Start: r.Now(), Duration: time.Since(r.began),
 	}
 	v := catalog.VariableNamed(name)
-	return v.Value(&x), v.Name != "" && !slices.Contains(unmeasuredVariables(), v.Name)
-}
-
-// unmeasuredVariables lists those of which Envoy tells its agent nothing.
-func unmeasuredVariables() []string {
-	return []string{
-		"balancer_ip", "balancer_port", "body_bytes_sent", "bytes_sent", "request_body", "request_length", "resp_body",
-		"upstream_addr", "upstream_response_time", "upstream_status",
-	}
+	return v.Value(&x), v.Name != ""
 }
 
 // requestID returns X-Request-Id, or else a random id in nginx's form.
