@@ -27,7 +27,7 @@ func TestAborts_AreNotCaughtAndChangeNothing(t *testing.T) {
 		`return ngx.var.ssl_client_s_dn`:                               "the variable ssl_client_s_dn is not available",
 		`return ctx.var.geoip_country_code`:                            "the variable geoip_country_code",
 		`return ctx.var.bytes_sent`:                                    "bytes_sent is not available in muster",
-		`return ctx.var.server_addr`:                                   "server_addr is not available in access",
+		`return ctx.var.time_local`:                                    "time_local is not available in access",
 		`return ctx.var.exact_http_x_muster_client`:                    "is not available",
 		`return ctx.upstream_conf`:                                     "ctx.upstream_conf is not available",
 		`return ctx.external_user`:                                     "ctx.external_user is not available",

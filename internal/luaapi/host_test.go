@@ -60,7 +60,7 @@ func (h *fakeHost) SetHeader(name string, lines []string) {
 
 func (h *fakeHost) Variable(name string) (string, bool) {
 	v := catalog.VariableNamed(name)
-	return v.Value(&h.Exchange), v.Name != "" && name != "server_addr"
+	return v.Value(&h.Exchange), v.Name != "" && name != "time_local"
 }
 
 func (h *fakeHost) Fetch(call Outbound) (*Response, string, error) {
