@@ -132,6 +132,9 @@ func (c *checker) source(s Source) {
 	if len(s.Text) > MaxSource {
 		c.add(s.Path, CodeTooLarge, fmt.Sprintf("the source has %d bytes; at most %d are allowed", len(s.Text), MaxSource), "move a part into a library")
 	}
+	if IsSecretRef(s.Text) {
+		c.add(s.Path, CodeUnsupported, "code cannot be a reference to a secret", "write the code, and keep its secrets in a custom plugin's `env`")
+	}
 	if i := strings.Index(s.Text, privateKeyMark); i >= 0 {
 		atLine(i, "code must not contain a private key, because it is not secret", "put the key into a custom plugin's `env`")
 	}

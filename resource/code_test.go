@@ -54,6 +54,7 @@ func TestValidate_CustomPlugins(t *testing.T) {
 		{&musterv1.CustomPlugin{Id: "cors", Source: "x"}, "built-in"},
 		{&musterv1.CustomPlugin{Id: "Own", Source: "x"}, "not a valid name"},
 		{&musterv1.CustomPlugin{Id: "a"}, "no source"},
+		{&musterv1.CustomPlugin{Id: "a", Source: "$env://CODE"}, "cannot be a reference"},
 		{&musterv1.CustomPlugin{Id: "a", Source: strings.Repeat(" ", 64<<10+1)}, "at most 65536"},
 		{&musterv1.CustomPlugin{Id: "a", Source: "\n[[-----BEGIN EC PRIVATE KEY-----]]"}, "line 2: code must not contain a private key"},
 		{&musterv1.CustomPlugin{Id: "a", Source: "-- \u202e"}, "U+202E"},

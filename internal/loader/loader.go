@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -98,7 +99,12 @@ func (l *Loader) Module(name string) (*musterv1.LuaModule, resource.Problems) {
 	}
 	scanned, described := l.scanned(p.plugins[0]), l.run(describeJob(p))
 	if described.module == nil {
-		return nil, described.problems(key, "source")
+		problems := described.problems(key, "source")
+		missing := func(name string) bool { return l.plugin(name) == nil && strings.Contains(described.failure, name) }
+		if slices.ContainsFunc(scanned.GetRequires(), missing) {
+			problems[0].Hint = "if it is a library of yours, add it as a custom plugin; without a server, it must be in the files too"
+		}
+		return nil, problems
 	}
 	module := proto.CloneOf(scanned)
 	module.Priority, module.Phases, module.Schema = described.module.GetPriority(), slices.Clone(described.module.GetPhases()), described.module.GetSchema()

@@ -19,11 +19,8 @@ import (
 
 func codeHarness(t *testing.T) *harness {
 	t.Helper()
-	h := newHarness(t)
+	h := withPlan(t, uint32(level.Newest), "")
 	h.svc.cfg.Plugins = plugin.Set()
-	if _, err := h.admin.CreateGroup(h.as(adminKey), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "g", Name: "g", Level: uint32(level.Newest)}}); err != nil {
-		t.Fatal(err)
-	}
 	return h
 }
 
@@ -155,5 +152,40 @@ func TestCheckText_NamesTheLinesOfCode(t *testing.T) {
 	}
 	if err != nil || fmt.Sprint(got) != "[4 false 9 true]" || len(resp.GetChanges()) > 0 {
 		t.Errorf("got %v, %v", resp, err)
+	}
+}
+
+func TestCode_DuringARollout(t *testing.T) {
+	h := codeHarness(t)
+	const library, own = "custom_plugins: [{name: lib, source: 'return {priority = %d}'}]", "custom_plugins: [{name: own, source: 'return {priority = %s, access = function() end}'}]"
+	h.commit(append(filePuts(t, library, 1), filePuts(t, own, `require("lib").priority`)...)...)
+	commit := func(req *musterv1.CommitRequest) error {
+		req.Group = "g"
+		_, err := h.admin.Commit(h.as(editorKey), req)
+		return err
+	}
+	stage := func() {
+		t.Helper()
+		if err := commit(&musterv1.CommitRequest{Changes: filePuts(t, own, "5"), Rollout: "100%:approve"}); err != nil || h.current().Rollout() == nil {
+			t.Fatalf("no rollout: %v", err)
+		}
+	}
+
+	// Only the stable side's version requires the library.
+	stage()
+	if err := commit(&musterv1.CommitRequest{Changes: filePuts(t, library, 2)}); !strings.Contains(fmt.Sprint(err), "would load differently") {
+		t.Errorf("a change of both sides: %v", err)
+	}
+	if err := commit(&musterv1.CommitRequest{Changes: filePuts(t, library, 2), Now: true}); err != nil || h.module("own").GetPriority() != 2 {
+		t.Errorf("with now: %v, %v", h.module("own"), err)
+	}
+
+	// An abort brings code back although the group is denied it.
+	stage()
+	if _, err := h.svc.SetQuota(t.Context(), &musterv1.SetQuotaRequest{Group: "g", Quota: &musterv1.Quota{DenyCode: new(true)}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := commit(&musterv1.CommitRequest{Changes: filePuts(t, "consumers: [{username: a}]"), Now: true}); err != nil || h.module("own").GetPriority() != 2 {
+		t.Errorf("after the abort: %v, %v", h.module("own"), err)
 	}
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -54,7 +55,8 @@ func TestLint_AcceptsAReferenceInAnyStringOfAPlugin(t *testing.T) {
 						if *text = value; err != nil {
 							t.Fatal(err)
 						}
-						if problems, err := reader.Lint("example.yaml", data); len(problems) > 0 || err != nil {
+						isCode := slices.ContainsFunc(resource.Sources(r), func(s resource.Source) bool { return s.Text == value }) // it is never secret
+						if problems, err := reader.Lint("example.yaml", data); len(problems) > 0 != isCode || err != nil {
 							t.Errorf("%s with a reference for %q: %v, %v", name, value, problems, err)
 						}
 					})

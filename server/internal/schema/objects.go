@@ -86,7 +86,8 @@ func (b *builder) object(name string) uint32 {
 	return b.once(name, func() *musterv1.SchemaObject {
 		o := &musterv1.SchemaObject{}
 		for _, e := range b.explained.FieldsOf(&reference.Entry{Object: name}) {
-			written := !strings.HasPrefix(e.Text, "Refused") && !strings.HasPrefix(e.Text, "Set by the server")
+			written := !strings.HasPrefix(e.Text, "Refused") && !strings.HasPrefix(e.Text, "Set by the server") &&
+				e.Path != "custom_plugin.file" // an editor has no other files
 			if written && (e.Field == nil || b.level.HasField(e.Field)) {
 				o.Fields = append(o.Fields, b.field(name, e))
 			}
