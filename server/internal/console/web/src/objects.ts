@@ -35,19 +35,7 @@ export const kinds: Record<string, { title: string; example?: string }> = {
   upstream: { title: "Upstreams" },
   stream_route: { title: "Stream routes" },
   plugin_config: { title: "Plugin configs" },
-  custom_plugin: {
-    title: "Custom plugins",
-    example: `custom_plugins:
-  - name: example
-    source: |
-      return {
-        name = "example", priority = 1500,
-        access = function(conf, ctx)
-          if not ctx.var.http_x_tenant then return 400 end
-        end,
-      }
-`,
-  },
+  custom_plugin: { title: "Custom plugins" },
   consumer_group: { title: "Consumer groups" },
   listener: { title: "Listeners" },
   plugin_metadata: { title: "Plugin metadata" },

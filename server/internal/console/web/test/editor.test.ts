@@ -230,8 +230,7 @@ test("the catalogue finds a plugin by what it does", async () => {
 
 test("code is shown as text with its lines, and its problems have theirs", async () => {
   await page.emulateMedia({ colorScheme: "light" });
-  await page.goto(`${muster.origin}/console/groups/default/new?kind=custom_plugin`);
-  await see(page, "No problems found in this text");
+  await openEditor();
   const file = (last: string) => `custom_plugins:\n  - name: own\n    source: |\n      -- ${markup}\n\n      ${last}\n`;
   await write(file("return = 1"));
   await see(page, "Error in line 6");
@@ -243,7 +242,7 @@ test("code is shown as text with its lines, and its problems have theirs", async
 
   const lines = (path: string) => page.getByRole("list", { name: `Lines of ${path}` }).getByRole("listitem");
   await page.goto(`${muster.origin}/console/groups/default?kind=custom_plugin`);
-  await see(rows(page, "Custom plugins"), "access");
+  await see(rows(page, "Objects"), "access");
   await link(page, "own").click();
   await lines("source").first().waitFor();
   assert.deepEqual(await lines("source").allTextContents(), source(1).split("\n").slice(0, 3));
