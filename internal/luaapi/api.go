@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	lru "github.com/hashicorp/golang-lru/v2"
-	"github.com/santhosh-tekuri/jsonschema/v6"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -73,7 +73,7 @@ type API struct {
 
 	shared  *sharedStore
 	regexes *lru.Cache[regexKey, *regex]
-	schemas *lru.Cache[string, *jsonschema.Schema]
+	schemas *lru.Cache[string, cachedSchema]
 }
 
 // New builds the libraries.
@@ -82,26 +82,33 @@ func New() *API {
 		named: map[string]lua.Value{}, objects: map[string]*lua.Table{}, shared: &sharedStore{},
 		null: constantData("userdata: NULL"), emptyArray: constantData("userdata: empty_array"),
 		arrayMeta: frozen(nil, nil), emptyArrayMeta: frozen(nil, nil),
-		ctxMeta:        proxy{(*Request).ctxField, nil}.meta(method("__newindex", setCtxField)),
+		ctxMeta:        proxy{get: (*Request).ctxField}.meta(method("__newindex", setCtxField)),
 		ctxVar:         frozen(nil, proxy{(*Request).ctxVariable, (*Request).setCtxVariable}.meta(nil)),
-		headersMeta:    frozen(method("__index", indexHeaders(dashed)), nil),
+		headersMeta:    frozen(method("__index", indexHeaders(catalog.Dashed)), nil),
 		fetchedHeaders: frozen(method("__index", indexHeaders(canonical)), nil),
 	}
 	a.regexes, _ = lru.New[regexKey, *regex](cachedRegexes) // fails only for a size below 1
-	a.schemas, _ = lru.New[string, *jsonschema.Schema](cachedSchemas)
+	a.schemas, _ = lru.New[string, cachedSchema](cachedSchemas)
 
 	globals := fieldsOf(lua.Base())
 	libraries := map[string]map[string]lua.Value{"": globals}
 	for _, name := range []string{"string", "table"} {
 		libraries["apisix.core."+name] = fieldsOf(globals[name].(*lua.Table))
 	}
-	maps.Copy(a.named, globals)
+	libraries["table"] = fieldsOf(globals["table"].(*lua.Table))
+	for library, fields := range libraries {
+		for key, v := range fields {
+			a.named[strings.TrimPrefix(library+"."+key, ".")] = v
+		}
+	}
 	for _, m := range a.members() {
 		a.declare(libraries, m)
 	}
 	// A library is frozen before the one that contains it.
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(libraries))) {
-		if name != "" && name != "table" { // table.new and the like are modules, and no fields of table
+		if name == "table" { // portable code tests for its members
+			a.define(libraries, name, frozen(libraries[name], nil))
+		} else if name != "" {
 			a.define(libraries, name, a.library(name, libraries[name]))
 		}
 	}
@@ -191,7 +198,7 @@ func (a *API) moduleGlobals(p *Plugin, env map[string]string) *lua.Table {
 	os := a.named["os"].(*lua.Table)
 	fields := fieldsOf(os)
 	fields["getenv"] = function("getenv", func(r *Request, args values) values {
-		if value, found := env[r.s.CheckString(args, 0)]; found {
+		if value, found := env[r.text(args, 0)]; found {
 			return values{value}
 		}
 		return values{nil}
