@@ -16,6 +16,8 @@ import (
 const (
 	// MaxSource bounds a custom plugin's source and each inline function, in bytes.
 	MaxSource = 64 << 10
+	// MaxModules bounds a custom plugin together with the libraries that it requires.
+	MaxModules = 32
 	// maxEnv bounds the variables of a custom plugin, and maxEnvBytes their names and values together.
 	maxEnv      = 64
 	maxEnvBytes = 64 << 10

@@ -13,9 +13,6 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// maxModules bounds a custom plugin and its libraries.
-const maxModules = 32
-
 // Runner returns the result of a job, or false if it has none.
 type Runner func(Job) (Result, bool)
 
@@ -52,7 +49,7 @@ type program struct {
 	digest  Digest
 }
 
-// program returns that of an existing plugin. It ends after one plugin more than maxModules.
+// program returns that of an existing plugin. It ends after one plugin more than resource.MaxModules.
 func (l *Loader) program(name string) *program {
 	if p := l.programs[name]; p != nil {
 		return p
@@ -63,7 +60,7 @@ func (l *Loader) program(name string) *program {
 		module := l.scanned(p.plugins[i])
 		inputs = append(inputs, p.plugins[i].GetId(), module.GetDigest(), envNames(p.plugins[i]))
 		for _, name := range module.GetRequires() {
-			if library := l.plugin(name); library != nil && len(p.plugins) <= maxModules && !slices.Contains(p.plugins, library) {
+			if library := l.plugin(name); library != nil && len(p.plugins) <= resource.MaxModules && !slices.Contains(p.plugins, library) {
 				p.plugins = append(p.plugins, library)
 			}
 		}
@@ -94,8 +91,8 @@ func (l *Loader) Module(name string) (*musterv1.LuaModule, resource.Problems) {
 		return nil, resource.Problems{{Object: key, Path: "id", Code: resource.CodeConflict, Message: fmt.Sprintf("%q is reserved for a built-in module", name), Hint: "choose another name"}}
 	}
 	p := l.program(name)
-	if len(p.plugins) > maxModules {
-		return nil, Result{failure: fmt.Sprintf("requires more than %d libraries, directly or through others", maxModules-1)}.problems(key, "source")
+	if len(p.plugins) > resource.MaxModules {
+		return nil, Result{failure: fmt.Sprintf("requires more than %d libraries, directly or through others", resource.MaxModules-1)}.problems(key, "source")
 	}
 	scanned, described := l.scanned(p.plugins[0]), l.run(describeJob(p))
 	if described.module == nil {

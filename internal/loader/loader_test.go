@@ -39,8 +39,8 @@ routes: [{id: r, plugins: {own: {token: "%s", _meta: {priority: 2}}}}]`
 		name, text, want string
 		warning          bool
 	}{
-		{name: "the most libraries", text: chain(maxModules)},
-		{name: "too many", text: chain(maxModules + 1), want: "custom_plugin/p32: source: requires more than 31 libraries"},
+		{name: "the most libraries", text: chain(resource.MaxModules)},
+		{name: "too many", text: chain(resource.MaxModules + 1), want: "custom_plugin/p32: source: requires more than 31 libraries"},
 		{name: "a cycle", text: `custom_plugins: [{name: a, source: 'return require("a")'}]`, want: "line 1: loop"},
 		{name: "a loop", text: `custom_plugins: [{name: a, source: 'while true do end'}]`, want: "custom_plugin/a: source: line 1: "},
 		{name: "no value of env", text: `custom_plugins: [{name: a, source: 'error("got " .. os.getenv("K"))', env: {K: hunter2}}]`, want: "got 1"},

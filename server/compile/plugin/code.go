@@ -18,9 +18,6 @@ import (
 // This file has what the compiler knows of users' code. It never parses or runs any: the leader has stored what a custom plugin
 // declares, and the tokens of an inline function show the rest.
 
-// maxModules bounds a custom plugin with the libraries that it requires.
-const maxModules = 32
-
 // InGroup returns the set with the custom plugins of a group. lookup returns the group's objects, and nil for other keys.
 func (s *Plugins) InGroup(lookup func(resource.Key) *musterv1.Resource) *Plugins {
 	with := *s
@@ -71,7 +68,7 @@ func (s *Plugins) Libraries(name string) (all []*musterv1.CustomPlugin) {
 	if first := s.custom(name); first != nil {
 		all = append(all, first)
 	}
-	for i := 0; i < len(all) && len(all) <= maxModules; i++ {
+	for i := 0; i < len(all) && len(all) <= resource.MaxModules; i++ {
 		for _, required := range all[i].GetModule().GetRequires() {
 			if library := s.custom(required); library != nil && ownerOf(library) == ownerOf(all[0]) && !slices.Contains(all, library) {
 				all = append(all, library)
@@ -145,8 +142,8 @@ func (o *Output) codeFault(c Configured) (message, hint string) {
 		return fmt.Sprintf("the source of %s has not been loaded", resource.CustomPluginKey(libraries[unloaded].GetId())), "correct the source, and apply it"
 	case len(libraries) > 0 && ownerOf(libraries[0]) != owner.Of(o.set.object(c.Origin)):
 		return "the custom plugin has another owner than this object", "code is used only by its owner's objects: copy it under another name"
-	case len(libraries) > maxModules:
-		return fmt.Sprintf("the custom plugin requires more than %d libraries", maxModules-1), "merge some of them"
+	case len(libraries) > resource.MaxModules:
+		return fmt.Sprintf("the custom plugin requires more than %d libraries", resource.MaxModules-1), "merge some of them"
 	case len(phases) == 0:
 		return "the custom plugin is a library: it has no phase", "give it a function such as access, or require it from another custom plugin"
 	case !o.global():
