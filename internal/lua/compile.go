@@ -3,6 +3,7 @@ package lua
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/yuin/gopher-lua/ast"
 )
@@ -199,7 +200,8 @@ func (c *compiler) describe(e ast.Expr) string {
 		return "global '" + e.Value + "'"
 	case *ast.AttrGetExpr:
 		if key, ok := e.Key.(*ast.StringExpr); ok {
-			return "field '" + key.Value + "'"
+			name, _, _ := strings.Cut(key.Value, "\x00") // as in LuaJIT
+			return "field '" + name + "'"
 		}
 	}
 	return ""

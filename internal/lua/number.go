@@ -61,7 +61,10 @@ func exponent(f float64) int {
 	return e
 }
 
-const whitespace = " \t\n\v\f\r"
+const (
+	whitespace  = " \t\n\v\f\r"
+	maxExponent = 1 << 20 // from which LuaJIT refuses a numeral
+)
 
 // cutSign removes surrounding space and a sign.
 func cutSign(text string) (digits string, sign float64) {
@@ -77,15 +80,21 @@ func parseNumber(text string) (float64, bool) {
 	if text == "" || text[0] == '+' || text[0] == '-' || strings.Contains(text, "_") {
 		return 0, false
 	}
+	markers := "eE" // of the exponent
 	if len(text) > 2 && text[0] == '0' {
 		switch text[1] {
 		case 'b', 'B':
 			n, err := strconv.ParseUint(text[2:], 2, 64)
 			return sign * float64(n), err == nil
 		case 'x', 'X':
-			if !strings.ContainsAny(text, "pP") {
+			if markers = "pP"; !strings.ContainsAny(text, markers) {
 				text += "p0"
 			}
+		}
+	}
+	if i := strings.LastIndexAny(text, markers); i >= 0 {
+		if e, _ := strconv.Atoi(text[i+1:]); e >= maxExponent || e <= -maxExponent { // ParseFloat refuses a malformed one
+			return 0, false
 		}
 	}
 	f, err := strconv.ParseFloat(text, 64)

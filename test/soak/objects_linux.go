@@ -38,7 +38,7 @@ custom_plugins:
       ctx.versions = ctx.versions .. " # " .. library.number .. " " .. os.getenv("VERSION") .. " " .. conf.version
     end}
 routes:
-- id: code
+- id: steady-code
   uri: /code
   plugins:
     serverless-pre-function: {phase: rewrite, functions: ['return function(conf, ctx) ctx.versions = "#" end']}

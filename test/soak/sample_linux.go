@@ -74,7 +74,7 @@ func (p *process) newLogBytes() (size float64, err error) {
 			break
 		}
 		p.logged += int64(len(line))
-		if !strings.Contains(line, `"route":"steady"`) {
+		if !strings.Contains(line, `"route":"steady`) {
 			size += float64(len(line))
 		}
 	}
