@@ -19,7 +19,7 @@ func (s *State) ArgError(i int, problem string) {
 	if !s.method {
 		i++
 	} else if i == 0 {
-		s.Raise("calling '%s' on bad self", name)
+		s.Raise("calling '%s' on bad self (%s)", name, problem)
 	}
 	s.Raise("bad argument #%d to '%s' (%s)", i, name, problem)
 }
