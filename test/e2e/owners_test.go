@@ -63,9 +63,9 @@ consumers: [{username: ann, plugins: {key-auth: {key: key-of-ann}}}]
 ssls: [{id: open, snis: [open.test], $keys}]
 `
 
-// platformFiles are the owned objects. %s is the banned address.
+// platformFiles are the owned objects. %s is the banned address, and %t disables the code.
 const platformFiles = `
-global_rules: {ip-restriction: {blacklist: [%s]}, ua-restriction: {denylist: [robot], bypass_missing: true}, audit: {}, prometheus: {}, opentelemetry: {sampler: {name: always_off}}}
+global_rules: {ip-restriction: {blacklist: [%s]}, ua-restriction: {denylist: [robot], bypass_missing: true}, audit: {_meta: {disable: %t}}, prometheus: {}, opentelemetry: {sampler: {name: always_off}}}
 custom_plugins:
 - {id: vault, env: {KEY: ` + inlineSecret + `}, source: 'return {key = os.getenv("KEY")}'}
 - id: audit
@@ -108,6 +108,9 @@ type tenancy struct {
 	client *pki.Leaf
 	// ports are for the tenant's listeners and stream routes.
 	ports [3]int
+
+	// withoutCode keeps code from running, for Envoys without agents.
+	withoutCode bool
 
 	banned string
 	// owned is what the platform last wrote, and secrets are the texts and digests that no response may contain.
@@ -254,7 +257,7 @@ func (w *tenancy) play(r tenantRequest) bool {
 func (w *tenancy) ban() {
 	w.banned = fmt.Sprintf("127.0.0.%d", 100+len(w.recent)%100)
 	w.recent = append(w.recent, "the platform bans "+w.banned)
-	_, err := w.CLI(w.t.Context(), w.values.Replace(fmt.Sprintf(platformFiles, w.banned)), "apply", "-f", "-", "-g", tenantGroup, "--owner", "platform", "--rollout", "none")
+	_, err := w.CLI(w.t.Context(), w.values.Replace(fmt.Sprintf(platformFiles, w.banned, w.withoutCode)), "apply", "-f", "-", "-g", tenantGroup, "--owner", "platform", "--rollout", "none")
 	w.must(err)
 	w.owned, _ = w.stored()
 	for _, stored := range w.owned {

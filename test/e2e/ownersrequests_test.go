@@ -141,6 +141,11 @@ func harmlessObjects() []string {
 	}
 }
 
+// runnable leaves out inline code if the data planes cannot run it.
+func (w *tenancy) runnable(objects []string) []string {
+	return slices.DeleteFunc(objects, func(text string) bool { return w.withoutCode && strings.Contains(text, "serverless-") })
+}
+
 func (w *tenancy) decode(text string) []*musterv1.Resource {
 	text = strings.ReplaceAll(w.values.Replace(text), "$n", strconv.Itoa(w.random.IntN(1e6)))
 	file, problems := resource.DecodeFile("tenant.yaml", []byte(text))
@@ -156,7 +161,7 @@ func putOf(r *musterv1.Resource) *musterv1.Change {
 
 // checkGenerator fails for a hostile object that is refused for another reason than an owner, and for a way of writing that never works.
 func (w *tenancy) checkGenerator() {
-	for _, text := range hostileObjects() {
+	for _, text := range w.runnable(hostileObjects()) {
 		_, err := w.tenant.Admin.Commit(w.t.Context(), &musterv1.CommitRequest{Group: tenantGroup, DryRun: true, Changes: []*musterv1.Change{putOf(w.decode(text)[0])}})
 		if err != nil && !strings.Contains(err.Error(), "owner") {
 			w.fail("%s: %v", text, err)
@@ -178,7 +183,7 @@ func pick[T any](w *tenancy, from ...T) T { return from[w.random.IntN(len(from))
 func (w *tenancy) requests() (all []tenantRequest) {
 	writers := slices.Sorted(maps.Keys(w.writers()))
 	anyOwner := func() string { return pick(w, "", "", "", "", "team", "platform") }
-	for _, text := range hostileObjects() {
+	for _, text := range w.runnable(hostileObjects()) {
 		r := w.decode(text)[0]
 		owner.SetLabel(r, hostileLabel, "yes")
 		// Not every way of writing takes every kind, so each object also goes through one that does.
@@ -188,7 +193,7 @@ func (w *tenancy) requests() (all []tenantRequest) {
 		deletion := &musterv1.Change{Action: &musterv1.Change_Delete{Delete: resource.KeyOf(stored.GetResource()).Proto()}}
 		all = append(all, w.write(hostile, pick(w, writers...), deletion, anyOwner()))
 	}
-	for _, text := range harmlessObjects() {
+	for _, text := range w.runnable(harmlessObjects()) {
 		r := w.decode(text)[0]
 		all = append(all, w.write(harmless, pick(w, "commit", "now", "rollout", pick(w, writers...)), putOf(r), owner.Of(r)))
 	}

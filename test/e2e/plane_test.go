@@ -38,6 +38,8 @@ type site struct {
 	*control.Dev
 	// drainSeconds is envoy.Config.DrainSeconds for its Envoys.
 	drainSeconds int
+	// agents gives its Envoys agents, whatever their groups are called.
+	agents bool
 	// always is a file whose objects sync adds to each configuration, or "".
 	always string
 	// level is that of the groups that group creates; 0 is the default.
@@ -189,7 +191,7 @@ func (s *site) startEnvoyAt(t testing.TB, group string, binary envoy.Binary, add
 		gate: behaviour.Gate{HTTP: net.JoinHostPort(address, strconv.Itoa(port[0])), HTTPS: net.JoinHostPort(address, strconv.Itoa(port[1])), Envoy: true},
 	}
 	servers := strings.Join(s.XDSAddrs, ",")
-	if strings.HasPrefix(group, withAgents) {
+	if s.agents || strings.HasPrefix(group, withAgents) {
 		p.agent = s.agentHere(t, group, p.id)
 		servers, more = p.agent.addr, append(more, "--agent-socket", p.agent.socket)
 	}
