@@ -56,7 +56,7 @@ var templates = map[string][]string{
 	"L": {"{}", "{$item}", "{$item, $item; $item,}", "{$number, $number, $number, $number, $number, $number}", "{string.byte($S, 1, -1)}", "{$item, unpack($l)}"},
 	"R": {"{a = $N, b = $S}", "{a = $A, ['b'] = $A, c = $R}", "{method = $F}", "setmetatable({b = $A}, {__index = $R})", "setmetatable({}, {__newindex = $r, __index = $F})"},
 	"F": {"function $body"},
-	"O": {"object($A)", "($O + $A)", "($N * $O)", "($O .. $A)", "($S .. $S .. $O .. $S .. $N)", "(- $O)", "($O % $S)", "($O ^ $O)", "($S - $O)", "($O / $N)"},
+	"O": {"object($A)", "($O + $A)", "($N * $O)", "($O .. $A)", "($S .. $S .. $O .. $S .. $N)", "(- $O)", "($O % $S)", "(object($A) ^ $O)", "($S - $O)", "($O / $N)"},
 	"M": {"{}", "{$A, $A, $values}", "{a = $A, [0.5] = $A, $A, [true] = $A}"},
 	"A": {"$N", "$S", "$B", "$L", "$R", "$O", "nil", "$r.a", "$r.c.b", "$r[ $S ]", "$m[ $key ]", "$o.x", "($multiple)", "$A or $A", "$A and $A", "id($A)", "rawget($r, 'b')"},
 	"I": {"$small", "$small", "$small", "(bit.tobit($N) % 7 - 3)", "'2'", "1.5", "100", "-100"},
@@ -298,7 +298,9 @@ func (g *generator) literal(hole string) string {
 	case "format":
 		verb := g.pick("d", "d", "i", "u", "o", "x", "X", "c", "e", "E", "f", "f", "g", "g", "G", "a", "A", "s", "s", "q")
 		argument := map[string]string{"c": "$byte", "s": g.pick("$string", "$number", "object(1)", "nil"), "q": g.pick("$string", "$number")}[verb]
-		if argument == "" {
+		if strings.EqualFold(verb, "g") { // after %.60f, LuaJIT prints 6.9364967091273755e+62 as 6e+62
+			argument = g.pick("$byte / 7 * 10 ^ $small", "$byte / 16", "-$byte * 1e15", "$digit / 0")
+		} else if argument == "" {
 			argument = g.pick("$N", "$number", "-$number")
 		}
 		if g.IntN(50) == 0 {
