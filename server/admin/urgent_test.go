@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -276,5 +277,29 @@ func TestPlan_NewContentFirstReachesOnlyAFirstCohort(t *testing.T) {
 	})
 	if replaced < 20 {
 		t.Errorf("only %d rollouts were replaced", replaced)
+	}
+}
+
+func TestPlan_OfCodeOnlyTheEnvSkipsARunningRollout(t *testing.T) {
+	const plan = "25%:approve"
+	library := func(source, key string) []*musterv1.Change {
+		return changesOf(t, fmt.Sprintf(`custom_plugins: [{id: keys, source: %q, env: {KEY: %s}}]`, source, key))
+	}
+	h := withPlan(t, uint32(level.Newest), plan)
+	write := func(plan string, changes []*musterv1.Change) {
+		t.Helper()
+		if _, err := h.write(editorKey, plan, changes); err != nil {
+			t.Fatal(err, violationsIn(err))
+		}
+	}
+	write("none", library(`return {password = "old"}`, "old"))
+	write("", changesOf(t, editA))
+	write("", library(`return {password = "old"}`, "new"))
+	if _, err := h.write(editorKey, "", library(`return {password = "new"}`, "new")); !strings.Contains(fmt.Sprint(err), "must be staged too") {
+		t.Errorf("a changed source gives %v", err)
+	}
+	e, _ := h.current().Stable().View().Get(resource.CustomPluginKey("keys"))
+	if p := e.Resource.GetCustomPlugin(); p.GetEnv()["KEY"] != "new" || !strings.Contains(p.GetSource(), "old") {
+		t.Errorf("the stable side has %v", p)
 	}
 }
