@@ -194,15 +194,9 @@ func TestServer_MasksSecretAddressesOfDependencies(t *testing.T) {
 	if list, err := fleet.ListDataPlanes(n.ctx(), &musterv1.ListDataPlanesRequest{Group: "g"}); err != nil || !strings.Contains(list.String(), "descriptors") {
 		t.Errorf("what a gateway lacks is hidden: %v, %v", list, err)
 	}
-	for cause, want := range map[string]string{"own:2: no tenant": "own:2: no tenant", "own:2: http://ann:pw@Canary.test:81/logs": "see the data plane's log"} {
-		n.srv.fleet.SetFailingDependencies("g", "dp-1", []*musterv1.FailingDependency{{Kind: "lua", Address: "own", Cause: cause, Since: timestamppb.Now()}})
-		list, err := fleet.ListDataPlanes(n.ctx(), &musterv1.ListDataPlanesRequest{Group: "g"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if d := list.GetDataPlanes()[0].GetFailingDependencies()[0]; d.GetAddress() != "own" || d.GetCause() != want {
-			t.Errorf("the error of code %q is shown as %v", cause, d)
-		}
+	n.srv.fleet.SetFailingDependencies("g", "dp-1", []*musterv1.FailingDependency{{Kind: "lua", Address: "code of route/a", Cause: "f:2", Since: timestamppb.Now()}})
+	if list, err := fleet.ListDataPlanes(n.ctx(), &musterv1.ListDataPlanesRequest{Group: "g"}); err != nil || !strings.Contains(list.String(), "code of route/a") {
+		t.Errorf("failing code is hidden: %v, %v", list, err)
 	}
 	for _, tt := range []struct{ address, cause, want string }{
 		{"http://plain.test", "plain.test responded with 503: busy", "http://plain.test plain.test responded with 503: busy"},

@@ -70,6 +70,8 @@ type exchange struct {
 	atEnd          []func()
 
 	extended *extension.Request // nil unless plugins of package extension see the request
+	// upgradeRefused is set if one of them has replaced the upstream's 101.
+	upgradeRefused bool
 
 	// While forwarding.
 	ctx       context.Context // ends with the client or a timeout

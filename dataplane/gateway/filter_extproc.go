@@ -114,6 +114,7 @@ func (c *pluginCall) response(x *exchange, h http.Header) {
 		if c.req.Respond(&c.resp); c.resp.Rewrites() {
 			c.resp.Reserve = x.room.take
 		}
+		x.upgradeRefused = x.upgradeRefused || x.status == http.StatusSwitchingProtocols && c.resp.Status != x.status
 		x.status = c.resp.Status
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -154,7 +155,12 @@ func (x *exchange) switchProtocols(try context.Context, resp *http.Response) {
 	}
 	x.status, x.reason = resp.StatusCode, answeredByNode
 	x.routeResponse(h)
-	x.filterResponse(h)
+	if x.filterResponse(h); x.upgradeRefused {
+		_ = upstream.Close() // nothing more is read from it
+		maps.Copy(x.w.Header(), h)
+		x.writeHead()
+		return
+	}
 	h["Connection"], h["Upgrade"] = []string{"upgrade"}, []string{upgrade}
 	client, rw, err := http.NewResponseController(x.w).Hijack()
 	if err != nil {

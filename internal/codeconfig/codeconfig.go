@@ -115,7 +115,7 @@ type Call struct {
 // Use is a plugin on an object.
 type Use struct {
 	Plugin string `json:"plugin"`
-	// Object is the key of the object with the plugin, and Owner the object's owner.
+	// Object is the kind and name of the object with the plugin, and Owner the object's owner.
 	Object string         `json:"object"`
 	Owner  string         `json:"owner,omitempty"`
 	Phases []luaapi.Phase `json:"phases"`

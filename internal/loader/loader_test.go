@@ -85,13 +85,13 @@ routes: [{id: r, plugins: {own: {field: 1}}}]`
 		}
 		return worker.Run(job)
 	}
-	load(t, text, runner)
+	_, _ = load(t, text, runner)
 	for _, c := range []struct {
 		old, with string
 		jobs      int
 	}{{"value", "other", 0}, {"id: r", "id: s", 0}, {"field: 1", "field: 2", 1}, {"NAME", "OTHER", 3}, {"a = 1", "a = 2", 4}} {
 		fresh = 0
-		if load(t, strings.Replace(text, c.old, c.with, 1), runner); fresh != c.jobs {
+		if _, _ = load(t, strings.Replace(text, c.old, c.with, 1), runner); fresh != c.jobs {
 			t.Errorf("%s needs %d new jobs, want %d", c.with, fresh, c.jobs)
 		}
 	}

@@ -50,7 +50,7 @@ func (s *State) CheckString(args []Value, i int) string {
 
 // CheckNumber returns an argument that is a number or a numeral, or raises an error.
 func (s *State) CheckNumber(args []Value, i int) float64 {
-	f, ok := s.asNumber(Arg(args, i))
+	f, ok := s.AsNumber(Arg(args, i))
 	if !ok {
 		s.argTypeError(args, i, "number")
 	}

@@ -170,7 +170,7 @@ func baseUnpack(s *State, args []Value) []Value {
 func baseTonumber(s *State, args []Value) []Value {
 	base := s.OptInt(args, 1, 10)
 	if base == 10 {
-		if f, ok := s.asNumber(s.checkAny(args, 0)); ok {
+		if f, ok := s.AsNumber(s.checkAny(args, 0)); ok {
 			return s.Return(number(f))
 		}
 		return s.Return(nil)

@@ -33,8 +33,8 @@ func ToNumber(v Value) (float64, bool) {
 	return f, ok
 }
 
-// asNumber is ToNumber with a charge.
-func (s *State) asNumber(v Value) (float64, bool) {
+// AsNumber is [ToNumber] with a charge. Use it for strings that code or a client has chosen.
+func (s *State) AsNumber(v Value) (float64, bool) {
 	text, ok := v.(string)
 	if !ok {
 		return ToNumber(v)

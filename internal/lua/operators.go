@@ -116,8 +116,8 @@ var arithmeticEvents = map[byte]Value{'+': "__add", '-': "__sub", '*': "__mul", 
 
 // arithmetic is the slow path, for operands that are not both numbers.
 func (s *State) arithmetic(operator byte, a, b Value, nameA, nameB string) Value {
-	x, okA := s.asNumber(a)
-	y, okB := s.asNumber(b)
+	x, okA := s.AsNumber(a)
+	y, okB := s.AsNumber(b)
 	if okA && okB {
 		return number(s.calculate(operator, x, y))
 	}

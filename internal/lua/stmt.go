@@ -344,7 +344,7 @@ func (c *compiler) numericLoop(stmt *ast.NumberForStmt) statement {
 }
 
 func (s *State) loopNumber(v Value, what string) float64 {
-	f, ok := s.asNumber(v)
+	f, ok := s.AsNumber(v)
 	if !ok {
 		s.fail("'for' %s must be a number", what)
 	}

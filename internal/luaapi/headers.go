@@ -180,13 +180,23 @@ func responseHeaderSetter(add bool) native {
 	}
 }
 
+// responseHeaders returns the response's headers without those of the connection, which only Envoy would show.
+func (r *Request) responseHeaders() map[string][]string {
+	r.s.Step(8 * len(r.response.Header))
+	visible := maps.Clone(r.response.Header)
+	maps.DeleteFunc(visible, func(name string, _ []string) bool {
+		return name == "Trailer" || name != "Content-Length" && among(framingHeaders, name)
+	})
+	return visible
+}
+
 func (r *Request) responseHeader(key lua.Value) lua.Value {
 	r.needPhase(inRequest, "ngx.header")
 	name := r.text(values{key}, 0)
 	if r.write(2 * len(name)); isPrivate(name) {
 		return nil
 	}
-	return r.oneOrList(r.response.Header[canonical(catalog.Dashed(name))])
+	return r.oneOrList(r.responseHeaders()[canonical(catalog.Dashed(name))])
 }
 
 func (r *Request) oneOrList(lines []string) lua.Value {
@@ -245,7 +255,7 @@ func getHeaders(r *Request, args values) values {
 }
 
 func getResponseHeaders(r *Request, args values) values {
-	return values{r.headerTable(r.response.Header, lua.Truthy(lua.Arg(args, 1)))}
+	return values{r.headerTable(r.responseHeaders(), lua.Truthy(lua.Arg(args, 1)))}
 }
 
 // coreHeader gives what the table of getHeaders would, without building it.

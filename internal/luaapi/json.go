@@ -237,7 +237,11 @@ func (j *jsonReader) value(depth int) lua.Value {
 	case "true", "false":
 		return word == "true"
 	}
-	number, _ := strconv.ParseFloat(word, 64) // a number out of range is infinite, as in cjson
+	number, ok := s.AsNumber(word)
+	if !ok { // Lua has no numeral with such an exponent. It is infinite or 0, as in cjson.
+		s.Step(10_000)
+		number, _ = strconv.ParseFloat(word, 64)
+	}
 	return number
 }
 

@@ -51,7 +51,7 @@ func requestURI(r *Request, args values) values {
 	if r.write(len(call.Method)); call.URL == "" {
 		return values{nil, "bad uri: " + address}
 	}
-	if !httpguts.ValidHeaderFieldName(call.Method) || call.Method == "CONNECT" {
+	if !httpguts.ValidHeaderFieldName(call.Method) || call.Method == "CONNECT" { //nolint:usestdlibvars // a pure package does not import net/http
 		r.abort("request_uri cannot use the method '%s'", call.Method)
 	}
 	if headers := options.Get("headers"); headers != nil {

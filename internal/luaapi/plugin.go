@@ -33,6 +33,8 @@ type Code struct {
 	Modules map[string]Module
 	// Config is decoded JSON, without _meta.
 	Config map[string]any
+	// Secrets are values in Config that no error or log line may show.
+	Secrets []string
 }
 
 // Description is what the top level of a custom plugin declares. A library has no phases.
@@ -50,7 +52,7 @@ type Plugin struct {
 	functions []*lua.Chunk
 	modules   map[string]module
 	config    *lua.Table
-	// secrets are the values in env.
+	// secrets are the values in env and Code.Secrets, also as JSON writes them.
 	secrets []string
 }
 
@@ -117,10 +119,14 @@ func (a *API) newPlugin(c Code, realEnv bool) *Plugin {
 	p := &Plugin{name: c.Name, phases: slices.Clone(c.Phases), functions: slices.Clone(c.Functions), modules: map[string]module{}}
 	for name, m := range c.Modules {
 		p.modules[name] = module{m.Chunk, a.moduleGlobals(p, maps.Clone(m.Env))}
-		for _, value := range m.Env {
-			if realEnv && value != "" {
-				p.secrets = append(p.secrets, value)
-			}
+		if realEnv {
+			c.Secrets = slices.AppendSeq(slices.Clip(c.Secrets), maps.Values(m.Env))
+		}
+	}
+	escapes := strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", `\n`, "\r", `\r`, "\t", `\t`)
+	for _, value := range c.Secrets {
+		if value != "" {
+			p.secrets = append(p.secrets, slices.Compact([]string{value, escapes.Replace(value)})...)
 		}
 	}
 	return p

@@ -80,7 +80,7 @@ func TestPrepare_FailsClosed(t *testing.T) {
 	for source, want := range map[string]string{
 		`return {priority = 1, log = print, access = os.getenv("KEY") == "1" and print or nil}`:                          "has the phases [log] here",
 		`return {priority = 1, log = print, access = print, check_schema = function(c) c.f = print return true end}`:     "only data",
-		`return {priority = 1, log = print, access = print, check_schema = function() return nil, os.getenv("KEY") end}`: "configuration: [env]",
+		`return {priority = 1, log = print, access = print, check_schema = function() return nil, os.getenv("KEY") end}`: "configuration: [secret]",
 	} {
 		if _, err := testAPI().Prepare(custom(t, source, Access, Log)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", source, err, want)
@@ -127,7 +127,7 @@ func TestEnv_IsNotInErrorsOrLogs(t *testing.T) {
 		}
 		h := newHost("GET /")
 		_, err = testAPI().Begin(h, "", newResponse()).Run(p, Access)
-		if text := fmt.Sprint(err, h.logs); strings.Contains(text, testSecret[:4]) || !strings.Contains(text, "[env]") {
+		if text := fmt.Sprint(err, h.logs); strings.Contains(text, testSecret[:4]) || !strings.Contains(text, "[secret]") {
 			t.Errorf("%s: %s", code, text)
 		}
 	}

@@ -46,7 +46,7 @@ type Host interface {
 	// SetBody also corrects Content-Length.
 	SetBody(body []byte) error
 	Now() time.Time
-	// Log gets a level from 0 (ngx.STDERR) to 8 (ngx.DEBUG), and a text without the values of env.
+	// Log gets a level from 0 (ngx.STDERR) to 8 (ngx.DEBUG), and a text without secrets.
 	Log(level int, text string)
 	// Fetch makes one HTTP call, and reads at most 1 MiB. The host limits the calls and their time.
 	// Lua gets failure as its `nil, err`.
@@ -251,7 +251,7 @@ const (
 	levelError = 4
 )
 
-// redact shortens a message, and replaces the values in the env of all plugins that have run, since they share ctx.
+// redact shortens a message, and replaces the secrets of all plugins that have run, since they share ctx.
 func (r *Request) redact(text string) string {
 	var out strings.Builder
 	// The evaluator may have cut a long message within a value.
@@ -262,7 +262,7 @@ func (r *Request) redact(text string) string {
 			for _, secret := range in.plugin.secrets {
 				if strings.HasPrefix(text[i:], secret) || cut && len(whole) > 1024 && i < len(whole) && strings.HasPrefix(secret, whole[i:]) {
 					if i >= hiddenUntil {
-						out.WriteString("[env]")
+						out.WriteString("[secret]")
 					}
 					hiddenUntil = max(hiddenUntil, i+len(secret))
 				}

@@ -77,7 +77,7 @@ func (r *Request) status() lua.Value {
 
 func (r *Request) setStatus(v lua.Value) {
 	r.needPhase(inRequest, "ngx.status")
-	status, _ := lua.ToNumber(v)
+	status, _ := r.s.AsNumber(v)
 	switch {
 	case !(status >= 200 && status < 600):
 		r.abort("the status %s is not between 200 and 599", r.s.ToString(v))

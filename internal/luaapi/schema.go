@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"math"
+	"math/big"
 	"slices"
 	"strings"
 
@@ -15,7 +16,12 @@ import (
 	"github.com/musterhq/muster/internal/lua"
 )
 
-const maxSchema = 32 << 10
+// The limits of a schema. The validator's compiler keeps the whole path of each subschema, and takes quadratic time in their number.
+const (
+	maxSchema     = 32 << 10
+	maxSubschemas = 1000
+	maxSchemaPath = 1024
+)
 
 // toGo converts a value to decoded JSON. An empty table is an object, unless it is marked or in arrays.
 func (r *Request) toGo(v lua.Value, arrays map[*lua.Table]bool, depth int) any {
@@ -58,12 +64,37 @@ func (r *Request) toGo(v lua.Value, arrays map[*lua.Table]bool, depth int) any {
 func (r *Request) schemaText(schema lua.Value) string {
 	decoded := r.toGo(schema, nil, 0)
 	repairSchema(decoded)
+	if r.countSubschemas(decoded, 0) > maxSubschemas {
+		r.abort("the schema has more than %d objects and booleans", maxSubschemas)
+	}
 	text, err := json.Marshal(decoded)
 	r.check(err)
 	if len(text) > maxSchema {
 		r.abort("the schema is larger than %d KiB as JSON", maxSchema>>10)
 	}
 	return string(text)
+}
+
+// countSubschemas counts the values that a $ref could make a schema. path is the length of the way to the value.
+func (r *Request) countSubschemas(v any, path int) (count int) {
+	if path > maxSchemaPath {
+		r.abort("the schema has a path of more than %d bytes", maxSchemaPath)
+	}
+	switch v := v.(type) {
+	case bool:
+		count = 1
+	case []any:
+		for _, item := range v {
+			count += r.countSubschemas(item, path+4)
+		}
+	case map[string]any:
+		id, _ := v["$id"].(string)
+		count = 1
+		for name, field := range v {
+			count += r.countSubschemas(field, path+1+len(name)+len(id))
+		}
+	}
+	return count
 }
 
 // repairSchema makes draft 7 of what APISIX's validator accepts, where an empty list looks like an empty object.
@@ -125,6 +156,8 @@ func (r *Request) compileSchema(text string) (*jsonschema.Schema, error) {
 	}
 	var decoded any
 	r.check(json.Unmarshal([]byte(text), &decoded))
+	subschemas := r.countSubschemas(decoded, 0)
+	charge(subschemas * subschemas / 16)
 	const name = "muster:///schema"
 	c := jsonschema.NewCompiler()
 	c.DefaultDraft(jsonschema.Draft7)
@@ -237,7 +270,14 @@ func (w schemaWalk) chargeComparisons(s *jsonschema.Schema, v lua.Value) {
 	}
 	switch v := v.(type) {
 	case float64:
-		r.s.Step(32)
+		// The validator computes with fractions, whose size grows with the exponent.
+		_, exponent := math.Frexp(v)
+		r.s.Step(32 + 2*max(exponent, -exponent))
+		for _, bound := range []*big.Rat{s.Minimum, s.Maximum, s.ExclusiveMinimum, s.ExclusiveMaximum, s.MultipleOf} {
+			if bound != nil {
+				r.s.Step(bound.Num().BitLen() + bound.Denom().BitLen())
+			}
+		}
 	case string:
 		r.read(len(v))
 		if s.Format != nil {

@@ -141,7 +141,7 @@ func (r *Request) variable(name string) lua.Value {
 		return r.headerVariable(r.host.Header(), header)
 	}
 	if header, is := strings.CutPrefix(name, "sent_http_"); is {
-		return r.headerVariable(r.response.Header, header)
+		return r.headerVariable(r.responseHeaders(), header)
 	}
 	if header, is := strings.CutPrefix(name, "upstream_http_"); is && isPrivate(header) {
 		return nil

@@ -26,19 +26,15 @@ var (
 	publicFault = regexp.MustCompile(`connection re\w+|no such host|i/o timeout|deadline exceeded|failed to verify certificate|responded with \d{3}|WRONGPASS|NOAUTH|NOPERM|calls fail to connect[a-z ,]+500 or above`)
 )
 
-// seeLog replaces a cause that may reveal a secret.
-const seeLog = "see the data plane's log"
-
 // maskDependencies hides the addresses that may come from secrets in what a group's data planes report.
 func maskDependencies(g *state.Group, planes []*musterv1.DataPlane) {
 	if !slices.ContainsFunc(planes, func(dp *musterv1.DataPlane) bool { return len(dp.GetFailingDependencies()) > 0 }) {
 		return
 	}
 	secret := map[string]bool{} // by host
-	var values []string
 	for _, ref := range onBothSides(g, state.View.SecretRefs) {
 		value, _ := secretOf(g, ref)
-		secret[hostOf(value)], values = true, append(values, value)
+		secret[hostOf(value)] = true
 	}
 	if len(secret) == 0 {
 		return
@@ -56,17 +52,13 @@ func maskDependencies(g *state.Group, planes []*musterv1.DataPlane) {
 	for _, dp := range planes {
 		dp.FailingDependencies = slices.Clone(dp.GetFailingDependencies()) // the registry shares them
 		for i, d := range dp.FailingDependencies {
-			if d.GetKind() == disk.Kind || wire.IsOverload(d.GetKind()) {
-				continue // its address is a directory or a resource of the machine
+			if d.GetKind() == disk.Kind || d.GetKind() == codeconfig.DependencyKind || wire.IsOverload(d.GetKind()) {
+				continue // its address is a directory, a plugin or a resource of the machine
 			}
-			namesSecret := slices.ContainsFunc(addressInText.FindAllString(d.GetCause(), -1), func(word string) bool { return secret[hostOf(word)] })
-			if d.GetKind() == codeconfig.DependencyKind { // its address is a plugin, and its cause may quote the configuration
-				if namesSecret || slices.ContainsFunc(values, func(value string) bool { return value != "" && strings.Contains(d.GetCause(), value) }) {
-					dp.FailingDependencies[i] = &musterv1.FailingDependency{Kind: d.GetKind(), Address: d.GetAddress(), Cause: seeLog, Since: d.GetSince()}
-				}
-			} else if namesSecret || slices.ContainsFunc(strings.Split(d.GetAddress(), ","), hidden) {
+			if slices.ContainsFunc(strings.Split(d.GetAddress(), ","), hidden) ||
+				slices.ContainsFunc(addressInText.FindAllString(d.GetCause(), -1), func(word string) bool { return secret[hostOf(word)] }) {
 				// A cause can also have the IP address, or the names in a certificate.
-				cause := cmp.Or(publicFault.FindString(d.GetCause()), seeLog)
+				cause := cmp.Or(publicFault.FindString(d.GetCause()), "see the data plane's log")
 				dp.FailingDependencies[i] = &musterv1.FailingDependency{Kind: d.GetKind(), Address: "***", Cause: cause, Since: d.GetSince()}
 			}
 		}

@@ -120,15 +120,15 @@ func checkListed(g *state.Group, commit *musterv1.CommitCommand, listed []*muste
 // changePath matches the start of a path in a command's changes.
 var changePath = regexp.MustCompile(`^changes\[(\d+)\]\.(delete|put(\.[a-z_]+)?)`)
 
-// useKeyPaths makes the paths of the warnings and of an error begin with keys, if the caller did not write the command's changes.
+// useKeyPaths makes the paths of the warnings and of an error begin with keys, for the command's changes that the caller did not write.
 func (e *evaluation) useKeyPaths(err error) {
-	changes := e.commit.GetChanges()
-	if e.tx.forward.GetCommit() != nil || len(changes) == 0 {
+	changes, written := e.commit.GetChanges(), len(e.tx.forward.GetCommit().GetChanges())
+	if len(changes) <= written {
 		return
 	}
 	byKey := func(field *string) {
 		if m := changePath.FindStringSubmatch(*field); m != nil {
-			if i, _ := strconv.Atoi(m[1]); i < len(changes) {
+			if i, _ := strconv.Atoi(m[1]); i >= written && i < len(changes) {
 				*field = plan.Key(changes[i]).String() + (*field)[len(m[0]):]
 			}
 		}

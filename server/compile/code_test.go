@@ -54,6 +54,7 @@ func TestNext_ComparesTheOrderOfCodeWithAPISIX(t *testing.T) {
 		"above cors":                       {second: withPlugins(inline("rewrite", 10000, "") + ", cors: {}"), warned: "runs after cors"},
 		"below proxy-rewrite":              {second: withPlugins(inline("rewrite", 10, "") + ", proxy-rewrite: {headers: {set: {a: b}}}"), warned: "runs before proxy-rewrite"},
 		"below response-rewrite":           {second: withPlugins(inline("header_filter", 10, "") + ", response-rewrite: {status_code: 200}"), warned: "runs before response-rewrite"},
+		"beside an abort":                  {second: withPlugins(inline("log", 10, "") + ", fault-injection: {abort: {http_status: 418}}"), warned: "does not run for the responses"},
 		"a limit in another global rule":   {first: global(inline("access", 10, "")), second: global(limit), refused: "would run before limit-count"},
 		"global code on the response":      {first: withPlugins("response-rewrite: {status_code: 200}"), second: global(inline("header_filter", 10, "")), warned: "sees the response after"},
 		"a split by its header":            {second: withPlugins(inline("access", 10000, setRole) + "," + splitByRole), refused: "as the client sent it"},
@@ -103,6 +104,25 @@ func TestNext_ClosesTheUsersOfUnusableCode(t *testing.T) {
 		if faults := compiled.Report(1).GetFaults(); !mentions(problems, want) || len(faults) != 1 || faults[0].GetEffect() != "responds with 503" {
 			t.Errorf("%s: problems %v, faults %v", want, problems, faults)
 		}
+	}
+}
+
+func TestFull_KeepsTheInlineCodeOfAServiceOnce(t *testing.T) {
+	sizeWith := func(body string) uint64 {
+		s := storeOfLevel(t, uint32(level.LuaCode.Level()))
+		var routes []string
+		for i := range 200 {
+			routes = append(routes, "{uri: /"+strconv.Itoa(i)+"}")
+		}
+		compiled, problems := nextWith(s, compile.Empty(), `services: [{name: s, plugins: {`+inline("access", 1, body)+`}, routes: [`+strings.Join(routes, ",")+`]}]`)
+		if len(problems) > 0 {
+			t.Fatal(problems)
+		}
+		return compiled.Size()
+	}
+	const source = 60_000
+	if growth := sizeWith(strings.Repeat("a() ", source/4)) - sizeWith(""); growth > 10*source {
+		t.Errorf("a source of %d bytes adds %d bytes to 200 routes", source, growth)
 	}
 }
 

@@ -128,7 +128,11 @@ func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 	// Each route reads the plugins that it inherits, even those that compile to little.
 	var inherited int64
 	for _, p := range configs {
-		if p.Origin != c.key {
+		switch {
+		case p.Origin == c.key:
+		case resource.IsInlineCode(p.Name): // it is only passed over: the service has scanned and delivered it
+			inherited += int64(proto.Size(p.Config)) / 32
+		default:
 			inherited += int64(proto.Size(p.Config))
 		}
 	}

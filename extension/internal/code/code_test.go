@@ -30,6 +30,7 @@ type plane struct {
 	log     bytes.Buffer
 	metrics *prometheus.Registry
 	sources int
+	config  map[string]any
 }
 
 func newPlane(t testing.TB) *plane {
@@ -58,7 +59,7 @@ func (p *plane) load(functions ...function) {
 		if err := p.Configure(codeconfig.Sources, id, pluginconfig.Encode(codeconfig.Source{Name: "f", Text: "return function(conf, ctx)\n" + f.body + "\nend"})); err != nil {
 			p.t.Fatal(err)
 		}
-		program.Uses = append(program.Uses, codeconfig.Use{Plugin: "inline", Object: "route/r", Owner: f.owner, Phases: []luaapi.Phase{f.phase}, Functions: []string{id}})
+		program.Uses = append(program.Uses, codeconfig.Use{Plugin: "inline", Object: "route/r", Owner: f.owner, Phases: []luaapi.Phase{f.phase}, Functions: []string{id}, Config: p.config})
 		place := codeconfig.BeforeAuthentication
 		if f.phase == luaapi.Access {
 			place = codeconfig.AfterLimits
@@ -121,6 +122,18 @@ func TestFailure_IsLoggedCountedAndReported(t *testing.T) {
 		if !strings.Contains(scraped.Body.String(), `muster_lua_failures_total{reason="`+reason+`"} 1`) {
 			t.Errorf("%s: counted %s", reason, scraped.Body)
 		}
+	}
+}
+
+func TestFailure_ShowsNoSecretAndOnlyTheLogItsMessage(t *testing.T) {
+	p := newPlane(t)
+	p.config = map[string]any{"auth": map[string]any{"api_key": `can"ary`}, "name": "public"}
+	p.load(function{luaapi.Access, "", `error(conf.auth.api_key .. require("cjson").encode(conf.auth) .. conf.name)`})
+	if got, log := p.serve(), p.log.String(); got != "500" || strings.Contains(log, "ary") || !strings.Contains(log, "public") {
+		t.Errorf("%s, logged %s", got, log)
+	}
+	if failing := p.FailingDependencies(); len(failing) != 1 || strings.Contains(failing[0].GetCause(), "public") {
+		t.Errorf("reported %v", failing)
 	}
 }
 

@@ -146,7 +146,8 @@ func (e *execution) filterResponse(ctx context.Context, resp *extension.Response
 	if err != nil {
 		e.response.Status = failureResponse(err).Status
 	}
-	bodiless := e.response.Status != resp.Status && (e.response.Status == http.StatusNoContent || e.response.Status == http.StatusNotModified)
+	bodiless := e.response.Status != resp.Status &&
+		(resp.Status == http.StatusSwitchingProtocols || e.response.Status == http.StatusNoContent || e.response.Status == http.StatusNotModified)
 	switch resp.Status = e.response.Status; {
 	case err != nil || exited: // the code may be there to hide something
 		clear(resp.Header)

@@ -7,10 +7,13 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"google.golang.org/protobuf/types/known/structpb"
+
 	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/internal/luaapi"
 	"github.com/musterhq/muster/internal/pluginconfig"
+	"github.com/musterhq/muster/resource"
 )
 
 // Sources are parsed and configurations prepared at their first request, so that a data plane with much code applies a
@@ -100,6 +103,10 @@ func (rt *Runtime) newUse(config *codeconfig.Use) (*use, error) {
 // codeOf returns a use with its compiled sources, which chunks has by id.
 func codeOf(u *codeconfig.Use, chunks map[string]*lua.Chunk) luaapi.Code {
 	code := luaapi.Code{Name: u.Plugin, Phases: u.Phases, Config: u.Config, Modules: map[string]luaapi.Module{}}
+	if config, err := structpb.NewStruct(u.Config); err == nil { // it has only values of JSON
+		masked := resource.RequestPlugins(resource.Redact(resource.WithPlugin(u.Plugin, config)))[u.Plugin]
+		code.Secrets = maskedStrings(structpb.NewStructValue(config), structpb.NewStructValue(masked))
+	}
 	for _, id := range u.Functions {
 		code.Functions = append(code.Functions, chunks[id])
 	}
@@ -107,6 +114,20 @@ func codeOf(u *codeconfig.Use, chunks map[string]*lua.Chunk) luaapi.Code {
 		code.Modules[name] = luaapi.Module{Chunk: chunks[m.Source], Env: m.Env}
 	}
 	return code
+}
+
+// maskedStrings returns the strings in a value that differ in its masked form.
+func maskedStrings(value, masked *structpb.Value) (secrets []string) {
+	if value.GetStringValue() != "" && value.GetStringValue() != masked.GetStringValue() {
+		return []string{value.GetStringValue()}
+	}
+	for name, field := range value.GetStructValue().GetFields() {
+		secrets = append(secrets, maskedStrings(field, masked.GetStructValue().GetFields()[name])...)
+	}
+	for i, item := range masked.GetListValue().GetValues() {
+		secrets = append(secrets, maskedStrings(value.GetListValue().GetValues()[i], item)...)
+	}
+	return secrets
 }
 
 // has reports whether any of the program's code runs in a phase.

@@ -46,13 +46,31 @@ func (rt *Runtime) report(u *use, phase luaapi.Phase, err error) {
 	if _, unread := errors.AsType[bodyError](err); unread || errors.Is(err, context.Canceled) { // the client's doing
 		return
 	}
-	if rt.host.ReportDependency(codeconfig.DependencyKind, u.title, err); err == nil {
+	if rt.host.ReportDependency(codeconfig.DependencyKind, u.title, publicError(err)); err == nil {
 		return
 	}
 	rt.failures.WithLabelValues(reasonOf(err)).Inc()
 	if u.errors.allow(1) {
 		rt.host.Logger.Error("Lua code failed", "plugin", u.Plugin, "object", u.Object, "phase", phase, "error", shortened(err.Error()))
 	}
+}
+
+// publicError returns what every reader of the group may know of an error, or nil. Its message can quote a client's token or a secret.
+func publicError(err error) error {
+	if err == nil {
+		return nil
+	}
+	what := "an error; the data plane's log has its message"
+	for _, known := range []error{lua.ErrSteps, lua.ErrMemory, lua.ErrDepth, errOverloaded} {
+		if errors.Is(err, known) {
+			what = known.Error()
+		}
+	}
+	public := &lua.Error{Message: what}
+	if at, is := errors.AsType[*lua.Error](err); is {
+		public.Chunk, public.Line = at.Chunk, at.Line
+	}
+	return public
 }
 
 func reasonOf(err error) string {

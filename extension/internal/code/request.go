@@ -61,7 +61,7 @@ func (r *request) SetHeader(name string, values []string) {
 	for _, value := range values {
 		r.current.Header.Add(name, value)
 	}
-	if name = strings.ToLower(name); len(values) > 0 && !slices.Contains(r.changed, name) {
+	if name = strings.ToLower(name); !slices.Contains(r.changed, name) {
 		r.changed = append(r.changed, name)
 	}
 }
@@ -140,8 +140,13 @@ func (r *request) SetBody(body []byte) error {
 	if len(body) > wire.MaxBody {
 		return errors.New("the new body is larger than 1 MiB")
 	}
-	if _, err := r.Body(); err != nil {
+	switch old, err := r.Body(); {
+	case err != nil:
 		return err
+	case len(old) == 0 && len(body) > 0: // Envoy would forward the request without it
+		return errors.New("the request has no body that code could replace")
+	case len(old) == 0:
+		return nil
 	}
 	r.current.SetBody(body)
 	return nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/codeconfig"
@@ -21,7 +22,7 @@ import (
 // InGroup returns the set with the custom plugins of a group. lookup returns the group's objects, and nil for other keys.
 func (s *Plugins) InGroup(lookup func(resource.Key) *musterv1.Resource) *Plugins {
 	with := *s
-	with.lookup = lookup
+	with.lookup, with.scanned = lookup, &sync.Map{}
 	return &with
 }
 
@@ -106,11 +107,8 @@ func (s *Plugins) codeFacts(c Configured) (all luaapi.Facts) {
 	for _, library := range s.Libraries(c.Name) {
 		add(library.GetModule().GetSets(), library.GetModule().GetReadsBody(), library.GetModule().GetSetsPath())
 	}
-	if resource.IsInlineCode(c.Name) {
-		for _, source := range inlineSources(c) {
-			facts := luaapi.Scan(source.Text)
-			add(facts.Sets, facts.ReadsBody, facts.SetsPath)
-		}
+	for _, f := range s.inlineFunctions(c) {
+		add(f.facts.Sets, f.facts.ReadsBody, f.facts.SetsPath)
 	}
 	return all
 }
@@ -123,9 +121,13 @@ func compileCode(out *Output, config Config) {
 		out.conflict = problemAt("", resource.CodeConflict, message, hint)
 		return
 	}
-	if resource.IsInlineCode(c.Name) {
-		for _, source := range inlineSources(c) {
-			out.deliverOnce(codeconfig.Sources, inlineID(source), source)
+	if out.owner != out.object { // the service or plugin config has delivered its sources
+		return
+	}
+	for _, f := range out.set.inlineFunctions(c) {
+		// Both inline plugins may have the same function.
+		if part := Delivered(codeconfig.Sources, f.id, f.source); !slices.ContainsFunc(out.Parts, func(p Part) bool { return p.Name == part.Name }) {
+			out.add(part)
 		}
 	}
 }

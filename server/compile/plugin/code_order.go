@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 
+	"google.golang.org/protobuf/types/known/structpb"
+
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/guard"
@@ -105,9 +107,12 @@ func (s *Plugins) SeesResponses(c Configured) bool {
 }
 
 // PrecedesRule reports whether code sees requests before a plugin of a global rule does, or before any phase of that rule's code. It is
-// false for ip-restriction: an owner's runs once more before all code.
+// false for ip-restriction: an owner's runs once more before all code. A plugin that hides credentials ends only when they are removed.
 func (s *Plugins) PrecedesRule(c, ofRule Configured) bool {
 	at := s.Position(c)
+	if hidesCredentials(ofRule.Config) && slices.ContainsFunc(s.callsOf(c), codeCall.seesCredentials) {
+		return true
+	}
 	if !s.IsCode(c.Name) || ofRule.Name == guard.IPRestriction || at.Step == 0 {
 		return false
 	}
@@ -117,6 +122,24 @@ func (s *Plugins) PrecedesRule(c, ofRule Configured) bool {
 	return at.precedes(s.Position(ofRule)) || slices.ContainsFunc(s.callsOf(ofRule), func(call codeCall) bool {
 		return at.precedes(call.position()) || at == call.position() && s.Row(c).Compare(call.row) <= 0
 	})
+}
+
+// seesCredentials reports whether a call is made before the filter that removes the credentials which global rules hide. That filter
+// follows the route's authentication.
+func (c codeCall) seesCredentials() bool {
+	return c.place == codeconfig.BeforeAuthentication || c.place == codeconfig.AfterAuthentication && c.Where == resource.WhereGlobalRule
+}
+
+// hidesCredentials reports whether a configuration has hide_credentials, also in a plugin that multi-auth lists.
+func hidesCredentials(config *structpb.Struct) bool {
+	for _, listed := range items(config, "auth_plugins") {
+		for _, inner := range listed.GetFields() {
+			if hidesCredentials(inner.GetStructValue()) {
+				return true
+			}
+		}
+	}
+	return config.GetFields()["hide_credentials"].GetBoolValue()
 }
 
 // PrecedesLimit reports whether code runs before a local limit, although APISIX applies the limit first.
@@ -138,6 +161,12 @@ func (o *Output) compareOrders(call codeCall, other Configured) (problems resour
 		return nil
 	case call.row.Phase == catalog.HeaderFilter && other.Name == "response-rewrite":
 		first = !o.global() // responses pass the filters backwards
+	case !codeconfig.BeforeUpstream(call.phase) && other.Name == "fault-injection" && other.Config.GetFields()["abort"] != nil:
+		o.Warnings = append(o.Warnings, resource.Problem{
+			Object: call.Origin, Path: "plugins." + call.Name, Code: resource.CodeUnsupported, Warning: true,
+			Message: fmt.Sprintf("its %s phase does not run for the responses of fault-injection; in APISIX it does", call.phase),
+		})
+		return nil
 	case call.position() == Position{} || at == Position{} || !o.showsOrder(other, row):
 		return nil
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/codeconfig"
+	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/pluginconfig"
@@ -119,16 +120,19 @@ func (o *Output) outline(calls []codeCall) (p codeconfig.Program, configs []Conf
 	return p, configs
 }
 
-// complete adds the sources and the configuration to a use.
+// complete adds the sources and the configuration to a use, and names its object as people do.
 func (s *Plugins) complete(use *codeconfig.Use, c Configured) {
 	use.Owner, use.Config = owner.Of(s.object(c.Origin)), c.Config.AsMap()
 	use.Phases, _ = s.timing(c)
+	if object := s.object(c.Origin); object != nil {
+		use.Object = display.Title(display.Key(object))
+	}
 	delete(use.Config, "_meta")
 	if resource.IsInlineCode(c.Name) {
 		delete(use.Config, "functions")
 		use.Config["phase"] = use.Phases[0]
-		for _, source := range inlineSources(c) {
-			use.Functions = append(use.Functions, inlineID(source))
+		for _, f := range s.inlineFunctions(c) {
+			use.Functions = append(use.Functions, f.id)
 		}
 		return
 	}

@@ -1,7 +1,6 @@
 package plugin
 
 import (
-	"slices"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -115,13 +114,6 @@ func guardCall(plugin, readsBody string) func(*Output, Config) {
 
 // deliver gives a plugin of package extension a configuration.
 func (o *Output) deliver(plugin, id string, config any) { o.add(Delivered(plugin, id, config)) }
-
-// deliverOnce is deliver for a configuration that the object may have delivered already, under the same id.
-func (o *Output) deliverOnce(plugin, id string, config any) {
-	if part := Delivered(plugin, id, config); !slices.ContainsFunc(o.Parts, func(p Part) bool { return p.Name == part.Name }) {
-		o.add(part)
-	}
-}
 
 // Delivered is the part of an object that gives a plugin of package extension a configuration. It becomes
 // a secret of its own, for which no Envoy asks.

@@ -156,7 +156,7 @@ func (o *Output) checkOrder(config Config) {
 	if o.plugin == "fault-injection" && o.has("cors") {
 		o.warn("", "does not apply to the preflight requests that cors responds to; in APISIX it does", "")
 	}
-	if o.Guards && catalog.PluginNamed(o.plugin).Phase == catalog.Access && o.has("mocking") {
+	if o.Guards && catalog.PluginNamed(o.plugin).Phase == catalog.Access && o.has("mocking") && !o.set.IsCode(o.plugin) {
 		o.warn("", "also applies to the responses of mocking; APISIX sends those before this plugin runs", "")
 	}
 }

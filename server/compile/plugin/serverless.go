@@ -83,17 +83,30 @@ func isPhase(name string) bool {
 	return slices.Contains(luaapi.Phases(), luaapi.Phase(name))
 }
 
-// inlineSources returns the functions of an inline plugin.
-func inlineSources(c Configured) []codeconfig.Source {
-	var sources []codeconfig.Source
-	for i, text := range c.Config.GetFields()["functions"].GetListValue().GetValues() {
-		sources = append(sources, codeconfig.Source{Name: "functions[" + strconv.Itoa(i) + "]", Text: text.GetStringValue()})
-	}
-	return sources
+// inlineFunction is a function of an inline plugin.
+type inlineFunction struct {
+	source codeconfig.Source
+	id     string
+	facts  luaapi.Facts
 }
 
-// inlineID returns the id of an inline function's source.
-func inlineID(s codeconfig.Source) string {
-	sum := sha256.Sum256([]byte(s.Text))
-	return codeconfig.SourceID(s.Name, hex.EncodeToString(sum[:]))
+// inlineFunctions returns the functions of an inline plugin; none for another. A set from InGroup reads each list once, although
+// every route of a service asks for it.
+func (s *Plugins) inlineFunctions(c Configured) (functions []inlineFunction) {
+	if !resource.IsInlineCode(c.Name) {
+		return nil
+	}
+	list := c.Config.GetFields()["functions"].GetListValue()
+	if s.scanned != nil {
+		if known, found := s.scanned.Load(list); found {
+			return known.([]inlineFunction)
+		}
+		defer func() { s.scanned.Store(list, functions) }()
+	}
+	for i, text := range list.GetValues() {
+		source := codeconfig.Source{Name: "functions[" + strconv.Itoa(i) + "]", Text: text.GetStringValue()}
+		sum := sha256.Sum256([]byte(source.Text))
+		functions = append(functions, inlineFunction{source, codeconfig.SourceID(source.Name, hex.EncodeToString(sum[:])), luaapi.Scan(source.Text)})
+	}
+	return functions
 }

@@ -27,6 +27,8 @@ type Plugins struct {
 	effects level.Effects
 	// lookup is nil unless the set comes from InGroup.
 	lookup func(resource.Key) *musterv1.Resource
+	// scanned is nil too, or has the result of inlineFunctions for each list of functions.
+	scanned *sync.Map
 	// customSchemas are those of every custom plugin, whose own code checks its fields.
 	customSchemas Schemas
 }

@@ -67,7 +67,7 @@ func (c *checker) checkCodeOrder() {
 	if len(guards) == 0 {
 		return
 	}
-	const remedy = "run it in the access phase of a route or service"
+	const remedy = "run it only in the access phase of a route or service"
 	refused := map[resource.Key]bool{}
 	for _, change := range c.Changes {
 		for _, name := range slices.Sorted(maps.Keys(pluginsOf(change.After))) {
