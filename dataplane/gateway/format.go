@@ -329,6 +329,9 @@ func protocolName(r *http.Request) string {
 	if r.ProtoMajor == 2 {
 		return "HTTP/2"
 	}
+	if r.ProtoMinor == 0 {
+		return "HTTP/1.0"
+	}
 	return "HTTP/1.1"
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -155,9 +154,8 @@ func (x *exchange) switchProtocols(try context.Context, resp *http.Response) {
 	}
 	x.status, x.reason = resp.StatusCode, answeredByNode
 	x.routeResponse(h)
-	if x.filterResponse(h); x.upgradeRefused {
+	if x.filterResponse(h); x.upgradeRefused { // as from Envoy, the client gets only the status
 		_ = upstream.Close() // nothing more is read from it
-		maps.Copy(x.w.Header(), h)
 		x.writeHead()
 		return
 	}

@@ -3,6 +3,7 @@ package agent
 import (
 	"errors"
 	"io"
+	"net/http"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -222,6 +223,9 @@ func (c *call) responseHeaders(resp *extension.Response, m *extprocv3.HttpHeader
 	c.startWork()
 	c.r.Respond(resp)
 	c.stopWork()
+	if status == http.StatusSwitchingProtocols && resp.Status != status { // or Envoy would wait for the end of the tunnel
+		return immediate(extension.Text(resp.Status, ""))
+	}
 	if m.GetEndOfStream() {
 		_, _ = resp.Pass(nil, true) // nothing is never too large
 	}

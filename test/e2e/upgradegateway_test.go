@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,6 +32,9 @@ func acceptTheirLevel(t *testing.T, old string, at level.Level) {
 	d.check(err)
 	everything, err := os.ReadFile("testdata/everything.yaml")
 	d.check(err)
+	if !at.Has(level.LuaCode) { // or the whole configuration would be left out
+		everything = regexp.MustCompile(`.*serverless-.*\n`).ReplaceAll(everything, nil)
+	}
 	leaf, err := authority.Fresh("all.test")
 	d.check(err)
 	cases = append(cases, &behaviour.Case{Name: "everything", Configs: map[string]string{behaviour.FirstConfig: strings.NewReplacer(

@@ -80,6 +80,8 @@ services:
   - {name: request-id, uris: [/request-id], plugins: {request-id: {header_name: X-Id-ROUND}}}
   - {name: request-validation, uris: [/request-validation], plugins: {request-validation: {header_schema: {maxProperties: ROUND00}}}}
   - {name: response-rewrite, uris: [/response-rewrite], plugins: {response-rewrite: {body: "ROUND"}}}
+  - {name: serverless-post-function, uris: [/serverless-post-function], plugins: {serverless-post-function: {phase: log, functions: ['return function() ngx.ctx.round = ROUND end']}}}
+  - {name: serverless-pre-function, uris: [/serverless-pre-function], plugins: {serverless-pre-function: {round: ROUND, functions: ['return function(conf) assert(conf.round == ROUND) end']}}}
   - {name: syslog, uris: [/syslog], plugins: {syslog: {host: 127.0.0.1, port: $store(tcp), batch_max_size: ROUND}}}
   - {name: tcp-logger, uris: [/tcp-logger], plugins: {tcp-logger: {host: 127.0.0.1, port: $store(tcp), batch_max_size: ROUND}}}
   - {name: traffic-split, uris: [/traffic-split], plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream: {nodes: [{host: 127.0.0.1, port: NODE}]}, weight: ROUND}, {weight: 9}]}]}}}

@@ -97,6 +97,9 @@ type conf struct {
 	HeaderSchema    *schema  `yaml:"header_schema"`
 	BodySchema      *schema  `yaml:"body_schema"`
 
+	// Lua functions, which also read Header and Key.
+	Phase string
+
 	// Limits.
 	Count, Burst int
 	MaxBodySize  int `yaml:"max_body_size"`

@@ -22,6 +22,7 @@ var (
 		{"real-ip", realIP},
 		{"client-control", func(c *context, p *conf) bool { return p.MaxBodySize == 0 || len(c.sent.Body) <= p.MaxBodySize }},
 		{"fault-injection", faultInjection},
+		{"serverless-pre-function", function("rewrite")},
 		{"cors", cors},
 		{"uri-blocker", uriBlocker},
 		{"request-validation", requestValidation},
@@ -33,9 +34,11 @@ var (
 		{"key-auth", authentication("key-auth")},
 		{"proxy-rewrite", proxyRewrite},
 		{"redirect", func(c *context, p *conf) bool { return p.RegexURI != nil && !c.regex(p.RegexURI[0]).MatchString(c.uri) }},
+		{"serverless-post-function", function("rewrite")},
 	}
 	accessPhase = []step{
 		{"mocking", func(*context, *conf) bool { return false }},
+		{"serverless-pre-function", function("access")},
 		{"ip-restriction", ipRestriction},
 		{"ua-restriction", uaRestriction},
 		{"referer-restriction", refererRestriction},
@@ -52,6 +55,7 @@ var (
 		{"limit-req", func(c *context, p *conf) bool { return c.count(p, c.Route, p.Burst+1) }},
 		{"traffic-split", trafficSplit},
 		{"degraphql", func(c *context, _ *conf) bool { return c.method == http.MethodGet || c.method == http.MethodPost }},
+		{"serverless-post-function", function("access")},
 	}
 )
 
@@ -62,6 +66,13 @@ func Plugins() []string {
 		names = append(names, s.plugin)
 	}
 	return names
+}
+
+// function stands for the one generated Lua function, which refuses requests whose header has the value in the field key.
+func function(phase string) func(*context, *conf) bool {
+	return func(c *context, p *conf) bool {
+		return cmp.Or(p.Phase, "access") != phase || c.variable("http_"+p.Header) != p.Key
+	}
 }
 
 func realIP(c *context, p *conf) bool {

@@ -22,6 +22,7 @@ const (
 	toC      = `weighted_upstreams: [{upstream: {nodes: {"127.0.0.1:$c": 1}}}]`
 	anyDate  = `clock_skew: 3000000000`
 	provider = `discovery: "http://127.0.0.1:$idp/realms/test/.well-known/openid-configuration", client_id: shop, client_secret: s, bearer_only: true`
+	refusal  = `functions: ['return function(conf) if ngx.var["http_" .. conf.header] == conf.key then return 403 end end']`
 )
 
 var authentications = []string{"key-auth", "key-auth", "basic-auth", "jwt-auth", "hmac-auth", "multi-auth"}
@@ -97,6 +98,12 @@ var generators = map[string]generator{
 	"response-rewrite": {configs: []string{
 		`{headers: {set: {x-b: "2"}, remove: [x-backend-extra]}}`, `{status_code: 418}`, `{body: changed, headers: {set: {content-type: text/x}}}`,
 	}},
+	"serverless-post-function": {configs: []string{
+		`{header: x_role, key: admin, ` + refusal + `}`, `{phase: rewrite, header: x_env, key: prod, ` + refusal + `}`,
+	}, with: []string{"forward-auth", "key-auth", "proxy-cache"}},
+	"serverless-pre-function": {configs: []string{
+		`{header: x_env, key: prod, ` + refusal + `}`, `{phase: rewrite, header: x_env, key: test, ` + refusal + `}`,
+	}, with: []string{"proxy-rewrite", "key-auth", "redirect"}},
 	"traffic-split": {configs: []string{
 		`{rules: [{match: [{vars: [[http_x_env, ==, prod]]}], ` + toC + `}]}`, `{rules: [{match: [{vars: [[arg_page, ==, "2"]]}], ` + toA + `}]}`,
 		`{rules: [{match: [{vars: [[http_x_role, ==, admin]]}], ` + toC + `}]}`, `{rules: [{match: [{vars: [[remote_addr, ==, 192.0.2.7]]}], ` + toA + `}]}`,
