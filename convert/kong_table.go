@@ -50,7 +50,7 @@ func kongTable() map[string]*kongRow {
 	var (
 		anonymous  = carry("anonymous hide_credentials realm", "`anonymous_consumer`, `hide_credentials`, `realm`")
 		preflight  = report("run_on_preflight", "preflight requests need credentials unless the route has cors", "true")
-		lua        = report("custom_fields_by_lua", "data planes do not run custom Lua")
+		lua        = report("custom_fields_by_lua", "data planes do not run Lua for Kong's API")
 		keepalive  = ignore("keepalive", "data planes manage their connections")
 		tuning     = "max_entries max_bytes initial_retry_delay max_retry_delay concurrency_limit"
 		spans      = ignore(under("queue.", "max_batch_size max_coalescing_delay max_retry_time "+tuning)+" batch_span_count batch_flush_delay connect_timeout send_timeout read_timeout", "data planes batch spans by themselves")

@@ -47,7 +47,7 @@ const (
 	MethodHeader = PrivateHeaderPrefix + "method"
 )
 
-// The first lines of Lua scripts, by which the embedded gateway, which runs no Lua, recognises
+// The first lines of Lua scripts, by which the embedded gateway, which runs none of them, recognises
 // them.
 const (
 	// HideKeysScript removes the keys in HideHeader.

@@ -25,7 +25,7 @@ envoy.extensions.filters.http.lua.v3.LuaPerRoute: source_code filter_context
 	newOverride: func(m proto.Message) (any, error) { return newLuaOverride(m.(*luav3.LuaPerRoute)) },
 }
 
-// luaFilter has no script of its own; routes supply it. The gateway has no Lua interpreter: it
+// luaFilter has no script of its own; routes supply it. The gateway runs no script of Envoy: it
 // recognises the compiler's scripts by their digests and does the same in Go.
 type luaFilter struct{}
 
