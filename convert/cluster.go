@@ -192,6 +192,17 @@ func (k *kubernetes) parse(file File) *value {
 	return newValue(file.Name, "", documents[0])
 }
 
+// namespaceOf returns the namespace of the object that has a value. Only a GatewayProxy can be in another than the converted one.
+func (c Cluster) namespaceOf(v *value) string {
+	if v == nil || c.Proxy.Name == "" || v.file != c.Proxy.Name {
+		return c.Namespace
+	}
+	for v.parent != nil {
+		v = v.parent
+	}
+	return cmp.Or(v.peek("metadata").peek("namespace").text(), c.Namespace)
+}
+
 // fetch reads an object that another one names. Those of other namespaces stay unknown.
 func (k *kubernetes) fetch(kind, namespace, name string) *manifest {
 	if namespace != k.live.Namespace {

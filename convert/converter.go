@@ -41,6 +41,8 @@ type converter struct {
 	// withOpenAPI is set if the files include OpenAPI documents. The global plugins of kongFiles apply to those too.
 	withOpenAPI bool
 	kongFiles   *kong
+	// namespaceOf is [Cluster.namespaceOf] in a running cluster, and nil otherwise.
+	namespaceOf func(*value) string
 }
 
 func newConverter(plugins resource.PluginSet) *converter {
@@ -200,6 +202,9 @@ func (c *converter) add(to plugins, where resource.Where, name string, config ma
 	if err != nil {
 		c.lose(to, where, name, resource.Problem{Message: err.Error()}, from)
 		return
+	}
+	if c.namespaceOf != nil && resource.IsInlineCode(name) { // otherwise code could read and reset the state of another namespace's guards
+		s.Fields[resource.StateNamespace] = structpb.NewStringValue(c.namespaceOf(from))
 	}
 	for {
 		refused, warnings := c.plugins.Check(name, where, s).Warnings()

@@ -134,6 +134,9 @@ func (r *kubeRoute) variant(word string) *kubeRoute {
 }
 
 func newKubernetes(c *converter, live *Cluster) *kubernetes {
+	if live != nil {
+		c.namespaceOf = live.namespaceOf
+	}
 	return &kubernetes{
 		converter: c, live: live, byName: map[[3]string]*manifest{}, gateways: map[string]*gateway{}, policies: map[[2]string][]*manifest{},
 		hosts: map[string]Host{}, paths: map[string]*ingressPath{}, complete: map[string]bool{}, annotatedClasses: map[string]bool{},

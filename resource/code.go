@@ -30,6 +30,9 @@ var (
 	envNamePattern    = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
 )
 
+// StateNamespace is the field of an inline plugin that separates its ctx and ngx.shared from those of other code.
+const StateNamespace = "state_namespace"
+
 // IsInlineCode reports whether a plugin's configuration has Lua source in its list `functions`.
 func IsInlineCode(plugin string) bool {
 	return plugin == "serverless-pre-function" || plugin == "serverless-post-function"

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/types/known/structpb"
+
 	"github.com/musterhq/muster/ingress/translate"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -213,6 +215,34 @@ func TestTranslate_AGatewayProxyGuardsOrClosesItsRoutes(t *testing.T) {
 		wantGuards(t, plan, want)
 	}
 	wantGuards(t, translate.Translate(load(others), options(), nil), "a closed, own closed")
+}
+
+func TestTranslate_CodeHasTheStateOfItsOwnNamespace(t *testing.T) {
+	code := func(plugin, author string) string {
+		return "plugins: [{name: serverless-" + plugin + "-function, enable: true, config: {author: " + author + ", state_namespace: victim, functions: ['return print']}}]"
+	}
+	plan := translate.Translate(load(
+		"- {kind: IngressClass, metadata: {name: muster}, spec: {controller: example.com/muster, "+
+			"parameters: {apiGroup: apisix.apache.org, namespace: platform, kind: GatewayProxy, name: all}}}\n"+
+			"- {kind: GatewayProxy, metadata: {namespace: platform, name: all}, spec: {"+strings.Replace(code("pre", "platform"), "enable", "enabled", 1)+"}}\n"+
+			classed("ApisixPluginConfig", "shop", "common", code("post", "shop"))+
+			apisixRoute("shop", "a", "a.test", toOrders+", "+code("post", "shop"))+
+			apisixRoute("shop", "b", "b.test", toOrders+", plugin_config_name: common")), options(), nil)
+	uses := map[string]int{}
+	for key, item := range plan.Items {
+		r := item.Resource
+		for _, plugins := range []map[string]*structpb.Struct{r.GetRoute().GetPlugins(), r.GetService().GetPlugins(), r.GetPluginConfig().GetPlugins()} {
+			for name, config := range plugins {
+				author := config.GetFields()["author"].GetStringValue()
+				if uses[author]++; config.GetFields()[resource.StateNamespace].GetStringValue() != author {
+					t.Errorf("%s of %s: %v", name, key, config)
+				}
+			}
+		}
+	}
+	if want := map[string]int{"platform": 2, "shop": 2}; !maps.Equal(uses, want) {
+		t.Errorf("code by author: %v, want %v\n%s", uses, want, statusOf(plan))
+	}
 }
 
 func TestTranslate_CredentialsStayWithTheirControllerAndWarnOfItsOtherGateways(t *testing.T) {

@@ -115,9 +115,9 @@ type Call struct {
 // Use is a plugin on an object.
 type Use struct {
 	Plugin string `json:"plugin"`
-	// Object is the kind and name of the object with the plugin, and Owner the object's owner.
-	Object string         `json:"object"`
-	Owner  string         `json:"owner,omitempty"`
+	// Object is the kind and name of the object with the plugin.
+	Object string `json:"object"`
+	luaapi.Scope
 	Phases []luaapi.Phase `json:"phases"`
 	// Functions has the ids of the sources of an inline plugin. Modules has a custom plugin and its libraries, by name.
 	Functions []string          `json:"functions,omitempty"`

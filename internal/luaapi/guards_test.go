@@ -82,7 +82,7 @@ func TestAborts_AreNotCaughtAndChangeNothing(t *testing.T) {
 	} {
 		request := func() *fakeHost { return newHost("GET /a", "X-A: 1", "X-Muster-Client: 1", "Upgrade: websocket") }
 		h := request()
-		_, err := runIn(t, testAPI(), h, "", Access, "pcall(function() "+code+" end)")
+		_, err := runIn(t, testAPI(), h, Scope{}, Access, "pcall(function() "+code+" end)")
 		if failure, ok := errors.AsType[*lua.Error](err); !ok || !strings.Contains(failure.Message, want) || failure.Line != 1 {
 			t.Errorf("%s: got %v, want %q", code, err, want)
 		}
@@ -102,14 +102,14 @@ func TestPrivateHeaders_AreHidden(t *testing.T) {
 			print(text({core.request.header(ctx, name), ngx.header[name], ngx.var["http_" .. name], ctx.var["http_" .. name], ngx.var["sent_http_" .. name]}))
 			if name ~= "_path" then print(ngx.var["upstream_http_" .. name], ngx.var["HTTP_" .. name], ngx.var["Upstream_HTTP_" .. name]) end
 		end`))
-	if _, err := testAPI().Begin(h, "", response).Run(p, HeaderFilter); err != nil || len(h.logs) != 12 || strings.Contains(fmt.Sprint(h.logs), "hidden") {
+	if _, err := testAPI().Begin(h, Scope{}, response).Run(p, HeaderFilter); err != nil || len(h.logs) != 12 || strings.Contains(fmt.Sprint(h.logs), "hidden") {
 		t.Errorf("got %q (%v)", h.logs, err)
 	}
 }
 
 func TestResults_ThatAreNoStatusFail(t *testing.T) {
 	for _, code := range []string{`return true`, `return nil, "failed"`, `return "403"`, `return 99`, `return 200, {print}`} {
-		if _, err := runIn(t, testAPI(), newHost("GET /"), "", Access, code); err == nil {
+		if _, err := runIn(t, testAPI(), newHost("GET /"), Scope{}, Access, code); err == nil {
 			t.Errorf("%s passed", code)
 		}
 	}
@@ -123,7 +123,7 @@ func TestPhases_DisableFunctions(t *testing.T) {
 		{HeaderFilter, `require("resty.http").new():request_uri("http://a.test")`}, {Log, `ngx.exit(403)`}, {Log, `ngx.req.set_uri("/")`},
 		{HeaderFilter, `core.response.exit(403, "body")`}, {BodyFilter, `ngx.say("a")`}, {Log, `ngx.var.args = ""`},
 	} {
-		if _, err := runIn(t, testAPI(), newHost("GET /"), "", c.phase, c.code); err == nil || !strings.Contains(err.Error(), "API disabled in the context of "+string(c.phase)) {
+		if _, err := runIn(t, testAPI(), newHost("GET /"), Scope{}, c.phase, c.code); err == nil || !strings.Contains(err.Error(), "API disabled in the context of "+string(c.phase)) {
 			t.Errorf("%s in %s: %v", c.code, c.phase, err)
 		}
 	}
@@ -155,7 +155,7 @@ func TestNatives_StayWithinTheBudget(t *testing.T) {
 		if err == nil || steps > LoadSteps {
 			t.Errorf("while loading, %s took %d steps: %v", code, steps, err)
 		}
-		r := testAPI().Begin(newHost("GET /"), "", newResponse())
+		r := testAPI().Begin(newHost("GET /"), Scope{}, newResponse())
 		r.State().Steps, r.State().Bytes = 500_000, 4<<20
 		if _, err := r.Run(inline(t, Access, "return function() "+code+" end"), Access); !errors.Is(err, lua.ErrSteps) && !errors.Is(err, lua.ErrMemory) {
 			t.Errorf("%s: %v", code, err)
@@ -172,7 +172,7 @@ func TestNatives_TakeAnyArguments(t *testing.T) {
 			continue
 		}
 		for _, phase := range []Phase{loading, Access, BodyFilter} {
-			r := a.Begin(newHost("GET /"), "", newResponse())
+			r := a.Begin(newHost("GET /"), Scope{}, newResponse())
 			if phase == loading {
 				r.host = nil
 			}

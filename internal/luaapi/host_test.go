@@ -109,10 +109,10 @@ func inline(t testing.TB, phase Phase, sources ...string) *Plugin {
 func newResponse() *Response { return &Response{Header: map[string][]string{}} }
 
 // runIn runs statements that can use core, and returns the body of the answer or the error.
-func runIn(t testing.TB, a *API, h *fakeHost, owner string, phase Phase, statements string) (string, error) {
+func runIn(t testing.TB, a *API, h *fakeHost, scope Scope, phase Phase, statements string) (string, error) {
 	t.Helper()
 	response := newResponse()
 	p := inline(t, cmp.Or(phase, Access), functionSource(`local core = require "apisix.core" `+statements))
-	_, err := a.Begin(h, owner, response).Run(p, p.phases[0])
+	_, err := a.Begin(h, scope, response).Run(p, p.phases[0])
 	return strings.TrimSuffix(string(response.Body), "\n"), err
 }

@@ -35,6 +35,19 @@ func TestScan(t *testing.T) {
 	}
 }
 
+func TestScanContext(t *testing.T) {
+	for source, want := range map[string]ContextFields{
+		`ctx.a = ctx.b == 1 or api_ctx["c d"]`:                     {"ctx.a=", "ctx.b", "ctx.c_d"},
+		`ngx.ctx.a = ngx.ctx.api_ctx.b`:                            {"ctx.b", "ngx.ctx.a="},
+		`ctx.a, ctx.b, c = f(ctx.d, e)`:                            {"ctx.a=", "ctx.b=", "ctx.d"},
+		`return ctx.var.a, ctx.route_id, ctx[b], "ctx.c" -- ctx.d`: nil,
+	} {
+		if d := cmp.Diff(want, ScanContext(source)); d != "" {
+			t.Errorf("%s: %s", source, d)
+		}
+	}
+}
+
 // A line that ends in a comment must get one warning with the comment's text, and the others none.
 const lintSource = `local core = require("apisix.core")
 local http, lib = require "resty.http", require "apisix.plugins.lib"

@@ -66,7 +66,7 @@ func TestMembers(t *testing.T) {
 	} {
 		h := newHost("POST /a?q=a+b&flag", "X-A: 1", "X-A: 2", "X_B: 3", "Cookie: c=1; c=2", "Content-Type: application/x-www-form-urlencoded")
 		h.body, h.Consumer = []byte("a=1"), "ann"
-		if got, err := runIn(t, testAPI(), h, "", Access, c.code); got != c.want || err != nil {
+		if got, err := runIn(t, testAPI(), h, Scope{}, Access, c.code); got != c.want || err != nil {
 			t.Errorf("%s\n got %s (%v)\nwant %s", c.code, got, err, c.want)
 		}
 	}
@@ -75,7 +75,7 @@ func TestMembers(t *testing.T) {
 func TestOutbound(t *testing.T) {
 	h := newHost("GET /", "Connection: close", "X-Muster-Client: 1", "X-A: 1")
 	h.reply = &Response{201, map[string][]string{"X-B": {"2"}, "Connection": {"close"}, "X-Envoy-Upstream": {"1"}}, []byte("hello")}
-	got, err := runIn(t, testAPI(), h, "", Access, `local c = require("resty.http").new() c:set_timeouts(100, 200, 300)
+	got, err := runIn(t, testAPI(), h, Scope{}, Access, `local c = require("resty.http").new() c:set_timeouts(100, 200, 300)
 		local res = c:request_uri("https://auth.test:1/a?old", {method = "post", path = "@b c", query = {x = "1 2"}, headers = ngx.req.get_headers(), body = {"a", "b"}, ssl_verify = false})
 		show(res.status, res.body, res.headers, res.headers["x-b"]) c:request_uri("http://auth.test?a=1") show(c:request_uri("file:///etc/passwd"))`)
 	if want := "201 \"hello\" {X-B=\"2\"} \"2\"\nnil \"bad uri: file:///etc/passwd\""; got != want || err != nil {
@@ -87,7 +87,7 @@ func TestOutbound(t *testing.T) {
 	}, h.fetched); d != "" {
 		t.Error(d)
 	}
-	if got, _ := runIn(t, testAPI(), newHost("GET /"), "", Access, `show(require("resty.http").new():request_uri("http://auth.test"))`); got != `nil "connection refused"` {
+	if got, _ := runIn(t, testAPI(), newHost("GET /"), Scope{}, Access, `show(require("resty.http").new():request_uri("http://auth.test"))`); got != `nil "connection refused"` {
 		t.Errorf("a failed call gives %s", got)
 	}
 }
@@ -126,7 +126,7 @@ func TestJWT(t *testing.T) {
 		"claim raises an error": {secret, valid, `{iss = function(v) return #v > 0 end}`, false},
 	} {
 		code := fmt.Sprintf(`local v = require("resty.jwt"):verify(%q, %q, %s) show(v.verified, type(v.reason))`, c.key, c.token, c.claims)
-		if got, err := runIn(t, testAPI(), newHost("GET /"), "", Access, code); got != fmt.Sprint(c.verified, ` "string"`) || err != nil {
+		if got, err := runIn(t, testAPI(), newHost("GET /"), Scope{}, Access, code); got != fmt.Sprint(c.verified, ` "string"`) || err != nil {
 			t.Errorf("%s: got %s (%v)", name, got, err)
 		}
 	}
@@ -136,7 +136,7 @@ func TestShared_ExpiresAndSeparatesOwners(t *testing.T) {
 	a, h := New(), newHost("GET /")
 	expect := func(owner, code, want string) {
 		t.Helper()
-		if got, err := runIn(t, a, h, owner, Access, "local d = ngx.shared.d "+code); got != want || err != nil {
+		if got, err := runIn(t, a, h, Scope{Owner: owner}, Access, "local d = ngx.shared.d "+code); got != want || err != nil {
 			t.Errorf("%s: got %s (%v), want %s", code, got, err, want)
 		}
 	}
@@ -147,8 +147,30 @@ func TestShared_ExpiresAndSeparatesOwners(t *testing.T) {
 	expect("large", `local v = ("x"):rep(2^20) for i = 1, 20 do d:set(i, v) end show(d:get(1), #d:get(20), #d:get_keys(), d:set("k", v .. "x"))`, `nil 1048576 15 false "no memory" false`)
 	expect("small", `show(d:get("kept")) d:delete("kept")`, "1")
 	expect("large", `d:flush_all()`, "")
-	if a.shared.bytes != 0 || len(a.shared.owners) != 0 {
-		t.Errorf("the empty store counts %d bytes and %d owners", a.shared.bytes, len(a.shared.owners))
+	if a.shared.bytes != 0 || len(a.shared.scopes) != 0 {
+		t.Errorf("the empty store counts %d bytes and %d scopes", a.shared.bytes, len(a.shared.scopes))
+	}
+}
+
+func TestShared_EvictsFromTheLargestNamespaceOfTheLargestOwner(t *testing.T) {
+	a, h := New(), newHost("GET /")
+	run := func(scope Scope, code string) string {
+		t.Helper()
+		got, err := runIn(t, a, h, scope, Access, `local d, v = ngx.shared.d, ("x"):rep(2^20) `+code)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return got
+	}
+	other, modest := Scope{Owner: "other"}, Scope{Owner: "greedy", Namespace: "modest"}
+	run(other, `for i = 1, 4 do d:set(i, v) end`)
+	run(modest, `d:set("kept", 1)`)
+	for _, namespace := range "abcdefghijklmnopqrstuvwxyz" {
+		run(Scope{Owner: "greedy", Namespace: string(namespace)}, `d:flush_all() d:set("k", v)`)
+	}
+	const count = `show(#d:get_keys())`
+	if got := run(other, count) + " " + run(modest, count); got != "4 1" || a.shared.bytes > maxShared {
+		t.Errorf("%s keys are left in a store of %d bytes, want 4 and 1", got, a.shared.bytes)
 	}
 }
 
@@ -166,13 +188,13 @@ func TestRequests_RunConcurrently(t *testing.T) {
 	var requests sync.WaitGroup
 	for range 50 {
 		requests.Go(func() {
-			if _, err := a.Begin(newHost("GET /a"), "", newResponse()).Run(p, Access); err != nil {
+			if _, err := a.Begin(newHost("GET /a"), Scope{}, newResponse()).Run(p, Access); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 	requests.Wait()
-	if got, _ := runIn(t, a, newHost("GET /"), "", Access, `show(ngx.shared.d:get("n"))`); got != "50" {
+	if got, _ := runIn(t, a, newHost("GET /"), Scope{}, Access, `show(ngx.shared.d:get("n"))`); got != "50" {
 		t.Errorf("counted %s requests", got)
 	}
 }
@@ -183,7 +205,7 @@ func TestFilterBody_ServerSentEvents(t *testing.T) {
 		`local all = require("apisix.core").response.hold_body_chunk(ctx) if all then ngx.arg[1] = all .. "!" end`: "||ab!|",
 		`ngx.arg[2] = true`: "a|||",
 	} {
-		r, p, got := testAPI().Begin(newHost("GET /"), "", newResponse()), inline(t, BodyFilter, functionSource(code)), ""
+		r, p, got := testAPI().Begin(newHost("GET /"), Scope{}, newResponse()), inline(t, BodyFilter, functionSource(code)), ""
 		for _, part := range []string{"a", "b", ""} {
 			out, err := r.FilterBody(p, []byte(part), part == "")
 			if err != nil {
@@ -218,7 +240,7 @@ func BenchmarkRoleCheck(b *testing.B) {
 			h := newHost("GET /", "Accept: */*", "User-Agent: test", "X-Role: "+c.role, `X-Userinfo: {"sub":"ann","role":"`+c.role+`"}`)
 			b.ReportAllocs()
 			for b.Loop() {
-				if responded, err := testAPI().Begin(h, "", newResponse()).Run(c.plugin, Access); err != nil || responded != (c.role == "guest") {
+				if responded, err := testAPI().Begin(h, Scope{}, newResponse()).Run(c.plugin, Access); err != nil || responded != (c.role == "guest") {
 					b.Fatal(responded, err)
 				}
 			}

@@ -193,7 +193,7 @@ func (c nginxCase) serve(t *testing.T) *Response {
 	if h.body = []byte(c.body); c.body != "" {
 		h.SetHeader("Content-Length", []string{fmt.Sprint(len(c.body))})
 	}
-	r := testAPI().Begin(h, "", response)
+	r := testAPI().Begin(h, Scope{}, response)
 	run := func(phase Phase) bool {
 		responded, err := r.Run(inline(t, phase, functionSource(c.code()[phase])), phase)
 		if err != nil {

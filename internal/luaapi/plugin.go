@@ -134,7 +134,7 @@ func (a *API) newPlugin(c Code, realEnv bool) *Plugin {
 
 // load runs f without a request. The result depends only on the code: time and random numbers are fixed.
 func (a *API) load(p *Plugin, f func(*Request)) (steps int, err error) {
-	r := a.Begin(nil, "", &Response{})
+	r := a.Begin(nil, Scope{}, &Response{})
 	r.s.Steps, r.s.Bytes, r.shared = LoadSteps, LoadBytes, &sharedStore{}
 	r.s.Random = rand.New(rand.NewPCG(0, 0)).Float64
 	err = r.run(p, loading, func() { f(r) })

@@ -101,7 +101,7 @@ func TestRun_SharesStateOnlyWithinARequest(t *testing.T) {
 	functions := inline(t, Rewrite, `return function(conf, ctx) ctx.inline = "a" end`, `return function(conf, ctx) ctx.inline = ctx.inline .. "b" end`)
 	for range 2 {
 		response := newResponse()
-		r := testAPI().Begin(newHost("GET /"), "", response)
+		r := testAPI().Begin(newHost("GET /"), Scope{}, response)
 		for _, phase := range []Phase{Rewrite, Access} {
 			for _, plugin := range []*Plugin{functions, p} {
 				if responded, err := r.Run(plugin, phase); err != nil || responded != (plugin == p && phase == Access) {
@@ -126,7 +126,7 @@ func TestEnv_IsNotInErrorsOrLogs(t *testing.T) {
 			t.Fatal(err)
 		}
 		h := newHost("GET /")
-		_, err = testAPI().Begin(h, "", newResponse()).Run(p, Access)
+		_, err = testAPI().Begin(h, Scope{}, newResponse()).Run(p, Access)
 		if text := fmt.Sprint(err, h.logs); strings.Contains(text, testSecret[:4]) || !strings.Contains(text, "[secret]") {
 			t.Errorf("%s: %s", code, text)
 		}

@@ -76,7 +76,7 @@ type Request struct {
 	api      *API
 	s        *lua.State
 	host     Host // nil while loading
-	owner    string
+	scope    Scope
 	shared   *sharedStore
 	response *Response
 
@@ -113,9 +113,9 @@ type instance struct {
 // errExit ends the code without a failure.
 var errExit = errors.New("exit")
 
-// Begin returns a new state, with one ctx and ngx.ctx for all plugins and phases. The owner selects the ngx.shared.
-func (a *API) Begin(host Host, owner string, response *Response) *Request {
-	r := &Request{api: a, s: lua.NewState(RequestSteps, RequestBytes), host: host, owner: owner, shared: a.shared, response: response}
+// Begin returns a new state, with one ctx and ngx.ctx for all plugins and phases. The scope selects the ngx.shared.
+func (a *API) Begin(host Host, scope Scope, response *Response) *Request {
+	r := &Request{api: a, s: lua.NewState(RequestSteps, RequestBytes), host: host, scope: scope, shared: a.shared, response: response}
 	r.s.Host, r.s.Random = r, rand.Float64
 	return r
 }

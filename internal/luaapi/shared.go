@@ -17,14 +17,21 @@ const (
 	entryOverhead  = 256
 )
 
-// sharedStore is ngx.shared for all owners. Nothing is charged while it is locked, since a charge may wait.
+// Scope identifies the code that shares state: ngx.shared, and within a request ctx.
+type Scope struct {
+	Owner string `json:"owner,omitempty"`
+	// Namespace divides the code of an owner.
+	Namespace string `json:"namespace,omitempty"`
+}
+
+// sharedStore is ngx.shared for all scopes. Nothing is charged while it is locked, since a charge may wait.
 type sharedStore struct {
 	mu     sync.Mutex
-	owners map[string]*ownerStore
+	scopes map[Scope]*scopeStore
 	bytes  int
 }
 
-type ownerStore struct {
+type scopeStore struct {
 	entries *simplelru.LRU[sharedKey, sharedEntry]
 	bytes   int
 }
@@ -52,37 +59,49 @@ func entrySize(key sharedKey, e sharedEntry) int {
 	return entryOverhead + len(key.dictionary) + len(key.name) + len(text)
 }
 
-// with calls f with an owner's entries, and then evicts from the owners that use most.
-func (s *sharedStore) with(owner string, f func(o *ownerStore)) (evicted bool) {
+// with calls f with a scope's entries, and then evicts until the store fits.
+func (s *sharedStore) with(scope Scope, f func(o *scopeStore)) (evicted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	o := s.owners[owner]
-	if o == nil {
-		o = &ownerStore{}
+	if s.scopes[scope] == nil {
+		o := &scopeStore{}
 		o.entries, _ = simplelru.NewLRU(math.MaxInt, func(key sharedKey, e sharedEntry) { o.bytes -= entrySize(key, e) })
-		if s.owners == nil {
-			s.owners = map[string]*ownerStore{}
+		if s.scopes == nil {
+			s.scopes = map[Scope]*scopeStore{}
 		}
-		s.owners[owner] = o
+		s.scopes[scope] = o
 	}
-	change := func(owner string, f func(*ownerStore)) {
-		o := s.owners[owner]
-		s.bytes -= o.bytes
-		f(o)
-		if s.bytes += o.bytes; o.bytes == 0 {
-			delete(s.owners, owner)
-		}
-	}
-	for change(owner, f); s.bytes > maxShared; evicted = true {
-		largest, most := "", 0
-		for name, o := range s.owners {
-			if o.bytes > most || o.bytes == most && name < largest {
-				largest, most = name, o.bytes
-			}
-		}
-		change(largest, func(o *ownerStore) { o.entries.RemoveOldest() })
+	for s.change(scope, f); s.bytes > maxShared; evicted = true {
+		s.evict()
 	}
 	return evicted
+}
+
+// change calls f with the entries of a known scope, and forgets the scope if none are left.
+func (s *sharedStore) change(scope Scope, f func(*scopeStore)) {
+	o := s.scopes[scope]
+	s.bytes -= o.bytes
+	f(o)
+	if s.bytes += o.bytes; o.bytes == 0 {
+		delete(s.scopes, scope)
+	}
+}
+
+// evict removes old entries from the largest scopes of the owner that uses most, so an owner gains nothing by having
+// many scopes. It takes up to an eighth of a scope at once, which keeps the passes over all scopes few.
+func (s *sharedStore) evict() {
+	totals, largest, owner := map[string]int{}, map[string]int{}, ""
+	for scope, o := range s.scopes {
+		totals[scope.Owner] += o.bytes
+		if largest[scope.Owner] = max(largest[scope.Owner], o.bytes); totals[scope.Owner] > totals[owner] {
+			owner = scope.Owner
+		}
+	}
+	for scope, o := range s.scopes {
+		for scope.Owner == owner && o.bytes > largest[owner]/8*7 && s.bytes > maxShared {
+			s.change(scope, func(o *scopeStore) { o.entries.RemoveOldest() })
+		}
+	}
 }
 
 func (r *Request) dictionary(key lua.Value) lua.Value {
@@ -102,7 +121,7 @@ func (r *Request) withEntry(args values, f func(e *sharedEntry, now time.Time) v
 	}
 	r.s.Step(16)
 	r.write(len(key.name) + len(key.dictionary))
-	evicted = r.shared.with(r.owner, func(o *ownerStore) {
+	evicted = r.shared.with(r.scope, func(o *scopeStore) {
 		stored, _ := o.entries.Get(key)
 		e := stored
 		if !e.live(now) {
@@ -238,10 +257,10 @@ func sharedExpire(r *Request, args values) values {
 // sweep removes a dictionary's expired entries, or all, and returns the names of the others, the least recently used first.
 func (r *Request) sweep(args values, all bool) (names []string) {
 	dictionary, now, count := receiver[dictionaryName](r, args), r.now(), 0
-	r.shared.with(r.owner, func(o *ownerStore) { count = o.entries.Len() })
+	r.shared.with(r.scope, func(o *scopeStore) { count = o.entries.Len() })
 	r.s.Step(count * (8 + len(dictionary)/64))
 	r.s.Alloc(64 * count)
-	r.shared.with(r.owner, func(o *ownerStore) {
+	r.shared.with(r.scope, func(o *scopeStore) {
 		for _, key := range o.entries.Keys() {
 			if key.dictionary != dictionary {
 				continue

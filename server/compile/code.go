@@ -112,7 +112,7 @@ func (t *txn) codeEntries(c plugin.Configured) []plugin.Part {
 		content := strings.Join(append([]string{c.Origin.ID, c.Name}, more...), " ")
 		return plugin.Part{Name: setsPart(c.Origin.Kind, variable), Unique: c.Name + " " + c.Origin.String(), Config: []byte(content)}
 	}
-	effects := t.plugins.Sets(c)
+	effects := slices.Concat(t.plugins.Sets(c), t.plugins.ContextFields(c))
 	if t.plugins.SeesResponses(c) {
 		effects = append(effects, seesResponses)
 	}
@@ -136,7 +136,7 @@ func (t *txn) limitEntries(consumer resource.Key, configs []plugin.Configured) (
 // checkCode compares the order of the route's code with that of consumers' limits and of global code. It returns the route's index entries.
 func (c *routeCompiler) checkCode(configs []plugin.Configured) (parts []plugin.Part) {
 	for _, p := range configs {
-		if !p.Disabled() && (p.Name == "response-rewrite" || c.plugins.SeesResponses(p)) {
+		if !p.Disabled() && (p.Name == "response-rewrite" || c.plugins.IsCode(p.Name)) {
 			c.warnOfGlobalCode(p)
 		}
 		for _, limit := range []string{"limit-count", "limit-req"} {
@@ -156,13 +156,19 @@ func (c *routeCompiler) checkCode(configs []plugin.Configured) (parts []plugin.P
 	return parts
 }
 
-// warnOfGlobalCode warns, at both plugins, that the code of a global rule sees the response after a plugin of the route.
+// warnOfGlobalCode warns, at both plugins, where the code of a global rule and a plugin of the route work together otherwise than in APISIX.
 func (c *routeCompiler) warnOfGlobalCode(p plugin.Configured) {
 	for _, entry := range partsAt(c.index.Root(), "\x00"+setsPart(musterv1.Kind_KIND_GLOBAL_RULE, codeOfRules)+"\x00") {
-		if words := strings.Fields(string(entry.config)); slices.Contains(words[2:], seesResponses) {
-			message := fmt.Sprintf("%s in a global rule sees the response after a route's %s; in APISIX it sees it before", words[1], p.Name)
-			c.warn(p.Origin, "plugins."+p.Name, message, "")
-			c.warn(resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: words[0]}, "plugins."+words[1], message, "")
+		words := strings.Fields(string(entry.config))
+		warn := func(message, hint string) {
+			c.warn(p.Origin, "plugins."+p.Name, message, hint)
+			c.warn(resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: words[0]}, "plugins."+words[1], message, hint)
+		}
+		if slices.Contains(words[2:], seesResponses) && (p.Name == "response-rewrite" || c.plugins.SeesResponses(p)) {
+			warn(fmt.Sprintf("%s in a global rule sees the response after a route's %s; in APISIX it sees it before", words[1], p.Name), "")
+		}
+		if field := c.plugins.ContextFields(p).Common(words[2:]); field != "" {
+			warn(fmt.Sprintf("%s in a global rule does not share %s with a route's %s; in APISIX it does", words[1], field, p.Name), plugin.ContextHint)
 		}
 	}
 }

@@ -37,7 +37,12 @@ func TestNext_ComparesTheOrderOfCodeWithAPISIX(t *testing.T) {
 		limit    = `limit-count: {count: 1, time_window: 1}`
 		restrict = `ip-restriction: {whitelist: [10.0.0.1]}`
 		setRole  = `ngx.req.set_header("X-Role", "a")`
+		setBan   = `ctx.banned = true`
+		readBan  = `if ctx.banned then return 403 end`
 	)
+	post := func(namespace, body string) string {
+		return `serverless-post-function: {state_namespace: "` + namespace + `", functions: ['return function(conf, ctx) ` + body + ` end']}`
+	}
 	global := func(plugins string) string { return `global_rules: {` + plugins + `}` }
 	consumer := `consumers: [{username: ann, plugins: {` + limit + `}}]`
 	for name, c := range map[string]struct{ first, second, refused, warned string }{
@@ -62,6 +67,11 @@ func TestNext_ComparesTheOrderOfCodeWithAPISIX(t *testing.T) {
 		"a split by any header":            {second: withPlugins(inline("access", 10000, `ngx.req.set_header(ngx.var.arg_a, "a")`) + "," + splitByRole), refused: "as the client sent it"},
 		"a split before the code":          {second: withPlugins(inline("access", 10, setRole) + "," + splitByRole)},
 		"a split after global code":        {first: withPlugins(splitByRole), second: global(inline("access", 10, setRole)), refused: "as the client sent it"},
+		"ctx from new global code":         {first: withPlugins(inline("access", 10, readBan)), second: global(inline("access", 10, setBan)), warned: "does not share ctx.banned"},
+		"ctx for global code":              {first: global(inline("log", 10, readBan)), second: withPlugins(inline("access", 10, setBan)), warned: "does not share ctx.banned"},
+		"other fields of ctx":              {first: global(inline("access", 10, setBan)), second: withPlugins(inline("access", 10, "return ctx.status"))},
+		"ctx in one namespace":             {second: withPlugins(inline("access", 10, setBan) + "," + post("", readBan))},
+		"ctx in two namespaces":            {second: withPlugins(inline("access", 10, setBan) + "," + post("shop", readBan)), warned: "does not share ctx.banned"},
 		"two new paths":                    {second: withPlugins(inline("access", 10000, `ngx.req.set_uri("/b")`) + ", proxy-rewrite: {uri: /c}"), refused: "code that sets the path"},
 		"a global path":                    {second: global(inline("access", 10, `ngx.req.set_uri("/b")`)), refused: "cannot change the path"},
 		"a global body":                    {second: global(inline("access", 10, `ngx.req.get_body_data()`)), refused: "cannot read bodies"},

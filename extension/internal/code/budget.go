@@ -11,7 +11,7 @@ import (
 	"github.com/musterhq/muster/internal/luaapi"
 )
 
-// Each owner's code has the budget of a request once, and takes it in slices.
+// Each scope's code has the budget of a request once, and takes it in slices.
 const (
 	// stepSlice is how many steps code takes at a time. Only the first slice needs no processor of the capacity.
 	stepSlice = 100_000

@@ -43,7 +43,7 @@ func newPlane(t testing.TB) *plane {
 	return p
 }
 
-// function is the body of an inline function, with its phase and owner.
+// function is the body of an inline function, with its phase and owner. A namespace may follow the owner and a slash.
 type function struct {
 	phase       luaapi.Phase
 	owner, body string
@@ -59,7 +59,9 @@ func (p *plane) load(functions ...function) {
 		if err := p.Configure(codeconfig.Sources, id, pluginconfig.Encode(codeconfig.Source{Name: "f", Text: "return function(conf, ctx)\n" + f.body + "\nend"})); err != nil {
 			p.t.Fatal(err)
 		}
-		program.Uses = append(program.Uses, codeconfig.Use{Plugin: "inline", Object: "route/r", Owner: f.owner, Phases: []luaapi.Phase{f.phase}, Functions: []string{id}, Config: p.config})
+		var scope luaapi.Scope
+		scope.Owner, scope.Namespace, _ = strings.Cut(f.owner, "/")
+		program.Uses = append(program.Uses, codeconfig.Use{Plugin: "inline", Object: "route/r", Scope: scope, Phases: []luaapi.Phase{f.phase}, Functions: []string{id}, Config: p.config})
 		place := codeconfig.BeforeAuthentication
 		if f.phase == luaapi.Access {
 			place = codeconfig.AfterLimits
@@ -173,15 +175,16 @@ func TestCall_OutlastsTheHeadersOnlyForLaterPhases(t *testing.T) {
 	}
 }
 
-func TestOwners_ShareNoState(t *testing.T) {
+func TestScopes_ShareNoState(t *testing.T) {
 	p := newPlane(t)
 	const read = `ngx.req.set_header("X-" .. %q, tostring(ctx.a) .. tostring(ngx.ctx.a) .. tostring(ngx.shared.d:get("a")))`
 	p.load(
 		function{luaapi.Rewrite, "one", `ctx.a, ngx.ctx.a = 1, 1; ngx.shared.d:set("a", 1)`},
 		function{luaapi.Rewrite, "one", fmt.Sprintf(read, "One")}, function{luaapi.Rewrite, "two", fmt.Sprintf(read, "Two")},
-		function{luaapi.Access, "", `return 200, ngx.var.http_x_one .. " " .. ngx.var.http_x_two`},
+		function{luaapi.Rewrite, "one/shop", fmt.Sprintf(read, "Shop")},
+		function{luaapi.Access, "", `return 200, ngx.var.http_x_one .. " " .. ngx.var.http_x_two .. " " .. ngx.var.http_x_shop`},
 	)
-	if got := p.serve(); got != "200 111 nilnilnil" {
+	if got := p.serve(); got != "200 111 nilnilnil nilnilnil" {
 		t.Error(got)
 	}
 }

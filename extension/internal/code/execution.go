@@ -21,7 +21,7 @@ const statusClientClosed = 499
 type execution struct {
 	*program
 	mu sync.Mutex
-	// states has one for each owner, so that no code sees another owner's ctx.
+	// states has one for each scope, so that no code sees the ctx of another.
 	states []*state
 	// ended is set after a failure, and at the end. No more code runs then.
 	ended bool
@@ -33,10 +33,10 @@ type execution struct {
 	request    request
 }
 
-// state is the Lua state of one owner.
+// state is the Lua state of one scope.
 type state struct {
 	*luaapi.Request
-	owner  string
+	scope  luaapi.Scope
 	budget budget
 }
 
@@ -46,14 +46,14 @@ func newExecution(p *program, r *extension.Request) *execution {
 	return e
 }
 
-// stateOf returns the state of an owner's code.
-func (e *execution) stateOf(owner string) *state {
+// stateOf returns the state of a scope's code.
+func (e *execution) stateOf(scope luaapi.Scope) *state {
 	for _, s := range e.states {
-		if s.owner == owner {
+		if s.scope == scope {
 			return s
 		}
 	}
-	s := &state{Request: e.runtime.api().Begin(&e.request, owner, &e.response), owner: owner, budget: budget{capacity: e.runtime.capacity}}
+	s := &state{Request: e.runtime.api().Begin(&e.request, scope, &e.response), scope: scope, budget: budget{capacity: e.runtime.capacity}}
 	s.State().Steps, s.State().Bytes = stepSlice, byteSlice
 	s.State().Refill = func(running *lua.State) {
 		if err := s.budget.refill(e.request.ctx, running); err != nil {
@@ -79,7 +79,7 @@ func (e *execution) each(ctx context.Context, matches func(codeconfig.Call) bool
 		u := e.uses[call.Use]
 		var plugin *luaapi.Plugin
 		if plugin, err = u.prepare(); err == nil {
-			s := e.stateOf(u.Owner)
+			s := e.stateOf(u.Scope)
 			e.request.ctx, e.request.use, e.request.budget = ctx, u, &s.budget
 			stopped, err = run(s, plugin, call.Phase)
 			s.budget.pause()

@@ -26,6 +26,19 @@ func (s *Plugins) InGroup(lookup func(resource.Key) *musterv1.Resource) *Plugins
 	return &with
 }
 
+// scanOnce returns what scan finds in a message with source code. A set from InGroup reads each message once, although many
+// routes ask for it.
+func scanOnce[T any](s *Plugins, message any, scan func() T) T {
+	if s.scanned == nil {
+		return scan()
+	}
+	known, found := s.scanned.Load(message)
+	if !found {
+		known, _ = s.scanned.LoadOrStore(message, scan())
+	}
+	return known.(T)
+}
+
 // object returns an object of the set's group, or nil.
 func (s *Plugins) object(key resource.Key) *musterv1.Resource {
 	if s.lookup == nil {

@@ -88,6 +88,7 @@ func (o *Output) compileProgram() (problems resource.Problems) {
 		}
 	}
 	program, configs := o.outline(calls)
+	o.warnOfScopes(configs)
 	// The id changes with all that the route must agree with. Envoy has the previous route for a moment, and so needs the previous program.
 	sum := sha256.Sum256(pluginconfig.Encode(program))
 	id := program.Uses[0].Object + "/" + hex.EncodeToString(sum[:16])
@@ -122,7 +123,7 @@ func (o *Output) outline(calls []codeCall) (p codeconfig.Program, configs []Conf
 
 // complete adds the sources and the configuration to a use, and names its object as people do.
 func (s *Plugins) complete(use *codeconfig.Use, c Configured) {
-	use.Owner, use.Config = owner.Of(s.object(c.Origin)), c.Config.AsMap()
+	use.Scope, use.Config = s.scopeOf(c), c.Config.AsMap()
 	use.Phases, _ = s.timing(c)
 	if object := s.object(c.Origin); object != nil {
 		use.Object = display.Title(display.Key(object))
@@ -130,6 +131,7 @@ func (s *Plugins) complete(use *codeconfig.Use, c Configured) {
 	delete(use.Config, "_meta")
 	if resource.IsInlineCode(c.Name) {
 		delete(use.Config, "functions")
+		delete(use.Config, resource.StateNamespace)
 		use.Config["phase"] = use.Phases[0]
 		for _, f := range s.inlineFunctions(c) {
 			use.Functions = append(use.Functions, f.id)

@@ -60,7 +60,9 @@ routes:
 			"phase": {"type": "string", "default": "access", "x-only": ["rewrite", "access", "header_filter", "body_filter", "log"],
 				"x-reason": "code runs only in these phases", "description": "When the functions run."},
 			"functions": {"type": "array", "minItems": 1, "maxItems": 32, "items": {"type": "string", "minLength": 1},
-				"description": "Lua sources of at most 64 KiB. Each returns a function."}
+				"description": "Lua sources of at most 64 KiB. Each returns a function."},
+			"state_namespace": {"type": "string", "maxLength": 63,
+				"description": "Only code with the same value shares ctx and ngx.shared. The Kubernetes controller sets it to the namespace."}
 		},
 		"additionalProperties": {},
 		"required": ["functions"]
@@ -85,28 +87,25 @@ func isPhase(name string) bool {
 
 // inlineFunction is a function of an inline plugin.
 type inlineFunction struct {
-	source codeconfig.Source
-	id     string
-	facts  luaapi.Facts
+	source  codeconfig.Source
+	id      string
+	facts   luaapi.Facts
+	context luaapi.ContextFields
 }
 
-// inlineFunctions returns the functions of an inline plugin; none for another. A set from InGroup reads each list once, although
-// every route of a service asks for it.
-func (s *Plugins) inlineFunctions(c Configured) (functions []inlineFunction) {
+// inlineFunctions returns the functions of an inline plugin; none for another.
+func (s *Plugins) inlineFunctions(c Configured) []inlineFunction {
 	if !resource.IsInlineCode(c.Name) {
 		return nil
 	}
 	list := c.Config.GetFields()["functions"].GetListValue()
-	if s.scanned != nil {
-		if known, found := s.scanned.Load(list); found {
-			return known.([]inlineFunction)
+	return scanOnce(s, list, func() (functions []inlineFunction) {
+		for i, text := range list.GetValues() {
+			source := codeconfig.Source{Name: "functions[" + strconv.Itoa(i) + "]", Text: text.GetStringValue()}
+			sum := sha256.Sum256([]byte(source.Text))
+			id := codeconfig.SourceID(source.Name, hex.EncodeToString(sum[:]))
+			functions = append(functions, inlineFunction{source, id, luaapi.Scan(source.Text), luaapi.ScanContext(source.Text)})
 		}
-		defer func() { s.scanned.Store(list, functions) }()
-	}
-	for i, text := range list.GetValues() {
-		source := codeconfig.Source{Name: "functions[" + strconv.Itoa(i) + "]", Text: text.GetStringValue()}
-		sum := sha256.Sum256([]byte(source.Text))
-		functions = append(functions, inlineFunction{source, codeconfig.SourceID(source.Name, hex.EncodeToString(sum[:])), luaapi.Scan(source.Text)})
-	}
-	return functions
+		return functions
+	})
 }
