@@ -92,9 +92,10 @@ func (s *site) sync(ctx context.Context, group, config string) (revision uint64,
 			revision = max(revision, r)
 		}
 	}
-	rules := ownedRule.FindAllStringSubmatch(config, -1)
+	var applied [][]string
 	if s.ownedRules != nil {
-		if earlier, found := s.ownedRules.Swap(group, rules); found {
+		defer func() { s.ownedRules.Store(group, applied) }()
+		if earlier, found := s.ownedRules.Load(group); found {
 			for _, rule := range earlier.([][]string) {
 				run("", "delete", "global_rule/"+rule[1], "--owner", rule[2], "--yes")
 			}
@@ -105,8 +106,10 @@ func (s *site) sync(ctx context.Context, group, config string) (revision uint64,
 		args = append(args, "-f", s.always)
 	}
 	run(ownedRule.ReplaceAllString(config, ""), args...)
-	for _, rule := range rules {
-		run("global_rules:\n"+rule[0], "apply", "-f", "-", "--owner", rule[2])
+	for _, rule := range ownedRule.FindAllStringSubmatch(config, -1) {
+		if run("global_rules:\n"+rule[0], "apply", "-f", "-", "--owner", rule[2]); err == nil {
+			applied = append(applied, rule)
+		}
 	}
 	return revision, err
 }

@@ -88,6 +88,7 @@ func (s *site) namesALevel(t *testing.T, c *behaviour.Case) bool {
 		if errors.Is(err, redisserver.ErrMissing) {
 			return false // the case skips itself
 		}
+		config = ownedRule.ReplaceAllString(config, "") // without --owner its refusal would hide the others
 		_, said, failed := s.CLIOutputs(t.Context(), config, "apply", "-f", "-", "--group", "trial", "--dry-run")
 		if failed != nil {
 			said += failed.Error()
