@@ -101,13 +101,19 @@ func wasScalar(form, list string) bool {
 	return list != "uris" && (slices.Contains(marks, list+":scalar") || slices.Contains(marks, list+":single"))
 }
 
-// applyForm rewrites a stored object in a form. It ignores the marks that it does not know.
+// applyForm rewrites a stored object in a form. It ignores the marks that it does not know, and their order:
+// a notation that followed "omitted" would take the field for an empty one.
 func applyForm(kind musterv1.Kind, stored object, form string) {
-	for mark := range strings.FieldsSeq(form) {
-		path, name, _ := strings.Cut(mark, ":")
-		i := slices.IndexFunc(notations, func(n notation) bool { return n.name == name })
-		if f, found := fieldAt(kind, stored, path); found && i >= 0 {
-			notations[i].apply(f)
+	marks := strings.Fields(form)
+	for _, n := range notations {
+		for _, mark := range marks {
+			path, name, _ := strings.Cut(mark, ":")
+			if name != n.name {
+				continue
+			}
+			if f, found := fieldAt(kind, stored, path); found {
+				n.apply(f)
+			}
 		}
 	}
 }

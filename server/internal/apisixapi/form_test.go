@@ -61,6 +61,8 @@ func TestApplyForm_NeverChangesTheMeaning(t *testing.T) {
 			}
 		}
 		check(t, strings.Join(marks, " "))
+		slices.Reverse(marks)
+		check(t, strings.Join(marks, " "))
 		rapid.Check(t, func(t *rapid.T) {
 			check(t, strings.Join(rapid.SliceOfN(rapid.SampledFrom(marks), 20, 60).Draw(t, "marks"), " "))
 		})
