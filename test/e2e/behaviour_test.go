@@ -99,7 +99,7 @@ func runCases(t *testing.T, cases []*behaviour.Case, certificates int, orders ..
 }
 
 func runCasesAt(t *testing.T, at *site, cases []*behaviour.Case, orders ...string) {
-	s := &suite{site: at, t: t, idle: map[bool][]*testGroup{}, ran: map[string]int{}, right: map[string]int{}}
+	s := &suite{site: at, t: t, idle: map[groupKind][]*testGroup{}, ran: map[string]int{}, right: map[string]int{}}
 	run := map[string]func(*testing.T, *behaviour.Case){configuredFirst: s.runConfiguredFirst, runningFirst: s.runRunningFirst}
 	// Not t.Parallel, which runs one case for each processor: most cases wait for something.
 	var running errgroup.Group
@@ -132,7 +132,7 @@ type suite struct {
 	t *testing.T
 
 	mu            sync.Mutex
-	idle          map[bool][]*testGroup // long-lived groups between two cases, by whether they have agents
+	idle          map[groupKind][]*testGroup // long-lived groups between two cases
 	groups        int
 	ran, right    map[string]int // cases, by data plane and order
 	earlyRequests int
@@ -242,7 +242,7 @@ func (s *suite) runRunningFirst(t *testing.T, c *behaviour.Case) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := s.borrow(t, strings.HasPrefix(groupOf(c), withAgents))
+	g := s.borrow(t, kindFor(c))
 	begin := func(ctx context.Context) error {
 		if err := g.apply(ctx, preceding); err != nil {
 			return err
@@ -291,26 +291,44 @@ func (s *suite) runOnEach(t *testing.T, c *behaviour.Case, g *testGroup, order s
 	}
 }
 
+// groupKind is what a case needs of a long-lived group.
+type groupKind struct {
+	agents       bool
+	drainSeconds int // 0 is the shortest
+}
+
+// kindFor gives a case that uses draining connections the time to do so: on a busy machine, the other data planes may
+// get a configuration seconds after Envoy has begun to drain. A case that waits for the end of a drain must wait longer.
+func kindFor(c *behaviour.Case) groupKind {
+	kind := groupKind{agents: strings.HasPrefix(groupOf(c), withAgents)}
+	if slices.ContainsFunc(c.Steps, func(s behaviour.Step) bool { return s.Draining }) {
+		kind.drainSeconds = 8
+	}
+	return kind
+}
+
 // borrow returns a long-lived group for the duration of a test, and starts one if none is idle.
 // A group in which a test failed is not used again.
-func (s *suite) borrow(t *testing.T, agents bool) *testGroup {
+func (s *suite) borrow(t *testing.T, kind groupKind) *testGroup {
 	t.Helper()
 	var g *testGroup
 	s.mu.Lock()
-	if idle := s.idle[agents]; len(idle) > 0 {
-		g, s.idle[agents] = idle[0], idle[1:]
+	if idle := s.idle[kind]; len(idle) > 0 {
+		g, s.idle[kind] = idle[0], idle[1:]
 	} else {
 		s.groups++
 		g = &testGroup{site: s.site, id: fmt.Sprintf("running-%d", s.groups)}
 	}
 	s.mu.Unlock()
 	if g.planes == nil {
-		if agents {
+		if kind.agents {
 			g.id = withAgents + g.id
 		}
 		owner := outliving{s.t, t}
 		s.group(owner, g.id)
-		g.planes = s.planes(owner, g.id)
+		at := *s.site
+		at.drainSeconds = kind.drainSeconds
+		g.planes = at.planes(owner, g.id)
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -319,7 +337,7 @@ func (s *suite) borrow(t *testing.T, agents bool) *testGroup {
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.idle[agents] = append(s.idle[agents], g)
+		s.idle[kind] = append(s.idle[kind], g)
 	})
 	return g
 }
