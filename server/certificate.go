@@ -13,12 +13,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/rotation"
 	"github.com/musterhq/muster/join"
@@ -60,7 +60,7 @@ type ownCertificate struct {
 
 // withCertificate returns the configuration with a certificate of the cluster's own authority, if it
 // names no files: the one in the data directory, one for the join token, or that of a new cluster.
-func (c Config) withCertificate() (Config, *ownCertificate, error) {
+func (c Config) withCertificate(ctx context.Context) (Config, *ownCertificate, error) {
 	if c.Insecure || c.AdminTLS.Enabled() || c.XDSTLS.Enabled() || c.RaftTLS != (raftstore.TLSFiles{}) || c.ServerID == "" || c.DataDir == "" {
 		return c, nil, nil
 	}
@@ -79,9 +79,9 @@ func (c Config) withCertificate() (Config, *ownCertificate, error) {
 	switch {
 	case err == nil && o.identity.Subject().ID == c.ServerID: // start checks it against the log
 	case o.made == nil && noStore == nil && (c.JoinToken != "" || c.Bootstrap || err != nil && join.Joined(o.dir)):
-		err = o.replaceLost()
+		err = o.replaceLost(ctx)
 	case o.made != nil || c.JoinToken != "" || c.Bootstrap:
-		err = o.obtain()
+		err = o.obtain(ctx)
 	case errors.Is(err, fs.ErrNotExist):
 		return c, nil, nil // validate says what is missing
 	}
@@ -105,9 +105,9 @@ func (c Config) withCertificate() (Config, *ownCertificate, error) {
 // replaceLost gives a server that has a store a certificate for its token, which the cluster refuses for a
 // member. Otherwise it gives it an expired one of no cluster, with which to open the store: start renews that
 // from the log, or obtains another. Every revocation of this server's id covers the renewals.
-func (o *ownCertificate) replaceLost() error {
+func (o *ownCertificate) replaceLost(ctx context.Context) error {
 	other := o.identity
-	if o.cfg.JoinToken != "" && o.exchangeToken() == nil {
+	if o.cfg.JoinToken != "" && o.exchangeToken(ctx, join.NewKeeper) == nil { // one attempt: the cluster may need this server for a quorum
 		return nil
 	}
 	if other != nil {
@@ -125,13 +125,13 @@ func (o *ownCertificate) replaceLost() error {
 
 // obtain gets a certificate without the cluster's CA key: from the CA files, for the join token, or
 // from a new CA.
-func (o *ownCertificate) obtain() (err error) {
+func (o *ownCertificate) obtain(ctx context.Context) (err error) {
 	switch {
 	case o.made != nil:
 	case o.cfg.JoinToken != "" && o.cfg.Bootstrap && len(o.cfg.Join) == 0:
 		return errors.New("bootstrap would create a second cluster beside that of join_token: remove bootstrap, and set servers to the addresses of that cluster")
 	case o.cfg.JoinToken != "":
-		return o.exchangeToken()
+		return o.exchangeToken(ctx, awaitKeeper)
 	case o.cfg.Bootstrap && slices.ContainsFunc(o.cfg.Join, o.isOtherServer):
 		return errSeparateCAs
 	case o.cfg.Bootstrap:
@@ -168,26 +168,37 @@ func (o *ownCertificate) isOtherServer(addr string) bool {
 }
 
 // exchangeToken replaces the certificate, if there is one, with one for the join token.
-func (o *ownCertificate) exchangeToken() error {
-	ctx, cancel := context.WithTimeout(context.Background(), joinTimeout)
+func (o *ownCertificate) exchangeToken(ctx context.Context, newKeeper func(context.Context, join.KeeperConfig) (*join.Keeper, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	staged := o.dir + ".new"
 	if err := os.RemoveAll(staged); err != nil {
 		return err
 	}
-	k, err := join.NewKeeper(ctx, join.KeeperConfig{
+	k, err := newKeeper(ctx, join.KeeperConfig{
 		Dir: staged, Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: o.cfg.ServerID, Hosts: o.hosts, Token: o.cfg.JoinToken, Logger: o.cfg.Logger,
 	})
 	if err != nil {
 		return err
 	}
 	o.use(k.Identity())
-	if err := os.MkdirAll(o.dir, 0o700); err != nil {
-		return err
+	return errors.Join(o.identity.Save(o.dir), os.RemoveAll(staged))
+}
+
+// awaitKeeper is like [join.NewKeeper], but retries until ctx ends while no server responds or leads.
+func awaitKeeper(ctx context.Context, cfg join.KeeperConfig) (*join.Keeper, error) {
+	k, err := join.OpenKeeper(cfg)
+	if err != nil {
+		return nil, err
 	}
-	fromIdentity, fromAuthorities := join.Files(staged)
-	identity, authorities := join.Files(o.dir)
-	return errors.Join(atomicfile.Rename(fromAuthorities, authorities), atomicfile.Rename(fromIdentity, identity), os.RemoveAll(staged))
+	if err := k.CheckServers(); err != nil {
+		return nil, err
+	}
+	if err = k.Await(ctx); errors.Is(err, context.DeadlineExceeded) {
+		return nil, fmt.Errorf("no server issued a certificate for the join token within %s (the log has each failure): check that the cluster has a leader, and that this host reaches %s",
+			joinTimeout, strings.Join(k.Servers(), ", "))
+	}
+	return k, err
 }
 
 func (o *ownCertificate) use(identity *join.Identity) {
@@ -245,10 +256,10 @@ func (c Config) hosts(machine func() ([]net.Addr, error)) (hosts []string, err e
 }
 
 // startCertificate makes the certificate valid before the server takes part in the cluster.
-func (s *Server) startCertificate() error {
+func (s *Server) startCertificate(ctx context.Context) error {
 	logged, err := s.store.LoggedAuthority()
 	if err == nil {
-		err = s.own.start(logged)
+		err = s.own.start(ctx, logged)
 	}
 	if err != nil {
 		return fmt.Errorf("this server's certificate: %w", err)
@@ -301,7 +312,7 @@ func keeps(k *join.Keeper, files auth.TLSFiles) bool {
 
 // start renews the certificate from the CA in the server's own log, which is nil if the server has not
 // been in a cluster.
-func (o *ownCertificate) start(logged *musterv1.ClusterAuthority) error {
+func (o *ownCertificate) start(ctx context.Context, logged *musterv1.ClusterAuthority) error {
 	expired := time.Now().After(o.identity.Expires())
 	token, err := join.ParseToken(o.cfg.JoinToken)
 	hasToken := err == nil
@@ -316,7 +327,7 @@ func (o *ownCertificate) start(logged *musterv1.ClusterAuthority) error {
 			o.cfg.Logger.Warn("if the other servers refuse this one's certificate, it is from a CA of its own: delete the directory and start again", "dir", o.dir)
 		}
 		if o.made != nil || expired || hasToken && !o.presents(token.Authority[:]) {
-			return o.obtain()
+			return o.obtain(ctx)
 		}
 		return nil
 	}

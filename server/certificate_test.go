@@ -87,7 +87,7 @@ func ownIssuedAt(t *testing.T, by *join.Authority, at time.Time) *ownCertificate
 	if _, err := by.Provide(filepath.Join(cfg.DataDir, "tls"), to, at, cfg.CertificateLifetime); err != nil {
 		t.Fatal(err)
 	}
-	_, o, err := cfg.withCertificate()
+	_, o, err := cfg.withCertificate(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func ownIssuedAt(t *testing.T, by *join.Authority, at time.Time) *ownCertificate
 func TestOwnCertificate_ReplacesOneThatIsNotValidYet(t *testing.T) {
 	ca, record := newCA(t)
 	other, _ := newCA(t)
-	starting := func(o *ownCertificate) error { return o.start(record) }
+	starting := func(o *ownCertificate) error { return o.start(t.Context(), record) }
 	running := func(o *ownCertificate) error {
 		if err := o.follow(record); err != nil {
 			return err
@@ -149,7 +149,7 @@ func TestOwnCertificate_SavesLater(t *testing.T) {
 				o := ownIssuedAt(t, ca, time.Now().Add(-age))
 				obstruct(t, o.dir)
 				want := time.Now().Add(time.Hour)
-				if err := o.start(record); err != nil || !o.served.Load().Expires().Equal(want) {
+				if err := o.start(t.Context(), record); err != nil || !o.served.Load().Expires().Equal(want) {
 					t.Fatalf("it serves a certificate until %s, want %s: %v", o.served.Load().Expires(), want, err)
 				}
 				if renewed, err := o.renew(); renewed || err == nil {
@@ -265,11 +265,11 @@ func TestOwnCertificate_ReplacesALostOneFromTheLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			revoked := time.Now()
-			_, o, err := cfg.withCertificate()
+			_, o, err := cfg.withCertificate(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := o.start(record); err != nil || !o.identity.IssuedBy(ca) || o.identity.Check(musterv1.JoinRole_JOIN_ROLE_SERVER, "a", time.Now()) != nil {
+			if err := o.start(t.Context(), record); err != nil || !o.identity.IssuedBy(ca) || o.identity.Check(musterv1.JoinRole_JOIN_ROLE_SERVER, "a", time.Now()) != nil {
 				t.Fatalf("it has no valid certificate of the cluster: %v", err)
 			}
 			if cfg.AuthorityCertFile == "" && o.identity.Subject().Admitted.After(revoked) {
@@ -286,7 +286,7 @@ func TestOwnCertificate_WrongServerIDKeepsTheFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := Config{ServerID: "mistyped", Bootstrap: true, DataDir: o.cfg.DataDir, Logger: o.cfg.Logger}
-	if _, _, err := cfg.withCertificate(); err == nil || !strings.Contains(err.Error(), "correct server_id") {
+	if _, _, err := cfg.withCertificate(t.Context()); err == nil || !strings.Contains(err.Error(), "correct server_id") {
 		t.Errorf("got %v, want an error about server_id", err)
 	}
 	if id, err := join.Read(o.dir); err != nil || !id.IssuedBy(ca) {

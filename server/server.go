@@ -85,8 +85,12 @@ type Server struct {
 
 // New opens the store and the listeners. It serves nothing before Run. The caller must call Run or
 // Close.
-func New(cfg Config) (_ *Server, err error) {
-	cfg, own, err := cfg.withDefaults().withCertificate()
+func New(cfg Config) (*Server, error) { return NewWithContext(context.Background(), cfg) }
+
+// NewWithContext is like [New]. A server with a join token waits up to 30 seconds for its first certificate,
+// and ctx ends that wait. It has no effect on the returned server.
+func NewWithContext(ctx context.Context, cfg Config) (_ *Server, err error) {
+	cfg, own, err := cfg.withDefaults().withCertificate(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +120,7 @@ func New(cfg Config) (_ *Server, err error) {
 		return nil, err
 	}
 	if own != nil {
-		if err := s.startCertificate(); err != nil {
+		if err := s.startCertificate(ctx); err != nil {
 			return nil, err
 		}
 	}

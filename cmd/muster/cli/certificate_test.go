@@ -178,6 +178,28 @@ func TestSnapshotRestore_ShutsOutALaterGroupWithTheSameID(t *testing.T) {
 	}
 }
 
+func TestServer_WaitsForTheClusterOfItsToken(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	raft := m.freeAddr()
+	a := withSteadyLeader("--xds-addr", m.freeAddr(), "--raft-addr", raft, "--promote-after", "10ms")
+	_, stopA := m.server(a...)
+	b := serverArgs(withSteadyLeader("--server-id", "b", "--data-dir", "b", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--join", raft,
+		"--join-token", m.token("server", "--uses", "1"))...)
+	stopA()
+
+	_, said, interrupt := background(t, m.dir, nil, b...)
+	said.await(t, "cannot join yet")
+	if code := interrupt(); code != cmdline.ExitInterrupted {
+		t.Errorf("exit code %d after an interrupt, want %d:\n%s", code, cmdline.ExitInterrupted, said)
+	}
+
+	_, said, _ = background(t, m.dir, nil, b...)
+	said.await(t, "cannot join yet")
+	m.server(a...)
+	m.soon(`"voters": 2`, "cluster", "status", "-o", "json")
+}
+
 func TestCertificateRevoke_KeepsARemovedServerOut(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)

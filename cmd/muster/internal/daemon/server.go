@@ -47,7 +47,7 @@ config print" lists all settings.`,
 		}
 		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
 		defer gctune.Start(gctune.Server())()
-		srv, err := server.New(cfg)
+		srv, err := server.NewWithContext(cmd.Context(), cfg)
 		if err != nil {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: "muster config print --resolved"}
 		}
