@@ -77,6 +77,7 @@ func examples() map[string]*musterv1.Command {
 		"create_group_level4": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 4}}},
 		"create_group_level5": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 5}}},
 		"create_group_level6": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 6}}},
+		"create_group_level7": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 7}}},
 		"create_template":     {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "t", Template: "platform"}}},
 		"create_from_template": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g"}},
 			TemplateCopies: []*musterv1.TemplateCopy{{Template: "t", Commit: &musterv1.CommitCommand{Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{
@@ -86,6 +87,7 @@ func examples() map[string]*musterv1.Command {
 		"set_level5": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 5}}},
 		"cluster_id": {Author: "muster", Time: at, ClusterId: "ABCDEF"},
 		"set_level6": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 6}}},
+		"set_level7": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 7}}},
 		"commit_plugin": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
 			Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Route{
 				Route: &musterv1.Route{Id: "r", ServiceId: "s", Plugins: map[string]*structpb.Struct{"jwt-auth": {}}},
@@ -195,7 +197,7 @@ func TestDecodeCommand_ReadsAllStoredEntries(t *testing.T) {
 }
 
 // Level 1 reads the types 10 to 15. Level 2 also reads 17 as any commit, and stops at 33. Level 3 stops at 34,
-// level 4 at 35, and level 5 at 36.
+// level 4 at 35, level 5 at 36, and level 6 at 37.
 func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 	all := examples()
 	for name, want := range map[string]uint16{
@@ -208,6 +210,7 @@ func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 		"create_group_level5": 35, "set_level5": 35,
 		"create_group_with_webhook": 35, "remove_webhook": 35, "move_notification_cursor": 35,
 		"create_group_level6": 36, "set_level6": 36, "create_template": 36, "create_from_template": 36, "change_acme": 36, "deny_code": 36,
+		"create_group_level7": 37, "set_level7": 37,
 	} {
 		entry, err := encodeCommand(all[name])
 		if err != nil {

@@ -81,6 +81,18 @@ func TestReadSnapshot_Format5(t *testing.T) {
 	}
 }
 
+func TestReadSnapshot_Format6(t *testing.T) {
+	s := fixtureState(t, "format6.snap", examples()["create_group"], examples()["set_level7"])
+	g, _ := s.Group("prod")
+	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Seventh || raised.GetLevel() != 7 {
+		t.Errorf("read %v with the revision %v", g.Meta(), raised)
+	}
+	lowered, _ := s.Apply(examples()["set_level6"])
+	if savedFormat(s) != 6 || savedFormat(lowered) != 5 {
+		t.Errorf("saved in format %d, and at level 6 in format %d", savedFormat(s), savedFormat(lowered))
+	}
+}
+
 func TestReadSnapshot_Template(t *testing.T) {
 	s := fixtureState(t, "template.snap", examples()["create_template"], examples()["create_from_template"])
 	if g, _ := s.Group("g"); len(s.Templates()) != 1 || g.Revision() != 1 || !g.View().HasOwned() {

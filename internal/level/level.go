@@ -14,8 +14,8 @@ const (
 	First Level = 1
 	// Oldest is the lowest level that a group can have.
 	Oldest Level = 2
-	// Third to Sixth are for this package and for tests. Other code asks for a [Feature].
-	Third, Fourth, Fifth, Sixth Level = 3, 4, 5, 6
+	// Third to Seventh are for this package and for tests. Other code asks for a [Feature].
+	Third, Fourth, Fifth, Sixth, Seventh Level = 3, 4, 5, 6, 7
 	// Newest is the level of this program. A feature has its own level instead, which stays when
 	// a release is added.
 	Newest = Level(len(releases))

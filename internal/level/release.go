@@ -19,7 +19,8 @@ var releases = [...]Release{
 	{Commit: "17f3e78", Number: "0.3", Entry: 33, Format: 2},
 	{Commit: "6b2267e", Number: "0.4", Entry: 34, Format: 3},
 	{Commit: "1bc0432", Number: "0.5", Entry: 35, Format: 4},
-	{Number: "0.6", Entry: 36, Format: 5},
+	{Commit: "011e0a2", Number: "0.6", Entry: 36, Format: 5},
+	{Number: "0.7", Entry: 37, Format: 6},
 }
 
 // LastReleased is the level of the newest release, which users upgrade from.

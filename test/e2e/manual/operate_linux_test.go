@@ -86,7 +86,7 @@ func withOldGroup(s *shell) {
 	s.must("muster group update shop --level 2")
 	s.must(`echo 'routes: [{id: billing, uri: /a, plugins: {proxy-rewrite: {host: inner.test}}, upstream: {pass_host: node, nodes: {"127.0.0.1:1": 1}}}]' |
 		muster apply -f - -g shop`)
-	s.must("muster group update default --level 5") // the page lowers only shop before it saves a backup for 0.5
+	s.must("muster group update default --level 6") // the page lowers only shop before it saves a backup for 0.6
 }
 
 // withOldCluster starts a server and a gateway, and creates a backup key. muster setup needs the package
