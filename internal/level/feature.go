@@ -30,6 +30,7 @@ const (
 	level4
 	level5
 	level6
+	level7
 )
 
 // Has reports whether the level has the feature.

@@ -6,6 +6,11 @@ package level
 
 // These change what stored objects do. The preview of a raise names the objects:
 const (
+	// SingleGlobalAuth: No group has `key-auth` in one global rule and `basic-auth` in another, because the raise is refused. Below the level
+	// a stored pair is served, and only one of the two is enforced.
+	//
+	// Remedy: Remove one. To accept either credential, use `multi-auth` on services or routes.
+	SingleGlobalAuth = level7 | Feature(Checked) | iota
 	// KeptAuthorization: After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless
 	// the access token goes there. Below the level, the header is removed.
 	//

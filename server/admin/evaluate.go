@@ -211,6 +211,11 @@ func (e *evaluation) checkLevel(before, after state.View) error {
 	if after.Level() <= before.Level() {
 		return e.refuse(closedByLevel(before, after))
 	}
+	if after.Level().Has(level.SingleGlobalAuth) {
+		if err := e.refuse(compile.UnenforcedRules(after)); err != nil {
+			return err
+		}
+	}
 	raised, _, _ := compile.Full(after)
 	e.keepKeyShards(raised)
 	return e.refuse(oversizedByLevel(before, raised))

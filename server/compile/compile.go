@@ -197,6 +197,7 @@ func (t *txn) compile(changes []state.Change) {
 		}
 	}
 	t.anonymousChanged()
+	t.refuseAuthPairs(changes)
 	t.closeRoutesOfRules()
 	t.compileRoutes()
 	t.warnOfRewrites()

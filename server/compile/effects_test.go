@@ -117,6 +117,10 @@ func effectExamples() []effectExample {
 			level.ClosedConditions, with(`proxy-rewrite: {headers: {set: {X-A: b}}}, ip-restriction: {blacklist: [10.0.0.1], _meta: {filter: [[http_x_a, "==", b]]}}`),
 			"route/r plugins.ip-restriction._meta.filter[0]", "http_x_a", "http_x_b",
 		},
+		{
+			level.SingleGlobalAuth, `global_rules: [{id: a, plugins: {key-auth: {}}}, {id: b, plugins: {basic-auth: {}}}]`,
+			"global_rule/a plugins.key-auth", "basic-auth", "cors",
+		},
 		{level.ClosedSecondAuth, with(`key-auth: {}, basic-auth: {}`), "route/r plugins.key-auth", "key-auth: {}, basic-auth: {}", multi},
 		{
 			level.ClosedEarlyAnonymous, with(`multi-auth: {auth_plugins: [{basic-auth: {anonymous_consumer: ann}}, {key-auth: {}}]}`) + `, consumers: [{username: ann}]`,

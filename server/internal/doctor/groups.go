@@ -284,6 +284,7 @@ func (f *Facts) checkObjects(out *findings) string {
 	for p, finding := range refusing.report(out, dataPlaneNoun) {
 		finding.Objects = refused[p]
 	}
+	f.checkGlobalRules(out)
 	return "every object compiles, and no data plane refuses one"
 }
 
