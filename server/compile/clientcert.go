@@ -13,7 +13,6 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -33,7 +32,7 @@ const clientCertificatesType = "type.googleapis.com/envoy.extensions.filters.htt
 // clientCertificates configures the filter of that name. A request may name another host than
 // the handshake did. If the request's host demands client certificates, the handshake must
 // have been with the same certificate object.
-func clientCertificates(at level.Level, owners map[string]resource.Key, demanding map[string][]string, m *meter) Resource {
+func clientCertificates(owners map[string]resource.Key, demanding map[string][]string, m *meter) Resource {
 	config := &rbacv3.RBAC{}
 	var origins []resource.Key
 	for _, id := range slices.Sorted(maps.Keys(demanding)) {
@@ -42,11 +41,7 @@ func clientCertificates(at level.Level, owners map[string]resource.Key, demandin
 		}
 		var rules []*rbacconfigv3.Permission
 		for _, name := range demanding[id] {
-			if at.Has(level.RefusedPlainHTTP) {
-				rules = append(rules, hostsExcept(name, othersBelow(name, owners)))
-			} else {
-				rules = append(rules, hostIn(name, owners))
-			}
+			rules = append(rules, hostsExcept(name, othersBelow(name, owners)))
 			m.planMessage(owners[name], rules[len(rules)-1])
 			origins = append(origins, owners[name])
 		}
@@ -60,20 +55,6 @@ func clientCertificates(at level.Level, owners map[string]resource.Key, demandin
 		Body:    marshal(&corev3.TypedExtensionConfig{Name: ClientCertificates, TypedConfig: packed(config)}),
 		Origins: slices.Compact(origins),
 	}
-}
-
-// hostIn matches requests for the hosts of a server name, except those of a more specific
-// name of another certificate object.
-func hostIn(name string, owners map[string]resource.Key) *rbacconfigv3.Permission {
-	in := headerRule(":authority", hostOf(name))
-	var others []*rbacconfigv3.Permission
-	for _, other := range othersBelow(name, owners) {
-		others = append(others, hostIn(other, nil))
-	}
-	if len(others) == 0 {
-		return in
-	}
-	return allRules(in, notRule(anyRule(others)))
 }
 
 // othersBelow returns the more specific names that other certificate objects have below a server name.

@@ -298,7 +298,7 @@ func (t *txn) offers() []offer {
 			demanding[s.GetId()] = append(demanding[s.GetId()], name)
 		}
 	}
-	t.put(clientCertificates(t.view.Level(), taken, demanding, t.meter))
+	t.put(clientCertificates(taken, demanding, t.meter))
 	return out
 }
 

@@ -48,7 +48,8 @@ func badRequestHost(at level.Level) Resource {
 		routes = append([]*routev3.Route{{Match: anyPath(trace), Action: refusal}}, routes...)
 	}
 	return Resource{Key: Key{wire.VirtualHostType, name}, View: ViewDelta, Body: marshal(&routev3.VirtualHost{
-		Name: name, Domains: []string{"*" + wire.RefusedPath}, Routes: routes,
+		// A malformed Host leaves no name in the route key, and `*` needs at least one character.
+		Name: name, Domains: []string{"*" + wire.RefusedPath, wire.RefusedPath}, Routes: routes,
 	})}
 }
 
