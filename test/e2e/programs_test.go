@@ -36,3 +36,6 @@ func buildPrograms(ctx context.Context, dir string) (err error) {
 	clients, grpcServer, err = grpcclient.Clients(ctx, dir)
 	return err
 }
+
+// exhaustive says whether generated tests take all their inputs, or a seeded sample.
+const exhaustive = true

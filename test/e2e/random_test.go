@@ -117,6 +117,17 @@ func (l *lab) apply(t *testing.T, config string) {
 	}
 }
 
+func (l *lab) stepOf(t *testing.T, request model.Request) behaviour.Step {
+	t.Helper()
+	step := behaviour.Step{
+		Send: request.Method + " http://" + request.Host + request.Target, Client: request.Client, Body: request.Body, Headers: map[string]behaviour.Values{},
+	}
+	for name, value := range request.Header {
+		step.Headers[name] = behaviour.Values{l.expand(t, value)} // one token for all data planes
+	}
+	return step
+}
+
 // examine sends requests to each data plane, and returns where one departs from the model of a
 // configuration or from the other data planes, with one request for each finding.
 func (l *lab) examine(t *testing.T, r *rand.Rand, config string) (findings []string) {
@@ -130,12 +141,7 @@ func (l *lab) examine(t *testing.T, r *rand.Rand, config string) (findings []str
 		judges[i] = m.NewJudge()
 	}
 	for _, request := range random.Requests(r, m) {
-		step := behaviour.Step{
-			Send: request.Method + " http://" + request.Host + request.Target, Client: request.Client, Body: request.Body, Headers: map[string]behaviour.Values{},
-		}
-		for name, value := range request.Header {
-			step.Headers[name] = behaviour.Values{l.expand(t, value)} // one token for all data planes
-		}
+		step := l.stepOf(t, request)
 		found := func(format string, args ...any) {
 			what := fmt.Sprintf(format, args...)
 			if !slices.ContainsFunc(findings, func(f string) bool { return strings.HasPrefix(f, what) }) {

@@ -45,12 +45,7 @@ func acceptTheirLevel(t *testing.T, old string, at level.Level) {
 	d.api = s.API
 	s.group(t, group)
 	d.run("", "group", "update", group, "--level", at.String())
-	d.start(old, "gateway", "gateway", "-g", group, "--servers", s.XDSAddr(), "--http-addr", d.addr(), "--https-addr", d.addr(), "--status-addr", "", "--log-level", "warn")
-	port := func() string { _, port, _ := net.SplitHostPort(d.addr()); return port }
-	agent := d.start(old, "agent", "agent", "-g", group, "--node-id", "envoy", "--data-dir", d.path("agent"), "--addr", d.addr(), "--servers", s.XDSAddr(),
-		"--envoy", envoys[0].Path, "--listen-address", "127.0.0.9", "--http-port", port(), "--https-port", port(), "--admin-port", "0", "--", "--concurrency", "1")
-	t.Cleanup(func() { _ = agent.Stop() }) // so that it stops its Envoy
-	d.run("", "wait", "-g", group, "--min-data-planes", "2", "--timeout", stepTimeout.String())
+	d.startReleasedPlanes(old, s, group)
 
 	accepted, leftOut := 0, 0
 	for _, c := range cases {
@@ -101,4 +96,31 @@ func (s *site) accepts(t *testing.T, group, config string) error {
 		err = errors.Join(err, unless(len(p.GetRefusals()) == 0, p.String()))
 	}
 	return errors.Join(waitErr, err)
+}
+
+// TestUpgrade_HostSpellingsOnOldDataPlanes runs a sample of TestBehaviour_HostSpellings on the data planes of each release.
+func TestUpgrade_HostSpellingsOnOldDataPlanes(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, old string, at level.Level) {
+		l := newSpellingLab(t, at, false)
+		d := &deployment{t: t, dir: t.TempDir(), api: l.site.API}
+		l.planes = d.startReleasedPlanes(old, l.site, l.id)
+		l.checkAll(t)
+	})
+}
+
+// startReleasedPlanes starts the gateway of a release, and an Envoy with its agent.
+func (d *deployment) startReleasedPlanes(old string, s *site, group string) []*plane {
+	gateway := behaviour.Gate{HTTP: d.addr(), HTTPS: d.addr()}
+	d.start(old, "gateway", "gateway", "-g", group, "--servers", s.XDSAddr(), "--http-addr", gateway.HTTP, "--https-addr", gateway.HTTPS, "--status-addr", "", "--log-level", "warn")
+	const host = "127.0.0.9"
+	_, httpPort, _ := net.SplitHostPort(d.addr())
+	_, httpsPort, _ := net.SplitHostPort(d.addr())
+	agent := d.start(old, "agent", "agent", "-g", group, "--node-id", "envoy", "--data-dir", d.path("agent"), "--addr", d.addr(), "--servers", s.XDSAddr(),
+		"--envoy", envoys[0].Path, "--listen-address", host, "--http-port", httpPort, "--https-port", httpsPort, "--admin-port", "0", "--", "--concurrency", "1")
+	d.t.Cleanup(func() { _ = agent.Stop() }) // so that it stops its Envoy
+	d.run("", "wait", "-g", group, "--min-data-planes", "2", "--timeout", stepTimeout.String())
+	return []*plane{
+		{name: "envoy", gate: behaviour.Gate{HTTP: net.JoinHostPort(host, httpPort), HTTPS: net.JoinHostPort(host, httpsPort), Envoy: true}},
+		{name: "gateway", gate: gateway},
+	}
 }

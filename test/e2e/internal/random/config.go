@@ -58,11 +58,16 @@ func (w *writer) consumers() {
 		w.field("  group_id", "", "gold", "silver")
 		lines := w.some(3, ofConsumers)
 		if name != "guest" {
-			lines = append(lines, fmt.Sprintf("key-auth: {key: %[1]s-key}, basic-auth: {username: %[1]s, password: pass}, "+
-				"jwt-auth: {key: %[1]s, secret: %[2]s}, hmac-auth: {key_id: %[1]s, secret_key: %[2]s}", name, secret))
+			lines = append(lines, Credentials(name))
 		}
 		w.block("  plugins", lines)
 	}
+}
+
+// Credentials returns the plugins by which requests identify the consumer ann or bob, as the entries of a mapping.
+func Credentials(username string) string {
+	return fmt.Sprintf("key-auth: {key: %[1]s-key}, basic-auth: {username: %[1]s, password: pass}, "+
+		"jwt-auth: {key: %[1]s, secret: %[2]s}, hmac-auth: {key_id: %[1]s, secret_key: %[2]s}", username, secret)
 }
 
 func (w *writer) route(name string) {

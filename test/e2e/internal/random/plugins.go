@@ -114,3 +114,6 @@ var generators = map[string]generator{
 
 // Plugins returns the names of the plugins that have a generator, sorted.
 func Plugins() []string { return slices.Sorted(maps.Keys(generators)) }
+
+// Configs returns the configurations of a plugin, in which the caller replaces %N by four digits.
+func Configs(plugin string) []string { return slices.Clone(generators[plugin].configs) }

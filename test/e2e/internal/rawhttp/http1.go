@@ -19,6 +19,7 @@ type http1Stream struct {
 	tcp  *net.TCPConn
 	in   *bufio.Reader
 
+	version     string // of requests
 	method      string // of the request that was written
 	writeChunks bool
 
@@ -28,8 +29,12 @@ type http1Stream struct {
 	complete   bool // the body was read to its end
 }
 
-func newHTTP1(conn net.Conn, tcp *net.TCPConn) *http1Stream {
-	return &http1Stream{conn: conn, tcp: tcp, in: bufio.NewReader(conn)}
+func newHTTP1(conn net.Conn, tcp *net.TCPConn, p Protocol) *http1Stream {
+	s := &http1Stream{conn: conn, tcp: tcp, in: bufio.NewReader(conn), version: "1.1"}
+	if p.HTTP10 {
+		s.version = "1.0"
+	}
+	return s
 }
 
 func (s *http1Stream) Conn() *net.TCPConn { return s.tcp }
@@ -38,7 +43,7 @@ func (s *http1Stream) Stop()              { _ = s.tcp.Close() }
 func (s *http1Stream) WriteHead(h Head) error {
 	var b strings.Builder
 	if s.method = h.Method; h.Method != "" {
-		fmt.Fprintf(&b, "%s %s HTTP/1.1\r\n", h.Method, h.Target)
+		fmt.Fprintf(&b, "%s %s HTTP/%s\r\n", h.Method, h.Target, s.version)
 	} else {
 		fmt.Fprintf(&b, "HTTP/1.1 %d %s\r\n", h.Status, cmp.Or(http.StatusText(h.Status), "Other"))
 	}

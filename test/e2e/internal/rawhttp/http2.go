@@ -94,6 +94,9 @@ func (c *http2Conn) read(accept func(Stream)) {
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
+		if away, ok := frame.(*http2.GoAwayFrame); ok && away.ErrCode != http2.ErrCodeNo { // Envoy closes only a second later
+			err = http2.ConnectionError(away.ErrCode)
+		}
 		var reply func() error
 		c.mu.Lock()
 		if c.err = err; err == nil {
@@ -194,10 +197,14 @@ func (s *http2Stream) WriteHead(h Head) error {
 		// Sensitive fields do not enter the dynamic table, so the encoder needs no state.
 		_ = encoder.WriteField(hpack.HeaderField{Name: strings.ToLower(name), Value: value, Sensitive: true})
 	}
-	if host, _ := h.Get("Host"); h.Method != "" {
+	if h.Method != "" {
 		add(":method", h.Method)
 		add(":scheme", map[bool]string{false: "http", true: "https"}[s.protocol.TLS != nil])
-		add(":authority", host)
+		for _, f := range h.Fields {
+			if f.Name == "Host" {
+				add(":authority", f.Value)
+			}
+		}
 		add(":path", h.Target)
 	} else {
 		add(":status", strconv.Itoa(h.Status))

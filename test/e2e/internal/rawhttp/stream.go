@@ -47,8 +47,10 @@ type Stream interface {
 
 // Protocol is how a client or a server speaks.
 type Protocol struct {
-	HTTP2 bool
-	TLS   *tls.Config // nil for plaintext; its NextProtos must agree with HTTP2
+	// HTTP10 makes a client write that version instead of 1.1.
+	HTTP10 bool
+	HTTP2  bool
+	TLS    *tls.Config // nil for plaintext; its NextProtos must agree with HTTP2
 	// RoundTrip simulates distance for HTTP/2's flow control: a writer that has used up its window pauses for so long.
 	RoundTrip time.Duration
 	// Paused is called at each such pause, unless it is nil.
@@ -68,7 +70,7 @@ func Dial(addr string, p Protocol, deadline time.Time) (s Stream, hangUp func(),
 		conn = tls.Client(conn, p.TLS)
 	}
 	if !p.HTTP2 {
-		return newHTTP1(conn, tcp), func() { _ = tcp.Close() }, nil
+		return newHTTP1(conn, tcp, p), func() { _ = tcp.Close() }, nil
 	}
 	c := newHTTP2(conn, tcp, p)
 	c.greet(true)
@@ -122,7 +124,7 @@ func serve(tcp *net.TCPConn, p Protocol, handle func(Stream, Head)) {
 		return err == nil
 	}
 	if !p.HTTP2 {
-		for s := newHTTP1(conn, tcp); serveOne(s); {
+		for s := newHTTP1(conn, tcp, p); serveOne(s); {
 			if !s.complete {
 				return
 			}
