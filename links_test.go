@@ -2,6 +2,10 @@ package muster_test
 
 import (
 	"bytes"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,7 +21,9 @@ var (
 	markdownLink = regexp.MustCompile(`\]\(([^)\s:]+)\)`) // without a colon, so without a scheme
 	heading      = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	notInAnchor  = regexp.MustCompile(`[^\pL\pN _-]`)
-	docsMention  = regexp.MustCompile(`(?:^|[^\w/]|\.\./)(docs/[\w/-]+\.md(?:#[\w-]+)?)`)
+	docsMention  = regexp.MustCompile(`(?:^|[^\w/]|\.\./|musterhq/muster/blob/main/)(docs/[\w/-]+\.md(?:#[\w-]+)?)`)
+	docsPath     = regexp.MustCompile(`(?:[^/]|blob/main/)docs/`)
+	pageLiteral  = regexp.MustCompile(`^"docs/[\w/-]+\.md(#[\w-]+)?"$`)
 )
 
 // TestLinksResolve checks the relative links and anchors in Markdown files, and the pages of docs/
@@ -58,6 +64,48 @@ func TestLinksResolve(t *testing.T) {
 				t.Errorf("%s refers to %s, but that page has no such heading", file, m[1])
 			}
 		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestMessagesNamePagesByURL checks that the programs' strings name a page only as the argument of manual.URL, and in
+// the form whose target TestLinksResolve checks.
+func TestMessagesNamePagesByURL(t *testing.T) {
+	err := filepath.WalkDir(".", func(file string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if d.IsDir() && (in(file, ".git", ".tmp", "test", "bench", "internal/manual") || d.Name() == "node_modules") {
+			return fs.SkipDir
+		}
+		if filepath.Ext(file) != ".go" || strings.HasSuffix(file, "_test.go") {
+			return nil
+		}
+		fset := token.NewFileSet()
+		source, err := parser.ParseFile(fset, file, nil, parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		ast.Inspect(source, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.CallExpr:
+				if types.ExprString(n.Fun) != "manual.URL" {
+					return true
+				}
+				if !pageLiteral.MatchString(types.ExprString(n.Args[0])) {
+					t.Errorf("%s: manual.URL needs a string literal with a page of docs/", fset.Position(n.Pos()))
+				}
+				return false
+			case *ast.BasicLit:
+				if docsPath.MatchString(n.Value) {
+					t.Errorf("%s: a string names a path in docs/; use manual.URL", fset.Position(n.Pos()))
+				}
+			}
+			return true
+		})
 		return nil
 	})
 	if err != nil {

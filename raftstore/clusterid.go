@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -98,7 +99,7 @@ func (c *peerConn) checkingCluster(config *tls.Config, id string) *tls.Config {
 
 func (c *peerConn) differsFrom(id string) bool { return id != "" && c.cluster != "" && c.cluster != id }
 
-var errOtherCluster = errors.New("belongs to another cluster; see docs/operate/servers.md#identity")
+var errOtherCluster = errors.New("belongs to another cluster; see " + manual.URL("docs/operate/servers.md#identity"))
 
 // otherCluster returns an error if the handshake has shown that the peer belongs to another cluster.
 func (c *peerConn) otherCluster() error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -145,8 +146,8 @@ func (s *Store) record(v verdict, st *state.State) {
 	}
 	switch {
 	case v.outvoted:
-		err := fmt.Errorf("%w: at log index %d, its state (epoch %d) differs from that of the servers %q, so it does not serve until the leader has replaced it; see docs/on-call/recovery.md#a-servers-state-differs",
-			ErrNotReady, st.Index(), st.Epoch(), v.differing)
+		err := fmt.Errorf("%w: at log index %d, its state (epoch %d) differs from that of the servers %q, so it does not serve until the leader has replaced it; see %s",
+			ErrNotReady, st.Index(), st.Epoch(), v.differing, manual.URL("docs/on-call/recovery.md#a-servers-state-differs"))
 		if s.diverged.Swap(&err) == nil {
 			s.logger.Error("this server's state differs from the cluster's; it stops serving until the leader has replaced it",
 				"index", st.Index(), "epoch", st.Epoch(), "differs_from", v.differing)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -32,7 +33,7 @@ var ErrCopy = errors.New("this data directory is a copy")
 
 func copyError(id, address string) error {
 	return fmt.Errorf("server %q already runs at %s, so %w: delete it; to move the server, stop it before you copy its data; "+
-		"see docs/operate/servers.md#identity", id, address, ErrCopy)
+		"see %s", id, address, ErrCopy, manual.URL("docs/operate/servers.md#identity"))
 }
 
 // watchCopies calls findCopy while this server has no leader, or leads servers that do not call it, until ctx ends.

@@ -19,6 +19,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/rotation"
 	"github.com/musterhq/muster/join"
@@ -148,7 +149,7 @@ func (o *ownCertificate) obtain(ctx context.Context) (err error) {
 // cluster, and cannot trust them with a CA of its own.
 var errSeparateCAs = errors.New("with both bootstrap and servers, each server would create its own CA and refuse the others: " +
 	"start the first with bootstrap and without servers, then the others with servers and a join_token from muster join-token create --for server; " +
-	"or give all of them the same authority_cert_file and authority_key_file (docs/operate/servers.md#the-same-settings-on-every-server)")
+	"or give all of them the same authority_cert_file and authority_key_file (" + manual.URL("docs/operate/servers.md#the-same-settings-on-every-server") + ")")
 
 // isOtherServer reports whether a raft address may be another server's.
 func (o *ownCertificate) isOtherServer(addr string) bool {

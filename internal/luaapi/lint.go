@@ -11,12 +11,12 @@ import (
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/lua"
+	"github.com/musterhq/muster/internal/manual"
 )
 
-const (
-	maxWarnings   = 50
-	referenceHint = "see docs/reference/lua.md for what code can use"
-)
+const maxWarnings = 50
+
+var referenceHint = "see " + manual.URL("docs/reference/lua.md") + " for what code can use"
 
 var (
 	secretName  = regexp.MustCompile(`(?i)(secret|passw(or)?d|token|(api|private|secret|signing|access|hmac|aes)[_-]?key)$`)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
@@ -89,7 +90,7 @@ func some(names []string) string {
 func upgradesOf(g *state.Group, planes []*musterv1.DataPlane, relays []*musterv1.Relay) (lines []string) {
 	l := g.View().Level()
 	if older := olderThan(l, planes, relays); older != "" {
-		lines = []string{fmt.Sprintf("Too old for group %s (level %s): %s. Upgrade them; see docs/reference/compatibility.md.", g.ID(), l, older)}
+		lines = []string{fmt.Sprintf("Too old for group %s (level %s): %s. Upgrade them; see %s", g.ID(), l, older, manual.URL("docs/reference/compatibility.md"))}
 	}
 	for _, line := range missingFixes(fixes(), g, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes, relays }) {
 		lines = append(lines, namesOf(g).In(line))

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -38,7 +39,7 @@ func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func(
 				warnings = append(warnings, &musterv1.Warning{
 					Field:   putPath(i, resource.KeyOf(put)) + "." + field,
 					Message: fmt.Sprintf("does not apply to open connections at %s: they last %s", some(ids), howLong),
-					Hint:    "to end them now, restart these data planes; see docs/reference/draining.md",
+					Hint:    "to end them now, restart these data planes; see " + manual.URL("docs/reference/draining.md"),
 				})
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -86,7 +87,7 @@ func (m managers) String() string {
 	if m.tls == 1 {
 		where += " and HTTPS"
 	} else if m.tls > 1 {
-		where += fmt.Sprintf(" and each of %d sets of certificates (docs/reference/limits.md)", m.tls)
+		where += fmt.Sprintf(" and each of %d sets of certificates (%s)", m.tls, manual.URL("docs/reference/limits.md"))
 	}
 	switch {
 	case !m.proxies:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -88,7 +89,7 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 
 func (t *requestTrace) noteOlderOrder(all []plugin.Configured) {
 	if len(all) > 1 && !t.view.Level().Has(level.APISIXOrder) {
-		t.note("The group is below %s, where plugins run in an older order than listed; see docs/operate/agent-plugins.md.", level.APISIXOrder)
+		t.note("The group is below %s, where plugins run in an older order than listed; see %s.", level.APISIXOrder, manual.URL("docs/operate/agent-plugins.md"))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -495,11 +496,11 @@ func (t *txn) tooLarge(before, after *Resource) {
 	}
 	hint := "make the object smaller, or spread such objects over several groups"
 	if after.isListener() {
-		hint = "a listener can hold about 2,500 ssls with filter chains of their own (docs/reference/limits.md): combine several certificates in one, or spread them over several groups"
+		hint = "a listener can hold about 2,500 ssls with filter chains of their own (" + manual.URL("docs/reference/limits.md") + "): combine several certificates in one, or spread them over several groups"
 	}
 	if after.isListener() && t.manyKeys && t.view.Level().Has(level.DirectKeyShards) {
 		hint = "with this many credentials, a listener can hold about 1,100 ssls with filter chains of their own, or half as many with trusted proxies " +
-			"(docs/reference/limits.md): combine several certificates in one, or spread them over several groups"
+			"(" + manual.URL("docs/reference/limits.md") + "): combine several certificates in one, or spread them over several groups"
 	}
 	if object.Kind == musterv1.Kind_KIND_CONSUMER && after.Name == "consumer-headers" {
 		hint = "it holds the plugins of consumers and their label custom_id: rename that label where no upstream needs it, or spread the consumers over several groups"

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/xds"
@@ -331,8 +332,8 @@ func (p *plane) message(g *group, now time.Time, opts ListOptions) *musterv1.Dat
 	}
 	m.Warnings = p.warn(g)
 	if has := p.newest(); !g.versionExists(has) && !slices.ContainsFunc(m.Warnings, isAheadWarning) {
-		m.Warnings = append(m.Warnings[:len(m.Warnings):len(m.Warnings)], fmt.Sprintf("%s: it has version %s, the newest here is %s, and it rejects older versions; see docs/on-call/recovery.md#data-planes-that-are-ahead",
-			aheadOfCluster, has, g.current))
+		m.Warnings = append(m.Warnings[:len(m.Warnings):len(m.Warnings)], fmt.Sprintf("%s: it has version %s, the newest here is %s, and it rejects older versions; see %s",
+			aheadOfCluster, has, g.current, manual.URL("docs/on-call/recovery.md#data-planes-that-are-ahead")))
 	}
 	if p.live() {
 		m.Warnings = append(m.Warnings[:len(m.Warnings):len(m.Warnings)], vulnerabilities(p.info.UserAgent)...)

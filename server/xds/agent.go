@@ -9,6 +9,7 @@ import (
 
 	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/discovery"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
@@ -67,7 +68,7 @@ func needAgent(s *snapshot.Snapshot) []string {
 	if named == "" {
 		return nil
 	}
-	return []string{"no agent runs " + named + "; see docs/operate/agent-plugins.md"}
+	return []string{"no agent runs " + named + "; see " + manual.URL("docs/operate/agent-plugins.md")}
 }
 
 // needGateway returns the warning for an Envoy, if any object forwards original paths.
@@ -76,7 +77,7 @@ func needGateway(s *snapshot.Snapshot) []string {
 	if named == "" {
 		return nil
 	}
-	return []string{"responds with 503 for " + named + ": only the embedded gateway supports use_real_request_uri_unsafe; see docs/traffic/applications.md"}
+	return []string{"responds with 503 for " + named + ": only the embedded gateway supports use_real_request_uri_unsafe; see " + manual.URL("docs/traffic/applications.md")}
 }
 
 // maxNamed bounds the objects in a warning.

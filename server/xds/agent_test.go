@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
@@ -21,7 +22,7 @@ func TestNeedAgent_NamesUpstreamsThatFollowARegistry(t *testing.T) {
 			secrets = append(secrets, snapshot.Upsert{Key: compile.Key{TypeURL: wire.SecretType, Name: wire.ExtensionSecrets + "discovery/" + id}, Origins: origins})
 		}
 		got := needAgent(snapshot.Empty("g", 1).Apply(wire.Version{Epoch: 1, Revision: 1}, secrets, nil))
-		if !slices.Equal(got, []string{"no agent runs " + want + "; see docs/operate/agent-plugins.md"}) {
+		if !slices.Equal(got, []string{"no agent runs " + want + "; see " + manual.URL("docs/operate/agent-plugins.md")}) {
 			t.Errorf("got %q, want one that names %s", got, want)
 		}
 	}

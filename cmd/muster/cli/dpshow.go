@@ -13,6 +13,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/admin"
@@ -142,7 +143,7 @@ func configurationTable(t *cmdline.Table, resp *musterv1.GetDataPlaneResponse, c
 		t.Row(resource.KindName(n.GetKind()), strconv.FormatUint(uint64(n.GetExpected()), 10), acknowledged)
 	}
 	if dp := resp.GetDataPlane(); dp.GetLevel() != 0 && dp.GetLevel() < dp.GetGroupLevel() { // remarkLines leaves out what it refuses
-		t.Text("\nIt is too old for the group, which has level %d. Upgrade it; see docs/reference/compatibility.md.", dp.GetGroupLevel())
+		t.Text("\nIt is too old for the group, which has level %d. Upgrade it; see %s", dp.GetGroupLevel(), manual.URL("docs/reference/compatibility.md"))
 	}
 	if why := resp.GetWithheld(); why != "" {
 		t.Text("\nData planes are not receiving the newest revision: %s", called.In(why))

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/reference"
 	"github.com/musterhq/muster/resource"
 )
@@ -78,7 +79,7 @@ func writeExplained(t *cmdline.Table, e *reference.Entry) {
 	}
 }
 
-func plainText(s string) string { return strings.ReplaceAll(s, "`", "") }
+func plainText(s string) string { return manual.ExpandLinks(strings.ReplaceAll(s, "`", "")) }
 
 // firstSentence returns the first sentence.
 func firstSentence(e *reference.Entry) string {

@@ -18,6 +18,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/groupfile"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/admin"
@@ -53,7 +54,7 @@ func (f *groupFields) add(cmd *cobra.Command) {
 	fl.Uint32Var(&f.historyLimit, "history-limit", 0, "number of revisions retained for diff and rollback (default 200)")
 	fl.Uint32Var(&f.minDataPlanes, "min-data-planes", 0, "data planes that must be connected for --wait, wait and dp status --exit-code to succeed")
 	fl.StringVar(&f.rollout, "rollout", "", `plan that stages changes by default, such as 5%:2m,100%; none or "" removes it`)
-	fl.Uint32Var(&f.level, "level", 0, "feature level: what objects may use and data planes must understand (see docs/reference/compatibility.md)")
+	fl.Uint32Var(&f.level, "level", 0, "feature level: what objects may use and data planes must understand (see "+manual.URL("docs/reference/compatibility.md")+")")
 	f.notify.add(cmd)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -66,7 +67,7 @@ func (c *client) announceLevel(ctx context.Context, from level.Level, req *muste
 				c.App.Say("%s", line)
 			}
 		default:
-			c.App.Say("warning: the affected objects are unknown: %s. See docs/reference/levels.md.", cmdline.Message(err))
+			c.App.Say("warning: the affected objects are unknown: %s. See %s", cmdline.Message(err), manual.URL("docs/reference/levels.md"))
 			if status.Code(err) == codes.Unimplemented && !from.Has(level.RefusedPlainHTTP) && to.Has(level.RefusedPlainHTTP) {
 				c.warnOfPlainHTTP(ctx, req.GetGroup())
 			}

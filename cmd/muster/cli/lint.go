@@ -13,6 +13,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/loader"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -163,7 +164,7 @@ func compileAlone(objects []*musterv1.Resource, at level.Level) (problems, warni
 	refused = slices.DeleteFunc(refused, func(p resource.Problem) bool { return tooNew[p.Object] }) // the compiler would repeat them
 	if compiled.Size() > compiled.DefaultLimit() {
 		warnings = resource.Problems{{
-			Code: resource.CodeTooLarge, Warning: true, Hint: "see docs/reference/limits.md#compiled-size",
+			Code: resource.CodeTooLarge, Warning: true, Hint: "see " + manual.URL("docs/reference/limits.md#compiled-size"),
 			Message: fmt.Sprintf("the files compile to %d bytes, so apply fails unless the group's limit is above the default of %d", compiled.Size(), compiled.DefaultLimit()),
 		}}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -62,7 +63,7 @@ func pluginListCommand(a *cmdline.App) *cobra.Command {
 		return a.Print(all, func(t *cmdline.Table) {
 			t.Header("PLUGIN", "WHAT IT DOES")
 			for _, r := range all {
-				t.Row(r.Name, r.summary())
+				t.Row(r.Name, manual.ExpandLinks(r.summary()))
 			}
 		})
 	}
@@ -109,13 +110,13 @@ example. Of a custom plugin it shows the phases and the schema; only that needs 
 
 // table writes the reference for a terminal.
 func (r pluginReference) table(t *cmdline.Table) {
-	t.Text("%s\n\n%s", r.Name, r.Text)
+	t.Text("%s\n\n%s", r.Name, manual.ExpandLinks(r.Text))
 	for _, s := range r.Places {
 		t.Text("\nOn %s:", s.Places())
 		t.Header("FIELD", "TYPE", "DEFAULT", "MEANING")
 		for _, f := range s.Fields {
 			if f.Type != "" {
-				t.Row(f.Name, f.Type, defaultOf(f), meaningOf(f))
+				t.Row(f.Name, f.Type, defaultOf(f), manual.ExpandLinks(meaningOf(f)))
 			}
 		}
 		for i, f := range refusals(s.Fields) {

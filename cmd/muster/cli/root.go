@@ -10,6 +10,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/daemon"
 	"github.com/musterhq/muster/cmd/muster/internal/setup"
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/manual"
 )
 
 // Run runs muster with args (without the program's name) and returns the exit
@@ -35,7 +36,8 @@ func rootCommand(a *cmdline.App, ingress func(context.Context, IngressConfig) er
 		Long: `muster stores the configuration of groups of API gateways, replicates it, compiles it to
 xDS and pushes each change to every data plane of the group.
 
-Start here:  muster dev`,
+Start here:  muster dev
+Manual:      ` + manual.URL("docs/README.md"),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cmdline.NoArgs,

@@ -11,6 +11,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -58,7 +59,7 @@ func streamFor(st *state.State, target level.Level) (*snapshotStream, error) {
 	if needs, more := needsAbove(st, target); len(needs) > 0 {
 		return nil, &cmdline.Failure{
 			Err:  fmt.Errorf("nothing was saved, because release %s cannot read:\n  %s", target.Release().Number, strings.Join(needLines(needs, more), "\n  ")),
-			Code: cmdline.ExitConflict, Try: "undo these as in docs/reference/compatibility.md#downgrading, end running rollouts, and save again",
+			Code: cmdline.ExitConflict, Try: "undo these as in " + manual.URL("docs/reference/compatibility.md#downgrading") + ", end running rollouts, and save again",
 		}
 	}
 	var file bytes.Buffer

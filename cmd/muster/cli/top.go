@@ -15,6 +15,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -152,7 +153,7 @@ func (c *client) awaitTraffic(ctx context.Context, req *musterv1.GetTrafficReque
 
 func topTable(t *cmdline.Table, group string, resp *musterv1.GetTrafficResponse) {
 	if resp.GetPartial() && !anyCounted(resp) {
-		t.Text("The traffic is unknown: %s counting (see docs/traffic/observability.md#live-traffic).", coverage(resp))
+		t.Text("The traffic is unknown: %s counting (see %s).", coverage(resp), manual.URL("docs/traffic/observability.md#live-traffic"))
 		return
 	}
 	t.Header("NAME", "SERVICE", "REQ/S", "REQUESTS", "ERRORS", "4XX", "P50", "P90", "P99", "MAIN ERROR")
@@ -182,7 +183,7 @@ func topTable(t *cmdline.Table, group string, resp *musterv1.GetTrafficResponse)
 	case resp.GetSample() > 1:
 		t.Text("These are not totals, but the figures of a sample: one in %d data planes.", resp.GetSample())
 	case resp.GetPartial():
-		t.Text("These are not totals: some data planes did not count, or not all the time (see docs/traffic/observability.md#live-traffic).")
+		t.Text("These are not totals: some data planes did not count, or not all the time (see %s).", manual.URL("docs/traffic/observability.md#live-traffic"))
 	}
 	if services, routes := int(resp.GetServicesTotal())-len(resp.GetServices()), int(resp.GetRoutesTotal())-len(resp.GetRoutes()); services+routes > 0 {
 		t.Text("Not shown: %s and %s with requests; see --limit.", cmdline.Plural(services, "service"), cmdline.Plural(routes, "route"))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -123,7 +124,7 @@ func upstreamStatusTable(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetUp
 	}
 	t.Text("\nData planes: %d reporting, %d unknown, %d offline", resp.GetReporting(), resp.GetUnknown(), resp.GetOffline())
 	if resp.GetUnknown() > 0 {
-		t.Text("Unknown: %s (see docs/on-call/troubleshooting.md#upstream-nodes-that-are-down)", someOf(resp.GetUnknownIds(), resp.GetUnknown()))
+		t.Text("Unknown: %s (see %s)", someOf(resp.GetUnknownIds(), resp.GetUnknown()), manual.URL("docs/on-call/troubleshooting.md#upstream-nodes-that-are-down"))
 	}
 	t.Text("Upstreams: %d with health checks, %d without (their nodes are down only once connections fail)", resp.GetCheckedUpstreams(), resp.GetUncheckedUpstreams())
 }

@@ -42,8 +42,8 @@ counter is a token bucket that starts full and refills evenly, by count per time
 X-RateLimit-Limit, -Remaining and -Reset.
 
 Envoy keeps separate counters for each listener, for connections from trusted proxies and for each ssl that
-has its own connection manager (docs/reference/limits.md), and resets them when the limit changes. That also
-resets about one in 64 of the other limits on routes and services, or all at older feature levels (docs/reference/levels.md).
+has its own [connection manager](limits.md), and resets them when the limit changes. That also
+resets about one in 64 of the other limits on routes and services, or all at older [feature levels](levels.md).
 A limit of a consumer resets those of other consumers.
 The embedded gateway uses one counter for all of these, and keeps the counters of unchanged limits.`,
 		Example: `

@@ -3,11 +3,13 @@ package apisixapi
 import (
 	"net/http"
 	"strings"
+
+	"github.com/musterhq/muster/internal/manual"
 )
 
 // absent is the error for a path that muster does not have.
 func (c *call) absent() error {
-	const secrets = "secret providers are configured on the servers; use secret managers (docs/operate/secrets.md#secret-managers)"
+	secrets := "secret providers are configured on the servers; use secret managers (" + manual.URL("docs/operate/secrets.md#secret-managers") + ")"
 	const templates = "service templates and publishing are not supported; write to /apisix/admin/services of each group, and use `muster history` and `muster rollback` for versions"
 	path := baseURL.ReplaceAllString(c.r.URL.EscapedPath(), "/") + "/"
 	if c.exact && strings.HasPrefix(path, "/api/") {
@@ -22,7 +24,7 @@ func (c *call) absent() error {
 		"/api/services":                  templates,
 		"/api/tokens":                    "tokens are API keys; use `muster api-key create` or /v1/api-keys",
 		"/api/login":                     "there are no passwords; send an API key in X-API-KEY",
-		"/api/users":                     "users come from an identity provider; see docs/operate/access.md",
+		"/api/users":                     "users come from an identity provider; see " + manual.URL("docs/operate/access.md"),
 	} {
 		if strings.HasPrefix(path, prefix+"/") {
 			// a7 tolerates both statuses, and prints the message of a 400 only.

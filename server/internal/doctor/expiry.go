@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -29,7 +30,7 @@ func describe(e *musterv1.Expiration) (what, action string) {
 	case "certificate":
 		return "the certificate of " + name, "If it should renew itself, the server's log says why it cannot. Otherwise replace its files."
 	case "ca":
-		return "CA " + name, "Rotate the CA, and retire the old one; see docs/operate/ca.md."
+		return "CA " + name, "Rotate the CA, and retire the old one; see " + manual.URL("docs/operate/ca.md")
 	case "fleet_certificate":
 		return "the certificate of " + name, "Its log says why it cannot renew. If it is gone for good, run muster dp forget -g " + cmp.Or(e.GetGroup(), "GROUP") + " ID."
 	case "stored_certificate":

@@ -15,6 +15,7 @@ import (
 	"github.com/musterhq/muster/internal/discovery"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
@@ -186,7 +187,7 @@ func (f *Facts) offlineRelays() affected {
 }
 
 func (f *Facts) checkVersions(out *findings) string {
-	const action = "Finish the upgrade; see docs/reference/compatibility.md."
+	action := "Finish the upgrade; see " + manual.URL("docs/reference/compatibility.md")
 	var versions, levels []string
 	for _, s := range f.Servers {
 		if s.GetVersion() != "" && !f.Tenant {

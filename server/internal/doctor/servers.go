@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+
+	"github.com/musterhq/muster/internal/manual"
 )
 
 const (
@@ -40,7 +42,7 @@ func (f *Facts) checkQuorum(out *findings) string {
 	case voters == 0:
 		out.add(failure, "", "Check its setting servers; muster cluster peers shows its attempts.", "the responding server is not in a cluster")
 	case leader == "" || spare < 0:
-		out.add(failure, "", "Start the missing servers. If they are lost, see docs/on-call/recovery.md#recovering-from-quorum-loss.",
+		out.add(failure, "", "Start the missing servers. If they are lost, see "+manual.URL("docs/on-call/recovery.md#recovering-from-quorum-loss"),
 			"no quorum or no leader, so writes fail: %s", state)
 	case up < voters && spare == 0:
 		out.add(warning, "", "Start or replace the missing servers before you restart another one.", "one more failure stops writes: %s", state)
@@ -56,14 +58,14 @@ func (f *Facts) checkServers(out *findings) string {
 		case !s.GetReachable():
 			action := "Start it or check the network."
 			if slices.ContainsFunc(f.Servers, Server.leads) { // a removal needs a quorum
-				action += " If it is gone for good, run muster cluster remove " + id + ", and see docs/operate/servers.md#replacing-a-server."
+				action += " If it is gone for good, run muster cluster remove " + id + ", and see " + manual.URL("docs/operate/servers.md#replacing-a-server")
 			}
 			out.add(failure, "", action, "server %s is unreachable at %s", id, s.GetAddress())
 		case s.Report.GetLeaderError() != "":
 			out.add(failure, "", "Open the leader's Raft port to the other servers, or move the leadership with muster cluster transfer-leader.",
 				"writes at server %s fail: %s", id, s.Report.GetLeaderError())
 		case !s.GetReady():
-			out.add(failure, "", "Read its log; docs/on-call/recovery.md explains servers that are behind or differ.",
+			out.add(failure, "", "Read its log; "+manual.URL("docs/on-call/recovery.md")+" explains servers that are behind or differ.",
 				"server %s is not ready: %s", id, cmp.Or(s.GetNotReadyReason(), "it is catching up"))
 		case s.Report == nil:
 			out.add(warning, "", "Upgrade it if it is older than the others; otherwise read its log.",
@@ -165,7 +167,7 @@ func (f *Facts) checkBackups(out *findings) string {
 	if scheduled || slices.ContainsFunc(f.Servers, func(s Server) bool { return !s.GetReachable() }) { // that one may take them
 		return passed
 	}
-	const action = "Set backup_store and backup_recipient on the servers; see docs/operate/backup.md."
+	action := "Set backup_store and backup_recipient on the servers; see " + manual.URL("docs/operate/backup.md")
 	age := f.Now.Sub(f.ManualBackup)
 	switch {
 	case f.ManualBackup.IsZero():

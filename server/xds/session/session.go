@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/pace"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/snapshot"
@@ -119,8 +120,8 @@ func (s *Session) Request(now time.Time, r *Request) error {
 // Tick tells the session the time; see Deadline.
 func (s *Session) Tick(now time.Time) error {
 	if s.catchUp.waiting() && !now.Before(s.catchUp.deadline) {
-		return status.Errorf(codes.Unavailable, "this server is at version %s and the data plane has %s: it must not go back; if the control plane was rebuilt, raise its epoch (see docs/on-call/recovery.md#data-planes-that-are-ahead)",
-			s.newest.Version(), s.catchUp.to)
+		return status.Errorf(codes.Unavailable, "this server is at version %s and the data plane has %s: it must not go back; if the control plane was rebuilt, raise its epoch (see %s)",
+			s.newest.Version(), s.catchUp.to, manual.URL("docs/on-call/recovery.md#data-planes-that-are-ahead"))
 	}
 	for _, t := range s.types {
 		if len(t.inFlight) > 0 && !now.Before(s.answerDue(t.inFlight[0].sent, s.cfg.Timing.Ack)) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/internal/routing"
 	"github.com/musterhq/muster/internal/testmode"
@@ -149,7 +150,7 @@ func (d digests) add(t *testing.T, l level.Level, config string, steps []Step) {
 	}
 	var lines []string
 	for _, p := range slices.Concat(problems, refused, compiled.Warnings()) {
-		lines = append(lines, fmt.Sprintln(p.Object, p.Path, p.Code, p.Warning, p.Message, p.Hint))
+		lines = append(lines, withPagePaths(fmt.Sprintln(p.Object, p.Path, p.Code, p.Warning, p.Message, p.Hint)))
 	}
 	slices.Sort(lines)
 	fmt.Fprintln(d.problems, lines)
@@ -170,9 +171,16 @@ func traceLine(compiled *compile.Compiled, view state.View, send string) string 
 		return ""
 	}
 	trace, err := compiled.Trace(view, req, gateway.MatchRequest)
+	for i, note := range trace.GetNotes() {
+		trace.Notes[i] = withPagePaths(note)
+	}
 	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(withoutNames(trace))
 	return fmt.Sprintln(encoded, err)
 }
+
+// withPagePaths replaces the manual's URLs with the pages' paths. The digests pin the page that a message names,
+// wherever the manual is published.
+func withPagePaths(message string) string { return strings.ReplaceAll(message, manual.URL(""), "") }
 
 // withoutNames removes the fields of a trace that only name its objects, and that the releases lack.
 func withoutNames(trace *musterv1.TraceRequestResponse) *musterv1.TraceRequestResponse {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -52,7 +53,7 @@ func (s *Source) lateRedirects() (warnings resource.Problems) {
 				warnings = append(warnings, at(resource.Problem{
 					Path: "plugins.redirect.http_to_https", Code: resource.CodeConflict, Warning: true,
 					Message: name + " runs first, so only clients that send their credentials over plain HTTP are redirected",
-					Hint:    "redirect in a service without authentication; see docs/traffic/https.md#redirecting-to-https",
+					Hint:    "redirect in a service without authentication; see " + manual.URL("docs/traffic/https.md#redirecting-to-https"),
 				}, s.places[origin], origin))
 				break
 			}

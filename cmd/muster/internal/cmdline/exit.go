@@ -12,6 +12,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/profile"
 	"github.com/musterhq/muster/server/admin"
 )
@@ -172,7 +173,7 @@ var ErrDifferent = errors.New("different")
 
 // classifyCall returns the exit code and the suggestion for a call that the client gave up or did not make.
 func classifyCall(e *failover.Error) (code int, try string) {
-	const upgrade = "upgrade the servers first; see docs/reference/compatibility.md"
+	upgrade := "upgrade the servers first; see " + manual.URL("docs/reference/compatibility.md")
 	switch e.Cause {
 	case failover.TooLarge:
 		return ExitInvalid, "muster apply with a subset of the files at a time, then this command again: unchanged resources do not count"

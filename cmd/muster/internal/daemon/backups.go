@@ -6,6 +6,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane/bucket"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/musterhq/muster/server"
 )
@@ -32,7 +33,7 @@ func backupValues(a *cmdline.App, v settingValues) (server.Backups, error) {
 	case where == "" && recipient == "":
 		return server.Backups{}, nil
 	case where == "" || recipient == "":
-		return b, &cmdline.UsageError{Err: errors.New("backup_store and backup_recipient must be set together"), Try: "age-keygen -o backup.key, which prints the public key; see docs/operate/backup.md"}
+		return b, &cmdline.UsageError{Err: errors.New("backup_store and backup_recipient must be set together"), Try: "age-keygen -o backup.key, which prints the public key; see " + manual.URL("docs/operate/backup.md")}
 	case b.Keep == 0 || b.Interval == 0:
 		return b, cmdline.Usagef("backup_keep and backup_interval must not be 0")
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -99,6 +98,9 @@ func devDataDir(offset int) (string, error) {
 	return filepath.Join(cache, "muster", name), nil
 }
 
+// shopExample exists only at the root of a copy of the repository.
+const shopExample = "examples/shop.yaml"
+
 // devBanner prints the addresses and commands to try.
 func devBanner(a *cmdline.App, i dev.Info) {
 	w := a.Env.Stdout
@@ -140,10 +142,11 @@ func devBanner(a *cmdline.App, i dev.Info) {
 	}
 	fmt.Fprintf(w, "\nIn another terminal:\n\n  export MUSTER_ADDR=%s MUSTER_API_KEY=%s\n", strings.Join(i.AdminAddrs, ","), key)
 	envoy := fmt.Sprintf("bootstrap envoy --http-addr :%d --https-addr :%d > envoy.yaml", i.FreeHTTPPort, i.FreeHTTPSPort)
-	commands := []string{"get", "dp status", "apply -f examples/shop.yaml --wait", "history", envoy}
-	if !strings.HasSuffix(i.EchoAddr, ":7180") { // where the example expects the echo upstream
-		commands = slices.Delete(commands, 2, 3)
+	commands := []string{"get", "dp status"}
+	if pathExists(a.Env.Path(shopExample)) && strings.HasSuffix(i.EchoAddr, ":7180") { // where the example expects the echo upstream
+		commands = append(commands, "apply -f "+shopExample+" --wait")
 	}
+	commands = append(commands, "history", envoy)
 	if len(i.AdminAddrs) > 1 {
 		commands = append(commands, "cluster peers")
 	}
@@ -157,10 +160,18 @@ func devBanner(a *cmdline.App, i dev.Info) {
 func selfCommand() string {
 	exe, err := os.Executable()
 	if err == nil && strings.Contains(exe, string(filepath.Separator)+"go-build") {
-		return "go run ./cmd/muster"
+		if pathExists("cmd/muster") {
+			return "go run ./cmd/muster"
+		}
+		return cmdline.ShellQuote(exe) // it exists as long as this process runs
 	}
 	if len(os.Args) > 0 && strings.ContainsRune(os.Args[0], filepath.Separator) {
 		return cmdline.ShellQuote(os.Args[0])
 	}
 	return "muster"
+}
+
+func pathExists(name string) bool {
+	_, err := os.Stat(name)
+	return err == nil
 }

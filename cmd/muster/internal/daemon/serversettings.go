@@ -14,6 +14,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/atomicfile"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/manifest"
 	"github.com/musterhq/muster/raftstore"
@@ -277,7 +278,7 @@ func keepFirstKey(a *cmdline.App, keysFile, secretFile, secret string) error {
 	} else {
 		a.Say("The first API key, shown once and stored only as a hash in %s:\n  %s", keysFile, secret)
 	}
-	a.Say("It administers the whole cluster and never expires. Replace it: docs/operate/access.md#the-first-admin-key")
+	a.Say("It administers the whole cluster and never expires. Replace it: %s", manual.URL("docs/operate/access.md#the-first-admin-key"))
 	return nil
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/daemon"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/join"
 )
@@ -102,7 +103,7 @@ func (r role) setUp(ctx context.Context, a *cmdline.App, given settings) error {
 	}
 	if r.name == "agent" {
 		if _, err := exec.LookPath(s.text("envoy")); err != nil {
-			return &cmdline.UsageError{Err: err, Try: "installing Envoy as /usr/local/bin/envoy (docs/start/install.md#envoy), or muster setup gateway"}
+			return &cmdline.UsageError{Err: err, Try: "installing Envoy as /usr/local/bin/envoy (" + manual.URL("docs/start/install.md#envoy") + "), or muster setup gateway"}
 		}
 	}
 	old, err := os.ReadFile(r.file())

@@ -16,6 +16,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/sleep"
 )
@@ -31,7 +32,7 @@ const (
 func (r role) checkUnit(ctx context.Context) error {
 	command, err := exec.CommandContext(ctx, "systemctl", "show", "--property=ExecStart", "--value", r.unit).Output()
 	if err != nil || len(bytes.TrimSpace(command)) == 0 {
-		return &cmdline.UsageError{Err: fmt.Errorf("systemd has no unit %s", r.unit), Try: "the Debian package, or the units in examples/systemd; see docs/start/install.md"}
+		return &cmdline.UsageError{Err: fmt.Errorf("systemd has no unit %s", r.unit), Try: "the Debian package, or the example units; see " + manual.URL("docs/start/install.md")}
 	}
 	if !bytes.Contains(command, []byte(" --config "+r.file())) {
 		return &cmdline.UsageError{Err: fmt.Errorf("the unit %s does not read %s", r.unit, r.file()), Try: "systemctl cat " + r.unit + ", and removing what replaces its ExecStart"}
@@ -58,7 +59,7 @@ func (r role) start(ctx context.Context, action, opsAddr string) error {
 	log, _ := exec.CommandContext(ctx, "journalctl", "--output=cat", "--lines="+logLines, "--since="+since, "_SYSTEMD_UNIT="+r.unit+".service").Output()
 	return &cmdline.Failure{
 		Err: fmt.Errorf("the %s %w. Its log ends with:\n  %s", r.name, err, bytes.ReplaceAll(bytes.TrimSpace(log), []byte("\n"), []byte("\n  "))), Code: cmdline.ExitUnavailable,
-		Try: "muster setup again, after fixing the cause; docs/start/production.md has the ports to open",
+		Try: "muster setup again, after fixing the cause; " + manual.URL("docs/start/production.md") + " has the ports to open",
 	}
 }
 
