@@ -138,7 +138,7 @@ check: lint ## Lint, and run the tests that the uncommitted changes affect. Run 
 constrained_by = $(sort $(addprefix ./,$(dir $(shell git grep -lE '^//go:build (.*[ (])?$(1)([ )]|$$)' -- '*.go'))))
 
 .PHONY: lint
-lint: $(GOLANGCI) ## Check formatting, vet, staticcheck, the house rules, and golangci-lint on new code.
+lint: need-lint-base $(GOLANGCI) ## Check formatting, vet, staticcheck, the house rules, and golangci-lint on new code.
 	@unformatted="$$(git ls-files --cached --others --exclude-standard '*.go' | grep -v '\.pb\.go$$' | xargs gofmt -l)"; \
 		if [[ -n "$$unformatted" ]]; then echo "gofmt would change:"; echo "$$unformatted"; exit 1; fi
 	scripts/vet.sh

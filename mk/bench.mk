@@ -93,7 +93,7 @@ ingress-measure: build envoy kubernetes ## Measure the Kubernetes controller wit
 
 # Not part of lint: in a fresh checkout it analyses all dependencies, which takes a minute.
 .PHONY: bench-staticcheck
-bench-staticcheck: $(GOLANGCI) ## Run staticcheck on the new code of the benchmarks.
+bench-staticcheck: need-lint-base $(GOLANGCI) ## Run staticcheck on the new code of the benchmarks.
 	cd bench && ../$(GOLANGCI) run --enable-only staticcheck,unused
 
 .PHONY: bench-smoke

@@ -1,5 +1,14 @@
 # The gate's other checks, and the release.
 
+# The first prerequisite of a target that reads files or commits from git.
+.PHONY: need-git need-history need-lint-base
+need-git:
+	@scripts/need-git.sh
+need-history:
+	@scripts/need-git.sh $(RELEASES)
+need-lint-base:
+	@scripts/need-git.sh $$(sed -n 's/^ *new-from-rev: "\(.*\)"/\1/p' .golangci.yml)
+
 ##@ Other checks
 
 .PHONY: apidiff
@@ -7,7 +16,7 @@ apidiff: ## Fail on an incompatible change of the Go API since the last release.
 	scripts/apidiff.sh $(lastword $(RELEASES))
 
 .PHONY: proto-breaking
-proto-breaking: $(BUF) ## Fail on a change of the protos that breaks those of the last release.
+proto-breaking: need-history $(BUF) ## Fail on a change of the protos that breaks those of the last release.
 	rm -rf .tmp/released-protos && mkdir -p .tmp/released-protos
 	git archive $(lastword $(RELEASES)) buf.yaml proto | tar -x -C .tmp/released-protos
 	$(BUF) breaking --against .tmp/released-protos
@@ -33,20 +42,24 @@ console-types: console-tools
 	$(BUF) generate --template $(CONSOLE)/buf.gen.yaml
 
 .PHONY: chart
-chart: $(HELM)/helm ## Lint the Helm chart, and check what it renders and refuses.
+chart: need-history $(HELM)/helm ## Lint the Helm chart, and check what it renders and refuses.
 	PATH="$(CURDIR)/$(HELM):$$PATH" scripts/chart.sh $(wordlist 2,$(words $(RELEASES)),$(RELEASES))
 
 # Shell scripts are known by their name or their interpreter line.
 shell_scripts = $(sort $(shell git ls-files '*.sh'; git grep -InE '^.!/.*[/ ](ba)?sh( |$$)' | sed -n 's/:1:.*//p'))
 
 .PHONY: workflow-lint
-workflow-lint: $(ACTIONLINT) ## Check the GitHub workflows and the shell scripts, with tools that micromamba installs.
-	PATH="$(CURDIR)/$(<D):$$PATH"; actionlint; shellcheck $(shell_scripts)
+workflow-lint: need-git $(ACTIONLINT) ## Check the GitHub workflows and the shell scripts, with tools that micromamba installs.
+	PATH="$(CURDIR)/$(dir $(ACTIONLINT)):$$PATH"; actionlint; shellcheck $(shell_scripts)
 
 # Not part of lint: on a cold cache each system takes minutes.
 .PHONY: vet-platforms
-vet-platforms: ## Vet the files for systems other than Linux.
-	GOOS=darwin $(GO) vet $(call constrained_by,!linux)
+vet-platforms: need-git ## Vet all packages and tests for macOS, and the files for Windows.
+	$(DARWIN_GO) vet ./...
+	$(DARWIN_GO) vet -tags e2e,production,lua ./...
+	$(DARWIN_GO) vet -tags failpoints $(call constrained_by,failpoints)
+	$(DARWIN_GO) -C ingress vet -tags cluster ./...
+	$(DARWIN_GO) -C bench vet ./...
 	GOOS=windows $(GO) vet $(call constrained_by,!unix)
 
 .PHONY: vulncheck

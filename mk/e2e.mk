@@ -44,7 +44,7 @@ timed_tests    = $(shell git grep -hp '\*timed\b' -- '*_test.go' | sed -n 's/^fu
 timed_packages = $(sort $(addprefix ./,$(dir $(shell git grep -l '\*timed\b' -- '*_test.go'))))
 
 .PHONY: timed
-timed: envoy ## Run the tests that limit elapsed time, one at a time. Needs an idle machine.
+timed: need-git envoy ## Run the tests that limit elapsed time, one at a time. Needs an idle machine.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" \
 		$(GO) test -tags e2e -count 1 -vet off -p 1 -parallel 1 -run '^($(timed_tests))$$' $(timed_packages) -timed
 
@@ -151,13 +151,13 @@ ingress-e2e-gateway: ## The same with the embedded gateway.
 	$(MAKE) ingress-e2e DATA_PLANE=gateway
 
 .PHONY: conformance
-conformance: build envoy kubernetes ## Run the Gateway API's conformance suite and write its report in ingress/. DATA_PLANE=gateway runs it without Envoy.
+conformance: need-git build envoy kubernetes ## Run the Gateway API's conformance suite and write its report in ingress/. DATA_PLANE=gateway runs it without Envoy.
 	$(CLUSTER_TEST) -v -run TestConformance -conformance-profiles GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP \
 		-organization musterhq -project muster -url https://github.com/musterhq/muster -contact https://github.com/musterhq/muster/issues \
 		-version "$$(git describe --tags --always)" -report-output $(CURDIR)/ingress/conformance-report$(filter-out -envoy,-$(DATA_PLANE)).yaml
 
 .PHONY: chart-e2e
-chart-e2e: build envoy kubernetes $(HELM)/helm ## Upgrade, roll back and reinstall the Helm chart in a cluster. Needs root on Linux.
+chart-e2e: need-history build envoy kubernetes $(HELM)/helm ## Upgrade, roll back and reinstall the Helm chart in a cluster. Needs root on Linux.
 	PATH="$(CURDIR)/$(HELM):$$PATH"; $(CLUSTER_TEST) -run TestChart
 
 # The releases whose Debian packages `make production` upgrades: the last with settings in its units, and the newest.
@@ -191,5 +191,6 @@ monitoring: lab-files $(PROMETHEUS) ## Cause failures on those hosts, and check 
 	rm -rf $@.new && mmdebstrap --quiet --variant=apt --include=systemd,passwd,procps,curl,age,ca-certificates,openssl bookworm $@.new && mv $@.new $@
 
 $(OLD_PACKAGE) $(LAST_PACKAGE):
+	@scripts/need-git.sh $(@F)
 	rm -rf $@.new && git clone --quiet --shared --no-checkout . $@.new && git -C $@.new checkout --quiet --detach $(@F)
 	$@.new/packaging/release.sh linux/$$($(GO) env GOARCH) && mv $@.new $@

@@ -41,6 +41,7 @@ grpc: $(foreach c,$(GRPC_CLIENTS),.tmp/grpc/$(c)/installed) ## Install the proxy
 releases: $(foreach r,$(RELEASES),.tmp/$(r)/muster) ## Build the earlier releases from the history, under .tmp/.
 
 .tmp/%/muster:
+	@scripts/need-git.sh $*
 	mkdir -p $(@D) && git archive $* | tar -x -C $(@D)
 	$(GO) -C $(@D) build -buildvcs=false ./cmd/muster
 

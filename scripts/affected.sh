@@ -7,6 +7,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 module=$1 base=$2
+scripts/need-git.sh "$base"
 root=$(go list -m)
 
 # owners prints the import paths that a changed file belongs to.

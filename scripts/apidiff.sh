@@ -5,6 +5,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 release=${1:?the commit of a release}
+scripts/need-git.sh "$release"
 go=${GO:-go}
 module=$("$go" list -m)
 apidiff=$("$go" tool -modfile=tools/go.mod -n apidiff)

@@ -4,6 +4,7 @@
 #   scripts/fuzz.sh 1m
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+scripts/need-git.sh
 
 duration=$1
 work=$(mktemp -d)

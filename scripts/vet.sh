@@ -3,6 +3,7 @@
 # what to do instead. A line that must break one ends in `// vet:allow <why>`.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+scripts/need-git.sh
 
 failed=0
 
