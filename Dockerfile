@@ -11,13 +11,16 @@ ARG TARGETARCH
 ENV GOARCH=$TARGETARCH
 RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /muster ./cmd/muster && mkdir /data && mkdir -p -m 1777 /rootfs/tmp
 RUN CGO_ENABLED=0 go -C ingress build -trimpath -ldflags '-s -w' -o /muster-ingress ./cmd/muster-ingress
+RUN mkdir -p /rootfs/usr/share/doc/muster && cp LICENSE /rootfs/usr/share/doc/muster/copyright \
+    && packaging/notices.sh >/rootfs/usr/share/doc/muster/THIRD_PARTY_NOTICES \
+    && cp --parents /usr/share/doc/ca-certificates/copyright /rootfs
 
 FROM scratch
 # Upstreams with TLS and buckets are verified by the usual authorities.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /muster /muster-ingress /
 COPY --from=build --chown=65532:65532 --chmod=0700 /data /data
-# /tmp holds temporary files of restores and drills. Copying its parent keeps its mode.
+# The licences, and /tmp for temporary files of restores and drills. Copying its parent keeps its mode.
 COPY --from=build /rootfs/ /
 USER 65532
 ENTRYPOINT ["/muster"]

@@ -77,5 +77,9 @@ fuzz: ## Run each fuzz target for FUZZ_TIME.
 RELEASE_PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
 .PHONY: release
-release: ## Build dist/: the program for linux and darwin, Debian packages, checksums.
+release: ## Build dist/: the program for linux and darwin, Debian packages, checksums. A source archive needs VERSION=v1.2.3.
 	packaging/release.sh $(RELEASE_PLATFORMS)
+
+.PHONY: release-check
+release-check: ## Build a release from a copy without .git, and check its version, licence notices and manual. Needs Linux and dpkg.
+	packaging/check.sh

@@ -79,6 +79,10 @@ jobs:
           persist-credentials: false
       - run: docker build -t muster .
       - run: docker run --rm muster version
+      - name: Check the licence notices
+        run: |
+          docker cp "$(docker create muster):/usr/share/doc/muster/THIRD_PARTY_NOTICES" "$RUNNER_TEMP/notices"
+          grep '^github.com/hashicorp/raft ' "$RUNNER_TEMP/notices"
 
   publish:
     if: startsWith(github.ref, 'refs/tags/v')

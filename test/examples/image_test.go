@@ -18,6 +18,11 @@ func TestDockerignoreAdmitsWhatTheImageIsBuiltFrom(t *testing.T) {
 		t.Fatal(err)
 	}
 	admitted := strings.Fields(string(text))
+	for _, file := range []string{"LICENSE", "packaging/notices.sh"} {
+		if !slices.Contains(admitted, "!"+file) {
+			t.Errorf("the image's licence notices need %s, but .dockerignore lacks it", file)
+		}
+	}
 	for _, program := range []string{"cmd/muster", "ingress/cmd/muster-ingress"} {
 		packages, err := exec.CommandContext(t.Context(), "go", "-C", "../../"+program, "list", "-deps").Output()
 		if err != nil {

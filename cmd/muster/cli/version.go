@@ -21,6 +21,9 @@ type buildVersion struct {
 	Platform string `json:"platform"`
 }
 
+// releaseVersion is set by the linker for `make release VERSION=...`, and replaces the version that Go takes from git.
+var releaseVersion string
+
 func readBuildVersion() buildVersion {
 	v := buildVersion{Version: development(), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	info, ok := debug.ReadBuildInfo()
@@ -29,6 +32,9 @@ func readBuildVersion() buildVersion {
 	}
 	if info.Main.Version != "" && info.Main.Version != "(devel)" {
 		v.Version, v.Commit = shortVersion(info.Main.Version)
+	}
+	if releaseVersion != "" {
+		v.Version = releaseVersion
 	}
 	for _, s := range info.Settings {
 		if s.Key == "vcs.revision" {
