@@ -21,12 +21,13 @@ func (f *fakeADS) change(edit func()) {
 }
 
 func TestClient_EachAddressOfANameIsAServer(t *testing.T) {
+	testmode.NeedLoopback(t, "127.0.0.2")
 	t.Parallel()
 	first := newFakeADS(t)
 	_, port, _ := net.SplitHostPort(first.addr)
 	ln, err := net.Listen("tcp", "127.0.0.2:"+port)
 	if err != nil {
-		t.Skipf("no second loopback address: %v", err)
+		t.Fatal(err)
 	}
 	_ = ln.Close()
 	second := &fakeADS{epoch: 1, revision: 1, streams: map[*fakeStream]bool{}}

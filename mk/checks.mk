@@ -52,6 +52,8 @@ shell_scripts = $(sort $(shell git ls-files '*.sh'; git grep -InE '^.!/.*[/ ](ba
 workflow-lint: need-git $(ACTIONLINT) ## Check the GitHub workflows and the shell scripts, with tools that micromamba installs.
 	PATH="$(CURDIR)/$(dir $(ACTIONLINT)):$$PATH"; actionlint; shellcheck $(shell_scripts)
 
+DARWIN_GO = GOOS=darwin GOARCH=arm64 $(GO)
+
 # Not part of lint: on a cold cache each system takes minutes.
 .PHONY: vet-platforms
 vet-platforms: need-git ## Vet all packages and tests for macOS, and the files for Windows.

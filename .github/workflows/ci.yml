@@ -57,6 +57,20 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           sudo env "PATH=$RUNNER_TEMP/bin:$PATH" "HOME=$HOME" CI=true bash .ci/run "$SUITE"
 
+  # Add this job to the needs of publish once it has passed.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          cache-dependency-path: "**/go.sum"
+      - run: make --keep-going unit unit-ingress
+
   vulnerabilities:
     runs-on: ubuntu-24.04
     timeout-minutes: 20

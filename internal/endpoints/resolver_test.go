@@ -16,9 +16,11 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/musterhq/muster/internal/names"
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 func TestDial_UsesTheResolver(t *testing.T) {
+	testmode.NeedLoopback(t, "127.0.0.2")
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

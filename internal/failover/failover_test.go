@@ -58,6 +58,7 @@ func TestTimeout_NamesTheLimit(t *testing.T) {
 }
 
 func TestConn_FollowsANameToNewAddresses(t *testing.T) {
+	testmode.NeedLoopback(t, "127.0.0.2", "127.0.0.3")
 	testmode.SkipIfShort(t)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

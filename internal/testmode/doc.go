@@ -1,2 +1,3 @@
-// Package testmode decides how the slow tests run: how many at once, and whether `go test -short` skips them.
+// Package testmode decides how tests run: how many at once, and whether `go test -short` or a system other than
+// Linux skips them.
 package testmode

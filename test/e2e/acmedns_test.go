@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/test/internal/pebble"
@@ -93,6 +94,7 @@ esac
 `
 
 func TestACME_AHangingCommandIsEndedAndBlocksNoOtherName(t *testing.T) {
+	testmode.NeedLinux(t, "/proc")
 	c := startAcmeCluster(t, startCA(t, pebble.Config{}), 1, "").withGateway()
 	c.write("dns.sh", strings.ReplaceAll(hangingScript, "URL", c.ca.DNSManagement))
 	c.setManagers(issuerEntry("ca", c.ca, "dns_wait: 1s, dns_command: "+c.path("dns.sh")))

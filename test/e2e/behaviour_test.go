@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/redisserver"
 )
@@ -192,9 +193,28 @@ func (g *testGroup) change(ctx context.Context, config string) error {
 	return err
 }
 
+var loopbackNode = regexp.MustCompile(`(127\.\d+\.\d+\.\d+)(?::|, port: )\$`)
+
+// loopbackAddresses returns the addresses of a case's clients and upstream nodes.
+func loopbackAddresses(c *behaviour.Case) []string {
+	var addresses []string
+	for _, step := range c.Steps {
+		if step.Client != "" {
+			addresses = append(addresses, step.Client)
+		}
+	}
+	for _, config := range c.Configs {
+		for _, match := range loopbackNode.FindAllStringSubmatch(config, -1) {
+			addresses = append(addresses, match[1])
+		}
+	}
+	return addresses
+}
+
 // newWorld starts the backends of a case, and returns them with its first configuration.
 func newWorld(t *testing.T, c *behaviour.Case) (*behaviour.World, string) {
 	t.Helper()
+	testmode.NeedLoopback(t, loopbackAddresses(c)...)
 	w, err := behaviour.NewWorld(c, authority)
 	if err != nil {
 		t.Fatal(err)
@@ -350,4 +370,5 @@ type outliving struct {
 }
 
 func (o outliving) Fatal(args ...any)                 { o.subtest.Fatal(args...) }
+func (o outliving) Skipf(format string, args ...any)  { o.subtest.Skipf(format, args...) }
 func (o outliving) Fatalf(format string, args ...any) { o.subtest.Fatalf(format, args...) }

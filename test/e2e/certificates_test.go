@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/upstream"
 )
 
@@ -93,6 +94,7 @@ func (c *tlsClient) get(t *testing.T, host, path string) (int, map[string]string
 
 // TestCertificates_Many takes a group from one certificate to a hundred and back.
 func TestCertificates_Many(t *testing.T) {
+	testmode.NeedLoopback(t, "127.0.0.2")
 	t.Parallel()
 	const client, proxy = "127.0.0.1", "127.0.0.2"
 	s := newSiteHere(t)

@@ -19,7 +19,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/childproc"
 	"github.com/musterhq/muster/internal/sleep"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testregistry"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/behaviour"
@@ -72,6 +74,7 @@ func newDiscoverySite(t *testing.T) *discoverySite {
 // startDiscoverySite is for the tests that mostly wait, and must begin at once.
 func startDiscoverySite(t *testing.T) *discoverySite {
 	t.Helper()
+	testmode.NeedLoopback(t, "127.0.0.2", "127.0.0.10")
 	s := &discoverySite{deployment: &deployment{t: t, dir: t.TempDir()}, a: startBackend(t, "a"), b: startBackend(t, "b"), c: startBackend(t, "c")}
 	s.dev = newSite(t, 0).Dev
 	api := *s.dev.API
@@ -193,7 +196,8 @@ func (s *discoverySite) launch(p *discoveryPlane) {
 	defer log.Close()
 	p.cmd = exec.Command(p.command[0], p.command[1:]...)
 	p.cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+s.dir, "REGISTRY_PASSWORD="+credential)
-	p.cmd.Stdout, p.cmd.Stderr, p.cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	p.cmd.Stdout, p.cmd.Stderr, p.cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true}
+	childproc.EndWithParent(p.cmd, syscall.SIGKILL)
 	s.check(p.cmd.Start())
 	if slices.Contains(s.fleet, p) {
 		return

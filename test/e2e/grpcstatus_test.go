@@ -29,6 +29,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"github.com/musterhq/muster/internal/childproc"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/test/e2e/grpcclient"
@@ -232,7 +233,7 @@ func TestGRPCServer_ServesOnceConfigured(t *testing.T) {
 	}
 	cmd := exec.Command(grpcServer, "-xds", "-listen", at)
 	cmd.Env = append(os.Environ(), "GRPC_XDS_BOOTSTRAP="+file)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	childproc.EndWithParent(cmd, syscall.SIGKILL)
 	var said strings.Builder
 	cmd.Stderr = &said
 	if err := cmd.Start(); err != nil {

@@ -20,8 +20,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/childproc"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/sleep"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/upstream"
 )
@@ -42,6 +44,7 @@ type restarted struct {
 
 func newRestarted(t *testing.T, serverBinary string) *restarted {
 	t.Helper()
+	testmode.NeedLinux(t, "/proc")
 	d := &deployment{t: t, dir: t.TempDir()}
 	r := &restarted{deployment: d, backend: startBackend(t, "shop"), http: d.addr(), https: d.addr(), stream: d.addr(), ops: d.addr()}
 	admin := d.addr()
@@ -106,7 +109,8 @@ func (r *restarted) launch(changes map[string]string, env ...string) {
 	r.check(err)
 	defer log.Close()
 	cmd := exec.Command(r.path("installed"), "gateway", "--config", r.path("gateway.yaml"))
-	cmd.Stderr, cmd.Env, cmd.SysProcAttr = log, append(os.Environ(), env...), &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.Stderr, cmd.Env, cmd.SysProcAttr = log, append(os.Environ(), env...), &syscall.SysProcAttr{Setpgid: true}
+	childproc.EndWithParent(cmd, syscall.SIGKILL)
 	r.check(cmd.Start())
 	r.pid = cmd.Process.Pid
 	r.t.Cleanup(func() {

@@ -19,12 +19,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/extension/limits/lease"
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // TestLimits_MeasureCost measures real servers, then a real relay. What is below them is package lease in
 // this process, without xDS and HTTP.
 func TestLimits_MeasureCost(t *testing.T) {
+	testmode.NeedLinux(t, "/proc")
 	if !*measureLimits {
 		t.Skip("run make limits-measure")
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/internal/testcert"
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/behaviour"
@@ -54,6 +55,7 @@ type groupRow struct {
 // TestManyGroups_TheJobsOfAPlatformTeam runs the commands of docs/change/many-groups.md on a fleet with faults, and checks what
 // clients get afterwards.
 func TestManyGroups_TheJobsOfAPlatformTeam(t *testing.T) {
+	testmode.NeedLoopback(t, "127.0.0.7", "127.0.0.66", "127.0.0.67")
 	if len(envoys) == 0 {
 		t.Skip("MUSTER_E2E_ENVOYS names no Envoy")
 	}

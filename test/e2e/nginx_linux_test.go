@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/childproc"
 	"github.com/musterhq/muster/test/e2e/internal/rawhttp"
 	"github.com/musterhq/muster/test/e2e/pki"
 	"github.com/musterhq/muster/test/e2e/ports"
@@ -269,7 +270,8 @@ func (m *nginxMatrix) start(p *proxy, program string, args ...string) (pid int) 
 	}
 	defer log.Close()
 	cmd := exec.Command(program, args...)
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true}
+	childproc.EndWithParent(cmd, syscall.SIGTERM)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -38,6 +38,7 @@ import (
 // TestOwners_ATenantCannotWeakenThem sends random requests of a tenant's editor through every API. None may change an
 // owned object, reveal its secrets, store a weakening object, or get a client that the owner excludes to an upstream.
 func TestOwners_ATenantCannotWeakenThem(t *testing.T) {
+	testmode.NeedLoopback(t, "127.0.0.2", "127.0.0.9", "127.0.0.100")
 	t.Parallel()
 	w := newTenancy(t)
 	for _, w.gatewayHost = range []string{"127.0.0.1", "127.0.0.2"} { // one for each side of a rollout

@@ -187,6 +187,7 @@ func (s *site) planes(t testing.TB, group string) []*plane {
 // further flags of the command.
 func (s *site) startEnvoyAt(t testing.TB, group string, binary envoy.Binary, address string, more ...string) *plane {
 	t.Helper()
+	testmode.NeedLoopback(t, address)
 	port := planePorts(t)
 	p := &plane{
 		name: "envoy-" + binary.Name(),
@@ -270,6 +271,7 @@ func (s *site) startGatewayWith(t testing.TB, group, logDir string, metadata map
 	t.Helper()
 	port := planePorts(t)
 	host := cmp.Or(s.gatewayHost, "127.0.0.1")
+	testmode.NeedLoopback(t, host)
 	p := &plane{
 		name: "gateway", id: fmt.Sprintf("gateway-%d", port[0]),
 		gate: behaviour.Gate{HTTP: net.JoinHostPort(host, strconv.Itoa(port[0])), HTTPS: net.JoinHostPort(host, strconv.Itoa(port[1]))},

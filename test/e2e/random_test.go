@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testseed"
 	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/internal/model"
@@ -65,6 +66,7 @@ type lab struct {
 
 func newLab(t *testing.T, start func(s *site, group string) []*plane) *lab {
 	t.Helper()
+	testmode.NeedLoopback(t, "127.9.0.1")
 	l := &lab{testGroup: testGroup{site: newSiteHere(t), id: withAgents + "random"}}
 	l.site.group(t, l.id)
 	l.planes = start(l.site, l.id)

@@ -32,6 +32,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/echo"
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/test/e2e/control"
@@ -100,6 +101,7 @@ func newRolling(t *testing.T) *rollingCluster {
 // recipe runs the certificates.sh of the example.
 func (c *rollingCluster) recipe(args ...string) {
 	c.t.Helper()
+	testmode.NeedLinux(c.t, "OpenSSL 3; macOS has LibreSSL")
 	cmd := exec.Command("sh", append([]string{"../../examples/cluster/certificates.sh"}, args...)...)
 	if err := cmd.Run(); err != nil {
 		c.t.Fatalf("certificates.sh %v: %v", args, err)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/control"
@@ -26,6 +27,7 @@ import (
 func TestUpgrade_OldDataPlanesAcceptTheirLevel(t *testing.T) { forEachRelease(t, acceptTheirLevel) }
 
 func acceptTheirLevel(t *testing.T, old string, at level.Level) {
+	testmode.NeedLoopback(t, "127.0.0.9")
 	const group = "old"
 	d := &deployment{t: t, dir: t.TempDir()}
 	cases, err := behaviour.Load("behaviour/testdata")

@@ -217,6 +217,7 @@ func (l *lab) pair(path string) *tls.Certificate {
 func TestTheComposeFileMakesAClusterWithTLSOnEveryPortAndItsCertificatesAreRenewed(t *testing.T) {
 	testmode.SkipIfShort(t)
 	t.Parallel()
+	testmode.NeedLinux(t, "OpenSSL 3; macOS has LibreSSL")
 	need(t, "openssl")
 	l := &lab{t: t, tls: filepath.Join(t.TempDir(), "tls"), ports: map[string]string{}}
 	l.prepare()
@@ -368,6 +369,7 @@ func TestTheUnitsAreWhatSystemdTakesAndTheirConfigurationResolves(t *testing.T) 
 func TestAServerThatDemandsCertificatesOfItsCallersGetsTheOperators(t *testing.T) {
 	testmode.SkipIfShort(t)
 	t.Parallel()
+	testmode.NeedLinux(t, "OpenSSL 3; macOS has LibreSSL")
 	need(t, "openssl")
 	l := &lab{t: t, tls: filepath.Join(t.TempDir(), "tls")}
 	l.prepare()

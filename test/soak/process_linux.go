@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/internal/childproc"
 	"github.com/musterhq/muster/internal/sleep"
 )
 
@@ -43,7 +44,7 @@ func (s *site) run(role, name string, args ...string) (*process, error) {
 	p.cmd = exec.Command(s.muster, append([]string{role, dirFlag, p.dir}, args...)...) //nolint:noctx // end stops it
 	p.cmd.Env = []string{"XDG_CONFIG_HOME=" + s.dir}
 	p.cmd.Stdout, p.cmd.Stderr = log, log
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	childproc.EndWithParent(p.cmd, syscall.SIGKILL)
 	if err := p.cmd.Start(); err != nil {
 		return nil, err
 	}

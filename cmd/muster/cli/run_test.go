@@ -266,7 +266,7 @@ func editDuringAChange(t *testing.T, restore bool, revision string) {
 	vars := map[string]string{"MUSTER_ADDR": srv.addr, "MUSTER_API_KEY": "alice-key", "TMPDIR": dir, "EDITOR": "sh editor"}
 	for name, text := range map[string]string{
 		"a.yaml": "consumers: [{username: a, description: old}]\n", "b.yaml": "consumers: [{username: a, description: new}]\n",
-		"editor": "touch open; until [ -e close ]; do sleep 0.02; done; sed -i s/old/mine/ \"$1\"\n",
+		"editor": "touch open; until [ -e close ]; do sleep 0.02; done; sed -i.bak s/old/mine/ \"$1\"\n",
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)

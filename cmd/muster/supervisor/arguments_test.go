@@ -82,9 +82,10 @@ func TestRun_EndsOnlyIfTheArgumentsAreAtFault(t *testing.T) {
 }
 
 func TestProcess_RemovesTheSharedMemoryOfADynamicBaseID(t *testing.T) {
+	testmode.NeedLinux(t, "/dev/shm")
 	file, err := os.CreateTemp("/dev/shm", "envoy_shared_memory_test*0")
 	if err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	defer func() { _ = os.Remove(file.Name()) }()
 	defer file.Close()

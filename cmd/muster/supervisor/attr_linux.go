@@ -5,10 +5,6 @@ import (
 	"syscall"
 )
 
-// endWithSupervisor stops the process when the supervisor is killed. Envoy arranges that itself, but not
-// with --disable-hot-restart or below a wrapper script; it would then share its ports with the next one.
-func endWithSupervisor(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGTERM }
-
 // listenerPID returns the process that listens at the other end of a Unix socket, or 0.
 func listenerPID(conn *net.UnixConn) (pid int) {
 	if raw, err := conn.SyscallConn(); err == nil {

@@ -2,11 +2,6 @@
 
 package supervisor
 
-import (
-	"net"
-	"syscall"
-)
-
-func endWithSupervisor(*syscall.SysProcAttr) {}
+import "net"
 
 func listenerPID(*net.UnixConn) int { return 0 }

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/internal/childproc"
 	"github.com/musterhq/muster/internal/disk"
 )
 
@@ -109,7 +110,9 @@ func (s *Supervisor) command(ctx context.Context, p *process) *exec.Cmd {
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "MUSTER_") })
 	// Envoy must not get the signals of a terminal, which are for the supervisor.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	endWithSupervisor(cmd.SysProcAttr)
+	// Envoy arranges this itself, but not with --disable-hot-restart or below a wrapper script; it would then
+	// share its ports with the next one.
+	childproc.EndWithParent(cmd, syscall.SIGTERM)
 	return cmd
 }
 

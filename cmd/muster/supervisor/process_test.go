@@ -98,9 +98,7 @@ func hang(t *testing.T, file string) {
 
 func TestStart_WhileTheDiskHangs(t *testing.T) {
 	testmode.SkipIfShort(t)
-	if _, err := os.Stat("/dev/shm"); err != nil {
-		t.Skip("this system has no /dev/shm")
-	}
+	testmode.NeedLinux(t, "/dev/shm")
 	// The supervisor writes the bootstrap before a start, and reads the base id after an exit.
 	for name, hung := range map[string][]string{"writes": {bootstrapFile}, "reads too": {bootstrapFile, baseIDFile}} {
 		t.Run(name, func(t *testing.T) {
@@ -146,8 +144,8 @@ func TestStart_WhileTheDiskHangs(t *testing.T) {
 func TestStart_MovesAnAdminSocketThatCannotBeCreated(t *testing.T) {
 	for name, temporary := range map[string]string{"to TMPDIR": os.TempDir(), "without TMPDIR": os.DevNull} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := os.Stat("/dev/shm"); err != nil && temporary == os.DevNull {
-				t.Skip("this system has no /dev/shm")
+			if temporary == os.DevNull {
+				testmode.NeedLinux(t, "/dev/shm")
 			}
 			dir := t.TempDir()
 			usual, err := os.MkdirTemp("", "") // the path of dir may be too long for a socket

@@ -123,9 +123,7 @@ func TestRun_StartsAgainAndHandsOver(t *testing.T) {
 
 func TestRun_ReturnsToThePreviousProgram(t *testing.T) {
 	testmode.SkipIfShort(t)
-	if _, err := os.Stat("/proc/self/fd"); err != nil {
-		t.Skip("a replaced program cannot be started without /proc")
-	}
+	testmode.NeedLinux(t, "starting a replaced program through /proc")
 	dir := t.TempDir()
 	file := filepath.Join(dir, "envoy")
 	install(t, file)

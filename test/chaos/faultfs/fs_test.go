@@ -13,10 +13,13 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/musterhq/muster/internal/testmode"
 )
 
 func mount(t *testing.T) (*FS, string) {
 	t.Helper()
+	testmode.NeedLinux(t, "FUSE and /proc")
 	if os.Getuid() != 0 {
 		t.Skip("mounting needs root")
 	}

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/musterhq/muster/internal/childproc"
 )
 
 // Build compiles cmd/muster into dir and returns the binary's path. It omits DWARF, which takes a third of the time.
@@ -43,7 +45,7 @@ func startProcess(binary string, env []string, args ...string) (*Process, error)
 	p := &Process{cmd: cmd, output: &tail{limit: 64 << 10}, exited: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = p.output, p.output
 	// It must not outlive a test that was killed.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	childproc.EndWithParent(cmd, syscall.SIGKILL)
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start muster: %w", err)
 	}

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/musterhq/muster/internal/childproc"
 )
 
 // Binary is an installed Envoy.
@@ -119,7 +121,7 @@ func Start(ctx context.Context, cfg Config) (*Process, error) {
 	defer requests.Close()
 	cmd.Stdout, cmd.Stderr = requests, log
 	// An Envoy must not outlive a test that was killed.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	childproc.EndWithParent(cmd, syscall.SIGKILL)
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start envoy %s: %w", cfg.Binary.Version, err)
 	}

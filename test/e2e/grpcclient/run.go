@@ -15,6 +15,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/musterhq/muster/internal/childproc"
 )
 
 // Config describes a run.
@@ -82,7 +84,7 @@ func (c Client) Start(cfg Config) (*Run, error) {
 	}
 	cmd := exec.Command(c.argv[0], args...)
 	cmd.Env = append(os.Environ(), "GRPC_XDS_BOOTSTRAP="+bootstrap)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	childproc.EndWithParent(cmd, syscall.SIGKILL)
 	r := &Run{cmd: cmd, stderr: &tail{}, ended: make(chan struct{}), grown: make(chan struct{})}
 	cmd.Stderr = r.stderr
 	out, err := cmd.StdoutPipe()

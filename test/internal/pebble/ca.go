@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/internal/childproc"
 	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/e2e/pki"
 	"github.com/musterhq/muster/test/e2e/ports"
@@ -122,7 +123,7 @@ func (c *CA) run(programs, name string, args ...string) error {
 	cmd := exec.Command(filepath.Join(programs, name), args...) //nolint:noctx // Close ends it
 	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, log, log
 	cmd.Env = []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_AUTHZREUSE=0"} // every order has a challenge
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	childproc.EndWithParent(cmd, syscall.SIGKILL)
 	if err := cmd.Start(); err != nil {
 		return err
 	}
