@@ -89,9 +89,12 @@ lua: lua-tools ## Compare the Lua evaluator with LuaJIT for LUA_TIME, and its AP
 	PATH="$$PATH:/usr/sbin" MUSTER_LUA_TIME=$(LUA_TIME) $(GO) test -tags lua -count 1 -timeout 2h ./internal/lua/... ./internal/luaapi/...
 
 .PHONY: kafka
-kafka: ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Needs Java 17.
-	$(MVN) --batch-mode --quiet -f extension/loggers/testdata/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/.tmp/kafka
+kafka: kafka-jars ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Needs Java 17.
 	MUSTER_KAFKA_JARS=$(CURDIR)/.tmp/kafka $(GO) test -count 1 -run TestKafka ./extension/loggers
+
+.PHONY: kafka-jars
+kafka-jars:
+	$(MVN) --batch-mode --quiet -f extension/loggers/testdata/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/.tmp/kafka
 
 .PHONY: alerts
 alerts: $(PROMTOOL) ## Test the alert rules and the dashboards' queries with promtool, from PATH or from apt.

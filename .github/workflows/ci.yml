@@ -12,7 +12,9 @@ jobs:
   suite:
     name: ${{ matrix.suite }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 105
+    # These two need an idle machine, which a shared runner is not. They report, and do not block publishing.
+    continue-on-error: ${{ matrix.suite == 'timed' || matrix.suite == 'bench' }}
     strategy:
       fail-fast: false
       matrix:
@@ -40,7 +42,7 @@ jobs:
         with:
           node-version: "20"
       - uses: actions/setup-java@v4
-        if: matrix.suite == 'discovery'
+        if: matrix.suite == 'discovery' || matrix.suite == 'services'
         with:
           distribution: temurin
           java-version: "17"
@@ -50,6 +52,7 @@ jobs:
           init-shell: none
       # As root, for namespaces and FUSE. With CI=true a step that lacks a tool fails.
       - name: Run the suite
+        timeout-minutes: 90 # before the job's limit, which cancels the job in spite of continue-on-error
         env:
           SUITE: ${{ matrix.suite }}
         run: |
