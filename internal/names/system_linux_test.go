@@ -3,6 +3,7 @@ package names
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -85,16 +86,31 @@ func TestSystem_SilenceIsATimeout(t *testing.T) {
 	}
 }
 
+// queryCounter records the most queries that were open at once. A query is open until its context ends.
+type queryCounter struct {
+	mu   sync.Mutex
+	open []context.Context
+	peak int
+}
+
+func (c *queryCounter) dial(ctx context.Context, network, server string) (net.Conn, error) {
+	c.mu.Lock()
+	c.open = slices.DeleteFunc(append(c.open, ctx), func(query context.Context) bool { return query.Err() != nil })
+	c.peak = max(c.peak, len(c.open))
+	c.mu.Unlock()
+	return new(net.Dialer).DialContext(ctx, network, server)
+}
+
 func TestSystem_SilentNamesDoNotStarveOthers(t *testing.T) {
 	if !testdns.Enter(t) {
 		return
 	}
-	var asked sync.Map
 	testdns.Configure(t, testdns.Start(t, "127.0.0.51", func(name string, _ bool) ([]string, bool) {
-		asked.Store(name, true)
 		return []string{"127.0.0.1"}, !strings.HasPrefix(name, "silent")
 	}))
+	var queries queryCounter
 	system := newSystem()
+	system.dial = queries.dial
 	r := Resolver{Source: system.lookup}
 	defer r.Close() // goleak checks that the sockets are closed
 	gone, cancel := context.WithCancel(t.Context())
@@ -102,18 +118,17 @@ func TestSystem_SilentNamesDoNotStarveOthers(t *testing.T) {
 	for i := range 1000 {
 		_, _ = r.LookupNetIP(gone, "ip", fmt.Sprint("silent", i, ".test."))
 	}
-	sleep.For(t.Context(), quickTimeout/2)
-	n := 0
-	for range asked.Range {
-		n++
-	}
-	if n > 2*maxLookups {
-		t.Errorf("%d names are looked up at once", n)
-	}
+	sleep.For(t.Context(), quickTimeout/2) // lets the silent names queue first
 	testwait.Until(t, "the patient pass is full", func() bool { return len(system.patient) == maxLookups })
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	if _, err := r.LookupNetIP(ctx, "ip", "orders.test."); err != nil {
 		t.Error(err)
+	}
+	queries.mu.Lock()
+	defer queries.mu.Unlock()
+	const passes, families = 2, 2
+	if limit := passes * families * maxLookups; queries.peak == 0 || queries.peak > limit {
+		t.Errorf("%d queries were open at once, want 1 to %d", queries.peak, limit)
 	}
 }
