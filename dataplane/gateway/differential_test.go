@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // These fuzzers show that for the same bytes the gateway and net/http see the same messages, or the gateway stops.
@@ -149,9 +150,10 @@ func newParserLab(tb testing.TB) *parserLab {
 	var running sync.WaitGroup
 	running.Go(l.http.run)
 	tb.Cleanup(func() {
+		// net/http sleeps between CloseWrite and Close, and its goroutines must not outlive the test.
+		testwait.Until(tb, "all connections are closed", func() bool { return l.connected.Load() == 0 })
 		_ = l.http.Close()
 		running.Wait()
-		time.Sleep(lingerTime) // see scriptedConn.CloseWrite
 	})
 	return l
 }
