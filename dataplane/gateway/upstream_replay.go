@@ -50,6 +50,7 @@ type replayReader struct {
 	ctx    context.Context // of the try; also ends with Close
 	cancel context.CancelCauseFunc
 	lent   []byte // see lend; guarded by body.mu
+	atEOF  bool   // Read has returned io.EOF
 }
 
 // lend tells the reader the buffer that each Read gets. Once the body cannot be read again, the client's bytes go
@@ -220,10 +221,17 @@ func (b *replay) makeSpace() []byte {
 }
 
 // Read implements io.Reader. It returns when the reader is closed or its try ends, also if the client is silent.
+//
+// io.EOF is final. net/http reads once more after it has sent the whole body, and would report an error of that
+// read instead of what is wrong with the response.
 func (r *replayReader) Read(p []byte) (int, error) {
+	if r.atEOF {
+		return 0, io.EOF
+	}
 	for r.ctx.Err() == nil {
 		n, more, err := r.take(p)
 		if more == nil {
+			r.atEOF = errors.Is(err, io.EOF)
 			return n, err
 		}
 		select {

@@ -142,6 +142,22 @@ func TestDirect_TrySharesNothingWithTheNextRequest(t *testing.T) {
 	clients.Wait()
 }
 
+// The node can respond and close the connection before net/http's last read of the body.
+func TestReplay_EOFOutlastsTheConnection(t *testing.T) {
+	b := &replay{src: strings.NewReader("x"), limit: keepForReconnect, progress: func() {}}
+	r, err := b.reader(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := io.ReadAll(r); string(got) != "x" || err != nil {
+		t.Fatalf("read %q, %v", got, err)
+	}
+	r.cancel(errReset) // as upstreamConn.Close does
+	if n, err := r.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) {
+		t.Errorf("read %d bytes, %v; want EOF", n, err)
+	}
+}
+
 // halfClosing is a pipe with CloseWrite.
 type halfClosing struct{ net.Conn }
 
