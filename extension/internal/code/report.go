@@ -46,7 +46,8 @@ func (rt *Runtime) report(u *use, phase luaapi.Phase, err error) {
 	if _, unread := errors.AsType[bodyError](err); unread || errors.Is(err, context.Canceled) { // the client's doing
 		return
 	}
-	if rt.host.ReportDependency(codeconfig.DependencyKind, u.title, publicError(err)); err == nil {
+	rt.host.ReportDependency(codeconfig.DependencyKind, u.title, publicError(err))
+	if err == nil {
 		return
 	}
 	rt.failures.WithLabelValues(reasonOf(err)).Inc()
