@@ -183,8 +183,12 @@ func (r *release) attempt(ctx context.Context, t *target, pass writePass) (*writ
 // continue without the group: otherwise the real transaction is still sent, and commits its urgent part.
 func (r *release) dryRun(ctx context.Context, t *target) {
 	w, err := r.attempt(ctx, t, dryRunPass)
-	if blocked, ok := errors.AsType[blockedError](err); ok && !r.write.dryRun && (r.keepGoing || r.write.wait && blocked.rollout != 0 || t.refusedAsOffline(err)) {
-		w, err = r.attempt(ctx, t, comparePass)
+	if blocked, ok := errors.AsType[blockedError](err); ok && !r.write.dryRun {
+		awaitsRollout := r.write.wait && blocked.rollout != 0
+		continuesWithout := r.keepGoing || t.refusedAsOffline(err)
+		if awaitsRollout || continuesWithout {
+			w, err = r.attempt(ctx, t, comparePass)
+		}
 	}
 	if t.preview = w.result; err != nil {
 		r.fail(ctx, t, err)
@@ -234,7 +238,9 @@ func (r *release) commit(ctx context.Context, t *target) {
 		w, err := r.attempt(ctx, t, commitPass)
 		blocked, isBlocked := errors.AsType[blockedError](err)
 		// Only a rollout that stages one of the owner's objects holds such a write back, and a tenant could pause it for ever.
-		if (isBlocked || w.staged != 0) && r.urgent && r.write.rollout == "none" && t.App.Owner != "" && !t.overrides {
+		heldBack := isBlocked || w.staged != 0
+		urgentOfOwner := r.urgent && r.write.rollout == "none" && t.App.Owner != ""
+		if heldBack && urgentOfOwner && !t.overrides {
 			t.overrides = true
 			continue
 		}
