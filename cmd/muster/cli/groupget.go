@@ -39,8 +39,8 @@ func getInGroups(ctx context.Context, c *client, groups *groupFlags, named resou
 	found := map[*groupRun][]groupObject{}
 	job, err := readGroups(ctx, c, groups, parallelCalls, func(g *groupRun) error {
 		objects, err := g.listObjects(ctx, named, list)
-		if g.succeed("found"); len(objects) == 0 {
-			g.succeed("absent")
+		if g.succeed(resultFound); len(objects) == 0 {
+			g.succeed(resultAbsent)
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -65,7 +65,7 @@ func getInGroups(ctx context.Context, c *client, groups *groupFlags, named resou
 			err = errors.Join(err, g.App.Print(append([]groupObject{}, found[g]...), nil))
 		}
 	}
-	if named != (resource.Key{}) && !slices.ContainsFunc(job.runs, func(g *groupRun) bool { return g.row.Result != "absent" }) {
+	if named != (resource.Key{}) && !slices.ContainsFunc(job.runs, func(g *groupRun) bool { return g.row.Result != resultAbsent }) {
 		err = inNoGroup(named)
 	}
 	return job.finish(ctx, err, func(t *cmdline.Table) {

@@ -27,6 +27,30 @@ const (
 	parallelWaits = 200
 )
 
+// The values of groupRow.Result, besides the states of a rollout. Scripts read them in the JSON output, so the texts
+// must not change.
+const (
+	resultSkipped     = "skipped"
+	resultChecked     = "checked"
+	resultCommitted   = "committed"
+	resultDone        = "done"
+	resultStored      = "stored"
+	resultUnchanged   = "unchanged"
+	resultWaiting     = "waiting"
+	resultRefused     = "refused"
+	resultFailed      = "failed"
+	resultInterrupted = "interrupted"
+	resultReverted    = "reverted"
+	resultAborted     = "aborted"
+	resultUndone      = "undone"
+	resultFound       = "found"
+	resultAbsent      = "absent"
+	resultEqual       = "equal"
+	resultStaged      = "staged"
+	resultDiffers     = "differs"
+	resultNone        = "none"
+)
+
 // groupRow is the outcome of a command in one group, and its JSON.
 type groupRow struct {
 	Group    string `json:"group"`
@@ -61,7 +85,7 @@ func (g *groupRun) succeed(result string, details ...string) {
 func (g *groupRun) fail(ctx context.Context, result string, err error) {
 	g.row.OK, g.row.Result, g.row.Detail, g.err = false, result, cmdline.Message(err), err
 	if ctx.Err() != nil {
-		g.row.Result, g.row.Detail = "interrupted", "run the command again to continue"
+		g.row.Result, g.row.Detail = resultInterrupted, "run the command again to continue"
 		return
 	}
 	if invalid, ok := errors.AsType[*apply.InvalidError](err); ok {
@@ -117,7 +141,7 @@ func (j *groupJob) addGroups(ctx context.Context) ([]*groupRun, error) {
 		if known[id] {
 			continue
 		}
-		g := &groupRun{group: group, row: groupRow{Group: id, Result: "skipped", Revision: group.GetRevision(), Detail: "not started"}}
+		g := &groupRun{group: group, row: groupRow{Group: id, Result: resultSkipped, Revision: group.GetRevision(), Detail: "not started"}}
 		env := j.App.Env
 		env.Stdout, env.Stderr = &g.stdout, linePrefixer{id + ": ", &j.stderr, env.Stderr}
 		env.StdinTTY, env.StderrTTY = false, false
@@ -167,7 +191,7 @@ func readGroups(ctx context.Context, c *client, flags *groupFlags, limit int, re
 	job, err := newGroupJob(ctx, c, flags)
 	inParallel(ctx, limit, job.runs, func(g *groupRun) {
 		if err := read(g); err != nil {
-			g.fail(ctx, "failed", err)
+			g.fail(ctx, resultFailed, err)
 		}
 	})
 	return job, err

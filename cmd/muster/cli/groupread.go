@@ -33,12 +33,12 @@ func diffGroups(ctx context.Context, c *client, groups *groupFlags, files *fileF
 		if g.row.Rollout, err = g.rolloutOf(ctx, resp, del && !part.Limits()); err != nil {
 			return err
 		}
-		result, staged := "equal", ""
+		result, staged := resultEqual, ""
 		if g.row.Revision = resp.GetRevision(); g.row.Rollout != 0 {
-			result, staged = "staged", fmt.Sprintf("only the cohort of rollout %d has the staged objects", g.row.Rollout)
+			result, staged = resultStaged, fmt.Sprintf("only the cohort of rollout %d has the staged objects", g.row.Rollout)
 		}
 		if different(nil, resp.GetChanges()) != nil {
-			result = "differs"
+			result = resultDiffers
 		}
 		g.succeed(result, summary(resp.GetChanges()), staged)
 		return nil
@@ -47,10 +47,10 @@ func diffGroups(ctx context.Context, c *client, groups *groupFlags, files *fileF
 		return err
 	}
 	for _, g := range job.runs {
-		if g.row.Result == "differs" && c.App.Output == "table" { // not through a table, which would remove the colours
+		if g.row.Result == resultDiffers && c.App.Output == "table" { // not through a table, which would remove the colours
 			fmt.Fprintf(c.App.Env.Stdout, "Group %s:\n%s\n", g.Group, &g.stdout)
 		}
-		if g.row.Result != "equal" {
+		if g.row.Result != resultEqual {
 			err = cmdline.ErrDifferent
 		}
 	}
@@ -71,9 +71,9 @@ func waitForGroups(ctx context.Context, c *client, groups *groupFlags, req *must
 		if err != nil {
 			return err
 		}
-		result := "done"
+		result := resultDone
 		if g.row.Revision = acks.GetRevision(); acks.GetConnected() == 0 {
-			result = "stored"
+			result = resultStored
 		}
 		g.succeed(result, ackNote(acks))
 		g.App.Say("%s", result)
@@ -97,7 +97,7 @@ func showRollouts(ctx context.Context, c *client, groups *groupFlags, watch bool
 		}
 		r := status.GetRollout()
 		if err != nil || r == nil {
-			g.succeed("none")
+			g.succeed(resultNone)
 			return err
 		}
 		g.row.Rollout, g.row.Revision = r.GetId(), max(g.row.Revision, r.GetEndedRevision())

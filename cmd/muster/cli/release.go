@@ -194,7 +194,7 @@ func (r *release) dryRun(ctx context.Context, t *target) {
 		r.fail(ctx, t, err)
 	} else if r.write.dryRun {
 		t.row.Revision = t.preview.GetRevision()
-		t.succeed("checked", summary(t.preview.GetChanges()), t.partial)
+		t.succeed(resultChecked, summary(t.preview.GetChanges()), t.partial)
 	} else {
 		t.stdout.Reset() // a group that is skipped has no output
 	}
@@ -258,7 +258,7 @@ func (r *release) commit(ctx context.Context, t *target) {
 			r.fail(ctx, t, err)
 		} else {
 			t.result = w.result
-			t.row.Result, t.row.Detail = "committed", "not acknowledged yet; run the command again to continue"
+			t.row.Result, t.row.Detail = resultCommitted, "not acknowledged yet; run the command again to continue"
 		}
 		return
 	}
@@ -273,16 +273,16 @@ func (r *release) stopped() bool {
 
 // fail ends a group with an error, and stops the release unless it keeps going.
 func (r *release) fail(ctx context.Context, t *target, err error) {
-	result, offline := "failed", t.refusedAsOffline(err)
+	result, offline := resultFailed, t.refusedAsOffline(err)
 	code, _ := cmdline.Classify(err)
 	switch blocked, _ := errors.AsType[blockedError](err); {
 	case blocked.rollout != 0:
 		why, _, _ := strings.Cut(blocked.Error(), "; ") // its advice is for one group
-		result, err = "waiting", &cmdline.Failure{Err: errors.New(why), Code: code, Try: fmt.Sprintf("muster rollout status %d -g %s, and this command again when it has ended", blocked.rollout, t.row.Group)}
+		result, err = resultWaiting, &cmdline.Failure{Err: errors.New(why), Code: code, Try: fmt.Sprintf("muster rollout status %d -g %s, and this command again when it has ended", blocked.rollout, t.row.Group)}
 	case code == cmdline.ExitReverted:
-		result = "reverted"
+		result = resultReverted
 	case code == cmdline.ExitInvalid || code == cmdline.ExitConflict || code == cmdline.ExitDenied:
-		result = "refused"
+		result = resultRefused
 	}
 	r.mu.Lock()
 	if r.failure == nil && !r.keepGoing && !offline && ctx.Err() == nil {

@@ -34,13 +34,13 @@ func (t *target) revertCommand() string {
 func (r *release) undo(ctx context.Context) {
 	var undone []*target
 	for _, t := range slices.Backward(r.changed) {
-		if t.result.GetRollout() != 0 && (t.row.Result == "reverted" || t.row.Result == "aborted") {
+		if t.result.GetRollout() != 0 && (t.row.Result == resultReverted || t.row.Result == resultAborted) {
 			continue
 		}
 		command, revision := t.revertCommand(), t.row.Revision
 		if ctx.Err() != nil { // another run could not undo it
 			t.App.Say("Not undone: %s", command)
-			t.row.OK, t.row.Result, t.row.Detail, t.row.Try = false, "interrupted", "not undone; run "+command, command
+			t.row.OK, t.row.Result, t.row.Detail, t.row.Try = false, resultInterrupted, "not undone; run "+command, command
 			continue
 		}
 		t.App.Say("Undoing: %s", command)
@@ -55,19 +55,19 @@ func (r *release) undo(ctx context.Context) {
 			resp, err = t.revert(ctx, req)
 		}
 		if err != nil {
-			t.fail(context.WithoutCancel(ctx), "failed", &cmdline.Failure{Err: fmt.Errorf("%s was not undone: %s", rev(revision), cmdline.Message(err)), Code: cmdline.ExitConflict, Try: command})
+			t.fail(context.WithoutCancel(ctx), resultFailed, &cmdline.Failure{Err: fmt.Errorf("%s was not undone: %s", rev(revision), cmdline.Message(err)), Code: cmdline.ExitConflict, Try: command})
 			continue
 		}
 		detail := "reverts " + rev(revision)
 		if t.err != nil {
 			detail = joinDetails(detail, t.row.Detail)
 		}
-		t.row.OK, t.row.Result, t.row.Revision, t.row.Detail, t.result = false, "undone", resp.GetRevision(), detail, resp
+		t.row.OK, t.row.Result, t.row.Revision, t.row.Detail, t.result = false, resultUndone, resp.GetRevision(), detail, resp
 		undone = append(undone, t)
 	}
 	inParallel(ctx, parallelWaits, undone, func(t *target) {
 		if _, err := r.write.follow(ctx, t.client, t.result, 0); err != nil && ctx.Err() == nil {
-			t.fail(ctx, "undone", err)
+			t.fail(ctx, resultUndone, err)
 		}
 	})
 }

@@ -56,12 +56,12 @@ func (r *release) settle(ctx context.Context, t *target, holds time.Duration) {
 		t.App.Say("%s; continuing with the other groups", left)
 		t.revisit = true
 	case left != nil && r.keepGoing:
-		t.fail(ctx, "waiting", left)
+		t.fail(ctx, resultWaiting, left)
 		r.sayEnded(t)
 	case left != nil:
 		r.fail(ctx, t, left)
 	case aborted && code == cmdline.ExitReverted:
-		t.fail(ctx, "aborted", err)
+		t.fail(ctx, resultAborted, err)
 		r.sayEnded(t)
 	default:
 		r.fail(ctx, t, err)
@@ -82,14 +82,14 @@ func (c *client) offlineGroups(ctx context.Context) map[string]*musterv1.WaitRes
 
 // succeed ends a group whose connected data planes all have the change.
 func (r *release) succeed(t *target, acks *musterv1.WaitResponse) {
-	changes, result := t.result.GetChanges(), "done"
+	changes, result := t.result.GetChanges(), resultDone
 	switch {
 	case r.check != nil && len(changes) == 0:
-		result = "absent"
+		result = resultAbsent
 	case acks.GetConnected() == 0:
-		result = "stored"
+		result = resultStored
 	case different(nil, changes) == nil && t.row.Rollout == 0:
-		result = "unchanged"
+		result = resultUnchanged
 	}
 	t.succeed(result, summary(changes), t.partial, ackNote(acks))
 	r.sayEnded(t)
