@@ -116,6 +116,8 @@ func TestSettings_WithoutAValueWarnAndNameTheDefault(t *testing.T) {
 		{"relay", "manifest_key_file:", "", "f.yaml:1", "manifest_key_file", "none"},
 		{"server", `admin_addr: ""`, "", "f.yaml:1", "admin_addr", "127.0.0.1:7443"},
 		{name: "gateway", text: `http_addr: ""`},
+		{name: "gateway", text: `https_addr: ""`},
+		{name: "gateway", text: `ops_addr: ""`},
 		{name: "gateway", text: "http_addr:", flag: "--http-addr=:80"},
 		{name: "gateway", text: "status_addr:\nops_addr: 127.0.0.1:1"},
 		{name: "server", text: `raft_addr: ""`},

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"log/slog"
 	"regexp"
-	"strings"
 )
 
 // describedDefault matches the part of a help text that describes a default which is no constant.
@@ -18,9 +17,9 @@ func (s Setting) defaultText() string {
 	return s.Fallback
 }
 
-// emptySelectsDefault reports whether "" means the setting's default. If it means anything else, the help says what "empty" does.
+// emptySelectsDefault reports whether "" means the setting's default.
 func (s Setting) emptySelectsDefault() bool {
-	return s.defaultText() != "" && !strings.Contains(s.Help, "; empty ")
+	return s.defaultText() != "" && !s.emptyDisables
 }
 
 // blankSetting is a setting that is named without a value, as by a template with an unset variable, and so has its

@@ -26,6 +26,8 @@ type Setting struct {
 	kind                settingKind
 	// signed lets a number or duration be negative.
 	signed bool
+	// emptyDisables is set if "" switches the feature off although the setting has a default.
+	emptyDisables bool
 	// Section is the heading in --help above this setting and the following ones.
 	Section string
 	// Old is an earlier key, which still works in all three places.
