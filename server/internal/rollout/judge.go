@@ -247,8 +247,12 @@ func (j *Judge) proceed(s *situation) Verdict {
 	if more := j.canaries.refill(r, s.census, s.planes); len(more) > 0 {
 		return j.extend(s, more)
 	}
-	if status := j.waitingFor(s); status != "" {
-		return s.wait(status)
+	if s.cohortAcked() && j.acked.IsZero() { // the hold begins
+		j.acked, j.counting = s.now, s.now
+	}
+	if reason := j.waitingFor(s); reason.status != "" {
+		s.progress.WaitsForApproval = reason.needsApproval
+		return s.wait(reason.status)
 	}
 	how := "passed"
 	if r.GetApproved() {
@@ -340,50 +344,79 @@ func (j *Judge) onlyFirstMoments(s *situation) bool {
 	return covered > 0 && covered < firstMoments && j.scope.needsTraffic() && hasGates(s.rollout.GetPlan()) && s.now.Sub(j.counting) < secondReport
 }
 
-// waitingFor returns why the step has not passed; empty if it has.
-func (j *Judge) waitingFor(s *situation) string {
-	r, p, step := s.rollout, s.progress, s.rollout.GetPlan().GetSteps()[s.rollout.GetStep()]
-	complete := p.GetAcked() > 0 && int(p.GetAcked()) == s.remaining()
-	if complete && j.acked.IsZero() {
-		j.acked, j.counting = s.now, s.now
-	}
-	left, early := j.holdLeft(s), s.now.Sub(j.counting) < countsDelay
-	// A webhook decides on what no gate measures.
-	hook := r.GetPlan().GetWebhook() != ""
-	quiet := r.GetPlan().GetProceedWhenQuiet() || hook && j.scope.onlyUnmeasured()
-	approval := func(status string) string {
-		p.WaitsForApproval = true
-		return status
-	}
+// cohortAcked reports whether the cohort has members left, and all of them have acknowledged the candidate.
+func (s *situation) cohortAcked() bool {
+	acked := int(s.progress.GetAcked())
+	return acked > 0 && acked == s.remaining()
+}
+
+// waitReason is why a step has not passed. The zero value means that nothing holds the step back.
+type waitReason struct {
+	status        string
+	needsApproval bool
+}
+
+func approvalWait(status string) waitReason { return waitReason{status: status, needsApproval: true} }
+
+// waitingFor returns why the step has not passed. It changes nothing.
+func (j *Judge) waitingFor(s *situation) waitReason {
+	r, p := s.rollout, s.progress
+	step := r.GetPlan().GetSteps()[r.GetStep()]
 	switch {
 	case s.remaining() == 0, j.apart && len(s.own) == 0 && unmatched(step, s.planes) != "":
-		return "waiting for a data plane that can take part"
-	case !complete:
-		return fmt.Sprintf("waiting for the cohort: %d of %d have acknowledged", p.GetAcked(), p.GetCohort())
+		return waitReason{status: "waiting for a data plane that can take part"}
+	case !s.cohortAcked():
+		return waitReason{status: fmt.Sprintf("waiting for the cohort: %d of %d have acknowledged", p.GetAcked(), p.GetCohort())}
 	case r.GetApproved():
+		return waitReason{}
+	}
+	if status := j.awaitedApproval(s); status != "" {
+		return approvalWait(status)
+	}
+	if left := j.holdLeft(s); left > 0 {
+		return waitReason{status: "holding for " + left.Round(time.Second).String()}
+	}
+	return j.awaitedEvidence(s)
+}
+
+// awaitedApproval returns the status of a step that the plan or a gate leaves to a person; empty for other steps.
+func (j *Judge) awaitedApproval(s *situation) string {
+	r, plan := s.rollout, s.rollout.GetPlan()
+	manualStep, holdOver := plan.GetSteps()[r.GetStep()].GetApprove(), j.holdLeft(s) <= 0
+	gateHolds := s.worst.result == held && (manualStep || holdOver || !j.countsPending(s))
+	// A webhook decides on what no gate measures.
+	needsMeasurement := !plan.GetProceedWhenQuiet() && plan.GetWebhook() == ""
+	switch {
 	case r.GetHeld() != "":
-		return approval("waiting for approval: " + r.GetHeld())
-	case s.worst.result == guarded, s.worst.result == held && (step.GetApprove() || left <= 0 || !early):
-		return approval("waiting for approval: " + s.worst.String())
-	case s.unmeasured != "" && (step.GetApprove() || left <= 0 && !quiet && !hook):
-		return approval("waiting for approval: " + s.unmeasured)
-	case step.GetApprove():
-		return approval("waiting for approval")
-	case left > 0:
-		return "holding for " + left.Round(time.Second).String()
-	case !j.mixedUntil.IsZero():
-		return "waiting for request counts that cannot be from an earlier rollout with this number"
-	case !quiet && j.onlyFirstMoments(s):
-		return "waiting for request counts"
-	case s.silent && !early:
-		return approval("the step's data planes no longer get requests, unlike before it" + approveHint)
-	case s.silent, s.worst.result == undecided && !quiet:
-		if early {
-			return "waiting for request counts"
-		}
-		return approval("too little traffic: " + s.worst.String() + approveHint)
-	default:
-		return cmp.Or(j.awaitedCalls(s), j.awaitedQueries(s))
+		return "waiting for approval: " + r.GetHeld()
+	case s.worst.result == guarded, gateHolds:
+		return "waiting for approval: " + s.worst.String()
+	case s.unmeasured != "" && (manualStep || (holdOver && needsMeasurement)):
+		return "waiting for approval: " + s.unmeasured
+	case manualStep:
+		return "waiting for approval"
 	}
 	return ""
 }
+
+// awaitedEvidence returns what the gates still lack after the step's hold.
+func (j *Judge) awaitedEvidence(s *situation) waitReason {
+	plan := s.rollout.GetPlan()
+	webhookDecides := plan.GetWebhook() != "" && j.scope.onlyUnmeasured()
+	needsTraffic := !plan.GetProceedWhenQuiet() && !webhookDecides
+	lacksTraffic := s.silent || (needsTraffic && s.worst.result == undecided)
+	switch {
+	case !j.mixedUntil.IsZero():
+		return waitReason{status: "waiting for request counts that cannot be from an earlier rollout with this number"}
+	case needsTraffic && j.onlyFirstMoments(s), lacksTraffic && j.countsPending(s):
+		return waitReason{status: "waiting for request counts"}
+	case s.silent:
+		return approvalWait("the step's data planes no longer get requests, unlike before it" + approveHint)
+	case lacksTraffic:
+		return approvalWait("too little traffic: " + s.worst.String() + approveHint)
+	}
+	return waitReason{status: cmp.Or(j.awaitedCalls(s), j.awaitedQueries(s))}
+}
+
+// countsPending reports whether the cohort's first request counts may still be on their way.
+func (j *Judge) countsPending(s *situation) bool { return s.now.Sub(j.counting) < countsDelay }
