@@ -38,6 +38,7 @@ services:
 		Sets:        headersIn("upstream_headers"),
 		Renames:     "upstream_headers",
 		Inspects:    always("request_method", "http_"),
+		Delivery:    commonDelivery,
 		Environment: Environment{Needed: "uri signin"},
 		Phase:       Restricting,
 		Schemas: onRequests(`{

@@ -24,6 +24,7 @@ services:
       - {name: orders, uris: [/orders/*]}`,
 		Position:    accessAt(110),
 		Inspects:    always("request_method", "http_authorization"),
+		Delivery:    commonDelivery,
 		Environment: Environment{Needed: "discovery token_endpoint resource_registration_endpoint access_denied_redirect_uri", Related: "client_id client_secret"},
 		Phase:       Authentication,
 		Schemas: onRequests(`{

@@ -26,6 +26,15 @@ func TestAll_EachGuardSaysWhatItInspects(t *testing.T) {
 	}
 }
 
+// Without Delivery, a rollout that only changes a timeout would wait for an approval.
+func TestAll_EachCallerListsItsDeliveryFields(t *testing.T) {
+	for _, p := range All() {
+		if row := catalog.PluginNamed(p.Name); row.Is(catalog.Reported) && row.Is(catalog.Unnoticed) && p.Delivery == "" {
+			t.Errorf("%s has no Delivery: give it commonDelivery, and its other fields that only say how it calls its service", p.Name)
+		}
+	}
+}
+
 // A plugin that takes headers from a service can be made to replace the consumer's name.
 func TestAll_HeadersFromAServiceCountAsRenaming(t *testing.T) {
 	var renaming []string

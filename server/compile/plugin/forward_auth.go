@@ -50,6 +50,7 @@ services:
 		Inspects: func(c Config) []string {
 			return append([]string{"request_method"}, headerVariables(forwardAuthOf(c).Request...)...)
 		},
+		Delivery:    commonDelivery,
 		Environment: Environment{Needed: "uri"},
 		Phase:       Restricting,
 		Schemas: onRequests(`{

@@ -72,6 +72,7 @@ func (s *Plugins) BatchTime(plugin string, config *structpb.Struct) time.Duratio
 // storeLogger completes a plugin of which name, texts and own checks are given. schema has its own fields.
 func storeLogger(p Plugin, schema string) Plugin {
 	p.Phase = Outermost
+	p.Delivery += " " + commonDelivery
 	p.Text += "\n\n[The manual](../traffic/observability.md#log-stores) describes entries, batches and losses. Envoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one requests pass unlogged."
 	p.Schemas = onRequests(schema).on(`{"type": "object", "properties": {`+entryFields+`,
 		"max_pending_entries": {"type": "integer", "minimum": 1, "maximum": 10000000, "default": 8192, "description": "Maximum number of entries that a logger buffers for its store. Further entries are dropped."}

@@ -27,6 +27,7 @@ services:
 		Sets:        headersIn("send_headers_upstream"),
 		Renames:     "send_headers_upstream",
 		Inspects:    always("request_method", "http_"),
+		Delivery:    commonDelivery,
 		Environment: Environment{Needed: "host"},
 		Phase:       Authentication,
 		Schemas: onRequests(`{

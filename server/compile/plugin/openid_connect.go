@@ -69,6 +69,7 @@ services:
 		Position: rewriteAt(80),
 		Sets:     always("http_x-access-token", "http_x-id-token", "http_x-refresh-token", "http_x-userinfo"),
 		Inspects: beforeRewrites,
+		Delivery: commonDelivery,
 		Environment: Environment{
 			Needed: `discovery public_key jwks_uri authorization_endpoint token_endpoint introspection_endpoint end_session_endpoint
 				claim_validator.issuer.valid_issuers`,

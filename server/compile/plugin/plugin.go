@@ -100,6 +100,10 @@ type Plugin struct {
 	Renames string
 	// Environment has the fields that `muster promote` does not copy to another group.
 	Environment Environment
+	// Delivery lists the top-level fields, separated by spaces, that say how the plugin calls its service and what it
+	// sends, but not for which requests or to what end. A rollout judges a change of only these fields and those of
+	// Environment by whether the calls succeed. Changes of other fields may need an approval.
+	Delivery string
 	// variables lists the variables in a checked configuration, except those in conditions and of log stores.
 	// May be nil.
 	variables func(Config) []use

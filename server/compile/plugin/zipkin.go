@@ -23,6 +23,7 @@ Envoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one
 global_rules:
   zipkin: {endpoint: "http://127.0.0.1:9411/api/v2/spans", sample_ratio: 0.1}`,
 		Position:    rewriteAt(20),
+		Delivery:    commonDelivery,
 		Environment: Environment{Needed: "endpoint", Related: "server_addr"},
 		Schemas: onRequests(`{
 			"type": "object",

@@ -160,13 +160,10 @@ func (p pluginChange) calls() bool {
 
 func (p pluginChange) batchTime() time.Duration { return plugin.Set().BatchTime(p.name, p.after) }
 
-// deliveryFields say how a plugin calls its service and what it sends, but not for which requests or to what end.
-const deliveryFields = "timeout ssl_verify name batch_max_size buffer_duration inactive_timeout max_retry_count retry_delay log_format log_format_extra"
-
-// keepsItsJob reports whether only the address of the plugin's service, its credentials or deliveryFields differ.
+// keepsItsJob reports whether only the address of the plugin's service, its credentials or its delivery fields differ.
 func (p pluginChange) keepsItsJob() bool {
-	before, after, env := maps.Clone(p.before.GetFields()), maps.Clone(p.after.GetFields()), plugin.Set().Named(p.name).Environment
-	for field := range strings.FieldsSeq(deliveryFields + " " + env.Needed + " " + env.Related) {
+	before, after, facts := maps.Clone(p.before.GetFields()), maps.Clone(p.after.GetFields()), plugin.Set().Named(p.name)
+	for field := range strings.FieldsSeq(facts.Delivery + " " + facts.Environment.Needed + " " + facts.Environment.Related) {
 		delete(before, field)
 		delete(after, field)
 	}
