@@ -179,7 +179,9 @@ func (k *kubernetes) attach(m *manifest) attachment {
 		at.refusals = slices.Concat(at.refusals, g.refusals, k.policiesFor("GatewayClass", g.get("spec", "gatewayClassName").text()))
 		for _, l := range g.listeners {
 			hosts := l.accepted(own)
-			if section != "" && section != l.name || port != "" && port != l.port || l.sameNamespace && m.namespace != g.namespace || len(hosts) == 0 {
+			otherListener := (section != "" && section != l.name) || (port != "" && port != l.port)
+			namespaceRefused := l.sameNamespace && m.namespace != g.namespace
+			if otherListener || namespaceRefused || len(hosts) == 0 {
 				continue
 			}
 			if l.private {

@@ -232,8 +232,11 @@ func (k *kong) account(p *kongPlugin, row *kongRow) {
 	}
 	for _, part := range []*value{p.value, p.config} {
 		part.unread(func(v *value) {
+			decidesAccess := row.role == guards || row.role == permits
+			invalidLimit := row.role == limits && v.invalid()
 			// A field beside config may limit the requests to which the plugin applies.
-			if row.role == guards || row.role == permits || row.role == limits && v.invalid() || p.name == requestTransformer && v.parent == p.value {
+			scopesTransformer := p.name == requestTransformer && v.parent == p.value
+			if decidesAccess || invalidLimit || scopesTransformer {
 				p.refuse(v, notUnderstood(v))
 			}
 		})

@@ -142,10 +142,11 @@ func addsGuard(stored, planned *musterv1.Resource) bool {
 			return true
 		}
 	}
-	return planned.GetSsl().GetClient() != nil && !proto.Equal(stored.GetSsl().GetClient(), planned.GetSsl().GetClient()) ||
-		now.GetPluginConfigId() != "" && now.GetPluginConfigId() != was.GetPluginConfigId() ||
-		len(now.GetRemoteAddrs()) > 0 && !slices.Equal(now.GetRemoteAddrs(), was.GetRemoteAddrs()) ||
-		was != nil && now.GetServiceId() != was.GetServiceId()
+	newClientCheck := planned.GetSsl().GetClient() != nil && !proto.Equal(stored.GetSsl().GetClient(), planned.GetSsl().GetClient())
+	newPluginConfig := now.GetPluginConfigId() != "" && now.GetPluginConfigId() != was.GetPluginConfigId()
+	newAddresses := len(now.GetRemoteAddrs()) > 0 && !slices.Equal(now.GetRemoteAddrs(), was.GetRemoteAddrs())
+	otherService := was != nil && now.GetServiceId() != was.GetServiceId()
+	return newClientCheck || newPluginConfig || newAddresses || otherService
 }
 
 func resourcePlugins(r *musterv1.Resource) map[string]*structpb.Struct {

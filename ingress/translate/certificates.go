@@ -146,9 +146,11 @@ func (t *translator) served(host string) served {
 			best = served{c, f.origin, host}
 		}
 	}
-	inherits := best.rank == unclaimed ||
-		best.Namespace == above.Namespace && (best.rank == defaulted && above.rank <= valid || best.implied && above.demands()) ||
-		best.implied && best.server == above.server && !above.demands()
+	betterAbove := best.rank == defaulted && above.rank <= valid
+	impliedDemand := best.implied && above.demands()
+	yieldsInNamespace := best.Namespace == above.Namespace && (betterAbove || impliedDemand)
+	sameAsAbove := best.implied && best.server == above.server && !above.demands()
+	inherits := best.rank == unclaimed || yieldsInNamespace || sameAsAbove
 	switch {
 	case inherits && exempt:
 		return served{claim{rank: defaulted}, first, host}
@@ -192,7 +194,8 @@ func (t *translator) certify(u *unit) {
 		case own.rank != unclaimed && own.rank != defaulted && (own.server != s.server || own.client != s.client) && s.origin != t.origin:
 			u.conflicts = append(u.conflicts, host+" is served with the TLS settings of "+s.String())
 		}
-		if own.demands() && (s.rank != verified || own.rank == verified && own.client != s.client && s.Namespace != u.Namespace) {
+		foreignDemand := own.rank == verified && own.client != s.client && s.Namespace != u.Namespace
+		if own.demands() && (s.rank != verified || foreignDemand) {
 			t.state(Key{Kind: unmetDemands, Namespace: u.Namespace}, host)
 			if owner, named := t.firstUser(host); named && owner.Namespace != u.Namespace {
 				u.conflicts = append(u.conflicts, "client certificates are not required for "+host+" as written: the host belongs to "+owner.String()+", which is older")

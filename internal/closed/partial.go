@@ -63,6 +63,7 @@ func (t Partial) Unread(problems resource.Problems) (resource.Problem, string) {
 		within := t.Places[p.Object].Locate(resource.Problems{{Object: p.Object}})[0].Within
 		field := strings.TrimPrefix(p.Path, within)
 		strange := p.Code == resource.CodeUnknown && p.Hint == "" && strings.Count(field, ".") == 1
+		mayBePath := strange || (p.Code == resource.CodeUnknown && misspelledPath.MatchString(p.Hint))
 		switch {
 		case r.GetGlobalRule() != nil:
 			return p, GuardsAll
@@ -71,7 +72,7 @@ func (t Partial) Unread(problems resource.Problems) (resource.Problem, string) {
 		case r.GetRoute() == nil && r.GetStreamRoute() == nil && r.GetService() == nil:
 		case matchField.MatchString(field) || p.Code == resource.CodeUnknown && misspelledMatch.MatchString(p.Hint):
 			return p, UnknownMatch
-		case field != ".filter_func" && (strange || p.Code == resource.CodeUnknown && misspelledPath.MatchString(p.Hint)) && guardsRoutes(r, objects):
+		case field != ".filter_func" && mayBePath && guardsRoutes(r, objects):
 			return p, UnknownMatch // the field may have more of its hosts or paths
 		case r.GetRoute() != nil && (field == ".filter_func" || strange):
 			// This may be a condition, without which it must still precede the other routes for its path.
@@ -86,7 +87,9 @@ func (t Partial) Unread(problems resource.Problems) (resource.Problem, string) {
 func guardsRoutes(r *musterv1.Resource, objects map[resource.Key]*musterv1.Resource) bool {
 	if route := r.GetRoute(); route != nil {
 		service := objects[ServiceOf(route)].GetService()
-		return hasGuard(route.GetPlugins()) || route.GetPluginConfigId() != "" || route.GetServiceId() != "" && (service == nil || hasGuard(service.GetPlugins()))
+		routeMayGuard := hasGuard(route.GetPlugins()) || route.GetPluginConfigId() != ""
+		serviceMayGuard := route.GetServiceId() != "" && (service == nil || hasGuard(service.GetPlugins()))
+		return routeMayGuard || serviceMayGuard
 	}
 	for _, other := range objects {
 		if route := other.GetRoute(); route != nil && ServiceOf(route) == resource.KeyOf(r) && guardsRoutes(other, objects) {
@@ -123,7 +126,9 @@ func (t Partial) Indispensable(r *musterv1.Resource, action Action, problems res
 		// A missing service may have hosts or a path prefix. That matters if the route, its stored version or the
 		// service that was meant may restrict access.
 		_, declared := t.Places[ServiceOf(route)]
-		if !declared && (hasGuard(route.GetPlugins()) || route.GetPluginConfigId() != "" || t.Held[key] != nil || t.hasServiceLike(route.GetServiceId())) {
+		routeMayGuard := hasGuard(route.GetPlugins()) || route.GetPluginConfigId() != ""
+		isStored := t.Held[key] != nil
+		if !declared && (routeMayGuard || isStored || t.hasServiceLike(route.GetServiceId())) {
 			return UnknownMatch
 		}
 	}

@@ -54,7 +54,10 @@ func (c Claim) Takes(older Claim) bool {
 	case c.regex: // a longer URI comes first
 		return false
 	case older.regex:
-		return older.open && len(c.literal) >= len(older.literal) || len(c.literal) == len(older.literal) || c.open && len(c.literal) < len(older.literal)
+		withinOlder := older.open && len(c.literal) >= len(older.literal)
+		sameLength := len(c.literal) == len(older.literal)
+		coversOlder := c.open && len(c.literal) < len(older.literal)
+		return withinOlder || sameLength || coversOlder
 	case older.open:
 		return strings.HasPrefix(c.literal, older.literal)
 	}
