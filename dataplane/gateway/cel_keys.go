@@ -49,8 +49,12 @@ func keyExpression(text string) func(*exchange, http.Header) string {
 
 // unauthenticated is wire.Unauthenticated.
 func unauthenticated(x *exchange) bool {
-	return cmp.Or(x.oldStatus, x.status) == http.StatusUnauthorized &&
-		(x.reason == "unknown_api_key" || x.reason == "missing_credentials" || x.reason == byScript && x.in.Header[consumerHeader] == nil)
+	if cmp.Or(x.oldStatus, x.status) != http.StatusUnauthorized {
+		return false
+	}
+	keyRefused := x.reason == "unknown_api_key" || x.reason == "missing_credentials"
+	scriptRefused := x.reason == byScript && x.in.Header[consumerHeader] == nil
+	return keyRefused || scriptRefused
 }
 
 func refusalChallenge(x *exchange, _ http.Header) string {

@@ -89,7 +89,9 @@ func (l Level) NearestPriority(priority int64) int64 {
 
 // RefusesPlainHTTP reports whether [RefusedPlainHTTP] closes the hosts of an ssl to plain HTTP.
 func RefusesPlainHTTP(s *musterv1.Ssl) bool {
-	return s.GetClient() != nil && !s.GetClient().GetAllowPlainHttp() && len(s.GetSnis()) > 0 && (s.Status == nil || s.GetStatus() != 0)
+	requiresTLS := s.GetClient() != nil && !s.GetClient().GetAllowPlainHttp()
+	enabled := s != nil && (s.Status == nil || s.GetStatus() != 0)
+	return requiresTLS && enabled && len(s.GetSnis()) > 0
 }
 
 // Drops is [Level.Lacks] for protobuf fields only. These are what a command line of the level loses

@@ -260,7 +260,8 @@ func (r *Request) redact(text string) string {
 	for i := 0; i < min(len(text), maxMessage); i++ {
 		for _, in := range r.plugins {
 			for _, secret := range in.plugin.secrets {
-				if strings.HasPrefix(text[i:], secret) || cut && len(whole) > 1024 && i < len(whole) && strings.HasPrefix(secret, whole[i:]) {
+				endsInSecret := cut && len(whole) > 1024 && i < len(whole) && strings.HasPrefix(secret, whole[i:])
+				if endsInSecret || strings.HasPrefix(text[i:], secret) {
 					if i >= hiddenUntil {
 						out.WriteString("[secret]")
 					}

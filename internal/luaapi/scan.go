@@ -79,8 +79,11 @@ func Scan(source string) Facts {
 		case "set_uri":
 			facts.SetsPath = true
 		case "args", "upstream_uri":
+			assignsField := t.is(next, "=") && t.is(i-1, ".", "[")
+			assignsVariable := assignsField && (name != "args" || strings.HasSuffix(t.at(i-2).Text, "var"))
 			// One of several targets of an assignment is followed by a comma.
-			if t.is(next, "=") && t.is(i-1, ".", "[") && (name != "args" || strings.HasSuffix(t.at(i-2).Text, "var")) || name != "args" && t.is(next, ",") {
+			amongTargets := name != "args" && t.is(next, ",")
+			if assignsVariable || amongTargets {
 				sets["args"], facts.SetsPath = true, facts.SetsPath || name != "args"
 			}
 		default:

@@ -13,8 +13,9 @@ import (
 
 // NeedsOrder reports whether a command must pass through [State.Order] before it is logged.
 func NeedsOrder(cmd *musterv1.Command) bool {
-	return cmd.GetRevokeCertificates() != nil || cmd.GetCreateGroup() != nil || cmd.GetDeleteGroup() != nil ||
-		cmd.GetChangeJoining() != nil && cmd.GetChangeJoining().GetUseToken() == nil
+	changesGroups := cmd.GetCreateGroup() != nil || cmd.GetDeleteGroup() != nil
+	changesJoining := cmd.GetChangeJoining() != nil && cmd.GetChangeJoining().GetUseToken() == nil
+	return cmd.GetRevokeCertificates() != nil || changesGroups || changesJoining
 }
 
 // Order prepares a command that directly follows s in the log. A certificate states when its holder was

@@ -146,7 +146,12 @@ func (s *Service) checkRuleIDs(changes []state.Change) (problems resource.Proble
 			continue
 		}
 		name, plugin, _ := strings.Cut(c.Key.ID, ".")
-		if own := c.After.Owner(); name == own || name == c.Before.Owner() || !catalog.PluginNamed(plugin).Present() || own == "" && !s.cfg.Store.State().HasOwner(name) {
+		ownName := name == c.After.Owner() || name == c.Before.Owner()
+		if ownName || !catalog.PluginNamed(plugin).Present() {
+			continue
+		}
+		unusedName := c.After.Owner() == "" && !s.cfg.Store.State().HasOwner(name)
+		if unusedName {
 			continue
 		}
 		problems = append(problems, resource.Problem{

@@ -54,7 +54,8 @@ func (s *Service) checkAborter(ctx context.Context, req *musterv1.RevertRequest)
 	}
 	caller, known := auth.FromContext(ctx)
 	may := func(verb string) bool { return caller.Allows(auth.Action{Verb: verb, Kind: auth.KindAny}, g.Meta()) }
-	if !known || may(auth.Write) && may(auth.Delete) || !rollback.Aborts(g, req.GetRevision()) ||
+	mayAbortAny := !known || (may(auth.Write) && may(auth.Delete))
+	if mayAbortAny || !rollback.Aborts(g, req.GetRevision()) ||
 		auth.IsRolloutAuthor(s.cfg.Store.State(), g.Rollout(), caller.Name, s.cfg.Now()) {
 		return nil
 	}

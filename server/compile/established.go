@@ -36,7 +36,9 @@ func established(object resource.Key, configs []plugin.Configured) []plugin.Part
 	var parts []plugin.Part
 	for _, c := range configs {
 		// Conditions see the address from a global real-ip. Code has entries of its own. On a consumer, other plugins are credentials.
-		if c.Origin != object || c.Name == plugin.RealIP || resource.IsInlineCode(c.Name) || c.Where != resource.WhereGlobalRule && c.Name != "proxy-rewrite" {
+		coveredElsewhere := c.Name == plugin.RealIP || resource.IsInlineCode(c.Name)
+		isCredential := c.Where != resource.WhereGlobalRule && c.Name != "proxy-rewrite"
+		if c.Origin != object || coveredElsewhere || isCredential {
 			continue
 		}
 		variables := c.Sets()

@@ -190,7 +190,9 @@ func (t *txn) caused(faults []fault, problems resource.Problems) resource.Proble
 	var out resource.Problems
 	for _, p := range problems {
 		_, changed := t.changed[p.Object]
-		if changed || !p.Warning && (blamed[p.Object] || !old[identity{p.Object, p.Path, p.Message}] && !wasClosed[p.Object]) {
+		newlyBroken := !old[identity{p.Object, p.Path, p.Message}] && !wasClosed[p.Object]
+		causedError := !p.Warning && (blamed[p.Object] || newlyBroken)
+		if changed || causedError {
 			p.Warning = false
 			out = append(out, p)
 		}

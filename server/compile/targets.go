@@ -195,8 +195,9 @@ func valuesAt(body []byte, path ...protowire.Number) iter.Seq[[]byte] {
 // abortsAll reports whether a plugin is a fault-injection that responds to every request.
 func abortsAll(p plugin.Configured) bool {
 	abort := p.Config.GetFields()["abort"].GetStructValue().GetFields()
-	return p.Name == "fault-injection" && abort != nil && p.Config.GetFields()["_meta"] == nil && abort["vars"] == nil &&
-		(abort["percentage"] == nil || abort["percentage"].GetNumberValue() >= 100)
+	unconditional := p.Config.GetFields()["_meta"] == nil && abort["vars"] == nil
+	unsampled := abort["percentage"] == nil || abort["percentage"].GetNumberValue() >= 100
+	return p.Name == "fault-injection" && abort != nil && unconditional && unsampled
 }
 
 // InUse reports whether a route sends requests or connections to a cluster, which the object source defines. Raw

@@ -19,10 +19,11 @@ import (
 
 // checkPut rejects a tool's PUT of r, which has its kept fields, in place of old, which may be nil.
 func (tx *transaction) checkPut(ctx context.Context, r, old *musterv1.Resource, sent object) error {
+	alwaysEnables := tx.tool.isADC() || (tx.tool == a7 && r.GetSsl() != nil) // they send status 1 unasked
 	switch {
 	case tx.tool.isADC() && old.GetSsl().GetAcme() != "":
 		return tx.conflict("%s gets its certificates by acme, which this tool cannot see. Leave it out of the file, or remove it first with muster", display.TitleOf(old))
-	case (tx.tool.isADC() || tx.tool == a7 && r.GetSsl() != nil) && disabled(old) && !disabled(r): // they send status 1 unasked
+	case alwaysEnables && disabled(old) && !disabled(r):
 		return tx.conflict("%s is disabled, and this tool would enable it. Enable it with PATCH first, or delete it", display.TitleOf(old))
 	case tx.tool != a7:
 		return nil
@@ -161,7 +162,9 @@ func (c *call) unseenGuard(r *musterv1.Resource) string {
 
 func disabled(r *musterv1.Resource) bool {
 	route, ssl := r.GetRoute(), r.GetSsl()
-	return route != nil && route.Status != nil && route.GetStatus() == 0 || ssl != nil && ssl.Status != nil && ssl.GetStatus() == 0
+	routeDisabled := route != nil && route.Status != nil && route.GetStatus() == 0
+	sslDisabled := ssl != nil && ssl.Status != nil && ssl.GetStatus() == 0
+	return routeDisabled || sslDisabled
 }
 
 // conflict is an error that may stop a sync halfway.

@@ -136,10 +136,13 @@ func (c *call) delete(ctx context.Context, k collection) (reply, error) {
 	}
 	resp, err := c.commit(ctx, at, func(ctx context.Context, tx *transaction) error {
 		holder, err := tx.target(ctx, at)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case k.kind == musterv1.Kind_KIND_GLOBAL_RULE && ((c.api7 || c.tool.isADC()) && holder == nil || c.tool.isADC() && holder.GetGlobalRule().GetPlugins()[at.id] != nil):
+		}
+		mayNamePlugin := (c.api7 || c.tool.isADC()) && holder == nil
+		namesOwnPlugin := c.tool.isADC() && holder.GetGlobalRule().GetPlugins()[at.id] != nil
+		switch {
+		case k.kind == musterv1.Kind_KIND_GLOBAL_RULE && (mayNamePlugin || namesOwnPlugin):
 			return tx.deleteGlobalPlugin(ctx, at)
 		case holder == nil && k.kind == musterv1.Kind_KIND_CREDENTIAL && c.tool == adcAPISIX: // it deletes them after their consumer
 			return nil

@@ -52,8 +52,9 @@ func (d Difference) Near(routes []*state.Entry) iter.Seq[*state.Entry] {
 // Rerouted returns the routes of After that are new, match other requests, or have other guards or another owner than before.
 func (d Difference) Rerouted() (routes []*state.Entry) {
 	for _, c := range d.routes(func(c state.Change) bool { return c.Key.Kind != musterv1.Kind_KIND_UPSTREAM }) {
-		if c.Key.Kind == musterv1.Kind_KIND_ROUTE && c.After != nil &&
-			(d.moves(c) || d.changesGuards(c) || c.Before.Owner() != c.After.Owner()) {
+		routeExists := c.Key.Kind == musterv1.Kind_KIND_ROUTE && c.After != nil
+		changesOwner := c.Before.Owner() != c.After.Owner()
+		if routeExists && (d.moves(c) || d.changesGuards(c) || changesOwner) {
 			routes = append(routes, c.After)
 		}
 	}

@@ -98,7 +98,9 @@ func (c *checker) checkCodeOwners(change state.Change) {
 	for _, ref := range resource.CodeReferences(change.After.Resource) {
 		target, _ := c.After.Get(ref.To)
 		earlier, _ := c.Before.Get(ref.To)
-		if target != nil && target.Owner() != owner && (!slices.Contains(had, ref) || earlier != nil && earlier.Owner() == change.Before.Owner()) {
+		foreignTarget := target != nil && target.Owner() != owner
+		wasOwn := earlier != nil && earlier.Owner() == change.Before.Owner()
+		if foreignTarget && (!slices.Contains(had, ref) || wasOwn) {
 			c.problems = append(c.problems, resource.Problem{
 				Object: change.Key, Path: ref.Path, Code: resource.CodeReference, Message: fmt.Sprintf("%s has another owner than this object", ref.To),
 				Hint: "code is used only by its owner's objects: copy it under another name",

@@ -39,8 +39,12 @@ func inputsOf(view state.View, rules iter.Seq[*state.Entry]) guardInputs {
 // Authentication is meant to come first, checkClientAddress covers real-ip, and checkCodeOrder code.
 func (inputs guardInputs) rewrite(e *state.Entry, name string) (string, *state.Entry) {
 	p := plugin.Configured{Name: name, Config: pluginsOf(e)[name]}
-	if len(inputs) == 0 || name == realIP || resource.IsInlineCode(name) || catalog.PluginNamed(name).Is(catalog.Credential) ||
-		p.Position().Step > 1 && e.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE {
+	if len(inputs) == 0 {
+		return "", nil
+	}
+	checkedElsewhere := name == realIP || resource.IsInlineCode(name)
+	runsAfterRules := p.Position().Step > 1 && e.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE
+	if checkedElsewhere || catalog.PluginNamed(name).Is(catalog.Credential) || runsAfterRules {
 		return "", nil
 	}
 	for _, variable := range p.Sets() {

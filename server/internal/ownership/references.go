@@ -51,7 +51,10 @@ func (c *checker) checkReferrers(change state.Change) {
 	}
 	for _, e := range referrersOf(c.After, change.Key) {
 		before, _ := c.Before.Get(e.Key)
-		if other := e.Owner(); before == e && other != "" && other != name && (c.protects(e) || other == change.Before.Owner()) {
+		other := e.Owner()
+		unchanged := before == e
+		foreignOwner := other != "" && other != name
+		if unchanged && foreignOwner && (c.protects(e) || other == change.Before.Owner()) {
 			c.problems = append(c.problems, resource.Problem{
 				Object: change.Key, Code: resource.CodeReferenced, Message: fmt.Sprintf("%s of the owner %s refers to this id", e.Key, other),
 				Hint: "an owned object refers only to objects of its owner: use another id, or change both objects together",

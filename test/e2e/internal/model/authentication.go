@@ -112,7 +112,10 @@ func findByJWT(c *context, p *conf) *consumer {
 		if !slices.Contains(p.ClaimsToVerify, name) && (p.ClaimsToVerify != nil || claims[name] == nil) {
 			continue
 		}
-		if at, isNumber := claims[name].(float64); !isNumber || name == "exp" && at <= now || name == "nbf" && at >= now {
+		at, isNumber := claims[name].(float64)
+		expired := name == "exp" && at <= now
+		tooEarly := name == "nbf" && at >= now
+		if !isNumber || expired || tooEarly {
 			return nil
 		}
 	}
