@@ -151,7 +151,9 @@ func (c *Client) compareAndCommit(
 		return nil, c.commitUrgent(ctx, req, err)
 	}
 	p.Complete(resp, opts.DryRun)
-	if resp.Rollout == 0 && !opts.Now && !opts.DryRun && rollout.GetEndedRevision() == 0 && (prune || plan.Stages(rollout, resp.GetChanges())) {
+	mayStage := !opts.Now && !opts.DryRun
+	earlierRuns := resp.Rollout == 0 && rollout.GetEndedRevision() == 0
+	if mayStage && earlierRuns && (prune || plan.Stages(rollout, resp.GetChanges())) {
 		resp.Rollout = rollout.GetId() // a repeated call changes nothing, but only a cohort serves its objects yet
 	}
 	for _, w := range resp.GetWarnings() {

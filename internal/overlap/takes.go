@@ -91,7 +91,11 @@ func (x *Index) TakenBy(route *musterv1.Route, service *musterv1.Service) []stri
 				}
 				if !own.exact {
 					take(x.hosts[wider], own.start,
-						func(p pattern) bool { return strings.HasPrefix(p.start, own.start) }, func(p pattern) bool { return i > 0 || parameter || p.leaving || host == "*" && p.hostless })
+						func(p pattern) bool { return strings.HasPrefix(p.start, own.start) },
+						func(p pattern) bool {
+							winsByHost := i > 0 || (host == "*" && p.hostless)
+							return winsByHost || parameter || p.leaving
+						})
 				}
 			}
 		}

@@ -41,12 +41,15 @@ func (t *transaction) start(g *Group, cmd *musterv1.CommitCommand, at *timestamp
 		Id: t.stamp.revision, Epoch: g.Epoch(), State: running, Plan: start.GetPlan(), Author: t.stamp.author, StartedAt: at, Message: cmd.GetMessage(),
 		DataPlanes: start.GetDataPlanes(), Grace: start.GetPlan().GetDeadline(),
 	}}
+	namesRunning := old != nil && start.GetId() == old.info.GetId()
 	replaces := false
 	for _, c := range t.differ {
 		if c.Stageable() {
 			s.staged[c.Key] = true
 		}
-		replaces = replaces || old != nil && start.GetId() == old.info.GetId() && old.staged[c.Key] && c.edited()
+		if namesRunning && old.staged[c.Key] && c.edited() {
+			replaces = true
+		}
 	}
 	for _, key := range start.GetUrgent() {
 		delete(s.staged, resource.KeyFromProto(key))

@@ -155,7 +155,8 @@ func (p pluginChange) unmeasured() string {
 // calls reports whether the plugin calls a service after the change, which a limit does only with a shared policy.
 func (p pluginChange) calls() bool {
 	row, policy := p.row(), p.after.GetFields()["policy"].GetStringValue()
-	return p.after != nil && row.Is(catalog.Reported) && (!row.Is(catalog.Limits) || policy != "" && policy != "local")
+	localLimit := row.Is(catalog.Limits) && (policy == "" || policy == "local")
+	return p.after != nil && row.Is(catalog.Reported) && !localLimit
 }
 
 func (p pluginChange) batchTime() time.Duration { return plugin.Set().BatchTime(p.name, p.after) }

@@ -177,7 +177,12 @@ func (k *keeper) keepServerNames(d Difference) {
 	for _, m := range d.movedNames() {
 		today, earlier := parsed(m.from), parsed(m.to)
 		expired := earlier.chains.ExpiredInPlaceOf(today.chains, k.now)
-		if expired == nil || m.fromDefault && !today.chains.Covers(m.name) || m.toDefault && !earlier.chains.Covers(m.name) {
+		if expired == nil {
+			continue
+		}
+		uncoveredToday := m.fromDefault && !today.chains.Covers(m.name)
+		uncoveredEarlier := m.toDefault && !earlier.chains.Covers(m.name)
+		if uncoveredToday || uncoveredEarlier {
 			continue
 		}
 		valid := earlier.chains.Valid(k.now)

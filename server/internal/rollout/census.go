@@ -138,7 +138,9 @@ func (all *canaries) count(r *musterv1.Rollout, planes []*musterv1.DataPlane, no
 		}
 		c.refusal = cmp.Or(c.refusal, refusalOf(r, dp))
 		crashing := len(m.drops) >= maxDrops
-		if !m.offline && !dp.GetStageable() || (m.stopped || m.excused) && !crashing {
+		getsStable := !m.offline && !dp.GetStageable()
+		leftHarmlessly := (m.stopped || m.excused) && !crashing
+		if getsStable || leftHarmlessly {
 			if m.missing = (time.Time{}); m.offline && now.Sub(m.changed) >= lostAfter {
 				c.vacant++
 			}

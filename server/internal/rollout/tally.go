@@ -65,7 +65,9 @@ func (h *heard) since(requests uint64, now time.Time) time.Duration {
 // the rest goes on. Rates do not show that, because a data plane without requests reports no time either.
 func (t *tally) silent(c comparison, now time.Time) bool {
 	own, rest := t.ownHeard.since(c.own.requests(), now), t.restHeard.since(c.rest.requests(), now)
-	if !hasGates(c.plan) || !c.scope.needsTraffic() || c.ownBefore.requests() < fewRequests || !c.alone && (rest > reportGap || c.rest.requests() == 0) {
+	expectsRequests := hasGates(c.plan) && c.scope.needsTraffic() && c.ownBefore.requests() >= fewRequests
+	restSilent := !c.alone && (rest > reportGap || c.rest.requests() == 0)
+	if !expectsRequests || restSilent {
 		return false
 	}
 	return c.own.requests() == 0 || own > reportGap && float64(c.ownBefore.requests()*uint64(own.Microseconds())) >= fewRequests*c.ownBefore.micros()

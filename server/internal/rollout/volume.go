@@ -63,7 +63,8 @@ func (c comparison) shareOfAll(count func(side) uint64) finding {
 // even if it has too few elsewhere to tell.
 func (c comparison) unrouted() finding {
 	f := c.shareOfAll(func(s side) uint64 { return s[""].GetDenied() })
-	rose := f.likelyRose(unroutedMargin, likely(1)) || f.outgrew(unroutedMargin) || c.young && f.own.bad >= likelyCount && f.rise() > unroutedMargin
+	roseEarly := c.young && f.own.bad >= likelyCount && f.rise() > unroutedMargin
+	rose := f.likelyRose(unroutedMargin, likely(1)) || f.outgrew(unroutedMargin) || roseEarly
 	if f.reference.all == 0 || !rose {
 		return f
 	}
@@ -107,7 +108,9 @@ func (c comparison) volumeOf(route string, z float64) finding {
 				came < (1-volumeMargin/2)*expected && now.bound(z/2) < scale/(1+scale))
 		})
 	}
-	if (len(tests) == 0 || before.GetRequests() < fewRequests) && rest != nil && c.own.requests() > 0 && !c.alwaysRare(routes) {
+	weakBaseline := len(tests) == 0 || before.GetRequests() < fewRequests
+	bothCounted := rest != nil && c.own.requests() > 0
+	if weakBaseline && bothCounted && !c.alwaysRare(routes) {
 		tests = append(tests, func(n count) (float64, result) {
 			here, there := share{n(own), c.own.requests()}, share{n(rest), c.rest.requests()}
 			halved := here.value() < there.value()/2
