@@ -42,6 +42,11 @@ func Start(t *testing.T, ip string, h Handler) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Linux's default buffer holds about 256 queries. A resolver can send twice as many before the server gets to read.
+	if err := conn.(*net.UDPConn).SetReadBuffer(4 << 20); err != nil {
+		_ = conn.Close()
+		t.Fatal(err)
+	}
 	s := &Server{ip: ip, conn: conn}
 	s.Set(h)
 	var running sync.WaitGroup
