@@ -86,7 +86,8 @@ func (s *source) repeat(ctx context.Context, q discovery.Query, record func(outc
 		if last.err != nil {
 			pause = min(pause, retryInterval)
 		}
-		if pause -= rand.N(pause/5 + 1); waits { //nolint:gosec // jitter
+		pause -= rand.N(pause/5 + 1) //nolint:gosec // jitter
+		if waits {
 			pause = waitInterval - time.Since(began)
 		}
 		if limit = 0; pause > 0 {

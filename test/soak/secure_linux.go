@@ -52,7 +52,8 @@ func (c *secureClient) send(ctx context.Context) error {
 		c.tls.ClientSessionCache.Put(steadyHost, nil)
 	}
 	method, body := http.MethodPost, make([]byte, []int{0, 1 << 10, 200 << 10}[c.sent%3])
-	if _, _ = rand.Read(body); len(body) == 0 { // it never fails
+	_, _ = rand.Read(body) // it never fails
+	if len(body) == 0 {
 		method = http.MethodGet
 	}
 	if err := c.exchange(ctx, method, body); err != nil {
