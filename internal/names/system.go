@@ -26,13 +26,14 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 //
 // Where Go calls the operating system's resolver, as on macOS and Windows, the passes do not differ.
 type system struct {
-	dial dialFunc // connects to a name server
+	dial      dialFunc      // connects to a name server
+	quickWait time.Duration // quickTimeout, except in tests
 	// The passes have separate slots, so that names which get no response do not hold up the others for long.
 	quick, patient chan struct{}
 }
 
 func newSystem() *system {
-	return &system{dial: new(net.Dialer).DialContext, quick: make(chan struct{}, maxLookups), patient: make(chan struct{}, maxLookups)}
+	return &system{dial: new(net.Dialer).DialContext, quickWait: quickTimeout, quick: make(chan struct{}, maxLookups), patient: make(chan struct{}, maxLookups)}
 }
 
 func (s *system) lookup(ctx context.Context, network, host string) ([]netip.Addr, error) {
@@ -95,7 +96,7 @@ func (d *quickDialer) dial(ctx context.Context, network, server string) (net.Con
 		return nil, os.ErrDeadlineExceeded
 	}
 	query, cancel := context.WithCancelCause(ctx)
-	timer := time.AfterFunc(quickTimeout, func() {
+	timer := time.AfterFunc(d.system.quickWait, func() {
 		d.silent.Store(server, true)
 		cancel(os.ErrDeadlineExceeded)
 	})

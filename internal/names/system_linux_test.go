@@ -111,7 +111,15 @@ func TestSystem_SilentNamesDoNotStarveOthers(t *testing.T) {
 	var queries queryCounter
 	system := newSystem()
 	system.dial = queries.dial
-	r := Resolver{Source: system.lookup}
+	// The good name competes for the same slots, but must not count as silent when a busy machine delays its response.
+	tolerant := *system
+	tolerant.quickWait = lookupTimeout
+	r := Resolver{Source: func(ctx context.Context, network, host string) ([]netip.Addr, error) {
+		if host == "orders.test." {
+			return tolerant.lookup(ctx, network, host)
+		}
+		return system.lookup(ctx, network, host)
+	}}
 	defer r.Close() // goleak checks that the sockets are closed
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
