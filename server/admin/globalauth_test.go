@@ -8,6 +8,7 @@ import (
 
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/internal/doctor"
@@ -30,11 +31,20 @@ func ruleChanges(t *testing.T, rules string) (changes []*musterv1.Change) {
 	return changes
 }
 
+// realTrials returns the problems that the real compiler finds.
+type realTrials struct{ fakeCompiler }
+
+func (realTrials) Trial(_ *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems) {
+	base, _, _ := compile.Full(before.View())
+	compiled, _, problems := base.Next(after.View(), changes)
+	return compiled, problems
+}
+
 // withStoredRules gives the group h global rules without validation, as an earlier release may have.
 func withStoredRules(t *testing.T, at level.Level, rules string) *harness {
 	t.Helper()
 	h := newDiscoveryTest(t, uint32(at), false).harness
-	h.reconfigure(func(cfg *Config) { cfg.Compiler = &recordingCompiler{} })
+	h.reconfigure(func(cfg *Config) { cfg.Compiler = realTrials{} })
 	h.store.commit(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "h", Name: "h", Level: uint32(at)}}})
 	h.store.commit(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "h", Changes: ruleChanges(t, rules)}}})
 	return h

@@ -38,7 +38,7 @@ func TestClientCertificates_MostSpecificServerName(t *testing.T) {
 	} {
 		got := false
 		for _, name := range []string{"a.test", "*.w.test", "deep.x.w.test"} {
-			got = got || matches(hostIn(name, owners), host)
+			got = got || matches(hostsExcept(name, othersBelow(name, owners)), host)
 		}
 		if got != want {
 			t.Errorf("%s: %v, want %v", host, got, want)

@@ -27,7 +27,6 @@ import (
 func TestUpgrade_OldDataPlanesAcceptTheirLevel(t *testing.T) { forEachRelease(t, acceptTheirLevel) }
 
 func acceptTheirLevel(t *testing.T, old string, at level.Level) {
-	testmode.NeedLoopback(t, "127.0.0.9")
 	const group = "old"
 	d := &deployment{t: t, dir: t.TempDir()}
 	cases, err := behaviour.Load("behaviour/testdata")
@@ -115,6 +114,7 @@ func (d *deployment) startReleasedPlanes(old string, s *site, group string) []*p
 	gateway := behaviour.Gate{HTTP: d.addr(), HTTPS: d.addr()}
 	d.start(old, "gateway", "gateway", "-g", group, "--servers", s.XDSAddr(), "--http-addr", gateway.HTTP, "--https-addr", gateway.HTTPS, "--status-addr", "", "--log-level", "warn")
 	const host = "127.0.0.9"
+	testmode.NeedLoopback(d.t, host)
 	_, httpPort, _ := net.SplitHostPort(d.addr())
 	_, httpsPort, _ := net.SplitHostPort(d.addr())
 	agent := d.start(old, "agent", "agent", "-g", group, "--node-id", "envoy", "--data-dir", d.path("agent"), "--addr", d.addr(), "--servers", s.XDSAddr(),
