@@ -51,7 +51,7 @@ func ownLookups(t *testing.T, name, source string) (found []string) {
 				report(n, first+" without "+dialField[first])
 			}
 			// Neither the options of a Resolver's dialer nor a Unix socket need a lookup.
-			if first == `"unix"` || strings.HasSuffix(function, ".Dialer") && strings.HasPrefix(first, "net.Dialer{") {
+			if first == `"unix"` || (strings.HasSuffix(function, ".Dialer") && strings.HasPrefix(first, "net.Dialer{")) {
 				return false
 			}
 		case *ast.SelectorExpr:

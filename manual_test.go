@@ -44,7 +44,7 @@ func manualPages(t *testing.T) map[string]string {
 // history returns the words of a page that name a commit, a feature level or an earlier release.
 func history(page string) []string {
 	hashes := slices.DeleteFunc(commitHash.FindAllString(page, -1), func(word string) bool {
-		return !strings.ContainsAny(word, "0123456789") || !strings.ContainsAny(word, "abcdef") && word != "4413781" || word == "ed25519"
+		return !strings.ContainsAny(word, "0123456789") || (!strings.ContainsAny(word, "abcdef") && word != "4413781") || word == "ed25519"
 	})
 	return append(hashes, levelOrOld.FindAllString(page, -1)...)
 }

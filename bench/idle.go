@@ -113,7 +113,8 @@ func (l *supervisedLab) burst(ctx context.Context, writes int) (float64, error) 
 		if err != nil {
 			return 0, err
 		}
-		if _ = resp.Body.Close(); resp.StatusCode != http.StatusCreated {
+		_ = resp.Body.Close()
+		if resp.StatusCode != http.StatusCreated {
 			return 0, fmt.Errorf("%s: %s", req.URL, resp.Status)
 		}
 		sleep.For(ctx, time.Until(began.Add(time.Duration(i+1)*time.Second/40)))

@@ -204,7 +204,8 @@ func (r *runner) neighbours(ctx context.Context, lab routeLab) error {
 			return err
 		}
 		r.report.set("neighbours", fmt.Sprintf("%d routes with %s", row.routes, row.name), "muster", "ms", cpu[0])
-		if medians[row.name] = median(cpu[0]); row.against != "" {
+		medians[row.name] = median(cpu[0])
+		if row.against != "" {
 			r.report.gate("neighbours", row.name+" / "+row.against, medians[row.name]/medians[row.against], row.limit)
 		}
 	}

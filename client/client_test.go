@@ -44,7 +44,7 @@ func TestDial_ChecksTheConfiguration(t *testing.T) {
 		if err == nil {
 			c.Close()
 		}
-		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+		if (err == nil) != (test.want == "") || (err != nil && !strings.Contains(err.Error(), test.want)) {
 			t.Errorf("%v: got %v, want %q", test.cfg.Servers, err, test.want)
 		}
 	}

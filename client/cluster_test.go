@@ -95,7 +95,8 @@ func startThree(t *testing.T) []*member {
 			HeartbeatTimeout: 2 * time.Second, ElectionTimeout: 2 * time.Second, LeaderLease: 2 * time.Second,
 			Autopilot: raftstore.Autopilot{Stabilize: 100 * time.Millisecond},
 		}
-		if all = append(all, start(t, cfg)); join == nil {
+		all = append(all, start(t, cfg))
+		if join == nil {
 			join = []string{cfg.RaftAddr}
 		}
 	}

@@ -34,7 +34,8 @@ func (c *Client) WaitRollout(ctx context.Context, group string, id uint64, progr
 		case r.GetEndedRevision() != 0:
 			return resp, ErrReverted
 		}
-		if last, id = resp, resp.GetRollout().GetId(); progress != nil {
+		last, id = resp, resp.GetRollout().GetId()
+		if progress != nil {
 			progress(resp)
 		}
 		select {

@@ -38,7 +38,7 @@ func TestWatch_FollowsGroupsThroughAFailover(t *testing.T) {
 		t.Helper()
 		for {
 			groups, err, ok := next()
-			if !ok || err != nil && !errors.Is(err, client.ErrUnavailable) {
+			if !ok || (err != nil && !errors.Is(err, client.ErrUnavailable)) {
 				t.Fatalf("the watch ended before %s: %v", want, err)
 			}
 			if describe(groups) == want {

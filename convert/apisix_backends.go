@@ -57,7 +57,8 @@ func (s *kubeService) splitTraffic(backends []weightedUpstream, usualWeight floa
 			continue
 		}
 		share := map[string]any{"weight": weight}
-		if shares = append(shares, share); first == nil {
+		shares = append(shares, share)
+		if first == nil {
 			first = b.Upstream
 			continue
 		}
@@ -77,7 +78,8 @@ func (k *kubernetes) apisixBackends(s *kubeService, r *kubeRoute, m *manifest, r
 	named := slices.Concat(rule.get("backends").items(), rule.get("backend").items())
 	for _, b := range named {
 		up, appProtocol, refusals := k.apisixService(m, b)
-		if k.refuse(r.GetPlugins(), resource.WhereRoute, refusals); isWebSocket(appProtocol) && rule.get("websocket") == nil {
+		k.refuse(r.GetPlugins(), resource.WhereRoute, refusals)
+		if isWebSocket(appProtocol) && rule.get("websocket") == nil {
 			r.EnableWebsocket = proto.Bool(true)
 		}
 		if weight := b.get("weight"); len(up.Nodes) > 0 {
@@ -97,7 +99,8 @@ func (k *kubernetes) apisixBackends(s *kubeService, r *kubeRoute, m *manifest, r
 		return false
 	}
 	for _, b := range backends {
-		if b.weight.number(0); r.Timeout != nil && len(backends) > 1 { // the route's connect timeout holds only for its own upstream
+		b.weight.number(0)
+		if r.Timeout != nil && len(backends) > 1 { // the route's connect timeout holds only for its own upstream
 			b.Timeout = proto.CloneOf(r.Timeout)
 		}
 	}
@@ -127,7 +130,8 @@ func (k *kubernetes) apisixService(m *manifest, b *value) (up *musterv1.Upstream
 	namespace, name := cmp.Or(b.get("namespace").text(), m.namespace), b.get("serviceName").text()
 	port, options := k.servicePort(namespace, name, b.get("servicePort")), k.find("ApisixUpstream", namespace, name)
 	appProtocol, refusals = port.get("appProtocol").text(), k.serviceRefusals(namespace, name, b)
-	if up = (&musterv1.Upstream{Scheme: schemeOf(appProtocol)}); options != nil {
+	up = (&musterv1.Upstream{Scheme: schemeOf(appProtocol)})
+	if options != nil {
 		up = k.apisixUpstream(options, cmp.Or(port.get("port"), b.get("servicePort")).text())
 		k.skipDiscovery(options.get("spec", "discovery"), "it does not apply to a Service in backends; name the ApisixUpstream in the rule's upstreams")
 	}
@@ -235,7 +239,8 @@ func (k *kubernetes) upstreamFields(m *manifest, settings *value, except ...stri
 		switch {
 		case slices.Contains(except, f.name):
 		case f.name == "loadbalancer":
-			if maps.Copy(object, apisixObject(f.value)); object["type"] == "ewma" {
+			maps.Copy(object, apisixObject(f.value))
+			if object["type"] == "ewma" {
 				object["type"] = "least_conn"
 				k.left(f.value, "becomes least connections", "")
 			}
@@ -289,7 +294,8 @@ func (k *kubernetes) apisixStream(m *manifest, rule *value) *musterv1.StreamRout
 	}
 	r := &musterv1.StreamRoute{Name: name, ServerPort: int32(rule.get("match", "ingressPort").number(0)), Sni: rule.get("match", "host").text(), Plugins: plugins{}}
 	up, _, refusals := k.apisixService(m, cmp.Or(rule.get("backend"), rule))
-	if r.Upstream = up; up.Scheme != "tls" {
+	r.Upstream = up
+	if up.Scheme != "tls" {
 		up.Scheme, up.PassHost, up.UpstreamHost, up.Tls = "tcp", "", "", nil
 	}
 	if !k.keepsGuards(func() {

@@ -150,7 +150,8 @@ func (k *kubernetes) applyRulePolicies(r *kubeRoute, m *manifest, rule string) {
 	}
 	var exact, longest int64
 	for _, host := range r.Hosts {
-		if longest = max(longest, int64(len(host))); !strings.Contains(host, "*") {
+		longest = max(longest, int64(len(host)))
+		if !strings.Contains(host, "*") {
 			exact = max(exact, int64(len(host)))
 		}
 	}

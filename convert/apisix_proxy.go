@@ -44,7 +44,8 @@ func (k *kubernetes) indexProxies() {
 		case m.kind == proxyKind && m.group == apisixGroup:
 			all = append(all, m)
 		case m.kind == "IngressClass" || m.kind == "Gateway":
-			if named[k.proxyOf(m)] = true; m.kind == "IngressClass" && m.isDefaultClass() {
+			named[k.proxyOf(m)] = true
+			if m.kind == "IngressClass" && m.isDefaultClass() {
 				k.defaultClass = m
 			}
 		}
@@ -105,7 +106,8 @@ func (k *kubernetes) pluginsOfProxy(m *manifest) plugins {
 func (k *kubernetes) gatewayProxy(m *manifest) {
 	for _, p := range m.get("spec", "pluginMetadata").members() {
 		one := plugins{}
-		if k.add(one, resource.WhereMetadata, p.name, p.object(), p.value); one[p.name] != nil {
+		k.add(one, resource.WhereMetadata, p.name, p.object(), p.value)
+		if one[p.name] != nil {
 			k.emit(&musterv1.Resource{Kind: &musterv1.Resource_PluginMetadata{PluginMetadata: &musterv1.PluginMetadata{Id: p.name, Metadata: one[p.name]}}}, p.value)
 		}
 	}
@@ -129,7 +131,7 @@ func (k *kubernetes) share(s *kubeService, shared sharedPlugins) {
 				k.left(from, "has its own "+name+", which replaces that at "+shared.from.position(), "")
 			}
 		}
-		if own := s.Plugins[name]; own == nil || closed.Is(shared.plugins) && name == closed.Plugin {
+		if own := s.Plugins[name]; own == nil || (closed.Is(shared.plugins) && name == closed.Plugin) {
 			s.Plugins[name] = proto.CloneOf(config)
 		} else if !proto.Equal(own, config) {
 			differs(s.GetPlugins(), resource.WhereService, s.from)

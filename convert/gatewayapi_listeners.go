@@ -120,7 +120,7 @@ func (l *gatewayListener) clientAuthority(g *manifest, listener *value) string {
 		return ""
 	}
 	refs, mode := validation.get("caCertificateRefs").items(), validation.get("mode").text()
-	if len(refs) != 1 || mode != "" && mode != "AllowValidOnly" {
+	if len(refs) != 1 || (mode != "" && mode != "AllowValidOnly") {
 		l.refusals = append(l.refusals, refusal{"mTLS", "only one CA with the mode AllowValidOnly is converted", validation})
 		validation.plain()
 		return ""
@@ -155,7 +155,8 @@ func (k *kubernetes) attach(m *manifest) attachment {
 	own, parents := m.get("spec", "hostnames").texts(), m.get("spec", "parentRefs").items()
 	at, unknown, private := attachment{plain: map[string]bool{}}, len(parents) == 0, false
 	for _, parent := range parents {
-		if parent.ignore("group"); !isGatewayRef(parent) {
+		parent.ignore("group")
+		if !isGatewayRef(parent) {
 			parent.ignore("namespace", "name", "sectionName", "port")
 			continue
 		}
@@ -173,7 +174,8 @@ func (k *kubernetes) attach(m *manifest) attachment {
 			private = true
 			continue
 		}
-		if k.uses(m.value, g.value); !slices.Contains(at.gateways, g.manifest) {
+		k.uses(m.value, g.value)
+		if !slices.Contains(at.gateways, g.manifest) {
 			at.gateways = append(at.gateways, g.manifest)
 		}
 		at.refusals = slices.Concat(at.refusals, g.refusals, k.policiesFor("GatewayClass", g.get("spec", "gatewayClassName").text()))
@@ -241,7 +243,8 @@ func (at attachment) splitByScheme(s *kubeService) {
 	plain := slices.DeleteFunc(slices.Clone(at.hosts), func(host string) bool { return !at.plain[host] })
 	secure := slices.DeleteFunc(slices.Clone(at.hosts), func(host string) bool { return at.plain[host] })
 	for _, r := range s.routes {
-		if r.httpsOnly = len(plain) == 0; len(plain) > 0 && len(secure) > 0 {
+		r.httpsOnly = len(plain) == 0
+		if len(plain) > 0 && len(secure) > 0 {
 			other := r.variant("https")
 			r.Hosts, other.Hosts, other.httpsOnly = plain, secure, true
 			s.routes = append(s.routes, other)
@@ -266,7 +269,8 @@ func (k *kubernetes) serveGateways(manifests []*manifest) {
 				hosts = []string{l.hostname}
 			}
 			for _, c := range l.certificates {
-				if c.hosts = hosts; len(hosts) == 0 {
+				c.hosts = hosts
+				if len(hosts) == 0 {
 					k.left(c.from, "is skipped: neither the listener nor a route has a host", "add the certificate to `ssls`")
 					continue
 				}

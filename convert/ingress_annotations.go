@@ -165,7 +165,7 @@ func rowOf(fullName string) annotation {
 	}
 	for _, g := range annotationTable {
 		for _, known := range g.domains {
-			if rest, found := strings.CutSuffix(domain, known); !found || rest != "" && !strings.HasSuffix(rest, ".") {
+			if rest, found := strings.CutSuffix(domain, known); !found || (rest != "" && !strings.HasSuffix(rest, ".")) {
 				continue
 			}
 			if row, found := rowIn(g.rows, name); found && exact {
@@ -217,7 +217,7 @@ var guardWord = regexp.MustCompile(`auth(?:\b|entic|oriz)|\bauth(?:[^o]|$)|(?:wh
 func rowIn(rows []annotation, name string) (annotation, bool) {
 	for _, row := range rows {
 		for known := range strings.FieldsSeq(row.names) {
-			if start, open := strings.CutSuffix(known, "*"); known == name || open && strings.HasPrefix(name, start) {
+			if start, open := strings.CutSuffix(known, "*"); known == name || (open && strings.HasPrefix(name, start)) {
 				return row, true
 			}
 		}

@@ -15,7 +15,7 @@ import (
 // IngressClass or, unless the name is that of another gateway, by the annotations of the class's Ingresses.
 func (k *kubernetes) isAPISIXClass(name string, hasNginxAnnotations bool) bool {
 	if class := k.class(name); class != nil {
-		return strings.Contains(class.name+class.get("spec", "controller").text(), "apisix") || class.proxyRef() != nil && !hasNginxAnnotations
+		return strings.Contains(class.name+class.get("spec", "controller").text(), "apisix") || (class.proxyRef() != nil && !hasNginxAnnotations)
 	}
 	return k.live == nil && k.apisixClasses[name] && !k.annotatedClasses[name] && !isUsualClass(name) && !strings.Contains(name, "nginx")
 }
@@ -44,7 +44,8 @@ func (k *kubernetes) matchAPISIXPath(i ingress, r *kubeRoute, path *value) {
 	case "Exact":
 		r.Uris, r.Priority = []string{literalURI(text)}, proto.Int32(exactPriority)
 	case "Prefix":
-		if r.Uris = []string{literalURI(text), literalURI(strings.TrimSuffix(text, "/")) + "/*"}; text == "/" {
+		r.Uris = []string{literalURI(text), literalURI(strings.TrimSuffix(text, "/")) + "/*"}
+		if text == "/" {
 			r.Uris = []string{"/*", "/"}
 		}
 	case "regex": // it may match anywhere in the path
@@ -56,7 +57,8 @@ func (k *kubernetes) matchAPISIXPath(i ingress, r *kubeRoute, path *value) {
 		if strings.HasPrefix(text, "^") {
 			regex = "^" + regex
 		}
-		if setPriority(r.Route, int64(len(text))); strings.Trim(regex, "^/") != "" {
+		setPriority(r.Route, int64(len(text)))
+		if strings.Trim(regex, "^/") != "" {
 			r.require("uri", "~~", regex)
 		}
 	default:

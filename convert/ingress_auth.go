@@ -118,12 +118,14 @@ func (k *kubernetes) authRequest(i ingress, to plugins, address *value) map[stri
 	}
 	if ref := i.note("auth-proxy-set-headers"); ref != nil {
 		entries, found := k.entries(i, "ConfigMap", ref)
-		if maps.Copy(headers, entries); !found {
+		maps.Copy(headers, entries)
+		if !found {
 			k.close(to, resource.WhereService, "auth-proxy-set-headers", "its ConfigMap is not in the files", ref)
 		}
 	}
 	s := k.snippet(i, to, "auth-snippet")
-	if headerValues(headers).setAll(s.request); s.changesResponses() {
+	headerValues(headers).setAll(s.request)
+	if s.changesResponses() {
 		k.left(i.note("auth-snippet"), "is converted without its response headers", "")
 	}
 	config["headers"] = headers
@@ -138,7 +140,8 @@ func (k *kubernetes) hideFromAuth(config map[string]any, header string, from *va
 	if headers == nil || hasHeader(headers, name) || slices.Contains(proxyHeaders, name) {
 		return
 	}
-	if headers[header] = ""; isCredential(name) {
+	headers[header] = ""
+	if isCredential(name) {
 		k.left(from, "sets "+header+", so the auth service does not get the client's", "")
 	}
 }
@@ -195,7 +198,7 @@ func (k *kubernetes) pathAuth(i ingress, r *kubeRoute, shared pathPlugins, h Hos
 			return "https", true
 		}
 		known := slices.Contains([]string{"host", "http_host", "server_name"}, variable) && name != "" && name[0] != '*'
-		chosen = chosen || !known && variable != "request_uri" && variable != "uri"
+		chosen = chosen || (!known && variable != "request_uri" && variable != "uri")
 		return name, known
 	}) + uri[len(server):]
 	if chosen {

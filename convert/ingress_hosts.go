@@ -47,7 +47,7 @@ func (c ClientAuth) required() bool { return c.CA != "" && !c.Optional }
 // Merge adds the settings of a younger Ingress. Of two that conflict, the older is kept, unless only the
 // younger requires client certificates.
 func (h Host) Merge(younger Host) Host {
-	if h.Client.CA == "" || h.Client.Optional && younger.Client.required() {
+	if h.Client.CA == "" || (h.Client.Optional && younger.Client.required()) {
 		h.Client = younger.Client
 	}
 	h.Regex, h.TLS = h.Regex || younger.Regex, h.TLS || younger.TLS
@@ -66,7 +66,7 @@ func (i ingress) claims() map[string]Host {
 	for _, rule := range i.get("spec", "rules").items() {
 		name, h := hostOf(rule), shared
 		for _, path := range rule.get("http", "paths").items() {
-			h.Regex = h.Regex || i.nginx && (useRegex || target != "" && target != pathOf(path))
+			h.Regex = h.Regex || (i.nginx && (useRegex || (target != "" && target != pathOf(path))))
 		}
 		if aliases := i.note("server-alias"); name != "" {
 			h.Aliases = strings.ToLower(strings.Join(slices.DeleteFunc(aliases.texts(), isRegexName), ","))
@@ -170,7 +170,7 @@ func (k *kubernetes) hasWiderRule(host string) bool {
 	_, parent, _ := strings.Cut(host, ".")
 	_, wildcard := k.hosts["*."+parent]
 	_, hostless := k.hosts[""]
-	return k.live != nil || hostless || wildcard && !strings.HasPrefix(host, "*")
+	return k.live != nil || hostless || (wildcard && !strings.HasPrefix(host, "*"))
 }
 
 // addNotFound responds with 404 to the requests for a host that none of its paths matches. nginx

@@ -181,7 +181,7 @@ func withoutLookahead(path string) (rest string, condition []any) {
 	start, group, ahead, end := m[1], m[2], m[3], m[4]
 	excluded, valid := plainRegex(start + "(?:" + ahead + ")")
 	// The look-ahead must apply to every match, and only once.
-	if !valid || strings.Contains(end, "|") || group != "" && !slices.Contains([]string{".*)", ".+)"}, strings.TrimSuffix(end, "$")) {
+	if !valid || strings.Contains(end, "|") || (group != "" && !slices.Contains([]string{".*)", ".+)"}, strings.TrimSuffix(end, "$"))) {
 		return path, nil
 	}
 	return start + group + end, []any{"uri", "!", "~*", "^" + excluded}
@@ -218,7 +218,7 @@ func hasInnerAnchor(re *syntax.Regexp, first, last bool) bool {
 	whole := re.Op == syntax.OpCapture || re.Op == syntax.OpAlternate
 	for n, sub := range re.Sub {
 		joined := re.Op == syntax.OpConcat
-		if hasInnerAnchor(sub, first && (whole || joined && n == 0), last && (whole || joined && n == len(re.Sub)-1)) {
+		if hasInnerAnchor(sub, first && (whole || (joined && n == 0)), last && (whole || (joined && n == len(re.Sub)-1))) {
 			return true
 		}
 	}
@@ -280,7 +280,7 @@ func (k *kubernetes) rewritePath(i ingress, r *kubeRoute, rewrite map[string]any
 	target = replaceVariables(target, func(name string) (string, bool) {
 		n, err := strconv.Atoi(name)
 		unknown = unknown || err != nil
-		groups = groups || err == nil && n <= re.NumSubexp()
+		groups = groups || (err == nil && n <= re.NumSubexp())
 		return "", n > re.NumSubexp()
 	})
 	change := map[string]any{"uri": target}
@@ -296,7 +296,7 @@ func (k *kubernetes) rewritePath(i ingress, r *kubeRoute, rewrite map[string]any
 	switch {
 	case plugin != "redirect" && hasQuery && !k.has(level.ComputedRewrites):
 		k.closeRoute(r.Route, "a query in rewrite-target needs feature "+level.ComputedRewrites.String(), from)
-	case unknown || plugin != "redirect" && (strings.Contains(start, "://") || strings.HasSuffix(target, "?")) || !k.accepts(plugin, change):
+	case unknown || (plugin != "redirect" && (strings.Contains(start, "://") || strings.HasSuffix(target, "?"))) || !k.accepts(plugin, change):
 		k.closeRoute(r.Route, "this rewrite-target is not supported: it must be a URL, or a path that does not end with ?, with no variables but $1 to $9", from)
 	case plugin == "redirect":
 		k.add(r.GetPlugins(), resource.WhereRoute, plugin, change, from)

@@ -146,7 +146,7 @@ func (s *snippet) apply(name string, args []string) bool {
 		}
 	case (name == "more_set_input_headers" || name == "more_clear_input_headers") && !selective:
 		set(s.input)
-	case name == "add_header" && (len(args) == 2 || len(args) == 3 && args[2] == "always"):
+	case name == "add_header" && (len(args) == 2 || (len(args) == 3 && args[2] == "always")):
 		if args[1] != "" {
 			s.added = append(s.added, headerLine{args[0], args[1]})
 		}

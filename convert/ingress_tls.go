@@ -76,7 +76,8 @@ func (k *kubernetes) ingressTLS(i ingress) {
 	covered := map[string][]string{} // by Secret
 	for _, rule := range i.get("spec", "rules").items() {
 		if host := hostOf(rule); host != "" {
-			if ruled = append(ruled, host); claims[host].TLS {
+			ruled = append(ruled, host)
+			if claims[host].TLS {
 				covered[claims[host].Secret] = append(covered[claims[host].Secret], host)
 			}
 		}
@@ -160,7 +161,7 @@ func (k *kubernetes) verifyClient(i ingress, r *kubeRoute, host string, c Client
 		return
 	case host == "" && (c.required() || own.required()):
 		refuse("client certificates can be required only for a rule with a host")
-	case own.required() && (own.CA != c.CA || own.Subject != "" && own.Subject != c.Subject):
+	case own.required() && (own.CA != c.CA || (own.Subject != "" && own.Subject != c.Subject)):
 		refuse("another Ingress determines the client certificates of " + host)
 	case own.required() && k.authority(own.CA) == "":
 		refuse("the Secret " + own.CA + " is not in the files, has no ca.crt, or has a revocation list")

@@ -127,7 +127,8 @@ func (k *kubernetes) backendTLS(i ingress, to plugins, up *musterv1.Upstream) {
 		if !found {
 			k.close(to, resource.WhereService, "proxy-ssl-secret", "its Secret is not in the files", ref)
 		}
-		if tls.ClientCert, tls.ClientKey = entries["tls.crt"], entries["tls.key"]; tls.GetVerify() {
+		tls.ClientCert, tls.ClientKey = entries["tls.crt"], entries["tls.key"]
+		if tls.GetVerify() {
 			tls.Ca = entries["ca.crt"]
 		}
 	}
@@ -170,7 +171,8 @@ func (k *kubernetes) balancing(i ingress, to plugins, up *musterv1.Upstream) {
 		var key string
 		for _, written := range variable.FindAllString(i.expand(hash.text(), nil), -1) {
 			name := strings.Trim(written, "${}")
-			if key += "$" + name; !catalog.VariableNamed(name).UsableIn(catalog.InHashKeys) {
+			key += "$" + name
+			if !catalog.VariableNamed(name).UsableIn(catalog.InHashKeys) {
 				k.left(hash, "is skipped: $"+name+" cannot be hashed", "")
 				return
 			}

@@ -191,7 +191,8 @@ func kongHeaderCondition(name string, values []string) []any {
 	regexes := make([]string, len(values))
 	for i, text := range values {
 		regex, marked := strings.CutPrefix(text, "~*")
-		if regexes[i] = regex; !marked {
+		regexes[i] = regex
+		if !marked {
 			regexes[i] = "^" + regexp.QuoteMeta(text) + "$"
 		}
 	}
@@ -237,7 +238,8 @@ func (p *kongPath) fromPrefix(path string) {
 	if path == "" {
 		path = "/"
 	}
-	if p.prefix, p.uri, p.regex = path, path+"*", regexp.QuoteMeta(path); !isText(path) {
+	p.prefix, p.uri, p.regex = path, path+"*", regexp.QuoteMeta(path)
+	if !isText(path) {
 		p.fromRegex(p.regex)
 	}
 }
@@ -252,7 +254,8 @@ func (p *kongPath) fromRegex(expression string) {
 		return
 	}
 	uri, condition := uriOf(rest)
-	if p.uri = uri; condition != "" {
+	p.uri = uri
+	if condition != "" {
 		p.vars = append(p.vars, []any{"uri", "~~", condition})
 	}
 	if lookahead != nil {
@@ -343,7 +346,7 @@ func kongAlternatives(term string) (field string, values []string) {
 	}
 	for _, one := range splitOutside(unwrapped(term), "||") {
 		m := kongPredicate.FindStringSubmatch(unwrapped(one))
-		if m == nil || field != "" && field != m[1] {
+		if m == nil || (field != "" && field != m[1]) {
 			return "", nil
 		}
 		text := m[3] + m[4]

@@ -245,7 +245,7 @@ func (k *kong) account(p *kongPlugin, row *kongRow) {
 
 func (f kongFields) isUsual(v *value) bool {
 	b, isBool := v.asBool()
-	return slices.Contains(f.usual, v.text()) || isBool && slices.Contains(f.usual, strconv.FormatBool(b))
+	return slices.Contains(f.usual, v.text()) || (isBool && slices.Contains(f.usual, strconv.FormatBool(b)))
 }
 
 // references reports and visits the strings in a value that Kong, decK or a script would have replaced.

@@ -101,7 +101,7 @@ func TestUnknownIsReportedAndOpensNothing(t *testing.T) {
 		}
 		for _, f := range archive.Files {
 			var document map[string]any
-			if yaml.Unmarshal(f.Data, &document) != nil || document["_format_version"] == nil && document["openapi"] == nil {
+			if yaml.Unmarshal(f.Data, &document) != nil || (document["_format_version"] == nil && document["openapi"] == nil) {
 				continue
 			}
 			before := convertDocument(t, document)
@@ -111,14 +111,14 @@ func TestUnknownIsReportedAndOpensNothing(t *testing.T) {
 				after := convertDocument(t, document)
 				output, _ := resource.EncodeFile(after.Resources)
 				if !strings.Contains(string(output), added) && !slices.ContainsFunc(after.Problems, func(p resource.Problem) bool {
-					return strings.Contains(p.String(), added) || p.Path != "" && strings.HasPrefix(path, p.Path)
+					return strings.Contains(p.String(), added) || (p.Path != "" && strings.HasPrefix(path, p.Path))
 				}) {
 					t.Errorf("%s: %s in %q is not reported", name, added, path)
 				}
 				now := protection(after)
 				for route, guards := range protection(before) {
 					lost := slices.ContainsFunc(slices.Collect(maps.Keys(guards)), func(guard string) bool { return !now[route][guard] })
-					if !now[route]["closed"] && (now[route] == nil || lost || closes && strings.HasPrefix(route, path)) {
+					if !now[route]["closed"] && (now[route] == nil || lost || (closes && strings.HasPrefix(route, path))) {
 						t.Errorf("%s: with %s in %q, the route %s has %v; before it had %v", name, added, path, route, now[route], guards)
 					}
 				}
@@ -139,7 +139,8 @@ func TestUnknownIsReportedAndOpensNothing(t *testing.T) {
 					list, _ := was.([]any)
 					object["plugins"] = append(slices.Clip(list), map[string]any{"name": unknown})
 					check(path, unknown, true)
-					if object["plugins"] = was; was == nil {
+					object["plugins"] = was
+					if was == nil {
 						delete(object, "plugins")
 					}
 				}
@@ -322,13 +323,14 @@ type kongRoute struct {
 }
 
 func hostMatches(pattern, host string) bool {
-	return pattern == host || pattern[0] == '*' && strings.HasSuffix(host, pattern[1:])
+	return pattern == host || (pattern[0] == '*' && strings.HasSuffix(host, pattern[1:]))
 }
 
 // rank follows the order in Kong's documentation of its router. It is nil if the route does not match.
 func (r kongRoute) rank(host, method, path string) []int {
 	rank := make([]int, 5)
-	if rank[0] = min(len(r.Hosts), 1) + len(r.Methods) + len(r.Paths); len(r.Hosts) > 0 && !strings.Contains(strings.Join(r.Hosts, ""), "*") {
+	rank[0] = min(len(r.Hosts), 1) + len(r.Methods) + len(r.Paths)
+	if len(r.Hosts) > 0 && !strings.Contains(strings.Join(r.Hosts, ""), "*") {
 		rank[1] = 1
 	}
 	matches := len(r.Hosts) == 0 || slices.ContainsFunc(r.Hosts, func(h string) bool { return hostMatches(h, host) })
@@ -339,7 +341,7 @@ func (r kongRoute) rank(host, method, path string) []int {
 			matches, rank[4] = matches && strings.HasPrefix(path, p), len(p)
 		}
 	}
-	if !matches || len(r.Methods) > 0 && r.Methods[0] != method {
+	if !matches || (len(r.Methods) > 0 && r.Methods[0] != method) {
 		return nil
 	}
 	return rank

@@ -100,7 +100,7 @@ func (k *kong) translate(p *kongPlugin) (string, map[string]any) {
 func given(config map[string]any) map[string]any {
 	maps.DeleteFunc(config, func(_ string, v any) bool {
 		texts, isList := v.([]string)
-		return v == "" || v == 0.0 || isList && len(texts) == 0
+		return v == "" || v == 0.0 || (isList && len(texts) == 0)
 	})
 	return config
 }
@@ -210,7 +210,7 @@ func (k *kong) ipRestriction(p *kongPlugin) map[string]any {
 		"blacklist": append(c.get("deny").texts(), c.get("blacklist").texts()...),
 		"message":   c.get("message").text(),
 	})
-	if c.has("allow") && c.has("whitelist") || c.has("deny") && c.has("blacklist") {
+	if (c.has("allow") && c.has("whitelist")) || (c.has("deny") && c.has("blacklist")) {
 		p.refuse(c, "it has a list under both its old and its new name")
 	}
 	// Kong applies both lists, the plugin here only one.
@@ -247,7 +247,7 @@ func (k *kong) termination(p *kongPlugin) (string, map[string]any) {
 		if trigger.text() != "" {
 			p.refuse(trigger, "a consumer's requests cannot be terminated by a trigger")
 		}
-		if body != "" || status != 401 && status != 403 && status != 404 {
+		if body != "" || (status != 401 && status != 403 && status != 404) {
 			k.left(p.value, "rejects the consumer with 403 and a message: other responses are not supported", "")
 			status = 403
 		}
@@ -316,7 +316,8 @@ func (k *kong) cors(c *value) map[string]any {
 	}
 	for field, name := range map[string]string{"allow_methods": "methods", "allow_headers": "headers"} {
 		list := c.get(name).texts()
-		if config[field] = strings.Join(list, ","); len(list) == 0 || slices.Contains(list, "*") {
+		config[field] = strings.Join(list, ",")
+		if len(list) == 0 || slices.Contains(list, "*") {
 			config[field] = wild
 		}
 		if len(list) == 0 && name == "headers" { // Kong echoes them; for browsers * does not include Authorization

@@ -59,7 +59,7 @@ plugins: [<top>]`
 				// A plugin for a consumer on one route or service is skipped as a whole.
 				skipped := scope[0] != "top" && scope[1] != ""
 				if !slices.ContainsFunc(result.Problems, func(p resource.Problem) bool {
-					return strings.HasSuffix(p.Path, ".zz") || skipped && strings.HasSuffix(p.Path, "plugins[0]")
+					return strings.HasSuffix(p.Path, ".zz") || (skipped && strings.HasSuffix(p.Path, "plugins[0]"))
 				}) {
 					t.Errorf("the field is not reported:\n%s\n%v", text, result.Problems)
 				}
@@ -69,7 +69,7 @@ plugins: [<top>]`
 				}
 				outcomes := result.Outcomes()
 				at := slices.IndexFunc(outcomes, func(o convert.Outcome) bool { return resource.KindName(o.Key.Kind) == kind })
-				if at < 0 || closes && outcomes[at].State != convert.Closed {
+				if at < 0 || (closes && outcomes[at].State != convert.Closed) {
 					t.Errorf("the %s is not closed:\n%s", kind, text)
 				}
 				if !slices.ContainsFunc(outcomes, func(o convert.Outcome) bool { return o.State != convert.Exact }) {

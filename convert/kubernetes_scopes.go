@@ -29,7 +29,7 @@ func (m *manifest) isDefaultClass() bool {
 // are closed, unless it is the default class.
 func (k *kubernetes) separateClasses(manifests []*manifest) {
 	classOf := func(m *manifest) string {
-		if k.live != nil || m.kind != "Ingress" && m.kind != "ApisixRoute" {
+		if k.live != nil || (m.kind != "Ingress" && m.kind != "ApisixRoute") {
 			return ""
 		}
 		return m.class()
@@ -39,7 +39,7 @@ func (k *kubernetes) separateClasses(manifests []*manifest) {
 	for _, m := range manifests {
 		class := classOf(m)
 		seen = cmp.Or(seen, class)
-		several = several || class != "" && class != seen
+		several = several || (class != "" && class != seen)
 	}
 	for _, m := range manifests {
 		class := classOf(m)
@@ -147,7 +147,7 @@ func (k *kubernetes) exclusion(m *manifest) string {
 	}
 	// The scope has no routes here. It may still share an APISIX with one of the other kind, so guards stay, and keys go where that is unlikely.
 	likelyApart := func(served scope) bool {
-		return internalName.MatchString(s.name) || served.kind == s.kind && served.name != "" && !isUsualClass(s.name)
+		return internalName.MatchString(s.name) || (served.kind == s.kind && served.name != "" && !isUsualClass(s.name))
 	}
 	if m.isConsumer() && slices.ContainsFunc(k.servedScopes, likelyApart) {
 		return "it belongs to " + s.String() + ", and the routes in the files belong to others"
@@ -160,7 +160,8 @@ func (k *kubernetes) proxyExclusion(proxy *manifest) string {
 	named := false
 	for s, closed := range k.closedScopes {
 		if parent := k.parent(s); parent != nil && k.proxyOf(parent) == proxy {
-			if named = true; !closed {
+			named = true
+			if !closed {
 				return ""
 			}
 		}
@@ -184,7 +185,8 @@ func (k *kubernetes) separateObjects(manifests []*manifest) []*manifest {
 		case m.kind == "ApisixPluginConfig": // routes name it
 			m.refusals = append(m.refusals, refusal{"ingressClassName", reason, m.value})
 		default:
-			if k.left(m.value, "is skipped: "+reason, hint); m.isConsumer() {
+			k.left(m.value, "is skipped: "+reason, hint)
+			if m.isConsumer() {
 				k.omit(musterv1.Kind_KIND_CONSUMER, m.username(), m.value)
 			}
 			m.plain()
@@ -197,7 +199,7 @@ func (k *kubernetes) separateObjects(manifests []*manifest) []*manifest {
 // newlyReached returns a served scope whose routes a consumer or global rule may not have applied to.
 func (k *kubernetes) newlyReached(m *manifest) (other scope, found bool) {
 	s, known := k.scopeOf(m)
-	if !known || !m.isConsumer() && m.kind != "ApisixGlobalRule" {
+	if !known || (!m.isConsumer() && m.kind != "ApisixGlobalRule") {
 		return scope{}, false
 	}
 	// An object that names the usual class most likely belongs to the only scope with routes.

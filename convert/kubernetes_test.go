@@ -200,7 +200,8 @@ func TestKubernetes_UnknownPartsAreReportedAndOpenNothing(t *testing.T) {
 					was, had := a.to[a.name]
 					a.to[a.name] = a.value
 					defer func() {
-						if a.to[a.name] = was; !had {
+						a.to[a.name] = was
+						if !had {
 							delete(a.to, a.name)
 						}
 					}()

@@ -96,7 +96,7 @@ func (k *kubernetes) writeCertificates() {
 			owner := owners[host]
 			if owner == nil {
 				owners[host] = c
-			} else if c.secret != "" && c.secret != owner.secret || c.ca != "" && c.ca != owner.ca {
+			} else if (c.secret != "" && c.secret != owner.secret) || (c.ca != "" && c.ca != owner.ca) {
 				k.left(c.from, host+" is served with the TLS settings at "+owner.from.position(), "")
 			}
 			return owner != nil

@@ -63,9 +63,9 @@ var routeGroups = map[string]string{"Ingress": "networking.k8s.io", "HTTPRoute":
 // Kubernetes itself. If it were skipped, wider routes would take its requests.
 func (m *manifest) correctKind() {
 	for kind, group := range routeGroups {
-		known := m.group == group || m.group == "extensions" && kind == "Ingress"
+		known := m.group == group || (m.group == "extensions" && kind == "Ingress")
 		builtIn := !strings.Contains(m.group, ".") || strings.HasSuffix(m.group, ".k8s.io")
-		if strings.EqualFold(m.kind, kind) && (known && m.kind != kind || !known && builtIn) {
+		if strings.EqualFold(m.kind, kind) && ((known && m.kind != kind) || (!known && builtIn)) {
 			m.kind, m.group = kind, group
 			m.refusals = append(m.refusals, refusal{"kind", "it must be " + kind + ", of the API group " + group, m.get("kind")})
 		}
@@ -149,7 +149,7 @@ func (k *kubernetes) other(m *manifest) bool {
 	if (m.kind == "KongClusterPlugin" || m.kind == "KongPlugin") && labels.get("global").text() == "true" {
 		k.policies[[2]string{}] = append(k.policies[[2]string{}], m)
 	}
-	ofKubernetes := !strings.Contains(m.group, ".") || strings.HasSuffix(m.group, ".k8s.io") && m.group != gatewayAPI
+	ofKubernetes := !strings.Contains(m.group, ".") || (strings.HasSuffix(m.group, ".k8s.io") && m.group != gatewayAPI)
 	if ofKubernetes || m.kind == "GatewayClass" || m.kind == "ReferenceGrant" {
 		return false
 	}
@@ -165,7 +165,8 @@ func (k *kubernetes) other(m *manifest) bool {
 // applies to the whole kind. Without a kind it returns those that apply to all routes.
 func (k *kubernetes) policiesFor(kind, name string) (refusals []refusal) {
 	for _, m := range slices.Concat(k.policies[[2]string{kind, name}], k.policies[[2]string{kind}]) {
-		if k.uses(k.current, m.value); !slices.Contains(harmlessPolicies, m.kind) {
+		k.uses(k.current, m.value)
+		if !slices.Contains(harmlessPolicies, m.kind) {
 			m.applied, refusals = true, append(refusals, refusal{m.kind, "objects of this kind are not converted", m.value})
 		}
 	}

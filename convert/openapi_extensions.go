@@ -190,7 +190,8 @@ func (o *openAPI) readKongPlugins(of *value) kongPlugins {
 		}
 		v.get("name").text()
 		if p := o.kong.readPlugin(v, name); p != nil {
-			if all[name] = p; of == o.value { // one plugin of the service in Kong, and one of each route here
+			all[name] = p
+			if of == o.value { // one plugin of the service in Kong, and one of each route here
 				p.counter = resource.GeneratedID(o.service.GetName())
 			}
 		}

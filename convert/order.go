@@ -211,7 +211,8 @@ func canBegin(program *syntax.Prog, text string, whole bool) bool {
 	seen := map[state]bool{}
 	for todo := []state{{uint32(program.Start), 0}}; len(todo) > 0; {
 		s := todo[len(todo)-1]
-		if todo = todo[:len(todo)-1]; seen[s] {
+		todo = todo[:len(todo)-1]
+		if seen[s] {
 			continue
 		}
 		seen[s] = true

@@ -51,7 +51,7 @@ func (r *Result) Outcomes() []Outcome {
 			delete(rest, key)
 		}
 		if closed.Is(object.GetService().GetPlugins()) || closed.Is(object.GetRoute().GetPlugins()) || closed.Is(object.GetPluginConfig().GetPlugins()) ||
-			object.GetStreamRoute() != nil && !hasNodes(object.GetStreamRoute().GetUpstream()) ||
+			(object.GetStreamRoute() != nil && !hasNodes(object.GetStreamRoute().GetUpstream())) ||
 			proto.Equal(object.GetGlobalRule().GetPlugins()["ip-restriction"], closed.NoAddress()) {
 			o.State = Closed
 		}
@@ -60,7 +60,7 @@ func (r *Result) Outcomes() []Outcome {
 	for i, object := range r.Resources {
 		route := object.GetRoute()
 		for _, parent := range []resource.Key{{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}, {Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: route.GetPluginConfigId()}} {
-			if inherited := states[parent]; inherited == Closed || inherited == Changed && all[i].State == Exact {
+			if inherited := states[parent]; inherited == Closed || (inherited == Changed && all[i].State == Exact) {
 				all[i].State = inherited
 			}
 		}

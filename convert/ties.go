@@ -41,7 +41,8 @@ func untie(resources []*musterv1.Resource, rankOf func(*musterv1.Route) string) 
 
 // setPriority sets the priority of a route, and omits 0.
 func setPriority(r *musterv1.Route, priority int64) {
-	if resource.SetRoutePriority(r, priority); priority == 0 {
+	resource.SetRoutePriority(r, priority)
+	if priority == 0 {
 		r.Priority = nil
 	}
 }

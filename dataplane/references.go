@@ -103,7 +103,8 @@ func (s *session) hold(u *Update) {
 	}
 	for typeURL, t := range u.Types {
 		t.Remove = slices.DeleteFunc(t.Remove, func(name string) bool { return keep[resourceKey{typeURL, name}] })
-		if u.Types[typeURL] = t; len(t.Upsert)+len(t.Remove) == 0 {
+		u.Types[typeURL] = t
+		if len(t.Upsert)+len(t.Remove) == 0 {
 			delete(u.Types, typeURL)
 		}
 	}

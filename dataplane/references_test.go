@@ -62,7 +62,7 @@ func TestClient_RefusedResourceKeepsWhatItRefersTo(t *testing.T) {
 	neverRemoved := func(updates []*Update) {
 		t.Helper()
 		for _, u := range updates {
-			if _, ok := u.State.Get(ClusterType, "old"); !ok || u.changes(ClusterType, "old") && !u.Cached {
+			if _, ok := u.State.Get(ClusterType, "old"); !ok || (u.changes(ClusterType, "old") && !u.Cached) {
 				t.Errorf("an update disturbs the kept cluster: %s", changes(u))
 			}
 		}

@@ -80,7 +80,7 @@ func (c *Client) startReports(ctx context.Context, tasks *sync.WaitGroup, conn g
 		}
 		tasks.Go(func() { reportChanges(ctx, connected, nil, current, service.ReportCertificate) })
 	}
-	if c.cfg.FailingDependencies != nil || c.cache != nil && kindOf(c.cfg.TypeURLs) != kindRelay { // a relay reports its disk once
+	if c.cfg.FailingDependencies != nil || (c.cache != nil && kindOf(c.cfg.TypeURLs) != kindRelay) { // a relay reports its disk once
 		current := func() *musterv1.ReportDependenciesRequest {
 			failing := c.disk.Failing()
 			if c.cfg.FailingDependencies != nil {

@@ -131,7 +131,8 @@ func TestClient_ReportsEachFactByItself(t *testing.T) {
 					got = append(got, <-conn.calls)
 				}
 				tasks.Wait()
-				if slices.Sort(got); !slices.Equal(got, c.want) {
+				slices.Sort(got)
+				if !slices.Equal(got, c.want) {
 					t.Errorf("calls %q, want %q", got, c.want)
 				}
 			})

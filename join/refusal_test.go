@@ -196,7 +196,7 @@ func TestAuthority_SubjectOf(t *testing.T) {
 		"another trust domain": {sign(ca, "spiffe://example.org/relay/r"), false},
 		"unknown role":         {sign(ca, domain+"/workload/r"), false},
 	} {
-		if s, err := ca.SubjectOf(c.cert.Leaf, time.Now()); (err == nil) != c.ok || c.ok && s.Name() != "relay/r" {
+		if s, err := ca.SubjectOf(c.cert.Leaf, time.Now()); (err == nil) != c.ok || (c.ok && s.Name() != "relay/r") {
 			t.Errorf("%s: %+v, %v", name, s, err)
 		}
 	}

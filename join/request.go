@@ -111,7 +111,7 @@ func (k *Keeper) obtain(ctx context.Context, req *musterv1.JoinRequest, old, tru
 	anew := k.newToken && old == nil
 	k.newToken = k.newToken && !anew
 	err = k.adopt(id, resp.GetCluster(), &from, anew)
-	if old != nil || err != nil && !isUnsaved(err) {
+	if old != nil || (err != nil && !isUnsaved(err)) {
 		return err
 	}
 	k.mu.Lock()
@@ -142,11 +142,11 @@ func (k *Keeper) ask(ctx context.Context, config *tls.Config, firstRefusal bool,
 			foreign++
 		}
 		refused = refused || slices.Contains([]codes.Code{codes.PermissionDenied, codes.InvalidArgument, codes.AlreadyExists}, status.Code(err))
-		if refused && firstRefusal || ctx.Err() != nil {
+		if (refused && firstRefusal) || ctx.Err() != nil {
 			break
 		}
 	}
-	if refused || foreign > 0 && foreign == len(all) {
+	if refused || (foreign > 0 && foreign == len(all)) {
 		return refusedError{errors.Join(failures...)}
 	}
 	return errors.Join(failures...)

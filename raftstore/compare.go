@@ -171,7 +171,8 @@ func (s *Store) keepEqual(ctx context.Context, startEpoch uint64) {
 	var nextRepair time.Time
 	for pause := s.cfg.Autopilot.interval; sleep.For(ctx, pause); {
 		v := s.compare(ctx)
-		if pause = 5 * s.cfg.Autopilot.interval; len(v.differing) > 0 {
+		pause = 5 * s.cfg.Autopilot.interval
+		if len(v.differing) > 0 {
 			pause = s.cfg.Autopilot.interval
 		}
 		var err error

@@ -39,7 +39,7 @@ func copyError(id, address string) error {
 // watchCopies calls findCopy while this server has no leader, or leads servers that do not call it, until ctx ends.
 func (s *Store) watchCopies(ctx context.Context) {
 	for sleep.For(ctx, askEach) {
-		if s.Leaderless() > 0 || s.leads() && len(s.servers()) > 1 && time.Since(*s.reach.lastCall.Load()) > askAfter {
+		if s.Leaderless() > 0 || (s.leads() && len(s.servers()) > 1 && time.Since(*s.reach.lastCall.Load()) > askAfter) {
 			s.findCopy(ctx)
 		}
 	}

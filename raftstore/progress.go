@@ -72,7 +72,7 @@ const replicationDelay = 250 * time.Millisecond
 // does not block.
 func (s *Store) MayLag() bool {
 	late := s.State().Index() < s.committed.Load() && time.Since(*s.committedAt.Load()) > replicationDelay
-	return late || s.behind.Load() || s.log.spent.Load() && s.leader.term.Load() == 0
+	return late || s.behind.Load() || (s.log.spent.Load() && s.leader.term.Load() == 0)
 }
 
 // unfit returns why this server should not lead; nil if nothing speaks against it.

@@ -72,12 +72,12 @@ func (s *Store) transferTarget(id string) (raft.Server, error) {
 	var bestIndex uint64
 	var bestFailed bool
 	for _, server := range s.servers() {
-		if string(server.ID) == s.id || id != "" && string(server.ID) != id || id == "" && server.Suffrage != raft.Voter {
+		if string(server.ID) == s.id || (id != "" && string(server.ID) != id) || (id == "" && server.Suffrage != raft.Voter) {
 			continue
 		}
 		index := s.wire.followers.stored(server.Address, s.transfers.term)
 		needs, failed := s.transfers.failed[server.ID]
-		if index >= needs && (best.ID == "" || bestFailed && !failed || bestFailed == failed && index > bestIndex) {
+		if index >= needs && (best.ID == "" || (bestFailed && !failed) || (bestFailed == failed && index > bestIndex)) {
 			best, bestIndex, bestFailed = server, index, failed
 		}
 	}

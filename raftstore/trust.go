@@ -104,7 +104,8 @@ func trustWarnings(backup, current, restored *state.State, now time.Time) (warni
 			reduced = append(reduced, k.GetName())
 		}
 	}
-	if slices.Sort(reduced); len(reduced) > 0 {
+	slices.Sort(reduced)
+	if len(reduced) > 0 {
 		warn("API keys lost access because they were revoked before the backup, or were for another group with the id of a restored one: %s.", strings.Join(slices.Compact(reduced), ", "))
 	}
 	if !current.SharesHistory(backup) {
@@ -126,7 +127,8 @@ func trustWarnings(backup, current, restored *state.State, now time.Time) (warni
 			tokens++
 		}
 	}
-	if slices.Sort(keys); len(keys) > 0 {
+	slices.Sort(keys)
+	if len(keys) > 0 {
 		warn("API keys that were revoked or replaced after the backup stay invalid: %s. Newer keys with the same names are not affected.", strings.Join(slices.Compact(keys), ", "))
 	}
 	if tokens > 0 {

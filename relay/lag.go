@@ -85,7 +85,7 @@ func (c *control) noteLag(versions []*musterv1.RelayedVersion, sourceBehind bool
 // configuration is better than none.
 func (c *control) currentLag() *lag {
 	l := c.lag.Load()
-	if l == nil || c.route.Load() == nil && time.Since(l.at) > reportIdle+c.cfg.behindAfter() {
+	if l == nil || (c.route.Load() == nil && time.Since(l.at) > reportIdle+c.cfg.behindAfter()) {
 		return nil
 	}
 	return l

@@ -87,7 +87,7 @@ func TestRelay_DataPlanesOfADeletedGroupGetNothingOfTheNext(t *testing.T) {
 		t.Helper()
 		testwait.Until(t, "it is refused "+where, func() bool {
 			err := p.Status().LastError
-			return p.has("second")() || err != nil && strings.Contains(err.Error(), "was deleted")
+			return p.has("second")() || (err != nil && strings.Contains(err.Error(), "was deleted"))
 		})
 		if p.has("second")() {
 			t.Fatalf("%s, a data plane of the deleted group got the next one", where)

@@ -110,7 +110,7 @@ func (s *subscription) answered(err error) {
 // of every askOneIn intervals, which must be long enough to try every upstream.
 func (s *subscription) requestsPaused(interval time.Duration) bool {
 	at := s.refusedAt.Load()
-	return s.deleted.Load() || at != nil && time.Since(*at)/interval%askOneIn != 0
+	return s.deleted.Load() || (at != nil && time.Since(*at)/interval%askOneIn != 0)
 }
 
 // noteRefusals acts on the answers for unlisted groups, and returns those that have turned out to be deleted.
@@ -155,7 +155,7 @@ func (s *subscriptions) inUse(sub *subscription) bool {
 	if s.cfg.Agent && !s.listsAny() {
 		return true
 	}
-	return s.fleet.LiveHere(sub.id) > 0 || !sub.deleted.Load() && s.fleet.Live(sub.id) > 0
+	return s.fleet.LiveHere(sub.id) > 0 || (!sub.deleted.Load() && s.fleet.Live(sub.id) > 0)
 }
 
 // releaseUnused adds to the time for which groups are unused, and ends the subscriptions of those that have been

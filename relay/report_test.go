@@ -103,7 +103,8 @@ func TestReporter_CollectsLongerForAWaitWithManyDataPlanes(t *testing.T) {
 		}
 		r.answered(&musterv1.AttendResponse{Urgent: true, Received: r.next().GetNumber()})
 		before := r.now
-		if r.next(); r.now.Sub(before) != want {
+		r.next()
+		if r.now.Sub(before) != want {
 			t.Errorf("%d data planes: a report after %v, want %v", planes, r.now.Sub(before), want)
 		}
 	}

@@ -64,7 +64,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 		if compiled.HasKeyShards() {
 			f.KeyShards[g.ID()] = g.View().Level()
 		}
-		f.SecretsUnchecked = f.SecretsUnchecked || !secretsChecked && refersToSecrets(g)
+		f.SecretsUnchecked = f.SecretsUnchecked || (!secretsChecked && refersToSecrets(g))
 		for e := range g.View().All(musterv1.Kind_KIND_SSL) {
 			f.Ssls[g.ID()] = append(f.Ssls[g.ID()], e.Served())
 		}
@@ -100,7 +100,8 @@ func (d doctorService) servers(ctx context.Context, peers []*musterv1.Peer, tena
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		server := &all[i]
-		if server.Peer = p; !p.GetReachable() || tenant && !p.GetLeader() {
+		server.Peer = p
+		if !p.GetReachable() || (tenant && !p.GetLeader()) {
 			continue
 		}
 		wg.Go(func() {

@@ -107,7 +107,7 @@ func listJoinTokens(add expirymetrics.Add, st *state.State, now time.Time) {
 type lastToExpire[K comparable] map[K]expiry.Period
 
 func (l lastToExpire[K]) add(key K, p expiry.Period) {
-	if had, ok := l[key]; !ok || p.End.IsZero() || !had.End.IsZero() && p.End.After(had.End) {
+	if had, ok := l[key]; !ok || p.End.IsZero() || (!had.End.IsZero() && p.End.After(had.End)) {
 		l[key] = p
 	}
 }

@@ -227,7 +227,8 @@ func TestHTTP_AuditHasTheAddressOfTheConnection(t *testing.T) {
 		}
 		return err == nil && len(got) >= 4
 	})
-	if slices.Sort(got); strings.Join(got, " ") != "@127.0.0.1 ann@127.0.0.1 watcher@127.0.0.1 web@127.0.0.1" {
+	slices.Sort(got)
+	if strings.Join(got, " ") != "@127.0.0.1 ann@127.0.0.1 watcher@127.0.0.1 web@127.0.0.1" {
 		t.Error(got)
 	}
 }

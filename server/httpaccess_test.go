@@ -93,7 +93,8 @@ func (w *web) restore() {
 				req.Changes = append(req.Changes, del(e.Key.Kind, e.Key.ID))
 			}
 		}
-		if req.Group = id; err == nil {
+		req.Group = id
+		if err == nil {
 			_, err = w.admin.Commit(w.ctx(), req)
 		}
 		if err != nil {
@@ -132,7 +133,8 @@ func (op operation) in(group string) (e exchange, named bool) {
 			e.path[name] = cmp.Or(map[string]string{"group": group, "kind": "route", "path": "desc", "name": "cors"}[name], "x")
 			named = named || isGroup
 		case isGroup:
-			if named = true; group != "default" || op.grpcMethod != "" {
+			named = true
+			if group != "default" || op.grpcMethod != "" {
 				e.query.Set(name, group)
 			}
 		}
@@ -233,8 +235,8 @@ func TestHTTP_EveryRouteRoleAndGroup(t *testing.T) {
 				changed := w.groups() != before
 				last = fmt.Sprint(code, " ", body)
 				works := changed || code == http.StatusCreated ||
-					code == http.StatusConflict && op.verb == http.MethodDelete || // a group that has objects
-					code == http.StatusOK && (op.verb == http.MethodGet || strings.HasSuffix(op.template, "/validate"))
+					(code == http.StatusConflict && op.verb == http.MethodDelete) || // a group that has objects
+					(code == http.StatusOK && (op.verb == http.MethodGet || strings.HasSuffix(op.template, "/validate")))
 				tenant, group := strings.HasSuffix(key, "-of-shop"), group
 				if tenant && op.implies(e) {
 					group = "shop"
@@ -254,10 +256,11 @@ func TestHTTP_EveryRouteRoleAndGroup(t *testing.T) {
 				default:
 					ok = code != http.StatusUnauthorized && code != http.StatusForbidden && code != http.StatusInternalServerError
 				}
-				if !ok || leaks(key, header, body) || tenant && (w.groups()[1] != before[1] || strings.Contains(body, "hidden-")) {
+				if !ok || leaks(key, header, body) || (tenant && (w.groups()[1] != before[1] || strings.Contains(body, "hidden-"))) {
 					t.Errorf("%q: %s: %d %s (changed: %t)", key, e, code, body, changed)
 				}
-				if worked = worked || works; works && otherRefusal != "" {
+				worked = worked || works
+				if works && otherRefusal != "" {
 					t.Errorf("%s works for %s, but %s", e, key, otherRefusal)
 				}
 				if changed {

@@ -55,7 +55,8 @@ func TestHTTP_WaitsAndAnswersOnce(t *testing.T) {
 		{"GET /v1/summaries/watch?once=true", "", 200, []string{`{"result":{"initial":true`, `"id":"idle"`}},
 	} {
 		e, key := w.parse(c.request, c.body), "ci"
-		if e.accept = "application/json"; e.verb == http.MethodPatch {
+		e.accept = "application/json"
+		if e.verb == http.MethodPatch {
 			key = testKey
 		}
 		code, header, body := w.do(key, e)

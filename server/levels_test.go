@@ -38,7 +38,8 @@ func TestPresence_Oldest(t *testing.T) {
 		}
 		// Writes do not wait for a server that is down once the answer is known.
 		asked := n.calls["c"]
-		if a.oldest(t.Context(), has); n.calls["c"] != asked {
+		a.oldest(t.Context(), has)
+		if n.calls["c"] != asked {
 			t.Errorf("%s: asked again", name)
 		}
 	}

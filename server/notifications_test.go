@@ -42,7 +42,8 @@ func TestNotifications_OfRefusalsSurviveAChangeOfLeader(t *testing.T) {
 		})
 		mu.Lock()
 		defer mu.Unlock()
-		if slices.Sort(got); !slices.Equal(got, want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
 			t.Fatalf("got %q, want %q", got, want)
 		}
 	}

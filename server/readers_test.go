@@ -39,7 +39,7 @@ func TestReaders_AreRefusedBeforeABodyIsDecoded(t *testing.T) {
 			if !w.allowed(key, op) && wantCode != http.StatusForbidden { // the APISIX API has no such object to patch
 				continue
 			}
-			if code, _, got := w.do(key, padded(e, "")); code != wantCode || code == http.StatusForbidden && got != want {
+			if code, _, got := w.do(key, padded(e, "")); code != wantCode || (code == http.StatusForbidden && got != want) {
 				t.Errorf("%s: %s: a large body got %d %s, and a small one %d %s", key, e, code, got, wantCode, want)
 			}
 			// Decoding would find the syntax error.

@@ -67,7 +67,7 @@ func (r *rollouts) progressHere(group string) *musterv1.RolloutProgress {
 	if w == nil {
 		return &musterv1.RolloutProgress{}
 	}
-	if g, found := r.s.store.State().Group(group); !found || g.Epoch() != w.epoch || g.Rollout() != nil && !w.isOf(g) {
+	if g, found := r.s.store.State().Group(group); !found || g.Epoch() != w.epoch || (g.Rollout() != nil && !w.isOf(g)) {
 		return &musterv1.RolloutProgress{}
 	}
 	w.mu.Lock()

@@ -136,7 +136,8 @@ func TestListResources_CertificatesByExpiry(t *testing.T) {
 		n.commit("g", put(&musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: c.id, Snis: []string{c.id + ".test"}, Cert: string(cert), Key: string(key)}}}))
 		var got string
 		for _, r := range must[*musterv1.ListResourcesResponse](t)(n.admin.ListResources(n.ctx(), req)).GetResources() {
-			if got += r.GetSummary().GetHosts()[0][:1]; time.Until(r.GetSummary().GetExpiresAt().AsTime()) < 9*time.Hour {
+			got += r.GetSummary().GetHosts()[0][:1]
+			if time.Until(r.GetSummary().GetExpiresAt().AsTime()) < 9*time.Hour {
 				t.Errorf("the summary is %v", r.GetSummary())
 			}
 		}

@@ -42,7 +42,7 @@ func (w *rawConn) ask(request string) int {
 // refused wants the connection to end without a response. A reset counts.
 func (w *rawConn) refused() {
 	w.t.Helper()
-	if rest, err := io.ReadAll(w.Reader); len(rest) > 0 || err != nil && !strings.Contains(err.Error(), "reset") {
+	if rest, err := io.ReadAll(w.Reader); len(rest) > 0 || (err != nil && !strings.Contains(err.Error(), "reset")) {
 		w.t.Errorf("the connection is not closed: %q %v", rest, err)
 	}
 }
@@ -206,7 +206,8 @@ func TestAdmission_DescriptorsAreNoFaultOfTheNode(t *testing.T) {
 	if open, failed := l.metric("upstream_connections"), l.metric("upstream_connects_total", "failed"); open != 1 || failed != 0 {
 		t.Errorf("%v upstream connections, %v failed", open, failed)
 	}
-	if l.gw.closeIdleUpstreams(); l.metric("upstream_connections") != 0 {
+	l.gw.closeIdleUpstreams()
+	if l.metric("upstream_connections") != 0 {
 		t.Error("the idle upstream connection is still open")
 	}
 }
@@ -260,7 +261,8 @@ func TestAllowance_OtherHoldersDegrade(t *testing.T) {
 		t.Errorf("a response passed its filter unchanged: %d bytes, %v", len(out), err)
 	}
 
-	if room.end(); a.held.Load() != 0 || a.charged.Load() != 0 || room.take(1) {
+	room.end()
+	if a.held.Load() != 0 || a.charged.Load() != 0 || room.take(1) {
 		t.Errorf("after the end %d bytes are held", a.held.Load())
 	}
 }
@@ -299,7 +301,8 @@ func TestMemoryMeter_SeesWhatNobodyHasCharged(t *testing.T) {
 	with := m.memoryInUse()
 	runtime.KeepAlive(hidden)
 	runtime.GC()
-	if m.read(); with < 256<<20 || m.memoryInUse() > with-128<<20 {
+	m.read()
+	if with < 256<<20 || m.memoryInUse() > with-128<<20 {
 		t.Errorf("%d bytes, then %d", with, m.memoryInUse())
 	}
 }

@@ -34,7 +34,7 @@ func (l *bodyMemory) add(n int64, spare bool) bool {
 	if spare {
 		budget = spareBodyShare
 	}
-	if held := a.held.Add(n); a.maxMemory > 0 && held > a.share(budget) || spare && a.lacksMemory(n, spareShare) != noShortage {
+	if held := a.held.Add(n); (a.maxMemory > 0 && held > a.share(budget)) || (spare && a.lacksMemory(n, spareShare) != noShortage) {
 		a.shed(bodies)
 	} else if a.charge(n) {
 		l.taken += n

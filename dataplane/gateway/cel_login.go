@@ -41,7 +41,7 @@ func loginExpression(text string) func(*exchange, http.Header) string {
 		return nil
 	}
 	return func(x *exchange, _ http.Header) string {
-		if x.path == m[2] || m[1] == ".endsWith" && strings.HasSuffix(x.path, m[2]) {
+		if x.path == m[2] || (m[1] == ".endsWith" && strings.HasSuffix(x.path, m[2])) {
 			return openid.CallbackCookie
 		}
 		return ""

@@ -96,7 +96,8 @@ func (w *compressedWriter) FlushError() error {
 // Close writes what is left. Only a compressor that has ended its body is used again.
 func (w *compressedWriter) Close() error {
 	used := w.used
-	if w.used = nil; used == nil {
+	w.used = nil
+	if used == nil {
 		return nil
 	}
 	if err := cmp.Or(used.encoder.Close(), used.out.Flush()); err != nil {

@@ -128,7 +128,7 @@ func requestsByNetHTTP(text string) (all []seenRequest) {
 			return all
 		}
 		// In HTTP/1.0 http.Server finds a keep-alive that ReadRequest does not, such as before a blank.
-		if all = append(all, see(r, true)); r.Close && r.ProtoAtLeast(1, 1) || !all[len(all)-1].whole {
+		if all = append(all, see(r, true)); (r.Close && r.ProtoAtLeast(1, 1)) || !all[len(all)-1].whole {
 			return all
 		}
 	}
@@ -164,7 +164,8 @@ func (l *parserLab) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	n := len(l.seen)
 	read := l.style>>(n%4)&1 == 0
 	s := see(r, read)
-	if l.seen = append(l.seen, s); read && !s.whole {
+	l.seen = append(l.seen, s)
+	if read && !s.whole {
 		w.Header().Set("Connection", "close") // as finishBody does
 	}
 	body := strconv.Itoa(n)
@@ -232,14 +233,14 @@ func FuzzConnection(f *testing.F) {
 		got, written := l.play(text, pieces, style)
 		want, responses := requestsByNetHTTP(text), bufio.NewReader(strings.NewReader(written))
 		for i, g := range got {
-			if i >= len(want) || g.head != want[i].head || !strings.HasPrefix(want[i].body, g.body) || g.whole && g != want[i] {
+			if i >= len(want) || g.head != want[i].head || !strings.HasPrefix(want[i].body, g.body) || (g.whole && g != want[i]) {
 				t.Fatalf("request %d of %q:\n got %+v\nwant %+v", i, text, got, want)
 			}
 			resp, err := finalResponse(responses, g.method)
 			if err != nil {
 				t.Fatalf("response %d in %q: %v", i, written, err)
 			}
-			if body, err := io.ReadAll(resp.Body); resp.Body.Close() != nil || err != nil || g.method != http.MethodHead && string(body) != strconv.Itoa(i) {
+			if body, err := io.ReadAll(resp.Body); resp.Body.Close() != nil || err != nil || (g.method != http.MethodHead && string(body) != strconv.Itoa(i)) {
 				t.Fatalf("response %d in %q: %q, %v", i, written, body, err)
 			}
 		}
@@ -312,7 +313,7 @@ func FuzzUpstreamConnection(f *testing.F) {
 			gotText, _ := show(got)
 			wantText, whole := show(want)
 			_, _ = got.Body.Close(), want.Body.Close()
-			if reused := len(pool.idle["a"]) > i; gotText != wantText || reused && (!whole || want.Close || want.StatusCode < http.StatusOK) {
+			if reused := len(pool.idle["a"]) > i; gotText != wantText || (reused && (!whole || want.Close || want.StatusCode < http.StatusOK)) {
 				t.Fatalf("response %d of %q, reused %t:\n got %s\nwant %s", i, text, reused, gotText, wantText)
 			}
 		}

@@ -99,7 +99,8 @@ func (c *clientConn) write(b []byte) (int, error) {
 		_ = c.Conn.SetWriteDeadline(deadline) // if it fails, so does Write
 		c.mu.Unlock()
 		n, err := c.Conn.Write(b[written:])
-		if written += n; n == 0 || !own || !errors.Is(err, os.ErrDeadlineExceeded) {
+		written += n
+		if n == 0 || !own || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return written, err
 		}
 	}
@@ -109,7 +110,8 @@ func (c *clientConn) write(b []byte) (int, error) {
 func (c *clientConn) SetWriteDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.deadline = t; t.IsZero() || !c.writing.Load() {
+	c.deadline = t
+	if t.IsZero() || !c.writing.Load() {
 		return nil
 	}
 	return c.Conn.SetWriteDeadline(t)
@@ -167,7 +169,7 @@ func (c *clientConn) end() {
 
 // waitFor sets how long a write may make no progress. Requests that share a connection get the longest time.
 func (c *clientConn) waitFor(d time.Duration) {
-	if old := c.patience.Load(); !c.multiplexed.Load() || old != 0 && (d == 0 || int64(d) > old) {
+	if old := c.patience.Load(); !c.multiplexed.Load() || (old != 0 && (d == 0 || int64(d) > old)) {
 		c.patience.Store(int64(d))
 	}
 }

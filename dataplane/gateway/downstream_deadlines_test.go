@@ -57,7 +57,8 @@ func TestWhenDone_StopWaitsForTheFunction(t *testing.T) {
 		ended := false
 		stop := whenDone(ctx, func() { time.Sleep(time.Second); ended = true })
 		cancel()
-		if stop(); !ended {
+		stop()
+		if !ended {
 			t.Error("stop returned first")
 		}
 	})
@@ -194,7 +195,8 @@ func TestForward_SmallHTTP2BodiesArriveWhole(t *testing.T) {
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, l.base, from)
 		req.ContentLength = 5
 		resp, err := client.RoundTrip(req)
-		if sending.Wait(); err != nil {
+		sending.Wait()
+		if err != nil {
 			t.Fatal(err)
 		}
 		if a, err := read(resp); err != nil || a.seen == nil || a.seen.Body != "hello" {

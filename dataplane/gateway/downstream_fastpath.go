@@ -45,7 +45,7 @@ func (s *listenerServer) serve(client *clientConn) {
 		}
 	}
 	client.multiplexed.Store(http2)
-	if !handed || (!http2 || !s.http2.take(conn)) && !s.http.take(conn) {
+	if !handed || ((!http2 || !s.http2.take(conn)) && !s.http.take(conn)) {
 		_ = conn.Close()
 	}
 }

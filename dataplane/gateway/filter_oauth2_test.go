@@ -35,7 +35,8 @@ func newLoginLab(t *testing.T) *loginLab {
 	var used sync.Map
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if token := r.PostFormValue("refresh_token"); token != "" {
-			if l.refreshes.Add(1); l.onRefresh != nil {
+			l.refreshes.Add(1)
+			if l.onRefresh != nil {
 				l.onRefresh()
 			}
 			if _, spent := used.LoadOrStore(token, true); spent {
@@ -137,7 +138,8 @@ func TestLogin_SplitsLargeCookies(t *testing.T) {
 	jar["id.2"], jar["id.7"] = "stale", "stale"                // Envoy does not delete pieces
 	wantSession(3000, "access expires id id.2 id.7 refresh session theme")
 	refreshed(8000, three)
-	if l.send(jar, jar.request("/out")); len(jar) != 1 {
+	l.send(jar, jar.request("/out"))
+	if len(jar) != 1 {
 		t.Errorf("after the logout the browser has %q", slices.Sorted(maps.Keys(jar)))
 	}
 
@@ -153,7 +155,8 @@ func TestLogin_SplitsLargeCookies(t *testing.T) {
 func TestCookieList_JoinsTheLargestValue(t *testing.T) {
 	value := sessionKey("k").encrypt(strings.Repeat("x", maxSessionBytes))
 	cookies := splitCookie("id", value)
-	if cookies.join("id"); len(cookies) != 1 || cookies.get("id") != value {
+	cookies.join("id")
+	if len(cookies) != 1 || cookies.get("id") != value {
 		t.Errorf("%d cookies remain, and the value has %d of %d bytes", len(cookies), len(cookies.get("id")), len(value))
 	}
 }
@@ -176,7 +179,8 @@ func TestLogin_RequestsShareARefreshThatOutlivesTheFirst(t *testing.T) {
 		}
 	})
 	l.send(maps.Clone(jar), jar.request("/page").WithContext(first))
-	if others.Wait(); l.refreshes.Load() != 1 {
+	others.Wait()
+	if l.refreshes.Load() != 1 {
 		t.Errorf("the token was redeemed %d times", l.refreshes.Load())
 	}
 	l.passed.Add(int64(refreshReuse))

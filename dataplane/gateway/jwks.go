@@ -50,7 +50,7 @@ type remoteKeys struct {
 func (r *remoteKeys) get(x *exchange, unknown bool) *jose.JSONWebKeySet {
 	r.mu.Lock()
 	keys, age := r.keys, x.gw.now().Sub(r.asked)
-	if r.fetching == nil && (age >= r.interval || unknown && age >= keysMinAge) {
+	if r.fetching == nil && (age >= r.interval || (unknown && age >= keysMinAge)) {
 		r.fetching = make(chan struct{})
 		ctx, g, t := x.on.upgrades, x.gw, x.table // not the request's context: others use the result
 		g.tasks.Go(func() { r.refresh(ctx, g, t) })
@@ -58,7 +58,7 @@ func (r *remoteKeys) get(x *exchange, unknown bool) *jose.JSONWebKeySet {
 	fetching := r.fetching
 	r.mu.Unlock()
 	idle := age > r.maxAge+r.timeout // no request caused a fetch in time, so a key may be long withdrawn
-	if fetching == nil || keys != nil && !unknown && !idle {
+	if fetching == nil || (keys != nil && !unknown && !idle) {
 		return keys
 	}
 	select {

@@ -98,12 +98,14 @@ func (l *cookieList) join(name string) (pieces []string) {
 	value := []string{first}
 	for n := 2; n <= maxPieces; n++ {
 		if piece := l.get(pieceName(name, n)); piece != "" {
-			if pieces = append(pieces, pieceName(name, n)); n <= count {
+			pieces = append(pieces, pieceName(name, n))
+			if n <= count {
 				value = append(value, piece)
 			}
 		}
 	}
-	if *l = slices.DeleteFunc(*l, isPiece); len(value) > 1 {
+	*l = slices.DeleteFunc(*l, isPiece)
+	if len(value) > 1 {
 		l.set(name, strings.Join(value, ""))
 	}
 	return pieces

@@ -50,7 +50,8 @@ func TestSharedRefreshes_AFailedCall(t *testing.T) {
 					t.Errorf("a client that has left got %v", err)
 				}
 				close(hanging)
-				if requests.Wait(); retries != c.retries || len(r.running) > 0 {
+				requests.Wait()
+				if retries != c.retries || len(r.running) > 0 {
 					t.Errorf("%d retries, want %d; %d calls remain", retries, c.retries, len(r.running))
 				}
 			})

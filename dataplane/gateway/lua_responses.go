@@ -75,7 +75,7 @@ func (c *responseChange) changeHeaders(h http.Header, prefix string, on bool) {
 		private := wire.PrivateHeaderPrefix + prefix + strconv.Itoa(i+1)
 		how, name, value := change[0], change[1:], h.Get(private)
 		h.Del(private)
-		if on && (how == '-' || how == '=' && value != "") {
+		if on && (how == '-' || (how == '=' && value != "")) {
 			h.Del(name)
 		}
 		if on && value != "" {

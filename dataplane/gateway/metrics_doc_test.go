@@ -26,7 +26,8 @@ func TestOwnMetrics_AreDocumented(t *testing.T) {
 			exported = append(exported, f.GetName())
 		}
 	}
-	if slices.Sort(documented); !slices.Equal(documented, exported) {
+	slices.Sort(documented)
+	if !slices.Equal(documented, exported) {
 		t.Errorf("docs/reference/metrics.md lists\n%v\nand a gateway exports\n%v", documented, exported)
 	}
 }

@@ -54,7 +54,8 @@ func (x *exchange) countTraffic() {
 	}
 	h := x.w.Header()
 	o := traffic.Outcome{Status: x.status, GRPCStatus: cmp.Or(h.Get("Grpc-Status"), h.Get(http.TrailerPrefix+"Grpc-Status")), Truncated: x.truncated}
-	if o.Responder = musterv1.Responder_RESPONDER_GATEWAY; x.reason == answeredByNode {
+	o.Responder = musterv1.Responder_RESPONDER_GATEWAY
+	if x.reason == answeredByNode {
 		o.Responder = musterv1.Responder_RESPONDER_APPLICATION
 	}
 	if x.status == statusClientGone && x.flags == failureFlags[errClient] { // only the log has this status

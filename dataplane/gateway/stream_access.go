@@ -40,7 +40,7 @@ func (a admitted) passes(t *table, chain *streamChain) bool {
 
 // continues reports whether the chain is a later form of another: it has its upstream or its conditions.
 func (c *streamChain) continues(old *streamChain) bool {
-	return c.cluster == old.cluster || slices.Equal(c.names, old.names) && slices.Equal(c.from, old.from) && slices.Equal(c.to, old.to)
+	return c.cluster == old.cluster || (slices.Equal(c.names, old.names) && slices.Equal(c.from, old.from) && slices.Equal(c.to, old.to))
 }
 
 // openStreams are the connections of a streamServer. The zero value has none.
@@ -57,7 +57,8 @@ func (s *streamServer) track(conn net.Conn, a admitted) (untrack func()) {
 	if s.open.conns == nil {
 		s.open.conns = map[net.Conn]admitted{}
 	}
-	if s.open.conns[conn] = a; !a.stillIn(s.gw.table.Load(), s.name) {
+	s.open.conns[conn] = a
+	if !a.stillIn(s.gw.table.Load(), s.name) {
 		_ = conn.Close()
 	}
 	return func() {

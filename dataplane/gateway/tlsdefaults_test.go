@@ -93,10 +93,12 @@ func TestTickets_ExpireWithTheirKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var own tickets
 		first := own.current()
-		if time.Sleep(ticketLife - time.Second); own.current() != first {
+		time.Sleep(ticketLife - time.Second)
+		if own.current() != first {
 			t.Error("the keys were replaced early")
 		}
-		if time.Sleep(time.Second); own.current() == first {
+		time.Sleep(time.Second)
+		if own.current() == first {
 			t.Error("the keys outlive the tickets")
 		}
 	})

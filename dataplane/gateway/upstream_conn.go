@@ -56,7 +56,8 @@ func (c *upstreamConn) Read(b []byte) (int, error) {
 	switch t := c.current.Load(); {
 	case t == nil || t.answered.Load():
 	case n > 0:
-		if t.answered.Store(true); http1.HasOldChunks(b[:n]) {
+		t.answered.Store(true)
+		if http1.HasOldChunks(b[:n]) {
 			return 0, http1.ErrOldChunks
 		}
 		t.implied.Store(http1.ImpliesCacheControl(b[:n]))

@@ -167,7 +167,8 @@ func (c *directConn) send(req *http.Request, buffers *buffers) error {
 			if called {
 				return true
 			}
-			if called, err = true, errNotSilent; hasNothing(fd) {
+			called, err = true, errNotSilent
+			if hasNothing(fd) {
 				err = c.write(text)
 			}
 			return err != nil
@@ -184,7 +185,8 @@ func (c *directConn) send(req *http.Request, buffers *buffers) error {
 func (c *directConn) write(text []byte) error {
 	for {
 		n, err := c.Write(text)
-		if c.final, text = c.final || n > 0, text[n:]; !c.watches(err) {
+		c.final, text = c.final || n > 0, text[n:]
+		if !c.watches(err) {
 			return err
 		}
 	}
@@ -337,7 +339,8 @@ func (d *direct) sweep() {
 			_ = c.Close()
 			return true
 		})
-		if d.idle[address] = conns; len(conns) == 0 {
+		d.idle[address] = conns
+		if len(conns) == 0 {
 			delete(d.idle, address)
 		}
 	}

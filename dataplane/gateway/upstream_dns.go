@@ -76,7 +76,8 @@ func (c *cluster) resolveNames() {
 			if changed {
 				c.useResolved(endpoints, known)
 			}
-			if changed = false; len(pending) == 0 {
+			changed = false
+			if len(pending) == 0 {
 				answered()
 			}
 		}

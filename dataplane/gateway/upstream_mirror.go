@@ -58,7 +58,7 @@ func (x *exchange) copyTo(c *cluster) {
 	a := x.gw.admission
 	room := &bodyMemory{from: a}
 	end := func() { c.inFlight.Add(-1); c.transport.release(); room.end() }
-	if n := c.inFlight.Add(1); c.cfg.maxRequests > 0 && n > c.cfg.maxRequests || !a.admitMirror() || !room.takeSpare(requestCost+int(x.headCost)) {
+	if n := c.inFlight.Add(1); (c.cfg.maxRequests > 0 && n > c.cfg.maxRequests) || !a.admitMirror() || !room.takeSpare(requestCost+int(x.headCost)) {
 		end()
 		return
 	}
@@ -132,7 +132,8 @@ func (b *bodyCopy) add(p []byte, err error) {
 	if b.left -= int64(len(p)); b.left == 0 {
 		err = io.EOF
 	}
-	if b.end = err; b.unsent.Add(int64(len(p))) > maxUnsent || !b.room.takeSpare(b.held.Cap()-before) {
+	b.end = err
+	if b.unsent.Add(int64(len(p))) > maxUnsent || !b.room.takeSpare(b.held.Cap()-before) {
 		b.drop()
 	}
 	b.changed.Broadcast()

@@ -210,7 +210,8 @@ func (b *replay) makeSpace() []byte {
 			return b.held[len(b.held):cap(b.held)]
 		}
 		b.room.release(cap(b.held) - freeBody)
-		if b.start = len(b.held); b.current != nil && b.current.lent != nil {
+		b.start = len(b.held)
+		if b.current != nil && b.current.lent != nil {
 			b.held = b.current.lent[:0]
 		} else {
 			b.held = make([]byte, 0, uploadBuffer)

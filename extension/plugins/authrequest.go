@@ -126,7 +126,8 @@ func (p *authRequest) headersFor(r *extension.Request) http.Header {
 	maps.DeleteFunc(h, func(name string, _ []string) bool { return isInternal(name) })
 	removeFraming(h)
 	set := func(name, value string) {
-		if catalog.RemoveHeader(h, name); value != "" && httpguts.ValidHeaderFieldValue(value) {
+		catalog.RemoveHeader(h, name)
+		if value != "" && httpguts.ValidHeaderFieldValue(value) {
 			h.Set(name, value)
 		}
 	}

@@ -112,7 +112,7 @@ func (c *cached) respond(r *extension.Request, rewritable bool) *extension.Respo
 		hit.Header["Content-Type"] = nil // or a type is added
 	}
 	names := []string{"If-None-Match", "If-Modified-Since"}
-	if accepts := c.header.Get("Accept-Ranges"); r.Method == http.MethodGet && strings.HasPrefix(r.Header.Get("Range"), "bytes=") && (accepts == "bytes" || accepts == "" && !rewritable) {
+	if accepts := c.header.Get("Accept-Ranges"); r.Method == http.MethodGet && strings.HasPrefix(r.Header.Get("Range"), "bytes=") && (accepts == "bytes" || (accepts == "" && !rewritable)) {
 		names = append(names, "Range", "If-Range")
 	}
 	conditions := http.Header{}

@@ -51,7 +51,8 @@ func (p *clientCertAuth) Request(_ context.Context, r *extension.Request) *exten
 		values[3] = escapeComponent(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})))
 	}
 	for i, name := range settings.ClientCertHeaders() {
-		if r.Header.Del(name); values[i] != "" {
+		r.Header.Del(name)
+		if values[i] != "" {
 			r.Header.Set(name, values[i])
 		}
 	}

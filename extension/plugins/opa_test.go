@@ -58,7 +58,7 @@ func TestOPA_Responses(t *testing.T) {
 				t.Errorf("status %d, want %d", got, c.want)
 			}
 			failing := h.FailingDependencies()
-			if (len(failing) > 0) != (c.cause != "") || len(failing) > 0 && !strings.Contains(failing[0].GetCause(), c.cause) {
+			if (len(failing) > 0) != (c.cause != "") || (len(failing) > 0 && !strings.Contains(failing[0].GetCause(), c.cause)) {
 				t.Errorf("failing: %v, want %q", failing, c.cause)
 			}
 		})

@@ -59,7 +59,8 @@ func (c *Controller) lead(ctx context.Context) {
 	failures := changedErrors{log: c.cfg.Logger}
 	for check := true; ctx.Err() == nil; {
 		err := l.round(ctx, check)
-		if failures.note(ctx, "cannot write the group", cmp.Or(err, l.group.behind())); err != nil {
+		failures.note(ctx, "cannot write the group", cmp.Or(err, l.group.behind()))
+		if err != nil {
 			sleep.For(ctx, checkPeriod/2)
 			continue
 		}

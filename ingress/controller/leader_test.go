@@ -78,7 +78,8 @@ func (s *fakeServer) Invoke(_ context.Context, _ string, request, response any, 
 }
 
 func (s *fakeServer) commit(req *musterv1.CommitRequest) error {
-	if s.commits++; s.readOnly {
+	s.commits++
+	if s.readOnly {
 		return status.Error(codes.PermissionDenied, "a viewer cannot write")
 	}
 	bad := &errdetails.BadRequest{}
@@ -100,7 +101,8 @@ func (s *fakeServer) commit(req *musterv1.CommitRequest) error {
 		after = maps.Clone(after)
 	}
 	for _, c := range req.Changes {
-		if delete(after, keyOf(c)); c.GetPut() != nil {
+		delete(after, keyOf(c))
+		if c.GetPut() != nil {
 			after[keyOf(c)] = c.GetPut()
 		}
 	}
@@ -174,7 +176,8 @@ func newRig(t testing.TB, cfg Config) *rig {
 }
 
 func (r *rig) check(err error) {
-	if r.Helper(); err != nil {
+	r.Helper()
+	if err != nil {
 		r.Fatal(err)
 	}
 }
@@ -227,7 +230,8 @@ func oneMore(t testing.TB, layout func(int) (string, string, string), others int
 	r := newRig(t, Config{})
 	for n := range others + 1 {
 		namespace, host, path := layout(n)
-		if r.namespace(namespace); n < others {
+		r.namespace(namespace)
+		if n < others {
 			r.inform(ingress(namespace, fmt.Sprint("i", n), host, path, "", ""))
 		}
 	}
@@ -342,7 +346,8 @@ func TestLeader_ADeletedClassCountsForAWhile(t *testing.T) {
 		after := func(d time.Duration, want string) {
 			t.Helper()
 			time.Sleep(d)
-			if r.work(); r.routes() != want {
+			r.work()
+			if r.routes() != want {
 				t.Fatalf("got %q, want %q", r.routes(), want)
 			}
 		}
@@ -512,7 +517,8 @@ func TestController_IsReadyOnlyIfItCouldWrite(t *testing.T) {
 		"is of type":            func(s *fakeServer) { s.group.Type = "api7_gateway" },
 	} {
 		r := newRig(t, Config{})
-		if change(r.server); r.Ready() {
+		change(r.server)
+		if r.Ready() {
 			t.Error("ready before the first probe")
 		}
 		ready := r.probeOnce(t.Context()) == nil

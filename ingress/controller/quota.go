@@ -95,7 +95,8 @@ func (g *group) holdBack(ctx context.Context, tx *transaction) error {
 			if err != nil {
 				return err
 			}
-			if tx.held[key] = nil; addsGuard(stored, item.Resource) {
+			tx.held[key] = nil
+			if addsGuard(stored, item.Resource) {
 				lacksGuard[namespace], lacksGuard[""], unguarded = true, true, append(unguarded, key)
 				if stored != nil || key.Kind != musterv1.Kind_KIND_SERVICE { // a new service has only changed routes
 					unguarded = append(unguarded, tx.plan.Guarded(key)...)
@@ -113,7 +114,8 @@ func (g *group) holdBack(ctx context.Context, tx *transaction) error {
 		if err != nil {
 			return err
 		}
-		if tx.keys[key], tx.held[key] = true, nil; stored != nil {
+		tx.keys[key], tx.held[key] = true, nil
+		if stored != nil {
 			tx.held[key] = translate.Closed(stored.GetRoute())
 		}
 	}

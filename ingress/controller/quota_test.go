@@ -89,14 +89,15 @@ func TestLeader_ANamespaceThatDoesNotFitHoldsUpNoOther(t *testing.T) {
   addressType: IPv4, ports: [{port: 80}], endpoints: [{addresses: [%s]}]}`, namespace, address))
 					r.work()
 					follows := strings.Contains(fmt.Sprint(r.server.resources), address) || strings.Contains(name, "remov")
-					if !follows || namespace == "b" && r.server.commits > commits+1 || r.routes() != c.want || r.Ready() {
+					if !follows || (namespace == "b" && r.server.commits > commits+1) || r.routes() != c.want || r.Ready() {
 						t.Errorf("after new endpoints in %s and %d commits: %s", namespace, r.server.commits-commits, r.routes())
 					}
 				}
 
 				r.server.quota = 0
 				time.Sleep(2 * quotaPeriod)
-				if r.work(); r.routes() != c.after+", z.test" || !r.Ready() || len(r.refused) > 0 {
+				r.work()
+				if r.routes() != c.after+", z.test" || !r.Ready() || len(r.refused) > 0 {
 					t.Errorf("without a quota: %s; readiness: %v; refused: %v", r.routes(), r.Unready(), r.refused)
 				}
 			})

@@ -19,7 +19,8 @@ func (cfg Config) settings(stored *musterv1.Settings) *musterv1.Resource {
 	s := &musterv1.Settings{}
 	proto.Merge(s, stored)
 	if cfg.TrustedProxies != nil {
-		if s.TrustedProxies = nil; len(cfg.TrustedProxies.Addresses) > 0 {
+		s.TrustedProxies = nil
+		if len(cfg.TrustedProxies.Addresses) > 0 {
 			s.TrustedProxies = cfg.TrustedProxies
 		}
 	}

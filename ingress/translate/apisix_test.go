@@ -234,7 +234,8 @@ func TestTranslate_CodeHasTheStateOfItsOwnNamespace(t *testing.T) {
 		for _, plugins := range []map[string]*structpb.Struct{r.GetRoute().GetPlugins(), r.GetService().GetPlugins(), r.GetPluginConfig().GetPlugins()} {
 			for name, config := range plugins {
 				author := config.GetFields()["author"].GetStringValue()
-				if uses[author]++; config.GetFields()[resource.StateNamespace].GetStringValue() != author {
+				uses[author]++
+				if config.GetFields()[resource.StateNamespace].GetStringValue() != author {
 					t.Errorf("%s of %s: %v", name, key, config)
 				}
 			}
@@ -291,7 +292,8 @@ func TestTranslate_StreamPorts(t *testing.T) {
 				got += item.Owners[0].Namespace
 			}
 		}
-		if groupOf(t, plan); got != want {
+		groupOf(t, plan)
+		if got != want {
 			t.Errorf("%sserves the streams of %q, want %q\n%s", objects, got, want, statusOf(plan))
 		}
 	}
@@ -353,7 +355,7 @@ func TestKinds_TheChartLetsTheControllerReadAndReportThem(t *testing.T) {
 	words := strings.FieldsFunc(string(must(os.ReadFile("../../deploy/helm/muster/templates/controller.yaml"))), func(c rune) bool { return strings.ContainsRune("[], \n", c) })
 	reported := []string{"Consumer", "BackendTrafficPolicy", "HTTPRoutePolicy", "ApisixRoute", "Ingress", "HTTPRoute"}
 	for _, kind := range translate.Kinds() {
-		if !slices.Contains(words, kind.Resource) || slices.Contains(reported, kind.Name) && !slices.Contains(words, kind.Resource+"/status") {
+		if !slices.Contains(words, kind.Resource) || (slices.Contains(reported, kind.Name) && !slices.Contains(words, kind.Resource+"/status")) {
 			t.Errorf("the ClusterRole lacks %s or their status", kind.Resource)
 		}
 	}

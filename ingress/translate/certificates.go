@@ -207,7 +207,7 @@ func (t *translator) certify(u *unit) {
 // hostID is the id of an object that exists once for a host, whichever object it is made for.
 func hostID(part, host string) string {
 	plain := strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '.' || r == '-' {
+		if (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9') || r == '.' || r == '-' {
 			return r
 		}
 		return '_'
@@ -235,7 +235,8 @@ func (t *translator) putCertificate(u *unit, s served, given *musterv1.Ssl) {
 		ssl.Cert, ssl.Key = pair.Cert, pair.Key
 	}
 	ssl.Id, ssl.Snis = hostID("tls", s.host), []string{s.host}
-	if t.put(u.Key(), sslResource(ssl)); s.demands() {
+	t.put(u.Key(), sslResource(ssl))
+	if s.demands() {
 		t.state(Key{Kind: metDemands}, s.host)
 	}
 	// Requests that no route of the host takes must not reach those of a wildcard without its client certificates.

@@ -123,7 +123,7 @@ func (t *translator) index(key Key) {
 	u.hosts = slices.Compact(slices.Sorted(slices.Values(u.hosts)))
 	for _, host := range u.hosts {
 		t.state(Key{Kind: hostUsers, Name: host}, nil)
-		if client := u.wants[host].Client; parsed.Spec.Client != nil || client.CA != "" && !client.Optional {
+		if client := u.wants[host].Client; parsed.Spec.Client != nil || (client.CA != "" && !client.Optional) {
 			t.state(Key{Kind: demands, Namespace: u.Namespace}, host)
 		}
 	}
@@ -140,7 +140,7 @@ func (t *translator) classOf(o *Object) *Object {
 	name := cmp.Or(body[classed](o).Spec.IngressClassName, o.Annotations["kubernetes.io/ingress.class"])
 	for _, class := range t.all("IngressClass") {
 		isDefault := class.Annotations["ingressclass.kubernetes.io/is-default-class"] == "true"
-		if body[classed](class).Spec.Controller == t.options.Controller && (class.Name == name || name == "" && isDefault) {
+		if body[classed](class).Spec.Controller == t.options.Controller && (class.Name == name || (name == "" && isDefault)) {
 			return class
 		}
 	}
@@ -153,7 +153,7 @@ func (t *translator) indexIngress(u *unit, spec hostSpec) {
 	u.byURI = u.hasPolicy || converter.ForAPISIX(u.Annotations)
 	for name, value := range u.Annotations {
 		on, _ := strconv.ParseBool(strings.TrimSpace(value))
-		u.canary = u.canary || on && strings.HasSuffix(name, "/canary") && len(u.wants) == 0
+		u.canary = u.canary || (on && strings.HasSuffix(name, "/canary") && len(u.wants) == 0)
 	}
 	for _, host := range slices.Sorted(maps.Keys(u.wants)) {
 		want := u.wants[host]
@@ -175,7 +175,7 @@ func (t *translator) indexIngress(u *unit, spec hostSpec) {
 	for i, rule := range spec.Rules {
 		for j, given := range rule.HTTP.Paths {
 			p := path{strings.ToLower(rule.Host), cmp.Or(given.Path, "/"), given.PathType, cmp.Or(given.Path, "/")}
-			if p.kind == "Prefix" || p.text == "/" && p.kind != "Exact" {
+			if p.kind == "Prefix" || (p.text == "/" && p.kind != "Exact") {
 				p.text, p.kind = cmp.Or(strings.TrimSuffix(p.text, "/"), "/"), "Prefix"
 			}
 			u.paths[fmt.Sprintf("spec.rules[%d].http.paths[%d]", i, j)] = p
@@ -186,7 +186,8 @@ func (t *translator) indexIngress(u *unit, spec hostSpec) {
 			t.state(p.topic(canaries, u.Namespace), u.Key())
 			continue
 		}
-		if t.state(p.topic(mains, u.Namespace), u.Key()); u.byPath(p) {
+		t.state(p.topic(mains, u.Namespace), u.Key())
+		if u.byPath(p) {
 			t.state(p.topic(pathUsers, ""), p.written)
 		}
 	}
@@ -257,7 +258,7 @@ func (t *translator) settings(u *unit, host string) convert.Host {
 	// As in ingress-nginx, the host of a rule is no alias. Nor is a host of a third namespace.
 	h.Aliases = strings.Join(slices.DeleteFunc(aliasesOf(h), func(alias string) bool {
 		first, _ := t.owner(alias)
-		taken := first.Namespace != owner.Namespace && first.Namespace != u.Namespace || len(t.stated(Key{hostSettings, first.Namespace, alias})) > 0
+		taken := (first.Namespace != owner.Namespace && first.Namespace != u.Namespace) || len(t.stated(Key{hostSettings, first.Namespace, alias})) > 0
 		if taken && alias != host && slices.Contains(aliasesOf(u.wants[host]), alias) {
 			u.warnings = append(u.warnings, "the alias "+alias+" is not served: it is the host of another Ingress")
 		}
@@ -287,7 +288,8 @@ func (t *translator) companions(u *unit) []*Object {
 		topics = append(topics, Key{Kind: globalRules, Namespace: u.Namespace})
 	}
 	for _, p := range u.paths {
-		if topics = append(topics, p.topic(canaries, u.Namespace)); u.canary {
+		topics = append(topics, p.topic(canaries, u.Namespace))
+		if u.canary {
 			topics = append(topics, p.topic(mains, u.Namespace))
 		} else if p.kind == "Exact" { // among regular expressions it depends on the same Prefix
 			topics = append(topics, path{host: p.host, text: p.text, kind: "Prefix"}.topic(mains, u.Namespace))

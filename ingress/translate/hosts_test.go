@@ -104,7 +104,7 @@ func describe(plan *translate.Plan) string {
 	}
 	for key, report := range plan.Reports {
 		status := report.Status(translate.Status{}, translate.Delivery{}, report.Object.CreationTimestamp.Time)
-		if len(report.Warnings) > 0 || key.Kind != "Gateway" && len(status.Conditions) > 0 && status.Conditions[0].Message != "" {
+		if len(report.Warnings) > 0 || (key.Kind != "Gateway" && len(status.Conditions) > 0 && status.Conditions[0].Message != "") {
 			lines = append(lines, "warned "+key.Namespace+"/"+key.Name)
 		}
 	}
@@ -461,7 +461,8 @@ func TestUpdate_EqualsATranslationFromScratch(t *testing.T) {
 					cluster.Add(object)
 					present[object.Key()] = object
 				}
-				if changed = append(changed, object.Key()); object.Kind == "EndpointSlice" {
+				changed = append(changed, object.Key())
+				if object.Kind == "EndpointSlice" {
 					endpoints = append(endpoints, translate.ServiceOf(object))
 				}
 			}
@@ -473,12 +474,14 @@ func TestUpdate_EqualsATranslationFromScratch(t *testing.T) {
 				t.Fatalf("seed %d, step %d, %v (-from scratch +updated)\n%s", seed, step, changed, diff)
 			}
 			for _, key := range changes.Items {
-				if delete(digests, key); plan.Items[key] != nil {
+				delete(digests, key)
+				if plan.Items[key] != nil {
 					digests[key] = plan.Items[key].Digest
 				}
 			}
 			for _, key := range changes.Reports {
-				if delete(reports, key); plan.Reports[key] != nil {
+				delete(reports, key)
+				if plan.Reports[key] != nil {
 					reports[key] = plan.Reports[key]
 				}
 			}
@@ -507,12 +510,12 @@ func TestTranslate_YoungerNamespacesChangeNothingInAnOlderOne(t *testing.T) {
 			if r := item.Resource.GetRoute(); r != nil && item.Owners[0].Namespace != "a" && slices.Contains(r.ListenerIds, "http") {
 				for _, host := range r.Hosts {
 					shared := slices.ContainsFunc(r.Uris, func(uri string) bool { return slices.Contains(taken[host], uri) })
-					if owner := item.Owners[0]; shared && (owner.Kind == "ApisixRoute" || host == "shop.test" && r.Uris[0] != "/*") {
+					if owner := item.Owners[0]; shared && (owner.Kind == "ApisixRoute" || (host == "shop.test" && r.Uris[0] != "/*")) {
 						all[host] = "has a path that " + owner.String() + " competes for"
 					}
 				}
 			}
-			if s := item.Resource.GetSsl(); s.GetClient() != nil && (s.Snis[0] == "api.test" || s.Snis[0] == "*.test" && !hasSsl(plan, "api.test")) {
+			if s := item.Resource.GetSsl(); s.GetClient() != nil && (s.Snis[0] == "api.test" || (s.Snis[0] == "*.test" && !hasSsl(plan, "api.test"))) {
 				all["api.test"] = "needs client certificates"
 			}
 		}

@@ -65,7 +65,7 @@ func (t *translator) usePolicies(kind string, target, ancestor Key) {
 func (t *translator) reportPolicy(key Key) {
 	users := t.stated(userTopic(key))
 	o := t.cluster.get(key)
-	if o == nil || len(users) == 0 && !slices.ContainsFunc(o.Status.Ancestors, func(a ParentStatus) bool { return a.ControllerName == t.options.Controller }) {
+	if o == nil || (len(users) == 0 && !slices.ContainsFunc(o.Status.Ancestors, func(a ParentStatus) bool { return a.ControllerName == t.options.Controller })) {
 		return
 	}
 	refused := t.conflictOf(o)
@@ -121,7 +121,8 @@ func (t *translator) extend(o *Object, g *gateway, rule string, r *musterv1.Rout
 	if closed {
 		return cmp.Or(strings.Join(textsOf(problems), "; "), "an access control cannot be applied"), nil
 	}
-	if warnings = textsOf(problems); !leads && resource.RoutePriority(r) > int64(ptr.Deref(usual, 0)) {
+	warnings = textsOf(problems)
+	if !leads && resource.RoutePriority(r) > int64(ptr.Deref(usual, 0)) {
 		r.Priority, r.WidePriority, warnings = usual, 0, append(warnings, "the priority of its HTTPRoutePolicy is skipped: neither the Gateway nor its hosts belong to its namespace")
 	}
 	return "", warnings

@@ -100,12 +100,12 @@ func (t *translator) sharedCredentials(u *unit) (events []string) {
 	}
 	own, _ := proxyRef(u.class)
 	for _, other := range slices.Concat(t.all("IngressClass"), t.all("Gateway")) {
-		ours := other.Kind == "Gateway" && t.isOurs(other) || other.Kind == "IngressClass" && body[classed](other).Spec.Controller == t.options.Controller
+		ours := (other.Kind == "Gateway" && t.isOurs(other)) || (other.Kind == "IngressClass" && body[classed](other).Spec.Controller == t.options.Controller)
 		if !ours || other.Key() == u.class.Key() {
 			continue
 		}
 		// One class and one Gateway without parameters are the usual installation.
-		if proxy, _ := proxyRef(other); proxy != own || proxy == (Key{}) && other.Kind == u.class.Kind {
+		if proxy, _ := proxyRef(other); proxy != own || (proxy == (Key{}) && other.Kind == u.class.Kind) {
 			return []string{"its credentials also open the routes of the " + other.Kind + " " + other.Name + "; restrict those with consumer-restriction, or use a separate controller and group"}
 		}
 	}

@@ -153,7 +153,7 @@ func (t *translator) rootOwner(u *unit, host string) (origin, bool) {
 		facts := t.stated(uriTopic(host, uri))
 		if at := slices.IndexFunc(facts, func(f fact) bool {
 			use := f.value.(uriUse) // the app-root itself is a use of /
-			return !use.partial && (uri != "/" || use.namespace != u.Namespace && f.compare(t.origin) < 0)
+			return !use.partial && (uri != "/" || (use.namespace != u.Namespace && f.compare(t.origin) < 0))
 		}); at >= 0 {
 			owner, named = facts[at].origin, true
 		}
@@ -189,7 +189,8 @@ func (t *translator) yield(u *unit, item Item) {
 			part = Closed(r)
 			resource.SetRoutePriority(part.GetRoute(), lostPriority)
 		}
-		if part.GetRoute().Id, part.GetRoute().Uris = id, uris; len(r.Hosts) > 0 {
+		part.GetRoute().Id, part.GetRoute().Uris = id, uris
+		if len(r.Hosts) > 0 {
 			part.GetRoute().Hosts = hosts
 		}
 		item.set(part)

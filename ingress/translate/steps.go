@@ -186,7 +186,8 @@ func (u *update) run() {
 // replace withdraws what a step produced when it last ran, and adds what it produced now.
 func (u *update) replace(id stepID, now *step) {
 	old := cmp.Or(u.steps[id], &step{})
-	if u.steps[id] = now; len(now.reads)+len(now.facts)+len(now.items)+len(now.reports) == 0 {
+	u.steps[id] = now
+	if len(now.reads)+len(now.facts)+len(now.items)+len(now.reports) == 0 {
 		delete(u.steps, id)
 	}
 	for about := range old.reads {
@@ -246,7 +247,8 @@ func (u *update) summarize(about Key) {
 	if !slices.Equal(distinct, t.distinct) {
 		u.invalidate(about)
 	}
-	if u.topics[about] = (topic{t.all, distinct}); len(t.all) == 0 {
+	u.topics[about] = (topic{t.all, distinct})
+	if len(t.all) == 0 {
 		delete(u.topics, about)
 	}
 }
@@ -337,7 +339,8 @@ func addTo[K, T comparable](sets map[K]map[T]bool, key K, member T) {
 }
 
 func removeFrom[K, T comparable](sets map[K]map[T]bool, key K, member T) {
-	if delete(sets[key], member); len(sets[key]) == 0 {
+	delete(sets[key], member)
+	if len(sets[key]) == 0 {
 		delete(sets, key)
 	}
 }

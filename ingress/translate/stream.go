@@ -40,7 +40,7 @@ func (t *translator) refusedStream(u *unit, r *musterv1.StreamRoute) string {
 		if use.id == r.Id {
 			break
 		}
-		if first := users[0]; first.Namespace != u.Namespace || use.namespace == u.Namespace && use.sni == r.Sni {
+		if first := users[0]; first.Namespace != u.Namespace || (use.namespace == u.Namespace && use.sni == r.Sni) {
 			return lostTo(what, f.origin)
 		}
 	}
@@ -61,13 +61,13 @@ func (t *translator) refusedStream(u *unit, r *musterv1.StreamRoute) string {
 // streamPort reports whether the data planes' Service leads to a port for streams, and whether data planes can
 // open it otherwise. A target port with a name may be any, so then none is known to be free.
 func (t *translator) streamPort(port int32) (exposed, free bool) {
-	if slices.Contains(ownPorts, port) || port >= firstPort && port < firstPort+portCount {
+	if slices.Contains(ownPorts, port) || (port >= firstPort && port < firstPort+portCount) {
 		return false, false
 	}
 	free = port >= 1024
 	if s := body[corev1.Service](t.get(t.options.Service)); s != nil {
 		for _, p := range s.Spec.Ports {
-			switch leads := p.TargetPort.IntVal == port || p.TargetPort == (intstr.IntOrString{}) && p.Port == port; {
+			switch leads := p.TargetPort.IntVal == port || (p.TargetPort == (intstr.IntOrString{}) && p.Port == port); {
 			case leads && (p.Name == "http" || p.Name == "https" || p.Port == 80 || p.Port == 443):
 				return false, false
 			case leads:

@@ -13,7 +13,7 @@ func TestPlugins_RowsAreConsistent(t *testing.T) {
 		if p.Present() == (p.Alternative != "") {
 			t.Errorf("%s must have either Agent or Alternative", p.Name)
 		}
-		if p.Is(Credential) && !p.Is(Authenticates) || p.Is(Authenticates) && !p.Is(Guard) {
+		if (p.Is(Credential) && !p.Is(Authenticates)) || (p.Is(Authenticates) && !p.Is(Guard)) {
 			t.Errorf("%s: a credential authenticates, and authentication is a guard", p.Name)
 		}
 		if p.Is(Optional) && IsGuard(p.Name) {
@@ -36,7 +36,8 @@ func TestIsGuard(t *testing.T) {
 func TestCompareOrder_PhaseBeforePriority(t *testing.T) {
 	want := []string{"real-ip", "key-auth", "redirect", "mocking", "ip-restriction", "forward-auth", "traffic-split", "gzip", "http-logger"}
 	got := slices.Sorted(slices.Values(want))
-	if slices.SortFunc(got, CompareOrder); !slices.Equal(got, want) {
+	slices.SortFunc(got, CompareOrder)
+	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -77,7 +77,8 @@ func TestVariables_HeaderInAnySpelling(t *testing.T) {
 		if len(words) <= 4 && !slices.Contains(Spellings(name), sent) {
 			t.Errorf("%v lacks %s", Spellings(name), sent)
 		}
-		if RemoveHeader(header, name); !slices.Equal(slices.Collect(maps.Keys(header)), []string{"Z" + sent}) {
+		RemoveHeader(header, name)
+		if !slices.Equal(slices.Collect(maps.Keys(header)), []string{"Z" + sent}) {
 			t.Errorf("without %s: %v", name, header)
 		}
 	})

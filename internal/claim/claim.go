@@ -85,7 +85,8 @@ func Fill(ssl *musterv1.Ssl, lookUp func(ref string) (string, bool)) {
 		}
 	}
 	for i, p := range slices.Concat(own, inherited) {
-		if ssl.Snis[i] = p.name; i == 0 {
+		ssl.Snis[i] = p.name
+		if i == 0 {
 			ssl.Cert, ssl.Key, ssl.Certs, ssl.Keys = p.Cert, p.Key, nil, nil
 		} else {
 			ssl.Certs, ssl.Keys = append(ssl.Certs, p.Cert), append(ssl.Keys, p.Key)

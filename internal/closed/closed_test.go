@@ -103,7 +103,8 @@ func TestObjects(t *testing.T) {
 		kept, done := closed.Objects(rs, resource.Problems{{Object: cause}})
 		got, left := map[string]bool{}, 0
 		for key, action := range done {
-			if got[key.String()] = action.Closed; !action.Closed {
+			got[key.String()] = action.Closed
+			if !action.Closed {
 				left++
 			}
 			if action.Cause != cause {

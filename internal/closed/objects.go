@@ -112,7 +112,7 @@ func protects(guard *musterv1.Resource, r *musterv1.Route, service *musterv1.Ser
 	hosts := either(r.GetHosts(), service.GetHosts())
 	covers := func(a, b string) bool {
 		a, b = strings.ToLower(a), strings.ToLower(b)
-		return a == b || strings.HasPrefix(a, "*") && strings.HasSuffix(b, a[1:])
+		return a == b || (strings.HasPrefix(a, "*") && strings.HasSuffix(b, a[1:]))
 	}
 	return guard.GetGlobalRule() != nil || len(hosts) == 0 || slices.ContainsFunc(guard.GetSsl().GetSnis(), func(sni string) bool {
 		return slices.ContainsFunc(hosts, func(host string) bool { return covers(sni, host) || covers(host, sni) })

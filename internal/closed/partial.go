@@ -57,7 +57,7 @@ func (t Partial) Unread(problems resource.Problems) (resource.Problem, string) {
 	}
 	for _, p := range problems {
 		r := objects[p.Object]
-		if r == nil || p.Code == resource.CodeDuplicate && p.Path == "" { // an object is missing
+		if r == nil || (p.Code == resource.CodeDuplicate && p.Path == "") { // an object is missing
 			return p, Unidentified
 		}
 		within := t.Places[p.Object].Locate(resource.Problems{{Object: p.Object}})[0].Within
@@ -70,7 +70,7 @@ func (t Partial) Unread(problems resource.Problems) (resource.Problem, string) {
 		case r.GetSsl() != nil && (p.Code == resource.CodeUnknown || strings.HasPrefix(field, ".client")):
 			return p, MayGuard
 		case r.GetRoute() == nil && r.GetStreamRoute() == nil && r.GetService() == nil:
-		case matchField.MatchString(field) || p.Code == resource.CodeUnknown && misspelledMatch.MatchString(p.Hint):
+		case matchField.MatchString(field) || (p.Code == resource.CodeUnknown && misspelledMatch.MatchString(p.Hint)):
 			return p, UnknownMatch
 		case field != ".filter_func" && mayBePath && guardsRoutes(r, objects):
 			return p, UnknownMatch // the field may have more of its hosts or paths
@@ -204,7 +204,7 @@ func Moves(stored, service *musterv1.Service) bool {
 		return slices.ContainsFunc(list, func(name string) bool { return !slices.Contains(old, name) })
 	}
 	return adds(stored.GetHosts(), service.GetHosts()) || adds(stored.GetListenerIds(), service.GetListenerIds()) ||
-		service.GetPathPrefix() != "" && service.GetPathPrefix() != stored.GetPathPrefix()
+		(service.GetPathPrefix() != "" && service.GetPathPrefix() != stored.GetPathPrefix())
 }
 
 func hasGuard(plugins map[string]*structpb.Struct) bool {

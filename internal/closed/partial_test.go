@@ -163,7 +163,7 @@ func TestPartial_LeftOpen(t *testing.T) {
 				stored = append(stored, &musterv1.StoredResource{Resource: r})
 			}
 			key, why := partial(objects(t, c.files...), nil).LeftOpen(stored, map[resource.Key]bool{service: true}, map[resource.Key]bool{service: c.moved})
-			if (why == "") != (c.want == "") || !strings.HasSuffix(why, c.want) || why != "" && key != service {
+			if (why == "") != (c.want == "") || !strings.HasSuffix(why, c.want) || (why != "" && key != service) {
 				t.Errorf("got %s: %q, want %q", key, why, c.want)
 			}
 		})

@@ -202,7 +202,7 @@ func (w *widener) hosts(hosts []string) (out []string, anyHost bool) {
 		if !valid(&musterv1.Route{Hosts: []string{host}}) {
 			host, w.moved = coveringHost(host), true
 		}
-		if host == "" || host == "*" && w.refused("hosts") { // older groups lack *
+		if host == "" || (host == "*" && w.refused("hosts")) { // older groups lack *
 			anyHost = true
 			continue
 		}
@@ -231,7 +231,7 @@ func coveringHost(host string) string {
 }
 
 func plain(r rune) bool {
-	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_.~", r)
+	return (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune("-_.~", r)
 }
 
 // distinct removes repetitions in place, and keeps the order.
@@ -257,7 +257,7 @@ func Prefix(regex string) string {
 		if c == '\\' && i+1 < len(regex) && strings.IndexByte("/.-_~", regex[i+1]) >= 0 {
 			i++
 			c = regex[i]
-		} else if c == '.' || c != '/' && !plain(rune(c)) {
+		} else if c == '.' || (c != '/' && !plain(rune(c))) {
 			if len(text) > 0 && strings.IndexByte("?*{", c) >= 0 { // the last character is optional
 				text = text[:len(text)-1]
 			}

@@ -55,7 +55,7 @@ type failure struct {
 }
 
 func (f *failure) over(now time.Time) bool {
-	return f.succeeded && now.Sub(f.last) >= settleTime || now.Sub(f.last) >= expiry
+	return (f.succeeded && now.Sub(f.last) >= settleTime) || now.Sub(f.last) >= expiry
 }
 
 // New returns a tracker that uses a clock.
@@ -73,7 +73,7 @@ func New(now func() time.Time) *Tracker {
 // Report records the outcome of a call to a service on which a group depends; err is nil after a
 // success. group is empty for a service that the process itself needs. A canceled call has no outcome.
 func (t *Tracker) Report(group, kind, address string, err error) {
-	if err == nil && t.size.Load() == 0 || errors.Is(err, context.Canceled) {
+	if (err == nil && t.size.Load() == 0) || errors.Is(err, context.Canceled) {
 		return
 	}
 	s, now := service{kind, publicAddress(address)}, t.now()
@@ -148,7 +148,8 @@ func (t *Tracker) prune(now time.Time) {
 	size := 0
 	for group, services := range t.groups {
 		maps.DeleteFunc(services, func(_ service, f *failure) bool { return f.over(now) })
-		if size += len(services); len(services) == 0 {
+		size += len(services)
+		if len(services) == 0 {
 			delete(t.groups, group)
 		}
 	}

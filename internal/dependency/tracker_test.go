@@ -45,7 +45,8 @@ func TestTracker_ListsAServiceUntilItRecovers(t *testing.T) {
 	if got := report(causeInterval, errors.New("fourth")); len(got) != 1 || got[0].GetCause() != "fourth" {
 		t.Errorf("the cause is not updated: %v", got)
 	}
-	if now = now.Add(expiry); len(tracker.Failing()) > 0 {
+	now = now.Add(expiry)
+	if len(tracker.Failing()) > 0 {
 		t.Error("a service that is not called any more stays listed")
 	}
 }
@@ -65,7 +66,8 @@ func TestTracker_FollowsTheCauseButNotItsDetails(t *testing.T) {
 		{"responded with 401: request 7f3a9c-01", true},
 	} {
 		now = now.Add(5 * time.Second)
-		if tracker.Report("g", "k", "a", errors.New(step.cause)); step.isNew {
+		tracker.Report("g", "k", "a", errors.New(step.cause))
+		if step.isNew {
 			want = step.cause
 		}
 		if got := tracker.Failing()[0].GetCause(); got != want {
@@ -91,7 +93,8 @@ func TestTracker_IsBounded(t *testing.T) {
 	if got := tracker.Failing(); len(got) != maxTotal || len(Sanitize(got)) != maxFailing {
 		t.Errorf("%d services in all", len(got))
 	}
-	if tracker.Reset(); len(tracker.Failing()) != maxFailing {
+	tracker.Reset()
+	if len(tracker.Failing()) != maxFailing {
 		t.Errorf("%d services after a reset, want those without a group", len(tracker.Failing()))
 	}
 }

@@ -103,7 +103,7 @@ func CheckService(registryType, service string) error {
 		return CheckName(service)
 	}
 	name, port, hasPort := strings.Cut(service, ":")
-	if number, err := strconv.ParseUint(port, 10, 16); len(name) >= maxName || !dnsName.MatchString(name) || hasPort && (err != nil || number == 0) {
+	if number, err := strconv.ParseUint(port, 10, 16); len(name) >= maxName || !dnsName.MatchString(name) || (hasPort && (err != nil || number == 0)) {
 		return errors.New("must be a DNS name, with an optional :port")
 	}
 	return nil

@@ -30,7 +30,7 @@ func Derived(key resource.Key) bool {
 
 // IsDerived reports whether an id, without a consumer before it, has the form of a derived one.
 func IsDerived(id string) bool {
-	return len(id) == hashLength && isHex(id) || isUUID(id) || kubernetesOrigin(id) != ""
+	return (len(id) == hashLength && isHex(id)) || isUUID(id) || kubernetesOrigin(id) != ""
 }
 
 func isHex(text string) bool { return strings.TrimLeft(text, "0123456789abcdef") == "" }
@@ -56,7 +56,7 @@ func kubernetesOrigin(id string) string {
 func mayMention(text string) bool {
 	run := 0
 	for i := 0; i < len(text) && run < digestLength; i++ {
-		if c := text[i]; '0' <= c && c <= '9' || 'a' <= c && c <= 'f' {
+		if c := text[i]; ('0' <= c && c <= '9') || ('a' <= c && c <= 'f') {
 			run++
 		} else {
 			run = 0

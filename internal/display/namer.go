@@ -143,10 +143,10 @@ func (n Namer) In(text string) string {
 		start, end := at[0], at[1]
 		word, gap := lastWord(text[:start])
 		name := n.after(text[:start-len(gap)-len(word)], word, gap, text[start:end])
-		if name == "" || strings.HasSuffix(text[:start], "`") && strings.HasPrefix(text[end:], "`") {
+		if name == "" || (strings.HasSuffix(text[:start], "`") && strings.HasPrefix(text[end:], "`")) {
 			continue
 		}
-		if kindNamed(word) != 0 && (gap == " " || gap == ` "` && strings.HasPrefix(text[end:], `"`)) {
+		if kindNamed(word) != 0 && (gap == " " || (gap == ` "` && strings.HasPrefix(text[end:], `"`))) {
 			start, end, name = start-len(gap), end+len(gap)-1, "/"+name
 		}
 		out.WriteString(text[done:start] + name)

@@ -10,7 +10,7 @@ import (
 // Selects reports whether a text that a person gives in place of an id means an object: it is its display name, or
 // for a route [Namer.WithService]. An object whose id is the text takes precedence.
 func (n Namer) Selects(text string, r *musterv1.Resource) bool {
-	return Is(r, text) || strings.HasSuffix(text, "/"+Name(r)) && n.WithService(r) == text
+	return Is(r, text) || (strings.HasSuffix(text, "/"+Name(r)) && n.WithService(r) == text)
 }
 
 // WithService returns `SERVICE/NAME` for a route or stream route of a service, and "" for other objects.

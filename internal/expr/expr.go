@@ -84,6 +84,6 @@ func comparison(operator string, with []string) func(string) bool {
 	bound, _ := strconv.ParseFloat(with[0], 64)
 	return func(s string) bool {
 		n, err := strconv.ParseFloat(s, 64)
-		return err == nil && (n < bound && operator[0] == '<' || n > bound && operator[0] == '>' || n == bound && strings.HasSuffix(operator, "="))
+		return err == nil && ((n < bound && operator[0] == '<') || (n > bound && operator[0] == '>') || (n == bound && strings.HasSuffix(operator, "=")))
 	}
 }

@@ -78,7 +78,7 @@ func parseAddress(s string) (Address, error) {
 // Loopback reports whether a host is localhost or a loopback address.
 func Loopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
+	return host == "localhost" || (err == nil && ip.IsLoopback())
 }
 
 // Exposed returns the first address to which credentials would cross the network in plaintext, or "".
@@ -95,7 +95,8 @@ func (all Addresses) Exposed() string {
 func (all Addresses) URLs() []string {
 	urls := make([]string, len(all))
 	for i, a := range all {
-		if urls[i] = "http://" + a.HostPort; a.TLS {
+		urls[i] = "http://" + a.HostPort
+		if a.TLS {
 			urls[i] = "https://" + a.HostPort
 		}
 	}

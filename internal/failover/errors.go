@@ -66,7 +66,7 @@ func Responded(err error) bool { return Info(err) != nil }
 // second execution.
 func Retriable(err error) bool {
 	code := status.Code(err)
-	return code == codes.Unavailable || code == codes.Unknown && Info(err).GetReason() == reasonOutcomeUnknown
+	return code == codes.Unavailable || (code == codes.Unknown && Info(err).GetReason() == reasonOutcomeUnknown)
 }
 
 // majorityLost reports whether a server says that it has been without a leader for a while.

@@ -130,7 +130,7 @@ func (c *Conn) call(ctx context.Context, wait time.Duration, attempt Attempt) er
 		}
 		var to peer.Peer // gRPC sets it if the call got a connection
 		err := attempt(limited, s.conn, grpc.Peer(&to))
-		unknown = unknown || to.Addr != nil && undecided(err)
+		unknown = unknown || (to.Addr != nil && undecided(err))
 		if status.Code(err) == codes.DeadlineExceeded && limited != ctx && ctx.Err() == nil {
 			wait *= 2
 			return ErrSilent

@@ -67,7 +67,7 @@ func Timely(claims map[string]any, now, grace float64) bool {
 	holds := func(name string, allows func(float64) bool) bool {
 		claim, present := claims[name]
 		seconds, number := claim.(float64)
-		return number && allows(seconds) || !present
+		return (number && allows(seconds)) || !present
 	}
 	return holds("exp", func(ends float64) bool { return now < ends+grace }) &&
 		holds("nbf", func(begins float64) bool { return now >= begins-grace })

@@ -53,7 +53,7 @@ func newerChecks(u *musterv1.Upstream) bool {
 	if u.GetChecks().GetActive().GetType() == "tcp" {
 		main = cmp.Or(active.GetTcpFailures(), 2)
 	}
-	return len(statuses) > 0 && !slices.Equal(statuses, []int32{404, 429, 500, 501, 502, 503, 504, 505}) ||
+	return (len(statuses) > 0 && !slices.Equal(statuses, []int32{404, 429, 500, 501, 502, 503, 504, 505})) ||
 		differs(active.GetTcpFailures(), 2, main) || differs(active.GetTimeouts(), 3, main) ||
 		differs(passive.GetTimeouts(), 7, cmp.Or(passive.GetTcpFailures(), 2))
 }
@@ -67,7 +67,7 @@ var (
 
 func newerCondition(conditions []resource.Condition) string {
 	for _, c := range conditions {
-		isRegex, inPath := c.Op == "~~" || c.Op == "~*", c.Var == "uri" || c.Negated && strings.HasPrefix(c.Var, "arg_")
+		isRegex, inPath := c.Op == "~~" || c.Op == "~*", c.Var == "uri" || (c.Negated && strings.HasPrefix(c.Var, "arg_"))
 		if isRegex && inPath && innerAnchor.MatchString(c.Value.GetStringValue()) {
 			return c.Path
 		}
@@ -98,13 +98,13 @@ func newerLimit(fields map[string]*structpb.Value) string {
 
 func newerRewrite(fields map[string]*structpb.Value) string {
 	pair := fields["regex_uri"].GetListValue().GetValues()
-	if len(pair) > 2 || len(pair) == 2 && (fields["uri"] != nil || strings.Contains(pair[1].GetStringValue(), "?")) {
+	if len(pair) > 2 || (len(pair) == 2 && (fields["uri"] != nil || strings.Contains(pair[1].GetStringValue(), "?"))) {
 		return "proxy-rewrite.regex_uri"
 	}
 	headers := fields["headers"].GetStructValue().GetFields()
 	for _, set := range []map[string]*structpb.Value{headers, headers["add"].GetStructValue().GetFields(), headers["set"].GetStructValue().GetFields()} {
 		for name, value := range set {
-			if strings.EqualFold(name, "host") || name != "remove" && value.GetListValue() != nil {
+			if strings.EqualFold(name, "host") || (name != "remove" && value.GetListValue() != nil) {
 				return "proxy-rewrite.headers"
 			}
 		}

@@ -32,7 +32,7 @@ func lackedLimitField(f map[string]*structpb.Value, ofConsumer bool) string {
 	switch {
 	case (kind == "" || kind == "var") && dollarKey.MatchString(key):
 		return "key"
-	case !ofConsumer || f["policy"] != nil && f["policy"].GetStringValue() != "local":
+	case !ofConsumer || (f["policy"] != nil && f["policy"].GetStringValue() != "local"):
 		return ""
 	case kind != "constant" && key != "" && key != "remote_addr" && key != "consumer_name":
 		return "key"

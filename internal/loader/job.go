@@ -132,7 +132,8 @@ func describeJob(p *program) Job {
 		}
 		result := Result{warnings: w.lint(own.GetSource(), true, func(name string) bool { return modules[name].Chunk != nil })}
 		d, steps, err := w.API.Describe(own.GetId(), modules)
-		switch w.Steps += steps; {
+		w.Steps += steps
+		switch {
 		case err != nil:
 			result.failure = describe(err, own.GetId())
 		case !utf8.ValidString(d.Schema):
@@ -195,7 +196,7 @@ func describe(err error, chunk string) string {
 	switch {
 	case err == nil:
 		return ""
-	case ok && (e.Chunk == chunk || e.Line == 0 && chunk == ""):
+	case ok && (e.Chunk == chunk || (e.Line == 0 && chunk == "")):
 		return resource.AtLine(e.Line, shorten(e.Message))
 	}
 	return shorten(err.Error())

@@ -52,7 +52,7 @@ routes: [{id: r, plugins: {own: {token: "%s", _meta: {priority: 2}}}}]`
 		{name: "a mask", text: fmt.Sprintf(long, "***"), want: "only a server can check", warning: true},
 	} {
 		_, problems := load(t, c.text, worker.Run)
-		if c.want == "" && len(problems) > 0 || c.want != "" && (len(problems) != 1 || !strings.Contains(problems.Error(), c.want) || problems[0].Warning != c.warning) {
+		if (c.want == "" && len(problems) > 0) || (c.want != "" && (len(problems) != 1 || !strings.Contains(problems.Error(), c.want) || problems[0].Warning != c.warning)) {
 			t.Errorf("%s: got %v, want %q", c.name, problems, c.want)
 		}
 	}
@@ -91,7 +91,8 @@ routes: [{id: r, plugins: {own: {field: 1}}}]`
 		jobs      int
 	}{{"value", "other", 0}, {"id: r", "id: s", 0}, {"field: 1", "field: 2", 1}, {"NAME", "OTHER", 3}, {"a = 1", "a = 2", 4}} {
 		fresh = 0
-		if _, _ = load(t, strings.Replace(text, c.old, c.with, 1), runner); fresh != c.jobs {
+		_, _ = load(t, strings.Replace(text, c.old, c.with, 1), runner)
+		if fresh != c.jobs {
 			t.Errorf("%s needs %d new jobs, want %d", c.with, fresh, c.jobs)
 		}
 	}

@@ -103,7 +103,7 @@ func baseGetmetatable(s *State, args []Value) []Value {
 func baseSetmetatable(s *State, args []Value) []Value {
 	t := s.CheckTable(args, 0)
 	meta, ok := Arg(args, 1).(*Table)
-	if len(args) < 2 || !ok && args[1] != nil {
+	if len(args) < 2 || (!ok && args[1] != nil) {
 		s.ArgError(1, "nil or table expected")
 	}
 	if s.metamethod(t, "__metatable") != nil {

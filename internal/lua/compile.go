@@ -164,7 +164,8 @@ func (c *compiler) closure(e *ast.FunctionExpr, parameters []string) expression 
 	proto := inner.proto
 	sources := make([]int, len(inner.upvalues)) // a slot, or the complement of an upvalue's position
 	for i, v := range inner.upvalues {
-		if sources[i] = v.slot; v.owner != c.proto {
+		sources[i] = v.slot
+		if v.owner != c.proto {
 			sources[i] = ^c.upvalue(v)
 		}
 	}

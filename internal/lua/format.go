@@ -49,7 +49,8 @@ func (s *State) cutDirective(text string) (directive, string) {
 		}
 		return n
 	}
-	if d.width = twoDigits(); strings.HasPrefix(rest, ".") {
+	d.width = twoDigits()
+	if strings.HasPrefix(rest, ".") {
 		rest = rest[1:]
 		d.precision = twoDigits()
 	}
@@ -73,7 +74,8 @@ func (s *State) convert(out *buffer, d directive, args []Value, i int) {
 		writeQuoted(out, s.ToString(args[i]))
 		return
 	case 's':
-		if text = s.ToString(args[i]); d.precision >= 0 {
+		text = s.ToString(args[i])
+		if d.precision >= 0 {
 			text = text[:min(len(text), d.precision)]
 		}
 	case 'c':
@@ -81,7 +83,8 @@ func (s *State) convert(out *buffer, d directive, args []Value, i int) {
 	case 'p':
 		s.chargeKey(args[i])
 		s.Step(formatSteps)
-		if text = "NULL"; s.metatable(args[i]) != nil || !isText(args[i]) && args[i] != nil && TypeName(args[i]) != "boolean" {
+		text = "NULL"
+		if s.metatable(args[i]) != nil || (!isText(args[i]) && args[i] != nil && TypeName(args[i]) != "boolean") {
 			text = fmt.Sprintf("0x%08x", s.identity(args[i]))
 		}
 	case 'd', 'i', 'o', 'u', 'x', 'X':
@@ -90,7 +93,8 @@ func (s *State) convert(out *buffer, d directive, args []Value, i int) {
 		zeros = d.precision < 0
 	default:
 		f := s.CheckNumber(args, i)
-		if s.Step(2 * formatSteps); d.precision > 15 || d.verb|0x20 == 'f' { // strconv's slow path
+		s.Step(2 * formatSteps)
+		if d.precision > 15 || d.verb|0x20 == 'f' { // strconv's slow path
 			s.Step(max(d.precision, 0) + 10*abs(exponent(f)))
 		}
 		prefix, text = d.float(f)
@@ -134,13 +138,15 @@ func (d directive) integer(f float64) (prefix, digits string) {
 	base := 10
 	switch {
 	case signed:
-		if prefix = d.sign(int64(n) < 0); int64(n) < 0 {
+		prefix = d.sign(int64(n) < 0)
+		if int64(n) < 0 {
 			n = -n
 		}
 	case d.verb == 'o':
 		base = 8
 	case d.verb != 'u':
-		if base = 16; d.has('#') && n != 0 {
+		base = 16
+		if d.has('#') && n != 0 {
 			prefix = "0x"
 		}
 	}
@@ -179,7 +185,8 @@ func writeQuoted(out *buffer, text string) {
 			out.write(text[i : i+1])
 		case inClass(c, 'c'):
 			code := strconv.Itoa(int(c))
-			if out.write(`\`); i+1 < len(text) && isDigit(text[i+1]) {
+			out.write(`\`)
+			if i+1 < len(text) && isDigit(text[i+1]) {
 				out.write("00"[:3-len(code)])
 			}
 			out.write(code)

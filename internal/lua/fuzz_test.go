@@ -68,7 +68,8 @@ func FuzzPattern(f *testing.F) {
 	f.Fuzz(func(t *testing.T, subject, pattern, replacement string, start int) {
 		s := NewState(fuzzSteps, fuzzBytes)
 		err := s.Run(func() { s.Call(s.Load(chunk, globals), subject, pattern, replacement, float64(start)) })
-		if checkContained(t, s, err); err != nil && !exceedsLimit(err) {
+		checkContained(t, s, err)
+		if err != nil && !exceedsLimit(err) {
 			t.Fatal(err)
 		}
 	})

@@ -105,10 +105,10 @@ func (l *lexer) skipLine() {
 	}
 }
 
-func isSpace(c byte) bool  { return c == ' ' || '\t' <= c && c <= '\r' }
+func isSpace(c byte) bool  { return c == ' ' || ('\t' <= c && c <= '\r') }
 func isDigit(c byte) bool  { return '0' <= c && c <= '9' }
 func isLetter(c byte) bool { return 'a' <= c|0x20 && c|0x20 <= 'z' }
-func isHex(c byte) bool    { return isDigit(c) || 'a' <= c|0x20 && c|0x20 <= 'f' }
+func isHex(c byte) bool    { return isDigit(c) || ('a' <= c|0x20 && c|0x20 <= 'f') }
 func isWord(c byte) bool   { return isLetter(c) || isDigit(c) || c == '_' }
 
 // span returns the position after the bytes from i on that are in a class.
@@ -131,7 +131,7 @@ func (l *lexer) next() (Token, bool) {
 	}
 	t := Token{Kind: String, Line: l.line}
 	switch c := l.rest[0]; {
-	case isDigit(c) || c == '.' && isDigit(l.peek(1)):
+	case isDigit(c) || (c == '.' && isDigit(l.peek(1))):
 		t.Kind, t.Text = Number, l.numeral()
 	case isWord(c):
 		t.Kind, t.Text = Name, l.take(l.span(0, isWord))
@@ -158,7 +158,7 @@ func (l *lexer) numeral() string {
 	if l.peek(1)|0x20 == 'x' {
 		marker = 'p'
 	}
-	for c := l.peek(n); isWord(c) || c == '.' || (c == '+' || c == '-') && l.peek(n-1)|0x20 == marker; c = l.peek(n) {
+	for c := l.peek(n); isWord(c) || c == '.' || ((c == '+' || c == '-') && l.peek(n-1)|0x20 == marker); c = l.peek(n) {
 		n++
 	}
 	text := l.take(n)

@@ -54,7 +54,8 @@ func TestCompile_LargestSourcesCostLittle(t *testing.T) {
 			start := processorTime(t)
 			_, _ = Compile("t", source+end) // some are valid
 			took := processorTime(t) - start
-			if runtime.ReadMemStats(&after); took > 2*time.Second || after.TotalAlloc-before.TotalAlloc > 100<<20 {
+			runtime.ReadMemStats(&after)
+			if took > 2*time.Second || after.TotalAlloc-before.TotalAlloc > 100<<20 {
 				t.Errorf("%q: %v and %d MiB", c, took, (after.TotalAlloc-before.TotalAlloc)>>20)
 			}
 		}

@@ -42,7 +42,7 @@ func (s *State) AsNumber(v Value) (float64, bool) {
 	s.Step(formatSteps + len(text))
 	f, ok := parseNumber(text)
 	// strconv has a slow path for long numerals, and for exponents at the ends of the range.
-	if size := math.Abs(f); ok && (len(text) > 19 || len(text) > 4 && (size < 1e-300 || size > 1e300)) {
+	if size := math.Abs(f); ok && (len(text) > 19 || (len(text) > 4 && (size < 1e-300 || size > 1e300))) {
 		s.Step(min(slowParseSteps, 100+20*abs(exponent(f))))
 		if size == 0 && strings.ContainsAny(text, "eE") {
 			s.Step(slowParseSteps)
@@ -182,7 +182,7 @@ func roundHalfUp(f float64, verb byte, precision int) string {
 	lowestBit := e - 53 + bits.TrailingZeros64(uint64(math.Ldexp(fraction, 53)))
 	// In a tie, f is an odd multiple of five units of the first place that is dropped.
 	place := decimalExponent(text) - precision - 1
-	if f == 0 || lowestBit != place || place > 22 || place >= 0 && math.Mod(f, 5*math.Pow10(place)) != 0 {
+	if f == 0 || lowestBit != place || place > 22 || (place >= 0 && math.Mod(f, 5*math.Pow10(place)) != 0) {
 		return text
 	}
 	digits, power := cutExponent(strconv.FormatFloat(f, verb, precision+1, 64))

@@ -67,7 +67,7 @@ func (s *State) index(v, k Value, name string) Value {
 func (s *State) setIndex(v, k, value Value, name string) {
 	for range maxDelegations {
 		handler := s.metamethod(v, "__newindex")
-		if t, ok := v.(*Table); ok && (handler == nil || !t.frozen && s.get(t, k) != nil) {
+		if t, ok := v.(*Table); ok && (handler == nil || (!t.frozen && s.get(t, k) != nil)) {
 			s.Set(t, k, value)
 			return
 		}
@@ -175,12 +175,12 @@ func (s *State) less(a, b Value, orEqual bool) bool {
 	switch x := a.(type) {
 	case float64:
 		if y, ok := b.(float64); ok {
-			return x < y || orEqual && x == y
+			return x < y || (orEqual && x == y)
 		}
 	case string:
 		if y, ok := b.(string); ok {
 			s.Step(min(len(x), len(y)) / bytesPerStep)
-			return x < y || orEqual && x == y
+			return x < y || (orEqual && x == y)
 		}
 	}
 	if orEqual {

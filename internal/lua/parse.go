@@ -87,7 +87,8 @@ func respell(l *lexer) string {
 			text = `"` + stringEscaper.Replace(text) + `"`
 		case Number:
 			f, _ := parseNumber(text)
-			if text = strconv.FormatFloat(f, 'g', -1, 64); math.IsInf(f, 0) {
+			text = strconv.FormatFloat(f, 'g', -1, 64)
+			if math.IsInf(f, 0) {
 				text = "1e999"
 			}
 		}
@@ -99,7 +100,7 @@ func respell(l *lexer) string {
 		case ")", "}", "]":
 			brackets--
 		case ",", ";":
-			if previous == "," || previous == ";" && text == "," { // the parser accepts {1,,2}
+			if previous == "," || (previous == ";" && text == ",") { // the parser accepts {1,,2}
 				l.fail("syntax error near '%s'", text)
 			}
 		case ".": // LuaJIT allows goto as the name of a field

@@ -70,7 +70,7 @@ func (m *matcher) capture(i int) Value {
 // pushCaptures pushes and returns the captures. orWhole puts the whole match in the place of none.
 func (m *matcher) pushCaptures(orWhole bool) []Value {
 	s, base := m.state, m.state.top
-	for i := 0; i < m.count || i == 0 && orWhole; i++ {
+	for i := 0; i < m.count || (i == 0 && orWhole); i++ {
 		s.push(m.capture(i))
 	}
 	return s.stack[base:s.top]

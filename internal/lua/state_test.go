@@ -42,7 +42,7 @@ func TestRun_ReportsWhereAndWhy(t *testing.T) {
 	} {
 		s := NewState(requestSteps, requestBytes)
 		_, err := runWith(t, s, c.source, natives)
-		if fmt.Sprint(err) != c.want || c.cause != nil && !errors.Is(err, c.cause) {
+		if fmt.Sprint(err) != c.want || (c.cause != nil && !errors.Is(err, c.cause)) {
 			t.Errorf("%q: got %.100v, want %.100s", c.source, err, c.want)
 		}
 		if results, err := runWith(t, s, "return pcall(error, 'again', 0)", nil); err != nil || !slices.Equal(results, []Value{false, "again"}) {

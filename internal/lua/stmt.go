@@ -68,7 +68,8 @@ func (c *compiler) openBlock(stmts []ast.Stmt, until bool) statement {
 		}
 	}
 	c.resolveGotos(outerGotos, outerLocals, localsAt)
-	if c.nodes = outerNodes; len(targets) == 0 {
+	c.nodes = outerNodes
+	if len(targets) == 0 {
 		targets = nil
 	}
 	return func(s *State) control {
@@ -332,7 +333,7 @@ func (c *compiler) numericLoop(stmt *ast.NumberForStmt) statement {
 	return func(s *State) control {
 		a, b, c := first(s), last(s), stride(s)
 		i, limit, step := s.loopNumber(a, "initial value"), s.loopNumber(b, "limit"), s.loopNumber(c, "step")
-		for down := math.Signbit(step); !down && i <= limit || down && i >= limit; i += step {
+		for down := math.Signbit(step); (!down && i <= limit) || (down && i >= limit); i += step {
 			s.Step(2)
 			v.declare(s, number(i))
 			if ending := body(s); ending != proceed {

@@ -100,7 +100,7 @@ func (t *Table) find(k Value) int {
 	}
 	text, isString := k.(string)
 	for i := range t.entries {
-		if key, ok := t.entries[i].key.(string); ok == isString && (ok && key == text || !ok && t.entries[i].key == k) {
+		if key, ok := t.entries[i].key.(string); ok == isString && ((ok && key == text) || (!ok && t.entries[i].key == k)) {
 			return i
 		}
 	}

@@ -42,7 +42,8 @@ func tableConcat(s *State, args []Value) []Value {
 		if !ok {
 			s.Raise("invalid value (%s) at index %d in table for 'concat'", TypeName(v), i)
 		}
-		if out.write(text); i < last {
+		out.write(text)
+		if i < last {
 			out.write(separator)
 		}
 	}

@@ -36,7 +36,7 @@ func NewFunction(name string, f Native) *Function { return &Function{name: name,
 // Truthy reports whether v is neither nil nor false.
 func Truthy(v Value) bool {
 	b, isBool := v.(bool)
-	return b || !isBool && v != nil
+	return b || (!isBool && v != nil)
 }
 
 // TypeName is Lua's type.

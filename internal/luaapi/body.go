@@ -22,7 +22,8 @@ func (r *Request) requestBody() lua.Value {
 }
 
 func (r *Request) keepBody(body string) {
-	if r.body = body; body == "" {
+	r.body = body
+	if body == "" {
 		r.body = nil
 	}
 }

@@ -73,7 +73,7 @@ func (r *Request) headerLines(name string, v lua.Value) (lines []string) {
 func (r *Request) mayChange(header map[string][]string, name string, lines []string) bool {
 	if among(framingHeaders, name) {
 		// Data planes derive the length from the body, as careful code does.
-		if !catalog.SameHeader(name, "content-length") && (lines != nil || header[name] != nil && name != "Transfer-Encoding") {
+		if !catalog.SameHeader(name, "content-length") && (lines != nil || (header[name] != nil && name != "Transfer-Encoding")) {
 			r.abort("code cannot change the header %s, which belongs to the connection", name)
 		}
 		return false
@@ -119,7 +119,8 @@ func (r *Request) setRequestHeader(name string, v lua.Value, add bool) {
 	for _, other := range spellings {
 		r.host.SetHeader(other, nil)
 	}
-	if r.s.Step(len(r.ownHeaders)); !slices.Contains(r.ownHeaders, name) {
+	r.s.Step(len(r.ownHeaders))
+	if !slices.Contains(r.ownHeaders, name) {
 		r.s.Alloc(32 + len(name))
 		r.ownHeaders = append(r.ownHeaders, name)
 	}
@@ -147,7 +148,8 @@ func (r *Request) setResponseHeader(key, v lua.Value, add bool) {
 	name := r.s.CheckString(values{key}, 0)
 	lines, header := r.headerLines(name, v), r.response.Header
 	r.write(len(name))
-	if name = canonical(strings.ReplaceAll(name, "_", "-")); add {
+	name = canonical(strings.ReplaceAll(name, "_", "-"))
+	if add {
 		lines = slices.Concat(header[name], lines)
 	}
 	switch {
@@ -185,7 +187,7 @@ func (r *Request) responseHeaders() map[string][]string {
 	r.s.Step(8 * len(r.response.Header))
 	visible := maps.Clone(r.response.Header)
 	maps.DeleteFunc(visible, func(name string, _ []string) bool {
-		return name == "Trailer" || name != "Content-Length" && among(framingHeaders, name)
+		return name == "Trailer" || (name != "Content-Length" && among(framingHeaders, name))
 	})
 	return visible
 }
@@ -193,7 +195,8 @@ func (r *Request) responseHeaders() map[string][]string {
 func (r *Request) responseHeader(key lua.Value) lua.Value {
 	r.needPhase(inRequest, "ngx.header")
 	name := r.text(values{key}, 0)
-	if r.write(2 * len(name)); isPrivate(name) {
+	r.write(2 * len(name))
+	if isPrivate(name) {
 		return nil
 	}
 	return r.oneOrList(r.responseHeaders()[canonical(catalog.Dashed(name))])
@@ -221,7 +224,8 @@ func (r *Request) headerTable(header map[string][]string, raw bool) *lua.Table {
 	slices.Sort(names)
 	for _, name := range names {
 		if key := name; !isPrivate(name) {
-			if r.write(len(name) + 16); !raw {
+			r.write(len(name) + 16)
+			if !raw {
 				key = strings.ToLower(name)
 			}
 			r.s.Set(t, key, r.oneOrList(header[name]))
@@ -266,7 +270,8 @@ func coreHeader(r *Request, args values) values {
 		r.s.Raise(headerUsage)
 	}
 	name, _ := lua.Arg(args, 1).(string)
-	if r.write(2 * len(name)); strings.EqualFold(name, "host") {
+	r.write(2 * len(name))
+	if strings.EqualFold(name, "host") {
 		return values{r.variable("http_host")}
 	}
 	header := r.host.Header()
@@ -282,7 +287,8 @@ func coreHeader(r *Request, args values) values {
 
 // headerVariable is http_NAME or sent_http_NAME.
 func (r *Request) headerVariable(header map[string][]string, name string) lua.Value {
-	if r.s.Step(2 * len(header)); isPrivate(name) {
+	r.s.Step(2 * len(header))
+	if isPrivate(name) {
 		return nil
 	}
 	var last string

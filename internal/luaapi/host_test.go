@@ -53,7 +53,8 @@ func (h *fakeHost) Now() time.Time              { return h.now }
 func (h *fakeHost) Log(_ int, text string)      { h.logs = append(h.logs, text) }
 
 func (h *fakeHost) SetHeader(name string, lines []string) {
-	if h.Exchange.Header[name] = lines; len(lines) == 0 {
+	h.Exchange.Header[name] = lines
+	if len(lines) == 0 {
 		delete(h.Exchange.Header, name)
 	}
 }
@@ -64,7 +65,8 @@ func (h *fakeHost) Variable(name string) (string, bool) {
 }
 
 func (h *fakeHost) Fetch(call Outbound) (*Response, string, error) {
-	if h.fetched = append(h.fetched, call); h.reply == nil {
+	h.fetched = append(h.fetched, call)
+	if h.reply == nil {
 		return nil, "connection refused", nil
 	}
 	return h.reply, "", nil

@@ -253,7 +253,8 @@ func (j *jsonReader) text() string {
 		}
 	}
 	quoted := j.rest[:end+1]
-	if j.rest = j.rest[end+1:]; !escaped {
+	j.rest = j.rest[end+1:]
+	if !escaped {
 		return quoted[1:end]
 	}
 	j.r.s.Step(16 + len(quoted)/2)

@@ -43,7 +43,8 @@ func verifyJWTObject(r *Request, args values) values {
 	if reason == "" {
 		reason = r.claimFault(token, args[3:])
 	}
-	if r.s.Set(token, "verified", reason == ""); reason == "" {
+	r.s.Set(token, "verified", reason == "")
+	if reason == "" {
 		reason = "everything is awesome~ :p" // lua-resty-jwt's text, which code compares with
 	}
 	r.s.Set(token, "reason", reason)

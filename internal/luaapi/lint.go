@@ -126,7 +126,8 @@ func (l *linter) statement(s ast.Stmt) {
 		}
 		paths := append(l.expressions(s.Exprs...), make([]string, len(s.Names))...)
 		for i, name := range s.Names {
-			if l.declare(name, paths[i]); i < len(s.Exprs) {
+			l.declare(name, paths[i])
+			if i < len(s.Exprs) {
 				l.checkSecret(name, s.Exprs[i])
 			}
 		}
@@ -176,7 +177,7 @@ func (l *linter) assignment(target ast.Expr) (name string) {
 		parent := l.expressions(field.Object, field.Key)[0]
 		name, _ = literal(field.Key)
 		switch settable := name == "" || name == "args" || name == "upstream_uri"; {
-		case parent == "ctx.var" && isOwnVariable(name) || name == "upstream_uri":
+		case (parent == "ctx.var" && isOwnVariable(name)) || name == "upstream_uri":
 			l.ownVariables[name] = true
 		case parent == "ctx" && isReadOnlyField(name), parent == "ngx.var" && !settable, parent == "ctx.var" && !settable && !strings.HasPrefix(name, "http_"),
 			l.isLibrary(parent) && l.api.named[parent+"."+name] != true:

@@ -54,7 +54,8 @@ func pluginFields(block []ast.Stmt) map[string]pluginField {
 				addField(s.Lhs[i], s.Rhs[i])
 			}
 		case *ast.FuncDefStmt:
-			if addField(s.Name.Func, s.Func); table != "" && variableName(s.Name.Receiver) == table {
+			addField(s.Name.Func, s.Func)
+			if table != "" && variableName(s.Name.Receiver) == table {
 				fields[s.Name.Method] = pluginField{line: s.Func.Line(), value: s.Func, colon: true}
 			}
 		}

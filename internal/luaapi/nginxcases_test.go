@@ -190,7 +190,8 @@ func TestNginxCases_CoverEachMember(t *testing.T) {
 // serve is a data plane in memory.
 func (c nginxCase) serve(t *testing.T) *Response {
 	h, response := newHost(c.request(), c.headers...), newResponse()
-	if h.body = []byte(c.body); c.body != "" {
+	h.body = []byte(c.body)
+	if c.body != "" {
 		h.SetHeader("Content-Length", []string{fmt.Sprint(len(c.body))})
 	}
 	r := testAPI().Begin(h, Scope{}, response)

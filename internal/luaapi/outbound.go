@@ -48,7 +48,8 @@ func requestURI(r *Request, args values) values {
 		Method: strings.ToUpper(r.s.OptString(values{options.Get("method")}, 0, "GET")), URL: r.outboundURL(address, options),
 		Header: map[string][]string{}, Timeout: client.timeout, Verify: options.Get("ssl_verify") != false,
 	}
-	if r.write(len(call.Method)); call.URL == "" {
+	r.write(len(call.Method))
+	if call.URL == "" {
 		return values{nil, "bad uri: " + address}
 	}
 	if !httpguts.ValidHeaderFieldName(call.Method) || call.Method == "CONNECT" { //nolint:usestdlibvars // a pure package does not import net/http
@@ -67,7 +68,8 @@ func requestURI(r *Request, args values) values {
 		call.Body = r.flatten(nil, body, 0)
 	}
 	response, failure, err := r.host.Fetch(call)
-	if r.check(err); response == nil {
+	r.check(err)
+	if response == nil {
 		return values{nil, failure}
 	}
 	r.write(2 * len(response.Body))
@@ -83,7 +85,7 @@ func requestURI(r *Request, args values) values {
 func (r *Request) outboundURL(address string, options *lua.Table) string {
 	address, query, _ := strings.Cut(address, "?")
 	u, err := url.Parse(r.escape(address, isURIByte))
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || u.User != nil {
 		return ""
 	}
 	path := r.s.OptString(values{options.Get("path")}, 0, u.EscapedPath())

@@ -156,7 +156,7 @@ func (r *Request) describe(p *Plugin) (d Description, exports *lua.Table) {
 		}
 	}
 	// A library may have a function called log or init.
-	if exports.Get("priority") == nil && (len(d.Phases) == 0 || d.Phases[0] == Log && exports.Get("schema") == nil) {
+	if exports.Get("priority") == nil && (len(d.Phases) == 0 || (d.Phases[0] == Log && exports.Get("schema") == nil)) {
 		return Description{}, exports
 	}
 	for _, field := range refusedFields {

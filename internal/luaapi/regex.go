@@ -44,7 +44,7 @@ func newRegexKey(pattern, options string) regexKey {
 // parseCost is in steps. Unicode classes are large, and the parser folds the case of a range one character at a time.
 func (k regexKey) parseCost() int {
 	cost := 100 + 10*len(k.pattern) + 2000*(strings.Count(k.pattern, `\p`)+strings.Count(k.pattern, `\P`))
-	if strings.Contains(k.options, "i") || strings.Contains(k.pattern, "(?") && strings.Contains(k.pattern, "i") {
+	if strings.Contains(k.options, "i") || (strings.Contains(k.pattern, "(?") && strings.Contains(k.pattern, "i")) {
 		cost += 200_000 * strings.Count(k.pattern, `-\x{`)
 		for i, c := range k.pattern {
 			if c > 0xff && !k.bytewise && i > 0 && k.pattern[i-1] == '-' {
@@ -148,7 +148,8 @@ type subjectReader struct {
 
 // ReadRune implements io.RuneReader.
 func (in *subjectReader) ReadRune() (c rune, size int, err error) {
-	if in.s.Step(in.re.byteCost); in.rest == "" {
+	in.s.Step(in.re.byteCost)
+	if in.rest == "" {
 		return 0, 0, io.EOF
 	}
 	c, size = in.re.firstRune(in.rest)
@@ -191,8 +192,10 @@ func (r *Request) matches(re *regex, subject string) func() []int {
 	from := 0
 	return func() []int {
 		found := r.search(re, subject, from)
-		if from = len(subject) + 1; found != nil {
-			if from = found[1]; found[0] == found[1] {
+		from = len(subject) + 1
+		if found != nil {
+			from = found[1]
+			if found[0] == found[1] {
 				_, size := re.firstRune(subject[from:])
 				from += max(size, 1)
 			}
@@ -212,7 +215,8 @@ func (r *Request) captures(re *regex, subject string, found []int) lua.Value {
 		if found[2*i] >= 0 {
 			v = subject[found[2*i]:found[2*i+1]]
 		}
-		if r.s.Set(t, float64(i), v); name != "" {
+		r.s.Set(t, float64(i), v)
+		if name != "" {
 			r.s.Set(t, name, v)
 		}
 	}
@@ -292,7 +296,8 @@ func regexReplacer(all bool) native {
 func (r *Request) expand(to []byte, template, subject string, found []int) []byte {
 	for {
 		before, after, more := strings.Cut(template, "$")
-		if to = r.appendText(to, before); !more {
+		to = r.appendText(to, before)
+		if !more {
 			return to
 		}
 		if rest, is := strings.CutPrefix(after, "$"); is {
@@ -303,7 +308,7 @@ func (r *Request) expand(to []byte, template, subject string, found []int) []byt
 		template = strings.TrimLeft(after, "0123456789")
 		r.read(len(after) - len(template))
 		group, err := strconv.Atoi(after[:len(after)-len(template)])
-		if err != nil || braced && !strings.HasPrefix(template, "}") {
+		if err != nil || (braced && !strings.HasPrefix(template, "}")) {
 			r.abort("a $ in a replacement must be followed by a number, a number in braces, or $")
 		}
 		if braced {

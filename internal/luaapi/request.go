@@ -148,7 +148,8 @@ func (r *Request) FilterBody(p *Plugin, part []byte, last bool) ([]byte, error) 
 	}
 	r.sent = true
 	err := r.run(p, BodyFilter, func() {
-		if r.part = ""; !r.current.ended {
+		r.part = ""
+		if !r.current.ended {
 			r.write(len(part))
 			r.part, r.lastPart = string(part), last
 			r.callPhase()

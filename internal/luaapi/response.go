@@ -94,7 +94,7 @@ func ngxExit(r *Request, args values) values {
 	case status == 0 && !r.sent && r.beforeUpstream():
 		r.abort("ngx.exit(ngx.OK) without an answer would skip the other plugins; use return to let the request continue")
 	case status == 0:
-	case r.beforeUpstream() && r.response.Status != 0 && (status == 200 || status > 201 && status < 300 && status != 204):
+	case r.beforeUpstream() && r.response.Status != 0 && (status == 200 || (status > 201 && status < 300 && status != 204)):
 		r.responded = true // nginx keeps ngx.status, unless it has a response of its own for the status
 	default:
 		r.setStatus(float64(status))

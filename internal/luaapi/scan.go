@@ -87,7 +87,7 @@ func Scan(source string) Facts {
 				sets["args"], facts.SetsPath = true, facts.SetsPath || name != "args"
 			}
 		default:
-			facts.ReadsBody = facts.ReadsBody || strings.HasPrefix(name, "post_arg_") || slices.Contains(bodyNames, name) && t.is(i-1, ".", "[")
+			facts.ReadsBody = facts.ReadsBody || strings.HasPrefix(name, "post_arg_") || (slices.Contains(bodyNames, name) && t.is(i-1, ".", "["))
 		}
 	}
 	facts.Requires, facts.Sets = slices.Sorted(maps.Keys(requires)), slices.Sorted(maps.Keys(sets))

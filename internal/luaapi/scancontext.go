@@ -29,10 +29,10 @@ func ScanContext(source string) ContextFields {
 			continue
 		}
 		field := "ctx." + strings.Join(strings.Fields(name.Text), "_")
-		if t.is(i, "ngx_ctx") || t.is(i, "ctx") && t.is(i-2, "ngx") && t.is(i-1, ".") {
+		if t.is(i, "ngx_ctx") || (t.is(i, "ctx") && t.is(i-2, "ngx") && t.is(i-1, ".")) {
 			field = "ngx." + field
 		}
-		if t.is(next, "=") || t.is(next, ",") && t.endsInAssignment(next+1) {
+		if t.is(next, "=") || (t.is(next, ",") && t.endsInAssignment(next+1)) {
 			field += "="
 		}
 		fields[field] = true

@@ -121,7 +121,7 @@ func repairSchema(v any) {
 				schema[keyword] = []any{}
 			}
 		case "required", "$schema", "examples":
-			if !isList && (keyword != "required" || len(object) == 0 && v != true) {
+			if !isList && (keyword != "required" || (len(object) == 0 && v != true)) {
 				delete(schema, keyword)
 			}
 		case "enum", "const":
@@ -151,7 +151,8 @@ func (r *Request) compileSchema(text string) (*jsonschema.Schema, error) {
 		cached.steps += steps
 		compiling.s.Step(steps)
 	}
-	if charge(2000 + len(text)); r.host != nil {
+	charge(2000 + len(text))
+	if r.host != nil {
 		r.s.Step(50 * len(text)) // the true cost, which the budget for loading could not pay even once
 	}
 	var decoded any
@@ -181,7 +182,8 @@ func (r *Request) compileSchema(text string) (*jsonschema.Schema, error) {
 	if err == nil {
 		cached.Schema, err = c.Compile(name)
 	}
-	if compiling = nil; err == nil {
+	compiling = nil
+	if err == nil {
 		r.api.schemas.Add(text, cached)
 	} else if invalid, ok := errors.AsType[*jsonschema.SchemaValidationError](err); ok {
 		err = invalid.Err
@@ -320,7 +322,8 @@ func (w schemaWalk) visitTable(s *jsonschema.Schema, t *lua.Table, fill bool, de
 			}
 		}
 		if index, is := key.(float64); is {
-			if w.visit(s.Contains, v, false, depth); index >= 1 && index <= float64(len(tuple)) {
+			w.visit(s.Contains, v, false, depth)
+			if index >= 1 && index <= float64(len(tuple)) {
 				w.visit(tuple[int(index)-1], v, fill, depth)
 			} else {
 				w.visit(cmp.Or(items, rest), v, fill, depth)

@@ -82,7 +82,8 @@ func (s *sharedStore) change(scope Scope, f func(*scopeStore)) {
 	o := s.scopes[scope]
 	s.bytes -= o.bytes
 	f(o)
-	if s.bytes += o.bytes; o.bytes == 0 {
+	s.bytes += o.bytes
+	if o.bytes == 0 {
 		delete(s.scopes, scope)
 	}
 }
@@ -93,7 +94,8 @@ func (s *sharedStore) evict() {
 	totals, largest, owner := map[string]int{}, map[string]int{}, ""
 	for scope, o := range s.scopes {
 		totals[scope.Owner] += o.bytes
-		if largest[scope.Owner] = max(largest[scope.Owner], o.bytes); totals[scope.Owner] > totals[owner] {
+		largest[scope.Owner] = max(largest[scope.Owner], o.bytes)
+		if totals[scope.Owner] > totals[owner] {
 			owner = scope.Owner
 		}
 	}
@@ -127,10 +129,12 @@ func (r *Request) withEntry(args values, f func(e *sharedEntry, now time.Time) v
 		if !e.live(now) {
 			e = sharedEntry{}
 		}
-		if results = f(&e, now); e == stored {
+		results = f(&e, now)
+		if e == stored {
 			return
 		}
-		if o.entries.Remove(key); e.value != nil {
+		o.entries.Remove(key)
+		if e.value != nil {
 			// A string may be a small part of a large one.
 			o.entries.Add(sharedKey{dictionaryName(strings.Clone(string(key.dictionary))), strings.Clone(key.name)}, e)
 			o.bytes += entrySize(key, e)
@@ -187,7 +191,7 @@ func sharedSetter(refusal string) native {
 			return values{nil, "bad value type"}
 		}
 		results, evicted := r.withEntry(args, func(e *sharedEntry, _ time.Time) values {
-			if refusal == "exists" && e.value != nil || refusal == "not found" && e.value == nil {
+			if (refusal == "exists" && e.value != nil) || (refusal == "not found" && e.value == nil) {
 				return values{false, refusal, false}
 			}
 			*e = entry
@@ -211,7 +215,8 @@ func sharedIncrement(r *Request, args values) values {
 	}
 	results, evicted := r.withEntry(args, func(e *sharedEntry, _ time.Time) values {
 		if e.value == nil {
-			if *e = initial; e.value == nil {
+			*e = initial
+			if e.value == nil {
 				return values{nil, "not found"}
 			}
 		}
@@ -283,7 +288,8 @@ func sharedFlush(r *Request, args values) values {
 func sharedKeys(r *Request, args values) values {
 	t, limit := r.s.NewTable(), r.s.OptInt(args, 1, 1024)
 	for i, name := range r.sweep(args, false) {
-		if r.write(len(name)); i < limit || limit <= 0 {
+		r.write(len(name))
+		if i < limit || limit <= 0 {
 			r.s.Append(t, name)
 		}
 	}

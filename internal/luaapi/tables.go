@@ -123,7 +123,8 @@ func deepCopy(r *Request, args values) values {
 		if !is {
 			return v
 		}
-		if r.nest(depth); copies[original] == nil {
+		r.nest(depth)
+		if copies[original] == nil {
 			r.s.Alloc(32)
 			t := r.s.NewTable()
 			copies[original] = t
@@ -162,7 +163,8 @@ func arrayFind(r *Request, args values) values {
 	t, _ := lua.Arg(args, 0).(*lua.Table)
 	text, _ := lua.Arg(args, 1).(string)
 	for i := 1.0; t != nil && t.Get(i) != nil; i++ {
-		if r.read(len(text)); t.Get(i) == lua.Arg(args, 1) {
+		r.read(len(text))
+		if t.Get(i) == lua.Arg(args, 1) {
 			return values{i}
 		}
 	}

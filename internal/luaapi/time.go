@@ -91,7 +91,8 @@ func osDate(r *Request, args values) values {
 	var out []byte
 	for {
 		before, after, _ := strings.Cut(format, "%")
-		if out = r.appendText(out, before); after == "" {
+		out = r.appendText(out, before)
+		if after == "" {
 			return values{string(out)}
 		}
 		var text string

@@ -8,7 +8,7 @@ import (
 )
 
 func isComponentByte(c byte) bool {
-	return 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || strings.IndexByte("-._~!'()*", c) >= 0
+	return ('a' <= c|0x20 && c|0x20 <= 'z') || ('0' <= c && c <= '9') || strings.IndexByte("-._~!'()*", c) >= 0
 }
 
 // isURIByte reports whether a byte can stay in a path or query that is escaped already.
@@ -49,7 +49,7 @@ func (r *Request) unescape(text string) string {
 	return string(out)
 }
 
-func isHex(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'f' }
+func isHex(c byte) bool { return ('0' <= c && c <= '9') || ('a' <= c|0x20 && c|0x20 <= 'f') }
 
 func escapeURI(r *Request, args values) values {
 	switch r.s.OptInt(args, 1, 2) {
@@ -74,7 +74,8 @@ func (r *Request) decodeArguments(query string) *lua.Table {
 			continue
 		}
 		var v lua.Value = true
-		if key = r.unescape(key); hasValue {
+		key = r.unescape(key)
+		if hasValue {
 			v = r.unescape(text)
 		}
 		switch earlier := t.Get(key).(type) {

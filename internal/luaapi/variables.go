@@ -48,7 +48,8 @@ func (r *Request) context() *lua.Table {
 }
 
 func (r *Request) ngxContext() lua.Value {
-	if r.needPhase(inRequest, "ngx.ctx"); r.ngxCtx == nil {
+	r.needPhase(inRequest, "ngx.ctx")
+	if r.ngxCtx == nil {
 		r.ngxCtx = r.s.NewTable()
 		r.s.Set(r.ngxCtx, "api_ctx", r.context())
 	}
@@ -122,7 +123,7 @@ func setCtxField(r *Request, args values) values {
 // isVariable reports whether ngx.var can give a name.
 func isVariable(name string) bool {
 	name = strings.ToLower(name)
-	return name == "content_type" || name == "content_length" || !slices.Contains(missingVariables, name) && catalog.VariableNamed(name).Name != "" && !strings.HasPrefix(name, "exact_")
+	return name == "content_type" || name == "content_length" || (!slices.Contains(missingVariables, name) && catalog.VariableNamed(name).Name != "" && !strings.HasPrefix(name, "exact_"))
 }
 
 func (r *Request) ngxVariable(key lua.Value) lua.Value {
@@ -210,7 +211,8 @@ func (r *Request) setNgxVariable(key, v lua.Value) {
 }
 
 func (r *Request) assign(name string, v lua.Value) {
-	if r.s.Alloc(64); r.assigned == nil {
+	r.s.Alloc(64)
+	if r.assigned == nil {
 		r.assigned = map[string]lua.Value{}
 	}
 	r.assigned[name] = v
@@ -276,7 +278,8 @@ func registerVariable(r *Request, args values) values {
 	if options, is := lua.Arg(args, 2).(*lua.Table); is {
 		getter.cached = !lua.Truthy(options.Get("no_cacheable"))
 	}
-	if r.s.Alloc(64); r.getters == nil {
+	r.s.Alloc(64)
+	if r.getters == nil {
 		r.getters = map[string]variableGetter{}
 	}
 	r.getters[name] = getter

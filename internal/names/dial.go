@@ -71,7 +71,7 @@ func dialFirst(ctx context.Context, addrs []netip.Addr, dial func(context.Contex
 	defer delay.Stop()
 	var first result
 	for next, running := 0, 0; ; {
-		if next == 0 || next < len(addrs) && ctx.Err() == nil {
+		if next == 0 || (next < len(addrs) && ctx.Err() == nil) {
 			ip := addrs[next]
 			next, running = next+1, running+1
 			go func() {

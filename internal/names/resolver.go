@@ -134,7 +134,8 @@ func (r *Resolver) finish(q question, l *lookup, addrs []netip.Addr, err error) 
 	if err == nil && len(addrs) == 0 {
 		err = notFound(q.host)
 	}
-	if l.err = err; err == nil {
+	l.err = err
+	if err == nil {
 		for _, a := range addrs {
 			l.addrs = append(l.addrs, a.Unmap())
 		}

@@ -55,7 +55,7 @@ func (s *system) lookup(ctx context.Context, network, host string) ([]netip.Addr
 	addrs, quickErr := pass(s.quick, &net.Resolver{Dial: quick.dial, StrictErrors: true})
 	silent, slow := quick.skipped()
 	// A name server that was left out may know a name that the next one does not.
-	if quickErr == nil && !slow || NotFound(quickErr) && !silent {
+	if (quickErr == nil && !slow) || (NotFound(quickErr) && !silent) {
 		return addrs, quickErr
 	}
 	addrs, err := pass(s.patient, &net.Resolver{Dial: s.connect})

@@ -25,10 +25,12 @@ type Connections struct {
 // Observe adds the interval that ends now. connected says whether a request got a connection, new or reused. failures
 // counts the attempts that are known to have failed after that.
 func (c *Connections) Observe(connected bool, failures uint64, now time.Time) {
-	if c.connected = connected; connected {
+	c.connected = connected
+	if connected {
 		c.failures = 0
 	}
-	if c.failures += failures; connected || failures > 0 {
+	c.failures += failures
+	if connected || failures > 0 {
 		c.last = now
 	}
 }
@@ -61,7 +63,7 @@ func AppendUnreachable(down []*musterv1.DownNode, cluster string, nodes []Unchec
 	}
 	first := len(down)
 	for _, n := range nodes {
-		if n.Failing(now) && (n.failures >= minFailures || up == 0 && failures >= minFailures) {
+		if n.Failing(now) && (n.failures >= minFailures || (up == 0 && failures >= minFailures)) {
 			down = append(down, &musterv1.DownNode{Cluster: cluster, Address: n.Address, Reason: Unreachable})
 		}
 	}

@@ -50,7 +50,7 @@ func mostTelling(down []*musterv1.DownNode) []*musterv1.DownNode {
 	var dead, degraded, others []*musterv1.DownNode
 	for i, n := range down {
 		switch {
-		case n.GetAddress() == "" && n.HealthyNodes == nil || i > 0 && down[i-1].GetCluster() == n.GetCluster():
+		case (n.GetAddress() == "" && n.HealthyNodes == nil) || (i > 0 && down[i-1].GetCluster() == n.GetCluster()):
 			others = append(others, n)
 		case n.GetHealthyNodes() == 0:
 			dead = append(dead, n)
@@ -72,7 +72,8 @@ func SetHealthy(down []*musterv1.DownNode, healthy int) {
 // NAME:port of each node whose name has no address. A cluster without any address gets one entry for all its nodes.
 func Complete(down []*musterv1.DownNode, first int, cluster string, healthy int, unresolved []string) []*musterv1.DownNode {
 	if len(down) == first && healthy == 0 {
-		if down = append(down, &musterv1.DownNode{Cluster: cluster, Reason: NoAddress}); len(unresolved) == 0 {
+		down = append(down, &musterv1.DownNode{Cluster: cluster, Reason: NoAddress})
+		if len(unresolved) == 0 {
 			return down // without a count, because it may be empty on purpose
 		}
 		unresolved = nil
@@ -113,7 +114,7 @@ func SanitizeHealth(reported *musterv1.UpstreamHealth) *musterv1.UpstreamHealth 
 func valid(n *musterv1.DownNode) bool {
 	address, err := netip.ParseAddrPort(n.GetAddress())
 	isName := n.GetReason() == NoAddress && printable(n.GetAddress())
-	return n.GetSince().IsValid() && (n.GetAddress() == "" || isName || err == nil && address.Addr().Zone() == "") && printable(n.GetCluster())
+	return n.GetSince().IsValid() && (n.GetAddress() == "" || isName || (err == nil && address.Addr().Zone() == "")) && printable(n.GetCluster())
 }
 
 func printable(name string) bool {

@@ -30,7 +30,7 @@ func TestParse(t *testing.T) {
 		if err != nil {
 			got = err.Error()
 		}
-		if !strings.Contains(got, c.want) || err != nil && SanitizeLabels(labels) != nil {
+		if !strings.Contains(got, c.want) || (err != nil && SanitizeLabels(labels) != nil) {
 			t.Errorf("%q: %s, want %s; SanitizeLabels keeps %v", c.pairs, got, c.want, SanitizeLabels(labels))
 		}
 	}

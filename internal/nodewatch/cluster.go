@@ -97,7 +97,7 @@ func (c *openCluster) follow(ctx context.Context, hasEndpoints bool, assign func
 	var assigned []discovery.Node
 	for first, late := true, false; ; {
 		w.mu.Lock()
-		nodes, changed, due := l.nodes, l.changed, l.known || (l.attempted || late) && !hasEndpoints
+		nodes, changed, due := l.nodes, l.changed, l.known || ((l.attempted || late) && !hasEndpoints)
 		w.mu.Unlock()
 		if due && (first || !slices.Equal(nodes, assigned)) {
 			assign(c.config.Assignment(c.id, nodes))

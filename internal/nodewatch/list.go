@@ -52,15 +52,18 @@ func (l *list) update(response registry.List, err error, now time.Time) (changed
 		if !l.emptyAt.IsZero() {
 			l.emptyFor += now.Sub(l.emptyAt)
 		}
-		if l.emptyAt = now; l.emptyFor >= emptyGrace {
+		l.emptyAt = now
+		if l.emptyFor >= emptyGrace {
 			nodes, known = nil, true
 		}
-		if problem = errNodesKept; len(nodes) == 0 {
+		problem = errNodesKept
+		if len(nodes) == 0 {
 			l.confirmed, problem = now, errNoInstance
 		}
 	default:
 		nodes, known, l.confirmed, l.emptyAt, l.emptyFor = response.Nodes, true, now, time.Time{}, 0
-		if problem = response.Skipped; len(nodes) == 0 {
+		problem = response.Skipped
+		if len(nodes) == 0 {
 			problem = errUnhealthy
 		}
 	}

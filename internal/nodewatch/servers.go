@@ -75,7 +75,8 @@ func (s *source) observe(server int, q discovery.Query, err error) {
 func (s *source) forget(q discovery.Query) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.responding, q); s.witness != q {
+	delete(s.responding, q)
+	if s.witness != q {
 		return
 	}
 	s.witness = discovery.Query{}

@@ -90,7 +90,8 @@ func (s *source) repeat(ctx context.Context, q discovery.Query, record func(outc
 		if waits {
 			pause = waitInterval - time.Since(began)
 		}
-		if limit = 0; pause > 0 {
+		limit = 0
+		if pause > 0 {
 			limit = waitAfterPause
 		}
 		if !sleep.For(ctx, pause) {
@@ -128,7 +129,8 @@ func (s *source) wait(ctx context.Context, q discovery.Query, server int, w regi
 	defer cancel()
 	defer context.AfterFunc(allowed, cancel)()
 	began := time.Now()
-	if o = s.ask(ctx, server, q, w); ctx.Err() == nil {
+	o = s.ask(ctx, server, q, w)
+	if ctx.Err() == nil {
 		return o, true
 	}
 	s.releaseAfter(s.maxWait - time.Since(began))
@@ -144,7 +146,7 @@ func (s *source) poll(ctx context.Context, q discovery.Query, retry bool) (best 
 	defer acquire(ctx, s.polls)()
 	order, healthy := s.order()
 	for i, server := range order {
-		if i > 0 && (best.Instances > 0 || i >= healthy && !registry.ServerFault(best.err)) {
+		if i > 0 && (best.Instances > 0 || (i >= healthy && !registry.ServerFault(best.err))) {
 			break
 		}
 		if o := s.ask(ctx, server, q, registry.Wait{}); i == 0 || o.err == nil || registry.ServerFault(best.err) {

@@ -107,7 +107,8 @@ func (w *Watcher) serviceFaults() (used map[string]bool, faults map[string]ranke
 		if !l.attempted && time.Since(l.started) >= assignment.FirstWait {
 			f = fault{cause: "the registry has not responded yet", since: l.started, ofServer: true}
 		}
-		if used[q.Type] = true; f.cause == "" {
+		used[q.Type] = true
+		if f.cause == "" {
 			continue
 		}
 		ranked := rankedFault{fault: f}

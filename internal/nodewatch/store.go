@@ -71,7 +71,8 @@ func (s *store) read() (content fileContent, err error) {
 	if err != nil || text == nil {
 		return content, err
 	}
-	if err = json.Unmarshal(text, &content); content.Format > fileFormat {
+	err = json.Unmarshal(text, &content)
+	if content.Format > fileFormat {
 		err = fmt.Errorf("the file has format %d, and this release reads up to %d", content.Format, fileFormat)
 	}
 	return content, err
@@ -86,7 +87,7 @@ func (w *Watcher) save(last bool) {
 	}
 	content := fileContent{Format: fileFormat}
 	w.mu.Lock()
-	due := w.store != nil && (w.unsaved || last && len(w.lists) > 0) && !w.suspended
+	due := w.store != nil && (w.unsaved || (last && len(w.lists) > 0)) && !w.suspended
 	w.unsaved, w.suspended = false, w.suspended || last
 	for q, l := range w.lists {
 		if due && l.known {

@@ -161,5 +161,5 @@ func isURL(text string) bool {
 		return false
 	}
 	port, err := strconv.ParseUint(u.Port(), 10, 16)
-	return u.Port() == "" || err == nil && port > 0
+	return u.Port() == "" || (err == nil && port > 0)
 }

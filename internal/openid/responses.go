@@ -90,5 +90,5 @@ func Fault(err error) error {
 }
 
 func (e *StatusError) aboutClient() bool {
-	return e.Code == "invalid_client" || e.Code == "unauthorized_client" || e.Status == 401 && e.Code == ""
+	return e.Code == "invalid_client" || e.Code == "unauthorized_client" || (e.Status == 401 && e.Code == "")
 }

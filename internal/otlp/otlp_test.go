@@ -56,7 +56,7 @@ func TestExport_ReportsPartialSuccess(t *testing.T) {
 		"{}":                              "",
 	} {
 		_, err := export(t, &logsv1.LogRecord{}, response)
-		if rejected, is := errors.AsType[*Rejected](err); (err == nil) != (want == "") || err != nil && (!is || rejected.Error() != want) {
+		if rejected, is := errors.AsType[*Rejected](err); (err == nil) != (want == "") || (err != nil && (!is || rejected.Error() != want)) {
 			t.Errorf("%q: %v, want %q", response, err, want)
 		}
 	}

@@ -143,7 +143,7 @@ func reason(message []byte, credentials string, body []byte) string {
 		return ""
 	}
 	return word.ReplaceAllStringFunc(text, func(w string) string {
-		if strings.Contains(credentials, w) || len(w) >= 6 && bytes.Contains(body, []byte(w)) {
+		if strings.Contains(credentials, w) || (len(w) >= 6 && bytes.Contains(body, []byte(w))) {
 			return "***"
 		}
 		return w

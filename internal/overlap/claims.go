@@ -30,7 +30,8 @@ func (c *Claims) Add(r *Route) {
 	if c.byID == nil {
 		c.byID, c.byPath = map[string]*Route{}, map[string][]*Route{}
 	}
-	if c.byID[r.GetId()] = r; r.Guarded() {
+	c.byID[r.GetId()] = r
+	if r.Guarded() {
 		c.guarded.Add(r.Route, r.service, false)
 	}
 	for _, path := range r.paths() {
@@ -49,13 +50,13 @@ func (c *Claims) CaptureBy(r *Route) (Capture, bool) {
 	for i, id := range c.guarded.TakenBy(r.Route, r.service) {
 		from := c.byID[id]
 		avoided, behind := from.guards.NotIn(r.guards), yields(from) && len(common(paths, from.paths())) == len(paths)
-		if i+1 >= maxTaken || len(avoided) > 0 && !behind && r.match.meets(&from.match) {
+		if i+1 >= maxTaken || (len(avoided) > 0 && !behind && r.match.meets(&from.match)) {
 			return capture(from, avoided)
 		}
 	}
 	for _, path := range paths {
 		for i, from := range c.byPath[path] {
-			if i+1 >= maxTaken || !yields(from) && r.match.meets(&from.match) {
+			if i+1 >= maxTaken || (!yields(from) && r.match.meets(&from.match)) {
 				return capture(from, nil)
 			}
 		}

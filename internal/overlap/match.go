@@ -72,7 +72,7 @@ func (m *match) add(vars []resource.Condition) {
 		}
 		text, holds := conditionText(c)
 		m.conditions[text] = holds
-		if !holds || c.Value == nil || c.Op != "==" && c.Op != "~=" && c.Op != "in" {
+		if !holds || c.Value == nil || (c.Op != "==" && c.Op != "~=" && c.Op != "in") {
 			m.loose = append(m.loose, text)
 			continue
 		}

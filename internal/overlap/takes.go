@@ -48,7 +48,8 @@ func patternsOf(route *musterv1.Route, service *musterv1.Service) (patterns []pa
 
 // Add adds a route. If it is leaving its place, a wider route gets its requests too. service may be nil.
 func (x *Index) Add(route *musterv1.Route, service *musterv1.Service, leaving bool) {
-	if x.sorted = false; x.hosts == nil {
+	x.sorted = false
+	if x.hosts == nil {
 		x.hosts = map[string][]pattern{}
 	}
 	for _, p := range patternsOf(route, service) {

@@ -211,7 +211,8 @@ func (f *Finder) judge(e, other Entry, past past, work *int) bool {
 	lacks, severity := winner.lacks(loser.Route), harmless
 	*work += 10 * len(loser.guards)
 	if len(lacks) > 0 {
-		if severity = unguarded; !past.exposed(winner, loser, lacks, work) {
+		severity = unguarded
+		if !past.exposed(winner, loser, lacks, work) {
 			severity = bypass
 		}
 	}

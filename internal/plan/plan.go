@@ -100,7 +100,8 @@ func (p *Plan) Override(r *musterv1.Rollout, stored []*musterv1.StoredResource, 
 	held, staged := ByKey(stored), map[resource.Key]bool{}
 	for _, k := range r.GetStaged() {
 		key := resource.KeyFromProto(k)
-		if staged[key] = true; held[key] == nil && !keep(key) {
+		staged[key] = true
+		if held[key] == nil && !keep(key) {
 			p.Deletions = append(p.Deletions, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
 		}
 	}

@@ -47,7 +47,7 @@ func (c Claim) Path() string { return strings.ToLower(strings.TrimRight(c.litera
 
 // Takes reports whether muster may give the claim's route requests of an older claim with the same [Claim.Path].
 func (c Claim) Takes(older Claim) bool {
-	atRoot := func(c Claim) bool { return c.regex || c.open && c.literal == "/" }
+	atRoot := func(c Claim) bool { return c.regex || (c.open && c.literal == "/") }
 	switch {
 	case atRoot(c) && atRoot(older):
 		return c.priority >= older.priority || !older.regex

@@ -97,7 +97,7 @@ func (n *nameServer) lookup(ctx context.Context, name string) (instances []insta
 	if records != nil && err != nil { // Go has left out the invalid records
 		return append(instances, instance{err: errors.New("a target is not a DNS name")}), nil
 	}
-	if len(records) > 0 || err != nil && !names.NotFound(err) {
+	if len(records) > 0 || (err != nil && !names.NotFound(err)) {
 		return instances, err
 	}
 	addrs, err := resolver.LookupNetIP(ctx, "ip4", name)

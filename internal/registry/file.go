@@ -166,7 +166,8 @@ func (s *Set) readConsul(f *section) *Registry {
 func (s *Set) readEureka(f *section) *Registry {
 	prefix := f.text("prefix", "")
 	return s.readHosts(f, 0, func(server *httpServer, path string) source {
-		if server.base += prefixPath(prefix); prefix == "" && path == "" {
+		server.base += prefixPath(prefix)
+		if prefix == "" && path == "" {
 			server.base += "/eureka"
 		}
 		return eureka{server}
@@ -243,7 +244,7 @@ func parseURL(text string) *url.URL {
 	scheme, rest, _ := strings.Cut(strings.TrimSpace(text), "://")
 	at := strings.LastIndexByte(rest, '@')
 	u, err := url.Parse(scheme + "://" + rest[at+1:])
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || !validAddress(u.Hostname(), cmp.Or(u.Port(), "80")) || u.RawQuery+u.Fragment != "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || !validAddress(u.Hostname(), cmp.Or(u.Port(), "80")) || u.RawQuery+u.Fragment != "" {
 		return nil
 	}
 	if at >= 0 {

@@ -66,7 +66,8 @@ func fetch(t *testing.T, r *registry.Registry, q discovery.Query) string {
 			text += fmt.Sprintf("(%s %d) ", n.Host, n.Priority)
 		}
 	}
-	if text += fmt.Sprint("of ", list.Instances); list.Index != 0 {
+	text += fmt.Sprint("of ", list.Instances)
+	if list.Index != 0 {
 		text += fmt.Sprint(" at ", list.Index)
 	}
 	if list.Skipped != nil {
@@ -307,7 +308,8 @@ func TestNacos_LogsInOnceForEachToken(t *testing.T) {
 			for range registry.MaxPolls {
 				queries.Go(func() { expect(t, fetch(t, r, q), "[::1]:1*100 of 4") })
 			}
-			if queries.Wait(); nacos.Logins() != logins {
+			queries.Wait()
+			if nacos.Logins() != logins {
 				t.Errorf("%d logins, want %d", nacos.Logins(), logins)
 			}
 			nacos.ExpireTokens()

@@ -81,7 +81,8 @@ type section struct {
 func (d *document) section(prefix string, n *yaml.Node) *section {
 	s := &section{document: d, prefix: prefix, lines: map[string]int{}, line: 1}
 	if n != nil {
-		if s.line = n.Line; n.Decode(&s.fields) != nil {
+		s.line = n.Line
+		if n.Decode(&s.fields) != nil {
 			s.fail("", "must be a mapping, with each field once")
 		}
 	}
@@ -122,7 +123,8 @@ func (s *section) take(key string) *yaml.Node {
 		return nil
 	}
 	delete(s.fields, key)
-	if s.lines[key] = n.Line; n.ShortTag() == "!!null" {
+	s.lines[key] = n.Line
+	if n.ShortTag() == "!!null" {
 		return nil
 	}
 	return dealias(&n)
@@ -214,7 +216,8 @@ func (s *section) refuse(key, remedy string) {
 // finish fails if a field has not been read.
 func (s *section) finish(known string) {
 	for _, key := range slices.Sorted(maps.Keys(s.fields)) {
-		if s.take(key); fieldName.MatchString(key) {
+		s.take(key)
+		if fieldName.MatchString(key) {
 			s.fail(key, "is unknown; use "+known)
 		} else {
 			s.line = s.lines[key]

@@ -101,7 +101,7 @@ func (r *Request) setURL(text string) bool {
 		authority, r.Target = authority[:at], "/"+strings.TrimPrefix(authority[at:], "/")
 	}
 	u, err := url.Parse(scheme + "://" + authority)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || !validHost(authority) {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" || u.User != nil || !validHost(authority) {
 		return false
 	}
 	port, err := strconv.ParseUint(cmp.Or(u.Port(), "0"), 10, 16)

@@ -28,7 +28,7 @@ func In(r *musterv1.Resource) (fields Fields) {
 // Has reports whether a path is that of one of the fields, of a part of one, or of a list or object in a plugin that holds one.
 func (f Fields) Has(path string) bool {
 	return slices.ContainsFunc(f, func(field string) bool {
-		return Within(path, field) || strings.Count(path, ".") > 1 && Within(field, path)
+		return Within(path, field) || (strings.Count(path, ".") > 1 && Within(field, path))
 	})
 }
 

@@ -55,7 +55,7 @@ func points(export *metricsv1.ResourceMetrics) iter.Seq2[string, *metricsv1.Hist
 		for _, scope := range export.GetScopeMetrics() {
 			for _, m := range scope.GetMetrics() {
 				name, ours := strings.CutPrefix(m.GetName(), wire.TrafficPrefix+".")
-				if !ours || name != wire.TrafficCohort && name != wire.TrafficRest ||
+				if !ours || (name != wire.TrafficCohort && name != wire.TrafficRest) ||
 					m.GetHistogram().GetAggregationTemporality() != metricsv1.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA {
 					continue
 				}

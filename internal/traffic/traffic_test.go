@@ -85,7 +85,8 @@ func TestCollector_BoundsRoutesAndKeepsTheirRequests(t *testing.T) {
 	})
 	var requests uint64
 	for _, r := range sent[0].GetRest() {
-		if requests += r.GetRequests(); len(r.GetRoute()) > maxRouteID {
+		requests += r.GetRequests()
+		if len(r.GetRoute()) > maxRouteID {
 			t.Errorf("a route of %d bytes", len(r.GetRoute()))
 		}
 	}

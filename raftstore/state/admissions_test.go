@@ -27,7 +27,8 @@ func (l *orderedLog) add(clock int, cmd *musterv1.Command) {
 	if NeedsOrder(cmd) {
 		cmd, mark, _ = l.s.Order(cmd)
 	}
-	if l.s = do(l.t, l.s, cmd); mark != nil {
+	l.s = do(l.t, l.s, cmd)
+	if mark != nil {
 		l.s = do(l.t, l.s, mark)
 	}
 }
@@ -109,7 +110,8 @@ func TestOrder_AGroupIsNewerThanTheAdmissionsToItsPredecessor(t *testing.T) {
 		l := newOrderedLog(t, clock.group)
 		_, admitted := l.token(clock.token, "first")
 		l.add(0, &musterv1.Command{Command: &musterv1.Command_DeleteGroup{DeleteGroup: &musterv1.DeleteGroupCommand{Id: "g"}}})
-		if l.createGroup(0); !admitted.Before(l.created()) {
+		l.createGroup(0)
+		if !admitted.Before(l.created()) {
 			t.Errorf("%s: created at %s, so an admission at %s fits", name, l.created(), admitted)
 		}
 	}

@@ -62,7 +62,7 @@ func (v View) DeletedSecrets(e *Entry) []string {
 		return nil
 	}
 	required := withoutPlugins(e.Resource, func(name string, _ *structpb.Struct) bool {
-		return catalog.PluginNamed(name).Is(catalog.Optional) || name == "key-auth" && e.Resource.GetConsumer() != nil
+		return catalog.PluginNamed(name).Is(catalog.Optional) || (name == "key-auth" && e.Resource.GetConsumer() != nil)
 	})
 	refs := slices.DeleteFunc(resource.SecretRefs(required), func(ref string) bool { return !v.SecretDeleted(ref) })
 	slices.Sort(refs)

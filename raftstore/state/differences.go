@@ -17,7 +17,7 @@ func differences(from, to View) iter.Seq[Change] {
 		for old != nil || now != nil {
 			var c Change
 			order := bytes.Compare(oldKey, newKey)
-			takeOld, takeNew := now == nil || old != nil && order <= 0, old == nil || now != nil && order >= 0
+			takeOld, takeNew := now == nil || (old != nil && order <= 0), old == nil || (now != nil && order >= 0)
 			if takeOld {
 				c.Key, c.Before = old.Key, old
 				oldKey, old = nextOld()

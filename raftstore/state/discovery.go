@@ -35,7 +35,7 @@ func (t viewTxn) withDocument(e *Entry) {
 // refusesDocument reports whether a reference is that of a document which the group cannot have.
 func (t viewTxn) refusesDocument(ref string) bool {
 	l := level.OrOldest(t.level)
-	return strings.HasPrefix(ref, documentPrefix) && !l.Has(level.DiscoveryDocuments) || strings.HasPrefix(ref, openid.SecretURL) && !l.Has(level.SecretDocuments)
+	return (strings.HasPrefix(ref, documentPrefix) && !l.Has(level.DiscoveryDocuments)) || (strings.HasPrefix(ref, openid.SecretURL) && !l.Has(level.SecretDocuments))
 }
 
 // dropDocuments removes the documents of a group whose level is lowered.

@@ -31,7 +31,7 @@ func TestDocuments_AreKeptFromLevel3(t *testing.T) {
 			v := group(t, s, "g").View()
 			_, known := v.Secret(at)
 			e, found := v.Get(key2("service/s"))
-			if known != want || found && ((openid.Config(e.Served())["jwks_uri"] != nil) != want || len(openid.Config(e.Resource)) != 1) {
+			if known != want || (found && ((openid.Config(e.Served())["jwks_uri"] != nil) != want || len(openid.Config(e.Resource)) != 1)) {
 				t.Errorf("%s: the document is known: %v; entry %v", what, known, e)
 			}
 			if refs := slices.Collect(v.SecretRefs()); len(refs) > 0 {

@@ -72,7 +72,7 @@ func TestTrimmedFor_LeavesOutOnlyHistory(t *testing.T) {
 				t.Errorf("level %s and needs %q after trimming, want %q", restored.Level(), got, c.left)
 			}
 			g := group(t, restored, "g")
-			if (len(omitted) > 0) != (c.omitted > 0) || c.omitted > 0 && (omitted[0].GetRevisions() != c.omitted || omitted[0].GetOldestRevision() != c.oldest || g.Oldest() != c.oldest) {
+			if (len(omitted) > 0) != (c.omitted > 0) || (c.omitted > 0 && (omitted[0].GetRevisions() != c.omitted || omitted[0].GetOldestRevision() != c.oldest || g.Oldest() != c.oldest)) {
 				t.Errorf("omitted %v, oldest r%d; want %d revisions and r%d", omitted, g.Oldest(), c.omitted, c.oldest)
 			}
 			if got, want := describe(g.View()), describe(group(t, s, "g").View()); got != want {

@@ -15,7 +15,7 @@ const maxReadmissions = 1000
 // Readmitted reports whether a holder may renew an expired certificate. It does not consider revocations.
 func (s *State) Readmitted(role musterv1.JoinRole, group, id string, now time.Time) bool {
 	return slices.ContainsFunc(s.joining.readmissions(), func(r *musterv1.Readmission) bool {
-		named := r.GetId() == "" || r.GetRole() == role && r.GetId() == id
+		named := r.GetId() == "" || (r.GetRole() == role && r.GetId() == id)
 		return named && r.GetGroup() == group && now.Before(r.GetUntil().AsTime())
 	})
 }
@@ -33,7 +33,7 @@ func (s *State) readmit(r *musterv1.Readmission, now time.Time) (*State, Result)
 	next.joining.readmitted = &kept
 	for _, other := range s.joining.readmissions() {
 		sameGroup := other.GetGroup() == r.GetGroup()
-		if !now.Before(other.GetUntil().AsTime()) || sameGroup && other.GetRole() == r.GetRole() && other.GetId() == r.GetId() {
+		if !now.Before(other.GetUntil().AsTime()) || (sameGroup && other.GetRole() == r.GetRole() && other.GetId() == r.GetId()) {
 			continue
 		}
 		kept = append(kept, other)

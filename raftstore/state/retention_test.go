@@ -195,7 +195,8 @@ func checkRevisions(t *rapid.T, g *Group, was map[uint64]string) {
 			changes, _ := g.Changes(g.Revision(), n)
 			tx := g.View().txn()
 			for _, c := range changes {
-				if tx.remove(c.Key); c.After != nil {
+				tx.remove(c.Key)
+				if c.After != nil {
 					tx.set(c.After)
 				}
 			}

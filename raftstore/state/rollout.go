@@ -164,9 +164,9 @@ func (g *Group) checkTransition(cmd *musterv1.CommitCommand) error {
 		return refuse("revision %d has the changes of rollout %d, which did not finish; roll back to revision %d, or apply them again", cmd.GetRollbackTo(), id, before)
 	case t == nil:
 		return nil
-	case action < actionStart || action > actionHold || action == actionHold && !g.view.Level().Has(level.RolloutDeadlines):
+	case action < actionStart || action > actionHold || (action == actionHold && !g.view.Level().Has(level.RolloutDeadlines)):
 		return &InvalidError{"rollout.action", "is missing or unknown"}
-	case action != actionAbort && (cmd.GetRollbackTo() != 0 || action != actionStart && len(cmd.GetChanges()) > 0):
+	case action != actionAbort && (cmd.GetRollbackTo() != 0 || (action != actionStart && len(cmd.GetChanges()) > 0)):
 		return &InvalidError{"rollout.action", "cannot be combined with changes or a rollback"}
 	case action == actionStart && len(t.GetPlan().GetSteps()) == 0:
 		return &InvalidError{"rollout.plan", "has no steps"}

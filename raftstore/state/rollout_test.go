@@ -264,7 +264,8 @@ func TestRollout_KeepsItsInvariantsInAnyOrder(t *testing.T) {
 			next, result := s.Apply(command(c))
 			restored, _ = restored.Apply(command(c))
 			after, _ := next.Group("g")
-			if s = next; result.Err == nil {
+			s = next
+			if result.Err == nil {
 				checkSides(t, before, after, c)
 			}
 			if after.Rollout() != nil {
@@ -357,7 +358,8 @@ func TestRollout_NeverDelaysOrUndoesWhatIsUrgent(t *testing.T) {
 				}
 			}
 			next, result := s.Apply(command(c))
-			if s = next; mustSucceed && result.Err != nil {
+			s = next
+			if mustSucceed && result.Err != nil {
 				t.Fatalf("%v was refused: %v", c, result.Err)
 			}
 			for _, change := range c.GetChanges() {

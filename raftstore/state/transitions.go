@@ -90,7 +90,8 @@ func (s *staging) takeOver(old *staging, candidate View) {
 			s.staged[key] = true
 			continue
 		}
-		if delete(s.staged, key); after != nil {
+		delete(s.staged, key)
+		if after != nil {
 			stable.set(stable.withSecrets(&Entry{Key: key, Resource: after.Resource, Revision: after.Revision, Author: after.Author, Created: after.Created}))
 		}
 	}

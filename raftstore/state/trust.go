@@ -105,7 +105,7 @@ func (m trustMerge) keys(now time.Time) *radix.Tree[*musterv1.ApiKey] {
 			k = proto.CloneOf(k)
 			k.Imported = m.marks
 		}
-		if m.imports || k.GetInFiles() && !APIKeyWorks(k, now) { // its copies in files must not work
+		if m.imports || (k.GetInFiles() && !APIKeyWorks(k, now)) { // its copies in files must not work
 			keys.Insert(k.GetSha256(), k)
 		}
 	}
@@ -140,7 +140,7 @@ func (m trustMerge) tokens(ca *musterv1.ClusterAuthority) iter.Seq[*musterv1.Joi
 	}
 	for t := range m.current.tokensUnder(ca) {
 		saved, found := m.backup.joining.tokens.Get(t.GetSha256())
-		if !m.remains(t.GetGroup()) || !found && t.GetImported() && !t.GetCreatedAt().AsTime().After(m.savedAt) {
+		if !m.remains(t.GetGroup()) || (!found && t.GetImported() && !t.GetCreatedAt().AsTime().After(m.savedAt)) {
 			continue
 		}
 		if found && saved.GetUses() < t.GetUses() {
@@ -167,5 +167,5 @@ func (s *State) lastRecorded() time.Time {
 
 // endsFirst reports whether a is revoked, or expires before b stops working.
 func endsFirst(a, b *musterv1.ApiKey) bool {
-	return a.GetRevoked() || a.ExpiresAt != nil && APIKeyWorks(b, a.GetExpiresAt().AsTime())
+	return a.GetRevoked() || (a.ExpiresAt != nil && APIKeyWorks(b, a.GetExpiresAt().AsTime()))
 }

@@ -99,7 +99,8 @@ func TestCommit_AnEarlierClaimDoesNotSpoilASwitch(t *testing.T) {
 		h := withIssuers(t)
 		h.commit(changesOf(t, "ssls: [{id: early, acme: ca, snis: [a.test], status: 0}]")...)
 		h.commit(changesOf(t, "ssls: [{id: files, snis: [a.test], "+pairs["own"].Fields("")+"}]")...)
-		if h.commit(changesOf(t, text)...); h.presents(pairs) != want {
+		h.commit(changesOf(t, text)...)
+		if h.presents(pairs) != want {
 			t.Errorf("%s: %s", text, h.presents(pairs))
 		}
 	}
@@ -108,7 +109,8 @@ func TestCommit_AnEarlierClaimDoesNotSpoilASwitch(t *testing.T) {
 func TestCommit_AWildcardInheritsACertificateOfSingleNames(t *testing.T) {
 	pairs := map[string]testcert.Pair{"own": testcert.New(t, time.Hour, "", "a.w.test")}
 	h := withIssuers(t, "ssls: [{id: s, snis: ['*.w.test'], "+pairs["own"].Fields("")+"}]")
-	if h.commit(changesOf(t, "ssls: [{id: s, acme: dns, snis: ['*.w.test']}]")...); h.presents(pairs) != "ssl/s=own" {
+	h.commit(changesOf(t, "ssls: [{id: s, acme: dns, snis: ['*.w.test']}]")...)
+	if h.presents(pairs) != "ssl/s=own" {
 		t.Error("a.w.test has lost its certificate")
 	}
 }
@@ -123,7 +125,8 @@ func TestCommit_KeepsACertificateThatArrivesAfterTheLookup(t *testing.T) {
 			Group: "g", Secrets: map[string]string{claim.Prefix + "ca/a.test": secret.Encode()},
 		}}})
 	}
-	if h.commit(changesOf(t, "ssls: [{id: second, acme: ca, snis: [a.test]}]")...); h.presents(pairs) != "ssl/first=new ssl/second=new" {
+	h.commit(changesOf(t, "ssls: [{id: second, acme: ca, snis: [a.test]}]")...)
+	if h.presents(pairs) != "ssl/first=new ssl/second=new" {
 		t.Errorf("got %q", h.presents(pairs))
 	}
 }
@@ -164,7 +167,8 @@ func TestExportAcmeSsls_CanBeAppliedAndServesTheSame(t *testing.T) {
 	if ssl := resp.GetSsls()[0].GetSsl(); ssl.GetCert() != issued.Cert || len(ssl.GetCerts()) != 2 || ssl.GetCerts()[1] != old.Cert {
 		t.Error("the inherited certificate, which covers b.test too, is not the last")
 	}
-	if h.commit(put(resp.GetSsls()[0])); h.current().View().HasClaims() {
+	h.commit(put(resp.GetSsls()[0]))
+	if h.current().View().HasClaims() {
 		t.Error("the group still has claims")
 	}
 }

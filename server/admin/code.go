@@ -106,7 +106,8 @@ func (s *Service) fillModules(tx *transaction, d *draft, group string, base stat
 	if err := s.withLoader(tx, plugins.lookup, func(l *loader.Loader) {
 		for i, key := range stale {
 			var found resource.Problems
-			if modules[i], found = l.Module(key.ID); i >= len(edited) { // its warnings are not new
+			modules[i], found = l.Module(key.ID)
+			if i >= len(edited) { // its warnings are not new
 				found, _ = found.Warnings()
 			}
 			problems = append(problems, found...)
@@ -160,7 +161,8 @@ func (s *Service) checkCode(e *evaluation, after state.View, changes []state.Cha
 		case r == nil && !rollsBack: // the earlier content did without it
 			problems = append(problems, remainingUses(after, c.Key)...)
 		case r != nil:
-			if written[c.Key] = true; !loader.Same(r.GetCustomPlugin(), before.GetCustomPlugin()) {
+			written[c.Key] = true
+			if !loader.Same(r.GetCustomPlugin(), before.GetCustomPlugin()) {
 				edited = append(edited, c.Key)
 			}
 		}

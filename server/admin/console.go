@@ -46,7 +46,8 @@ func (s *Service) GetObjectText(ctx context.Context, req *musterv1.GetObjectText
 	}
 	resp := &musterv1.GetObjectTextResponse{Text: text, Revision: e.Revision, Author: e.Author, Key: display.Key(e.Resource), Owner: e.Owner()}
 	for r := range dependents(g.View(), key) {
-		if resp.ReferrerCount++; resp.GetReferrerCount() <= maxReferrers {
+		resp.ReferrerCount++
+		if resp.GetReferrerCount() <= maxReferrers {
 			resp.Referrers = append(resp.Referrers, resource.Stub(r.Resource))
 			resp.ReferrerKeys = append(resp.ReferrerKeys, display.Key(r.Resource))
 		}

@@ -88,7 +88,7 @@ func hostOf(address string) string {
 // mentions reports whether text contains a host other than as a part of a longer one.
 func mentions(text []byte, host string) bool {
 	partOfHost := func(i int) bool {
-		return i >= 0 && i < len(text) && (wire.Unreserved(text[i]) || text[i] == ':' && strings.Contains(host, ":"))
+		return i >= 0 && i < len(text) && (wire.Unreserved(text[i]) || (text[i] == ':' && strings.Contains(host, ":")))
 	}
 	for at := 0; at < len(text); at++ {
 		found := bytes.Index(text[at:], []byte(host))

@@ -90,7 +90,8 @@ func (s *Service) readDocuments(ctx context.Context, tx *transaction, unread *un
 	}
 	results := discovery.Hosts(s.cfg.DiscoveryHosts).Read(ctx, &s.discoveryNames, slices.Collect(maps.Values(unread.urls)))
 	for document, at := range unread.urls {
-		if tx.documents[document] = readError(document, results[at].Err); results[at].Err == nil {
+		tx.documents[document] = readError(document, results[at].Err)
+		if results[at].Err == nil {
 			tx.secrets[document] = results[at].Summary
 		}
 	}

@@ -157,7 +157,7 @@ func TestEvaluate_RunsTheStagesThatATransactionNeeds(t *testing.T) {
 			if command, group := e.command.GetCommit().GetKeyShards(), e.outcome.Group.View().KeyShards(); command != c.shards || group != c.shards {
 				t.Errorf("key shards: %t in the command and %t in the group, want %t", command, group, c.shards)
 			}
-			if got := fmt.Sprint(e.warnings); !strings.Contains(got, c.warning) || c.warning == "" && len(e.warnings) > 0 {
+			if got := fmt.Sprint(e.warnings); !strings.Contains(got, c.warning) || (c.warning == "" && len(e.warnings) > 0) {
 				t.Errorf("warnings = %s, want %q", got, c.warning)
 			}
 		})

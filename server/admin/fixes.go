@@ -106,7 +106,7 @@ func headerCondition(r *musterv1.Resource) string {
 	var reads func(*structpb.ListValue) bool
 	reads = func(list *structpb.ListValue) bool {
 		values := list.GetValues()
-		return len(values) > 0 && strings.HasPrefix(values[0].GetStringValue(), "http_") ||
+		return (len(values) > 0 && strings.HasPrefix(values[0].GetStringValue(), "http_")) ||
 			slices.ContainsFunc(values, func(v *structpb.Value) bool { return reads(v.GetListValue()) })
 	}
 	if reads(r.GetRoute().GetVars()) {

@@ -70,7 +70,8 @@ func TestCompareConfiguration_NamesObjectsWithNewSecrets(t *testing.T) {
 	g, _ := h.store.State().Group("g")
 	for revision, want := range []int{0, 1, 0} {
 		resp := &musterv1.GetDataPlaneResponse{DataPlane: &musterv1.DataPlane{Epoch: g.Epoch(), Revision: uint64(revision)}}
-		if compareConfiguration(g, resp); len(resp.GetPendingSecrets()) != want {
+		compareConfiguration(g, resp)
+		if len(resp.GetPendingSecrets()) != want {
 			t.Errorf("at revision %d: got %v, want %d objects", revision, resp.GetPendingSecrets(), want)
 		}
 	}

@@ -86,7 +86,8 @@ func checkGroupLevel(before, l level.Level, after state.Outcome) (problems resou
 		if !lacks {
 			return
 		}
-		if p.Hint = "remove it before you lower the level"; !stored {
+		p.Hint = "remove it before you lower the level"
+		if !stored {
 			p.Hint = fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %s`", after.Group.ID(), level.OfGroup(e.Resource, l))
 		}
 		problems = append(problems, p)

@@ -111,7 +111,8 @@ func namePlanes(g *state.Group, planes []*musterv1.DataPlane) {
 // namedRefusal replaces any names that a relay has sent. in is names.In.
 func namedRefusal(names display.Namer, in func(string) string, r *musterv1.Refusal) *musterv1.Refusal {
 	r = proto.CloneOf(r)
-	if r.Detail, r.ResourceDisplayName = in(r.GetDetail()), in(r.GetResourceName()); r.GetResourceDisplayName() == r.GetResourceName() {
+	r.Detail, r.ResourceDisplayName = in(r.GetDetail()), in(r.GetResourceName())
+	if r.GetResourceDisplayName() == r.GetResourceName() {
 		r.ResourceDisplayName = ""
 	}
 	nameKeys(names, r.GetObjects())

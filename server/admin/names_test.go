@@ -138,7 +138,8 @@ func TestListDataPlanes_NamesAndFindsRefusedObjects(t *testing.T) {
 		t.Errorf("got %v", dp)
 	}
 	summary := &musterv1.GroupSummary{Refusals: []*musterv1.RefusalCount{{Refusal: shared}}}
-	if nameSummary(h.current(), summary); !proto.Equal(summary.GetRefusals()[0].GetRefusal(), want) {
+	nameSummary(h.current(), summary)
+	if !proto.Equal(summary.GetRefusals()[0].GetRefusal(), want) {
 		t.Errorf("the summary is %v", summary)
 	}
 	if !proto.Equal(shared, before) {

@@ -20,7 +20,7 @@ const maxWebhookURL = 2048
 func (s *Service) checkWebhook(field, address string) error {
 	hosts := discovery.Hosts(s.cfg.RolloutWebhookHosts)
 	switch u, err := url.Parse(address); {
-	case err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https":
+	case err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https"):
 		return &state.InvalidError{Field: field, Reason: "the webhook must be an https:// or http:// URL on one of the servers' rollout_webhook_hosts"}
 	case !hosts.Allows(address):
 		return &state.InvalidError{Field: field, Reason: "the host of the webhook is not in the servers' rollout_webhook_hosts" + hosts.Hint(address)}

@@ -142,7 +142,7 @@ func (s *Service) checkOwners(ctx context.Context, e *evaluation) error {
 // an owner had such ids before there were owners, so for them the name must be in use.
 func (s *Service) checkRuleIDs(changes []state.Change) (problems resource.Problems) {
 	for _, c := range changes {
-		if c.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE || c.After == nil || c.Before != nil && c.Before.Owner() == c.After.Owner() {
+		if c.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE || c.After == nil || (c.Before != nil && c.Before.Owner() == c.After.Owner()) {
 			continue
 		}
 		name, plugin, _ := strings.Cut(c.Key.ID, ".")

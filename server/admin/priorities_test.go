@@ -60,7 +60,7 @@ func TestCommit_KeepsAWidePriorityWhoseClampedValueIsUnchanged(t *testing.T) {
 			t.Fatalf("%s: %v", c.name, err)
 		}
 		got, err := h.admin.GetResource(ctx, get)
-		if route := got.GetResource().GetResource().GetRoute(); err != nil || resource.RoutePriority(route) != c.want || route.GetWidePriority() != 0 && route.GetWidePriority() != c.want {
+		if route := got.GetResource().GetResource().GetRoute(); err != nil || resource.RoutePriority(route) != c.want || (route.GetWidePriority() != 0 && route.GetWidePriority() != c.want) {
 			t.Errorf("%s: %v, %v; want the priority %d", c.name, route, err, c.want)
 		}
 	}

@@ -79,7 +79,7 @@ func (s *Service) keepCertificates(ctx context.Context, d *draft, g *state.Group
 // keepCohortCertificates applies the rule of keepCertificates to an abort or revert, but never refuses one. The message names what stays,
 // because a revert has no response.
 func (s *Service) keepCohortCertificates(ctx context.Context, d *draft, g *state.Group) {
-	if g.Rollout() == nil || !aborts(d.commit) && d.commit.GetRollout().GetAction() != musterv1.RolloutAction_ROLLOUT_ACTION_REVERT {
+	if g.Rollout() == nil || (!aborts(d.commit) && d.commit.GetRollout().GetAction() != musterv1.RolloutAction_ROLLOUT_ACTION_REVERT) {
 		return
 	}
 	var back []state.Change

@@ -125,7 +125,7 @@ func TestRollback_NeverReplacesAValidCertificateWithAnExpiredOne(t *testing.T) {
 			if err != nil {
 				t.Fatal(err, violationsIn(err))
 			}
-			if got := h.presents(pairs); got != c.want || !strings.HasPrefix(warnings, c.warning) || strings.Contains(warnings, back) && !strings.Contains(c.want, "=old") && !strings.Contains(c.warning, back) {
+			if got := h.presents(pairs); got != c.want || !strings.HasPrefix(warnings, c.warning) || (strings.Contains(warnings, back) && !strings.Contains(c.want, "=old") && !strings.Contains(c.warning, back)) {
 				t.Errorf("got %s, want %s; warnings: %s", got, c.want, warnings)
 			}
 			if h.current().View().Len() != len(changesOf(t, c.earlier)) {
@@ -222,7 +222,7 @@ func TestRollout_EndsWithoutRestoringAnExpiredCertificate(t *testing.T) {
 			}
 			g := h.current()
 			e, found := g.View().Get(resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: "u"})
-			if got := h.presents(pairs); got != c.want || g.Rollout() != nil || found && e.Resource.GetUpstream().GetDesc() != "earlier" {
+			if got := h.presents(pairs); got != c.want || g.Rollout() != nil || (found && e.Resource.GetUpstream().GetDesc() != "earlier") {
 				t.Errorf("got %s, want %s, with the earlier description", got, c.want)
 			}
 			if info, _ := g.RevisionInfo(g.Revision()); strings.Contains(info.GetMessage(), "upstream/u keeps") != (c.want == "upstream/u=new") {
@@ -245,7 +245,8 @@ func TestRollback_IsRefusedWhileAServerCouldNotKeepTheCertificate(t *testing.T) 
 		}
 		h.ahead.Store(int64(2 * time.Hour))
 		_, err := h.rollBack()
-		if wantText(t, err, "ssl/s has expired", `server "old"`); status.Code(err) != codes.FailedPrecondition || len(h.asked) > 0 || h.current().Revision() != 2 {
+		wantText(t, err, "ssl/s has expired", `server "old"`)
+		if status.Code(err) != codes.FailedPrecondition || len(h.asked) > 0 || h.current().Revision() != 2 {
 			t.Errorf("follower: %t; %v; forwarded %d", follower, err, len(h.asked))
 		}
 		h.ahead.Store(0)

@@ -30,7 +30,8 @@ func TestListResources_SelectsAndOrders(t *testing.T) {
 	list := func(req *musterv1.ListResourcesRequest) string {
 		return allPages(t, func(token string) (items []string, _ string, err error) {
 			req := proto.CloneOf(req)
-			if req.Group, req.PageToken = "g", token; token != "" {
+			req.Group, req.PageToken = "g", token
+			if token != "" {
 				req.Offset = 0
 			}
 			resp, err := h.admin.ListResources(h.as(adminKey), req)

@@ -62,7 +62,7 @@ func splitsToStaged(stable, candidate state.View, diff []state.Change) (problems
 		return shared || serviceProvides(v, e, upstream.ID)
 	}
 	for _, c := range diff {
-		if c.After == nil || c.Before != nil && c.Before.Resource == c.After.Resource { // or only a secret has changed
+		if c.After == nil || (c.Before != nil && c.Before.Resource == c.After.Resource) { // or only a secret has changed
 			continue
 		}
 		for _, ref := range resource.PluginReferences(c.After.Served()) {

@@ -86,7 +86,7 @@ func TestCommit_KeepsTheUpstreamOfASplit(t *testing.T) {
 			for _, dryRun := range []bool{true, false} {
 				_, err := d.admin.Commit(d.as(editorKey), &musterv1.CommitRequest{Group: "g", DryRun: dryRun, Changes: append(putsOf(t, c.puts), c.deletes...)})
 				got := slices.Collect(maps.Keys(violationsIn(err)))
-				if !slices.Equal(got, want) || (err != nil) != (want != nil) || err != nil && strings.Count(err.Error(), `upstream "7" would be deleted`) != 1 {
+				if !slices.Equal(got, want) || (err != nil) != (want != nil) || (err != nil && strings.Count(err.Error(), `upstream "7" would be deleted`) != 1) {
 					t.Errorf("dry run %v: got %v at %q, want a refusal at %q", dryRun, err, got, want)
 				}
 			}

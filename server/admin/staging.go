@@ -155,7 +155,7 @@ func (s *Service) refreshForCohort(ctx context.Context, tx *transaction) {
 			return
 		}
 	}
-	if req.GetRollout() != "" || g.Meta().GetRollout() != "" && slices.ContainsFunc(req.GetChanges(), stagedByDefault) {
+	if req.GetRollout() != "" || (g.Meta().GetRollout() != "" && slices.ContainsFunc(req.GetChanges(), stagedByDefault)) {
 		s.cfg.Refresh(ctx)
 	}
 }
@@ -207,7 +207,7 @@ func retiresCertificate(c state.Change) bool {
 	}
 	before, after := c.Before.Resource.GetSsl(), c.After.Resource.GetSsl()
 	ca := before.GetClient().GetCa()
-	return before.GetKey() != after.GetKey() || !slices.Equal(before.GetKeys(), after.GetKeys()) || ca != "" && ca != after.GetClient().GetCa()
+	return before.GetKey() != after.GetKey() || !slices.Equal(before.GetKeys(), after.GetKeys()) || (ca != "" && ca != after.GetClient().GetCa())
 }
 
 // unstagedWarnings says which changes reach all data planes at once.

@@ -76,7 +76,8 @@ func TestCreateGroup_CopiesOneTemplateOfEachOwner(t *testing.T) {
 			entries := h.store.applied
 			created, err := h.createWith(c.labels, c.level)
 			if c.refusal != "" {
-				if wantText(t, err, c.refusal); h.current() != nil {
+				wantText(t, err, c.refusal)
+				if h.current() != nil {
 					t.Error("the group exists")
 				}
 				return
@@ -84,7 +85,7 @@ func TestCreateGroup_CopiesOneTemplateOfEachOwner(t *testing.T) {
 			if err != nil || uris(h.current().View()) != c.want || h.store.applied != entries+1 {
 				t.Fatalf("%v after %d entries", err, h.store.applied-entries)
 			}
-			if want := max(c.level, 5); c.want != "" && created.GetLevel() != want || c.want == "" && created.GetLevel() != 3 {
+			if want := max(c.level, 5); (c.want != "" && created.GetLevel() != want) || (c.want == "" && created.GetLevel() != 3) {
 				t.Errorf("has level %d", created.GetLevel())
 			}
 			if again, err := h.createWith(c.labels, c.level); err != nil || again.GetRevision() != created.GetRevision() || created.GetRevision() != h.current().Revision() {
@@ -132,7 +133,8 @@ func TestCreateGroup_LooksUpSecretsForTheNewGroup(t *testing.T) {
 	h.template("tenants", "platform", "", `consumers: [{username: c, plugins: {key-auth: {key: "`+ref+`"}}}]`)
 	h.svc.cfg.Secrets = groupSecrets{"tenants": "of the template"}
 	_, err := h.createWith("", 0)
-	if wantText(t, err, "not for this group"); h.current() != nil {
+	wantText(t, err, "not for this group")
+	if h.current() != nil {
 		t.Fatal("the group exists")
 	}
 	h.svc.cfg.Secrets = groupSecrets{"g": "of the group"}

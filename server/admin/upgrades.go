@@ -35,7 +35,8 @@ func (s *Service) relaysOf(g *state.Group) []*musterv1.Relay {
 
 func withRelayLevels(relays []*musterv1.Relay) []*musterv1.Relay {
 	for _, r := range relays {
-		if r.Level = uint32(level.OrOldest(r.GetLevel())); ofFirstRelease(r.GetVersion()) {
+		r.Level = uint32(level.OrOldest(r.GetLevel()))
+		if ofFirstRelease(r.GetVersion()) {
 			r.Level = uint32(level.First)
 		}
 	}

@@ -156,7 +156,7 @@ func TestPlan_HoldsDuringARollout(t *testing.T) {
 			before := h.current()
 			resp, err := h.write(c.key, c.plan, changesOf(t, c.changes))
 			after := h.current()
-			if said := fmt.Sprint(err, resp.GetWarnings()); !strings.Contains(said, c.says) || c.says == "" && err != nil {
+			if said := fmt.Sprint(err, resp.GetWarnings()); !strings.Contains(said, c.says) || (c.says == "" && err != nil) {
 				t.Errorf("got %s, want %q", said, c.says)
 			}
 			if waits := failover.Info(err).GetMetadata()["rollout"] != ""; waits != c.waits {
@@ -202,7 +202,7 @@ func TestPlan_RefusesACredentialThatMovesWithItsRoute(t *testing.T) {
 	} {
 		h := withPlan(t, 0, "25%:approve")
 		before := h.current()
-		if _, err := h.write(editorKey, "", changesOf(t, changes)); (err != nil) != refused || refused && h.current() != before {
+		if _, err := h.write(editorKey, "", changesOf(t, changes)); (err != nil) != refused || (refused && h.current() != before) {
 			t.Errorf("%s: %v, and the stable side changed in %q", changes, err, keysIn(h.current().StableChanges(before)))
 		}
 	}

@@ -17,7 +17,7 @@ type queue struct {
 // add queues a record, and reports whether there was room for it.
 func (q *queue) add(r *musterv1.AuditRecord) bool {
 	owner := state.AuditOwner(r)
-	if n := len(q.records); n >= 2*maxWaiting || n >= maxWaiting && q.owners[owner] >= reserved {
+	if n := len(q.records); n >= 2*maxWaiting || (n >= maxWaiting && q.owners[owner] >= reserved) {
 		return false
 	}
 	if q.owners == nil {

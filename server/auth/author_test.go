@@ -133,7 +133,7 @@ func TestAbort_IsOpenToTheAuthorAndBoundToTheRollout(t *testing.T) {
 				ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs("x-api-key", c.secret))
 				info := &grpc.UnaryServerInfo{FullMethod: musterv1.RolloutService_ChangeRollout_FullMethodName}
 				_, err := a.Unary(ctx, req, info, func(context.Context, any) (any, error) { return nil, nil })
-				if c.want == refused && status.Code(err) != codes.PermissionDenied || c.want != refused && (err != nil || req.GetId() != c.want || req.GetGroup() != "shop") {
+				if (c.want == refused && status.Code(err) != codes.PermissionDenied) || (c.want != refused && (err != nil || req.GetId() != c.want || req.GetGroup() != "shop")) {
 					t.Errorf("got %v with the request %v, want the id %d", err, req, c.want)
 				}
 			})

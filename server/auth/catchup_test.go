@@ -26,7 +26,8 @@ type laggingStore struct {
 func (s *laggingStore) State() *state.State { return s.own.Load() }
 
 func (s *laggingStore) ReadIndex(ctx context.Context) error {
-	if s.reads.Add(1); !sleep.For(ctx, s.takes) {
+	s.reads.Add(1)
+	if !sleep.For(ctx, s.takes) {
 		return ctx.Err()
 	}
 	s.own.Store(s.leader)
@@ -63,7 +64,7 @@ func TestIdentify_CatchesUpBeforeItRefusesAKey(t *testing.T) {
 				})
 			}
 			callers.Wait()
-			if reads := store.reads.Load(); reads > 2 && c.takes < catchUpTimeout || time.Since(began) > catchUpTimeout {
+			if reads := store.reads.Load(); (reads > 2 && c.takes < catchUpTimeout) || time.Since(began) > catchUpTimeout {
 				t.Errorf("%s: 100 callers caused %d reads, and waited %s", name, reads, time.Since(began))
 			}
 		})

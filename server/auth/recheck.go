@@ -19,7 +19,7 @@ var errCallerChanged = status.Error(codes.Unauthenticated, "the credentials of t
 func (c *call) recheck() error {
 	was := c.record.Caller
 	if c.keyErr != nil || needs[c.record.Method].scope == public ||
-		was.several != nil && !strings.HasPrefix(path.Base(c.record.Method), "Watch") {
+		(was.several != nil && !strings.HasPrefix(path.Base(c.record.Method), "Watch")) {
 		return nil
 	}
 	now, err := c.identify(c.ctx, c.secret)

@@ -100,7 +100,7 @@ func TestIdentity_May(t *testing.T) {
 		if got, why := id.May(c.action, c.group); got != c.want {
 			t.Errorf("%s: %v: %s", name, got, why)
 		}
-		if c.group != nil && (id.Allows(c.action, c.group) != c.want || c.action == read && id.Sees(c.group) != c.want) {
+		if c.group != nil && (id.Allows(c.action, c.group) != c.want || (c.action == read && id.Sees(c.group) != c.want)) {
 			t.Errorf("%s: Allows or Sees disagrees with May", name)
 		}
 	}

@@ -16,7 +16,7 @@ func refusedRevert(g *musterv1.Grant, req *musterv1.RevertRequest) (Action, bool
 		}
 		actions = append(actions, a)
 	}
-	if !changesSome(g) || len(actions) == 0 && !req.GetDryRun() {
+	if !changesSome(g) || (len(actions) == 0 && !req.GetDryRun()) {
 		actions = []Action{{Write, KindAny}, {Delete, KindAny}}
 	}
 	for _, a := range actions {

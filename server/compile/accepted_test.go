@@ -36,7 +36,7 @@ func TestFull_ClosesRoutesThatDataPlanesWouldReject(t *testing.T) {
 				continue
 			}
 			for _, route := range message(t, r).(*routev3.VirtualHost).GetRoutes() {
-				takesAll = takesAll || route.GetDirectResponse().GetStatus() == 503 && len(route.GetMatch().GetHeaders()) == 0
+				takesAll = takesAll || (route.GetDirectResponse().GetStatus() == 503 && len(route.GetMatch().GetHeaders()) == 0)
 				for _, h := range route.GetMatch().GetHeaders() {
 					if _, err := regexp.Compile(h.GetStringMatch().GetSafeRegex().GetRegex()); err != nil {
 						t.Errorf("%.60s: %.200v", field, err)

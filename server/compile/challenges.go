@@ -55,7 +55,8 @@ type httpClaim struct {
 // compileChallenges compiles the virtual host for the claimed names. shared are the filters of the route configuration.
 func (t *txn) compileChallenges(shared map[string]*anypb.Any) {
 	claims, key := t.httpClaims(), Key{wire.VirtualHostType, challengeHost}
-	if t.challenges = nil; len(claims) > 0 {
+	t.challenges = nil
+	if len(claims) > 0 {
 		t.challenges = &challenges{claims, challengeFilters(shared)}
 	}
 	var domains []string
@@ -98,7 +99,7 @@ func (t *txn) httpClaims() map[string][]httpClaim {
 	for e := range t.view.All(musterv1.Kind_KIND_SSL) {
 		for i, c := range claim.Of(e.Resource.GetSsl()) {
 			secret := c.Secret(t.view.Secret)
-			usesDNS := isWildcard(c.Name) || secret.Source == claim.Issued && secret.Thumbprint == ""
+			usesDNS := isWildcard(c.Name) || (secret.Source == claim.Issued && secret.Thumbprint == "")
 			if usesDNS || !serves(e.Resource.GetSsl()) {
 				continue
 			}
@@ -148,7 +149,8 @@ func challengeFilters(shared map[string]*anypb.Any) map[string]*anypb.Any {
 // route returns the encoded route that responds for an account. Without names it takes every host.
 func (c *challenges) route(thumbprint string, names []string) []byte {
 	when, match := &conditions{}, &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: tokenPath}}}
-	if when.header(":method", exactly("GET"), false); names != nil {
+	when.header(":method", exactly("GET"), false)
+	if names != nil {
 		when.header(wire.HostHeader, matching("(?i)"+alternatives(names)), false)
 	}
 	when.apply(match)
@@ -190,7 +192,8 @@ func (t *txn) challengeNode(n *node) Resource {
 	claims, blocked := t.challenges.claims[n.host], false
 	for _, p := range t.after.gather(n.host, n.path) {
 		rival := slices.IndexFunc(claims, func(c httpClaim) bool { return c.owner != "" && c.owner != p.owner })
-		if blocked = blocked || rival >= 0; !p.takesTokens() {
+		blocked = blocked || rival >= 0
+		if !p.takesTokens() {
 			continue
 		}
 		if !blocked {
@@ -203,7 +206,8 @@ func (t *txn) challengeNode(n *node) Resource {
 	if claims[0].thumbprint == "" {
 		return t.after.nodeHost(n, common)
 	}
-	if common.inserted = t.challenges.route(claims[0].thumbprint, nil); common.after == nil {
+	common.inserted = t.challenges.route(claims[0].thumbprint, nil)
+	if common.after == nil {
 		common.first = string(common.inserted) + common.first
 	}
 	r := t.after.nodeHost(n, common)

@@ -89,7 +89,7 @@ func responder(t testing.TB, s *store, compiled *compile.Compiled, method, url s
 	switch {
 	case err != nil:
 		t.Fatal(err)
-	case (who != "") != strings.Contains(trace.GetReason(), "ACME challenges") || who != "" && len(trace.GetPlugins()) > 0:
+	case (who != "") != strings.Contains(trace.GetReason(), "ACME challenges") || (who != "" && len(trace.GetPlugins()) > 0):
 		t.Fatalf("%s has the thumbprint %q and the trace %v", url, who, trace)
 	case who != "":
 		return who
@@ -184,7 +184,8 @@ func TestChallenges_ProblemsAndWarnings(t *testing.T) {
 				t.Errorf("got  %q with %v\nwant %q and no fault", got, g.compiled.Report(9), c.want)
 			}
 			// Whatever was stored, a delivery is not refused.
-			if g.deliver("new", "a.test", claim.Secret{Source: claim.Inherited, Thumbprint: "of-new", Cert: "old", Key: "key"}); len(g.problems) > 0 {
+			g.deliver("new", "a.test", claim.Secret{Source: claim.Inherited, Thumbprint: "of-new", Cert: "old", Key: "key"})
+			if len(g.problems) > 0 {
 				t.Errorf("a delivery has the problems %v", g.problems)
 			}
 		})
@@ -245,7 +246,7 @@ func TestTrace_NamesTheSslOfAClaim(t *testing.T) {
 			t.Fatal(err)
 		}
 		trace, err := g.compiled.Trace(g.group().View(), req, gateway.MatchRequest)
-		if notes := strings.Join(trace.GetNotes(), ""); err != nil || trace.GetSsl() != "s" || !strings.Contains(notes, note) || note == "" && notes != "" {
+		if notes := strings.Join(trace.GetNotes(), ""); err != nil || trace.GetSsl() != "s" || !strings.Contains(notes, note) || (note == "" && notes != "") {
 			t.Errorf("%s: got %v, %v; want the ssl s and the note %q", url, trace, err, note)
 		}
 	}

@@ -53,7 +53,8 @@ func (c *routeCompiler) closedWhere(conditions *conditions) []*placement {
 				Metadata: routeMetadata(c.service, c.route, nil),
 			}
 			one.apply(route.Match)
-			if routes = append(routes, route); p != (pattern{literal: "/"}) {
+			routes = append(routes, route)
+			if p != (pattern{literal: "/"}) {
 				routes = append(routes, guard(p, one))
 			}
 		}

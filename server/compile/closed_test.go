@@ -284,7 +284,8 @@ func TestNext_RefusesOnlyWhatTheChangeCauses(t *testing.T) {
 		{"the route is fixed", `routes: [{id: r, uris: [/r], service_id: s}]`, false, 0},
 	} {
 		next, _, problems := compiled.Next(st.commit(stored(t, c.file)))
-		if compiled = next; (len(problems) > 0) != c.refused || next.Report(0).GetTotal() != c.faults {
+		compiled = next
+		if (len(problems) > 0) != c.refused || next.Report(0).GetTotal() != c.faults {
 			t.Errorf("%s: problems %v, report %v", c.name, problems, next.Report(10))
 		}
 	}
@@ -382,7 +383,7 @@ func TestStored_EdgeObjects(t *testing.T) {
 		},
 	} {
 		s := serve(t, c.file)
-		if !s.holds(c.holds) || c.lacks != "" && s.holds(c.lacks) || !strings.HasPrefix(s.report(), c.report) || c.report == "" && s.report() != "" {
+		if !s.holds(c.holds) || (c.lacks != "" && s.holds(c.lacks)) || !strings.HasPrefix(s.report(), c.report) || (c.report == "" && s.report() != "") {
 			t.Errorf("%s\nreport:\n%s", c.file, s.report())
 		}
 	}

@@ -43,7 +43,8 @@ func (t *txn) customPlugin(key resource.Key, p *musterv1.CustomPlugin) {
 			if _, done := t.codeUsers[e.Key]; done {
 				continue
 			}
-			if t.codeUsers[e.Key] = struct{}{}; e.Key.Kind == musterv1.Kind_KIND_CUSTOM_PLUGIN {
+			t.codeUsers[e.Key] = struct{}{}
+			if e.Key.Kind == musterv1.Kind_KIND_CUSTOM_PLUGIN {
 				pending = append(pending, e.Key)
 			} else {
 				t.object(e.Key)

@@ -86,11 +86,11 @@ func TestNext_ComparesTheOrderOfCodeWithAPISIX(t *testing.T) {
 				}
 			}
 			compiled, problems = nextWith(s, compiled, c.second)
-			if len(problems) > 0 != (c.refused != "") || c.refused != "" && !mentions(problems, c.refused) {
+			if len(problems) > 0 != (c.refused != "") || (c.refused != "" && !mentions(problems, c.refused)) {
 				t.Fatalf("problems %v, want %q", problems, c.refused)
 			}
 			warnings := slices.DeleteFunc(compiled.Warnings(), func(p resource.Problem) bool { return !strings.Contains(p.Path, "serverless") })
-			if c.refused == "" && (len(warnings) > 0 != (c.warned != "") || c.warned != "" && !mentions(warnings, c.warned)) {
+			if c.refused == "" && (len(warnings) > 0 != (c.warned != "") || (c.warned != "" && !mentions(warnings, c.warned))) {
 				t.Errorf("warnings %v, want %q", warnings, c.warned)
 			}
 			if full, _, _ := compile.Full(s.group().View()); full.Report(0).GetTotal() != compiled.Report(0).GetTotal() {

@@ -19,7 +19,8 @@ const transferEncoding = "transfer-encoding"
 // checkComparisons reports the comparisons of the route and its plugins that hold for other requests than in APISIX.
 func (c *routeCompiler) checkComparisons(configs []plugin.Configured) {
 	if slices.Contains(c.route.GetMethods(), "TRACE") {
-		if c.plugins.Effects().Add(level.RefusedTrace, c.key, "methods"); !c.view.Level().Has(level.RefusedTrace) {
+		c.plugins.Effects().Add(level.RefusedTrace, c.key, "methods")
+		if !c.view.Level().Has(level.RefusedTrace) {
 			c.warn(c.key, "methods", "below "+level.RefusedTrace.String()+" TRACE is forwarded; APISIX responds with 405", "remove it")
 		}
 	}
@@ -91,7 +92,7 @@ func notAString(v resource.Condition) *structpb.Value {
 	for _, o := range operands(v) {
 		_, isBool := o.GetKind().(*structpb.Value_BoolValue)
 		_, isNumber := o.GetKind().(*structpb.Value_NumberValue)
-		if isBool || isNumber && v.Op == "in" {
+		if isBool || (isNumber && v.Op == "in") {
 			return o
 		}
 	}

@@ -68,7 +68,7 @@ func TestNext_RefusesRecursiveRealIPInAGlobalRule(t *testing.T) {
 		`source: http_x_forwarded_for`:                                  false,
 	} {
 		_, problems := nextWith(storeOfLevel(t, uint32(level.Newest)), compile.Empty(), `global_rules: {real-ip: {recursive: true, `+config+`}}`)
-		if got := len(problems) == 1 && strings.HasSuffix(problems[0].Path, ".recursive"); got != refused || !refused && len(problems) > 0 {
+		if got := len(problems) == 1 && strings.HasSuffix(problems[0].Path, ".recursive"); got != refused || (!refused && len(problems) > 0) {
 			t.Errorf("%s: %v", config, problems)
 		}
 	}

@@ -61,7 +61,8 @@ func (c *routeCompiler) compileFitting() (*conditions, compiledRoute) {
 	*c = fresh
 	c.oneCookie = true
 	all = c.conditions()
-	if r = c.compile(all); !c.failed() {
+	r = c.compile(all)
+	if !c.failed() {
 		c.warn(p.Object, p.Path, "with so many conditions, a request that repeats a compared cookie gets 400; APISIX compares the last one", p.Hint)
 	}
 	return all, r

@@ -41,7 +41,7 @@ var managerKinds = []musterv1.Kind{musterv1.Kind_KIND_SSL, musterv1.Kind_KIND_LI
 
 func managersOf(v state.View, parts *radix.Node[part]) managers {
 	settings, found := v.Get(resource.SettingsKey())
-	m := managers{proxies: found && settings.Resource.GetSettings().GetTrustedProxies() != nil || holds(parts, proxyParts)}
+	m := managers{proxies: (found && settings.Resource.GetSettings().GetTrustedProxies() != nil) || holds(parts, proxyParts)}
 	all := map[string]*musterv1.Listener{ListenerHTTP: defaultListener(ListenerHTTP), ListenerHTTPS: defaultListener(ListenerHTTPS)}
 	for e := range v.All(musterv1.Kind_KIND_LISTENER) {
 		all[e.Key.ID] = e.Resource.GetListener()
@@ -61,7 +61,7 @@ func tlsManagers(v state.View, l *musterv1.Listener) int {
 	own, shared := 0, 0
 	for e := range v.All(musterv1.Kind_KIND_SSL) {
 		switch s := e.Served().GetSsl(); {
-		case !serves(s) || !offered(l, e.Key.ID) || ofListeners(s) && len(l.GetSslIds()) == 0:
+		case !serves(s) || !offered(l, e.Key.ID) || (ofListeners(s) && len(l.GetSslIds()) == 0):
 		case v.Level().Has(level.SharedTLS) && isDefault(l) && s.GetClient().GetCa() == "":
 			shared = 1
 		default:
@@ -102,11 +102,11 @@ func (m managers) String() string {
 // first limit in a group with several connection managers, or an object that adds one.
 func (t *txn) warnOfCounters() {
 	first := !hasLocalLimits(t.from.parts.Root())
-	if !hasLocalLimits(t.parts.Root()) || !first && !t.listener {
+	if !hasLocalLimits(t.parts.Root()) || (!first && !t.listener) {
 		return
 	}
 	now := managersOf(t.view, t.parts.Root())
-	if now.total() <= 1 || !first && now.total() <= managersOf(t.from.usage.view, t.from.parts.Root()).total() {
+	if now.total() <= 1 || (!first && now.total() <= managersOf(t.from.usage.view, t.from.parts.Root()).total()) {
 		return
 	}
 	causes := slices.DeleteFunc(slices.Collect(maps.Keys(t.changed)), func(k resource.Key) bool {

@@ -50,7 +50,7 @@ func TestNext_WarnsOfSeparateCounters(t *testing.T) {
 			var problems resource.Problems
 			c, _, problems = c.Next(s.commit(file.Resources))
 			got := c.Warnings()
-			if step.want == "" && len(got) > 0 || step.want != "" && (len(got) != 1 || !strings.Contains(got[0].Message, step.want)) {
+			if (step.want == "" && len(got) > 0) || (step.want != "" && (len(got) != 1 || !strings.Contains(got[0].Message, step.want))) {
 				t.Errorf("%s, step %d: got %v, want %q; problems: %v", name, i, got, step.want, problems)
 			}
 		}

@@ -23,18 +23,20 @@ func (c *Compiled) Describe(v state.View, e *state.Entry) *musterv1.DescribeObje
 	resp := &musterv1.DescribeObjectResponse{}
 	service, route := e.Served().GetService(), e.Served().GetRoute()
 	if route != nil {
-		if service, _ = t.served(route.GetId()); !enabled(route.Status) {
+		service, _ = t.served(route.GetId())
+		if !enabled(route.Status) {
 			t.note("It is disabled, and matches no request.")
 		}
 		resp.Example = example(v, e.Resource.GetRoute())
 	} else if service != nil {
 		for r := range v.RoutesOf(e.Key.ID) {
-			if resp.Example = example(v, r.Resource.GetRoute()); enabled(r.Resource.GetRoute().Status) {
+			resp.Example = example(v, r.Resource.GetRoute())
+			if enabled(r.Resource.GetRoute().Status) {
 				break
 			}
 		}
 	}
-	if route != nil || service != nil && service.GetType() != "stream" {
+	if route != nil || (service != nil && service.GetType() != "stream") {
 		all, sources := t.orderedPlugins(service, route)
 		for _, p := range all {
 			t.addPlugin(p, t.neverRuns(p))

@@ -208,11 +208,11 @@ func upgradesOf(v resource.Condition) (websocket, other bool) {
 		holds := expr.Compile([]resource.Condition{v})
 		matches := func(protocol string) bool { return holds.Hold(func(string) string { return protocol }) }
 		websocket = matches("websocket") || matches("WebSocket")
-		return websocket, !websocket && !matches("") || slices.ContainsFunc([]string{"h2c", "tcp", "SPDY/3.1", "spdy/3.1", "TLS/1.2"}, matches)
+		return websocket, (!websocket && !matches("")) || slices.ContainsFunc([]string{"h2c", "tcp", "SPDY/3.1", "spdy/3.1", "TLS/1.2"}, matches)
 	}
 	for _, value := range append([]*structpb.Value{v.Value}, v.Value.GetListValue().GetValues()...) {
 		is := strings.EqualFold(value.GetStringValue(), "websocket")
-		websocket, other = websocket || is, other || !is && value.GetStringValue() != ""
+		websocket, other = websocket || is, other || (!is && value.GetStringValue() != "")
 	}
 	return websocket, other
 }

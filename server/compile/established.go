@@ -83,7 +83,7 @@ func (t *txn) scheduleReaders() {
 				continue
 			}
 			all = all || strings.HasPrefix(variable, besideGroup) || variable == codeOfRules ||
-				ofRule && firstPart(t.parts.Root(), setsPart(musterv1.Kind_KIND_CONSUMER, besideGroup+anyHeader)) != ""
+				(ofRule && firstPart(t.parts.Root(), setsPart(musterv1.Kind_KIND_CONSUMER, besideGroup+anyHeader)) != "")
 			for _, p := range partsAt(t.parts.Root(), "\x00"+readsPrefix+variable+"\x00") {
 				t.todo[p.origin.ID] = struct{}{}
 			}

@@ -85,7 +85,7 @@ func TestNext_RefusesUnequalSharedLimitsOfAGroupAndServesStoredOnes(t *testing.T
 		s := newStore(t)
 		compiled, _ := nextWith(s, compile.Empty(), limit("a", "count: 20, policy: group"))
 		_, problems := nextWith(s, compiled, limit("b", fields))
-		if len(problems) > 0 != refused || refused && problems[0].Path != "plugins.limit-count.group" {
+		if len(problems) > 0 != refused || (refused && problems[0].Path != "plugins.limit-count.group") {
 			t.Errorf("%s: %v", fields, problems)
 		}
 		if full, _, _ := compile.Full(s.group().View()); full.Report(0).GetTotal() > 0 {

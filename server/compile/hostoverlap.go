@@ -36,7 +36,8 @@ func (c *hostComparison) compare(finder *overlap.Finder) {
 		if p.tier == "*" || !p.exact {
 			for _, wider := range widerTiers(p.tier) {
 				for _, loser := range c.guardedBelow(place{wider, p.node()}) {
-					if c.steps++; p.mayShare(loser.pattern) {
+					c.steps++
+					if p.mayShare(loser.pattern) {
 						c.compareAt(p.tier, loser, finder)
 					}
 				}
@@ -70,7 +71,8 @@ func (c *hostComparison) guardedBelow(at place) []*placement {
 	}
 	c.tree.open.Root().WalkPrefix(openKey(at.tier, at.path), func(_ []byte, n *node) bool {
 		for _, p := range n.places {
-			if c.steps++; c.entry(p).Guarded() {
+			c.steps++
+			if c.entry(p).Guarded() {
 				found = append(found, p)
 			}
 		}
@@ -94,7 +96,8 @@ func (c *hostComparison) hasWildcards() bool {
 // narrowerTiers lists the tiers that come before that of a placement, and have routes at or above its node.
 func (c *hostComparison) narrowerTiers(p *placement) (tiers []tier) {
 	add := func(_ []byte, n *node) bool {
-		if c.steps++; slices.Contains(widerTiers(n.host), p.tier) {
+		c.steps++
+		if slices.Contains(widerTiers(n.host), p.tier) {
 			tiers = append(tiers, n.host)
 		}
 		return c.steps > maxHostSteps
@@ -126,11 +129,11 @@ func (c *hostComparison) compareAt(l tier, loser *placement, finder *overlap.Fin
 			continue
 		}
 		// A route for * differs from one without hosts in nothing but its precedence, so the same path counts too.
-		if order := strings.Compare(string(appendPathOrder(nil, winner.pattern)), own); order > 0 || order == 0 && l == "*" {
+		if order := strings.Compare(string(appendPathOrder(nil, winner.pattern)), own); order > 0 || (order == 0 && l == "*") {
 			finder.CompareHosts(l, c.entry(winner), c.entry(loser))
 		}
 		// The guarded route itself may have this host too.
-		if winner.route == loser.route && winner.pattern == loser.pattern || !winner.conditional && winner.covers(loser.pattern) {
+		if (winner.route == loser.route && winner.pattern == loser.pattern) || (!winner.conditional && winner.covers(loser.pattern)) {
 			return
 		}
 	}
@@ -138,7 +141,7 @@ func (c *hostComparison) compareAt(l tier, loser *placement, finder *overlap.Fin
 
 // covers reports whether the pattern is known to match all paths of another.
 func (p pattern) covers(other pattern) bool {
-	return p == other || !p.exact && p.parameters == "" && strings.HasPrefix(other.literal, p.literal)
+	return p == other || (!p.exact && p.parameters == "" && strings.HasPrefix(other.literal, p.literal))
 }
 
 // mayShare reports whether a path may match both patterns.

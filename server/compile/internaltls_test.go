@@ -76,7 +76,7 @@ func TestHTTPSForEnvoy_NewCertificatesChangeNoChain(t *testing.T) {
 			if slices.ContainsFunc(chains, func(c *listenerv3.FilterChain) bool { return c.GetFilters()[0].GetName() == wire.SharedFilters }) {
 				t.Errorf("internal %v, step %d: a chain still refers to shared filters", hasInternal, i)
 			}
-			if (internal != nil) != (hasInternal && i > 0) || internalBefore != nil && !slices.Equal(internal, internalBefore) {
+			if (internal != nil) != (hasInternal && i > 0) || (internalBefore != nil && !slices.Equal(internal, internalBefore)) {
 				t.Errorf("internal %v, step %d: the internal listener has %d bytes, and had %d", hasInternal, i, len(internal), len(internalBefore))
 			}
 			before, internalBefore = chains, internal

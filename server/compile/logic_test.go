@@ -18,7 +18,7 @@ import (
 )
 
 func compareNumbers(x float64, op string, bound float64) bool {
-	return x < bound && op[0] == '<' || x > bound && op[0] == '>' || x == bound && strings.HasSuffix(op, "=")
+	return (x < bound && op[0] == '<') || (x > bound && op[0] == '>') || (x == bound && strings.HasSuffix(op, "="))
 }
 
 func TestNumberPattern_AgreesWithArithmetic(t *testing.T) {
@@ -60,7 +60,7 @@ func (r sentValues) holds(e []any) bool {
 	case []any:
 		result = present && slices.Contains(with, any(value))
 	case string:
-		result = present && (op == "~~" && regexp.MustCompile(with).MatchString(value) || op != "~~" && value == with)
+		result = present && ((op == "~~" && regexp.MustCompile(with).MatchString(value)) || (op != "~~" && value == with))
 	}
 	return result != (op == "~=") != (len(e) == 4)
 }
@@ -115,7 +115,8 @@ func drawValues(t *rapid.T) sentValues {
 			continue
 		}
 		value, decoy := values.Draw(t, variable), values.Draw(t, "decoy")
-		switch r.variables[variable] = value; variable {
+		r.variables[variable] = value
+		switch variable {
 		case "http_a_b":
 			r.headers["a_b"] = decoy
 			r.headers[rapid.SampledFrom([]string{"a-b", "a_b"}).Draw(t, "spelling")] = value

@@ -25,7 +25,7 @@ func numberPattern(op string, bound float64) string {
 	d.whole, d.fraction, _ = strings.Cut(strings.TrimLeft(digits, "0"), ".")
 	// same is the sign of the bound, and outward the operator that leads away from zero.
 	same, other, outward := `\+?`, "-", byte('>')
-	if bound < 0 || bound == 0 && op[0] == '<' {
+	if bound < 0 || (bound == 0 && op[0] == '<') {
 		same, other, outward = other, same, '<'
 	}
 	var ways []string

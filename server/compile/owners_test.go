@@ -31,7 +31,7 @@ func TestGlobalRules_OnlyIPRestrictionsOfDifferentOwnersCombine(t *testing.T) {
 			}
 			view, _ := storeOfLevel(t, level).commit(file.Resources)
 			_, delta, problems := compile.Full(view)
-			if len(problems) != min(len(c.hint), 1) || c.hint != "" && !strings.Contains(problems[0].Hint, c.hint) {
+			if len(problems) != min(len(c.hint), 1) || (c.hint != "" && !strings.Contains(problems[0].Hint, c.hint)) {
 				t.Errorf("%s\ngot %v, want %s", text, problems, c.hint)
 			}
 			var routes []byte

@@ -33,7 +33,7 @@ func TestPlainCluster_EqualsTheCompiledOne(t *testing.T) {
 		}
 		for l := level.Oldest; l <= level.Newest; l++ {
 			u := &upstream{Upstream: given, name: "service/s", connect: connectTimeout(given), level: l}
-			if got := u.compilePlain(); (got != nil) != plain || plain && !reflect.DeepEqual(got, u.compile()) {
+			if got := u.compilePlain(); (got != nil) != plain || (plain && !reflect.DeepEqual(got, u.compile())) {
 				t.Errorf("{%s} at level %d: plain is %t, but got %v", text, l, plain, got)
 			}
 		}

@@ -56,12 +56,12 @@ func securedNamesOf(v state.View) (group, own securedNames) {
 		if ofListeners(s) {
 			names = own
 		}
-		if !serves(s) || ofListeners(s) && !isReferredTo(v, e) {
+		if !serves(s) || (ofListeners(s) && !isReferredTo(v, e)) {
 			continue
 		}
 		for _, sni := range snisOf(s) {
 			name := coveringHost(sni)
-			names[name] = names[name] || s.GetClient() != nil && !s.GetClient().GetAllowPlainHttp()
+			names[name] = names[name] || (s.GetClient() != nil && !s.GetClient().GetAllowPlainHttp())
 		}
 	}
 	for name := range group {
@@ -174,7 +174,7 @@ func (t *txn) plainHTTPRefusals() map[string]*anypb.Any {
 
 // markRedirect exempts the route of an answer if that only leads to HTTPS.
 func (c *routeCompiler) markRedirect(route *routev3.Route, a plugin.Answer) {
-	if a.Redirect.GetSchemeRedirect() == "https" || a.Status/100 == 3 && a.Body == "" && strings.HasPrefix(a.Headers["location"], "https://") {
+	if a.Redirect.GetSchemeRedirect() == "https" || (a.Status/100 == 3 && a.Body == "" && strings.HasPrefix(a.Headers["location"], "https://")) {
 		c.mark(route, redirectsToHTTPS)
 	}
 }
@@ -216,7 +216,7 @@ func (t *requestTrace) refusesPlainHTTP(route *routev3.Route) bool {
 	challenge := slices.Contains([]string{"GET", "HEAD"}, t.req.Method) && !strings.Contains(t.req.Target, "?") &&
 		!slices.ContainsFunc(t.req.Headers, func(h [2]string) bool { return strings.EqualFold(h[0], "upgrade") }) &&
 		regexp.MustCompile("^"+challengePath+"$").MatchString(t.match.Path)
-	if mark == redirectsToHTTPS || challenge && mark != noChallenges {
+	if mark == redirectsToHTTPS || (challenge && mark != noChallenges) {
 		return false
 	}
 	group, own := securedNamesOf(t.view)

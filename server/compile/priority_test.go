@@ -20,10 +20,12 @@ func TestOrder_AWidenedClosedRoutePrecedesWidePriorities(t *testing.T) {
 		"by a client":     closed.Route(&musterv1.Route{Id: "z", Uris: []string{"/a/{id}"}}, nil, "why")[0],
 		"by the compiler": {Id: "z", Uris: []string{"/a/{id}"}},
 	} {
-		if resource.SetRoutePriority(open, math.MaxInt64-1); order(level.Fifth, shut) > order(level.Fifth, open) {
+		resource.SetRoutePriority(open, math.MaxInt64-1)
+		if order(level.Fifth, shut) > order(level.Fifth, open) {
 			t.Errorf("closed %s, it comes after a wide priority", name)
 		}
-		if resource.SetRoutePriority(open, math.MaxInt32); order(level.Fourth, shut) < order(level.Fourth, open) {
+		resource.SetRoutePriority(open, math.MaxInt32)
+		if order(level.Fourth, shut) < order(level.Fourth, open) {
 			t.Errorf("closed %s, it has a new place at a released level", name)
 		}
 	}

@@ -98,7 +98,8 @@ func beginningWith(stripped, prefix, regex string) (string, bool) {
 		return "", false // unreachable: it was just printed
 	}
 	d := &derivation{text: []rune(stripped + prefix), seen: map[derivative]bool{}}
-	if d.walk(0, []*syntax.Regexp{re.Simplify()}); len(d.seen) > maxDerivatives {
+	d.walk(0, []*syntax.Regexp{re.Simplify()})
+	if len(d.seen) > maxDerivatives {
 		return "", false
 	}
 	if len(d.rests) == 0 {
@@ -132,7 +133,8 @@ func (d *derivation) walk(at int, sequence []*syntax.Regexp) {
 	if d.seen[this] || len(d.seen) > maxDerivatives {
 		return
 	}
-	if d.seen[this] = true; at == len(d.text) {
+	d.seen[this] = true
+	if at == len(d.text) {
 		d.rests = append(d.rests, this.regex)
 		return
 	}
@@ -157,7 +159,7 @@ func (d *derivation) walk(at int, sequence []*syntax.Regexp) {
 	case syntax.OpPlus:
 		then(at, re.Sub[0], &syntax.Regexp{Op: syntax.OpStar, Sub: re.Sub})
 	case syntax.OpLiteral:
-		if want, got := string(re.Rune[0]), string(d.text[at]); want == got || re.Flags&syntax.FoldCase != 0 && strings.EqualFold(want, got) {
+		if want, got := string(re.Rune[0]), string(d.text[at]); want == got || (re.Flags&syntax.FoldCase != 0 && strings.EqualFold(want, got)) {
 			tail := &syntax.Regexp{Op: syntax.OpLiteral, Flags: re.Flags, Rune: re.Rune[1:]}
 			if len(tail.Rune) == 0 {
 				tail = &syntax.Regexp{Op: syntax.OpConcat}

@@ -221,7 +221,8 @@ func (c *grpcCompiler) faults(route resource.Key, configs []plugin.Configured) [
 	for _, one := range choices {
 		filters := c.faultFilters(route, one.parts)
 		for _, when := range one.whens {
-			if out = append(out, grpcFault{when, filters}); len(when.headers)+len(when.paths) == 0 {
+			out = append(out, grpcFault{when, filters})
+			if len(when.headers)+len(when.paths) == 0 {
 				return out
 			}
 		}

@@ -83,7 +83,7 @@ func proxylessRoute(v state.View, id string, hasClients bool) (route, service *s
 	}
 	s := service.Served().GetService()
 	scheme := (&routeCompiler{view: v, service: s, route: r}).upstreamOfRoute().GetScheme()
-	if !strings.HasPrefix(scheme, "grpc") || !hasClients && len(r.GetHosts())+len(s.GetHosts()) > 0 {
+	if !strings.HasPrefix(scheme, "grpc") || (!hasClients && len(r.GetHosts())+len(s.GetHosts()) > 0) {
 		return nil, nil
 	}
 	return route, service

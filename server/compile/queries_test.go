@@ -31,7 +31,8 @@ func TestTrace_ShowsAQueryInPlaceOfTheNodes(t *testing.T) {
 			t.Fatalf("%s: got %v, want the node %s", fields, resp, want)
 		}
 		down := &musterv1.DownNodeStatus{Cluster: resp.GetUpstreams()[0].GetCluster(), Address: "10.0.0.1:80"}
-		if compiled.DescribeNode(view, down, true); (down.GetAddress() == "***") != (want == "***") {
+		compiled.DescribeNode(view, down, true)
+		if (down.GetAddress() == "***") != (want == "***") {
 			t.Errorf("%s: a node that is down is %v", fields, down)
 		}
 	}

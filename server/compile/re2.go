@@ -71,7 +71,8 @@ func regexSize(re *syntax.Regexp) int {
 	case syntax.OpCharClass:
 		beyond := 0
 		for i := 1; i < len(re.Rune); i += 2 {
-			if size += asciiRange; re.Rune[i] >= utf8.RuneSelf {
+			size += asciiRange
+			if re.Rune[i] >= utf8.RuneSelf {
 				beyond++
 			}
 		}

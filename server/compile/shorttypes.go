@@ -44,7 +44,7 @@ func shortenTypes(m protoreflect.Message) {
 	}
 	protowalk.Nested(m, func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
-		case f.Message() == nil || f.IsMap() && f.MapValue().Message() == nil:
+		case f.Message() == nil || (f.IsMap() && f.MapValue().Message() == nil):
 		case f.IsMap():
 			for _, member := range v.Map().Range {
 				shortenTypes(member.Message())

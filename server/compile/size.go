@@ -235,7 +235,7 @@ func jsonValues(m protoreflect.Message) (n int64) {
 	}
 	protowalk.Nested(m, func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
-		case f.Message() == nil || f.IsMap() && f.MapValue().Message() == nil:
+		case f.Message() == nil || (f.IsMap() && f.MapValue().Message() == nil):
 		case f.IsMap():
 			for _, member := range v.Map().Range {
 				n += jsonValues(member.Message())
@@ -265,7 +265,7 @@ func (t *txn) within(ctx context.Context, limit Limit, compile func()) (err erro
 		if r != nil && r != (abandoned{}) {
 			panic(r) // vet:allow it is not ours to recover
 		}
-		if r != nil || t.meter.size > t.meter.limit || quota && t.meter.size+t.expansion() > t.meter.limit {
+		if r != nil || t.meter.size > t.meter.limit || (quota && t.meter.size+t.expansion() > t.meter.limit) {
 			if err = ctx.Err(); err == nil {
 				err = &SizeError{uint64(bytes), t.costliest()}
 			}

@@ -182,7 +182,7 @@ func TestDefaultLimit_CountsJSONValuesAsTheyAreInMemory(t *testing.T) {
 			}
 			view, changes := newStore(t).commit(group)
 			_, _, _, err := compile.Empty().NextWithin(t.Context(), view, changes, compile.Limit{})
-			if (err != nil) != c.refused || c.refused && !strings.Contains(err.Error(), " (1.9 MiB or more)") {
+			if (err != nil) != c.refused || (c.refused && !strings.Contains(err.Error(), " (1.9 MiB or more)")) {
 				t.Errorf("got %v, want a refusal that names the objects: %t", err, c.refused)
 			}
 		})

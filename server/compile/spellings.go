@@ -49,7 +49,8 @@ func (c *routeCompiler) spelled(routes []*routev3.Route) []*routev3.Route {
 		for i, way := range ways {
 			one := proto.CloneOf(route)
 			one.Match.Headers = way
-			if out = append(out, one); i > 0 {
+			out = append(out, one)
+			if i > 0 {
 				c.expect(route)
 			}
 		}

@@ -34,7 +34,7 @@ func (t *txn) warnOfTies() {
 		route, _ := t.routes.Get([]byte(id))
 		for _, p := range route.placements {
 			tied, spans := len(t.after.neighbours(p)) > 1, t.after.open.Len() > 0
-			if !tied && !spans || !after.written(after.get(p.route).GetRoute()) {
+			if (!tied && !spans) || !after.written(after.get(p.route).GetRoute()) {
 				continue
 			}
 			if tied {
@@ -67,7 +67,8 @@ func (t *txn) warnOfTies() {
 				return strings.HasPrefix(tie.Order, string(appendPathOrder(nil, own))) && strings.Contains(tie.Order, own.parameters)
 			})))
 		}
-		if t.warnings = append(t.warnings, p); overlap.IsBypass(p) {
+		t.warnings = append(t.warnings, p)
+		if overlap.IsBypass(p) {
 			t.plugins.Effects().Add(level.RefusedBypasses, p.Object, p.Path)
 		}
 	}

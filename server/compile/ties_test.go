@@ -106,7 +106,7 @@ func TestTies_AreFoundUnlessSomethingSeparatesTheRoutes(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			ties := tiesOf(t, tieObjects+services+tieRoutes("id: b, "+c.b, "id: a, "+c.a))
-			if len(ties) != min(1, len(c.winner)) || c.winner != "" && !strings.Contains(ties[0].Message, "route/"+c.winner+" gets them") {
+			if len(ties) != min(1, len(c.winner)) || (c.winner != "" && !strings.Contains(ties[0].Message, "route/"+c.winner+" gets them")) {
 				t.Errorf("got %v, want the winner %q", ties, c.winner)
 			}
 		})
@@ -258,7 +258,7 @@ func TestNext_WarnsOfAWiderPathForAHostThatLacksAGuard(t *testing.T) {
 			compiled, _, _ := compile.Full(view)
 			compiled, _, _ = compiled.Next(s.commit(stored(t, tieRoutes(order[1]...))))
 			got := compiled.Warnings()
-			if warned := len(got) == 1 && strings.Contains(got[0].Message, "gets requests of route/admin without key-auth"); warned != c.warned || !warned && len(got) > 0 {
+			if warned := len(got) == 1 && strings.Contains(got[0].Message, "gets requests of route/admin without key-auth"); warned != c.warned || (!warned && len(got) > 0) {
 				t.Errorf("%q after %q: got %v", order[1], order[0], got)
 			}
 		}

@@ -219,7 +219,8 @@ func (t *requestTrace) routed() error {
 		t.respond(403, "the host's ssl requires client certificates, so it is not served over plain HTTP; see client.allow_plain_http")
 		return nil
 	case nowhere && route == nil:
-		if t.noRoute(first.Route); first.RefusesUpgrade {
+		t.noRoute(first.Route)
+		if first.RefusesUpgrade {
 			t.out.Status = 403
 		}
 		return nil
@@ -270,7 +271,8 @@ func (t *requestTrace) routed() error {
 // noRoute explains a request that no route of the group takes. matched is the Envoy route, if any.
 func (t *requestTrace) noRoute(matched *routev3.Route) {
 	t.out.Outcome, t.out.Status, t.out.Reason = musterv1.TraceOutcome_TRACE_OUTCOME_NO_ROUTE, 404, "no route matches"
-	if t.listPlugins(nil, nil, matched); !t.preflighted {
+	t.listPlugins(nil, nil, matched)
+	if !t.preflighted {
 		t.out.NearMisses = t.nearMisses()
 	}
 }
@@ -286,7 +288,7 @@ func (t *requestTrace) placementOf(vhost *Resource, r *routev3.Route) (best *pla
 		placed, _ := t.routes.Get([]byte(key.ID))
 		for _, p := range placed.placements {
 			rank := slices.Index(tiers, p.tier)
-			if rank < 0 || !bytes.Contains(p.body, encoded) && !bytes.Contains(p.open, encoded) {
+			if rank < 0 || (!bytes.Contains(p.body, encoded) && !bytes.Contains(p.open, encoded)) {
 				continue
 			}
 			if best == nil || cmp.Or(cmp.Compare(rank, slices.Index(tiers, best.tier)), byOrder(p, best)) < 0 {

@@ -41,7 +41,8 @@ func TestTrace_MasksWhatComesFromSecrets(t *testing.T) {
 	}
 	for _, cluster := range []string{resp.GetUpstreams()[0].GetCluster(), "traffic-split/route/removed/0", "callout/http://hush.internal"} {
 		n := &musterv1.DownNodeStatus{Cluster: cluster, Address: "hush.internal:80"}
-		if compiled.DescribeNode(view, n, true); n.GetAddress() != "***" || strings.Contains(n.String(), "hush") {
+		compiled.DescribeNode(view, n, true)
+		if n.GetAddress() != "***" || strings.Contains(n.String(), "hush") {
 			t.Errorf("the node of %s is %v", cluster, n)
 		}
 	}
@@ -202,11 +203,13 @@ func TestDescribeNode_ShowsOnlyWhatPublicNodesExplain(t *testing.T) {
 		view, compiled := compiledWith(t, `routes: [{id: r, uris: [/], upstream: {nodes: []}, plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream: {nodes: [`+nodes+`]}}]}]}}}]`,
 			map[string]string{"$env://NAME": "hush.internal", "$env://IP": "10.0.0.9"})
 		n := &musterv1.DownNodeStatus{Cluster: "traffic-split/route/r/rules[0].weighted_upstreams[0].upstream", Address: c.reported}
-		if compiled.DescribeNode(view, n, true); n.GetAddress() != c.want || n.GetSource() == nil {
+		compiled.DescribeNode(view, n, true)
+		if n.GetAddress() != c.want || n.GetSource() == nil {
 			t.Errorf("%s of the nodes %s is %v, want %q", c.reported, c.hosts, n, c.want)
 		}
 		// With other clusters, the data plane may have a secret where the name is now.
-		if compiled.DescribeNode(view, n, false); c.hosts == "public.test" && n.GetAddress() != "***" {
+		compiled.DescribeNode(view, n, false)
+		if c.hosts == "public.test" && n.GetAddress() != "***" {
 			t.Errorf("a data plane that is behind reports %v", n)
 		}
 	}

@@ -58,7 +58,7 @@ func (t *requestTrace) nearMisses() []*musterv1.TracedRoute {
 	var out []*musterv1.TracedRoute
 	rank := map[*musterv1.TracedRoute]int{}
 	for _, c := range all[:min(len(all), maxCandidates)] {
-		if c.misses > all[0].misses+1 || c.misses == 2 && all[0].misses < 2 {
+		if c.misses > all[0].misses+1 || (c.misses == 2 && all[0].misses < 2) {
 			break
 		}
 		r := t.tracedRoute(c.service, c.route, c.pattern)
@@ -96,7 +96,7 @@ func (t *requestTrace) candidate(id string, to compared) (best candidate, ok boo
 				c.alikePath++
 			}
 		}
-		if !strings.HasPrefix(path, c.pattern.literal) || c.pattern.exact && path != c.pattern.literal {
+		if !strings.HasPrefix(path, c.pattern.literal) || (c.pattern.exact && path != c.pattern.literal) {
 			c.misses++
 		}
 		if !ok || compareCandidates(c, best) < 0 {
@@ -141,7 +141,8 @@ func (t *requestTrace) mismatches(c candidate) (out []*musterv1.TraceMismatch) {
 		miss("remote_addrs", "the client's address is not in %s", listed(route.GetRemoteAddrs()))
 	}
 	listeners := &conditions{}
-	if listeners.onListeners(listenersOf(c.service, route)); !t.meets(listeners) {
+	listeners.onListeners(listenersOf(c.service, route))
+	if !t.meets(listeners) {
 		miss("listener_ids", "the listener %s is not %s", t.out.Listener, listed(listenersOf(c.service, route)))
 	}
 	vars, _ := resource.ParseVars(route.GetVars())

@@ -25,7 +25,8 @@ const lastStep = 3
 // runsAt returns a plugin's step of the request, counting those of global rules and routes apart, and its rank within the step.
 func runsAt(set *plugin.Plugins, c plugin.Configured) (step, rank int) {
 	at := set.Position(c)
-	if step = 2 * cmp.Or(at.Step, lastStep); c.Where != resource.WhereGlobalRule {
+	step = 2 * cmp.Or(at.Step, lastStep)
+	if c.Where != resource.WhereGlobalRule {
 		step++
 	}
 	return step, at.Rank
@@ -66,7 +67,7 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 	for _, c := range all {
 		skipped := t.skipped(c, matched, preflight)
 		t.addPlugin(c, skipped)
-		authenticates = authenticates || skipped == "" && catalog.PluginNamed(c.Name).Is(catalog.Authenticates)
+		authenticates = authenticates || (skipped == "" && catalog.PluginNamed(c.Name).Is(catalog.Authenticates))
 		if skipped == "" && (t.plugins().Row(c).Is(catalog.Guard) || t.fixed.plugins.Named(c.Name).ChangesStatus) && !slices.Contains(deciding, c.Name) {
 			deciding = append(deciding, c.Name)
 		}
@@ -130,7 +131,7 @@ func (t *requestTrace) skipped(c plugin.Configured, matched *routev3.Route, pref
 	row, global := t.plugins().Row(c), c.Where == resource.WhereGlobalRule
 	// Only redirectEarly gives a route settings for a filter of global rules.
 	early := matched.GetTypedPerFilterConfig()[plugin.GlobalPrefix+wire.AccessFilter] != nil
-	callsService := c.Name == "forward-auth" || row.Agent == catalog.Always && !t.plugins().RunsEarly(c) || c.IsSharedLimit()
+	callsService := c.Name == "forward-auth" || (row.Agent == catalog.Always && !t.plugins().RunsEarly(c)) || c.IsSharedLimit()
 	onlyCors := preflight && !global && matched.GetRoute().GetCluster() == missingCluster && matched.GetTypedPerFilterConfig()["cors"] != nil
 	switch why := t.neverRuns(c); {
 	case why != "":

@@ -77,7 +77,7 @@ func (r *Registry) Holders() []Holder {
 		}
 		gone := len(s.GetGroups()) > 0 && key.group != "" &&
 			!slices.ContainsFunc(s.GetGroups(), func(v *musterv1.RelayedVersion) bool { return !r.leftBeforeCreation(s.RelayState, v.GetGroup()) })
-		if !s.GetConnected() && (gone || s.GetCertificate() == nil && ids[s.GetId()]) {
+		if !s.GetConnected() && (gone || (s.GetCertificate() == nil && ids[s.GetId()])) {
 			continue // its groups were deleted, or there is a better report
 		}
 		ids[s.GetId()] = true
@@ -114,7 +114,7 @@ func Presented(cert *x509.Certificate, at time.Time) *musterv1.ClientCertificate
 // wellFormed returns the known fields of a reported certificate, or nil if they are not valid.
 func wellFormed(c *musterv1.ClientCertificate) *musterv1.ClientCertificate {
 	if !c.GetNotBefore().IsValid() || !c.GetNotAfter().IsValid() || len(c.GetAuthorityKeyId()) > keyIDLimit ||
-		c.GetPresentedAt() != nil && !c.GetPresentedAt().IsValid() || c.GetAdmittedAt() != nil && !c.GetAdmittedAt().IsValid() {
+		(c.GetPresentedAt() != nil && !c.GetPresentedAt().IsValid()) || (c.GetAdmittedAt() != nil && !c.GetAdmittedAt().IsValid()) {
 		return nil
 	}
 	return &musterv1.ClientCertificate{

@@ -52,7 +52,8 @@ func (ro *roster) countOut(p *plane) {
 	ro.byID = slices.Delete(ro.byID, i, i+1)
 	ro.envoys.remove(p.place)
 	s := p.syncState()
-	if ro.bySyncState[s].remove(p.place); ro.bySyncState[s].empty() {
+	ro.bySyncState[s].remove(p.place)
+	if ro.bySyncState[s].empty() {
 		delete(ro.bySyncState, s)
 	}
 }
@@ -60,7 +61,8 @@ func (ro *roster) countOut(p *plane) {
 // countBatch gives the members of a new batch its syncState.
 func (ro *roster) countBatch(c *batch) {
 	for s, members := range ro.bySyncState {
-		if members.removeAll(c.members); members.empty() {
+		members.removeAll(c.members)
+		if members.empty() {
 			delete(ro.bySyncState, s)
 		}
 	}
@@ -95,10 +97,11 @@ func (g *group) removeReport(p *plane) {
 }
 
 func (g *group) setReports(id string, reports []*plane) {
-	if g.reports[id] = reports; len(reports) == 0 {
+	g.reports[id] = reports
+	if len(reports) == 0 {
 		delete(g.reports, id)
 	}
-	if len(reports) > 1 || len(reports) == 1 && (reports[0].roster == nil || len(reports[0].refusals) > 0) {
+	if len(reports) > 1 || (len(reports) == 1 && (reports[0].roster == nil || len(reports[0].refusals) > 0)) {
 		g.irregular[id] = struct{}{}
 	} else {
 		delete(g.irregular, id)

@@ -24,7 +24,7 @@ func plainProgress(g *group, spec WaitSpec, now time.Time) *musterv1.WaitRespons
 		}
 	}
 	for _, p := range slices.SortedFunc(maps.Values(g.all()), refusingFirst) {
-		counts := p.live() || p.awaited(now) && p.acked.Less(spec.Version)
+		counts := p.live() || (p.awaited(now) && p.acked.Less(spec.Version))
 		reached := counts && p.reached(spec.Version, g)
 		count(&live, p.live())
 		count(&resp.Stopped, !counts && p.stopped)
@@ -125,7 +125,8 @@ func TestWait_CountsLikeAVisitOfEveryDataPlane(t *testing.T) {
 				r.find("g").committedAt = func(string, Version) (time.Time, bool) { return time.Time{}, false }
 				spec := WaitSpec{Version: s.version, Percent: 1 + s.rand.Uint32N(100), Min: s.rand.Uint32N(20)}
 				spec.Version.Revision -= s.rand.Uint64N(2)
-				if steps++; checkProgress(t, r, spec, s.clock.now()) {
+				steps++
+				if checkProgress(t, r, spec, s.clock.now()) {
 					compared++
 				}
 			}

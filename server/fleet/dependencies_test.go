@@ -17,7 +17,8 @@ func TestDependencies_OfDataPlanes(t *testing.T) {
 	}
 	r.SetFailingDependencies("g", "a", failing)
 	planes, until, _ := r.Presence(0)
-	if r.SetFailingDependencies("g", "a", failing); r.Changes() != until {
+	r.SetFailingDependencies("g", "a", failing)
+	if r.Changes() != until {
 		t.Error("an unchanged report counts as a change")
 	}
 	peer, _ := newRegistry(t)
@@ -45,7 +46,8 @@ func TestDependencies_OfOtherServers(t *testing.T) {
 	if got := r.ServerDependencies(); len(got["g"]) != 1 {
 		t.Errorf("dependencies: %v", got)
 	}
-	if r.PeerLost("leader"); len(r.ServerDependencies()) > 0 {
+	r.PeerLost("leader")
+	if len(r.ServerDependencies()) > 0 {
 		t.Error("a lost server's dependencies stay")
 	}
 }

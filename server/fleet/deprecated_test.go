@@ -39,7 +39,8 @@ func TestDeprecated_Names(t *testing.T) {
 
 	restarted.Recall(a.Remember())
 	wantState(t, restarted, "dp", offline, 1)
-	if a.Hurry(true); !a.Waiting() {
+	a.Hurry(true)
+	if !a.Waiting() {
 		t.Error("Hurry has no effect")
 	}
 }

@@ -24,7 +24,8 @@ func TestHasGRPCClients_FollowsReportsAndTheSavedFleet(t *testing.T) {
 			t.Errorf("%s knows no gRPC client", r.cfg.Server)
 		}
 	}
-	if restarted.Created("g", time.Unix(2, 0)); restarted.HasGRPCClients("g") {
+	restarted.Created("g", time.Unix(2, 0))
+	if restarted.HasGRPCClients("g") {
 		t.Error("a new group has the gRPC clients of the deleted one")
 	}
 }

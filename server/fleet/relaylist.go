@@ -118,7 +118,7 @@ func (r *Registry) serving(groupID string, reports []relayReport, rejected rejec
 	for _, s := range reports {
 		i := slices.IndexFunc(s.GetGroups(), func(v *musterv1.RelayedVersion) bool { return v.GetGroup() == groupID })
 		// Older servers and relays report only the id, so a disconnected relay is matched by that.
-		if i < 0 || identities[identityOf(s.RelayState)] || !s.GetConnected() && (ids[s.GetId()] || r.leftBeforeCreation(s.RelayState, groupID)) {
+		if i < 0 || identities[identityOf(s.RelayState)] || (!s.GetConnected() && (ids[s.GetId()] || r.leftBeforeCreation(s.RelayState, groupID))) {
 			continue
 		}
 		v := s.GetGroups()[i]
@@ -203,7 +203,8 @@ func (r *Registry) remembered(states []*musterv1.RelayState, now time.Time) (out
 		forgotten := func(v *musterv1.RelayedVersion) bool { return r.forgot(v.GetGroup(), s.GetId(), s.GetStopped(), seen) }
 		if slices.ContainsFunc(s.GetGroups(), forgotten) {
 			s = proto.CloneOf(s)
-			if s.Groups = slices.DeleteFunc(s.GetGroups(), forgotten); len(s.GetGroups()) == 0 {
+			s.Groups = slices.DeleteFunc(s.GetGroups(), forgotten)
+			if len(s.GetGroups()) == 0 {
 				continue
 			}
 		}

@@ -138,7 +138,8 @@ func (g *group) batchChanges(since uint64) (changes []change) {
 				continue
 			}
 			members := slices.Clone(c.members)
-			if members.removeAll(single[ro]); !members.empty() {
+			members.removeAll(single[ro])
+			if !members.empty() {
 				changes = append(changes, change{seq: c.seq, batch: g.batchMessage(ro, members, c.state)})
 			}
 		}

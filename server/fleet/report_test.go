@@ -133,7 +133,7 @@ func (s *simulation) step() {
 				s.event(d, event)
 			}
 		}
-	case s.planes[i] == nil || s.halfOpen && x < 70:
+	case s.planes[i] == nil || (s.halfOpen && x < 70):
 		s.streams++
 		id, agent := fmt.Sprintf("dp-%d", i), []string{"envoy/1.40.0", "muster-gateway/0.1.0"}[i%2]
 		s.planes[i] = connect(s.nodes()[s.rand.IntN(5)], s.streams, id, func(st *xds.Stream) { st.UserAgent = agent }).subscribe(wire.ClusterType)

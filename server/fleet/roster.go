@@ -127,7 +127,8 @@ func (g *group) unenroll(p *plane) {
 	}
 	p.catchUp()
 	ro := p.roster
-	if p.roster = nil; ro.key != (rosterKey{}) {
+	p.roster = nil
+	if ro.key != (rosterKey{}) {
 		ro.countOut(p)
 	}
 	delete(ro.planes, p.place)

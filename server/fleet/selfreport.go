@@ -76,7 +76,8 @@ func (r *Registry) updateSelfReport(groupID, id string, update func(*selfReport)
 		return false
 	}
 	before := p.self
-	if update(&p.self); !p.self.equal(before) {
+	update(&p.self)
+	if !p.self.equal(before) {
 		r.markChanged(g, p)
 	}
 	return true

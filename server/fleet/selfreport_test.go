@@ -18,7 +18,8 @@ func TestHealth_IsKnownOnlyForTheCurrentStream(t *testing.T) {
 	d := connect(r, 1, "a")
 	r.SetHealth("g", "a", "box", health)
 	planes, until, _ := r.Presence(0)
-	if r.SetHealth("g", "a", "box", health); r.Changes() != until {
+	r.SetHealth("g", "a", "box", health)
+	if r.Changes() != until {
 		t.Error("an unchanged report counts as a change")
 	}
 	peer, _ := newRegistry(t)

@@ -160,7 +160,7 @@ func (r *Registry) RelayStatuses() (all []RelayStatus) {
 			if s.GetConnected() {
 				behind = behind || r.lagOf(v, now) >= behindAfter
 			} else {
-				missed = missed || !listed[key] && !r.leftBeforeCreation(s.RelayState, v.GetGroup())
+				missed = missed || (!listed[key] && !r.leftBeforeCreation(s.RelayState, v.GetGroup()))
 			}
 			listed[key] = true
 		}

@@ -87,7 +87,8 @@ func (s *site) step() {
 	s.clock.advance(time.Duration(1+s.rand.IntN(200)) * time.Millisecond)
 	switch x := s.rand.IntN(100); {
 	case x < 6:
-		if s.version.Revision++; x == 0 { // a restore
+		s.version.Revision++
+		if x == 0 { // a restore
 			s.version = Version{Epoch: s.version.Epoch + 1, Revision: 1 + s.rand.Uint64N(s.version.Revision)}
 		}
 		for _, r := range s.nodes() {
@@ -97,7 +98,8 @@ func (s *site) step() {
 		link.send()
 	case x < 37:
 		link.cut()
-		if link.batches = s.batches(); !link.peer && link.to != s.mid {
+		link.batches = s.batches()
+		if !link.peer && link.to != s.mid {
 			link.to = s.nodes()[4+s.rand.IntN(2)]
 		}
 	case x < 38:
@@ -141,7 +143,8 @@ func TestReport_ServersShowWhatTheNewestConnectionAcknowledged(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := newSite(t, seed)
 			for step := range 1000 {
-				if s.step(); step%20 != 0 {
+				s.step()
+				if step%20 != 0 {
 					continue
 				}
 				for range 4 {

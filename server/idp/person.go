@@ -36,7 +36,8 @@ func (f *file) person(claims map[string]any) (auth.Identity, error) {
 	listed := false
 	for _, b := range f.Roles {
 		named := slices.ContainsFunc(b.People, func(p string) bool { return f.sameName(p, name) })
-		if listed = listed || named; named && trusted || slices.ContainsFunc(b.MembersOf, member) {
+		listed = listed || named
+		if (named && trusted) || slices.ContainsFunc(b.MembersOf, member) {
 			grants = append(grants, b.grant)
 		}
 	}
@@ -62,7 +63,7 @@ func (f *file) sameName(entry, name string) bool {
 		}
 		return r
 	}
-	return entry == name || f.NameClaim != "sub" && strings.Map(lower, entry) == strings.Map(lower, name)
+	return entry == name || (f.NameClaim != "sub" && strings.Map(lower, entry) == strings.Map(lower, name))
 }
 
 func isTrue(claim any) bool { return claim == true || claim == "true" || claim == "1" }

@@ -115,7 +115,8 @@ func (s *scheduler) start() {
 func (s *scheduler) finish(t *task) {
 	s.running--
 	t.active = false
-	if s.want(t, t.wanted); !t.active && t.wanted == nil {
+	s.want(t, t.wanted)
+	if !t.active && t.wanted == nil {
 		delete(s.tasks, t.id)
 	}
 }

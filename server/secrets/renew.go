@@ -56,7 +56,8 @@ func (m Managers) renewDue(ctx context.Context, due map[lease]*time.Time, now ti
 		if err != nil || next[l] != nil {
 			continue
 		}
-		if next[l] = due[l]; due[l] != nil && now.Before(*due[l]) {
+		next[l] = due[l]
+		if due[l] != nil && now.Before(*due[l]) {
 			continue
 		}
 		at := new(time.Time)

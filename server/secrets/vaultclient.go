@@ -85,7 +85,7 @@ func (v *vault) connect() (*vaultClient, error) {
 // the path must stay the same, and the connection must be as safe as the first.
 func followStandby(next *http.Request, via []*http.Request) error {
 	from, to := via[0].URL, next.URL
-	safe := to.Scheme == "https" || from.Scheme == "http" && net.ParseIP(to.Hostname()).IsLoopback()
+	safe := to.Scheme == "https" || (from.Scheme == "http" && net.ParseIP(to.Hostname()).IsLoopback())
 	if !safe || next.Response.StatusCode != http.StatusTemporaryRedirect || !strings.HasSuffix(from.Path, to.Path) ||
 		!strings.Contains(to.Path, "/v1/") || len(via) > maxRedirects {
 		return http.ErrUseLastResponse
@@ -124,7 +124,8 @@ func (c *vaultClient) call(ctx context.Context, method, path string, response an
 		if ctx.Err() != nil {
 			return cmp.Or(last, err) // the earlier error says why the time ran out
 		}
-		if last = err; !errors.Is(err, errRateLimited) {
+		last = err
+		if !errors.Is(err, errRateLimited) {
 			failed++
 		}
 		if failed == vaultAttempts {
@@ -201,5 +202,5 @@ func saysNotFound(body []byte) bool {
 		Errors, Warnings []string
 		Data             struct{ Metadata map[string]any }
 	}
-	return json.Unmarshal(body, &b) == nil && (b.Errors != nil && len(b.Errors)+len(b.Warnings) == 0 || b.Data.Metadata != nil)
+	return json.Unmarshal(body, &b) == nil && ((b.Errors != nil && len(b.Errors)+len(b.Warnings) == 0) || b.Data.Metadata != nil)
 }

@@ -17,7 +17,7 @@ func (s *Snapshot) ShardsLimits() bool {
 // withUnshardedLimits adds the missing ones of [compile.UnshardedLimits] to a set of extension configs, if the Envoy has
 // filter chains of another level. That takes time in proportion to all limits, for each change of the set.
 func (t *Set) withUnshardedLimits(view View) *Set {
-	if _, sharded := t.Get(wire.AllLimits); sharded && !view.UnshardedChains || !sharded && !view.ShardedChains {
+	if _, sharded := t.Get(wire.AllLimits); (sharded && !view.UnshardedChains) || (!sharded && !view.ShardedChains) {
 		return t
 	}
 	return t.variants.get(limitsVariant{}, func() *Set {

@@ -267,7 +267,7 @@ func (s *Snapshot) deriveCandidate(before *Snapshot, upsert []Upsert, remove []c
 		have, want := from.viewsOf(key), s.candidateOf(key)
 		removed := false
 		for view := range viewCount {
-			removed = removed || have[view] != nil && want[view] == nil
+			removed = removed || (have[view] != nil && want[view] == nil)
 		}
 		if removed {
 			remove = append(remove, key)

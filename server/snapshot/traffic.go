@@ -65,7 +65,7 @@ func (s *Snapshot) sample() wire.Sample {
 
 // countsFor returns the side for which an Envoy counts requests for a rollout; empty if it does not.
 func (s *Snapshot) countsFor(draw uint32) string {
-	if rollout, _ := s.Side(); rollout == 0 || !s.sample().Has(rollout, draw) && !slices.Contains(s.cohort.watched, draw) {
+	if rollout, _ := s.Side(); rollout == 0 || (!s.sample().Has(rollout, draw) && !slices.Contains(s.cohort.watched, draw)) {
 		return ""
 	}
 	return s.logger()

@@ -33,7 +33,8 @@ func TestSet_TrafficLayerBesideRawRuntimeLayers(t *testing.T) {
 		s = s.NextStaged(wire.NewVersion(1, uint64(i+1)), step.delta, step.delta, step.rollout)
 		set := s.For("canary").Set(wire.RuntimeType, View{Client: compile.ViewDelta, Draw: 1})
 		for name, r := range set.Changes(from) {
-			if delete(held, name); r != nil {
+			delete(held, name)
+			if r != nil {
 				held[name] = r.Body
 			}
 		}

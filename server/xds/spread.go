@@ -52,11 +52,13 @@ func (s *Server) Spread(ctx context.Context, load func() Load) {
 		}
 		l, peers := load(), map[string]string{}
 		for id, instance := range l.Peers {
-			if peers[id] = known[id]; instance != "" && instance != known[id] {
+			peers[id] = known[id]
+			if instance != "" && instance != known[id] {
 				peers[id], rounds = instance, spreadRounds
 			}
 		}
-		if known = peers; rounds > 0 {
+		known = peers
+		if rounds > 0 {
 			rounds--
 			s.shed(ctx, l)
 		}

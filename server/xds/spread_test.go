@@ -82,7 +82,8 @@ func TestSpread_AsksOnlyThoseThatCannotChoose(t *testing.T) {
 		if st.reason.Load() == nil {
 			continue
 		}
-		if asked++; !st.movable.Load() {
+		asked++
+		if !st.movable.Load() {
 			t.Errorf("%s chooses its server, and was asked", st.client.Load().Node)
 		}
 	}

@@ -29,7 +29,8 @@ type streamWatch struct {
 
 func (w *streamWatch) identify(c session.Client, node *corev3.Node) {
 	w.slow = node.GetMetadata().GetFields()[wire.MetadataSlowStats].GetBoolValue()
-	if w.draw, w.envoy = c.View.Draw, c.View.Envoy; c.TrafficNotices {
+	w.draw, w.envoy = c.View.Draw, c.View.Envoy
+	if c.TrafficNotices {
 		w.draw = wire.Draw(node.GetId())
 	}
 }

@@ -25,7 +25,7 @@ func (p *Port) turnedAway(s *xds.Stream, err error) {
 		err = p.explainHandshake(&who, failed.UnverifiedCertificates, err)
 	} else if who.Certificate != nil {
 		group, id, relay := p.identities().Holder(who.Certificate)
-		if relay || id != who.Node || group != who.Group && group != p.cfg.Groups.Name(who.Group) {
+		if relay || id != who.Node || (group != who.Group && group != p.cfg.Groups.Name(who.Group)) {
 			who.Certificate = nil
 		}
 		who.Relay = false // an agent has its data plane's certificate
@@ -56,7 +56,7 @@ func (p *Port) explainHandshake(who *xds.Stream, chain []*x509.Certificate, err 
 	if expired {
 		opts.CurrentTime = leaf.NotAfter
 	}
-	if _, invalid := leaf.Verify(opts); invalid != nil || !expired && !time.Now().Before(leaf.NotBefore) {
+	if _, invalid := leaf.Verify(opts); invalid != nil || (!expired && !time.Now().Before(leaf.NotBefore)) {
 		return fmt.Errorf("the TLS handshake failed, with a certificate that claims to be %s: %w", name, errors.Unwrap(err))
 	}
 	who.Group, who.Node, who.Relay, who.Certificate = group, id, relay, leaf

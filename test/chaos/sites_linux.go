@@ -139,7 +139,8 @@ func (s *sites) newTokens(ctx context.Context) (err error) {
 // start starts a site's process.
 func (s *sites) start(p *site) error {
 	args := append([]string{p.command, "--log-format", "json"}, p.flags...)
-	if p.startedWith = p.token; p.token != "" {
+	p.startedWith = p.token
+	if p.token != "" {
 		args = append(args, "--join-token", p.token)
 	}
 	if len(p.servers) > 0 {

@@ -122,7 +122,7 @@ func (s *sites) load(ctx context.Context, p *site) {
 			_, err = probes[i%len(probes)].send([]*http.Client{keeping, connecting}[i%2], p.origin())
 			s.requests.Add(1)
 		}
-		if errors.Is(err, errUnguarded) || err != nil && !killed() {
+		if errors.Is(err, errUnguarded) || (err != nil && !killed()) {
 			s.report("%s: %v", p.id, err)
 		}
 	}

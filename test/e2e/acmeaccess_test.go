@@ -122,7 +122,8 @@ func TestACME_NoKeyIsShownOrStoredInPlaintext(t *testing.T) {
 		"dump --reveal-secrets", "get ssls -o json --reveal-secrets", "history -o json", "audit -o json", "acme status -A -o json", "doctor -o json", "dp status -o json",
 	} {
 		out, stderr, _ := c.CLIOutputs(t.Context(), "", strings.Fields(command)...) // some report the failing name by their exit code
-		if search("muster "+command, out+stderr); out == "" {
+		search("muster "+command, out+stderr)
+		if out == "" {
 			t.Errorf("muster %s printed only: %s", command, stderr)
 		}
 	}

@@ -336,7 +336,7 @@ func (c *acmeCluster) startLoad(roots *x509.CertPool, names []string, header htt
 		awaitRequests()
 		report := running.Stop()
 		c.t.Logf("%d of %d requests failed, on %d connections", report.Failed, report.Sent, report.Connections)
-		if report.Failed > 0 || header == nil && report.Connections != len(requests) {
+		if report.Failed > 0 || (header == nil && report.Connections != len(requests)) {
 			c.t.Errorf("%d clients lost requests or connections:\n%s", len(requests), strings.Join(report.Failures[:min(10, len(report.Failures))], "\n"))
 		}
 	}

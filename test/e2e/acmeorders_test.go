@@ -64,7 +64,8 @@ func holdOnce(ca *pebble.CA, step pebble.Step, forwarded bool) *atomic.Bool {
 		}
 		if forwarded {
 			response := httptest.NewRecorder()
-			if forward(response); response.Code >= http.StatusBadRequest { // Pebble refuses one nonce in twenty
+			forward(response)
+			if response.Code >= http.StatusBadRequest { // Pebble refuses one nonce in twenty
 				w.Header().Set("Replay-Nonce", response.Header().Get("Replay-Nonce"))
 				w.Header().Set("Content-Type", response.Header().Get("Content-Type"))
 				w.WriteHeader(response.Code)
@@ -158,7 +159,8 @@ func TestACME_ARefusedReplacesIsLeftOut(t *testing.T) {
 			refused.Store(true)
 			writeProblem(w, status, kind, "it cannot be replaced")
 		})
-		if c.renew(name, first); !refused.Load() {
+		c.renew(name, first)
+		if !refused.Load() {
 			t.Errorf("the renewal of %s did not name the certificate that it replaces", name)
 		}
 	}

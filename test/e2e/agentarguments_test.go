@@ -99,7 +99,7 @@ func TestDoctor_FailsForAnEnvoyThatKeepsRefusedUploads(t *testing.T) {
 		}
 		out, err := s.CLI(t.Context(), "", "doctor")
 		said := fmt.Sprint(out, err)
-		if named := strings.Contains(said, "1 data plane ("+exposed.id+") on an Envoy before 1.40"); named != (len(ssls) > 1) || named && err == nil {
+		if named := strings.Contains(said, "1 data plane ("+exposed.id+") on an Envoy before 1.40"); named != (len(ssls) > 1) || (named && err == nil) {
 			t.Errorf("with the ssls %v: %s", ssls, said)
 		}
 	}

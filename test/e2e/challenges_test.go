@@ -154,7 +154,7 @@ func TestChallenges_PassEveryGuard(t *testing.T) {
 				two, errTwo := thumbprint(p.gate.HTTP, "B2B.example.test:80")
 				own, errOwn := thumbprint(p.gate.HTTP, "own.example.test")
 				side, errSide := thumbprint(fmt.Sprintf("%s:%d", host, port[0]), "WWW.example.test.:8080")
-				if err := errors.Join(errOne, errTwo, errOwn, errSide); err != nil || one != two && own == one && side == one {
+				if err := errors.Join(errOne, errTwo, errOwn, errSide); err != nil || (one != two && own == one && side == one) {
 					return err
 				}
 				return fmt.Errorf("the thumbprints are %s, %s and %s for one issuer, and %s for the other", one, own, side, two)

@@ -116,7 +116,8 @@ func (p *registryProxy) Close() {
 func (p *registryProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	handler := p.forward
 	p.mu.Lock()
-	if p.requests = append(p.requests, r.RequestURI); p.handler != nil && strings.HasSuffix(r.URL.Path, p.suffix) {
+	p.requests = append(p.requests, r.RequestURI)
+	if p.handler != nil && strings.HasSuffix(r.URL.Path, p.suffix) {
 		handler = p.handler
 	}
 	p.mu.Unlock()

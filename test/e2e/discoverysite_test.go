@@ -284,7 +284,7 @@ func (p *plane) distributes(t *testing.T, path, want string) error {
 		got[name]++
 	}
 	for name, share := range shares {
-		if off := got[name] - rounds*share; got[name] == 0 || share > 0 && max(off, -off) > 1 {
+		if off := got[name] - rounds*share; got[name] == 0 || (share > 0 && max(off, -off) > 1) {
 			return fmt.Errorf("%s: /%s got %v, want %s", p.name, path, got, want)
 		}
 	}

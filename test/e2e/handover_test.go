@@ -208,7 +208,7 @@ func holdings(pid int) string {
 	for _, fd := range descriptors {
 		target, _ := os.Readlink(fd)
 		inode, isSocket := strings.CutPrefix(strings.TrimSuffix(target, "]"), "socket:[")
-		if strings.HasPrefix(target, "pipe:") || isSocket && regexp.MustCompile(`(?m) 00000000:0000 0A .* `+inode+` `).Match(listening) {
+		if strings.HasPrefix(target, "pipe:") || (isSocket && regexp.MustCompile(`(?m) 00000000:0000 0A .* `+inode+` `).Match(listening)) {
 			n++
 		}
 	}

@@ -104,7 +104,7 @@ func TestLocalLimits_OthersKeepTheirCounts(t *testing.T) {
 				got := quotaOf(client, p, 0)
 				return unless(got == fmt.Sprintf("200 [%d]", status), got)
 			})
-			if n := passed(p); n > 8 || n > 0 && p.envoy == nil {
+			if n := passed(p); n > 8 || (n > 0 && p.envoy == nil) {
 				t.Errorf("%s: %d other counters were reset", p.name, n)
 			}
 		}

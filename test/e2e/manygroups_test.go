@@ -231,7 +231,8 @@ func (p *platform) answer(want int, from, path string, groups ...string) (header
 			p.t.Fatalf("%s: %v", group, err)
 		}
 		_ = resp.Body.Close()
-		if header = resp.Header; resp.StatusCode != want {
+		header = resp.Header
+		if resp.StatusCode != want {
 			p.t.Fatalf("%s answers %s from %s with %d, want %d", group, path, from, resp.StatusCode, want)
 		}
 	}

@@ -262,7 +262,7 @@ func (m *nginxMatrix) endingLanes() (lanes []lane) {
 			for _, body := range bodies {
 				for ending, respond := range endings {
 					last, target := strings.HasSuffix(ending, "-last"), "/"+route+"/"
-					if body.name == "open" && last || body.name == "aborted" && ending != "answers-last" || respond == nil && protocol != "h1" {
+					if (body.name == "open" && last) || (body.name == "aborted" && ending != "answers-last") || (respond == nil && protocol != "h1") {
 						continue // both sides would wait, or the cell would repeat another
 					}
 					if respond == nil {

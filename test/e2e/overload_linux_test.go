@@ -193,7 +193,7 @@ func (s *site) overload(t *testing.T, g *control.Gateway, current *atomic.Pointe
 	close(f.release)
 	await("admitted requests do not end", ackTimeout, settled(func() int64 { return 0 }))
 	statuses, _ := f.outcomes()
-	if admitted := int(f.arrived.Load()); statuses[http.StatusOK] != admitted || admitted < earlyRequests || phase.serves && admitted == earlyRequests {
+	if admitted := int(f.arrived.Load()); statuses[http.StatusOK] != admitted || admitted < earlyRequests || (phase.serves && admitted == earlyRequests) {
 		t.Errorf("the node got %d requests, %d of them before the load; the responses are %v", admitted, earlyRequests, statuses)
 	}
 	leave()

@@ -231,7 +231,8 @@ func (w *tenancy) run(rounds int) {
 			if i%40 == 39 {
 				w.ban()
 			}
-			if tried[r.class]++; w.play(r) {
+			tried[r.class]++
+			if w.play(r) {
 				succeeded[r.class]++
 			}
 		}

@@ -199,7 +199,7 @@ func checkOldProgramsStayStable(t *testing.T, old string) {
 	}
 	member := gateway(s.below(upper), muster, "member", "--label", "tier=canary")
 	for _, dp := range s.awaitSynced(t, 6) {
-		if is := dp.GetId() == member.id; dp.GetStageable() != is || is && dp.GetLabels()["tier"] != "canary" {
+		if is := dp.GetId() == member.id; dp.GetStageable() != is || (is && dp.GetLabels()["tier"] != "canary") {
 			t.Errorf("%s: stageable %t, labels %v", dp.GetId(), dp.GetStageable(), dp.GetLabels())
 		}
 	}

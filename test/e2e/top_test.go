@@ -315,7 +315,8 @@ func TestTop_SaysWhoAnsweredErrors(t *testing.T) {
 		w := watched{site: s, id: group}
 		s.output(t, "", "group", "create", group, "--level", at.String())
 		revision, err := s.sync(t.Context(), group, config)
-		if w.planes = []*plane{start(group)}; errors.Join(err, s.wait(t.Context(), group, revision, 1)) != nil {
+		w.planes = []*plane{start(group)}
+		if errors.Join(err, s.wait(t.Context(), group, revision, 1)) != nil {
 			t.Fatalf("%s has no configuration: %v", group, err)
 		}
 		w.keepWatching(t)

@@ -390,7 +390,7 @@ func (p *probedPlane) probe(ctx context.Context, t *testing.T, client *http.Clie
 			before := p.restarts.Load()
 			err := probe.send(client, p.addr)
 			p.sent.Add(1)
-			if restarted := before%2 == 1 || p.restarts.Load() != before; errors.Is(err, errUnguarded) || err != nil && !restarted {
+			if restarted := before%2 == 1 || p.restarts.Load() != before; errors.Is(err, errUnguarded) || (err != nil && !restarted) {
 				t.Errorf("%s: %v", p.name, err)
 				return
 			}

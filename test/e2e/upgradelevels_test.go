@@ -39,7 +39,7 @@ func command(t *testing.T, dev *control.Dev, binary, refusal, stdin string, args
 	api := *dev.API
 	api.Binary = binary
 	_, err := api.CLI(t.Context(), stdin, args...)
-	if (err != nil) != (refusal != "") || err != nil && !strings.Contains(err.Error(), refusal) {
+	if (err != nil) != (refusal != "") || (err != nil && !strings.Contains(err.Error(), refusal)) {
 		t.Fatalf("muster %s: %v, want the refusal %q", strings.Join(args, " "), err, refusal)
 	}
 }
@@ -86,7 +86,7 @@ func TestUpgrade_TableOfLevel1IsTrue(t *testing.T) {
 			switch {
 			case lacks == "" && err == nil:
 				allowed++
-			case lacks == "" || err != nil && status.Code(err) != codes.InvalidArgument:
+			case lacks == "" || (err != nil && status.Code(err) != codes.InvalidArgument):
 				t.Errorf("%s/%s: %v", c.Name, name, err)
 			case err == nil:
 				t.Logf("%s/%s is accepted, although the table lacks %s", c.Name, name, lacks)

@@ -169,7 +169,8 @@ func (r *caseRuns) run(t *testing.T, l level.Level) *caseRun {
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		if configs[step.Apply] = config; l < level.Newest {
+		configs[step.Apply] = config
+		if l < level.Newest {
 			if run.previews[step.Apply], err = at.Levels.PreviewLevel(ctx, &musterv1.PreviewLevelRequest{Group: g.id, Level: uint32(l + 1)}); err != nil {
 				t.Fatal(err)
 			}

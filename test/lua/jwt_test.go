@@ -163,7 +163,7 @@ func TestSignature_Times(t *testing.T) {
 		for _, name := range []string{"exp", "nbf"} {
 			offset := rapid.IntRange(-3, 3).Draw(t, "offset")
 			number := strconv.Itoa(now + offset)
-			timely := name == "exp" && offset > -grace || name == "nbf" && offset <= grace
+			timely := (name == "exp" && offset > -grace) || (name == "nbf" && offset <= grace)
 			switch oneOf(t, name, "number", "exponent", "repeated", "missing", "other") {
 			case "number":
 				claims += `,"` + name + `":` + number
@@ -227,11 +227,11 @@ func TestToken_NamesTheKeyInItsClaim(t *testing.T) {
 		if key, ok := jwtauth.Claims(token)["key"].(string); ok && !strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r == 0x7f }) {
 			want = "Bearer  jwt/" + key
 		}
-		if required != nil && jwtauth.Claims(token)["exp"] == nil || strings.HasSuffix(first(request.headers[":path"]), "&jwt=x") {
+		if (required != nil && jwtauth.Claims(token)["exp"] == nil) || strings.HasSuffix(first(request.headers[":path"]), "&jwt=x") {
 			want = ""
 		}
 		got := s.run(t, "request", request).headers
-		if first(got["x-muster-key"]) != want || want != "" && first(got["x-muster-token"]) != token || !slices.Equal(got["cookie"], []string{"a=b"}) {
+		if first(got["x-muster-key"]) != want || (want != "" && first(got["x-muster-token"]) != token) || !slices.Equal(got["cookie"], []string{"a=b"}) {
 			t.Fatalf("claims %s: headers %q, want the key %q", claims, got, want)
 		}
 	})

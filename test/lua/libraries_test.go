@@ -61,7 +61,7 @@ func TestBase64(t *testing.T) {
 		valid := base64.RawURLEncoding.EncodeToString(rapid.SliceOf(rapid.Byte()).Draw(t, "bytes"))
 		for _, text := range []string{valid, valid + rapid.StringMatching(`[AQgwBz9_=+/ -]{1,3}`).Draw(t, "more")} {
 			want, refused := base64.RawURLEncoding.Strict().DecodeString(text)
-			if got, err := s.call("decoded", text); (err != nil) != (refused != nil) || err == nil && got.String() != string(want) {
+			if got, err := s.call("decoded", text); (err != nil) != (refused != nil) || (err == nil && got.String() != string(want)) {
 				t.Fatalf("decoded(%q) = %q, %v; want %q, %v", text, got, err, want, refused)
 			}
 		}
@@ -77,7 +77,7 @@ func TestCookie(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		lines := rapid.SliceOfN(textOf("a=", "a", "b", "=", ";", "; ", " ", "\t", `"`, ","), 0, 3).Draw(t, "lines")
 		want, found := catalog.Cookie(lines, "a")
-		if got, err := s.call("find", lines); err != nil || (got != lua.LNil) != found || found && got.String() != want {
+		if got, err := s.call("find", lines); err != nil || (got != lua.LNil) != found || (found && got.String() != want) {
 			t.Fatalf("cookie = %q, %v; want %q, %v", got, err, want, found)
 		}
 	})
@@ -116,7 +116,7 @@ func (s script) checkJSON(t rapid.TB, text string) {
 	var want any
 	refused := json.Unmarshal([]byte(text), &want)
 	// encoding/json replaces bytes that are not UTF-8; the script keeps them.
-	if got, err := s.call("json", text); (err != nil) != (refused != nil) || err == nil && utf8.ValidString(text) && !s.same(got, want) {
+	if got, err := s.call("json", text); (err != nil) != (refused != nil) || (err == nil && utf8.ValidString(text) && !s.same(got, want)) {
 		t.Fatalf("json(%q) = %v, %v; want %v, %v", text, got, err, want, refused)
 	}
 }
@@ -181,7 +181,7 @@ func TestJSON_Depth(t *testing.T) {
 	for depth, fine := range map[int]bool{1000: true, 1001: false, 30000: false} {
 		t.Run(strconv.Itoa(depth), func(t *testing.T) {
 			_, err := s.call("json", `{"a":`+strings.Repeat("[", depth-1)+strings.Repeat("]", depth-1)+"}")
-			if (err == nil) != fine || err != nil && !strings.Contains(err.Error(), "assertion") {
+			if (err == nil) != fine || (err != nil && !strings.Contains(err.Error(), "assertion")) {
 				t.Errorf("error = %v", err)
 			}
 		})

@@ -97,7 +97,7 @@ func TestForwardAuth_OnlyTheServiceAdmitsAndVouches(t *testing.T) {
 				"request": []string{"x-asked"}, "upstream": []string{"x-role"}, "client": []string{},
 			}},
 		})
-		if got.status() != want || status[0] == '2' && !slices.Equal(got.headers["x-role"], role) {
+		if got.status() != want || (status[0] == '2' && !slices.Equal(got.headers["x-role"], role)) {
 			t.Fatalf("status %q and role %q, want %q and %q", got.status(), got.headers["x-role"], want, role)
 		}
 		if asked := got.calls[0]; first(asked["x-forwarded-uri"]) != "/a?b" || asked["x-asked"] == nil || asked["x-other"] != nil {

@@ -57,7 +57,8 @@ func (s *site) registryFlags() []string {
 func (r *registry) set(service, addr string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.instances[service] = addr; addr == "" {
+	r.instances[service] = addr
+	if addr == "" {
 		delete(r.instances, service)
 	}
 	close(r.changed)

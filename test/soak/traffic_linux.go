@@ -102,7 +102,8 @@ func startTraffic(ctx context.Context, s *site, secure []*secureClient) *traffic
 			for sleep.For(sending, pause) {
 				err := send(ctx)
 				t.mu.Lock()
-				if t.sent++; err != nil {
+				t.sent++
+				if err != nil {
 					t.failed = append(t.failed, err)
 				}
 				t.mu.Unlock()

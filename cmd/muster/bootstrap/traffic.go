@@ -39,7 +39,7 @@ const (
 func exportCluster(b *bootstrapv3.Bootstrap) string {
 	for _, c := range b.GetStaticResources().GetClusters() {
 		if all := c.GetLoadAssignment().GetEndpoints(); c.GetName() != xdsCluster || len(c.GetHealthChecks()) > 0 ||
-			c.GetType() == clusterv3.Cluster_STATIC && len(all[0].GetLbEndpoints()) == 1 {
+			(c.GetType() == clusterv3.Cluster_STATIC && len(all[0].GetLbEndpoints()) == 1) {
 			continue
 		}
 		c = proto.CloneOf(c)

@@ -146,7 +146,8 @@ func TestSetup_Repairs(t *testing.T) {
 	}
 
 	token, n.release.XDS = string(n.entry("group-edge", "join-token")), []string{"a:7943", "b:7943"}
-	if n.run(); string(n.entry("group-edge", "join-token")) == token {
+	n.run()
+	if string(n.entry("group-edge", "join-token")) == token {
 		t.Error("the join token lacks the new server")
 	}
 
@@ -210,7 +211,8 @@ func TestSetup_KeepsManualProxySettings(t *testing.T) {
 		direct bool
 	}{{"one", false}, {"two", true}} {
 		n.release.Gate, n.release.Groups["edge"] = c.gate, Group{Ingress: true, Direct: c.direct}
-		if n.run(); n.entry("group-edge", "upgraded-"+c.gate) == nil {
+		n.run()
+		if n.entry("group-edge", "upgraded-"+c.gate) == nil {
 			t.Errorf("%+v: the pods cannot start", c)
 		}
 	}

@@ -213,7 +213,8 @@ func TestSync_AWatchReportsNoFailureForDeliveries(t *testing.T) {
 	}
 	out, said, stop := background(t, dir, vars, "sync", "a.yaml", "--kind", "consumer", "--watch")
 	out.await(t, "consumer/a created")
-	if stop(); strings.Contains(said.String(), "Error") {
+	stop()
+	if strings.Contains(said.String(), "Error") {
 		t.Error(said)
 	}
 }

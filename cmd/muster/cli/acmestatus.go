@@ -91,7 +91,8 @@ func (c *client) acmeNames(ctx context.Context, group string) (names []*musterv1
 			return nil, c.acmeError(ctx, err)
 		}
 		names = append(names, resp.GetNames()...)
-		if req.PageToken = resp.GetNextPageToken(); req.GetPageToken() == "" {
+		req.PageToken = resp.GetNextPageToken()
+		if req.GetPageToken() == "" {
 			return names, nil
 		}
 	}
@@ -121,7 +122,8 @@ func acmeTable(t *cmdline.Table, names []*musterv1.AcmeName, withGroups bool, no
 			expires = expiryText(n.GetExpiresAt().AsTime(), now)
 		}
 		if at := n.GetNextAttemptAt(); at != nil {
-			if next = "now"; at.AsTime().Sub(now) >= time.Second {
+			next = "now"
+			if at.AsTime().Sub(now) >= time.Second {
 				next = "in " + cmdline.ShortDuration(at.AsTime().Sub(now))
 			}
 		}

@@ -236,7 +236,8 @@ func TestServer_JoinsWhenATokenIsAddedLater(t *testing.T) {
 		_, said, stop := background(t, m.dir, nil, append(c, bootstrap)...)
 		said.await(t, "no servers to join")
 		said.await(t, "admin on")
-		if stop(); strings.Contains(said.String(), "bootstrapped") {
+		stop()
+		if strings.Contains(said.String(), "bootstrapped") {
 			t.Errorf("with %s, a server with a token has created a cluster", bootstrap)
 		}
 	}

@@ -97,7 +97,8 @@ func (c *client) collectBundle(ctx context.Context) (*debugBundle, error) {
 	b.json("data-planes.json")(masked(c.Fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{AllGroups: true, Types: true, Facets: true})))
 	for _, p := range peers.GetPeers() {
 		var info *musterv1.GetDebugInfoResponse
-		if err = errors.New("the server is unreachable"); p.GetReachable() {
+		err = errors.New("the server is unreachable")
+		if p.GetReachable() {
 			info, err = doctor.GetDebugInfo(ctx, &musterv1.GetDebugInfoRequest{ServerId: p.GetId()})
 		}
 		b.add("server-"+p.GetId()+"-metrics.txt.gz", info.GetMetrics(), err)

@@ -66,7 +66,7 @@ func (c *client) showFaults(ctx context.Context, reports []*musterv1.CompileRepo
 // checkServed completes a wait for a revision, which ended with err. It prints the objects that are
 // not served as they are stored, and fails if the revision is withheld or changed one of them.
 func (c *client) checkServed(ctx context.Context, revision uint64, changes []*musterv1.ResourceChange, err error) error {
-	if ctx.Err() != nil || err != nil && !isTimeout(err) {
+	if ctx.Err() != nil || (err != nil && !isTimeout(err)) {
 		return err
 	}
 	// No data plane has an empty id, so the response lists none.
@@ -81,7 +81,7 @@ func (c *client) checkServed(ctx context.Context, revision uint64, changes []*mu
 			return ch.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED && resource.KeyFromProto(ch.GetKey()) == resource.KeyFromProto(f.GetObject())
 		})
 	})
-	if err == nil && (affected || r.GetWithheld() != "" && r.GetRevision() == revision) {
+	if err == nil && (affected || (r.GetWithheld() != "" && r.GetRevision() == revision)) {
 		return &cmdline.Failure{Err: fmt.Errorf("%s is stored but not fully served", rev(revision)), Code: cmdline.ExitTimeout, Try: "muster dp status -g " + cmdline.ShellQuote(c.Group)}
 	}
 	return err

@@ -72,7 +72,8 @@ func (f *fileFlags) reader(a *cmdline.App) apply.Reader {
 			return inGroup(func(key resource.Key) *musterv1.Resource { return cmp.Or(lookup(key), f.promoted()[key]) })
 		}
 	}
-	if r.SkipInvalid = f.skipInvalid; f.useEnv {
+	r.SkipInvalid = f.skipInvalid
+	if f.useEnv {
 		r.Decoder.Env = a.Env.LookupEnv
 	}
 	return r

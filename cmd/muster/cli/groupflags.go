@@ -102,7 +102,8 @@ func (f *groupFlags) parse(env cmdline.Env, cmd *cobra.Command, single []string)
 	if !given("values") {
 		return nil
 	}
-	if f.valuesFile = f.valuesFiles[0]; len(f.valuesFiles) > 1 {
+	f.valuesFile = f.valuesFiles[0]
+	if len(f.valuesFiles) > 1 {
 		return cmdline.Usagef("--values takes one file, with the values of all groups")
 	}
 	data, err := env.Files().ReadFile(f.valuesFile)

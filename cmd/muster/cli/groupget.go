@@ -39,7 +39,8 @@ func getInGroups(ctx context.Context, c *client, groups *groupFlags, named resou
 	found := map[*groupRun][]groupObject{}
 	job, err := readGroups(ctx, c, groups, parallelCalls, func(g *groupRun) error {
 		objects, err := g.listObjects(ctx, named, list)
-		if g.succeed(resultFound); len(objects) == 0 {
+		g.succeed(resultFound)
+		if len(objects) == 0 {
 			g.succeed(resultAbsent)
 		}
 		mu.Lock()

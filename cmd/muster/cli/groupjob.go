@@ -145,7 +145,8 @@ func (j *groupJob) addGroups(ctx context.Context) ([]*groupRun, error) {
 		env := j.App.Env
 		env.Stdout, env.Stderr = &g.stdout, linePrefixer{id + ": ", &j.stderr, env.Stderr}
 		env.StdinTTY, env.StderrTTY = false, false
-		if g.client = (&client{Conn: j.ForGroup(id, env)}); j.App.Output == "yaml" {
+		g.client = (&client{Conn: j.ForGroup(id, env)})
+		if j.App.Output == "yaml" {
 			g.App.Output = "json" // the rows are converted as a whole
 		}
 		j.runs = append(j.runs, g)

@@ -34,7 +34,8 @@ func diffGroups(ctx context.Context, c *client, groups *groupFlags, files *fileF
 			return err
 		}
 		result, staged := resultEqual, ""
-		if g.row.Revision = resp.GetRevision(); g.row.Rollout != 0 {
+		g.row.Revision = resp.GetRevision()
+		if g.row.Rollout != 0 {
 			result, staged = resultStaged, fmt.Sprintf("only the cohort of rollout %d has the staged objects", g.row.Rollout)
 		}
 		if different(nil, resp.GetChanges()) != nil {
@@ -64,7 +65,8 @@ func diffGroups(ctx context.Context, c *client, groups *groupFlags, files *fileF
 func waitForGroups(ctx context.Context, c *client, groups *groupFlags, req *musterv1.WaitRequest, timeout time.Duration) error {
 	job, err := readGroups(ctx, c, groups, parallelWaits, func(g *groupRun) error {
 		req := proto.CloneOf(req)
-		if req.Group = g.Group; g.group.GetTemplate() != "" {
+		req.Group = g.Group
+		if g.group.GetTemplate() != "" {
 			req.MinDataPlanes = new(uint32)
 		}
 		acks, err := g.printWait(ctx, req, timeout)
@@ -72,7 +74,8 @@ func waitForGroups(ctx context.Context, c *client, groups *groupFlags, req *must
 			return err
 		}
 		result := resultDone
-		if g.row.Revision = acks.GetRevision(); acks.GetConnected() == 0 {
+		g.row.Revision = acks.GetRevision()
+		if acks.GetConnected() == 0 {
 			result = resultStored
 		}
 		g.succeed(result, ackNote(acks))
@@ -107,7 +110,8 @@ func showRollouts(ctx context.Context, c *client, groups *groupFlags, watch bool
 		}
 		step := fmt.Sprintf("rollout %d, step %d of %d: %s", r.GetId(), r.GetStep()+1, len(r.GetPlan().GetSteps()), g.rolloutNamer(ctx, r).In(state))
 		g.succeed(rolloutState(r), strings.TrimSuffix(step, ": "), next)
-		if g.row.Try = next; watch {
+		g.row.Try = next
+		if watch {
 			if outcome := g.outcome(ctx, r); outcome != nil {
 				g.fail(ctx, rolloutState(r), outcome)
 			}

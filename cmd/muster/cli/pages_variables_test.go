@@ -56,7 +56,8 @@ A 4 means that the group needs [feature level](compatibility.md#feature-levels) 
 			}
 			b.WriteString(strings.TrimRight(" "+cell, " ") + " |")
 		}
-		if b.WriteString("\n"); v.DiffersIn != 0 {
+		b.WriteString("\n")
+		if v.DiffersIn != 0 {
 			differences += fmt.Sprintf("- ~%s~ %s.\n", v, v.Difference)
 		}
 	}

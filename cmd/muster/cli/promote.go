@@ -213,7 +213,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	} else if err != nil {
 		return err
 	}
-	if p.write.asks(c) || p.write.pass != onlyPass && p.write.dryRun {
+	if p.write.asks(c) || (p.write.pass != onlyPass && p.write.dryRun) {
 		if err := p.review(resp.GetChanges(), planned, ties, called); err != nil {
 			return err
 		}
@@ -315,7 +315,8 @@ func (p *promotion) plan(req promote.Request) (planned promote.Plan, _ error) {
 		if problem.Warning {
 			continue
 		}
-		if refusals = append(refusals, problemLine(problem, req.Name)); problem.Code == resource.CodeRequired {
+		refusals = append(refusals, problemLine(problem, req.Name))
+		if problem.Code == resource.CodeRequired {
 			try = "-f FILE, with these objects and the target's values"
 		}
 	}

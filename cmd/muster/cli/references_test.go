@@ -52,7 +52,8 @@ func TestLint_AcceptsAReferenceInAnyStringOfAPlugin(t *testing.T) {
 						value := *text
 						*text = "$env://VALUE"
 						data, err := resource.EncodeFile(file.Resources)
-						if *text = value; err != nil {
+						*text = value
+						if err != nil {
 							t.Fatal(err)
 						}
 						isCode := slices.ContainsFunc(resource.Sources(r), func(s resource.Source) bool { return s.Text == value }) // it is never secret

@@ -94,7 +94,7 @@ func runRelease(ctx context.Context, c *client, flags *groupFlags, command group
 	r := &release{groupJob: job, groupWrite: command, calls: make(chan struct{}, parallelCalls)}
 	r.urgent = (command.revokes || command.write.rollout == "none") && len(flags.waves) == 0 && !flags.undo
 	r.keepGoing = r.urgent || flags.keepGoing
-	r.notesChanges = flags.undo || c.App.Output != "json" && c.App.Output != "yaml" && c.requireServer(ctx, level.Reverts, "revert") == nil
+	r.notesChanges = flags.undo || (c.App.Output != "json" && c.App.Output != "yaml" && c.requireServer(ctx, level.Reverts, "revert") == nil)
 	r.offlineCounts = sync.OnceValue(func() map[string]*musterv1.WaitResponse { return c.offlineGroups(ctx) })
 	for round, runs := 1, job.runs; len(runs) > 0; round++ {
 		err = r.round(ctx, each(runs, func(g *groupRun) *target { return &target{groupRun: g} }))
@@ -190,7 +190,8 @@ func (r *release) dryRun(ctx context.Context, t *target) {
 			w, err = r.attempt(ctx, t, comparePass)
 		}
 	}
-	if t.preview = w.result; err != nil {
+	t.preview = w.result
+	if err != nil {
 		r.fail(ctx, t, err)
 	} else if r.write.dryRun {
 		t.row.Revision = t.preview.GetRevision()

@@ -59,7 +59,7 @@ func (c *client) RunningRollout(ctx context.Context) (*musterv1.Rollout, error) 
 // rolloutOf returns the rollout on which the objects of a transaction depend, or 0: the one that it started, or
 // an earlier one that had staged them already. With wholeGroup every staged object counts.
 func (c *client) rolloutOf(ctx context.Context, resp *musterv1.CommitResponse, wholeGroup bool) (uint64, error) {
-	if resp.GetRollout() != 0 || !wholeGroup && unchanged(resp.GetChanges()) == 0 {
+	if resp.GetRollout() != 0 || (!wholeGroup && unchanged(resp.GetChanges()) == 0) {
 		return resp.GetRollout(), nil
 	}
 	newest, err := c.getRollout(ctx, 0)
@@ -68,7 +68,7 @@ func (c *client) rolloutOf(ctx context.Context, resp *musterv1.CommitResponse, w
 	}
 	r := newest.GetRollout()
 	ended := r.GetEndedRevision()
-	if r == nil || r.GetId() > resp.GetRevision() || ended != 0 && ended <= resp.GetRevision() {
+	if r == nil || r.GetId() > resp.GetRevision() || (ended != 0 && ended <= resp.GetRevision()) {
 		return 0, err
 	}
 	if ended != 0 && !wholeGroup { // it has just ended, and no longer lists what it staged
@@ -163,7 +163,7 @@ func (c *client) steeredRollout(ctx context.Context, args []string) (*musterv1.R
 	resp, err := c.namedRollout(ctx, args)
 	r := resp.GetRollout()
 	switch {
-	case err != nil || r != nil && r.GetEndedRevision() == 0:
+	case err != nil || (r != nil && r.GetEndedRevision() == 0):
 		return r, err
 	case len(args) == 0:
 		err = fmt.Errorf("group %s has no running rollout", c.Group)

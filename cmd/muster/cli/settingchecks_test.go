@@ -62,7 +62,7 @@ func TestConfigPrint_RefusesWhatTheDaemonRefuses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for _, s := range settings {
-				if opened.MatchString(s.Key) || name == "gateway" && s.Key == "log_dir" {
+				if opened.MatchString(s.Key) || (name == "gateway" && s.Key == "log_dir") {
 					continue
 				}
 				for _, value := range []string{"512Mi", `"=/ *"`, "-1", "1", "1us", "true"} {

@@ -61,7 +61,8 @@ func TestRollout_IsSteeredByIDAndAbortedByItsAuthor(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _ = resp.Body.Close(); resp.StatusCode != c.want {
+		_ = resp.Body.Close()
+		if resp.StatusCode != c.want {
 			t.Errorf("got %s, want %d", resp.Status, c.want)
 		}
 	}

@@ -136,7 +136,7 @@ func (c *client) awaitTraffic(ctx context.Context, req *musterv1.GetTrafficReque
 		switch code := status.Code(err); {
 		case code == codes.Unimplemented || code == codes.PermissionDenied: // older servers refuse an unknown method in both ways
 			return nil, cmp.Or(c.requireServer(ctx, level.TrafficWatches, "muster top"), err)
-		case err != nil && (first || late || code != codes.Unavailable && code != codes.DeadlineExceeded):
+		case err != nil && (first || late || (code != codes.Unavailable && code != codes.DeadlineExceeded)):
 			return nil, c.noGroup(err)
 		case resp.GetUntil().AsTime().After(shown.GetUntil().AsTime()) && covered >= least-time.Second: // intervals are not exact
 			return resp, nil

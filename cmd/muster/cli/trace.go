@@ -99,7 +99,8 @@ func (c *client) trace(ctx context.Context, req *musterv1.TraceRequestRequest, s
 		if err != nil {
 			return nil, err
 		}
-		if req.Changes = d.Puts; proto.Size(req) > admin.MaxRequest {
+		req.Changes = d.Puts
+		if proto.Size(req) > admin.MaxRequest {
 			return nil, &cmdline.Failure{
 				Err:  fmt.Errorf("the changed resources exceed the %d MiB that a trace can have", admin.MaxRequest>>20),
 				Code: cmdline.ExitInvalid, Try: "muster trace with only the files that concern this request",

@@ -137,7 +137,7 @@ func TestReadOnlyAdmin(t *testing.T) {
 		method, target, _ := strings.Cut(request, " ")
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, target, nil))
-		if got := w.Body.String(); forwarded && got != "envoy "+request || !forwarded && strings.HasPrefix(got, "envoy ") {
+		if got := w.Body.String(); (forwarded && got != "envoy "+request) || (!forwarded && strings.HasPrefix(got, "envoy ")) {
 			t.Errorf("%s: got %d %q", request, w.Code, got)
 		}
 	}

@@ -74,7 +74,7 @@ func TestRun_EndsOnlyIfTheArgumentsAreAtFault(t *testing.T) {
 				out.process(t, "started as ", 2)
 				stop()
 			}
-			if err := <-ended; c.reason == "" && err != nil || c.reason != "" && (!errors.Is(err, ErrArguments) || !strings.HasSuffix(err.Error(), c.reason)) {
+			if err := <-ended; (c.reason == "" && err != nil) || (c.reason != "" && (!errors.Is(err, ErrArguments) || !strings.HasSuffix(err.Error(), c.reason))) {
 				t.Errorf("got %v, want %q", err, c.reason)
 			}
 		})

@@ -60,7 +60,8 @@ service/a::10.0.0.2:80::rq_error::7
 		if _, err := s.poll(t.Context(), &before); err != nil {
 			t.Fatal(err)
 		}
-		if slices.Sort(got); strings.Join(got, ", ") != step.want {
+		slices.Sort(got)
+		if strings.Join(got, ", ") != step.want {
 			t.Errorf("%s: %q, want %q", step.name, got, step.want)
 		}
 	}

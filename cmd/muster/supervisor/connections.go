@@ -58,7 +58,7 @@ func (h *connectionHistory) observe(cluster string, counters map[string]attempts
 	}
 	for address, counted := range counters {
 		n := before.nodes[address]
-		if _, notIP := netip.ParseAddrPort(address); notIP != nil || n == nil && counted == (attempts{}) { // a report can name no socket file
+		if _, notIP := netip.ParseAddrPort(address); notIP != nil || (n == nil && counted == (attempts{})) { // a report can name no socket file
 			nodes = append(nodes, node.Unchecked{Address: address})
 			continue
 		}
@@ -80,7 +80,8 @@ func (h *connectionHistory) observe(cluster string, counters map[string]attempts
 	if h.clusters == nil {
 		h.clusters = map[string]*clusterHistory{}
 	}
-	if h.clusters[cluster] = next; len(next.nodes) == 0 {
+	h.clusters[cluster] = next
+	if len(next.nodes) == 0 {
 		delete(h.clusters, cluster)
 	}
 	return nodes

@@ -23,7 +23,7 @@ func (s *Supervisor) drain(accepting, serving context.Context) {
 		return
 	}
 	active, err := s.admin.listeners(serving)
-	if err == nil && len(active) == 0 || notListening(err) || s.cfg.AdminSocket == "" {
+	if (err == nil && len(active) == 0) || notListening(err) || s.cfg.AdminSocket == "" {
 		return // it has not begun to serve, or cannot be drained
 	}
 	s.cfg.Logger.Info("draining Envoy", "shutdown_delay", s.cfg.ShutdownDelay, "drain_time", s.cfg.DrainTime)

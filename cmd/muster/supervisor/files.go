@@ -30,7 +30,8 @@ func (s *Supervisor) prepare(p *process) error {
 
 // placeSocket chooses the admin socket of a process. Envoy exits if it cannot create it.
 func (s *Supervisor) placeSocket(p *process) error {
-	if p.socket = s.cfg.AdminSocket; s.cfg.SetAdminSocket == nil {
+	p.socket = s.cfg.AdminSocket
+	if s.cfg.SetAdminSocket == nil {
 		return nil
 	}
 	if cause := s.files.Do(func() error { return sockets.Probe(filepath.Dir(s.cfg.AdminSocket)) }); cause != nil {

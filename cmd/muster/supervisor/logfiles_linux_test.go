@@ -48,7 +48,8 @@ func TestCheckLogFiles_ReplacesAnEnvoyThatKeepsTooMany(t *testing.T) {
 			t.Fatal(err)
 		}
 		open := out.process(t, "files open ", i+2)
-		if s.checkLogFiles(t.Context()); s.current.epoch != epoch {
+		s.checkLogFiles(t.Context())
+		if s.current.epoch != epoch {
 			t.Fatalf("with %d files the epoch is %d, want %d", open, s.current.epoch, epoch)
 		}
 	}

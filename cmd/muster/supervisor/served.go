@@ -28,7 +28,8 @@ func (s *selection[V]) update(snap *snapshot.Snapshot, typeURL string, selects f
 	}
 	next := snap.Set(typeURL, snapshot.View{Client: compile.ViewDelta})
 	for name, r := range next.Changes(s.set) {
-		if delete(s.found, name); r != nil {
+		delete(s.found, name)
+		if r != nil {
 			if v, selected := selects(r); selected {
 				s.found[name] = v
 			}

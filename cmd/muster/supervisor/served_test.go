@@ -56,7 +56,8 @@ func TestClustersPath_NamesTheClustersThatCanFail(t *testing.T) {
 			c.ClusterDiscoveryType = &clusterv3.Cluster_Type{Type: clusterv3.Cluster_EDS}
 			group = with(t, group, wire.EndpointType, name, nodesAt(hosts...))
 		}
-		if group = with(t, group, wire.ClusterType, name, c); !slices.Contains(names, name) {
+		group = with(t, group, wire.ClusterType, name, c)
+		if !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}

@@ -52,7 +52,7 @@ func (s *Supervisor) flushWhileWanted(ctx context.Context) (stop func()) {
 			}
 			before := wanted // one more flush takes the last requests, which would otherwise count for the next rollout
 			snap, counts := s.cfg.Served()
-			if wanted = snap != nil && metrics.enabledIn(snap) || counts; wanted || before {
+			if wanted = (snap != nil && metrics.enabledIn(snap)) || counts; wanted || before {
 				s.flush(ctx)
 			} else {
 				pause = flushInterval

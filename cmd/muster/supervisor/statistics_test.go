@@ -110,7 +110,8 @@ func TestOverloaded_ReadsGaugesOnlyNearALimit(t *testing.T) {
 			fmt.Fprint(w, c.memory)
 		})
 		s.current = &process{pid: -1} // a wrapper script says nothing about Envoy
-		if s.checkOverload(t.Context()); read.Load() != c.wantsTheGauges {
+		s.checkOverload(t.Context())
+		if read.Load() != c.wantsTheGauges {
 			t.Errorf("%s: the gauges were read: %t", c.name, read.Load())
 		}
 	}

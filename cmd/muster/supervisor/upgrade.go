@@ -78,7 +78,8 @@ func (s *Supervisor) handOver(ctx context.Context, begin func() bool) {
 		if err != nil {
 			return // tried again at the next tick
 		}
-		if old.listeners = active; len(active) == 0 {
+		old.listeners = active
+		if len(active) == 0 {
 			old.stop() // it serves nothing, and cannot hand over while it initializes
 			return
 		}

@@ -168,7 +168,8 @@ func TestCall_OutlastsTheHeadersOnlyForLaterPhases(t *testing.T) {
 		if !r.WantsResponse() {
 			t.Errorf("%s: the call ends before later places have run", phase)
 		}
-		if r.Respond(&extension.Response{Status: http.StatusOK}); r.WantsDone() != lasts || r.WantsResponse() {
+		r.Respond(&extension.Response{Status: http.StatusOK})
+		if r.WantsDone() != lasts || r.WantsResponse() {
 			t.Errorf("%s: after the headers, the call lasts: %v", phase, r.WantsDone())
 		}
 		r.Done()

@@ -148,7 +148,8 @@ func (e *execution) filterResponse(ctx context.Context, resp *extension.Response
 	}
 	bodiless := e.response.Status != resp.Status &&
 		(resp.Status == http.StatusSwitchingProtocols || e.response.Status == http.StatusNoContent || e.response.Status == http.StatusNotModified)
-	switch resp.Status = e.response.Status; {
+	resp.Status = e.response.Status
+	switch {
 	case err != nil || exited: // the code may be there to hide something
 		clear(resp.Header)
 		fallthrough

@@ -110,7 +110,8 @@ func (o *options) logger(w io.Writer) (*slog.Logger, error) {
 func report(w io.Writer, json bool, err error) int {
 	code, try := exitInvalid, ""
 	if e, ok := errors.AsType[*profile.Error](err); ok {
-		if try = e.Try; e.NotFound {
+		try = e.Try
+		if e.NotFound {
 			code = exitNotFound
 		}
 	}

@@ -120,14 +120,14 @@ func (s *Plugins) PrecedesRule(c, ofRule Configured) bool {
 		at.Rank = math.MaxInt
 	}
 	return at.precedes(s.Position(ofRule)) || slices.ContainsFunc(s.callsOf(ofRule), func(call codeCall) bool {
-		return at.precedes(call.position()) || at == call.position() && s.Row(c).Compare(call.row) <= 0
+		return at.precedes(call.position()) || (at == call.position() && s.Row(c).Compare(call.row) <= 0)
 	})
 }
 
 // seesCredentials reports whether a call is made before the filter that removes the credentials which global rules hide. That filter
 // follows the route's authentication.
 func (c codeCall) seesCredentials() bool {
-	return c.place == codeconfig.BeforeAuthentication || c.place == codeconfig.AfterAuthentication && c.Where == resource.WhereGlobalRule
+	return c.place == codeconfig.BeforeAuthentication || (c.place == codeconfig.AfterAuthentication && c.Where == resource.WhereGlobalRule)
 }
 
 // hidesCredentials reports whether a configuration has hide_credentials, also in a plugin that multi-auth lists.
@@ -178,7 +178,8 @@ func (o *Output) compareOrders(call codeCall, other Configured) (problems resour
 		p.Message = fmt.Sprintf("its %s phase runs after %s; in APISIX it runs before", call.phase, other.Name)
 	case row.Is(catalog.Guard | catalog.Limits):
 		p.Code, p.Message, p.Warning = resource.CodeConflict, fmt.Sprintf("its %s phase would run before %s; in APISIX it runs after", call.phase, other.Name), false
-		if p.Hint = LocalLimitHint; !row.Is(catalog.Limits) {
+		p.Hint = LocalLimitHint
+		if !row.Is(catalog.Limits) {
 			p.Hint = fmt.Sprintf("give the code a _meta.priority above %d to run it first in both", row.Priority)
 		}
 		return resource.Problems{p}

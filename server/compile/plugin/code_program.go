@@ -109,13 +109,13 @@ func (o *Output) outline(calls []codeCall) (p codeconfig.Program, configs []Conf
 			facts := o.set.codeFacts(call.Configured)
 			at, configs = len(configs), append(configs, call.Configured)
 			p.Uses = append(p.Uses, codeconfig.Use{Plugin: call.Name, Object: call.Origin.String()})
-			p.ReadsBody, p.SetsPath = p.ReadsBody || facts.ReadsBody, p.SetsPath || facts.SetsPath && !call.Redirected
+			p.ReadsBody, p.SetsPath = p.ReadsBody || facts.ReadsBody, p.SetsPath || (facts.SetsPath && !call.Redirected)
 		}
 		p.Calls = append(p.Calls, codeconfig.Call{Use: at, Phase: call.phase, Place: call.place})
 	}
 	p.Places = slices.DeleteFunc(codeconfig.Places(), func(place codeconfig.Place) bool {
 		return !slices.ContainsFunc(calls, func(call codeCall) bool {
-			return call.place == place || place == codeconfig.AfterLimits && !codeconfig.BeforeUpstream(call.phase)
+			return call.place == place || (place == codeconfig.AfterLimits && !codeconfig.BeforeUpstream(call.phase))
 		})
 	})
 	return p, configs

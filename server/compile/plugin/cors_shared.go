@@ -36,7 +36,7 @@ func sharedCorsFilters() []Filter {
 // shareCors enables the shared filter that serves a configuration, and returns its name; "" if none does.
 func (o *Output) shareCors(c *corsConfig) string {
 	lists := c.lists()
-	if !o.level.Has(level.LightRewrites) || o.global() || c.LiteralWildcard || c.allowsAll() && c.AllowCredential ||
+	if !o.level.Has(level.LightRewrites) || o.global() || c.LiteralWildcard || (c.allowsAll() && c.AllowCredential) ||
 		len(lists) < 3 || slices.ContainsFunc(lists, func(l corsList) bool { return l.echoed }) {
 		return ""
 	}

@@ -87,7 +87,8 @@ func Chain() []Filter {
 			continue // see KeyAnchor
 		}
 		f := Filter{Name: c.Name, TypeURL: c.Config.GetTypeUrl(), Config: c.Fixed}
-		if f.Discovered = c.Discovered && c.Fixed == nil; !c.Discovered {
+		f.Discovered = c.Discovered && c.Fixed == nil
+		if !c.Discovered {
 			f.Config, _ = c.Config.UnmarshalNew() // it was packed from a linked type
 		}
 		all = append(all, f)

@@ -15,7 +15,7 @@ import (
 
 func warnOfBodySize(config Config) resource.Problems {
 	fields := config.GetFields()
-	if fields["max_req_body_size"].GetNumberValue() <= wire.MaxBody || fields["body_schema"] == nil && fields["query"] == nil {
+	if fields["max_req_body_size"].GetNumberValue() <= wire.MaxBody || (fields["body_schema"] == nil && fields["query"] == nil) {
 		return nil
 	}
 	return difference("max_req_body_size", "bodies above 1 MiB get 413; APISIX reads up to this size", "set it to at most 1048576")
@@ -34,7 +34,7 @@ func warnOfEncodedURI(config Config) resource.Problems {
 	fields := config.GetFields()
 	path, _, _ := strings.Cut(fields["uri"].GetStringValue(), "?")
 	unescaped := func(name string) bool { return !slices.Contains([]string{"uri", "host", "scheme"}, name) }
-	if !fields["encode_uri"].GetBoolValue() || !strings.ContainsAny(path, "%#") && !slices.ContainsFunc(catalog.References(path), unescaped) {
+	if !fields["encode_uri"].GetBoolValue() || (!strings.ContainsAny(path, "%#") && !slices.ContainsFunc(catalog.References(path), unescaped)) {
 		return nil
 	}
 	return difference("encode_uri", "has no effect: the target and its variables are sent as they are; APISIX escapes characters such as % and #", "remove it")

@@ -47,7 +47,7 @@ func TestAll_HeadersFromAServiceCountAsRenaming(t *testing.T) {
 			config, _ := structpb.NewStruct(map[string]any{field: []any{"X-Consumer-Username"}})
 			c := Configured{Name: p.Name, Config: config}
 			sets := p.Sets != nil && slices.Contains(c.Sets(), Canonical("consumer_name"))
-			if named := strings.Contains(field, "upstream") && strings.Contains(field, "header"); s.Type != "array" || !sets && !named {
+			if named := strings.Contains(field, "upstream") && strings.Contains(field, "header"); s.Type != "array" || (!sets && !named) {
 				continue
 			}
 			if c.RenamingField() != field {

@@ -35,7 +35,8 @@ func (o *Output) responseMutations(headers *structpb.Struct) []*mutationrulesv3.
 	conditional, _ := conditionalMutations(headers, catalog.InResponseHeaders) // APISIX lacks them, so their names stay
 	for i, m := range changes {
 		if h := m.GetAppend().GetHeader(); h != nil {
-			if h.Value = o.answerValue(h.Value); i >= len(conditional) {
+			h.Value = o.answerValue(h.Value)
+			if i >= len(conditional) {
 				h.Key = o.responseName("headers", h.Key)
 			}
 		} else if name := o.responseName("headers", m.GetRemove()); name != m.GetRemove() {
@@ -51,7 +52,8 @@ func (o *Output) responseName(field, name string) string {
 	if dashed == name {
 		return name
 	}
-	if o.record(level.DashedResponseHeaders, field); !o.level.Has(level.DashedResponseHeaders) {
+	o.record(level.DashedResponseHeaders, field)
+	if !o.level.Has(level.DashedResponseHeaders) {
 		o.warn(field, "the response header "+name+" is "+dashed+" in APISIX and from "+level.DashedResponseHeaders.String(), "write it with dashes")
 		return name
 	}
@@ -155,7 +157,7 @@ func mutations(headers *structpb.Struct, place catalog.Places) ([]*mutationrules
 			problems = append(problems, problemAt(path, resource.CodeUnsupported, why, variablesHint(place))...)
 		case set, isKeptOnce(name, place):
 			hasText := v.GetStringValue() != "" && catalog.Expand(v.GetStringValue(), func(string) string { return "" }) != ""
-			out = append(out, replacement(strings.ToLower(name), value, hasText || value != "" && v.GetStringValue() == "", place)...)
+			out = append(out, replacement(strings.ToLower(name), value, hasText || (value != "" && v.GetStringValue() == ""), place)...)
 		default:
 			add := addition(strings.ToLower(name), value, corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD)
 			add.GetAppend().KeepEmptyValue = place == catalog.InRequestHeaders && (value == "" || strings.Contains(value, "%REQ("))

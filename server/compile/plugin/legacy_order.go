@@ -68,7 +68,7 @@ func (o *Output) warnOfLegacyOrder(config Config) {
 func (o *Output) rewrites(variables []string) bool {
 	return slices.ContainsFunc(o.configs, func(c Configured) bool {
 		return c.Name == "proxy-rewrite" && slices.ContainsFunc(o.set.Sets(c), func(set string) bool {
-			return slices.Contains(variables, set) || strings.HasPrefix(set, "http_") && slices.Contains(variables, "http_")
+			return slices.Contains(variables, set) || (strings.HasPrefix(set, "http_") && slices.Contains(variables, "http_"))
 		})
 	})
 }

@@ -72,13 +72,15 @@ func (o *Output) keyCopy(header string, v catalog.Variable) []*mutationrulesv3.H
 	if !known {
 		return changes
 	}
-	if o.record(level.PlainLimitKeys, "key"); !o.level.Has(level.PlainLimitKeys) {
+	o.record(level.PlainLimitKeys, "key")
+	if !o.level.Has(level.PlainLimitKeys) {
 		return changes
 	}
 	regex, rewrite := "", `\1`
 	for i := range spelled.most {
 		regex = spelled.regex + `(\C*?)` + regex
-		if rewrite += `|\` + strconv.Itoa(i+2); i < spelled.most-1 {
+		rewrite += `|\` + strconv.Itoa(i+2)
+		if i < spelled.most-1 {
 			regex = "(?:" + regex + ")?"
 		}
 	}

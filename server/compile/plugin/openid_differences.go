@@ -81,7 +81,7 @@ func checkNewOpenID(config Config) resource.Problems {
 	for _, name := range sortedKeys(session) {
 		cookie := session[name].GetStructValue().GetFields()
 		known := slices.Contains([]string{"secret", "storage", "absolute_timeout", "idling_timeout", "rolling_timeout"}, name) ||
-			name == "cookie" && len(cookie) == 1 && cookie["lifetime"] != nil
+			(name == "cookie" && len(cookie) == 1 && cookie["lifetime"] != nil)
 		warn(login && !known, below("session", name), "has no effect: the names and attributes of the cookies are fixed", "remove it")
 	}
 	return problems

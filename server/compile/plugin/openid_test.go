@@ -49,7 +49,8 @@ func TestOpenID_NamesDifferencesAtTheirFields(t *testing.T) {
 		for _, p := range Set().Check("openid-connect", resource.WhereRoute, config(t, "{"+fields+"}")) {
 			got = append(got, p.Path+map[bool]string{false: "!"}[p.Warning])
 		}
-		if slices.Sort(got); strings.Join(got, " ") != want {
+		slices.Sort(got)
+		if strings.Join(got, " ") != want {
 			t.Errorf("%s: %q, want %q", fields, got, want)
 		}
 		if faults := Set().Faults("openid-connect", resource.WhereRoute, config(t, "{"+fields+"}")); len(faults) > 0 {

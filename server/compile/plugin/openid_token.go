@@ -106,7 +106,8 @@ func (r tokenRule) enforceable(out *Output) tokenRule {
 	if r.field == "" {
 		return r
 	}
-	if out.record(level.TokenChecks, r.field); out.level.Has(level.TokenChecks) {
+	out.record(level.TokenChecks, r.field)
+	if out.level.Has(level.TokenChecks) {
 		return r
 	}
 	out.refuseNew(level.TokenChecks, r.field, "needs "+level.TokenChecks.String(), "raise the group's level")

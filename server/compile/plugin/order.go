@@ -49,7 +49,7 @@ func (o *Output) forLaterPlugins(changes []*mutationrulesv3.HeaderMutation) []*m
 	hidesCaller := func(m *mutationrulesv3.HeaderMutation) bool {
 		return changedHeader(m) == "authorization" || changedHeader(m) == "cookie"
 	}
-	if o.global() && slices.ContainsFunc(changes, hidesCaller) || !o.global() && o.has("proxy-cache") {
+	if (o.global() && slices.ContainsFunc(changes, hidesCaller)) || (!o.global() && o.has("proxy-cache")) {
 		now = append(now, addition(wire.CallerHeader, "%REQ(authorization)%;%REQ(x-userinfo)%;%REQ(x-access-token)%", corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD))
 		o.PrivateHeaders = append(o.PrivateHeaders, wire.CallerHeader)
 	}

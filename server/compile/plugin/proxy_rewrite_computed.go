@@ -82,7 +82,7 @@ func (o *Output) targetVariable(c Configured) string {
 	}
 	for _, u := range o.set.byName[c.Name].uses(Config{Struct: c.Config}) {
 		name := catalog.VariableNamed(u.name).Name
-		if slices.Contains([]string{"arg_", "args", "is_args", "query_string", "request", "request_uri"}, name) || name == "uri" && c.Name == "traffic-split" {
+		if slices.Contains([]string{"arg_", "args", "is_args", "query_string", "request", "request_uri"}, name) || (name == "uri" && c.Name == "traffic-split") {
 			return u.name
 		}
 	}

@@ -50,7 +50,7 @@ func (r Regex) NewPrefix(prefix string) string {
 	if group := take(syntax.OpCapture); group != nil {
 		rest, kept := group.Sub[0], false
 		if text, kept = strings.CutSuffix(text, `\1`); !kept || rest.Op != syntax.OpStar || rest.Flags&syntax.NonGreedy != 0 ||
-			rest.Sub[0].Op != syntax.OpAnyChar && rest.Sub[0].Op != syntax.OpAnyCharNotNL {
+			(rest.Sub[0].Op != syntax.OpAnyChar && rest.Sub[0].Op != syntax.OpAnyCharNotNL) {
 			return ""
 		}
 		take(syntax.OpEndText)

@@ -42,7 +42,8 @@ func TestRegex_CheaperFormsGiveTheSamePath(t *testing.T) {
 					t.Errorf("%v on %s: the expression gives %q, want %q", r, path, got, want)
 				}
 				if rest, below := strings.CutPrefix(path, "/a/"); below && prefix != "" {
-					if prefixes++; prefix+rest != want {
+					prefixes++
+					if prefix+rest != want {
 						t.Errorf("%v on %s: the prefix gives %q, want %q", r, path, prefix+rest, want)
 					}
 				}

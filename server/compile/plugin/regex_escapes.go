@@ -60,7 +60,8 @@ func withEscapedForms(pattern string) (_ string, exact bool) {
 			*re, changed = *other, true
 		}
 	}
-	if walk(tree); changed {
+	walk(tree)
+	if changed {
 		pattern = RegexText(tree)
 	}
 	return pattern, exact
@@ -68,7 +69,7 @@ func withEscapedForms(pattern string) (_ string, exact bool) {
 
 // hasEscape reports whether a normalized path can have a character as an escape. A % in an expression begins one.
 func hasEscape(r rune) bool {
-	return r >= utf8.RuneSelf || !wire.Unreserved(byte(r)) && !strings.ContainsRune(`/\%`, r)
+	return r >= utf8.RuneSelf || (!wire.Unreserved(byte(r)) && !strings.ContainsRune(`/\%`, r))
 }
 
 // escapedForm returns an expression for the escapes of a character's bytes.

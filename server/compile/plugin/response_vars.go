@@ -41,7 +41,7 @@ func (v *responseVars) sort(all []resource.Condition) {
 
 // mentions reports whether a condition compares the status or, without status, another variable.
 func mentions(c resource.Condition, status bool) bool {
-	return c.Logic == "" && (c.Var == "status") == status || slices.ContainsFunc(c.All, func(c resource.Condition) bool { return mentions(c, status) })
+	return (c.Logic == "" && (c.Var == "status") == status) || slices.ContainsFunc(c.All, func(c resource.Condition) bool { return mentions(c, status) })
 }
 
 func checkResponseVars(config Config) resource.Problems {

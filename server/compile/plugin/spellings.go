@@ -42,7 +42,7 @@ func otherSpellings(headers ...string) []*mutationrulesv3.HeaderMutation {
 
 // essential reports whether a header must survive the removal of a lookalike such as content_length.
 func essential(name string) bool {
-	return name == catalog.Dashed(name) && len(catalog.Spellings(name)) == 1 || ofProtocol.MatchString(name)
+	return (name == catalog.Dashed(name) && len(catalog.Spellings(name)) == 1) || ofProtocol.MatchString(name)
 }
 
 var (

@@ -73,7 +73,8 @@ func (e *escaper) rewrite(re *syntax.Regexp, afterEscape bool, next *syntax.Rege
 	case next != nil:
 		return e.beforeBoundary(re, afterEscape, next)
 	case isBoundary(re):
-		if e.inexact = e.inexact || afterEscape; afterEscape && e.failClosed {
+		e.inexact = e.inexact || afterEscape
+		if afterEscape && e.failClosed {
 			return &syntax.Regexp{Op: syntax.OpEmptyMatch}, true
 		}
 		return alternation(re, concatenation(parsed(anyEscape), opposite(re))), true
@@ -87,7 +88,7 @@ func (e *escaper) rewrite(re *syntax.Regexp, afterEscape bool, next *syntax.Rege
 		return re, afterEscape || least > 0 // it matches escapes already
 	}
 	body, ends := e.rewrite(re.Sub[0], afterEscape || most != 1, nil)
-	return withSubs(re, body), ends || afterEscape && least == 0
+	return withSubs(re, body), ends || (afterEscape && least == 0)
 }
 
 // inOrder is rewrite for a concatenation.
@@ -148,7 +149,7 @@ func counts(re *syntax.Regexp) (least, most int) {
 }
 
 func isChar(re *syntax.Regexp) bool {
-	return re.Op == syntax.OpLiteral && len(re.Rune) == 1 || re.Op == syntax.OpCharClass || re.Op == syntax.OpAnyChar || re.Op == syntax.OpAnyCharNotNL
+	return (re.Op == syntax.OpLiteral && len(re.Rune) == 1) || re.Op == syntax.OpCharClass || re.Op == syntax.OpAnyChar || re.Op == syntax.OpAnyCharNotNL
 }
 
 func repeatsChar(re *syntax.Regexp) bool {
@@ -203,7 +204,7 @@ func escapesOf(char *syntax.Regexp) string {
 }
 
 // staysEscaped reports whether the normalization of paths keeps the escape of a character.
-func staysEscaped(r rune) bool { return r >= utf8.RuneSelf || r != '/' && !wire.Unreserved(byte(r)) }
+func staysEscaped(r rune) bool { return r >= utf8.RuneSelf || (r != '/' && !wire.Unreserved(byte(r))) }
 
 func escapeOf(r rune) (escape string) {
 	for _, b := range []byte(string(r)) {

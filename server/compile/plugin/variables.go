@@ -30,7 +30,7 @@ func variablesIn(place catalog.Places, fields ...string) func(Config) []use {
 	return func(c Config) (all []use) {
 		for _, field := range fields {
 			eachString(field, c.GetFields()[field], func(path, text string) {
-				if resource.IsSecretRef(text) || setsHost(path, text) || place&(catalog.InLogFiles|catalog.InCacheKeys) != 0 && !strings.HasPrefix(text, "$") {
+				if resource.IsSecretRef(text) || setsHost(path, text) || (place&(catalog.InLogFiles|catalog.InCacheKeys) != 0 && !strings.HasPrefix(text, "$")) {
 					return
 				}
 				for _, name := range append(catalog.References(text), otherSyntax.FindAllString(text, -1)...) {
@@ -46,7 +46,7 @@ func variablesIn(place catalog.Places, fields ...string) func(Config) []use {
 func setsHost(path, text string) bool {
 	field, _, _ := strings.Cut(path[strings.LastIndexByte(path, '.')+1:], "[")
 	name, _, _ := strings.Cut(text, ":")
-	return strings.Contains(path, "headers.") && (strings.EqualFold(field, "host") || field == "add" && strings.EqualFold(name, "host"))
+	return strings.Contains(path, "headers.") && (strings.EqualFold(field, "host") || (field == "add" && strings.EqualFold(name, "host")))
 }
 
 // otherSyntax matches what APISIX reads and muster sends as it is, such as ${arg_a ?? none}.

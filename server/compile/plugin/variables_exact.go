@@ -49,7 +49,8 @@ func (o *Output) withExactVariables(p *Plugin, c Config) Config {
 		return other.Name == "proxy-rewrite" && slices.Contains(o.set.Sets(other), Canonical("http_x_forwarded_for"))
 	})
 	return p.withExactVariables(o.level, c, rewritten, func(f level.Feature, path, without string) {
-		if o.record(f, path); !o.level.Has(f) {
+		o.record(f, path)
+		if !o.level.Has(f) {
 			o.warn(path, "below "+f.String()+", "+without, "raise the group's level")
 		}
 	})
@@ -79,10 +80,11 @@ func (p *Plugin) withExactVariables(at level.Level, c Config, rewritten bool, re
 			name := strings.TrimLeft(found, "${")
 			variable := catalog.VariableNamed(name)
 			feature, without := Inexact(variable)
-			if without == "" || rewritten && variable.IsForwardedFor() || name == found && !namesVariable(path) {
+			if without == "" || (rewritten && variable.IsForwardedFor()) || (name == found && !namesVariable(path)) {
 				return found
 			}
-			if report(feature, path, name+" "+without); !at.Has(feature) {
+			report(feature, path, name+" "+without)
+			if !at.Has(feature) {
 				return found
 			}
 			return strings.TrimSuffix(found, name) + catalog.Exact(name)
@@ -95,5 +97,5 @@ func (p *Plugin) withExactVariables(at level.Level, c Config, rewritten bool, re
 // left side of a comparison, or an attribute of a span.
 func namesVariable(path string) bool {
 	field, _, _ := strings.Cut(path, "[")
-	return field == "key" || field == "additional_attributes" || (field == "match" || strings.HasSuffix(field, "_expr")) && strings.HasSuffix(path, "[0]")
+	return field == "key" || field == "additional_attributes" || ((field == "match" || strings.HasSuffix(field, "_expr")) && strings.HasSuffix(path, "[0]"))
 }

@@ -39,7 +39,7 @@ func claimsOf(g *state.Group) []*groupClaim {
 		for e := range side.All(musterv1.Kind_KIND_SSL) {
 			enabled := certificate.Served(e.Resource.GetSsl()) && g.Meta().GetTemplate() == ""
 			for _, c := range claim.Of(e.Resource.GetSsl()) {
-				if found[c] == nil || enabled && !found[c].enabled {
+				if found[c] == nil || (enabled && !found[c].enabled) {
 					found[c] = &groupClaim{Claim: c, ssl: e, secret: c.Secret(side.Secret), enabled: enabled, stable: enabled && i == 0}
 				}
 			}

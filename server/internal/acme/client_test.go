@@ -65,7 +65,8 @@ func TestNewOrder_Responses(t *testing.T) {
 			t.Parallel()
 			requests := 0
 			ca := connectTo(t, func(w http.ResponseWriter, payload string) {
-				if requests++; c.onlyReplaces && !strings.Contains(payload, "replaces") {
+				requests++
+				if c.onlyReplaces && !strings.Contains(payload, "replaces") {
 					w.Header().Set("Location", "https://ca.test/order/1")
 					fmt.Fprint(w, "{}")
 					return

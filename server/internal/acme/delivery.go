@@ -95,7 +95,7 @@ func (v view) delivery(g *groupState) map[string]string {
 			changed[c.Claim], due = want, due || rested || !g.deliveryFailed
 		default:
 			changed[c.Claim] = want
-			due = due || rested && (!v.now.Before(deliveryTime(v.record(c.Claim))) || !v.canWait(c))
+			due = due || (rested && (!v.now.Before(deliveryTime(v.record(c.Claim))) || !v.canWait(c)))
 		}
 	}
 	if !due {

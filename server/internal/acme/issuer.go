@@ -79,7 +79,7 @@ func (i *Issuer) dnsWait() time.Duration {
 func (i *Issuer) allows(name string) bool {
 	return slices.ContainsFunc(i.Names, func(pattern string) bool {
 		suffix, wildcard := strings.CutPrefix(strings.ToLower(pattern), "*")
-		return suffix == name || wildcard && strings.HasSuffix(name, suffix)
+		return suffix == name || (wildcard && strings.HasSuffix(name, suffix))
 	})
 }
 

@@ -64,7 +64,8 @@ func (l *leader) startJobs(ctx context.Context, issuers Issuers) {
 			continue
 		}
 		if j.kind != windowCheck && j.account.GetAccountUrl() == "" {
-			if j.kind, j.Name = registration, ""; running[turnOf(j)] {
+			j.kind, j.Name = registration, ""
+			if running[turnOf(j)] {
 				continue
 			}
 		}
@@ -89,7 +90,8 @@ func (l *leader) dueJobs(v view) (jobs []job) {
 		case isPaused(j.account, v.now) || j.account.GetDirectory() != j.issuer.URL || j.record.GetDirectory() != j.issuer.URL:
 			continue
 		case !isDue(j.record, v.now):
-			if j.kind = windowCheck; isAhead(l.windowChecks[c], v.now) {
+			j.kind = windowCheck
+			if isAhead(l.windowChecks[c], v.now) {
 				continue
 			}
 		case isInterrupted(j.record):
@@ -130,7 +132,8 @@ func (l *leader) start(ctx context.Context, j job) {
 		if !w.nextCheck.IsZero() {
 			l.windowChecks[j.Claim] = w.nextCheck
 		}
-		if delete(l.busy[j.Issuer], turnOf(j)); len(l.busy[j.Issuer]) == 0 {
+		delete(l.busy[j.Issuer], turnOf(j))
+		if len(l.busy[j.Issuer]) == 0 {
 			delete(l.busy, j.Issuer)
 		}
 		select {

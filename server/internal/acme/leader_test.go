@@ -63,7 +63,8 @@ func TestLeader_WaitsForTheDataPlanes(t *testing.T) {
 
 	s.issuers["ca"].DNSCommand = "update" // needs none
 	s.settle()
-	if s.wantStatus("a", "x.test ISSUED"); s.secret("a", "x.test").Thumbprint != "" {
+	s.wantStatus("a", "x.test ISSUED")
+	if s.secret("a", "x.test").Thumbprint != "" {
 		t.Error("data planes still respond to challenges")
 	}
 }
@@ -86,7 +87,8 @@ func TestLeader_NothingShortensTheBackoff(t *testing.T) {
 	s.wantStatus("g", "typo.test FAILING: caa: no entry, x.test ISSUED")
 	backup := s.State()
 	for _, pause := range slices.Concat(slices.Repeat([]time.Duration{5 * time.Second}, 30), slices.Repeat([]time.Duration{5 * time.Minute}, 600)) {
-		if s.run(pause, pause); s.now.Minute()%30 == 2 {
+		s.run(pause, pause)
+		if s.now.Minute()%30 == 2 {
 			s.commit("g", "-ssl/s")
 			s.run(time.Second, time.Second)
 			s.state = backup.WithTrustOf(s.State(), nil, level.Newest, s.now)
@@ -127,14 +129,15 @@ func TestLeader_AnInterruptedOrderGivesOneCertificate(t *testing.T) {
 				defer stop()
 				down := false
 				s.fault = func(c, _ string) error {
-					if down = c == call || down && name == "the CA is down"; down {
+					if down = c == call || (down && name == "the CA is down"); down {
 						return fail(s, stop)
 					}
 					return nil
 				}
 				s.claim("g", "x.test")
 				for range 200 {
-					if s.now = s.now.Add(time.Second); ctx.Err() == nil {
+					s.now = s.now.Add(time.Second)
+					if ctx.Err() == nil {
 						s.leader.step(ctx)
 						s.leader.jobs.Wait()
 					}
@@ -148,7 +151,8 @@ func TestLeader_AnInterruptedOrderGivesOneCertificate(t *testing.T) {
 				s.fault, s.storeErr = failOn("", "", nil), nil
 				s.restart()
 				s.run(70*time.Second, time.Second)
-				if s.wantStatus("g", "x.test ISSUED"); s.issued != 1 || len(s.orders) > 1 && call != "order" {
+				s.wantStatus("g", "x.test ISSUED")
+				if s.issued != 1 || (len(s.orders) > 1 && call != "order") {
 					t.Errorf("%d certificates of %d orders", s.issued, len(s.orders))
 				}
 			})
@@ -194,7 +198,8 @@ func TestLeader_FollowsTheRenewalWindow(t *testing.T) {
 		"the whole of six days": {6 * day, 0, 6 * day, 57 * time.Hour, 3 * day},
 	} {
 		s := newSimulation(t, "g")
-		if s.lifetime = c.lifetime; c.end != 0 {
+		s.lifetime = c.lifetime
+		if c.end != 0 {
 			s.suggest = func(leaf *x509.Certificate) window {
 				return window{start: leaf.NotBefore.Add(c.start), end: leaf.NotBefore.Add(c.end)}
 			}
@@ -277,7 +282,8 @@ func TestLookup_KeepsABetterCertificateThanTheRecords(t *testing.T) {
 		spoil(s)
 		s.fault = failOn("validate", "", errCAA)
 		s.claim("g", "x.test")
-		if s.settle(); s.secret("g", "x.test").Cert != own.Cert {
+		s.settle()
+		if s.secret("g", "x.test").Cert != own.Cert {
 			t.Errorf("a certificate %s has replaced a valid one", name)
 		}
 	}
@@ -302,7 +308,8 @@ func TestLeader_AnotherCAReplacesTheCertificates(t *testing.T) {
 	s.run(time.Second, time.Second)
 	s.wantStatus("g", "x.test PENDING")
 	s.settle()
-	if s.wantOrders(2); s.secret("g", "x.test").Cert == staging.Cert {
+	s.wantOrders(2)
+	if s.secret("g", "x.test").Cert == staging.Cert {
 		t.Error("the other CA's certificate is still served")
 	}
 }
@@ -371,7 +378,8 @@ func TestLeader_AWildcardAndItsApexTakeTurns(t *testing.T) {
 	for _, o := range s.orders {
 		names = append(names, o.name)
 	}
-	if slices.Sort(names); fmt.Sprint(names) != "[*.x.test a.test b.test c.test]" {
+	slices.Sort(names)
+	if fmt.Sprint(names) != "[*.x.test a.test b.test c.test]" {
 		t.Errorf("first orders: %v", names)
 	}
 	s.leader.slots = 100
@@ -388,7 +396,8 @@ func TestRenew_OnceAnHour(t *testing.T) {
 		before := s.secret("g", c.Name)
 		err := s.manager.Renew(t.Context(), "g", c)
 		s.wantStatus("g", map[bool]string{false: "x.test PENDING", true: "x.test ISSUED"}[wantErr])
-		if s.settle(); (err != nil) != wantErr || (s.secret("g", c.Name) == before) != wantErr {
+		s.settle()
+		if (err != nil) != wantErr || (s.secret("g", c.Name) == before) != wantErr {
 			t.Errorf("request %d: %v", i, err)
 		}
 		s.run(30*time.Minute, time.Minute)

@@ -94,7 +94,8 @@ func (*simulation) ReadIndex(context.Context) error { return nil }
 func (s *simulation) Apply(_ context.Context, cmd *musterv1.Command) (result state.Result, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if cmd.Time = timestamppb.New(s.now); s.storeErr == nil {
+	cmd.Time = timestamppb.New(s.now)
+	if s.storeErr == nil {
 		s.state, result = s.state.Apply(cmd)
 	}
 	return result, s.storeErr
@@ -302,7 +303,8 @@ func year(t *testing.T, names int, every time.Duration) {
 		t.Errorf("%d records, want %d", records, want)
 	}
 	// Each delivery can make a user's transaction start again.
-	if t.Logf("%d certificates in %d deliveries", s.issued, s.deliveries); s.deliveries > 50 {
+	t.Logf("%d certificates in %d deliveries", s.issued, s.deliveries)
+	if s.deliveries > 50 {
 		t.Errorf("%d deliveries", s.deliveries)
 	}
 }

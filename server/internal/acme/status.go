@@ -118,7 +118,8 @@ func (r reporter) delay(c *groupClaim) string {
 
 func (r reporter) addSchedule(n *musterv1.AcmeName, c *groupClaim) {
 	record, account := r.record(c.Claim), r.account(c.Issuer)
-	if n.Failures = record.GetFailures(); record.GetAttempting() {
+	n.Failures = record.GetFailures()
+	if record.GetAttempting() {
 		n.Failures = max(n.GetFailures(), 1) - 1
 	}
 	var next time.Time

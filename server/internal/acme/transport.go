@@ -52,7 +52,8 @@ func (t *caTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, errors.New("the CA named a URL without https")
 	}
 	resp, err := t.next.RoundTrip(req)
-	if t.status, t.unreachable, t.retryAt = 0, true, (time.Time{}); err != nil {
+	t.status, t.unreachable, t.retryAt = 0, true, (time.Time{})
+	if err != nil {
 		return nil, err
 	}
 	t.status, t.unreachable = resp.StatusCode, resp.StatusCode >= http.StatusBadGateway && resp.StatusCode <= http.StatusGatewayTimeout

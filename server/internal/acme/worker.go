@@ -125,7 +125,8 @@ func (w *worker) pauseIssuer(ctx context.Context, e *caError) error {
 	}
 	return w.updateAccount(ctx, func(r *musterv1.AcmeRecord) {
 		logged := r.GetError() != ""
-		if e.storeIn(r, retryInterval, w.cfg.Now()); !logged {
+		e.storeIn(r, retryInterval, w.cfg.Now())
+		if !logged {
 			w.log.Warn("cannot use the ACME issuer", "error", r.GetError())
 		}
 	})
@@ -135,14 +136,16 @@ func (w *worker) pauseIssuer(ctx context.Context, e *caError) error {
 func (w *worker) checkWindow(ctx context.Context) error {
 	leaf := leafOf(w.record.GetChain())
 	suggested, now := w.ca.window(ctx, leaf), w.cfg.Now()
-	if w.nextCheck = nextWindowCheck(w.record, suggested, now); suggested.start.IsZero() {
+	w.nextCheck = nextWindowCheck(w.record, suggested, now)
+	if suggested.start.IsZero() {
 		return nil
 	}
 	_, err := w.update(ctx, w.Claim, func(r *musterv1.AcmeRecord) error {
 		if r.GetChain() != w.record.GetChain() || isDue(r, now) {
 			return errObsolete
 		}
-		if r.RenewAt = timestamppb.New(renewalTime(leaf, suggested)); isDue(r, now) {
+		r.RenewAt = timestamppb.New(renewalTime(leaf, suggested))
+		if isDue(r, now) {
 			r.RenewAt = nil
 		}
 		return nil
@@ -221,7 +224,8 @@ func (w *worker) fail(ctx context.Context, e *caError) error {
 	})
 	w.log.Warn("cannot obtain a certificate", "error", w.record.GetError(), "failures", w.record.GetFailures(), "next_attempt", timeOf(w.record.GetNextAttemptAt()))
 	return errors.Join(err, w.updateAccount(ctx, func(r *musterv1.AcmeRecord) {
-		if resumeIssuer(r); e.noAccount {
+		resumeIssuer(r)
+		if e.noAccount {
 			r.AccountUrl = ""
 		}
 	}))
@@ -243,7 +247,8 @@ func (w *worker) succeed(ctx context.Context, chain string, leaf *x509.Certifica
 		r.RenewAt = timestamppb.New(renewalTime(leaf, suggested))
 		// Groups that dropped the name earlier did not cause this certificate.
 		r.Groups = slices.DeleteFunc(r.GetGroups(), func(id string) bool { return !slices.Contains(w.claimants, id) })
-		if endAttempts(r); isDue(r, now.Add(lifetimeOf(r)/20)) {
+		endAttempts(r)
+		if isDue(r, now.Add(lifetimeOf(r)/20)) {
 			r.Failures, r.RenewAt = failures, nil
 			(&caError{reason: "the CA's new certificate is already due for renewal"}).storeIn(r, backoff(r, now), now)
 		} else if early { // a CA may move each window into the past soon after it has named it

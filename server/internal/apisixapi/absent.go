@@ -28,7 +28,7 @@ func (c *call) absent() error {
 	} {
 		if strings.HasPrefix(path, prefix+"/") {
 			// a7 tolerates both statuses, and prints the message of a 400 only.
-			if c.r.Method != http.MethodGet || !c.exact && toolOf(c.r, true) == a7 {
+			if c.r.Method != http.MethodGet || (!c.exact && toolOf(c.r, true) == a7) {
 				return invalid("%s", alternative)
 			}
 			return fail(http.StatusNotFound, "%s", alternative)

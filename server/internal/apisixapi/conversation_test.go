@@ -100,7 +100,7 @@ func match(want, got any) bool {
 	case string:
 		text, isText := got.(string)
 		pattern := "(?s)^" + strings.ReplaceAll(regexp.QuoteMeta(want), `\.\.\.`, ".*") + "$"
-		return want == "..." && got != nil || isText && regexp.MustCompile(pattern).MatchString(text)
+		return (want == "..." && got != nil) || (isText && regexp.MustCompile(pattern).MatchString(text))
 	case []any:
 		list, isList := got.([]any)
 		return isList && slices.EqualFunc(want, list, match)

@@ -205,7 +205,7 @@ func usesEmpty(f field) bool {
 
 func toEmpty(f field) {
 	switch {
-	case f.value() != nil || f.HasPresence() || f.shortName() != "" && f.in[f.shortName()] != nil:
+	case f.value() != nil || f.HasPresence() || (f.shortName() != "" && f.in[f.shortName()] != nil):
 	case f.IsMap():
 		f.set(object{})
 	case f.IsList():
@@ -223,7 +223,7 @@ func toHTTP(f field) {
 
 // isFilledIn reports whether muster can give the field a value that was not written.
 func (f field) isFilledIn() bool {
-	return f.is("Service.type") || f.is("Upstream.scheme") && f.kind == musterv1.Kind_KIND_STREAM_ROUTE
+	return f.is("Service.type") || (f.is("Upstream.scheme") && f.kind == musterv1.Kind_KIND_STREAM_ROUTE)
 }
 
 func toOmitted(f field) {

@@ -34,7 +34,8 @@ func (c *call) ruleWith(ctx context.Context, at address) (address, error) {
 	found := at
 	for _, stored := range resp.GetResources() {
 		if rule := stored.GetResource().GetGlobalRule(); rule.GetPlugins()[at.id] != nil {
-			if found.id = rule.GetId(); found == at {
+			found.id = rule.GetId()
+			if found == at {
 				break
 			}
 		}

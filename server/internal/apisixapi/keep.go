@@ -139,7 +139,7 @@ func hideOwnFields(r *musterv1.Resource) {
 func clearField(m protoreflect.Message, path string) bool {
 	name, rest, nested := strings.Cut(path, ".")
 	fd := fieldOf(m, name)
-	if !m.Has(fd) || nested && !clearField(m.Mutable(fd).Message(), rest) {
+	if !m.Has(fd) || (nested && !clearField(m.Mutable(fd).Message(), rest)) {
 		return false
 	}
 	empty := true

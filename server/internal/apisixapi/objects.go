@@ -157,7 +157,8 @@ func (c *call) encode(r *musterv1.Resource, form string) (object, error) {
 	}
 	fields := object{}
 	for name, value := range raw {
-		if fields[name] = value; c.exact { // a raw value keeps the order of its fields
+		fields[name] = value
+		if c.exact { // a raw value keeps the order of its fields
 			fields[name] = parse(value)
 		}
 	}
@@ -216,7 +217,7 @@ func maskPrivateKeys(value any, path string) any {
 		}
 	case string:
 		named := strings.HasPrefix(path, ".plugins.") && strings.HasSuffix(path, "private_key") && !strings.Contains(path, ".labels.")
-		if named && !resource.IsSecretRef(value) || strings.Contains(value, "PRIVATE KEY-----") {
+		if (named && !resource.IsSecretRef(value)) || strings.Contains(value, "PRIVATE KEY-----") {
 			return "***"
 		}
 	}

@@ -26,7 +26,8 @@ func OpenAPI() []byte {
 			paths[r.path] = object{}
 		}
 		op := operation(r)
-		if op["tags"] = []string{tag}; strings.HasPrefix(r.path, basePath) {
+		op["tags"] = []string{tag}
+		if strings.HasPrefix(r.path, basePath) {
 			op["tags"] = []string{exactTag}
 		}
 		paths[r.path][strings.ToLower(r.method)] = op

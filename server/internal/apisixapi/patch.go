@@ -51,7 +51,7 @@ func (c *call) patch(ctx context.Context, k collection) (reply, error) {
 		if !c.exact {
 			tx.form = scalarForm(at.kind, func(f field) bool {
 				_, named := patch[f.name()]
-				return written[f.shortName()] != nil || !named && wasScalar(form, f.name()) && messageOf(r).Get(f.FieldDescriptor).Equal(messageOf(old).Get(f.FieldDescriptor))
+				return written[f.shortName()] != nil || (!named && wasScalar(form, f.name()) && messageOf(r).Get(f.FieldDescriptor).Equal(messageOf(old).Get(f.FieldDescriptor)))
 			})
 			return r, nil
 		}
@@ -138,7 +138,8 @@ func merged(target, patch any) any {
 		out = object{}
 	}
 	for name, value := range changes {
-		if out[name] = merged(out[name], value); value == nil {
+		out[name] = merged(out[name], value)
+		if value == nil {
 			delete(out, name)
 		}
 	}
@@ -181,7 +182,8 @@ func mergeNodes(upstream, patch object) {
 		node, _ := n.(object)
 		name := nodeName(node)
 		weight, changed := weights[name]
-		if known[name] = true; changed {
+		known[name] = true
+		if changed {
 			node["weight"] = weight
 		}
 		if !changed || weight != nil {

@@ -26,7 +26,7 @@ func (c *call) fetch(ctx context.Context, key resource.Key, revision uint64) (*m
 // reveals reports whether a response has masked secrets that the caller may read. Asking first keeps
 // refusals, and reveals of nothing, out of the audit log.
 func (c *call) reveals(ctx context.Context, kind musterv1.Kind, resp proto.Message) (bool, error) {
-	if data, err := proto.Marshal(resp); err != nil || !bytes.Contains(data, []byte("***")) || c.exact && kind == musterv1.Kind_KIND_SSL {
+	if data, err := proto.Marshal(resp); err != nil || !bytes.Contains(data, []byte("***")) || (c.exact && kind == musterv1.Kind_KIND_SSL) {
 		return false, err
 	}
 	may, err := c.access.CanI(ctx, &musterv1.CanIRequest{Verb: "reveal", Kind: resource.KindName(kind), Group: c.group})
@@ -79,7 +79,8 @@ func (c *call) list(ctx context.Context, k collection) (reply, error) {
 		if err != nil {
 			return reply{}, err
 		}
-		if list[i], byID[at.id] = item, item["value"]; c.api7 {
+		list[i], byID[at.id] = item, item["value"]
+		if c.api7 {
 			list[i] = item["value"]
 		}
 	}
@@ -117,7 +118,7 @@ func (c *call) page(ctx context.Context, at address) (page []*musterv1.StoredRes
 		return nil, 0, err
 	}
 	all := slices.DeleteFunc(resp.GetResources(), func(s *musterv1.StoredResource) bool {
-		return !f.matches(s.GetResource()) || hidesAcme && s.GetResource().GetSsl().GetAcme() != ""
+		return !f.matches(s.GetResource()) || (hidesAcme && s.GetResource().GetSsl().GetAcme() != "")
 	})
 	if c.exact {
 		slices.SortStableFunc(all, func(a, b *musterv1.StoredResource) int {
@@ -146,7 +147,8 @@ func (c *call) members(ctx context.Context, at address, req *musterv1.ListResour
 	if at.parent != "" && len(resp.GetResources()) == 0 {
 		return resp, c.checkParent(ctx, at)
 	}
-	if req.RevealSecrets, err = c.reveals(ctx, at.kind, resp); req.GetRevealSecrets() {
+	req.RevealSecrets, err = c.reveals(ctx, at.kind, resp)
+	if req.GetRevealSecrets() {
 		return c.admin.ListResources(ctx, req)
 	}
 	return resp, err

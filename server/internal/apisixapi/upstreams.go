@@ -77,7 +77,8 @@ func (tx *transaction) putUpstream(at address, holder *musterv1.Resource, u *mus
 	default:
 		service.Upstreams[i] = u
 	}
-	if tx.within, tx.form = fmt.Sprintf("upstreams[%d].", i), ""; tx.exact {
+	tx.within, tx.form = fmt.Sprintf("upstreams[%d].", i), ""
+	if tx.exact {
 		tx.form = tx.stored.GetForm()
 	}
 	tx.put(holder)

@@ -85,7 +85,8 @@ func (c *call) store(ctx context.Context, at address, edit func(tx *transaction,
 			return tx.putUpstream(at, holder, r.GetUpstream())
 		}
 		form = tx.form
-		if tx.put(r); r.GetPluginMetadata() != nil {
+		tx.put(r)
+		if r.GetPluginMetadata() != nil {
 			tx.within = "metadata"
 		}
 		return tx.reserveUpstreams(ctx, r)
@@ -108,7 +109,8 @@ func (c *call) store(ctx context.Context, at address, edit func(tx *transaction,
 	if c.exact && form != "" && now.GetResource().GetForm() == "" {
 		c.warnOfLevel(ctx, resp)
 	}
-	if c.warn(body, resp); old == nil {
+	c.warn(body, resp)
+	if old == nil {
 		return reply{http.StatusCreated, body}, nil
 	}
 	return ok(body)
@@ -200,7 +202,7 @@ func (c *call) checkMatch(tag string) error {
 		for _, list := range c.r.Header.Values(header) {
 			for candidate := range strings.SplitSeq(list, ",") {
 				candidate = strings.TrimSpace(candidate)
-				sent, found = true, found || tag != "" && (candidate == tag || candidate == "*")
+				sent, found = true, found || (tag != "" && (candidate == tag || candidate == "*"))
 			}
 		}
 		return sent, found

@@ -95,7 +95,8 @@ func TestWrite_ConcurrentPatchesTakeTurns(t *testing.T) {
 				req := httptest.NewRequestWithContext(t.Context(), "PATCH", upstream, strings.NewReader(fmt.Sprintf(`{"nodes": {"10.0.0.%d:80": 1}}`, i)))
 				req.Header.Set("X-Api-Key", "admin")
 				got := httptest.NewRecorder()
-				if handlers[i%servers].ServeHTTP(got, req); got.Code != http.StatusOK {
+				handlers[i%servers].ServeHTTP(got, req)
+				if got.Code != http.StatusOK {
 					t.Errorf("got %d %s", got.Code, got.Body)
 				}
 			})

@@ -141,7 +141,7 @@ func TestSession_NeedsItsCookieAndItsToken(t *testing.T) {
 	} {
 		for _, server := range []string{"a", "b"} {
 			resp := c.send(server, "POST api/v1/groups/a%2Fb/commit", "{}", tc.headers...)
-			if resp.Code != tc.want || tc.want == 200 && (resp.json["secret"] != "key-of-ann" || resp.json["path"] != "/v1/groups/a%2Fb/commit") {
+			if resp.Code != tc.want || (tc.want == 200 && (resp.json["secret"] != "key-of-ann" || resp.json["path"] != "/v1/groups/a%2Fb/commit")) {
 				t.Errorf("%s, at %s: %d %s, want %d", tc.name, server, resp.Code, resp.Body, tc.want)
 			}
 		}
@@ -236,7 +236,7 @@ func TestProvider_RenewsTheIDToken(t *testing.T) {
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		valid := r.FormValue("refresh_token") == fmt.Sprint("refresh-", issued.Load()) ||
-			r.FormValue("code") == "the-code" && oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")) == challenge.Load()
+			(r.FormValue("code") == "the-code" && oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")) == challenge.Load())
 		switch {
 		case r.URL.Path != "/token":
 			read.Add(1)

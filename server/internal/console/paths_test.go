@@ -58,7 +58,7 @@ func TestSignIn_SetsTheCookieForAPlainRoot(t *testing.T) {
 		"/m": false, "//other.test/": false, "@other.test/": false, "/m;Domain=test/": false, "/../": false, "/m?/": false, "/m\n/": false,
 	} {
 		resp := c.send("a", "POST auth/sign-in?root="+url.QueryEscape(at), annsKey)
-		if cookie := resp.Header().Get("Set-Cookie"); valid && !strings.Contains(cookie, "; Path="+at+";") || !valid && (resp.Code != 400 || cookie != "") {
+		if cookie := resp.Header().Get("Set-Cookie"); (valid && !strings.Contains(cookie, "; Path="+at+";")) || (!valid && (resp.Code != 400 || cookie != "")) {
 			t.Errorf("%q: %d with the cookie %q", at, resp.Code, cookie)
 		}
 	}

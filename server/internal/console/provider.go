@@ -68,7 +68,8 @@ func (p *provider) discover(ctx context.Context, callback string) (signin.Client
 		}
 		// Other callers get the result too, so this one must not be able to cancel it.
 		p.client, p.err = signin.Discover(oidc.ClientContext(context.WithoutCancel(ctx), p.http), settings)
-		if p.of, p.until = settings, p.now().Add(discoveryLifetime); p.err != nil {
+		p.of, p.until = settings, p.now().Add(discoveryLifetime)
+		if p.err != nil {
 			p.until = p.now().Add(failureLifetime)
 		}
 	}

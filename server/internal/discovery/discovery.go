@@ -73,7 +73,7 @@ func (h Hosts) has(host string, fits func(scheme, port string) bool) bool {
 			entry = "https://" + entry
 		}
 		scheme, name, port := origin(entry)
-		return fits(scheme, port) && (name == host || strings.HasPrefix(name, "*.") && strings.HasSuffix(host, name[1:]))
+		return fits(scheme, port) && (name == host || (strings.HasPrefix(name, "*.") && strings.HasSuffix(host, name[1:])))
 	})
 }
 

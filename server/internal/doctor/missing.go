@@ -35,7 +35,8 @@ func (f *Facts) missing() (g missingFacts) {
 	if f.Fleet == nil || !slices.ContainsFunc(f.Servers, Server.leads) {
 		g.state = "changes that the responding server may lack"
 	}
-	if g.secrets = g.state; f.SecretsUnchecked {
+	g.secrets = g.state
+	if f.SecretsUnchecked {
 		g.secrets = "secrets that no leader has looked up since its election"
 	}
 	return g

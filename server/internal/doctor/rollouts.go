@@ -48,7 +48,7 @@ func (f *Facts) checkStep(out *findings, group string, r *musterv1.Rollout) {
 	state, action := "is overdue", "muster rollout status -g %s says what it waits for; approve or abort it."
 	if r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_PAUSED {
 		state, action = "is paused", "Run muster rollout resume -g %s, or abort it."
-	} else if held || step.GetApprove() && !r.GetApproved() {
+	} else if held || (step.GetApprove() && !r.GetApproved()) {
 		state, action = "waits for approval", "Run muster rollout approve -g %s, or abort it."
 	}
 	more := ""

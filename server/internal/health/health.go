@@ -162,7 +162,8 @@ func (g *Group) newTrouble(cluster string) *trouble {
 		t := &trouble{Upstream: u, literals: map[netip.AddrPort]bool{}, down: map[netip.AddrPort]bool{}, unresolved: map[string]bool{}}
 		for _, n := range nodes {
 			address, err := netip.ParseAddrPort(n.GetAddress())
-			if t.literals[address] = true; err != nil {
+			t.literals[address] = true
+			if err != nil {
 				clear(t.literals)
 				break
 			}
@@ -180,7 +181,8 @@ func (t *trouble) add(nodes []*musterv1.DownNode) {
 		if notIP != nil {
 			t.unresolved[n.GetAddress()] = true
 		}
-		if t.down[address] = true; t.literals[address] {
+		t.down[address] = true
+		if t.literals[address] {
 			configured++
 		}
 		t.unreachable = t.unreachable || n.GetReason() == musterv1.DownReason_DOWN_REASON_CONNECTIONS_FAIL
@@ -248,7 +250,8 @@ func (g *Group) Object(key resource.Key) (worst musterv1.Health, source *musterv
 		u, _ := side.Compiled.Upstream(side.Group.View(), cluster)
 		var h musterv1.Health
 		if t := g.troubles[cluster]; t != nil {
-			if h, _ = t.state(); source != nil && !side.Compiled.InUse(side.Group.View(), key, cluster) {
+			h, _ = t.state()
+			if source != nil && !side.Compiled.InUse(side.Group.View(), key, cluster) {
 				continue
 			}
 		} else {
@@ -257,7 +260,8 @@ func (g *Group) Object(key resource.Key) (worst musterv1.Health, source *musterv
 		if ofCopy := g.unreachable[cluster]; key.Kind != musterv1.Kind_KIND_ROUTE && rank(ofCopy) > rank(h) {
 			h = ofCopy
 		}
-		if source = cmp.Or(source, u.Source); rank(h) > rank(worst) {
+		source = cmp.Or(source, u.Source)
+		if rank(h) > rank(worst) {
 			worst = h
 		}
 	}

@@ -52,7 +52,7 @@ func (rt route) decode(req protoreflect.Message, path map[string]string, query u
 	case *musterv1.CommitRequest:
 		r.Lint = true
 	case *musterv1.ListResourcesRequest: // its default hides the newer kinds from old gRPC clients
-		r.Settings = r.GetSettings() || len(r.GetKinds()) == 0 && !query.Has("settings")
+		r.Settings = r.GetSettings() || (len(r.GetKinds()) == 0 && !query.Has("settings"))
 	}
 	return nil
 }

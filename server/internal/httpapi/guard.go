@@ -84,7 +84,8 @@ func (w *pacedWriter) Write(b []byte) (written int, err error) {
 	for chunk := range slices.Chunk(b, writeChunk) {
 		w.extend()
 		n, err := w.ResponseWriter.Write(chunk)
-		if written += n; err != nil {
+		written += n
+		if err != nil {
 			return written, err
 		}
 	}

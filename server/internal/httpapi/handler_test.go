@@ -201,12 +201,14 @@ func TestGuard_EndsRequestsWithTheClientCertificate(t *testing.T) {
 			served++
 			<-r.Context().Done()
 		}))
-		if h.ServeHTTP(httptest.NewRecorder(), r); !time.Now().Equal(expiry) {
+		h.ServeHTTP(httptest.NewRecorder(), r)
+		if !time.Now().Equal(expiry) {
 			t.Errorf("the request ended at %v, want %v", time.Now(), expiry)
 		}
 		time.Sleep(time.Second)
 		w := httptest.NewRecorder()
-		if h.ServeHTTP(w, r); served != 1 || w.Code != http.StatusUnauthorized || w.Header().Get("Connection") != "close" {
+		h.ServeHTTP(w, r)
+		if served != 1 || w.Code != http.StatusUnauthorized || w.Header().Get("Connection") != "close" {
 			t.Errorf("the next request: %d %v", w.Code, w.Header())
 		}
 	})
@@ -241,12 +243,14 @@ func TestGuard_BoundsTheLargeBodiesOfEachCaller(t *testing.T) {
 					r.Header.Set("X-API-KEY", key)
 					go h.ServeHTTP(httptest.NewRecorder(), r)
 				}
-				if synctest.Wait(); int(admitted.Load()) != (i+1)*want {
+				synctest.Wait()
+				if int(admitted.Load()) != (i+1)*want {
 					t.Errorf("length %d: %d requests of %d callers run, want %d each", length, admitted.Load(), i+1, want)
 				}
 			}
 			close(release)
-			if synctest.Wait(); admitted.Load() != 2*calls {
+			synctest.Wait()
+			if admitted.Load() != 2*calls {
 				t.Errorf("length %d: only %d requests ran", length, admitted.Load())
 			}
 		})
@@ -263,7 +267,8 @@ func (l *oneConn) Close() error { return nil }
 
 func (l *oneConn) Accept() (net.Conn, error) {
 	conn := l.conn
-	if l.conn = nil; conn == nil {
+	l.conn = nil
+	if conn == nil {
 		return nil, net.ErrClosed
 	}
 	return conn, nil
@@ -289,7 +294,8 @@ func TestGuard_DisconnectsOnlyStalledClients(t *testing.T) {
 					return
 				}
 				for range 3 {
-					if _, _ = w.Write([]byte("line")); http.NewResponseController(w).Flush() != nil || r.Context().Err() != nil {
+					_, _ = w.Write([]byte("line"))
+					if http.NewResponseController(w).Flush() != nil || r.Context().Err() != nil {
 						return
 					}
 					time.Sleep(time.Hour)
@@ -302,7 +308,8 @@ func TestGuard_DisconnectsOnlyStalledClients(t *testing.T) {
 			if c.reads {
 				go func() { _, _ = io.Copy(io.Discard, client) }()
 			}
-			if <-ended; time.Since(began) != c.want {
+			<-ended
+			if time.Since(began) != c.want {
 				t.Errorf("%s ended after %v, want %v", c.name, time.Since(began), c.want)
 			}
 			_ = client.Close()

@@ -93,7 +93,7 @@ func checkFixed(names []string, sent, now *musterv1.Group) error {
 		case "epoch":
 			ok = sent.GetEpoch() <= now.GetEpoch()
 		case "resources", "key_shards":
-			ok = ok || wasRead && sent.GetRevision() < now.GetRevision()
+			ok = ok || (wasRead && sent.GetRevision() < now.GetRevision())
 		case "data_planes":
 			ok = ok || wasRead
 		}

@@ -68,7 +68,7 @@ func awaitOnce(ctx context.Context, fleet musterv1.FleetServiceClient, req *must
 	last, err := await(ctx, fleet, req, func(now *musterv1.WaitResponse) bool {
 		return now.GetConnected() >= now.GetMinDataPlanes() && refused(req, now)
 	})
-	if last.GetDone() || err != nil && (last == nil || status.Code(err) != codes.DeadlineExceeded) {
+	if last.GetDone() || (err != nil && (last == nil || status.Code(err) != codes.DeadlineExceeded)) {
 		return last, err
 	}
 	return nil, notAcked("revision %d is stored", last.GetRevision(), last, err)
@@ -84,7 +84,8 @@ func await(ctx context.Context, fleet musterv1.FleetServiceClient, req *musterv1
 		if now, err = stream.Recv(); err != nil {
 			break
 		}
-		if last = now; now.GetDone() || hopeless(now) {
+		last = now
+		if now.GetDone() || hopeless(now) {
 			break
 		}
 	}

@@ -112,7 +112,8 @@ func (k *classifier) classify(c state.Change) (musterv1.ChangeEvidence, string) 
 	}
 	a.gap = cmp.Or(k.streamsOf(c), a.gap, untriedBackup(c))
 	for _, p := range a.plugins {
-		if a.gap = cmp.Or(a.gap, p.unmeasured()); p.calls() && !slices.Contains(a.signals, "the status of "+p.name) {
+		a.gap = cmp.Or(a.gap, p.unmeasured())
+		if p.calls() && !slices.Contains(a.signals, "the status of "+p.name) {
 			a.signals, k.evidence.Callers = append(a.signals, "the status of "+p.name), append(k.evidence.Callers, p.name)
 		}
 		if p.calls() {
@@ -187,7 +188,8 @@ func (k *classifier) assessRoutes(c state.Change) (a assessment) {
 		}
 		_, leaves := k.moved.leaves[route.Key]
 		busy := route.Before != nil || len(k.moved.takes[route.Key]) > 0
-		if served, narrowed = served || busy, narrowed || leaves; busy && route.After != nil {
+		served, narrowed = served || busy, narrowed || leaves
+		if busy && route.After != nil {
 			a.witnesses = append(a.witnesses, nameOf(k.After, route.After))
 		}
 		if c.Key.Kind == musterv1.Kind_KIND_UPSTREAM {

@@ -117,7 +117,7 @@ func TestEvidence_InOtherGroups(t *testing.T) {
 		{office, `routes: [{id: r, uri: /a/*, remote_addrs: [10.0.0.0/8]}]`, "route/r UNMEASURED: no request shows whether forward-auth is missed"},
 		{office, `routes: [{id: new, uri: /a/b, plugins: {forward-auth: {uri: "http://admins.test"}}}]`, "route/new UNMEASURED: no request shows whether remote_addrs is missed"},
 	} {
-		if traffic, e := change(t, c.objects, c.change).Evidence(nil); classes(e) != c.want || len(traffic.Changed) == 0 && !traffic.Wide {
+		if traffic, e := change(t, c.objects, c.change).Evidence(nil); classes(e) != c.want || (len(traffic.Changed) == 0 && !traffic.Wide) {
 			t.Errorf("%s:\n got %s, %+v\nwant %s", c.change, classes(e), traffic, c.want)
 		}
 	}

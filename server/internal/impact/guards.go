@@ -152,7 +152,8 @@ func (d Difference) Migrations(changes []state.Change) (migrations []Migration) 
 	for _, c := range changes {
 		name, had := credentialsOf(c.Before)
 		named, has := credentialsOf(c.After)
-		if name = max(name, named); slices.Equal(had, has) {
+		name = max(name, named)
+		if slices.Equal(had, has) {
 			continue
 		}
 		if consumers[name].lost == nil {
@@ -194,10 +195,10 @@ func (d Difference) movesBetween() func(from, to string) bool {
 		for _, c := range changes {
 			before := guardsOf(d.Before, c.Before)
 			needed, accepts := before.Uses(from) && !before.Uses(to), guardsOf(d.After, c.After).Uses(to)
-			same, deleted, added = same || needed && accepts, deleted || needed && c.After == nil, added || accepts && c.Before == nil
+			same, deleted, added = same || (needed && accepts), deleted || (needed && c.After == nil), added || (accepts && c.Before == nil)
 		}
-		known[[2]string{from, to}] = same || deleted && added
-		return same || deleted && added
+		known[[2]string{from, to}] = same || (deleted && added)
+		return same || (deleted && added)
 	}
 }
 

@@ -134,7 +134,7 @@ func TestBypasses(t *testing.T) {
 		`routes: [{id: new, uri: /cart/new, service_id: s}]`: 0,
 		`routes: [{id: new, uri: /*}]`:                       0,
 	} {
-		if got := change(t, objects, text).Bypasses(); len(got) != want || want > 0 && got[0].Message != "may take requests from route/1, but is not restricted by key-auth" {
+		if got := change(t, objects, text).Bypasses(); len(got) != want || (want > 0 && got[0].Message != "may take requests from route/1, but is not restricted by key-auth") {
 			t.Errorf("%s: %v", text, got)
 		}
 	}

@@ -142,7 +142,7 @@ func (p pluginChange) unmeasured() string {
 	switch {
 	case !row.Is(catalog.Measured|catalog.Reported|catalog.Unnoticed) || p.after.GetFields()["sock_type"].GetStringValue() == "udp":
 		return "nothing shows whether " + p.name + " works"
-	case !row.Is(catalog.Unnoticed) && (!p.code || p.after != nil) || p.before == nil:
+	case (!row.Is(catalog.Unnoticed) && (!p.code || p.after != nil)) || p.before == nil:
 		return ""
 	case p.after == nil:
 		return "no request shows whether " + p.name + " is missed"
@@ -184,6 +184,6 @@ func onlyGrows(before, after *structpb.Struct) bool {
 	}
 	return maps.EqualFunc(before.GetFields(), after.GetFields(), func(was, is *structpb.Value) bool {
 		old, now := entries(was), entries(is)
-		return proto.Equal(was, is) || len(old) > 0 && !slices.ContainsFunc(old, func(entry string) bool { return !slices.Contains(now, entry) })
+		return proto.Equal(was, is) || (len(old) > 0 && !slices.ContainsFunc(old, func(entry string) bool { return !slices.Contains(now, entry) }))
 	})
 }

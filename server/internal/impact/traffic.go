@@ -74,7 +74,7 @@ func (d Difference) traffic(counted func(state.Change) bool) Traffic {
 		if moving[c.Key] {
 			t.addTaken(d, name, c.After, d.takenBy(index(), c.After))
 		}
-		if c.Before != nil || len(t.Takes[name]) > 0 || c.Key.Kind == musterv1.Kind_KIND_STREAM_ROUTE && hasStreams {
+		if c.Before != nil || len(t.Takes[name]) > 0 || (c.Key.Kind == musterv1.Kind_KIND_STREAM_ROUTE && hasStreams) {
 			t.Changed = append(t.Changed, name)
 		} else {
 			t.Added = append(t.Added, name)

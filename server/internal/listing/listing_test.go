@@ -103,7 +103,8 @@ func TestDataPlanes_FiltersAndPages(t *testing.T) {
 				for _, dp := range resp.GetDataPlanes() {
 					got = append(got, dp.GetGroup()+dp.GetId())
 				}
-				if req.PageToken = resp.GetNextPageToken(); int(resp.GetTotal()) != len(strings.Fields(want)) || size > 0 && len(resp.GetDataPlanes()) > int(size) {
+				req.PageToken = resp.GetNextPageToken()
+				if int(resp.GetTotal()) != len(strings.Fields(want)) || (size > 0 && len(resp.GetDataPlanes()) > int(size)) {
 					t.Errorf("%s: %v", query, resp)
 				}
 			}

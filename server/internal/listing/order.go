@@ -100,10 +100,11 @@ func (s sorted) page(view state.View, kinds []musterv1.Kind, req *musterv1.ListR
 	order, start := byte(req.GetOrder()), int(min(req.GetOffset(), uint32(l.len)))
 	if req.GetPageToken() != "" {
 		token, err := base64.RawURLEncoding.DecodeString(req.GetPageToken())
-		if err != nil || len(token) < 3 || token[0] != pageAfter && token[0] != pageEnding || token[1] != order {
+		if err != nil || len(token) < 3 || (token[0] != pageAfter && token[0] != pageEnding) || token[1] != order {
 			return nil, ErrToken
 		}
-		if start = l.after(position(token[2:])); token[0] == pageEnding {
+		start = l.after(position(token[2:]))
+		if token[0] == pageEnding {
 			start = max(0, start-size)
 		}
 	}
@@ -151,7 +152,8 @@ func (l sequence) at(i int) position {
 func (l sequence) after(p position) (index int) {
 	for _, part := range l.parts {
 		i, found := slices.BinarySearch(part, p)
-		if index += i; found && !l.descending {
+		index += i
+		if found && !l.descending {
 			index++
 		}
 	}

@@ -17,7 +17,8 @@ func CountState(c *musterv1.DataPlaneCounts, state musterv1.DataPlaneState, stop
 	case musterv1.DataPlaneState_DATA_PLANE_STATE_NACKED:
 		c.Nacked++
 	case musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE:
-		if c.Offline++; stopped {
+		c.Offline++
+		if stopped {
 			c.Stopped++
 		}
 	default:

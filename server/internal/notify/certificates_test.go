@@ -93,7 +93,8 @@ func TestNotifier_ManyFailingNamesAreFewEvents(t *testing.T) {
 	inWorld(t, func(w *world) {
 		var names []*musterv1.AcmeName
 		for i := range maxFailing + 100 {
-			if names = append(names, failingName(fmt.Sprintf("n%d.example", i), 2, time.Hour)); i%100 == 99 {
+			names = append(names, failingName(fmt.Sprintf("n%d.example", i), 2, time.Hour))
+			if i%100 == 99 {
 				w.claim(names...)
 				time.Sleep(time.Second)
 			}

@@ -101,7 +101,8 @@ func (n *Notifier) Run(ctx context.Context) error {
 				c = n.start(ctx, g, &running)
 			}
 			n.observeNames(c, g)
-			if next[g.ID()] = c; n.observe(c, g, limit) {
+			next[g.ID()] = c
+			if n.observe(c, g, limit) {
 				backlogged++
 			}
 		}

@@ -120,7 +120,7 @@ func (w *world) RoundTrip(req *http.Request) (*http.Response, error) {
 		}
 	})
 	defer w.locked(func() { w.open-- })
-	if code == hang || delay > 0 && !sleep.For(req.Context(), delay) {
+	if code == hang || (delay > 0 && !sleep.For(req.Context(), delay)) {
 		<-req.Context().Done()
 		return nil, req.Context().Err()
 	}

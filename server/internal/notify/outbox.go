@@ -139,7 +139,7 @@ func (o *outbox) remove(e *event) int {
 
 // trim drops the events that are too old, and the oldest above a limit. It returns their number.
 func (o *outbox) trim(limit int, now time.Time) (dropped int) {
-	for len(o.queue) > limit || len(o.queue) > 0 && now.Sub(o.queue[0].Timestamp) > maxAge {
+	for len(o.queue) > limit || (len(o.queue) > 0 && now.Sub(o.queue[0].Timestamp) > maxAge) {
 		o.remove(o.queue[0])
 		dropped++
 	}

@@ -23,7 +23,7 @@ func (c *checker) checkChallenges(change state.Change) {
 			c.refuse(e.Key, "", "could take the HTTP-01 challenges of %s", ssl, "")
 		}
 	}
-	if e.Owner() == "" || !hasChallenges(e) || change.Before.Owner() == e.Owner() && hasChallenges(change.Before) {
+	if e.Owner() == "" || !hasChallenges(e) || (change.Before.Owner() == e.Owner() && hasChallenges(change.Before)) {
 		return
 	}
 	for other := range entriesOf(c.After, musterv1.Kind_KIND_LISTENER, musterv1.Kind_KIND_STREAM_ROUTE, musterv1.Kind_KIND_XDS_RESOURCE) {
@@ -47,7 +47,7 @@ func interceptedPort(e *state.Entry) (int32, bool) {
 	if raw == wire.ListenerType || raw == wire.VirtualHostType {
 		return anyPort, true
 	}
-	return cmp.Or(stream.GetServerPort(), listener.GetPort()), stream != nil && stream.GetSni() == "" || listener.GetProtocol() == "tcp"
+	return cmp.Or(stream.GetServerPort(), listener.GetPort()), (stream != nil && stream.GetSni() == "") || listener.GetProtocol() == "tcp"
 }
 
 // hasChallenges reports whether an entry is an enabled ssl with a name that HTTP-01 can validate.

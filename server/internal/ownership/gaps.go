@@ -39,7 +39,8 @@ func Gaps(owner string, d impact.Difference) resource.Problems {
 		if g.isOthers(e) {
 			continue
 		}
-		if g.guardGaps(change); e.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE {
+		g.guardGaps(change)
+		if e.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE {
 			g.consumerGaps(change)
 		}
 		if len(namesOf(e)) > 0 {
@@ -95,7 +96,7 @@ func (g *gapFinder) guardGaps(change state.Change) {
 	if enables(e, guard.IPRestriction) {
 		g.warnOfOthers(e.Key, "restricts the address that a proxy or client reports, because of real-ip, trusted_proxies or proxy_protocol in these objects", sources, func(source *state.Entry) bool {
 			settings := source.Resource.GetSettings() // usual behind a load balancer, and frozen from now on
-			return enables(source, realIP) || !enables(change.Before, guard.IPRestriction) && (settings.GetTrustedProxies() != nil || settings.GetProxyProtocol())
+			return enables(source, realIP) || (!enables(change.Before, guard.IPRestriction) && (settings.GetTrustedProxies() != nil || settings.GetProxyProtocol()))
 		})
 	}
 	if authenticates(guard.Of(e.Resource, nil)) && changesAuthentication(change) {
@@ -149,7 +150,7 @@ func (g *gapFinder) warnOfOthers(object resource.Key, message string, entries it
 	g.checked[message] = true
 	var names []string
 	for e := range entries {
-		if !g.isOthers(e) || matches != nil && !matches(e) {
+		if !g.isOthers(e) || (matches != nil && !matches(e)) {
 			continue
 		}
 		if len(names) == maxNamed {

@@ -71,7 +71,7 @@ func (g *gapFinder) inputGaps(change state.Change, sources iter.Seq[*state.Entry
 	}
 	g.warnOfOthers(change.Key, "checks requests after these objects have changed them", sources, func(source *state.Entry) bool {
 		for name := range enabledPlugins(source) {
-			if _, rule := inputs.rewrite(source, name); rule != nil || name == realIP && inputs[clientAddress] != nil {
+			if _, rule := inputs.rewrite(source, name); rule != nil || (name == realIP && inputs[clientAddress] != nil) {
 				return true
 			}
 		}

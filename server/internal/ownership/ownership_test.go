@@ -251,7 +251,7 @@ func TestCheck(t *testing.T) {
 			d := change(t, c.before, c.change)
 			for _, req := range []ownership.Request{{}, {Owner: "team"}, {EditsAll: true}} {
 				problems := ownership.Check(req, d)
-				if got := summary(problems); len(problems) != min(len(c.want), 1) || !strings.Contains(got, c.want) || got != "" && problems[0].Hint == "" {
+				if got := summary(problems); len(problems) != min(len(c.want), 1) || !strings.Contains(got, c.want) || (got != "" && problems[0].Hint == "") {
 					t.Errorf("%+v:\ngot  %s\nwant %s", req, got, c.want)
 				}
 			}
@@ -379,7 +379,7 @@ func TestGaps(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			warnings := ownership.Gaps("platform", change(t, c.before, c.change))
-			if got := summary(warnings); len(warnings) != min(len(c.want), 1) || !strings.Contains(got, c.want) || got != "" && !warnings[0].Warning {
+			if got := summary(warnings); len(warnings) != min(len(c.want), 1) || !strings.Contains(got, c.want) || (got != "" && !warnings[0].Warning) {
 				t.Errorf("got  %s\nwant %s", got, c.want)
 			}
 		})

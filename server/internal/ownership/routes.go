@@ -24,7 +24,7 @@ func (c *checker) checkRoutes() {
 		}
 	}
 	isClaimed := func(e *state.Entry) bool { return e.Key.Kind == musterv1.Kind_KIND_ROUTE && c.protects(e) }
-	if c.enforces() || len(owned) <= fewOwned && !slices.ContainsFunc(owned, isClaimed) {
+	if c.enforces() || (len(owned) <= fewOwned && !slices.ContainsFunc(owned, isClaimed)) {
 		return
 	}
 	routes, rivals := c.Rerouted(), slices.Values(owned)

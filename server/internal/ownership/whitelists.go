@@ -36,7 +36,7 @@ func admittedBy(entries iter.Seq[*state.Entry]) map[resource.Key]*state.Entry {
 }
 
 func (c *checker) checkAdmitted(change state.Change) {
-	if kind := change.Key.Kind; change.Before != nil || kind != musterv1.Kind_KIND_CONSUMER && kind != musterv1.Kind_KIND_CONSUMER_GROUP {
+	if kind := change.Key.Kind; change.Before != nil || (kind != musterv1.Kind_KIND_CONSUMER && kind != musterv1.Kind_KIND_CONSUMER_GROUP) {
 		return
 	}
 	if restricted := c.admitted()[change.Key]; restricted != nil {

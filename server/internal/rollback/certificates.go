@@ -219,7 +219,7 @@ func (k *keeper) keepClientCertificates(d Difference) {
 			}
 			current, _ := d.Before.Get(e.Key)
 			today := holderOf(current, earlier.slot).presented(d.Before)
-			if today.chains == nil || current == e && len(today.chains.Valid(k.now)) == 0 { // the upstream may have another name today, or be in another object
+			if today.chains == nil || (current == e && len(today.chains.Valid(k.now)) == 0) { // the upstream may have another name today, or be in another object
 				if i := slices.IndexFunc(replaced, func(h holder) bool { return h.chains.SameSubject(earlier.chains) }); i >= 0 {
 					today = replaced[i]
 				}

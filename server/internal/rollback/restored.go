@@ -22,7 +22,7 @@ func Restored(changes []state.Change, kept resource.Problems) (warnings resource
 		current[slotKey{p.Object, p.Path}] = true
 	}
 	for _, c := range changes {
-		if c.Before == nil || disabled(c.Before) && (c.After == nil || !disabled(c.After)) {
+		if c.Before == nil || (disabled(c.Before) && (c.After == nil || !disabled(c.After))) {
 			continue
 		}
 		for _, slot := range certificate.Slots(c.Before.Resource) {

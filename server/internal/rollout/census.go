@@ -52,7 +52,7 @@ func (m *canary) observe(dp *musterv1.DataPlane, now time.Time) (dropped bool) {
 		dropped = offline && now.Sub(m.changed) < steadyAfter
 		m.offline, m.changed, m.counted = offline, now, false
 	}
-	if dropped = dropped || m.offline && !m.counted && now.Sub(m.changed) >= reconnect; dropped {
+	if dropped = dropped || (m.offline && !m.counted && now.Sub(m.changed) >= reconnect); dropped {
 		m.drops, m.counted = append(m.drops, now), true
 	}
 	m.drops = slices.DeleteFunc(m.drops, func(at time.Time) bool { return now.Sub(at) >= dropWindow })
@@ -67,7 +67,7 @@ func (m *canary) overdue(now time.Time) bool {
 	if m.missing.IsZero() {
 		m.missing = now
 	}
-	return now.Sub(m.missing) >= stuckAfter || m.offline && now.Sub(m.changed) >= lostAfter
+	return now.Sub(m.missing) >= stuckAfter || (m.offline && now.Sub(m.changed) >= lostAfter)
 }
 
 // canaries is the history of a cohort.
@@ -141,7 +141,8 @@ func (all *canaries) count(r *musterv1.Rollout, planes []*musterv1.DataPlane, no
 		getsStable := !m.offline && !dp.GetStageable()
 		leftHarmlessly := (m.stopped || m.excused) && !crashing
 		if getsStable || leftHarmlessly {
-			if m.missing = (time.Time{}); m.offline && now.Sub(m.changed) >= lostAfter {
+			m.missing = (time.Time{})
+			if m.offline && now.Sub(m.changed) >= lostAfter {
 				c.vacant++
 			}
 			continue
@@ -187,7 +188,7 @@ func (all *canaries) excuse(r *musterv1.Rollout, c *census, planes []*musterv1.D
 // refill returns the data planes that join the cohort because it, or its step, has too few members.
 func (all *canaries) refill(r *musterv1.Rollout, c *census, planes []*musterv1.DataPlane) []string {
 	planned, vacant := r.GetMembers().GetCurrent(), c.vacant-all.filled
-	empty := c.remaining() == 0 || len(planned) > 0 && len(c.own) == 0
+	empty := c.remaining() == 0 || (len(planned) > 0 && len(c.own) == 0)
 	if !empty && !c.tooMany(r.GetPlan(), vacant) {
 		return nil
 	}
@@ -214,8 +215,8 @@ func refusalOf(r *musterv1.Rollout, dp *musterv1.DataPlane) string {
 		if objects := refusal.GetObjects(); len(objects) > 0 {
 			what = resource.KeyFromProto(objects[0]).String()
 		}
-		recent := revision > r.GetId() || revision == 0 && refusal.GetAt().AsTime().After(r.GetStartedAt().AsTime())
-		if revision == r.GetId() || recent && (len(refusal.GetObjects()) == 0 || slices.ContainsFunc(refusal.GetObjects(), staged)) {
+		recent := revision > r.GetId() || (revision == 0 && refusal.GetAt().AsTime().After(r.GetStartedAt().AsTime()))
+		if revision == r.GetId() || (recent && (len(refusal.GetObjects()) == 0 || slices.ContainsFunc(refusal.GetObjects(), staged))) {
 			return fmt.Sprintf("%s refused %s: %s", dp.GetId(), what, refusal.GetDetail())
 		}
 	}

@@ -275,7 +275,8 @@ func TestSimulation_NoBadChangeFinishes(t *testing.T) {
 	outcomes := map[string]int{}
 	eachRun(t, badChanges(), func(c scenario, run, outcome string) {
 		state, _, _ := strings.Cut(outcome, ":")
-		if outcomes[state]++; state == "finished" {
+		outcomes[state]++
+		if state == "finished" {
 			t.Errorf("%s: %s", run, outcome)
 		}
 		// Only an incident may revert these, because that opens the route again.
@@ -291,7 +292,8 @@ func TestSimulation_GoodChangesFinishUnattended(t *testing.T) {
 	t.Parallel()
 	var all, reverted, unguarded, finished int
 	eachRun(t, goodChanges(), func(c scenario, run, outcome string) {
-		if all++; strings.HasPrefix(outcome, "reverted") {
+		all++
+		if strings.HasPrefix(outcome, "reverted") {
 			reverted++
 		}
 		if !c.guard {

@@ -46,7 +46,8 @@ func (c *churn) observe(cohort []string, planes []*musterv1.DataPlane, stopped [
 	if n := len(c.others); n > 0 {
 		c.rest += float64(n-stayed) / float64(n)
 	}
-	if c.others = others; len(stopped) > 0 {
+	c.others = others
+	if len(stopped) > 0 {
 		c.cohort += float64(len(stopped)) / float64(len(stopped)+left)
 		c.stops, c.since = c.stops+len(stopped), now
 		c.last = append(stopped, c.last...)

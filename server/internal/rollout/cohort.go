@@ -43,7 +43,8 @@ func Start(id uint64, plan *musterv1.RolloutPlan, planes []*musterv1.DataPlane) 
 // step then gets its cohort later, when its baseline has been counted.
 func CountApart(id uint64, start *musterv1.RolloutTransition, planes []*musterv1.DataPlane) {
 	plan := start.GetPlan()
-	if start.Members = members(id, plan, 0, nil, start.GetCohort(), planes, nil); hasGates(plan) && !plan.GetSteps()[0].GetApprove() {
+	start.Members = members(id, plan, 0, nil, start.GetCohort(), planes, nil)
+	if hasGates(plan) && !plan.GetSteps()[0].GetApprove() {
 		start.Cohort = nil
 	}
 }

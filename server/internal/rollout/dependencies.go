@@ -19,7 +19,7 @@ type dependency struct{ kind, address string }
 
 // isAmong reports whether the dependency is one of some queries to registries, or may stand for one.
 func (d dependency) isAmong(queries map[string]bool) bool {
-	return d.kind == discovery.ServiceKind && (queries[d.address] || d.address == discovery.OtherServices && len(queries) > 0)
+	return d.kind == discovery.ServiceKind && (queries[d.address] || (d.address == discovery.OtherServices && len(queries) > 0))
 }
 
 // failingFor returns what a data plane reports as failing or down, each with its cause.
@@ -61,7 +61,7 @@ func (g *dependencyGate) evaluate(r *musterv1.Rollout, planes []*musterv1.DataPl
 			before[id] = g.before[id]
 			// A refusal that is older than the rollout, as of a registry that the site lacks, does not revert it.
 			refused := slices.IndexFunc(dp.GetRefusals(), func(r *musterv1.Refusal) bool { return queries[r.GetResourceName()] })
-			if !connected(dp) || !reportsItself(dp) && refused < 0 {
+			if !connected(dp) || (!reportsItself(dp) && refused < 0) {
 				continue
 			}
 			f.own.all++
@@ -76,13 +76,15 @@ func (g *dependencyGate) evaluate(r *musterv1.Rollout, planes []*musterv1.DataPl
 				}
 			}
 		case connected(dp) && reportsItself(dp):
-			if f.reference.all++; len(dp.GetFailingDependencies())+len(dp.GetUpstreamHealth().GetDown()) > 0 {
+			f.reference.all++
+			if len(dp.GetFailingDependencies())+len(dp.GetUpstreamHealth().GetDown()) > 0 {
 				before[id] = &musterv1.DataPlane{FailingDependencies: dp.GetFailingDependencies(), UpstreamHealth: dp.GetUpstreamHealth()}
 				rest = append(rest, before[id])
 			}
 		}
 	}
-	if g.before = before; f.reference.all > 0 && f.own.all > 0 {
+	g.before = before
+	if f.reference.all > 0 && f.own.all > 0 {
 		g.rest, g.restSize = rest, f.reference.all
 	}
 	if len(failing) == 0 {

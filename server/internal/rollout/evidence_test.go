@@ -91,7 +91,8 @@ func TestDependencies(t *testing.T) {
 	failing := func(when func(s *simulation, dp *simulatedPlane) bool) func(*simulation) {
 		return func(s *simulation) {
 			for _, dp := range s.planes {
-				if dp.FailingDependencies = nil; when(s, dp) {
+				dp.FailingDependencies = nil
+				if when(s, dp) {
 					dp.FailingDependencies = []*musterv1.FailingDependency{{Kind: "redis", Address: "secret.test", Cause: "secret.test refuses"}}
 				}
 			}
@@ -114,7 +115,8 @@ func TestDependencies(t *testing.T) {
 		"until it recovers":   {func(s *simulation, dp *simulatedPlane) bool { return canary(s, dp) && s.elapsed() < 90*time.Second }, 4, "", "finished"},
 	} {
 		got := gateways(t, scenario{put: newBackend, plan: "site=0:1m" + c.options, platform: failing(c.when)}, c.planes).run(2 * time.Minute)
-		if expect(t, name, got, c.want); strings.Contains(got, "secret.test") {
+		expect(t, name, got, c.want)
+		if strings.Contains(got, "secret.test") {
 			t.Errorf("%s: %s", name, got)
 		}
 	}

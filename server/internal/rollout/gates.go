@@ -53,7 +53,7 @@ type finding struct {
 // worse returns the finding that takes precedence. Of two equal ones that is a route rather than a sum.
 func (f finding) worse(other finding) finding {
 	order := cmp.Or(cmp.Compare(other.result, f.result), cmp.Compare(other.weight, f.weight))
-	if other.result > passed && (order > 0 || order == 0 && isSum(f.route)) {
+	if other.result > passed && (order > 0 || (order == 0 && isSum(f.route))) {
 		return other
 	}
 	return f
@@ -155,7 +155,8 @@ func percentile(t *musterv1.RouteTraffic, share float64) (bucket int) {
 // slower returns the share of successful requests in a bucket and those above.
 func slower(t *musterv1.RouteTraffic, bucket int) (s share) {
 	for i, n := range t.GetSuccessLatency() {
-		if s.all += n; i >= bucket {
+		s.all += n
+		if i >= bucket {
 			s.bad += n
 		}
 	}
@@ -249,7 +250,7 @@ func (c comparison) measured(m measure, route string, p counterparts) finding {
 		m.of = c.slowness(p)
 	}
 	f := finding{gate: m.gate, route: route, result: passed, contrast: p.by(m.of)}
-	if c.margin(m.gate) == 0 || m.gate == gateRefused && c.own.requests() > 0 && c.own[allRoutes].GetClassified() == 0 { // older programs do not count them
+	if c.margin(m.gate) == 0 || (m.gate == gateRefused && c.own.requests() > 0 && c.own[allRoutes].GetClassified() == 0) { // older programs do not count them
 		f.result = off
 	}
 	return f

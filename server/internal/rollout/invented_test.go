@@ -109,7 +109,8 @@ func inventedChanges() []scenario {
 			put: `global_rules: {http-logger: {uri: "http://logs.test:8080", auth_header: wrong}}`,
 			platform: func(s *simulation) { // a failure stays listed until a batch succeeds
 				for _, dp := range s.connected() {
-					if dp.FailingDependencies = nil; s.elapsed() < 30*time.Second || !dp.since.IsZero() {
+					dp.FailingDependencies = nil
+					if s.elapsed() < 30*time.Second || !dp.since.IsZero() {
 						dp.FailingDependencies = []*musterv1.FailingDependency{{Kind: "http-logger", Address: "http://logs.test:8080", Cause: "connection refused"}}
 						if s.elapsed() >= 30*time.Second {
 							dp.FailingDependencies[0].Cause = "responded with 401"

@@ -141,7 +141,7 @@ func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.Dat
 		return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_HOLD, "%s", s.worst)
 	}
 	v := j.proceed(s)
-	if !j.overdue(s) || v.Transition != nil && !v.AskWebhook {
+	if !j.overdue(s) || (v.Transition != nil && !v.AskWebhook) {
 		return v
 	}
 	why := strings.TrimPrefix(strings.TrimSuffix(s.progress.GetStatus(), approveHint), "waiting for approval: ")
@@ -176,7 +176,8 @@ func (j *Judge) observe(r *musterv1.Rollout, planes []*musterv1.DataPlane, now t
 	}
 	// Counts begin afresh with a step, and when all its data planes have been replaced.
 	replaced := j.upcoming != nil && j.vacated && len(s.own) > 0
-	if j.vacated = j.started && len(s.own) == 0; j.step != r.GetStep()+1 || j.started == countsBaseline(r) || replaced {
+	j.vacated = j.started && len(s.own) == 0
+	if j.step != r.GetStep()+1 || j.started == countsBaseline(r) || replaced {
 		before := restored(r.GetBaseline())
 		if j.upcoming != nil {
 			before = *j.upcoming
@@ -198,7 +199,8 @@ func (j *Judge) observe(r *musterv1.Rollout, planes []*musterv1.DataPlane, now t
 	j.scope.showChanges(p)
 	s.unmeasured = j.unmeasured(s)
 	for _, f := range gates {
-		if p.Gates = append(p.Gates, f.proto()); f.result > s.worst.result {
+		p.Gates = append(p.Gates, f.proto())
+		if f.result > s.worst.result {
 			s.worst = f
 		}
 	}
@@ -297,7 +299,8 @@ func (j *Judge) extend(s *situation, more []string) Verdict {
 	j.acked = time.Time{}
 	v := s.act(musterv1.RolloutAction_ROLLOUT_ACTION_EXTEND, "data planes of the cohort are gone; %d others join it", len(more))
 	t := v.Transition
-	switch t.Cohort = more; {
+	t.Cohort = more
+	switch {
 	case !j.started:
 		s.progress.Status = fmt.Sprintf("step 1 begins, with a baseline of %d requests", j.before.joining.requests()+j.whole.rest.requests())
 		j.prepare(t, s, 0, r.GetMembers().GetCurrent(), j.firstBaseline())
@@ -315,7 +318,8 @@ func (j *Judge) extend(s *situation, more []string) Verdict {
 // prepare completes a transition that begins a step, for which the planned data planes were counted in before.
 func (j *Judge) prepare(t *musterv1.RolloutTransition, s *situation, step int, planned []uint32, before period) {
 	r := s.rollout
-	if j.upcoming = &before; r.GetMembers() == nil {
+	j.upcoming = &before
+	if r.GetMembers() == nil {
 		return
 	}
 	t.Members = members(r.GetId(), r.GetPlan(), step, r.GetCohort(), t.GetCohort(), s.planes, nil)

@@ -118,23 +118,27 @@ func setOption(plan *musterv1.RolloutPlan, option string) error {
 		return errors.New("write a percentage such as 10%")
 	case name == "requests":
 		n, err := strconv.ParseUint(value, 10, 32)
-		if plan.Requests = uint32(n); err != nil || n == 0 {
+		plan.Requests = uint32(n)
+		if err != nil || n == 0 {
 			return errors.New("write a number above 0")
 		}
 	case name == "quiet":
-		if plan.ProceedWhenQuiet = value == "proceed"; value != "proceed" && value != "wait" {
+		plan.ProceedWhenQuiet = value == "proceed"
+		if value != "proceed" && value != "wait" {
 			return errors.New("write proceed or wait")
 		}
 	case name == "deadline" && value == "off":
 		plan.Deadline = durationpb.New(0)
 	case name == "deadline":
 		d, err := time.ParseDuration(value)
-		if plan.Deadline = durationpb.New(d); err != nil || d < time.Second || d > maxDeadline {
+		plan.Deadline = durationpb.New(d)
+		if err != nil || d < time.Second || d > maxDeadline {
 			return fmt.Errorf("write off, or a duration from 1s to %dh", int(maxDeadline.Hours()))
 		}
 	case name == "webhook":
 		u, err := url.Parse(value)
-		if plan.Webhook = value; err != nil || u.Host == "" || u.User != nil || u.Scheme != "https" && u.Scheme != "http" {
+		plan.Webhook = value
+		if err != nil || u.Host == "" || u.User != nil || (u.Scheme != "https" && u.Scheme != "http") {
 			return errors.New("write an http or https URL without a password")
 		}
 	default:

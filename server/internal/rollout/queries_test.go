@@ -46,7 +46,8 @@ func TestQueries_HoldAStepWithoutRequests(t *testing.T) {
 		for _, c.plan = range []string{"25%:1s", "25%:1s,100%", "25%:1s;quiet=proceed"} {
 			c.stable = idle
 			got := gateways(t, c.scenario, 4).run(time.Minute)
-			if expect(t, name+" with "+c.plan, got, c.want); strings.Contains(got, "consul:") {
+			expect(t, name+" with "+c.plan, got, c.want)
+			if strings.Contains(got, "consul:") {
 				t.Errorf("%s: a name that may be a secret is in %q", name, got)
 			}
 		}

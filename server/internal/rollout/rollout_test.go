@@ -384,7 +384,8 @@ func noisy(random *rand.Rand) func(bool, int) []*musterv1.RouteTraffic {
 	return func(cohort bool, planes int) (routes []*musterv1.RouteTraffic) {
 		factor := 1.0
 		if cohort {
-			if factor, incident = worse, incident*0.8; random.IntN(60) == 0 {
+			factor, incident = worse, incident*0.8
+			if random.IntN(60) == 0 {
 				incident = 0.3 * random.Float64()
 			}
 		}
@@ -419,7 +420,8 @@ func TestJudge_RarelyRevertsHarmlessChangesUnderNoise(t *testing.T) {
 			t.Fatalf("seed %d did not end: %s", seed, w.last.Progress.GetStatus())
 		}
 	}
-	if t.Logf("%d of 100 were reverted", reverted); reverted > 1 {
+	t.Logf("%d of 100 were reverted", reverted)
+	if reverted > 1 {
 		t.Fail()
 	}
 }

@@ -83,7 +83,7 @@ var rules = []rule{
 	{"no loss of successes", func(t *trial) bool { return t.repairs() || !t.losesSuccesses() }, (*trial).atMostHeld},
 	// Redirects, and the refusals of a new route, are often the purpose of a change.
 	{"possibly intended", func(t *trial) bool {
-		return t.measure.intended || t.routes.borrowed && t.measure.isRefusal()
+		return t.measure.intended || (t.routes.borrowed && t.measure.isRefusal())
 	}, (*trial).atMostHeld},
 	// Requests that succeeded before no longer do.
 	{"lost successes", func(*trial) bool { return true }, (*trial).byMargin},

@@ -27,7 +27,8 @@ func newScope(t impact.Traffic, l level.Level) *scope {
 	}
 	for _, taker := range slices.Sorted(maps.Keys(t.Takes)) {
 		for _, route := range t.Takes[taker] {
-			if s.reached[route] = true; route != taker {
+			s.reached[route] = true
+			if route != taker {
 				s.takers[route] = append(s.takers[route], taker)
 			}
 		}
@@ -54,7 +55,7 @@ func (s *scope) dropped(route string) bool {
 
 // guarded reports whether refusals on a route, or in a sum, may be the purpose of the change.
 func (s *scope) guarded(route string) bool {
-	return s.AllGuarded || s.Guarded[route] || isSum(route) && len(s.Guarded) > 0
+	return s.AllGuarded || s.Guarded[route] || (isSum(route) && len(s.Guarded) > 0)
 }
 
 // needsTraffic reports whether the change can harm any request that is served today.

@@ -155,7 +155,8 @@ func putsOf(t *testing.T, text string) (changes []*musterv1.Change) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if ssl.Cert, ssl.Key = leaf.CertPEM, leaf.KeyPEM; ssl.GetClient() != nil {
+			ssl.Cert, ssl.Key = leaf.CertPEM, leaf.KeyPEM
+			if ssl.GetClient() != nil {
 				ssl.Client.Ca = leaf.CertPEM
 			}
 		}
@@ -235,7 +236,8 @@ func simulate(t *testing.T, stable *state.State, c scenario, planes int, seed ui
 		key, _ := resource.ParseKey(name)
 		cmd.Changes = append(cmd.Changes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
 	}
-	if s.commit(cmd); s.group().Rollout() == nil {
+	s.commit(cmd)
+	if s.group().Rollout() == nil {
 		t.Fatalf("%s stages nothing", c.name)
 	}
 	s.newLeader()
@@ -251,7 +253,8 @@ func (s *simulation) commit(cmd *musterv1.CommitCommand) {
 	s.t.Helper()
 	cmd.Group = "g"
 	next, result := s.state.Apply(&musterv1.Command{Time: timestamppb.New(s.now), Command: &musterv1.Command_Commit{Commit: cmd}})
-	if s.state = next; result.Err != nil {
+	s.state = next
+	if result.Err != nil {
 		s.t.Fatal(result.Err)
 	}
 }
@@ -311,7 +314,8 @@ func (s *simulation) elapsed() time.Duration { return s.now.Sub(time.Unix(1e9, 0
 // serve counts one second of a data plane's requests.
 func (s *simulation) serve(dp *simulatedPlane, r *musterv1.Rollout) {
 	candidate := slices.Contains(r.GetCohort(), dp.GetId())
-	if dp.Revision = s.group().Revision(); candidate && dp.since.IsZero() {
+	dp.Revision = s.group().Revision()
+	if candidate && dp.since.IsZero() {
 		dp.since = s.now
 	}
 	key := reportKey{candidate: candidate}
@@ -321,7 +325,8 @@ func (s *simulation) serve(dp *simulatedPlane, r *musterv1.Rollout) {
 		key.step = r.GetStep() + 2
 	}
 	entry := func(route string) *musterv1.RouteTraffic {
-		if key.route = route; s.open[key] == nil {
+		key.route = route
+		if s.open[key] == nil {
 			s.open[key] = &musterv1.RouteTraffic{Route: route, Step: key.step, SuccessLatency: make([]uint64, 12)}
 		}
 		return s.open[key]
@@ -385,7 +390,8 @@ func (s *simulation) report(r *musterv1.Rollout) {
 				t.Rest = append(t.Rest, route)
 			}
 		}
-		if clear(s.open); !s.envoys || s.elapsed() > 6*time.Second {
+		clear(s.open)
+		if !s.envoys || s.elapsed() > 6*time.Second {
 			s.onTheWay[second+delay] = t
 		}
 	}
@@ -399,7 +405,8 @@ func (s *simulation) report(r *musterv1.Rollout) {
 func (s *simulation) run(d time.Duration) string {
 	for end := s.now.Add(d); s.group().Rollout() != nil && s.now.Before(end); {
 		s.now = s.now.Add(time.Second)
-		if s.incident *= 0.85; s.random.IntN(7200) == 0 {
+		s.incident *= 0.85
+		if s.random.IntN(7200) == 0 {
 			s.incident = 0.3 * s.random.Float64()
 		}
 		if s.scenario.platform != nil {
@@ -419,7 +426,8 @@ func (s *simulation) run(d time.Duration) string {
 
 func (s *simulation) decide() {
 	v := s.judge.Decide(s.group().Rollout(), s.group().Epoch(), s.fleet(), s.now)
-	if s.progress = v.Progress; v.Transition != nil {
+	s.progress = v.Progress
+	if v.Transition != nil {
 		s.commit(&musterv1.CommitCommand{Rollout: v.Transition, Message: v.Progress.GetStatus()})
 	}
 }

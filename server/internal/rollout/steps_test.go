@@ -29,7 +29,8 @@ func gateways(t *testing.T, c scenario, planes int) *simulation {
 
 // skip lets time pass without requests, and returns the outcome of the next decision.
 func (s *simulation) skip(d time.Duration) string {
-	if s.now = s.now.Add(d); s.group().Rollout() != nil {
+	s.now = s.now.Add(d)
+	if s.group().Rollout() != nil {
 		s.decide()
 	}
 	return s.outcome()
@@ -47,11 +48,13 @@ func idle(all flows) { clear(all) }
 func TestSteps_OnlyATimedFirstStepCountsABaseline(t *testing.T) {
 	s := gateways(t, scenario{put: newBackend, plan: "25%:1m"}, 4)
 	expect(t, "at first", s.run(6*time.Second), "waits: counting requests on the stable side")
-	if s.run(2 * time.Second); len(s.group().Rollout().GetCohort()) != 1 {
+	s.run(2 * time.Second)
+	if len(s.group().Rollout().GetCohort()) != 1 {
 		t.Errorf("after 8 seconds: %s", s.outcome())
 	}
 	s = gateways(t, scenario{put: newBackend, plan: "25%:approve"}, 4)
-	if s.run(time.Minute); s.group().Revision() != s.group().Rollout().GetId() || !s.progress.GetWaitsForApproval() {
+	s.run(time.Minute)
+	if s.group().Revision() != s.group().Rollout().GetId() || !s.progress.GetWaitsForApproval() {
 		t.Errorf("an approval's step is at revision %d: %s", s.group().Revision(), s.outcome())
 	}
 }

@@ -29,7 +29,8 @@ func (c comparison) strays() finding {
 	// One sum, because a new route may get as many requests that had no route as a narrowed one loses.
 	elsewhere := slices.Compact(slices.Sorted(slices.Values(slices.Concat([]string{""}, c.scope.evidence.Heirs, c.scope.Added))))
 	f := c.shareOfAll(func(s side) uint64 { return s.sum(elsewhere).GetRequests() })
-	if f.route = changedRoutes; len(narrowed) == 1 {
+	f.route = changedRoutes
+	if len(narrowed) == 1 {
 		f.route = narrowed[0]
 	}
 	usually, possible := max(0, f.own.value()-f.rise()), min(f.possibleRise(), stable.bound(usual))

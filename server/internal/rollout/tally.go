@@ -70,7 +70,7 @@ func (t *tally) silent(c comparison, now time.Time) bool {
 	if !expectsRequests || restSilent {
 		return false
 	}
-	return c.own.requests() == 0 || own > reportGap && float64(c.ownBefore.requests()*uint64(own.Microseconds())) >= fewRequests*c.ownBefore.micros()
+	return c.own.requests() == 0 || (own > reportGap && float64(c.ownBefore.requests()*uint64(own.Microseconds())) >= fewRequests*c.ownBefore.micros())
 }
 
 func newPoint() *musterv1.RolloutPoint {

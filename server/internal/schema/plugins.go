@@ -131,7 +131,7 @@ func (u use) properties(s *plugin.Schema, path string) *musterv1.SchemaObject {
 			}
 		}
 		// A switch that cannot be turned on is of no use.
-		if len(choices) == 0 || len(f.GetChoices()) > 0 && !slices.Equal(f.GetChoices(), []string{"false"}) {
+		if len(choices) == 0 || (len(f.GetChoices()) > 0 && !slices.Equal(f.GetChoices(), []string{"false"})) {
 			o.Fields = append(o.Fields, f)
 		}
 	}

@@ -123,7 +123,7 @@ func TestDescribe_EveryExampleIsValidAtItsPlaceAndLevel(t *testing.T) {
 				}
 			}
 		}
-		if places != len(files) || l == level.Newest && len(s.GetPlugins()) != len(plugin.All()) {
+		if places != len(files) || (l == level.Newest && len(s.GetPlugins()) != len(plugin.All())) {
 			t.Errorf("level %d has %d plugins at %d places", l, len(s.GetPlugins()), places)
 		}
 	}

@@ -208,7 +208,7 @@ func (w *watch) advance(now time.Time, connected int) (renewed *musterv1.Traffic
 		w.since, w.open = now, &interval{from: now, covered: w.covered}
 	}
 	w.open.covered, w.open.partial = min(w.open.covered, w.covered), w.open.partial || w.covered < max(1, connected) // data planes may serve without a connection
-	if passed(nextInterval, w.open.from) || w.open.from.Equal(w.since) && passed(firstInterval, w.since) {
+	if passed(nextInterval, w.open.from) || (w.open.from.Equal(w.since) && passed(firstInterval, w.since)) {
 		ended, sums = w.open, w.sums
 		ended.to = now
 		w.open, w.sums = &interval{from: now, covered: w.covered}, &counts.Sums{}

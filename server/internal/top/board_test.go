@@ -204,7 +204,8 @@ func TestBoard_EndsWatches(t *testing.T) {
 		t.Errorf("a new watch has %v", resp)
 	}
 	w.g = nil
-	if w.pass(1); len(w.Watches()) > 0 {
+	w.pass(1)
+	if len(w.Watches()) > 0 {
 		t.Errorf("a server that does not lead has %v", w.Watches())
 	}
 }

@@ -60,8 +60,11 @@ func weighJSONTokens(text []byte, root valueContext) (w Weight) {
 			in.atValue, in.next = true, in.own
 			if in.own.free {
 				w.Bytes += uint64(len(content))
-			} else if in.next.free, in.next.deleted = freeForm(content), in.own.deleted || content == "delete"; content == "put" {
-				w.Objects++
+			} else {
+				in.next.free, in.next.deleted = freeForm(content), in.own.deleted || content == "delete"
+				if content == "put" {
+					w.Objects++
+				}
 			}
 			continue
 		case in.own.free:

@@ -97,7 +97,8 @@ func fields(m protoreflect.MessageDescriptor, data []byte) iter.Seq[field] {
 				f.message = known.Message()
 				f.content, _ = protowire.ConsumeBytes(data[tag:])
 			}
-			if data = data[size:]; !yield(f) {
+			data = data[size:]
+			if !yield(f) {
 				return
 			}
 		}

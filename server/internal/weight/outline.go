@@ -33,7 +33,8 @@ func outline(m protoreflect.MessageDescriptor, data []byte, depth int, begun map
 			continue
 		}
 		list := f.known.Cardinality() == protoreflect.Repeated
-		if begun[f.known] = list; f.message != nil {
+		begun[f.known] = list
+		if f.message != nil {
 			kept = protowire.AppendBytes(protowire.AppendTag(kept, f.number, protowire.BytesType), outline(f.message, f.content, depth-1, begun))
 		} else if !list || len(f.whole) <= maxListBytes {
 			kept = append(kept, f.whole...)
@@ -99,7 +100,8 @@ func OutlineJSON(text []byte) (kept []byte, values uint64) {
 				skipped = len(open)
 			}
 		case ',':
-			if values++; keep && len(open) > 0 && open[len(open)-1] == '[' {
+			values++
+			if keep && len(open) > 0 && open[len(open)-1] == '[' {
 				skipped, keep = len(open), false
 			}
 		case '}', ']':
@@ -111,7 +113,8 @@ func OutlineJSON(text []byte) (kept []byte, values uint64) {
 		if (previous == '{' || previous == '[') && text[start] != '}' && text[start] != ']' { // a first value has no comma
 			values++
 		}
-		if previous = text[start]; keep {
+		previous = text[start]
+		if keep {
 			if size += i + 1 - start; size <= maxOutline {
 				kept = append(kept, text[start:i+1]...)
 			}

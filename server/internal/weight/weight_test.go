@@ -137,7 +137,7 @@ func TestCheck(t *testing.T) {
 		"above the quota already": {Weight{Objects: 5000}, &musterv1.GetQuotaResponse{Quota: &musterv1.Quota{Objects: limit}, UsedObjects: 5000}, ""},
 	} {
 		err := c.weight.Check("g", c.quota)
-		if c.refusal == "" && err != nil || c.refusal != "" && (status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), c.refusal)) {
+		if (c.refusal == "" && err != nil) || (c.refusal != "" && (status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), c.refusal))) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -17,7 +17,7 @@ func (s *Session) closeRefusedHosts(t *typeState, refused []*snapshot.Resource) 
 	for _, r := range refused {
 		// The refused response may have repeated a virtual host that the client has.
 		_, stale := t.acked.stale[r.Name]
-		if s.lastGood(t, r).exists() || !stale && t.servingBefore(r) != nil {
+		if s.lastGood(t, r).exists() || (!stale && t.servingBefore(r) != nil) {
 			continue
 		}
 		if body := wire.ClosedVirtualHost(r.Body); body != nil {

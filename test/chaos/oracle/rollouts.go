@@ -77,7 +77,8 @@ func (r *Rollouts) Saw(plane string, n int) {
 		r.violate("data plane %s went back to candidate %d after its rollout had ended", plane, n)
 	}
 	if n < s.now {
-		if s.dropped = append(s.dropped, s.now); r.candidates[s.now-1].finished {
+		s.dropped = append(s.dropped, s.now)
+		if r.candidates[s.now-1].finished {
 			r.violate("data plane %s went back from candidate %d, whose rollout finished", plane, s.now)
 		}
 	}

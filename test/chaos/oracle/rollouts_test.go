@@ -31,7 +31,7 @@ func TestRollouts(t *testing.T) {
 		r.Next("a")
 		r.Next("a")
 		c.events(&r)
-		if got := strings.Join(r.Take(), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := strings.Join(r.Take(), "\n"); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

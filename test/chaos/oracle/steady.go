@@ -127,7 +127,7 @@ func (s Steady) refusing(span Span) string {
 	var asked []string
 	for _, w := range s.Writes {
 		sent, acknowledged := span.holds(w.From), w.Err == nil && span.holds(w.To)
-		if acknowledged || sent && !w.Ready {
+		if acknowledged || (sent && !w.Ready) {
 			excused[w.Server] = true
 		} else if sent {
 			asked = append(asked, w.Server)

@@ -48,7 +48,7 @@ func TestSteady_FindsWhatAFaultDoesNotExcuse(t *testing.T) {
 			}
 		}
 		c.change(&st)
-		if got := strings.Join(st.Check(), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := strings.Join(st.Check(), "\n"); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

@@ -80,7 +80,8 @@ func addRequestFacts(facts map[string]bool, prefix string, e upstream.Echo) {
 func addHeaderFacts(facts map[string]bool, prefix string, h http.Header) {
 	for name := range h {
 		fact := prefix + " header " + strings.ToLower(name)
-		if facts[fact] = true; !volatile.MatchString(name) {
+		facts[fact] = true
+		if !volatile.MatchString(name) {
 			facts[fact+": "+meaning(h, name)] = true
 		}
 	}

@@ -50,7 +50,8 @@ func (w *World) record(s Step, answers []answer) {
 		if !utf8.ValidString(fmt.Sprint(e)) || e.Method != strings.TrimSpace(e.Method) {
 			continue
 		}
-		if e.Status = a.status; w.backends[a.echo.From] != nil {
+		e.Status = a.status
+		if w.backends[a.echo.From] != nil {
 			_, e.BackendPort, _ = net.SplitHostPort(w.backends[a.echo.From].Addr())
 			e.BackendPath, _, _ = strings.Cut(a.echo.Path, "?")
 		}
@@ -63,7 +64,8 @@ func (w *World) sentIn(s Step, t target, header http.Header) Exchange {
 	scheme, server := "http://", "gateway.test"
 	if t.tls {
 		scheme = "https://"
-		if server, _, _ = strings.Cut(t.host, ":"); s.SNI != "" {
+		server, _, _ = strings.Cut(t.host, ":")
+		if s.SNI != "" {
 			server = s.SNI
 		}
 	}

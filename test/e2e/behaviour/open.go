@@ -100,7 +100,7 @@ func (w *World) openEarly(ctx context.Context, gate Gate, config string, steps [
 		if s.Apply != "" {
 			return
 		}
-		if !s.request() || s.needsNewConnection() || Drains(config) && !s.Draining {
+		if !s.request() || s.needsNewConnection() || (Drains(config) && !s.Draining) {
 			continue
 		}
 		n := min(max(s.Times, 1), maxEarly)
@@ -243,7 +243,7 @@ func (e *earlyConnections) take(to endpoint) net.Conn {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	idle := e.idle[to]
-	if len(idle) == 0 || to.http2 && time.Since(idle[0].opened) > prefaceTime {
+	if len(idle) == 0 || (to.http2 && time.Since(idle[0].opened) > prefaceTime) {
 		return nil
 	}
 	e.idle[to] = idle[1:]

@@ -34,7 +34,8 @@ func (s *Source) lateRedirects() (warnings resource.Problems) {
 		var origin resource.Key
 		plugins := map[string]*structpb.Struct{}
 		merge := func(key resource.Key, more map[string]*structpb.Struct) {
-			if maps.Copy(plugins, more); more["redirect"] != nil {
+			maps.Copy(plugins, more)
+			if more["redirect"] != nil {
 				origin = key
 			}
 		}

@@ -153,7 +153,7 @@ func (s *Scope) kindFilter(src *Source) func(*musterv1.Resource) bool {
 	}
 	return func(r *musterv1.Resource) bool {
 		kind := resource.KeyOf(r).Kind
-		return len(s.Kinds) == 0 || slices.Contains(s.Kinds, kind) || nested[kind] && slices.Contains(s.Kinds, parentKind(r))
+		return len(s.Kinds) == 0 || slices.Contains(s.Kinds, kind) || (nested[kind] && slices.Contains(s.Kinds, parentKind(r)))
 	}
 }
 

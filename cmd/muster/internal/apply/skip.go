@@ -151,7 +151,8 @@ func (s *skipping) skip(ctx context.Context, problems resource.Problems) (bool, 
 		if _, again := s.done[key]; !again {
 			s.noteDependency(r, done)
 		}
-		if s.done[key] = action; s.held[key] != nil && closed.Shared(r) != nil {
+		s.done[key] = action
+		if s.held[key] != nil && closed.Shared(r) != nil {
 			outdated = append(outdated, r)
 		}
 	}

@@ -80,7 +80,7 @@ func (s *Source) decidable(problems resource.Problems) resource.Problems {
 		}
 	}
 	return slices.DeleteFunc(problems, func(p resource.Problem) bool {
-		return len(undecided) > 0 && p.Path == "" && p.Code == resource.CodeRequired ||
+		return (len(undecided) > 0 && p.Path == "" && p.Code == resource.CodeRequired) ||
 			slices.ContainsFunc(undecided[p.Object], func(plugin string) bool { return secretref.Within(p.Path, plugin) })
 	})
 }
@@ -143,7 +143,7 @@ func (s *Source) tolerate(problems resource.Problems) resource.Problems {
 		key := resource.KeyOf(r)
 		// An older server lists masked objects instead of digests.
 		sr := stored[key]
-		unchanged[key] = sr != nil && (plan.Holds(sr, r) || sr.GetDigest() == nil && bytes.Equal(resource.Digest(r), resource.Digest(sr.GetResource())))
+		unchanged[key] = sr != nil && (plan.Holds(sr, r) || (sr.GetDigest() == nil && bytes.Equal(resource.Digest(r), resource.Digest(sr.GetResource()))))
 	}
 	for i, p := range problems {
 		problems[i].Warning = p.Warning || unchanged[p.Object]

@@ -25,9 +25,9 @@ func (v versions) check(texts map[string][]byte) (shortened bool, err error) {
 		rest, isPrefix := bytes.CutPrefix(before, text)
 		lost := isPrefix && !isBlank(rest)
 		// A file that never had a final newline may end after any line.
-		wholeLines := bytes.HasSuffix(text, []byte("\n")) || bytes.HasPrefix(rest, []byte("\n")) && !bytes.HasSuffix(before, []byte("\n"))
+		wholeLines := bytes.HasSuffix(text, []byte("\n")) || (bytes.HasPrefix(rest, []byte("\n")) && !bytes.HasSuffix(before, []byte("\n")))
 		switch {
-		case isBlank(text) || lost && !wholeLines:
+		case isBlank(text) || (lost && !wholeLines):
 			return false, fmt.Errorf("%s is empty or truncated; nothing was changed", name)
 		case hasEndMarker(before) && !hasEndMarker(text):
 			return false, fmt.Errorf("%s is truncated: it no longer ends with %s; nothing was changed (restart the command if you removed the line)", name, endMarker)

@@ -90,7 +90,7 @@ func WithPort(addresses []string, port string) []string {
 	out := slices.Clone(addresses)
 	for i, a := range out {
 		host := strings.TrimSuffix(strings.TrimPrefix(a, "["), "]")
-		if _, err := netip.ParseAddr(host); err == nil || a != "" && !strings.Contains(a, ":") {
+		if _, err := netip.ParseAddr(host); err == nil || (a != "" && !strings.Contains(a, ":")) {
 			out[i] = net.JoinHostPort(host, port)
 		}
 	}

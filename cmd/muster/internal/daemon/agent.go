@@ -89,7 +89,7 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 		if e.path == "" && len(args) > 0 {
 			return cmdline.Usagef("arguments after -- need --envoy")
 		}
-		if len(cfg.Upstream) == 0 && !f.joining(cfg.DataDir).joins(a.Env) || cfg.DataDir == "" {
+		if (len(cfg.Upstream) == 0 && !f.joining(cfg.DataDir).joins(a.Env)) || cfg.DataDir == "" {
 			return &cmdline.UsageError{Err: cmdline.Usagef("--servers and --data-dir are required; a join token can replace --servers"), Try: "muster agent --help"}
 		}
 		p, err := f.settings(a, cmd, "envoy", cfg.Upstream, cfg.DataDir, false)

@@ -44,7 +44,7 @@ func loadIntoFlags(a *cmdline.App, cmd *cobra.Command, settings []Setting, file 
 	for _, hidden := range []bool{true, false} {
 		for i, r := range values {
 			s := settings[i]
-			if r.line == 0 || s.Hidden != hidden || s.Key == envoyArgsKey || r.Value == "" && s.Fallback == "" {
+			if r.line == 0 || s.Hidden != hidden || s.Key == envoyArgsKey || (r.Value == "" && s.Fallback == "") {
 				continue
 			}
 			if err := fl.Lookup(s.flag()).Value.Set(r.Value); err != nil {

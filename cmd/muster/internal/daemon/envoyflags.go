@@ -106,7 +106,7 @@ type listenFlag struct {
 func (f *listenFlag) Set(s string) error {
 	host, port, err := net.SplitHostPort(s)
 	n, _ := strconv.Atoi(port)
-	if _, notIP := netip.ParseAddr(host); err != nil || n < 1 || n > 65535 || host != "" && notIP != nil {
+	if _, notIP := netip.ParseAddr(host); err != nil || n < 1 || n > 65535 || (host != "" && notIP != nil) {
 		return errors.New("want :PORT or IP:PORT, with a port from 1 to 65535")
 	}
 	if host != "" || *f.address == f.host {

@@ -86,7 +86,7 @@ type joining struct {
 
 // joins reports whether a process has a join token, or had one before.
 func (j joining) joins(env cmdline.Env) bool {
-	return joinTokenOrEnv(env, j.token) != "" || j.socket == "" && !j.files && hasJoined(env, j.dir)
+	return joinTokenOrEnv(env, j.token) != "" || (j.socket == "" && !j.files && hasJoined(env, j.dir))
 }
 
 // keeper returns the keeper of a process that joins or has a workload API; else nil. An expired certificate
@@ -103,7 +103,8 @@ func (j joining) keeper(ctx context.Context, env cmdline.Env, cfg join.KeeperCon
 	switch {
 	case err != nil:
 	case k.CheckServers() != nil:
-		if err = k.CheckServers(); j.canServe || cfg.Role == musterv1.JoinRole_JOIN_ROLE_RELAY && k.Identity() != nil {
+		err = k.CheckServers()
+		if j.canServe || (cfg.Role == musterv1.JoinRole_JOIN_ROLE_RELAY && k.Identity() != nil) {
 			cfg.Logger.Error("serving the stored configuration; no changes will arrive", "error", err)
 			return k, nil
 		}

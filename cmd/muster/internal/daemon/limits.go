@@ -102,7 +102,7 @@ func (f *limitFlag) Set(s string) error {
 		base, bits = 0, strconv.IntSize
 	}
 	n, err := strconv.ParseInt(s, base, bits)
-	if err != nil && s != "auto" || n < 0 {
+	if (err != nil && s != "auto") || n < 0 {
 		return errors.New("want auto, or an integer from 0 to 2147483647")
 	}
 	f.n, f.given = int(n), err == nil

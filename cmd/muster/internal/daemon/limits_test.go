@@ -63,7 +63,7 @@ func checkLimits(t *testing.T, envoy bool, cases []limitCase) {
 		if heapMB != tc.heapMB || connections != tc.connections {
 			t.Errorf("%q on %+v: %d MB and %d connections, want %d and %d", tc.args, tc.machine, heapMB, connections, tc.heapMB, tc.connections)
 		}
-		if got := log.String(); !strings.Contains(got, tc.warning) || tc.warning == "" && got != "" {
+		if got := log.String(); !strings.Contains(got, tc.warning) || (tc.warning == "" && got != "") {
 			t.Errorf("%q on %+v warns %q, want %q", tc.args, tc.machine, got, tc.warning)
 		}
 	}

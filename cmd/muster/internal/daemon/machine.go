@@ -33,7 +33,7 @@ func memoryHigh(root fs.FS) (limit uint64) {
 	memberships, _ := fs.ReadFile(root, "proc/self/cgroup") // missing on other systems
 	for line := range strings.Lines(string(memberships)) {
 		dir, unified := strings.CutPrefix(strings.TrimSuffix(line, "\n"), "0::/")
-		if !unified || dir != "" && !fs.ValidPath(dir) { // a path with .. is outside the cgroup namespace
+		if !unified || (dir != "" && !fs.ValidPath(dir)) { // a path with .. is outside the cgroup namespace
 			continue
 		}
 		// A container may have its own cgroup mounted as the root. The longer paths then do not exist.

@@ -104,7 +104,7 @@ func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg rela
 	}
 	files := bootstrap.TLS{CAFile: v["servers_ca_file"], CertFile: v["servers_cert_file"], KeyFile: v["servers_key_file"]}
 	j := joining{token: v["join_token"], socket: v["spiffe_socket"], dir: cfg.DataDir, files: files != bootstrap.TLS{}}
-	if len(cfg.Upstream) == 0 && !j.joins(a.Env) || cfg.DataDir == "" {
+	if (len(cfg.Upstream) == 0 && !j.joins(a.Env)) || cfg.DataDir == "" {
 		return cfg, nil, &cmdline.UsageError{Err: fmt.Errorf("servers and data_dir are required"), Try: "muster relay --help"}
 	}
 	if cfg.ID, err = NodeID(cfg.ID, "relay", 0); err != nil {

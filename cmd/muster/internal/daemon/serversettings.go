@@ -250,7 +250,7 @@ func readAPIKeys(named, dir string, joins, founds bool) (keys *auth.Keys, file, 
 	file = filepath.Join(dir, "api-keys.json")
 	list, err := auth.ReadKeys(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, err := join.Read(filepath.Join(dir, "tls")); joins || err == nil && !founds {
+		if _, err := join.Read(filepath.Join(dir, "tls")); joins || (err == nil && !founds) {
 			return auth.NewKeys(), file, "", nil
 		}
 		first = auth.GenerateKey()

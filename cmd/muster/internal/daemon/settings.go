@@ -287,7 +287,8 @@ func resolve(env cmdline.Env, cmd *cobra.Command, settings []Setting, file strin
 			r = resolved{Key: s.Key, Value: s.Fallback, Source: "default"}
 		}
 		v, name, conflict := s.fromEnv(env)
-		if err = cmp.Or(err, conflict); name != "" {
+		err = cmp.Or(err, conflict)
+		if name != "" {
 			r = resolved{Key: s.Key, Value: v, Source: name}
 		}
 		if given, ok := s.given(cmd.Flags()); ok {
@@ -362,7 +363,7 @@ func readSettings(env cmdline.Env, file string, settings []Setting, help string)
 // indexOfKey returns the index of the setting that has or had a key; -1 if there is none.
 func indexOfKey(settings []Setting, key string) int {
 	key = cmdline.NewName(key)
-	return slices.IndexFunc(settings, func(s Setting) bool { return s.Key == key || s.Old == key && key != "" })
+	return slices.IndexFunc(settings, func(s Setting) bool { return s.Key == key || (s.Old == key && key != "") })
 }
 
 func unknownSetting(file string, given resource.Setting, settings []Setting, help string) error {

@@ -38,7 +38,7 @@ func TestSelector_MatchesExactly(t *testing.T) {
 				ids = append(ids, g.GetId())
 			}
 		}
-		if got := strings.Join(ids, " "); err == nil && got != c.want || err != nil && (c.want == "" || !strings.Contains(err.Error(), c.want)) {
+		if got := strings.Join(ids, " "); (err == nil && got != c.want) || (err != nil && (c.want == "" || !strings.Contains(err.Error(), c.want))) {
 			t.Errorf("%s for owner %q: got %q, %v; want %q", c.terms, c.owner, got, err, c.want)
 		}
 	}

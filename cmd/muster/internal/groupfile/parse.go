@@ -143,7 +143,8 @@ func (p *parser) scalar(field protoreflect.FieldDescriptor, m resource.Member) p
 		value, err = strconv.ParseBool(text)
 	case strings.HasSuffix(string(field.Name()), "bytes"):
 		want = "a size such as 10MiB"
-		if value, err = humanize.ParseBytes(text); strings.Contains(text, ",") { // 1,5MiB would be read as 15MiB
+		value, err = humanize.ParseBytes(text)
+		if strings.Contains(text, ",") { // 1,5MiB would be read as 15MiB
 			err = strconv.ErrSyntax
 		}
 	case field.Kind() == protoreflect.Uint64Kind:

@@ -87,7 +87,7 @@ func TestCheckSupervisor(t *testing.T) {
 		{7, 6, map[string]string{"SYSTEMD_EXEC_PID": "5", "INVOCATION_ID": "x"}, ""}, // in a terminal
 	} {
 		err := checkSupervisor(tc.pid, tc.parent, func(name string) string { return tc.env[name] })
-		if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+		if (err == nil) != (tc.want == "") || (err != nil && !strings.Contains(err.Error(), tc.want)) {
 			t.Errorf("%+v: %v", tc, err)
 		}
 	}

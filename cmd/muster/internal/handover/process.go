@@ -53,7 +53,7 @@ func Open(successor bool) (p *Process, err error) {
 // checkSupervisor returns an error if the end of the first process is known to end its successor too.
 func checkSupervisor(pid, parent int, getenv func(string) string) error {
 	// Processes inherit these variables, and systemd before 248 sets only the second.
-	isUnit := getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(pid) || getenv("SYSTEMD_EXEC_PID") == "" && getenv("INVOCATION_ID") != "" && parent == 1
+	isUnit := getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(pid) || (getenv("SYSTEMD_EXEC_PID") == "" && getenv("INVOCATION_ID") != "" && parent == 1)
 	switch {
 	case pid == 1:
 		return errors.New("it is the first process of a container, which would end with it; replace the container instead")

@@ -69,7 +69,7 @@ func (s addressSet) namedBy(text string) bool {
 // value masks references to secrets, so that they are filled in like secret values. It replaces strings that name a
 // host or node of the source by those at the same path.
 func (l *localizer) value(path string, v, given, target *structpb.Value) *structpb.Value {
-	if text := v.GetStringValue(); resource.IsSecretRef(text) || text != "" && resource.IsSecretRef(target.GetStringValue()) {
+	if text := v.GetStringValue(); resource.IsSecretRef(text) || (text != "" && resource.IsSecretRef(target.GetStringValue())) {
 		return structpb.NewStringValue("***")
 	}
 	if slices.ContainsFunc(itemsOf(v), l.foreign.namedBy) {
@@ -89,7 +89,7 @@ func (l *localizer) value(path string, v, given, target *structpb.Value) *struct
 func (l *localizer) items(path string, v, given, target *structpb.Value) *structpb.Value {
 	source := itemsOf(v)
 	copied := slices.DeleteFunc(slices.Clone(source), l.foreign.namedBy)
-	if given != nil || len(copied) == 0 && target != nil {
+	if given != nil || (len(copied) == 0 && target != nil) {
 		return cmp.Or(given, target)
 	}
 	others := slices.DeleteFunc(itemsOf(target), func(item string) bool { return slices.Contains(copied, item) })

@@ -40,7 +40,7 @@ func TestPromote_ReplacesTheSourcesAddresses(t *testing.T) {
 		"the scheme of probes": {checked("https", "https"), checked("http", "http"), checked("http", "http")},
 	} {
 		puts, problems := promote.Promote([]resource.Key{key}, group(staging, c.source), group(production, c.target), nil)
-		if refused := len(problems) > 0; refused != (c.want == "") || !refused && !proto.Equal(puts[0], group(production, c.want)[key]) {
+		if refused := len(problems) > 0; refused != (c.want == "") || (!refused && !proto.Equal(puts[0], group(production, c.want)[key])) {
 			t.Errorf("%s: got %v and the problems %v", name, puts[0], problems)
 		}
 	}

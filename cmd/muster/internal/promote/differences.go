@@ -44,7 +44,8 @@ func differences(copied, selected []resource.Key, source, after Objects) []Diffe
 		case after[key] == nil:
 			d.State = OnlyInSource
 		case source[key] == nil:
-			if d.State = OnlyInTarget; d.Selected {
+			d.State = OnlyInTarget
+			if d.Selected {
 				d.UsedBy = used[key]
 			}
 		default:

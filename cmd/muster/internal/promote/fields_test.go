@@ -63,7 +63,7 @@ func TestNoPluginFieldWithAnAddressOrSecretIsCopied(t *testing.T) {
 		}
 		last := path[strings.LastIndex(path, ".")+1:]
 		address := suspect.MatchString(last) || strings.Contains(s.Description, "URL")
-		if path != "" && !s.Unused && s.Type != "boolean" && (address || s.Secret && !masked(t, name, path)) && !slices.Contains(copied, name+"."+path) && !seen[name+"."+path] {
+		if path != "" && !s.Unused && s.Type != "boolean" && (address || (s.Secret && !masked(t, name, path))) && !slices.Contains(copied, name+"."+path) && !seen[name+"."+path] {
 			t.Errorf("%s.%s may hold an address or a secret: add it to the Environment of the plugin, or to the fields that are copied", name, path)
 		}
 		seen[name+"."+path] = true

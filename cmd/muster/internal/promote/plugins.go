@@ -49,7 +49,7 @@ func (l *localizer) plugins(plugins, given, target map[string]*structpb.Struct) 
 			set(config, field, cmp.Or(get(given[name], field), get(target[name], field)))
 		}
 		// A limit can do without Redis, if the file says so.
-		optional := len(present(config, own.Needed)) > 0 || catalog.PluginNamed(name).Is(catalog.Limits) && get(given[name], "policy").GetStringValue() == "local"
+		optional := len(present(config, own.Needed)) > 0 || (catalog.PluginNamed(name).Is(catalog.Limits) && get(given[name], "policy").GetStringValue() == "local")
 		for _, field := range had {
 			switch {
 			case get(config, field) != nil:
@@ -132,7 +132,7 @@ func inlineUpstreams(config *structpb.Struct) (all []inlineUpstream) {
 // counterpart finds an inline upstream among those of another group: by name if both have one, else by place.
 func (u inlineUpstream) counterpart(others []inlineUpstream, alone bool) inlineUpstream {
 	for _, other := range others {
-		same := other.place == u.place || alone && len(others) == 1
+		same := other.place == u.place || (alone && len(others) == 1)
 		if a, b := u.decoded.GetName(), other.decoded.GetName(); a != "" && b != "" {
 			same = a == b
 		}

@@ -28,10 +28,11 @@ func Select(source Objects, named []resource.Key) []resource.Key {
 	var keys []resource.Key
 	for key, r := range source {
 		service := resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetRoute().GetServiceId()}
-		if !slices.Contains(Kinds(), key.Kind) || len(named) > 0 && !slices.Contains(named, key) && !slices.Contains(named, service) {
+		if !slices.Contains(Kinds(), key.Kind) || (len(named) > 0 && !slices.Contains(named, key) && !slices.Contains(named, service)) {
 			continue
 		}
-		if keys = append(keys, key); r.GetRoute().GetPluginConfigId() != "" {
+		keys = append(keys, key)
+		if r.GetRoute().GetPluginConfigId() != "" {
 			keys = append(keys, resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: r.GetRoute().GetPluginConfigId()})
 		}
 	}
@@ -250,7 +251,8 @@ func (l *localizer) upstream(path string, u, given, target *musterv1.Upstream) {
 		check.Host, check.Port = cmp.Or(g.GetHost(), t.GetHost()), cmp.Or(g.GetPort(), t.GetPort())
 		// Whether a probe uses TLS must fit the scheme, which an empty type follows.
 		if u.GetScheme() != scheme && check.GetType() != "tcp" {
-			if check.Type = cmp.Or(g.GetType(), t.GetType()); check.GetType() == "tcp" {
+			check.Type = cmp.Or(g.GetType(), t.GetType())
+			if check.GetType() == "tcp" {
 				check.Type = ""
 			}
 		}

@@ -47,7 +47,7 @@ func TestPromote_KeepsTheTargetsReferencesToSecrets(t *testing.T) {
 	} {
 		puts, problems := promote.Promote([]resource.Key{key}, group(c.source), group(c.target), group(c.given))
 		got := puts[0].GetPluginConfig().GetPlugins()["csrf"].GetFields()["key"].GetStringValue()
-		if refused := len(problems) > 0; refused != (c.want == "") || !refused && got != c.want {
+		if refused := len(problems) > 0; refused != (c.want == "") || (!refused && got != c.want) {
 			t.Errorf("%+v: got %q and the problems %v", c, got, problems)
 		}
 	}

@@ -23,7 +23,8 @@ func Variants(groups []Objects) []map[resource.Key]string {
 			if i < 0 && len(examples[key]) < len(letters) {
 				i, examples[key] = len(examples[key]), append(examples[key], g)
 			}
-			if variants[g][key] = "?"; i >= 0 {
+			variants[g][key] = "?"
+			if i >= 0 {
 				variants[g][key] = letters[i : i+1]
 			}
 		}

@@ -59,7 +59,7 @@ func (r role) complete(given settings, hostname string, addressTowards func(stri
 		return nil, cmdline.Usagef("the unit %s can write only to %s: mount the disk there instead of setting --data-dir", r.unit, r.dataDir())
 	}
 	for key := range given {
-		if r.name == "server" && (slices.Contains([]string{"insecure", "spiffe_socket", "api_keys_file"}, key) || strings.HasSuffix(key, "_cert_file") && key != "authority_cert_file") {
+		if r.name == "server" && (slices.Contains([]string{"insecure", "spiffe_socket", "api_keys_file"}, key) || (strings.HasSuffix(key, "_cert_file") && key != "authority_cert_file")) {
 			return nil, cmdline.Usagef("muster setup uses the built-in CA and the first API key: to set %s, write %s yourself", key, r.file())
 		}
 	}
@@ -142,7 +142,7 @@ func joinCommand(given, all settings, token string) string {
 	}
 	for _, key := range slices.Sorted(maps.Keys(given)) {
 		host, _, _ := net.SplitHostPort(given.text(key))
-		if slices.Contains([]string{"bootstrap", "server_id", "raft_advertise", "xds_advertise", "tls_hosts"}, key) || strings.HasSuffix(key, "_addr") && host != "" {
+		if slices.Contains([]string{"bootstrap", "server_id", "raft_advertise", "xds_advertise", "tls_hosts"}, key) || (strings.HasSuffix(key, "_addr") && host != "") {
 			continue // of the first server only
 		}
 		words = append(words, "--"+strings.ReplaceAll(key, "_", "-")+"="+cmdline.ShellQuote(given.text(key)))

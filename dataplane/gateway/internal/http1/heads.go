@@ -53,7 +53,8 @@ func AppendRequest(b []byte, req *http.Request) ([]byte, error) {
 	if req.Close {
 		b = append(b, "\r\nConnection: close"...)
 	}
-	if b = append(b, "\r\n\r\n"...); req.Body == nil {
+	b = append(b, "\r\n\r\n"...)
+	if req.Body == nil {
 		return b, nil
 	}
 	all := bytes.NewBuffer(b)
@@ -159,7 +160,7 @@ func peekUsualHead(in *bufio.Reader, more int) (first string, h http.Header, siz
 		name, values[i] = textproto.CanonicalMIMEHeaderKey(name), textproto.TrimString(value)
 		h[name] = values[i : i+1 : i+1]
 		if !ok || len(h) <= i || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) ||
-			name == "Transfer-Encoding" || name == "Pragma" || name == "Connection" && values[i] != "keep-alive" {
+			name == "Transfer-Encoding" || name == "Pragma" || (name == "Connection" && values[i] != "keep-alive") {
 			return "", nil, 0
 		}
 	}

@@ -58,9 +58,10 @@ func (c *context) serve(ofRoute plugins) bool {
 		// The rewrite phase runs again for plugins that replace no other and do not authenticate.
 		added := merged(ofGroup, own)
 		maps.DeleteFunc(added, func(name string, _ *conf) bool {
-			return ofRoute[name] != nil || ofGroup[name] != nil && own[name] != nil || finders[name] != nil
+			return ofRoute[name] != nil || (ofGroup[name] != nil && own[name] != nil) || finders[name] != nil
 		})
-		if ofRoute = merged(ofRoute, ofGroup, own); !c.run(rewritePhase, added) {
+		ofRoute = merged(ofRoute, ofGroup, own)
+		if !c.run(rewritePhase, added) {
 			return false
 		}
 	}

@@ -76,7 +76,7 @@ func TestJudge_Objects(t *testing.T) {
 		{"GET a.test /limited", "a", "", "used up"},
 	} {
 		err := judge.Admitted(request(step.request), step.backend, map[string]string{"x-role": step.role})
-		if (err == nil) != (step.objection == "") || err != nil && !strings.Contains(err.Error(), step.objection) {
+		if (err == nil) != (step.objection == "") || (err != nil && !strings.Contains(err.Error(), step.objection)) {
 			t.Errorf("%+v: got %v", step, err)
 		}
 	}

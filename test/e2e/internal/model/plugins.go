@@ -97,7 +97,7 @@ func realIP(c *context, p *conf) bool {
 
 func faultInjection(c *context, p *conf) bool {
 	a := p.Abort
-	return a == nil || a.Percentage != nil && *a.Percentage == 0 || a.Vars != nil && !slices.ContainsFunc(a.Vars, c.holds)
+	return a == nil || (a.Percentage != nil && *a.Percentage == 0) || (a.Vars != nil && !slices.ContainsFunc(a.Vars, c.holds))
 }
 
 // cors responds to preflights. APISIX responds with 200 to other OPTIONS requests too, which refuses
@@ -119,8 +119,8 @@ func requestValidation(c *context, p *conf) bool {
 		return false
 	}
 	var body map[string]any
-	return p.BodySchema == nil || json.Unmarshal([]byte(c.sent.Body), &body) == nil &&
-		!slices.ContainsFunc(p.BodySchema.Required, func(name string) bool { return body[name] == nil })
+	return p.BodySchema == nil || (json.Unmarshal([]byte(c.sent.Body), &body) == nil &&
+		!slices.ContainsFunc(p.BodySchema.Required, func(name string) bool { return body[name] == nil }))
 }
 
 // proxyRewrite leaves out the path: later plugins read variables that were cached before.
@@ -159,7 +159,7 @@ func refererRestriction(c *context, p *conf) bool {
 	}
 	listed := func(host string) bool {
 		suffix, wildcard := strings.CutPrefix(host, "*")
-		return host == url[1] || wildcard && strings.HasSuffix(url[1], suffix)
+		return host == url[1] || (wildcard && strings.HasSuffix(url[1], suffix))
 	}
 	if p.Whitelist != nil {
 		return slices.ContainsFunc(p.Whitelist, listed)

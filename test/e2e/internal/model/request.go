@@ -134,6 +134,6 @@ func inRanges(address string, ranges []string) bool {
 	ip, err := netip.ParseAddr(address)
 	return err == nil && slices.ContainsFunc(ranges, func(r string) bool {
 		prefix, err := netip.ParsePrefix(r)
-		return r == address || err == nil && prefix.Contains(ip)
+		return r == address || (err == nil && prefix.Contains(ip))
 	})
 }

@@ -24,8 +24,8 @@ func (c *context) match() []match {
 				hosts = s.Hosts
 			}
 			rank := []int{c.hostRank(hosts), c.pathRank(r.URIs), r.Priority}
-			if rank[0] < 0 || rank[1] < 0 || r.Methods != nil && !slices.Contains(r.Methods, c.method) ||
-				r.RemoteAddrs != nil && !inRanges(c.client, r.RemoteAddrs) || !c.holds(r.Vars) {
+			if rank[0] < 0 || rank[1] < 0 || (r.Methods != nil && !slices.Contains(r.Methods, c.method)) ||
+				(r.RemoteAddrs != nil && !inRanges(c.client, r.RemoteAddrs)) || !c.holds(r.Vars) {
 				continue
 			}
 			switch slices.Compare(rank, bestRank) {

@@ -42,7 +42,8 @@ func (s *http1Stream) Stop()              { _ = s.tcp.Close() }
 
 func (s *http1Stream) WriteHead(h Head) error {
 	var b strings.Builder
-	if s.method = h.Method; h.Method != "" {
+	s.method = h.Method
+	if h.Method != "" {
 		fmt.Fprintf(&b, "%s %s HTTP/%s\r\n", h.Method, h.Target, s.version)
 	} else {
 		fmt.Fprintf(&b, "HTTP/1.1 %d %s\r\n", h.Status, cmp.Or(http.StatusText(h.Status), "Other"))

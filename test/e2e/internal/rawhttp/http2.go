@@ -99,7 +99,8 @@ func (c *http2Conn) read(accept func(Stream)) {
 		}
 		var reply func() error
 		c.mu.Lock()
-		if c.err = err; err == nil {
+		c.err = err
+		if err == nil {
 			reply = c.receive(frame, accept)
 		}
 		c.changed.Broadcast()
@@ -129,7 +130,8 @@ func (c *http2Conn) receive(frame http2.Frame, accept func(Stream)) (reply func(
 			return func() error { return c.framer.WritePing(true, f.Data) }
 		}
 	case *http2.WindowUpdateFrame:
-		if s.used -= int(f.Increment); f.StreamID == 0 {
+		s.used -= int(f.Increment)
+		if f.StreamID == 0 {
 			c.window += int(f.Increment)
 		}
 	case *http2.MetaHeadersFrame:
