@@ -142,6 +142,7 @@ lint: need-lint-base $(GOLANGCI) ## Check formatting, vet, staticcheck, the hous
 	@unformatted="$$(git ls-files --cached --others --exclude-standard '*.go' | grep -v '\.pb\.go$$' | xargs gofmt -l)"; \
 		if [[ -n "$$unformatted" ]]; then echo "gofmt would change:"; echo "$$unformatted"; exit 1; fi
 	scripts/vet.sh
+	$(GO) run ./internal/stylecheck 4413781
 	$(GO) vet ./...
 	$(GO) vet -tags e2e,production ./test/...
 	$(GO) vet -tags lua $(call constrained_by,lua)
