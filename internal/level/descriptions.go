@@ -4,6 +4,7 @@ package level
 
 func descriptions() []Description {
 	return []Description{
+		{SingleGlobalAuth, "SingleGlobalAuth", "No group has `key-auth` in one global rule and `basic-auth` in another, because the raise is refused. Below the level a stored pair is served, and only one of the two is enforced.", "Remove one. To accept either credential, use `multi-auth` on services or routes."},
 		{KeptAuthorization, "KeptAuthorization", "After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless the access token goes there. Below the level, the header is removed.", "If the upstream trusts that header, set `access_token_in_authorization_header` and keep `set_access_token_header`, or remove the header with `proxy-rewrite`."},
 		{StandardUserinfo, "StandardUserinfo", "`openid-connect` writes `X-Userinfo` and `X-ID-Token` in standard base64, as APISIX does. Below the level, they are in base64url.", "Have the upstream accept both alphabets, or set `set_userinfo_header: false` if it does not read them."},
 		{BufferedRequests, "BufferedRequests", "`proxy-control` with an explicit `request_buffering: true` holds each body in memory until it is complete. One above the limit of `client-control`, or else above 8 MiB, gets 413. Below the level, bodies are streamed.", "Remove the field to keep streaming, or set `max_body_size` of `client-control` for larger bodies."},
