@@ -34,7 +34,8 @@ func TestClientCertificates_MostSpecificServerName(t *testing.T) {
 	}
 	for host, want := range map[string]bool{
 		"a.test": true, "q.w.test": true, "q.r.w.test": true, "deep.x.w.test": true,
-		"own.w.test": false, "q.x.w.test": false, "b.test": false, "w.test": false, "xw.test": false, "a.test.": false, "a.test:8443": true, "own.w.test:8443": false,
+		"own.w.test": false, "q.x.w.test": false, "b.test": false, "w.test": false, "xw.test": false, "a.test.": true, "a.test:x": true, "a.test:8443": true, "own.w.test:8443": false,
+		"a.test,b.test": true, "b.test,a.test": true, "q.w.test,q.x.w.test": true,
 	} {
 		got := false
 		for _, name := range []string{"a.test", "*.w.test", "deep.x.w.test"} {

@@ -118,13 +118,13 @@ func hostsExcept(name string, others []string) *rbacconfigv3.Permission {
 	if len(others) == 0 {
 		return rule
 	}
-	return allRules(rule, notRule(anyRule(hostsNamed(others, "", `[^:@]*`, `(?::[0-9]*)?`))))
+	return allRules(rule, notRule(anyRule(hostsNamed(others, "", `[^:@,]*`, `(?::[0-9]*)?`))))
 }
 
 // hostsLike matches every Host that an upstream may take for one of the names, also malformed ones, which routes
-// without a host serve.
+// without a host serve. Envoy joins repeated Host lines with commas.
 func hostsLike(names []string) []*rbacconfigv3.Permission {
-	return hostsNamed(names, `(?:.*@)?`, ".*", `\.*(?::.*)?`)
+	return hostsNamed(names, `(?:.*[@,])?`, ".*", `\.*(?:[:,].*)?`)
 }
 
 // hostsNamed matches the Host by names between two regular expressions. A third replaces the `*` of wildcards.
