@@ -11,8 +11,11 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testseed"
@@ -155,15 +158,20 @@ func (l *spellingLab) checkRefusals(t *testing.T) {
 				t.Fatalf("%s: %s reaches the upstream: %v, want %v", c.name, target, got, want)
 			}
 		}
+		var sending sync.WaitGroup
 		for _, request := range requestSpellings() {
 			spellings := allSpellings("shop.test")
 			if !strings.HasPrefix(request.Target, "/") { // after an origin, it would be a part of the host
 				spellings = slices.DeleteFunc(spellings, func(s hostSpelling) bool { return s.origin != "" })
 			}
-			if !c.reaches(t, hostField("shop.test"), request) {
-				l.wantRefused(t, c, spellings, request)
-			}
+			spellings = l.sample(spellings)
+			sending.Go(func() {
+				if !c.reaches(t, hostField("shop.test"), request) {
+					c.wantRefused(t, spellings, request)
+				}
+			})
 		}
+		sending.Wait()
 	}
 }
 
@@ -178,7 +186,7 @@ func (l *spellingLab) checkClientCertificates(t *testing.T) {
 		if !c.reaches(t, hostField("shop.test"), request) {
 			t.Fatalf("%s refuses the host that demands no certificate", c.name)
 		}
-		l.wantRefused(t, c, namingSpellings("secure.test"), request)
+		c.wantRefused(t, l.sample(namingSpellings("secure.test")), request)
 	}
 }
 
@@ -199,7 +207,7 @@ func (l *spellingLab) checkGlobalGuards(t *testing.T) {
 		tested = append(tested, name)
 		t.Run(name, func(t *testing.T) {
 			for _, c := range clients {
-				l.wantRefused(t, c, allSpellings("shop.test"), request)
+				c.wantRefused(t, l.sample(allSpellings("shop.test")), request)
 			}
 		})
 	}
@@ -229,20 +237,11 @@ func (l *spellingLab) refusesGlobally(t *testing.T, guard placedPlugin, request 
 	return true
 }
 
-func (l *spellingLab) wantRefused(t *testing.T, c spellingClient, spellings []hostSpelling, request rawhttp.Head) {
-	t.Helper()
-	if !l.exhaustive {
-		spellings = sampleOf(l.random, spellings, 12)
+func (l *spellingLab) sample(spellings []hostSpelling) []hostSpelling {
+	if l.exhaustive {
+		return spellings
 	}
-	var admitted []hostSpelling
-	for _, host := range spellings {
-		if c.reaches(t, host, request) {
-			admitted = append(admitted, host)
-		}
-	}
-	if len(admitted) > 0 {
-		t.Errorf("%s: %q %q %q reaches the upstream with the hosts %q", c.name, request.Method, request.Target, request.Fields, admitted)
-	}
+	return sampleOf(l.random, spellings, 12)
 }
 
 // spellingClient speaks one version of HTTP to one data plane.
@@ -268,22 +267,41 @@ func (l *spellingLab) clients(secure *tls.Config) (all []spellingClient) {
 	return all
 }
 
+// wantRefused sends several requests at once, because Envoy takes a second to close the connection of some malformed ones.
+func (c spellingClient) wantRefused(t *testing.T, spellings []hostSpelling, request rawhttp.Head) {
+	var sending errgroup.Group
+	sending.SetLimit(12)
+	for _, host := range spellings {
+		sending.Go(func() error {
+			if c.reaches(t, host, request) {
+				return fmt.Errorf("%q %q %q reaches the upstream with the host %q", request.Method, request.Target, request.Fields, host)
+			}
+			return nil
+		})
+	}
+	if err := sending.Wait(); err != nil {
+		t.Errorf("%s: %v", c.name, err)
+	}
+}
+
 // reaches reports whether a request gets the upstream's response. A closed connection or stream is a refusal.
 func (c spellingClient) reaches(t *testing.T, host hostSpelling, request rawhttp.Head) bool {
 	t.Helper()
 	s, hangUp, err := rawhttp.Dial(c.addr, c.protocol, time.Now().Add(ackTimeout))
 	if err != nil {
-		t.Fatal(err)
+		t.Error(err)
+		return false
 	}
 	defer hangUp()
 	_ = s.Conn().SetLinger(0) // so many connections in TIME_WAIT would use up the ports
 	request.Target, request.Fields, request.Last = host.origin+request.Target, slices.Concat(host.fields, request.Fields), true
 	if err := s.WriteHead(request); err != nil {
-		t.Fatalf("%s: %v", c.name, err)
+		t.Errorf("%s: %v", c.name, err)
+		return false
 	}
 	response, err := s.ReadHead()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("%s does not respond to %+v", c.name, request)
+		t.Errorf("%s does not respond to %+v", c.name, request)
 	}
 	return response.Status == upstreamStatus
 }

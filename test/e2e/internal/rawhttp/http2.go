@@ -94,9 +94,6 @@ func (c *http2Conn) read(accept func(Stream)) {
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
-		if away, ok := frame.(*http2.GoAwayFrame); ok && away.ErrCode != http2.ErrCodeNo { // Envoy closes only a second later
-			err = http2.ConnectionError(away.ErrCode)
-		}
 		var reply func() error
 		c.mu.Lock()
 		c.err = err
