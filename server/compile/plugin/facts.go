@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/types/known/structpb"
+
 	"github.com/musterhq/muster/internal/catalog"
 )
 
@@ -106,6 +108,23 @@ func (s *Plugins) renamingField(c Configured) string {
 		return p.Renames
 	}
 	return ""
+}
+
+// AnonymousConsumers returns the usernames that the plugin gives to callers without credentials.
+func (c Configured) AnonymousConsumers() (usernames []string) {
+	if c.Disabled() || !catalog.PluginNamed(c.Name).Is(catalog.Authenticates) {
+		return nil
+	}
+	configs := []*structpb.Struct{c.Config}
+	for _, a := range alternatives(Config{Struct: c.Config}) {
+		configs = append(configs, a.config.GetStructValue())
+	}
+	for _, config := range configs {
+		if username := config.GetFields()["anonymous_consumer"].GetStringValue(); username != "" {
+			usernames = append(usernames, username)
+		}
+	}
+	return usernames
 }
 
 // anyHeader stands for all headers in Sets and Inspects.

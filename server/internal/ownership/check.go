@@ -82,6 +82,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 			c.checkUnfiltered(change)
 			c.checkChallenges(change)
 			c.checkAdmitted(change)
+			c.checkAnonymous(change)
 			c.checkConsumers(change)
 		}
 	}
@@ -168,6 +169,11 @@ func entriesOf(view state.View, kinds ...musterv1.Kind) iter.Seq[*state.Entry] {
 			}
 		}
 	}
+}
+
+// requestHandlers yields the entries whose plugins can apply to a request before it has a consumer.
+func requestHandlers(view state.View) iter.Seq[*state.Entry] {
+	return entriesOf(view, musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_ROUTE)
 }
 
 func filter(entries iter.Seq[*state.Entry], keep func(*state.Entry) bool) iter.Seq[*state.Entry] {

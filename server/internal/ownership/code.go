@@ -138,7 +138,7 @@ func (g *gapFinder) codeGaps() {
 	if len(guards) == 0 {
 		return
 	}
-	users := entriesOf(g.After, musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_ROUTE)
+	users := requestHandlers(g.After)
 	g.warnOfOthers(resource.Key{}, "the code of these objects runs before the owner's global rules, and can change or answer requests first", users, func(e *state.Entry) bool {
 		return slices.ContainsFunc(slices.Collect(enabledPlugins(e)), func(name string) bool { return precededBy(set, guards, e, name) != nil })
 	})

@@ -26,8 +26,8 @@ type gapFinder struct {
 }
 
 // Gaps returns a warning for each kind of way that remains around the objects that a request writes for its owner. Most are
-// objects of others that [Check] would refuse if they were new. Only a change of a guard, an ssl, an owner or a reference to a
-// secret costs more than O(changes): one visit of the objects that could get around it.
+// objects of others that [Check] would refuse if they were new. Only a new consumer, or a change of a guard, an ssl, an owner or
+// a reference to a secret, costs more than O(changes): one visit of the objects that could get around it.
 func Gaps(owner string, d impact.Difference) resource.Problems {
 	if owner == "" {
 		return nil
@@ -68,6 +68,7 @@ func Gaps(owner string, d impact.Difference) resource.Problems {
 	g.routeGaps()
 	g.codeGaps()
 	g.admittedGaps()
+	g.anonymousGaps()
 	return g.warnings
 }
 

@@ -27,6 +27,8 @@ const (
 	agents   = `global_rules: [{id: ua, OWNED, plugins: {ua-restriction: {denylist: [bot]}}}]`
 	newAgent = `plugins: {proxy-rewrite: {headers: {set: {User-Agent: browser}}}}`
 	partners = `routes: [{id: p, OWNED, uri: /p, plugins: {key-auth: {}, consumer-restriction: {whitelist: [acme]}}}]`
+	vip      = `consumers: [{username: vip, OWNED}]`
+	asVIP    = `routes: [{id: r, uri: /, plugins: {basic-auth: {anonymous_consumer: vip}}}]`
 	proxies  = `settings: {trusted_proxies: {addresses: [10.0.0.0/8]}}`
 	stream   = `stream_routes: [{id: db, server_port: 5432}]`
 	raw      = `xds_resources: [{id: raw}]`
@@ -190,6 +192,12 @@ func TestCheck(t *testing.T) {
 		{"a raw resource beside a guarded route", pay, raw, "could get around route/pay"},
 		{"a raw resource beside no guard", status, raw, ""},
 
+		{"an anonymous consumer", vip, asVIP, "route/r plugins.basic-auth: would let callers without credentials act as consumer/vip"},
+		{"an anonymous consumer in a global rule", vip, `global_rules: {hmac-auth: {anonymous_consumer: vip}}`, "act as consumer/vip"},
+		{"an anonymous consumer in multi-auth", vip, `services: [{id: s, plugins: {multi-auth: {auth_plugins: [{key-auth: {}}, {jwt-auth: {anonymous_consumer: vip}}]}}}]`, "act as consumer/vip"},
+		{"an anonymous consumer that is enabled", vip + ", " + strings.Replace(asVIP, "vip", "vip, _meta: {disable: true}", 1), asVIP, "act as consumer/vip"},
+		{"an anonymous consumer that stays", vip + ", " + asVIP, strings.Replace(asVIP, "vip", "vip, realm: new", 1), ""},
+		{"an anonymous consumer without an owner", `consumers: [{username: vip}]`, asVIP, ""},
 		{"an admitted consumer", partners, `consumers: [{username: acme}]`, "consumer/acme : would be admitted by the consumer-restriction of route/p"},
 		{"another consumer", partners, `consumers: [{username: ann}], consumer_groups: [{id: acme}]`, ""},
 		{"an admitted consumer group", strings.Replace(partners, "whitelist", "type: consumer_group_id, whitelist", 1), `consumer_groups: [{id: acme}]`, "would be admitted"},
@@ -357,6 +365,8 @@ func TestGaps(t *testing.T) {
 		{"the owner's code moves behind it", strings.Replace(checker, "rewrite access", "rewrite", 1) + `, routes: [{id: r, uri: /, ` + early + `}]`, `custom_plugins: [{id: check, OWNED, source: access}]`, "first: route/r"},
 		{"global code beside a guarded route", `global_rules: [{id: g, ` + late + `}]`, `routes: [{id: p, OWNED, uri: /p, plugins: {csrf: {}}}]`, "requests of the owner's routes: global_rule/g"},
 		{"a route for consumers", tenant, `routes: [{id: p, OWNED, uri: /pay, plugins: {key-auth: {}}}]`, "route/p : accepts the consumers that others create"},
+		{"a consumer that is anonymous for others", asVIP, vip, "as their anonymous_consumer: route/r"},
+		{"another consumer", asVIP, `consumers: [{username: other, OWNED}]`, ""},
 		{"a route for some consumers", tenant, `routes: [{id: p, OWNED, uri: /pay, plugins: {key-auth: {}, consumer-restriction: {whitelist: [a]}}}]`, ""},
 		{"many of them", `stream_routes: [{id: a}, {id: b}, {id: c}, {id: d}, {id: e}]`, ban, "stream_route/a, stream_route/b, stream_route/c, and more"},
 		{"several guards", stream + `, ssls: [{id: mtls, OWNED, snis: [a.test], client: {ca: old}}]`, mutual + ", " + ban, "stream_route/db"},
