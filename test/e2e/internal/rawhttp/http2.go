@@ -94,6 +94,9 @@ func (c *http2Conn) read(accept func(Stream)) {
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
+		if goAway, ok := frame.(*http2.GoAwayFrame); ok && goAway.ErrCode != http2.ErrCodeNo {
+			err = fmt.Errorf("%w: %v", io.ErrUnexpectedEOF, goAway.ErrCode) // the peer may delay closing the connection
+		}
 		var reply func() error
 		c.mu.Lock()
 		c.err = err
