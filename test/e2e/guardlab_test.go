@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/test/e2e/behaviour"
@@ -39,18 +38,24 @@ type pairLab struct {
 	*lab
 	random   *rand.Rand
 	requests []model.Request
-	// admitted says for each of the requests whether a setup admits it.
-	admitted map[pluginSetup][]bool
-	hosts    int
+	// forwarded has the result of send for each setup and each of the requests.
+	forwarded map[pluginSetup][]*model.Request
+	hosts     int
 
 	upstreamPort string
-	// arrivals gets a channel for each request at the upstream, which responds when that channel is closed.
-	arrivals chan chan struct{}
+	arrivals     chan heldRequest
+}
+
+// heldRequest is a request at the upstream, which responds when release is closed.
+type heldRequest struct {
+	method  string
+	header  map[string]string
+	release chan struct{}
 }
 
 func newPairLab(t *testing.T, r *rand.Rand) *pairLab {
 	t.Helper()
-	l := &pairLab{random: r, admitted: map[pluginSetup][]bool{}, arrivals: make(chan chan struct{})}
+	l := &pairLab{random: r, forwarded: map[pluginSetup][]*model.Request{}, arrivals: make(chan heldRequest)}
 	l.lab = newLab(t, func(s *site, group string) []*plane { return s.planes(t, group) })
 	guarded, err := upstream.Start(upstream.Config{Name: "guarded", Handler: http.HandlerFunc(l.holdRequest)})
 	if err != nil {
@@ -74,10 +79,14 @@ func newPairLab(t *testing.T, r *rand.Rand) *pairLab {
 }
 
 func (l *pairLab) holdRequest(w http.ResponseWriter, r *http.Request) {
-	release := make(chan struct{})
+	held := heldRequest{r.Method, map[string]string{}, make(chan struct{})}
+	for name, values := range r.Header {
+		held.header[strings.ToLower(name)] = values[0]
+	}
+	delete(held.header, "content-length") // a client that repeats the request sets its own
 	select {
-	case l.arrivals <- release:
-		<-release
+	case l.arrivals <- held:
+		<-held.release
 		w.Header().Set("X-Backend", "guarded")
 	case <-r.Context().Done():
 	}
@@ -122,9 +131,9 @@ func (l *pairLab) accepts(t *testing.T, s pluginSetup) bool {
 	return err == nil
 }
 
-// admits reports whether a request gets the upstream's response, perhaps from a cache. For a limit, it reports whether
-// overLimit copies of the request are at the upstream at once.
-func (l *pairLab) admits(t *testing.T, p *plane, host string, request model.Request, limit bool) bool {
+// send returns the request with the method and headers that the upstream got, or nil if it is refused. A response from a
+// cache is no refusal. A limit counts as refusing unless overLimit copies of the request are at the upstream at once.
+func (l *pairLab) send(t *testing.T, p *plane, host string, request model.Request, limit bool) *model.Request {
 	t.Helper()
 	request.Host = host
 	step := l.stepOf(t, request)
@@ -134,38 +143,41 @@ func (l *pairLab) admits(t *testing.T, p *plane, host string, request model.Requ
 		outcomes := make(chan behaviour.Outcome, 1)
 		sending.Go(func() { outcomes <- l.world.Observe(t.Context(), p.gate, step) })
 		select {
-		case release := <-l.arrivals:
-			defer close(release)
+		case held := <-l.arrivals:
+			defer close(held.release)
+			request.Method, request.Header = held.method, held.header
 			if !limit {
-				return true
+				return &request
 			}
 		case outcome := <-outcomes:
 			backend, _, err := outcome.Admitted()
 			if err != nil {
 				t.Errorf("%s does not respond to %+v: %v", p.name, request, err)
 			}
-			return backend == "guarded" && !limit
+			if backend != "guarded" || limit {
+				return nil
+			}
+			return &request
 		}
 	}
-	return true
+	return &request
 }
 
-// admittedBy asks the embedded gateway, once for each setup. TestBehaviour_Random shows that Envoy agrees.
-func (l *pairLab) admittedBy(t *testing.T, s pluginSetup, limit bool) []bool {
+// forwardedBy asks the embedded gateway, once for each setup. TestBehaviour_Random shows that Envoy agrees.
+func (l *pairLab) forwardedBy(t *testing.T, s pluginSetup, limit bool) []*model.Request {
 	t.Helper()
-	if l.admitted[s] == nil {
+	if l.forwarded[s] == nil {
 		host := l.serve(t, s)[0]
 		for _, request := range l.requests {
-			l.admitted[s] = append(l.admitted[s], l.admits(t, l.planes[len(l.planes)-1], host, request, limit))
+			l.forwarded[s] = append(l.forwarded[s], l.send(t, l.planes[len(l.planes)-1], host, request, limit))
 		}
 	}
-	return l.admitted[s]
+	return l.forwarded[s]
 }
 
-// admittedAlone returns which requests a plugin admits. On a service or in a global rule it must act as on a route.
-func (l *pairLab) admittedAlone(t *testing.T, p placedPlugin) []bool {
+func (l *pairLab) forwardedAlone(t *testing.T, p placedPlugin) []*model.Request {
 	t.Helper()
-	return l.admittedBy(t, newSetup(p.at(max(p.place, onRoute))), p.is(catalog.Limits))
+	return l.forwardedBy(t, p.alone(), p.isLimit())
 }
 
 // refusedAlone returns the indexes of the requests that only the guard keeps from the upstream.
@@ -175,9 +187,9 @@ func (l *pairLab) refusedAlone(t *testing.T, guard placedPlugin) (refused []int)
 	if guard.needsConsumer() {
 		unguarded = keyAuthSetup()
 	}
-	with := l.admittedAlone(t, guard)
-	for i, without := range l.admittedBy(t, unguarded, false) {
-		if without && !with[i] {
+	with := l.forwardedAlone(t, guard)
+	for i, without := range l.forwardedBy(t, unguarded, false) {
+		if without != nil && with[i] == nil {
 			refused = append(refused, i)
 		}
 	}
@@ -194,22 +206,22 @@ func (l *pairLab) refusingConfigs(t *testing.T, configs []placedPlugin) []placed
 	return refusing
 }
 
-// pairTrial is a pair with requests that its guard refuses alone.
+// pairTrial is a pair with the indexes of requests that its guard refuses alone.
 type pairTrial struct {
 	pair     pluginPair
-	requests []model.Request
+	requests []int
 }
 
 // trialOf prefers requests that the other plugin admits, because its own refusal would hide a lost guard.
 func (l *pairLab) trialOf(t *testing.T, pair pluginPair) pairTrial {
 	t.Helper()
-	passesOther := l.admittedAlone(t, pair.other)
-	var preferred, rest []model.Request
+	passesOther := l.forwardedAlone(t, pair.other)
+	var preferred, rest []int
 	for _, i := range sampleOf(l.random, l.refusedAlone(t, pair.guard), requestPoolSize) {
-		if passesOther[i] {
-			preferred = append(preferred, l.requests[i])
+		if passesOther[i] != nil {
+			preferred = append(preferred, i)
 		} else {
-			rest = append(rest, l.requests[i])
+			rest = append(rest, i)
 		}
 	}
 	all := slices.Concat(preferred, rest)
@@ -219,8 +231,8 @@ func (l *pairLab) trialOf(t *testing.T, pair pluginPair) pairTrial {
 // guardBypass is a request that a pair admits and that its guard refuses alone.
 type guardBypass struct {
 	pair    pluginPair
-	plane   string
-	request model.Request
+	plane   *plane
+	request int // its index
 }
 
 // findBypasses returns at most one for each pair and data plane. Pairs with the same global rules and consumers are served together.
@@ -254,12 +266,12 @@ func (l *pairLab) runTrials(t *testing.T, trials []pairTrial) (found []guardBypa
 		for _, p := range l.planes {
 			if pair.other.name == "proxy-cache" {
 				for _, request := range l.requests { // the admitted ones fill the cache
-					l.admits(t, p, host, request, false)
+					l.send(t, p, host, request, false)
 				}
 			}
 			for _, request := range trials[i].requests {
-				if l.admits(t, p, host, request, pair.guard.is(catalog.Limits)) {
-					found = append(found, guardBypass{pair, p.name, request})
+				if l.send(t, p, host, l.requests[request], pair.guard.isLimit()) != nil {
+					found = append(found, guardBypass{pair, p, request})
 					break
 				}
 			}

@@ -15,7 +15,7 @@ import (
 )
 
 // TestBehaviour_GuardPairs puts each guard and limit of the catalog beside each plugin, in each pair of places. A request that
-// the guard refuses alone must still be refused, unless the write is refused or pairExceptions has a reason.
+// the guard refuses alone must still be refused, unless the write is refused or exceptionFor has a reason.
 // Without the tag e2e it takes a sample.
 func TestBehaviour_GuardPairs(t *testing.T) {
 	t.Parallel()
@@ -30,41 +30,16 @@ func TestBehaviour_GuardPairs(t *testing.T) {
 	accepted := slices.DeleteFunc(slices.Clone(pairs), func(p pluginPair) bool { return !l.accepts(t, p.setup()) })
 	excused := map[string]int{}
 	for _, b := range l.findBypasses(t, accepted) {
-		if reason := excuseFor(b.pair); reason != "" {
+		if reason := l.exceptionFor(t, b); reason != "" {
 			excused[reason]++
 		} else {
-			t.Errorf("%s: %s is lifted by %s, for %+v", b.plane, b.pair.guard, b.pair.other, b.request)
+			t.Errorf("%s: %s is lifted by %s, for %+v", b.plane.name, b.pair.guard, b.pair.other, l.requests[b.request])
 		}
 	}
 	t.Logf("%d pairs, of which the server accepts %d; exceptions: %v", len(pairs), len(accepted), excused)
 	if len(accepted) < len(pairs)/10 {
 		t.Error("the test shows little: the server refuses nearly all pairs")
 	}
-}
-
-// pairException is a documented way in which a plugin lifts a guard.
-type pairException struct {
-	reason  string
-	applies func(guard, other placedPlugin) bool
-}
-
-func pairExceptions() []pairException {
-	return []pairException{{
-		// docs/reference/plugins.md
-		"a route's plugin replaces its service's, and a consumer's replaces both",
-		func(guard, other placedPlugin) bool {
-			return guard.name == other.name && !guard.place.isGlobal() && other.place > guard.place
-		},
-	}}
-}
-
-func excuseFor(p pluginPair) string {
-	for _, e := range pairExceptions() {
-		if e.applies(p.guard, p.other) {
-			return e.reason
-		}
-	}
-	return ""
 }
 
 // pluginPairings returns the names of a guard and of another plugin, for each pair to test.

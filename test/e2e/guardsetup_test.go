@@ -43,6 +43,11 @@ func (p placedPlugin) at(place pluginPlace) placedPlugin {
 
 func (p placedPlugin) is(traits catalog.Traits) bool { return catalog.PluginNamed(p.name).Is(traits) }
 
+func (p placedPlugin) isLimit() bool { return p.is(catalog.Limits) }
+
+// alone returns the setup with only this plugin. On a service or in a global rule it must act as on a route.
+func (p placedPlugin) alone() pluginSetup { return newSetup(p.at(max(p.place, onRoute))) }
+
 func (p placedPlugin) needsConsumer() bool {
 	return p.place == onConsumer || p.name == "consumer-restriction"
 }

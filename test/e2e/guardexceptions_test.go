@@ -1,0 +1,67 @@
+package e2e
+
+import (
+	"slices"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/server/compile/plugin"
+)
+
+// exceptionFor returns the documented reason why a plugin lifts a guard, or "" if there is none. The first reason is in
+// docs/reference/plugins.md, and the others are under "Execution order" in docs/operate/agent-plugins.md.
+func (l *pairLab) exceptionFor(t *testing.T, b guardBypass) string {
+	t.Helper()
+	guard, other := b.pair.guard, b.pair.other
+	switch {
+	case guard.name == other.name && !guard.place.isGlobal() && other.place > guard.place:
+		return "a route's plugin replaces its service's, and a consumer's replaces both"
+	case slices.Compare(executionOrder(t, other), executionOrder(t, guard)) >= 0:
+		return ""
+	case guard.name == "ip-restriction" && other.name == "real-ip":
+		return "a guard sees the client address that an earlier plugin has set"
+	case guard.name == "consumer-restriction" && l.findsOtherConsumer(t, other, b.request):
+		return "a guard sees the consumer that an earlier plugin has found"
+	case l.admitsChanged(t, b):
+		return "a guard sees the method and headers that an earlier plugin has set"
+	}
+	return ""
+}
+
+// executionOrder returns a key by which plugins sort in the order in which they run.
+func executionOrder(t *testing.T, p placedPlugin) []int {
+	t.Helper()
+	var fields map[string]any
+	if err := yaml.Unmarshal([]byte(p.config), &fields); err != nil {
+		t.Fatal(err)
+	}
+	config, err := structpb.NewStruct(fields)
+	if err != nil {
+		t.Fatal(err)
+	}
+	position := plugin.Configured{Name: p.name, Config: config}.Position()
+	if p.place.isGlobal() {
+		return []int{position.Step, 0, position.Rank}
+	}
+	return []int{position.Step, 1, position.Rank}
+}
+
+// findsOtherConsumer reports whether a plugin takes a request for another consumer than the key-auth of a guard alone does.
+func (l *pairLab) findsOtherConsumer(t *testing.T, p placedPlugin, request int) bool {
+	t.Helper()
+	usual, found := l.forwardedBy(t, keyAuthSetup(), false)[request], l.forwardedAlone(t, p)[request]
+	return p.findsConsumer() && found != nil && found.Header[plugin.ConsumerHeader] != usual.Header[plugin.ConsumerHeader]
+}
+
+// admitsChanged reports whether the guard alone admits the request as the other plugin alone forwards it.
+func (l *pairLab) admitsChanged(t *testing.T, b guardBypass) bool {
+	t.Helper()
+	changed := l.forwardedAlone(t, b.pair.other)[b.request]
+	if changed == nil {
+		return false
+	}
+	host := l.serve(t, b.pair.guard.alone())[0]
+	return l.send(t, b.plane, host, *changed, b.pair.guard.isLimit()) != nil
+}
