@@ -74,7 +74,8 @@ func MatchRequest(cfg routing.Config, req routing.Request) (routing.Match, error
 	return m, nil
 }
 
-// routingListener compiles a listener without its HTTP filters, logs and tracer, which start tasks.
+// routingListener compiles a listener without its HTTP filters, logs and tracer, which start tasks, and without
+// the formats of local replies, which are slow to compile and do not affect routing.
 func (g *Gateway) routingListener(body []byte) (*listenerConfig, error) {
 	m := &listenerv3.Listener{}
 	if err := proto.Unmarshal(body, m); err != nil {
@@ -92,7 +93,7 @@ func (g *Gateway) routingListener(body []byte) (*listenerConfig, error) {
 				if err != nil {
 					return nil, err
 				}
-				manager.AccessLog, manager.Tracing = nil, nil
+				manager.AccessLog, manager.Tracing, manager.LocalReplyConfig = nil, nil, nil
 				manager.HttpFilters = manager.HttpFilters[max(0, len(manager.HttpFilters)-1):] // the router
 				if reduced[string(config.Value)], err = proto.Marshal(manager); err != nil {
 					return nil, err
