@@ -6,6 +6,7 @@ ci=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 strict=${CI:-false}
 reruns=0 # how many more failed packages test_step may rerun
 current_seed=
+background_pid=
 wrapper=() # the command that make runs under
 
 # Outside the checkout, which CI deletes.
@@ -68,6 +69,25 @@ offline() {
   "$@"
 }
 
+# background COMMAND... starts the steps of a command at the lowest priority, so that they use the CPU
+# while the following steps wait. One such command runs at a time.
+background() {
+  local wrapper=(nice -n 19)
+  wait_for_background
+  "$@" >"$logs/background.log" 2>&1 &
+  background_pid=$!
+}
+
+# wait_for_background waits for that command, prints its output, and records a failure if it ended early.
+wait_for_background() {
+  local started=$SECONDS result=ok
+  [[ -n $background_pid ]] || return 0
+  wait "$background_pid" || fail background
+  background_pid=
+  cat "$logs/background.log"
+  record "waiting for the background steps"
+}
+
 # needs WHAT REQUIREMENT... succeeds if the machine meets the requirements, and else records a skip.
 needs() {
   local what=$1 requirement
@@ -85,6 +105,7 @@ needs() {
 # its last 60 lines. If they do not all fit, further subtests of a test give way to other tests.
 report() {
   local room=56 tests
+  wait_for_background
   echo "==> summary ($((SECONDS / 60)) min $((SECONDS % 60)) s)"
   cat "$logs/summary"
   (cd "$logs" && awk '

@@ -13,7 +13,7 @@ const (
 	atOnce = 8
 	// ballastSize makes the garbage collector run less often. With the small heap of a test it otherwise takes a
 	// quarter of the CPU. A higher GOGC would not do, because servers in the same process set their own.
-	ballastSize = 64 << 20
+	ballastSize = 192 << 20
 )
 
 // RaiseParallelism raises the default of the flag -parallel. Call it in TestMain, before the flags are parsed.

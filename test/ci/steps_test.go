@@ -22,6 +22,10 @@ lint:
 	@echo "a.go:1: a finding"; false
 seeded:
 	@echo "with $$MUSTER_TEST_SEED"; false
+send:
+	@echo >pipe
+receive:
+	@cat pipe
 fetch:
 	@echo >>tries; test $$(wc -l <tries) -ge 2
 `
@@ -112,6 +116,18 @@ func TestSteps(t *testing.T) {
 		"a step without tests": {
 			steps: "step lint; step unit", packages: []string{passes},
 			want: []string{`^FAILED lint: a.go:1: a finding$`, `^ok +\d+ s  unit$`},
+		},
+		"a background step runs beside the next one": {
+			steps: "mkfifo pipe; background step receive; step send", passes: true,
+			want: []string{`^ok +\d+ s  receive$`, `^ok +\d+ s  send$`},
+		},
+		"a background step fails": {
+			steps: "background step lint",
+			want:  []string{`^FAILED lint: a.go:1: a finding$`},
+		},
+		"the background command ends early": {
+			steps: "background false; background true",
+			want:  []string{`^FAILED +\d+ s  waiting for the background steps$`},
 		},
 		"a download is retried": {
 			steps: "download fetch", passes: true,

@@ -51,6 +51,7 @@ func TestBehaviour_SharedTLS(t *testing.T) {
 
 // TestBehaviour_KeyShards repeats the cases with credentials in groups with enough further consumers for shards.
 func TestBehaviour_KeyShards(t *testing.T) {
+	t.Parallel()
 	s, file := newSiteHere(t), &strings.Builder{}
 	file.WriteString("consumers:\n")
 	for i := range 100 {

@@ -17,6 +17,7 @@ const wideRoute = "- {id: wide, uri: /*, plugins: {mocking: {response_status: 20
 
 // A new data plane that rejects a virtual host responds with 503 to its requests, until it is removed.
 func TestBehaviour_RejectedVirtualHostStaysClosed(t *testing.T) {
+	t.Parallel()
 	const group, rejected = "rejected", `xds_resources:
 - id: narrow
   resource:
@@ -66,6 +67,7 @@ func nearTheLimits(r *rand.Rand) string {
 
 // What the server accepts, Envoy and the gateway accept.
 func TestBehaviour_AcceptedExpressionsAreServed(t *testing.T) {
+	t.Parallel()
 	const group, rounds = "expressions", 70
 	places := []string{
 		`vars: [[uri, "~~", '%s']]`, `vars: [[uri, "!", "~*", '%s']]`, `vars: [[arg_a, "~~", '%s']]`, `vars: [[http_a, "~~", '%s']]`,
