@@ -7,7 +7,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/server/compile/plugin"
+	compileplugin "github.com/musterhq/muster/server/compile/plugin"
 )
 
 // exceptionFor returns the documented reason why a plugin lifts a guard, or "" if there is none. The first reason is in
@@ -41,7 +41,7 @@ func executionOrder(t *testing.T, p placedPlugin) []int {
 	if err != nil {
 		t.Fatal(err)
 	}
-	position := plugin.Configured{Name: p.name, Config: config}.Position()
+	position := compileplugin.Configured{Name: p.name, Config: config}.Position()
 	if p.place.isGlobal() {
 		return []int{position.Step, 0, position.Rank}
 	}
@@ -52,7 +52,7 @@ func executionOrder(t *testing.T, p placedPlugin) []int {
 func (l *pairLab) findsOtherConsumer(t *testing.T, p placedPlugin, request int) bool {
 	t.Helper()
 	usual, found := l.forwardedBy(t, keyAuthSetup(), false)[request], l.forwardedAlone(t, p)[request]
-	return p.findsConsumer() && found != nil && found.Header[plugin.ConsumerHeader] != usual.Header[plugin.ConsumerHeader]
+	return p.findsConsumer() && found != nil && found.Header[compileplugin.ConsumerHeader] != usual.Header[compileplugin.ConsumerHeader]
 }
 
 // admitsChanged reports whether the guard alone admits the request as the other plugin alone forwards it.
