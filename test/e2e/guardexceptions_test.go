@@ -10,14 +10,17 @@ import (
 	compileplugin "github.com/musterhq/muster/server/compile/plugin"
 )
 
-// exceptionFor returns the documented reason why a plugin lifts a guard, or "" if there is none. The first reason is in
+// exceptionFor returns the documented reason why a plugin lifts a guard, or "" if there is none. The first two reasons are in
 // docs/reference/plugins.md, and the others are under "Execution order" in docs/operate/agent-plugins.md.
 func (l *pairLab) exceptionFor(t *testing.T, b guardBypass) string {
 	t.Helper()
 	guard, other := b.pair.guard, b.pair.other
+	competing := guard.name == other.name && !guard.place.isGlobal()
 	switch {
-	case guard.name == other.name && !guard.place.isGlobal() && other.place > guard.place:
+	case competing && other.place > guard.place && !yieldsToRoute(other):
 		return "a route's plugin replaces its service's, and a consumer's replaces both"
+	case competing && yieldsToRoute(guard) && !other.place.isGlobal():
+		return "a consumer's body limit applies only to routes that have none"
 	case slices.Compare(executionOrder(t, other), executionOrder(t, guard)) >= 0:
 		return ""
 	case guard.name == "ip-restriction" && other.name == "real-ip":
@@ -28,6 +31,11 @@ func (l *pairLab) exceptionFor(t *testing.T, b guardBypass) string {
 		return "a guard sees the method and headers that an earlier plugin has set"
 	}
 	return ""
+}
+
+// yieldsToRoute reports whether a plugin is a consumer's that, as in APISIX, gives way to the route's or the service's.
+func yieldsToRoute(p placedPlugin) bool {
+	return p.name == "client-control" && p.place == onConsumer
 }
 
 // executionOrder returns a key by which plugins sort in the order in which they run.
