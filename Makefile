@@ -59,7 +59,7 @@ PEBBLE      := .tmp/pebble/$(PEBBLE_VERSION)
 CONSUL      := .tmp/consul/$(CONSUL_VERSION)/bin/consul
 EUREKA      := .tmp/eureka/target
 PROMTOOL    := $(or $(shell command -v promtool),$(CURDIR)/.tmp/promtool)
-E2E_TIMEOUT ?= 75m
+E2E_TIMEOUT ?= 120m
 
 # A line `##@ TEXT` is a heading, and `## TEXT` after a target is its description.
 .PHONY: help

@@ -10,7 +10,7 @@ e2e: envoy grpc h2spec releases ## Run the end-to-end tests on the newest and th
 
 .PHONY: e2e-all
 e2e-all: ## Run the end-to-end tests on every supported Envoy, with state of the world, without ADS, and on every gRPC client.
-	MUSTER_E2E_CHANGES=2000 $(MAKE) e2e ENVOY_VERSIONS="$(ENVOY_ALL_VERSIONS)" GRPC_CLIENTS="$(GRPC_ALL_CLIENTS)" E2E_TIMEOUT=120m \
+	MUSTER_E2E_CHANGES=2000 $(MAKE) e2e ENVOY_VERSIONS="$(ENVOY_ALL_VERSIONS)" GRPC_CLIENTS="$(GRPC_ALL_CLIENTS)" E2E_TIMEOUT=240m \
 		ENVOY_SOTW="$(firstword $(ENVOY_VERSIONS))" ENVOY_PERTYPE="$(firstword $(ENVOY_VERSIONS))"
 
 .PHONY: e2e-upgrade

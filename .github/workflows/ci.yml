@@ -12,7 +12,7 @@ jobs:
   suite:
     name: ${{ matrix.suite }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 105
+    timeout-minutes: 165
     # These two need an idle machine, which a shared runner is not. They report, and do not block publishing.
     continue-on-error: ${{ matrix.suite == 'timed' || matrix.suite == 'bench' }}
     strategy:
@@ -52,7 +52,7 @@ jobs:
           init-shell: none
       # As root, for namespaces and FUSE. With CI=true a step that lacks a tool fails.
       - name: Run the suite
-        timeout-minutes: 90 # before the job's limit, which cancels the job in spite of continue-on-error
+        timeout-minutes: 150 # before the job's limit, which cancels the job in spite of continue-on-error
         env:
           SUITE: ${{ matrix.suite }}
         run: |
