@@ -73,7 +73,7 @@ func runCommand(ctx context.Context, args []string) error {
 	caddy := fs.String("caddy", "", "a Caddy binary, for proxies; without it Caddy is left out")
 	consul := fs.String("consul", "", "a Consul binary, for discovery")
 	muster := fs.String("muster", "", "a muster binary, for B17, plugins and routes; without it B17 is left out")
-	released := fs.String("released", "", "the muster binary of release 0.4, for the rows that compare with it")
+	released := fs.String("released", "", "the muster binary of a release, for the rows that compare with it: 0.6 for accesslog, else 0.4")
 	tlsModes := fs.String("tls", "plain", "plain, mtls or both")
 	if err := fs.Parse(args); err != nil {
 		return err

@@ -60,10 +60,14 @@ bench-discovery: build envoy-newest consul ## Measure how soon data planes follo
 	$(GO) -C bench run . run -only discovery -samples 1 -muster $(CURDIR)/bin/muster -consul $(CURDIR)/$(CONSUL) \
 		-envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -out $(CURDIR)/bench/README.md
 
+# Release 0.6, whose Envoy writes its logs itself.
+LOG_BASELINE := .tmp/011e0a2/muster
+
 # nginx is the machine's own: `apt-get install nginx-light libnginx-mod-stream`.
 .PHONY: bench-proxies
-bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request, and on real traffic, against nginx, Caddy and a minimal Envoy, and write it into bench/README.md.
-	$(GO) -C bench run . run -only proxies,requests,traffic -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
+bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy build $(LOG_BASELINE) .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request, and on real traffic, against nginx, Caddy and a minimal Envoy, and write it into bench/README.md.
+	$(GO) -C bench run . run -only proxies,accesslog,requests,traffic -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< \
+		-muster $(CURDIR)/bin/muster -released $(CURDIR)/$(LOG_BASELINE) -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: console-measure
 console-measure: build console-tools ## Measure the console with 200 groups and 10,000 data planes, and write it into bench/README.md.
