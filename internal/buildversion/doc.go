@@ -1,0 +1,2 @@
+// Package buildversion tells the version of the running program.
+package buildversion
