@@ -58,7 +58,7 @@ func Sanitize(reported []*musterv1.FailingDependency) []*musterv1.FailingDepende
 		if since := d.GetSince(); since.IsValid() {
 			kept = append(kept, &musterv1.FailingDependency{
 				Kind: printable(d.GetKind(), maxKind), Address: printable(d.GetAddress(), maxAddress), Cause: printable(d.GetCause(), maxCause),
-				Since: timestamppb.New(since.AsTime()),
+				Since: timestamppb.New(since.AsTime()), DroppedLines: d.GetDroppedLines(),
 			})
 		}
 	}

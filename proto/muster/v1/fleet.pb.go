@@ -755,7 +755,9 @@ type FailingDependency struct {
 	Cause string                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
 	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	// The id of the group that depends on it. Not set within a DataPlane.
-	Group         string `protobuf:"bytes,5,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,5,opt,name=group,proto3" json:"group,omitempty"`
+	// For the kind `log`: the lines that the process has dropped for this destination since it started.
+	DroppedLines  uint64 `protobuf:"varint,6,opt,name=dropped_lines,json=droppedLines,proto3" json:"dropped_lines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -823,6 +825,13 @@ func (x *FailingDependency) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *FailingDependency) GetDroppedLines() uint64 {
+	if x != nil {
+		return x.DroppedLines
+	}
+	return 0
 }
 
 // RelayHop is one relay on the way to a data plane.
@@ -3044,13 +3053,14 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12(\n" +
 	"\rhealthy_nodes\x18\x05 \x01(\rH\x00R\fhealthyNodes\x88\x01\x01\x120\n" +
 	"\x14cluster_display_name\x182 \x01(\tR\x12clusterDisplayNameB\x10\n" +
-	"\x0e_healthy_nodes\"\x9f\x01\n" +
+	"\x0e_healthy_nodes\"\xc4\x01\n" +
 	"\x11FailingDependency\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05cause\x18\x03 \x01(\tR\x05cause\x120\n" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x14\n" +
-	"\x05group\x18\x05 \x01(\tR\x05group\"\x7f\n" +
+	"\x05group\x18\x05 \x01(\tR\x05group\x12#\n" +
+	"\rdropped_lines\x18\x06 \x01(\x04R\fdroppedLines\"\x7f\n" +
 	"\bRelayHop\x12\x14\n" +
 	"\x05relay\x18\x01 \x01(\tR\x05relay\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
