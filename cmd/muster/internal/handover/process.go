@@ -63,6 +63,14 @@ func checkSupervisor(pid, parent int, getenv func(string) string) error {
 	return nil
 }
 
+// TookOver returns a channel that is closed when this process has taken over. It is nil in the first process.
+func (p *Process) TookOver() <-chan struct{} {
+	if p.predecessor == nil {
+		return nil
+	}
+	return p.sockets.accepting
+}
+
 // Close tells a predecessor that is still waiting why this process ends. err may be nil.
 func (p *Process) Close(err error) {
 	if p.predecessor != nil && err != nil {
