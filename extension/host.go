@@ -18,6 +18,7 @@ import (
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/dependency"
+	"github.com/musterhq/muster/internal/logqueue"
 	"github.com/musterhq/muster/internal/nodewatch"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
@@ -55,6 +56,8 @@ type Env struct {
 	// Nodes follows service registries for muster's own data planes, and the host runs it. Without it, upstreams that
 	// need a registry are refused.
 	Nodes *nodewatch.Watcher
+	// Logs, if set, are the logs of the process. The host reports their losses with those of its plugins.
+	Logs *logqueue.Set
 }
 
 // grace is how long a configuration outlives its removal: Envoy learns of that after its agent, and
@@ -91,6 +94,10 @@ func New(env Env) *Host {
 	}
 	h := &Host{Env: env, configs: map[configKey]*config{}, dependencies: dependency.New(time.Now)}
 	env.Metrics.MustRegister(h.dependencies)
+	if env.Logs != nil {
+		env.Metrics.MustRegister(env.Logs)
+		h.dependencies.Include(env.Group, env.Logs.Failing)
+	}
 	return h
 }
 

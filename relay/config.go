@@ -91,8 +91,8 @@ type Config struct {
 	// OnSecret, when set, gets each changed xDS Secret before data planes get its revision: encoded, or nil
 	// for a removed one, in the order of their names. It is for an agent, which has one group. Errors are logged.
 	OnSecret func(name string, secret []byte) error
-	// FailingDependencies, when set, returns the external services that fail for an agent's plugins, in a
-	// stable order. They are reported upstream as those of its data plane. It must not block.
+	// FailingDependencies, when set, returns the external services that fail for the process, in a
+	// stable order. An agent reports them upstream as those of its data plane. It must not block.
 	FailingDependencies func() []*musterv1.FailingDependency
 	// UpstreamHealth, when set, returns the upstream nodes that are down for an agent's data plane, or nil if that
 	// is unknown. It is reported upstream with the machine's hostname. It must not block.

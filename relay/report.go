@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -41,13 +42,13 @@ type reporter struct {
 	groups      *subscriptions
 	tls         func() (*tls.Config, error) // of the connection upstream; nil for plaintext
 	goodbye     *goodbye
-	failing     func() []*musterv1.FailingDependency // nil except in an agent
+	failing     func() []*musterv1.FailingDependency // may be nil
 	health      func() *musterv1.UpstreamHealth      // likewise
 
 	// The state of the current stream.
 
 	certificate *musterv1.ClientCertificate
-	disk        []*musterv1.FailingDependency // of a relay; an agent reports it for its data plane
+	own         []*musterv1.FailingDependency // of a relay; an agent reports them for its data plane
 	checked     time.Time                     // when certificate was read
 	stopped     bool                          // the last report announced the stop
 	number      uint64                        // of the last report
@@ -150,12 +151,13 @@ func (r *reporter) due(answered bool, now time.Time) *musterv1.RelayReport {
 // reports whether those of a relay have changed.
 func (r *reporter) updateDependencies() (changed bool) {
 	failing := r.groups.disk.Failing()
-	if !r.agent {
-		changed, r.disk = len(failing) != len(r.disk), failing
-		return changed
-	}
 	if r.failing != nil {
 		failing = append(failing, r.failing()...)
+	}
+	if !r.agent {
+		changed = !slices.EqualFunc(failing, r.own, func(a, b *musterv1.FailingDependency) bool { return proto.Equal(a, b) })
+		r.own = failing
+		return changed
 	}
 	for _, v := range r.groups.versions() {
 		r.fleet.SetFailingDependencies(v.GetGroup(), r.id, failing)
@@ -188,7 +190,7 @@ func (r *reporter) renewed() bool {
 func (r *reporter) relays() []*musterv1.RelayState {
 	out := []*musterv1.RelayState{{
 		Id: r.id, Connected: true, Version: r.version, Level: uint32(level.Newest), Groups: r.groups.versions(),
-		Stopped: r.stopped, Certificate: r.certificate, Loopback: r.loopback, FailingDependencies: r.disk,
+		Stopped: r.stopped, Certificate: r.certificate, Loopback: r.loopback, FailingDependencies: r.own,
 	}}
 	for _, s := range r.fleet.RelayStates() {
 		if s.GetRelay() == "" {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/logqueue"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/atrest"
@@ -68,6 +69,8 @@ type Config struct {
 	OpsAddr string
 	// Profiles adds Go's profiles to the ops port, below /debug/pprof/.
 	Profiles bool
+	// Logs, if set, are the logs of the process, whose losses the server reports.
+	Logs *logqueue.Set
 	// Bootstrap lets this server create a new cluster if DataDir has none, and all servers of
 	// Join answer that they are in none. It has an effect only on the first start.
 	Bootstrap bool

@@ -135,6 +135,10 @@ func NewWithContext(ctx context.Context, cfg Config) (_ *Server, err error) {
 		ExistsSince: s.existsSince,
 		ClockLead:   s.store.ClockLead,
 	})
+	if cfg.Logs != nil {
+		s.metrics.MustRegister(cfg.Logs)
+		s.fleet.Dependencies().Include("", cfg.Logs.Failing)
+	}
 	s.present = newPresence(s.store, s.fleet, cfg.DataDir, cfg.Version, s.adminLn.Addr().String(), cfg.Logger)
 	s.present.xds = cfg.advertisedXDS(s.xdsLn.Addr())
 	s.present.awaitGroups = func(ctx context.Context) bool {

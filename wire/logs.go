@@ -21,6 +21,8 @@ const (
 	// FileLogPrefix begins the names of loggers that write to a file, whose name follows. They
 	// write to stdout where the data plane has no directory for logs.
 	FileLogPrefix = "file/"
+	// LogFileField has the name of that file in the lines of an Envoy with MetadataLogsThroughAgent.
+	LogFileField = "muster.file"
 )
 
 // Formats of nginx's variables that no operator of Envoy gives alone. The embedded gateway knows

@@ -22,6 +22,8 @@ const (
 	MetadataListen = "muster.listen"
 	// MetadataLogDir is an Envoy's directory for the files of the plugin file-logger.
 	MetadataLogDir = "muster.log_dir"
+	// MetadataLogsThroughAgent is true for an Envoy that prints the lines of those files, for its agent to write.
+	MetadataLogsThroughAgent = "muster.logs_through_agent"
 	// MetadataStarted is when the data plane's process started, in Unix seconds. Of two processes with one
 	// node id the later one took over; the other ends soon.
 	MetadataStarted = "muster.started"

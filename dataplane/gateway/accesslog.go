@@ -90,18 +90,15 @@ func (g *Gateway) newAccessLog(m *accesslogv3.AccessLog) (log accessLog, err err
 			return log, errors.New("only a json_format is supported")
 		}
 		lines, err := newLineFormat(format)
-		to := g.lines
-		if file, is := strings.CutPrefix(m.GetName(), wire.FileLogPrefix); is && g.logDir != nil {
-			to = g.writers.get(file, logFile{g.logDir, file}, g.log)
-		}
+		to := g.requestLogs.of(m.GetName())
 		log.write = func(x *exchange) { g.writeLine(to, lines, x) }
 		return log, err
 	}
 	return log, fmt.Errorf("%s is not supported", m.GetTypedConfig().MessageName())
 }
 
-// writeLine writes the line for a request.
-func (g *Gateway) writeLine(to *lineWriter, format interface {
+// writeLine writes the line for a request, unless to is nil.
+func (g *Gateway) writeLine(to func(line []byte), format interface {
 	appendLine([]byte, *exchange) []byte
 }, x *exchange) {
 	if to == nil {
@@ -109,7 +106,7 @@ func (g *Gateway) writeLine(to *lineWriter, format interface {
 	}
 	buf := g.buffers.get()
 	defer g.buffers.put(buf)
-	to.write(format.appendLine((*buf)[:0], x))
+	to(format.appendLine((*buf)[:0], x))
 }
 
 func newLineFormat(format *structpb.Struct) (lineFormat, error) {
@@ -280,7 +277,7 @@ func (x *exchange) log() {
 		}
 	}
 	if x.span != nil && x.span.sampled {
-		x.gw.writeLine(x.chain.tracer.to, x.chain.tracer, x)
+		x.gw.writeLine(x.chain.tracer.to.write, x.chain.tracer, x)
 	}
 }
 

@@ -31,7 +31,7 @@ func TestServe_AHalfCloseDoesNotSkipAWait(t *testing.T) {
 	node := echo(t, "a")
 	l := newLab(t, append(edsCluster("a", node.Listener.Addr().String()), catchAll(to("/", "a")))...)
 	var logged bytes.Buffer
-	l.gw.lines = newLineWriter(&logged, l.gw.log)
+	l.gw.requestLogs.access = l.gw.cfg.Logs.Stream("test", &logged)
 	l.do(http.MethodGet, "/") // leaves an idle connection to the node
 	l.apply(listenerWith(fromJSON(&faultv3.HTTPFault{}, `{"delay":{"fixedDelay":"3600s","percentage":{"numerator":100}}}`), func(m *hcmv3.HttpConnectionManager) {
 		m.AccessLog = logTo(t, map[string]any{"is": "%RESPONSE_CODE% %RESPONSE_FLAGS%"})
@@ -58,8 +58,7 @@ func TestServe_AHalfCloseDoesNotSkipAWait(t *testing.T) {
 	if n := node.Config.Handler.(*countingHandler).n.Load() - 1; n > 0 {
 		t.Errorf("%d requests reached the node without their delay", n)
 	}
-	l.gw.lines.close()
-	l.gw.lines = nil
+	l.gw.requestLogs.flush()
 	if strings.Count(logged.String(), "499 DC") != len(requests) {
 		t.Errorf("the log has %s", &logged)
 	}

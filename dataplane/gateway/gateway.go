@@ -10,7 +10,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"os"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -26,6 +25,7 @@ import (
 	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/expiry"
 	"github.com/musterhq/muster/internal/expiry/expirymetrics"
+	"github.com/musterhq/muster/internal/logqueue"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/internal/nodewatch"
@@ -46,11 +46,14 @@ type Config struct {
 	// from its first commit.
 	RequireRevision bool
 	// AccessLog takes the access log, unless the group's settings switch it off: a line of JSON
-	// for each request. Writes may come up to 100 ms later, in the background. nil for no log.
+	// for each request. Writes may come up to 100 ms later, in the background. Lines that it
+	// does not take in time are dropped and counted. nil for no log.
 	AccessLog io.Writer
 	// LogDir is the directory for the files of the plugin file-logger, which has to be there.
 	// Without one they go to AccessLog.
 	LogDir string
+	// Logs, if set, has the other logs of the process. The gateway adds its own, and reports the losses of all.
+	Logs *logqueue.Set
 	// RegistriesFile names the service registries that upstreams can follow, under the key `discovery` as in
 	// APISIX's config.yaml. Without it they have only DNS.
 	RegistriesFile string
@@ -130,9 +133,8 @@ type Gateway struct {
 	buffers       buffers
 	corkBuffers   sync.Pool
 	compressors   compressors
-	lines         *lineWriter // nil without an access log
+	requestLogs   requestLogs
 	metrics       *metrics
-	logDir        *os.Root // nil without a directory for logs
 	writers       writers
 	plugins       *extension.Host
 	refreshes     *sharedRefreshes // of logins
@@ -178,6 +180,10 @@ func New(cfg Config) (*Gateway, error) {
 	if cfg.Listen == nil {
 		cfg.Listen = net.Listen
 	}
+	if cfg.Logs == nil {
+		cfg.Logs = new(logqueue.Set)
+		cfg.Logs.LogTo(cfg.Logger)
+	}
 	cfg.Disk = cmp.Or(cfg.Disk, disk.New(cfg.CacheDir))
 	g := &Gateway{
 		cfg: cfg, log: cfg.Logger, filterTypes: filterTypes(), now: time.Now,
@@ -185,7 +191,6 @@ func New(cfg Config) (*Gateway, error) {
 		admission: newAdmission(cfg, int64(openfiles.Limit())), assignments: map[string]*assignment{}, listeners: map[string]*listenerServer{}, streams: map[string]*streamServer{},
 	}
 	g.metrics = newMetrics(cmp.Or(cfg.MetricsIdleTime, node.MetricsIdleTime), cmp.Or(cfg.MetricsMaxSeries, node.MetricsMaxSeries), g.log)
-	g.lines = newLineWriter(cfg.AccessLog, g.log)
 	g.refreshes = newSharedRefreshes()
 	g.checker = newChecker(g.filterTypes)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
@@ -224,11 +229,9 @@ func New(cfg Config) (*Gateway, error) {
 		Name: "muster_gateway_disk_behind", Help: "1 while the disk hangs, or lacks the configuration or the certificate in use.",
 	}, func() float64 { return float64(len(cfg.Disk.Failing())) }))
 	g.metrics.registry.MustRegister(prometheus.CollectorFunc(g.collectStats))
-	g.plugins = builtin.New(extension.Env{Group: cfg.Group, NodeID: cfg.NodeID, Logger: g.log, Metrics: g.metrics.registry, Control: client.Conn, Nodes: nodes})
-	if cfg.LogDir != "" {
-		if g.logDir, err = os.OpenRoot(cfg.LogDir); err != nil {
-			return nil, fmt.Errorf("gateway: directory for logs: %w", err)
-		}
+	g.plugins = builtin.New(extension.Env{Group: cfg.Group, NodeID: cfg.NodeID, Logger: g.log, Metrics: g.metrics.registry, Control: client.Conn, Nodes: nodes, Logs: cfg.Logs})
+	if g.requestLogs, err = newRequestLogs(cfg); err != nil {
+		return nil, fmt.Errorf("gateway: %w", err)
 	}
 	return g, nil
 }
@@ -332,11 +335,8 @@ func (g *Gateway) drainListeners() {
 func (g *Gateway) close() {
 	g.drainListeners()
 	g.tasks.Wait()
-	g.lines.close()
+	g.requestLogs.flush()
 	g.writers.close()
-	if g.logDir != nil {
-		_ = g.logDir.Close()
-	}
 	last := g.table.Swap(emptyTable())
 	for it := last.clusters.Root().Iterator(); ; {
 		_, c, ok := it.Next()

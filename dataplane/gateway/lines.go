@@ -1,17 +1,15 @@
 package gateway
 
 import (
-	"errors"
 	"io"
 	"log/slog"
 	"maps"
-	"os"
 	"sync"
 	"time"
 	"weak"
 )
 
-// lineWriter writes lines in the background, so that no request waits for whoever reads them.
+// lineWriter sends the records of logs or traces in the background, so that no request waits for their collector.
 type lineWriter struct {
 	out io.Writer
 	log *slog.Logger
@@ -33,11 +31,7 @@ const (
 	maxLines = 4 << 20
 )
 
-// newLineWriter returns nil for no writer.
 func newLineWriter(out io.Writer, log *slog.Logger) *lineWriter {
-	if out == nil {
-		return nil
-	}
 	return &lineWriter{out: out, log: log}
 }
 
@@ -95,7 +89,7 @@ func (l *lineWriter) close() {
 	l.flush()
 }
 
-// writers write to files and collectors. Each lasts while a listener or a request refers to it, or the timer of
+// writers write to collectors. Each lasts while a listener or a request refers to it, or the timer of
 // its last lines does.
 type writers struct {
 	mu  sync.Mutex
@@ -124,20 +118,4 @@ func (w *writers) close() {
 	for _, l := range w.all {
 		l.Value().close()
 	}
-}
-
-// logFile is a file below the directory for logs.
-type logFile struct {
-	dir  *os.Root
-	name string
-}
-
-// Write implements io.Writer. It opens the file each time, so that it can be moved away.
-func (f logFile) Write(lines []byte) (int, error) {
-	file, err := f.dir.OpenFile(f.name, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
-	if err != nil {
-		return 0, err
-	}
-	n, err := file.Write(lines)
-	return n, errors.Join(err, file.Close())
 }

@@ -40,7 +40,7 @@ func (g *Gateway) newOTLPLog(m *otellogv3.OpenTelemetryAccessLogConfig) (func(x 
 		records = append(records, attribute{a.GetKey(), value})
 	}
 	lines, err := g.newCollector(m.GetHttpService(), map[string]string{"node_name": g.cfg.NodeID})
-	return func(x *exchange) { g.writeLine(lines, records, x) }, err
+	return func(x *exchange) { g.writeLine(lines.write, records, x) }, err
 }
 
 // collector sends each write, which is a list of records or spans, in a request. It is comparable, so

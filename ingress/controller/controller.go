@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/musterhq/muster/ingress/translate"
+	"github.com/musterhq/muster/internal/logqueue"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -47,6 +48,8 @@ type Config struct {
 	Admin  grpc.ClientConnInterface
 	Logger *slog.Logger
 	Group  string
+	// Logs, if not nil, are the logs of the process, whose losses are among the metrics.
+	Logs *logqueue.Set
 	// Discovery, if not nil, asks the API server which kinds it has. Without it the controller must be allowed
 	// to list all kinds that it knows, also those that the cluster lacks.
 	Discovery rest.Interface
@@ -99,6 +102,9 @@ func New(cfg Config) (*Controller, error) {
 		c.options.DefaultCertificate = translate.Key{Kind: "Secret", Namespace: namespace, Name: name}
 	}
 	c.metrics = newMetrics(c.Ready)
+	if cfg.Logs != nil {
+		c.metrics.registry.MustRegister(cfg.Logs)
+	}
 	return c, nil
 }
 

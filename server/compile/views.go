@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/wire"
 )
@@ -56,6 +57,8 @@ type ListenOptions struct {
 	// LogDir is the directory for the files of the plugin file-logger, as an absolute path.
 	// Without one they go to stdout.
 	LogDir string
+	// LogsThroughAgent leaves the lines for LogDir on stdout, with their file in wire.LogFileField.
+	LogsThroughAgent bool
 	// Traffic adds the loggers that count requests during rollouts.
 	Traffic bool
 	// MaxSeries bounds the counters and the histograms of request metrics, and lets the Envoy evict those that are
@@ -114,7 +117,7 @@ func changeLoggers(l *listenerv3.Listener, opts ListenOptions) {
 			}
 			if done[string(config.GetValue())] == nil {
 				done[string(config.GetValue())] = config
-				if config.UnmarshalTo(m) == nil && (opts.LogDir != "" && logsToFiles(m, opts.LogDir) || opts.Traffic || opts.MaxSeries > 0) {
+				if config.UnmarshalTo(m) == nil && (opts.LogDir != "" && opts.directLogs(m) || opts.Traffic || opts.MaxSeries > 0) {
 					if opts.Traffic {
 						addTrafficLoggers(m)
 					}
@@ -127,6 +130,37 @@ func changeLoggers(l *listenerv3.Listener, opts ListenOptions) {
 			f.ConfigType = &listenerv3.Filter_TypedConfig{TypedConfig: done[string(config.GetValue())]}
 		}
 	}
+}
+
+// directLogs sends the lines of file-logger to their files, and reports whether that has changed a logger.
+func (o ListenOptions) directLogs(m *hcmv3.HttpConnectionManager) bool {
+	if o.LogsThroughAgent {
+		return nameLogFiles(m)
+	}
+	return logsToFiles(m, o.LogDir)
+}
+
+// nameLogFiles adds its file to the format of each logger that has one. The other loggers lose such a field, by
+// which a request could choose a file.
+func nameLogFiles(m *hcmv3.HttpConnectionManager) (changed bool) {
+	for _, log := range m.GetAccessLog() {
+		stdout := &streamv3.StdoutAccessLog{}
+		if log.GetTypedConfig().UnmarshalTo(stdout) != nil {
+			continue
+		}
+		fields := stdout.GetLogFormat().GetJsonFormat().GetFields()
+		switch name, hasFile := strings.CutPrefix(log.GetName(), wire.FileLogPrefix); {
+		case hasFile && fields != nil:
+			fields[wire.LogFileField] = structpb.NewStringValue(name)
+		case fields[wire.LogFileField] != nil:
+			delete(fields, wire.LogFileField)
+		default:
+			continue
+		}
+		log.ConfigType = &accesslogv3.AccessLog_TypedConfig{TypedConfig: packed(stdout)}
+		changed = true
+	}
+	return changed
 }
 
 // logsToFiles reports whether any logger has a file.

@@ -1,8 +1,10 @@
 package fleet
 
 import (
+	"slices"
 	"time"
 
+	"github.com/musterhq/muster/internal/disk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -164,7 +166,8 @@ func (r *Registry) RelayStatuses() (all []RelayStatus) {
 			}
 			listed[key] = true
 		}
-		x := RelayStatus{ID: s.GetId(), Status: StatusConnected, DiskFailing: s.GetConnected() && len(s.GetFailingDependencies()) > 0}
+		diskFails := slices.ContainsFunc(s.GetFailingDependencies(), func(d *musterv1.FailingDependency) bool { return d.GetKind() == disk.Kind })
+		x := RelayStatus{ID: s.GetId(), Status: StatusConnected, DiskFailing: s.GetConnected() && diskFails}
 		switch {
 		case behind:
 			x.Status = StatusBehind

@@ -154,6 +154,7 @@ func listenOf(node *corev3.Node) (compile.ListenOptions, error) {
 		if out.LogDir = dir.GetStringValue(); !path.IsAbs(out.LogDir) || path.Clean(out.LogDir) != out.LogDir || len(out.LogDir) > maxPath {
 			return out, status.Errorf(codes.InvalidArgument, "node metadata muster.log_dir must be an absolute path without .. and a slash at its end, of %d bytes at most", maxPath)
 		}
+		out.LogsThroughAgent = node.GetMetadata().GetFields()[wire.MetadataLogsThroughAgent].GetBoolValue()
 	}
 	for key, value := range node.GetMetadata().GetFields()[wire.MetadataListen].GetStructValue().GetFields() {
 		switch key {

@@ -33,6 +33,7 @@ type supervised struct {
 	site                     *site
 	program                  string
 	args                     []string // further ones for Envoy
+	stdout                   string   // if set, the file that gets the agent's standard output
 	http, stream, ops, admin string
 	held                     chan struct{}
 	release                  func()
@@ -98,8 +99,12 @@ func (s *supervised) start(flags ...string) {
 	s.t.Helper()
 	args := append([]string{"agent", "--group", "default", "--node-id", "envoy", "--servers", s.site.XDSAddr(), "--data-dir", s.t.TempDir(),
 		"--envoy", s.program, "--listen-address", "127.0.0.1", "--http-port", portOf(s.http), "--admin-port", portOf(s.admin), "--ops-addr", s.ops}, flags...)
+	program := muster
+	if s.stdout != "" {
+		program, args = "sh", append([]string{"-c", `exec "$@" >"$0"`, s.stdout, muster}, args...)
+	}
 	var err error
-	if s.Process, err = control.Start(muster, slices.Concat(args, []string{"--", "--concurrency", "1", "-l", "warn"}, s.args)...); err != nil {
+	if s.Process, err = control.Start(program, slices.Concat(args, []string{"--", "--concurrency", "1", "-l", "warn"}, s.args)...); err != nil {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() {

@@ -128,6 +128,14 @@ func (r *restarted) log() string {
 	return string(log)
 }
 
+// hasProfiles checks that some process serves debug.sock.
+func (r *restarted) hasProfiles() {
+	r.t.Helper()
+	conn, err := net.Dial("unix", r.path("gateway", "debug.sock"))
+	r.check(err)
+	r.check(conn.Close())
+}
+
 func (r *restarted) reload() error {
 	_, err := r.poll("gateway", "reload", strconv.Itoa(r.pid))
 	return err
@@ -276,6 +284,7 @@ func TestHandover_LosesNothing(t *testing.T) {
 	r.awaitServed(version)
 	stopWatch()
 	stopLoad()
+	r.hasProfiles()
 	if last := holdings(r.pid); last != first {
 		t.Errorf("the last process has %s; the second had %s", last, first)
 	}
@@ -342,6 +351,7 @@ func TestHandover_AFailedSuccessorChangesNothing(t *testing.T) {
 	if err == nil || !strings.Contains(string(out), "in use by another process") {
 		t.Errorf("another gateway on the same directory: %v\n%s", err, out)
 	}
+	r.hasProfiles()
 	r.install(muster)
 	r.restart()
 }

@@ -62,6 +62,9 @@ type Envoy struct {
 	// LogDir is the directory for the files of the plugin file-logger, as an absolute path;
 	// empty for stdout. It has to be there.
 	LogDir string
+	// LogsThroughAgent makes Envoy print the lines for LogDir with the name of their file. It needs a supervisor
+	// with the same LogDir, which writes them.
+	LogsThroughAgent bool
 	// Labels are those by which steps of rollouts select the Envoy.
 	Labels map[string]string
 	// AgentSocket is the Unix socket of the agent that runs plugins for this Envoy; empty for none.
@@ -130,6 +133,9 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 	}
 	if e.LogDir != "" {
 		metadata[wire.MetadataLogDir] = e.LogDir
+	}
+	if e.LogDir != "" && e.LogsThroughAgent {
+		metadata[wire.MetadataLogsThroughAgent] = true
 	}
 	if len(e.Labels) > 0 {
 		metadata[wire.MetadataLabels] = node.LabelMetadata(e.Labels)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/discovery"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -14,8 +16,9 @@ import (
 // registries follows.
 func dependencyLines(env cmdline.Env, dps []*musterv1.DataPlane) []string {
 	type failing struct {
-		oldest *musterv1.FailingDependency
-		ids    []string
+		oldest  *musterv1.FailingDependency
+		ids     []string
+		dropped uint64
 	}
 	var order []*failing
 	byService := map[[2]string]*failing{}
@@ -31,11 +34,14 @@ func dependencyLines(env cmdline.Env, dps []*musterv1.DataPlane) []string {
 				f.oldest = d
 			}
 			f.ids = append(f.ids, dp.GetId())
+			f.dropped += d.GetDroppedLines()
 		}
 	}
 	var lines, advice []string
 	for _, f := range order {
-		lines = append(lines, dependencyLine(env, f.oldest, several(f.ids)))
+		total := proto.CloneOf(f.oldest)
+		total.DroppedLines = f.dropped
+		lines = append(lines, dependencyLine(env, total, several(f.ids)))
 		if text := discovery.Advice(f.oldest.GetKind()); text != "" && !slices.Contains(advice, text) {
 			advice = append(advice, text)
 		}
@@ -67,5 +73,9 @@ func dependencyLine(env cmdline.Env, d *musterv1.FailingDependency, who string) 
 	if wire.IsOverload(d.GetKind()) {
 		return fmt.Sprintf("%s reached the limit on %s (since %s): %s", who, d.GetAddress(), env.Ago(d.GetSince()), d.GetCause())
 	}
-	return fmt.Sprintf("%s %s is failing for %s (since %s): %s", d.GetKind(), d.GetAddress(), who, env.Ago(d.GetSince()), d.GetCause())
+	line := fmt.Sprintf("%s %s is failing for %s (since %s): %s", d.GetKind(), d.GetAddress(), who, env.Ago(d.GetSince()), d.GetCause())
+	if n := d.GetDroppedLines(); n > 0 {
+		line += fmt.Sprintf("; dropped lines: %d", n)
+	}
+	return line
 }

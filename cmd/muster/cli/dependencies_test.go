@@ -27,6 +27,19 @@ func TestDependencyLines_NameEachServiceOnce(t *testing.T) {
 	}
 }
 
+func TestDependencyLines_AddUpDroppedLines(t *testing.T) {
+	now := time.Unix(1000, 0)
+	dropped := func(lines uint64) []*musterv1.FailingDependency {
+		return []*musterv1.FailingDependency{{Kind: "log", Address: "stdout", Cause: "broken pipe", Since: timestamppb.New(now), DroppedLines: lines}}
+	}
+	got := dependencyLines(cmdline.Env{Now: func() time.Time { return now }}, []*musterv1.DataPlane{
+		{Id: "a", FailingDependencies: dropped(5)}, {Id: "b", FailingDependencies: dropped(7)},
+	})
+	if want := []string{"log stdout is failing for a and b (since now): broken pipe; dropped lines: 12"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestDependencyLines_TellOverloadFromAFailingService(t *testing.T) {
 	now := time.Unix(1000, 0)
 	lacks := func(kind, resource string) []*musterv1.FailingDependency {

@@ -60,6 +60,7 @@ or in PATH.`,
 		if run == nil {
 			return execIngress(cmd.Flags())
 		}
+		a.QueueStderr()
 		c, err := connect(a)
 		if err != nil {
 			return err
@@ -69,6 +70,7 @@ or in PATH.`,
 		if err != nil {
 			return err
 		}
+		a.Announce(cmd.Context(), logger)
 		return run(cmd.Context(), IngressConfig{
 			Admin: c.Servers, Logger: logger, Group: c.Group, Kubeconfig: f.Kubeconfig, Namespace: f.Namespace, Service: f.Service, Workloads: f.Workloads,
 			StatusAddr: f.StatusAddr, DefaultCertificate: f.DefaultCertificate, TrustedProxies: f.TrustedProxies, ProxyProtocol: f.ProxyProtocol,

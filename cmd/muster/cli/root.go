@@ -17,6 +17,7 @@ import (
 // code. It returns when everything that the command started has ended.
 func Run(ctx context.Context, args []string, env Env) int {
 	a := env.newApp()
+	defer a.FlushLogs()
 	root := rootCommand(a, env.Ingress)
 	root.SetArgs(args)
 	root.SetIn(env.Stdin)

@@ -41,15 +41,19 @@ func (s *Supervisor) Overloaded() (Overload, bool) {
 func (s *Supervisor) checkOverload(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	if s.overloaded.Load() == nil && s.farFromLimits(ctx) {
+	if s.overloaded.Load() == nil && s.logBuffer.Load() == nil && s.farFromLimits(ctx) {
 		return
 	}
-	body, err := s.stats(ctx, "Gauges", "^("+sheddingGauge+"|"+connectionsGauge+")$")
+	body, err := s.stats(ctx, "Gauges", "^("+sheddingGauge+"|"+connectionsGauge+"|"+bufferedGauge+")$")
 	if err != nil {
 		return
 	}
 	now := Overload{Since: time.Now()}
-	switch gauges := strings.Split(body, "\n"); {
+	gauges := strings.Split(body, "\n")
+	logsFill := s.checkLogBuffer(gauges)
+	switch {
+	case slices.Contains(gauges, sheddingGauge+": 1") && logsFill:
+		now.Resource, now.Cause = "memory", "Envoy responds to requests with 503, because "+logBufferCause
 	case slices.Contains(gauges, sheddingGauge+": 1"):
 		now.Resource, now.Cause = "memory", "Envoy is overloaded and responds to requests with 503; raise --max-heap, or make the group smaller"
 	case slices.Contains(gauges, connectionsGauge+": 100"), slices.Contains(gauges, connectionsGauge+": 99"):
@@ -58,7 +62,7 @@ func (s *Supervisor) checkOverload(ctx context.Context) {
 		s.overloaded.Store(nil)
 		return
 	}
-	if before, _ := s.Overloaded(); before.Resource != now.Resource {
+	if before, _ := s.Overloaded(); before.Cause != now.Cause {
 		s.overloaded.Store(&now)
 		s.cfg.Logger.Error("Envoy sheds load", "cause", now.Cause)
 	}

@@ -85,7 +85,7 @@ func (s *Supervisor) start(parent *process) (err error) {
 		return fmt.Errorf("start Envoy: %w", err)
 	}
 	cmd := s.command(context.Background(), p) // stop ends it
-	cmd.Stdout, cmd.Stderr = s.cfg.Output, s.stderr
+	detach := s.output.attach(cmd)
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start Envoy: %w", err)
 	}
@@ -96,6 +96,7 @@ func (s *Supervisor) start(parent *process) (err error) {
 	go func() {
 		defer close(p.done)
 		p.err = cmd.Wait()
+		detach()
 		p.exited()
 		s.cfg.Logger.Info("Envoy exited", "pid", p.pid, "epoch", p.epoch)
 	}()

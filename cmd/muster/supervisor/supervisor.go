@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/musterhq/muster/internal/disk"
+	"github.com/musterhq/muster/internal/logqueue"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/snapshot"
@@ -35,11 +36,14 @@ type Config struct {
 	// Args are further arguments of the program. They replace the supervisor's --drain-time-s,
 	// --parent-shutdown-time-s, --component-log-level and base id.
 	Args []string
-	// Output gets what Envoy prints.
+	// Output gets what Envoy prints, in whole lines. Those that it does not take in time are dropped and counted.
 	Output io.Writer
 	Logger *slog.Logger
-	// LogDir is the directory of Envoy's log files; empty for none.
+	// LogDir is the directory of Envoy's log files; empty for none. The supervisor writes those lines there that
+	// name a file: see LogsThroughAgent in package bootstrap.
 	LogDir string
+	// Logs, if set, gets the queues of Output and LogDir, and reports their losses.
+	Logs *logqueue.Set
 
 	// AdminSocket is the Unix socket of the admin interface in the bootstrap. Without it Envoy is
 	// never ready, is not drained, and a hot restart fails only if the new process exits.
@@ -95,7 +99,7 @@ type Supervisor struct {
 	files         *disk.Files // its writes are in order, so a late one cannot overwrite the files of a later process
 	logDisk       *disk.Disk  // that of cfg.LogDir
 	logDir        *disk.Files
-	stderr        io.Writer // Envoy's main thread writes its log, and must not wait for a disk
+	output        envoyOutput
 	exits         prometheus.Counter
 	upgradeFailed prometheus.Gauge
 
@@ -105,6 +109,7 @@ type Supervisor struct {
 	health     atomic.Pointer[musterv1.UpstreamHealth]
 	standIn    atomic.Pointer[standIn]   // nil outside a hot restart
 	overloaded atomic.Pointer[Overload]  // nil if Envoy is not
+	logBuffer  atomic.Pointer[time.Time] // since when Envoy's own buffer for logs is large; nil if it is not
 	flushed    atomic.Pointer[time.Time] // when Envoy was last asked for statistics
 
 	// These belong to watchUpstreams.
@@ -135,12 +140,14 @@ func New(cfg Config) *Supervisor {
 	if cfg.Served == nil {
 		cfg.Served = func() (*snapshot.Snapshot, bool) { return nil, false }
 	}
+	if cfg.Logs == nil {
+		cfg.Logs = new(logqueue.Set)
+		cfg.Logs.LogTo(cfg.Logger)
+	}
 	metrics := promauto.With(cfg.Metrics)
 	s := &Supervisor{
 		cfg: cfg, pause: minPause, disk: disk.New(cfg.Dir), logDisk: disk.New(cfg.LogDir),
-		stderr: disk.NewLog(cfg.Output, func(lost int) {
-			cfg.Logger.Warn("part of Envoy's log was lost while its destination did not respond", "bytes", lost)
-		}),
+		output: newEnvoyOutput(cfg),
 		exits: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "muster_agent_envoy_exits_total", Help: "Envoy processes that exited or were stopped, other than by a shutdown or a successful hot restart.",
 		}),
@@ -184,6 +191,7 @@ func (s *Supervisor) Run(ctx context.Context) (err error) {
 	if err := s.start(nil); err != nil {
 		return err
 	}
+	defer s.output.flush()
 	defer s.stopAll()
 	defer s.watchUpstreams(ctx)()
 	defer s.flushWhileWanted(ctx)()

@@ -14,7 +14,10 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/cmd/muster/login"
+	"github.com/musterhq/muster/internal/buildversion"
+	"github.com/musterhq/muster/internal/daemonlog"
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/logqueue"
 	"github.com/musterhq/muster/internal/profile"
 )
 
@@ -35,6 +38,10 @@ type options struct {
 
 // command runs the program and returns its exit code.
 func command(ctx context.Context, args []string, env profile.Env, stdout, stderr io.Writer) int {
+	var logs logqueue.Set
+	stderr = daemonlog.Stderr(&logs, stderr)
+	defer logs.Flush()
+
 	fl := pflag.NewFlagSet("muster-ingress", pflag.ContinueOnError)
 	fl.SetOutput(io.Discard)
 	o := &options{controller: profile.AddIngressFlags(fl)}
@@ -67,7 +74,10 @@ func command(ctx context.Context, args []string, env profile.Env, stdout, stderr
 	if err != nil {
 		return report(stderr, false, err)
 	}
-	if err := run(ctx, o.controller, admin, group, log); err != nil {
+	logs.LogTo(log)
+	version, _ := buildversion.Read()
+	defer daemonlog.Announce(ctx, log, "muster ingress", version)()
+	if err := run(ctx, o.controller, admin, group, log, &logs); err != nil {
 		return report(stderr, strings.EqualFold(o.controller.LogFormat, "json"), err)
 	}
 	return 0

@@ -22,6 +22,7 @@ import (
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/ingress/controller"
 	"github.com/musterhq/muster/internal/endpoints"
+	"github.com/musterhq/muster/internal/logqueue"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/profile"
 )
@@ -35,14 +36,14 @@ func main() {
 }
 
 // run runs the controller until ctx ends.
-func run(ctx context.Context, cfg *profile.IngressFlags, admin *client.Client, group string, log *slog.Logger) error {
+func run(ctx context.Context, cfg *profile.IngressFlags, admin *client.Client, group string, log *slog.Logger, logs *logqueue.Set) error {
 	klog.SetSlogLogger(log)
 	api, namespace, err := connect(cfg)
 	if err != nil {
 		return fmt.Errorf("find the Kubernetes cluster (see --kubeconfig): %w", err)
 	}
 	c, err := controller.New(controller.Config{
-		Kube: dynamic.New(api), Discovery: api, Admin: admin, Logger: log,
+		Kube: dynamic.New(api), Discovery: api, Admin: admin, Logger: log, Logs: logs,
 		Group: group, Namespace: namespace, Service: cfg.Service, Workloads: cfg.Workloads,
 		DefaultCertificate: cfg.DefaultCertificate, TrustedProxies: cfg.TrustedProxies, ProxyProtocol: cfg.ProxyProtocol,
 	})

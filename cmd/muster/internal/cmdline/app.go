@@ -1,14 +1,13 @@
 package cmdline
 
 import (
-	"io"
 	"log/slog"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/musterhq/muster/internal/disk"
+	"github.com/musterhq/muster/internal/logqueue"
 	"github.com/musterhq/muster/internal/profile"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -28,6 +27,9 @@ type App struct {
 
 	LogLevel slog.LevelVar // of a command that logs
 	jsonLog  *slog.Logger  // used by Say and Report if the log is JSON; else nil
+
+	Logs      logqueue.Set // of a long-running command
+	announced func()       // nil before Announce
 }
 
 // GroupFlag adds --group to a command that works on one group.
@@ -68,22 +70,18 @@ func (a *App) CompleteGroups(cmd *cobra.Command, args []string, _ string) ([]str
 	})
 }
 
-// NewLogger makes the logger of a long-running command. A destination that hangs does not stop the command.
+// NewLogger makes a logger that writes to standard error.
 func (a *App) NewLogger(level, format string) (*slog.Logger, error) {
 	if err := CheckLog(level, format); err != nil {
 		return nil, err
 	}
 	_ = a.LogLevel.UnmarshalText([]byte(level)) // checked above
 	opts := &slog.HandlerOptions{Level: &a.LogLevel}
-	to := func(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, opts)) }
 	if strings.EqualFold(format, "json") {
 		a.UseJSONLog()
-		to = func(w io.Writer) *slog.Logger { return slog.New(slog.NewJSONHandler(w, opts)) }
+		return slog.New(slog.NewJSONHandler(a.Env.Stderr, opts)), nil
 	}
-	direct := to(a.Env.Stderr)
-	return to(disk.NewLog(a.Env.Stderr, func(lost int) {
-		direct.Error("part of the log was lost while its destination did not respond", "bytes", lost)
-	})), nil
+	return slog.New(slog.NewTextHandler(a.Env.Stderr, opts)), nil
 }
 
 // CheckLog returns a usage error for a level or format that [App.NewLogger] would refuse.

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/debugsocket"
 	"github.com/musterhq/muster/cmd/muster/supervisor"
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/extension"
@@ -149,7 +150,8 @@ func runAgent(a *cmdline.App, cmd *cobra.Command, cfg relay.Config, p planeSetti
 	if err != nil {
 		return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: cmd.CommandPath() + " --help"}
 	}
-	host = builtin.New(extension.Env{Group: cfg.Groups[0], NodeID: cfg.ID, Logger: cfg.Logger, Metrics: r.Metrics(), Control: r.Conn, Nodes: nodes})
+	defer debugsocket.Start(debugsocket.Config{Dir: sockets, Logger: cfg.Logger})()
+	host = builtin.New(extension.Env{Group: cfg.Groups[0], NodeID: cfg.ID, Logger: cfg.Logger, Metrics: r.Metrics(), Control: r.Conn, Nodes: nodes, Logs: &a.Logs})
 	plugins := agent.Start(host)
 	defer plugins.Stop() // after the Envoy, whose last requests need them
 	given := e.AgentSocket != ""

@@ -95,7 +95,7 @@ func socketDir(dataDir string) (dir string, remove func(), err error) {
 func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config, host *extension.Host) *supervisor.Supervisor {
 	e.Group, e.NodeID, e.Servers = cfg.Groups[0], cfg.ID, []string{cfg.Addr}
 	e.ConfigYAML, _ = supervisor.Argument(e.args, "--config-yaml")
-	e.Supervised = true
+	e.Supervised, e.LogsThroughAgent = true, true
 	e.MaxHeapMB, e.MaxConnections = e.limits.on(thisMachine(), cfg.Logger)
 	if strings.Contains(e.path, "/") {
 		e.path = env.Path(e.path)
@@ -109,7 +109,7 @@ func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config,
 		dir = filepath.Dir(e.AdminSocket) // Envoy must be able to restart while the volume hangs
 	}
 	return supervisor.New(supervisor.Config{
-		Path: e.path, Args: e.args, Dir: dir, Output: env.Stdout, Logger: cfg.Logger, LogDir: e.LogDir,
+		Path: e.path, Args: e.args, Dir: dir, Output: env.Stdout, Logger: cfg.Logger, LogDir: e.LogDir, Logs: host.Logs,
 		Bootstrap:   func(start time.Time) ([]byte, error) { e.Started = start; return e.YAML() },
 		AdminSocket: e.AdminSocket, SetAdminSocket: func(path string) { e.AdminSocket = path },
 		Rejected: r.ListenerRejected, Configured: configured, Metrics: r.Metrics(), ReportDependency: host.ReportDependency,
@@ -118,12 +118,12 @@ func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config,
 	})
 }
 
-// failingOf reports an Envoy that sheds load, and a hung disk of its log files. envoy is nil if the agent runs none.
+// failingOf reports an Envoy that sheds load or cannot write its logs, and a hung disk of its log files. envoy is nil if the agent runs none.
 func failingOf(envoy *supervisor.Supervisor) []*musterv1.FailingDependency {
 	if envoy == nil {
 		return nil
 	}
-	failing := envoy.FailingLogDisk()
+	failing := append(envoy.FailingLogDisk(), envoy.FailingLogBuffer()...)
 	if o, overloaded := envoy.Overloaded(); overloaded {
 		failing = append(failing, &musterv1.FailingDependency{Kind: wire.OverloadedEnvoy, Address: o.Resource, Since: timestamppb.New(o.Since), Cause: o.Cause})
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/dev"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/logqueue"
 )
 
 // DevCommand returns `muster dev`.
@@ -48,6 +49,8 @@ console. A server that exits is restarted after two seconds: kill the leader and
 	fl.StringVar(&level, "log-level", "warn", "debug, info, warn or error; info by default for several servers")
 	_ = cmd.MarkFlagDirname("data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		a.QueueStderr()
+		a.Env.Stdout = a.Logs.Stream(logqueue.Stdout, a.Env.Stdout)
 		var err error
 		if cfg.Logger, err = a.NewLogger(level, "text"); err != nil {
 			return err
@@ -72,6 +75,7 @@ console. A server that exits is restarted after two seconds: kill the leader and
 			cfg.ServerLogLevel = level
 		}
 		cfg.Ready = func(i dev.Info) { devBanner(a, i) }
+		a.Announce(cmd.Context(), cfg.Logger)
 		err = dev.Run(cmd.Context(), cfg)
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster dev --listen-offset " + strconv.Itoa(offset+100)}

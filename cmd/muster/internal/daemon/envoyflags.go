@@ -37,7 +37,7 @@ func sharedEnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
 	for _, old := range []string{"http-port", "https-port", "listen-address"} {
 		_ = fl.MarkHidden(old)
 	}
-	fl.StringVar(&e.LogDir, "log-dir", "", "directory, as Envoy sees it, for the file-logger plugin's files (default stdout)")
+	fl.StringVar(&e.LogDir, "log-dir", "", "directory, as Envoy or its agent sees it, for the file-logger plugin's files (default stdout)")
 	LabelFlag(fl, &e.Labels)
 	fl.IntVar(&e.AdminPort, "admin-port", 9901, adminHelp+", on 127.0.0.1; 0 picks a free port")
 	fl.BoolVar(&e.TTLGuard, "ttl-guard", runtime.GOOS == "linux", "keep routes away from admin and xDS ports on loopback, by the TTL of their packets; needs an Envoy on Linux")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/debugsocket"
 	"github.com/musterhq/muster/cmd/muster/internal/handover"
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/internal/disk"
@@ -115,7 +116,7 @@ gateway without losing a request; see muster gateway reload.`,
 		}
 		cfg.Disk, cfg.RegistriesFile = p.disk, p.registriesFile
 		cfg.Group, cfg.NodeID, cfg.Version, cfg.Logger = p.group, p.nodeID, a.Version, p.log
-		cfg.AccessLog = a.Env.Stdout
+		cfg.AccessLog, cfg.Logs = a.Env.Stdout, &a.Logs
 		if len(labels) > 0 {
 			cfg.Metadata = map[string]any{wire.MetadataLabels: node.LabelMetadata(labels)}
 		}
@@ -132,6 +133,9 @@ gateway without losing a request; see muster gateway reload.`,
 		g, err := process.NewGateway(cfg)
 		if err != nil {
 			return cmdline.Usagef("%s", err)
+		}
+		if cfg.CacheDir != "" {
+			defer debugsocket.Start(debugsocket.Config{Dir: cfg.CacheDir, Logger: cfg.Logger, TookOver: process.TookOver()})()
 		}
 		a.Say("Gateway %s of group %s. Ctrl-C stops it.", cfg.NodeID, cfg.Group)
 		run := func(ctx context.Context) error { return renewing(ctx, p.keeper, g.Run) }

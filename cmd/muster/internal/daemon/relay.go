@@ -147,6 +147,7 @@ func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg rela
 
 // runRelay runs a relay until the command is interrupted. keeper may be nil.
 func runRelay(a *cmdline.App, cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper) error {
+	cfg.FailingDependencies = a.Logs.Failing
 	r, err := relay.New(cfg)
 	if err != nil {
 		try := cmd.CommandPath() + " --help"
@@ -155,6 +156,7 @@ func runRelay(a *cmdline.App, cmd *cobra.Command, cfg relay.Config, keeper *join
 		}
 		return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: try}
 	}
+	r.Metrics().MustRegister(&a.Logs)
 	a.Say("Relay %s on %s, upstream %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
 	if err := renewing(cmd.Context(), keeper, r.Run); err != nil {
 		return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}

@@ -12,8 +12,9 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
-// loadToRun loads the settings of a command that logs, and warns of those without a value.
+// loadToRun loads the settings of a long-running command, begins its log, and warns of settings without a value.
 func loadToRun(a *cmdline.App, cmd *cobra.Command, load settingsLoader) ([]resolved, error) {
+	a.QueueStderr()
 	values, err := load(cmd)
 	v := valuesOf(values)
 	if strings.EqualFold(v["log_format"], "json") {
@@ -26,6 +27,7 @@ func loadToRun(a *cmdline.App, cmd *cobra.Command, load settingsLoader) ([]resol
 	if err != nil {
 		return nil, err
 	}
+	a.Announce(cmd.Context(), log)
 	warnOfBlanks(log, values)
 	return values, nil
 }

@@ -45,6 +45,7 @@ config print" lists all settings.`,
 		if err != nil {
 			return err
 		}
+		cfg.Logs = &a.Logs
 		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
 		defer gctune.Start(gctune.Server())()
 		srv, err := server.NewWithContext(cmd.Context(), cfg)
