@@ -187,19 +187,17 @@ func takeBack(t *testing.T, old string, to level.Level) {
 	c.run("group", "update", "default", "--level", to.String())
 
 	want := c.run("dump", "--reveal-secrets")
-	for _, file := range []string{c.save(muster, "--for-release", release), c.save(muster)} {
-		restored := startBackCluster(t, old)
-		restored.run("snapshot", "restore", file, "--yes")
-		if got := restored.runWith(muster, "", "dump", "--reveal-secrets"); objectsOf(got) != objectsOf(want) {
-			t.Errorf("release %s has\n%s\nwant\n%s", release, got, want)
-		}
-		restored.checkServes("/kept", "/form", "/wide")
-		restored.run("history")
-		restored.apply(restored.route("later", ""), "--rollout", "none")
-		restored.checkServes("/later")
+	restored := startBackCluster(t, old)
+	restored.run("snapshot", "restore", c.save(muster, "--for-release", release), "--yes")
+	if got := restored.runWith(muster, "", "dump", "--reveal-secrets"); objectsOf(got) != objectsOf(want) {
+		t.Errorf("release %s has\n%s\nwant\n%s", release, got, want)
 	}
-	if g, _ := c.read(c.save(muster, "--for-release", level.Newest.Release().Number)).Group("default"); g.Oldest() != 1 {
-		t.Errorf("the cluster's history begins at r%d", g.Oldest())
+	restored.checkServes("/kept", "/form", "/wide")
+	restored.run("history")
+	restored.apply(restored.route("later", ""), "--rollout", "none")
+	restored.checkServes("/later")
+	if g, _ := c.read(c.save(muster)).Group("default"); g.Oldest() != 1 {
+		t.Errorf("the history of an ordinary backup begins at r%d", g.Oldest())
 	}
 }
 

@@ -58,12 +58,11 @@ restore it, on any machine. Without one it contains every secret in plaintext.
 Saving needs a quorum. With --stale the responding server saves what it has stored, which
 may lack acknowledged writes and contain unacknowledged ones. The file is marked as stale.
 
-The command names the oldest release that can read the file. If only history needs a newer
-release than the content does, as after the steps of a downgrade, FILE is saved without that
-history, and the command says how much it left out. On stdout the history stays whole.
+The file has the whole history, and the command names the oldest release that can read it.
 
---for-release chooses the release instead. If anything but history needs a newer one, the
-command lists that, saves nothing and exits with 4.`,
+For a downgrade, --for-release leaves out the history that the older release cannot read, and
+says how much. If anything but history needs a newer release, the command lists that, saves
+nothing and exits with 4.`,
 		Example: `  muster backup save muster.snap
   muster backup save /backup/muster-$(date +%F).snap --recipient age1...
   muster backup save - --passphrase-file phrase.txt > muster.snap
@@ -72,7 +71,7 @@ command lists that, saves nothing and exits with 4.`,
 	}
 	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing FILE")
 	cmd.Flags().BoolVar(&stale, "stale", false, "save what the responding server has, without a quorum")
-	cmd.Flags().StringVar(&release, "for-release", "", "release that must be able to read the file, such as 0.5; the newest keeps all history")
+	cmd.Flags().StringVar(&release, "for-release", "", "older release that must be able to read the file, such as 0.5; leaves out the history that it cannot read")
 	givenKeys := snapshotKeyFlags(a.Env, cmd, true)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -138,7 +137,10 @@ command lists that, saves nothing and exits with 4.`,
 func (c *client) saveFile(ctx context.Context, path string, target level.Level, keys *atrest.Keys) (info *musterv1.SnapshotInfo, _ error) {
 	var failed error // says by itself what went wrong
 	err := atomicfile.WriteFunc(path, 0o600, func(tmp *os.File) error {
-		info, failed = c.saveVerified(ctx, tmp, target, keys)
+		failed = c.saveFrom(ctx, target, func(s *snapshotStream) (err error) {
+			info, err = writeVerified(tmp, s, keys)
+			return err
+		})
 		return failed
 	})
 	if err != nil && failed == nil {
@@ -147,47 +149,26 @@ func (c *client) saveFile(ctx context.Context, path string, target level.Level, 
 	return info, failed
 }
 
-// saveVerified writes a snapshot to a file and reads it back. Without a target, it writes the file again for an older
-// release if only history stands in the way.
-func (c *client) saveVerified(ctx context.Context, tmp *os.File, target level.Level, keys *atrest.Keys) (info *musterv1.SnapshotInfo, _ error) {
-	var st *state.State
-	write := func(s *snapshotStream) (err error) {
-		info, st, err = writeVerified(tmp, s, keys)
-		return err
-	}
-	if err := c.saveFrom(ctx, target, write); err != nil {
-		return nil, err
-	}
-	if st != nil && target == 0 && levelWithoutHistory(st) != 0 {
-		// A running rollout can hold on to such history. The file is then complete.
-		if s, err := streamFor(st, levelWithoutHistory(st)); err == nil {
-			err = write(s)
-			return info, err
-		}
-	}
-	return info, nil
-}
-
-// writeVerified replaces a file's content with a snapshot, and reads it back. The state is nil for a newer version.
-func writeVerified(file *os.File, s *snapshotStream, keys *atrest.Keys) (*musterv1.SnapshotInfo, *state.State, error) {
+// writeVerified replaces a file's content with a snapshot, and reads it back.
+func writeVerified(file *os.File, s *snapshotStream, keys *atrest.Keys) (*musterv1.SnapshotInfo, error) {
 	if err := file.Truncate(0); err != nil {
-		return nil, nil, fmt.Errorf("save snapshot: %w", err)
+		return nil, fmt.Errorf("save snapshot: %w", err)
 	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return nil, nil, fmt.Errorf("save snapshot: %w", err)
+		return nil, fmt.Errorf("save snapshot: %w", err)
 	}
 	info, back, err := s.encryptTo(file, keys)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return nil, nil, fmt.Errorf("save snapshot: %w", err)
+		return nil, fmt.Errorf("save snapshot: %w", err)
 	}
 	st, err := verifySaved(file, back, s.sum.Sum(nil))
 	if st != nil {
 		setNeeds(info, st)
 	}
-	return info, st, err
+	return info, err
 }
 
 // verifySaved checks that a file holds the bytes with the SHA-256 received, and that they are not

@@ -96,17 +96,9 @@ func setNeeds(info *musterv1.SnapshotInfo, st *state.State) {
 	if l > level.First {
 		info.Needs, info.MoreNeeds = needsAbove(st, l-1)
 	}
-	if older := levelWithoutHistory(st); older != 0 {
-		info.ReleaseWithoutHistory = older.Release().Number
+	if content := max(st.CurrentLevel(), level.Oldest); content < l { // levels 1 and 2 share a format
+		info.ReleaseWithoutHistory = content.Release().Number
 	}
-}
-
-// levelWithoutHistory returns the level of a state's content if its history needs a newer format, and otherwise 0.
-func levelWithoutHistory(st *state.State) level.Level {
-	if current := max(st.CurrentLevel(), level.Oldest); current < st.Level() { // levels 1 and 2 share a format
-		return current
-	}
-	return 0
 }
 
 // needsAbove returns the first needs above a level, and the number of the others.
@@ -149,7 +141,7 @@ func sayRelease(a *cmdline.App, info *musterv1.SnapshotInfo) {
 		a.Say("Left out %s of group %s: after a restore, its history lists only the revisions after %s.", cmdline.Plural(int(o.GetRevisions()), "revision"), o.GetGroup(), rev(o.GetOldestRevision()))
 	}
 	if len(info.GetOmittedHistory()) > 0 {
-		a.Say("Release %s cannot read that history. To keep it, pass --for-release %s.", info.GetOldestRelease(), level.Newest.Release().Number)
+		a.Say("The older release cannot read that history. A backup without --for-release has all of it.")
 	}
 	if info.GetOldestRelease() == "" {
 		return
@@ -173,6 +165,6 @@ func releaseRows(t *cmdline.Table, info *musterv1.SnapshotInfo) {
 		label = ""
 	}
 	if older := info.GetReleaseWithoutHistory(); older != "" {
-		t.Row("without history", older+", as `muster backup save FILE` writes it")
+		t.Row("without history", older+", as `muster backup save FILE --for-release "+older+"` writes it")
 	}
 }

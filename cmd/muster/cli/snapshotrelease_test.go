@@ -12,7 +12,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func TestSnapshot_LeavesOutHistoryForAnOlderReleaseAndSaysSo(t *testing.T) {
+func TestSnapshot_LeavesOutHistoryOnlyForANamedRelease(t *testing.T) {
 	m := newMachine(t)
 	m.server("--insecure")
 	m.vars["MUSTER_ADDR"], m.vars["MUSTER_CA_FILE"] = strings.TrimPrefix(m.vars["MUSTER_ADDR"], "https://"), ""
@@ -46,10 +46,16 @@ func TestSnapshot_LeavesOutHistoryForAnOlderReleaseAndSaysSo(t *testing.T) {
 
 	apply(1)
 	m.says(0, "", "group", "update", "default", "--level", "4")
-	m.says(0, "Release 0.5 or later can read it", "backup", "save", "whole.snap", "--for-release", "0.6")
+	m.says(0, "Release 0.5 or later can read it", "backup", "save", "whole.snap")
 	m.says(0, "Release 0.5 or later can read it", "backup", "save", "-")
 	m.says(0, "route/r0: priority, in the history up to r1", "backup", "inspect", "whole.snap")
-	for _, got := range []*musterv1.SnapshotInfo{info("backup", "inspect", "whole.snap"), info("backup", "save", "same.snap", "--for-release", "0.5")} {
+	m.says(0, "muster backup save FILE --for-release 0.4", "backup", "inspect", "whole.snap")
+	for _, got := range []*musterv1.SnapshotInfo{
+		info("backup", "inspect", "whole.snap"),
+		info("snapshot", "save", "deprecated.snap"),
+		info("backup", "save", "same.snap", "--for-release", "0.5"),
+		info("backup", "save", "newer.snap", "--for-release", "0.6"),
+	} {
 		if got.GetOldestRelease() != "0.5" || got.GetReleaseWithoutHistory() != "0.4" || len(got.GetNeeds()) != maxNeeds || got.GetMoreNeeds() != 2 || len(got.GetOmittedHistory()) > 0 {
 			t.Errorf("with the whole history: %v", got)
 		}
@@ -59,8 +65,8 @@ func TestSnapshot_LeavesOutHistoryForAnOlderReleaseAndSaysSo(t *testing.T) {
 	key, err := age.GenerateX25519Identity()
 	m.must(err)
 	m.write("key", key.String())
-	m.says(0, omitted, "backup", "save", "file.snap", "--identity-file", "key")
-	m.says(0, "To keep it, pass --for-release 0.", "backup", "save", "again.snap")
+	m.says(0, omitted, "backup", "save", "file.snap", "--identity-file", "key", "--for-release", "0.4")
+	m.says(0, "A backup without --for-release has all of it.", "backup", "save", "again.snap", "--for-release", "0.4")
 	m.write("piped.snap", m.says(0, omitted, "backup", "save", "-", "--for-release", "0.4"))
 	for _, got := range []*musterv1.SnapshotInfo{info("backup", "inspect", "file.snap", "--identity-file", "key"), info("backup", "inspect", "piped.snap")} {
 		if got.GetOldestRelease() != "0.4" || got.GetResources() != maxNeeds+2 {
