@@ -3,7 +3,10 @@ package dataplane
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
+	"log/slog"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -11,11 +14,45 @@ import (
 	"github.com/musterhq/muster/internal/endpoints"
 )
 
-// Servers returns the current servers, in the order given.
+// usableServers returns the configured servers without duplicates and URLs. A URL is an error only if no other server is
+// left, so that one wrong address does not stop a data plane.
+func usableServers(configured []string, log *slog.Logger) ([]string, error) {
+	if len(configured) == 0 {
+		return nil, ErrNoServers
+	}
+	var servers []string
+	var urls []*url.URL
+	for _, server := range configured {
+		if u := httpURL(server); u != nil {
+			urls = append(urls, u)
+		} else if !slices.Contains(servers, server) {
+			servers = append(servers, server)
+		}
+	}
+	if len(servers) == 0 {
+		return nil, fmt.Errorf("dataplane: server %s is a URL: give its xDS port as HOST:PORT, without %s://", urls[0].Redacted(), urls[0].Scheme)
+	}
+	for _, u := range urls {
+		log.Warn("an address in servers is a URL and is ignored; give its xDS port as HOST:PORT", "address", u.Redacted())
+	}
+	return servers, nil
+}
+
+// httpURL parses a server that is an HTTP or HTTPS URL, and returns nil for any other. gRPC would take the scheme for the
+// host, and fail on every attempt.
+func httpURL(server string) *url.URL {
+	u, err := url.Parse(server)
+	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
+		return nil
+	}
+	return u
+}
+
+// Servers returns the current servers, in the order given and without URLs.
 func (u *Upstream) Servers() []string {
 	var servers []string
 	if u.current != nil {
-		servers = u.current()
+		servers = slices.DeleteFunc(slices.Clone(u.current()), func(server string) bool { return httpURL(server) != nil })
 	}
 	if len(servers) == 0 {
 		servers = u.servers

@@ -120,7 +120,7 @@ func New(cfg Config) (*Client, error) {
 	if c.upstream == nil {
 		c.upstream, err = NewUpstream(UpstreamConfig{
 			Servers: cfg.Servers, CurrentServers: cfg.CurrentServers, TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, Compress: cfg.Compress,
-			DialOptions: cfg.DialOptions, Keepalive: cfg.Timing.Keepalive,
+			DialOptions: cfg.DialOptions, Keepalive: cfg.Timing.Keepalive, Logger: cfg.Logger,
 		})
 		if err != nil {
 			return nil, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -376,14 +377,32 @@ func TestClient_DropsUnsubscribedTypesFromDisk(t *testing.T) {
 	}
 }
 
-func TestNew_RefusesURLsAsServers(t *testing.T) {
+func TestNew_RefusesAURLAsTheOnlyServer(t *testing.T) {
 	for server, refused := range map[string]bool{
 		"http://cp:7943": true, "https://cp:7943": true, "HTTPS://cp/": true, "http://10.0.0.1:7943": true, "http://ann:secret@cp": true,
 		"cp:7943": false, "http:7943": false, "[::1]:7943": false, "dns:///cp:7943": false, "unix:///run/xds.sock": false,
 	} {
-		_, err := New(Config{Servers: []string{"other:7943", server}, Insecure: true, Group: "g", NodeID: "n", Handler: &gatherer{}})
+		_, err := New(Config{Servers: []string{server}, Insecure: true, Group: "g", NodeID: "n", Handler: &gatherer{}})
 		if (err != nil) != refused || refused && (!strings.Contains(err.Error(), "HOST:PORT") || strings.Contains(err.Error(), "secret")) {
 			t.Errorf("%s: got %v, want refused %t", server, err, refused)
+		}
+	}
+}
+
+func TestNew_IgnoresAURLBesideOtherServers(t *testing.T) {
+	servers := []string{"https://ann:secret@a:7943", "b:7943"}
+	for name, current := range map[string]func() []string{"configured": nil, "current": func() []string { return servers }} {
+		var log strings.Builder
+		c, err := New(Config{
+			Servers: servers, CurrentServers: current, Insecure: true, Group: "g", NodeID: "n", Handler: &gatherer{},
+			Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		})
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		want(t, name+" servers", strings.Join(c.upstream.Servers(), ","), "b:7943")
+		if said := log.String(); !strings.Contains(said, "level=WARN") || !strings.Contains(said, "@a:7943") || strings.Contains(said, "secret") {
+			t.Errorf("%s: the log is %q", name, said)
 		}
 	}
 }

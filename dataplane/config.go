@@ -48,7 +48,8 @@ const (
 // required; so is one of TLS and Insecure, unless Upstream is given.
 type Config struct {
 	// Servers are gRPC targets, usually host:port. Each address of a DNS name counts as a server.
-	// New refuses URLs such as http://host:port; the fields TLS and Insecure select the transport.
+	// URLs such as http://host:port are ignored with a warning, and New fails if nothing else is left.
+	// The fields TLS and Insecure select the transport.
 	Servers []string
 	// Group is the gateway group: name or id, with RelayType the id. It is sent as
 	// node.cluster and as the metadata entry "muster.group".

@@ -1,14 +1,14 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"net"
-	"net/url"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -35,6 +35,7 @@ type UpstreamConfig struct {
 	Compress       bool
 	DialOptions    []grpc.DialOption
 	Keepalive      time.Duration
+	Logger         *slog.Logger
 }
 
 // renewed are credentials that are read again for each connection.
@@ -96,14 +97,9 @@ const (
 
 // NewUpstream returns an Upstream. It connects when a client first uses a server.
 func NewUpstream(cfg UpstreamConfig) (*Upstream, error) {
-	if len(cfg.Servers) == 0 {
-		return nil, ErrNoServers
-	}
-	for _, server := range cfg.Servers {
-		// gRPC would take the scheme for the host, and fail on every attempt.
-		if u, err := url.Parse(server); err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https") {
-			return nil, fmt.Errorf("dataplane: server %s is a URL: give its xDS port as HOST:PORT, without %s://", u.Redacted(), u.Scheme)
-		}
+	servers, err := usableServers(cfg.Servers, cmp.Or(cfg.Logger, slog.Default()))
+	if err != nil {
+		return nil, err
 	}
 	creds := insecure.NewCredentials()
 	switch {
@@ -121,12 +117,6 @@ func NewUpstream(cfg UpstreamConfig) (*Upstream, error) {
 		// Fixed, as in Envoy: for dynamic windows grpc-go sends a ping with each burst of
 		// data, which the server has to answer.
 		grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connWindow),
-	}
-	var servers []string
-	for _, s := range cfg.Servers {
-		if !slices.Contains(servers, s) {
-			servers = append(servers, s)
-		}
 	}
 	if cfg.RenewTLS == nil {
 		cfg.RenewTLS = func() (*tls.Config, error) { return cfg.TLS, nil }

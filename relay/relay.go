@@ -74,7 +74,7 @@ func open(cfg Config, mkdirAll func(string, os.FileMode) error) (_ *Relay, err e
 	}()
 	upstream, err := dataplane.NewUpstream(dataplane.UpstreamConfig{
 		Servers: cfg.Upstream, CurrentServers: cfg.CurrentUpstream, RenewTLS: cfg.UpstreamTLS, Insecure: cfg.UpstreamInsecure,
-		Compress: !cfg.NoCompression, DialOptions: cfg.DialOptions, Keepalive: cfg.Upstreaming.Keepalive,
+		Compress: !cfg.NoCompression, DialOptions: cfg.DialOptions, Keepalive: cfg.Upstreaming.Keepalive, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return nil, err
