@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"strings"
 	"time"
 
@@ -59,7 +58,8 @@ type Config struct {
 	// Logger receives the log of raft and of the store. Default: slog.Default.
 	Logger *slog.Logger
 	// Fatal is called when the process must end at once because its disk hangs or is
-	// corrupt. It should not return. Default: log and exit with status 1.
+	// corrupt. It should not return. Default: log and exit with status 1. In a test
+	// binary the default logs to standard error, and the default DiskTimeout does not apply.
 	Fatal func(error)
 	// Handle answers the messages that other servers send with Call. It may be called
 	// concurrently, and must return when ctx ends. Default: refuse all.
@@ -138,11 +138,7 @@ func (c Config) withDefaults() Config {
 		c.Logger = slog.Default()
 	}
 	if c.Fatal == nil {
-		logger := c.Logger
-		c.Fatal = func(err error) {
-			logger.Error("fatal error, the server cannot continue", "error", err)
-			os.Exit(1) // vet:allow a process whose disk hangs cannot return in order
-		}
+		c.Fatal = logAndExit(c.Logger)
 	}
 	// Heartbeats are up to a fifth of the timeout apart, which must be well within a configured lease.
 	forLease := max(500*time.Millisecond, 2*cmp.Or(c.LeaderLease, time.Second))
@@ -161,7 +157,7 @@ func (c Config) withDefaults() Config {
 		// before a follower has restored it.
 		c.TrailingLogs = c.SnapshotThreshold + c.SnapshotThreshold/4
 	}
-	def(&c.DiskTimeout, 8*time.Second)
+	def(&c.DiskTimeout, defaultDiskTimeout)
 	if c.MinFreeBytes == 0 {
 		c.MinFreeBytes = 64 << 20
 	}

@@ -21,5 +21,8 @@ func TestMain(m *testing.M) {
 	if spec := os.Getenv("RAFTSTORE_TEST_NODE"); spec != "" {
 		os.Exit(nodeMain(spec))
 	}
+	if dir := os.Getenv("RAFTSTORE_TEST_HUNG_DISK"); dir != "" {
+		os.Exit(hungDiskMain(dir))
+	}
 	goleak.VerifyTestMain(testmode.Tune(m))
 }

@@ -104,7 +104,7 @@ type Store struct {
 // error is a *CorruptError when the data is damaged. The caller must call Run
 // or Close.
 func Open(cfg Config) (_ *Store, err error) {
-	cfg = cfg.withDefaults()
+	cfg = cfg.withTestDefaults().withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}

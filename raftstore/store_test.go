@@ -39,6 +39,7 @@ func start(t testing.TB, cfg Config) (s *Store, stop func()) {
 		cfg.Logger = quiet()
 	}
 	if cfg.Fatal == nil {
+		cfg = cfg.withTestDefaults()
 		cfg.Fatal = func(err error) { t.Errorf("fatal: %v", err) }
 	}
 	s, err := Open(cfg)

@@ -142,7 +142,7 @@ type Config struct {
 	HTTP func(*Server) http.Handler
 
 	// Fatal is called when the process must exit at once, because its disk hangs or is
-	// corrupt. The default logs and exits with status 1.
+	// corrupt. The default logs and exits with status 1; for test binaries, see [raftstore.Config].
 	Fatal func(error)
 	// CutOffAfter is how long this server is without a leader before it counts as cut off. After
 	// the same time again it sends its data planes to other servers. Default 5s, as elections

@@ -91,7 +91,7 @@ func (n *namespace) startServer() {
 	srv, err := server.New(server.Config{
 		ServerID: "m-server-0", DataDir: n.t.TempDir(), Bootstrap: true, AdminAddr: "127.0.0.1:0", XDSAddr: "127.0.0.1:0",
 		AuthorityCertFile: ca, AuthorityKeyFile: ca, Keys: auth.NewKeys(auth.NewKey("helm", auth.RoleAdmin, string(key))),
-		DiskTimeout: -1, Logger: slog.New(slog.DiscardHandler),
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	n.check(err)
 	var running sync.WaitGroup
