@@ -60,9 +60,13 @@ func onEitherSide(g *state.Group, key resource.Key) []*state.Entry {
 }
 
 func ownedProblem(key resource.Key, name string) resource.Problem {
+	remedy := "its owner changes it with --owner " + name
+	if owner.CheckName(name) != nil {
+		remedy = "that is no valid owner's name, so only an editor of all groups can pass it as --owner, to `muster delete` or `muster edit`"
+	}
 	return resource.Problem{
 		Object: key, Code: resource.CodeConflict, Message: fmt.Sprintf("belongs to owner %q, which the request does not name", name),
-		Hint: fmt.Sprintf("leave it out or use another id; its owner changes it with --owner %s", name),
+		Hint: "leave it out or use another id; " + remedy,
 	}
 }
 

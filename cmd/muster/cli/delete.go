@@ -46,7 +46,7 @@ for confirmation.`,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	w.add(cmd)
 	w.addRollout(cmd, true)
-	a.OwnerFlag(cmd, "delete only objects of this owner")
+	a.StoredOwnerFlag(cmd, "delete only objects of this owner")
 	a.GroupFlag(cmd)
 	groups.addRelease(a, cmd, "group")
 	a.OutputFlag(cmd)

@@ -40,7 +40,7 @@ it is saved in a file.`,
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "show private keys and credentials; otherwise they are *** and stay unchanged")
 	w.add(cmd)
 	w.addRollout(cmd, true)
-	a.OwnerFlag(cmd, "owner of the object")
+	a.StoredOwnerFlag(cmd, "owner of the object")
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
