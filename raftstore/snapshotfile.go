@@ -9,7 +9,10 @@ import (
 	"io"
 	"math"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
 
@@ -51,10 +54,9 @@ func writeSnapshotFor(reader level.Level, w io.Writer, s *state.State) error {
 
 // readSnapshot reads and checks a whole snapshot file.
 func readSnapshot(r io.Reader) (*state.State, error) {
-	br := bufio.NewReaderSize(r, 64<<10)
-	magic := make([]byte, len(snapshotMagic))
-	if _, err := io.ReadFull(br, magic); err != nil || string(magic) != snapshotMagic {
-		return nil, &state.SnapshotError{Reason: "this is not a muster snapshot"}
+	br, err := openRecords(r)
+	if err != nil {
+		return nil, err
 	}
 	return state.RestoreEncoded(func(yield func([]byte, error) bool) {
 		var record bytes.Buffer
@@ -72,6 +74,34 @@ func readSnapshot(r io.Reader) (*state.State, error) {
 			}
 		}
 	})
+}
+
+// ReadSnapshotFormat returns the format that the header of a snapshot file states, and checks nothing after the header. It may
+// read beyond the header. The error is a *state.SnapshotError.
+func ReadSnapshotFormat(r io.Reader) (uint32, error) {
+	br, err := openRecords(r)
+	if err != nil {
+		return 0, err
+	}
+	var data bytes.Buffer
+	if err := readRecord(br, &data); err != nil {
+		return 0, &state.SnapshotError{Reason: cutShort(err).Error()}
+	}
+	var first musterv1.SnapshotRecord
+	if proto.Unmarshal(data.Bytes(), &first) != nil || first.GetHeader() == nil {
+		return 0, &state.SnapshotError{Reason: "is not a header"}
+	}
+	return first.GetHeader().GetFormat(), nil
+}
+
+// openRecords checks how a snapshot file begins, and returns a reader at its first record.
+func openRecords(r io.Reader) (*bufio.Reader, error) {
+	br := bufio.NewReaderSize(r, 64<<10)
+	magic := make([]byte, len(snapshotMagic))
+	if _, err := io.ReadFull(br, magic); err != nil || string(magic) != snapshotMagic {
+		return nil, &state.SnapshotError{Reason: "this is not a muster snapshot"}
+	}
+	return br, nil
 }
 
 // readRecord reads one record; io.EOF means that there are no more.

@@ -21,7 +21,7 @@ const fewFaults = 10
 func faultLines(r *musterv1.CompileReport, limit int) []string {
 	var lines []string
 	for _, f := range r.GetFaults()[:min(len(r.GetFaults()), limit)] {
-		lines = append(lines, fmt.Sprintf("%s %s: %s", display.Title(f.GetObject()), f.GetEffect(), f.GetReason()))
+		lines = append(lines, faultLine(f))
 	}
 	if len(lines) == 0 && r.GetWithheld() != "" {
 		return []string{r.GetWithheld()}
@@ -30,6 +30,10 @@ func faultLines(r *musterv1.CompileReport, limit int) []string {
 		lines = append(lines, fmt.Sprintf("%d more cannot be compiled", more))
 	}
 	return lines
+}
+
+func faultLine(f *musterv1.CompileFault) string {
+	return fmt.Sprintf("%s %s: %s", display.Title(f.GetObject()), f.GetEffect(), f.GetReason())
 }
 
 func faultSummary(r *musterv1.CompileReport) string {

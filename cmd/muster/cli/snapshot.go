@@ -204,7 +204,7 @@ release. It needs no server. The exit code is 2 if the file is corrupt.`,
 		Example: "  muster backup inspect muster.snap\n  muster backup inspect muster.snap --identity-file backup.key",
 		Args:    cmdline.ExactArgs("FILE"),
 	}
-	compile := cmd.Flags().Bool("compile", false, "compile every group with this version, list the objects that it would not serve, and exit with 7 if there are any")
+	compile := cmd.Flags().Bool("compile", false, "compile every group with this version, list the objects that it would not serve or would give an owner, and exit with 7 if there are any")
 	a.OutputFlag(cmd)
 	givenKeys := snapshotKeyFlags(a.Env, cmd, false)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
