@@ -61,6 +61,8 @@ type Config struct {
 	// corrupt. It should not return. Default: log and exit with status 1. In a test
 	// binary the default logs to standard error, and the default DiskTimeout does not apply.
 	Fatal func(error)
+	// FlushLog, if set, is called by the default Fatal before the process exits.
+	FlushLog func()
 	// Handle answers the messages that other servers send with Call. It may be called
 	// concurrently, and must return when ctx ends. Default: refuse all.
 	Handle Handler
@@ -138,7 +140,7 @@ func (c Config) withDefaults() Config {
 		c.Logger = slog.Default()
 	}
 	if c.Fatal == nil {
-		c.Fatal = logAndExit(c.Logger)
+		c.Fatal = logAndExit(c.Logger, c.FlushLog)
 	}
 	// Heartbeats are up to a fifth of the timeout apart, which must be well within a configured lease.
 	forLease := max(500*time.Millisecond, 2*cmp.Or(c.LeaderLease, time.Second))

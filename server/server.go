@@ -252,6 +252,12 @@ func (s *Server) listen() (err error) {
 	return nil
 }
 
+func (c Config) flushLogs() {
+	if c.Logs != nil {
+		c.Logs.Flush()
+	}
+}
+
 // storeConfig returns the part of the store's configuration that needs no running server.
 func (c Config) storeConfig() raftstore.Config {
 	return raftstore.Config{
@@ -268,6 +274,7 @@ func (c Config) storeConfig() raftstore.Config {
 		Insecure: c.Insecure,
 		Logger:   c.Logger,
 		Fatal:    c.Fatal,
+		FlushLog: c.flushLogs,
 
 		HeartbeatTimeout:  c.HeartbeatTimeout,
 		ElectionTimeout:   c.ElectionTimeout,
