@@ -17,6 +17,7 @@ import (
 
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/extension/limits/lease"
+	"github.com/musterhq/muster/internal/logqueue"
 	"github.com/musterhq/muster/internal/traffic"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -135,10 +136,9 @@ func NewWithContext(ctx context.Context, cfg Config) (_ *Server, err error) {
 		ExistsSince: s.existsSince,
 		ClockLead:   s.store.ClockLead,
 	})
-	if cfg.Logs != nil {
-		s.metrics.MustRegister(cfg.Logs)
-		s.fleet.Dependencies().Include("", cfg.Logs.Failing)
-	}
+	logs := cmp.Or(cfg.Logs, new(logqueue.Set))
+	s.metrics.MustRegister(logs)
+	s.fleet.Dependencies().Include("", logs.Failing)
 	s.present = newPresence(s.store, s.fleet, cfg.DataDir, cfg.Version, s.adminLn.Addr().String(), cfg.Logger)
 	s.present.xds = cfg.advertisedXDS(s.xdsLn.Addr())
 	s.present.awaitGroups = func(ctx context.Context) bool {
