@@ -5,12 +5,17 @@ import (
 	"errors"
 	"os"
 	"sync"
+	"syscall"
 )
+
+// maxWrites bounds the concurrent operations on a disk, and so the threads that it can block.
+const maxWrites = 16
 
 // directory is a destination with a file for each name. It opens a regular file for each batch, so that rotation
 // needs no signal, and names that are no longer used cost nothing.
 type directory struct {
 	openFile func(name string, flag int, perm os.FileMode) (*os.File, error)
+	writes   chan struct{} // has an element for each running operation
 	// pipes has a *stream for each named pipe, whose reader would take a close for the end of the log.
 	// Only the machine's operator can create them.
 	pipes sync.Map
@@ -20,15 +25,28 @@ func (d *directory) write(name string, lines []byte) (int, error) {
 	if pipe, ok := d.pipes.Load(name); ok {
 		return d.writePipe(name, pipe.(*stream), lines)
 	}
-	file, err := d.openFile(name, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
-	if err != nil {
-		return 0, err
-	}
-	if info, err := file.Stat(); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
+	d.writes <- struct{}{}
+	// Without O_NONBLOCK, a named pipe would wait for a reader.
+	file, err := d.openFile(name, os.O_APPEND|os.O_CREATE|os.O_WRONLY|syscall.O_NONBLOCK, 0o644)
+	if err == nil && isPipe(file) {
+		<-d.writes // a stalled pipe blocks no thread, and says nothing about the other files
 		pipe := &stream{to: file, lock: new(sync.Mutex)}
 		d.pipes.Store(name, pipe)
 		return d.writePipe(name, pipe, lines)
 	}
+	defer func() { <-d.writes }()
+	if err != nil {
+		return 0, err
+	}
+	return appendAndClose(file, lines)
+}
+
+func isPipe(file *os.File) bool {
+	info, err := file.Stat()
+	return err == nil && info.Mode()&os.ModeNamedPipe != 0
+}
+
+func appendAndClose(file *os.File, lines []byte) (int, error) {
 	n, err := file.Write(lines)
 	if err != nil {
 		n = removeCutLine(file, lines[:n])

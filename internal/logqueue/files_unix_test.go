@@ -6,9 +6,13 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/musterhq/muster/internal/testmode"
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func must(t *testing.T, err error) {
@@ -44,9 +48,9 @@ func TestDirectory_KeepsANamedPipeOpen(t *testing.T) {
 	q, root := queueIn(t)
 	path := filepath.Join(root.Name(), "pipe")
 	must(t, syscall.Mkfifo(path, 0o600))
-	q.Add("pipe", []byte("one\n"))
-	reader, err := os.Open(path)
+	reader, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	must(t, err)
+	q.Add("pipe", []byte("one\n"))
 	q.Flush()
 	if _, open := q.to.(*directory).pipes.Load("pipe"); !open {
 		t.Error("the pipe is closed after a batch, which ends its reader")
@@ -67,6 +71,27 @@ func TestDirectory_KeepsANamedPipeOpen(t *testing.T) {
 	if got, err := os.ReadFile(path); string(got) != "four\n" || q.Dropped() != 1 {
 		t.Errorf("the new file has %q, and %d lines are dropped: %v", got, q.Dropped(), err)
 	}
+}
+
+func TestDirectory_WritesBesideStalledPipes(t *testing.T) {
+	testmode.NeedLinux(t, "waiting for a named pipe without a thread")
+	q, root := queueIn(t)
+	defer q.Flush() // after the readers have ended
+	for n := range 4 * maxWrites {
+		name := strconv.Itoa(n)
+		must(t, syscall.Mkfifo(filepath.Join(root.Name(), name), 0o600))
+		if n%2 == 0 { // the others have no reader
+			reader, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+			must(t, err)
+			defer reader.Close()
+		}
+		q.Add(name, numbered(n, 100_000))
+	}
+	q.Add("a.log", []byte("one\n"))
+	testwait.Until(t, "the regular file is written, and the lines without a reader are counted", func() bool {
+		text, _ := root.ReadFile("a.log") // it may not exist yet
+		return string(text) == "one\n" && q.Dropped() == 2*maxWrites
+	})
 }
 
 // The limit on the size of files fails a write as a full disk does. It holds for the process, so the test is not parallel.

@@ -9,18 +9,18 @@ import (
 const (
 	// maxWaiting bounds the bytes that wait for one stream or file, besides those that are being written.
 	maxWaiting = 4 << 20
-	// maxMemory bounds the memory of all files of a queue.
-	maxMemory = 32 << 20
+	// maxMemory bounds the memory of all files of a queue. Above half of it, fairWaiting replaces maxWaiting, so that
+	// stalled files leave room for the others.
+	maxMemory   = 32 << 20
+	fairWaiting = 256 << 10
 	// backlogCost is the memory of a backlog without its lines, which is mostly the stack of its goroutine.
 	backlogCost = 4 << 10
-	// maxWrites bounds the concurrent writes of a queue, and so the threads that a hung disk can block.
-	maxWrites = 16
 
 	// Lines are written when they have waited for batchDelay, or have reached batchSize.
 	batchDelay = 100 * time.Millisecond
 	batchSize  = 64 << 10
 
-	// stallTime is how long a batch may take before its destination counts as stalled.
+	// stallTime is how long a write of batchSize may take before its destination counts as stalled.
 	stallTime = 3 * time.Second
 	// Write waits for at most maxWait at a time, and for at most one part in waitShare of all time.
 	maxWait   = 50 * time.Millisecond
@@ -35,10 +35,9 @@ type destination interface {
 
 // Queue holds the lines for a stream, or for the files of a directory. It is safe for concurrent use.
 type Queue struct {
-	name   string
-	to     destination
-	set    *Set
-	writes chan struct{} // has an element for each running write
+	name string
+	to   destination
+	set  *Set
 
 	mu        sync.Mutex
 	backlogs  map[string]*backlog // by file
@@ -50,9 +49,11 @@ type Queue struct {
 
 // backlog is the lines of one file that have not been written. It exists only while there are any.
 type backlog struct {
-	lines   []byte
-	timer   *time.Timer   // starts the goroutine that writes them
-	writing time.Time     // when the current batch was taken; zero before the first
+	lines   []byte        // those that wait
+	batch   []byte        // those that are being written
+	rest    []byte        // the end of batch, from the running write on; nil if Flush has given up
+	timer   *time.Timer   // starts the goroutine that writes
+	writing time.Time     // when the running write began; zero before the first
 	done    chan struct{} // closed when nothing is left
 }
 
@@ -101,8 +102,11 @@ func (q *Queue) add(file string, lines []byte) *backlog {
 	if len(lines) == 0 {
 		return nil
 	}
-	b := q.backlogs[file]
-	if q.memory >= maxMemory || (b != nil && len(b.lines) >= maxWaiting) {
+	b, limit := q.backlogs[file], maxWaiting
+	if q.memory >= maxMemory/2 {
+		limit = fairWaiting
+	}
+	if q.memory >= maxMemory || (b != nil && len(b.lines) >= limit) {
 		q.lose(countLines(lines), errBehind)
 		return nil
 	}
@@ -124,36 +128,45 @@ func (q *Queue) add(file string, lines []byte) *backlog {
 // drain writes a backlog until it is empty, and removes it.
 func (q *Queue) drain(file string, b *backlog) {
 	defer close(b.done)
-	for batch := q.take(file, b); batch != nil; batch = q.take(file, b) {
-		q.writes <- struct{}{}
-		n, err := q.to.write(file, batch)
-		<-q.writes
-
-		q.mu.Lock()
-		q.memory -= cap(batch)
-		if err == nil {
-			q.losses.recovered = true
-		} else {
-			q.lose(countLines(batch[n:]), err)
-		}
-		if cap(batch) <= 4*batchSize {
-			q.spare = batch[:0]
-		}
-		q.mu.Unlock()
+	for part := q.next(file, b); part != nil; part = q.next(file, b) {
+		n, err := q.to.write(file, part)
+		q.finish(b, part, n, err)
 	}
 }
 
-// take returns the lines of a backlog. If it has none, take removes it and returns nil.
-func (q *Queue) take(file string, b *backlog) []byte {
+// next returns the lines for the next write. If there are none, it removes the backlog and returns nil.
+func (q *Queue) next(file string, b *backlog) []byte {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	batch := b.lines
-	b.lines, b.writing = nil, time.Now()
-	if batch == nil {
+	if len(b.rest) == 0 {
+		q.memory -= cap(b.batch)
+		if b.batch != nil && cap(b.batch) <= fairWaiting {
+			q.spare = b.batch[:0]
+		}
+		b.batch, b.rest, b.lines = b.lines, b.lines, nil
+	}
+	if b.batch == nil {
 		delete(q.backlogs, file)
 		q.memory -= backlogCost
+		return nil
 	}
-	return batch
+	b.writing = time.Now()
+	return firstLines(b.rest, batchSize)
+}
+
+// finish records that the destination has accepted n bytes of a write.
+func (q *Queue) finish(b *backlog, part []byte, n int, err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if b.rest == nil {
+		return // discard has counted them
+	}
+	b.rest = b.rest[len(part):]
+	if err != nil {
+		q.lose(countLines(part[n:]), err)
+		return
+	}
+	q.losses.recovered = true
 }
 
 // Flush writes the waiting lines. It gives up on a destination that has stalled, and returns within stallTime.
@@ -189,13 +202,13 @@ func (b *backlog) await(deadline time.Time) bool {
 	}
 }
 
-// discard drops the lines of a backlog that are not being written.
+// discard drops the lines of a backlog. It counts all those of the running write, although some may have arrived.
 func (q *Queue) discard(b *backlog) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.lose(countLines(b.lines), errBehind)
+	q.lose(countLines(b.rest)+countLines(b.lines), errBehind)
 	q.memory -= cap(b.lines)
-	b.lines = nil
+	b.rest, b.lines = nil, nil
 }
 
 // countLines counts a last line without a newline too.

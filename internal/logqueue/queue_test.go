@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -195,7 +197,7 @@ func TestFlush_GivesUpOnAStalledReader(t *testing.T) {
 			if took, want := time.Since(began), max(stallTime-stalledFor, 0); took != want {
 				t.Errorf("after a stall of %s it took %s, want %s", stalledFor, took, want)
 			}
-			if !strings.Contains(said.String(), "destination=stdout total=2") {
+			if !strings.Contains(said.String(), "destination=stdout total=3") {
 				t.Errorf("the log says %q", said.String())
 			}
 		})
@@ -262,51 +264,60 @@ func TestSet_ListsADestinationUntilItRecovers(t *testing.T) {
 	})
 }
 
-// hungDisk is a directory whose files hang, except one.
-type hungDisk struct {
-	returns chan struct{}
+// stalledFiles is a destination whose files stall, except one.
+type stalledFiles struct {
+	resume  chan struct{}
 	healthy fakeReader
-
-	mu      sync.Mutex
-	hanging int
 }
 
-func (d *hungDisk) write(file string, lines []byte) (int, error) {
+func (d *stalledFiles) write(file string, lines []byte) (int, error) {
 	if file == "healthy" {
 		return d.healthy.Write(lines)
 	}
-	d.mu.Lock()
-	d.hanging++
-	d.mu.Unlock()
-	<-d.returns
+	<-d.resume
 	return 0, io.ErrClosedPipe
 }
 
-func TestQueue_IsBoundedWithManyStalledFiles(t *testing.T) {
+func TestQueue_LeavesRoomBesideStalledFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &hungDisk{returns: make(chan struct{})}
+		d := &stalledFiles{resume: make(chan struct{})}
+		defer close(d.resume)
 		q := new(Set).add("logs", d)
 		for n := range 1000 {
-			q.Add("stalled", numbered(n, 10_000))
+			for file := range 20 {
+				q.Add(fmt.Sprint(file), numbered(n, 10_000))
+			}
 			q.Add("healthy", numbered(n, 10_000))
 			time.Sleep(time.Millisecond)
 		}
-		time.Sleep(time.Second)
-		if got := countWhole(t, d.healthy.String(), 10_000); got != 1000 {
-			t.Errorf("beside a stalled file, another got %d of 1000 lines", got)
+		q.Flush()
+		if got := countWhole(t, d.healthy.String(), 10_000); got != 1000 || q.Dropped() != 20*1000 {
+			t.Errorf("the healthy file got %d of 1000 lines, and %d of the others' are counted", got, q.Dropped())
 		}
+	})
+}
+
+func TestDirectory_IsBoundedOnAHungDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const files = 50_000
+		var hanging atomic.Int64
+		resume := make(chan struct{})
+		q := new(Set).Directory("logs", func(string, int, os.FileMode) (*os.File, error) {
+			hanging.Add(1)
+			<-resume
+			return nil, os.ErrPermission
+		})
 		for n := range files {
 			q.Add(fmt.Sprint(n), numbered(n, 100))
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if q.memory > maxMemory+backlogCost+4*batchSize || d.hanging != maxWrites {
-			t.Errorf("it holds %d bytes, and %d writes hang", q.memory, d.hanging)
+		if q.memory > maxMemory+2*backlogCost || hanging.Load() != maxWrites {
+			t.Errorf("it holds %d bytes, and %d operations hang", q.memory, hanging.Load())
 		}
-		close(d.returns)
+		close(resume)
 		q.Flush()
-		if q.Dropped() != 1000+files || q.memory != 0 || !errors.Is(q.losses.cause, io.ErrClosedPipe) {
+		if q.Dropped() != files || q.memory != 0 || !errors.Is(q.losses.cause, os.ErrPermission) {
 			t.Errorf("%d lines are dropped for %v, and it holds %d bytes", q.Dropped(), q.losses.cause, q.memory)
 		}
 	})

@@ -41,11 +41,11 @@ func (s *Set) Stream(name string, to io.Writer) *Queue {
 // Directory adds a queue for the files that openFile opens, such as os.OpenFile below a directory. A file can be
 // moved away at any time, and is then created again.
 func (s *Set) Directory(name string, openFile func(name string, flag int, perm os.FileMode) (*os.File, error)) *Queue {
-	return s.add(name, &directory{openFile: openFile})
+	return s.add(name, &directory{openFile: openFile, writes: make(chan struct{}, maxWrites)})
 }
 
 func (s *Set) add(name string, to destination) *Queue {
-	q := &Queue{name: name, to: to, set: s, writes: make(chan struct{}, maxWrites), backlogs: map[string]*backlog{}}
+	q := &Queue{name: name, to: to, set: s, backlogs: map[string]*backlog{}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.queues = append(s.queues, q)
