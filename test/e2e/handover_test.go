@@ -291,6 +291,9 @@ func TestHandover_LosesNothing(t *testing.T) {
 	if log := r.log(); strings.Contains(log, "ERROR") {
 		t.Error("the gateway has logged an error")
 	}
+	if got := strings.Count(r.log(), `msg=stopping reason="gateway: another process has taken over`); got != len(old) {
+		t.Errorf("%d of %d replaced processes have logged why they stop", got, len(old))
+	}
 	t.Logf("%d restarts in %v", *restarts, took)
 }
 

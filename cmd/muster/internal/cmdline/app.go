@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"context"
 	"log/slog"
 	"strings"
 	"time"
@@ -30,6 +31,7 @@ type App struct {
 
 	Logs      logqueue.Set // of a long-running command
 	announced func()       // nil before Announce
+	stopping  context.CancelCauseFunc
 }
 
 // GroupFlag adds --group to a command that works on one group.

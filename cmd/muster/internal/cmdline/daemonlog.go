@@ -13,8 +13,12 @@ func (a *App) QueueStderr() { a.Env.Stderr = daemonlog.Stderr(&a.Logs, a.Env.Std
 // Announce logs the start of a long-running command, its stop, and the lines that its logs drop.
 func (a *App) Announce(ctx context.Context, log *slog.Logger) {
 	a.Logs.LogTo(log)
+	ctx, a.stopping = context.WithCancelCause(ctx)
 	a.announced = daemonlog.Announce(ctx, log, a.Command, a.Version)
 }
+
+// Stopping logs why an announced command stops by itself, unless a signal has come first.
+func (a *App) Stopping(reason error) { a.stopping(reason) }
 
 // FlushLogs writes the last lines of a command that has ended.
 func (a *App) FlushLogs() {

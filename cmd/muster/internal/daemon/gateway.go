@@ -138,7 +138,10 @@ gateway without losing a request; see muster gateway reload.`,
 			defer debugsocket.Start(debugsocket.Config{Dir: cfg.CacheDir, Logger: cfg.Logger, TookOver: process.TookOver()})()
 		}
 		a.Say("Gateway %s of group %s. Ctrl-C stops it.", cfg.NodeID, cfg.Group)
-		run := func(ctx context.Context) error { return renewing(ctx, p.keeper, g.Run) }
+		run := func(ctx context.Context) error {
+			defer context.AfterFunc(ctx, func() { a.Stopping(context.Cause(ctx)) })() // ctx also ends at a handover
+			return renewing(ctx, p.keeper, g.Run)
+		}
 		if err := process.Run(cmd.Context(), run); err != nil && cmd.Context().Err() == nil {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 		}
