@@ -7,5 +7,12 @@ const (
 	OverloadedGateway = "gateway"
 )
 
+// FailingLog is the kind of a failing dependency whose address is the destination of a log. The address EnvoyLogBuffer
+// stands for the logs that an Envoy writes itself, which fill its memory.
+const (
+	FailingLog     = "log"
+	EnvoyLogBuffer = "envoy"
+)
+
 // IsOverload reports whether a failing dependency of a kind stands for the data plane's own overload.
 func IsOverload(kind string) bool { return kind == OverloadedEnvoy || kind == OverloadedGateway }

@@ -8,10 +8,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
 )
-
-// Kind is that of a log's destination among the failing dependencies.
-const Kind = "log"
 
 const (
 	// A destination is listed as failing for settleTime after its last loss if it has taken lines since, and
@@ -112,7 +110,7 @@ func (q *Queue) describe(since *timestamppb.Timestamp, cause error) *musterv1.Fa
 	if errno, ok := errors.AsType[syscall.Errno](cause); ok {
 		cause = errno
 	}
-	return &musterv1.FailingDependency{Kind: Kind, Address: q.name, Cause: cause.Error(), Since: since, DroppedLines: q.losses.lines}
+	return &musterv1.FailingDependency{Kind: wire.FailingLog, Address: q.name, Cause: cause.Error(), Since: since, DroppedLines: q.losses.lines}
 }
 
 // stalledSince returns when a stalled write began, or zero if there is none. The lock must be held.

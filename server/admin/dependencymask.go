@@ -15,7 +15,6 @@ import (
 	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/discovery"
 	"github.com/musterhq/muster/internal/disk"
-	"github.com/musterhq/muster/internal/logqueue"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/wire"
@@ -54,7 +53,7 @@ func maskDependencies(g *state.Group, planes []*musterv1.DataPlane) {
 	queries := sync.OnceValue(func() map[string]bool { return publicQueries(g) })
 	isPublic := func(d *musterv1.FailingDependency) bool {
 		switch kind := d.GetKind(); {
-		case kind == disk.Kind, kind == logqueue.Kind, kind == codeconfig.DependencyKind, kind == discovery.RegistryKind, wire.IsOverload(kind):
+		case kind == disk.Kind, kind == wire.FailingLog, kind == codeconfig.DependencyKind, kind == discovery.RegistryKind, wire.IsOverload(kind):
 			return true // its address is a directory, a stream, a plugin, a setting or a resource of the machine
 		case kind == discovery.ServiceKind:
 			return queries()[d.GetAddress()]

@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/logqueue"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
 )
 
 // The operator's arguments can name files that Envoy writes itself, such as --log-path. While one stalls, Envoy
@@ -45,5 +45,5 @@ func (s *Supervisor) FailingLogBuffer() []*musterv1.FailingDependency {
 	if since == nil {
 		return nil
 	}
-	return []*musterv1.FailingDependency{{Kind: logqueue.Kind, Address: "envoy", Cause: logBufferCause, Since: timestamppb.New(*since)}}
+	return []*musterv1.FailingDependency{{Kind: wire.FailingLog, Address: wire.EnvoyLogBuffer, Cause: logBufferCause, Since: timestamppb.New(*since)}}
 }

@@ -323,11 +323,18 @@ func (f *Facts) checkDependencies(out *findings) string {
 			if discovery.FailsWithRegistry(d, dp.GetFailingDependencies()) {
 				continue // the services would crowd out their cause
 			}
+			if d.GetKind() == wire.FailingLog {
+				failing.add(dp.GetId(), logProblem(dp.GetGroup(), d))
+				continue
+			}
 			p := problem{warning, dp.GetGroup(), "cannot use " + d.GetKind() + " " + d.GetAddress(), remedy{action: action(dp.GetGroup()), inConsole: "Check that service; the data plane's page has the cause."}}
 			if wire.IsOverload(d.GetKind()) {
 				p.message = "reached the limit on " + d.GetAddress() + ", and shed load"
 				p.action = "Add data planes, or raise the limit that muster dp status -g " + dp.GetGroup() + " names."
 				p.inConsole = "Add data planes, or raise the limit that the data plane's page names."
+			}
+			if wire.IsOverload(d.GetKind()) && slices.ContainsFunc(dp.GetFailingDependencies(), isLogBuffer) {
+				p.remedy = logBufferRemedy()
 			}
 			if d.GetKind() == codeconfig.DependencyKind {
 				p.message = "reported errors of the Lua code " + d.GetAddress()
