@@ -15,7 +15,7 @@ import (
 // and, if configured, removes dead ones.
 func (s *Store) keepMembers(ctx context.Context) {
 	s.updateOwnAddress(ctx)
-	pilot := &pilot{s: s, ctx: ctx, seen: map[raft.ServerID]time.Time{}}
+	pilot := &pilot{s: s, ctx: ctx}
 	ap := autopilot.New(pilotRaft{s.raft, s}, pilot,
 		autopilot.WithLogger(newRaftLogger(s.logger, "raft")),
 		autopilot.WithUpdateInterval(s.cfg.Autopilot.interval),
@@ -78,8 +78,18 @@ type pilot struct {
 	ctx      context.Context // of the term
 	removals sync.WaitGroup
 
-	mu   sync.Mutex
-	seen map[raft.ServerID]time.Time // when a server last answered
+	mu       sync.Mutex
+	contacts map[raft.ServerID]*contact // of the members, as of the last call of KnownServers
+}
+
+// contact is the leader's contact with one incarnation of a server.
+type contact struct {
+	incarnation uint64
+	// at is when the server last answered. A new leader does not know how long a server has been silent, so this
+	// begins as the time at which the leader first saw the server.
+	at time.Time
+	// replaced is set while autopilot has the health of a removed server with this ID.
+	replaced bool
 }
 
 var _ autopilot.ApplicationIntegration = (*pilot)(nil)
@@ -120,8 +130,12 @@ func (p *pilot) FetchServerStats(ctx context.Context, servers map[raft.ServerID]
 	for a := range answers {
 		// Without an entry for a silent server autopilot would keep its last one.
 		stats[a.id] = &autopilot.ServerStats{LastContact: -1}
-		if a.ok {
-			p.seen[a.id] = time.Now()
+		switch c := p.contacts[a.id]; {
+		case c == nil: // it has left
+		case c.replaced:
+			c.replaced = false // one poll without contact restarts the wait for a vote
+		case a.ok:
+			c.at = time.Now()
 			stats[a.id] = &autopilot.ServerStats{LastContact: a.st.LastContact, LastTerm: a.st.LastTerm, LastIndex: a.st.LastIndex}
 			statuses = append(statuses, a.st)
 		}
@@ -134,13 +148,16 @@ func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 	known := map[raft.ServerID]*autopilot.Server{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	before, incarnations := p.contacts, p.s.Incarnations()
+	p.contacts = map[raft.ServerID]*contact{}
 	for _, server := range p.s.servers() {
-		if _, there := p.seen[server.ID]; !there {
-			// A new leader does not know how long a server has been silent.
-			p.seen[server.ID] = time.Now()
+		c, incarnation := before[server.ID], incarnations[string(server.ID)]
+		if c == nil || c.incarnation != incarnation {
+			c = &contact{incarnation: incarnation, at: time.Now(), replaced: c != nil}
 		}
+		p.contacts[server.ID] = c
 		status := autopilot.NodeAlive
-		if time.Since(p.seen[server.ID]) > p.s.cfg.Autopilot.DeadAfter {
+		if time.Since(c.at) > p.s.cfg.Autopilot.DeadAfter {
 			status = autopilot.NodeFailed
 		}
 		known[server.ID] = &autopilot.Server{

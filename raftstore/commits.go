@@ -132,6 +132,15 @@ func (f *followers) stored(addr raft.ServerAddress, term uint64) uint64 {
 	return 0
 }
 
+// forgetLog makes the log at an address unknown, because another server may take the address.
+func (f *followers) forgetLog(addr raft.ServerAddress) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if one := f.byAddr[addr]; one != nil {
+		one.term, one.confirmed = 0, time.Time{}
+	}
+}
+
 // keepOnly forgets servers that have left the cluster.
 func (f *followers) keepOnly(servers []raft.Server) {
 	var unused []*spareConn

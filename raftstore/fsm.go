@@ -24,6 +24,8 @@ type fsm struct {
 	recent recentStates
 	// published is called after each new state was stored.
 	published func()
+	// configured, if set, is called with the servers of each committed configuration.
+	configured func([]raft.Server)
 	// halt is called once, when this server must not go on.
 	halt   func(error)
 	logger *slog.Logger
@@ -67,6 +69,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		var entry []applied
 		if l.Type == raft.LogCommand {
 			next, entry = f.applyEntry(next, l)
+		}
+		if l.Type == raft.LogConfiguration && f.configured != nil {
+			f.configured(raft.DecodeConfiguration(l.Data).Servers)
 		}
 		if f.halted == nil {
 			next = next.At(l.Index, l.Term)

@@ -232,8 +232,8 @@ func (s *Store) removeAsLeader(ctx context.Context, id string, force bool) error
 	if s.raft.State() != raft.Leader {
 		return &NotLeaderError{}
 	}
-	_, index := s.configuration()
-	if s.addressOf(id) == "" {
+	incarnation, member := s.Incarnations()[id]
+	if !member {
 		return fmt.Errorf("server %q: %w", id, ErrNotMember)
 	}
 	if id == s.id {
@@ -243,6 +243,15 @@ func (s *Store) removeAsLeader(ctx context.Context, id string, force bool) error
 		if err := s.survives(ctx, id); err != nil {
 			return err
 		}
+	}
+	return s.removeIncarnation(ctx, id, incarnation)
+}
+
+// removeIncarnation removes a server unless another has taken its ID since the removal began.
+func (s *Store) removeIncarnation(ctx context.Context, id string, incarnation uint64) error {
+	_, index := s.configuration()
+	if s.Incarnations()[id] != incarnation {
+		return fmt.Errorf("server %q: %w", id, ErrNotMember)
 	}
 	if err := s.await(ctx, s.raft.RemoveServer(raft.ServerID(id), index, s.cfg.ApplyTimeout)); err != nil {
 		return s.memberError("remove", id, index, err)

@@ -81,8 +81,9 @@ type Store struct {
 	// restoring refuses proposals for now, so that a restore need not wait for new ones.
 	restoring atomic.Bool
 	// admitted is set once this server has data, or was let into a cluster.
-	admitted   atomic.Bool
-	applicants applicants
+	admitted     atomic.Bool
+	applicants   applicants
+	incarnations incarnations
 	// ready is set once the server has caught up after its start.
 	ready    atomic.Bool
 	draining atomic.Bool
@@ -126,6 +127,7 @@ func Open(cfg Config) (_ *Store, err error) {
 		s.storeClusterID(s.State().ClusterID())
 		s.watch.wake()
 	}, s.fail)
+	s.fsm.configured = s.incarnations.keepOnly
 	if s.id, err = boundID(cfg.DataDir, cfg.ServerID); err != nil {
 		return nil, err
 	}
@@ -332,6 +334,9 @@ func (s *Store) Run(ctx context.Context) error {
 		case raft.RaftState:
 			away.Clear()
 			s.noteLeader()
+		case raft.PeerObservation:
+			away.Delete(data.Peer.ID)
+			s.forgetFollower(data.Peer)
 		case raft.FailedHeartbeatObservation:
 			if _, known := away.LoadOrStore(data.PeerID, true); !known {
 				s.logger.Warn("a server is unreachable", "id", data.PeerID)

@@ -18,8 +18,8 @@ import (
 type transfers struct {
 	mu   sync.Mutex // held during a transfer
 	term uint64
-	// failed holds, by id, this server's last log index when a transfer to that server failed.
-	failed map[raft.ServerID]uint64
+	// failed holds, by incarnation, this server's last log index when a transfer to that server failed.
+	failed map[uint64]uint64
 }
 
 // transfer transfers leadership to a server, or to the most up-to-date one.
@@ -33,12 +33,13 @@ func (s *Store) transfer(ctx context.Context, id string) error {
 		return &NotLeaderError{}
 	}
 	if term := s.raft.CurrentTerm(); term != t.term {
-		t.term, t.failed = term, map[raft.ServerID]uint64{}
+		t.term, t.failed = term, map[uint64]uint64{}
 	}
 	target, err := s.transferTarget(id)
 	if err != nil {
 		return err
 	}
+	incarnation := s.Incarnations()[string(target.ID)]
 	switch err := s.await(ctx, s.raft.LeadershipTransferToServer(target.ID, target.Address)); {
 	case err == nil:
 		return nil
@@ -47,7 +48,7 @@ func (s *Store) transfer(ctx context.Context, id string) error {
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return errHandingOver
 	default:
-		t.failed[target.ID] = s.raft.LastIndex()
+		t.failed[incarnation] = s.raft.LastIndex()
 		return fmt.Errorf("transfer leadership: %w", err)
 	}
 }
@@ -71,12 +72,13 @@ func (s *Store) transferTarget(id string) (raft.Server, error) {
 	var best raft.Server
 	var bestIndex uint64
 	var bestFailed bool
+	incarnations := s.Incarnations()
 	for _, server := range s.servers() {
 		if string(server.ID) == s.id || (id != "" && string(server.ID) != id) || (id == "" && server.Suffrage != raft.Voter) {
 			continue
 		}
 		index := s.wire.followers.stored(server.Address, s.transfers.term)
-		needs, failed := s.transfers.failed[server.ID]
+		needs, failed := s.transfers.failed[incarnations[string(server.ID)]]
 		if index >= needs && (best.ID == "" || (bestFailed && !failed) || (bestFailed == failed && index > bestIndex)) {
 			best, bestIndex, bestFailed = server, index, failed
 		}

@@ -48,7 +48,7 @@ const (
 // peerStore connects a server to the others.
 type peerStore interface {
 	ServerID() string
-	Members() []string
+	Incarnations() map[string]uint64
 	State() *state.State
 	Call(ctx context.Context, id string, message []byte) ([]byte, error)
 }
@@ -80,6 +80,11 @@ type presence struct {
 // peerPresence is another server.
 type peerPresence struct {
 	id string
+	// incarnation tells the server from a removed one with its ID.
+	incarnation uint64
+
+	merging sync.Mutex // held while the outcome of a request reaches the fleet; guards removed
+	removed bool
 
 	asking sync.Mutex // held during a request; guards the next three
 	// instance, since and unknown come from its last answer.
@@ -158,26 +163,22 @@ func (p *presence) run(ctx context.Context) error {
 
 // updatePeers updates the list of the other servers, and reports whether one is new.
 func (p *presence) updatePeers() (added bool) {
-	members := p.store.Members()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	members := p.store.Incarnations()
 	if len(members) == 0 {
 		return false // the store is starting or stopping
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	there := map[string]bool{}
-	for _, id := range members {
-		if id == p.store.ServerID() {
-			continue
-		}
-		there[id] = true
-		if p.peers[id] == nil {
-			p.peers[id], added = &peerPresence{id: id, heard: p.now()}, true
+	for id, peer := range p.peers {
+		if members[id] != peer.incarnation {
+			delete(p.peers, id)
+			peer.remove()
+			p.fleet.PeerLost(id)
 		}
 	}
-	for id := range p.peers {
-		if !there[id] {
-			delete(p.peers, id)
-			p.fleet.PeerLost(id)
+	for id, incarnation := range members {
+		if id != p.store.ServerID() && p.peers[id] == nil {
+			p.peers[id], added = &peerPresence{id: id, incarnation: incarnation, heard: p.now()}, true
 		}
 	}
 	return added
@@ -223,29 +224,40 @@ func (p *presence) exchangeWith(caller context.Context, peer *peerPresence) {
 		if err != nil && caller.Err() != nil {
 			return // the caller left; the server may be fine
 		}
-		if err != nil {
-			if peer.failed(p.now()) {
-				p.logger.Warn("server unreachable, its data planes count as offline", "peer", peer.id, "error", err)
-				p.fleet.PeerLost(peer.id)
-				peer.instance, peer.since = "", 0
-			}
-			return
-		}
-		peer.answered(resp, p.now())
-		p.watchTraffic(resp.GetTrafficWatches())
-		p.fleet.MergePeerRelays(peer.id, resp.GetRelays())
-		p.fleet.MergePeerTurnedAway(peer.id, resp.GetTurnedAway())
-		p.fleet.MergePeerDependencies(peer.id, resp.GetFailingDependencies())
-		complete, unknown := p.fleet.MergePeerReport(peer.id, resp.GetInstance(), resp.GetDataPlanes(), resp.GetCohorts())
-		if !complete {
-			peer.instance, peer.since = "", 0
-			return
-		}
-		peer.instance, peer.since, peer.unknown = resp.GetInstance(), resp.GetUntil(), unknown
-		if !resp.GetMore() {
+		if more := p.merge(peer, resp, err); !more {
 			return
 		}
 	}
+}
+
+// merge passes the outcome of a request to the fleet, and reports whether the server has more changes. The caller holds
+// peer.asking.
+func (p *presence) merge(peer *peerPresence, resp *musterv1.PresenceResponse, err error) (more bool) {
+	peer.merging.Lock()
+	defer peer.merging.Unlock()
+	if peer.removed {
+		return false // nothing would ever drop its data planes, or they would count as its replacement's
+	}
+	if err != nil {
+		if peer.failed(p.now()) {
+			p.logger.Warn("server unreachable, its data planes count as offline", "peer", peer.id, "error", err)
+			p.fleet.PeerLost(peer.id)
+			peer.instance, peer.since = "", 0
+		}
+		return false
+	}
+	peer.answered(resp, p.now())
+	p.watchTraffic(resp.GetTrafficWatches())
+	p.fleet.MergePeerRelays(peer.id, resp.GetRelays())
+	p.fleet.MergePeerTurnedAway(peer.id, resp.GetTurnedAway())
+	p.fleet.MergePeerDependencies(peer.id, resp.GetFailingDependencies())
+	complete, unknown := p.fleet.MergePeerReport(peer.id, resp.GetInstance(), resp.GetDataPlanes(), resp.GetCohorts())
+	if !complete {
+		peer.instance, peer.since = "", 0
+		return false
+	}
+	peer.instance, peer.since, peer.unknown = resp.GetInstance(), resp.GetUntil(), unknown
+	return resp.GetMore()
 }
 
 func (p *presence) request(ctx context.Context, peer *peerPresence) (*musterv1.PresenceResponse, error) {
@@ -269,6 +281,13 @@ func (p *presence) request(ctx context.Context, peer *peerPresence) (*musterv1.P
 		return nil, errors.New("unexpected kind of response")
 	}
 	return m.GetPresenceResponse(), nil
+}
+
+// remove keeps the outcome of a request that is under way from the fleet.
+func (peer *peerPresence) remove() {
+	peer.merging.Lock()
+	defer peer.merging.Unlock()
+	peer.removed = true
 }
 
 func (peer *peerPresence) isFailing() bool {

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
 	"os"
-	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -15,6 +13,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/atomicfile"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/xds"
@@ -28,6 +27,8 @@ type peerNet struct {
 	down  map[string]bool
 	calls map[string]int
 	state *state.State
+	// replacements counts the servers that have taken over each ID.
+	replacements map[string]uint64
 }
 
 // peerOf is one server's store in a peerNet.
@@ -38,10 +39,14 @@ type peerOf struct {
 
 func (p peerOf) ServerID() string { return p.id }
 
-func (p peerOf) Members() []string {
+func (p peerOf) Incarnations() map[string]uint64 {
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
-	return slices.Collect(maps.Keys(p.net.at))
+	members := map[string]uint64{}
+	for id := range p.net.at {
+		members[id] = 1 + p.net.replacements[id]
+	}
+	return members
 }
 
 func (p peerOf) State() *state.State { return cmp.Or(p.net.state, state.New()) }
@@ -107,6 +112,34 @@ func TestPresence_Exchange(t *testing.T) {
 	}
 	if v, _ := n.at["a"].peerInfo("nobody"); v != "" {
 		t.Fatalf("nobody is %q", v)
+	}
+}
+
+func TestPresence_ReplacementInheritsNothingFromARemovedServer(t *testing.T) {
+	n, _ := newPeers(t, "a", "b")
+	n.connect("b", "dp-b")
+	a := n.at["a"]
+	a.Refresh(t.Context())
+	n.replacements, n.down["b"] = map[string]uint64{"b": 1}, true
+	if has, _ := a.oldest(t.Context(), level.Newest); has != level.First {
+		t.Errorf("a server that has never responded counts at level %s", has)
+	}
+	if version, address := a.peerInfo("b"); version != "" || address != "" || a.fleet.Live("g") != 0 {
+		t.Errorf("it has version %q, address %q and %d data planes", version, address, a.fleet.Live("g"))
+	}
+}
+
+func TestPresence_LateResponseOfARemovedServerIsIgnored(t *testing.T) {
+	n, _ := newPeers(t, "a", "b")
+	n.connect("b", "dp-b")
+	a := n.at["a"]
+	b := a.peers["b"]
+	resp, err := a.request(t.Context(), b)
+	delete(n.at, "b")
+	a.updatePeers()
+	a.merge(b, resp, err)
+	if got := a.fleet.Live("g"); got != 0 {
+		t.Errorf("%d data planes are connected to a removed server", got)
 	}
 }
 
