@@ -231,8 +231,10 @@ func (s *Server) report(ctx context.Context, req *musterv1.ServerReportRequest) 
 	metrics, metricsErr := compressed(s.writeMetrics)
 	// With debug=1 the stacks have no arguments, which could be parts of secrets.
 	goroutines, err := compressed(func(w io.Writer) error { return pprof.Lookup("goroutine").WriteTo(w, 1) })
-	report.Debug = &musterv1.GetDebugInfoResponse{Metrics: metrics, Goroutines: goroutines}
-	return report, errors.Join(metricsErr, err)
+	var heap bytes.Buffer
+	heapErr := pprof.Lookup("heap").WriteTo(&heap, 0) // this format is compressed already
+	report.Debug = &musterv1.GetDebugInfoResponse{Metrics: metrics, Goroutines: goroutines, HeapProfile: heap.Bytes()}
+	return report, errors.Join(metricsErr, err, heapErr)
 }
 
 func (s *Server) writeMetrics(w io.Writer) error {

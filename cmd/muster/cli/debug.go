@@ -33,13 +33,13 @@ func debugCommand(a *cmdline.App) *cobra.Command {
 		Use:   "bundle [FILE]",
 		Short: "Write the state of the cluster and its data planes to a zip file",
 		Long: `Write a zip file with the findings of muster doctor, the status of the servers and data
-planes, the list of groups, and each server's metrics and goroutines. It contains no objects,
-keys, tokens or secrets, but it has names, addresses and the servers' error messages. Text that
-could quote a secret is masked: descriptions, labels, rollout plans, the errors of data planes
-and compile errors. muster dp status shows those errors.
+planes, the list of groups, and each server's metrics, goroutines and heap profile. It contains
+no objects, keys, tokens or secrets, but it has names, addresses and the servers' error messages.
+Text that could quote a secret is masked: descriptions, labels, rollout plans, the errors of data
+planes and compile errors. muster dp status shows those errors.
 
 It works without a quorum. What cannot be collected is listed in missing.txt. Metrics and
-goroutines need the role admin. FILE defaults to muster-debug-TIME.zip.`,
+profiles need the role admin. FILE defaults to muster-debug-TIME.zip.`,
 		Example: "  muster debug bundle\n  muster debug bundle incident.zip",
 		Args:    cobra.MaximumNArgs(1),
 	}
@@ -103,6 +103,9 @@ func (c *client) collectBundle(ctx context.Context) (*debugBundle, error) {
 		}
 		b.add("server-"+p.GetId()+"-metrics.txt.gz", info.GetMetrics(), err)
 		b.add("server-"+p.GetId()+"-goroutines.txt.gz", info.GetGoroutines(), err)
+		if heap := info.GetHeapProfile(); err != nil || len(heap) > 0 { // older servers have none
+			b.add("server-"+p.GetId()+"-heap.pb.gz", heap, err)
+		}
 	}
 	if len(b.missing) > 0 {
 		b.add("missing.txt", []byte(strings.Join(b.missing, "\n")+"\n"), nil)

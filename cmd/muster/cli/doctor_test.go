@@ -97,6 +97,7 @@ func TestDoctor_AClusterThatLosesItsQuorum(t *testing.T) {
 	files := bundleText(t, filepath.Join(c.dir, "healthy.zip"))
 	for name, want := range map[string]string{
 		"doctor.json": "requires 1", "groups.json": "shop", "server-b-metrics.txt.gz": "muster_store_term", "server-c-goroutines.txt.gz": "goroutine profile",
+		"server-a-heap.pb.gz": "inuse_space", "server-b-heap.pb.gz": "inuse_space", "server-c-heap.pb.gz": "inuse_space",
 	} {
 		if !strings.Contains(files[name], want) {
 			t.Errorf("%s lacks %q; missing: %s", name, want, files["missing.txt"])

@@ -526,7 +526,10 @@ type GetDebugInfoResponse struct {
 	// In Prometheus's text format, compressed with gzip.
 	Metrics []byte `protobuf:"bytes,1,opt,name=metrics,proto3" json:"metrics,omitempty"`
 	// Stack traces without arguments, compressed with gzip.
-	Goroutines    []byte `protobuf:"bytes,2,opt,name=goroutines,proto3" json:"goroutines,omitempty"`
+	Goroutines []byte `protobuf:"bytes,2,opt,name=goroutines,proto3" json:"goroutines,omitempty"`
+	// The stacks and sizes of sampled allocations, without their content, for `go tool pprof`. It is compressed with gzip,
+	// and as old as the last garbage collection. Servers before 0.7 send none.
+	HeapProfile   []byte `protobuf:"bytes,3,opt,name=heap_profile,json=heapProfile,proto3" json:"heap_profile,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -571,6 +574,13 @@ func (x *GetDebugInfoResponse) GetMetrics() []byte {
 func (x *GetDebugInfoResponse) GetGoroutines() []byte {
 	if x != nil {
 		return x.Goroutines
+	}
+	return nil
+}
+
+func (x *GetDebugInfoResponse) GetHeapProfile() []byte {
+	if x != nil {
+		return x.HeapProfile
 	}
 	return nil
 }
@@ -857,12 +867,13 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"\vexpirations\x18\x02 \x03(\v2\x15.muster.v1.ExpirationR\vexpirations\x12*\n" +
 	"\x05costs\x18\x03 \x03(\v2\x14.muster.v1.GroupCostR\x05costs\"2\n" +
 	"\x13GetDebugInfoRequest\x12\x1b\n" +
-	"\tserver_id\x18\x01 \x01(\tR\bserverId\"P\n" +
+	"\tserver_id\x18\x01 \x01(\tR\bserverId\"s\n" +
 	"\x14GetDebugInfoResponse\x12\x18\n" +
 	"\ametrics\x18\x01 \x01(\fR\ametrics\x12\x1e\n" +
 	"\n" +
 	"goroutines\x18\x02 \x01(\fR\n" +
-	"goroutines\"+\n" +
+	"goroutines\x12!\n" +
+	"\fheap_profile\x18\x03 \x01(\fR\vheapProfile\"+\n" +
 	"\x13ServerReportRequest\x12\x14\n" +
 	"\x05debug\x18\x01 \x01(\bR\x05debug\"\x8d\x03\n" +
 	"\fServerReport\x12.\n" +

@@ -32,7 +32,7 @@ type DoctorServiceClient interface {
 	// Diagnose runs all checks. It needs no quorum. A caller without a role for all groups gets only the
 	// quorum and the checks of its own groups.
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
-	// GetDebugInfo returns the metrics and goroutines of one server. It needs a role for all groups.
+	// GetDebugInfo returns the metrics, goroutines and heap profile of one server. It needs a role for all groups.
 	GetDebugInfo(ctx context.Context, in *GetDebugInfoRequest, opts ...grpc.CallOption) (*GetDebugInfoResponse, error)
 }
 
@@ -73,7 +73,7 @@ type DoctorServiceServer interface {
 	// Diagnose runs all checks. It needs no quorum. A caller without a role for all groups gets only the
 	// quorum and the checks of its own groups.
 	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
-	// GetDebugInfo returns the metrics and goroutines of one server. It needs a role for all groups.
+	// GetDebugInfo returns the metrics, goroutines and heap profile of one server. It needs a role for all groups.
 	GetDebugInfo(context.Context, *GetDebugInfoRequest) (*GetDebugInfoResponse, error)
 	mustEmbedUnimplementedDoctorServiceServer()
 }
