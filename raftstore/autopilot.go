@@ -16,7 +16,7 @@ import (
 func (s *Store) keepMembers(ctx context.Context) {
 	s.updateOwnAddress(ctx)
 	pilot := &pilot{s: s, ctx: ctx}
-	ap := autopilot.New(pilotRaft{s.raft, s}, pilot,
+	ap := autopilot.New(pilotRaft{s.raft, pilot}, pilot,
 		autopilot.WithLogger(newRaftLogger(s.logger, "raft")),
 		autopilot.WithUpdateInterval(s.cfg.Autopilot.interval),
 		autopilot.WithReconcileInterval(s.cfg.Autopilot.interval),
@@ -42,21 +42,22 @@ func (s *Store) updateOwnAddress(ctx context.Context) {
 }
 
 // pilotRaft is raft as autopilot sees it. Autopilot's view of the cluster may be a second
-// old; without the check in AddVoter it would bring back a server that was just removed.
+// old; without the check in AddVoter it would bring back a server that was just removed, or
+// give its vote to a replacement.
 type pilotRaft struct {
 	*raftNode
-	s *Store
+	pilot *pilot
 }
 
 // AddVoter promotes a server if it is still a non-voting member, at its current address.
 func (r pilotRaft) AddVoter(id raft.ServerID, _ raft.ServerAddress, _ uint64, timeout time.Duration) raft.IndexFuture {
-	servers, index := r.s.configuration()
+	servers, index := r.pilot.s.configuration()
 	for _, server := range servers {
 		switch {
 		case server.ID != id:
 		case server.Suffrage == raft.Voter:
 			return doneFuture{index: index}
-		default:
+		case r.pilot.hasAnswered(id):
 			return r.raftNode.AddVoter(id, server.Address, index, timeout)
 		}
 	}
@@ -87,7 +88,8 @@ type contact struct {
 	incarnation uint64
 	// at is when the server last answered. A new leader does not know how long a server has been silent, so this
 	// begins as the time at which the leader first saw the server.
-	at time.Time
+	at       time.Time
+	answered bool
 	// replaced is set while autopilot has the health of a removed server with this ID.
 	replaced bool
 }
@@ -135,7 +137,7 @@ func (p *pilot) FetchServerStats(ctx context.Context, servers map[raft.ServerID]
 		case c.replaced:
 			c.replaced = false // one poll without contact restarts the wait for a vote
 		case a.ok:
-			c.at = time.Now()
+			c.at, c.answered = time.Now(), true
 			stats[a.id] = &autopilot.ServerStats{LastContact: a.st.LastContact, LastTerm: a.st.LastTerm, LastIndex: a.st.LastIndex}
 			statuses = append(statuses, a.st)
 		}
@@ -167,6 +169,14 @@ func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 		}
 	}
 	return known
+}
+
+// hasAnswered reports whether the server that has an ID now has answered a poll.
+func (p *pilot) hasAnswered(id raft.ServerID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c := p.contacts[id]
+	return c != nil && c.answered && c.incarnation == p.s.Incarnations()[string(id)]
 }
 
 // RemoveFailedServer removes a dead server in the background, as autopilot requires.

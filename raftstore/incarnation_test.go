@@ -72,6 +72,9 @@ func TestAutopilot_ReplacementDoesNotInheritTheHealthOfARemovedServer(t *testing
 	}
 	testwait.Until(t, "it is in contact", inContact)
 	c.replaceAtOnce(m)
+	if err := (pilotRaft{leader.raft, p}).AddVoter(raft.ServerID(m.id), "", 0, patience).Error(); err == nil {
+		t.Fatal("the replacement got the vote that was meant for the removed server")
+	}
 	m.cfg.DataDir, m.cfg.Join = t.TempDir(), []string{leader.cfg.RaftAddr}
 	c.restart(m)
 	testwait.Until(t, "the replacement has caught up", func() bool { return m.Ready() == nil })

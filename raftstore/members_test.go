@@ -220,7 +220,7 @@ func TestAutopilot_DoesNotRestoreRemovedServer(t *testing.T) {
 	if err := leader.Remove(testCtx(t), gone.id, false); err != nil {
 		t.Fatal(err)
 	}
-	r := pilotRaft{leader.raft, leader.Store}
+	r := pilotRaft{leader.raft, &pilot{s: leader.Store}}
 	if err := r.AddVoter(raft.ServerID(gone.id), raft.ServerAddress(gone.cfg.RaftAddr), 0, time.Second).Error(); !errors.Is(err, ErrNotMember) {
 		t.Errorf("got %v", err)
 	}
