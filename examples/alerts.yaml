@@ -49,6 +49,14 @@ groups:
         annotations:
           summary: "A follower receives no heartbeats."
           runbook_url: https://github.com/musterhq/muster/blob/main/docs/on-call/alerts.md#musterleadernotheard
+      # A server that runs reaches at least itself, so one that is down is left to MusterServerDown.
+      - alert: MusterServersCannotConnect
+        expr: muster_store_peer_reachable == 0 and on (job, peer) muster_store_peer_reachable == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A server cannot connect to another that runs, so the cluster may tolerate fewer failures."
+          runbook_url: https://github.com/musterhq/muster/blob/main/docs/on-call/alerts.md#musterserverscannotconnect
       - alert: MusterServerBehind
         expr: max by (job) (muster_store_commit_index) - on (job) group_right () muster_store_applied_index > 100
         for: 5m

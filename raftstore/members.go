@@ -147,19 +147,27 @@ func (s *Store) Peers(ctx context.Context) ([]Peer, error) {
 	if err := s.waitStarted(ctx); err != nil {
 		return nil, err
 	}
+	peers := s.configuredPeers()
+	var wg sync.WaitGroup
+	for i := range peers {
+		wg.Go(func() { s.askPeer(ctx, &peers[i]) })
+	}
+	wg.Wait()
+	return peers, nil
+}
+
+// configuredPeers returns what this server knows about the members without asking them.
+func (s *Store) configuredPeers() []Peer {
 	leader, _, _ := s.Leader()
 	servers := s.servers()
 	peers := make([]Peer, len(servers))
-	var wg sync.WaitGroup
 	for i, server := range servers {
 		peers[i] = Peer{
 			ID: string(server.ID), Address: string(server.Address), Self: string(server.ID) == s.id,
 			Leader: string(server.ID) == leader, Voter: server.Suffrage == raft.Voter,
 		}
-		wg.Go(func() { s.askPeer(ctx, &peers[i]) })
 	}
-	wg.Wait()
-	return peers, nil
+	return peers
 }
 
 func (s *Store) askPeer(ctx context.Context, p *Peer) {
@@ -169,7 +177,12 @@ func (s *Store) askPeer(ctx context.Context, p *Peer) {
 	if err != nil {
 		return
 	}
-	p.Reachable, p.Role, p.LastIndex, p.AppliedIndex, p.LastContact, p.Ready = true, st.Role, st.LastIndex, st.AppliedIndex, st.LastContact, st.Ready
+	p.Reachable = true
+	p.setState(st)
+}
+
+func (p *Peer) setState(st Status) {
+	p.Role, p.LastIndex, p.AppliedIndex, p.LastContact, p.Ready = st.Role, st.LastIndex, st.AppliedIndex, st.LastContact, st.Ready
 	p.NotReady, p.Behind, p.Diverged, p.DiskFull, p.FreeBytes = st.NotReady, st.Behind, st.Diverged, st.DiskFull, st.FreeBytes
 }
 
@@ -188,6 +201,10 @@ func (s *Store) statusOf(ctx context.Context, id string) (Status, error) {
 	if m.GetId() != id {
 		return Status{}, fmt.Errorf("the server at the address of %q is %q", id, m.GetId())
 	}
+	return statusFromProto(m), nil
+}
+
+func statusFromProto(m *musterv1.PeerServiceStatusResponse) Status {
 	st := Status{
 		ID: m.GetId(), Address: m.GetAddress(), Role: m.GetRole(), Term: m.GetTerm(), LastIndex: m.GetLastIndex(), LastTerm: m.GetLastTerm(),
 		CommitIndex: m.GetCommitIndex(), AppliedIndex: m.GetAppliedIndex(), LastContact: -1, Ready: m.GetReady(), Epoch: m.GetEpoch(),
@@ -197,7 +214,7 @@ func (s *Store) statusOf(ctx context.Context, id string) (Status, error) {
 	if m.LastContact != nil {
 		st.LastContact = m.GetLastContact().AsDuration()
 	}
-	return st, nil
+	return st
 }
 
 // memberError maps raft's errors of a change that was based on the configuration of an index.

@@ -83,6 +83,13 @@ func (p *peerServer) Status(ctx context.Context, req *musterv1.PeerServiceStatus
 	if err := p.member(ctx); err != nil {
 		return nil, err
 	}
+	if id := req.GetRelayTo(); id != "" {
+		return p.store.askLinks(ctx, id, "")
+	}
+	var links *musterv1.PeerLinks
+	if req.GetCheckLinks() {
+		links = p.store.checkLinks(ctx)
+	}
 	st, err := p.store.Status()
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
@@ -92,7 +99,7 @@ func (p *peerServer) Status(ctx context.Context, req *musterv1.PeerServiceStatus
 		LastIndex: st.LastIndex, LastTerm: st.LastTerm, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex,
 		Ready: st.Ready, Epoch: st.Epoch,
 		NotReadyReason: st.NotReady, Behind: st.Behind, Diverged: st.Diverged, DiskFull: st.DiskFull, FreeBytes: st.FreeBytes,
-		Instance: st.instance, UnreachableLeader: st.unreachableLeader, Leader: st.Leader,
+		Instance: st.instance, UnreachableLeader: st.unreachableLeader, Leader: st.Leader, Links: links,
 	}
 	if id := req.GetCallerId(); id != "" {
 		if other, runs := p.store.processOf(ctx, id); runs && other.instance != req.GetCallerInstance() {

@@ -49,6 +49,7 @@ func (s *Server) Run(ctx context.Context) error {
 	p := s.openPorts(parts)
 	readiness := parts.start("readiness", func(ctx context.Context) error { return s.reportReadiness(ctx, p.health) })
 	progress := parts.start("publisher watch", s.watchPublisher)
+	links := parts.start("link watch", s.watchLinks)
 	rebalancing := parts.start("rebalancing", s.rebalance)
 	spreading := parts.start("spreading", func(ctx context.Context) error {
 		s.xds.XDS().Spread(ctx, s.fleet.Load)
@@ -71,6 +72,7 @@ func (s *Server) Run(ctx context.Context) error {
 	rebalancing.stop()
 	spreading.stop()
 	progress.stop()
+	links.stop()
 	// 2. Hand leadership over: writes are forwarded to the new leader from now on, and the others
 	// need no election timeout.
 	if err := s.store.Drain(grace); err != nil && failure == nil {

@@ -56,6 +56,7 @@ type Server struct {
 	fleet    *fleet.Registry
 	pub      *publish.Publisher
 	present  *presence
+	links    linkCollector
 	rollouts *rollouts
 	notifier *notify.Notifier
 	acme     *acme.Manager
@@ -150,7 +151,7 @@ func NewWithContext(ctx context.Context, cfg Config) (_ *Server, err error) {
 	s.published = s.pub.Published
 	s.metrics.MustRegister(
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		ops.Build(cfg.Version), ops.DataPlanes(s.fleet), s.fleet.Dependencies(), &storeCollector{s.store},
+		ops.Build(cfg.Version), ops.DataPlanes(s.fleet), s.fleet.Dependencies(), &storeCollector{s.store}, &s.links,
 	)
 	s.metrics.MustRegister(s.expiryCollectors()...)
 	s.backups, s.rollouts = s.scheduleBackups(), &rollouts{s: s}

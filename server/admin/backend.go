@@ -29,6 +29,10 @@ type (
 	epochRestorer interface {
 		RestoreSnapshotAt(ctx context.Context, r io.Reader, minEpoch uint64) (raftstore.SnapshotInfo, []string, error)
 	}
+	// surveyor is a Cluster whose servers report their connections to each other.
+	surveyor interface {
+		Survey(ctx context.Context) ([]raftstore.SurveyedPeer, error)
+	}
 	// keyRotator is a Cluster whose servers have at-rest keys.
 	keyRotator interface {
 		Members() []string
@@ -63,6 +67,7 @@ var (
 	_ selfChecker   = (*raftstore.Store)(nil)
 	_ staleSaver    = (*raftstore.Store)(nil)
 	_ epochRestorer = (*raftstore.Store)(nil)
+	_ surveyor      = (*raftstore.Store)(nil)
 	_ keyRotator    = (*raftstore.Store)(nil)
 	_ holderLister  = (*fleet.Registry)(nil)
 )
@@ -74,6 +79,7 @@ type backend struct {
 	diverged    func() error
 	saveStale   func(context.Context, io.Writer) (raftstore.SnapshotInfo, error)
 	restore     func(ctx context.Context, r io.Reader, minEpoch uint64) (raftstore.SnapshotInfo, []string, error)
+	survey      func(context.Context) ([]raftstore.SurveyedPeer, error)
 	trial       func(ctx context.Context, limit compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems, error)
 	report      func(group string) *musterv1.CompileReport
 	holders     func() []fleet.Holder
@@ -105,6 +111,9 @@ func newBackend(cfg Config) backend {
 	}
 	if cluster, ok := cfg.Cluster.(epochRestorer); ok {
 		b.restore = cluster.RestoreSnapshotAt
+	}
+	if cluster, ok := cfg.Cluster.(surveyor); ok {
+		b.survey = cluster.Survey
 	}
 	b.atRest, _ = cfg.Cluster.(keyRotator)
 	if compiler, ok := cfg.Compiler.(limitedCompiler); ok {
@@ -140,6 +149,13 @@ func fallbacks(cfg Config) backend {
 			}
 			info, err := cfg.Cluster.RestoreSnapshot(ctx, r)
 			return info, nil, err
+		},
+		survey: func(ctx context.Context) (surveyed []raftstore.SurveyedPeer, err error) {
+			peers, err := cfg.Cluster.Peers(ctx)
+			for _, p := range peers {
+				surveyed = append(surveyed, raftstore.SurveyedPeer{Peer: p})
+			}
+			return surveyed, err
 		},
 		trial: func(_ context.Context, _ compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems, error) {
 			compiled, problems := cfg.Compiler.Trial(base, before, after, changes)

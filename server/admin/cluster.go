@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/quorum"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/resource"
@@ -51,7 +52,13 @@ type PeerInfo func(id string) (version, adminAddress string)
 
 // ListPeers implements ClusterService.
 func (s *Service) ListPeers(ctx context.Context, _ *musterv1.ListPeersRequest) (*musterv1.ListPeersResponse, error) {
-	peers, err := s.cfg.Cluster.Peers(ctx)
+	if deadline, ok := ctx.Deadline(); ok {
+		// A caller with little time gets unknown connections instead of an error.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*9/10)
+		defer cancel()
+	}
+	peers, err := s.backend.survey(ctx)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -68,8 +75,9 @@ func (s *Service) ListPeers(ctx context.Context, _ *musterv1.ListPeersRequest) (
 			Id: p.ID, Address: p.Address, Leader: p.Leader, Voter: p.Voter, Self: p.Self, Reachable: p.Reachable,
 			Role: p.Role, Ready: p.Ready, LastIndex: p.LastIndex, AppliedIndex: p.AppliedIndex,
 			NotReadyReason: p.NotReady, DiskFull: p.DiskFull, Behind: p.Behind, Diverged: p.Diverged,
+			Links: p.Links, RelayedBy: p.RelayedBy,
 		}
-		if p.Reachable && p.LastContact >= 0 {
+		if quorum.Runs(m) && p.LastContact >= 0 {
 			m.LastContact = durationpb.New(p.LastContact)
 		}
 		m.Version, m.AdminAddress = s.cfg.PeerInfo(p.ID)
@@ -79,6 +87,10 @@ func (s *Service) ListPeers(ctx context.Context, _ *musterv1.ListPeersRequest) (
 		resp.Peers = append(resp.Peers, m)
 	}
 	slices.SortFunc(resp.Peers, func(a, b *musterv1.Peer) int { return strings.Compare(a.GetId(), b.GetId()) })
+	resp.Quorum = quorum.Assess(resp.GetPeers())
+	for _, p := range resp.GetPeers() {
+		p.MayStop = quorum.MayStop(resp.GetPeers(), p.GetId())
+	}
 	return resp, nil
 }
 

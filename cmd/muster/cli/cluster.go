@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/quorum"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -36,9 +37,13 @@ func clusterPeersCommand(a *cmdline.App) *cobra.Command {
 		Aliases: []string{"list"},
 		Short:   "List the servers of the cluster",
 		Long: `List the servers of the cluster, as seen by the responding server. It queries each for its
-state; a server that does not respond within a second is unreachable. If --addr lists
+state; a server that does not respond within two seconds is unreachable. If --addr lists
 several servers, the first one that has a leader responds, because the others may have an
-outdated list.`,
+outdated list.
+
+Every server also calls every other. LINKS is ok, CUT with the running servers to which that
+server cannot connect, or unknown for a server that is too old to say. In JSON, may_stop is
+true if writes are certain to continue without the server.`,
 		Example: "  muster cluster peers\n  muster cluster peers -o json",
 		Args:    cmdline.NoArgs,
 	}
@@ -56,12 +61,13 @@ outdated list.`,
 		case len(resp.GetPeers()) == 0:
 			a.Say("This server is not in a cluster yet. Try: muster cluster join ADDRESS")
 		}
+		defer explainLinks(a, resp.GetPeers())
 		defer explainPeers(a, resp.GetPeers())
 		return a.Print(cmdline.Messages(resp.GetPeers()), func(t *cmdline.Table) {
-			t.Header("ID", "ADDRESS", "ROLE", "VOTE", "STATE", "APPLIED", "CONTACT", "VERSION", "ADMIN")
+			t.Header("ID", "ADDRESS", "ROLE", "VOTE", "STATE", "APPLIED", "CONTACT", "VERSION", "ADMIN", "LINKS")
 			for _, p := range resp.GetPeers() {
 				t.Row(p.GetId(), p.GetAddress(), peerRole(p), peerVote(p), peerState(t, p),
-					peerApplied(p), contact(p.GetLastContact()), cmdline.OrDash(p.GetVersion()), cmdline.OrDash(peerAdmin(p)))
+					peerApplied(p), contact(p.GetLastContact()), cmdline.OrDash(p.GetVersion()), cmdline.OrDash(peerAdmin(p)), peerLinks(t, resp.GetPeers(), p))
 			}
 		})
 	})
@@ -159,6 +165,7 @@ that has a leader responds; pass a single address to see the state of that serve
 		if err != nil {
 			return err
 		}
+		st.Quorum = quorum.Assess(peers.GetPeers())
 		return a.Print(st, func(t *cmdline.Table) {
 			t.Row("server", fmt.Sprintf("%s (%s, %s)", st.GetServerId(), st.GetRole(), st.GetVersion()))
 			leader := "none"
@@ -177,7 +184,7 @@ that has a leader responds; pass a single address to see the state of that serve
 				ready = "yes, with the configuration from before it lost the leader"
 			}
 			t.Row("ready", ready)
-			t.Row("cluster", quorum(peers.GetPeers()))
+			t.Row("cluster", describeQuorum(peers.GetPeers()))
 			t.Row("epoch", strconv.FormatUint(st.GetEpoch(), 10))
 			t.Row("log", fmt.Sprintf("term %d, committed %d, applied %d, snapshot at %d", st.GetTerm(), st.GetCommitIndex(), st.GetAppliedIndex(), st.GetSnapshotIndex()))
 			disk := fmt.Sprintf("log %s, %s free", byteSize(st.GetLogBytes()), byteSize(st.GetFreeBytes()))
@@ -195,35 +202,6 @@ that has a leader responds; pass a single address to see the state of that serve
 		})
 	})
 	return cmd
-}
-
-// quorum counts the servers, and how many more may fail before changes become impossible.
-func quorum(peers []*musterv1.Peer) string {
-	var voters, answering, others int
-	for _, p := range peers {
-		if !p.GetVoter() {
-			others++
-			continue
-		}
-		voters++
-		if p.GetReachable() {
-			answering++
-		}
-	}
-	if voters == 0 {
-		return "none yet"
-	}
-	s := cmdline.Plural(voters, "voter")
-	if answering < voters {
-		s += fmt.Sprintf(", %d reachable", answering)
-	}
-	if others > 0 {
-		s += fmt.Sprintf(", and %d non-voting", others)
-	}
-	if answering <= voters/2 {
-		return s + "; NO QUORUM: changes are impossible"
-	}
-	return s + fmt.Sprintf("; %d may fail", answering-voters/2-1)
 }
 
 // byteSize formats a number of bytes, such as 1.5 MiB.

@@ -34,7 +34,7 @@ type Peer struct {
 	Voter bool `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"`
 	// Whether this is the server that answered.
 	Self bool `protobuf:"varint,5,opt,name=self,proto3" json:"self,omitempty"`
-	// Whether it answered. The fields below are set only then.
+	// Whether it answered the responding server. The fields below are set only then, or with `relayed_by`.
 	Reachable bool `protobuf:"varint,6,opt,name=reachable,proto3" json:"reachable,omitempty"`
 	// `leader`, `follower` or `candidate`.
 	Role string `protobuf:"bytes,7,opt,name=role,proto3" json:"role,omitempty"`
@@ -58,7 +58,13 @@ type Peer struct {
 	// Whether it has been missing committed changes for several seconds.
 	Behind bool `protobuf:"varint,17,opt,name=behind,proto3" json:"behind,omitempty"`
 	// Whether its state differs from that of the other servers at the same log index.
-	Diverged      bool `protobuf:"varint,18,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	Diverged bool `protobuf:"varint,18,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	// Its connections to the other servers. Absent if they are unknown, as when it or the responding server is older than 0.7.
+	Links *PeerLinks `protobuf:"bytes,19,opt,name=links,proto3" json:"links,omitempty"`
+	// If it is not `reachable` but runs: the id of the server through which it answered.
+	RelayedBy string `protobuf:"bytes,20,opt,name=relayed_by,json=relayedBy,proto3" json:"relayed_by,omitempty"`
+	// Whether writes are certain to continue if it stops.
+	MayStop       bool `protobuf:"varint,21,opt,name=may_stop,json=mayStop,proto3" json:"may_stop,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -219,6 +225,92 @@ func (x *Peer) GetDiverged() bool {
 	return false
 }
 
+func (x *Peer) GetLinks() *PeerLinks {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+func (x *Peer) GetRelayedBy() string {
+	if x != nil {
+		return x.RelayedBy
+	}
+	return ""
+}
+
+func (x *Peer) GetMayStop() bool {
+	if x != nil {
+		return x.MayStop
+	}
+	return false
+}
+
+// Quorum is what a cluster tolerates, given the state of its servers and their connections.
+type Quorum struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The leader, if one with a quorum responds, directly or through another server.
+	LeaderId string `protobuf:"bytes,1,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
+	// Writes are certain to continue after the loss of any so many voters; at most 5. Voters that are not ready or have a
+	// full disk, and connections that are unknown, count as failed. It is 0 without a leader.
+	Tolerance uint32 `protobuf:"varint,2,opt,name=tolerance,proto3" json:"tolerance,omitempty"`
+	// The running voters whose connections are unknown. If there are any, the real tolerance may be higher.
+	UnknownVoters []string `protobuf:"bytes,3,rep,name=unknown_voters,json=unknownVoters,proto3" json:"unknown_voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Quorum) Reset() {
+	*x = Quorum{}
+	mi := &file_muster_v1_cluster_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Quorum) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Quorum) ProtoMessage() {}
+
+func (x *Quorum) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_cluster_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
+func (*Quorum) Descriptor() ([]byte, []int) {
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Quorum) GetLeaderId() string {
+	if x != nil {
+		return x.LeaderId
+	}
+	return ""
+}
+
+func (x *Quorum) GetTolerance() uint32 {
+	if x != nil {
+		return x.Tolerance
+	}
+	return 0
+}
+
+func (x *Quorum) GetUnknownVoters() []string {
+	if x != nil {
+		return x.UnknownVoters
+	}
+	return nil
+}
+
 type ListPeersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -227,7 +319,7 @@ type ListPeersRequest struct {
 
 func (x *ListPeersRequest) Reset() {
 	*x = ListPeersRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[1]
+	mi := &file_muster_v1_cluster_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -239,7 +331,7 @@ func (x *ListPeersRequest) String() string {
 func (*ListPeersRequest) ProtoMessage() {}
 
 func (x *ListPeersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[1]
+	mi := &file_muster_v1_cluster_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -252,7 +344,7 @@ func (x *ListPeersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPeersRequest.ProtoReflect.Descriptor instead.
 func (*ListPeersRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{1}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{2}
 }
 
 type ListPeersResponse struct {
@@ -260,14 +352,16 @@ type ListPeersResponse struct {
 	Peers []*Peer                `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"`
 	// What the servers answered that this one asked to join. Empty once it belongs to a cluster, and when
 	// `join` names none.
-	Joining       string `protobuf:"bytes,2,opt,name=joining,proto3" json:"joining,omitempty"`
+	Joining string `protobuf:"bytes,2,opt,name=joining,proto3" json:"joining,omitempty"`
+	// Servers before 0.7 send none.
+	Quorum        *Quorum `protobuf:"bytes,3,opt,name=quorum,proto3" json:"quorum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListPeersResponse) Reset() {
 	*x = ListPeersResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[2]
+	mi := &file_muster_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -279,7 +373,7 @@ func (x *ListPeersResponse) String() string {
 func (*ListPeersResponse) ProtoMessage() {}
 
 func (x *ListPeersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[2]
+	mi := &file_muster_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -292,7 +386,7 @@ func (x *ListPeersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPeersResponse.ProtoReflect.Descriptor instead.
 func (*ListPeersResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListPeersResponse) GetPeers() []*Peer {
@@ -309,6 +403,13 @@ func (x *ListPeersResponse) GetJoining() string {
 	return ""
 }
 
+func (x *ListPeersResponse) GetQuorum() *Quorum {
+	if x != nil {
+		return x.Quorum
+	}
+	return nil
+}
+
 type GetClusterStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -317,7 +418,7 @@ type GetClusterStatusRequest struct {
 
 func (x *GetClusterStatusRequest) Reset() {
 	*x = GetClusterStatusRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[3]
+	mi := &file_muster_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -329,7 +430,7 @@ func (x *GetClusterStatusRequest) String() string {
 func (*GetClusterStatusRequest) ProtoMessage() {}
 
 func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[3]
+	mi := &file_muster_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -342,7 +443,7 @@ func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 type GetClusterStatusResponse struct {
@@ -364,7 +465,7 @@ type GetClusterStatusResponse struct {
 	Epoch          uint64 `protobuf:"varint,12,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Voters         uint32 `protobuf:"varint,13,opt,name=voters,proto3" json:"voters,omitempty"`
 	NonVoters      uint32 `protobuf:"varint,14,opt,name=non_voters,json=nonVoters,proto3" json:"non_voters,omitempty"`
-	// How many voters may fail before writes stop, if all are up now.
+	// How many voters may fail before writes stop, if all are up and connected. `quorum` has the measured value.
 	FaultTolerance uint32 `protobuf:"varint,15,opt,name=fault_tolerance,json=faultTolerance,proto3" json:"fault_tolerance,omitempty"`
 	// Bytes of the replicated log on disk, and bytes free beside it.
 	LogBytes  uint64 `protobuf:"varint,16,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
@@ -377,14 +478,16 @@ type GetClusterStatusResponse struct {
 	// Data planes connected to this server.
 	DataPlanes uint32 `protobuf:"varint,21,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
 	// Absent if the data directory is not encrypted.
-	AtRestKey     *AtRestKeyStatus `protobuf:"bytes,22,opt,name=at_rest_key,json=atRestKey,proto3" json:"at_rest_key,omitempty"`
+	AtRestKey *AtRestKeyStatus `protobuf:"bytes,22,opt,name=at_rest_key,json=atRestKey,proto3" json:"at_rest_key,omitempty"`
+	// Only the CLI sets this, because measuring it may take seconds. Programs get it from ListPeers.
+	Quorum        *Quorum `protobuf:"bytes,23,opt,name=quorum,proto3" json:"quorum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetClusterStatusResponse) Reset() {
 	*x = GetClusterStatusResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[4]
+	mi := &file_muster_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -396,7 +499,7 @@ func (x *GetClusterStatusResponse) String() string {
 func (*GetClusterStatusResponse) ProtoMessage() {}
 
 func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[4]
+	mi := &file_muster_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -409,7 +512,7 @@ func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetClusterStatusResponse) GetServerId() string {
@@ -566,6 +669,13 @@ func (x *GetClusterStatusResponse) GetAtRestKey() *AtRestKeyStatus {
 	return nil
 }
 
+func (x *GetClusterStatusResponse) GetQuorum() *Quorum {
+	if x != nil {
+		return x.Quorum
+	}
+	return nil
+}
+
 type RotateAtRestKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Default: all servers.
@@ -576,7 +686,7 @@ type RotateAtRestKeyRequest struct {
 
 func (x *RotateAtRestKeyRequest) Reset() {
 	*x = RotateAtRestKeyRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[5]
+	mi := &file_muster_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -588,7 +698,7 @@ func (x *RotateAtRestKeyRequest) String() string {
 func (*RotateAtRestKeyRequest) ProtoMessage() {}
 
 func (x *RotateAtRestKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[5]
+	mi := &file_muster_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -601,7 +711,7 @@ func (x *RotateAtRestKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAtRestKeyRequest.ProtoReflect.Descriptor instead.
 func (*RotateAtRestKeyRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RotateAtRestKeyRequest) GetIds() []string {
@@ -620,7 +730,7 @@ type RotateAtRestKeyResponse struct {
 
 func (x *RotateAtRestKeyResponse) Reset() {
 	*x = RotateAtRestKeyResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[6]
+	mi := &file_muster_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -632,7 +742,7 @@ func (x *RotateAtRestKeyResponse) String() string {
 func (*RotateAtRestKeyResponse) ProtoMessage() {}
 
 func (x *RotateAtRestKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[6]
+	mi := &file_muster_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -645,7 +755,7 @@ func (x *RotateAtRestKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAtRestKeyResponse.ProtoReflect.Descriptor instead.
 func (*RotateAtRestKeyResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RotateAtRestKeyResponse) GetServers() []*AtRestKeyRotation {
@@ -670,7 +780,7 @@ type AtRestKeyRotation struct {
 
 func (x *AtRestKeyRotation) Reset() {
 	*x = AtRestKeyRotation{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[7]
+	mi := &file_muster_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +792,7 @@ func (x *AtRestKeyRotation) String() string {
 func (*AtRestKeyRotation) ProtoMessage() {}
 
 func (x *AtRestKeyRotation) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[7]
+	mi := &file_muster_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +805,7 @@ func (x *AtRestKeyRotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AtRestKeyRotation.ProtoReflect.Descriptor instead.
 func (*AtRestKeyRotation) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AtRestKeyRotation) GetId() string {
@@ -736,7 +846,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[8]
+	mi := &file_muster_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +858,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[8]
+	mi := &file_muster_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +871,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *JoinClusterRequest) GetAddresses() []string {
@@ -779,7 +889,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[9]
+	mi := &file_muster_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -791,7 +901,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[9]
+	mi := &file_muster_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -804,7 +914,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 type RemovePeerRequest struct {
@@ -818,7 +928,7 @@ type RemovePeerRequest struct {
 
 func (x *RemovePeerRequest) Reset() {
 	*x = RemovePeerRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[10]
+	mi := &file_muster_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -830,7 +940,7 @@ func (x *RemovePeerRequest) String() string {
 func (*RemovePeerRequest) ProtoMessage() {}
 
 func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[10]
+	mi := &file_muster_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -843,7 +953,7 @@ func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerRequest.ProtoReflect.Descriptor instead.
 func (*RemovePeerRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RemovePeerRequest) GetId() string {
@@ -868,7 +978,7 @@ type RemovePeerResponse struct {
 
 func (x *RemovePeerResponse) Reset() {
 	*x = RemovePeerResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +990,7 @@ func (x *RemovePeerResponse) String() string {
 func (*RemovePeerResponse) ProtoMessage() {}
 
 func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +1003,7 @@ func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerResponse.ProtoReflect.Descriptor instead.
 func (*RemovePeerResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 type TransferLeaderRequest struct {
@@ -906,7 +1016,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1028,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1041,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TransferLeaderRequest) GetId() string {
@@ -950,7 +1060,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1072,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1085,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TransferLeaderResponse) GetLeaderId() string {
@@ -1018,7 +1128,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1140,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1153,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SnapshotInfo) GetEpoch() uint64 {
@@ -1161,7 +1271,7 @@ type SnapshotNeed struct {
 
 func (x *SnapshotNeed) Reset() {
 	*x = SnapshotNeed{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1173,7 +1283,7 @@ func (x *SnapshotNeed) String() string {
 func (*SnapshotNeed) ProtoMessage() {}
 
 func (x *SnapshotNeed) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1186,7 +1296,7 @@ func (x *SnapshotNeed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotNeed.ProtoReflect.Descriptor instead.
 func (*SnapshotNeed) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SnapshotNeed) GetGroup() string {
@@ -1232,7 +1342,7 @@ type OmittedHistory struct {
 
 func (x *OmittedHistory) Reset() {
 	*x = OmittedHistory{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1354,7 @@ func (x *OmittedHistory) String() string {
 func (*OmittedHistory) ProtoMessage() {}
 
 func (x *OmittedHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1367,7 @@ func (x *OmittedHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OmittedHistory.ProtoReflect.Descriptor instead.
 func (*OmittedHistory) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *OmittedHistory) GetGroup() string {
@@ -1292,7 +1402,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1304,7 +1414,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1317,7 +1427,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SaveSnapshotRequest) GetStale() bool {
@@ -1340,7 +1450,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1462,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1475,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SaveSnapshotResponse) GetPart() isSaveSnapshotResponse_Part {
@@ -1421,7 +1531,7 @@ type InspectSnapshotRequest struct {
 
 func (x *InspectSnapshotRequest) Reset() {
 	*x = InspectSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +1543,7 @@ func (x *InspectSnapshotRequest) String() string {
 func (*InspectSnapshotRequest) ProtoMessage() {}
 
 func (x *InspectSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +1556,7 @@ func (x *InspectSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*InspectSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *InspectSnapshotRequest) GetChunk() []byte {
@@ -1465,7 +1575,7 @@ type InspectSnapshotResponse struct {
 
 func (x *InspectSnapshotResponse) Reset() {
 	*x = InspectSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1587,7 @@ func (x *InspectSnapshotResponse) String() string {
 func (*InspectSnapshotResponse) ProtoMessage() {}
 
 func (x *InspectSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1600,7 @@ func (x *InspectSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*InspectSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *InspectSnapshotResponse) GetInfo() *SnapshotInfo {
@@ -1512,7 +1622,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1634,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1647,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RestoreSnapshotRequest) GetChunk() []byte {
@@ -1566,7 +1676,7 @@ type RestoreSnapshotResponse struct {
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1688,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1701,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RestoreSnapshotResponse) GetInfo() *SnapshotInfo {
@@ -1636,7 +1746,7 @@ type PeerMessage struct {
 
 func (x *PeerMessage) Reset() {
 	*x = PeerMessage{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1758,7 @@ func (x *PeerMessage) String() string {
 func (*PeerMessage) ProtoMessage() {}
 
 func (x *PeerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1771,7 @@ func (x *PeerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMessage.ProtoReflect.Descriptor instead.
 func (*PeerMessage) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PeerMessage) GetMessage() isPeerMessage_Message {
@@ -1938,7 +2048,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1950,7 +2060,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1963,7 +2073,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WriteRequest) GetAuthor() string {
@@ -2081,7 +2191,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2093,7 +2203,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2106,7 +2216,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WriteResponse) GetOutcome() isWriteResponse_Outcome {
@@ -2169,7 +2279,7 @@ type PresenceRequest struct {
 
 func (x *PresenceRequest) Reset() {
 	*x = PresenceRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2181,7 +2291,7 @@ func (x *PresenceRequest) String() string {
 func (*PresenceRequest) ProtoMessage() {}
 
 func (x *PresenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2194,7 +2304,7 @@ func (x *PresenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresenceRequest.ProtoReflect.Descriptor instead.
 func (*PresenceRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PresenceRequest) GetInstance() string {
@@ -2267,7 +2377,7 @@ type PresenceResponse struct {
 
 func (x *PresenceResponse) Reset() {
 	*x = PresenceResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2279,7 +2389,7 @@ func (x *PresenceResponse) String() string {
 func (*PresenceResponse) ProtoMessage() {}
 
 func (x *PresenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2292,7 +2402,7 @@ func (x *PresenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresenceResponse.ProtoReflect.Descriptor instead.
 func (*PresenceResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PresenceResponse) GetInstance() string {
@@ -2405,7 +2515,7 @@ type RememberedFleet struct {
 
 func (x *RememberedFleet) Reset() {
 	*x = RememberedFleet{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2417,7 +2527,7 @@ func (x *RememberedFleet) String() string {
 func (*RememberedFleet) ProtoMessage() {}
 
 func (x *RememberedFleet) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2430,7 +2540,7 @@ func (x *RememberedFleet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RememberedFleet.ProtoReflect.Descriptor instead.
 func (*RememberedFleet) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RememberedFleet) GetAt() *timestamppb.Timestamp {
@@ -2458,7 +2568,7 @@ var File_muster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x19muster/v1/resources.proto\x1a\x16muster/v1/revert.proto\x1a\x17muster/v1/rollout.proto\x1a\x13muster/v1/top.proto\x1a\x17muster/v1/traffic.proto\"\x8c\x04\n" +
+	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x19muster/v1/resources.proto\x1a\x16muster/v1/revert.proto\x1a\x17muster/v1/rollout.proto\x1a\x13muster/v1/top.proto\x1a\x17muster/v1/traffic.proto\"\xf2\x04\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -2479,12 +2589,21 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x10not_ready_reason\x18\x0f \x01(\tR\x0enotReadyReason\x12\x1b\n" +
 	"\tdisk_full\x18\x10 \x01(\bR\bdiskFull\x12\x16\n" +
 	"\x06behind\x18\x11 \x01(\bR\x06behind\x12\x1a\n" +
-	"\bdiverged\x18\x12 \x01(\bR\bdiverged\"\x12\n" +
-	"\x10ListPeersRequest\"T\n" +
+	"\bdiverged\x18\x12 \x01(\bR\bdiverged\x12*\n" +
+	"\x05links\x18\x13 \x01(\v2\x14.muster.v1.PeerLinksR\x05links\x12\x1d\n" +
+	"\n" +
+	"relayed_by\x18\x14 \x01(\tR\trelayedBy\x12\x19\n" +
+	"\bmay_stop\x18\x15 \x01(\bR\amayStop\"j\n" +
+	"\x06Quorum\x12\x1b\n" +
+	"\tleader_id\x18\x01 \x01(\tR\bleaderId\x12\x1c\n" +
+	"\ttolerance\x18\x02 \x01(\rR\ttolerance\x12%\n" +
+	"\x0eunknown_voters\x18\x03 \x03(\tR\runknownVoters\"\x12\n" +
+	"\x10ListPeersRequest\"\x7f\n" +
 	"\x11ListPeersResponse\x12%\n" +
 	"\x05peers\x18\x01 \x03(\v2\x0f.muster.v1.PeerR\x05peers\x12\x18\n" +
-	"\ajoining\x18\x02 \x01(\tR\ajoining\"\x19\n" +
-	"\x17GetClusterStatusRequest\"\xee\x05\n" +
+	"\ajoining\x18\x02 \x01(\tR\ajoining\x12)\n" +
+	"\x06quorum\x18\x03 \x01(\v2\x11.muster.v1.QuorumR\x06quorum\"\x19\n" +
+	"\x17GetClusterStatusRequest\"\x99\x06\n" +
 	"\x18GetClusterStatusResponse\x12\x1b\n" +
 	"\tserver_id\x18\x01 \x01(\tR\bserverId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x12\n" +
@@ -2511,7 +2630,8 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x06groups\x18\x14 \x01(\rR\x06groups\x12\x1f\n" +
 	"\vdata_planes\x18\x15 \x01(\rR\n" +
 	"dataPlanes\x12:\n" +
-	"\vat_rest_key\x18\x16 \x01(\v2\x1a.muster.v1.AtRestKeyStatusR\tatRestKey\"*\n" +
+	"\vat_rest_key\x18\x16 \x01(\v2\x1a.muster.v1.AtRestKeyStatusR\tatRestKey\x12)\n" +
+	"\x06quorum\x18\x17 \x01(\v2\x11.muster.v1.QuorumR\x06quorum\"*\n" +
 	"\x16RotateAtRestKeyRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\"Q\n" +
 	"\x17RotateAtRestKeyResponse\x126\n" +
@@ -2658,138 +2778,143 @@ func file_muster_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_muster_v1_cluster_proto_rawDescData
 }
 
-var file_muster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_muster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_muster_v1_cluster_proto_goTypes = []any{
 	(*Peer)(nil),                     // 0: muster.v1.Peer
-	(*ListPeersRequest)(nil),         // 1: muster.v1.ListPeersRequest
-	(*ListPeersResponse)(nil),        // 2: muster.v1.ListPeersResponse
-	(*GetClusterStatusRequest)(nil),  // 3: muster.v1.GetClusterStatusRequest
-	(*GetClusterStatusResponse)(nil), // 4: muster.v1.GetClusterStatusResponse
-	(*RotateAtRestKeyRequest)(nil),   // 5: muster.v1.RotateAtRestKeyRequest
-	(*RotateAtRestKeyResponse)(nil),  // 6: muster.v1.RotateAtRestKeyResponse
-	(*AtRestKeyRotation)(nil),        // 7: muster.v1.AtRestKeyRotation
-	(*JoinClusterRequest)(nil),       // 8: muster.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),      // 9: muster.v1.JoinClusterResponse
-	(*RemovePeerRequest)(nil),        // 10: muster.v1.RemovePeerRequest
-	(*RemovePeerResponse)(nil),       // 11: muster.v1.RemovePeerResponse
-	(*TransferLeaderRequest)(nil),    // 12: muster.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),   // 13: muster.v1.TransferLeaderResponse
-	(*SnapshotInfo)(nil),             // 14: muster.v1.SnapshotInfo
-	(*SnapshotNeed)(nil),             // 15: muster.v1.SnapshotNeed
-	(*OmittedHistory)(nil),           // 16: muster.v1.OmittedHistory
-	(*SaveSnapshotRequest)(nil),      // 17: muster.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),     // 18: muster.v1.SaveSnapshotResponse
-	(*InspectSnapshotRequest)(nil),   // 19: muster.v1.InspectSnapshotRequest
-	(*InspectSnapshotResponse)(nil),  // 20: muster.v1.InspectSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 21: muster.v1.RestoreSnapshotRequest
-	(*RestoreSnapshotResponse)(nil),  // 22: muster.v1.RestoreSnapshotResponse
-	(*PeerMessage)(nil),              // 23: muster.v1.PeerMessage
-	(*WriteRequest)(nil),             // 24: muster.v1.WriteRequest
-	(*WriteResponse)(nil),            // 25: muster.v1.WriteResponse
-	(*PresenceRequest)(nil),          // 26: muster.v1.PresenceRequest
-	(*PresenceResponse)(nil),         // 27: muster.v1.PresenceResponse
-	(*RememberedFleet)(nil),          // 28: muster.v1.RememberedFleet
-	(*durationpb.Duration)(nil),      // 29: google.protobuf.Duration
-	(*AtRestKeyStatus)(nil),          // 30: muster.v1.AtRestKeyStatus
-	(*Group)(nil),                    // 31: muster.v1.Group
-	(*ResourceKey)(nil),              // 32: muster.v1.ResourceKey
-	(*ConsoleSessionRequest)(nil),    // 33: muster.v1.ConsoleSessionRequest
-	(*ConsoleSessionResponse)(nil),   // 34: muster.v1.ConsoleSessionResponse
-	(*LeaseRequest)(nil),             // 35: muster.v1.LeaseRequest
-	(*LeaseResponse)(nil),            // 36: muster.v1.LeaseResponse
-	(*ServerReportRequest)(nil),      // 37: muster.v1.ServerReportRequest
-	(*ServerReport)(nil),             // 38: muster.v1.ServerReport
-	(*GetRolloutRequest)(nil),        // 39: muster.v1.GetRolloutRequest
-	(*RolloutProgress)(nil),          // 40: muster.v1.RolloutProgress
-	(*RolloutTraffic)(nil),           // 41: muster.v1.RolloutTraffic
-	(*WatchedTraffic)(nil),           // 42: muster.v1.WatchedTraffic
-	(*GetTrafficRequest)(nil),        // 43: muster.v1.GetTrafficRequest
-	(*GetTrafficResponse)(nil),       // 44: muster.v1.GetTrafficResponse
-	(*CommitRequest)(nil),            // 45: muster.v1.CommitRequest
-	(*RollbackRequest)(nil),          // 46: muster.v1.RollbackRequest
-	(*UpdateGroupRequest)(nil),       // 47: muster.v1.UpdateGroupRequest
-	(*ChangeRolloutRequest)(nil),     // 48: muster.v1.ChangeRolloutRequest
-	(*RevertRequest)(nil),            // 49: muster.v1.RevertRequest
-	(*CommitResponse)(nil),           // 50: muster.v1.CommitResponse
-	(*DataPlane)(nil),                // 51: muster.v1.DataPlane
-	(*DataPlaneSet)(nil),             // 52: muster.v1.DataPlaneSet
-	(*RelayState)(nil),               // 53: muster.v1.RelayState
-	(*TurnedAway)(nil),               // 54: muster.v1.TurnedAway
-	(*FailingDependency)(nil),        // 55: muster.v1.FailingDependency
-	(*Cohorts)(nil),                  // 56: muster.v1.Cohorts
-	(*TrafficWatch)(nil),             // 57: muster.v1.TrafficWatch
-	(*timestamppb.Timestamp)(nil),    // 58: google.protobuf.Timestamp
+	(*Quorum)(nil),                   // 1: muster.v1.Quorum
+	(*ListPeersRequest)(nil),         // 2: muster.v1.ListPeersRequest
+	(*ListPeersResponse)(nil),        // 3: muster.v1.ListPeersResponse
+	(*GetClusterStatusRequest)(nil),  // 4: muster.v1.GetClusterStatusRequest
+	(*GetClusterStatusResponse)(nil), // 5: muster.v1.GetClusterStatusResponse
+	(*RotateAtRestKeyRequest)(nil),   // 6: muster.v1.RotateAtRestKeyRequest
+	(*RotateAtRestKeyResponse)(nil),  // 7: muster.v1.RotateAtRestKeyResponse
+	(*AtRestKeyRotation)(nil),        // 8: muster.v1.AtRestKeyRotation
+	(*JoinClusterRequest)(nil),       // 9: muster.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),      // 10: muster.v1.JoinClusterResponse
+	(*RemovePeerRequest)(nil),        // 11: muster.v1.RemovePeerRequest
+	(*RemovePeerResponse)(nil),       // 12: muster.v1.RemovePeerResponse
+	(*TransferLeaderRequest)(nil),    // 13: muster.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),   // 14: muster.v1.TransferLeaderResponse
+	(*SnapshotInfo)(nil),             // 15: muster.v1.SnapshotInfo
+	(*SnapshotNeed)(nil),             // 16: muster.v1.SnapshotNeed
+	(*OmittedHistory)(nil),           // 17: muster.v1.OmittedHistory
+	(*SaveSnapshotRequest)(nil),      // 18: muster.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),     // 19: muster.v1.SaveSnapshotResponse
+	(*InspectSnapshotRequest)(nil),   // 20: muster.v1.InspectSnapshotRequest
+	(*InspectSnapshotResponse)(nil),  // 21: muster.v1.InspectSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 22: muster.v1.RestoreSnapshotRequest
+	(*RestoreSnapshotResponse)(nil),  // 23: muster.v1.RestoreSnapshotResponse
+	(*PeerMessage)(nil),              // 24: muster.v1.PeerMessage
+	(*WriteRequest)(nil),             // 25: muster.v1.WriteRequest
+	(*WriteResponse)(nil),            // 26: muster.v1.WriteResponse
+	(*PresenceRequest)(nil),          // 27: muster.v1.PresenceRequest
+	(*PresenceResponse)(nil),         // 28: muster.v1.PresenceResponse
+	(*RememberedFleet)(nil),          // 29: muster.v1.RememberedFleet
+	(*durationpb.Duration)(nil),      // 30: google.protobuf.Duration
+	(*PeerLinks)(nil),                // 31: muster.v1.PeerLinks
+	(*AtRestKeyStatus)(nil),          // 32: muster.v1.AtRestKeyStatus
+	(*Group)(nil),                    // 33: muster.v1.Group
+	(*ResourceKey)(nil),              // 34: muster.v1.ResourceKey
+	(*ConsoleSessionRequest)(nil),    // 35: muster.v1.ConsoleSessionRequest
+	(*ConsoleSessionResponse)(nil),   // 36: muster.v1.ConsoleSessionResponse
+	(*LeaseRequest)(nil),             // 37: muster.v1.LeaseRequest
+	(*LeaseResponse)(nil),            // 38: muster.v1.LeaseResponse
+	(*ServerReportRequest)(nil),      // 39: muster.v1.ServerReportRequest
+	(*ServerReport)(nil),             // 40: muster.v1.ServerReport
+	(*GetRolloutRequest)(nil),        // 41: muster.v1.GetRolloutRequest
+	(*RolloutProgress)(nil),          // 42: muster.v1.RolloutProgress
+	(*RolloutTraffic)(nil),           // 43: muster.v1.RolloutTraffic
+	(*WatchedTraffic)(nil),           // 44: muster.v1.WatchedTraffic
+	(*GetTrafficRequest)(nil),        // 45: muster.v1.GetTrafficRequest
+	(*GetTrafficResponse)(nil),       // 46: muster.v1.GetTrafficResponse
+	(*CommitRequest)(nil),            // 47: muster.v1.CommitRequest
+	(*RollbackRequest)(nil),          // 48: muster.v1.RollbackRequest
+	(*UpdateGroupRequest)(nil),       // 49: muster.v1.UpdateGroupRequest
+	(*ChangeRolloutRequest)(nil),     // 50: muster.v1.ChangeRolloutRequest
+	(*RevertRequest)(nil),            // 51: muster.v1.RevertRequest
+	(*CommitResponse)(nil),           // 52: muster.v1.CommitResponse
+	(*DataPlane)(nil),                // 53: muster.v1.DataPlane
+	(*DataPlaneSet)(nil),             // 54: muster.v1.DataPlaneSet
+	(*RelayState)(nil),               // 55: muster.v1.RelayState
+	(*TurnedAway)(nil),               // 56: muster.v1.TurnedAway
+	(*FailingDependency)(nil),        // 57: muster.v1.FailingDependency
+	(*Cohorts)(nil),                  // 58: muster.v1.Cohorts
+	(*TrafficWatch)(nil),             // 59: muster.v1.TrafficWatch
+	(*timestamppb.Timestamp)(nil),    // 60: google.protobuf.Timestamp
 }
 var file_muster_v1_cluster_proto_depIdxs = []int32{
-	29, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
-	0,  // 1: muster.v1.ListPeersResponse.peers:type_name -> muster.v1.Peer
-	29, // 2: muster.v1.GetClusterStatusResponse.last_contact:type_name -> google.protobuf.Duration
-	30, // 3: muster.v1.GetClusterStatusResponse.at_rest_key:type_name -> muster.v1.AtRestKeyStatus
-	7,  // 4: muster.v1.RotateAtRestKeyResponse.servers:type_name -> muster.v1.AtRestKeyRotation
-	30, // 5: muster.v1.AtRestKeyRotation.key:type_name -> muster.v1.AtRestKeyStatus
-	31, // 6: muster.v1.SnapshotInfo.contents:type_name -> muster.v1.Group
-	15, // 7: muster.v1.SnapshotInfo.needs:type_name -> muster.v1.SnapshotNeed
-	16, // 8: muster.v1.SnapshotInfo.omitted_history:type_name -> muster.v1.OmittedHistory
-	32, // 9: muster.v1.SnapshotNeed.object:type_name -> muster.v1.ResourceKey
-	14, // 10: muster.v1.SaveSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	14, // 11: muster.v1.InspectSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	14, // 12: muster.v1.RestoreSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	26, // 13: muster.v1.PeerMessage.presence_request:type_name -> muster.v1.PresenceRequest
-	27, // 14: muster.v1.PeerMessage.presence_response:type_name -> muster.v1.PresenceResponse
-	24, // 15: muster.v1.PeerMessage.write_request:type_name -> muster.v1.WriteRequest
-	25, // 16: muster.v1.PeerMessage.write_response:type_name -> muster.v1.WriteResponse
-	33, // 17: muster.v1.PeerMessage.console_session_request:type_name -> muster.v1.ConsoleSessionRequest
-	34, // 18: muster.v1.PeerMessage.console_session_response:type_name -> muster.v1.ConsoleSessionResponse
-	35, // 19: muster.v1.PeerMessage.lease_request:type_name -> muster.v1.LeaseRequest
-	36, // 20: muster.v1.PeerMessage.lease_response:type_name -> muster.v1.LeaseResponse
-	37, // 21: muster.v1.PeerMessage.server_report_request:type_name -> muster.v1.ServerReportRequest
-	38, // 22: muster.v1.PeerMessage.server_report:type_name -> muster.v1.ServerReport
-	39, // 23: muster.v1.PeerMessage.rollout_progress_request:type_name -> muster.v1.GetRolloutRequest
-	40, // 24: muster.v1.PeerMessage.rollout_progress:type_name -> muster.v1.RolloutProgress
-	41, // 25: muster.v1.PeerMessage.rollout_traffic:type_name -> muster.v1.RolloutTraffic
-	42, // 26: muster.v1.PeerMessage.watched_traffic:type_name -> muster.v1.WatchedTraffic
-	43, // 27: muster.v1.PeerMessage.traffic_request:type_name -> muster.v1.GetTrafficRequest
-	44, // 28: muster.v1.PeerMessage.traffic_response:type_name -> muster.v1.GetTrafficResponse
-	45, // 29: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
-	46, // 30: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
-	47, // 31: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
-	48, // 32: muster.v1.WriteRequest.change_rollout:type_name -> muster.v1.ChangeRolloutRequest
-	49, // 33: muster.v1.WriteRequest.revert:type_name -> muster.v1.RevertRequest
-	50, // 34: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
-	51, // 35: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
-	52, // 36: muster.v1.PresenceRequest.unknown:type_name -> muster.v1.DataPlaneSet
-	51, // 37: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
-	53, // 38: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
-	54, // 39: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
-	55, // 40: muster.v1.PresenceResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
-	56, // 41: muster.v1.PresenceResponse.cohorts:type_name -> muster.v1.Cohorts
-	57, // 42: muster.v1.PresenceResponse.traffic_watches:type_name -> muster.v1.TrafficWatch
-	58, // 43: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
-	51, // 44: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
-	53, // 45: muster.v1.RememberedFleet.relays:type_name -> muster.v1.RelayState
-	1,  // 46: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
-	3,  // 47: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
-	8,  // 48: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
-	10, // 49: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
-	12, // 50: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
-	17, // 51: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
-	19, // 52: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
-	21, // 53: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
-	5,  // 54: muster.v1.ClusterService.RotateAtRestKey:input_type -> muster.v1.RotateAtRestKeyRequest
-	2,  // 55: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
-	4,  // 56: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
-	9,  // 57: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
-	11, // 58: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
-	13, // 59: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
-	18, // 60: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
-	20, // 61: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
-	22, // 62: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
-	6,  // 63: muster.v1.ClusterService.RotateAtRestKey:output_type -> muster.v1.RotateAtRestKeyResponse
-	55, // [55:64] is the sub-list for method output_type
-	46, // [46:55] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	30, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
+	31, // 1: muster.v1.Peer.links:type_name -> muster.v1.PeerLinks
+	0,  // 2: muster.v1.ListPeersResponse.peers:type_name -> muster.v1.Peer
+	1,  // 3: muster.v1.ListPeersResponse.quorum:type_name -> muster.v1.Quorum
+	30, // 4: muster.v1.GetClusterStatusResponse.last_contact:type_name -> google.protobuf.Duration
+	32, // 5: muster.v1.GetClusterStatusResponse.at_rest_key:type_name -> muster.v1.AtRestKeyStatus
+	1,  // 6: muster.v1.GetClusterStatusResponse.quorum:type_name -> muster.v1.Quorum
+	8,  // 7: muster.v1.RotateAtRestKeyResponse.servers:type_name -> muster.v1.AtRestKeyRotation
+	32, // 8: muster.v1.AtRestKeyRotation.key:type_name -> muster.v1.AtRestKeyStatus
+	33, // 9: muster.v1.SnapshotInfo.contents:type_name -> muster.v1.Group
+	16, // 10: muster.v1.SnapshotInfo.needs:type_name -> muster.v1.SnapshotNeed
+	17, // 11: muster.v1.SnapshotInfo.omitted_history:type_name -> muster.v1.OmittedHistory
+	34, // 12: muster.v1.SnapshotNeed.object:type_name -> muster.v1.ResourceKey
+	15, // 13: muster.v1.SaveSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	15, // 14: muster.v1.InspectSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	15, // 15: muster.v1.RestoreSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	27, // 16: muster.v1.PeerMessage.presence_request:type_name -> muster.v1.PresenceRequest
+	28, // 17: muster.v1.PeerMessage.presence_response:type_name -> muster.v1.PresenceResponse
+	25, // 18: muster.v1.PeerMessage.write_request:type_name -> muster.v1.WriteRequest
+	26, // 19: muster.v1.PeerMessage.write_response:type_name -> muster.v1.WriteResponse
+	35, // 20: muster.v1.PeerMessage.console_session_request:type_name -> muster.v1.ConsoleSessionRequest
+	36, // 21: muster.v1.PeerMessage.console_session_response:type_name -> muster.v1.ConsoleSessionResponse
+	37, // 22: muster.v1.PeerMessage.lease_request:type_name -> muster.v1.LeaseRequest
+	38, // 23: muster.v1.PeerMessage.lease_response:type_name -> muster.v1.LeaseResponse
+	39, // 24: muster.v1.PeerMessage.server_report_request:type_name -> muster.v1.ServerReportRequest
+	40, // 25: muster.v1.PeerMessage.server_report:type_name -> muster.v1.ServerReport
+	41, // 26: muster.v1.PeerMessage.rollout_progress_request:type_name -> muster.v1.GetRolloutRequest
+	42, // 27: muster.v1.PeerMessage.rollout_progress:type_name -> muster.v1.RolloutProgress
+	43, // 28: muster.v1.PeerMessage.rollout_traffic:type_name -> muster.v1.RolloutTraffic
+	44, // 29: muster.v1.PeerMessage.watched_traffic:type_name -> muster.v1.WatchedTraffic
+	45, // 30: muster.v1.PeerMessage.traffic_request:type_name -> muster.v1.GetTrafficRequest
+	46, // 31: muster.v1.PeerMessage.traffic_response:type_name -> muster.v1.GetTrafficResponse
+	47, // 32: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
+	48, // 33: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
+	49, // 34: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
+	50, // 35: muster.v1.WriteRequest.change_rollout:type_name -> muster.v1.ChangeRolloutRequest
+	51, // 36: muster.v1.WriteRequest.revert:type_name -> muster.v1.RevertRequest
+	52, // 37: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
+	53, // 38: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
+	54, // 39: muster.v1.PresenceRequest.unknown:type_name -> muster.v1.DataPlaneSet
+	53, // 40: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
+	55, // 41: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
+	56, // 42: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
+	57, // 43: muster.v1.PresenceResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
+	58, // 44: muster.v1.PresenceResponse.cohorts:type_name -> muster.v1.Cohorts
+	59, // 45: muster.v1.PresenceResponse.traffic_watches:type_name -> muster.v1.TrafficWatch
+	60, // 46: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
+	53, // 47: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
+	55, // 48: muster.v1.RememberedFleet.relays:type_name -> muster.v1.RelayState
+	2,  // 49: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
+	4,  // 50: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
+	9,  // 51: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
+	11, // 52: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
+	13, // 53: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
+	18, // 54: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
+	20, // 55: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
+	22, // 56: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
+	6,  // 57: muster.v1.ClusterService.RotateAtRestKey:input_type -> muster.v1.RotateAtRestKeyRequest
+	3,  // 58: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
+	5,  // 59: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
+	10, // 60: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
+	12, // 61: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
+	14, // 62: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
+	19, // 63: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
+	21, // 64: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
+	23, // 65: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
+	7,  // 66: muster.v1.ClusterService.RotateAtRestKey:output_type -> muster.v1.RotateAtRestKeyResponse
+	58, // [58:67] is the sub-list for method output_type
+	49, // [49:58] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_cluster_proto_init() }
@@ -2810,11 +2935,11 @@ func file_muster_v1_cluster_proto_init() {
 	file_muster_v1_rollout_proto_init()
 	file_muster_v1_top_proto_init()
 	file_muster_v1_traffic_proto_init()
-	file_muster_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[19].OneofWrappers = []any{
 		(*SaveSnapshotResponse_Chunk)(nil),
 		(*SaveSnapshotResponse_Info)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{
 		(*PeerMessage_PresenceRequest)(nil),
 		(*PeerMessage_PresenceResponse)(nil),
 		(*PeerMessage_WriteRequest)(nil),
@@ -2832,14 +2957,14 @@ func file_muster_v1_cluster_proto_init() {
 		(*PeerMessage_TrafficRequest)(nil),
 		(*PeerMessage_TrafficResponse)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{
 		(*WriteRequest_Commit)(nil),
 		(*WriteRequest_Rollback)(nil),
 		(*WriteRequest_SetLevel)(nil),
 		(*WriteRequest_ChangeRollout)(nil),
 		(*WriteRequest_Revert)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{
 		(*WriteResponse_Commit)(nil),
 		(*WriteResponse_Status)(nil),
 	}
@@ -2849,7 +2974,7 @@ func file_muster_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_cluster_proto_rawDesc), len(file_muster_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

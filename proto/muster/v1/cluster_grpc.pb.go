@@ -38,7 +38,7 @@ const (
 // only the leader can do. All calls except ListPeers and GetClusterStatus need the role admin.
 type ClusterServiceClient interface {
 	// ListPeers returns the servers of the cluster by id, each with its own status if it answers within
-	// a second.
+	// two seconds, and with its connections to the others. It takes about four seconds if some of those fail silently.
 	ListPeers(ctx context.Context, in *ListPeersRequest, opts ...grpc.CallOption) (*ListPeersResponse, error)
 	// GetClusterStatus returns the status of the server that answers.
 	GetClusterStatus(ctx context.Context, in *GetClusterStatusRequest, opts ...grpc.CallOption) (*GetClusterStatusResponse, error)
@@ -182,7 +182,7 @@ func (c *clusterServiceClient) RotateAtRestKey(ctx context.Context, in *RotateAt
 // only the leader can do. All calls except ListPeers and GetClusterStatus need the role admin.
 type ClusterServiceServer interface {
 	// ListPeers returns the servers of the cluster by id, each with its own status if it answers within
-	// a second.
+	// two seconds, and with its connections to the others. It takes about four seconds if some of those fail silently.
 	ListPeers(context.Context, *ListPeersRequest) (*ListPeersResponse, error)
 	// GetClusterStatus returns the status of the server that answers.
 	GetClusterStatus(context.Context, *GetClusterStatusRequest) (*GetClusterStatusResponse, error)

@@ -1047,8 +1047,12 @@ type PeerServiceStatusRequest struct {
 	// The caller's ID and `instance`, if it asks whether another process runs under that ID.
 	CallerId       string `protobuf:"bytes,1,opt,name=caller_id,json=callerId,proto3" json:"caller_id,omitempty"`
 	CallerInstance string `protobuf:"bytes,2,opt,name=caller_instance,json=callerInstance,proto3" json:"caller_instance,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Call all other servers, and set `links`. Servers before 0.7 ignore this and the next field.
+	CheckLinks bool `protobuf:"varint,3,opt,name=check_links,json=checkLinks,proto3" json:"check_links,omitempty"`
+	// Respond with the status and links of the member with this ID, which the caller cannot reach.
+	RelayTo       string `protobuf:"bytes,4,opt,name=relay_to,json=relayTo,proto3" json:"relay_to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerServiceStatusRequest) Reset() {
@@ -1095,6 +1099,20 @@ func (x *PeerServiceStatusRequest) GetCallerInstance() string {
 	return ""
 }
 
+func (x *PeerServiceStatusRequest) GetCheckLinks() bool {
+	if x != nil {
+		return x.CheckLinks
+	}
+	return false
+}
+
+func (x *PeerServiceStatusRequest) GetRelayTo() string {
+	if x != nil {
+		return x.RelayTo
+	}
+	return ""
+}
+
 type PeerServiceStatusResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1124,7 +1142,9 @@ type PeerServiceStatusResponse struct {
 	// The ID of the server's leader, if the server cannot call it but reaches a majority without it.
 	UnreachableLeader string `protobuf:"bytes,19,opt,name=unreachable_leader,json=unreachableLeader,proto3" json:"unreachable_leader,omitempty"`
 	// The ID of the server's leader; empty if it has none.
-	Leader        string `protobuf:"bytes,20,opt,name=leader,proto3" json:"leader,omitempty"`
+	Leader string `protobuf:"bytes,20,opt,name=leader,proto3" json:"leader,omitempty"`
+	// Set if the request has `check_links`.
+	Links         *PeerLinks `protobuf:"bytes,21,opt,name=links,proto3" json:"links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1299,6 +1319,68 @@ func (x *PeerServiceStatusResponse) GetLeader() string {
 	return ""
 }
 
+func (x *PeerServiceStatusResponse) GetLinks() *PeerLinks {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+// PeerLinks is the outcome of a server's calls to the Raft ports of the others, made for this request.
+type PeerLinks struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ids of the servers that responded.
+	Reached []string `protobuf:"bytes,1,rep,name=reached,proto3" json:"reached,omitempty"`
+	// The ids of those that did not, which includes servers that are down.
+	Unreached     []string `protobuf:"bytes,2,rep,name=unreached,proto3" json:"unreached,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerLinks) Reset() {
+	*x = PeerLinks{}
+	mi := &file_muster_v1_peer_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerLinks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerLinks) ProtoMessage() {}
+
+func (x *PeerLinks) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_peer_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerLinks.ProtoReflect.Descriptor instead.
+func (*PeerLinks) Descriptor() ([]byte, []int) {
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *PeerLinks) GetReached() []string {
+	if x != nil {
+		return x.Reached
+	}
+	return nil
+}
+
+func (x *PeerLinks) GetUnreached() []string {
+	if x != nil {
+		return x.Unreached
+	}
+	return nil
+}
+
 type PeerServiceDigestRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A committed log index.
@@ -1309,7 +1391,7 @@ type PeerServiceDigestRequest struct {
 
 func (x *PeerServiceDigestRequest) Reset() {
 	*x = PeerServiceDigestRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[16]
+	mi := &file_muster_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1403,7 @@ func (x *PeerServiceDigestRequest) String() string {
 func (*PeerServiceDigestRequest) ProtoMessage() {}
 
 func (x *PeerServiceDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[16]
+	mi := &file_muster_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1416,7 @@ func (x *PeerServiceDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceDigestRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceDigestRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PeerServiceDigestRequest) GetIndex() uint64 {
@@ -1356,7 +1438,7 @@ type PeerServiceDigestResponse struct {
 
 func (x *PeerServiceDigestResponse) Reset() {
 	*x = PeerServiceDigestResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[17]
+	mi := &file_muster_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1450,7 @@ func (x *PeerServiceDigestResponse) String() string {
 func (*PeerServiceDigestResponse) ProtoMessage() {}
 
 func (x *PeerServiceDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[17]
+	mi := &file_muster_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1463,7 @@ func (x *PeerServiceDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceDigestResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceDigestResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PeerServiceDigestResponse) GetEpoch() uint64 {
@@ -1413,7 +1495,7 @@ type PeerServiceRotateKeyRequest struct {
 
 func (x *PeerServiceRotateKeyRequest) Reset() {
 	*x = PeerServiceRotateKeyRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[18]
+	mi := &file_muster_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1425,7 +1507,7 @@ func (x *PeerServiceRotateKeyRequest) String() string {
 func (*PeerServiceRotateKeyRequest) ProtoMessage() {}
 
 func (x *PeerServiceRotateKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[18]
+	mi := &file_muster_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1438,7 +1520,7 @@ func (x *PeerServiceRotateKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceRotateKeyRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceRotateKeyRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 type PeerServiceRotateKeyResponse struct {
@@ -1452,7 +1534,7 @@ type PeerServiceRotateKeyResponse struct {
 
 func (x *PeerServiceRotateKeyResponse) Reset() {
 	*x = PeerServiceRotateKeyResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[19]
+	mi := &file_muster_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1546,7 @@ func (x *PeerServiceRotateKeyResponse) String() string {
 func (*PeerServiceRotateKeyResponse) ProtoMessage() {}
 
 func (x *PeerServiceRotateKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[19]
+	mi := &file_muster_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1559,7 @@ func (x *PeerServiceRotateKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceRotateKeyResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceRotateKeyResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PeerServiceRotateKeyResponse) GetKey() *AtRestKeyStatus {
@@ -1509,7 +1591,7 @@ type AtRestKeyStatus struct {
 
 func (x *AtRestKeyStatus) Reset() {
 	*x = AtRestKeyStatus{}
-	mi := &file_muster_v1_peer_proto_msgTypes[20]
+	mi := &file_muster_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1603,7 @@ func (x *AtRestKeyStatus) String() string {
 func (*AtRestKeyStatus) ProtoMessage() {}
 
 func (x *AtRestKeyStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[20]
+	mi := &file_muster_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1616,7 @@ func (x *AtRestKeyStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AtRestKeyStatus.ProtoReflect.Descriptor instead.
 func (*AtRestKeyStatus) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AtRestKeyStatus) GetPublicKey() string {
@@ -1573,7 +1655,7 @@ type PeerServiceJoinRequest struct {
 
 func (x *PeerServiceJoinRequest) Reset() {
 	*x = PeerServiceJoinRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[21]
+	mi := &file_muster_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1667,7 @@ func (x *PeerServiceJoinRequest) String() string {
 func (*PeerServiceJoinRequest) ProtoMessage() {}
 
 func (x *PeerServiceJoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[21]
+	mi := &file_muster_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1680,7 @@ func (x *PeerServiceJoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceJoinRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceJoinRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PeerServiceJoinRequest) GetId() string {
@@ -1646,7 +1728,7 @@ type PeerServiceJoinResponse struct {
 
 func (x *PeerServiceJoinResponse) Reset() {
 	*x = PeerServiceJoinResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[22]
+	mi := &file_muster_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1658,7 +1740,7 @@ func (x *PeerServiceJoinResponse) String() string {
 func (*PeerServiceJoinResponse) ProtoMessage() {}
 
 func (x *PeerServiceJoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[22]
+	mi := &file_muster_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1671,7 +1753,7 @@ func (x *PeerServiceJoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceJoinResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceJoinResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PeerServiceJoinResponse) GetError() *StoreError {
@@ -1720,7 +1802,7 @@ type PeerServiceRemoveRequest struct {
 
 func (x *PeerServiceRemoveRequest) Reset() {
 	*x = PeerServiceRemoveRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[23]
+	mi := &file_muster_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1732,7 +1814,7 @@ func (x *PeerServiceRemoveRequest) String() string {
 func (*PeerServiceRemoveRequest) ProtoMessage() {}
 
 func (x *PeerServiceRemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[23]
+	mi := &file_muster_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1745,7 +1827,7 @@ func (x *PeerServiceRemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceRemoveRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceRemoveRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PeerServiceRemoveRequest) GetId() string {
@@ -1771,7 +1853,7 @@ type PeerServiceRemoveResponse struct {
 
 func (x *PeerServiceRemoveResponse) Reset() {
 	*x = PeerServiceRemoveResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[24]
+	mi := &file_muster_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1783,7 +1865,7 @@ func (x *PeerServiceRemoveResponse) String() string {
 func (*PeerServiceRemoveResponse) ProtoMessage() {}
 
 func (x *PeerServiceRemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[24]
+	mi := &file_muster_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1796,7 +1878,7 @@ func (x *PeerServiceRemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceRemoveResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceRemoveResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PeerServiceRemoveResponse) GetError() *StoreError {
@@ -1816,7 +1898,7 @@ type PeerServiceTransferLeaderRequest struct {
 
 func (x *PeerServiceTransferLeaderRequest) Reset() {
 	*x = PeerServiceTransferLeaderRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[25]
+	mi := &file_muster_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1828,7 +1910,7 @@ func (x *PeerServiceTransferLeaderRequest) String() string {
 func (*PeerServiceTransferLeaderRequest) ProtoMessage() {}
 
 func (x *PeerServiceTransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[25]
+	mi := &file_muster_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +1923,7 @@ func (x *PeerServiceTransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceTransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceTransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PeerServiceTransferLeaderRequest) GetId() string {
@@ -1860,7 +1942,7 @@ type PeerServiceTransferLeaderResponse struct {
 
 func (x *PeerServiceTransferLeaderResponse) Reset() {
 	*x = PeerServiceTransferLeaderResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[26]
+	mi := &file_muster_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1872,7 +1954,7 @@ func (x *PeerServiceTransferLeaderResponse) String() string {
 func (*PeerServiceTransferLeaderResponse) ProtoMessage() {}
 
 func (x *PeerServiceTransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[26]
+	mi := &file_muster_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1885,7 +1967,7 @@ func (x *PeerServiceTransferLeaderResponse) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use PeerServiceTransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceTransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PeerServiceTransferLeaderResponse) GetError() *StoreError {
@@ -1905,7 +1987,7 @@ type PeerServiceRestoreRequest struct {
 
 func (x *PeerServiceRestoreRequest) Reset() {
 	*x = PeerServiceRestoreRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[27]
+	mi := &file_muster_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1917,7 +1999,7 @@ func (x *PeerServiceRestoreRequest) String() string {
 func (*PeerServiceRestoreRequest) ProtoMessage() {}
 
 func (x *PeerServiceRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[27]
+	mi := &file_muster_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1930,7 +2012,7 @@ func (x *PeerServiceRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceRestoreRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PeerServiceRestoreRequest) GetChunk() []byte {
@@ -1950,7 +2032,7 @@ type PeerServiceRestoreResponse struct {
 
 func (x *PeerServiceRestoreResponse) Reset() {
 	*x = PeerServiceRestoreResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[28]
+	mi := &file_muster_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2044,7 @@ func (x *PeerServiceRestoreResponse) String() string {
 func (*PeerServiceRestoreResponse) ProtoMessage() {}
 
 func (x *PeerServiceRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[28]
+	mi := &file_muster_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2057,7 @@ func (x *PeerServiceRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceRestoreResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PeerServiceRestoreResponse) GetEpoch() uint64 {
@@ -2001,7 +2083,7 @@ type PeerServiceCallRequest struct {
 
 func (x *PeerServiceCallRequest) Reset() {
 	*x = PeerServiceCallRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[29]
+	mi := &file_muster_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2013,7 +2095,7 @@ func (x *PeerServiceCallRequest) String() string {
 func (*PeerServiceCallRequest) ProtoMessage() {}
 
 func (x *PeerServiceCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[29]
+	mi := &file_muster_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2026,7 +2108,7 @@ func (x *PeerServiceCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceCallRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceCallRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PeerServiceCallRequest) GetMessage() []byte {
@@ -2047,7 +2129,7 @@ type PeerServiceCallResponse struct {
 
 func (x *PeerServiceCallResponse) Reset() {
 	*x = PeerServiceCallResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[30]
+	mi := &file_muster_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2059,7 +2141,7 @@ func (x *PeerServiceCallResponse) String() string {
 func (*PeerServiceCallResponse) ProtoMessage() {}
 
 func (x *PeerServiceCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[30]
+	mi := &file_muster_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2072,7 +2154,7 @@ func (x *PeerServiceCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceCallResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceCallResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PeerServiceCallResponse) GetMessage() []byte {
@@ -2153,10 +2235,13 @@ const file_muster_v1_peer_proto_rawDesc = "" +
 	"\x1bPeerServiceReadIndexRequest\"a\n" +
 	"\x1cPeerServiceReadIndexResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12+\n" +
-	"\x05error\x18\x02 \x01(\v2\x15.muster.v1.StoreErrorR\x05error\"`\n" +
+	"\x05error\x18\x02 \x01(\v2\x15.muster.v1.StoreErrorR\x05error\"\x9c\x01\n" +
 	"\x18PeerServiceStatusRequest\x12\x1b\n" +
 	"\tcaller_id\x18\x01 \x01(\tR\bcallerId\x12'\n" +
-	"\x0fcaller_instance\x18\x02 \x01(\tR\x0ecallerInstance\"\x85\x05\n" +
+	"\x0fcaller_instance\x18\x02 \x01(\tR\x0ecallerInstance\x12\x1f\n" +
+	"\vcheck_links\x18\x03 \x01(\bR\n" +
+	"checkLinks\x12\x19\n" +
+	"\brelay_to\x18\x04 \x01(\tR\arelayTo\"\xb1\x05\n" +
 	"\x19PeerServiceStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -2180,7 +2265,11 @@ const file_muster_v1_peer_proto_rawDesc = "" +
 	"\binstance\x18\x11 \x01(\tR\binstance\x12+\n" +
 	"\x11duplicate_address\x18\x12 \x01(\tR\x10duplicateAddress\x12-\n" +
 	"\x12unreachable_leader\x18\x13 \x01(\tR\x11unreachableLeader\x12\x16\n" +
-	"\x06leader\x18\x14 \x01(\tR\x06leader\"0\n" +
+	"\x06leader\x18\x14 \x01(\tR\x06leader\x12*\n" +
+	"\x05links\x18\x15 \x01(\v2\x14.muster.v1.PeerLinksR\x05links\"C\n" +
+	"\tPeerLinks\x12\x18\n" +
+	"\areached\x18\x01 \x03(\tR\areached\x12\x1c\n" +
+	"\tunreached\x18\x02 \x03(\tR\tunreached\"0\n" +
 	"\x18PeerServiceDigestRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"_\n" +
 	"\x19PeerServiceDigestResponse\x12\x14\n" +
@@ -2263,7 +2352,7 @@ func file_muster_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_muster_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_muster_v1_peer_proto_goTypes = []any{
 	(StoreErrorCode)(0),                       // 0: muster.v1.StoreErrorCode
 	(*PeerServiceApplyRequest)(nil),           // 1: muster.v1.PeerServiceApplyRequest
@@ -2282,31 +2371,32 @@ var file_muster_v1_peer_proto_goTypes = []any{
 	(*PeerServiceReadIndexResponse)(nil),      // 14: muster.v1.PeerServiceReadIndexResponse
 	(*PeerServiceStatusRequest)(nil),          // 15: muster.v1.PeerServiceStatusRequest
 	(*PeerServiceStatusResponse)(nil),         // 16: muster.v1.PeerServiceStatusResponse
-	(*PeerServiceDigestRequest)(nil),          // 17: muster.v1.PeerServiceDigestRequest
-	(*PeerServiceDigestResponse)(nil),         // 18: muster.v1.PeerServiceDigestResponse
-	(*PeerServiceRotateKeyRequest)(nil),       // 19: muster.v1.PeerServiceRotateKeyRequest
-	(*PeerServiceRotateKeyResponse)(nil),      // 20: muster.v1.PeerServiceRotateKeyResponse
-	(*AtRestKeyStatus)(nil),                   // 21: muster.v1.AtRestKeyStatus
-	(*PeerServiceJoinRequest)(nil),            // 22: muster.v1.PeerServiceJoinRequest
-	(*PeerServiceJoinResponse)(nil),           // 23: muster.v1.PeerServiceJoinResponse
-	(*PeerServiceRemoveRequest)(nil),          // 24: muster.v1.PeerServiceRemoveRequest
-	(*PeerServiceRemoveResponse)(nil),         // 25: muster.v1.PeerServiceRemoveResponse
-	(*PeerServiceTransferLeaderRequest)(nil),  // 26: muster.v1.PeerServiceTransferLeaderRequest
-	(*PeerServiceTransferLeaderResponse)(nil), // 27: muster.v1.PeerServiceTransferLeaderResponse
-	(*PeerServiceRestoreRequest)(nil),         // 28: muster.v1.PeerServiceRestoreRequest
-	(*PeerServiceRestoreResponse)(nil),        // 29: muster.v1.PeerServiceRestoreResponse
-	(*PeerServiceCallRequest)(nil),            // 30: muster.v1.PeerServiceCallRequest
-	(*PeerServiceCallResponse)(nil),           // 31: muster.v1.PeerServiceCallResponse
-	(*Group)(nil),                             // 32: muster.v1.Group
-	(*CommitResponse)(nil),                    // 33: muster.v1.CommitResponse
-	(*ResourceKey)(nil),                       // 34: muster.v1.ResourceKey
-	(*durationpb.Duration)(nil),               // 35: google.protobuf.Duration
+	(*PeerLinks)(nil),                         // 17: muster.v1.PeerLinks
+	(*PeerServiceDigestRequest)(nil),          // 18: muster.v1.PeerServiceDigestRequest
+	(*PeerServiceDigestResponse)(nil),         // 19: muster.v1.PeerServiceDigestResponse
+	(*PeerServiceRotateKeyRequest)(nil),       // 20: muster.v1.PeerServiceRotateKeyRequest
+	(*PeerServiceRotateKeyResponse)(nil),      // 21: muster.v1.PeerServiceRotateKeyResponse
+	(*AtRestKeyStatus)(nil),                   // 22: muster.v1.AtRestKeyStatus
+	(*PeerServiceJoinRequest)(nil),            // 23: muster.v1.PeerServiceJoinRequest
+	(*PeerServiceJoinResponse)(nil),           // 24: muster.v1.PeerServiceJoinResponse
+	(*PeerServiceRemoveRequest)(nil),          // 25: muster.v1.PeerServiceRemoveRequest
+	(*PeerServiceRemoveResponse)(nil),         // 26: muster.v1.PeerServiceRemoveResponse
+	(*PeerServiceTransferLeaderRequest)(nil),  // 27: muster.v1.PeerServiceTransferLeaderRequest
+	(*PeerServiceTransferLeaderResponse)(nil), // 28: muster.v1.PeerServiceTransferLeaderResponse
+	(*PeerServiceRestoreRequest)(nil),         // 29: muster.v1.PeerServiceRestoreRequest
+	(*PeerServiceRestoreResponse)(nil),        // 30: muster.v1.PeerServiceRestoreResponse
+	(*PeerServiceCallRequest)(nil),            // 31: muster.v1.PeerServiceCallRequest
+	(*PeerServiceCallResponse)(nil),           // 32: muster.v1.PeerServiceCallResponse
+	(*Group)(nil),                             // 33: muster.v1.Group
+	(*CommitResponse)(nil),                    // 34: muster.v1.CommitResponse
+	(*ResourceKey)(nil),                       // 35: muster.v1.ResourceKey
+	(*durationpb.Duration)(nil),               // 36: google.protobuf.Duration
 }
 var file_muster_v1_peer_proto_depIdxs = []int32{
 	3,  // 0: muster.v1.PeerServiceApplyResponse.result:type_name -> muster.v1.CommandResult
 	12, // 1: muster.v1.PeerServiceApplyResponse.error:type_name -> muster.v1.StoreError
-	32, // 2: muster.v1.CommandResult.group:type_name -> muster.v1.Group
-	33, // 3: muster.v1.CommandResult.commit:type_name -> muster.v1.CommitResponse
+	33, // 2: muster.v1.CommandResult.group:type_name -> muster.v1.Group
+	34, // 3: muster.v1.CommandResult.commit:type_name -> muster.v1.CommitResponse
 	4,  // 4: muster.v1.CommandResult.error:type_name -> muster.v1.CommandError
 	5,  // 5: muster.v1.CommandError.not_found:type_name -> muster.v1.CommandNotFound
 	6,  // 6: muster.v1.CommandError.exists:type_name -> muster.v1.CommandExists
@@ -2314,43 +2404,44 @@ var file_muster_v1_peer_proto_depIdxs = []int32{
 	8,  // 8: muster.v1.CommandError.invalid:type_name -> muster.v1.CommandInvalid
 	9,  // 9: muster.v1.CommandError.trimmed:type_name -> muster.v1.CommandTrimmed
 	10, // 10: muster.v1.CommandError.problems:type_name -> muster.v1.CommandProblems
-	34, // 11: muster.v1.CommandNotFound.key:type_name -> muster.v1.ResourceKey
+	35, // 11: muster.v1.CommandNotFound.key:type_name -> muster.v1.ResourceKey
 	11, // 12: muster.v1.CommandProblems.problems:type_name -> muster.v1.CommandProblem
-	34, // 13: muster.v1.CommandProblem.object:type_name -> muster.v1.ResourceKey
+	35, // 13: muster.v1.CommandProblem.object:type_name -> muster.v1.ResourceKey
 	0,  // 14: muster.v1.StoreError.code:type_name -> muster.v1.StoreErrorCode
 	12, // 15: muster.v1.PeerServiceReadIndexResponse.error:type_name -> muster.v1.StoreError
-	35, // 16: muster.v1.PeerServiceStatusResponse.last_contact:type_name -> google.protobuf.Duration
-	21, // 17: muster.v1.PeerServiceRotateKeyResponse.key:type_name -> muster.v1.AtRestKeyStatus
-	12, // 18: muster.v1.PeerServiceJoinResponse.error:type_name -> muster.v1.StoreError
-	12, // 19: muster.v1.PeerServiceRemoveResponse.error:type_name -> muster.v1.StoreError
-	12, // 20: muster.v1.PeerServiceTransferLeaderResponse.error:type_name -> muster.v1.StoreError
-	12, // 21: muster.v1.PeerServiceRestoreResponse.error:type_name -> muster.v1.StoreError
-	12, // 22: muster.v1.PeerServiceCallResponse.error:type_name -> muster.v1.StoreError
-	1,  // 23: muster.v1.PeerService.Apply:input_type -> muster.v1.PeerServiceApplyRequest
-	13, // 24: muster.v1.PeerService.ReadIndex:input_type -> muster.v1.PeerServiceReadIndexRequest
-	15, // 25: muster.v1.PeerService.Status:input_type -> muster.v1.PeerServiceStatusRequest
-	22, // 26: muster.v1.PeerService.Join:input_type -> muster.v1.PeerServiceJoinRequest
-	24, // 27: muster.v1.PeerService.Remove:input_type -> muster.v1.PeerServiceRemoveRequest
-	26, // 28: muster.v1.PeerService.TransferLeader:input_type -> muster.v1.PeerServiceTransferLeaderRequest
-	28, // 29: muster.v1.PeerService.Restore:input_type -> muster.v1.PeerServiceRestoreRequest
-	30, // 30: muster.v1.PeerService.Call:input_type -> muster.v1.PeerServiceCallRequest
-	17, // 31: muster.v1.PeerService.Digest:input_type -> muster.v1.PeerServiceDigestRequest
-	19, // 32: muster.v1.PeerService.RotateKey:input_type -> muster.v1.PeerServiceRotateKeyRequest
-	2,  // 33: muster.v1.PeerService.Apply:output_type -> muster.v1.PeerServiceApplyResponse
-	14, // 34: muster.v1.PeerService.ReadIndex:output_type -> muster.v1.PeerServiceReadIndexResponse
-	16, // 35: muster.v1.PeerService.Status:output_type -> muster.v1.PeerServiceStatusResponse
-	23, // 36: muster.v1.PeerService.Join:output_type -> muster.v1.PeerServiceJoinResponse
-	25, // 37: muster.v1.PeerService.Remove:output_type -> muster.v1.PeerServiceRemoveResponse
-	27, // 38: muster.v1.PeerService.TransferLeader:output_type -> muster.v1.PeerServiceTransferLeaderResponse
-	29, // 39: muster.v1.PeerService.Restore:output_type -> muster.v1.PeerServiceRestoreResponse
-	31, // 40: muster.v1.PeerService.Call:output_type -> muster.v1.PeerServiceCallResponse
-	18, // 41: muster.v1.PeerService.Digest:output_type -> muster.v1.PeerServiceDigestResponse
-	20, // 42: muster.v1.PeerService.RotateKey:output_type -> muster.v1.PeerServiceRotateKeyResponse
-	33, // [33:43] is the sub-list for method output_type
-	23, // [23:33] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	36, // 16: muster.v1.PeerServiceStatusResponse.last_contact:type_name -> google.protobuf.Duration
+	17, // 17: muster.v1.PeerServiceStatusResponse.links:type_name -> muster.v1.PeerLinks
+	22, // 18: muster.v1.PeerServiceRotateKeyResponse.key:type_name -> muster.v1.AtRestKeyStatus
+	12, // 19: muster.v1.PeerServiceJoinResponse.error:type_name -> muster.v1.StoreError
+	12, // 20: muster.v1.PeerServiceRemoveResponse.error:type_name -> muster.v1.StoreError
+	12, // 21: muster.v1.PeerServiceTransferLeaderResponse.error:type_name -> muster.v1.StoreError
+	12, // 22: muster.v1.PeerServiceRestoreResponse.error:type_name -> muster.v1.StoreError
+	12, // 23: muster.v1.PeerServiceCallResponse.error:type_name -> muster.v1.StoreError
+	1,  // 24: muster.v1.PeerService.Apply:input_type -> muster.v1.PeerServiceApplyRequest
+	13, // 25: muster.v1.PeerService.ReadIndex:input_type -> muster.v1.PeerServiceReadIndexRequest
+	15, // 26: muster.v1.PeerService.Status:input_type -> muster.v1.PeerServiceStatusRequest
+	23, // 27: muster.v1.PeerService.Join:input_type -> muster.v1.PeerServiceJoinRequest
+	25, // 28: muster.v1.PeerService.Remove:input_type -> muster.v1.PeerServiceRemoveRequest
+	27, // 29: muster.v1.PeerService.TransferLeader:input_type -> muster.v1.PeerServiceTransferLeaderRequest
+	29, // 30: muster.v1.PeerService.Restore:input_type -> muster.v1.PeerServiceRestoreRequest
+	31, // 31: muster.v1.PeerService.Call:input_type -> muster.v1.PeerServiceCallRequest
+	18, // 32: muster.v1.PeerService.Digest:input_type -> muster.v1.PeerServiceDigestRequest
+	20, // 33: muster.v1.PeerService.RotateKey:input_type -> muster.v1.PeerServiceRotateKeyRequest
+	2,  // 34: muster.v1.PeerService.Apply:output_type -> muster.v1.PeerServiceApplyResponse
+	14, // 35: muster.v1.PeerService.ReadIndex:output_type -> muster.v1.PeerServiceReadIndexResponse
+	16, // 36: muster.v1.PeerService.Status:output_type -> muster.v1.PeerServiceStatusResponse
+	24, // 37: muster.v1.PeerService.Join:output_type -> muster.v1.PeerServiceJoinResponse
+	26, // 38: muster.v1.PeerService.Remove:output_type -> muster.v1.PeerServiceRemoveResponse
+	28, // 39: muster.v1.PeerService.TransferLeader:output_type -> muster.v1.PeerServiceTransferLeaderResponse
+	30, // 40: muster.v1.PeerService.Restore:output_type -> muster.v1.PeerServiceRestoreResponse
+	32, // 41: muster.v1.PeerService.Call:output_type -> muster.v1.PeerServiceCallResponse
+	19, // 42: muster.v1.PeerService.Digest:output_type -> muster.v1.PeerServiceDigestResponse
+	21, // 43: muster.v1.PeerService.RotateKey:output_type -> muster.v1.PeerServiceRotateKeyResponse
+	34, // [34:44] is the sub-list for method output_type
+	24, // [24:34] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_peer_proto_init() }
@@ -2377,7 +2468,7 @@ func file_muster_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_peer_proto_rawDesc), len(file_muster_v1_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

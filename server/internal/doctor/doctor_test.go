@@ -37,6 +37,10 @@ func healthy() *doctor.Facts {
 			Asked: now, Answered: now,
 		})
 	}
+	f.Servers[0].Self, f.Servers[0].Role = true, "leader"
+	for i, reached := range [][]string{{"b", "c"}, {"a", "c"}, {"a", "b"}} {
+		f.Servers[i].Links = &musterv1.PeerLinks{Reached: reached}
+	}
 	return f
 }
 
@@ -162,7 +166,9 @@ func TestDiagnose(t *testing.T) {
 			"WARNING versions: Envoy can crash if a credential changes as a drain ends: group without-envoys has its credentials in shards, at level 4",
 		}},
 		{"disks", func(f *doctor.Facts) { f.Servers[0].Report.LogBytes, f.Servers[1].DiskFull = 11<<30, true }, []string{
-			"FAILURE disks: the disk of server b is full", "WARNING disks: server a has 10 GiB free, beside a log of 11 GiB",
+			"FAILURE disks: the disk of server b is full",
+			"WARNING quorum: a leads, 3 of 3 voters reachable, but b has a full disk; tolerates 0 failures",
+			"WARNING disks: server a has 10 GiB free, beside a log of 11 GiB",
 		}},
 		{"clocks", func(f *doctor.Facts) {
 			f.Servers[1].Report.Time, f.Servers[2].Report.Time = in(3*time.Second), in(-time.Hour)

@@ -9,6 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/musterhq/muster/internal/manual"
+	"github.com/musterhq/muster/internal/quorum"
 )
 
 const (
@@ -23,39 +24,11 @@ const (
 	manualBackupAge = 25 * time.Hour
 )
 
-func (f *Facts) checkQuorum(out *findings) string {
-	var leader string
-	var voters, up int
-	for _, s := range f.Servers {
-		if s.leads() {
-			leader = s.GetId()
-		}
-		if s.GetVoter() {
-			voters++
-			if s.GetReachable() {
-				up++
-			}
-		}
-	}
-	state, spare := fmt.Sprintf("%d of %s reachable", up, count(voters, "voter")), up-(voters/2+1)
-	switch {
-	case voters == 0:
-		out.add(failure, "", "Check its setting servers; muster cluster peers shows its attempts.", "the responding server is not in a cluster")
-	case leader == "" || spare < 0:
-		out.add(failure, "", "Start the missing servers. If they are lost, see "+manual.URL("docs/on-call/recovery.md#recovering-from-quorum-loss"),
-			"no quorum or no leader, so writes fail: %s", state)
-	case up < voters && spare == 0:
-		out.add(warning, "", "Start or replace the missing servers before you restart another one.", "one more failure stops writes: %s", state)
-	case voters%2 == 0:
-		out.add(warning, "", "Add or remove one server.", "%d voters tolerate no more failures than %d", voters, voters-1)
-	}
-	return fmt.Sprintf("%s leads, %s; tolerates %s", leader, state, count(spare, "failure"))
-}
-
 func (f *Facts) checkServers(out *findings) string {
+	f.checkLinks(out)
 	for _, s := range f.Servers {
 		switch id := s.GetId(); {
-		case !s.GetReachable():
+		case !quorum.Runs(s.Peer):
 			action := "Start it or check the network."
 			if slices.ContainsFunc(f.Servers, Server.leads) { // a removal needs a quorum
 				action += " If it is gone for good, run muster cluster remove " + id + ", and see " + manual.URL("docs/operate/servers.md#replacing-a-server")
@@ -67,6 +40,7 @@ func (f *Facts) checkServers(out *findings) string {
 		case !s.GetReady():
 			out.add(failure, "", "Read its log; "+manual.URL("docs/on-call/recovery.md")+" explains servers that are behind or differ.",
 				"server %s is not ready: %s", id, cmp.Or(s.GetNotReadyReason(), "it is catching up"))
+		case !s.GetReachable(): // checkLinks has the reason for the missing report
 		case s.Report == nil:
 			out.add(warning, "", "Upgrade it if it is older than the others; otherwise read its log.",
 				"server %s sent no report, so its disk, clock, certificates and backups were not checked", id)

@@ -58,6 +58,7 @@ func TestMonitoring(t *testing.T) {
 		{"lost server", (*monitored).loseLeader},
 		{"lost zone", (*monitored).loseZone},
 		{"server that is cut off", (*monitored).cutOffServer},
+		{"cut between followers", (*monitored).separateFollowers},
 		{"lost quorum", (*monitored).loseQuorum},
 		{"lost cluster", (*monitored).loseCluster},
 		{"lost relay", (*monitored).loseRelay},
@@ -323,12 +324,7 @@ func (m *monitored) loseZone() outage {
 func (m *monitored) cutOffServer() outage {
 	server := m.serverOfGateway()
 	m.spare(server)
-	nft := func(rules string) {
-		if out, err := exec.CommandContext(m.Context(), "ip", "netns", "exec", server, "nft", rules).CombinedOutput(); err != nil {
-			m.Fatalf("firewall of %s: %v: %s", server, err, out)
-		}
-	}
-	nft("table inet cut { chain in { type filter hook input priority -1; policy drop; iif lo accept; tcp dport 7443 accept; }; }")
+	m.firewall(server, "table inet cut { chain in { type filter hook input priority -1; policy drop; iif lo accept; tcp dport 7443 accept; }; }")
 	m.await(func() string {
 		if lost := m.shown(query(`muster_fleet_data_planes{state="offline"}`, "{{instance}}")); lost[server+":7443"] != 2 {
 			return fmt.Sprintf("the servers take %v data planes for lost, want 2 at %s", lost, server)
@@ -336,8 +332,31 @@ func (m *monitored) cutOffServer() outage {
 		return ""
 	})
 	return outage{
-		fires: []string{"MusterLeaderNotHeard " + server}, mayFire: []string{"MusterServerNotReady"},
-		repair: func() { nft("delete table inet cut") },
+		fires:   []string{"MusterLeaderNotHeard " + server, "MusterServersCannotConnect a", "MusterServersCannotConnect b", "MusterServersCannotConnect c"},
+		mayFire: []string{"MusterServerNotReady"},
+		repair:  func() { m.firewall(server, "delete table inet cut") },
+	}
+}
+
+// separateFollowers drops all packets between the two followers, which Raft does not notice.
+func (m *monitored) separateFollowers() outage {
+	leader := m.find("cluster peers", `(?mi)^(\w+) .*\bleader\b`)
+	followers := slices.DeleteFunc(slices.Clone(servers), func(s string) bool { return s == leader })
+	m.spare(followers...)
+	other := m.address(followers[1])
+	m.firewall(followers[0], "table inet cut { chain in { type filter hook input priority -1; ip saddr "+other+" drop; }; }")
+	m.find("cluster status", `(3 voters; 0 may fail)`)
+	return outage{
+		fires:  []string{"MusterServersCannotConnect " + followers[0], "MusterServersCannotConnect " + followers[1]},
+		repair: func() { m.firewall(followers[0], "delete table inet cut") },
+	}
+}
+
+// firewall runs a command of nft on a host.
+func (m *monitored) firewall(host, command string) {
+	m.Helper()
+	if out, err := exec.CommandContext(m.Context(), "ip", "netns", "exec", host, "nft", command).CombinedOutput(); err != nil {
+		m.Fatalf("firewall of %s: %v: %s", host, err, out)
 	}
 }
 

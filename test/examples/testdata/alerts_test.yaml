@@ -36,6 +36,18 @@ tests:
     alert_rule_test:
       - {alertname: MusterLeaderNotHeard, eval_time: 9m}
       - {alertname: MusterLeaderNotHeard, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  # b cannot connect to c for ten minutes. d is down for as long, which is no cut.
+  - interval: 1m
+    input_series:
+      - {series: 'muster_store_peer_reachable{instance="b", peer="c"}', values: 1x9 0x9 1x9}
+      - {series: 'muster_store_peer_reachable{instance="c", peer="c"}', values: 1x29}
+      - {series: 'muster_store_peer_reachable{instance="b", peer="d"}', values: 1x9 0x9 1x9}
+      - {series: 'muster_store_peer_reachable{instance="d", peer="d"}', values: 1x9 stale}
+      - {series: 'muster_store_peer_reachable{job="other", instance="d", peer="d"}', values: 1x29}
+    alert_rule_test:
+      - {alertname: MusterServersCannotConnect, eval_time: 9m}
+      - {alertname: MusterServersCannotConnect, eval_time: 17m, exp_alerts: [exp_labels: {severity: warning, instance: b, peer: c}]}
+      - {alertname: MusterServersCannotConnect, eval_time: 21m}
   - interval: 1m
     input_series:
       - {series: 'muster_store_commit_index', values: 50x9 500x9}
