@@ -37,11 +37,17 @@ func describeQuorum(peers []*musterv1.Peer) string {
 		return s + "; NO QUORUM: changes are impossible"
 	case q.GetLeaderId() == "":
 		return s + "; NO LEADER responds"
+	case len(q.GetUnknownVoters()) > 0 && q.GetTolerance() == 0:
+		return s + "; the failure tolerance is unknown: " + unreported(q)
 	case len(q.GetUnknownVoters()) > 0:
-		return s + fmt.Sprintf("; at least %d may fail: no report of the connections of %s", q.GetTolerance(), strings.Join(q.GetUnknownVoters(), ", "))
+		return s + fmt.Sprintf("; at least %d may fail: %s", q.GetTolerance(), unreported(q))
 	default:
 		return s + fmt.Sprintf("; %d may fail", q.GetTolerance())
 	}
+}
+
+func unreported(q *musterv1.Quorum) string {
+	return "no report of the connections of " + strings.Join(q.GetUnknownVoters(), ", ")
 }
 
 // peerLinks says whether a server can connect to all others that run.

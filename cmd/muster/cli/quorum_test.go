@@ -20,7 +20,7 @@ func TestPeers_ShowCutsAndTheToleranceThatRemains(t *testing.T) {
 		"3 voters; 1 may fail":         {func(_, _, _ *musterv1.Peer) {}, []string{"ok", "ok", "ok"}},
 		"3 voters; 0 may fail":         {apart, []string{"ok", "CUT:c", "CUT:b"}},
 		"3 voters; NO LEADER responds": {func(a, _, _ *musterv1.Peer) { a.Role = "candidate" }, []string{"ok", "ok", "ok"}},
-		"3 voters; at least 0 may fail: no report of the connections of c": {
+		"3 voters; the failure tolerance is unknown: no report of the connections of c": {
 			func(_, _, c *musterv1.Peer) { c.Links = nil }, []string{"ok", "ok", "unknown"},
 		},
 	} {
