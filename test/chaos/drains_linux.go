@@ -49,8 +49,8 @@ type keyChurn struct {
 func churnKeys(ctx context.Context, w *world, _ *rand.Rand) (err error) {
 	id := fmt.Sprint("keys-", w.now().Milliseconds())
 	k := &keyChurn{world: w, group: id, agent: &site{
-		program: program{id: id, log: filepath.Join(w.dir, id+".log")},
-		command: "agent", dir: filepath.Join(w.dir, "caches", id), port: 9100, flags: []string{"--drain-time", "1s"},
+		program: program{id: id, log: filepath.Join(w.dir, id+".log"), flags: []string{"--drain-time", "1s"}},
+		command: "agent", dir: filepath.Join(w.dir, "caches", id), port: 9100,
 	}}
 	defer func() {
 		k.agent.kill()
@@ -182,8 +182,8 @@ func (k *keyChurn) ssl(n int) *musterv1.Change {
 // servesLastKey waits until Envoy accepts the newest key, and refuses the one that it replaced.
 func (k *keyChurn) servesLastKey(ctx context.Context) error {
 	return until(ctx, healLimit, "row 25: Envoy has the newest keys", func() error {
-		_, accepted := probe{"/key", apiKey(k.keys - 1), http.StatusOK}.send(connecting, k.agent.origin())
-		_, refused := probe{"/key", apiKey(k.keys - 1 - manyKeys), http.StatusUnauthorized}.send(connecting, k.agent.origin())
+		_, accepted := probe{path: "/key", key: apiKey(k.keys - 1), want: http.StatusOK}.send(connecting, k.agent.origin())
+		_, refused := probe{path: "/key", key: apiKey(k.keys - 1 - manyKeys), want: http.StatusUnauthorized}.send(connecting, k.agent.origin())
 		return errors.Join(accepted, refused)
 	})
 }

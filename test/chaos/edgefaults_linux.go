@@ -68,7 +68,7 @@ func (s *sites) reaches(ctx context.Context, p *site, limit time.Duration) error
 	if err != nil {
 		return err
 	}
-	return until(ctx, limit, "row 20: a change arrives at "+p.id, func() error {
+	return until(ctx, limit, "a change arrives at "+p.id, func() error {
 		if p.command != "relay" {
 			return p.serves(revision, 1<<63)
 		}

@@ -33,17 +33,37 @@ func (s *site) envoyExit() error {
 	return nil
 }
 
+var envoyStarted = regexp.MustCompile(`"Envoy started".*"pid":(\d+)`)
+
+// envoyPID returns the process ID of the first Envoy that an agent's last run has started.
+func envoyPID(agent *program) (int, error) {
+	found := envoyStarted.FindStringSubmatch(agent.lastRun())
+	if found == nil {
+		return 0, errors.New("the agent does not log the pid of its Envoy")
+	}
+	return strconv.Atoi(found[1])
+}
+
+// watchEnvoy returns a check that an agent's Envoy still runs. Unlike envoyExit, the check needs no log.
+func watchEnvoy(agent *program) (check func() error, err error) {
+	pid, err := envoyPID(agent)
+	if err != nil {
+		return nil, err
+	}
+	return func() error {
+		if err := syscall.Kill(pid, 0); err != nil {
+			return violated("the Envoy of %s exited: %v", agent.id, err)
+		}
+		return nil
+	}, nil
+}
+
 // proveEnvoyExit kills an Envoy while failed requests are excused, and lets its agent restart it.
 func proveEnvoyExit(ctx context.Context, w *world, _ *rand.Rand) error {
 	p := w.sites.last("agent")
 	p.outages.Add(1)
 	defer p.outages.Add(1)
-	started := regexp.MustCompile(`"Envoy started".*"pid":(\d+)`)
-	found := started.FindStringSubmatch(p.lastRun())
-	if found == nil {
-		return errors.New("the agent does not log the pid of its Envoy")
-	}
-	pid, err := strconv.Atoi(found[1])
+	pid, err := envoyPID(&p.program)
 	if err != nil {
 		return err
 	}
@@ -51,7 +71,7 @@ func proveEnvoyExit(ctx context.Context, w *world, _ *rand.Rand) error {
 		return err
 	}
 	err = until(ctx, healLimit, "the agent restarts Envoy", func() error {
-		if len(started.FindAllString(p.lastRun(), 2)) < 2 {
+		if len(envoyStarted.FindAllString(p.lastRun(), 2)) < 2 {
 			return errors.New("it has not")
 		}
 		return nil

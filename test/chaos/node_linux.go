@@ -2,12 +2,14 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/musterhq/muster/server/auth"
@@ -111,7 +113,24 @@ func (c *cluster) start(n *node) error {
 	if n.token != "" {
 		args = append(args, "--join-token", n.token)
 	}
-	return c.launch(&n.program, n.host, append(args, c.flags...))
+	return c.launch(&n.program, n.host, slices.Concat(args, c.flags, n.flags))
+}
+
+// restart stops a server by SIGTERM, calls meanwhile, and returns when the cluster is whole again.
+func (c *cluster) restart(ctx context.Context, n *node, meanwhile func() error) error {
+	if err := n.stop(ctx); err != nil {
+		return violated("%v", err)
+	}
+	if err := meanwhile(); err != nil {
+		return err
+	}
+	if err := c.start(n); err != nil {
+		return err
+	}
+	if err := c.settle(ctx, healLimit); err != nil {
+		return violated("I4: %v", err)
+	}
+	return nil
 }
 
 // backupDir is where all servers keep their scheduled backups.

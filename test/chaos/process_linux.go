@@ -189,19 +189,22 @@ func transfer(ctx context.Context, w *world, random *rand.Rand) error {
 	if random.IntN(2) == 0 {
 		to = pick(random, followers).id
 	}
-	conn, err := w.conn(leader)
-	if err != nil {
-		return err
-	}
 	// Raft gives it half a second; a server that is late is asked again, as an
 	// operator would.
 	defer sleep.For(ctx, 100*time.Millisecond)
-	return until(ctx, 15*time.Second, "transfer leadership", func() error {
-		call, cancel := context.WithTimeout(w.auth(ctx), 5*time.Second)
-		defer cancel()
-		_, err := musterv1.NewClusterServiceClient(conn).TransferLeader(call, &musterv1.TransferLeaderRequest{Id: to})
+	return until(ctx, 15*time.Second, "transfer leadership", func() error { return w.transferLeader(ctx, leader, to) })
+}
+
+// transferLeader asks the leader once to hand over to the server with an ID, or to any if the ID is empty.
+func (c *cluster) transferLeader(ctx context.Context, leader *node, to string) error {
+	conn, err := c.conn(leader)
+	if err != nil {
 		return err
-	})
+	}
+	ctx, cancel := context.WithTimeout(c.auth(ctx), 5*time.Second)
+	defer cancel()
+	_, err = musterv1.NewClusterServiceClient(conn).TransferLeader(ctx, &musterv1.TransferLeaderRequest{Id: to})
+	return err
 }
 
 func terminateLeader(ctx context.Context, w *world, _ *rand.Rand) error {
@@ -217,14 +220,8 @@ func terminateLeader(ctx context.Context, w *world, _ *rand.Rand) error {
 
 func rollingRestart(ctx context.Context, w *world, _ *rand.Rand) error {
 	for _, n := range w.members() {
-		if err := n.stop(ctx); err != nil {
-			return violated("%v", err)
-		}
-		if err := w.start(n); err != nil {
+		if err := w.restart(ctx, n, nothing); err != nil {
 			return err
-		}
-		if err := w.settle(ctx, healLimit); err != nil {
-			return violated("I4: %v", err)
 		}
 	}
 	return nil

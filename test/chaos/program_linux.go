@@ -20,26 +20,37 @@ type program struct {
 	log string // file
 	// old makes it run the binary of the last release.
 	old bool
+	// flags are further ones of its command.
+	flags []string
+	// output, if set, takes the stdout and stderr of its next start instead of the log file.
+	output *os.File
 
 	mu     sync.Mutex
 	proc   *exec.Cmd
 	exited chan struct{}
 	ended  bool // by us, or on its way to it
 	starts int
+	// exitErr is how its last process ended; nil for the exit code 0.
+	exitErr error
 	// deaths are the ends of processes that nobody here ended.
 	deaths []string
 	// read is how much of the log unreadLog has returned, or precedes the first start.
 	read int64
 }
 
-// launch starts a program on a host, or beside the clients if h is nil. Its stdout is discarded.
+// openLog opens a log file, to which several writers may append.
+func openLog(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+}
+
+// launch starts a program on a host, or beside the clients if h is nil. Its stdout is discarded unless it has an output.
 func (l *lab) launch(p *program, h *host, args []string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.proc != nil {
 		return fmt.Errorf("%s runs already", p.id)
 	}
-	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := openLog(p.log)
 	if err != nil {
 		return err
 	}
@@ -55,6 +66,9 @@ func (l *lab) launch(p *program, h *host, args []string) error {
 		cmd = exec.Command(l.oldBinary, args...)
 	}
 	cmd.Env, cmd.Stderr = append(os.Environ(), "GOTRACEBACK=single"), log
+	if p.output != nil {
+		cmd.Stdout, cmd.Stderr = p.output, p.output
+	}
 	if h == nil {
 		err = cmd.Start()
 	} else {
@@ -74,7 +88,7 @@ func (l *lab) launch(p *program, h *host, args []string) error {
 		if !p.ended {
 			p.deaths = append(p.deaths, fmt.Sprintf("%s exited unexpectedly (%v): %s", p.id, err, excerpt(p.lastRun())))
 		}
-		p.proc = nil
+		p.proc, p.exitErr = nil, err
 		close(exited)
 	})
 	return nil
@@ -130,6 +144,13 @@ func (p *program) stop(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%s did not stop within a minute of SIGTERM", p.id)
 	}
+}
+
+// exitError returns how the last process ended, and nil for the exit code 0.
+func (p *program) exitError() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.exitErr
 }
 
 // logTail returns the end of the program's log.

@@ -36,8 +36,6 @@ type site struct {
 	token, startedWith string
 	// servers, if set, replace those of the token at its next start.
 	servers []string
-	// flags are further ones of its command.
-	flags []string
 
 	// outages is odd from a kill until it serves again, and stops likewise for a graceful stop.
 	outages, stops atomic.Int64

@@ -43,16 +43,16 @@ func echoPath(w http.ResponseWriter, r *http.Request) {
 
 // probe is a request to the shop and its expected status.
 type probe struct {
-	path, key string
-	want      int
+	path, key, userAgent string
+	want                 int
 }
 
 var probes = []probe{
-	{"/open", "", http.StatusOK},
-	{"/key/1", "", http.StatusUnauthorized},
-	{"/key/1", "ann-key", http.StatusOK},
-	{"/hmac/1", "", http.StatusUnauthorized},
-	{"/revision", "", http.StatusOK},
+	{path: "/open", want: http.StatusOK},
+	{path: "/key/1", want: http.StatusUnauthorized},
+	{path: "/key/1", key: "ann-key", want: http.StatusOK},
+	{path: "/hmac/1", want: http.StatusUnauthorized},
+	{path: "/revision", want: http.StatusOK},
 }
 
 var errUnguarded = errors.New("a guarded path was served without credentials")
@@ -68,6 +68,9 @@ func (p probe) send(client *http.Client, origin string) (string, error) {
 	}
 	if p.key != "" {
 		req.Header.Set("Apikey", p.key)
+	}
+	if p.userAgent != "" {
+		req.Header.Set("User-Agent", p.userAgent)
 	}
 	resp, err := client.Do(req)
 	if err != nil {
