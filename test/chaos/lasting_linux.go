@@ -37,7 +37,16 @@ func followerDown(ctx context.Context, w *world, random *rand.Rand) error {
 		return err
 	}
 	n := pick(random, followers)
-	return w.endure(ctx, tolerance{down: n}, func() error { n.kill(); return nil })
+	return w.endureAndCheckClaims(ctx, tolerance{down: n}, func() error { n.kill(); return nil })
+}
+
+// endureAndCheckClaims is endure, followed by checkQuorumClaims while the fault still lasts.
+func (w *world) endureAndCheckClaims(ctx context.Context, t tolerance, inject func() error) error {
+	began := time.Now()
+	if err := w.endure(ctx, t, inject); err != nil {
+		return err
+	}
+	return w.checkQuorumClaims(ctx, began)
 }
 
 // closeLeaderPort leaves the heartbeats alone, but no follower can forward a write. The leader must hand over, and is
@@ -60,5 +69,5 @@ func closeFollowerPort(ctx context.Context, w *world, random *rand.Rand) error {
 
 func (w *world) closePort(ctx context.Context, n *node, t tolerance) error {
 	t.cutOff = n
-	return w.endure(ctx, t, func() error { return w.net.Set(n.host.name, netlab.Rules{ClosedPort: raftPort}) })
+	return w.endureAndCheckClaims(ctx, t, func() error { return w.net.Set(n.host.name, netlab.Rules{ClosedPort: raftPort}) })
 }

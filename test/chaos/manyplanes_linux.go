@@ -213,6 +213,7 @@ func proofs() []fault {
 		{row: "proof", name: "a guard is missing", run: proveUnguarded},
 		{row: "proof", name: "a SYNCED site serves another revision", run: proveUnserved},
 		{row: "proof", name: "a site outside the cohort serves the candidate", run: proveOutsider},
+		{row: "proof", name: "a claimed tolerance is false", run: proveFalseTolerance},
 	}
 }
 

@@ -42,6 +42,7 @@ var published = []struct{ row, fault string }{
 	{"24", "A server's clock two years ahead, and back"},
 	{"25", "Envoy with changing keys, drains, a restore and a busy worker"},
 	{"26", "Stalled and closed log readers of servers, relays, agents and gateways"},
+	{"27", "Cuts between followers, and servers lost while `doctor` claims to tolerate it"},
 	{"mix", "Two to four faults at once"},
 	{"handover", "Leadership transfer and graceful shutdown"},
 	{"dp", "Data planes that restart, are slow, reject changes or are cut off"},

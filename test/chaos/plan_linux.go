@@ -29,7 +29,7 @@ type fault struct {
 
 func allFaults() []fault {
 	return slices.Concat(processFaults(), networkFaults(), diskFaults(), codeFaults(), memberFaults(), planeFaults(), siteFaults(), edgeFaults(), trustFaults(), pairFaults(),
-		lastingFaults(), copyFaults(), foreignFaults(), nameFaults(), clockFaults(), drainFaults(), logFaults())
+		lastingFaults(), copyFaults(), foreignFaults(), nameFaults(), clockFaults(), drainFaults(), logFaults(), quorumFaults())
 }
 
 // possibleOn keeps the faults that can run on a network. The last release is known to need a LAN with working names.

@@ -2,12 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -137,35 +134,18 @@ func (c *cluster) probeWrite(ctx context.Context, n *node) error {
 // diagnose runs muster doctor at a server. It counts as failed only because of the servers, and not, for example,
 // because of a data plane that an earlier fault removed.
 func (c *cluster) diagnose(ctx context.Context, n *node, began time.Time) (d oracle.Diagnosis, err error) {
-	const checkFailed = 7 // the exit code
 	d.From = time.Since(began)
-	out, err := c.cliAt(ctx, n.host, []string{n.host.addr(adminPort)}, "", "doctor", "-o", "json")
+	findings, err := c.doctor(ctx, n)
 	d.To = time.Since(began)
-	exit, failed := errors.AsType[*exec.ExitError](err)
-	if err != nil && (!failed || exit.ExitCode() != checkFailed) {
-		return d, err
-	}
-	var resp struct {
-		Findings []struct{ Check, Severity, Message string }
-	}
-	if err := json.Unmarshal([]byte(out), &resp); err != nil {
-		return d, fmt.Errorf("read the output of doctor: %w", err)
-	}
-	explained := false
-	for _, f := range resp.Findings {
-		severity := strings.ToLower(f.Severity)
-		if severity != "ok" {
-			d.Findings = append(d.Findings, fmt.Sprintf("%s of %s: %s", severity, f.Check, f.Message))
+	for _, f := range findings {
+		if !f.passed() {
+			d.Findings = append(d.Findings, f.String())
 		}
-		if severity == "failure" {
-			explained = true
-			d.Failed = d.Failed || f.Check == "quorum" || f.Check == "servers"
+		if f.failed() && (f.Check == "quorum" || f.Check == "servers") {
+			d.Failed = true
 		}
 	}
-	if explained != failed {
-		return d, fmt.Errorf("the exit code of doctor does not agree with its findings: %q", d.Findings)
-	}
-	return d, nil
+	return d, err
 }
 
 // writeCosts are the durations of writes while there is no fault.
