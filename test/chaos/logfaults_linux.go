@@ -11,19 +11,29 @@ import (
 // kills it after 30 s.
 const stopLimit = 20 * time.Second
 
+// readerFault is one way in which a log's reader fails.
+type readerFault struct {
+	inject func(*logPipe)
+	// percent is the share of each source's lines that the process then logs.
+	percent int
+}
+
 // logFaults stall and close the reader of each kind of process's stdout and stderr.
 func logFaults() (faults []fault) {
+	stall := readerFault{inject: (*logPipe).stallReader, percent: 100}
+	// A closed pipe fails the first write, so fewer lines do.
+	closure := readerFault{inject: (*logPipe).closeReader, percent: 10}
 	for _, command := range []string{"server", "relay", "agent", "gateway"} {
 		faults = append(faults,
-			fault{row: "26", name: command + "'s log reader stalls", weight: 1, run: breakLogReader(command, (*logPipe).stallReader)},
-			fault{row: "26", name: command + "'s log reader closes", weight: 1, run: breakLogReader(command, (*logPipe).closeReader)})
+			fault{row: "26", name: command + "'s log reader stalls", weight: 1, run: breakLogReader(command, stall)},
+			fault{row: "26", name: command + "'s log reader closes", weight: 1, run: breakLogReader(command, closure)})
 	}
 	return faults
 }
 
 // breakLogReader restarts a process on a pipe, breaks the pipe's reader and makes the process log. The process must
 // keep working, and then stop in time. Its next run logs to its file again.
-func breakLogReader(command string, inject func(*logPipe)) func(context.Context, *world, *rand.Rand) error {
+func breakLogReader(command string, f readerFault) func(context.Context, *world, *rand.Rand) error {
 	return func(ctx context.Context, w *world, random *rand.Rand) error {
 		t := w.newLogTarget(command, random)
 		pipe, err := newLogPipe(t.log)
@@ -43,8 +53,8 @@ func breakLogReader(command string, inject func(*logPipe)) func(context.Context,
 		if err := t.checkSources(ctx); err != nil {
 			return err
 		}
-		inject(pipe)
-		err = t.overflow(ctx, pipe)
+		f.inject(pipe)
+		err = t.overflow(ctx, pipe, f.percent)
 		if err == nil {
 			err = t.works(ctx)
 		}
@@ -143,9 +153,10 @@ func (t *logTarget) checkSources(ctx context.Context) error {
 	return nil
 }
 
-// overflow makes the process log far more than the pipe and its own buffers hold.
-func (t *logTarget) overflow(ctx context.Context, pipe *logPipe) error {
+// overflow makes the process log a share of each source's lines, and checks that the pipe takes no more.
+func (t *logTarget) overflow(ctx context.Context, pipe *logPipe, percent int) error {
 	for _, source := range t.sources {
+		source.lines = source.lines * percent / 100
 		if err := source.overflow(ctx); err != nil {
 			return violated("row 26: %s of %s: %v", source.name, t.id, err)
 		}
