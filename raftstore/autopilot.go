@@ -32,11 +32,15 @@ func (s *Store) keepMembers(ctx context.Context) {
 // that join.
 func (s *Store) updateOwnAddress(ctx context.Context) {
 	own := s.trans.LocalAddr()
-	servers, index := s.configuration()
-	if !slices.ContainsFunc(servers, func(m raft.Server) bool { return string(m.ID) == s.id && m.Address != own }) {
+	turn, err := s.awaitMemberTurn(ctx)
+	if err != nil {
+		return // the term has ended
+	}
+	defer turn.end()
+	if !slices.ContainsFunc(s.servers(), func(m raft.Server) bool { return string(m.ID) == s.id && m.Address != own }) {
 		return
 	}
-	if err := s.await(ctx, s.raft.AddVoter(raft.ServerID(s.id), own, index, s.cfg.ApplyTimeout)); err != nil {
+	if err := turn.await(ctx, s.raft.AddVoter(raft.ServerID(s.id), own, 0, s.cfg.ApplyTimeout)); err != nil {
 		s.logger.Warn("cannot publish this server's new address", "address", own, "error", err)
 	}
 }
@@ -51,27 +55,29 @@ type pilotRaft struct {
 
 // AddVoter promotes a server if it is still a non-voting member, at its current address.
 func (r pilotRaft) AddVoter(id raft.ServerID, _ raft.ServerAddress, _ uint64, timeout time.Duration) raft.IndexFuture {
-	servers, index := r.pilot.s.configuration()
-	for _, server := range servers {
+	ctx := context.Background() // every turn ends with its change, and so with the term
+	turn, err := r.pilot.s.awaitMemberTurn(ctx)
+	if err != nil {
+		return doneFuture{err}
+	}
+	defer turn.end()
+	for _, server := range r.pilot.s.servers() {
 		switch {
 		case server.ID != id:
 		case server.Suffrage == raft.Voter:
-			return doneFuture{index: index}
+			return doneFuture{}
 		case r.pilot.hasAnswered(id):
-			return r.raftNode.AddVoter(id, server.Address, index, timeout)
+			return doneFuture{turn.await(ctx, r.raftNode.AddVoter(id, server.Address, 0, timeout))}
 		}
 	}
-	return doneFuture{err: fmt.Errorf("server %q: %w", id, ErrNotMember)}
+	return doneFuture{fmt.Errorf("server %q: %w", id, ErrNotMember)}
 }
 
-// doneFuture is a future whose outcome is known.
-type doneFuture struct {
-	index uint64
-	err   error
-}
+// doneFuture is a future whose outcome is known. Autopilot does not use its index.
+type doneFuture struct{ err error }
 
-func (f doneFuture) Error() error  { return f.err }
-func (f doneFuture) Index() uint64 { return f.index }
+func (f doneFuture) Error() error { return f.err }
+func (doneFuture) Index() uint64  { return 0 }
 
 // pilot gives autopilot the state of the servers. Autopilot calls it from its own goroutines.
 type pilot struct {
@@ -181,11 +187,21 @@ func (p *pilot) hasAnswered(id raft.ServerID) bool {
 
 // RemoveFailedServer removes a dead server in the background, as autopilot requires.
 func (p *pilot) RemoveFailedServer(server *autopilot.Server) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c := p.contacts[server.ID]
+	if c == nil || time.Since(c.at) <= p.s.cfg.Autopilot.DeadAfter {
+		return // since autopilot has looked, it has left, answered or been replaced
+	}
 	p.removals.Go(func() {
 		ctx, cancel := p.s.bound(p.ctx)
 		defer cancel()
 		p.s.logger.Warn("removing a server that has been unreachable for too long", "id", server.ID, "address", server.Address)
-		if err := p.s.removeAsLeader(ctx, string(server.ID), false); err != nil {
+		err := p.s.survives(ctx, string(server.ID))
+		if err == nil {
+			err = p.s.removeIncarnation(ctx, string(server.ID), c.incarnation)
+		}
+		if err != nil {
 			p.s.logger.Warn("cannot remove the dead server", "id", server.ID, "error", err)
 		}
 	})

@@ -24,8 +24,8 @@ type fsm struct {
 	recent recentStates
 	// published is called after each new state was stored.
 	published func()
-	// configured, if set, is called with the servers of each committed configuration.
-	configured func([]raft.Server)
+	// configured, if set, is called with the index and the servers of each committed configuration.
+	configured func(index uint64, servers []raft.Server)
 	// halt is called once, when this server must not go on.
 	halt   func(error)
 	logger *slog.Logger
@@ -71,7 +71,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			next, entry = f.applyEntry(next, l)
 		}
 		if l.Type == raft.LogConfiguration && f.configured != nil {
-			f.configured(raft.DecodeConfiguration(l.Data).Servers)
+			f.configured(l.Index, raft.DecodeConfiguration(l.Data).Servers)
 		}
 		if f.halted == nil {
 			next = next.At(l.Index, l.Term)

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"sync"
 
@@ -15,33 +16,40 @@ import (
 type incarnations struct {
 	mu   sync.Mutex
 	last uint64
-	byID map[string]uint64
+	byID map[string]incarnation
+}
+
+type incarnation struct {
+	number uint64
+	seenAt uint64 // the last index of the log when the member got its number
 }
 
 // list returns the numbers of the members. It calls members with the lock held, so that no server gets a number after
-// its removal.
-func (x *incarnations) list(members func() []raft.Server) map[string]uint64 {
+// its removal. lastIndex is that of the log before the call.
+func (x *incarnations) list(lastIndex uint64, members func() []raft.Server) map[string]uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	current := map[string]uint64{}
+	current, numbers := map[string]incarnation{}, map[string]uint64{}
 	for _, server := range members() {
-		number, known := x.byID[string(server.ID)]
+		id := string(server.ID)
+		member, known := x.byID[id]
 		if !known {
 			x.last++
-			number = x.last
+			member = incarnation{number: x.last, seenAt: lastIndex}
 		}
-		current[string(server.ID)] = number
+		current[id], numbers[id] = member, member.number
 	}
 	x.byID = current
-	return maps.Clone(current)
+	return numbers
 }
 
-// keepOnly ends the incarnations of the servers that a configuration lacks.
-func (x *incarnations) keepOnly(servers []raft.Server) {
+// keepOnly ends the incarnations of the servers that the configuration at an index lacks. A server that replays
+// its log applies configurations from before members joined, which say nothing about them.
+func (x *incarnations) keepOnly(index uint64, servers []raft.Server) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	maps.DeleteFunc(x.byID, func(id string, _ uint64) bool {
-		return !slices.ContainsFunc(servers, func(server raft.Server) bool { return string(server.ID) == id })
+	maps.DeleteFunc(x.byID, func(id string, member incarnation) bool {
+		return member.seenAt < index && !slices.ContainsFunc(servers, func(server raft.Server) bool { return string(server.ID) == id })
 	})
 }
 
@@ -52,13 +60,13 @@ func (s *Store) Incarnations() map[string]uint64 {
 	if s.up() != nil {
 		return nil
 	}
-	return s.incarnations.list(s.servers)
+	return s.incarnations.list(s.raft.LastIndex(), s.servers)
 }
 
 // forgetFollower drops what the leader knows about a server when replication to it ends, and when it begins, because a
 // removed server may still accept its last entries. It runs inside raft, before the next change, and must not block.
 func (s *Store) forgetFollower(server raft.Server) {
-	s.incarnations.keepOnly(s.servers())
+	s.incarnations.keepOnly(math.MaxUint64, s.servers())
 	if s.wire != nil {
 		s.wire.installed.Delete(server.ID)
 		s.wire.followers.forgetLog(server.Address)

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -114,5 +115,39 @@ func TestRemove_SparesAReplacementThatJoinedDuringItsCheck(t *testing.T) {
 	c.replaceAtOnce(m)
 	if err := leader.removeIncarnation(testCtx(t), m.id, meant); !errors.Is(err, ErrNotMember) || !leader.Member(m.id) {
 		t.Errorf("got %v, and the members %v", err, leader.Members())
+	}
+}
+
+func TestIncarnations_IgnoreConfigurationsThatAreReplayed(t *testing.T) {
+	var x incarnations
+	both := func() []raft.Server { return []raft.Server{{ID: "a"}, {ID: "b"}} }
+	before := x.list(10, both)
+	x.keepOnly(1, both()[:1])
+	if now := x.list(10, both); now["b"] != before["b"] {
+		t.Error("a configuration from before b joined has ended its incarnation")
+	}
+	x.keepOnly(11, both()[:1])
+	if now := x.list(12, both); now["b"] == before["b"] || now["a"] != before["a"] {
+		t.Errorf("after b was replaced, the numbers went from %v to %v", before, now)
+	}
+}
+
+// A promotion that has checked the members before a removal must not bring the server back.
+func TestMembers_ChangeInTurns(t *testing.T) {
+	parallel(t)
+	c := newCluster(t, 3, nil)
+	leader, m := c.leader(), c.followers()[0]
+	turn, err := leader.awaitMemberTurn(testCtx(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if err := leader.removeIncarnation(ctx, m.id, leader.Incarnations()[m.id]); err == nil || !leader.Member(m.id) {
+		t.Errorf("a removal has overtaken another change: %v", err)
+	}
+	turn.end()
+	if err := leader.Remove(testCtx(t), m.id, true); err != nil || leader.Member(m.id) {
+		t.Errorf("after that change the removal returns %v", err)
 	}
 }

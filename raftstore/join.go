@@ -248,9 +248,13 @@ func (s *Store) addAsLeader(ctx context.Context, req *musterv1.PeerServiceJoinRe
 	if _, _, err := net.SplitHostPort(string(addr)); err != nil || id == "" {
 		return fmt.Errorf("%w: %q at %q is not a server", ErrRefused, id, addr)
 	}
+	turn, err := s.awaitMemberTurn(ctx)
+	if err != nil {
+		return memberError("add", string(id), err)
+	}
+	defer turn.end()
 	suffrage, member := raft.Nonvoter, false
-	servers, index := s.configuration()
-	for _, server := range servers {
+	for _, server := range s.servers() {
 		member = member || server.ID == id
 		switch {
 		case server.ID == id && server.Suffrage == raft.Voter && req.GetFresh():
@@ -274,12 +278,12 @@ func (s *Store) addAsLeader(ctx context.Context, req *musterv1.PeerServiceJoinRe
 	}
 	var future raft.Future
 	if suffrage == raft.Voter {
-		future = s.raft.AddVoter(id, addr, index, s.cfg.ApplyTimeout)
+		future = s.raft.AddVoter(id, addr, 0, s.cfg.ApplyTimeout)
 	} else {
-		future = s.raft.AddNonvoter(id, addr, index, s.cfg.ApplyTimeout)
+		future = s.raft.AddNonvoter(id, addr, 0, s.cfg.ApplyTimeout)
 	}
-	if err := s.await(ctx, future); err != nil {
-		return s.memberError("add", string(id), index, err)
+	if err := turn.await(ctx, future); err != nil {
+		return memberError("add", string(id), err)
 	}
 	s.logger.Info("a server joined the cluster", "id", id, "address", addr)
 	return nil

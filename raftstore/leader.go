@@ -187,18 +187,11 @@ func (s *Store) voters() (n int) {
 
 // servers returns the newest configuration that this server knows.
 func (s *Store) servers() []raft.Server {
-	servers, _ := s.configuration()
-	return servers
-}
-
-// configuration returns servers and the log index of their last change. A change that is
-// based on them passes the index to raft, and fails if it is outdated.
-func (s *Store) configuration() ([]raft.Server, uint64) {
 	future := s.raft.GetConfiguration()
 	if future.Error() != nil {
-		return nil, 0
+		return nil
 	}
-	return future.Configuration().Servers, future.Index()
+	return future.Configuration().Servers
 }
 
 // await waits for a raft future until ctx ends. Every future ends, at the latest when

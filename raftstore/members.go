@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -217,16 +216,13 @@ func statusFromProto(m *musterv1.PeerServiceStatusResponse) Status {
 	return st
 }
 
-// memberError maps raft's errors of a change that was based on the configuration of an index.
-func (s *Store) memberError(verb, id string, index uint64, err error) error {
+// memberError maps raft's errors of a change of the members.
+func memberError(verb, id string, err error) error {
 	if errors.Is(err, raft.ErrNotLeader) {
 		return &NotLeaderError{}
 	}
 	if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 		return errHandingOver
-	}
-	if _, now := s.configuration(); now != index && strings.Contains(err.Error(), "configuration changed since") {
-		return errHandingOver // try again with the new configuration
 	}
 	return fmt.Errorf("%s server %q: %w", verb, id, err)
 }
@@ -266,12 +262,16 @@ func (s *Store) removeAsLeader(ctx context.Context, id string, force bool) error
 
 // removeIncarnation removes a server unless another has taken its ID since the removal began.
 func (s *Store) removeIncarnation(ctx context.Context, id string, incarnation uint64) error {
-	_, index := s.configuration()
+	turn, err := s.awaitMemberTurn(ctx)
+	if err != nil {
+		return memberError("remove", id, err)
+	}
+	defer turn.end()
 	if s.Incarnations()[id] != incarnation {
 		return fmt.Errorf("server %q: %w", id, ErrNotMember)
 	}
-	if err := s.await(ctx, s.raft.RemoveServer(raft.ServerID(id), index, s.cfg.ApplyTimeout)); err != nil {
-		return s.memberError("remove", id, index, err)
+	if err := turn.await(ctx, s.raft.RemoveServer(raft.ServerID(id), 0, s.cfg.ApplyTimeout)); err != nil {
+		return memberError("remove", id, err)
 	}
 	s.logger.Info("a server was removed from the cluster", "id", id)
 	return nil

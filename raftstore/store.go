@@ -84,6 +84,7 @@ type Store struct {
 	admitted     atomic.Bool
 	applicants   applicants
 	incarnations incarnations
+	memberTurn   chan struct{} // has an element during a memberTurn
 	// ready is set once the server has caught up after its start.
 	ready    atomic.Bool
 	draining atomic.Bool
@@ -127,6 +128,7 @@ func Open(cfg Config) (_ *Store, err error) {
 		s.storeClusterID(s.State().ClusterID())
 		s.watch.wake()
 	}, s.fail)
+	s.memberTurn = make(chan struct{}, 1)
 	s.fsm.configured = s.incarnations.keepOnly
 	if s.id, err = boundID(cfg.DataDir, cfg.ServerID); err != nil {
 		return nil, err
