@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -27,11 +28,13 @@ type clients struct {
 
 	mu     sync.Mutex
 	byAddr map[string]*grpc.ClientConn
-	closed bool
+	// connectedAt has, by address, when canConnect last succeeded.
+	connectedAt map[string]time.Time
+	closed      bool
 }
 
 func newClients(w *wire, s *Store) *clients {
-	return &clients{w: w, s: s, byAddr: map[string]*grpc.ClientConn{}}
+	return &clients{w: w, s: s, byAddr: map[string]*grpc.ClientConn{}, connectedAt: map[string]time.Time{}}
 }
 
 // at returns a client for the server at an address. It connects with the first call.
@@ -68,6 +71,35 @@ func (c *clients) at(addr string) (musterv1.PeerServiceClient, error) {
 	return musterv1.NewPeerServiceClient(cc), nil
 }
 
+// connectInterval is how long a success of canConnect holds, because each server's survey asks every other.
+const connectInterval = 2 * time.Second
+
+// canConnect reports whether a server accepts a new connection. An open one outlives a new rule of a stateful
+// firewall, a broken name and a bad certificate.
+func (c *clients) canConnect(ctx context.Context, addr, id string) bool {
+	c.mu.Lock()
+	recent := time.Since(c.connectedAt[addr]) < connectInterval
+	c.mu.Unlock()
+	if recent {
+		return true
+	}
+	began := time.Now()
+	conn, err := c.w.dial(ctx, addr, protoPeer, id) // the end of a connection for raft would look like a crash
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	// A server checks this one's certificate after the handshake has ended here. It then sends the settings of HTTP/2.
+	if _, err := conn.Read(make([]byte, 1)); err != nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.connectedAt[addr] = began
+	return true
+}
+
 // keepOnly closes the connections to addresses that have left the cluster.
 func (c *clients) keepOnly(servers []raft.Server) {
 	c.mu.Lock()
@@ -79,6 +111,7 @@ func (c *clients) keepOnly(servers []raft.Server) {
 	for _, s := range servers {
 		keep[string(s.Address)] = true
 	}
+	maps.DeleteFunc(c.connectedAt, func(addr string, _ time.Time) bool { return !keep[addr] })
 	for addr, cc := range c.byAddr {
 		if !keep[addr] {
 			_ = cc.Close()

@@ -9,7 +9,7 @@ import (
 )
 
 // Raft uses only the leader's connections, so a cut between followers would stay hidden until the leader fails. A survey
-// makes every server call every other. Nothing is kept, so no result is older than the request.
+// makes every server call every other, and open a new connection to it, as an election would.
 
 // SurveyedPeer is a server as the whole cluster sees it.
 type SurveyedPeer struct {
@@ -34,7 +34,9 @@ func (s *Store) Survey(ctx context.Context) ([]SurveyedPeer, error) {
 		wg.Go(func() {
 			s.askPeer(ctx, &peers[i])
 			all[i].Peer = peers[i]
-			if peers[i].Reachable && !peers[i].Self {
+			if peers[i].Self {
+				all[i].Links = s.checkLinks(ctx)
+			} else if peers[i].Reachable {
 				m, _ := s.askLinks(ctx, peers[i].ID, "") // without a response they are unknown
 				all[i].Links = m.GetLinks()
 			}
@@ -43,10 +45,7 @@ func (s *Store) Survey(ctx context.Context) ([]SurveyedPeer, error) {
 	wg.Wait()
 	direct := slices.Clone(all)
 	for i := range all {
-		switch p := &all[i]; {
-		case p.Self:
-			p.Links = linksOf(peers)
-		case !p.Reachable:
+		if p := &all[i]; !p.Reachable && !p.Self {
 			wg.Go(func() { s.askThroughAnother(ctx, p, direct) })
 		}
 	}
@@ -79,21 +78,29 @@ func (s *Store) askLinks(ctx context.Context, id, relayTo string) (*musterv1.Pee
 
 // checkLinks calls all other servers. It returns nil if ctx ends first, because a call that was cut short shows no fault.
 func (s *Store) checkLinks(ctx context.Context) *musterv1.PeerLinks {
-	peers, err := s.Peers(ctx)
-	if err != nil || ctx.Err() != nil {
+	if s.waitStarted(ctx) != nil {
 		return nil
 	}
-	return linksOf(peers)
-}
-
-func linksOf(peers []Peer) *musterv1.PeerLinks {
+	peers := slices.DeleteFunc(s.configuredPeers(), func(p Peer) bool { return p.Self })
+	var wg sync.WaitGroup
+	for i := range peers {
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+			defer cancel()
+			p := &peers[i]
+			s.askPeer(ctx, p)
+			p.Reachable = p.Reachable && s.wire.clients.canConnect(ctx, p.Address, p.ID)
+		})
+	}
+	wg.Wait()
+	if ctx.Err() != nil {
+		return nil
+	}
 	links := &musterv1.PeerLinks{}
 	for _, p := range peers {
-		switch {
-		case p.Self:
-		case p.Reachable:
+		if p.Reachable {
 			links.Reached = append(links.Reached, p.ID)
-		default:
+		} else {
 			links.Unreached = append(links.Unreached, p.ID)
 		}
 	}

@@ -2,9 +2,13 @@ package raftstore
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/musterhq/muster/internal/testwait"
 )
@@ -51,4 +55,26 @@ func TestSurvey_FindsCutsBetweenFollowersFromEveryServer(t *testing.T) {
 
 	s2.stop()
 	c.untilSurveyed(s1, "s0 misses s2", "s1 misses s2", "s2 unknown")
+}
+
+func TestSurvey_FindsAFirewallThatKeepsOpenConnections(t *testing.T) {
+	parallel(t)
+	var refuses atomic.Bool
+	c := newCluster(t, 3, func(i int, cfg *Config) {
+		noTimeouts(i, cfg)
+		dial := cfg.dial
+		cfg.dial = func(addr string, timeout time.Duration) (net.Conn, error) {
+			if i == 1 && refuses.Load() {
+				return nil, syscall.ECONNREFUSED
+			}
+			return dial(addr, timeout)
+		}
+	})
+	c.untilSurveyed(c.members[0], "s0", "s1", "s2")
+	refuses.Store(true)
+	for _, m := range c.members {
+		c.untilSurveyed(m, "s0", "s1 misses s0,s2", "s2")
+	}
+	refuses.Store(false)
+	c.untilSurveyed(c.members[0], "s0", "s1", "s2")
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -47,8 +48,13 @@ func (c *linkCollector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *linkCollector) Collect(ch chan<- prometheus.Metric) {
 	last := c.last.Load()
+	var unreached []string
+	if self := slices.IndexFunc(last.GetPeers(), (*musterv1.Peer).GetSelf); self >= 0 {
+		unreached = last.GetPeers()[self].GetLinks().GetUnreached() // also those that respond only on an open connection
+	}
 	for _, p := range last.GetPeers() {
-		ch <- prometheus.MustNewConstMetric(peerReachable, prometheus.GaugeValue, boolValue(p.GetReachable()), p.GetId())
+		reachable := p.GetReachable() && !slices.Contains(unreached, p.GetId())
+		ch <- prometheus.MustNewConstMetric(peerReachable, prometheus.GaugeValue, boolValue(reachable), p.GetId())
 	}
 	if q := last.GetQuorum(); q.GetLeaderId() != "" {
 		ch <- prometheus.MustNewConstMetric(failureTolerance, prometheus.GaugeValue, float64(q.GetTolerance()))

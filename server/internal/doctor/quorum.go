@@ -53,7 +53,8 @@ func (f *Facts) checkQuorum(out *findings) string {
 	summary := fmt.Sprintf("%s leads, %s; tolerates %s", q.GetLeaderId(), state, count(tolerance, "failure"))
 	const (
 		repair  = "Fix what the checks servers and disks found before you restart a server."
-		upgrade = "Finish the upgrade. Before each restart, run muster cluster peers against every server: each must list all as READY."
+		upgrade = "Finish the upgrade if those servers are older; otherwise check their load and network. " +
+			"Until then, before each restart, run muster cluster peers against every server: each must list all as READY."
 	)
 	unknown := "no report of the connections of " + some(q.GetUnknownVoters())
 	incomplete := len(q.GetUnknownVoters()) > 0 && tolerance < best
