@@ -445,11 +445,13 @@ test("a query to a registry stands for the nodes, and its failure comes with adv
     json.data_plane.failing_dependencies = [
       { kind: "registry", address: "http://consul:8500", cause: "connection refused" },
       { kind: "discovery", address: "consul:orders", cause: "lists no instance" },
+      { kind: "log", address: "stdout", cause: "broken pipe", dropped_lines: "12" },
     ];
     await route.fulfill({ json });
   });
   await open("groups/payments/data-planes/pay-iad-01");
   await see(page, /http:\/\/consul:8500 is failing: connection refused.*--registries-file/);
   await see(page, /consul:orders: lists no instance.*service_name/);
+  await see(page, /log lines to stdout: broken pipe\. Dropped lines: 12/);
   await page.unrouteAll({ behavior: "ignoreErrors" });
 });

@@ -39,11 +39,13 @@ function Details({ group, id, details }: { group: string; id: string; details: D
   const refusals = new Map(plane.refusals?.map((r) => [JSON.stringify([r.objects?.[0] ?? r.resource_name, r.detail]), r]));
   const warnings = [
     ...(plane.warnings ?? []),
-    ...(plane.failing_dependencies ?? []).map(({ kind, address, cause }) => {
+    ...(plane.failing_dependencies ?? []).map(({ kind, address, cause, dropped_lines: dropped = 0 }) => {
       switch (kind) {
         case "envoy":
         case "gateway":
           return `It reached the limit on ${address}: ${cause}`;
+        case "log":
+          return `It cannot write all log lines to ${address}: ${cause}. Dropped lines: ${dropped}.`;
         case "registry":
           return `The registry at ${address} is failing: ${cause}. Check it, and its entry in the data plane's --registries-file.`;
         case "discovery":
