@@ -10,8 +10,8 @@ const (
 // FailingLog is the kind of a failing dependency whose address is the destination of a log. The address EnvoyLogBuffer
 // stands for the logs that an Envoy writes itself, which fill its memory.
 const (
-	FailingLog     = "log"
-	EnvoyLogBuffer = "envoy"
+	FailingLog     = "log"   // a kind
+	EnvoyLogBuffer = "envoy" // an address
 )
 
 // IsOverload reports whether a failing dependency of a kind stands for the data plane's own overload.

@@ -3,7 +3,7 @@ package daemonlog
 import (
 	"context"
 	"io"
-	"log"
+	"log" // vet:allow libraries write to its default logger
 	"log/slog"
 	"os"
 	"os/signal"

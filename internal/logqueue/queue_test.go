@@ -158,7 +158,8 @@ func TestQueue_CompletesALineThatAFullDiskHasCut(t *testing.T) {
 func TestWrite_WaitsOnlyBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		quick := &fakeReader{delay: time.Millisecond}
-		if _, _ = new(Set).Stream(Stderr, quick).Write([]byte("last words\n")); quick.String() == "" {
+		_, _ = new(Set).Stream(Stderr, quick).Write([]byte("last words\n"))
+		if quick.String() == "" {
 			t.Error("a line for a reader that keeps up is not written at once")
 		}
 		for _, delay := range []time.Duration{time.Millisecond, maxWait - time.Millisecond, time.Second} {
