@@ -407,6 +407,13 @@ groups:
         annotations:
           summary: "An Envoy exited more than twice in 15 minutes."
           runbook_url: https://github.com/musterhq/muster/blob/main/docs/on-call/alerts.md#musterenvoykeepsexiting
+      - alert: MusterEnvoyLogsStall
+        expr: envoy_filesystem_write_total_buffered > 8 * 1024 * 1024
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "An Envoy holds logs that it cannot write, and will refuse requests when they fill its heap."
+          runbook_url: https://github.com/musterhq/muster/blob/main/docs/on-call/alerts.md#musterenvoylogsstall
       - alert: MusterEnvoyUpgradeFailed
         expr: muster_agent_envoy_upgrade_failed == 1
         labels: {severity: warning}

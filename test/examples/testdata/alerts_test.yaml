@@ -36,6 +36,13 @@ tests:
     alert_rule_test:
       - {alertname: MusterLeaderNotHeard, eval_time: 9m}
       - {alertname: MusterLeaderNotHeard, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'envoy_filesystem_write_total_buffered', values: 60000x9 9000000+9000000x9 0x9}
+    alert_rule_test:
+      - {alertname: MusterEnvoyLogsStall, eval_time: 9m}
+      - {alertname: MusterEnvoyLogsStall, eval_time: 12m, exp_alerts: [exp_labels: {severity: warning}]}
+      - {alertname: MusterEnvoyLogsStall, eval_time: 21m}
   # b cannot connect to c for ten minutes. d is down for as long, which is no cut.
   - interval: 1m
     input_series:
