@@ -52,6 +52,7 @@ func operatePages() []page {
 		{"docs/reference/compatibility.md", withOldGroup, []rule{
 			{match: "systemctl", skip: "needs systemd"},
 		}},
+		{"docs/on-call/evidence.md", withOwnGateway, nil},
 		{"docs/on-call/recovery.md", withShop, nil},
 		{"docs/on-call/troubleshooting.md", withServer, nil},
 	}
@@ -107,4 +108,11 @@ func withOldCluster(s *shell) {
 	first_server new "${@/#\/var\/lib\/muster/new}"
 	muster join-token create --for server -o json > token.json
 }`)
+}
+
+// withOwnGateway is withServer with a gateway in its own process, whose data directory is gateway.
+func withOwnGateway(s *shell) {
+	withServer(s)
+	s.must("muster gateway --data-dir gateway --http-addr 127.0.0.1:9180 --https-addr '' --ops-addr '' > gateway.log &")
+	s.until("test -S gateway/debug.sock")
 }
