@@ -54,7 +54,9 @@ func TestServer_FailedStartLeavesNoFiles(t *testing.T) {
 	} {
 		args = append([]string{"server", "--server-id", "a", "--data-dir", "wrong", "--log-format", "json", "--admin-addr", "127.0.0.1:0", "--xds-addr", "127.0.0.1:0"}, args...)
 		code, _, said := run(t, dir, nil, args...)
-		if _, err := os.Stat(filepath.Join(dir, "wrong")); code != cmdline.ExitInvalid || !json.Valid([]byte(said)) || !os.IsNotExist(err) {
+		start, failure, _ := strings.Cut(said, "\n")
+		onlyJSON := json.Valid([]byte(start)) && json.Valid([]byte(failure))
+		if _, err := os.Stat(filepath.Join(dir, "wrong")); code != cmdline.ExitInvalid || !onlyJSON || !os.IsNotExist(err) {
 			t.Errorf("%v: %d, %v\n%s", args, code, err, said)
 		}
 	}

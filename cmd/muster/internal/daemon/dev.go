@@ -3,6 +3,7 @@ package daemon
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -75,7 +76,9 @@ console. A server that exits is restarted after two seconds: kill the leader and
 			cfg.ServerLogLevel = level
 		}
 		cfg.Ready = func(i dev.Info) { devBanner(a, i) }
-		a.Announce(cmd.Context(), cfg.Logger)
+		if cfg.Logger.Enabled(cmd.Context(), slog.LevelInfo) { // otherwise the banner comes first
+			a.Announce(cmd.Context(), cfg.Logger)
+		}
 		err = dev.Run(cmd.Context(), cfg)
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster dev --listen-offset " + strconv.Itoa(offset+100)}
