@@ -23,7 +23,9 @@ func TestLinkMetrics_FollowTheCluster(t *testing.T) {
 	exports(series+" 1", true)
 	exports(`muster_store_peer_reachable{peer="`+leader.srv.cfg.ServerID+`"} 1`, true)
 
-	lost.stop()
+	if err := lost.stop(); err != nil {
+		t.Fatal(err)
+	}
 	exports(series+" 0", true)
 	exports("muster_store_failure_tolerance 0", true)
 
