@@ -240,9 +240,11 @@ func (s *Supervisor) restart(ctx context.Context) {
 	}
 }
 
+// stopAll stops the parent of a hot restart last. Its successor would wait for its statistics until it is killed, and
+// lose its last log lines.
 func (s *Supervisor) stopAll() {
-	s.parent.stop()
 	s.current.stop()
+	s.parent.stop()
 	s.current.removeSharedMemory()
 }
 
