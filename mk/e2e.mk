@@ -116,7 +116,7 @@ chaos: chaos-tools envoy releases ## Inject faults into the recommended set-up, 
 	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each $(CHAOS_EACH) -at-least $(CHAOS_TIME) $(CHAOS_FLAGS) -page test/chaos/README.md
 
 .PHONY: chaos-smoke
-chaos-smoke: chaos-tools envoy releases ## The same in small, every kind of fault once in 15 minutes; for CI.
+chaos-smoke: chaos-tools envoy releases ## The same in small, every kind of fault once in 20 minutes; for CI.
 	$(GO) run ./test/chaos -prove -parallel 2
 	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each 1 $(CHAOS_FLAGS)
 	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each 1 -network distance+dead-dns -rows 'follower down' $(CHAOS_FLAGS)
