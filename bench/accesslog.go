@@ -24,7 +24,8 @@ func (r *runner) accessLog(ctx context.Context) error {
 	return r.compareLogging(ctx, "Access log and `file-logger`", "{file-logger: {path: logs/file.log}}")
 }
 
-// compareLogging measures both releases in turn, on a route that has the given plugins.
+// compareLogging measures both releases on a route that has the given plugins. The machine's speed drifts by more than
+// the target allows, so the ratio is taken within each sample.
 func (r *runner) compareLogging(ctx context.Context, row, plugins string) error {
 	node, err := startNode()
 	if err != nil {
@@ -32,36 +33,80 @@ func (r *runner) compareLogging(ctx context.Context, row, plugins string) error 
 	}
 	defer node.Close()
 	config := fmt.Sprintf("routes: [{id: r, uri: /s0/x, plugins: %s, upstream: {nodes: {%q: 1}}}]", plugins, node.Addr())
+	var measured, baseline []float64
+	for range r.samples {
+		// One Envoy can be 10% faster than another for as long as it runs, so a sample is the mean of several starts.
+		starts := r.size(3, 1)
+		var current, released float64
+		for range starts {
+			cpu, err := r.measureLogging(ctx, config)
+			if err != nil {
+				return err
+			}
+			current += cpu[0] * 1e6 / float64(starts)
+			released += cpu[1] * 1e6 / float64(starts)
+		}
+		measured, baseline = append(measured, current), append(baseline, released)
+	}
+	paired := ratios(measured, baseline)
+	r.report.set("accesslog", row, "Measured", "µs", measured)
+	r.report.set("accesslog", row, "Baseline", "µs", baseline)
+	r.report.set("accesslog", row, "Ratio", "", paired)
+	r.report.gate("accesslog", row+", ratio", median(paired), 1.05)
+	return nil
+}
+
+// measureLogging starts the current program and the release, and returns their seconds of CPU per request.
+func (r *runner) measureLogging(ctx context.Context, config string) ([]float64, error) {
 	var agents []*loggingAgent
 	for _, binary := range []string{r.muster, r.released} {
 		agent := &loggingAgent{}
 		defer agent.stop()
 		if err := agent.start(ctx, binary, r.envoy, config); err != nil {
-			return fmt.Errorf("%s: %w", binary, err)
+			return nil, fmt.Errorf("%s: %w", binary, err)
 		}
 		agents = append(agents, agent)
 	}
-	// The machine's speed drifts by more than the target allows, so a sample adds up many short turns.
-	turns, requests := r.size(20, 2), 800
-	cpu := make([][]float64, len(agents))
-	for sample := range r.samples + 1 {
-		sums := make([]float64, len(agents))
-		for turn := range turns * len(agents) {
-			i := (turn + turn/len(agents)) % len(agents) // each goes first equally often
-			seconds, err := agents[i].sample(requests)
-			if err != nil {
-				return err
-			}
-			sums[i] += seconds * 1e6 / float64(turns)
-		}
-		for i, sum := range sums {
-			if sample > 0 { // the first warms up
-				cpu[i] = append(cpu[i], sum)
-			}
+	if _, err := alternateLoad(agents, 2); err != nil { // warms up
+		return nil, err
+	}
+	return alternateLoad(agents, r.size(12, 2))
+}
+
+// alternateLoad sends requests to each agent in a number of short turns, and returns its seconds of CPU per request.
+// That includes what it takes during the turns of the others, because logs are written with a delay.
+func alternateLoad(agents []*loggingAgent, turns int) ([]float64, error) {
+	const requests = 25 * proxyClients
+	before, err := agentTimes(agents)
+	if err != nil {
+		return nil, err
+	}
+	for turn := range turns * len(agents) {
+		next := agents[(turn+turn/len(agents))%len(agents)] // each goes first equally often
+		if _, err := next.agent.sample(requests); err != nil {
+			return nil, err
 		}
 	}
-	r.compare("accesslog", row, "µs", cpu[0], cpu[1], 1.05)
-	return nil
+	cpu, err := agentTimes(agents)
+	for i := range cpu {
+		cpu[i] = (cpu[i] - before[i]) / float64(turns*requests)
+	}
+	return cpu, err
+}
+
+// agentTimes returns the seconds of CPU that each agent and its Envoy have taken together.
+func agentTimes(agents []*loggingAgent) ([]float64, error) {
+	times := make([]float64, len(agents))
+	for i, a := range agents {
+		for _, pid := range []int{a.agent.cmd.Process.Pid, a.envoy} {
+			seconds, err := cpuOf(pid)
+			if err != nil {
+				return nil, err
+			}
+			times[i] += seconds
+		}
+	}
+	return times, nil
 }
 
 // loggingAgent is a development server, and an agent with an Envoy whose logs go to files.
@@ -100,14 +145,6 @@ func (a *loggingAgent) start(ctx context.Context, binary, envoy, config string) 
 	}
 	a.envoy, err = childOf(a.agent.cmd.Process.Pid)
 	return err
-}
-
-// sample sends n requests, a multiple of proxyClients, and returns the CPU time of both processes for one, in seconds.
-func (a *loggingAgent) sample(n int) (float64, error) {
-	before, early := cpuOf(a.envoy)
-	agent, err := a.agent.sample(n)
-	after, late := cpuOf(a.envoy)
-	return agent + (after-before)/float64(n), errors.Join(early, err, late)
 }
 
 func (a *loggingAgent) stop() {
