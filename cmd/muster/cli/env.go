@@ -31,6 +31,8 @@ type Env struct {
 
 	// passphraseWork is lower in tests: with the race detector each use of a passphrase takes seconds.
 	passphraseWork int
+	// serverFatal replaces the exit of a server whose disk fails or exceeds disk_timeout, which would end all tests.
+	serverFatal func(error)
 }
 
 // OSEnv is the environment of this process.
@@ -52,6 +54,7 @@ func (e Env) newApp() *cmdline.App {
 	env := cmdline.Env{
 		Stdin: e.Stdin, Stdout: e.Stdout, Stderr: e.Stderr, LookupEnv: e.LookupEnv, Dir: e.Dir, Now: e.Now,
 		StdinTTY: e.StdinTTY, StdoutTTY: e.StdoutTTY, StderrTTY: e.StderrTTY, PassphraseWork: e.passphraseWork,
+		ServerFatal: e.serverFatal,
 	}
 	return &cmdline.App{Env: env.WithOldNames(), Version: readBuildVersion().Version, RequestTimeout: failover.DefaultTimeout}
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/daemon"
 	"github.com/musterhq/muster/internal/testmode"
+	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
@@ -37,7 +39,14 @@ func startOnce(t *testing.T, dir, name string) (refused bool, said string) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	stderr, ended := newLines(), make(chan int, 1)
-	go func() { ended <- Run(ctx, []string{name, "--config", "f.yaml"}, testEnv(dir, nil, newLines(), stderr)) }()
+	env := testEnv(dir, nil, newLines(), stderr)
+	env.serverFatal = func(err error) {
+		// A server accepts a disk_timeout that its first writes may exceed. That is no refusal to start.
+		if stalled := new(raftstore.DiskStalledError); !errors.As(err, &stalled) {
+			t.Errorf("the server cannot continue: %v", err)
+		}
+	}
+	go func() { ended <- Run(ctx, []string{name, "--config", "f.yaml"}, env) }()
 	for {
 		select {
 		case code := <-ended:

@@ -24,6 +24,8 @@ type Env struct {
 
 	// PassphraseWork is the work factor of passphrases; 0 is the default.
 	PassphraseWork int
+	// ServerFatal is called when a server cannot continue; nil logs the error and exits the process.
+	ServerFatal func(error)
 }
 
 // Getenv returns an environment variable, or "" if it is not set.

@@ -154,7 +154,7 @@ func serverConfig(a *cmdline.App, v settingValues) (cfg server.Config, firstKey 
 	}
 	cfg = serverValues(a.Env, v)
 	cfg.Backups, cfg.ManifestKey, cfg.AtRestWrapper, cfg.Keys, cfg.KeysFile = backups, manifestKey, wrapper, keys, keysFile
-	cfg.Version, cfg.Logger = a.Version, logger
+	cfg.Version, cfg.Logger, cfg.Fatal = a.Version, logger, a.Env.ServerFatal
 	return cfg, firstKey, nil
 }
 

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -103,5 +104,24 @@ func TestSettings_ServersGetTheRaftPort(t *testing.T) {
 	cfg, _, err := serverConfig(a, settingValues{"server_id": "a", "data_dir": "d", "log_level": "info", "log_format": "text", "servers": "a,b:1,::1,[::2],[::3]:1"})
 	if want := "a:7100 b:1 [::1]:7100 [::2]:7100 [::3]:1"; err != nil || strings.Join(cfg.Join, " ") != want {
 		t.Errorf("got %v (%v), want %s", cfg.Join, err, want)
+	}
+}
+
+func TestServerConfig_ExitsUnlessTheEnvironmentHandlesFatalErrors(t *testing.T) {
+	a := &cmdline.App{Env: cmdline.Env{Stderr: io.Discard, Dir: t.TempDir(), LookupEnv: func(string) (string, bool) { return "", false }}}
+	values := settingValues{"server_id": "a", "data_dir": "d", "log_level": "info", "log_format": "text"}
+	if cfg, _, err := serverConfig(a, values); err != nil || cfg.Fatal != nil {
+		t.Errorf("the default of Fatal is replaced, or the configuration is refused: %v", err)
+	}
+
+	var got error
+	a.Env.ServerFatal = func(err error) { got = err }
+	cfg, _, err := serverConfig(a, values)
+	if err != nil || cfg.Fatal == nil {
+		t.Fatalf("the server has no Fatal: %v", err)
+	}
+	cfg.Fatal(io.ErrShortWrite)
+	if !errors.Is(got, io.ErrShortWrite) {
+		t.Errorf("the environment got %v, want %v", got, io.ErrShortWrite)
 	}
 }
