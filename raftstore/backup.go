@@ -278,7 +278,7 @@ func (s *Store) restore(ctx context.Context, backup *state.State, servers level.
 // replaceState makes every server install the state that next derives from the leader's. No write
 // commits between the two. next must raise the epoch.
 func (s *Store) replaceState(ctx context.Context, next func(current *state.State) (*state.State, error)) (SnapshotInfo, error) {
-	if err := s.dog.check(); err != nil {
+	if err := s.space.check(); err != nil {
 		return SnapshotInfo{}, err
 	}
 	term := s.leader.term.Load()

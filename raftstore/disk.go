@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -11,7 +10,6 @@ import (
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -302,89 +300,6 @@ func (l *logStore) write(op string, do func() error) error {
 		l.fatal(fmt.Errorf("%s: %s failed: %w", l.path, op, err))
 	}
 	return err
-}
-
-// watchdog ends the process when a write hangs. Raft's heartbeats bypass the disk, so a
-// leader with a hung disk would keep leading without committing. Abandoning the write is
-// no alternative: it could still reach the disk later, after newer ones.
-type watchdog struct {
-	dir   string
-	log   *logStore
-	limit time.Duration
-	fatal func(error)
-
-	free  func(dir string) (uint64, error)
-	floor int64
-	full  atomic.Pointer[DiskFullError]
-}
-
-const watchdogTick = 500 * time.Millisecond
-
-// Run watches until ctx ends.
-func (w *watchdog) Run(ctx context.Context) {
-	tick := watchdogTick
-	if w.limit > 0 {
-		tick = min(tick, w.limit/4)
-	}
-	ticker := time.NewTicker(max(tick, time.Millisecond))
-	defer ticker.Stop()
-	last, resumed := time.Now(), time.Time{}
-	for {
-		w.measure()
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
-		now := time.Now()
-		if now.Sub(last) > max(2*tick, time.Second) {
-			// The process itself was suspended, which says nothing about the disk.
-			resumed = now
-		}
-		last = now
-		f := w.log.inFlight.oldest()
-		if f == nil || w.limit <= 0 {
-			continue
-		}
-		since := f.since
-		if since.Before(resumed) {
-			since = resumed
-		}
-		if now.Sub(since) > w.limit {
-			w.fatal(&DiskStalledError{f.op, now.Sub(f.since)})
-			return
-		}
-	}
-}
-
-// measure checks the free space.
-func (w *watchdog) measure() {
-	if w.floor < 0 {
-		return
-	}
-	free, err := w.free(w.dir)
-	w.log.spent.Store(err == nil && free < uint64(w.floor)/8)
-	if err == nil && free < uint64(w.floor) {
-		w.full.Store(&DiskFullError{Dir: w.dir, Free: free, Floor: uint64(w.floor)})
-		return
-	}
-	w.full.Store(nil)
-}
-
-// check returns a *DiskFullError while writes must be refused.
-func (w *watchdog) check() error {
-	if full := w.full.Load(); full != nil {
-		return full
-	}
-	return nil
-}
-
-func freeBytes(dir string) (uint64, error) {
-	var st syscall.Statfs_t
-	if err := syscall.Statfs(dir, &st); err != nil {
-		return 0, err
-	}
-	return st.Bavail * uint64(st.Bsize), nil
 }
 
 // removeLeftovers removes the temporary files of a snapshot, or of atomicfile, that a crash

@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -157,7 +156,7 @@ func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
 	}
 	for _, m := range []*member{follower, c.followers()[1], leader} {
 		disks[m.id].free.Store(30 << 20)
-		testwait.Until(t, "it is noticed", func() bool { return m.dog.check() != nil })
+		testwait.Until(t, "it is noticed", func() bool { return m.space.check() != nil })
 	}
 	testwait.Until(t, "writes to be refused", func() bool { return refused(leader) })
 	if !refused(follower) {
@@ -330,10 +329,9 @@ func TestWatchdog_NoticesHungWriteBesideOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := &logStore{}
 		fatal := make(chan error, 1)
-		dog := &watchdog{log: log, limit: time.Second, floor: -1, fatal: func(err error) { fatal <- err }}
-		ctx, stop := context.WithCancel(t.Context())
+		dog := &watchdog{log: log, limit: time.Second, fatal: func(err error) { fatal <- err }}
+		stop := dog.start()
 		var wg sync.WaitGroup
-		wg.Go(func() { dog.Run(ctx) })
 
 		hang := make(chan struct{})
 		wg.Go(func() { _ = log.write("the one that hangs", func() error { <-hang; return nil }) })

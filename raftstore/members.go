@@ -85,7 +85,7 @@ func (s *Store) Status() (Status, error) {
 		ID: s.id, Address: string(s.trans.LocalAddr()), Role: roleName(s.raft.State()),
 		Term: number("term"), LastIndex: number("last_log_index"), LastTerm: number("last_log_term"),
 		CommitIndex: number("commit_index"), AppliedIndex: s.State().Index(), SnapshotIndex: number("last_snapshot_index"),
-		LastContact: s.lastContact(), Epoch: s.State().Epoch(), DiskFull: s.dog.check() != nil,
+		LastContact: s.lastContact(), Epoch: s.State().Epoch(), DiskFull: s.space.check() != nil,
 		Behind: s.Behind(), Diverged: s.Diverged() != nil, Mismatches: s.mismatches.Load(),
 		instance: loadString(&s.copies.instance), unreachableLeader: loadString(&s.reach.unreachable),
 	}
@@ -105,7 +105,7 @@ func (s *Store) Status() (Status, error) {
 		}
 	}
 	st.LogBytes = s.log.size()
-	st.FreeBytes, _ = s.dog.free(s.cfg.DataDir)
+	st.FreeBytes, _ = s.space.free(s.cfg.DataDir)
 	return st, nil
 }
 

@@ -56,7 +56,7 @@ func (s *Store) clusterIndex(ctx context.Context) uint64 {
 func (s *Store) behindError() error {
 	err := fmt.Errorf("%w: it has been behind for more than %s, with log index %d applied and %d committed",
 		ErrNotReady, s.cfg.BehindAfter, s.State().Index(), s.committed.Load())
-	if full := s.dog.check(); full != nil {
+	if full := s.space.check(); full != nil {
 		return fmt.Errorf("%w; %s", err, full.Error())
 	}
 	return err
@@ -83,7 +83,7 @@ func (s *Store) unfit() error {
 	if s.behind.Load() {
 		return s.behindError()
 	}
-	return s.dog.check()
+	return s.space.check()
 }
 
 // yieldLeadership transfers leadership while this server is unfit and another voter is not, or while a majority

@@ -58,7 +58,7 @@ func (s *Store) propose(ctx context.Context, entry []byte) (state.Result, error)
 
 // queue submits an entry, to be proposed after those before it.
 func (s *Store) queue(entry []byte) (*proposal, error) {
-	if err := s.dog.check(); err != nil {
+	if err := s.space.check(); err != nil {
 		return nil, err
 	}
 	if s.restoring.Load() {

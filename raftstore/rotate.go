@@ -84,7 +84,7 @@ func (s *Store) rotateKey(ctx context.Context) (changed bool, err error) {
 		return false, fmt.Errorf("%w: another rotation is running", ErrRefused)
 	}
 	defer s.rotating.Unlock()
-	if err := s.dog.check(); err != nil {
+	if err := s.space.check(); err != nil {
 		return false, err
 	}
 	old := s.snaps.keys.Load()

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -138,18 +137,18 @@ func TestLogStore_KeepsSpaceForVotes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	dog := &watchdog{log: log, free: hooks.free, floor: 64 << 20}
+	space := &spaceMonitor{log: log, free: hooks.free, floor: 64 << 20}
 	store := func(index uint64) error {
 		return log.StoreLogs([]*raft.Log{{Index: index, Term: 1, Type: raft.LogNoop}})
 	}
 
 	disk.free.Store(30 << 20) // no new writes; those under way go on
-	dog.measure()
+	space.measure()
 	if err := store(1); err != nil {
 		t.Fatal(err)
 	}
 	disk.free.Store(4 << 20)
-	dog.measure()
+	space.measure()
 	if err := store(2); !errors.Is(err, ErrDiskFull) {
 		t.Fatalf("err = %v, want ErrDiskFull", err)
 	}
@@ -157,7 +156,7 @@ func TestLogStore_KeepsSpaceForVotes(t *testing.T) {
 		t.Fatalf("a vote: %v", err)
 	}
 	disk.free.Store(1 << 30)
-	dog.measure()
+	space.measure()
 	if err := store(2); err != nil {
 		t.Fatal(err)
 	}
@@ -166,23 +165,22 @@ func TestLogStore_KeepsSpaceForVotes(t *testing.T) {
 // A stopped process, or machine, finds a write that began before it stood still.
 func TestWatchdog_IgnoresSuspendedProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var pause atomic.Int64
 		log := &logStore{}
 		fatal := make(chan error, 1)
-		dog := &watchdog{log: log, limit: 2 * time.Second, floor: 1, fatal: func(err error) { fatal <- err }}
-		// Looking at the free space stands in for the whole process.
-		dog.free = func(string) (uint64, error) {
-			time.Sleep(time.Duration(pause.Swap(0)))
-			return 1 << 40, nil
-		}
+		dog := &watchdog{log: log, limit: 2 * time.Second, fatal: func(err error) { fatal <- err }}
 		ctx, stop := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		wg.Go(func() { dog.Run(ctx) })
+		// Ticks that stay away for ten seconds stand in for the suspension.
+		ticker := time.NewTicker(10 * time.Second)
+		defer ticker.Stop()
+		wg.Go(func() { dog.watch(ctx, ticker.C) })
 		hang := make(chan struct{})
 		wg.Go(func() { _ = log.write("a write", func() error { <-hang; return nil }) })
 		synctest.Wait()
-		pause.Store(int64(10 * time.Second))
-		time.Sleep(11 * time.Second)
+		time.Sleep(10 * time.Second)
+		synctest.Wait()
+		ticker.Reset(dog.tick())
+		time.Sleep(time.Second)
 		select {
 		case err := <-fatal:
 			t.Errorf("the pause counted: %v", err)

@@ -36,6 +36,7 @@ type Store struct {
 	snaps  *snapshotStore
 	fsm    *fsm
 	dog    *watchdog
+	space  *spaceMonitor
 	wire   *wire // nil for a cluster of one in memory
 	trans  raft.Transport
 
@@ -174,8 +175,11 @@ func Open(cfg Config) (_ *Store, err error) {
 	if free == nil {
 		free = freeBytes
 	}
-	s.dog = &watchdog{dir: cfg.DataDir, log: s.log, limit: cfg.DiskTimeout, fatal: cfg.Fatal, free: free, floor: cfg.MinFreeBytes}
-	s.dog.measure()
+	s.space = &spaceMonitor{dir: cfg.DataDir, log: s.log, free: free, floor: cfg.MinFreeBytes}
+	s.space.measure()
+	s.dog = &watchdog{log: s.log, limit: cfg.DiskTimeout, fatal: cfg.Fatal}
+	stopWatchdog := s.dog.start() // a bootstrap and a recovery write to the log
+	defer stopWatchdog()
 	s.cache = &logCache{logStore: s.log}
 	if err := removeLeftovers(cfg.DataDir); err != nil {
 		return nil, err
@@ -319,6 +323,8 @@ func (s *Store) Run(ctx context.Context) error {
 	}
 	defer s.closeFiles()
 	defer close(s.stopped)
+	stopWatchdog := s.dog.start() // before raft, which stores its term as it starts
+	defer stopWatchdog()
 	s.leaderlessSince.Store(new(time.Now()))
 	notify := make(chan bool, 8)
 	startEpoch := s.State().Epoch()
@@ -357,7 +363,7 @@ func (s *Store) Run(ctx context.Context) error {
 	// The children outlive ctx: the transfer of leadership needs them.
 	children, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
-	wg.Go(func() { s.dog.Run(children) })
+	wg.Go(func() { s.space.run(children) })
 	wg.Go(func() { s.lead(children, notify) })
 	endReads := s.beginReads(children)
 	wg.Go(func() { s.serveProposals(children) })
