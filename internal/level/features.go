@@ -226,6 +226,12 @@ const (
 
 // The preview has only a sentence for each of these. From level 5 on, no stored field causes them:
 const (
+	// MeasuredDenyLists: A rollout [measures](gates.md#what-is-measured) a deny list that only gains entries, like a new guard. Below the level,
+	// such a change waits for approval.
+	MeasuredDenyLists = level7 | Feature(General) | iota
+	// OwnedHeaders: A write is refused if its plugin changes a header that another [owner's](../operate/owners.md) global rule sets or removes.
+	// Stored objects are served as before, and the owner's dry run lists them.
+	OwnedHeaders
 	// DirectKeyShards: Envoy no longer crashes if a credential changes just as a drain ends, in a group whose credentials are in
 	// [shards](limits.md#many-credentials). Each connection manager of such a group grows by 34 KB, and the move into shards also drains
 	// connections without TLS.
@@ -352,6 +358,11 @@ const (
 
 // A group at the level also gets these:
 const (
+	// SideBySideRules: Each [owner](../operate/owners.md), and the group's own editors, can have a global rule for each logger, `prometheus`,
+	// `request-id`, the limits and the header rewrites.
+	SideBySideRules = level7 | Feature(Additive) | iota
+	// GlobalBodyLimits: A global rule can have `client-control`.
+	GlobalBodyLimits
 	// TrafficResponders: [Live traffic](../traffic/observability.md#live-traffic) says whether an Envoy or the application answered an error, as it does
 	// for gateways at every level.
 	TrafficResponders = level6 | Feature(Additive) | iota
@@ -397,6 +408,11 @@ const (
 
 // These need the level on the servers:
 const (
+	// ExpectedObjects: A write fails only if [one of its own objects](../change/many-groups.md#several-writers) has changed. With older servers, a busy
+	// group can starve it.
+	ExpectedObjects = level7 | Feature(OfServers) | iota
+	// IdlePasses: `--pass-idle`, with which the steps of a [rollout](../change/rollouts.md) do not wait for traffic.
+	IdlePasses
 	// EarlyOptOuts: `deadline=off` in the default plan of a group below level 5.
 	EarlyOptOuts = level6 | Feature(OfServers) | iota
 	// LevelPreviews: The [preview](compatibility.md#raising-each-groups-level) of a change of a group's level.

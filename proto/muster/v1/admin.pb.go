@@ -693,7 +693,10 @@ type CommitRequest struct {
 	WholePriorities bool `protobuf:"varint,50,opt,name=whole_priorities,json=wholePriorities,proto3" json:"whole_priorities,omitempty"`
 	// Objects with the label `muster/owner` change only in a request that names the label's value here. The caller's
 	// grant must list the owner, unless the caller is an editor of all groups. Needs servers of level 6.
-	Owner         string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
+	Owner string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
+	// If the transaction starts a rollout, its steps do not wait for missing traffic. They still wait for approvals, for
+	// unmeasured changes and while the cohort looks worse. Needs servers of level 7.
+	PassIdle      bool `protobuf:"varint,70,opt,name=pass_idle,json=passIdle,proto3" json:"pass_idle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -838,6 +841,13 @@ func (x *CommitRequest) GetOwner() string {
 		return x.Owner
 	}
 	return ""
+}
+
+func (x *CommitRequest) GetPassIdle() bool {
+	if x != nil {
+		return x.PassIdle
+	}
+	return false
 }
 
 // Precondition requires that a resource is as the caller read it.
@@ -2349,7 +2359,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\"\x15\n" +
-	"\x13DeleteGroupResponse\"\xab\x04\n" +
+	"\x13DeleteGroupResponse\"\xc8\x04\n" +
 	"\rCommitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -2369,7 +2379,8 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"urgentOnly\x12!\n" +
 	"\fcompare_only\x18+ \x01(\bR\vcompareOnly\x12)\n" +
 	"\x10whole_priorities\x182 \x01(\bR\x0fwholePriorities\x12\x14\n" +
-	"\x05owner\x18< \x01(\tR\x05ownerB\x14\n" +
+	"\x05owner\x18< \x01(\tR\x05owner\x12\x1b\n" +
+	"\tpass_idle\x18F \x01(\bR\bpassIdleB\x14\n" +
 	"\x12_expected_revision\"T\n" +
 	"\fPrecondition\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12\x1a\n" +
