@@ -696,9 +696,12 @@ type CommitRequest struct {
 	Owner string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
 	// If the transaction starts a rollout, its steps do not wait for missing traffic. They still wait for approvals, for
 	// unmeasured changes and while the cohort looks worse. Needs servers of level 7.
-	PassIdle      bool `protobuf:"varint,70,opt,name=pass_idle,json=passIdle,proto3" json:"pass_idle,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	PassIdle bool `protobuf:"varint,70,opt,name=pass_idle,json=passIdle,proto3" json:"pass_idle,omitempty"`
+	// Narrows expected_revision, which it requires, to the objects that the transaction changes, cascaded deletions
+	// included. Other objects may change meanwhile. Servers below level 7 ignore it, and check the group's revision.
+	ExpectedObjects *ExpectedObjects `protobuf:"bytes,71,opt,name=expected_objects,json=expectedObjects,proto3" json:"expected_objects,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CommitRequest) Reset() {
@@ -850,6 +853,59 @@ func (x *CommitRequest) GetPassIdle() bool {
 	return false
 }
 
+func (x *CommitRequest) GetExpectedObjects() *ExpectedObjects {
+	if x != nil {
+		return x.ExpectedObjects
+	}
+	return nil
+}
+
+// ExpectedObjects describes the objects that a transaction changes, as the caller read them.
+type ExpectedObjects struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An object that is not listed must not exist, or stay unchanged.
+	Objects       []*Precondition `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpectedObjects) Reset() {
+	*x = ExpectedObjects{}
+	mi := &file_muster_v1_admin_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpectedObjects) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpectedObjects) ProtoMessage() {}
+
+func (x *ExpectedObjects) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_admin_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpectedObjects.ProtoReflect.Descriptor instead.
+func (*ExpectedObjects) Descriptor() ([]byte, []int) {
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ExpectedObjects) GetObjects() []*Precondition {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
 // Precondition requires that a resource is as the caller read it.
 type Precondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -862,7 +918,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_muster_v1_admin_proto_msgTypes[11]
+	mi := &file_muster_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -874,7 +930,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[11]
+	mi := &file_muster_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -887,7 +943,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Precondition) GetKey() *ResourceKey {
@@ -914,7 +970,7 @@ type CommitInPartsRequest struct {
 
 func (x *CommitInPartsRequest) Reset() {
 	*x = CommitInPartsRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[12]
+	mi := &file_muster_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -926,7 +982,7 @@ func (x *CommitInPartsRequest) String() string {
 func (*CommitInPartsRequest) ProtoMessage() {}
 
 func (x *CommitInPartsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[12]
+	mi := &file_muster_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -939,7 +995,7 @@ func (x *CommitInPartsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitInPartsRequest.ProtoReflect.Descriptor instead.
 func (*CommitInPartsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CommitInPartsRequest) GetPart() *CommitRequest {
@@ -958,7 +1014,7 @@ type CommitInPartsResponse struct {
 
 func (x *CommitInPartsResponse) Reset() {
 	*x = CommitInPartsResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[13]
+	mi := &file_muster_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -970,7 +1026,7 @@ func (x *CommitInPartsResponse) String() string {
 func (*CommitInPartsResponse) ProtoMessage() {}
 
 func (x *CommitInPartsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[13]
+	mi := &file_muster_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -983,7 +1039,7 @@ func (x *CommitInPartsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitInPartsResponse.ProtoReflect.Descriptor instead.
 func (*CommitInPartsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CommitInPartsResponse) GetCommit() *CommitResponse {
@@ -1011,7 +1067,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[14]
+	mi := &file_muster_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1023,7 +1079,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[14]
+	mi := &file_muster_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1036,7 +1092,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CommitResponse) GetRevision() uint64 {
@@ -1090,7 +1146,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_muster_v1_admin_proto_msgTypes[15]
+	mi := &file_muster_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1158,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[15]
+	mi := &file_muster_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1171,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Warning) GetField() string {
@@ -1164,7 +1220,7 @@ type GetResourceRequest struct {
 
 func (x *GetResourceRequest) Reset() {
 	*x = GetResourceRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[16]
+	mi := &file_muster_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1232,7 @@ func (x *GetResourceRequest) String() string {
 func (*GetResourceRequest) ProtoMessage() {}
 
 func (x *GetResourceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[16]
+	mi := &file_muster_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1245,7 @@ func (x *GetResourceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResourceRequest.ProtoReflect.Descriptor instead.
 func (*GetResourceRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetResourceRequest) GetGroup() string {
@@ -1240,7 +1296,7 @@ type GetResourceResponse struct {
 
 func (x *GetResourceResponse) Reset() {
 	*x = GetResourceResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[17]
+	mi := &file_muster_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1308,7 @@ func (x *GetResourceResponse) String() string {
 func (*GetResourceResponse) ProtoMessage() {}
 
 func (x *GetResourceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[17]
+	mi := &file_muster_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1321,7 @@ func (x *GetResourceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResourceResponse.ProtoReflect.Descriptor instead.
 func (*GetResourceResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetResourceResponse) GetResource() *StoredResource {
@@ -1346,7 +1402,7 @@ type ListResourcesRequest struct {
 
 func (x *ListResourcesRequest) Reset() {
 	*x = ListResourcesRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[18]
+	mi := &file_muster_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1358,7 +1414,7 @@ func (x *ListResourcesRequest) String() string {
 func (*ListResourcesRequest) ProtoMessage() {}
 
 func (x *ListResourcesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[18]
+	mi := &file_muster_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1371,7 +1427,7 @@ func (x *ListResourcesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesRequest.ProtoReflect.Descriptor instead.
 func (*ListResourcesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListResourcesRequest) GetGroup() string {
@@ -1541,7 +1597,7 @@ type ListResourcesResponse struct {
 
 func (x *ListResourcesResponse) Reset() {
 	*x = ListResourcesResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[19]
+	mi := &file_muster_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1609,7 @@ func (x *ListResourcesResponse) String() string {
 func (*ListResourcesResponse) ProtoMessage() {}
 
 func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[19]
+	mi := &file_muster_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1622,7 @@ func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ListResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListResourcesResponse) GetResources() []*StoredResource {
@@ -1641,7 +1697,7 @@ type ListRevisionsRequest struct {
 
 func (x *ListRevisionsRequest) Reset() {
 	*x = ListRevisionsRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[20]
+	mi := &file_muster_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1653,7 +1709,7 @@ func (x *ListRevisionsRequest) String() string {
 func (*ListRevisionsRequest) ProtoMessage() {}
 
 func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[20]
+	mi := &file_muster_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1666,7 +1722,7 @@ func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListRevisionsRequest) GetGroup() string {
@@ -1731,7 +1787,7 @@ type ListRevisionsResponse struct {
 
 func (x *ListRevisionsResponse) Reset() {
 	*x = ListRevisionsResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[21]
+	mi := &file_muster_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +1799,7 @@ func (x *ListRevisionsResponse) String() string {
 func (*ListRevisionsResponse) ProtoMessage() {}
 
 func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[21]
+	mi := &file_muster_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +1812,7 @@ func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListRevisionsResponse) GetRevisions() []*Revision {
@@ -1799,7 +1855,7 @@ type DiffRevisionsRequest struct {
 
 func (x *DiffRevisionsRequest) Reset() {
 	*x = DiffRevisionsRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[22]
+	mi := &file_muster_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +1867,7 @@ func (x *DiffRevisionsRequest) String() string {
 func (*DiffRevisionsRequest) ProtoMessage() {}
 
 func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[22]
+	mi := &file_muster_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +1880,7 @@ func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DiffRevisionsRequest) GetGroup() string {
@@ -1885,7 +1941,7 @@ type DiffRevisionsResponse struct {
 
 func (x *DiffRevisionsResponse) Reset() {
 	*x = DiffRevisionsResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[23]
+	mi := &file_muster_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +1953,7 @@ func (x *DiffRevisionsResponse) String() string {
 func (*DiffRevisionsResponse) ProtoMessage() {}
 
 func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[23]
+	mi := &file_muster_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +1966,7 @@ func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DiffRevisionsResponse) GetFrom() uint64 {
@@ -1965,7 +2021,7 @@ type RollbackRequest struct {
 
 func (x *RollbackRequest) Reset() {
 	*x = RollbackRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[24]
+	mi := &file_muster_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1977,7 +2033,7 @@ func (x *RollbackRequest) String() string {
 func (*RollbackRequest) ProtoMessage() {}
 
 func (x *RollbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[24]
+	mi := &file_muster_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1990,7 +2046,7 @@ func (x *RollbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackRequest.ProtoReflect.Descriptor instead.
 func (*RollbackRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RollbackRequest) GetGroup() string {
@@ -2055,7 +2111,7 @@ type RollbackResponse struct {
 
 func (x *RollbackResponse) Reset() {
 	*x = RollbackResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[25]
+	mi := &file_muster_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2067,7 +2123,7 @@ func (x *RollbackResponse) String() string {
 func (*RollbackResponse) ProtoMessage() {}
 
 func (x *RollbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[25]
+	mi := &file_muster_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2080,7 +2136,7 @@ func (x *RollbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackResponse.ProtoReflect.Descriptor instead.
 func (*RollbackResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RollbackResponse) GetRevision() uint64 {
@@ -2119,7 +2175,7 @@ type GetServerInfoRequest struct {
 
 func (x *GetServerInfoRequest) Reset() {
 	*x = GetServerInfoRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[26]
+	mi := &file_muster_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2131,7 +2187,7 @@ func (x *GetServerInfoRequest) String() string {
 func (*GetServerInfoRequest) ProtoMessage() {}
 
 func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[26]
+	mi := &file_muster_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2144,7 +2200,7 @@ func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 type GetServerInfoResponse struct {
@@ -2166,7 +2222,7 @@ type GetServerInfoResponse struct {
 
 func (x *GetServerInfoResponse) Reset() {
 	*x = GetServerInfoResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[27]
+	mi := &file_muster_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2234,7 @@ func (x *GetServerInfoResponse) String() string {
 func (*GetServerInfoResponse) ProtoMessage() {}
 
 func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[27]
+	mi := &file_muster_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2247,7 @@ func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetServerInfoResponse) GetServerId() string {
@@ -2260,7 +2316,7 @@ type XDSPort struct {
 
 func (x *XDSPort) Reset() {
 	*x = XDSPort{}
-	mi := &file_muster_v1_admin_proto_msgTypes[28]
+	mi := &file_muster_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2272,7 +2328,7 @@ func (x *XDSPort) String() string {
 func (*XDSPort) ProtoMessage() {}
 
 func (x *XDSPort) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[28]
+	mi := &file_muster_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2285,7 +2341,7 @@ func (x *XDSPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XDSPort.ProtoReflect.Descriptor instead.
 func (*XDSPort) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *XDSPort) GetAddress() string {
@@ -2359,7 +2415,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\"\x15\n" +
-	"\x13DeleteGroupResponse\"\xc8\x04\n" +
+	"\x13DeleteGroupResponse\"\x8f\x05\n" +
 	"\rCommitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -2380,8 +2436,11 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\fcompare_only\x18+ \x01(\bR\vcompareOnly\x12)\n" +
 	"\x10whole_priorities\x182 \x01(\bR\x0fwholePriorities\x12\x14\n" +
 	"\x05owner\x18< \x01(\tR\x05owner\x12\x1b\n" +
-	"\tpass_idle\x18F \x01(\bR\bpassIdleB\x14\n" +
-	"\x12_expected_revision\"T\n" +
+	"\tpass_idle\x18F \x01(\bR\bpassIdle\x12E\n" +
+	"\x10expected_objects\x18G \x01(\v2\x1a.muster.v1.ExpectedObjectsR\x0fexpectedObjectsB\x14\n" +
+	"\x12_expected_revision\"D\n" +
+	"\x0fExpectedObjects\x121\n" +
+	"\aobjects\x18\x01 \x03(\v2\x17.muster.v1.PreconditionR\aobjects\"T\n" +
 	"\fPrecondition\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\"D\n" +
@@ -2544,7 +2603,7 @@ func file_muster_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_muster_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_muster_v1_admin_proto_goTypes = []any{
 	(ListOrder)(0),                // 0: muster.v1.ListOrder
 	(*CreateGroupRequest)(nil),    // 1: muster.v1.CreateGroupRequest
@@ -2558,98 +2617,101 @@ var file_muster_v1_admin_proto_goTypes = []any{
 	(*DeleteGroupRequest)(nil),    // 9: muster.v1.DeleteGroupRequest
 	(*DeleteGroupResponse)(nil),   // 10: muster.v1.DeleteGroupResponse
 	(*CommitRequest)(nil),         // 11: muster.v1.CommitRequest
-	(*Precondition)(nil),          // 12: muster.v1.Precondition
-	(*CommitInPartsRequest)(nil),  // 13: muster.v1.CommitInPartsRequest
-	(*CommitInPartsResponse)(nil), // 14: muster.v1.CommitInPartsResponse
-	(*CommitResponse)(nil),        // 15: muster.v1.CommitResponse
-	(*Warning)(nil),               // 16: muster.v1.Warning
-	(*GetResourceRequest)(nil),    // 17: muster.v1.GetResourceRequest
-	(*GetResourceResponse)(nil),   // 18: muster.v1.GetResourceResponse
-	(*ListResourcesRequest)(nil),  // 19: muster.v1.ListResourcesRequest
-	(*ListResourcesResponse)(nil), // 20: muster.v1.ListResourcesResponse
-	(*ListRevisionsRequest)(nil),  // 21: muster.v1.ListRevisionsRequest
-	(*ListRevisionsResponse)(nil), // 22: muster.v1.ListRevisionsResponse
-	(*DiffRevisionsRequest)(nil),  // 23: muster.v1.DiffRevisionsRequest
-	(*DiffRevisionsResponse)(nil), // 24: muster.v1.DiffRevisionsResponse
-	(*RollbackRequest)(nil),       // 25: muster.v1.RollbackRequest
-	(*RollbackResponse)(nil),      // 26: muster.v1.RollbackResponse
-	(*GetServerInfoRequest)(nil),  // 27: muster.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil), // 28: muster.v1.GetServerInfoResponse
-	(*XDSPort)(nil),               // 29: muster.v1.XDSPort
-	nil,                           // 30: muster.v1.ListResourcesResponse.CountsEntry
-	nil,                           // 31: muster.v1.ListRevisionsResponse.OmittedChangesEntry
-	(*Group)(nil),                 // 32: muster.v1.Group
-	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
-	(*Change)(nil),                // 34: muster.v1.Change
-	(*ResourceKey)(nil),           // 35: muster.v1.ResourceKey
-	(*ResourceChange)(nil),        // 36: muster.v1.ResourceChange
-	(*StoredResource)(nil),        // 37: muster.v1.StoredResource
-	(Kind)(0),                     // 38: muster.v1.Kind
-	(Health)(0),                   // 39: muster.v1.Health
-	(*Revision)(nil),              // 40: muster.v1.Revision
+	(*ExpectedObjects)(nil),       // 12: muster.v1.ExpectedObjects
+	(*Precondition)(nil),          // 13: muster.v1.Precondition
+	(*CommitInPartsRequest)(nil),  // 14: muster.v1.CommitInPartsRequest
+	(*CommitInPartsResponse)(nil), // 15: muster.v1.CommitInPartsResponse
+	(*CommitResponse)(nil),        // 16: muster.v1.CommitResponse
+	(*Warning)(nil),               // 17: muster.v1.Warning
+	(*GetResourceRequest)(nil),    // 18: muster.v1.GetResourceRequest
+	(*GetResourceResponse)(nil),   // 19: muster.v1.GetResourceResponse
+	(*ListResourcesRequest)(nil),  // 20: muster.v1.ListResourcesRequest
+	(*ListResourcesResponse)(nil), // 21: muster.v1.ListResourcesResponse
+	(*ListRevisionsRequest)(nil),  // 22: muster.v1.ListRevisionsRequest
+	(*ListRevisionsResponse)(nil), // 23: muster.v1.ListRevisionsResponse
+	(*DiffRevisionsRequest)(nil),  // 24: muster.v1.DiffRevisionsRequest
+	(*DiffRevisionsResponse)(nil), // 25: muster.v1.DiffRevisionsResponse
+	(*RollbackRequest)(nil),       // 26: muster.v1.RollbackRequest
+	(*RollbackResponse)(nil),      // 27: muster.v1.RollbackResponse
+	(*GetServerInfoRequest)(nil),  // 28: muster.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil), // 29: muster.v1.GetServerInfoResponse
+	(*XDSPort)(nil),               // 30: muster.v1.XDSPort
+	nil,                           // 31: muster.v1.ListResourcesResponse.CountsEntry
+	nil,                           // 32: muster.v1.ListRevisionsResponse.OmittedChangesEntry
+	(*Group)(nil),                 // 33: muster.v1.Group
+	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
+	(*Change)(nil),                // 35: muster.v1.Change
+	(*ResourceKey)(nil),           // 36: muster.v1.ResourceKey
+	(*ResourceChange)(nil),        // 37: muster.v1.ResourceChange
+	(*StoredResource)(nil),        // 38: muster.v1.StoredResource
+	(Kind)(0),                     // 39: muster.v1.Kind
+	(Health)(0),                   // 40: muster.v1.Health
+	(*Revision)(nil),              // 41: muster.v1.Revision
 }
 var file_muster_v1_admin_proto_depIdxs = []int32{
-	32, // 0: muster.v1.CreateGroupRequest.group:type_name -> muster.v1.Group
-	32, // 1: muster.v1.CreateGroupResponse.group:type_name -> muster.v1.Group
-	16, // 2: muster.v1.CreateGroupResponse.warnings:type_name -> muster.v1.Warning
-	32, // 3: muster.v1.GetGroupResponse.group:type_name -> muster.v1.Group
-	32, // 4: muster.v1.ListGroupsResponse.groups:type_name -> muster.v1.Group
-	32, // 5: muster.v1.UpdateGroupRequest.group:type_name -> muster.v1.Group
-	33, // 6: muster.v1.UpdateGroupRequest.expected_updated_at:type_name -> google.protobuf.Timestamp
-	32, // 7: muster.v1.UpdateGroupResponse.group:type_name -> muster.v1.Group
-	16, // 8: muster.v1.UpdateGroupResponse.warnings:type_name -> muster.v1.Warning
-	34, // 9: muster.v1.CommitRequest.changes:type_name -> muster.v1.Change
-	12, // 10: muster.v1.CommitRequest.preconditions:type_name -> muster.v1.Precondition
-	35, // 11: muster.v1.Precondition.key:type_name -> muster.v1.ResourceKey
-	11, // 12: muster.v1.CommitInPartsRequest.part:type_name -> muster.v1.CommitRequest
-	15, // 13: muster.v1.CommitInPartsResponse.commit:type_name -> muster.v1.CommitResponse
-	36, // 14: muster.v1.CommitResponse.changes:type_name -> muster.v1.ResourceChange
-	16, // 15: muster.v1.CommitResponse.warnings:type_name -> muster.v1.Warning
-	35, // 16: muster.v1.GetResourceRequest.key:type_name -> muster.v1.ResourceKey
-	37, // 17: muster.v1.GetResourceResponse.resource:type_name -> muster.v1.StoredResource
-	38, // 18: muster.v1.ListResourcesRequest.kinds:type_name -> muster.v1.Kind
-	0,  // 19: muster.v1.ListResourcesRequest.order:type_name -> muster.v1.ListOrder
-	39, // 20: muster.v1.ListResourcesRequest.health:type_name -> muster.v1.Health
-	37, // 21: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
-	30, // 22: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
-	35, // 23: muster.v1.ListRevisionsRequest.object:type_name -> muster.v1.ResourceKey
-	40, // 24: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
-	31, // 25: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
-	36, // 26: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
-	36, // 27: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
-	16, // 28: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
-	29, // 29: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
-	1,  // 30: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
-	3,  // 31: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
-	5,  // 32: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
-	7,  // 33: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
-	9,  // 34: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
-	11, // 35: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
-	13, // 36: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
-	17, // 37: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
-	19, // 38: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
-	21, // 39: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
-	23, // 40: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
-	25, // 41: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
-	27, // 42: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
-	2,  // 43: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
-	4,  // 44: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
-	6,  // 45: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
-	8,  // 46: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
-	10, // 47: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
-	15, // 48: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
-	14, // 49: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
-	18, // 50: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
-	20, // 51: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
-	22, // 52: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
-	24, // 53: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
-	26, // 54: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
-	28, // 55: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
-	43, // [43:56] is the sub-list for method output_type
-	30, // [30:43] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	33, // 0: muster.v1.CreateGroupRequest.group:type_name -> muster.v1.Group
+	33, // 1: muster.v1.CreateGroupResponse.group:type_name -> muster.v1.Group
+	17, // 2: muster.v1.CreateGroupResponse.warnings:type_name -> muster.v1.Warning
+	33, // 3: muster.v1.GetGroupResponse.group:type_name -> muster.v1.Group
+	33, // 4: muster.v1.ListGroupsResponse.groups:type_name -> muster.v1.Group
+	33, // 5: muster.v1.UpdateGroupRequest.group:type_name -> muster.v1.Group
+	34, // 6: muster.v1.UpdateGroupRequest.expected_updated_at:type_name -> google.protobuf.Timestamp
+	33, // 7: muster.v1.UpdateGroupResponse.group:type_name -> muster.v1.Group
+	17, // 8: muster.v1.UpdateGroupResponse.warnings:type_name -> muster.v1.Warning
+	35, // 9: muster.v1.CommitRequest.changes:type_name -> muster.v1.Change
+	13, // 10: muster.v1.CommitRequest.preconditions:type_name -> muster.v1.Precondition
+	12, // 11: muster.v1.CommitRequest.expected_objects:type_name -> muster.v1.ExpectedObjects
+	13, // 12: muster.v1.ExpectedObjects.objects:type_name -> muster.v1.Precondition
+	36, // 13: muster.v1.Precondition.key:type_name -> muster.v1.ResourceKey
+	11, // 14: muster.v1.CommitInPartsRequest.part:type_name -> muster.v1.CommitRequest
+	16, // 15: muster.v1.CommitInPartsResponse.commit:type_name -> muster.v1.CommitResponse
+	37, // 16: muster.v1.CommitResponse.changes:type_name -> muster.v1.ResourceChange
+	17, // 17: muster.v1.CommitResponse.warnings:type_name -> muster.v1.Warning
+	36, // 18: muster.v1.GetResourceRequest.key:type_name -> muster.v1.ResourceKey
+	38, // 19: muster.v1.GetResourceResponse.resource:type_name -> muster.v1.StoredResource
+	39, // 20: muster.v1.ListResourcesRequest.kinds:type_name -> muster.v1.Kind
+	0,  // 21: muster.v1.ListResourcesRequest.order:type_name -> muster.v1.ListOrder
+	40, // 22: muster.v1.ListResourcesRequest.health:type_name -> muster.v1.Health
+	38, // 23: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
+	31, // 24: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
+	36, // 25: muster.v1.ListRevisionsRequest.object:type_name -> muster.v1.ResourceKey
+	41, // 26: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
+	32, // 27: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
+	37, // 28: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
+	37, // 29: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
+	17, // 30: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
+	30, // 31: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
+	1,  // 32: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
+	3,  // 33: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
+	5,  // 34: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
+	7,  // 35: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
+	9,  // 36: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
+	11, // 37: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
+	14, // 38: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
+	18, // 39: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
+	20, // 40: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
+	22, // 41: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
+	24, // 42: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
+	26, // 43: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
+	28, // 44: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
+	2,  // 45: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
+	4,  // 46: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
+	6,  // 47: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
+	8,  // 48: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
+	10, // 49: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
+	16, // 50: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
+	15, // 51: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
+	19, // 52: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
+	21, // 53: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
+	23, // 54: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
+	25, // 55: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
+	27, // 56: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
+	29, // 57: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
+	45, // [45:58] is the sub-list for method output_type
+	32, // [32:45] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_admin_proto_init() }
@@ -2661,15 +2723,15 @@ func file_muster_v1_admin_proto_init() {
 	file_muster_v1_objects_proto_init()
 	file_muster_v1_resources_proto_init()
 	file_muster_v1_admin_proto_msgTypes[10].OneofWrappers = []any{}
-	file_muster_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
-	file_muster_v1_admin_proto_msgTypes[24].OneofWrappers = []any{}
+	file_muster_v1_admin_proto_msgTypes[21].OneofWrappers = []any{}
+	file_muster_v1_admin_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_admin_proto_rawDesc), len(file_muster_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
