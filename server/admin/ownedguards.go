@@ -17,11 +17,12 @@ func (s *Service) checkOwnedGuards(e *evaluation) error {
 	if !after.View().HasOwned() && !after.Stable().View().HasOwned() {
 		return nil
 	}
+	policy := ownership.Policy{Owner: e.tx.owner, Group: after.ID(), AllowsCode: after.Meta().GetTemplate() == "" && !after.Meta().GetQuota().GetDenyCode()}
 	judge := func(d impact.Difference) resource.Problems {
 		if problems := ownership.Check(ownership.Request{Owner: e.tx.owner, EditsAll: e.tx.editsAll}, d); len(problems) > 0 {
 			return problems
 		}
-		return ownership.Gaps(e.tx.owner, d)
+		return ownership.Gaps(policy, d)
 	}
 	d := impact.Difference{Before: e.before.View(), After: after.View(), Changes: servedChanges(e.before, e.outcome), Find: s.routesAfter(e)}
 	if after.Rollout() == nil {

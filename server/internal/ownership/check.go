@@ -39,6 +39,8 @@ type checker struct {
 	// rules has the protected global rules by their enabled plugins.
 	rules        map[string]*state.Entry
 	inputs       guardInputs
+	headers      func() []heldHeader
+	unusedOwner  func() string
 	protected    func() []*state.Entry
 	ssls         func() serverNames
 	secrets      func() secretUsers
@@ -61,6 +63,10 @@ func Check(req Request, d impact.Difference) resource.Problems {
 		}
 	}
 	c.inputs = inputsOf(d.After, filter(d.After.All(musterv1.Kind_KIND_GLOBAL_RULE), req.protects))
+	c.headers = sync.OnceValue(func() []heldHeader {
+		return heldHeaders(filter(d.After.All(musterv1.Kind_KIND_GLOBAL_RULE), req.protects))
+	})
+	c.unusedOwner = sync.OnceValue(func() string { return unusedOwner(d.After) })
 	c.protected = sync.OnceValue(func() []*state.Entry { return slices.Collect(filter(d.After.Owned(), req.protects)) })
 	c.ssls = sync.OnceValue(func() serverNames { return serverNamesOf(filter(d.After.All(musterv1.Kind_KIND_SSL), req.protects)) })
 	c.admitted = sync.OnceValue(func() map[resource.Key]*state.Entry { return admittedBy(slices.Values(c.protected())) })
@@ -77,6 +83,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 			c.checkCodeOwners(change)
 			c.checkSecrets(change)
 			c.checkInputs(change)
+			c.checkHeaders(change)
 			c.checkSsl(change)
 			c.checkDefaultListener(change)
 			c.checkUnfiltered(change)
@@ -104,7 +111,7 @@ func (c *checker) refuse(object resource.Key, path, message string, protected *s
 
 // refuseBeside is refuse with the title and the owner of the protected object.
 func (c *checker) refuseBeside(object resource.Key, path, message, title, name, remedy string) {
-	hint := fmt.Sprintf("only a request with --owner %s can make this change", name)
+	hint := c.exceptionHint(object)
 	if remedy != "" {
 		hint = remedy + "; otherwise " + hint
 	}
@@ -129,8 +136,9 @@ func getter(view state.View) func(resource.Key) *musterv1.Resource {
 }
 
 // pluginsOf returns the plugins that an entry, which may be nil, applies to HTTP requests.
-func pluginsOf(e *state.Entry) map[string]*structpb.Struct {
-	r := resourceOf(e)
+func pluginsOf(e *state.Entry) map[string]*structpb.Struct { return httpPlugins(resourceOf(e)) }
+
+func httpPlugins(r *musterv1.Resource) map[string]*structpb.Struct {
 	for _, plugins := range [...]map[string]*structpb.Struct{
 		r.GetRoute().GetPlugins(), r.GetService().GetPlugins(), r.GetPluginConfig().GetPlugins(),
 		r.GetGlobalRule().GetPlugins(), r.GetConsumer().GetPlugins(), r.GetConsumerGroup().GetPlugins(),

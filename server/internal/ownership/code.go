@@ -18,11 +18,15 @@ import (
 
 func pluginsIn(view state.View) *plugin.Plugins { return plugin.Set().InGroup(getter(view)) }
 
-// configured returns an object's plugin. For the order of plugins, only global rules differ from routes.
+// configured returns an object's plugin. Other places than global rules and consumers count as routes.
 func configured(e *state.Entry, name string) plugin.Configured {
 	c := plugin.Configured{Name: name, Config: pluginsOf(e)[name], Origin: e.Key, Where: resource.WhereRoute}
-	if e.Key.Kind == musterv1.Kind_KIND_GLOBAL_RULE {
+	switch e.Key.Kind {
+	case musterv1.Kind_KIND_GLOBAL_RULE:
 		c.Where = resource.WhereGlobalRule
+	case musterv1.Kind_KIND_CONSUMER:
+		c.Where = resource.WhereConsumer
+	default:
 	}
 	return c
 }

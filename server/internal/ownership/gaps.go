@@ -16,23 +16,33 @@ import (
 // maxNamed bounds the objects that one warning names.
 const maxNamed = 3
 
+// Policy says whose objects a request writes, and where.
+type Policy struct {
+	// Owner is the owner that the request names; empty for none.
+	Owner string
+	// Group is the id of the group.
+	Group string
+	// AllowsCode is true if others may add Lua code to the group.
+	AllowsCode bool
+}
+
 // gapFinder has the state of one call of [Gaps].
 type gapFinder struct {
 	impact.Difference
-	owner    string
+	Policy
 	warnings resource.Problems
 	// checked has the messages whose gaps were looked for, so that each costs one search and one warning.
 	checked map[string]bool
 }
 
 // Gaps returns a warning for each kind of way that remains around the objects that a request writes for its owner. Most are
-// objects of others that [Check] would refuse if they were new. Only a new consumer, or a change of a guard, an ssl, an owner or
-// a reference to a secret, costs more than O(changes): one visit of the objects that could get around it.
-func Gaps(owner string, d impact.Difference) resource.Problems {
-	if owner == "" {
+// objects of others that [Check] would refuse if they were new. Only a new consumer, or a change of a guard, a global rule, an ssl,
+// an owner or a reference to a secret, costs more than O(changes): one visit of the objects that could get around it.
+func Gaps(p Policy, d impact.Difference) resource.Problems {
+	if p.Owner == "" {
 		return nil
 	}
-	g := &gapFinder{Difference: edits(d), owner: owner, checked: map[string]bool{}}
+	g := &gapFinder{Difference: edits(d), Policy: p, checked: map[string]bool{}}
 	var ssls, secrets, takenOver []*state.Entry
 	for _, change := range g.Changes {
 		e := change.After
@@ -67,6 +77,7 @@ func Gaps(owner string, d impact.Difference) resource.Problems {
 	g.warnOfOthers(resource.Key{}, "these objects still refer to those that are taken over", slices.Values(takenOver), nil)
 	g.routeGaps()
 	g.codeGaps()
+	g.headerGaps()
 	g.admittedGaps()
 	g.anonymousGaps()
 	return g.warnings
@@ -134,7 +145,7 @@ func holdsSecret(e *state.Entry) bool {
 }
 
 // isOthers reports whether an entry is nil, has another owner, or has none.
-func (g *gapFinder) isOthers(e *state.Entry) bool { return e.Owner() != g.owner }
+func (g *gapFinder) isOthers(e *state.Entry) bool { return e.Owner() != g.Owner }
 
 func (g *gapFinder) warn(object resource.Key, message, hint string) {
 	if !g.checked[message] {
@@ -161,6 +172,6 @@ func (g *gapFinder) warnOfOthers(object resource.Key, message string, entries it
 		names = append(names, e.Key.String())
 	}
 	if len(names) > 0 {
-		g.warn(object, message+": "+strings.Join(names, ", "), "they do not belong to "+g.owner+"; have them removed, or take them over")
+		g.warn(object, message+": "+strings.Join(names, ", "), "they do not belong to "+g.Owner+"; have them removed, or take them over")
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 const (
 	realIP = "real-ip"
-	// tracer is the only plugin whose configuration on a route replaces that of a global rule.
+	// tracer is the plugin whose configuration on a route replaces that of a global rule. Others change only its headers.
 	tracer = "opentelemetry"
 )
 

@@ -37,7 +37,10 @@ func (c *checker) checkReferences(change state.Change) {
 				Hint:    "an owned object refers only to objects of its owner: add one, or take that one over with --take-over",
 			})
 		case c.protects(target) && !had[ref.To]:
-			c.refuse(change.Key, ref.Path, "refers to %s", target, "refer to an object of your own")
+			c.problems = append(c.problems, resource.Problem{ // no other owner may refer to the target either
+				Object: change.Key, Path: ref.Path, Code: resource.CodeConflict,
+				Message: fmt.Sprintf("refers to %s of the owner %s", target.Key, target.Owner()), Hint: "refer to an object of your own",
+			})
 		}
 	}
 }
