@@ -44,4 +44,19 @@ func TestTemplate_ReachesNewGroupsAndNoDataPlane(t *testing.T) {
 	if got, want := n.finding("templates"), "SEVERITY_WARNING 1 object of template new-tenants missing: service/status"; got != want {
 		t.Errorf("doctor after relabelling: %s", got)
 	}
+
+	// Each step follows the advice of the finding before it.
+	const different = "SEVERITY_WARNING 1 object different from template new-tenants: service/status"
+	service = serviceOf("status", 8081)
+	owner.SetLabel(service, owner.Label, "platform")
+	for _, step := range []struct{ groups, want string }{{"late", different}, {"acme new-tenants", "SEVERITY_OK"}} {
+		for group := range strings.FieldsSeq(step.groups) {
+			if _, err := n.admin.Commit(n.ctx(), &musterv1.CommitRequest{Group: group, Owner: "platform", Changes: []*musterv1.Change{put(service)}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := n.finding("templates"); !strings.HasPrefix(got, step.want) {
+			t.Errorf("doctor after a change of %s: %s", step.groups, got)
+		}
+	}
 }
