@@ -224,6 +224,7 @@ func (d *decoder) message(m protoreflect.Message, n *node, c *cursor, more extra
 			continue
 		}
 		name := string(fd.Name())
+		f.value.fitField(fd)
 		if !claim(name) || f.value.kind == nullNode && !acceptsNull(fd) {
 			continue
 		}
@@ -405,6 +406,7 @@ func (d *decoder) mapKey(fd protoreflect.FieldDescriptor, f *field, c *cursor) (
 // scalar returns the value of a field that is no message. A value of the wrong
 // type or out of range is reported.
 func (d *decoder) scalar(fd protoreflect.FieldDescriptor, n *node, c *cursor, secret bool) (protoreflect.Value, bool) {
+	n.fitField(fd)
 	lenient := fd.ParentFile().Package() != "muster.v1"
 	rule := secretRule{code: fd.FullName() == sourceField}
 	if secret || n.kind == stringNode && rule.hides(n.kind, n.text) {

@@ -33,8 +33,17 @@ func (d *decoder) pluginRule(parent protoreflect.FullName, plugin string) secret
 	rule := pluginSecrets(parent, plugin)
 	if where := places[parent]; d.plugins != nil && where != 0 {
 		rule.public = d.plugins.PublicFields(plugin, where)
+		rule.plugin, rule.where = plugin, where
 	}
 	return rule
+}
+
+// fieldType returns the type of the plugin's field that a rule is for; empty if it is unknown.
+func (d *decoder) fieldType(rule secretRule) string {
+	if types, known := d.plugins.(PluginTypes); known && rule.path != "" {
+		return types.FieldType(rule.plugin, rule.where, rule.path)
+	}
+	return ""
 }
 
 // acceptsNull says whether null is a value of the field rather than its absence.
@@ -76,6 +85,9 @@ func (d *decoder) submessage(m protoreflect.Message, n *node, c *cursor, rule se
 
 // free returns the value of a free-form field, nil when it has none.
 func (d *decoder) free(n *node, c *cursor, rule secretRule) *structpb.Value {
+	if n.untyped != nil {
+		n.fitType(d.fieldType(rule))
+	}
 	if n.isScalar() {
 		n.secret = n.secret || rule.hides(n.kind, n.text)
 		n.public = n.public || rule.shows(n.kind, n.text)

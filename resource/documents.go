@@ -41,9 +41,8 @@ func (d Decoder) Documents(name string, data []byte) ([]*Value, Problems) {
 	values := make([]*Value, len(documents))
 	var problems Problems
 	for i, document := range documents {
-		if s.root = document.root; d.Env != nil {
-			problems = append(problems, s.replaceVariables(d.Env)...)
-		}
+		s.root = document.root
+		problems = append(problems, s.replaceVariables(d.variables())...)
 		values[i] = s.root.value()
 	}
 	if failure != nil {
@@ -75,4 +74,28 @@ func (n *node) value() *Value {
 		v.Data = members
 	}
 	return v
+}
+
+// node is the inverse of [node.value]. All parts get one place.
+func (v *Value) node(at point) *node {
+	n := &node{at: at}
+	switch data := v.Data.(type) {
+	case bool:
+		n.kind, n.bool = boolNode, data
+	case json.Number:
+		n.kind, n.text, n.octal = numberNode, string(data), leadingZero.MatchString(string(data))
+	case string:
+		n.kind, n.text = stringNode, data
+	case []*Value:
+		n.kind = listNode
+		for _, item := range data {
+			n.items = append(n.items, item.node(at))
+		}
+	case []Member:
+		n.kind = mapNode
+		for _, m := range data {
+			n.fields = append(n.fields, field{key: m.Name, at: at, value: m.Value.node(at)})
+		}
+	}
+	return n
 }

@@ -83,10 +83,7 @@ func (d Decoder) parseFile(name string, data []byte) (*source, Problems) {
 	if failure != nil {
 		return src, src.failed(failure)
 	}
-	if d.Env == nil {
-		return src, nil
-	}
-	return src, src.replaceVariables(d.Env)
+	return src, src.replaceVariables(d.variables())
 }
 
 func (d Decoder) fileDecoder(src *source, placing bool) *fileDecoder {

@@ -67,10 +67,12 @@ type node struct {
 	plain, block bool
 	// text is the value of a stringNode, and the literal of a numberNode in JSON's
 	// notation.
-	text   string
-	items  []*node
-	fields []field
-	at     point
+	text string
+	// untyped is the text of a scalar from variables whose type depends on its field: see fitType.
+	untyped *string
+	items   []*node
+	fields  []field
+	at      point
 }
 
 // field is one member of a mapNode. Keys may repeat; the decoder objects.

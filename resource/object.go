@@ -22,6 +22,8 @@ type Decoder struct {
 	// Env finds environment variables, which File puts in place of ${NAME}, ${{NAME}} and
 	// ${{NAME:=default}}. Nil leaves these texts as they are.
 	Env func(name string) (value string, found bool)
+	// Variables is used in place of Env if it is set.
+	Variables func(name string) (value Variable, found bool)
 	// All has every problem of a text listed, not only the first 1,000, and File sets
 	// their Object.
 	All bool

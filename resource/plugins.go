@@ -60,3 +60,10 @@ type PluginFields interface {
 	// safe for concurrent use.
 	PublicFields(plugin string, where Where) map[string]bool
 }
+
+// PluginTypes is a [PluginFields] that also knows the types of fields, by which the values of variables are read.
+type PluginTypes interface {
+	// FieldType returns the JSON Schema type of a field, or of its items if it is a list; empty if it is unknown. The path is as
+	// in PublicFields. It must be safe for concurrent use.
+	FieldType(plugin string, where Where, path string) string
+}

@@ -99,6 +99,9 @@ type secretRule struct {
 	guarded bool
 	public  map[string]bool
 	path    string
+	// plugin and where say whose configuration path is in.
+	plugin string
+	where  Where
 }
 
 // fieldRule is the rule for what a message's field holds.

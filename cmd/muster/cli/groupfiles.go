@@ -73,7 +73,7 @@ func (f *groupFlags) decode(r apply.Reader, texts apply.Texts, group string) (*a
 		return nil, &cmdline.UsageError{Err: fmt.Errorf("%s has no values for group %s", f.valuesFile, group), Try: fmt.Sprintf("add them, or `%s: {}` if it needs none", group)}
 	}
 	used := map[string]bool{}
-	r.Decoder.Env = func(name string) (string, bool) {
+	r.Decoder.Variables = func(name string) (resource.Variable, bool) {
 		used[name] = true
 		return lookup(name)
 	}

@@ -64,8 +64,8 @@ func TestValues_TheEnvironmentHidesNoMissingValue(t *testing.T) {
 	for query, want := range map[string]string{"us PORT": "080 true", "eu PORT": "080 true", "eu NODE": " true", "ap NODE": " false", "ap TOKEN": "env true"} {
 		group, name, _ := strings.Cut(query, " ")
 		lookup, listed := v.Of(group, func(string) (string, bool) { return "env", true })
-		if value, found := lookup(name); !listed || fmt.Sprint(value, " ", found) != want {
-			t.Errorf("%s: got %q, %v; want %s", query, value, found, want)
+		if value, found := lookup(name); !listed || fmt.Sprint(value.Text, " ", found) != want {
+			t.Errorf("%s: got %q, %v; want %s", query, value.Text, found, want)
 		}
 	}
 	if _, listed := v.Of("sa", nil); listed {
@@ -74,7 +74,7 @@ func TestValues_TheEnvironmentHidesNoMissingValue(t *testing.T) {
 }
 
 func TestParseValues_RefusesWhatItWouldDrop(t *testing.T) {
-	for _, text := range []string{"", "[us]", "us: secret", "us: {A: [secret]}", "us: {A: }", "us: {}\nus: {}", "us: {A: 1, A: 2}", "us: {}\n---\neu: {}"} {
+	for _, text := range []string{"", "[us]", "us: secret", "us: {A: [!vault secret]}", "us: {A: !!int secret}", "us: {A: &a [secret, *a]}", "us: {A: }", "us: {}\nus: {}", "us: {A: 1, A: 2}", "us: {}\n---\neu: {}"} {
 		if _, err := ParseValues([]byte(text)); err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: %v", text, err)
 		}
