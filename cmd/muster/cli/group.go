@@ -381,6 +381,10 @@ func groupDeleteCommand(a *cmdline.App) *cobra.Command {
 		if force {
 			try += " --force"
 		}
+		if g := got.GetGroup(); g.GetRevision() > 0 && g.GetTemplate() == "" { // offline data planes may have any revision
+			a.Say("warning: data planes keep serving the last configuration of a deleted group, and `muster dp status` no longer lists them; "+
+				"empty the group or stop them first: %s", manual.URL("docs/operate/offboarding.md"))
+		}
 		if err := a.Confirm(yes, action, id, try); err != nil {
 			return err
 		}

@@ -41,6 +41,7 @@ func operatePages() []page {
 			{match: "kubectl", skip: needsKubernetes},
 			{match: "muster ingress", skip: needsKubernetes},
 		}},
+		{"docs/operate/offboarding.md", withTenant, nil},
 		{"docs/operate/owners.md", withShop, nil},
 		{"docs/operate/relays.md", withShop, []rule{
 			{match: "muster relay", terminal: "relay started"},
@@ -80,6 +81,16 @@ func withBuiltInCA(s *shell) {
 func withShop(s *shell) {
 	s.must(defineFirstServer)
 	s.must("first_server a && muster group create shop && muster apply -g shop -f examples/shop.yaml && ! MUSTER_API_KEY=wrong muster get")
+}
+
+// withTenant starts a server, and a gateway that answers for a tenant's group.
+func withTenant(s *shell) {
+	s.must(defineFirstServer)
+	s.must("first_server a && muster group create acme && muster api-key create acme-ci --role editor --group acme")
+	s.must("echo 'routes: [{id: app, uri: /app, plugins: {mocking: {response_example: hello}}}]' | muster apply - -g acme")
+	s.must("echo 'global_rules: {ip-restriction: {blacklist: [192.0.2.7]}}' | muster apply - -g acme --owner platform")
+	s.must(`muster gateway --node-id gw-1 --data-dir gw-1 --join-token "$(muster join-token create --for data-plane -g acme)" > gw-1.log 2>&1 &`)
+	s.until("curl -f http://127.0.0.1:9080/app")
 }
 
 func withOldGroup(s *shell) {
