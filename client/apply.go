@@ -26,9 +26,9 @@ type Options struct {
 	// Message is kept in the group's history.
 	Message string
 	// ExpectedRevision, if set, makes the call fail with ErrConflict unless the group is at this revision.
-	// Otherwise, if another change comes first, the objects are compared again, five times in all. Then Sync
-	// and Now fail, and Apply sends all objects regardless of the revision. Up to 50 comparisons that only new secrets
-	// or certificates have overtaken do not count.
+	// Otherwise, if another change comes first, the objects are compared again, five times in all. Then Apply sends
+	// all objects regardless of the revision. Sync and Now fail if an object of their difference has changed, and with
+	// servers below level 7 if any has. Up to 50 comparisons that only new secrets or certificates have overtaken do not count.
 	ExpectedRevision *uint64
 	// DryRun checks everything and returns the changes with their objects, but commits nothing.
 	DryRun bool
@@ -145,12 +145,17 @@ func (c *Client) compareAndCommit(
 	if last && !prune && !opts.Now { // other writers are faster: send all objects, and let the server compare
 		p = plan.New(wanted, nil, nil)
 		req.Changes, req.ExpectedRevision = p.Changes(), nil
+	} else if last {
+		req.ExpectedObjects = p.Versions(stored.GetResources()).Expected()
 	}
 	resp, err := c.Commit(ctx, req)
 	if err != nil {
 		return nil, c.commitUrgent(ctx, req, err)
 	}
 	p.Complete(resp, opts.DryRun)
+	if opts.DryRun { // the objects that were not sent are known only at this revision
+		resp.Revision = revision
+	}
 	mayStage := !opts.Now && !opts.DryRun
 	earlierRuns := resp.Rollout == 0 && rollout.GetEndedRevision() == 0
 	if mayStage && earlierRuns && (prune || plan.Stages(rollout, resp.GetChanges())) {

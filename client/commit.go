@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -22,6 +24,9 @@ func (c *Client) Commit(ctx context.Context, req *musterv1.CommitRequest) (*must
 func (c *Client) commit(ctx context.Context, req *musterv1.CommitRequest) (resp *musterv1.CommitResponse, err error) {
 	if req = withChanges(req, req.GetChanges()); req.RequestId == "" {
 		req.RequestId = rand.Text()
+	}
+	if proto.Size(req.GetExpectedObjects()) > failover.MaxRequest/2 { // the first part must hold them; the expected revision is stricter
+		req.ExpectedObjects = nil
 	}
 	size := proto.Size(req)
 	if err := failover.CheckSize(len(req.Changes), size); err != nil {
@@ -89,6 +94,11 @@ func (c *Client) List(ctx context.Context, req *musterv1.ListResourcesRequest) (
 	var all []*musterv1.StoredResource
 	for {
 		resp, err := musterv1.NewAdminServiceClient(c).ListResources(ctx, page)
+		if status.Code(err) == codes.OutOfRange && len(all) > 0 && req.GetRevision() == 0 {
+			// Other writers have pushed the first page's revision out of the history. A single page needs none.
+			all, page.PageToken, page.PageSize = nil, "", 0
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}

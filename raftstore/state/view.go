@@ -87,6 +87,16 @@ func (v View) StreamRoutesOf(serviceID string) iter.Seq[*Entry] {
 	return scan(v.members, memberPrefix(musterv1.Kind_KIND_STREAM_ROUTE, serviceID))
 }
 
+// Children returns the resources that are deleted with a service or a consumer.
+func (v View) Children(key resource.Key) []*Entry {
+	var entries []*Entry
+	txn := v.txn()
+	for _, child := range txn.children(key) {
+		entries = append(entries, txn.get(child))
+	}
+	return entries
+}
+
 // Referrers yields what refers to a shared resource: a certificate, an upstream, a plugin config,
 // a consumer group or a listener. For a custom plugin it follows [resource.CodeReferences], whether or not the plugin exists.
 func (v View) Referrers(key resource.Key) iter.Seq[*Entry] {

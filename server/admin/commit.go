@@ -87,7 +87,11 @@ func (s *Service) commitOf(ctx context.Context, req *musterv1.CommitRequest) (*t
 		if err != nil {
 			return draft{}, err
 		}
-		d := draft{warnings: warnings, commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes, SeriesBase: req.GetSeriesBase()}}
+		expected, err := expectedRevision(g, req, changes)
+		if err != nil {
+			return draft{}, err
+		}
+		d := draft{warnings: warnings, commit: &musterv1.CommitCommand{ExpectedRevision: expected, Message: req.GetMessage(), Changes: changes, SeriesBase: req.GetSeriesBase()}}
 		base := g
 		if req.GetNow() { // it aborts the rollout
 			base = g.Stable()

@@ -29,6 +29,9 @@ func checkShape(req *musterv1.CommitRequest) error {
 	if len(req.GetMessage()) > state.MaxMessage {
 		vs = append(vs, violation{"message", resource.CodeTooLarge, fmt.Sprintf("is longer than %d bytes", state.MaxMessage), ""})
 	}
+	if req.GetExpectedObjects() != nil && req.ExpectedRevision == nil { // an older server would check nothing
+		vs = append(vs, violation{"expected_objects", resource.CodeRequired, "needs expected_revision", "set it to the revision at which the objects were read"})
+	}
 	if n := len(req.GetChanges()); n > MaxChanges {
 		return &invalidError{append(vs, violation{"changes", resource.CodeTooLarge,
 			fmt.Sprintf("has %d changes; the limit is %d", n, MaxChanges), "split the transaction"})}

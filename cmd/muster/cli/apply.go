@@ -79,7 +79,7 @@ func (c *client) applyFiles(ctx context.Context, files *apply.Source, part *scop
 	}
 	// In many groups, the calls for a comparison would take as long as those that write a ban.
 	const few = 16
-	direct := w.pass == commitPass && w.rollout == "none" && !w.now && !skipInvalid && len(files.Resources) <= few &&
+	direct := w.pass == commitPass && w.unconfirmedUrgent && !w.now && !skipInvalid && len(files.Resources) <= few &&
 		part.Owner != "" && len(part.Labels)+len(part.Kinds) == 0 && !part.TakeOver
 	var done *apply.Result
 	if err := w.retrying(ctx, c, func() (err error) {

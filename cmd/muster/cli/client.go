@@ -24,8 +24,8 @@ type client struct {
 	reviewed resource.Problems
 	// partial says for a group's row which part of the last transaction was made, if not all or nothing.
 	partial string
-	// base is the revision on which the command has already confirmed or sent its changes; nil before that.
-	base *uint64
+	// baseline is what the command has read of the group.
+	baseline baseline
 }
 
 // connect returns a client of the selected servers. The caller closes it.

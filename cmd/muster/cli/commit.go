@@ -14,20 +14,21 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/admin"
 	"github.com/musterhq/muster/server/auth"
 )
 
-// Transact sends one transaction. Problems are reported with their places in src, which may be nil.
-func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, src *apply.Source) (*musterv1.CommitResponse, error) {
+// Transact sends one transaction. read has the objects that it changes, and is nil without a comparison. Problems are reported with
+// their places in src, which may be nil.
+func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, read plan.Versions, src *apply.Source) (*musterv1.CommitResponse, error) {
 	req.Group, req.Owner, req.Lint, req.WholePriorities = c.Group, c.App.Owner, true, true
-	if err := c.checkUntouched(ctx, req); err != nil {
-		return nil, err
-	}
-	if !req.GetDryRun() {
-		c.base = req.ExpectedRevision
+	if read != nil {
+		if err := c.expect(ctx, req, read); err != nil {
+			return nil, err
+		}
 	}
 	var aborted *musterv1.Rollout
 	if req.GetNow() && !req.GetDryRun() {
@@ -35,6 +36,9 @@ func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, src 
 	}
 	resp, err := c.API.Commit(ctx, req)
 	if err == nil {
+		if req.GetDryRun() && req.ExpectedRevision != nil { // the objects that were not sent are known only at that revision
+			resp.Revision = req.GetExpectedRevision()
+		}
 		c.warn(ctx, cmp.Or(src, &apply.Source{}), resp, req.GetChanges())
 		if aborted != nil {
 			c.App.Say("Rollout %d has ended, and this change goes to all data planes.", aborted.GetId())

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,10 +16,13 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/owner"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/admin"
 )
 
 func deleteCommand(a *cmdline.App) *cobra.Command {
@@ -111,6 +115,7 @@ func (d *deletion) resolve(ctx context.Context, c *client, w *writeFlags) (chang
 		}
 		if c.App.Owner != "" && owner.Of(found.GetResource()) != c.App.Owner { // somebody else's namesake
 			if w.pass != onlyPass {
+				c.partial = joinDetails(c.partial, fmt.Sprintf("%s stays, because it does not belong to owner %s", key, c.App.Owner))
 				continue
 			}
 			return nil, nil, &cmdline.Failure{Err: fmt.Errorf("%s does not belong to owner %s", key, c.App.Owner), Code: cmdline.ExitNotFound, Try: "muster get -g " + cmdline.ShellQuote(c.Group)}
@@ -135,31 +140,25 @@ func (d *deletion) run(ctx context.Context, c *client, w *writeFlags) error {
 }
 
 func (d *deletion) attempt(ctx context.Context, c *client, w *writeFlags) error {
-	changes, staged, err := d.resolve(ctx, c, w)
-	if err != nil {
-		return err
-	}
+	c.partial = ""
 	seen, err := c.revisionOf(ctx)
 	if err != nil {
 		return err
 	}
-	expected, err := w.base(seen)
+	changes, staged, err := d.resolve(ctx, c, w)
 	if err != nil {
 		return err
 	}
 	req := w.request()
-	req.Changes, req.ExpectedRevision = changes, expected
-	var called display.Namer
-	if !w.dryRun && w.asks(c) {
-		if called, err = d.confirm(ctx, c, w, req); err != nil {
-			return err
-		}
-	}
+	req.Changes = changes
 	resp := &musterv1.CommitResponse{Revision: seen}
-	if len(changes) > 0 {
-		if resp, err = c.Transact(ctx, req, nil); err != nil {
-			return c.explainTransaction(ctx, &apply.Source{}, err, changes)
-		}
+	var called display.Namer
+	if len(changes) == 0 {
+		c.baseline.compared = plan.Versions{}
+	} else if resp, called, err = d.commit(ctx, c, w, req, seen); failover.Info(err).GetReason() == admin.ReasonResourceNotFound {
+		return overtakenError{err} // somebody else has just deleted it
+	} else if err != nil {
+		return c.explainTransaction(ctx, &apply.Source{}, err, changes)
 	}
 	resp.Changes = append(resp.Changes, staged...)
 	if err := printChanges(c.App, c.Group, resp, called, w.dryRun); err != nil {
@@ -168,17 +167,58 @@ func (d *deletion) attempt(ctx context.Context, c *client, w *writeFlags) error 
 	return w.waitFor(ctx, c, resp)
 }
 
-// confirm lists what a request deletes, with its cascades, and asks for confirmation. It returns the names of those objects.
-func (d *deletion) confirm(ctx context.Context, c *client, w *writeFlags, req *musterv1.CommitRequest) (display.Namer, error) {
-	req = proto.CloneOf(req)
-	req.DryRun, req.CompareOnly = true, true
-	preview, err := c.Transact(ctx, req, nil)
-	if err != nil {
-		return nil, c.explainTransaction(ctx, &apply.Source{}, err, req.GetChanges())
+// commit sends deletions that were resolved after the revision seen. It also returns the names of the deleted objects.
+func (d *deletion) commit(ctx context.Context, c *client, w *writeFlags, req *musterv1.CommitRequest, seen uint64) (*musterv1.CommitResponse, display.Namer, error) {
+	if w.unconfirmedUrgent { // not even a loop that adds credentials may delay a revocation
+		resp, err := c.Transact(ctx, req, nil, nil)
+		return resp, nil, err
 	}
-	called := display.Changes(preview.GetChanges())
+	expected, err := w.base(seen)
+	if err == nil {
+		err = w.checkBase(ctx, c, seen)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	dryRun := proto.CloneOf(req)
+	dryRun.DryRun, dryRun.CompareOnly = true, true
+	preview, err := c.Transact(ctx, dryRun, nil, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	read, err := c.versionsAt(ctx, 0, cascade(req.GetChanges(), preview.GetChanges()))
+	if err != nil {
+		return nil, nil, err
+	}
+	maps.DeleteFunc(read, func(_ resource.Key, stored *musterv1.StoredResource) bool { return stored == nil }) // only the stable side has it
+	if !w.dryRun && w.asks(c) {
+		if err := d.confirm(c, w, preview.GetChanges()); err != nil {
+			return nil, nil, err
+		}
+	}
+	req.ExpectedRevision = expected
+	resp, err := c.Transact(ctx, req, read, nil)
+	return resp, display.Changes(preview.GetChanges()), err
+}
+
+// cascade returns the objects that deletions remove. Their results may also have those that the abort of a rollout changes.
+func cascade(deletions []*musterv1.Change, results []*musterv1.ResourceChange) []resource.Key {
+	named := each(deletions, plan.Key)
+	keys := slices.Clone(named)
+	for _, change := range results {
+		isChild := slices.ContainsFunc(resource.References(change.GetBefore()), func(ref resource.Reference) bool { return slices.Contains(named, ref.To) })
+		if isDeletion(change) && isChild {
+			keys = append(keys, resource.KeyFromProto(change.GetKey()))
+		}
+	}
+	return keys
+}
+
+// confirm lists the deletions with their cascades, and asks for confirmation.
+func (d *deletion) confirm(c *client, w *writeFlags, changes []*musterv1.ResourceChange) error {
+	called := display.Changes(changes)
 	gone := 0
-	for _, ch := range preview.GetChanges() {
+	for _, ch := range changes {
 		if isDeletion(ch) {
 			c.App.Say("  %s", called.Of(resource.KeyFromProto(ch.GetKey())))
 			gone++
@@ -189,7 +229,7 @@ func (d *deletion) confirm(ctx context.Context, c *client, w *writeFlags, req *m
 		try += " " + cmdline.ShellQuote(arg)
 	}
 	action := fmt.Sprintf("delete %s from group %s", cmdline.Plural(gone, "resource"), c.Group)
-	return called, c.App.Confirm(d.yes, action, c.Group, try+" -g "+cmdline.ShellQuote(c.Group)+c.App.OwnerArgs()+w.rolloutFlags())
+	return c.App.Confirm(d.yes, action, c.Group, try+" -g "+cmdline.ShellQuote(c.Group)+c.App.OwnerArgs()+w.rolloutFlags())
 }
 
 // findStable finds an object that the running rollout deletes, and that the other data planes still serve. If

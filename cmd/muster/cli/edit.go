@@ -18,6 +18,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
@@ -144,22 +145,32 @@ func applyEdited(ctx context.Context, env cmdline.Env, c *client, file string, b
 	if len(src.Resources) != 1 || resource.KeyOf(src.Resources[0]) != key {
 		return nil, cmdline.Usagef("the file must declare only %s, with the same id", title)
 	}
-	now, seen, err := c.listOne(ctx, key, 0, reveal)
+	seen, err := c.revisionOf(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now, err := c.find(ctx, key, 0, reveal)
+	if err != nil {
+		err = c.noResource(err, key)
+	}
 	if failure, ok := errors.AsType[*cmdline.Failure](err); ok && status.Code(failure.Err) == codes.NotFound {
 		failure.Err = errors.New(display.Resources(src.Resources).In(failure.Error()))
 	}
 	if err != nil {
 		return nil, err
 	}
-	if at := now[0]; !sameEdition(at, before) {
-		return nil, &cmdline.Failure{Code: cmdline.ExitConflict, Err: fmt.Errorf("%s was changed by %s at %s while you edited it; nothing was overwritten", title, cmdline.OrDash(at.GetAuthor()), rev(at.GetRevision()))}
+	if !sameEdition(now, before) {
+		return nil, &cmdline.Failure{Code: cmdline.ExitConflict, Err: fmt.Errorf("%s was changed by %s at %s while you edited it; nothing was overwritten", title, cmdline.OrDash(now.GetAuthor()), rev(now.GetRevision()))}
 	}
 	expected, err := w.base(seen)
 	if err != nil {
 		return nil, err
 	}
 	put := &musterv1.Change{Action: &musterv1.Change_Put{Put: src.Resources[0]}}
-	return c.Transact(ctx, &musterv1.CommitRequest{Changes: []*musterv1.Change{put}, ExpectedRevision: expected, DryRun: w.dryRun, Message: w.message, Rollout: w.rollout, Now: w.now}, src)
+	req := w.request()
+	req.Changes, req.ExpectedRevision = []*musterv1.Change{put}, expected
+	c.baseline.pinned = nil // sameEdition has compared the object, which has no digest here
+	return c.Transact(ctx, req, plan.Versions{key: now}, src)
 }
 
 // sameEdition reports whether an object is as it was read, apart from the new secrets that the servers have looked up or obtained.

@@ -37,8 +37,9 @@ type promotion struct {
 	given []*musterv1.Resource
 	// partial is set if a group could be listed only without the kinds that a promotion does not need.
 	partial bool
-	// source is the revision that is promoted; 0 until it is read.
-	source uint64
+	// sourceObjects are promoted, and source is their revision. They are nil until they are read.
+	sourceObjects promote.Objects
+	source        uint64
 }
 
 func promoteCommand(a *cmdline.App) *cobra.Command {
@@ -114,9 +115,7 @@ func (p *promotion) release(ctx context.Context, c *client, groups *groupFlags) 
 		defer func() { c.Group = one.to }()
 		return w.retrying(ctx, c, func() error { return one.run(ctx, c) })
 	}
-	command := groupWrite{write: p.write, verb: "change", yes: p.yes, confirms: func(change *musterv1.ResourceChange) bool {
-		return change.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED
-	}}
+	command := groupWrite{write: p.write, verb: "change", yes: p.yes, confirms: isChange}
 	if len(p.files.names) > 0 {
 		return p.files.release(ctx, p.App, groups, command, write)
 	}
@@ -127,41 +126,67 @@ func (p *promotion) release(ctx context.Context, c *client, groups *groupFlags) 
 	return runRelease(ctx, c, groups, command)
 }
 
-// objects lists a group with masked secrets, and leaves it selected in c.
-func (p *promotion) objects(ctx context.Context, c *client, group string, at uint64) (promote.Objects, uint64, error) {
+func isChange(change *musterv1.ResourceChange) bool {
+	return change.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED
+}
+
+// objects lists the objects of --owner, or those without an owner, with masked secrets. It leaves the group selected in c.
+// others are the owners of the promotable objects that it has left out.
+func (p *promotion) objects(ctx context.Context, c *client, group string) (_ promote.Objects, revision uint64, others []string, _ error) {
 	c.Group = group
-	stored, revision, err := c.List(ctx, at, false)
+	stored, revision, err := c.listAll(ctx, 0, false)
 	if status.Code(err) == codes.FailedPrecondition && !p.delete { // a newer release wrote an object, perhaps of another kind
 		p.Say("warning: the other kinds of group %s are not compared: %s", group, cmdline.Message(err))
 		p.partial = true
-		stored, revision, err = c.List(ctx, at, false, append(promote.Kinds(), musterv1.Kind_KIND_UPSTREAM)...)
+		stored, revision, err = c.listAll(ctx, 0, false, append(promote.Kinds(), musterv1.Kind_KIND_UPSTREAM)...)
 	}
-	objects := promote.Objects{}
+	objects, owners := promote.Objects{}, map[string]bool{}
 	for key, sr := range plan.ByKey(stored) {
-		if p.Owner == "" || owner.Of(sr.GetResource()) == p.Owner {
+		if name := owner.Of(sr.GetResource()); name == p.Owner {
 			objects[key] = sr.GetResource()
+		} else if slices.Contains(promote.Kinds(), key.Kind) {
+			owners[name] = true
 		}
 	}
-	return objects, revision, err
+	return objects, revision, slices.Sorted(maps.Keys(owners)), err
 }
 
-// readSource lists the source. The first call fixes its revision, and fails if a rollout may still revert that.
+// readSource returns the objects of the source. The first call fixes them, and fails if a rollout may still revert them.
 func (p *promotion) readSource(ctx context.Context, c *client) (promote.Objects, error) {
-	p.partial = false
-	source, revision, err := p.objects(ctx, c, p.from, p.source)
-	if err != nil || p.source != 0 {
-		return source, err
+	if p.sourceObjects == nil {
+		if err := p.listSource(ctx, c); err != nil {
+			return nil, err
+		}
+	}
+	source := make(promote.Objects, len(p.sourceObjects))
+	for key, r := range p.sourceObjects {
+		source[key] = proto.CloneOf(r)
+	}
+	return source, nil
+}
+
+func (p *promotion) listSource(ctx context.Context, c *client) error {
+	source, revision, others, err := p.objects(ctx, c, p.from)
+	if err != nil {
+		return err
 	}
 	newest, err := c.getRollout(ctx, 0)
 	if err != nil && status.Code(err) != codes.Unimplemented {
-		return nil, err
+		return err
 	}
 	// One that has ended since the listing may have been reverted.
 	if r := newest.GetRollout(); r != nil && (r.GetEndedRevision() == 0 || r.GetEndedRevision() > revision) {
-		return nil, &cmdline.Failure{Err: fmt.Errorf("group %s is in rollout %d, which may still be reverted", p.from, r.GetId()), Code: cmdline.ExitConflict, Try: "muster rollout status --watch -g " + cmdline.ShellQuote(p.from)}
+		return &cmdline.Failure{Err: fmt.Errorf("group %s is in rollout %d, which may still be reverted", p.from, r.GetId()), Code: cmdline.ExitConflict, Try: "muster rollout status --watch -g " + cmdline.ShellQuote(p.from)}
 	}
-	p.source = revision
-	return source, nil
+	p.sourceObjects, p.source = source, revision
+	if len(others) > 0 && others[0] == "" {
+		others = others[1:]
+		p.Say("Without the objects of group %s that have no owner; promote them without --owner.", p.from)
+	}
+	if len(others) > 0 {
+		p.Say("Without the objects of the owners %q in group %s; promote them with --owner.", others, p.from)
+	}
+	return nil
 }
 
 // run reads, compares, confirms and commits. It may be called again, and then promotes the same revision.
@@ -171,12 +196,17 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 		return err
 	}
 	sourceRevision := p.source
-	target, seen, err := p.objects(ctx, c, p.to, 0)
+	c.Group = p.to
+	held, seen, err := c.Digests(ctx, 0) // first, so that an object that changes before the listing is a conflict
+	if err != nil {
+		return err
+	}
+	target, _, _, err := p.objects(ctx, c, p.to)
 	if err != nil {
 		return err
 	}
 	called := display.Resources(slices.Concat(p.given, slices.Collect(maps.Values(target)), slices.Collect(maps.Values(source))))
-	named, err := p.named(ctx, c, sourceRevision, seen)
+	named, err := p.named(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -184,11 +214,11 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	if err != nil {
 		return err
 	}
-	if err := p.checkUnowned(ctx, c, planned.Puts, target); err != nil {
+	if err := p.checkUnowned(planned.Puts, target, held); err != nil {
 		return err
 	}
 	req := p.write.request()
-	if req.ExpectedRevision, err = p.write.base(seen); err != nil {
+	if err := p.write.checkBase(ctx, c, seen); err != nil {
 		return err
 	}
 	req.Message = strings.TrimSuffix(fmt.Sprintf("promoted from %s %s: %s", p.from, rev(sourceRevision), p.write.message), ": ")
@@ -207,12 +237,19 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 		return err
 	}
 	req.DryRun, req.CompareOnly, c.reviewed = true, p.write.pass != dryRunPass, slices.Concat(planned.Problems, ties)
-	resp, err := c.Transact(ctx, req, nil)
+	resp, err := c.Transact(ctx, req, nil, nil)
 	if status.Code(err) == codes.InvalidArgument { // the target has no name for what it lacks
 		return &cmdline.Failure{Err: errors.New(called.In(cmdline.Message(err))), Code: cmdline.ExitInvalid}
 	} else if err != nil {
 		return err
 	}
+	var changed []resource.Key
+	for _, change := range resp.GetChanges() {
+		if isChange(change) {
+			changed = append(changed, resource.KeyFromProto(change.GetKey()))
+		}
+	}
+	resp.Revision, req.ExpectedRevision, c.baseline.compared = seen, &seen, plan.VersionsOf(changed, held)
 	if p.write.asks(c) || (p.write.pass != onlyPass && p.write.dryRun) {
 		if err := p.review(resp.GetChanges(), planned, ties, called); err != nil {
 			return err
@@ -224,7 +261,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 			return err
 		}
 		req.DryRun = false
-		if resp, err = c.Transact(ctx, req, nil); err != nil {
+		if resp, err = c.Transact(ctx, req, c.baseline.compared, nil); err != nil {
 			return err
 		}
 	}
@@ -235,18 +272,17 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 }
 
 // checkUnowned refuses to replace objects without an owner by those of --owner. target has only the owner's objects.
-func (p *promotion) checkUnowned(ctx context.Context, c *client, puts []*musterv1.Resource, target promote.Objects) error {
+func (p *promotion) checkUnowned(puts []*musterv1.Resource, target promote.Objects, stored []*musterv1.StoredResource) error {
 	if p.Owner == "" || len(puts) == 0 {
 		return nil
 	}
-	stored, _, err := c.Digests(ctx, 0, puts...)
 	held := plan.ByKey(stored)
 	for _, r := range puts {
 		if key := resource.KeyOf(r); held[key] != nil && target[key] == nil {
 			return cmdline.Usagef("%s exists in group %s without an owner; apply it there with --owner %s --take-over first", display.TitleOf(r), p.to, p.Owner)
 		}
 	}
-	return err
+	return nil
 }
 
 // command returns a command line that makes the same change.
@@ -265,7 +301,7 @@ func (p *promotion) command() string {
 }
 
 // named resolves --only in the source, and with --delete also in the target. It leaves the target selected in c.
-func (p *promotion) named(ctx context.Context, c *client, sourceRevision, targetRevision uint64) (keys []resource.Key, _ error) {
+func (p *promotion) named(ctx context.Context, c *client) (keys []resource.Key, _ error) {
 	defer func() { c.Group = p.to }()
 	for _, text := range p.only {
 		key, err := parseKey(text)
@@ -276,10 +312,13 @@ func (p *promotion) named(ctx context.Context, c *client, sourceRevision, target
 			return nil, cmdline.Usagef("--only %s: only services, routes, plugin configs, global rules and custom plugins are promoted", text)
 		}
 		c.Group = p.from
-		found, err := c.find(ctx, key, sourceRevision, false)
+		found, err := c.find(ctx, key, p.source, false)
+		if status.Code(err) == codes.OutOfRange { // other writers have pushed it out of the history
+			found, err = c.find(ctx, key, 0, false)
+		}
 		if p.delete && status.Code(err) == codes.NotFound {
 			c.Group = p.to
-			found, err = c.find(ctx, key, targetRevision, false)
+			found, err = c.find(ctx, key, 0, false)
 		}
 		if err != nil {
 			return nil, c.noResource(err, key)

@@ -126,6 +126,7 @@ func runRelease(ctx context.Context, c *client, flags *groupFlags, command group
 
 // round checks, confirms and changes some groups. It returns an error only if the changes are not confirmed.
 func (r *release) round(ctx context.Context, targets []*target) error {
+	r.warnOfUnplanned(targets)
 	if !r.urgent || r.confirms != nil || r.write.dryRun {
 		inParallel(ctx, parallelCalls, targets, func(t *target) { r.dryRun(ctx, t) })
 		if r.write.dryRun || ctx.Err() != nil {
@@ -165,12 +166,30 @@ func (r *release) round(ctx context.Context, targets []*target) error {
 	return nil
 }
 
+// warnOfUnplanned says in which groups --waves and --undo cannot notice a change that breaks traffic.
+func (r *release) warnOfUnplanned(targets []*target) {
+	if (len(r.flags.waves) == 0 && !r.flags.undo) || r.revokes {
+		return
+	}
+	var groups []string
+	for _, t := range targets {
+		if plan := cmp.Or(r.write.rollout, t.group.GetRollout(), "none"); plan == "none" && t.group.GetTemplate() == "" {
+			groups = append(groups, t.row.Group)
+		}
+	}
+	if len(groups) > 0 {
+		r.App.Say("warning: no rollout plan checks the traffic in %s: a change that data planes accept passes there, even if every request fails. "+
+			"Give each group a plan, or pass one such as --rollout 25%%:2m,100%%.", firstFew(groups))
+	}
+}
+
 // attempt runs the code for one group, and returns the flags in which that code has left its result.
 func (r *release) attempt(ctx context.Context, t *target, pass writePass) (*writeFlags, error) {
 	r.calls <- struct{}{}
 	defer func() { <-r.calls }()
 	w := *r.write
 	w.pass, w.dryRun, w.wait, w.now = pass, pass != commitPass, false, t.overrides
+	w.unconfirmedUrgent = r.urgent && (r.confirms == nil || r.yes)
 	if t.group.GetTemplate() != "" { // it never has data planes
 		w.rollout = "none"
 	}
@@ -191,6 +210,9 @@ func (r *release) dryRun(ctx context.Context, t *target) {
 		}
 	}
 	t.preview = w.result
+	if !w.unconfirmedUrgent {
+		t.baseline.pinned = t.baseline.compared
+	}
 	if err != nil {
 		r.fail(ctx, t, err)
 	} else if r.write.dryRun {
@@ -214,9 +236,6 @@ func (r *release) confirm(targets []*target) error {
 	}
 	objects, groups := 0, 0
 	for _, t := range targets {
-		if !r.yes { // the transaction must not touch an object that has changed since
-			t.base = &t.preview.Revision
-		}
 		var names []string
 		called := display.Changes(t.preview.GetChanges())
 		for _, change := range t.preview.GetChanges() {
@@ -235,7 +254,7 @@ func (r *release) confirm(targets []*target) error {
 
 // commit sends the transaction of a group. Afterwards t.result is nil unless it has succeeded.
 func (r *release) commit(ctx context.Context, t *target) {
-	for confirmed := t.base; !r.stopped(); t.base = confirmed {
+	for !r.stopped() {
 		w, err := r.attempt(ctx, t, commitPass)
 		blocked, isBlocked := errors.AsType[blockedError](err)
 		// Only a rollout that stages one of the owner's objects holds such a write back, and a tenant could pause it for ever.

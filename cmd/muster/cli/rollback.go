@@ -12,6 +12,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/failover"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -121,7 +122,7 @@ func (c *client) rollback(ctx context.Context, req *musterv1.RollbackRequest, w 
 	for n := 1; ; n++ {
 		resp, err := c.Rollback(ctx, req)
 		if status.Code(err) == codes.Aborted && w.expected == "" && n < maxConflicts {
-			if current, only := c.onlySecretsSince(ctx, req.GetExpectedRevision()); only {
+			if current, only := failover.OnlySecretsSince(ctx, c.Servers, c.Group, req.GetExpectedRevision()); only {
 				req.ExpectedRevision = &current
 				continue
 			}

@@ -199,7 +199,7 @@ func (s *syncing) sync(ctx context.Context, c *client, src *apply.Source, how ap
 	s.yes = true // a watch asks only at startup
 	s.scope.Remember(src.Resources)
 	if how.Repair {
-		if resp.GetRevision() == d.Revision { // only the server could compare the secrets
+		if different(nil, resp.GetChanges()) == nil { // only the server could compare the secrets
 			return d.Revision, nil
 		}
 		s.Say("Group %s differed from the files at %s.", c.Group, rev(d.Revision))
@@ -208,7 +208,11 @@ func (s *syncing) sync(ctx context.Context, c *client, src *apply.Source, how ap
 		return 0, err
 	}
 	s.write.outdated = func(*musterv1.GetRolloutResponse) bool { return how.Outdated != nil && how.Outdated() }
-	return resp.GetRevision(), s.write.waitFor(ctx, c, resp)
+	matches := d.Revision // after other writers' revisions, the watch must compare again
+	if resp.GetRevision() == d.Revision+1 && different(nil, resp.GetChanges()) != nil {
+		matches++
+	}
+	return matches, s.write.waitFor(ctx, c, resp)
 }
 
 // leaveOutReverted removes the reverted changes from a difference, and returns those that the files still have. Repairs, retries
@@ -252,7 +256,7 @@ func (s *syncing) noteRevert(ctx context.Context, c *client, d *apply.Difference
 	}
 	s.write.staged = 0
 	outcome := c.outcome(ctx, resp.GetRollout())
-	if outcome == nil || ended <= s.revision { // the files themselves took the change back
+	if outcome == nil || ended == s.revision { // the files themselves took the change back
 		return nil
 	}
 	keys := d.Unedited(s.synced) // unless the history tells

@@ -25,6 +25,8 @@ type writeFlags struct {
 	// outdated, if set, reports whether to stop following that rollout, because the command has a newer change.
 	outdated func(*musterv1.GetRolloutResponse) bool
 	pass     writePass
+	// unconfirmedUrgent is set in an urgent release that nobody has confirmed, which overwrites what others write meanwhile.
+	unconfirmedUrgent bool
 	// result is the response to the last transaction. waitFor sets it.
 	result *musterv1.CommitResponse
 }

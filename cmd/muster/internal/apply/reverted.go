@@ -105,7 +105,7 @@ func (d *Difference) keepNeeded(ctx context.Context, g Group, staying []resource
 	held := plan.ByKey(d.stored)
 	staying = slices.DeleteFunc(slices.Clone(staying), func(key resource.Key) bool { return held[key] == nil })
 	for len(staying) > 0 && len(d.Deletions) > 0 {
-		stored, err := g.Fetch(ctx, d.Revision, staying)
+		stored, err := g.Fetch(ctx, 0, staying)
 		if err != nil {
 			return nil, err
 		}

@@ -51,9 +51,8 @@ func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bo
 	if err != nil {
 		return err
 	}
-	src.revision = revision // somebody else's newer object would look like one to delete
-	src.emptyGroup = revision == 0
-	if err := s.claim(ctx, g, src, plan.ByKey(stored)); err != nil {
+	src.seen, src.revision = plan.ByKey(stored), revision // somebody else's newer object would look like one to delete
+	if err := s.claim(ctx, g, src, src.seen); err != nil {
 		return err
 	}
 	if !deletions {
@@ -104,7 +103,7 @@ func (s *Scope) claim(ctx context.Context, g Group, src *Source, held map[resour
 				return fmt.Errorf("%s exists without an owner; use a different id or name, or --take-over", display.TitleOf(r))
 			}
 			if digests == nil {
-				stored, _, err := g.Digests(ctx, src.revision, src.Resources...)
+				stored, err := src.digestsOf(ctx, g, src.Resources, false)
 				if err != nil {
 					return err
 				}

@@ -36,11 +36,10 @@ type skipping struct {
 
 // ApplyValid commits the valid objects of the files, and closes or leaves out the others.
 func (s *Source) ApplyValid(ctx context.Context, g Group, opts Options) (*Result, error) {
-	stored, revision, err := g.Digests(ctx, s.revision)
+	stored, err := s.digestsOf(ctx, g, nil, false)
 	if err != nil {
 		return nil, err
 	}
-	s.revision, s.emptyGroup = revision, revision == 0
 	run := &skipping{
 		Source: s, group: g, called: display.Resources(slices.Clone(s.Resources)).Or(display.Stored(stored)), held: plan.ByKey(stored),
 		done: map[resource.Key]closed.Action{}, copies: map[resource.Key]bool{}, moved: map[resource.Key]bool{},
@@ -112,7 +111,7 @@ func (s *skipping) fetchServices(ctx context.Context) error {
 		delete(needed, resource.KeyOf(r))
 	}
 	maps.DeleteFunc(needed, func(key resource.Key, _ bool) bool { return s.held[key] == nil })
-	stored, err := s.group.Fetch(ctx, s.revision, slices.Collect(maps.Keys(needed)))
+	stored, err := s.group.Fetch(ctx, 0, slices.Collect(maps.Keys(needed)))
 	if err != nil {
 		return err
 	}
@@ -189,7 +188,7 @@ func (s *skipping) closeStored(ctx context.Context, skipped []*musterv1.Resource
 	for i, r := range skipped {
 		keys[i] = resource.KeyOf(r)
 	}
-	stored, err := s.group.Fetch(ctx, s.revision, keys)
+	stored, err := s.group.Fetch(ctx, 0, keys)
 	if err != nil {
 		return err
 	}
@@ -220,7 +219,7 @@ func (s *skipping) checkCopies(ctx context.Context) error {
 	if len(s.copies) == 0 {
 		return nil
 	}
-	stored, _, err := s.group.List(ctx, s.revision, false, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER)
+	stored, _, err := s.group.List(ctx, 0, false, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER)
 	if err != nil {
 		return err
 	}
@@ -238,7 +237,7 @@ func (s *skipping) checkOutdatedCode(ctx context.Context) error {
 	if len(outdated) == 0 {
 		return nil
 	}
-	stored, _, err := s.group.List(ctx, s.revision, false, musterv1.Kind_KIND_CUSTOM_PLUGIN, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_SERVICE,
+	stored, _, err := s.group.List(ctx, 0, false, musterv1.Kind_KIND_CUSTOM_PLUGIN, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_SERVICE,
 		musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_GLOBAL_RULE)
 	if err != nil {
 		return err

@@ -18,19 +18,19 @@ type Source struct {
 	Resources []*musterv1.Resource
 	Warnings  resource.Problems
 
-	places   map[resource.Key]resource.Positions
-	revision uint64                // of the group that is compared; 0: the current one
-	foreign  map[resource.Key]bool // objects of the group that sync leaves alone
-	blank    []string              // arguments that declare nothing, not even empty lists
-	texts    map[string][]byte     // by the names of the files
-	compile  Compiler
+	places  map[resource.Key]resource.Positions
+	foreign map[resource.Key]bool // objects of the group that sync leaves alone
+	blank   []string              // arguments that declare nothing, not even empty lists
+	texts   map[string][]byte     // by the names of the files
+	compile Compiler
 	// codeFiles are the files that custom plugins name, and storedPlugins the group's custom plugins that the files need.
 	codeFiles     []string
 	storedPlugins []*musterv1.Resource
 	// stored lists the objects of the group. It is nil for a command that compares with none.
 	stored func() []*musterv1.StoredResource
-	// emptyGroup is set if Restrict has seen revision 0, which a list request would take for the current one.
-	emptyGroup bool
+	// seen is the first listing on which the difference depends, and revision is the group's then. It is nil before one.
+	seen     map[resource.Key]*musterv1.StoredResource
+	revision uint64
 	// skipped are the problems that --skip-invalid found so far.
 	skipped resource.Problems
 }

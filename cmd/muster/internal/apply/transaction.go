@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -27,21 +28,49 @@ type Difference struct {
 	warnings resource.Problems
 }
 
+// ErrOvertaken says that somebody has changed an object while it was compared. A new attempt may succeed.
+var ErrOvertaken = errors.New("another write has changed the same objects during the comparison; nothing was changed")
+
+// digestsOf lists the current digests of at least some objects (none: all). It does not ask for the revision of an earlier listing,
+// which a busy group may have dropped from its history. Instead it leaves out the objects that are new since then, and returns
+// [ErrOvertaken] if the files declare a changed one, or with deletions if they could delete it.
+func (s *Source) digestsOf(ctx context.Context, g Group, of []*musterv1.Resource, deletions bool) ([]*musterv1.StoredResource, error) {
+	stored, revision, err := g.Digests(ctx, 0, of...)
+	if err != nil {
+		return nil, err
+	}
+	if s.seen == nil {
+		s.seen, s.revision = plan.ByKey(stored), revision
+	}
+	if revision == s.revision {
+		return stored, nil
+	}
+	held := plan.ByKey(stored)
+	changed := func(key resource.Key) bool { return held[key].GetRevision() != s.seen[key].GetRevision() }
+	for _, r := range s.Resources {
+		if changed(resource.KeyOf(r)) {
+			return nil, ErrOvertaken
+		}
+	}
+	for key := range s.seen {
+		if deletions && !s.foreign[key] && changed(key) {
+			return nil, ErrOvertaken
+		}
+	}
+	return slices.DeleteFunc(stored, func(sr *musterv1.StoredResource) bool { return s.seen[resource.KeyOf(sr.GetResource())] == nil }), nil
+}
+
 // Compare returns the difference between files and the group, optionally with deletions.
 func (s *Source) Compare(ctx context.Context, g Group, deletions bool) (*Difference, error) {
 	of := s.Resources
 	if deletions {
 		of = nil
 	}
-	var stored []*musterv1.StoredResource
-	var revision uint64
-	if !s.emptyGroup {
-		var err error
-		if stored, revision, err = g.Digests(ctx, s.revision, of...); err != nil {
-			return nil, err
-		}
+	stored, err := s.digestsOf(ctx, g, of, deletions)
+	if err != nil {
+		return nil, err
 	}
-	d := &Difference{src: s, Revision: revision, stored: stored, Names: s.Names().Or(display.Stored(stored))}
+	d := &Difference{src: s, Revision: s.revision, stored: stored, Names: s.Names().Or(display.Stored(stored))}
 	var deleted []*musterv1.Change
 	if deletions {
 		deleted = s.deletions(stored)
@@ -89,7 +118,7 @@ func (d *Difference) Commit(ctx context.Context, g Group, req *musterv1.CommitRe
 	req.ExpectedRevision, req.Changes = &d.Revision, d.Changes()
 	warned := *d.src
 	warned.Warnings = slices.Concat(d.src.Warnings, d.warnings)
-	resp, err := g.Transact(ctx, req, &warned)
+	resp, err := g.Transact(ctx, req, d.Versions(d.stored), &warned)
 	if err == nil {
 		d.Complete(resp, req.GetDryRun())
 	}
@@ -119,8 +148,9 @@ type Group interface {
 	RunningRollout(context.Context) (*musterv1.Rollout, error)
 	// StagedDeletions returns the objects that a rollout deletes, which the candidate lacks.
 	StagedDeletions(ctx context.Context, r *musterv1.Rollout, candidate []*musterv1.StoredResource) ([]*musterv1.Resource, error)
-	// Transact sends a transaction. If the server refuses objects, it returns an [InvalidError] with their places in src.
-	Transact(ctx context.Context, req *musterv1.CommitRequest, src *Source) (*musterv1.CommitResponse, error)
+	// Transact sends a transaction. read has the objects that it changes, and is nil without a comparison. If the server refuses
+	// objects, it returns an [InvalidError] with their places in src.
+	Transact(ctx context.Context, req *musterv1.CommitRequest, read plan.Versions, src *Source) (*musterv1.CommitResponse, error)
 }
 
 // Options describe the transaction of [Source.Apply] and [Source.ApplyValid].
@@ -173,6 +203,6 @@ func (s *Source) Apply(ctx context.Context, g Group, opts Options) (*Result, err
 func (s *Source) Put(ctx context.Context, g Group, opts Options) (*Result, error) {
 	req := proto.CloneOf(opts.Request)
 	req.Changes = plan.New(s.Resources, nil, nil).Changes()
-	resp, err := g.Transact(ctx, req, s)
+	resp, err := g.Transact(ctx, req, nil, s)
 	return &Result{Response: resp, Names: s.Names()}, err
 }
