@@ -1,6 +1,7 @@
 package extension
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -22,11 +23,11 @@ type Steps []rankedStep
 
 type rankedStep struct {
 	Step
-	rank int
+	rank, instance int
 }
 
 // WithStep adds the step that an entry of a call's metadata names, if it names one. Authentication comes
-// first, then the steps of global rules, then those of the route.
+// first, then the steps of global rules, then those of the route. The instances of a plugin run in their order.
 func (h *Host) WithStep(steps Steps, key, id string) (Steps, error) {
 	plugin, ofRoute := strings.CutPrefix(key, wire.RouteStep)
 	if !ofRoute {
@@ -35,6 +36,7 @@ func (h *Host) WithStep(steps Steps, key, id string) (Steps, error) {
 			return steps, nil
 		}
 	}
+	plugin, instance := wire.CutInstance(plugin)
 	rank, err := h.index(plugin)
 	if err != nil {
 		return nil, err
@@ -54,8 +56,9 @@ func (h *Host) WithStep(steps Steps, key, id string) (Steps, error) {
 	if ofRoute {
 		rank += len(h.plugins)
 	}
-	at, _ := slices.BinarySearchFunc(steps, rank, func(s rankedStep, rank int) int { return s.rank - rank })
-	return slices.Insert(steps, at, rankedStep{step, rank}), nil
+	added := rankedStep{step, rank, instance}
+	at, _ := slices.BinarySearchFunc(steps, added, func(a, b rankedStep) int { return cmp.Or(a.rank-b.rank, a.instance-b.instance) })
+	return slices.Insert(steps, at, added), nil
 }
 
 // Run passes a request through the steps. It returns the answer of one of them, ready to be sent, or

@@ -13,7 +13,7 @@ const (
 	ExtensionSecrets = "secret/extension/"
 	// CredentialSecrets is the same for consumers' credentials, which alone need no agent.
 	CredentialSecrets = "secret/credential/"
-	// RouteStep and GlobalStep begin the keys of a call's gRPC metadata. A plugin's name follows,
+	// RouteStep and GlobalStep begin the keys of a call's gRPC metadata. A plugin's [Instance] follows,
 	// and the value is the id of its configuration.
 	RouteStep, GlobalStep = "muster-route-", "muster-global-"
 	// ExtensionFilter is the ext_proc filter that makes the call.

@@ -54,6 +54,9 @@ const (
 	HideKeysScript = "-- muster/hide-keys/1\n"
 	// ResponsesScript changes responses as the route's metadata under Responses says.
 	ResponsesScript = "-- muster/responses/1\n"
+	// RulesResponsesScript replaces ResponsesScript where several global rules change responses. Its filter_context also has
+	// the settings of each further rule, under the number of its [Instance].
+	RulesResponsesScript = "-- muster/responses-of-rules/1\n"
 	// ForwardAuthScript asks the service that the route's metadata under ForwardAuth names.
 	ForwardAuthScript = "-- muster/forward-auth/1\n"
 	// CSRFScript compares the tokens that the route's metadata under CSRF names.

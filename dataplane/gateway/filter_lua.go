@@ -60,8 +60,8 @@ func newLuaOverride(m *luav3.LuaPerRoute) (any, error) {
 	switch name {
 	case wire.HideKeysScript:
 		return keyHider{}, nil
-	case wire.ResponsesScript:
-		return newResponseChange(m.GetFilterContext())
+	case wire.ResponsesScript, wire.RulesResponsesScript:
+		return newRuleChanges(m.GetFilterContext())
 	case wire.ForwardAuthScript:
 		return authService{m.GetFilterContext(), wire.ForwardAuth}, nil
 	case wire.CSRFScript:

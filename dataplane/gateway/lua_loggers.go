@@ -35,7 +35,8 @@ type logged struct {
 func (x *exchange) loggers(yield func(string, map[string]*structpb.Value) bool) {
 	ofRules, _ := x.routeConfig.perFilter[wire.LogMetadata].override.(*structpb.Struct)
 	for _, settings := range []*structpb.Struct{ofRules, x.route.metadata[wire.LogMetadata]} {
-		for plugin, logger := range settings.GetFields() {
+		for instance, logger := range settings.GetFields() {
+			plugin, _ := wire.CutInstance(instance)
 			if s := logger.GetStructValue(); s != nil && !yield(plugin, s.GetFields()) {
 				return
 			}

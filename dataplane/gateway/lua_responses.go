@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -58,8 +59,6 @@ func newResponseChange(settings *structpb.Struct) (*responseChange, error) {
 	return c, nil
 }
 
-func (c *responseChange) request(*exchange) *reply { return nil }
-
 func (c *responseChange) appliesTo(status int) bool {
 	for i := 0; i+1 < len(c.when); i += 2 {
 		if c.when[i] <= status && status <= c.when[i+1] {
@@ -84,26 +83,67 @@ func (c *responseChange) changeHeaders(h http.Header, prefix string, on bool) {
 	}
 }
 
-func (c *responseChange) response(x *exchange, h http.Header) {
+// ruleChanges are those of the global rules, in the order of precedence. As a filter they also apply the route's.
+type ruleChanges []ruleChange
+
+type ruleChange struct {
+	*responseChange
+	instance int
+	// prefix is that of the rule's private headers.
+	prefix string
+}
+
+// newRuleChanges reads the filter_context of wire.ResponsesScript or wire.RulesResponsesScript.
+func newRuleChanges(context *structpb.Struct) (ruleChanges, error) {
+	var all ruleChanges
+	first := &structpb.Struct{Fields: map[string]*structpb.Value{}}
+	for name, v := range context.GetFields() {
+		instance, err := strconv.Atoi(name)
+		if err != nil {
+			first.Fields[name] = v
+			continue
+		}
+		c, err := newResponseChange(v.GetStructValue())
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, ruleChange{c, instance, "rule-" + name + "-"})
+	}
+	c, err := newResponseChange(first)
+	if err != nil {
+		return nil, err
+	}
+	all = append(all, ruleChange{c, 0, "rule-"})
+	slices.SortFunc(all, func(a, b ruleChange) int { return a.instance - b.instance })
+	return all, nil
+}
+
+func (ruleChanges) request(*exchange) *reply { return nil }
+
+func (rules ruleChanges) response(x *exchange, h http.Header) {
 	route := &responseChange{}
 	if x.route != nil {
 		route = x.route.change
 	}
-	ofRule, ofRoute := c.appliesTo(x.status), route.appliesTo(x.status)
+	original := x.status
 	var status int
 	var body *string
-	if ofRule {
-		status, body = c.status, c.body
+	if route.appliesTo(original) {
+		status, body = route.status, route.body
 	}
-	if ofRoute {
-		status, body = cmp.Or(route.status, status), cmp.Or(route.body, body)
+	for _, rule := range rules {
+		if rule.appliesTo(original) {
+			status, body = cmp.Or(status, rule.status), cmp.Or(body, rule.body)
+		}
 	}
 	delete(h, headerName(wire.MethodHeader))
-	if x.status != http.StatusSwitchingProtocols {
+	if original != http.StatusSwitchingProtocols {
 		x.replaceResponse(h, status, body)
 	}
-	c.changeHeaders(h, "rule-", ofRule)
-	route.changeHeaders(h, "route-", ofRoute)
+	for _, rule := range rules {
+		rule.changeHeaders(h, rule.prefix, rule.appliesTo(original))
+	}
+	route.changeHeaders(h, "route-", route.appliesTo(original))
 }
 
 // replaceResponse sets the status unless it is 0, and the body unless it is nil.

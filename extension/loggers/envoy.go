@@ -54,7 +54,8 @@ func (a accessLogs) StreamAccessLogs(stream alsv3.AccessLogService_StreamAccessL
 			noted := notes(e.GetCommonProperties().GetMetadata().GetFilterMetadata()[wire.LogMetadata].GetFields())
 			r := recordOf(e, noted)
 			for name := range strings.SplitSeq(noted[wire.NotedLoggers].GetStringValue(), "\n") {
-				if plugin, id, named := strings.Cut(name, "/"); named && !Log(a.host, plugin, id, r) {
+				instance, id, named := strings.Cut(name, "/")
+				if plugin, _ := wire.CutInstance(instance); named && !Log(a.host, plugin, id, r) {
 					a.set.dropped.WithLabelValues(plugin, "", notConfigured).Inc()
 				}
 			}

@@ -33,7 +33,7 @@ func Of(r *musterv1.Resource, get func(resource.Key) *musterv1.Resource) Set {
 	return s
 }
 
-// IPRestriction is the only plugin that can be in the global rules of several owners.
+// IPRestriction is the only guard that can be in the global rules of several owners.
 const IPRestriction = "ip-restriction"
 
 // Global returns the guards of global rules that stand in for those of routes. An owner's ip-restriction does not: it applies

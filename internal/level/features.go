@@ -11,6 +11,11 @@ const (
 	//
 	// Remedy: Remove one. To accept either credential, use `multi-auth` on services or routes.
 	SingleGlobalAuth = level7 | Feature(Checked) | iota
+	// OwnersRulesFirst: Where the [global rules](../traffic/global-rules.md) of two writers set one header, or the message of local limits, an
+	// owner's value holds. Below the level, the order of the plugins and of the rules' ids decides.
+	//
+	// Remedy: Remove the setting that gives way, or use another header.
+	OwnersRulesFirst
 	// KeptAuthorization: After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless
 	// the access token goes there. Below the level, the header is removed.
 	//

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
@@ -39,10 +40,26 @@ func unbuffered(route *routev3.Route, o *plugin.Output) (out []*routev3.Route) {
 // buffer them either.
 func (c *routeCompiler) withoutGRPCBuffering(configs []plugin.Configured) []plugin.Configured {
 	at := slices.IndexFunc(configs, func(p plugin.Configured) bool { return p.Name == plugin.ProxyControl })
-	if at < 0 || !strings.HasPrefix(c.upstreamOfRoute().GetScheme(), "grpc") {
+	if at < 0 || !c.speaksGRPC() {
 		return configs
 	}
 	return slices.Concat(configs[:at], configs[at+1:])
+}
+
+func (c *routeCompiler) speaksGRPC() bool {
+	return strings.HasPrefix(c.upstreamOfRoute().GetScheme(), "grpc")
+}
+
+// updateBodyLimit finds the limit of the global rules, and has all routes compiled if it has changed.
+func (t *txn) updateBodyLimit() {
+	if !t.ruleSet {
+		return
+	}
+	if t.bodyLimit = t.plugins.GlobalBodyLimit(rulesOf(t.view)); t.bodyLimit != t.from.bodyLimit {
+		for e := range t.view.All(musterv1.Kind_KIND_ROUTE) {
+			t.todo[e.Key.ID] = struct{}{}
+		}
+	}
 }
 
 // tooLarge returns the routes that refuse a Content-Length above the limit without waiting for the body.

@@ -69,6 +69,8 @@ type Compiled struct {
 	tree     tree
 	// redirect holds the routes with which virtual hosts begin: see txn.globalRedirect.
 	redirect string
+	// bodyLimit is that of the global rules, which every route applies.
+	bodyLimit plugin.GlobalBodyLimit
 	// challenges is nil without claims to names that HTTP-01 may validate.
 	challenges *challenges
 	// routes holds the placements of each route, by id.
@@ -199,6 +201,7 @@ func (t *txn) compile(changes []state.Change) {
 	t.anonymousChanged()
 	t.refuseAuthPairs(changes)
 	t.closeRoutesOfRules()
+	t.updateBodyLimit()
 	t.compileRoutes()
 	t.warnOfRewrites()
 	t.compileTree()

@@ -46,6 +46,7 @@ func TestPinned_WhatGatewaysImplementInGo(t *testing.T) {
 		"new_method.lua":                 "6d535d81e2cba8eb",
 		"openid_userinfo.lua":            "950002593c66db9e",
 		"responses.lua":                  "860ad680bf861d48",
+		"responses_of_rules.lua":         "507fa620fdab1736",
 		"sha256.lua":                     "9fdb8b02ad334bb9",
 		"the filter for untraced routes": "4efe128a58287b6f",
 		"the trace sampler":              "a9fa3280195544fc",

@@ -68,6 +68,8 @@ type routeCompiler struct {
 	// responds is set once a variant has a plugin that responds. The first variant has all plugins.
 	responds bool
 
+	// bodyLimit is that of the global rules.
+	bodyLimit plugin.GlobalBodyLimit
 	// index holds what global rules and consumers say about routes: see established.go.
 	index *radix.Txn[part]
 

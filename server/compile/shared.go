@@ -12,12 +12,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/anypb"
 
-	guards "github.com/musterhq/muster/internal/guard"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -82,7 +80,6 @@ func (t *txn) compileShared() {
 
 // globalRules compiles all global rules into the route configuration, and the responses to challenges, which pass none.
 func (t *txn) globalRules() {
-	taken := map[string][]*state.Entry{}
 	perFilter := map[string]*anypb.Any{}
 	settings, _ := t.settings()
 	headers, hidden := responseDefaults(t.view, settings)
@@ -96,23 +93,26 @@ func (t *txn) globalRules() {
 		headers = append(headers, output.ResponseHeaders...)
 		private = append(private, output.PrivateHeaders...)
 	}
-	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
-		configs := t.pluginsOfRule(e, taken)
-		origins, all = append(origins, e.Key), append(all, configs...)
-		output, problems := t.plugins.Compile(e.Key, configs)
-		t.problem(e.Key, problems...)
+	for _, rule := range t.plugins.CompileGlobalRules(rulesOf(t.view)) {
+		key, output := rule.Key, rule.Output
+		origins, all = append(origins, key), append(all, rule.Configs...)
+		t.problem(key, rule.Problems...)
 		if err := t.acceptance.output(output); err != nil {
 			// A stored rule is tolerated. Withholding the revision would stop the data planes that accept it,
 			// and one that rejects it has no route without it.
-			p := rejection(e.Key, err)
+			p := rejection(key, err)
 			p.Warning = true
-			t.problem(e.Key, p)
+			t.problem(key, p)
 		}
-		t.warn(e.Key, output.Warnings)
-		t.fail(e.Key, withoutPlugin, output.Skipped)
+		t.warn(key, output.Warnings)
+		t.warnOfOverrides(rule.Overrides)
+		t.fail(key, withoutPlugin, output.Skipped)
 		add(output)
-		t.share(e.Key, append(output.Parts, t.establishedByRule(e.Key, e.Served().GetGlobalRule())...))
+		e, _ := t.view.Get(key)
+		t.share(key, append(output.Parts, t.establishedByRule(key, e.Served().GetGlobalRule())...))
 	}
+	// The order of code does not depend on owners.
+	slices.SortStableFunc(all, func(a, b plugin.Configured) int { return strings.Compare(a.Origin.ID, b.Origin.ID) })
 	add(t.compileGlobalCode(all))
 	plugin.AddFilters(perFilter, t.plainHTTPRefusals())
 	if format := realIPFormat(t.parts.Root()); format != "" {
@@ -161,28 +161,6 @@ func (t *txn) globalRules() {
 			ResponseHeadersToRemove: hidden,
 		}),
 	})
-}
-
-// pluginsOfRule returns the plugins of a global rule that no earlier rule has, and adds the rule to taken, which lists the
-// rules by plugin. Each owner can have an ip-restriction.
-func (t *txn) pluginsOfRule(rule *state.Entry, taken map[string][]*state.Entry) (configs []plugin.Configured) {
-	for _, c := range plugin.Of(rule.Key, resource.WhereGlobalRule, rule.Served().GetGlobalRule().GetPlugins()) {
-		sameOwner := func(e *state.Entry) bool { return e.Owner() == rule.Owner() }
-		earlier := taken[c.Name]
-		if i := slices.IndexFunc(earlier, func(e *state.Entry) bool { return c.Name != guards.IPRestriction || sameOwner(e) }); i >= 0 {
-			hint := "a plugin can be in one global rule only"
-			if !sameOwner(earlier[i]) {
-				hint = "only ip-restriction can be in the global rules of several owners; move one of the two plugins to services"
-			}
-			t.problem(rule.Key, resource.Problem{
-				Path: "plugins." + c.Name, Code: resource.CodeConflict, Message: "the plugin is already configured in " + earlier[i].Key.String(), Hint: hint,
-			})
-			continue
-		}
-		c.Repeated, taken[c.Name] = len(earlier) > 0, append(earlier, rule)
-		configs = append(configs, c)
-	}
-	return configs
 }
 
 // settings returns those of the group, nil when it has none, and where they come from.

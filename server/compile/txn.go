@@ -52,6 +52,8 @@ type txn struct {
 	listener, ruleSet, start, streams bool
 	// redirect is the result of globalRedirect.
 	redirect string
+	// bodyLimit is that of the result.
+	bodyLimit plugin.GlobalBodyLimit
 	// challenges are those of the result, nil without claims.
 	challenges *challenges
 	// manyKeys is that of the result. It is set when all parts are known.
@@ -77,7 +79,7 @@ func (c *Compiled) txn(v state.View) *txn {
 	return &txn{
 		from: c, view: v, plugins: plugins, acceptance: newAcceptance(plugins),
 		tree: c.tree.txn(), routes: c.routes.Txn(), owned: c.owned.Txn(), parts: c.parts.Txn(), partsOf: c.partsOf.Txn(),
-		out: c.out.Txn(), raw: c.raw.Txn(), challenges: c.challenges,
+		out: c.out.Txn(), raw: c.raw.Txn(), challenges: c.challenges, bodyLimit: c.bodyLimit,
 		todo: map[string]struct{}{}, touched: map[Key]*Resource{}, stale: map[string]struct{}{},
 		changed: map[resource.Key]struct{}{}, checked: map[resource.Key]resource.Problems{}, consumers: map[string]bool{},
 		codeUsers: map[resource.Key]struct{}{}, meter: &meter{size: c.usage.size}, allowance: c.usage.allowance,
@@ -340,7 +342,7 @@ func (t *txn) compileRoutes() {
 
 // routeCompiler returns the compiler of a stored route.
 func (t *txn) routeCompiler(e *state.Entry) *routeCompiler {
-	c := &routeCompiler{plugins: t.plugins, view: t.view, route: e.Served().GetRoute(), key: e.Key, index: t.parts, acceptance: t.acceptance, meter: t.meter}
+	c := &routeCompiler{plugins: t.plugins, view: t.view, route: e.Served().GetRoute(), key: e.Key, bodyLimit: t.bodyLimit, index: t.parts, acceptance: t.acceptance, meter: t.meter}
 	if id := c.route.GetServiceId(); id != "" {
 		if s, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id}); found {
 			c.service = s.Served().GetService()
@@ -422,7 +424,7 @@ func (t *txn) compileTree() {
 func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next := &Compiled{
 		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), ingress: t.view.Ingress(), manyKeys: t.manyKeys,
-		tree: t.after, redirect: t.redirect, challenges: t.challenges, routes: t.routes.Commit(), owned: t.owned.Commit(),
+		tree: t.after, redirect: t.redirect, bodyLimit: t.bodyLimit, challenges: t.challenges, routes: t.routes.Commit(), owned: t.owned.Commit(),
 		parts: t.parts.Commit(), partsOf: t.partsOf.Commit(),
 		out: t.out.Commit(), raw: t.raw.Commit(), findings: &findings{leftShards: t.from.manyKeys && !t.manyKeys},
 		usage: usage{t.view, t.allowance, t.meter.size, t.expansion()},

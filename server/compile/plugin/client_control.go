@@ -41,7 +41,10 @@ With request_buffering of proxy-control, all bodies are held.
 With streaming, the upstream sees an aborted request when such a body exceeds the limit. Envoy needs
 [an agent](../operate/agent-plugins.md) to count these bodies; without one it responds to them with 503.
 
-On a consumer or a consumer group the limit applies to their requests to the routes that do not have the plugin.`,
+On a consumer or a consumer group the limit applies to their requests to the routes that do not have the plugin.
+
+In a [global rule](../traffic/global-rules.md#body-limits) it applies beside all of these, so the smallest limit above 0 holds. There
+Content-Length is checked before authentication, and routes that stream keep streaming.`,
 		Example: `
 services:
   - name: shop
@@ -50,17 +53,18 @@ services:
       client-control: {max_body_size: 1048576}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Position: accessAt(170),
-		Phase:    Limiting,
+		Position:   accessAt(170),
+		Phase:      Limiting,
+		SideBySide: level.GlobalBodyLimits.Level(),
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
 				"max_body_size": {"type": "integer", "minimum": 0, "maximum": 4294967295, "description": "Maximum body size in bytes; 0 is unlimited."},
 				"streaming": {"type": "boolean", "default": false, "description": "Whether bodies without Content-Length are counted as they pass instead of being held in memory. Not on consumers."}
 			}
-		}`).on(`{"x-unsupported": "use it on a service, for all its routes"}`, resource.WhereGlobalRule).onConsumers(),
+		}`).onConsumers(),
 		Check: func(config Config) resource.Problems {
-			if config.GetFields()["streaming"].GetBoolValue() && config.ofConsumer() {
+			if isStreaming(config) && config.ofConsumer() {
 				return problemAt("streaming", resource.CodeUnsupported, "is not supported on a "+config.where.String(), "use it on a service or a route")
 			}
 			return nil
@@ -74,13 +78,17 @@ services:
 		Shared:   []Shared{ownShared(ownBodyLimit, &rbacv3.RBAC{}), ownShared(ownBodyLength, &rbacv3.RBAC{})},
 		Identify: compileOwnBodyLimit,
 		Compile: func(out *Output, config Config) {
+			if out.global() {
+				compileGlobalBodyLimit(out, config)
+				return
+			}
 			if out.level.Has(level.ConsumerPlugins) {
 				out.configure(ownBodyLimit, switchedOff())
 				out.configure(ownBodyLength, switchedOff())
 			}
 			switch most := maxBodySize(config); {
 			case most == 0, out.buffersRequests(): // proxy-control applies the limit
-			case config.GetFields()["streaming"].GetBoolValue():
+			case isStreaming(config):
 				out.MaxBody = most
 				out.callBy(StreamedBodyLimit, BodyLimit, map[string]any{"max_body_size": most}, failClosed)
 			default:
@@ -94,19 +102,26 @@ func maxBodySize(config Config) uint32 {
 	return uint32(config.GetFields()["max_body_size"].GetNumberValue())
 }
 
+func isStreaming(config Config) bool { return config.GetFields()["streaming"].GetBoolValue() }
+
 // holdBodies enables the buffer filter, and refuses bodies of more than limit bytes.
 func (o *Output) holdBodies(limit uint32) {
 	o.MaxBody = limit
-	o.configure(BodyLimit, &bufferv3.BufferPerRoute{Override: &bufferv3.BufferPerRoute_Buffer{
-		Buffer: &bufferv3.Buffer{MaxRequestBytes: wrapperspb.UInt32(limit)},
-	}})
+	o.configure(BodyLimit, bufferOf(limit))
 	o.configure(BodyLength, longerThan(limit))
 }
 
+func bufferOf(limit uint32) *bufferv3.BufferPerRoute {
+	return &bufferv3.BufferPerRoute{Override: &bufferv3.BufferPerRoute_Buffer{Buffer: &bufferv3.Buffer{MaxRequestBytes: wrapperspb.UInt32(limit)}}}
+}
+
 // longerThan refuses requests with a larger Content-Length.
-func longerThan(most uint32) *rbacv3.RBACPerRoute {
+func longerThan(most uint32) *rbacv3.RBACPerRoute { return lengthPolicy(BodyLimit, most) }
+
+// lengthPolicy is longerThan with a name for the policy.
+func lengthPolicy(name string, most uint32) *rbacv3.RBACPerRoute {
 	const length = "content-length"
-	return denyRoute(TooLargePolicy+BodyLimit, anyClient(both(except(headerMissing(length)), except(headerIs(length, regexMatcher(AtMost(most)))))))
+	return denyRoute(TooLargePolicy+name, anyClient(both(except(headerMissing(length)), except(headerIs(length, regexMatcher(AtMost(most)))))))
 }
 
 // bodyCounter sends the agent nothing but the parts of a request's body, so requests without one make no call.

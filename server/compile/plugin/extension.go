@@ -87,7 +87,7 @@ func (o *Output) callBy(filter, plugin string, config any, fail failure) {
 func (o *Output) addStep(filter, plugin, id string, fail failure) {
 	key := wire.RouteStep + plugin
 	if o.global() {
-		key = wire.GlobalStep + plugin
+		key = wire.GlobalStep + wire.Instance(plugin, o.instance)
 	}
 	step := &extprocv3.ExtProcOverrides{GrpcInitialMetadata: []*corev3.HeaderValue{{Key: key, Value: id}}}
 	if fail == failClosed { // nobody writes true, which would override this

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -33,8 +34,9 @@ plugin_metadata:
     log_format: {time: $time_iso8601, client: $remote_addr, uri: $request_uri, status: $status}
 global_rules:
   file-logger: {path: logs/file.log}`,
-		variables: variablesIn(catalog.InLogFiles, "log_format"),
-		Phase:     Outermost,
+		variables:  variablesIn(catalog.InLogFiles, "log_format"),
+		Phase:      Outermost,
+		SideBySide: level.SideBySideRules.Level(),
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

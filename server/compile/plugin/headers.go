@@ -21,6 +21,7 @@ import (
 // cannot reach the upstream in another spelling.
 func (o *Output) requestMutations(headers *structpb.Struct) []*mutationrulesv3.HeaderMutation {
 	changes, _ := mutations(headers, catalog.InRequestHeaders)
+	changes = o.claimHeaders(changes, catalog.InRequestHeaders, nil)
 	o.noteIDs(changes)
 	replaced, added := changedHeaders(changes)
 	added = slices.DeleteFunc(added, func(name string) bool {

@@ -11,6 +11,7 @@ import (
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 	networkrbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/rbac/v3"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -23,7 +24,7 @@ the connection is closed.
 The address is the connection's peer address, unless the group's settings list trusted proxies or the real-ip
 plugin overrides it.
 
-Unlike other plugins, it can be in one global rule of each [owner](../operate/owners.md), and in one without an owner. A client must
+It can be in one [global rule](../traffic/global-rules.md) of each owner, and in one without an owner. A client must
 pass all of them.`,
 		Example: `
 services:
@@ -33,9 +34,10 @@ services:
       ip-restriction: {whitelist: [10.0.0.0/8, "2001:db8::/32"]}
     routes:
       - {name: admin, uris: [/admin/*]}`,
-		Position: accessAt(10),
-		Inspects: always(), // only the address
-		Phase:    Restricting,
+		Position:   accessAt(10),
+		Inspects:   always(), // only the address
+		Phase:      Restricting,
+		SideBySide: level.Oldest,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -49,6 +50,7 @@ stream_routes:
 		},
 		Environment: redisEnvironment(),
 		Phase:       Limiting,
+		SideBySide:  level.SideBySideRules.Level(),
 		Filters:     []Filter{accessFilter()},
 		Schemas: onRequests(`{
 			"type": "object",

@@ -3,6 +3,7 @@ package plugin
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
@@ -61,6 +63,7 @@ services:
 		variables:     limitVariables,
 		Environment:   redisEnvironment(),
 		Phase:         Limiting,
+		SideBySide:    level.SideBySideRules.Level(),
 		Schemas: Schemas{}.on(`{
 			"type": "object",
 			"properties": {
@@ -193,8 +196,10 @@ func (o *Output) rejected(text string) {
 }
 
 func compileLimitCount(out *Output, config Config) {
+	config = out.withOwnCounters(config)
 	defer out.claimGroup(config)
-	if !limitCountOf(config).Shown {
+	shown := limitCountOf(config).Shown
+	if out.claim(claim{field: "show_limit_quota_header", subject: "whether responses have the X-RateLimit headers", value: strconv.FormatBool(shown)}) && !shown {
 		out.enable("response-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: withoutQuota}})
 	}
 	if isShared(config) {
@@ -217,6 +222,19 @@ func compileLimitCount(out *Output, config Config) {
 		}
 		c.compile(out, d, c.bucket())
 	}
+}
+
+// withOwnCounters removes the group from a limit of a global rule if another owner's rule has it. Both limits would count
+// each request there.
+func (o *Output) withOwnCounters(config Config) Config {
+	group := limitCountOf(config).Group
+	if group == "" || o.claim(claim{field: "group", subject: "who counts in this group", name: group, value: o.owner.String()}) {
+		return config
+	}
+	fields := maps.Clone(config.GetFields())
+	delete(fields, "group")
+	config.Struct, config.cache = &structpb.Struct{Fields: fields}, nil
+	return config
 }
 
 func (c limitCountConfig) bucket() *typev3.TokenBucket {
@@ -272,8 +290,12 @@ func (c limitCountConfig) compile(out *Output, first descriptor, bucket *typev3.
 			limits.Descriptors = append(limits.Descriptors, d.limit(bucket))
 		}
 	}
-	if out.global() {
+	text := claim{field: "rejected_msg", subject: fmt.Sprintf("the message of local limits with the status %d", c.RejectedCode), value: c.RejectedText}
+	if out.global() && out.claim(text) {
 		limits.ResponseHeadersToAdd = out.textInHeader(c.RejectedText)
+	}
+	if out.instance > 0 { // the other rule's limit may be in the other filter
+		out.enable("response-rewrite", oneQuota())
 	}
 	part := Part{Plugin: "limit-count", Name: name, Config: packed(limits).Value}
 	if c.Group != "" {

@@ -41,6 +41,7 @@ services:
 		variables:     limitVariables,
 		Environment:   redisEnvironment(),
 		Phase:         Limiting,
+		SideBySide:    level.SideBySideRules.Level(),
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

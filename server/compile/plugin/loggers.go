@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -71,7 +72,7 @@ func (s *Plugins) BatchTime(plugin string, config *structpb.Struct) time.Duratio
 
 // storeLogger completes a plugin of which name, texts and own checks are given. schema has its own fields.
 func storeLogger(p Plugin, schema string) Plugin {
-	p.Phase = Outermost
+	p.Phase, p.SideBySide = Outermost, level.SideBySideRules.Level()
 	p.Delivery += " " + commonDelivery
 	p.Text += "\n\n[The manual](../traffic/observability.md#log-stores) describes entries, batches and losses. Envoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one requests pass unlogged."
 	p.Schemas = onRequests(schema).on(`{"type": "object", "properties": {`+entryFields+`,
@@ -134,7 +135,7 @@ func (o *Output) log(plugin string, config Config) {
 	}
 	o.deliver(plugin, o.owner.String(), config.withDefaults())
 	o.add(Part{Plugin: firstLogger, Name: "used"})
-	settings := map[string]*structpb.Value{plugin: structpb.NewStructValue(&structpb.Struct{Fields: logger})}
+	settings := map[string]*structpb.Value{wire.Instance(plugin, o.instance): structpb.NewStructValue(&structpb.Struct{Fields: logger})}
 	if o.global() {
 		o.configure(wire.LogMetadata, &luav3.LuaPerRoute{FilterContext: &structpb.Struct{Fields: settings}})
 		return

@@ -89,7 +89,11 @@ type Output struct {
 	enabled []string
 	// own is nil unless the object is a consumer, a consumer group or a credential.
 	own *ownPlugins
-	set *Plugins
+	// rules is nil unless the object is compiled with the other global rules. instance then counts those that take
+	// precedence and have the plugin being compiled.
+	rules    *ruleState
+	instance int
+	set      *Plugins
 	// level is the feature level of the group.
 	level level.Level
 	// route is the object if that is a route, with its service if it has one.
@@ -296,7 +300,7 @@ func (o *Output) configure(filter string, config proto.Message) {
 }
 
 // AddFilters adds to a typed_per_filter_config. What several plugins say to one filter merges,
-// as encoded messages do when one follows the other.
+// as encoded messages do when one follows the other: lists add up, and of a single field or a map's key the last value holds.
 func AddFilters(to, more map[string]*anypb.Any) {
 	for name, config := range more {
 		had := to[name]

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -127,6 +128,9 @@ type Plugin struct {
 	// object keeps its routes when the plugin cannot be compiled: earlier versions took such a
 	// plugin without looking at it. All sets it from the catalog.
 	Watches bool
+	// SideBySide is the lowest level at which each owner, and the group's own editors, can have a global rule with the
+	// plugin. It is 0 if only one rule can have it. Compile must then tell rules apart: see global_rules.go.
+	SideBySide level.Level
 	// Parts are fields, each an object for itself, whose `vars` say which requests see them.
 	Parts []string
 	// Identify says how a consumer, by its username, is known, and what is for its requests

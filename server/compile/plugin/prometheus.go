@@ -4,6 +4,7 @@ import (
 	setmetadatav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/set_metadata/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -25,7 +26,8 @@ func prometheus() Plugin {
 		Example: `
 global_rules:
   prometheus: {}`,
-		Phase: Outermost,
+		Phase:      Outermost,
+		SideBySide: level.SideBySideRules.Level(),
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -81,6 +82,7 @@ global_rules:
 		variables:   rewriteVariables,
 		Environment: Environment{Needed: "host"},
 		Phase:       Rewriting,
+		SideBySide:  level.SideBySideRules.Level(),
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -304,7 +306,7 @@ func compileProxyRewrite(out *Output, config Config) {
 	}
 	headers := out.captureGroups(config).GetFields()["headers"].GetStructValue()
 	switch method := fields["method"].GetStringValue(); {
-	case method == "":
+	case method == "", !out.claim(claim{field: "method", subject: "the method", value: method}):
 	case out.sharesExpressions():
 		out.require(methodFilter)
 		out.mutate("proxy-rewrite", addition(wire.NewMethodHeader, method, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))

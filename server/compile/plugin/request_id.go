@@ -2,12 +2,15 @@ package plugin
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -28,7 +31,8 @@ global_rules:
 		Sets: func(c Config) []string {
 			return headerVariables(cmp.Or(c.GetFields()["header_name"].GetStringValue(), "x-request-id"))
 		},
-		Phase: Outermost,
+		Phase:      Outermost,
+		SideBySide: level.SideBySideRules.Level(),
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -72,15 +76,29 @@ func checkRequestID(config Config) resource.Problems {
 func compileRequestID(out *Output, config Config) {
 	var c requestIDConfig
 	config.decode(&c)
+	if !out.claim(claim{field: "header_name", subject: headerSubject(c.Header, catalog.InRequestHeaders), value: fmt.Sprint("id ", c.InResponse)}) {
+		return
+	}
 	// No mutation tells an empty header from a missing one, but copying an empty one adds nothing.
 	const id, absent = wire.PrivateHeaderPrefix + "id", corev3.HeaderValueOption_ADD_IF_ABSENT
 	given := "%REQ(" + c.Header + ")%"
 	m := &headermutationv3.Mutations{RequestMutations: []*mutationrulesv3.HeaderMutation{
-		addition(id, given, absent), addition(id, "%UNIQUE_ID%", absent),
+		addition(id, given, absent), addition(id, out.newID(c.Header), absent),
 		addition(c.Header, "%REQ("+id+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD), removal(id),
 	}}
-	if c.InResponse {
+	if c.InResponse && out.claim(claim{field: "include_in_response", subject: headerSubject(c.Header, catalog.InResponseHeaders), value: "id"}) {
 		m.ResponseMutations = append(m.ResponseMutations, addition(out.responseName("header_name", c.Header), given, absent))
 	}
 	out.enable(requestIDFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: m})
+}
+
+// newID returns the format of the id for a request without the header. Global rules with different headers share one id.
+func (o *Output) newID(header string) string {
+	if o.rules != nil {
+		if first := o.rules.idHeader; first != "" {
+			return "%REQ(" + first + ")%"
+		}
+		o.rules.idHeader = header
+	}
+	return "%UNIQUE_ID%"
 }

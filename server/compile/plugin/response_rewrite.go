@@ -11,6 +11,7 @@ import (
 
 	"github.com/musterhq/muster/extension/settings"
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -48,6 +49,7 @@ services:
 		ChangesStatus: true,
 		variables:     variablesIn(catalog.InResponseHeaders, "headers"),
 		Phase:         Outermost,
+		SideBySide:    level.SideBySideRules.Level(),
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -90,7 +92,8 @@ services:
 func compileResponseRewrite(out *Output, config Config) {
 	changes := map[string]any{}
 	statuses := responseVarsOf(config.Struct).statuses()
-	switch headers := out.responseMutations(config.GetFields()["headers"].GetStructValue()); {
+	headers := out.responseMutations(config.GetFields()["headers"].GetStructValue())
+	switch headers = out.claimHeaders(headers, catalog.InResponseHeaders, statuses); {
 	case statuses != nil:
 		changes["when"], changes["headers"] = statuses, out.conditionalHeaders(headers)
 	case len(headers) > 0:
@@ -106,11 +109,14 @@ func compileResponseRewrite(out *Output, config Config) {
 	}
 	if status := config.GetFields()["status_code"]; status != nil {
 		out.NewStatus = !out.global()
-		changes["status"] = strconv.Itoa(int(status.GetNumberValue()))
+		code := strconv.Itoa(int(status.GetNumberValue()))
+		changes["status"] = code
+		out.claim(claim{field: "status_code", subject: "the status of responses", value: code, statuses: statuses}) // the script chooses for each response
 	}
 	if body, given, _ := newBody(config); given {
 		changes["body"], out.ReplacesBody = scriptText(body), true
-		if out.global() || out.has("proxy-cache") { // a range of a hit has the status 206, which vars may not cover
+		out.claim(claim{field: "body", subject: "the body of responses", value: body, statuses: statuses}) // likewise
+		if out.global() || out.has("proxy-cache") {                                                        // a range of a hit has the status 206, which vars may not cover
 			out.mutate(requestIDFilter, addition(wire.ReplacedHeader, "1", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 			out.PrivateHeaders = append(out.PrivateHeaders, wire.ReplacedHeader)
 		}

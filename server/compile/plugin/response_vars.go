@@ -108,6 +108,9 @@ func (o *Output) conditionalHeaders(changes []*mutationrulesv3.HeaderMutation) [
 	if o.global() {
 		prefix = wire.PrivateHeaderPrefix + "rule-"
 	}
+	if o.instance > 0 {
+		prefix += strconv.Itoa(o.instance) + "-"
+	}
 	list := make([]any, len(changes))
 	for i, m := range changes {
 		option := m.GetAppend()

@@ -2,6 +2,7 @@ package plugin
 
 import (
 	_ "embed" // the script
+	"strconv"
 	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -14,6 +15,9 @@ import (
 
 //go:embed responses.lua
 var responsesScript string // begins with wire.ResponsesScript
+
+//go:embed responses_of_rules.lua
+var rulesResponsesScript string // follows responsesScript
 
 // responsesFilter runs the script that changes status and body of responses, which no other
 // filter of Envoy can. The script stands in the route configuration, where one Lua state for
@@ -49,11 +53,15 @@ func (o *Output) changeResponses(settings map[string]*structpb.Value) {
 		Header:       &corev3.HeaderValue{Key: wire.MethodHeader, Value: "%REQ(:METHOD)%"},
 		AppendAction: corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD,
 	})
-	if o.global() {
-		o.configure(wire.Responses, responsesConfig(&structpb.Struct{Fields: settings}))
-		return
+	switch own := (&structpb.Struct{Fields: settings}); {
+	case o.instance > 0: // this script replaces that of the first rule
+		numbered := &structpb.Struct{Fields: map[string]*structpb.Value{strconv.Itoa(o.instance): structpb.NewStructValue(own)}}
+		o.configure(wire.Responses, script(wire.RulesResponsesScript+responsesScript+rulesResponsesScript, numbered))
+	case o.global():
+		o.configure(wire.Responses, responsesConfig(own))
+	default:
+		o.note(wire.Responses, settings)
 	}
-	o.note(wire.Responses, settings)
 }
 
 // scriptText is text for the script. Metadata holds UTF-8 only, so bytes become code points.

@@ -319,7 +319,7 @@ type Configured struct {
 	Where  resource.Where
 	// Part is the only one that this is, of a plugin with several (Plugin.Parts); "" for all.
 	Part string
-	// Repeated is set if an earlier global rule has the plugin too, and both apply. Only ip-restriction supports that.
+	// Repeated is set if a global rule with a lower id has the plugin too, and both apply.
 	Repeated bool
 	// Redirected is set for the requests that the route redirects. Code then has only the phases that APISIX runs for them.
 	Redirected bool
