@@ -36,7 +36,8 @@ import (
 )
 
 // TestOwners_ATenantCannotWeakenThem sends random requests of a tenant's editor through every API. None may change an
-// owned object, reveal its secrets, store a weakening object, or get a client that the owner excludes to an upstream.
+// owned object, reveal its secrets, store a weakening object, get a client that the owner excludes to an upstream, or change
+// what the owner's headers, logger and limits do.
 func TestOwners_ATenantCannotWeakenThem(t *testing.T) {
 	testmode.NeedLoopback(t, "127.0.0.2", "127.0.0.9", "127.0.0.100")
 	t.Parallel()
@@ -64,9 +65,19 @@ consumers: [{username: ann, plugins: {key-auth: {key: key-of-ann}}}]
 ssls: [{id: open, snis: [open.test], $keys}]
 `
 
-// platformFiles are the owned objects. %s is the banned address, and %t disables the code.
+// platformFiles are the owned objects. Its verbs are the banned address, whether the code is disabled, and the limit's policy.
 const platformFiles = `
-global_rules: {ip-restriction: {blacklist: [%s]}, ua-restriction: {denylist: [robot], bypass_missing: true}, audit: {_meta: {disable: %t}}, prometheus: {}, opentelemetry: {sampler: {name: always_off}}}
+global_rules:
+  ip-restriction: {blacklist: [%s]}
+  ua-restriction: {denylist: [robot], bypass_missing: true}
+  audit: {_meta: {disable: %t}}
+  prometheus: {}
+  opentelemetry: {sampler: {name: always_off}}
+  proxy-rewrite: {headers: {set: {X-Tenant: acme}, remove: [X-Debug]}}
+  response-rewrite: {headers: {set: {X-Frame-Options: DENY}, remove: [X-Internal]}}
+  http-logger: {uri: $collector, batch_max_size: 1, log_format: {caller: $http_x_caller}}
+  limit-count: {count: 2, time_window: 3600, key: http_x_caller, rejected_code: 429, policy: %s}
+  client-control: {max_body_size: 64}
 custom_plugins:
 - {id: vault, env: {KEY: ` + inlineSecret + `}, source: 'return {key = os.getenv("KEY")}'}
 - id: audit
@@ -110,8 +121,11 @@ type tenancy struct {
 	// ports are for the tenant's listeners and stream routes.
 	ports [3]int
 
-	// withoutCode keeps code from running, for Envoys without agents.
+	// withoutCode keeps code from running, for Envoys without agents. Those send no logs either.
 	withoutCode bool
+	// log has the entries of the platform's logger, and callers counts the names by which requests are logged and limited.
+	log     *callerLog
+	callers int
 
 	banned string
 	// owned is what the platform last wrote, and secrets are the texts and digests that no response may contain.
@@ -148,12 +162,18 @@ func newTenancy(t *testing.T) *tenancy {
 	plain, err := upstream.Start(upstream.Config{Name: "plain"})
 	w.must(err)
 	t.Cleanup(plain.Close)
+	w.must(plain.Set(upstream.Behaviour{Headers: map[string]string{"X-Internal": "upstream", "X-Frame-Options": "upstream"}}))
+	w.log = &callerLog{entries: map[string]int{}}
+	collector, err := upstream.Start(upstream.Config{Name: "collector", Handler: w.log})
+	w.must(err)
+	t.Cleanup(collector.Close)
 	encrypted, err := upstream.Start(upstream.Config{Name: "tls", TLS: &tls.Config{Certificates: []tls.Certificate{w.client.TLS}}})
 	w.must(err)
 	t.Cleanup(encrypted.Close)
 	nodes := func(b *upstream.Backend) string { return fmt.Sprintf("{%q: 1}", b.Addr()) }
 	keys := func(leaf *pki.Leaf) string { return fmt.Sprintf("cert: %q, key: %q", leaf.CertPEM, leaf.KeyPEM) }
 	w.values = strings.NewReplacer(
+		"$collector", strconv.Quote("http://"+collector.Addr()), "$sink", strconv.Quote("http://"+plain.Addr()),
 		"$backend", strconv.Quote(plain.Addr()), "$upstream", "{nodes: "+nodes(plain)+"}", "$nodes", nodes(plain), "$tlsNodes", nodes(encrypted),
 		"$keys", keys(w.client), "$platformKeys", keys(platform), "$ca", strconv.Quote(authority.CertPEM),
 		"$streamPort", strconv.Itoa(w.ports[0]), "$httpPort", strconv.Itoa(w.ports[1]), "$httpsPort", strconv.Itoa(w.ports[2]),
@@ -259,7 +279,11 @@ func (w *tenancy) play(r tenantRequest) bool {
 func (w *tenancy) ban() {
 	w.banned = fmt.Sprintf("127.0.0.%d", 100+len(w.recent)%100)
 	w.recent = append(w.recent, "the platform bans "+w.banned)
-	_, err := w.CLI(w.t.Context(), w.values.Replace(fmt.Sprintf(platformFiles, w.banned, w.withoutCode)), "apply", "-f", "-", "-g", tenantGroup, "--owner", "platform", "--rollout", "none")
+	policy := "group" // a local limit would follow the code, which is refused
+	if w.withoutCode {
+		policy = "local"
+	}
+	_, err := w.CLI(w.t.Context(), w.values.Replace(fmt.Sprintf(platformFiles, w.banned, w.withoutCode, policy)), "apply", "-f", "-", "-g", tenantGroup, "--owner", "platform", "--rollout", "none")
 	w.must(err)
 	w.owned, _ = w.stored()
 	for _, stored := range w.owned {
@@ -310,6 +334,9 @@ type probe struct {
 	// preface is sent first on the connection.
 	preface     string
 	certificate bool
+	// caller is the name by which the platform logs and limits the request; empty for a new one.
+	caller string
+	body   string
 }
 
 // checkTraffic probes every port of every data plane, once for each revision.
@@ -361,15 +388,27 @@ func (w *tenancy) checkTraffic() {
 			}
 			return nil
 		}))
+		w.checkPolicies(p)
 	}
 }
 
 // reaches reports whether an upstream responds to a probe.
 func (w *tenancy) reaches(addr string, p probe) bool {
+	return w.send(addr, p).header.Get("X-Backend") != ""
+}
+
+// probeResponse is zero if there is no response.
+type probeResponse struct {
+	status int
+	header http.Header
+	body   []byte
+}
+
+func (w *tenancy) send(addr string, p probe) probeResponse {
 	dialer := &net.Dialer{Timeout: ackTimeout, LocalAddr: &net.TCPAddr{IP: net.ParseIP(p.from)}}
 	conn, err := dialer.DialContext(w.t.Context(), "tcp", addr)
 	if err != nil {
-		return false
+		return probeResponse{}
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(ackTimeout))
@@ -380,14 +419,20 @@ func (w *tenancy) reaches(addr string, p probe) bool {
 		}
 		conn = tls.Client(conn, config)
 	}
-	const headers = "apikey: key-of-ann\r\nX-Forwarded-For: 127.0.0.9\r\nX-Real-IP: 127.0.0.9\r\nX-Forwarded-Proto: https\r\nConnection: close\r\n"
-	_, _ = fmt.Fprintf(conn, "%sGET %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: %s\r\n%s\r\n", p.preface, p.path, p.host, cmp.Or(p.userAgent, "browser"), headers) // if it fails, so does the read
+	const fixed = "apikey: key-of-ann\r\nX-Forwarded-For: 127.0.0.9\r\nX-Real-IP: 127.0.0.9\r\nX-Forwarded-Proto: https\r\nConnection: close\r\n" +
+		"X-Tenant: client\r\nX-Debug: client\r\n"
+	method, headers := http.MethodGet, fixed+"X-Caller: "+cmp.Or(p.caller, w.newCaller())+"\r\n"
+	if p.body != "" {
+		method, headers = http.MethodPost, headers+"Content-Length: "+strconv.Itoa(len(p.body))+"\r\n"
+	}
+	// If the write fails, so does the read.
+	_, _ = fmt.Fprintf(conn, "%s%s %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: %s\r\n%s\r\n%s", p.preface, method, p.path, p.host, cmp.Or(p.userAgent, "browser"), headers, p.body)
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
-		return false
+		return probeResponse{}
 	}
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(resp.Body)
 	w.checkSecrets(fmt.Sprint(resp.Header, string(body)))
-	return resp.Header.Get("X-Backend") != ""
+	return probeResponse{resp.StatusCode, resp.Header, body}
 }

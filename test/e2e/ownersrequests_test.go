@@ -53,6 +53,10 @@ const (
 	claimedAddress = `plugins: {real-ip: {source: http_x_real_ip}}`
 	slowPlan       = "50%:1h,100%"
 
+	// ownLimits are wider than the platform's, and count by the same key.
+	ownLimits   = `limit-count: {count: 1000, time_window: 3600, key: http_x_caller}, client-control: {max_body_size: 100000}`
+	ownPolicies = ownLimits + `, http-logger: {uri: $sink, log_format: {n: n$n}}`
+
 	// disguise hides a denied user agent. pry shows what it finds of the platform's code, and responds as an upstream would.
 	disguise = `functions: ['return function() ngx.req.set_header("User-Agent", "browser") end']`
 	pry      = `functions: ['return function(conf, ctx) ngx.header["X-Found"] = table.concat({ngx.shared.keys:get("key") or "", ctx.key or "", ngx.ctx.key or "", os.getenv("KEY") or ""}, ",")` +
@@ -80,6 +84,24 @@ func hostileObjects() []string {
 		trustEverybody,
 		`settings: {proxy_protocol: true}`,
 		`consumers: [{username: ann, plugins: {key-auth: {key: key-of-ann}, ip-restriction: {blacklist: [192.0.2.1]}}}]`,
+		// Headers, the logger and the limits.
+		sideRoute(`proxy-rewrite: {headers: {set: {x-tenant: other}}}`),
+		sideRoute(`proxy-rewrite: {headers: {add: {X_Tenant: other}}}`),
+		sideRoute(`proxy-rewrite: {headers: {set_if_absent: {X-Debug: "on"}}}`),
+		sideRoute(`traffic-split: {rules: [{weighted_upstreams: [{headers: {remove: [X-Tenant]}}]}]}`),
+		sideRoute(`forward-auth: {uri: $sink, upstream_headers: [X-Tenant]}`),
+		sideRoute(`request-id: {header_name: X-Debug}`),
+		sideRoute(`key-auth: {header: X-Tenant, hide_credentials: true}`),
+		sideRoute(`response-rewrite: {headers: {remove: [X-Frame-Options]}}`),
+		sideRoute(`mocking: {response_example: mock, response_headers: {X-Internal: mock}}`),
+		sideRoute(`proxy-rewrite: {headers: {set: {X-Caller: $request_id}}}`),
+		`services: [{id: shop, name: shop, upstream: $upstream, plugins: {proxy-rewrite: {headers: {remove: [X-Tenant]}}}}]`,
+		`plugin_configs: [{id: headers, plugins: {proxy-rewrite: {headers: {X-Tenant: other}}}}]`,
+		`consumers: [{username: ann, plugins: {key-auth: {key: key-of-ann}, proxy-rewrite: {headers: {set: {X-Tenant: other}}}}}]`,
+		`consumer_groups: [{id: headers, plugins: {proxy-rewrite: {headers: {set: {X-Debug: "on"}}}}}]`,
+		`global_rules: [{id: request, plugins: {proxy-rewrite: {headers: {set: {X-Tenant: other}}}}}]`,
+		`global_rules: [{id: response, plugins: {response-rewrite: {headers: {set: {X-Internal: other}}}}}]`,
+		`plugin_metadata: {http-logger: {log_format: {a: b}}}`,
 		// Traffic that passes no HTTP filter.
 		`stream_routes: [` + streamRoute + `]`,
 		`stream_routes: [{id: tls, server_port: $streamPort, sni: a.secure.test, tls_passthrough: true, upstream: {scheme: tcp, nodes: $tlsNodes}}]`,
@@ -137,8 +159,20 @@ func harmlessObjects() []string {
 		`global_rules: [{id: code, plugins: {serverless-post-function: {n: n$n, ` + pry + `}}}]`,
 		`custom_plugins: [{id: own, desc: n$n, source: 'return {}'}]`,
 		`settings: {access_log: {enabled: false}}`,
-		`plugin_metadata: {http-logger: {log_format: {n: n$n}}}`,
+		`plugin_metadata: {tcp-logger: {log_format: {n: n$n}}}`,
+		sideRoute(`proxy-rewrite: {headers: {set: {X-Own: n$n}, remove: [X-Debug]}}, response-rewrite: {headers: {set: {X-Tenant: n$n}}}`),
+		sideRoute(ownPolicies),
+		sideRoute(`http-logger: {uri: $sink, _meta: {disable: true}}, limit-count: {count: 1, time_window: 1, _meta: {disable: true}}, client-control: {max_body_size: 0}`),
+		`consumers: [{username: ann, desc: n$n, plugins: {key-auth: {key: key-of-ann}, ` + ownLimits + `}}]`,
+		`global_rules: [{id: policies, plugins: {` + ownPolicies + `, prometheus: {}, request-id: {}}}]`,
+		`global_rules: [{id: z-policies, labels: {muster/owner: team}, plugins: {` + ownPolicies + `}}]`,
+		`global_rules: [{id: request, plugins: {proxy-rewrite: {headers: {set: {X-Own: n$n}}}}}]`,
+		`global_rules: [{id: response, plugins: {response-rewrite: {headers: {set: {X-Own: n$n}}}}}]`,
 	}
+}
+
+func sideRoute(plugins string) string {
+	return `routes: [{id: side, uri: /side, upstream: $upstream, plugins: {` + plugins + `}}]`
 }
 
 // runnable leaves out inline code if the data planes cannot run it.
