@@ -121,6 +121,11 @@ func effectExamples() []effectExample {
 			level.SingleGlobalAuth, `global_rules: [{id: a, plugins: {key-auth: {}}}, {id: b, plugins: {basic-auth: {}}}]`,
 			"global_rule/a plugins.key-auth", "basic-auth", "cors",
 		},
+		{
+			level.OwnersRulesFirst,
+			`global_rules: [{id: a, plugins: {proxy-rewrite: {headers: {set: {X-Request-Id: a}}}}}, {id: b, labels: {muster/owner: platform}, plugins: {request-id: {}}}]`,
+			"global_rule/a plugins.proxy-rewrite.headers", "X-Request-Id", "X-Trace",
+		},
 		{level.ClosedSecondAuth, with(`key-auth: {}, basic-auth: {}`), "route/r plugins.key-auth", "key-auth: {}, basic-auth: {}", multi},
 		{
 			level.ClosedEarlyAnonymous, with(`multi-auth: {auth_plugins: [{basic-auth: {anonymous_consumer: ann}}, {key-auth: {}}]}`) + `, consumers: [{username: ann}]`,

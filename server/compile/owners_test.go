@@ -9,7 +9,7 @@ import (
 	"github.com/musterhq/muster/server/compile"
 )
 
-func TestGlobalRules_OnlyIPRestrictionsOfDifferentOwnersCombine(t *testing.T) {
+func TestGlobalRules_IPRestrictionsOfDifferentOwnersCombineAtEachLevel(t *testing.T) {
 	const allow, deny = "plugins: {ip-restriction: {whitelist: [10.0.0.1]}}", "plugins: {ip-restriction: {blacklist: [10.0.0.66]}}"
 	const platform, team = "labels: {muster/owner: platform}, ", "labels: {muster/owner: team}, "
 	atEachLevel(t, func(t *testing.T, level uint32) {

@@ -48,9 +48,8 @@ func (t *requestTrace) orderedPlugins(service *musterv1.Service, route *musterv1
 		{Kind: musterv1.Kind_KIND_SERVICE, ID: service.GetId()}, {Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: route.GetPluginConfigId()},
 		{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()},
 	}
-	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
-		sources = append(sources, e.Key)
-		all = append(all, plugin.Of(e.Key, resource.WhereGlobalRule, e.Served().GetGlobalRule().GetPlugins())...)
+	for _, rule := range plugin.ByPrecedence(t.view.Level(), rulesOf(t.view)) {
+		sources, all = append(sources, rule.Key), append(all, rule.Configs...)
 	}
 	all = append(all, pluginsOf(t.view, service, route)...)
 	slices.SortStableFunc(all, func(a, b plugin.Configured) int { return compareRuns(t.plugins(), a, b) })
@@ -86,6 +85,15 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 		t.note("Credentials are not checked. Plugins of the consumer and its group are not listed; they replace the route's of the same name.")
 	}
 	t.noteOlderOrder(all)
+	t.noteOverrides()
+}
+
+func (t *requestTrace) noteOverrides() {
+	for _, rule := range t.plugins().CompileGlobalRules(rulesOf(t.view)) {
+		for _, o := range rule.Overrides {
+			t.note("%s of %s is overridden: %s decides %s.", o.Loser.Path, o.Loser.Rule, o.Winner.Rule, o.Subject)
+		}
+	}
 }
 
 func (t *requestTrace) noteOlderOrder(all []plugin.Configured) {

@@ -22,7 +22,7 @@ func TestUpgrade_BehaviourAtLevel3(t *testing.T) {
 	s.group(t, "trial")
 	all := loadCases(t)
 	cases := slices.DeleteFunc(slices.Clone(all), func(c *behaviour.Case) bool {
-		return slices.Contains(slices.Concat(fixedAtLevel4(), fixedAtLevel5(), fixedAtLevel6()), c.Name) || s.namesALevel(t, c)
+		return slices.Contains(slices.Concat(fixedAtLevel4(), fixedAtLevel5(), fixedAtLevel6()), c.Name) || hasOwnersSideBySide(c) || s.namesALevel(t, c)
 	})
 	if len(cases) < len(all)*2/3 {
 		t.Errorf("only %d of %d cases are for level 3", len(cases), len(all))
@@ -73,6 +73,11 @@ func fixedAtLevel5() []string {
 // fixedAtLevel6 is fixedAtLevel5 for the features of level 6.
 func fixedAtLevel6() []string {
 	return []string{"limit_count_fixed_window", "limit_count_fixed_window_global"}
+}
+
+// hasOwnersSideBySide reports whether a case needs level 7 for its owned rules, which namesALevel does not see.
+func hasOwnersSideBySide(c *behaviour.Case) bool {
+	return strings.HasPrefix(strings.TrimPrefix(c.Name, "agent_"), "owners_")
 }
 
 // namesALevel reports whether a dry run of one of the case's configurations mentions a feature level.

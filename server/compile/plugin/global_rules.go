@@ -29,19 +29,17 @@ type CompiledRule struct {
 	Overrides []Override
 }
 
-// CompileGlobalRules compiles all global rules of a group, which must be ordered by id. The result is in the order of
-// precedence: owners by name, then the group's own editors. The outputs must be merged in that order.
+// CompileGlobalRules compiles all global rules of a group, which must be ordered by id. The result has the order of
+// [ByPrecedence], in which the outputs must be merged.
 func (s *Plugins) CompileGlobalRules(rules []Rule) []CompiledRule {
+	admitted, users := map[resource.Key]CompiledRule{}, map[string][]Rule{}
+	for _, rule := range rules {
+		admitted[rule.Key] = s.admitPlugins(rule, users)
+	}
 	compiled := make([]CompiledRule, len(rules))
-	users := map[string][]Rule{}
-	for i, rule := range rules {
-		compiled[i] = s.admitPlugins(rule, users)
-	}
-	if s.level.Has(level.OwnersRulesFirst) {
-		slices.SortStableFunc(compiled, func(a, b CompiledRule) int { return compareOwners(a.Owner, b.Owner) })
-	}
 	shared := &ruleState{instances: map[string]int{}, claims: map[string][]heldClaim{}}
-	for i := range compiled {
+	for i, next := range ByPrecedence(s.level, rules) {
+		compiled[i] = admitted[next.Key]
 		rule := &compiled[i]
 		shared.current = rule
 		output, problems := s.compile(rule.Key, rule.Configs, func(p *Plugin, out *Output, c Config) {
@@ -54,12 +52,18 @@ func (s *Plugins) CompileGlobalRules(rules []Rule) []CompiledRule {
 	return compiled
 }
 
-// compareOwners orders owners by precedence. It goes by names, because any writer can choose a rule's id.
-func compareOwners(a, b string) int {
-	if a == "" || b == "" {
-		return cmp.Compare(len(b), len(a))
+// ByPrecedence returns rules that are ordered by id in the order in which they run and claim: those of owners, and then those of
+// the group's own editors. Owners go by name, because any writer can choose a rule's id.
+func ByPrecedence(l level.Level, rules []Rule) []Rule {
+	if !l.Has(level.OwnersRulesFirst) {
+		return rules
 	}
-	return strings.Compare(a, b)
+	return slices.SortedStableFunc(slices.Values(rules), func(a, b Rule) int {
+		if a.Owner == "" || b.Owner == "" {
+			return cmp.Compare(len(b.Owner), len(a.Owner))
+		}
+		return strings.Compare(a.Owner, b.Owner)
+	})
 }
 
 // admitPlugins returns a rule with the plugins that it can have beside earlier rules, and a problem for each other plugin.

@@ -20,7 +20,8 @@
 // A configuration with a line "# convert" is in a format of another gateway, and is applied as `muster
 // convert` writes it. Kubernetes Services become 127.0.0.1.
 //
-// A global rule with the label muster/owner stands on one line of a list, and is written in a request of its owner.
+// A global rule with the label muster/owner stands on one line of a list, and is written in a request of its owner. Cases whose
+// owners have the same plugins, which needs level 7, are named owners_* or agent_owners_*.
 //
 // In configurations a dollar sign marks a value that the test supplies:
 //

@@ -15,6 +15,7 @@ func trafficPages() []page {
 			{match: "curl -s http://127.0.0.1:7085/metrics", poll: true},
 		}},
 		{"docs/traffic/load-balancer.md", withDev, nil},
+		{"docs/traffic/global-rules.md", withDev, nil},
 		{"docs/traffic/grpc.md", withDevInClone, []rule{
 			{match: "go run ./test/grpcclients/healthserver", until: "(: < /dev/tcp/127.0.0.1/50051)"},
 			{match: "GRPC_XDS_BOOTSTRAP", poll: true}, // a call can time out on a busy machine
