@@ -39,6 +39,9 @@ type Options struct {
 	Rollout string
 	// Now aborts the group's rollout, if it has one, and changes all data planes at once. It excludes a plan.
 	Now bool
+	// PassIdle lets the steps of a rollout pass without traffic. They still wait for approvals, for unmeasured changes
+	// and while the cohort looks worse. It needs servers of level 7.
+	PassIdle bool
 }
 
 // Apply creates and updates objects in one transaction, and leaves the group's other objects alone. Only the
@@ -140,7 +143,7 @@ func (c *Client) compareAndCommit(
 	}
 	req := &musterv1.CommitRequest{
 		Group: group, Changes: p.Changes(), ExpectedRevision: &revision, Message: opts.Message, DryRun: opts.DryRun, Rollout: opts.Rollout, Now: opts.Now,
-		CompareOnly: why == comparing,
+		CompareOnly: why == comparing, PassIdle: opts.PassIdle,
 	}
 	if last && !prune && !opts.Now { // other writers are faster: send all objects, and let the server compare
 		p = plan.New(wanted, nil, nil)

@@ -118,6 +118,7 @@ func TestCommit_NeverReachesAServerThatWouldIgnoreAPart(t *testing.T) {
 		want       error
 	}{
 		"preconditions":           {guarded, nil, false, client.ErrUnsupported},
+		"pass_idle":               {&musterv1.CommitRequest{PassIdle: true}, nil, false, client.ErrUnsupported},
 		"its level is not known":  {staged, errLost, false, client.ErrUnavailable},
 		"a newer one comes first": {staged, nil, true, client.ErrUnsupported},
 	} {

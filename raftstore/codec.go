@@ -124,6 +124,7 @@ func commandLevel(cmd *musterv1.Command) level.Level {
 		With(level.GroupLevels, commit.GetLevel() != 0).
 		With(level.MinDataPlanes, created.GetMinDataPlanes() > 0 || slices.Contains(change.GetFields(), state.FieldMinDataPlanes)).
 		With(level.Rollouts, created.GetRollout() != "" || commit.GetRollout() != nil || slices.Contains(change.GetFields(), state.FieldRollout)).
+		With(level.IdlePasses, commit.GetRollout().GetPlan().GetPassIdle() || commit.GetRollout().GetIdle()).
 		With(level.Notifications, created.GetNotifications() != nil || slices.ContainsFunc(change.GetFields(), state.IsNotificationField)).
 		With(level.DeletedSecrets, len(commit.GetDeletedSecrets()) > 0).
 		With(level.KeptCertificates, len(commit.GetRollbackOverrides()) > 0).

@@ -139,6 +139,14 @@ func examples() map[string]*musterv1.Command {
 				Plan: &musterv1.RolloutPlan{Steps: []*musterv1.RolloutStep{{Percent: 5, Approve: true}, {Percent: 100}}},
 			},
 		}}},
+		"start_rollout_pass_idle": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
+			Group: "g", Rollout: &musterv1.RolloutTransition{
+				Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: &musterv1.RolloutPlan{Steps: []*musterv1.RolloutStep{{Percent: 5}}, PassIdle: true},
+			},
+		}}},
+		"finish_idle_rollout": {Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
+			Group: "g", Rollout: &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_FINISH, Id: 2, Idle: true},
+		}}},
 		"abort_rollout": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
 			Group: "g", Rollout: &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, Id: 2},
 		}}},
@@ -210,7 +218,7 @@ func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 		"create_group_level5": 35, "set_level5": 35,
 		"create_group_with_webhook": 35, "remove_webhook": 35, "move_notification_cursor": 35,
 		"create_group_level6": 36, "set_level6": 36, "create_template": 36, "create_from_template": 36, "change_acme": 36, "deny_code": 36,
-		"create_group_level7": 37, "set_level7": 37,
+		"create_group_level7": 37, "set_level7": 37, "start_rollout_pass_idle": 37, "finish_idle_rollout": 37,
 	} {
 		entry, err := encodeCommand(all[name])
 		if err != nil {

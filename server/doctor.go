@@ -44,6 +44,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 		return nil, err
 	}
 	f := &doctor.Facts{Tenant: !caller.Sees(nil), LearnAddresses: s.own != nil, Relays: map[string][]*musterv1.Relay{}, Rollouts: map[string][]*musterv1.Rollout{}}
+	f.RolloutOwners = map[string]string{}
 	var secretsChecked bool
 	f.Servers, secretsChecked = d.servers(ctx, peers.GetPeers(), f.Tenant)
 	if f.Fleet, err = d.fleet(ctx, f.Tenant); err != nil {
@@ -70,7 +71,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 		}
 		f.AcmeNames = append(f.AcmeNames, s.acme.Status(g)...)
 		if r := g.Rollout(); r != nil {
-			f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
+			f.Rollouts[g.ID()], f.RolloutOwners[g.ID()] = append(f.Rollouts[g.ID()], r), g.RolloutOwner()
 		}
 		for r := range g.EndedRollouts() {
 			f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)

@@ -86,11 +86,13 @@ func explainUnimplemented(ctx context.Context, conn grpc.ClientConnInterface, me
 	return err
 }
 
-// CheckLevel refuses a transaction of which the server would ignore a part: a rollout plan, preconditions,
+// CheckLevel refuses a transaction of which the server would ignore a part: a rollout plan, pass_idle, preconditions,
 // or at level 1 the fields of an object. Like a server's refusal, the status has a violation for each such object.
 func CheckLevel(ctx context.Context, conn grpc.ClientConnInterface, req *musterv1.CommitRequest) error {
 	var err error
-	if plan := req.GetRollout(); plan != "" && plan != "none" {
+	if plan := req.GetRollout(); req.GetPassIdle() && plan != "none" && !req.GetNow() {
+		err = Require(ctx, conn, level.IdlePasses, "--pass-idle")
+	} else if plan != "" && plan != "none" {
 		err = Require(ctx, conn, level.Rollouts, "a rollout")
 	} else if len(req.GetPreconditions()) > 0 {
 		err = Require(ctx, conn, level.Preconditions, "preconditions")

@@ -13,5 +13,6 @@ func UrgentPart(req *musterv1.CommitRequest, refusal error) *musterv1.CommitRequ
 	return &musterv1.CommitRequest{
 		Group: req.GetGroup(), Changes: req.GetChanges(), ExpectedRevision: req.ExpectedRevision, Preconditions: req.GetPreconditions(),
 		Message: req.GetMessage(), Rollout: req.GetRollout(), UrgentOnly: true, WholePriorities: req.GetWholePriorities(), Owner: req.GetOwner(),
+		PassIdle: req.GetPassIdle(),
 	}
 }

@@ -96,6 +96,7 @@ func (g *Group) recordNeeds(above level.Level) iter.Seq[Need] {
 		usage{level.Rollouts.Level(), g.meta.GetRollout() != "", "--rollout"},
 		usage{level.EarlyOptOuts.Level(), earlyDeadline, "deadline=off below " + level.RolloutDeadlines.String()},
 		usage{level.Rollouts.Level(), g.staging != nil, "a running rollout"},
+		usage{level.IdlePasses.Level(), g.Rollout().GetPlan().GetPassIdle(), "a running rollout with --pass-idle"},
 	)
 }
 

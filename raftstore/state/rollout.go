@@ -44,6 +44,9 @@ type RolloutError struct{ Group, Reason string }
 
 func (e *RolloutError) Error() string { return fmt.Sprintf("group %q: %s", e.Group, e.Reason) }
 
+// RolloutRemedy ends the reason of a RolloutError if the transaction may succeed once the running rollout has ended.
+const RolloutRemedy = "wait for it, abort it, or apply the change with --now"
+
 // Rollout returns the running or paused rollout, or nil. It is shared; do not modify it.
 func (g *Group) Rollout() *musterv1.Rollout {
 	if g.staging == nil {
@@ -90,6 +93,16 @@ func (g *Group) Staged() []Change {
 		changes = append(changes, Change{key, before, after})
 	}
 	return changes
+}
+
+// RolloutOwner returns the owner of the first staged object that has one on either side; empty if there is none.
+func (g *Group) RolloutOwner() string {
+	for _, c := range g.Staged() {
+		if name := cmp.Or(c.After.Owner(), c.Before.Owner()); name != "" {
+			return name
+		}
+	}
+	return ""
 }
 
 // StableChanges returns the changes of the stable side since another state of the group. It costs O(resources).

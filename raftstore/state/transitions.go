@@ -65,7 +65,7 @@ func (t *transaction) start(g *Group, cmd *musterv1.CommitCommand, at *timestamp
 		t.transition(actionAbort, &musterv1.CommitCommand{Message: reason}, at)
 		replaced = t.event.GetRollout()
 	case old != nil && len(s.staged) > 0:
-		return &RolloutError{g.ID(), fmt.Sprintf("rollout %d is still running; wait for it, abort it, or apply the change with --now", g.Rollout().GetId())}
+		return &RolloutError{g.ID(), fmt.Sprintf("rollout %d is still running; %s", g.Rollout().GetId(), RolloutRemedy)}
 	}
 	if len(s.staged) == 0 {
 		return nil
@@ -141,6 +141,9 @@ func (t *transaction) transition(action musterv1.RolloutAction, cmd *musterv1.Co
 	case actionRevert:
 		r.State = musterv1.RolloutState_ROLLOUT_STATE_REVERTED
 	}
+	if given.GetIdle() && (action == actionAdvance || action == actionFinish) {
+		r.IdleSteps++
+	}
 	if proto.Equal(r, was) {
 		return
 	}
@@ -185,7 +188,7 @@ func (v View) has(key resource.Key) bool {
 func (t *transaction) mirror(g *Group, secrets map[string]string) error {
 	s := t.staging
 	refuse := func(what string) error {
-		return &RolloutError{g.ID(), fmt.Sprintf("%s rollout %d; wait for it, abort it, or apply the change with --now", what, s.info.GetId())}
+		return &RolloutError{g.ID(), fmt.Sprintf("%s rollout %d; %s", what, s.info.GetId(), RolloutRemedy)}
 	}
 	var both []Change
 	for _, c := range t.differ {

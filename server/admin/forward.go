@@ -46,6 +46,9 @@ func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteReques
 		if tx, err = s.commitOf(ctx, w.Commit); err == nil {
 			err = s.checkServers(ctx, w.Commit.GetChanges())
 		}
+		if err == nil {
+			err = s.checkPassIdle(ctx, w.Commit)
+		}
 	case *musterv1.WriteRequest_Revert:
 		tx = s.revertOf(ctx, w.Revert)
 	case *musterv1.WriteRequest_SetLevel:

@@ -63,6 +63,9 @@ func (s *Service) GetRollout(ctx context.Context, req *musterv1.GetRolloutReques
 		}
 	}
 	nameRollout(g, resp)
+	if r != nil && r == g.Rollout() {
+		resp.Rollout.Owner = g.RolloutOwner() // nameRollout has made a copy
+	}
 	return resp, nil
 }
 

@@ -22,6 +22,9 @@ const noRollout = "none"
 // checkRolloutRequest runs at the server that gets a request, because an older leader would ignore the
 // fields and change all data planes at once.
 func (s *Service) checkRolloutRequest(ctx context.Context, req *musterv1.CommitRequest) error {
+	if err := s.checkPassIdle(ctx, req); err != nil {
+		return err
+	}
 	switch plan := req.GetRollout(); {
 	case plan == "" || plan == noRollout:
 		return nil
@@ -29,6 +32,15 @@ func (s *Service) checkRolloutRequest(ctx context.Context, req *musterv1.CommitR
 		return &state.InvalidError{Field: "now", Reason: "cannot be combined with a rollout plan"}
 	}
 	return s.requireServers(ctx, level.Rollouts, "a rollout")
+}
+
+// checkPassIdle also runs at the leader, because an older server forwards the field and would stop at the log entry.
+// It refuses no request that skips the plan, which may be urgent.
+func (s *Service) checkPassIdle(ctx context.Context, req *musterv1.CommitRequest) error {
+	if !req.GetPassIdle() || req.GetNow() || req.GetRollout() == noRollout {
+		return nil
+	}
+	return s.requireServers(ctx, level.IdlePasses, "pass_idle")
 }
 
 // comparesOnly reports whether a request, which may be nil, asks for a difference regardless of rollouts.
@@ -63,7 +75,7 @@ func (s *Service) stage(d *draft, g *state.Group, req *musterv1.CommitRequest, b
 	if plan == "" {
 		return nil
 	}
-	if err := s.start(d, g, plan); err != nil || !binding {
+	if err := s.startFor(d, g, plan, req); err != nil || !binding {
 		return err
 	}
 	switch {
@@ -75,6 +87,15 @@ func (s *Service) stage(d *draft, g *state.Group, req *musterv1.CommitRequest, b
 		return divide(g, req, d.commit.GetChanges()).checkMigrations()
 	}
 	return nil
+}
+
+// startFor is start with the options of a request, which apply to any plan.
+func (s *Service) startFor(d *draft, g *state.Group, text string, req *musterv1.CommitRequest) error {
+	err := s.start(d, g, text)
+	if err == nil {
+		d.commit.Rollout.Plan.PassIdle = req.GetPassIdle()
+	}
+	return err
 }
 
 // start adds the start of a rollout with its first cohort to a draft. If there is no cohort, it also adds an error

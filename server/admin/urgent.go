@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -185,10 +186,28 @@ func (d *division) refuse(waitFor uint64, format string, args ...any) error {
 	return &blockedError{&state.RolloutError{Group: d.group.ID(), Reason: fmt.Sprintf(format, args...)}, waitFor, len(d.urgentPart())}
 }
 
-// withUrgent makes a rollout's refusal of a commit say that it has urgent changes.
+// blocker returns what a refusal calls the running rollout, and the ways past it other than waiting. Another owner's
+// rollout has only one: an abort and --now would drop that owner's change, and only that owner may approve it.
+func blocker(g *state.Group, named string) (title, ways string) {
+	title = fmt.Sprint("rollout ", g.Rollout().GetId())
+	if name := g.RolloutOwner(); name != "" && name != named {
+		return fmt.Sprintf("%s of owner %q", title, name), fmt.Sprintf("or ask owner %q to finish it", name)
+	}
+	return title, "abort it, or apply the change with --now"
+}
+
+// withUrgent makes a rollout's refusal of a commit say that it has urgent changes, and suits its remedy to the caller.
 func (e *evaluation) withUrgent(err error) error {
 	refusal, ok := errors.AsType[*state.RolloutError](err)
-	if req := e.tx.forward.GetCommit(); ok && req != nil && e.before.View().Level().Has(level.BindingPlans) {
+	req := e.tx.forward.GetCommit()
+	if !ok || req == nil {
+		return err
+	}
+	if reason, blocked := strings.CutSuffix(refusal.Reason, state.RolloutRemedy); blocked {
+		_, ways := blocker(e.before, req.GetOwner())
+		refusal.Reason = reason + "wait for it, " + ways
+	}
+	if e.before.View().Level().Has(level.BindingPlans) {
 		return divide(e.before, req, e.commit.GetChanges()).refuse(0, "%s", refusal.Reason)
 	}
 	return err
@@ -212,24 +231,25 @@ func (s *Service) stageDuringRollout(draft *draft, g *state.Group, req *musterv1
 	covered := text != "" && (len(d.staged) > 0 || slices.ContainsFunc(d.stageable, func(key resource.Key) bool {
 		return req.GetRollout() != "" || key.Kind != musterv1.Kind_KIND_SSL
 	}))
-	const ways = "wait for it with --wait, abort it, or apply the change with --now"
+	title, ways := blocker(g, req.GetOwner())
 	switch {
 	case d.invalid: // the state machine says why; it refuses a second rollout too
 		draft.commit.Rollout = &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: running.GetPlan()}
 		return nil
 	case len(d.staged) > 0 && !covered:
-		return d.refuse(0, "%s is staged in rollout %d; wait for it, abort it, or apply the change with --now. Its author can replace it with --rollout", named(d.staged[0]), running.GetId())
+		return d.refuse(0, "%s is staged in %s; wait for it, %s. Its author can replace it with --rollout", named(d.staged[0]), title, ways)
 	case len(d.staged) > 0 && !auth.IsRolloutAuthor(s.cfg.Store.State(), running, by, s.cfg.Now()):
-		return d.refuse(running.GetId(), "%s is staged in rollout %d, which only its author %s can replace; %s", named(d.staged[0]), running.GetId(), running.GetAuthor(), ways)
+		return d.refuse(running.GetId(), "%s is staged in %s, which only its author %s can replace; wait for it with --wait, %s",
+			named(d.staged[0]), title, running.GetAuthor(), ways)
 	case len(d.staged) == 0 && covered:
 		why := ""
 		if slices.Contains(d.undone, d.stageable[0]) {
 			why = ", because an earlier rollout of it did not finish"
 		}
-		return d.refuse(running.GetId(), "rollout %d is still running, and the change of %s must be staged too%s; %s. With --rollout none it reaches all data planes at once",
-			running.GetId(), named(d.stageable[0]), why, ways)
+		return d.refuse(running.GetId(), "%s is still running, and the change of %s must be staged too%s; wait for it with --wait, %s. With --rollout none it reaches all data planes at once",
+			title, named(d.stageable[0]), why, ways)
 	case covered:
-		if err := s.start(draft, g, text); err != nil {
+		if err := s.startFor(draft, g, text, req); err != nil {
 			return err
 		}
 		draft.commit.Rollout.Id = running.GetId()

@@ -148,6 +148,13 @@ func newRecords() []newRecord {
 				}
 			},
 			func(c *backCluster) { c.run("rollout", "abort") }},
+		{"a rollout that passes idle steps", level.IdlePasses.Level(), "a running rollout with --pass-idle",
+			func(c *backCluster) {
+				c.apply(c.route("kept", "desc: third"), "--rollout", "100%:approve", "--pass-idle")
+			},
+			func(c *backCluster) {
+				c.apply(c.route("kept", "desc: second"), "--rollout", "100%:approve;deadline=1h")
+			}},
 	}
 }
 

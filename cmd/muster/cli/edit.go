@@ -159,7 +159,9 @@ func applyEdited(ctx context.Context, env cmdline.Env, c *client, file string, b
 		return nil, err
 	}
 	put := &musterv1.Change{Action: &musterv1.Change_Put{Put: src.Resources[0]}}
-	return c.Transact(ctx, &musterv1.CommitRequest{Changes: []*musterv1.Change{put}, ExpectedRevision: expected, DryRun: w.dryRun, Message: w.message, Rollout: w.rollout, Now: w.now}, src)
+	req := w.request()
+	req.Changes, req.ExpectedRevision = []*musterv1.Change{put}, expected
+	return c.Transact(ctx, req, src)
 }
 
 // sameEdition reports whether an object is as it was read, apart from the new secrets that the servers have looked up or obtained.

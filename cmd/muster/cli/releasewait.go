@@ -10,6 +10,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/fanout"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/steering"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -25,7 +26,7 @@ func (r *release) settle(ctx context.Context, t *target, holds time.Duration) {
 	}
 	id, last := t.row.Rollout, t.revisit || r.urgent
 	if r.urgent && id == 0 && fanout.Offline(t.group) && t.group.GetMinDataPlanes() == 0 && r.offlineCounts()[t.Group] != nil {
-		r.succeed(t, r.offlineCounts()[t.Group])
+		r.succeed(t, r.offlineCounts()[t.Group], nil)
 		return
 	}
 	patience := fanout.Patience{Holds: holds, Grace: r.write.timeout}
@@ -51,7 +52,7 @@ func (r *release) settle(ctx context.Context, t *target, holds time.Duration) {
 	}
 	switch code, _ := cmdline.Classify(err); {
 	case err == nil:
-		r.succeed(t, acks)
+		r.succeed(t, acks, w.finished)
 	case left != nil && r.keepGoing && !last:
 		t.App.Say("%s; continuing with the other groups", left)
 		t.revisit = true
@@ -80,8 +81,8 @@ func (c *client) offlineGroups(ctx context.Context) map[string]*musterv1.WaitRes
 	return groups
 }
 
-// succeed ends a group whose connected data planes all have the change.
-func (r *release) succeed(t *target, acks *musterv1.WaitResponse) {
+// succeed ends a group whose connected data planes all have the change. finished is its rollout, or nil.
+func (r *release) succeed(t *target, acks *musterv1.WaitResponse, finished *musterv1.Rollout) {
 	changes, result := t.result.GetChanges(), resultDone
 	switch {
 	case r.check != nil && len(changes) == 0:
@@ -91,8 +92,23 @@ func (r *release) succeed(t *target, acks *musterv1.WaitResponse) {
 	case different(nil, changes) == nil && t.row.Rollout == 0:
 		result = resultUnchanged
 	}
-	t.succeed(result, summary(changes), t.partial, ackNote(acks))
+	t.succeed(result, summary(changes), t.partial, ackNote(acks), r.trafficNote(t, finished))
 	r.sayEnded(t)
+}
+
+// trafficNote says that no gate has judged a group's change, if the command's flags suggest that one would.
+func (r *release) trafficNote(t *target, finished *musterv1.Rollout) string {
+	if finished != nil {
+		return idleNote(finished)
+	}
+	expectsGates := len(r.flags.waves) > 0 || r.flags.undo || r.write.passIdle
+	switch {
+	case !expectsGates || t.group.GetTemplate() != "" || different(nil, t.result.GetChanges()) == nil:
+		return ""
+	case t.group.GetRollout() == "" && r.write.rollout == "":
+		return noTrafficCheck + ": the group has no plan"
+	}
+	return noTrafficCheck + ": the change was not staged"
 }
 
 // ackNote says how many data planes a wait that was met has covered.
@@ -129,21 +145,33 @@ func (t *target) checkRefusals(ctx context.Context, acks *musterv1.WaitResponse)
 	return err
 }
 
-// nextCommand returns the command with which a person lets a running rollout continue, or "" if it needs none.
+// nextCommand returns the command with which a person ends the wait of a running rollout, or "" if it needs none.
 func (g *groupRun) nextCommand(status *musterv1.GetRolloutResponse) string {
 	switch r := status.GetRollout(); {
 	case r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_PAUSED:
 		return fmt.Sprintf("muster rollout resume %d -g %s", r.GetId(), g.Group)
+	case advisesAbort(status):
+		return fmt.Sprintf("%s -g %s", steering.Command(r, status.GetProgress()), g.Group)
 	case fanout.NeedsApproval(status):
-		return fmt.Sprintf("muster rollout approve %d -g %s --step %d", r.GetId(), g.Group, r.GetStep()+1)
+		return fmt.Sprintf("%s -g %s --step %d", steering.Command(r, status.GetProgress()), g.Group, r.GetStep()+1)
 	}
 	return ""
+}
+
+// advisesAbort reports whether a rollout that is not paused waits for a person while its cohort looks worse.
+func advisesAbort(status *musterv1.GetRolloutResponse) bool {
+	r := status.GetRollout()
+	return r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_RUNNING && fanout.NeedsApproval(status) && steering.LooksWorse(r, status.GetProgress())
 }
 
 // sayApproval prints the command that a rollout waits for, when that changes.
 func (g *groupRun) sayApproval(status *musterv1.GetRolloutResponse) {
 	command := g.nextCommand(status)
-	if command != "" && command != g.suggested {
+	switch {
+	case command == "" || command == g.suggested:
+	case advisesAbort(status):
+		g.App.Say("The cohort looks worse. Unless that is intended: %s", command)
+	default:
 		g.App.Say("To continue: %s", command)
 	}
 	g.suggested = command
@@ -154,12 +182,15 @@ func (t *target) stillWaiting(status *musterv1.GetRolloutResponse, reason string
 	if reason == "" {
 		return nil
 	}
-	id, try := status.GetRollout().GetId(), t.nextCommand(status)
-	detail := try
+	try := t.nextCommand(status)
+	id, detail, blocked := status.GetRollout().GetId(), try, ""
 	if try == "" {
 		detail, try = status.GetProgress().GetStatus(), fmt.Sprintf("muster rollout status %d --watch -g %s", id, t.Group)
 	}
-	return &cmdline.Failure{Err: errors.New(joinDetails(fmt.Sprintf("rollout %d %s", id, reason), detail)), Code: cmdline.ExitTimeout, Try: try}
+	if t.App.Owner != "" {
+		blocked = editorsBlocked
+	}
+	return &cmdline.Failure{Err: errors.New(joinDetails(fmt.Sprintf("rollout %d %s", id, reason), blocked, detail)), Code: cmdline.ExitTimeout, Try: try}
 }
 
 // abort aborts the group's rollout, unless it has just ended.

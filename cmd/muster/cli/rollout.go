@@ -19,6 +19,7 @@ import (
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
+	"github.com/musterhq/muster/internal/steering"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -347,10 +348,28 @@ func fillWait(t *cmdline.Table, r *musterv1.Rollout, p *musterv1.RolloutProgress
 		t.Row("held", named.In(r.GetHeld()))
 	}
 	if (r.GetHeld() != "" || p.GetWaitsForApproval()) && !r.GetApproved() {
-		t.Row("needs", fmt.Sprint("muster rollout approve ", r.GetId()))
+		t.Row("needs", steering.Command(r, p))
 	}
 	if at := r.GetDeadline(); at != nil {
 		t.Row("deadline", fmt.Sprintf("reverts in %s unless the step passes", cmdline.ShortDuration(max(at.AsTime().Sub(now), 0))))
+	}
+}
+
+// editorsBlocked is the consequence of an owner's running rollout. The editors cannot approve it.
+const editorsBlocked = "the group's editors are blocked from staging changes until it ends"
+
+// noTrafficCheck says that nothing has shown whether a change breaks requests.
+const noTrafficCheck = "no traffic was checked"
+
+// idleNote says which steps of a rollout, which may be nil, have passed with --pass-idle; it is empty for none.
+func idleNote(r *musterv1.Rollout) string {
+	switch idle, steps := int(r.GetIdleSteps()), len(r.GetPlan().GetSteps()); idle {
+	case 0:
+		return ""
+	case steps:
+		return noTrafficCheck + ": there was too little"
+	default:
+		return fmt.Sprintf("%s in %d of %d steps: there was too little", noTrafficCheck, idle, steps)
 	}
 }
 
@@ -368,7 +387,14 @@ func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *muster
 	if replacedBy != 0 {
 		t.Row("replaced by", fmt.Sprint("rollout ", replacedBy))
 	}
-	t.Row("plan", r.GetPlan().GetText())
+	if r.GetOwner() != "" {
+		t.Row("owner", r.GetOwner()+", whose grant an approval needs; "+editorsBlocked)
+	}
+	if r.GetPlan().GetPassIdle() {
+		t.Row("plan", r.GetPlan().GetText()+", with --pass-idle")
+	} else {
+		t.Row("plan", r.GetPlan().GetText())
+	}
 	t.Row("step", fmt.Sprintf("%d of %d, %s", r.GetStep()+1, len(r.GetPlan().GetSteps()), describeStep(r)))
 	switch {
 	case r.GetEndedRevision() != 0:
@@ -387,6 +413,9 @@ func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *muster
 			rest += fmt.Sprintf(", of which %d cannot take part", n)
 		}
 		t.Row("rest", rest)
+	}
+	if note := idleNote(r); note != "" {
+		t.Row("idle", note)
 	}
 	fillWait(t, r, p, c.App.Env.Now(), named)
 	if staged := r.GetStaged(); len(staged) > 0 {

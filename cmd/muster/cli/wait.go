@@ -162,6 +162,10 @@ func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.Comm
 		if id != resp.GetRollout() {
 			c.App.Say("Rollout %d is not finished: only its cohort has the staged objects, and it may still be reverted.", id)
 		}
+		if id != 0 && c.App.Owner != "" {
+			c.App.Say("Rollout %d has objects of owner %s, so %s. To see what finishes it: muster rollout status %[1]d -g %[4]s",
+				id, c.App.Owner, editorsBlocked, cmdline.ShellQuote(c.Group))
+		}
 		return nil
 	}
 	last, err := w.follow(ctx, c, resp, id)
@@ -190,8 +194,8 @@ func (w *writeFlags) follow(ctx context.Context, c *client, resp *musterv1.Commi
 		if err != nil {
 			return nil, err
 		}
-		revision = ended.GetRollout().GetEndedRevision()
-		c.App.Say("Rollout %d finished: %s.", id, ended.GetRollout().GetReason())
+		w.finished, revision = ended.GetRollout(), ended.GetRollout().GetEndedRevision()
+		c.App.Say("Rollout %d finished: %s.", id, joinDetails(w.finished.GetReason(), idleNote(w.finished)))
 	}
 	none := uint32(0)
 	last, err := c.wait(ctx, &musterv1.WaitRequest{Group: c.Group, Revision: revision, AckedPercent: 100, MinDataPlanes: &none}, w.timeout)

@@ -18,12 +18,15 @@ type writeFlags struct {
 	timeout  time.Duration
 	rollout  string
 	now      bool
+	passIdle bool
 	// wholeGroup is set if the command also deletes what its files lack, so that every staged change is its own.
 	wholeGroup bool
 	// staged is the last rollout on which a transaction depended, or 0. waitFor sets it.
 	staged uint64
 	// outdated, if set, reports whether to stop following that rollout, because the command has a newer change.
 	outdated func(*musterv1.GetRolloutResponse) bool
+	// finished is that rollout once follow has seen it finish.
+	finished *musterv1.Rollout
 	pass     writePass
 	// result is the response to the last transaction. waitFor sets it.
 	result *musterv1.CommitResponse
@@ -46,6 +49,7 @@ func (w *writeFlags) addWithoutBase(cmd *cobra.Command) {
 func (w *writeFlags) addRollout(cmd *cobra.Command, withNow bool) {
 	fl := cmd.Flags()
 	fl.StringVar(&w.rollout, "rollout", "", "roll the change out in steps, such as 5%:2m,region=eu-1:approve,100%; or none (default: the group's plan)")
+	fl.BoolVar(&w.passIdle, "pass-idle", false, "let the rollout's steps pass without traffic, unless they need an approval or the cohort looks worse")
 	fl.Lookup("wait").Usage += ", after a rollout has finished; also wait for a rollout that blocks the change"
 	if withNow {
 		fl.BoolVar(&w.now, "now", false, "abort a running rollout, and change all data planes at once")
@@ -53,18 +57,21 @@ func (w *writeFlags) addRollout(cmd *cobra.Command, withNow bool) {
 	}
 }
 
-// rolloutFlags repeats --rollout or --now for a suggested command, which must reach the same data planes.
-func (w *writeFlags) rolloutFlags() string {
+// rolloutFlags repeats --rollout, --now and --pass-idle for a suggested command, which must reach the same data planes.
+func (w *writeFlags) rolloutFlags() (flags string) {
 	switch {
 	case w.now:
 		return " --now"
 	case w.rollout != "":
-		return " --rollout " + cmdline.ShellQuote(w.rollout)
+		flags = " --rollout " + cmdline.ShellQuote(w.rollout)
 	}
-	return ""
+	if w.passIdle {
+		flags += " --pass-idle"
+	}
+	return flags
 }
 
 // request returns a transaction without changes.
 func (w *writeFlags) request() *musterv1.CommitRequest {
-	return &musterv1.CommitRequest{DryRun: w.dryRun, CompareOnly: w.pass == comparePass, Message: w.message, Rollout: w.rollout, Now: w.now}
+	return &musterv1.CommitRequest{DryRun: w.dryRun, CompareOnly: w.pass == comparePass, Message: w.message, Rollout: w.rollout, Now: w.now, PassIdle: w.passIdle}
 }

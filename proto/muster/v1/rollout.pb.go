@@ -486,8 +486,11 @@ type RolloutProgress struct {
 	Changes []*StagedChange `protobuf:"bytes,12,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The number of further staged objects.
 	OmittedChanges uint32 `protobuf:"varint,13,opt,name=omitted_changes,json=omittedChanges,proto3" json:"omitted_changes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether the cohort looks worse than what it is compared with, even if no gate has failed. An approval may then
+	// spread an outage. Servers below level 7 do not set it.
+	LooksWorse    bool `protobuf:"varint,14,opt,name=looks_worse,json=looksWorse,proto3" json:"looks_worse,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RolloutProgress) Reset() {
@@ -609,6 +612,13 @@ func (x *RolloutProgress) GetOmittedChanges() uint32 {
 		return x.OmittedChanges
 	}
 	return 0
+}
+
+func (x *RolloutProgress) GetLooksWorse() bool {
+	if x != nil {
+		return x.LooksWorse
+	}
+	return false
 }
 
 // StagedChange says what would show that the change of a staged object fails.
@@ -1197,7 +1207,11 @@ type Rollout struct {
 	Members  *RolloutSteps    `protobuf:"bytes,44,opt,name=members,proto3" json:"members,omitempty"`
 	Baseline *RolloutBaseline `protobuf:"bytes,45,opt,name=baseline,proto3" json:"baseline,omitempty"`
 	// The id of the rollout that it replaced, or 0.
-	Replaces      uint64 `protobuf:"varint,46,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	Replaces uint64 `protobuf:"varint,46,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	// How many steps have passed without enough traffic for their gates. Only counted with the plan's pass_idle.
+	IdleSteps uint32 `protobuf:"varint,70,opt,name=idle_steps,json=idleSteps,proto3" json:"idle_steps,omitempty"`
+	// The owner of the first staged object that has one. It is not stored: GetRollout sets it while the rollout runs.
+	Owner         string `protobuf:"bytes,71,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1386,6 +1400,20 @@ func (x *Rollout) GetReplaces() uint64 {
 	return 0
 }
 
+func (x *Rollout) GetIdleSteps() uint32 {
+	if x != nil {
+		return x.IdleSteps
+	}
+	return 0
+}
+
+func (x *Rollout) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
 // RolloutPlan is the steps and gates of a rollout. It finishes after the last step.
 type RolloutPlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1406,7 +1434,9 @@ type RolloutPlan struct {
 	Webhook string `protobuf:"bytes,9,opt,name=webhook,proto3" json:"webhook,omitempty"`
 	// By how much the steps together may outlast their holds before the rollout is reverted; absent for no limit.
 	// Only in groups of level 5.
-	Deadline      *durationpb.Duration `protobuf:"bytes,10,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	Deadline *durationpb.Duration `protobuf:"bytes,10,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// CommitRequest.pass_idle of the transaction that started the rollout. The text does not have it.
+	PassIdle      bool `protobuf:"varint,70,opt,name=pass_idle,json=passIdle,proto3" json:"pass_idle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1511,6 +1541,13 @@ func (x *RolloutPlan) GetDeadline() *durationpb.Duration {
 	return nil
 }
 
+func (x *RolloutPlan) GetPassIdle() bool {
+	if x != nil {
+		return x.PassIdle
+	}
+	return false
+}
+
 // RolloutStep extends the cohort, and then waits.
 type RolloutStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1600,8 +1637,10 @@ type RolloutTransition struct {
 	// For START: objects that are not staged although their kind is.
 	Urgent []*ResourceKey `protobuf:"bytes,41,rep,name=urgent,proto3" json:"urgent,omitempty"`
 	// For START, ADVANCE and EXTEND: the fields of Rollout.
-	Members       *RolloutSteps    `protobuf:"bytes,42,opt,name=members,proto3" json:"members,omitempty"`
-	Baseline      *RolloutBaseline `protobuf:"bytes,43,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	Members  *RolloutSteps    `protobuf:"bytes,42,opt,name=members,proto3" json:"members,omitempty"`
+	Baseline *RolloutBaseline `protobuf:"bytes,43,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	// For ADVANCE and FINISH: the step counts in Rollout.idle_steps.
+	Idle          bool `protobuf:"varint,70,opt,name=idle,proto3" json:"idle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1699,6 +1738,13 @@ func (x *RolloutTransition) GetBaseline() *RolloutBaseline {
 	return nil
 }
 
+func (x *RolloutTransition) GetIdle() bool {
+	if x != nil {
+		return x.Idle
+	}
+	return false
+}
+
 // RolloutEvent records a transition in the history.
 type RolloutEvent struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1792,7 +1838,7 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"request_id\x18\x06 \x01(\tR\trequestIdB\a\n" +
 	"\x05_step\"3\n" +
 	"\x15ChangeRolloutResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xb2\x03\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xd3\x03\n" +
 	"\x0fRolloutProgress\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\rR\x04step\x12\x16\n" +
@@ -1809,7 +1855,9 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	" \x03(\v2\x17.muster.v1.RolloutPointR\x06points\x12,\n" +
 	"\x12waits_for_approval\x18\v \x01(\bR\x10waitsForApproval\x121\n" +
 	"\achanges\x18\f \x03(\v2\x17.muster.v1.StagedChangeR\achanges\x12'\n" +
-	"\x0fomitted_changes\x18\r \x01(\rR\x0eomittedChanges\"\x87\x01\n" +
+	"\x0fomitted_changes\x18\r \x01(\rR\x0eomittedChanges\x12\x1f\n" +
+	"\vlooks_worse\x18\x0e \x01(\bR\n" +
+	"looksWorse\"\x87\x01\n" +
 	"\fStagedChange\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x125\n" +
 	"\bevidence\x18\x02 \x01(\x0e2\x19.muster.v1.ChangeEvidenceR\bevidence\x12\x16\n" +
@@ -1855,7 +1903,7 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12/\n" +
 	"\x06cohort\x18\x03 \x03(\v2\x17.muster.v1.RouteTrafficR\x06cohort\x12+\n" +
-	"\x04rest\x18\x04 \x03(\v2\x17.muster.v1.RouteTrafficR\x04rest\"\xbc\x06\n" +
+	"\x04rest\x18\x04 \x03(\v2\x17.muster.v1.RouteTrafficR\x04rest\"\xf1\x06\n" +
 	"\aRollout\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12-\n" +
@@ -1881,7 +1929,10 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\x04held\x18+ \x01(\tR\x04held\x121\n" +
 	"\amembers\x18, \x01(\v2\x17.muster.v1.RolloutStepsR\amembers\x126\n" +
 	"\bbaseline\x18- \x01(\v2\x1a.muster.v1.RolloutBaselineR\bbaseline\x12\x1a\n" +
-	"\breplaces\x18. \x01(\x04R\breplaces\"\xc8\x02\n" +
+	"\breplaces\x18. \x01(\x04R\breplaces\x12\x1d\n" +
+	"\n" +
+	"idle_steps\x18F \x01(\rR\tidleSteps\x12\x14\n" +
+	"\x05owner\x18G \x01(\tR\x05owner\"\xe5\x02\n" +
 	"\vRolloutPlan\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12,\n" +
 	"\x05steps\x18\x02 \x03(\v2\x16.muster.v1.RolloutStepR\x05steps\x12\x16\n" +
@@ -1893,7 +1944,8 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\x12proceed_when_quiet\x18\b \x01(\bR\x10proceedWhenQuiet\x12\x18\n" +
 	"\awebhook\x18\t \x01(\tR\awebhook\x125\n" +
 	"\bdeadline\x18\n" +
-	" \x01(\v2\x19.google.protobuf.DurationR\bdeadline\"\xef\x01\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\bdeadline\x12\x1b\n" +
+	"\tpass_idle\x18F \x01(\bR\bpassIdle\"\xef\x01\n" +
 	"\vRolloutStep\x12\x18\n" +
 	"\apercent\x18\x01 \x01(\rR\apercent\x12@\n" +
 	"\bselector\x18\x02 \x03(\v2$.muster.v1.RolloutStep.SelectorEntryR\bselector\x12-\n" +
@@ -1901,7 +1953,7 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\aapprove\x18\x04 \x01(\bR\aapprove\x1a;\n" +
 	"\rSelectorEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe9\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfd\x02\n" +
 	"\x11RolloutTransition\x120\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x18.muster.v1.RolloutActionR\x06action\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x12\n" +
@@ -1912,7 +1964,8 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"dataPlanes\x12.\n" +
 	"\x06urgent\x18) \x03(\v2\x16.muster.v1.ResourceKeyR\x06urgent\x121\n" +
 	"\amembers\x18* \x01(\v2\x17.muster.v1.RolloutStepsR\amembers\x126\n" +
-	"\bbaseline\x18+ \x01(\v2\x1a.muster.v1.RolloutBaselineR\bbaseline\"\xbf\x01\n" +
+	"\bbaseline\x18+ \x01(\v2\x1a.muster.v1.RolloutBaselineR\bbaseline\x12\x12\n" +
+	"\x04idle\x18F \x01(\bR\x04idle\"\xbf\x01\n" +
 	"\fRolloutEvent\x120\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x18.muster.v1.RolloutActionR\x06action\x12,\n" +
 	"\arollout\x18\x02 \x01(\v2\x12.muster.v1.RolloutR\arollout\x12\x1f\n" +

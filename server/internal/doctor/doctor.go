@@ -58,6 +58,8 @@ type Facts struct {
 	Upstreams []Upstreams
 	// Rollouts has the running rollout and the ended ones in the history, by group.
 	Rollouts map[string][]*musterv1.Rollout
+	// RolloutOwners has the owner of each group's running rollout, if it stages owned objects.
+	RolloutOwners map[string]string
 	// Ssls has the ssls of each group that has any, with their secrets resolved.
 	Ssls map[string][]*musterv1.Resource
 	// AcmeNames are the claimed names of all groups.

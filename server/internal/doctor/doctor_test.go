@@ -91,6 +91,14 @@ func waiting(ago time.Duration, held string, deadline *timestamppb.Timestamp) fu
 	}
 }
 
+// owned gives the rollout that add adds an owner.
+func owned(add func(*doctor.Facts)) func(*doctor.Facts) {
+	return func(f *doctor.Facts) {
+		add(f)
+		f.RolloutOwners = map[string]string{"shop": "platform"}
+	}
+}
+
 // lostAt loses the gateway at a revision, in a group whose rollout began an hour ago and has ended.
 func lostAt(revision uint64, ago time.Duration, state musterv1.RolloutState) func(*doctor.Facts) {
 	return func(f *doctor.Facts) {
@@ -267,6 +275,10 @@ func TestDiagnose(t *testing.T) {
 		{"an overdue step with a deadline", waiting(3*time.Hour, "", in(21*time.Hour)), []string{"WARNING rollouts: rollout 5 is overdue" + stalled + "; it reverts in 21 hours"}},
 		{"a near deadline", waiting(10*time.Minute, "", in(20*time.Minute)), []string{"WARNING rollouts: rollout 5 is overdue" + briefly + "; it reverts in 20 minutes"}},
 		{"a held step", waiting(10*time.Minute, "a guard was removed", nil), []string{"WARNING rollouts: rollout 5 waits for approval" + briefly + "; it is held: a guard was removed"}},
+		{"an owner's step within its hold", owned(waiting(time.Minute, "", nil)), nil},
+		{"an owner's overdue step", owned(waiting(10*time.Minute, "", nil)), []string{
+			`WARNING rollouts: rollout 5 of owner "platform" is overdue at step 1 of 1, which began 10 minutes ago; until it ends, the group's editors are blocked from staging changes`,
+		}},
 		{"a forgotten approval", staging(running, &musterv1.RolloutStep{Approve: true}, 3*time.Hour), []string{"WARNING rollouts: rollout 5 waits for approval" + stalled}},
 		{"a forgotten pause", staging(paused, &musterv1.RolloutStep{}, 3*time.Hour), []string{"WARNING rollouts: rollout 5 is paused" + stalled}},
 		{"a canary missed the revert", lostAt(5, time.Minute, reverted), []string{lost, cutOff}},

@@ -9,8 +9,12 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// overdueAfter is how long a step may outlast its duration.
-const overdueAfter = time.Hour
+const (
+	// overdueAfter is how long a step may outlast its duration.
+	overdueAfter = time.Hour
+	// ownedOverdueAfter is the same for an owner's rollout, which blocks people who cannot finish it.
+	ownedOverdueAfter = 10 * time.Second
+)
 
 func (f *Facts) checkRollouts(out *findings) string {
 	for _, group := range slices.Sorted(maps.Keys(f.Rollouts)) {
@@ -42,14 +46,25 @@ func (f *Facts) checkStep(out *findings, group string, r *musterv1.Rollout) {
 	held := r.GetHeld() != "" && !r.GetApproved()
 	left := r.GetDeadline().AsTime().Sub(f.Now)
 	expiring := r.GetDeadline() != nil && left < overdueAfter && age > step.GetHold().AsDuration()
-	if !held && !expiring && age < step.GetHold().AsDuration()+overdueAfter {
+	owner, grace := f.RolloutOwners[group], overdueAfter
+	if owner != "" {
+		grace = ownedOverdueAfter
+	}
+	if !held && !expiring && age < step.GetHold().AsDuration()+grace {
 		return
 	}
-	state, action := "is overdue", "muster rollout status -g %s says what it waits for; approve or abort it."
+	// Only the status knows whether the cohort looks worse, so no remedy advises an approval.
+	state, action := "is overdue", fmt.Sprintf("muster rollout status -g %s says what it waits for, and how to end the wait.", group)
 	if r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_PAUSED {
-		state, action = "is paused", "Run muster rollout resume -g %s, or abort it."
+		state, action = "is paused", fmt.Sprintf("Run muster rollout resume -g %s.", group)
 	} else if held || (step.GetApprove() && !r.GetApproved()) {
-		state, action = "waits for approval", "Run muster rollout approve -g %s, or abort it."
+		state = "waits for approval"
+	}
+	title, blocked, inConsole := fmt.Sprint("rollout ", r.GetId()), "its objects cannot be changed", "See what it waits for, and how the cohort is doing."
+	if owner != "" {
+		title, blocked = fmt.Sprintf("%s of owner %q", title, owner), "the group's editors are blocked from staging changes"
+		ask := fmt.Sprintf(" If it needs a person, ask owner %q to finish it.", owner)
+		action, inConsole = action+ask, inConsole+ask
 	}
 	more := ""
 	if held {
@@ -57,9 +72,8 @@ func (f *Facts) checkStep(out *findings, group string, r *musterv1.Rollout) {
 	} else if r.GetDeadline() != nil {
 		more = "; it reverts in " + span(left)
 	}
-	out.addRemedy(warning, group, remedy{fmt.Sprintf(action, group), "See what it waits for, and let it go on or abort it.", rolloutPage},
-		"rollout %d %s at step %d of %d, which began %s ago; until it ends, its objects cannot be changed%s",
-		r.GetId(), state, r.GetStep()+1, len(steps), span(age), more)
+	out.addRemedy(warning, group, remedy{action, inConsole, rolloutPage},
+		"%s %s at step %d of %d, which began %s ago; until it ends, %s%s", title, state, r.GetStep()+1, len(steps), span(age), blocked, more)
 }
 
 // missedUndo reports whether a data plane was lost between the start of a rollout and its abort. The history does

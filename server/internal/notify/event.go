@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/steering"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -43,6 +44,8 @@ type event struct {
 	Group     string    `json:"group"`
 
 	Rollout *rolloutFields `json:"rollout,omitempty"`
+	// LooksWorse is set only in rollout.waiting.
+	LooksWorse bool `json:"looks_worse,omitempty"`
 
 	Refusals       []refusalFields `json:"refusals,omitempty"`
 	RefusedObjects int             `json:"refused_objects,omitempty"`
@@ -114,10 +117,25 @@ func rolloutEvent(g *state.Group, epoch uint64, name string, r *musterv1.Rollout
 		what += quoted(": ", f.Reason)
 	}
 	e.Text = fmt.Sprintf("Rollout %d in group `%s` %s", f.ID, e.Group, what) + quoted("\nBy ", f.Author) + quoted(": ", f.Message)
-	if name == waiting {
-		e.Text += fmt.Sprintf("\nTo go on: `muster rollout approve %d -g %s`", f.ID, e.Group)
-	}
 	return e
+}
+
+// waitingEvent returns the event of a step that waits for a person. It has another id if the cohort looks worse, so
+// that it can follow an event which has advised an approval.
+func waitingEvent(g *state.Group, p *musterv1.RolloutProgress, at time.Time) *event {
+	r, purpose := g.Rollout(), "go on"
+	e := rolloutEvent(g, g.Epoch(), waiting, r, p.GetStatus(), at)
+	if e.LooksWorse = steering.LooksWorse(r, p); e.LooksWorse {
+		e.ID, purpose = worseID(g), "stop it"
+	}
+	e.Text += fmt.Sprintf("\nTo %s: `%s -g %s`", purpose, steering.Command(r, p), e.Group)
+	return e
+}
+
+// worseID returns the id of the event that says that the cohort of the current step looks worse.
+func worseID(g *state.Group) string {
+	r := g.Rollout()
+	return newEvent(g, g.Epoch(), waiting, fmt.Sprint(r.GetId(), r.GetStep()+1, " worse"), time.Time{}).ID
 }
 
 // refusalEvent describes at least one refusal.

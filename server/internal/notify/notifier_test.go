@@ -211,6 +211,27 @@ func (w *world) expect(d time.Duration, want string) []event {
 	return delivered
 }
 
+func TestNotifier_TakesBackItsAdviceOnceIfTheCohortLooksWorse(t *testing.T) {
+	inWorld(t, func(w *world) {
+		id := w.start("g")
+		wait := func(worse bool) {
+			w.locked(func() {
+				w.progress = &musterv1.RolloutProgress{Id: id, WaitsForApproval: true, LooksWorse: worse, Status: "too little traffic"}
+			})
+		}
+		wait(false)
+		w.expect(time.Minute, "started waiting")
+		wait(true)
+		if got := w.expect(time.Minute, "waiting")[0].Text; !strings.HasSuffix(got, "\nTo stop it: `muster rollout abort 1 -g g`") || strings.Contains(got, "approve") {
+			t.Errorf("the text is %q", got)
+		}
+		for _, worse := range []bool{false, true} {
+			wait(worse)
+			w.expect(time.Minute, "")
+		}
+	})
+}
+
 func TestNotifier_TellsEachEventOnceInOrder(t *testing.T) {
 	inWorld(t, func(w *world) {
 		id := w.start("g")

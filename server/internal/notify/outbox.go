@@ -81,10 +81,12 @@ func (o *outbox) readHistory(g *state.Group) {
 	}
 }
 
-// readProgress queues one event for each step that waits for approval.
+// readProgress queues one event for each step that waits for approval, and one more if its cohort then looks worse.
 func (o *outbox) readProgress(g *state.Group, p *musterv1.RolloutProgress, now time.Time) {
-	if r := g.Rollout(); r != nil && p.GetWaitsForApproval() && p.GetId() == r.GetId() && p.GetStep() == r.GetStep() && !r.GetApproved() {
-		o.addOnce(rolloutEvent(g, g.Epoch(), waiting, r, p.GetStatus(), now))
+	r := g.Rollout()
+	waits := r != nil && p.GetWaitsForApproval() && p.GetId() == r.GetId() && p.GetStep() == r.GetStep() && !r.GetApproved()
+	if waits && o.seen.GetLastEvent() != worseID(g) {
+		o.addOnce(waitingEvent(g, p, now))
 	}
 }
 

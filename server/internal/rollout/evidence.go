@@ -32,7 +32,12 @@ const (
 func JudgeOf(g *state.Group, stable *compile.Compiled) *Judge {
 	d, l := impact.Difference{Before: g.Stable().View(), After: g.View(), Changes: g.Staged()}, g.View().Level()
 	if !l.Has(level.EvidenceGates) {
-		return NewJudge(g.Rollout(), legacyTraffic(d, l), l)
+		j := NewJudge(g.Rollout(), legacyTraffic(d, l), l)
+		if g.Rollout().GetPlan().GetPassIdle() {
+			_, evidence := d.Evidence(stable)
+			j.scope.legacyUnmeasured = len(evidence.Unmeasured()) > 0
+		}
+		return j
 	}
 	traffic, evidence := d.Evidence(stable)
 	j := NewJudge(g.Rollout(), traffic, l)

@@ -48,6 +48,8 @@ type finding struct {
 	weight float64
 	// why replaces the description of the shares.
 	why string
+	// missing is set if the finding is undecided only for lack of requests, and shows no difference.
+	missing bool
 }
 
 // worse returns the finding that takes precedence. Of two equal ones that is a route rather than a sum.

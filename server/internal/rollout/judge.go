@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/steering"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/impact"
 )
@@ -116,6 +117,8 @@ type situation struct {
 	young   bool // see comparison
 	// unmeasured names what no gate measures, if anything.
 	unmeasured string
+	// worse describes how the cohort looks worse, if it does.
+	worse string
 }
 
 func (s *situation) act(action musterv1.RolloutAction, format string, args ...any) Verdict {
@@ -138,7 +141,7 @@ func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.Dat
 	mayHold := r.GetMembers() != nil && r.GetHeld() == "" && !r.GetApproved() && !r.GetPlan().GetSteps()[r.GetStep()].GetApprove()
 	if mayHold && s.worst.result == guarded {
 		s.progress.WaitsForApproval = true
-		return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_HOLD, "%s", s.worst)
+		return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_HOLD, "%s%s", s.worst, steering.AbortHint)
 	}
 	v := j.proceed(s)
 	if !j.overdue(s) || (v.Transition != nil && !v.AskWebhook) {
@@ -151,6 +154,7 @@ func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.Dat
 	if mayHold && s.progress.GetWaitsForApproval() && j.scope.guarded(allRoutes) { // a revert could reopen a route
 		return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_HOLD, "it changes a guard, and did not pass before the plan's deadline: %s", why)
 	}
+	why = strings.TrimSuffix(why, steering.AbortHint)
 	return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, "step %d did not pass before the plan's deadline: %s", r.GetStep()+1, why)
 }
 
@@ -204,6 +208,8 @@ func (j *Judge) observe(r *musterv1.Rollout, planes []*musterv1.DataPlane, now t
 			s.worst = f
 		}
 	}
+	s.worse = j.worse(s, gates)
+	p.LooksWorse = s.worse != "" || steering.LooksWorse(r, nil)
 	p.Points = j.chart(now, pointEvery)
 	return s
 }
@@ -270,6 +276,7 @@ func (j *Judge) proceed(s *situation) Verdict {
 		how += fmt.Sprintf(", but %d of the %d changed routes had no requests in the cohort: %s", len(unused), len(j.scope.Changed)+len(j.scope.Added), some(unused))
 	}
 	v := s.act(musterv1.RolloutAction_ROLLOUT_ACTION_FINISH, "step %d %s", r.GetStep()+1, how)
+	v.Transition.Idle = r.GetPlan().GetPassIdle() && s.worst.result == undecided
 	if next := int(r.GetStep()) + 1; next < len(r.GetPlan().GetSteps()) {
 		step := r.GetPlan().GetSteps()[next]
 		if why := unmatched(step, s.planes); why != "" { // the step would pass on the earlier cohort alone
@@ -332,7 +339,10 @@ func (j *Judge) prepare(t *musterv1.RolloutTransition, s *situation, step int, p
 // some joins the first few names.
 func some(names []string) string { return strings.Join(names[:min(len(names), 5)], ", ") }
 
-const approveHint = "; approve the step to proceed"
+const (
+	approveHint = "; approve the step to proceed"
+	silence     = "the step's data planes no longer get requests, unlike before it"
+)
 
 // holdLeft returns how much of the step's duration is left since the cohort has acknowledged.
 func (j *Judge) holdLeft(s *situation) time.Duration {
@@ -360,7 +370,17 @@ type waitReason struct {
 	needsApproval bool
 }
 
-func approvalWait(status string) waitReason { return waitReason{status: status, needsApproval: true} }
+// approvalWait returns the wait of a step that is left to a person. The status ends with the hint, unless the cohort
+// looks worse: then it says how, and advises an abort.
+func (s *situation) approvalWait(status, hint string) waitReason {
+	if s.progress.GetLooksWorse() {
+		status, hint = strings.TrimSuffix(status, steering.AbortHint), steering.AbortHint
+		if !steering.LooksWorse(s.rollout, nil) && !strings.Contains(status, s.worse) {
+			status += ", and " + s.worse
+		}
+	}
+	return waitReason{status: status + hint, needsApproval: true}
+}
 
 // waitingFor returns why the step has not passed. It changes nothing.
 func (j *Judge) waitingFor(s *situation) waitReason {
@@ -375,7 +395,7 @@ func (j *Judge) waitingFor(s *situation) waitReason {
 		return waitReason{}
 	}
 	if status := j.awaitedApproval(s); status != "" {
-		return approvalWait(status)
+		return s.approvalWait(status, "")
 	}
 	if left := j.holdLeft(s); left > 0 {
 		return waitReason{status: "holding for " + left.Round(time.Second).String()}
@@ -409,15 +429,17 @@ func (j *Judge) awaitedEvidence(s *situation) waitReason {
 	webhookDecides := plan.GetWebhook() != "" && j.scope.onlyUnmeasured()
 	needsTraffic := !plan.GetProceedWhenQuiet() && !webhookDecides
 	lacksTraffic := s.silent || (needsTraffic && s.worst.result == undecided)
+	// Unlike quiet=proceed, pass_idle waits for the first counts: only they show that the group is idle.
+	waived := plan.GetPassIdle() && s.worse == "" && !j.scope.legacyUnmeasured
 	switch {
 	case !j.mixedUntil.IsZero():
 		return waitReason{status: "waiting for request counts that cannot be from an earlier rollout with this number"}
 	case needsTraffic && j.onlyFirstMoments(s), lacksTraffic && j.countsPending(s):
 		return waitReason{status: "waiting for request counts"}
 	case s.silent:
-		return approvalWait("the step's data planes no longer get requests, unlike before it" + approveHint)
-	case lacksTraffic:
-		return approvalWait("too little traffic: " + s.worst.String() + approveHint)
+		return s.approvalWait(silence, "")
+	case lacksTraffic && !waived:
+		return s.approvalWait("too little traffic: "+cmp.Or(s.worse, s.worst.String()), approveHint)
 	}
 	return waitReason{status: cmp.Or(j.awaitedCalls(s), j.awaitedQueries(s))}
 }

@@ -18,6 +18,9 @@ type scope struct {
 	level   level.Level // of the group
 	// evidence is empty below level.EvidenceGates.
 	evidence impact.Evidence
+	// legacyUnmeasured is set below level.EvidenceGates if the plan has pass_idle, and nothing measures some change.
+	// Only the wait for traffic holds such a change back, so pass_idle must not end that wait.
+	legacyUnmeasured bool
 }
 
 func newScope(t impact.Traffic, l level.Level) *scope {

@@ -98,6 +98,8 @@ type scenario struct {
 	// guard is set if the change touches a guard or a stream route.
 	guard bool
 	plan  string // default: one of several
+	// passIdle is that of the commit.
+	passIdle bool
 }
 
 // simulatedPlane is a data plane with its own traffic and machine.
@@ -217,6 +219,7 @@ func simulate(t *testing.T, stable *state.State, c scenario, planes int, seed ui
 	if err != nil {
 		t.Fatal(err)
 	}
+	plan.PassIdle = c.passIdle
 	l := s.group().View().Level()
 	if l.Has(level.RolloutDeadlines) {
 		rollout.SetDeadline(plan)

@@ -34,9 +34,10 @@ func (c comparison) strays() finding {
 		f.route = narrowed[0]
 	}
 	usually, possible := max(0, f.own.value()-f.rise()), min(f.possibleRise(), stable.bound(usual))
-	f.result, f.weight = grade(f.contrast, max(strayMargin*stable.value(), strayNoise*usually), likely(1), held), f.rise()
+	margin := max(strayMargin*stable.value(), strayNoise*usually)
+	f.result, f.weight = grade(f.contrast, margin, likely(1), held), f.rise()
 	if f.result == passed && possible > provenStrays+provenNoise*max(0, f.own.value()-possible) {
-		f.result = undecided
+		f.result, f.missing = undecided, f.rise() <= margin
 	}
 	f.why = fmt.Sprintf("%s may have lost requests: %.1f%% of %d in the cohort match no route%s, instead of %.1f%%",
 		where(f.route), 100*f.own.value(), f.own.all, strings.TrimSuffix(" or "+some(elsewhere[1:]), " or "), 100*usually)

@@ -201,7 +201,7 @@ func (t *tally) findings(s *situation, due bool) ([]finding, comparison) {
 			if m := slices.IndexFunc(all, func(m measure) bool { return m.gate == f.gate }); m >= 0 {
 				gates[i] = own.shown(all[m], witness)
 			}
-			gates[i].result, gates[i].why = undecided, why
+			gates[i].result, gates[i].why, gates[i].missing = undecided, why, true
 		}
 	}
 	if due && t.closed != nil {

@@ -88,6 +88,8 @@ func TestPatience_NoPlanDelaysForEver(t *testing.T) {
 	minute := &musterv1.RolloutStep{Hold: durationpb.New(time.Minute)}
 	paused, held, approved := running(minute), running(minute), running(&musterv1.RolloutStep{Approve: true})
 	paused.Rollout.State, held.Rollout.Held, approved.Rollout.Approved = musterv1.RolloutState_ROLLOUT_STATE_PAUSED, "requests stay away", true
+	idle, worse := running(minute, minute), running(minute)
+	idle.Rollout.Plan.PassIdle, worse.Progress = true, &musterv1.RolloutProgress{WaitsForApproval: true, LooksWorse: true}
 	for _, c := range []struct {
 		status *musterv1.GetRolloutResponse
 		after  time.Duration
@@ -98,6 +100,9 @@ func TestPatience_NoPlanDelaysForEver(t *testing.T) {
 		{running(minute, minute, minute), 0, "is still running"},
 		{running(&musterv1.RolloutStep{Approve: true}), 0, "needs an approval"},
 		{held, 0, "needs an approval"},
+		{worse, 0, "waits, and its cohort looks worse"},
+		{idle, 170 * time.Second, ""},
+		{idle, 171 * time.Second, "is overdue"},
 		{approved, 0, ""},
 		{paused, 0, "is paused"},
 	} {

@@ -3,6 +3,7 @@ package fanout
 import (
 	"time"
 
+	"github.com/musterhq/muster/internal/steering"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -14,6 +15,9 @@ func NeedsApproval(status *musterv1.GetRolloutResponse) bool {
 	}
 	return r.GetHeld() != "" || status.GetProgress().GetWaitsForApproval() || r.GetPlan().GetSteps()[r.GetStep()].GetApprove()
 }
+
+// idleStep is how long the servers wait for request counts before they take a step to be idle.
+const idleStep = 20 * time.Second
 
 // Patience decides how long one rollout is followed. The group's editors choose its plan and can pause it, so the
 // deadline is fixed when the rollout is first seen.
@@ -29,6 +33,8 @@ func (p *Patience) Exhausted(status *musterv1.GetRolloutResponse, now time.Time)
 	switch {
 	case r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_PAUSED:
 		return "is paused"
+	case NeedsApproval(status) && steering.LooksWorse(r, status.GetProgress()):
+		return "waits, and its cohort looks worse"
 	case NeedsApproval(status):
 		return "needs an approval"
 	case p.deadline.IsZero():
@@ -38,6 +44,9 @@ func (p *Patience) Exhausted(status *musterv1.GetRolloutResponse, now time.Time)
 				return "is still running"
 			}
 			holds += step.GetHold().AsDuration()
+		}
+		if r.GetPlan().GetPassIdle() {
+			holds += time.Duration(len(r.GetPlan().GetSteps()[r.GetStep():])) * idleStep
 		}
 		p.deadline = now.Add(holds + p.Grace)
 	case now.After(p.deadline):
