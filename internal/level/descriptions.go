@@ -120,7 +120,6 @@ func descriptions() []Description {
 		{BreakerResponses, "BreakerResponses", "`api-breaker` can respond with 502 and with a body of its own.", ""},
 		{AffinityCookies, "AffinityCookies", "The ingress controller converts ingress-nginx's session affinity, to `affinity-cookie`.", ""},
 		{MoreJWTAlgorithms, "MoreJWTAlgorithms", "`jwt-auth` has algorithms other than HS256 and RS256.", ""},
-		{ExpectedObjects, "ExpectedObjects", "A write fails only if one of its own objects has changed. With older servers, a busy group can starve it.", ""},
 		{IdlePasses, "IdlePasses", "`--pass-idle`, with which the steps of a rollout do not wait for traffic.", ""},
 		{EarlyOptOuts, "EarlyOptOuts", "`deadline=off` in the default plan of a group below level 5.", ""},
 		{LevelPreviews, "LevelPreviews", "The preview of a change of a group's level.", ""},

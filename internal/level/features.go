@@ -413,11 +413,8 @@ const (
 
 // These need the level on the servers:
 const (
-	// ExpectedObjects: A write fails only if [one of its own objects](../change/many-groups.md#several-writers) has changed. With older servers, a busy
-	// group can starve it.
-	ExpectedObjects = level7 | Feature(OfServers) | iota
 	// IdlePasses: `--pass-idle`, with which the steps of a [rollout](../change/rollouts.md) do not wait for traffic.
-	IdlePasses
+	IdlePasses = level7 | Feature(OfServers) | iota
 	// EarlyOptOuts: `deadline=off` in the default plan of a group below level 5.
 	EarlyOptOuts = level6 | Feature(OfServers) | iota
 	// LevelPreviews: The [preview](compatibility.md#raising-each-groups-level) of a change of a group's level.

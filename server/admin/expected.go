@@ -10,7 +10,7 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// This file has the rule of [level.ExpectedObjects]: a write conflicts only with changes of its own objects.
+// This file has the rule of expected_objects: a write conflicts only with changes of its own objects.
 
 // expectedRevision returns the revision that the group must have for a request; nil if its expected objects make that
 // unnecessary. changes are the request's, with their secrets restored.

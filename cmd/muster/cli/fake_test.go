@@ -50,6 +50,8 @@ type fakeServer struct {
 	old      bool   // knows no digests
 	sent     int    // how many changes the last transaction had
 	acme     fakeAcme
+	// beforeCommit, if set, runs before each transaction that is no dry run.
+	beforeCommit func(*musterv1.CommitRequest)
 }
 
 func startFakeServer() (*fakeServer, error) {
@@ -155,6 +157,9 @@ func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnarySer
 		s.sent = len(commit.GetChanges())
 	}
 	isCommit = isCommit && !commit.GetDryRun()
+	if isCommit && s.beforeCommit != nil {
+		s.beforeCommit(commit)
+	}
 	lose := isCommit && s.losses > 0
 	if lose {
 		s.losses--
@@ -175,6 +180,12 @@ func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnarySer
 		return nil, status.Error(codes.Unavailable, "the connection was lost")
 	}
 	return resp, err
+}
+
+func (s *fakeServer) setBeforeCommit(run func(*musterv1.CommitRequest)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.beforeCommit = run
 }
 
 // commitAs is another operator's change.

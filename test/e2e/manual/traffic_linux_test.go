@@ -69,7 +69,7 @@ func withDevAndOpenSSL(s *shell) {
 const startRegions = `for g in eu us ap acme; do
 	muster gateway -g $g --node-id $g --cache-dir cache-$g --servers 127.0.0.1:7943 --insecure --http-addr 127.0.0.1:0 --https-addr= --status-addr= > $g.log 2>&1 &
 done
-echo 'consumers: [{username: mallory}]' | muster apply - --groups eu,us && muster wait -A --timeout 100s`
+echo 'consumers: [{username: mallory}]' | muster apply - --groups eu,us --rollout none && muster wait -A --timeout 100s`
 
 // withStagingAndProduction adds two groups whose shops differ in a limit.
 func withStagingAndProduction(s *shell) {
