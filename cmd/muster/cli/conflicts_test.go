@@ -152,8 +152,8 @@ func TestRelease_KeepsWhatOnCallChangesMeanwhile(t *testing.T) {
 	t.Parallel()
 	const policy = "global_rules: {ip-restriction: {blacklist: [192.0.2.1]}, request-id: {header_name: x-$v}}\nconsumers: [{username: partner}]\n"
 	for name, c := range map[string]struct{ urgent, flags, object string }{
-		"a ban":              {"apply ban.yaml --rollout none", "", "global_rule/ip-restriction was changed by"},
-		"a ban, with --wait": {"apply ban.yaml --rollout none", "--wait", "global_rule/ip-restriction was changed by"},
+		"a ban":              {"apply ban.yaml --rollout none", "", "global_rule/platform.ip-restriction was changed by"},
+		"a ban, with --wait": {"apply ban.yaml --rollout none", "--wait", "global_rule/platform.ip-restriction was changed by"},
 		"a revocation":       {"delete consumer/partner --yes", "", "consumer/partner was deleted"},
 	} {
 		t.Run(name, func(t *testing.T) {
