@@ -59,13 +59,11 @@ func (v Versions) Has(key resource.Key, stored *musterv1.StoredResource) bool {
 	return version.GetRevision() == stored.GetRevision() || (version.Digest != nil && bytes.Equal(version.GetDigest(), stored.GetDigest()))
 }
 
-// Expected returns the versions for a commit request.
+// Expected returns the versions for a request. An object that did not exist has revision 0.
 func (v Versions) Expected() *musterv1.ExpectedObjects {
 	expected := &musterv1.ExpectedObjects{}
 	for _, key := range v.Keys() {
-		if v[key] != nil {
-			expected.Objects = append(expected.Objects, &musterv1.Precondition{Key: key.Proto(), Revision: v[key].GetRevision()})
-		}
+		expected.Objects = append(expected.Objects, &musterv1.Precondition{Key: key.Proto(), Revision: v[key].GetRevision()})
 	}
 	return expected
 }

@@ -35,6 +35,9 @@ func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest)
 	if req.GetToRevision() == 0 {
 		return nil, &invalidError{[]violation{{"to_revision", resource.CodeRequired, "must be 1 or later", "revision 0 is the empty group; to return to it, delete the objects"}}}
 	}
+	if req.GetExpectedObjects() != nil && req.ExpectedRevision == nil {
+		return nil, &invalidError{[]violation{objectsWithoutRevision()}}
+	}
 	tx := &transaction{
 		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(), owner: req.GetOwner(), editsAll: editsAllGroups(ctx),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Rollback{Rollback: req}},
@@ -45,8 +48,15 @@ func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest)
 		}
 		d := draft{commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), RollbackTo: req.GetToRevision(), Secrets: tx.secrets}}
 		keepOwned(&d, g, tx.owner)
-		err := s.keepCertificates(ctx, &d, g)
-		return d, err
+		revisions := expectedObjects(g, req)
+		byObjects := revisions != nil && g.Rollout().GetId() <= req.GetExpectedRevision()
+		if byObjects {
+			d.commit.ExpectedRevision = nil
+		}
+		if err := s.keepCertificates(ctx, &d, g); err != nil || !byObjects {
+			return d, err
+		}
+		return d, checkRollback(g, d.commit, revisions)
 	}
 	return tx, nil
 }

@@ -29,8 +29,8 @@ func checkShape(req *musterv1.CommitRequest) error {
 	if len(req.GetMessage()) > state.MaxMessage {
 		vs = append(vs, violation{"message", resource.CodeTooLarge, fmt.Sprintf("is longer than %d bytes", state.MaxMessage), ""})
 	}
-	if req.GetExpectedObjects() != nil && req.ExpectedRevision == nil { // an older server would check nothing
-		vs = append(vs, violation{"expected_objects", resource.CodeRequired, "needs expected_revision", "set it to the revision at which the objects were read"})
+	if req.GetExpectedObjects() != nil && req.ExpectedRevision == nil {
+		vs = append(vs, objectsWithoutRevision())
 	}
 	if n := len(req.GetChanges()); n > MaxChanges {
 		return &invalidError{append(vs, violation{"changes", resource.CodeTooLarge,

@@ -26,9 +26,11 @@ import (
 func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, read plan.Versions, src *apply.Source) (*musterv1.CommitResponse, error) {
 	req.Group, req.Owner, req.Lint, req.WholePriorities = c.Group, c.App.Owner, true, true
 	if read != nil {
-		if err := c.expect(ctx, req, read); err != nil {
+		expected, err := c.expect(ctx, read, req.GetChanges(), req.GetDryRun())
+		if err != nil {
 			return nil, err
 		}
+		req.ExpectedObjects = expected
 	}
 	var aborted *musterv1.Rollout
 	if req.GetNow() && !req.GetDryRun() {

@@ -120,33 +120,35 @@ func (c *client) versionsAt(ctx context.Context, revision uint64, keys []resourc
 	return plan.VersionsOf(keys, stored), nil
 }
 
-// expect makes a request depend only on the objects that it changes, whose versions are in read. It fails if one of them is not
-// part of the pinned difference, and pins the difference of a real transaction.
-func (c *client) expect(ctx context.Context, req *musterv1.CommitRequest, read plan.Versions) error {
+// expect returns what makes a request depend only on the objects that it changes, whose versions are in read; nil while it
+// expects the group's revision. It fails if one of them is not part of the pinned difference, and pins the difference of a real
+// transaction. changes have the names of new objects.
+func (c *client) expect(ctx context.Context, read plan.Versions, changes []*musterv1.Change, dryRun bool) (*musterv1.ExpectedObjects, error) {
 	b := &c.baseline
 	if b.pinned != nil {
 		for _, key := range read.Keys() {
 			if !b.pinned.Has(key, read[key]) && !b.restored.Has(key, read[key]) {
-				return c.changedObject(ctx, req, key, read[key])
+				return nil, c.changedObject(ctx, changes, key, read[key])
 			}
 		}
 	}
-	if b.compared = read; !req.GetDryRun() {
+	if b.compared = read; !dryRun {
 		b.pinned, b.restored = read, nil
 	}
+	var expected *musterv1.ExpectedObjects
 	if b.busy {
-		req.ExpectedObjects = read.Expected()
+		expected = read.Expected()
 	}
-	return nil
+	return expected, nil
 }
 
 // changedObject returns the error for an object that somebody has changed. stored is nil if it was deleted.
-func (c *client) changedObject(ctx context.Context, req *musterv1.CommitRequest, key resource.Key, stored *musterv1.StoredResource) error {
+func (c *client) changedObject(ctx context.Context, changes []*musterv1.Change, key resource.Key, stored *musterv1.StoredResource) error {
 	what := "deleted"
 	if stored != nil {
 		what = fmt.Sprintf("changed by %s at %s", cmdline.OrDash(stored.GetAuthor()), rev(stored.GetRevision()))
 	}
-	name := c.namerOf(ctx, &apply.Source{}, req.GetChanges(), nil).Of(key)
+	name := c.namerOf(ctx, &apply.Source{}, changes, nil).Of(key)
 	outcome := "nothing was changed"
 	if c.partial != "" {
 		outcome = "nothing else was changed"

@@ -38,9 +38,9 @@ func startSharedGroup(t *testing.T) sharedGroup {
 }
 
 // bobWrites returns a function that stores the objects of a file. $n stands for the number of the write.
-func (g sharedGroup) bobWrites(text string) func(*musterv1.CommitRequest) {
+func (g sharedGroup) bobWrites(text string) func(expectingRequest) {
 	n := 0
-	return func(*musterv1.CommitRequest) {
+	return func(expectingRequest) {
 		for range 2 { // so that the history loses the revision that alice has read
 			n++
 			file, problems := resource.DecodeFile("bob.yaml", []byte(strings.ReplaceAll(text, "$n", strconv.Itoa(n))))
@@ -70,7 +70,7 @@ func TestConflicts_AWriteLoopStarvesNoCommand(t *testing.T) {
 	for _, command := range writingCommands() {
 		t.Run(strings.Join(command, " "), func(t *testing.T) {
 			g := startSharedGroup(t)
-			g.server.setBeforeCommit(g.bobWrites("consumers: [{username: tenant, desc: write $n}]"))
+			g.server.setBeforeWrite(g.bobWrites("consumers: [{username: tenant, desc: write $n}]"))
 			g.muster(command...)
 			g.prints(0, "/old", "dump", "-g", "default")
 			g.prints(1, "tenant", "dump", "-g", "default")
@@ -83,7 +83,7 @@ func TestConflicts_AChangedObjectFailsTheCommand(t *testing.T) {
 	for _, command := range writingCommands() {
 		t.Run(strings.Join(command, " "), func(t *testing.T) {
 			g := startSharedGroup(t)
-			g.server.setBeforeCommit(g.bobWrites("routes: [{id: cart, name: cart, service_id: shop, uri: /fix}]"))
+			g.server.setBeforeWrite(g.bobWrites("routes: [{id: cart, name: cart, service_id: shop, uri: /fix}]"))
 			code, out, said := run(t, g.dir, g.vars, command...)
 			if code != cmdline.ExitConflict || !strings.Contains(out+said, "route/cart was changed by bob") {
 				t.Errorf("exit code %d\n%s%s", code, out, said)
@@ -100,7 +100,7 @@ func TestConflicts_AGrownCascadeFailsADeletion(t *testing.T) {
 		// Only the retry, which no longer expects the group's revision, meets the new route.
 		other := g.bobWrites("consumers: [{username: tenant, desc: write $n}]")
 		addRoute := g.bobWrites("routes: [{id: added, name: added, service_id: shop, uri: /added}]")
-		g.server.setBeforeCommit(func(req *musterv1.CommitRequest) {
+		g.server.setBeforeWrite(func(req expectingRequest) {
 			if other(req); req.GetExpectedObjects() != nil {
 				addRoute(req)
 			}
@@ -122,7 +122,7 @@ func TestConflicts_ARenewedCertificateIsNoChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	renewals := 2
-	g.server.setBeforeCommit(func(*musterv1.CommitRequest) {
+	g.server.setBeforeWrite(func(expectingRequest) {
 		if renewals--; renewals >= 0 {
 			if err := deliver(g.server.store, g.server.acme.pair); err != nil {
 				t.Error(err)
@@ -137,9 +137,10 @@ func TestConflicts_OlderServersKeepTheCheckOfTheRevision(t *testing.T) {
 	t.Parallel()
 	g := startSharedGroup(t)
 	bob := g.bobWrites("routes: [{id: cart, name: cart, service_id: shop, uri: /fix}]")
-	g.server.setBeforeCommit(func(req *musterv1.CommitRequest) {
-		req.ExpectedObjects = nil // as a server that does not know the field
-		if req.ExpectedRevision == nil {
+	g.server.setBeforeWrite(func(req expectingRequest) {
+		commit := req.(*musterv1.CommitRequest)
+		commit.ExpectedObjects = nil // as a server that does not know the field
+		if commit.ExpectedRevision == nil {
 			t.Error("a transaction expects no revision")
 		}
 		bob(req)
@@ -212,6 +213,30 @@ func TestOwnerFlag_NamesWhatItLeavesOut(t *testing.T) {
 	} {
 		if _, out, said := run(t, g.dir, g.vars, strings.Fields(command)...); !strings.Contains(out+said, want) {
 			t.Errorf("%s does not say %q:\n%s%s", command, want, out, said)
+		}
+	}
+}
+
+func TestRollback_ConflictsOnlyWithWhatItWouldUndo(t *testing.T) {
+	t.Parallel()
+	for text, conflict := range map[string]string{
+		"consumers: [{username: tenant, desc: write $n, labels: {muster/owner: team}}]": "",
+		"consumers: [{username: tenant}]":                                               "consumer/tenant was changed by bob",
+		"routes: [{id: cart, name: cart, service_id: shop, uri: /fix}]":                 "route/cart was changed by bob",
+	} {
+		g := startSharedGroup(t)
+		g.muster("group", "update", "default", "--history-limit", "100")
+		g.muster("apply", "new.yaml", "-g", "default")
+		// Only the retry, which no longer expects the group's revision, meets the write.
+		other, write := g.bobWrites("consumers: [{username: other, desc: write $n, labels: {muster/owner: team}}]"), g.bobWrites(text)
+		g.server.setBeforeWrite(func(req expectingRequest) {
+			if other(req); req.GetExpectedObjects() != nil {
+				write(req)
+			}
+		})
+		code, _, said := run(t, g.dir, g.vars, "rollback", "--to", "r1", "--yes", "-g", "default")
+		if restored := strings.Contains(g.muster("dump", "-g", "default"), "/old"); (code == 0) != (conflict == "") || restored != (code == 0) || !strings.Contains(said, conflict) {
+			t.Errorf("beside %s: exit code %d, restored: %v\n%s", text, code, restored, said)
 		}
 	}
 }

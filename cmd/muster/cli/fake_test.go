@@ -50,8 +50,8 @@ type fakeServer struct {
 	old      bool   // knows no digests
 	sent     int    // how many changes the last transaction had
 	acme     fakeAcme
-	// beforeCommit, if set, runs before each transaction that is no dry run.
-	beforeCommit func(*musterv1.CommitRequest)
+	// beforeWrite, if set, runs before each transaction that is no dry run.
+	beforeWrite func(expectingRequest)
 }
 
 func startFakeServer() (*fakeServer, error) {
@@ -157,8 +157,8 @@ func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnarySer
 		s.sent = len(commit.GetChanges())
 	}
 	isCommit = isCommit && !commit.GetDryRun()
-	if isCommit && s.beforeCommit != nil {
-		s.beforeCommit(commit)
+	if write, ok := req.(expectingRequest); ok && !write.GetDryRun() && s.beforeWrite != nil {
+		s.beforeWrite(write)
 	}
 	lose := isCommit && s.losses > 0
 	if lose {
@@ -182,10 +182,16 @@ func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnarySer
 	return resp, err
 }
 
-func (s *fakeServer) setBeforeCommit(run func(*musterv1.CommitRequest)) {
+// expectingRequest is a commit or a rollback.
+type expectingRequest interface {
+	GetDryRun() bool
+	GetExpectedObjects() *musterv1.ExpectedObjects
+}
+
+func (s *fakeServer) setBeforeWrite(run func(expectingRequest)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.beforeCommit = run
+	s.beforeWrite = run
 }
 
 // commitAs is another operator's change.

@@ -130,6 +130,15 @@ func isChange(change *musterv1.ResourceChange) bool {
 	return change.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED
 }
 
+func changedKeys(changes []*musterv1.ResourceChange) (keys []resource.Key) {
+	for _, change := range changes {
+		if isChange(change) {
+			keys = append(keys, resource.KeyFromProto(change.GetKey()))
+		}
+	}
+	return keys
+}
+
 // objects lists the objects of --owner, or those without an owner, with masked secrets. It leaves the group selected in c.
 // others are the owners of the promotable objects that it has left out.
 func (p *promotion) objects(ctx context.Context, c *client, group string) (_ promote.Objects, revision uint64, others []string, _ error) {
@@ -243,13 +252,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	} else if err != nil {
 		return err
 	}
-	var changed []resource.Key
-	for _, change := range resp.GetChanges() {
-		if isChange(change) {
-			changed = append(changed, resource.KeyFromProto(change.GetKey()))
-		}
-	}
-	resp.Revision, req.ExpectedRevision, c.baseline.compared = seen, &seen, plan.VersionsOf(changed, held)
+	resp.Revision, req.ExpectedRevision, c.baseline.compared = seen, &seen, plan.VersionsOf(changedKeys(resp.GetChanges()), held)
 	if p.write.asks(c) || (p.write.pass != onlyPass && p.write.dryRun) {
 		if err := p.review(resp.GetChanges(), planned, ties, called); err != nil {
 			return err

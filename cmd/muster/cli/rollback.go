@@ -6,13 +6,11 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -60,75 +58,90 @@ stays if the earlier one has expired.`,
 			return err
 		}
 		defer c.Close()
-		req := &musterv1.RollbackRequest{Group: c.Group, ToRevision: n, DryRun: true, Message: w.message, Owner: a.Owner}
-		seen, err := c.revisionOf(ctx)
-		if err != nil {
-			return err
-		}
-		if req.ExpectedRevision, err = w.base(seen); err != nil {
-			return err
-		}
-		preview, err := c.rollback(ctx, req, &w)
-		if err != nil {
-			return err
-		}
-		called := display.Changes(preview.GetChanges())
-		c.warn(ctx, &apply.Source{}, rolledBack(preview), nil)
-		if w.dryRun {
-			return printChanges(a, c.Group, rolledBack(preview), called, true)
-		}
-		running, err := c.RunningRollout(ctx)
-		if err != nil {
-			return err
-		}
-		// The preview compares with the candidate, which most data planes may not have.
-		if running == nil && different(nil, preview.GetChanges()) == nil {
-			except := ""
-			if len(preview.GetWarnings()) > 0 {
-				except = ", except for what it keeps"
-			}
-			a.Say("Group %s already has the content of %s%s.", c.Group, rev(n), except)
-			return printChanges(a, c.Group, rolledBack(preview), called, false)
-		}
-		if !yes {
-			t := &cmdline.Table{Colour: a.Env.Colour()}
-			printDiff(t, preview.GetChanges(), c.namer(ctx, c.Group))
-			if err := t.Flush(a.Env.Stderr); err != nil {
-				return err
-			}
-		}
-		action := fmt.Sprintf("roll group %s back to %s (%s)", c.Group, rev(n), summary(preview.GetChanges()))
-		if running != nil {
-			action = fmt.Sprintf("abort rollout %d and %s", running.GetId(), action)
-		}
-		if err := a.Confirm(yes, action, c.Group, fmt.Sprintf("muster rollback --to %s -g %s%s", rev(n), cmdline.ShellQuote(c.Group), a.OwnerArgs())); err != nil {
-			return err
-		}
-		req.DryRun = false
-		resp, err := c.rollback(ctx, req, &w)
-		if err != nil {
-			return err
-		}
-		if err := printChanges(a, c.Group, rolledBack(resp), called, false); err != nil {
-			return err
-		}
-		return w.waitFor(ctx, c, rolledBack(resp))
+		r := &rollback{write: &w, to: n, yes: yes}
+		return w.retrying(ctx, c, func() error { return r.attempt(ctx, c) })
 	}
 	return cmd
 }
 
-// rollback sends a request. Unless the user has named its expected revision, it advances that past revisions of secrets alone.
-func (c *client) rollback(ctx context.Context, req *musterv1.RollbackRequest, w *writeFlags) (*musterv1.RollbackResponse, error) {
-	for n := 1; ; n++ {
-		resp, err := c.Rollback(ctx, req)
-		if status.Code(err) == codes.Aborted && w.expected == "" && n < maxConflicts {
-			if current, only := failover.OnlySecretsSince(ctx, c.Servers, c.Group, req.GetExpectedRevision()); only {
-				req.ExpectedRevision = &current
-				continue
-			}
-		}
-		return resp, c.conflict(ctx, c.noRevision(err), req.ExpectedRevision)
+// rollback is one run of the command.
+type rollback struct {
+	write *writeFlags
+	to    uint64
+	yes   bool
+	// aborts is the rollout whose abort was confirmed, or 0. seen is the group's revision at that time.
+	aborts, seen uint64
+}
+
+// attempt compares, confirms and commits. It may be called again, and then asks no more.
+func (r *rollback) attempt(ctx context.Context, c *client) error {
+	w := r.write
+	stored, seen, err := c.pages(ctx, plan.Digests(c.Group, 0)) // first, so that an object that changes before the dry run is a conflict
+	if err != nil {
+		return c.noGroup(err)
 	}
+	if err := w.checkBase(ctx, c, seen); err != nil {
+		return err
+	}
+	req := &musterv1.RollbackRequest{Group: c.Group, ToRevision: r.to, DryRun: true, Message: w.message, Owner: c.App.Owner}
+	preview, err := c.Rollback(ctx, req)
+	if err != nil {
+		return c.noRevision(err)
+	}
+	called := display.Changes(preview.GetChanges())
+	c.warn(ctx, &apply.Source{}, rolledBack(preview), nil)
+	if w.dryRun {
+		return printChanges(c.App, c.Group, rolledBack(preview), called, true)
+	}
+	running, err := c.RunningRollout(ctx)
+	if err != nil {
+		return err
+	}
+	// The preview compares with the candidate, which most data planes may not have.
+	if running == nil && different(nil, preview.GetChanges()) == nil {
+		except := ""
+		if len(preview.GetWarnings()) > 0 {
+			except = ", except for what it keeps"
+		}
+		c.App.Say("Group %s already has the content of %s%s.", c.Group, rev(r.to), except)
+		return printChanges(c.App, c.Group, rolledBack(preview), called, false)
+	}
+	if w.asks(c) {
+		r.aborts, r.seen = running.GetId(), seen
+		if err := r.confirm(ctx, c, preview.GetChanges()); err != nil {
+			return err
+		}
+	} else if running != nil && running.GetId() != r.aborts {
+		return c.newerRevisions(ctx, r.seen)
+	}
+	req.DryRun, req.ExpectedRevision = false, &seen
+	if req.ExpectedObjects, err = c.expect(ctx, plan.VersionsOf(changedKeys(preview.GetChanges()), stored), nil, false); err != nil {
+		return err
+	}
+	resp, err := c.Rollback(ctx, req)
+	if err != nil {
+		return c.conflict(ctx, c.noRevision(err), req.ExpectedRevision)
+	}
+	if err := printChanges(c.App, c.Group, rolledBack(resp), called, false); err != nil {
+		return err
+	}
+	return w.waitFor(ctx, c, rolledBack(resp))
+}
+
+func (r *rollback) confirm(ctx context.Context, c *client, changes []*musterv1.ResourceChange) error {
+	a := c.App
+	if !r.yes {
+		t := &cmdline.Table{Colour: a.Env.Colour()}
+		printDiff(t, changes, c.namer(ctx, c.Group))
+		if err := t.Flush(a.Env.Stderr); err != nil {
+			return err
+		}
+	}
+	action := fmt.Sprintf("roll group %s back to %s (%s)", c.Group, rev(r.to), summary(changes))
+	if r.aborts != 0 {
+		action = fmt.Sprintf("abort rollout %d and %s", r.aborts, action)
+	}
+	return a.Confirm(r.yes, action, c.Group, fmt.Sprintf("muster rollback --to %s -g %s%s", rev(r.to), cmdline.ShellQuote(c.Group), a.OwnerArgs()))
 }
 
 // rolledBack converts the answer to a rollback into that to a commit.

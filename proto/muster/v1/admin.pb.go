@@ -2014,9 +2014,12 @@ type RollbackRequest struct {
 	DryRun           bool    `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	Message          string  `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
 	// As in CommitRequest. The objects of other owners stay as they are.
-	Owner         string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Owner string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
+	// As in CommitRequest, but it must also list the objects that come back, with revision 0. A rollout that has started
+	// since expected_revision is a conflict too, because it would be aborted.
+	ExpectedObjects *ExpectedObjects `protobuf:"bytes,70,opt,name=expected_objects,json=expectedObjects,proto3" json:"expected_objects,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RollbackRequest) Reset() {
@@ -2096,6 +2099,13 @@ func (x *RollbackRequest) GetOwner() string {
 		return x.Owner
 	}
 	return ""
+}
+
+func (x *RollbackRequest) GetExpectedObjects() *ExpectedObjects {
+	if x != nil {
+		return x.ExpectedObjects
+	}
+	return nil
 }
 
 type RollbackResponse struct {
@@ -2537,7 +2547,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\x12&\n" +
 	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05total\x18\x05 \x01(\rR\x05total\"\xf8\x01\n" +
+	"\x05total\x18\x05 \x01(\rR\x05total\"\xbf\x02\n" +
 	"\x0fRollbackRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1f\n" +
 	"\vto_revision\x18\x02 \x01(\x04R\n" +
@@ -2547,7 +2557,8 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"request_id\x18\x04 \x01(\tR\trequestId\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x18\n" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x12\x14\n" +
-	"\x05owner\x18< \x01(\tR\x05ownerB\x14\n" +
+	"\x05owner\x18< \x01(\tR\x05owner\x12E\n" +
+	"\x10expected_objects\x18F \x01(\v2\x1a.muster.v1.ExpectedObjectsR\x0fexpectedObjectsB\x14\n" +
 	"\x12_expected_revision\"\xa9\x01\n" +
 	"\x10RollbackResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
@@ -2678,40 +2689,41 @@ var file_muster_v1_admin_proto_depIdxs = []int32{
 	41, // 26: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
 	32, // 27: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
 	37, // 28: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
-	37, // 29: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
-	17, // 30: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
-	30, // 31: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
-	1,  // 32: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
-	3,  // 33: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
-	5,  // 34: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
-	7,  // 35: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
-	9,  // 36: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
-	11, // 37: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
-	14, // 38: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
-	18, // 39: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
-	20, // 40: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
-	22, // 41: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
-	24, // 42: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
-	26, // 43: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
-	28, // 44: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
-	2,  // 45: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
-	4,  // 46: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
-	6,  // 47: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
-	8,  // 48: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
-	10, // 49: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
-	16, // 50: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
-	15, // 51: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
-	19, // 52: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
-	21, // 53: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
-	23, // 54: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
-	25, // 55: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
-	27, // 56: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
-	29, // 57: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
-	45, // [45:58] is the sub-list for method output_type
-	32, // [32:45] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	12, // 29: muster.v1.RollbackRequest.expected_objects:type_name -> muster.v1.ExpectedObjects
+	37, // 30: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
+	17, // 31: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
+	30, // 32: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
+	1,  // 33: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
+	3,  // 34: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
+	5,  // 35: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
+	7,  // 36: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
+	9,  // 37: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
+	11, // 38: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
+	14, // 39: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
+	18, // 40: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
+	20, // 41: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
+	22, // 42: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
+	24, // 43: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
+	26, // 44: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
+	28, // 45: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
+	2,  // 46: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
+	4,  // 47: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
+	6,  // 48: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
+	8,  // 49: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
+	10, // 50: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
+	16, // 51: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
+	15, // 52: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
+	19, // 53: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
+	21, // 54: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
+	23, // 55: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
+	25, // 56: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
+	27, // 57: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
+	29, // 58: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
+	46, // [46:59] is the sub-list for method output_type
+	33, // [33:46] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_admin_proto_init() }
