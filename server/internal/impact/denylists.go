@@ -2,6 +2,7 @@ package impact
 
 import (
 	"maps"
+	"regexp/syntax"
 	"slices"
 	"strings"
 
@@ -42,7 +43,8 @@ func (p pluginChange) onlyDeniesMore() bool {
 		return false
 	}
 	if list.patterns {
-		return len(is) >= len(was) && slices.Equal(was, is[:len(was)]) && !slices.ContainsFunc(was, endsInQuote)
+		return len(is) >= len(was) && slices.Equal(was, is[:len(was)]) &&
+			!slices.ContainsFunc(was, endsInQuote) && !slices.ContainsFunc(is[len(was):], unbalanced)
 	}
 	kept := make(map[string]bool, len(is))
 	for _, entry := range is {
@@ -65,4 +67,11 @@ func (l denyList) split(config *structpb.Struct) (entries []string, rest *struct
 // become a part of its literal text.
 func endsInQuote(pattern string) bool {
 	return strings.LastIndex(pattern, `\Q`) > strings.LastIndex(pattern, `\E`)
+}
+
+// unbalanced reports whether a pattern is valid only inside a group, like `a)(b`. Where patterns are joined, the
+// earlier ones would match only before its end.
+func unbalanced(pattern string) bool {
+	_, err := syntax.Parse(pattern, syntax.Perl)
+	return err != nil
 }

@@ -31,6 +31,7 @@ func TestEvidence_ADenyListThatOnlyGrowsIsMeasured(t *testing.T) {
 		{"ua-restriction", `denylist: [bot]`, `denylist: [curl, bot]`, false},
 		{"uri-blocker", `block_rules: ["(?i)a", b]`, `block_rules: ["(?i)a", "(?-i)c", b]`, false},
 		{"uri-blocker", `block_rules: ['(?i)\Q.php']`, `block_rules: ['(?i)\Q.php', admin]`, false},
+		{"uri-blocker", `block_rules: ["(?i)admin"]`, `block_rules: ["(?i)admin", "a)(b"]`, false},
 		{"uri-blocker", `block_rules: [a], case_insensitive: true`, `block_rules: [a, b]`, false},
 	} {
 		for _, form := range []string{
