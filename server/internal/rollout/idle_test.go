@@ -65,6 +65,35 @@ func TestPassIdle_WaivesOnlyMissingTraffic(t *testing.T) {
 	}
 }
 
+// A small tenant's baseline is too short for the gates, but its cohort is not idle if the change keeps its clients away.
+func TestPassIdle_DoesNotTakeVanishedRequestsForAnIdleGroup(t *testing.T) {
+	stable := stableState(t)
+	for seed := range uint64(8) {
+		c := scenario{put: newCiphers, plan: "25%:3s", passIdle: true, stable: trickle(0.03), candidate: idle}
+		s := simulate(t, stable, c, []int{1, 4}[seed%2], seed)
+		if got := s.run(2 * time.Minute); !strings.Contains(got, "no longer get requests") || !s.progress.GetLooksWorse() {
+			t.Errorf("seed %d: %s", seed, got)
+		}
+	}
+}
+
+func TestPassIdle_AStepWithEnoughRequestsIsNotCountedAsIdle(t *testing.T) {
+	stable, unclear := stableState(t), 0
+	for seed := range uint64(12) {
+		c := scenario{put: newBackend, plan: "25%:40s;quiet=proceed", passIdle: true, candidate: on(failing(0.035), "shop")}
+		s := simulate(t, stable, c, 4, seed)
+		if got := s.run(2 * time.Minute); strings.HasPrefix(got, "finished") && s.progress.GetLooksWorse() {
+			unclear++
+		}
+		if n := s.ended().GetIdleSteps(); n != 0 {
+			t.Errorf("seed %d: %d idle steps", seed, n)
+		}
+	}
+	if unclear == 0 {
+		t.Error("no step passed with a likely difference")
+	}
+}
+
 // However few the requests are, a step must not pass once the leader has counted that they all failed.
 func TestPassIdle_NeverPassesACohortWhoseRequestsAllFail(t *testing.T) {
 	stable, tried := stableState(t), 0

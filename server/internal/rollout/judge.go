@@ -196,7 +196,7 @@ func (j *Judge) observe(r *musterv1.Rollout, planes []*musterv1.DataPlane, now t
 	s.young = j.acked.IsZero() || now.Sub(j.acked) < youth
 	var gates []finding
 	gates, s.traffic = j.findings(s, !j.acked.IsZero() && j.holdLeft(s) <= 0)
-	s.silent = j.silent(s.traffic, now)
+	s.silent = j.silent(s.traffic, now, fewRequests)
 	if j.scope.level.Has(level.EvidenceGates) && j.scope.hasEffect() {
 		gates = append(gates, j.dependencies.evaluate(r, planes, j.scope.evidence.Queries))
 	}
@@ -276,7 +276,7 @@ func (j *Judge) proceed(s *situation) Verdict {
 		how += fmt.Sprintf(", but %d of the %d changed routes had no requests in the cohort: %s", len(unused), len(j.scope.Changed)+len(j.scope.Added), some(unused))
 	}
 	v := s.act(musterv1.RolloutAction_ROLLOUT_ACTION_FINISH, "step %d %s", r.GetStep()+1, how)
-	v.Transition.Idle = r.GetPlan().GetPassIdle() && s.worst.result == undecided
+	v.Transition.Idle = r.GetPlan().GetPassIdle() && s.worst.missing
 	if next := int(r.GetStep()) + 1; next < len(r.GetPlan().GetSteps()) {
 		step := r.GetPlan().GetSteps()[next]
 		if why := unmatched(step, s.planes); why != "" { // the step would pass on the earlier cohort alone

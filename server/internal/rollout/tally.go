@@ -62,10 +62,11 @@ func (h *heard) since(requests uint64, now time.Time) time.Duration {
 }
 
 // silent reports whether the step's data planes have stopped reporting, although their baseline promises requests and
-// the rest goes on. Rates do not show that, because a data plane without requests reports no time either.
-func (t *tally) silent(c comparison, now time.Time) bool {
+// the rest goes on. Rates do not show that, because a data plane without requests reports no time either. A baseline
+// of fewer than least requests promises none.
+func (t *tally) silent(c comparison, now time.Time, least uint64) bool {
 	own, rest := t.ownHeard.since(c.own.requests(), now), t.restHeard.since(c.rest.requests(), now)
-	expectsRequests := hasGates(c.plan) && c.scope.needsTraffic() && c.ownBefore.requests() >= fewRequests
+	expectsRequests := hasGates(c.plan) && c.scope.needsTraffic() && c.ownBefore.requests() >= least
 	restSilent := !c.alone && (rest > reportGap || c.rest.requests() == 0)
 	if !expectsRequests || restSilent {
 		return false

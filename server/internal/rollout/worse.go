@@ -14,12 +14,13 @@ func (j *Judge) worse(s *situation, gates []finding) string {
 			worst = f
 		}
 	}
+	lacksRequests, counted := s.worst.result == undecided, !j.acked.IsZero() && !j.countsPending(s)
 	switch {
 	case worst.result != off:
 		return worst.String()
-	case s.silent && !j.acked.IsZero() && !j.countsPending(s):
+	case counted && (s.silent || (lacksRequests && j.silent(s.traffic, s.now, likelyCount))):
 		return silence
-	case s.worst.result == undecided:
+	case lacksRequests:
 		return s.traffic.suspicion()
 	}
 	return ""
