@@ -17,10 +17,11 @@ func LooksWorse(r *musterv1.Rollout, p *musterv1.RolloutProgress) bool {
 }
 
 // Command returns the command that ends the wait of a step for a person: an abort if the cohort looks worse, and
-// otherwise an approval. p may be nil.
-func Command(r *musterv1.Rollout, p *musterv1.RolloutProgress) string {
+// otherwise an approval. It names the group and the step, because the ids of rollouts repeat in other groups, and a later
+// step may look worse. p may be nil.
+func Command(group string, r *musterv1.Rollout, p *musterv1.RolloutProgress) string {
 	if LooksWorse(r, p) {
-		return fmt.Sprint("muster rollout abort ", r.GetId())
+		return fmt.Sprintf("muster rollout abort %d -g %s", r.GetId(), group)
 	}
-	return fmt.Sprint("muster rollout approve ", r.GetId())
+	return fmt.Sprintf("muster rollout approve %d -g %s --step %d", r.GetId(), group, r.GetStep()+1)
 }

@@ -150,10 +150,8 @@ func (g *groupRun) nextCommand(status *musterv1.GetRolloutResponse) string {
 	switch r := status.GetRollout(); {
 	case r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_PAUSED:
 		return fmt.Sprintf("muster rollout resume %d -g %s", r.GetId(), g.Group)
-	case advisesAbort(status):
-		return fmt.Sprintf("%s -g %s", steering.Command(r, status.GetProgress()), g.Group)
 	case fanout.NeedsApproval(status):
-		return fmt.Sprintf("%s -g %s --step %d", steering.Command(r, status.GetProgress()), g.Group, r.GetStep()+1)
+		return steering.Command(g.Group, r, status.GetProgress())
 	}
 	return ""
 }

@@ -340,7 +340,7 @@ func replacementsIn(revisions []*musterv1.Revision, id uint64) (replaces, replac
 }
 
 // fillWait adds why a running rollout needs an approval, and when it runs out of time.
-func fillWait(t *cmdline.Table, r *musterv1.Rollout, p *musterv1.RolloutProgress, now time.Time, named display.Namer) {
+func fillWait(t *cmdline.Table, group string, r *musterv1.Rollout, p *musterv1.RolloutProgress, now time.Time, named display.Namer) {
 	if r.GetEndedRevision() != 0 {
 		return
 	}
@@ -348,7 +348,7 @@ func fillWait(t *cmdline.Table, r *musterv1.Rollout, p *musterv1.RolloutProgress
 		t.Row("held", named.In(r.GetHeld()))
 	}
 	if (r.GetHeld() != "" || p.GetWaitsForApproval()) && !r.GetApproved() {
-		t.Row("needs", steering.Command(r, p))
+		t.Row("needs", steering.Command(group, r, p))
 	}
 	if at := r.GetDeadline(); at != nil {
 		t.Row("deadline", fmt.Sprintf("reverts in %s unless the step passes", cmdline.ShortDuration(max(at.AsTime().Sub(now), 0))))
@@ -417,7 +417,7 @@ func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *muster
 	if note := idleNote(r); note != "" {
 		t.Row("idle", note)
 	}
-	fillWait(t, r, p, c.App.Env.Now(), named)
+	fillWait(t, c.Group, r, p, c.App.Env.Now(), named)
 	if staged := r.GetStaged(); len(staged) > 0 {
 		t.Row("staged", named.In(firstFew(each(staged, display.Title))))
 	}

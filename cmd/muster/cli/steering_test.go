@@ -91,13 +91,14 @@ func TestRollout_StatusSaysWhyAndHowLongItWaits(t *testing.T) {
 		want     string
 	}{
 		{&musterv1.Rollout{}, nil, ""},
-		{&musterv1.Rollout{Id: 7, Held: "a guard was removed"}, nil, "held a guard was removed needs muster rollout approve 7"},
-		{&musterv1.Rollout{Id: 7}, &musterv1.RolloutProgress{WaitsForApproval: true}, "needs muster rollout approve 7"},
+		{&musterv1.Rollout{Id: 7, Held: "a guard was removed"}, nil, "held a guard was removed needs muster rollout approve 7 -g edge --step 1"},
+		{&musterv1.Rollout{Id: 7}, &musterv1.RolloutProgress{WaitsForApproval: true}, "needs muster rollout approve 7 -g edge --step 1"},
+		{&musterv1.Rollout{Id: 7}, &musterv1.RolloutProgress{WaitsForApproval: true, LooksWorse: true}, "needs muster rollout abort 7 -g edge"},
 		{&musterv1.Rollout{Held: "a guard was removed", Approved: true, Deadline: deadline}, nil, "deadline reverts in 3h unless the step passes"},
 		{&musterv1.Rollout{Held: "a guard was removed", Deadline: deadline, EndedRevision: 9}, nil, ""},
 	} {
 		table, out := &cmdline.Table{}, &strings.Builder{}
-		fillWait(table, c.rollout, c.progress, now, nil)
+		fillWait(table, "edge", c.rollout, c.progress, now, nil)
 		if err := table.Flush(out); err != nil || strings.Join(strings.Fields(out.String()), " ") != c.want {
 			t.Errorf("%v: got %q, %v; want %q", c.rollout, out, err, c.want)
 		}

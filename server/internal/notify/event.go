@@ -128,7 +128,7 @@ func waitingEvent(g *state.Group, p *musterv1.RolloutProgress, at time.Time) *ev
 	if e.LooksWorse = steering.LooksWorse(r, p); e.LooksWorse {
 		e.ID, purpose = worseID(g), "stop it"
 	}
-	e.Text += fmt.Sprintf("\nTo %s: `%s -g %s`", purpose, steering.Command(r, p), e.Group)
+	e.Text += fmt.Sprintf("\nTo %s: `%s`", purpose, steering.Command(e.Group, r, p))
 	return e
 }
 

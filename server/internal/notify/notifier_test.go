@@ -241,7 +241,7 @@ func TestNotifier_TellsEachEventOnceInOrder(t *testing.T) {
 			})
 		}
 		waitAt(0)
-		want := "Rollout 1 in group `g` waits for approval at step 1 of 2: `a guard changed`\nBy `ann`: `why`\nTo go on: `muster rollout approve 1 -g g`"
+		want := "Rollout 1 in group `g` waits for approval at step 1 of 2: `a guard changed`\nBy `ann`: `why`\nTo go on: `muster rollout approve 1 -g g --step 1`"
 		if got := w.expect(time.Minute, "started waiting")[1].Text; got != want {
 			t.Errorf("the text is %q", got)
 		}
