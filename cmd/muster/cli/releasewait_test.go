@@ -3,6 +3,7 @@ package cli
 import (
 	"maps"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -39,6 +40,44 @@ func TestRelease_ARowSaysIfNoTrafficWasChecked(t *testing.T) {
 	wantDetail(t, rows[2], "no traffic was checked: the group has no plan", true)
 }
 
+func TestRelease_WarnsBeforeTheFirstWriteToAGroupWithoutAPlan(t *testing.T) {
+	t.Parallel()
+	r := startRegions(t, "planless", "planned")
+	r.muster("group", "update", "planned", "--rollout", "100%:approve")
+	said, end := r.start("apply b.yaml --undo")
+	plan := said.await(t, `(?s)no rollout plan checks the traffic in planless: .*such as --rollout (\S+)\.\n.*Wave 1 of`)[1]
+	r.muster(r.awaitApproval(said, "planned")...)
+	end(0, "planless:done planned:done")
+
+	said, end = r.start("apply a.yaml --undo --rollout " + plan)
+	said.await(t, `planless: Step 1 of 1`)
+	end(cmdline.ExitInterrupted, "planless:interrupted planned:skipped")
+	if strings.Contains(said.String(), "no rollout plan") {
+		t.Errorf("with the suggested plan:\n%s", said)
+	}
+}
+
+func TestRollout_AnOwnersCommandSaysHowToFinishWhatItLeaves(t *testing.T) {
+	t.Parallel()
+	r := startRegions(t, "default", "shop")
+	r.muster("apply", "b.yaml", "-g", "default", "--rollout", "100%:approve") // it gets the same id as that of shop
+	r.muster("group", "update", "shop", "--rollout", "100%:approve")
+	r.write("policy.yaml", "global_rules: {request-id: {}}\n")
+	hint := regexp.MustCompile(`editors are blocked .* To see what finishes it: (.*)\n`)
+	command := strings.Fields("apply policy.yaml --owner platform -g shop")
+	if _, _, said := run(t, r.dir, r.vars, command...); !hint.MatchString(said) {
+		t.Errorf("without --wait:\n%s", said)
+	}
+	_, said, interrupt := background(t, r.dir, r.vars, append(command, "--wait")...)
+	said.await(t, `waiting for approval`)
+	interrupt()
+
+	status := r.follow(said.await(t, hint.String())[1])
+	r.follow(regexp.MustCompile(`needs +(.*)\n`).FindStringSubmatch(status)[1])
+	r.muster("rollout", "status", "--watch", "-g", "shop")
+	r.expect("rollout status", 0, "default:running shop:finished")
+}
+
 func TestRelease_AnOwnersWaitingRolloutIsExplainedToBothSides(t *testing.T) {
 	t.Parallel()
 	r := startRegions(t, "shop")
@@ -48,6 +87,8 @@ func TestRelease_AnOwnersWaitingRolloutIsExplainedToBothSides(t *testing.T) {
 	r.write("policy.yaml", "global_rules: {request-id: {}}\n")
 	row := r.expect("sync policy.yaml --owner platform --keep-going", cmdline.ExitTimeout, "shop:waiting")[0]
 	wantDetail(t, row, "the group's editors are blocked", true)
+	r.muster("rollout", "pause", "-g", "shop")
+	r.follow(r.expect("sync policy.yaml --owner platform --keep-going", cmdline.ExitTimeout, "shop:waiting")[0].Try)
 
 	code, _, said := run(t, r.dir, tenant, "apply", "b.yaml", "-g", "shop")
 	if code != cmdline.ExitConflict || !strings.Contains(said, `of owner "platform"`) || strings.Contains(said, "abort") || strings.Contains(said, "--now") {

@@ -162,10 +162,7 @@ func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.Comm
 		if id != resp.GetRollout() {
 			c.App.Say("Rollout %d is not finished: only its cohort has the staged objects, and it may still be reverted.", id)
 		}
-		if id != 0 && c.App.Owner != "" {
-			c.App.Say("Rollout %d has objects of owner %s, so %s. To see what finishes it: muster rollout status %[1]d -g %[4]s",
-				id, c.App.Owner, editorsBlocked, cmdline.ShellQuote(c.Group))
-		}
+		c.sayEditorsBlocked(id)
 		return nil
 	}
 	last, err := w.follow(ctx, c, resp, id)
@@ -183,6 +180,14 @@ func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.Comm
 	return nil
 }
 
+// sayEditorsBlocked explains a rollout that an owner's command leaves running. id may be 0.
+func (c *client) sayEditorsBlocked(id uint64) {
+	if id != 0 && c.App.Owner != "" {
+		c.App.Say("Rollout %d has objects of owner %s, so %s. To see what finishes it: muster rollout status %[1]d -g %[4]s",
+			id, c.App.Owner, editorsBlocked, cmdline.ShellQuote(c.Group))
+	}
+}
+
 // follow waits for the end of the rollout on which a transaction depends, unless id is 0, and then for all connected data planes.
 func (w *writeFlags) follow(ctx context.Context, c *client, resp *musterv1.CommitResponse, id uint64) (*musterv1.WaitResponse, error) {
 	revision := resp.GetRevision()
@@ -190,6 +195,8 @@ func (w *writeFlags) follow(ctx context.Context, c *client, resp *musterv1.Commi
 		ended, err := c.followRollout(ctx, id, w.outdated)
 		if err == nil {
 			err = c.outcome(ctx, ended.GetRollout())
+		} else if ctx.Err() != nil {
+			c.sayEditorsBlocked(id)
 		}
 		if err != nil {
 			return nil, err
