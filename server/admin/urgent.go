@@ -218,9 +218,12 @@ func (d *division) checkMigrations() error {
 	if len(d.migrations) == 0 {
 		return nil
 	}
-	m := d.migrations[0]
+	m, orNow := d.migrations[0], ", or apply the change with --now"
+	if d.group.Rollout() != nil { // its abort may take back the routes that accept the new credential
+		orNow = ""
+	}
 	return d.refuse(0, "consumer %q would lose its %s credential on all data planes at once, but only the cohort's routes accept its %s credential; "+
-		"keep both credentials until the rollout has finished, or apply the change with --now", m.Consumer, m.From, m.To)
+		"keep both credentials until the rollout has finished%s", m.Consumer, m.From, m.To, orNow)
 }
 
 // stageDuringRollout is stage for a group with a running rollout. A write that a plan covers replaces the rollout,

@@ -101,6 +101,25 @@ func keysIn(changes []state.Change) string {
 	return strings.Join(keys, " ")
 }
 
+func TestPlan_AdvisesNoAbortOfTheRoutesThatANewCredentialNeeds(t *testing.T) {
+	h := withPlan(t, 0, "25%:approve")
+	_, err := h.write(editorKey, "", changesOf(t, toBasic))
+	wantText(t, err, "or apply the change with --now")
+
+	route, consumer, _ := strings.Cut(toBasic, ",\n")
+	if _, err := h.write(editorKey, "", changesOf(t, route)); err != nil {
+		t.Fatal(err)
+	}
+	_, err = h.write(editorKey, "", changesOf(t, consumer))
+	if wantText(t, err, "keep both credentials"); strings.Contains(err.Error(), "--now") {
+		t.Error(err)
+	}
+	both := changesOf(t, strings.Replace(consumer, "id: k, name: k", "id: basic, name: basic", 1))
+	if _, err := h.write(editorKey, "", both); err != nil {
+		t.Errorf("with both credentials: %v", err)
+	}
+}
+
 func TestPlan_HoldsDuringARollout(t *testing.T) {
 	const plan, author, other = "25%:approve", editorKey, adminKey
 	for _, c := range []struct {
