@@ -235,6 +235,25 @@ test("a rollout's author may abort it, and nothing else", async () => {
   await author.context.close();
 });
 
+test("the page advises an abort while the cohort looks worse", async () => {
+  const ban = "global_rules: {ip-restriction: {blacklist: [127.0.0.0/8]}}";
+  await processes.muster(["apply", "-", "--owner=platform", "--rollout", "site=1:1h"], ban);
+  await open("groups/default/rollout");
+  await eventually(async () => {
+    for (let n = 0; n < 5; n++) await request();
+    assert.ok(await page.getByText("Abort the rollout, unless that is intended").isVisible());
+  });
+  await see(rows(page, "Steps").first(), "looks worse");
+  await see(page, "platform, whose grant an approval needs");
+  assert.equal(await page.getByText("This step needs an approval").count(), 0);
+  assert.equal(await page.locator("button.primary", { hasText: "Approve" }).count(), 0);
+  await inspect(page, "rollout-worse");
+  await link(page, "Overview").click();
+  await link(page, "rollout looks worse, step 1 of 1").click();
+  await button(page, "Abort").click();
+  await eventually(async () => assert.deepEqual(await request(), [201, 201, 201, 201]));
+});
+
 test("the page shows the count before a step, holds, deadlines and replacements", async () => {
   const plan = { text: "25%:1m", steps: [{ percent: 25, hold: "60s" }] };
   const running = { id: "900", state: "ROLLOUT_STATE_RUNNING", author: "ci", plan };

@@ -14,7 +14,7 @@ import { Banner, Command, Empty, Facts, Failure, Loaded, Panel, Tags, Time } fro
 import { Status, type Tone } from "../ui/Status";
 import { Table } from "../ui/Table";
 import { Charts } from "./Charts";
-import { needsApproval, rolloutUrl, stateOf, stepOf, toneOf, useReplacements } from "./marks";
+import { looksWorse, needsApproval, rolloutUrl, stateOf, stepOf, toneOf, useReplacements, waitOf } from "./marks";
 
 const refreshMs = 2000;
 const maxNames = 12;
@@ -58,6 +58,7 @@ interface Props {
 function Details({ group, rollout, progress }: Props) {
   const { ended_revision: ended, reason, plan = {}, cohort = [], staged = [] } = rollout;
   const { replaces, replacedBy } = useReplacements(group, rollout);
+  const [waits, worse] = [needsApproval(rollout, progress), looksWorse(rollout, progress)];
   const other = (id?: string) => id && <a href={rolloutUrl(group, id)}>Rollout {id}</a>;
   const planes = (ids: string[]) => <Some of={ids}>{(id) => <a href={dataPlaneUrl(group, id)}>{id}</a>}</Some>;
   return (
@@ -68,7 +69,12 @@ function Details({ group, rollout, progress }: Props) {
         </strong>{" "}
         {ended ? capitalize(reason ?? "") : <Waiting rollout={rollout} progress={progress} />}
       </Banner>
-      {needsApproval(rollout, progress) && !plan.steps?.[rollout.step ?? 0]?.approve && (
+      {waits && worse && (
+        <Banner tone="bad">
+          <strong>The cohort looks worse.</strong> Abort the rollout, unless that is intended.
+        </Banner>
+      )}
+      {waits && !worse && !plan.steps?.[rollout.step ?? 0]?.approve && (
         <Banner tone="warn">
           <strong>This step needs an approval.</strong> {capitalize(rollout.held ?? "")}
         </Banner>
@@ -78,7 +84,7 @@ function Details({ group, rollout, progress }: Props) {
           {ended ? "Offline at the end" : "Offline"}: {planes(progress.offline)}. They keep what they have until they reconnect.
         </Banner>
       )}
-      {!ended && <Controls key={rollout.id} group={group} rollout={rollout} />}
+      {!ended && <Controls key={rollout.id} group={group} rollout={rollout} progress={progress} />}
       <div class="columns">
         <Panel title="Change" actions={<a href={revisionUrl(group, rollout.id)}>Show the diff</a>}>
           <Facts
@@ -89,10 +95,12 @@ function Details({ group, rollout, progress }: Props) {
                   <Time at={rollout.started_at} /> by {rollout.author}
                 </>
               ),
+              Owner: rollout.owner && `${rollout.owner}, whose grant an approval needs`,
               Replaces: other(replaces),
               "Replaced by": other(replacedBy),
               Staged: staged.length > 0 && <Some of={staged.map((key) => titleOf(key))}>{(title) => title}</Some>,
               Plan: <code>{plan.text}</code>,
+              Idle: rollout.idle_steps && `No traffic was checked in ${plural(rollout.idle_steps, "step")}`,
               Deadline: !ended && rollout.deadline && (
                 <>
                   <Time at={rollout.deadline} />; it reverts unless the step has passed
@@ -148,7 +156,7 @@ function Some({ of: names, children }: { of: string[]; children: (name: string) 
   );
 }
 
-function Controls({ group, rollout }: Props) {
+function Controls({ group, rollout, progress }: Props) {
   const [mayWrite, mayDelete] = [useCan("write", "*", group), useCan("delete", "*", group)];
   // The server decides who the author is; this only hides the button from one who has become a viewer.
   const kind = kindOf(rollout.staged?.[0] ?? {}) || "*";
@@ -166,6 +174,10 @@ function Controls({ group, rollout }: Props) {
     </button>
   );
   const abort = () => confirm("Put the staged objects back on all data planes?") && send({ action: "ROLLOUT_ACTION_ABORT" });
+  const worse = looksWorse(rollout, progress);
+  // With the step, so that a late click does not approve the next one.
+  const approve = () =>
+    (!worse || confirm("The cohort looks worse. Approve the step anyway?")) && send({ action: "ROLLOUT_ACTION_APPROVE", step });
   return (
     <Panel>
       <div class="toolbar">
@@ -178,10 +190,7 @@ function Controls({ group, rollout }: Props) {
             (stateOf(rollout) === "paused"
               ? button("Resume", () => send({ action: "ROLLOUT_ACTION_RESUME" }))
               : button("Pause", () => send({ action: "ROLLOUT_ACTION_PAUSE" })))}
-          {/* With the step, so that a late click does not approve the next one. */}
-          {mayWrite &&
-            !approved &&
-            button(`Approve step ${step + 1}`, () => send({ action: "ROLLOUT_ACTION_APPROVE", step }), "primary")}
+          {mayWrite && !approved && button(`Approve step ${step + 1}`, approve, worse ? undefined : "primary")}
           {mayAbort && button("Abort", abort, "danger")}
         </div>
       </div>
@@ -198,8 +207,8 @@ function Steps({ rollout, progress }: Omit<Props, "group">) {
   const state = (index: number) => {
     if (finished || index < current) return <Status tone="ok">done</Status>;
     if (index > current) return <span class="muted">{ended ? "not reached" : "pending"}</span>;
-    const waits = stateOf(rollout) === "running" && needsApproval(rollout, progress);
-    return <Status tone={toneOf(rollout)}>{waits ? "needs approval" : stateOf(rollout)}</Status>;
+    const wait = stateOf(rollout) === "running" && waitOf(rollout, progress);
+    return <Status tone={toneOf(rollout)}>{wait || stateOf(rollout)}</Status>;
   };
   return (
     <Table

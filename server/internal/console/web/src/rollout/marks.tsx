@@ -15,6 +15,17 @@ export const stepOf = ({ step = 0, plan }: Rollout) => `step ${step + 1} of ${pl
 export const needsApproval = ({ held, approved, ended_revision }: Rollout, progress?: RolloutProgress) =>
   Boolean(held || progress?.waits_for_approval) && !approved && !ended_revision;
 
+/** Ends the reason of a hold whose cohort looks worse; `steering.AbortHint` in Go. */
+const abortHint = "; the cohort looks worse, so abort the rollout unless that is intended";
+
+/** Reports whether an approval could spread an outage. */
+export const looksWorse = ({ held, ended_revision }: Rollout, progress?: RolloutProgress) =>
+  Boolean(progress?.looks_worse || held?.endsWith(abortHint)) && !ended_revision;
+
+/** Describes a rollout that has not ended, if it waits for a person. */
+export const waitOf = (rollout: Rollout, progress?: RolloutProgress) =>
+  needsApproval(rollout, progress) && (looksWorse(rollout, progress) ? "looks worse" : "needs approval");
+
 const tones: Record<string, Tone> = { running: "warn", paused: "warn", finished: "ok", reverted: "bad" };
 export const toneOf = (rollout: Rollout) => tones[stateOf(rollout)] ?? "off";
 
@@ -25,7 +36,7 @@ export function RolloutMark({ of: { group, rollout: running, last_change } }: { 
   return (
     <a href={rolloutUrl(group?.id)}>
       <Status tone={toneOf(rollout)}>
-        rollout {needsApproval(rollout) ? "needs approval" : stateOf(rollout)}, {stepOf(rollout)}
+        rollout {waitOf(rollout) || stateOf(rollout)}, {stepOf(rollout)}
       </Status>
     </a>
   );
