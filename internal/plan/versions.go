@@ -56,7 +56,10 @@ func (v Versions) Has(key resource.Key, stored *musterv1.StoredResource) bool {
 	if !listed || version == nil || stored == nil {
 		return listed && version == stored
 	}
-	return version.GetRevision() == stored.GetRevision() || (version.Digest != nil && bytes.Equal(version.GetDigest(), stored.GetDigest()))
+	if version.Digest != nil && stored.Digest != nil {
+		return bytes.Equal(version.GetDigest(), stored.GetDigest())
+	}
+	return version.GetRevision() == stored.GetRevision()
 }
 
 // Expected returns the versions for a request. An object that did not exist has revision 0.

@@ -146,7 +146,11 @@ func (c *client) expect(ctx context.Context, read plan.Versions, changes []*must
 func (c *client) changedObject(ctx context.Context, changes []*musterv1.Change, key resource.Key, stored *musterv1.StoredResource) error {
 	what := "deleted"
 	if stored != nil {
-		what = fmt.Sprintf("changed by %s at %s", cmdline.OrDash(stored.GetAuthor()), rev(stored.GetRevision()))
+		verb := "changed"
+		if stored.GetCreatedRevision() == stored.GetRevision() {
+			verb = "created"
+		}
+		what = fmt.Sprintf("%s by %s at %s", verb, cmdline.OrDash(stored.GetAuthor()), rev(stored.GetRevision()))
 	}
 	name := c.namerOf(ctx, &apply.Source{}, changes, nil).Of(key)
 	outcome := "nothing was changed"
@@ -156,7 +160,7 @@ func (c *client) changedObject(ctx context.Context, changes []*musterv1.Change, 
 	return &cmdline.Failure{
 		Err:  changedError{fmt.Errorf("%s was %s, after this command had compared group %s; %s", name, what, c.Group, outcome)},
 		Code: cmdline.ExitConflict,
-		Try: fmt.Sprintf("muster history %s -g %s; repeating the command would undo that change, unless you add it to your files first",
+		Try: fmt.Sprintf("muster history %s -g %s; repeating the command would undo that change",
 			cmdline.ShellQuote(key.String()), cmdline.ShellQuote(c.Group)),
 	}
 }

@@ -106,7 +106,7 @@ func TestConflicts_AGrownCascadeFailsADeletion(t *testing.T) {
 			}
 		})
 		code, out, said := run(t, g.dir, g.vars, "delete", "service/shop", "--yes", flag, "default")
-		if code != cmdline.ExitConflict || !strings.Contains(out+said, "route/added was changed by bob") {
+		if code != cmdline.ExitConflict || !strings.Contains(out+said, "route/added was created by bob") {
 			t.Errorf("%s: exit code %d\n%s%s", flag, code, out, said)
 		}
 		g.muster("get", "route/cart", "-g", "default")
@@ -221,7 +221,7 @@ func TestRollback_ConflictsOnlyWithWhatItWouldUndo(t *testing.T) {
 	t.Parallel()
 	for text, conflict := range map[string]string{
 		"consumers: [{username: tenant, desc: write $n, labels: {muster/owner: team}}]": "",
-		"consumers: [{username: tenant}]":                                               "consumer/tenant was changed by bob",
+		"consumers: [{username: tenant}]":                                               "consumer/tenant was created by bob",
 		"routes: [{id: cart, name: cart, service_id: shop, uri: /fix}]":                 "route/cart was changed by bob",
 	} {
 		g := startSharedGroup(t)
@@ -239,4 +239,56 @@ func TestRollback_ConflictsOnlyWithWhatItWouldUndo(t *testing.T) {
 			t.Errorf("beside %s: exit code %d, restored: %v\n%s", text, code, restored, said)
 		}
 	}
+}
+
+func TestRelease_UndoesWithoutTheHistory(t *testing.T) {
+	t.Parallel()
+	const (
+		before = "routes: [{id: changed, uri: /old, upstream: {nodes: []}}, {id: deleted, uri: /deleted, upstream: {nodes: []}}]\n"
+		after  = "routes: [{id: changed, uri: /new, upstream: {nodes: []}}, {id: created, uri: /created, upstream: {nodes: []}}]\n"
+		secret = "upstreams: [{id: u, nodes: [], checks: {active: {req_headers: ['Authorization: secret']}}}]\n"
+	)
+	for name, c := range map[string]struct{ before, meanwhile, results string }{
+		"other objects change": {before: before, results: "a:undone b:reverted"},
+		"its object changes":   {before: before, meanwhile: "routes: [{id: changed, uri: /fix, upstream: {nodes: []}}]", results: "a:failed b:reverted"},
+		"it deletes a secret":  {before: before + secret, results: "a:failed b:reverted"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := startRegions(t, "a", "b")
+			r.write("shop.yaml", c.before)
+			r.muster("apply", "shop.yaml", "--groups", "a,b", "--owner", "shop")
+			want := r.muster("dump", "-g", "a", "--owner", "shop")
+			r.muster("group", "update", "a", "--history-limit", "1")
+			r.muster("group", "update", "b", "--rollout", "100%:approve")
+			r.write("shop.yaml", after)
+			said, end := r.start("sync shop.yaml --owner shop --undo --yes")
+			r.awaitApproval(said, "b")
+			r.muster("apply", "b.yaml", "-g", "a")
+			if c.meanwhile != "" {
+				r.write("fix.yaml", c.meanwhile)
+				r.muster("apply", "fix.yaml", "-g", "a", "--owner", "shop")
+			}
+			if strings.HasPrefix(c.results, "a:failed") {
+				want = r.muster("dump", "-g", "a", "--owner", "shop")
+			}
+			r.muster("apply", "a.yaml", "-g", "a")
+			r.muster("rollout", "abort", "-g", "b")
+			end(cmdline.ExitReverted, c.results)
+			if got := r.muster("dump", "-g", "a", "--owner", "shop"); got != want {
+				t.Errorf("group a has\n%s\nwant\n%s", got, want)
+			}
+		})
+	}
+}
+
+func TestPromote_AnOwnerLeavesATenantsRolloutRunning(t *testing.T) {
+	t.Parallel()
+	r := startRegions(t, "tenant")
+	r.muster("group", "create", "staging")
+	r.write("policy.yaml", "global_rules: {request-id: {}}\n")
+	r.muster("apply", "policy.yaml", "-g", "staging", "--owner", "platform")
+	r.muster("apply", "b.yaml", "-g", "tenant", "--rollout", "100%:approve")
+	r.expect("promote --from staging --owner platform --delete --yes --rollout none", 0, "tenant:done")
+	r.expect("rollout status", 0, "tenant:running")
 }

@@ -141,11 +141,11 @@ func (d *deletion) run(ctx context.Context, c *client, w *writeFlags) error {
 
 func (d *deletion) attempt(ctx context.Context, c *client, w *writeFlags) error {
 	c.partial = ""
-	seen, err := c.revisionOf(ctx)
+	changes, staged, err := d.resolve(ctx, c, w)
 	if err != nil {
 		return err
 	}
-	changes, staged, err := d.resolve(ctx, c, w)
+	seen, err := c.revisionOf(ctx) // as late as possible, because older servers refuse the deletion after any other revision
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (d *deletion) attempt(ctx context.Context, c *client, w *writeFlags) error 
 	return w.waitFor(ctx, c, resp)
 }
 
-// commit sends deletions that were resolved after the revision seen. It also returns the names of the deleted objects.
+// commit sends deletions that expect the revision seen. It also returns the names of the deleted objects.
 func (d *deletion) commit(ctx context.Context, c *client, w *writeFlags, req *musterv1.CommitRequest, seen uint64) (*musterv1.CommitResponse, display.Namer, error) {
 	if w.unconfirmedUrgent { // not even a loop that adds credentials may delay a revocation
 		resp, err := c.Transact(ctx, req, nil, nil)

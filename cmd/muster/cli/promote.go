@@ -78,6 +78,7 @@ credentials and certificates are never copied.`,
 	groups.addValues(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
+		p.write.wholeGroup = p.delete && len(p.only) == 0 && a.Owner == ""
 		if groups.several && p.from != "" {
 			return p.release(cmd.Context(), c, &groups)
 		}
@@ -95,7 +96,6 @@ credentials and certificates are never copied.`,
 			}
 			p.given = src.Resources
 		}
-		p.write.wholeGroup = p.delete && len(p.only) == 0
 		return p.write.retrying(cmd.Context(), c, func() error { return p.run(cmd.Context(), c) })
 	})
 	return cmd
@@ -103,7 +103,7 @@ credentials and certificates are never copied.`,
 
 // release promotes one revision of the source to several groups.
 func (p *promotion) release(ctx context.Context, c *client, groups *groupFlags) error {
-	groups.except, p.write.wholeGroup = p.from, p.delete && len(p.only) == 0
+	groups.except = p.from
 	source, err := p.readSource(ctx, c)
 	if err != nil {
 		return err

@@ -70,6 +70,9 @@ type target struct {
 	*groupRun
 	// preview and result are the responses to the dry run and to the transaction.
 	preview, result *musterv1.CommitResponse
+	// inverse undoes the difference of the dry run, for --undo in a group whose history has lost the revision. It is nil if
+	// that cannot be done.
+	inverse []*musterv1.Change
 	// revisit is set if the release has left the group's rollout running, to look at it again at the end.
 	revisit bool
 	// overrides is set once the group's rollout has held back an owner's urgent write. The write then aborts the rollout.
@@ -220,6 +223,9 @@ func (r *release) dryRun(ctx context.Context, t *target) {
 		t.succeed(resultChecked, summary(t.preview.GetChanges()), t.partial)
 	} else {
 		t.stdout.Reset() // a group that is skipped has no output
+		if r.flags.undo {
+			t.inverse = t.inverseOf(ctx, t.preview.GetChanges())
+		}
 	}
 }
 

@@ -5,9 +5,14 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
 )
 
 // noteChange records a transaction that can be reverted. It prints the command for that at once, because the
@@ -53,6 +58,8 @@ func (r *release) undo(ctx context.Context) {
 			continue
 		} else if err == nil {
 			resp, err = t.revert(ctx, req)
+		} else if status.Code(err) == codes.OutOfRange && t.inverse != nil && t.result != nil {
+			resp, err = t.commitInverse(ctx, req.GetMessage())
 		}
 		if err != nil {
 			t.fail(context.WithoutCancel(ctx), resultFailed, &cmdline.Failure{Err: fmt.Errorf("%s was not undone: %s", rev(revision), cmdline.Message(err)), Code: cmdline.ExitConflict, Try: command})
@@ -70,4 +77,47 @@ func (r *release) undo(ctx context.Context) {
 			t.fail(ctx, resultUndone, err)
 		}
 	})
+}
+
+// inverseOf returns the changes that undo those of a dry run, except for the kinds that a revert leaves alone. It returns nil if the
+// dry run does not show an earlier object whole, because it has secrets, or shows it as a rollout stages it.
+func (t *target) inverseOf(ctx context.Context, changes []*musterv1.ResourceChange) (inverse []*musterv1.Change) {
+	running, err := t.RunningRollout(ctx)
+	if err != nil || plan.Stages(running, changes) {
+		return nil
+	}
+	for _, c := range changes {
+		switch {
+		case !isChange(c) || state.NeverStaged(c.GetKey().GetKind()):
+		case c.GetBefore() == nil:
+			inverse = append(inverse, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: c.GetKey()}})
+		case t.baseline.compared[resource.KeyFromProto(c.GetKey())].GetMaskedDigest() != nil:
+			return nil
+		default:
+			inverse = append(inverse, &musterv1.Change{Action: &musterv1.Change_Put{Put: c.GetBefore()}})
+		}
+	}
+	return inverse
+}
+
+// commitInverse undoes the group's transaction without the history. Like a revert, it fails if one of the objects was changed since,
+// or has gained dependents.
+func (t *target) commitInverse(ctx context.Context, message string) (*musterv1.CommitResponse, error) {
+	req := &musterv1.CommitRequest{
+		Group: t.Group, Owner: t.App.Owner, Message: message, Rollout: "none", WholePriorities: true, ExpectedRevision: &t.row.Revision,
+	}
+	written := plan.Versions{}
+	for _, c := range t.result.GetChanges() {
+		if key := resource.KeyFromProto(c.GetKey()); isDeletion(c) {
+			written[key] = nil
+		} else if isChange(c) {
+			written[key] = &musterv1.StoredResource{Revision: t.row.Revision}
+		}
+	}
+	req.Changes = slices.DeleteFunc(t.inverse, func(c *musterv1.Change) bool {
+		_, changed := written[plan.Key(c)] // otherwise somebody else had made the same change
+		return !changed
+	})
+	req.ExpectedObjects = written.Expected()
+	return t.API.Commit(ctx, req)
 }
