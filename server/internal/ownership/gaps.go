@@ -172,6 +172,6 @@ func (g *gapFinder) warnOfOthers(object resource.Key, message string, entries it
 		names = append(names, e.Key.String())
 	}
 	if len(names) > 0 {
-		g.warn(object, message+": "+strings.Join(names, ", "), "they do not belong to "+g.Owner+"; have them removed, or take them over")
+		g.warn(object, message+": "+strings.Join(names, ", "), "they do not belong to "+g.Owner+"; have them removed, or take them over by adding them to its files")
 	}
 }
