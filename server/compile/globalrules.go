@@ -9,6 +9,14 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
+// Overrides lists the settings of a view's global rules that give way to those of other rules.
+func Overrides(v state.View) (all []plugin.Override) {
+	for _, rule := range pluginsOfGroup(plugin.Set(), v).CompileGlobalRules(rulesOf(v)) {
+		all = append(all, rule.Overrides...)
+	}
+	return all
+}
+
 // rulesOf lists the global rules of a view, by id.
 func rulesOf(v state.View) (rules []plugin.Rule) {
 	for e := range v.All(musterv1.Kind_KIND_GLOBAL_RULE) {

@@ -146,7 +146,7 @@ func newTenancy(t *testing.T) *tenancy {
 
 	const key = "key-of-the-tenants-editor"
 	hash := sha256.Sum256([]byte(key))
-	grant := &musterv1.Grant{Role: musterv1.Role_ROLE_EDITOR, Groups: []string{tenantGroup, sourceGroup}, Owners: []string{"team"}}
+	grant := &musterv1.Grant{Role: musterv1.Role_ROLE_EDITOR, Groups: []string{tenantGroup, sourceGroup}, Owners: []string{"early", "team"}}
 	_, err := musterv1.NewAccessServiceClient(w.Conn()).CreateApiKey(t.Context(), &musterv1.CreateApiKeyRequest{Key: &musterv1.ApiKey{Name: "tenant", Sha256: hash[:], Grant: grant}})
 	w.must(err)
 	var disconnect func()

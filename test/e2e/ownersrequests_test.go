@@ -166,6 +166,8 @@ func harmlessObjects() []string {
 		`consumers: [{username: ann, desc: n$n, plugins: {key-auth: {key: key-of-ann}, ` + ownLimits + `}}]`,
 		`global_rules: [{id: policies, plugins: {` + ownPolicies + `, prometheus: {}, request-id: {}}}]`,
 		`global_rules: [{id: z-policies, labels: {muster/owner: team}, plugins: {` + ownPolicies + `}}]`,
+		// This owner's rules precede the platform's.
+		`global_rules: [{id: early, labels: {muster/owner: early}, plugins: {` + ownPolicies + `, response-rewrite: {vars: [[status, ==, 418]], headers: {remove: [X-Internal]}}}}]`,
 		`global_rules: [{id: request, plugins: {proxy-rewrite: {headers: {set: {X-Own: n$n}}}}}]`,
 		`global_rules: [{id: response, plugins: {response-rewrite: {headers: {set: {X-Own: n$n}}}}}]`,
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
-	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/level"
@@ -18,6 +17,8 @@ type Override struct {
 	// Subject says what both rules set, such as "the request header x-tenant". It contains no value.
 	Subject       string
 	Winner, Loser RuleField
+	// OfHeader is set if the subject is a header, and the loser has more than a default for it.
+	OfHeader bool
 }
 
 // RuleField is a place in a global rule.
@@ -34,10 +35,16 @@ type claim struct {
 	field, subject string
 	// name tells apart the things with one subject. Like value, it may be a secret.
 	name, value string
-	// adds is set if the value can stand beside others that add.
-	adds bool
+	// action is 0 unless the subject is a header. isDefault is set for an AddsHeader that has no effect after another.
+	action    HeaderAction
+	isDefault bool
 	// statuses limits the claim to some responses, as responseVars.statuses does; nil for all.
 	statuses []any
+}
+
+// canFollow reports whether a claim and an earlier one can both apply.
+func (c claim) canFollow(earlier claim) bool {
+	return c.action == earlier.action && (c.action == RemovesHeader || (c.action == AddsHeader && !c.isDefault))
 }
 
 type heldClaim struct {
@@ -58,9 +65,9 @@ func (o *Output) claim(c claim) bool {
 		case held.by.Owner == rule.Owner, held.name != c.name, !overlap(held.statuses, c.statuses):
 		case held.value == c.value && slices.Equal(held.statuses, c.statuses):
 			return false
-		case !held.adds || !c.adds:
+		case !c.canFollow(held.claim):
 			o.record(level.OwnersRulesFirst, c.field)
-			rule.Overrides = append(rule.Overrides, Override{Subject: c.subject, Winner: held.by, Loser: own})
+			rule.Overrides = append(rule.Overrides, Override{Subject: c.subject, Winner: held.by, Loser: own, OfHeader: c.action != 0 && !c.isDefault})
 			return false
 		}
 	}
@@ -104,10 +111,13 @@ func (o *Output) claimHeaders(changes []*mutationrulesv3.HeaderMutation, place c
 	for _, m := range changes {
 		subject, option := headerSubject(changedHeader(m), place), m.GetAppend()
 		c, seen := claims[subject]
-		appends := option != nil && option.AppendAction == corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD
+		action, isDefault := actionOf(m)
 		overwritten := subject == headerSubject(realIPHeader, catalog.InRequestHeaders) // keepRealIP replaces the first value
+		if overwritten || (seen && action != c.action) {
+			action = SetsHeader
+		}
 		claims[subject] = claim{
-			field: "headers", subject: subject, statuses: statuses, adds: appends && !overwritten && (c.adds || !seen),
+			field: "headers", subject: subject, statuses: statuses, action: action, isDefault: isDefault && (c.isDefault || !seen),
 			value: c.value + fmt.Sprintf("%s %t %d %q\n", strings.ToLower(changedHeader(m)), option != nil, option.GetAppendAction(), option.GetHeader().GetValue()),
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"strings"
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -76,7 +77,8 @@ func checkRequestID(config Config) resource.Problems {
 func compileRequestID(out *Output, config Config) {
 	var c requestIDConfig
 	config.decode(&c)
-	if !out.claim(claim{field: "header_name", subject: headerSubject(c.Header, catalog.InRequestHeaders), value: fmt.Sprint("id ", c.InResponse)}) {
+	value := fmt.Sprint(strings.ToLower(c.Header), " ", c.InResponse)
+	if !out.claim(claim{field: "header_name", subject: headerSubject(c.Header, catalog.InRequestHeaders), action: DerivesHeader, value: value}) {
 		return
 	}
 	// No mutation tells an empty header from a missing one, but copying an empty one adds nothing.
@@ -86,7 +88,7 @@ func compileRequestID(out *Output, config Config) {
 		addition(id, given, absent), addition(id, out.newID(c.Header), absent),
 		addition(c.Header, "%REQ("+id+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD), removal(id),
 	}}
-	if c.InResponse && out.claim(claim{field: "include_in_response", subject: headerSubject(c.Header, catalog.InResponseHeaders), value: "id"}) {
+	if c.InResponse && out.claim(claim{field: "include_in_response", subject: headerSubject(c.Header, catalog.InResponseHeaders), action: DerivesHeader}) {
 		m.ResponseMutations = append(m.ResponseMutations, addition(out.responseName("header_name", c.Header), given, absent))
 	}
 	out.enable(requestIDFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: m})

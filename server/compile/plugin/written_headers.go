@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -44,7 +45,11 @@ type HeaderWrite struct {
 
 // Changes reports whether a write can change the result of another.
 func (w HeaderWrite) Changes(other HeaderWrite) bool {
-	return w.Response == other.Response && (w.Action != other.Action || w.Action == SetsHeader) && catalog.SameHeader(w.Name, other.Name)
+	if w.Response != other.Response || !catalog.SameHeader(w.Name, other.Name) {
+		return false
+	}
+	respelled := w.Name != other.Name && w.Action != RemovesHeader // a write can remove the other spellings
+	return w.Action != other.Action || w.Action == SetsHeader || respelled
 }
 
 // HeaderWrites lists the headers that the plugin writes. It leaves out those of code, which can write any, and those that the
@@ -178,15 +183,21 @@ func (w *headerWrites) listed(write HeaderWrite, c Config) {
 func (w *headerWrites) rewrite(field string, headers *structpb.Value, place catalog.Places) {
 	changes, _ := mutations(headers.GetStructValue(), place)
 	for _, m := range changes {
-		write := HeaderWrite{Response: place == catalog.InResponseHeaders, Action: SetsHeader, Field: field, Value: m.GetAppend().GetHeader().GetValue()}
-		switch action := m.GetAppend().GetAppendAction(); {
-		case m.GetAppend() == nil:
-			write.Action = RemovesHeader
-		case action == corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD, action == corev3.HeaderValueOption_ADD_IF_ABSENT:
-			write.Action, write.Incidental = AddsHeader, action == corev3.HeaderValueOption_ADD_IF_ABSENT
-		}
+		write := HeaderWrite{Response: place == catalog.InResponseHeaders, Field: field, Value: m.GetAppend().GetHeader().GetValue()}
+		write.Action, write.Incidental = actionOf(m)
 		w.add(write, changedHeader(m))
 	}
+}
+
+// actionOf returns what a mutation does, and whether it does so only if the header is absent.
+func actionOf(m *mutationrulesv3.HeaderMutation) (_ HeaderAction, isDefault bool) {
+	switch action := m.GetAppend().GetAppendAction(); {
+	case m.GetAppend() == nil:
+		return RemovesHeader, false
+	case action == corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD, action == corev3.HeaderValueOption_ADD_IF_ABSENT:
+		return AddsHeader, action == corev3.HeaderValueOption_ADD_IF_ABSENT
+	}
+	return SetsHeader, false
 }
 
 // answer adds the configured headers of a plugin's own response.

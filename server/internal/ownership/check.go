@@ -95,6 +95,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 	}
 	c.checkRoutes()
 	c.checkCodeOrder()
+	c.checkPrecedence()
 	return c.problems
 }
 

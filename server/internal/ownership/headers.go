@@ -12,7 +12,9 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
 )
 
 // This file has the rule for the headers that an owner's global rule writes. It ignores the order of plugins, so that it is the same
@@ -57,8 +59,9 @@ func headerWrites(e *state.Entry, name string) []plugin.HeaderWrite {
 
 // changedBy returns the first held header that a write changes, or nil.
 func changedBy(held []heldHeader, w plugin.HeaderWrite) *heldHeader {
+	private := w.Response && strings.HasPrefix(w.Name, wire.PrivateHeaderPrefix) // these carry the values of rules with vars
 	for i := range held {
-		if w.Changes(held[i].HeaderWrite) {
+		if w.Changes(held[i].HeaderWrite) || (private && held[i].Response) {
 			return &held[i]
 		}
 	}
@@ -90,6 +93,22 @@ func (c *checker) checkHeaders(change state.Change) {
 			}
 			c.refuse(change.Key, path, "changes "+strings.ReplaceAll(held.String(), "%", "%%")+", which %s controls", held.rule, remedy)
 			break
+		}
+	}
+}
+
+// checkPrecedence refuses a global rule that would newly take a header from a protected one. Owners' rules go by name, so a
+// write that [checker.checkHeaders] admits can still displace another.
+func (c *checker) checkPrecedence() {
+	isRule := func(change state.Change) bool { return change.Key.Kind == musterv1.Kind_KIND_GLOBAL_RULE }
+	if len(c.problems) > 0 || !slices.ContainsFunc(c.Changes, isRule) || len(c.headers()) == 0 {
+		return
+	}
+	had := compile.Overrides(c.Before)
+	for _, o := range compile.Overrides(c.After) {
+		loser, _ := c.After.Get(o.Loser.Rule)
+		if o.OfHeader && o.Winner.Owner == c.Owner && c.protects(loser) && !slices.Contains(had, o) {
+			c.refuse(o.Winner.Rule, o.Winner.Path, "changes "+strings.ReplaceAll(o.Subject, "%", "%%")+", which %s controls", loser, "leave that header as it is")
 		}
 	}
 }

@@ -52,6 +52,7 @@ func TestCheck_OwnedHeaders(t *testing.T) {
 		{`proxy-rewrite: {headers: {remove: [X-Tenant]}}`, `proxy-rewrite: {headers: {remove: [X-Tenant]}}`, ""},
 		{`proxy-rewrite: {headers: {add: {X-Tenant: a}}}`, otherTenant, tenant},
 		{`proxy-rewrite: {headers: {add: {X-Tenant: a}}}`, `proxy-rewrite: {headers: {add: {X-Tenant: b}}}`, ""},
+		{`proxy-rewrite: {headers: {add: {X-Tenant: a}}}`, `proxy-rewrite: {headers: {set_if_absent: {X_Tenant: b}}}`, tenant},
 		{`proxy-rewrite: {headers: {set_if_absent: {X-Tenant: a}}}`, otherTenant, ""},
 		{`forward-auth: {upstream_headers: [X-Tenant]}`, `forward-auth: {upstream_headers: [X-Tenant]}`, tenant},
 		{`request-id: {}`, `proxy-rewrite: {headers: {remove: [X-Request-Id]}}`, "X-Request-Id"},
@@ -60,6 +61,7 @@ func TestCheck_OwnedHeaders(t *testing.T) {
 		{`key-auth: {}`, `basic-auth: {}`, ""},
 
 		{setFrames, `response-rewrite: {headers: {add: ["x-frame-options: SAMEORIGIN"]}}`, frames},
+		{setFrames, `response-rewrite: {headers: {remove: [X-Muster-Rule-1]}}`, frames},
 		{setFrames, `mocking: {response_headers: {X-Frame-Options: a}}`, frames},
 		{setFrames, `fault-injection: {abort: {headers: {X-Frame-Options: a}}}`, frames},
 		{`response-rewrite: {headers: {set: {Cache-Control: no-store}}}`, `proxy-cache: {hide_cache_headers: true}`, "hide_cache_headers: changes the response header Cache-Control"},
@@ -108,6 +110,31 @@ func TestCheck_OwnedHeadersInEveryPlace(t *testing.T) {
 		}
 		if problems := ownership.Check(ownership.Request{Owner: "platform"}, d); len(problems) > 0 {
 			t.Errorf("%s blocks the owner: %s", place, summary(problems))
+		}
+	}
+}
+
+// The rules of acme precede those of the platform.
+func TestCheck_AnEarlierOwnerCannotDisplaceAHeader(t *testing.T) {
+	const hiddenID, ownID = `request-id: {include_in_response: false}`, "the request header x-request-id, which global_rule/policy of the owner platform controls"
+	ofAcme := func(plugins string) string {
+		return `global_rules: [{id: own, labels: {muster/owner: acme}, plugins: {` + plugins + `}}]`
+	}
+	for _, c := range []struct{ stored, owned, others, want string }{
+		{"", `request-id: {}`, hiddenID, ownID},
+		{"", `request-id: {}`, `request-id: {}`, ""},
+		{hiddenID, `request-id: {}`, hiddenID + `, prometheus: {}`, ""},
+		{"", `proxy-rewrite: {headers: {add: {X-Real-IP: a}}}`, `proxy-rewrite: {headers: {add: {X-Real-IP: b}}}`, "x-real-ip"},
+		{"", `request-id: {}, proxy-rewrite: {headers: {set_if_absent: {X-Tenant: a}}}`, otherTenant, ""},
+		{"", `response-rewrite: {headers: {remove: [X-A]}}`, `response-rewrite: {vars: [[status, ==, 418]], headers: {remove: [X-A]}}`, ""},
+	} {
+		d := changeAt(t, level.Newest, ofAcme(c.stored), ownedRule(c.owned), ofAcme(c.others))
+		problems := ownership.Check(ownership.Request{Owner: "acme"}, d)
+		if got := summary(problems); len(problems) != min(len(c.want), 1) || !strings.Contains(got, c.want) {
+			t.Errorf("%s beside %s:\ngot  %s\nwant %s", c.others, c.owned, got, c.want)
+		}
+		if problems := ownership.Check(ownership.Request{Owner: "acme", EditsAll: true}, d); len(problems) > 0 {
+			t.Errorf("%s blocks a policy: %s", c.owned, summary(problems))
 		}
 	}
 }
