@@ -20,6 +20,7 @@ import (
 	metadatav3 "github.com/envoyproxy/go-control-plane/envoy/type/metadata/v3"
 	tracingv3 "github.com/envoyproxy/go-control-plane/envoy/type/tracing/v3"
 	otlpv1 "go.opentelemetry.io/proto/otlp/common/v1"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -135,6 +136,8 @@ func (t *txn) fileLoggers() []*accesslogv3.AccessLog {
 		log := stdoutLogger(name, fields)
 		if l.Mark != "" {
 			log.Filter = detailed(fmt.Sprintf(wire.LoggedExpression, l.Mark))
+		} else if slices.ContainsFunc(logs, func(other *accesslogv3.AccessLog) bool { return proto.Equal(other, log) }) {
+			continue // another global rule spells the same logger differently
 		}
 		t.meter.planMessage(resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_METADATA, ID: plugin.FileLogger}, log)
 		logs = append(logs, log)

@@ -167,6 +167,21 @@ func TestGlobalRules_ADisabledPluginClaimsNothing(t *testing.T) {
 	}
 }
 
+func TestGlobalRules_EqualFileLoggersWriteOneLine(t *testing.T) {
+	const metadata = `plugin_metadata: {file-logger: {path: logs/a}}`
+	loggers := func(files ...string) int {
+		_, bodies, _ := writeInTurn(t, level.Newest, files...)
+		return strings.Count(string(bodies["http"]), wire.FileLogPrefix+"a")
+	}
+	owners := ruleOf("m", "platform", `file-logger: {path: logs/a}`)
+	one := loggers(metadata, owners)
+	for config, want := range map[string]int{`{}`: one, `{path: a}`: one, `{log_format: {a: b}}`: 2 * one} {
+		if got := loggers(metadata, owners, ruleOf("a", "", "file-logger: "+config)); got != want || got == 0 {
+			t.Errorf("with %s the listener has %d loggers of the file, want %d", config, got, want)
+		}
+	}
+}
+
 // bodyHandling says what the only route does with a body of unknown length.
 func bodyHandling(t *testing.T, bodies map[string][]byte) string {
 	t.Helper()
