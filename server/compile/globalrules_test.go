@@ -103,6 +103,11 @@ func TestGlobalRules_TheOwnersValueHoldsAndTheSecondWriterIsWarned(t *testing.T)
 		{request(`add: {X-Real-IP: a}`), request(`add: {X-Real-IP: lost}`), "the request header x-real-ip"},
 		{request(`set: {X-Real-IP: a}`), request(`set: {X-Envoy-External-Address: lost}`), "the request header x-real-ip"},
 		{request(`add: {X-A: a}`), request(`add: {X-A: b}`), ""},
+		{request(`set_if_absent: {X-A: a}`), request(`add: {X-A: b}`), ""},
+		{request(`remove: [X-A]`), request(`remove: [X_A]`), ""},
+		{request(`remove: [X-A]`), request(`set: {X-A: lost}, remove: [X_A]`), "the request header x-a"},
+		{`response-rewrite: {vars: [[status, ">", 499]], headers: {remove: [X-A]}}`, `response-rewrite: {headers: {remove: [X-A]}}`, ""},
+		{`request-id: {}`, `request-id: {header_name: X_Request_Id}`, "the request header x-request-id"},
 		{request(`set: {X-A: a}`), `response-rewrite: {headers: {set: {X-A: b}}}`, ""},
 		{`proxy-rewrite: {method: PUT}`, `proxy-rewrite: {method: GET}`, "the method"},
 		{`request-id: {}`, request(`set: {X-Request-Id: lost}`), "the request header x-request-id"},
@@ -159,6 +164,21 @@ func TestGlobalRules_ADisabledPluginClaimsNothing(t *testing.T) {
 		ruleOf("a", "platform", `proxy-rewrite: {_meta: {disable: true}, headers: {X-A: a}}`), ruleOf("b", "", `proxy-rewrite: {headers: {X-A: kept}}`))
 	if len(compiled.Warnings()) > 0 || !strings.Contains(string(bodies[compile.RouteConfig]), "kept") {
 		t.Errorf("the value is overridden, with the warnings %v", compiled.Warnings())
+	}
+}
+
+func TestGlobalRules_EqualFileLoggersWriteOneLine(t *testing.T) {
+	const metadata = `plugin_metadata: {file-logger: {path: logs/a}}`
+	loggers := func(files ...string) int {
+		_, bodies, _ := writeInTurn(t, level.Newest, files...)
+		return strings.Count(string(bodies["http"]), wire.FileLogPrefix+"a")
+	}
+	owners := ruleOf("m", "platform", `file-logger: {path: logs/a}`)
+	one := loggers(metadata, owners)
+	for config, want := range map[string]int{`{}`: one, `{path: a}`: one, `{log_format: {a: b}}`: 2 * one} {
+		if got := loggers(metadata, owners, ruleOf("a", "", "file-logger: "+config)); got != want || got == 0 {
+			t.Errorf("with %s the listener has %d loggers of the file, want %d", config, got, want)
+		}
 	}
 }
 
