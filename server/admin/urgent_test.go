@@ -111,7 +111,8 @@ func TestPlan_AdvisesNoAbortOfTheRoutesThatANewCredentialNeeds(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = h.write(editorKey, "", changesOf(t, consumer))
-	if wantText(t, err, "keep both credentials"); strings.Contains(err.Error(), "--now") {
+	wantText(t, err, "keep both credentials")
+	if strings.Contains(err.Error(), "--now") {
 		t.Error(err)
 	}
 	both := changesOf(t, strings.Replace(consumer, "id: k, name: k", "id: basic, name: basic", 1))

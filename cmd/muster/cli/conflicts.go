@@ -132,7 +132,8 @@ func (c *client) expect(ctx context.Context, read plan.Versions, changes []*must
 			}
 		}
 	}
-	if b.compared = read; !dryRun {
+	b.compared = read
+	if !dryRun {
 		b.pinned, b.restored = read, nil
 	}
 	var expected *musterv1.ExpectedObjects

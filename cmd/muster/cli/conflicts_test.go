@@ -101,7 +101,8 @@ func TestConflicts_AGrownCascadeFailsADeletion(t *testing.T) {
 		other := g.bobWrites("consumers: [{username: tenant, desc: write $n}]")
 		addRoute := g.bobWrites("routes: [{id: added, name: added, service_id: shop, uri: /added}]")
 		g.server.setBeforeWrite(func(req expectingRequest) {
-			if other(req); req.GetExpectedObjects() != nil {
+			other(req)
+			if req.GetExpectedObjects() != nil {
 				addRoute(req)
 			}
 		})
@@ -230,7 +231,8 @@ func TestRollback_ConflictsOnlyWithWhatItWouldUndo(t *testing.T) {
 		// Only the retry, which no longer expects the group's revision, meets the write.
 		other, write := g.bobWrites("consumers: [{username: other, desc: write $n, labels: {muster/owner: team}}]"), g.bobWrites(text)
 		g.server.setBeforeWrite(func(req expectingRequest) {
-			if other(req); req.GetExpectedObjects() != nil {
+			other(req)
+			if req.GetExpectedObjects() != nil {
 				write(req)
 			}
 		})
@@ -258,7 +260,11 @@ func TestRelease_UndoesWithoutTheHistory(t *testing.T) {
 			r := startRegions(t, "a", "b")
 			r.write("shop.yaml", c.before)
 			r.muster("apply", "shop.yaml", "--groups", "a,b", "--owner", "shop")
-			want := r.muster("dump", "-g", "a", "--owner", "shop")
+			objects := func() string {
+				_, dump, _ := strings.Cut(r.muster("dump", "-g", "a", "--owner", "shop"), "\n") // the first line has the revision
+				return dump
+			}
+			want := objects()
 			r.muster("group", "update", "a", "--history-limit", "1")
 			r.muster("group", "update", "b", "--rollout", "100%:approve")
 			r.write("shop.yaml", after)
@@ -270,12 +276,12 @@ func TestRelease_UndoesWithoutTheHistory(t *testing.T) {
 				r.muster("apply", "fix.yaml", "-g", "a", "--owner", "shop")
 			}
 			if strings.HasPrefix(c.results, "a:failed") {
-				want = r.muster("dump", "-g", "a", "--owner", "shop")
+				want = objects()
 			}
 			r.muster("apply", "a.yaml", "-g", "a")
 			r.muster("rollout", "abort", "-g", "b")
 			end(cmdline.ExitReverted, c.results)
-			if got := r.muster("dump", "-g", "a", "--owner", "shop"); got != want {
+			if got := objects(); got != want {
 				t.Errorf("group a has\n%s\nwant\n%s", got, want)
 			}
 		})
