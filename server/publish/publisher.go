@@ -126,12 +126,9 @@ func (p *Publisher) Ready() bool { return p.ready.Load() }
 // WaitReady waits until the publisher is ready. It returns false when ctx ends first.
 func (p *Publisher) WaitReady(ctx context.Context) bool { return poll(ctx, readyPoll, p.Ready) }
 
-// WaitGroup waits until a group is published. It returns false when ctx ends first.
+// WaitGroup waits until data planes can subscribe to a group. It returns false when ctx ends first.
 func (p *Publisher) WaitGroup(ctx context.Context, id string) bool {
-	return poll(ctx, readyPoll/4, func() bool {
-		g := p.group(id)
-		return g != nil && g.current.Load() != nil
-	})
+	return poll(ctx, readyPoll/4, func() bool { return p.hub.Current(id, "") != nil })
 }
 
 // poll returns true once ok does, false when ctx ends first.

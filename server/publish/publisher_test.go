@@ -17,6 +17,7 @@ import (
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/wire"
 )
@@ -36,6 +37,34 @@ func TestRun_WaitsForStore(t *testing.T) {
 	}
 	if _, err := p.pub.Subscribe("other", nil, func() {}); status.Code(err) != codes.Unavailable {
 		t.Fatalf("a group that is gone: %v, want UNAVAILABLE", err)
+	}
+}
+
+// watchedFleet calls a function when a version is published.
+type watchedFleet struct {
+	Fleet
+	onPublish func()
+}
+
+func (f watchedFleet) Published(string, fleet.Version) { f.onPublish() }
+
+func TestWaitGroup_EndsOnlyWhenDataPlanesCanSubscribe(t *testing.T) {
+	p := newHarness(t)
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	early := make(chan bool, 1)
+	p.pub.cfg.Fleet = watchedFleet{p.pub.cfg.Fleet, func() { early <- p.pub.WaitGroup(ended, "g") }}
+	p.run()
+	p.ready()
+	p.apply(createGroup("g", 0))
+	if <-early {
+		t.Error("the wait ended before the group had a snapshot for streams")
+	}
+	if !p.pub.WaitGroup(t.Context(), "g") {
+		t.Fatal("the group was not published")
+	}
+	if _, err := p.pub.Subscribe("g", nil, func() {}); err != nil {
+		t.Fatal(err)
 	}
 }
 
