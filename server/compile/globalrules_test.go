@@ -82,7 +82,7 @@ func TestGlobalRules_EachOwnerCanHaveAPluginFromLevel7(t *testing.T) {
 				t.Errorf("an owner's second rule has the problems %v", problems)
 			}
 			// These problems also refuse a lowering of the level.
-			if _, _, problems = writeInTurn(t, at-1, files[:2]...); len(problems) != 1 || !strings.Contains(problems[0].Hint, "raise the group's level to 7") {
+			if _, _, problems = writeInTurn(t, at-1, files[:2]...); len(problems) != 1 || !strings.Contains(problems[0].Hint, "raise the group to level 7") {
 				t.Errorf("level 6 has the problems %v", problems)
 			}
 		})

@@ -94,7 +94,7 @@ func (s *Plugins) obstacle(plugin, owner string, users []Rule) (other resource.K
 	case since == 0:
 		return users[0].Key, plugin + " cannot be in the global rules of several owners; move one of the two plugins to services"
 	case s.level < since:
-		return users[0].Key, "raise the group's level to " + since.String() + ", where each owner can have the plugin, or move one of the two plugins to services"
+		return users[0].Key, "raise the group to level " + since.String() + ", where each owner can have the plugin, or move one of the two plugins to services"
 	}
 	return resource.Key{}, ""
 }
