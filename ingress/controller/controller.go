@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
@@ -53,6 +54,8 @@ type Config struct {
 	// Discovery, if not nil, asks the API server which kinds it has. Without it the controller must be allowed
 	// to list all kinds that it knows, also those that the cluster lacks.
 	Discovery rest.Interface
+	// Installation tells apart the controllers of groups with one id; see [translate.Options]. It may be empty.
+	Installation string
 	// Namespace holds the Lease, the Service of the data planes and their workloads.
 	Namespace, Service string
 	// Workloads are deployment/NAME or daemonset/NAME.
@@ -82,6 +85,9 @@ func New(cfg Config) (*Controller, error) {
 			return nil, fmt.Errorf("the workload %q is neither deployment/NAME nor daemonset/NAME", w)
 		}
 	}
+	if name := cfg.Installation; name != "" && len(validation.IsDNS1123Subdomain(name))+len(validation.IsValidLabelValue(name)) > 0 {
+		return nil, fmt.Errorf("the installation %q is not a DNS name in lower case of at most 63 characters", name)
+	}
 	if problems, _ := resource.Validate(cfg.settings(nil)).Warnings(); len(problems) > 0 {
 		return nil, fmt.Errorf("%s: %s", problems[0].Path, problems[0].Message)
 	}
@@ -90,9 +96,9 @@ func New(cfg Config) (*Controller, error) {
 		return nil, fmt.Errorf("make a self-signed certificate: %w", err)
 	}
 	c := &Controller{cfg: cfg, watcher: newWatcher(cfg), cluster: translate.Cluster{}, options: translate.Options{
-		Controller: "github.com/musterhq/muster/" + cfg.Group,
-		Service:    translate.Key{Kind: "Service", Namespace: cfg.Namespace, Name: cfg.Service},
-		Plugins:    plugin.Set(), FallbackCertificate: fallback,
+		Controller: translate.ControllerPrefix + cfg.Group, Installation: cfg.Installation,
+		Service: translate.Key{Kind: "Service", Namespace: cfg.Namespace, Name: cfg.Service},
+		Plugins: plugin.Set(), FallbackCertificate: fallback,
 	}}
 	if cfg.DefaultCertificate != "" {
 		namespace, name, _ := strings.Cut(cfg.DefaultCertificate, "/")
@@ -125,7 +131,7 @@ func (c *Controller) Run(ctx context.Context) {
 	l := &lease{
 		leases: c.cfg.Kube.Resource(schema.GroupVersionResource{Group: "coordination.k8s.io", Version: "v1", Resource: "leases"}).Namespace(c.cfg.Namespace),
 		name:   "muster-ingress-" + strings.ReplaceAll(strings.ToLower(c.cfg.Group), "_", "-"),
-		self:   host + "_" + rand.Text(), log: c.cfg.Logger,
+		self:   host + "_" + rand.Text(), installation: c.cfg.Installation, log: c.cfg.Logger,
 	}
 	l.run(ctx, c.lead)
 }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -22,6 +23,9 @@ const (
 	renewPeriod   = 2 * time.Second
 )
 
+// installationNote is the annotation that says whose a Lease is.
+const installationNote = "muster/installation"
+
 var errHeld = errors.New("another replica holds the Lease")
 
 // lease elects a leader. client-go's package for that would link the clients of every API of
@@ -29,7 +33,9 @@ var errHeld = errors.New("another replica holds the Lease")
 type lease struct {
 	leases     dynamic.ResourceInterface
 	name, self string
-	log        *slog.Logger
+	// installation may be empty.
+	installation string
+	log          *slog.Logger
 	// The Lease has had this version since then, by this process's clock: clocks of machines differ.
 	version string
 	since   time.Time
@@ -72,10 +78,10 @@ func (l *lease) write(ctx context.Context, holder string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaseDuration-renewDeadline)
 	defer cancel()
 	spec := object{"holderIdentity": holder, "leaseDurationSeconds": int64(leaseDuration.Seconds()), "renewTime": time.Now().UTC().Format(metav1.RFC3339Micro)}
-	current, err := l.leases.Get(ctx, l.name, metav1.GetOptions{})
+	name, current, err := l.read(ctx)
 	if apierrors.IsNotFound(err) {
-		fields := object{"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": object{"name": l.name}, "spec": spec}
-		_, err = l.leases.Create(ctx, &unstructured.Unstructured{Object: fields}, metav1.CreateOptions{})
+		current = &unstructured.Unstructured{Object: object{"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": object{"name": name}, "spec": spec}}
+		_, err = l.leases.Create(ctx, l.marked(current), metav1.CreateOptions{})
 		return err
 	} else if err != nil {
 		return err
@@ -87,6 +93,26 @@ func (l *lease) write(ctx context.Context, holder string) error {
 		return errHeld
 	}
 	current.Object["spec"] = spec
-	_, err = l.leases.Update(ctx, current, metav1.UpdateOptions{})
+	_, err = l.leases.Update(ctx, l.marked(current), metav1.UpdateOptions{})
 	return err
+}
+
+// read returns this installation's Lease. The first installation in a namespace has the plain name, which is also that of
+// releases without installations, so an upgrade never has two leaders. Each further one adds its own name.
+func (l *lease) read(ctx context.Context) (name string, _ *unstructured.Unstructured, _ error) {
+	current, err := l.leases.Get(ctx, l.name, metav1.GetOptions{})
+	if err != nil || l.installation == "" || cmp.Or(current.GetAnnotations()[installationNote], l.installation) == l.installation {
+		return l.name, current, err
+	}
+	name = l.name + "." + l.installation
+	current, err = l.leases.Get(ctx, name, metav1.GetOptions{})
+	return name, current, err
+}
+
+// marked notes in a Lease that it is this installation's.
+func (l *lease) marked(lease *unstructured.Unstructured) *unstructured.Unstructured {
+	if l.installation != "" {
+		_ = unstructured.SetNestedField(lease.Object, l.installation, "metadata", "annotations", installationNote) // annotations are a map
+	}
+	return lease
 }

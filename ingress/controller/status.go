@@ -83,7 +83,7 @@ type reported struct {
 	// settled needed no write, or got it, at that time.
 	settled   subject
 	settledAt time.Time
-	warnings  []string
+	warnings  []warning
 	warnedAt  time.Time
 }
 
@@ -241,6 +241,26 @@ func (s subject) status() translate.Status {
 
 func (s subject) differs() bool { return !equality.Semantic.DeepEqual(s.status(), s.object.Status) }
 
+// warning is the reason and the message of an Event.
+type warning struct{ reason, message string }
+
+// notServed is the reason for what is not served as written. A wait for data planes has [translate.Pending].
+const notServed = "NotServed"
+
+func (s subject) warnings() (warnings []warning) {
+	switch {
+	case s.object.Kind != "Ingress" || s.delivery.Reason == "": // other kinds have a condition for it
+	case s.delivery.Reason == translate.Pending:
+		warnings = append(warnings, warning{translate.Pending, s.delivery.Message})
+	default:
+		warnings = append(warnings, warning{notServed, s.delivery.Message})
+	}
+	for _, message := range s.report.Warnings {
+		warnings = append(warnings, warning{notServed, message})
+	}
+	return warnings
+}
+
 func (r *reporter) settle(ctx context.Context, s subject, known *reported) error {
 	if s.differs() {
 		// With the version it fails if another controller has written its part meanwhile.
@@ -253,13 +273,10 @@ func (r *reporter) settle(ctx context.Context, s subject, known *reported) error
 			return fmt.Errorf("the status of %s: %w", s.object.Key(), err)
 		}
 	}
-	warnings := s.report.Warnings
-	if s.object.Kind == "Ingress" && s.delivery.Reason != "" {
-		warnings = append([]string{s.delivery.Message}, warnings...)
-	}
+	warnings := s.warnings()
 	if !slices.Equal(warnings, known.warnings) || time.Since(known.warnedAt) > eventPeriod {
-		for _, message := range warnings[:min(len(warnings), 20)] {
-			if err := r.warn(ctx, s.object, message); err != nil {
+		for _, w := range warnings[:min(len(warnings), 20)] {
+			if err := r.warn(ctx, s.object, w); err != nil {
 				return fmt.Errorf("an Event for %s: %w", s.object.Key(), err)
 			}
 		}
@@ -270,15 +287,15 @@ func (r *reporter) settle(ctx context.Context, s subject, known *reported) error
 }
 
 // warn makes an Event, unless the object has it.
-func (r *reporter) warn(ctx context.Context, o *translate.Object, message string) error {
+func (r *reporter) warn(ctx context.Context, o *translate.Object, w warning) error {
 	now := time.Now().UTC().Format(time.RFC3339)
 	event := object{
-		"apiVersion": "v1", "kind": "Event", "metadata": object{"name": fmt.Sprintf("%s.%.8x", o.UID, sha256.Sum256([]byte(message)))},
+		"apiVersion": "v1", "kind": "Event", "metadata": object{"name": fmt.Sprintf("%s.%.8x", o.UID, sha256.Sum256([]byte(w.message)))},
 		"involvedObject": object{"apiVersion": o.APIVersion, "kind": o.Kind, "namespace": o.Namespace, "name": o.Name, "uid": o.UID},
-		"type":           "Warning", "reason": "NotServed", "message": translate.Shorten(message),
+		"type":           "Warning", "reason": w.reason, "message": translate.Shorten(w.message),
 		"source": object{"component": fieldManager}, "firstTimestamp": now, "lastTimestamp": now,
 	}
-	events := r.cfg.Kube.Resource(schema.GroupVersionResource{Version: "v1", Resource: "events"}).Namespace(o.Namespace)
+	events := r.cfg.Kube.Resource(schema.GroupVersionResource{Version: "v1", Resource: "events"}).Namespace(cmp.Or(o.Namespace, metav1.NamespaceDefault))
 	_, err := events.Create(ctx, &unstructured.Unstructured{Object: event}, metav1.CreateOptions{})
 	if err == nil {
 		r.metrics.events.Inc()
@@ -297,7 +314,7 @@ func (r *reporter) expose(ctx context.Context) (failed error) {
 	for gateway, s := range r.last.services.wanted {
 		data, _ := json.Marshal(s) // a type of the API
 		if _, err := client.Patch(ctx, s.Name, types.ApplyPatchType, data, metav1.PatchOptions{FieldManager: fieldManager, Force: new(true)}); err != nil {
-			failed = errors.Join(failed, err, r.warn(ctx, r.objects[gateway].report.Object, "its Service cannot be written: "+err.Error()))
+			failed = errors.Join(failed, err, r.warn(ctx, r.objects[gateway].report.Object, warning{notServed, "its Service cannot be written: " + err.Error()}))
 		}
 	}
 	for _, name := range r.last.services.obsolete {

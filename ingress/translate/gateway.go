@@ -66,7 +66,7 @@ func (t *translator) gateways() {
 	classes := map[gatewayv1.ObjectName]*fault{}
 	for _, o := range t.all("GatewayClass") {
 		spec := body[gatewayv1.GatewayClass](o).Spec
-		if string(spec.ControllerName) != t.options.Controller {
+		if !t.serves(o) {
 			continue
 		}
 		var f *fault
@@ -76,11 +76,14 @@ func (t *translator) gateways() {
 		classes[gatewayv1.ObjectName(o.Name)] = f
 		t.report(o).status = Status{Conditions: []metav1.Condition{condition("Accepted", f), t.supportedVersion()}, SupportedFeatures: features()}
 	}
-	services, sets := t.ownServices(), t.all("ListenerSet")
+	services, sets := t.gatewayServices(), t.all("ListenerSet")
 	for _, o := range t.all("Gateway") {
 		g := &gateway{Object: o, spec: &body[gatewayv1.Gateway](o).Spec}
 		class, ours := classes[g.spec.GatewayClassName]
 		if !ours {
+			if t.hasNeighbour(o) {
+				delete(services, t.serviceName(g))
+			}
 			continue
 		}
 		g.proxy, g.refused = t.proxyOf(o)
@@ -95,6 +98,7 @@ func (t *translator) gateways() {
 		t.gatewayStatus(g, addressesOf(services[name]))
 		delete(services, name)
 	}
+	maps.DeleteFunc(services, func(_ string, s *Object) bool { return !t.owns(s) })
 	t.Obsolete = slices.Sorted(maps.Keys(services))
 }
 

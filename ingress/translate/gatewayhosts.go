@@ -69,12 +69,6 @@ func (t *translator) outline(key Key) *parent {
 	return p
 }
 
-// isOurs reports whether a Gateway has a class of this controller.
-func (t *translator) isOurs(g *Object) bool {
-	class := body[gatewayv1.GatewayClass](t.get(Key{Kind: "GatewayClass", Name: string(body[gatewayv1.Gateway](g).Spec.GatewayClassName)}))
-	return class != nil && string(class.Spec.ControllerName) == t.options.Controller
-}
-
 // blocked warns a route of each host at which client certificates are required, and returns a fault if
 // it has no other.
 func (t *translator) blocked(o *Object, hosts []string) *fault {

@@ -129,24 +129,6 @@ func (t *translator) index(key Key) {
 	}
 }
 
-// classOf returns the IngressClass of this controller that an object selects, nil if there is none.
-func (t *translator) classOf(o *Object) *Object {
-	if o == nil {
-		return nil
-	}
-	if o.Kind == "Consumer" {
-		return t.ourGateway(o)
-	}
-	name := cmp.Or(body[classed](o).Spec.IngressClassName, o.Annotations["kubernetes.io/ingress.class"])
-	for _, class := range t.all("IngressClass") {
-		isDefault := class.Annotations["ingressclass.kubernetes.io/is-default-class"] == "true"
-		if body[classed](class).Spec.Controller == t.options.Controller && (class.Name == name || (name == "" && isDefault)) {
-			return class
-		}
-	}
-	return nil
-}
-
 func (t *translator) indexIngress(u *unit, spec hostSpec) {
 	converter := t.converterFor(u, nil)
 	u.wants, u.hasPolicy = converter.Hosts(fileOf(u.Object)), len(t.policiesOf(routePolicy, u.Key())) > 0

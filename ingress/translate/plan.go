@@ -20,6 +20,8 @@ import (
 type Options struct {
 	// Controller is the name that its GatewayClasses and IngressClasses have.
 	Controller string
+	// Installation tells apart the controllers with that name: classes have it as a label. It may be empty.
+	Installation string
 	// Service leads to the data planes.
 	Service Key
 	// Plugins are those that objects may have.
@@ -84,6 +86,8 @@ type translator struct {
 	*Plan
 	*step
 	cluster Cluster
+	// rivals are the parents of other installations, in the steps that report on routes and policies.
+	rivals map[Key]bool
 
 	// The other fields are those of the step for the Gateway API.
 	parents  map[Key]*parent
@@ -144,6 +148,9 @@ func (t *translator) run(phase phase, key Key) {
 	case u != nil && (phase == certifying || !slices.Contains(httpKinds, key.Kind)):
 		t.origin = originOf(u.Object)
 		[...]func(*unit){converting: t.convert, certifying: t.certify, serving: t.serve}[phase](u)
+		if phase == serving {
+			t.report(u.Object).keepsStatus = u.Kind != "Consumer" && t.isPreviewed(u.class)
+		}
 	}
 }
 
@@ -159,8 +166,10 @@ func (t *translator) gatewayAPI() {
 	for _, grant := range t.all("ReferenceGrant") {
 		t.grants[grant.Namespace] = append(t.grants[grant.Namespace], body[gatewayv1.ReferenceGrant](grant))
 	}
+	t.rivals = t.rivalParents()
 	t.readPolicies()
 	t.gateways()
+	t.reportClasses()
 	var routes []*Object
 	for _, kind := range []string{"HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute"} {
 		for _, r := range t.all(kind) {

@@ -68,6 +68,7 @@ func (t *translator) reportPolicy(key Key) {
 	if o == nil || (len(users) == 0 && !slices.ContainsFunc(o.Status.Ancestors, func(a ParentStatus) bool { return a.ControllerName == t.options.Controller })) {
 		return
 	}
+	t.rivals = t.rivalParents()
 	refused := t.conflictOf(o)
 	if problems := t.converter(o.Namespace, nil).Objects([]convert.File{fileOf(o)}).Problems; len(problems) > 0 {
 		refused = faultf(Invalid, "%s", strings.Join(textsOf(problems), "; "))

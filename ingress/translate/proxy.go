@@ -61,9 +61,7 @@ func (t *translator) serveProxy(key Key) {
 		return
 	}
 	names := func(user *Object) bool { ref, _ := proxyRef(user); return ref == key }
-	ofClass := slices.ContainsFunc(t.all("IngressClass"), func(class *Object) bool {
-		return names(class) && body[classed](class).Spec.Controller == t.options.Controller
-	})
+	ofClass := slices.ContainsFunc(t.all("IngressClass"), func(class *Object) bool { return names(class) && t.serves(class) })
 	if !ofClass && !slices.ContainsFunc(t.all("Gateway"), func(g *Object) bool { return names(g) && t.isOurs(g) }) {
 		return
 	}
@@ -100,7 +98,7 @@ func (t *translator) sharedCredentials(u *unit) (events []string) {
 	}
 	own, _ := proxyRef(u.class)
 	for _, other := range slices.Concat(t.all("IngressClass"), t.all("Gateway")) {
-		ours := (other.Kind == "Gateway" && t.isOurs(other)) || (other.Kind == "IngressClass" && body[classed](other).Spec.Controller == t.options.Controller)
+		ours := (other.Kind == "Gateway" && t.isOurs(other)) || (other.Kind == "IngressClass" && t.serves(other))
 		if !ours || other.Key() == u.class.Key() {
 			continue
 		}

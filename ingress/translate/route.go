@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -92,7 +93,8 @@ func parentKey(o *Object, ref gatewayv1.ParentReference) Key {
 
 // sameOfRoute reports whether two reports say the same of one version of a route.
 func sameOfRoute(a, b *Report) bool {
-	return a.Object == b.Object && slices.Equal(a.Warnings, b.Warnings) && slices.EqualFunc(a.status.Parents, b.status.Parents, func(a, b ParentStatus) bool {
+	same := a.Object == b.Object && slices.Equal(a.Warnings, b.Warnings) && maps.Equal(a.rivals, b.rivals)
+	return same && slices.EqualFunc(a.status.Parents, b.status.Parents, func(a, b ParentStatus) bool {
 		return a.ParentRef == b.ParentRef && slices.Equal(a.Conditions, b.Conditions)
 	})
 }

@@ -21,19 +21,50 @@ const (
 	controllerNote, digestNote = "muster/controller", "muster/digest"
 )
 
-// ownServices returns the Services that were made for Gateways, by name, and reserves their ports.
-func (t *translator) ownServices() map[string]*Object {
-	own := map[string]*Object{}
+// localServices returns the Services in the namespace of the data planes.
+func (t *translator) localServices() (local []*Object) {
 	t.reads[Key{Kind: "Service", Namespace: t.options.Service.Namespace}] = true
 	for key, o := range t.cluster[Key{Kind: "Service"}] {
-		if key.Namespace == t.options.Service.Namespace && o.Annotations[controllerNote] == t.options.Controller {
-			own[key.Name] = o
+		if key.Namespace == t.options.Service.Namespace {
+			local = append(local, o)
+		}
+	}
+	return local
+}
+
+// gatewayServices returns the Services that controllers with this name made for Gateways, by name, and reserves their ports.
+func (t *translator) gatewayServices() map[string]*Object {
+	made := map[string]*Object{}
+	for _, o := range t.localServices() {
+		if o.Annotations[controllerNote] == t.options.Controller {
+			made[o.Name] = o
 			for _, p := range body[corev1.Service](o).Spec.Ports {
 				t.ports[p.TargetPort.IntVal] = true
 			}
 		}
 	}
-	return own
+	return made
+}
+
+// owns reports whether this installation made a Gateway's Service, whose owner is that of the data planes.
+func (t *translator) owns(service *Object) bool {
+	return !slices.ContainsFunc(service.OwnerReferences, func(owner metav1.OwnerReference) bool {
+		return owner.Kind == "Service" && owner.Name != t.options.Service.Name
+	})
+}
+
+// hasNeighbour reports whether a Gateway is that of another installation in this one's namespace. That takes over the
+// Gateway's Service, which has the same name for both, so the address is not lost.
+func (t *translator) hasNeighbour(g *Object) bool {
+	class := t.gatewayClassOf(g)
+	if !t.isRivalClass(class) {
+		return false
+	}
+	rival := installationOf(class)
+	if rival == (installation{}) {
+		rival = t.installations()[0]
+	}
+	return slices.ContainsFunc(t.localServices(), func(s *Object) bool { return s.Key() != t.options.Service && rival.is(installationOf(s)) })
 }
 
 func (t *translator) serviceName(g *gateway) string {

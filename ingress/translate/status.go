@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -50,11 +51,15 @@ type Report struct {
 	// status is as it will be once the data planes serve the object.
 	status     Status
 	controller string
+	// rivals are the parents whose entries in the status are those of other installations.
+	rivals map[Key]bool
+	// keepsStatus says that all of the status is another controller's.
+	keepsStatus bool
 }
 
 func (t *translator) report(o *Object) *Report {
 	if t.reports[o.Key()] == nil {
-		t.reports[o.Key()] = &Report{Object: o, controller: t.options.Controller}
+		t.reports[o.Key()] = &Report{Object: o, controller: t.options.Controller, rivals: t.rivals}
 	}
 	return t.reports[o.Key()]
 }
@@ -102,6 +107,9 @@ const (
 // Status returns the status that replaces old. It keeps what other controllers wrote for their
 // parents, and the times of conditions that stay.
 func (r *Report) Status(old Status, d Delivery, now time.Time) Status {
+	if r.keepsStatus {
+		return old
+	}
 	stamp := func(conditions, old []metav1.Condition) []metav1.Condition {
 		conditions = slices.Clone(conditions)
 		for i := range conditions {
@@ -141,7 +149,7 @@ func (r *Report) merge(own, old []ParentStatus, stamp func(conditions, old []met
 		at := slices.IndexFunc(own, func(p ParentStatus) bool {
 			return reflect.DeepEqual(p.ParentRef, was.ParentRef) && reflect.DeepEqual(p.AncestorRef, was.AncestorRef)
 		})
-		if was.ControllerName != r.controller {
+		if was.ControllerName != r.controller || r.rivals[r.parentOf(was)] {
 			out = append(out, was)
 		} else if at >= 0 {
 			was.Conditions = stamp(own[at].Conditions, was.Conditions)
@@ -153,6 +161,15 @@ func (r *Report) merge(own, old []ParentStatus, stamp func(conditions, old []met
 		out = append(out, p)
 	}
 	return out
+}
+
+// parentOf returns the object that an entry of the status is for.
+func (r *Report) parentOf(entry ParentStatus) Key {
+	key := parentKey(r.Object, *cmp.Or(entry.ParentRef, entry.AncestorRef, &gatewayv1.ParentReference{}))
+	if key.Kind == "IngressClass" {
+		key.Namespace = ""
+	}
+	return key
 }
 
 // Shorten cuts a message to what an Event can hold.

@@ -12,6 +12,7 @@ import (
 // to the program muster-ingress, which parses them again.
 type IngressFlags struct {
 	Kubeconfig, Namespace, Service, StatusAddr, DefaultCertificate string
+	Installation                                                   string
 	Workloads                                                      []string
 	LogLevel, LogFormat                                            string
 	// TrustedProxies and ProxyProtocol are set by Check, if their flags were given.
@@ -30,6 +31,7 @@ func AddIngressFlags(fl *pflag.FlagSet) *IngressFlags {
 	fl.StringVar(&f.Kubeconfig, "kubeconfig", "", "kubeconfig file (default: as for kubectl, else the pod's service account)")
 	fl.StringVar(&f.Namespace, "namespace", "", "namespace of the data planes and of the Lease (default: the pod's, or the kubeconfig's)")
 	fl.StringVar(&f.Service, "service", "", "Service of the data planes: the address of Ingresses, and the template for each Gateway's Service")
+	fl.StringVar(&f.Installation, "installation", "", "name by which classes select this controller among those of groups with the same id, in their label muster/installation")
 	fl.StringSliceVar(&f.Workloads, "workload", nil, "deployment/NAME or daemonset/NAME whose container envoy gets the group's image tag; may be repeated")
 	fl.StringVar(&f.StatusAddr, "status-addr", "", "listen address for /healthz, /readyz and /metrics; empty disables it")
 	fl.StringVar(&f.DefaultCertificate, "default-certificate", "", "NAMESPACE/NAME of the TLS Secret for hosts without a certificate (default: self-signed, for hosts under tls)")

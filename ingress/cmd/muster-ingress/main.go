@@ -44,7 +44,7 @@ func run(ctx context.Context, cfg *profile.IngressFlags, admin *client.Client, g
 	}
 	c, err := controller.New(controller.Config{
 		Kube: dynamic.New(api), Discovery: api, Admin: admin, Logger: log, Logs: logs,
-		Group: group, Namespace: namespace, Service: cfg.Service, Workloads: cfg.Workloads,
+		Group: group, Installation: cfg.Installation, Namespace: namespace, Service: cfg.Service, Workloads: cfg.Workloads,
 		DefaultCertificate: cfg.DefaultCertificate, TrustedProxies: cfg.TrustedProxies, ProxyProtocol: cfg.ProxyProtocol,
 	})
 	if err != nil {

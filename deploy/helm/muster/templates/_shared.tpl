@@ -16,6 +16,12 @@ metadata:
   labels: {{ include "muster.labels" . }}
 {{- end }}
 
+{{/* The name of a group's controller in the cluster, which fits a label. Takes the root and the group's id. */}}
+{{- define "muster.installation" -}}
+{{- $name := print (first .).Release.Namespace "." (first .).Release.Name "." (last .) -}}
+{{ gt (len $name) 63 | ternary (print (trunc 55 $name) (sha256sum $name | trunc 8)) $name }}
+{{- end }}
+
 {{- define "muster.domain" -}}
 {{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}

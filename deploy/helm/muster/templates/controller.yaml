@@ -21,12 +21,14 @@
 {{- end }}
 {{- $it := list $ (print "ingress-" $id) }}
 {{- $name := print $.Release.Name "-ingress-" $id }}
+{{- $installation := include "muster.installation" (list $ $id) }}
+{{- $classLabels := set (include "muster.labels" $it | fromYaml) "muster/installation" $installation | toJson }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: IngressClass
 metadata:
   name: {{ quote $g.ingressClass }}
-  labels: {{ include "muster.labels" $it }}
+  labels: {{ $classLabels }}
   {{- if $g.defaultIngressClass }}
   annotations: {ingressclass.kubernetes.io/is-default-class: "true"}
   {{- end }}
@@ -35,7 +37,7 @@ spec: {controller: github.com/musterhq/muster/{{ $id }}}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
-metadata: {name: {{ quote $g.ingressClass }}, labels: {{ include "muster.labels" $it }}}
+metadata: {name: {{ quote $g.ingressClass }}, labels: {{ $classLabels }}}
 spec: {controllerName: github.com/musterhq/muster/{{ $id }}}
 {{- end }}
 ---
@@ -47,7 +49,10 @@ kind: Role
 rules:
   - {apiGroups: [""], resources: [services], verbs: [create, patch, delete]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
-  - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [muster-ingress-{{ $id }}], verbs: [get, update]}
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [muster-ingress-{{ $id }}, muster-ingress-{{ $id }}.{{ $installation }}]
+    verbs: [get, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -99,6 +104,7 @@ spec:
           args:
             - ingress
             - --group={{ $id }}
+            - --installation={{ $installation }}
             - --addr={{ $.Release.Name }}-admin.{{ include "muster.domain" $ }}:7443
             - --ca-file=/authority/ca.pem
             - --api-key-file=/group/api-key

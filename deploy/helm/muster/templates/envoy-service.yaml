@@ -1,6 +1,7 @@
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
 {{- $it := list $ (print "envoy-" $id) }}
 {{- $service := $g.service }}
+{{- $installation := dict "muster/installation" (include "muster.installation" (list $ $id)) }}
 {{- if and $service.nodePorts (eq $service.type "ClusterIP") }}
 {{- fail (printf "groups.%s.service.nodePorts needs the type NodePort or LoadBalancer" $id) }}
 {{- end }}
@@ -10,7 +11,7 @@ kind: Service
 metadata:
   name: {{ $.Release.Name }}-envoy-{{ $id }}
   namespace: {{ quote $.Release.Namespace }}
-  labels: {{ merge (include "muster.labels" $it | fromYaml) ($service.labels | default dict) | toJson }}
+  labels: {{ merge (include "muster.labels" $it | fromYaml) $installation ($service.labels | default dict) | toJson }}
   annotations: {{ toJson $service.annotations }}
 spec:
   type: {{ $service.type }}
