@@ -194,6 +194,28 @@ func (g *group) claim(ctx context.Context, meta *musterv1.Group) error {
 	return nil
 }
 
+// keepReferenced follows a refused transaction. An object that stays as it was keeps what it refers to, such as a listener
+// its certificates. It reports whether another attempt would delete less.
+func (g *group) keepReferenced(ctx context.Context, tx *transaction, refused error) (kept bool) {
+	for _, v := range violationsOf(refused) {
+		if v.GetReason() != resource.CodeReferenced {
+			continue
+		}
+		key, field := tx.objectOf(v.GetField(), nil)
+		stored, err := g.stored(ctx, key)
+		if err != nil { // the transaction fails, and is repeated
+			return false
+		}
+		for _, ref := range resource.References(stored) {
+			if r, keep := tx.offer(ref.To); r == nil && !keep {
+				tx.refuse(ref.To, refusal{field, v.GetDescription()})
+				kept = true
+			}
+		}
+	}
+	return kept
+}
+
 // commit repeats a transaction without what the server refuses.
 func (g *group) commit(ctx context.Context, tx *transaction) error {
 	for {
@@ -204,7 +226,7 @@ func (g *group) commit(ctx context.Context, tx *transaction) error {
 		resp, err := g.client.Commit(ctx, &musterv1.CommitRequest{
 			Group: g.id, Manager: g.manager, Changes: changes, ExpectedRevision: &g.revision, Message: tx.message(changes), WholePriorities: true,
 		})
-		if err != nil && tx.learn(err, changes) {
+		if err != nil && (g.keepReferenced(ctx, tx, err) || tx.learn(err, changes)) {
 			continue
 		} else if err != nil {
 			return fmt.Errorf("commit to the group %s: %w", g.id, err)

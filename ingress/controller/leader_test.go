@@ -44,8 +44,12 @@ type fakeServer struct {
 	// down fails all calls, and readOnly those that write.
 	down, readOnly bool
 	commits        int
+	// lag is the number of revisions that the data plane has not acknowledged.
+	lag uint64
 	// quota limits the number of hosts of all routes, if it is not 0.
 	quota int
+	// checksReferences refuses to leave an object without what it refers to.
+	checksReferences bool
 }
 
 func (s *fakeServer) Invoke(_ context.Context, _ string, request, response any, _ ...grpc.CallOption) error {
@@ -69,7 +73,7 @@ func (s *fakeServer) Invoke(_ context.Context, _ string, request, response any, 
 			}
 		}
 	case *musterv1.ListDataPlanesResponse:
-		response.DataPlanes = []*musterv1.DataPlane{{Id: "envoy", Revision: s.group.Revision}}
+		response.DataPlanes = []*musterv1.DataPlane{{Id: "envoy", Revision: s.group.Revision - s.lag}}
 	case *musterv1.CommitResponse:
 		defer func() { response.Revision = s.group.Revision }()
 		return s.commit(request.(*musterv1.CommitRequest))
@@ -97,7 +101,7 @@ func (s *fakeServer) commit(req *musterv1.CommitRequest) error {
 		return refusal.Err()
 	}
 	after := s.resources
-	if s.quota > 0 {
+	if s.quota > 0 || s.checksReferences {
 		after = maps.Clone(after)
 	}
 	for _, c := range req.Changes {
@@ -108,6 +112,11 @@ func (s *fakeServer) commit(req *musterv1.CommitRequest) error {
 	}
 	if s.quota > 0 && hostsIn(after) > s.quota {
 		return status.Error(codes.ResourceExhausted, "over quota")
+	}
+	if s.checksReferences {
+		if err := danglingReferences(after, req.Changes); err != nil {
+			return err
+		}
 	}
 	s.resources = after
 	if !req.DryRun {
@@ -146,7 +155,7 @@ func (k *fakeKube) Create(_ context.Context, event *unstructured.Unstructured, _
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	name, _, err := unstructured.NestedString(event.Object, "involvedObject", "name")
-	k.events[name] += fmt.Sprintln(event.Object["message"])
+	k.events[name] += fmt.Sprintln(event.Object["reason"], event.Object["message"])
 	return nil, err
 }
 

@@ -81,3 +81,51 @@ func TestLease_OneReplicaLeadsAtATime(t *testing.T) {
 		}
 	})
 }
+
+// namespace holds Leases by name.
+type namespace struct {
+	dynamic.ResourceInterface
+	leases map[string]*unstructured.Unstructured
+}
+
+func (n namespace) Get(_ context.Context, name string, _ metav1.GetOptions, _ ...string) (*unstructured.Unstructured, error) {
+	if n.leases[name] == nil {
+		return nil, apierrors.NewNotFound(schema.GroupResource{}, name)
+	}
+	return n.leases[name].DeepCopy(), nil
+}
+
+func (n namespace) Create(ctx context.Context, o *unstructured.Unstructured, _ metav1.CreateOptions, _ ...string) (*unstructured.Unstructured, error) {
+	return n.Update(ctx, o, metav1.UpdateOptions{})
+}
+
+func (n namespace) Update(_ context.Context, o *unstructured.Unstructured, _ metav1.UpdateOptions, _ ...string) (*unstructured.Unstructured, error) {
+	o.SetResourceVersion(rand.Text())
+	n.leases[o.GetName()] = o
+	return o, nil
+}
+
+func TestLease_EachInstallationOfANamespaceHasOneLeader(t *testing.T) {
+	shared := namespace{leases: map[string]*unstructured.Unstructured{}}
+	for _, step := range []struct {
+		replica, installation, holder string
+		want                          error
+	}{
+		{"released", "", "released", nil},
+		{"a1", "a", "a1", errHeld}, // the upgraded replica waits for the released one
+		{"released", "", "", nil},
+		{"a1", "a", "a1", nil},
+		{"b1", "b", "b1", nil},
+		{"a2", "a", "a2", errHeld},
+		{"b2", "b", "b2", errHeld},
+		{"released", "", "released", errHeld}, // as in a rollback
+		{"a1", "a", "", nil},
+		{"b2", "b", "b2", errHeld},
+		{"a2", "a", "a2", nil},
+	} {
+		l := &lease{leases: shared, name: "edge", self: step.replica, installation: step.installation}
+		if err := l.write(t.Context(), step.holder); !errors.Is(err, step.want) {
+			t.Fatalf("%+v: got %v", step, err)
+		}
+	}
+}

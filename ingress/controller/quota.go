@@ -27,6 +27,14 @@ func tooMuch(err error) bool {
 	return !waiting && (s.Code() == codes.ResourceExhausted || s.Code() == codes.InvalidArgument)
 }
 
+// whyWaiting explains a refusal of which [tooMuch] holds. One that names no object is not always about size.
+func whyWaiting(err error) string {
+	if slices.ContainsFunc(violationsOf(err), func(v *errdetails.BadRequest_FieldViolation) bool { return v.GetReason() != resource.CodeTooLarge }) {
+		return "the changes of its namespace are not valid together: " + status.Convert(err).Message()
+	}
+	return "the changes of its namespace do not fit into the group: " + status.Convert(err).Message()
+}
+
 // hasEndpoints reports whether a key is that of a stored object that must follow its pods in any case.
 func (g *group) hasEndpoints(plan *translate.Plan, key resource.Key) bool {
 	return (key.Kind == musterv1.Kind_KIND_UPSTREAM || key.Kind == musterv1.Kind_KIND_STREAM_ROUTE) && plan.Items[key] != nil && g.digests[key] != ""
@@ -43,7 +51,7 @@ func (g *group) commitWhatFits(ctx context.Context, whole *transaction, err erro
 		}
 	}
 	order := slices.SortedFunc(maps.Keys(sizes), func(a, b string) int { return cmp.Or(cmp.Compare(sizes[b], sizes[a]), cmp.Compare(a, b)) })
-	why, done := "the changes of its namespace do not fit into the group: "+status.Convert(err).Message(), whole
+	why, done := whyWaiting(err), whole
 	attempt := func(held []string) error {
 		tx := newTransaction(whole.plan, g.digests, slices.AppendSeq(sortedKeys(whole.keys), maps.Keys(done.keys)))
 		tx.settings, tx.waiting, tx.why = whole.settings, held, why

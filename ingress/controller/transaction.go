@@ -69,7 +69,7 @@ func newTransaction(plan *translate.Plan, digests map[resource.Key]string, keys 
 func (tx *transaction) inherit(refusals map[resource.Key][]refusal) {
 	for _, guard := range sortedKeys(refusals) {
 		tx.refusals[guard] = refusals[guard]
-		if guard.Kind == musterv1.Kind_KIND_ROUTE || !tx.lacks(guard) {
+		if guard.Kind == musterv1.Kind_KIND_ROUTE || !tx.lacks(guard) || tx.servedInPart(guard) != nil {
 			continue
 		}
 		for key := range tx.keys {
@@ -104,6 +104,8 @@ func (tx *transaction) offer(key resource.Key) (r *musterv1.Resource, keep bool)
 			tx.plan.KeepFirst(r.GetRoute())
 		}
 		return r, false
+	case tx.servedInPart(key) != nil:
+		return tx.servedInPart(key), false
 	case refused == 1 && r.GetConsumer() != nil && tx.lacks(key), // the old version may admit more
 		refused == 1 && r.GetCredential() != nil && (tx.lacks(key) || tx.lacks(resource.Key{Kind: musterv1.Kind_KIND_CONSUMER, ID: r.GetCredential().Consumer})):
 		return nil, false
@@ -116,11 +118,44 @@ func (tx *transaction) offer(key resource.Key) (r *musterv1.Resource, keep bool)
 		l := r.GetListener()
 		l.SslIds = slices.DeleteFunc(l.SslIds, func(id string) bool {
 			ssl := resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: id}
-			return tx.refusals[ssl] != nil && tx.digests[ssl] == ""
+			_, kept := tx.offer(ssl)
+			return kept && tx.digests[ssl] == ""
 		})
 		return r, len(l.SslIds) == 0
 	}
 	return nil, true
+}
+
+// servedInPart returns a refused ssl of a listener without the certificates that were refused, so that those of other
+// hosts are served and renewed. It returns nil if none is left, or if something else was refused.
+func (tx *transaction) servedInPart(key resource.Key) *musterv1.Resource {
+	item := tx.plan.Items[key]
+	if item == nil || len(item.Resource.GetSsl().GetCerts()) == 0 {
+		return nil
+	}
+	r := proto.CloneOf(item.Resource)
+	s := r.GetSsl()
+	certs, keys := append([]string{s.Cert}, s.Certs...), append([]string{s.Key}, s.Keys...)
+	for _, why := range tx.refusals[key] { // each is about the offer that the earlier ones left
+		at := certificateAt(why.field)
+		if at < 0 || at >= len(certs) || len(certs) == 1 {
+			return nil
+		}
+		certs, keys = slices.Delete(certs, at, at+1), slices.Delete(keys, at, at+1)
+	}
+	s.Cert, s.Key, s.Certs, s.Keys = certs[0], keys[0], certs[1:], keys[1:]
+	return r
+}
+
+// certificateAt returns the position of the certificate that a field of an ssl holds, or -1.
+func certificateAt(field string) (at int) {
+	if field == "ssl.cert" {
+		return 0
+	}
+	if _, err := fmt.Sscanf(field, "ssl.certs[%d]", &at); err != nil {
+		return -1
+	}
+	return at + 1
 }
 
 // closedAfter returns what replaces a refused route, so that no wider route takes its requests: a closed
@@ -206,12 +241,10 @@ func (tx *transaction) message(changes []*musterv1.Change) string {
 // learn notes what the server refused, and reports whether another attempt would differ.
 func (tx *transaction) learn(err error, changes []*musterv1.Change) bool {
 	blamed := map[resource.Key]refusal{}
-	for _, detail := range status.Convert(err).Details() {
-		bad, _ := detail.(*errdetails.BadRequest)
-		for _, v := range bad.GetFieldViolations() {
-			if key, field := tx.objectOf(v.GetField(), changes); field != "" && blamed[key].field == "" && len(tx.refusals[key]) < maxOffers {
-				blamed[key] = refusal{field, v.GetDescription()}
-			}
+	for _, v := range violationsOf(err) {
+		key, field := tx.objectOf(v.GetField(), changes)
+		if field != "" && blamed[key].field == "" && (len(tx.refusals[key]) < maxOffers || tx.servedInPart(key) != nil) {
+			blamed[key] = refusal{field, v.GetDescription()}
 		}
 	}
 	for key, why := range blamed {
@@ -219,6 +252,14 @@ func (tx *transaction) learn(err error, changes []*musterv1.Change) bool {
 	}
 	tx.closeGuarded(sortedKeys(blamed))
 	return len(blamed) > 0
+}
+
+func violationsOf(err error) (all []*errdetails.BadRequest_FieldViolation) {
+	for _, detail := range status.Convert(err).Details() {
+		bad, _ := detail.(*errdetails.BadRequest)
+		all = append(all, bad.GetFieldViolations()...)
+	}
+	return all
 }
 
 // objectOf returns the object that a violation is about and its field, empty if there is none.
@@ -244,6 +285,9 @@ func (tx *transaction) refuse(key resource.Key, why refusal) {
 // is refused for a changed route that uses it, so only those are closed.
 func (tx *transaction) closeGuarded(refused []resource.Key) {
 	for _, key := range refused {
+		if tx.servedInPart(key) != nil {
+			continue
+		}
 		dependents := tx.plan.Guarded(key)
 		if tx.lacks(key) {
 			dependents = append(dependents, tx.credentialsOf(key)...)

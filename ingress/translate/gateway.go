@@ -46,6 +46,8 @@ type listener struct {
 	status *gatewayv1.ListenerStatus
 
 	refused, conflict, badCert, badKinds *fault
+	// skippedCert is the first of its certificates that cannot be used. The others are served.
+	skippedCert *fault
 	// taken are the server names that TLSRoutes and TCPRoutes have.
 	taken map[string]Key
 }
@@ -207,30 +209,6 @@ func (l *listener) findKinds() {
 	}
 }
 
-// findConflicts marks the listeners that cannot share their port. Of one object both lose, else the
-// later one.
-func (g *gateway) findConflicts() {
-	var winners []*listener
-	for _, p := range g.parents {
-		left := slices.DeleteFunc(slices.Clone(p.listeners), func(l *listener) bool { return routeKinds[l.Protocol] == nil || l.losesTo(winners) })
-		winners = append(winners, slices.DeleteFunc(slices.Clone(left), func(l *listener) bool { return l.losesTo(left) })...)
-	}
-}
-
-// losesTo notes a conflict with one of the others, and reports whether there is one.
-func (l *listener) losesTo(others []*listener) bool {
-	for _, other := range others {
-		switch {
-		case l == other || l.Port != other.Port:
-		case l.Protocol != other.Protocol:
-			l.conflict = faultf("ProtocolConflict", "the listener %s of %s has the same port and a different protocol", other.Name, other.parent.Key())
-		case l.host == other.host:
-			l.conflict = faultf("HostnameConflict", "the listener %s of %s has the same port and hostname", other.Name, other.parent.Key())
-		}
-	}
-	return l.conflict != nil
-}
-
 // listen adds a listener to the group for each port of the Gateway, at its target port.
 func (t *translator) listen(g *gateway, targets map[int32]int32) {
 	served := slices.DeleteFunc(slices.Clone(g.listeners), func(l *listener) bool { return l.fault() != nil })
@@ -265,7 +243,7 @@ func (t *translator) gatewayStatus(g *gateway, addresses []Address) {
 		var invalid []string
 		for _, l := range p.listeners {
 			l.status.Conditions = []metav1.Condition{
-				condition("Accepted", cmp.Or(l.refused, l.conflict)), condition("ResolvedRefs", cmp.Or(l.badCert, l.badKinds)), condition("Programmed", l.fault()),
+				condition("Accepted", cmp.Or(l.refused, l.conflict)), condition("ResolvedRefs", cmp.Or(l.badCert, l.skippedCert, l.badKinds)), condition("Programmed", l.fault()),
 			}
 			if l.conflict != nil {
 				l.status.Conditions = append(l.status.Conditions, despite("Conflicted", l.conflict))

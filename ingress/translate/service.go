@@ -95,6 +95,7 @@ func (t *translator) expose(g *gateway, name string, existing *Object) map[int32
 		return targets
 	}
 	s := t.serviceLike(model, g, name)
+	t.followModel(g, s, model, old)
 	for _, port := range slices.Sorted(maps.Keys(targets)) {
 		s.Spec.Ports = append(s.Spec.Ports, corev1.ServicePort{Name: fmt.Sprint("port-", port), Protocol: "TCP", Port: port, TargetPort: intstr.FromInt32(targets[port])})
 	}

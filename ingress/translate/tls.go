@@ -49,15 +49,18 @@ func (t *translator) terminate(l *listener) {
 		return
 	}
 	for _, ref := range l.TLS.CertificateRefs {
-		var s *musterv1.Ssl
-		if s, l.badCert = t.keyPair(l.parent.Key(), ref, "listener", "InvalidCertificateRef"); l.badCert != nil {
-			return
-		}
-		if l.ssl == nil {
+		switch s, f := t.keyPair(l.parent.Key(), ref, "listener", "InvalidCertificateRef"); {
+		case f != nil:
+			l.skippedCert = cmp.Or(l.skippedCert, f)
+		case l.ssl == nil:
 			l.ssl = s
-		} else {
+		default:
 			l.ssl.Certs, l.ssl.Keys = append(l.ssl.Certs, s.Cert), append(l.ssl.Keys, s.Key)
 		}
+	}
+	if l.ssl == nil {
+		l.badCert = l.skippedCert
+		return
 	}
 	l.ssl.Id, l.ssl.Snis = id(l.parent.Key(), string(l.Name)), strings.Fields(l.host)
 	if tls := l.gateway.spec.TLS; tls != nil && tls.Frontend != nil && l.Protocol == "HTTPS" {

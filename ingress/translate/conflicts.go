@@ -1,0 +1,79 @@
+package translate
+
+import (
+	"slices"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// findConflicts marks the listeners that cannot share their port. First those lose that would take it from
+// better ones. Of the others, two of one object both lose, else the later one.
+func (g *gateway) findConflicts() {
+	known := slices.DeleteFunc(slices.Clone(g.listeners), func(l *listener) bool { return routeKinds[l.Protocol] == nil })
+	for _, l := range known {
+		if at := slices.IndexFunc(known, l.givesWayTo); at >= 0 {
+			l.losesTo(known[at : at+1])
+		}
+	}
+	var winners []*listener
+	for _, p := range g.parents {
+		left := slices.DeleteFunc(slices.Clone(p.listeners), func(l *listener) bool {
+			return routeKinds[l.Protocol] == nil || l.conflict != nil || l.losesTo(winners)
+		})
+		winners = append(winners, slices.DeleteFunc(slices.Clone(left), func(l *listener) bool { return l.losesTo(left) })...)
+	}
+}
+
+// losesTo notes a conflict with one of the others, and reports whether there is one.
+func (l *listener) losesTo(others []*listener) bool {
+	for _, other := range others {
+		switch {
+		case l == other || l.Port != other.Port:
+		case l.Protocol != other.Protocol:
+			l.conflict = faultf("ProtocolConflict", "the listener %s of %s has the same port and a different protocol", other.Name, other.parent.Key())
+		case l.host == other.host:
+			l.conflict = faultf("HostnameConflict", "the listener %s of %s has the same port and hostname", other.Name, other.parent.Key())
+		}
+	}
+	return l.conflict != nil
+}
+
+// givesWayTo reports whether the listener leaves its port to one with another protocol, whose hosts it would
+// take down otherwise. The specification's precedence still lets a valid listener displace those of later ListenerSets,
+// except between HTTPS and TLS: only muster cannot serve both.
+func (l *listener) givesWayTo(other *listener) bool {
+	if l.Port != other.Port || l.Protocol == other.Protocol {
+		return false
+	}
+	sameObject, own, others := l.parent == other.parent, l.standing(), other.standing()
+	if own == others {
+		return sameObject && l.Protocol == "TLS" && other.Protocol == "HTTPS"
+	}
+	return own < others && (sameObject || own == invalidListener || (l.usesTLS() && other.usesTLS()))
+}
+
+func (l *listener) usesTLS() bool { return l.Protocol == "HTTPS" || l.Protocol == "TLS" }
+
+// standing orders the claims of listeners to a port.
+type standing int
+
+const (
+	invalidListener standing = iota
+	validListener
+	acceptedListener // has the port already, as the status says
+)
+
+func (l *listener) standing() standing {
+	accepted := slices.ContainsFunc(l.parent.Status.Listeners, func(was gatewayv1.ListenerStatus) bool {
+		sameProtocol := len(was.SupportedKinds) > 0 && slices.Contains(routeKinds[l.Protocol], was.SupportedKinds[0].Kind)
+		return was.Name == l.Name && sameProtocol && meta.IsStatusConditionTrue(was.Conditions, "Accepted")
+	})
+	switch {
+	case accepted:
+		return acceptedListener
+	case l.refused != nil || l.badCert != nil:
+		return invalidListener
+	}
+	return validListener
+}
