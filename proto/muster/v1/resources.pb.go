@@ -3977,9 +3977,15 @@ type Settings struct {
 	// User-defined keys and values.
 	//
 	// Example: {team: platform}
-	Labels        map[string]string `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Labels map[string]string `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Whether nodes get `%2F` and `//` in a path as the client wrote them, which GitLab, RabbitMQ and S3 need.
+	// Such a request gets 400 where the difference could lead around a guard.
+	//
+	// Default: false
+	// Example: true
+	KeepEscapedSlashes *bool `protobuf:"varint,6,opt,name=keep_escaped_slashes,json=keepEscapedSlashes,proto3,oneof" json:"keep_escaped_slashes,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -4045,6 +4051,13 @@ func (x *Settings) GetLabels() map[string]string {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *Settings) GetKeepEscapedSlashes() bool {
+	if x != nil && x.KeepEscapedSlashes != nil {
+		return *x.KeepEscapedSlashes
+	}
+	return false
 }
 
 // AccessLog configures the [access log](../traffic/observability.md).
@@ -4590,18 +4603,20 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"updateTime\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa0\x03\n" +
 	"\bSettings\x12B\n" +
 	"\x0ftrusted_proxies\x18\x01 \x01(\v2\x19.muster.v1.TrustedProxiesR\x0etrustedProxies\x12*\n" +
 	"\x0eproxy_protocol\x18\x02 \x01(\bH\x00R\rproxyProtocol\x88\x01\x01\x123\n" +
 	"\n" +
 	"access_log\x18\x03 \x01(\v2\x14.muster.v1.AccessLogR\taccessLog\x12\x18\n" +
 	"\acharset\x18\x04 \x01(\tR\acharset\x127\n" +
-	"\x06labels\x18\x05 \x03(\v2\x1f.muster.v1.Settings.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\x05 \x03(\v2\x1f.muster.v1.Settings.LabelsEntryR\x06labels\x125\n" +
+	"\x14keep_escaped_slashes\x18\x06 \x01(\bH\x01R\x12keepEscapedSlashes\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x11\n" +
-	"\x0f_proxy_protocol\"[\n" +
+	"\x0f_proxy_protocolB\x17\n" +
+	"\x15_keep_escaped_slashes\"[\n" +
 	"\tAccessLog\x12\x1d\n" +
 	"\aenabled\x18\x01 \x01(\bH\x00R\aenabled\x88\x01\x01\x12#\n" +
 	"\rotlp_endpoint\x18\x02 \x01(\tR\fotlpEndpointB\n" +
