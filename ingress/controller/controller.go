@@ -66,6 +66,8 @@ type Config struct {
 	// proxies without addresses remove them.
 	TrustedProxies *musterv1.TrustedProxies
 	ProxyProtocol  *bool
+	// KeepEscapedSlashes, if not nil, replaces that setting, once the group's level has it.
+	KeepEscapedSlashes *bool
 }
 
 // Controller is one replica.

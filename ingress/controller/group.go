@@ -140,7 +140,7 @@ func (g *group) read(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list the group %s: %w", g.id, err)
 	}
-	if err := g.readSettings(ctx, list.GetRevision()); err != nil {
+	if err := g.readSettings(ctx, list.GetRevision(), level.OrOldest(meta.GetLevel())); err != nil {
 		return err
 	}
 	g.digests, g.listed = map[resource.Key]string{}, true
@@ -153,13 +153,18 @@ func (g *group) read(ctx context.Context) error {
 
 // readSettings finds out whether the settings need a change. The first transaction always writes them:
 // data planes may wait for a revision, and the cluster may have nothing else to write.
-func (g *group) readSettings(ctx context.Context, revision uint64) error {
+func (g *group) readSettings(ctx context.Context, revision uint64, has level.Level) error {
 	got, err := g.admin.GetResource(ctx, &musterv1.GetResourceRequest{Group: g.id, Key: resource.SettingsKey().Proto()})
 	if err != nil && status.Code(err) != codes.NotFound {
 		return fmt.Errorf("read the settings of the group %s: %w", g.id, err)
 	}
 	stored := cmp.Or(got.GetResource().GetResource().GetSettings(), &musterv1.Settings{})
-	if g.newSettings = g.settings(stored); revision > 0 && proto.Equal(g.newSettings.GetSettings(), stored) {
+	g.newSettings = g.settings(stored)
+	if g.newSettings.GetSettings().GetKeepEscapedSlashes() && has.Lacks(g.newSettings) != "" { // servers would refuse the whole transaction
+		g.log.Warn("--keep-escaped-slashes has no effect until the group's level is raised", "group", g.id, "needs", level.Of(g.newSettings, has).String())
+		g.newSettings.GetSettings().KeepEscapedSlashes = nil
+	}
+	if revision > 0 && proto.Equal(g.newSettings.GetSettings(), stored) {
 		g.newSettings = nil
 	}
 	return nil

@@ -439,6 +439,22 @@ func TestLeader_WritesOnlyTheSettingsThatItIsGiven(t *testing.T) {
 }
 
 // A charset that the controller wrote by itself would keep the level from being lowered.
+func TestLeader_KeepsEscapedSlashesOnceTheLevelAllows(t *testing.T) {
+	r := newRig(t, Config{KeepEscapedSlashes: new(true), ProxyProtocol: new(true)})
+	for _, l := range []level.Level{level.Sixth, level.Newest} {
+		r.server.group.Level = uint32(l)
+		r.server.group.Revision++
+		r.check(r.round(t.Context(), true))
+		if s := r.server.resources[resource.SettingsKey()].GetSettings(); s.GetKeepEscapedSlashes() != (l == level.Newest) || !s.GetProxyProtocol() {
+			t.Errorf("level %s: settings %v", l, s)
+		}
+	}
+	off := Config{KeepEscapedSlashes: new(false)}.settings(r.server.resources[resource.SettingsKey()].GetSettings())
+	if off.GetSettings().KeepEscapedSlashes != nil {
+		t.Errorf("turned off, the settings are %v", off)
+	}
+}
+
 func TestLeader_LeavesTheCharsetAsItIs(t *testing.T) {
 	for _, stored := range []string{"", "iso-8859-1"} {
 		r := newRig(t, Config{})

@@ -27,6 +27,12 @@ func (cfg Config) settings(stored *musterv1.Settings) *musterv1.Resource {
 	if cfg.ProxyProtocol != nil && *cfg.ProxyProtocol != s.GetProxyProtocol() { // a needless change would drain connections
 		s.ProxyProtocol = cfg.ProxyProtocol
 	}
+	if cfg.KeepEscapedSlashes != nil && *cfg.KeepEscapedSlashes != s.GetKeepEscapedSlashes() {
+		s.KeepEscapedSlashes = nil // a stored false would keep the level from being lowered
+		if *cfg.KeepEscapedSlashes {
+			s.KeepEscapedSlashes = cfg.KeepEscapedSlashes
+		}
+	}
 	return &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: s}}
 }
 

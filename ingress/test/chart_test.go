@@ -61,6 +61,8 @@ func TestChart(t *testing.T) {
 		{"a roll of the Envoys fails no request", func() { c.rollUnderLoad("groups.default.imageTag=v1.40.0", "envoy/1.40.0") }},
 		{"a switch to gateways fails no request", c.switchToGateways},
 		{"a switch back to Envoys fails no request", func() { c.rollUnderLoad("groupDefaults.dataPlane=envoy", "envoy/1.40.0") }},
+		{"the move from ingress-nginx fails no request", c.moveFromNginx},
+		{"two releases keep to their own objects, also in one namespace", c.secondRelease},
 		{"an upgrade to a bad tag fails, and is rolled back", c.rollBack},
 		{"a server that has lost its volume joins again", c.loseVolume},
 		{"a reinstall keeps the data", c.reinstall},

@@ -81,6 +81,12 @@ func answers(t *testing.T, address, target, want string) {
 
 // underLoad fails the test if a request fails while do runs.
 func (c *shop) underLoad(t *testing.T, do func()) {
+	whileServing(t, c.address, []string{"shop.test/", "shop.test/"}, do)
+}
+
+// whileServing has a client for each target while do runs, and fails the test if a request fails.
+func whileServing(t *testing.T, address string, targets []string, do func()) {
+	t.Helper()
 	var clients sync.WaitGroup
 	var sent atomic.Int64
 	ctx, stop := context.WithCancel(t.Context())
@@ -89,11 +95,11 @@ func (c *shop) underLoad(t *testing.T, do func()) {
 		clients.Wait()
 		t.Logf("%d requests", sent.Load())
 	}()
-	for range 2 {
+	for _, target := range targets {
 		clients.Go(func() {
 			for ; ctx.Err() == nil; time.Sleep(2 * time.Millisecond) {
 				sent.Add(1)
-				if err := answered(c.address, "shop.test/", "200 OK"); err != nil {
+				if err := answered(address, target, "200 OK"); err != nil {
 					t.Error(err)
 					return
 				}
@@ -118,6 +124,7 @@ func TestController(t *testing.T) {
 	t.Run("StatusWaitsForTheDataPlane", c.statusWaits)
 	t.Run("StatusNamesWhoRefused", c.statusNamesRefusal)
 	t.Run("RefusedRouteHoldsUpNoOther", c.refusedRoute)
+	t.Run("InvalidObjectChangesNoOtherHost", c.isolation)
 	t.Run("ClaimKeepsPeopleOut", c.claim)
 	t.Run("KindsInstalledLater", c.laterKinds)
 	t.Run("KindsFollowTheirVersions", c.upgradedKind)

@@ -15,14 +15,15 @@ type IngressFlags struct {
 	Installation                                                   string
 	Workloads                                                      []string
 	LogLevel, LogFormat                                            string
-	// TrustedProxies and ProxyProtocol are set by Check, if their flags were given.
-	TrustedProxies *musterv1.TrustedProxies
-	ProxyProtocol  *bool
+	// These are set by Check, if their flags were given.
+	TrustedProxies                    *musterv1.TrustedProxies
+	ProxyProtocol, KeepEscapedSlashes *bool
 
 	set           *pflag.FlagSet
 	proxies       musterv1.TrustedProxies
 	hops          int32
 	proxyProtocol bool
+	keepSlashes   bool
 }
 
 // AddIngressFlags defines the flags.
@@ -39,6 +40,7 @@ func AddIngressFlags(fl *pflag.FlagSet) *IngressFlags {
 	fl.Int32Var(&f.hops, "trusted-proxy-hops", 1, "number of trusted proxies that a request passes through")
 	fl.StringVar(&f.proxies.Header, "trusted-proxy-header", "", "header in which trusted proxies send the client's address (default: X-Forwarded-For)")
 	fl.BoolVar(&f.proxyProtocol, "proxy-protocol", false, "connections begin with a PROXY protocol header (default: as in the group's settings)")
+	fl.BoolVar(&f.keepSlashes, "keep-escaped-slashes", false, "forward %2F and // in paths as they were sent (default: as in the group's settings)")
 	fl.StringVar(&f.LogLevel, "log-level", "info", "debug, info, warn or error")
 	fl.StringVar(&f.LogFormat, "log-format", "text", "text or json")
 	return f
@@ -60,6 +62,9 @@ func (f *IngressFlags) Check() error {
 	}
 	if f.set.Changed("proxy-protocol") {
 		f.ProxyProtocol = &f.proxyProtocol
+	}
+	if f.set.Changed("keep-escaped-slashes") {
+		f.KeepEscapedSlashes = &f.keepSlashes
 	}
 	return nil
 }

@@ -49,6 +49,8 @@ groupDefaults:
     header: "" # instead of hops, a header with only the client's address, such as X-Real-IP
   # Require a PROXY protocol header on every connection.
   proxyProtocol: false
+  # Forward %2F and // in paths as they were sent, as GitLab and S3 need (docs/traffic/applications.md).
+  keepEscapedSlashes: false
 
   # envoy, run by an agent, or gateway: `muster gateway` from the release's image. A change is a rolling update.
   dataPlane: envoy

@@ -46,6 +46,7 @@ func run(ctx context.Context, cfg *profile.IngressFlags, admin *client.Client, g
 		Kube: dynamic.New(api), Discovery: api, Admin: admin, Logger: log, Logs: logs,
 		Group: group, Installation: cfg.Installation, Namespace: namespace, Service: cfg.Service, Workloads: cfg.Workloads,
 		DefaultCertificate: cfg.DefaultCertificate, TrustedProxies: cfg.TrustedProxies, ProxyProtocol: cfg.ProxyProtocol,
+		KeepEscapedSlashes: cfg.KeepEscapedSlashes,
 	})
 	if err != nil {
 		return err

@@ -3,8 +3,8 @@
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
 {{- $proxies := $g.trustedProxies | default dict }}
 {{- if not $g.ingressClass }}
-{{- if or $g.defaultIngressClass $g.defaultCertificate $proxies.addresses $g.proxyProtocol }}
-{{- fail (printf "groups.%s has no ingressClass, so defaultIngressClass, defaultCertificate, trustedProxies and proxyProtocol do not apply: unset them for this group, and use muster apply" $id) }}
+{{- if or $g.defaultIngressClass $g.defaultCertificate $proxies.addresses $g.proxyProtocol $g.keepEscapedSlashes }}
+{{- fail (printf "groups.%s has no ingressClass, so defaultIngressClass, defaultCertificate, trustedProxies, proxyProtocol and keepEscapedSlashes do not apply: unset them for this group, and use muster apply" $id) }}
 {{- end }}
 {{- else }}
 {{- if and $g.defaultIngressClass $defaultClass }}
@@ -115,6 +115,7 @@ spec:
             # Set even when off, so that a rollback removes the setting.
             - {{ print "--trusted-proxies=" (join "," $proxies.addresses) | quote }}
             - --proxy-protocol={{ not (empty $g.proxyProtocol) }}
+            - --keep-escaped-slashes={{ not (empty $g.keepEscapedSlashes) }}
             {{- with $proxies.hops }}
             - --trusted-proxy-hops={{ . }}
             {{- end }}
