@@ -161,7 +161,8 @@ func (c *shop) isolation(t *testing.T) {
 	generators := additions(rand.New(rand.NewPCG(seed, 0))) //nolint:gosec // a test's choices
 	for round := range 5 * len(generators) {
 		a, marker := generators[round%len(generators)](), fmt.Sprintf("marker%d.test", round)
-		c.apply(t, sharedGateway(a), a.object, ingressOf("default", "marker", marker, "/", "", ""))
+		c.apply(t, sharedGateway(a), a.object)
+		c.apply(t, ingressOf("default", "marker", marker, "/", "", ""))
 		served := func() error { return answered(ingress, marker+"/", "200 OK") }
 		eventually(t, fmt.Sprintf("a later Ingress is served (seed %d, %+v)", seed, a), served)
 		if err := unchanged(); err != nil {

@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"fmt"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -61,13 +62,16 @@ type standing int
 const (
 	invalidListener standing = iota
 	validListener
-	acceptedListener // has the port already, as the status says
+	acceptedListener // its object has the port for its protocol already
 )
+
+// claim is the message of an accepted listener. The status has no other place for its port and protocol, which can be edited.
+func (l *listener) claim() string { return fmt.Sprintf("%s on port %d", l.Protocol, l.Port) }
 
 func (l *listener) standing() standing {
 	accepted := slices.ContainsFunc(l.parent.Status.Listeners, func(was gatewayv1.ListenerStatus) bool {
-		sameProtocol := len(was.SupportedKinds) > 0 && slices.Contains(routeKinds[l.Protocol], was.SupportedKinds[0].Kind)
-		return was.Name == l.Name && sameProtocol && meta.IsStatusConditionTrue(was.Conditions, "Accepted")
+		c := meta.FindStatusCondition(was.Conditions, "Accepted")
+		return c != nil && c.Message == l.claim()
 	})
 	switch {
 	case accepted:

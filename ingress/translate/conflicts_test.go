@@ -1,6 +1,7 @@
 package translate_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -13,10 +14,11 @@ import (
 	"github.com/musterhq/muster/ingress/translate"
 )
 
-// onOnePort returns listeners by their names, which say what they are.
-func onOnePort(names string) (list string) {
+// listeners returns them by their names, which say what they are. They have the port 443, or that after a colon.
+func listeners(names string) (list string) {
 	for name := range strings.FieldsSeq(names) {
-		list += fmt.Sprintf("{name: %s, port: 443, %s},", name, map[string]string{
+		name, port, _ := strings.Cut(name, ":")
+		list += fmt.Sprintf("{name: %s, port: %s, %s},", name, cmp.Or(port, "443"), map[string]string{
 			"http":    "protocol: HTTP, hostname: http.test",
 			"tcp":     "protocol: TCP",
 			"https":   "protocol: HTTPS, hostname: https.test, tls: {certificateRefs: [{name: tls}]}",
@@ -39,6 +41,7 @@ func TestTranslate_AListenerThatCannotBeServedTakesDownNoOther(t *testing.T) {
 		{[]string{"tls", "tls https"}, "tls"},
 		{[]string{"tls", "tls https", "https"}, "https"},
 		{[]string{"https", "http https tcp"}, "https"},
+		{[]string{"https http:80", "https http"}, "https"},
 		{[]string{"http tcp"}, ""},
 		{[]string{"tls pending"}, "tls"},
 		{[]string{"pending https partial"}, "https partial"},
@@ -53,7 +56,7 @@ func TestTranslate_AListenerThatCannotBeServedTakesDownNoOther(t *testing.T) {
 			plan := translate.Translate(load(fmt.Sprintf(`- {kind: Gateway, metadata: {namespace: shop, name: web}, status: %s,
     spec: {gatewayClassName: muster, allowedListeners: {namespaces: {from: Same}}, listeners: [%s]}}
 - {kind: ListenerSet, metadata: {namespace: shop, name: more}, status: %s, spec: {parentRef: {name: web}, listeners: [%s]}}`,
-				must(json.Marshal(statuses["Gateway"])), onOnePort(own), must(json.Marshal(statuses["ListenerSet"])), onOnePort(set))), options(), nil)
+				must(json.Marshal(statuses["Gateway"])), listeners(own), must(json.Marshal(statuses["ListenerSet"])), listeners(set))), options(), nil)
 			groupOf(t, plan)
 			programmed = nil
 			for key, report := range plan.Reports {
