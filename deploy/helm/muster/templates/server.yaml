@@ -69,7 +69,9 @@ spec:
             - --raft-addr=:7100
             - --raft-advertise=$(POD).{{ $name }}-server.{{ $domain }}:7100
             - --bootstrap
+            {{- if gt (int .Values.server.replicas) 1 }}
             - --join={{ include "muster.servers" (list . 7100) }}
+            {{- end }}
             - --authority-cert-file=/authority/tls.crt
             - --authority-key-file=/authority/tls.key
             - --tls-hosts={{ concat (list (print $name "-admin") $admin (print $admin ".svc") (print $name "-admin." $domain)) (.Values.server.hosts | default list) | join "," }}
