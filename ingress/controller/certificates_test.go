@@ -110,6 +110,17 @@ func TestLeader_RefusedCertificatesLeaveTheOthersOfTheirListener(t *testing.T) {
 	}
 }
 
+func TestLeader_ARefusedCertificateIsOnlyInTheStatusOfItsObject(t *testing.T) {
+	r := newCertificateRig(t)
+	r.listen("first", "", "expired")
+	r.inform(`{kind: ListenerSet, metadata: {namespace: a, name: more}, spec: {parentRef: {name: web},
+  listeners: [{name: old, port: 443, protocol: HTTPS, hostname: old.test, tls: {certificateRefs: [{name: expired}]}}]}}`)
+	r.listen("first", "allowedListeners: {namespaces: {from: Same}}", "shop")
+	if set, gateway := fmt.Sprint(r.kube.statuses["more"]), fmt.Sprint(r.kube.statuses["web"]); !strings.Contains(set, "refused") || strings.Contains(gateway, "refused") {
+		t.Errorf("the ListenerSet has %s\nthe Gateway has %s", set, gateway)
+	}
+}
+
 func TestLeader_AKeptListenerKeepsItsCertificate(t *testing.T) {
 	r := newCertificateRig(t)
 	r.listen("first", "", "shop")

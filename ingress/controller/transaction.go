@@ -319,6 +319,10 @@ func (tx *transaction) credentialsOf(consumer resource.Key) (keys []resource.Key
 func refusedOwners(plan *translate.Plan, refusals map[resource.Key][]refusal) map[translate.Key]string {
 	out := map[translate.Key]string{}
 	for _, key := range sortedKeys(refusals) {
+		// Such a listener is served to its other owners, and that of the refused ssl is told anyway.
+		if len(refusals[key]) == 1 && strings.HasPrefix(refusals[key][0].field, "listener.ssl_ids") {
+			continue
+		}
 		for _, owner := range plan.Owners(key) {
 			if why := refusals[key][0].String(); !strings.Contains(out[owner], why) {
 				out[owner] = strings.TrimPrefix(out[owner]+"; "+why, "; ")

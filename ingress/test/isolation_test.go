@@ -85,7 +85,14 @@ func additions(r *rand.Rand) []func() addition {
 			)+"}]")
 		},
 		func() addition {
-			return object("TLSRoute", "parentRefs: [{name: shared}], hostnames: [bad.test], rules: [{backendRefs: [{name: missing, port: 80}]}]")
+			return object(pick("TLSRoute", "GRPCRoute"), "parentRefs: [{name: shared}], hostnames: [bad.test], rules: [{backendRefs: [{name: missing, port: 80}]}]")
+		},
+		func() addition {
+			return object("BackendTLSPolicy", `targetRefs: [{group: "", kind: Service, name: bad}],
+  validation: {hostname: bad.test, caCertificateRefs: [{group: "", kind: Secret, name: `+secret()+"}]}")
+		},
+		func() addition {
+			return addition{object: strings.Replace(ingressOf("default", "bad", "bad.test", "/", "", ""), "name: shop", "name: missing", 1)}
 		},
 		func() addition {
 			return addition{object: ingressOf("default", "bad", "bad.test", "/", "", "tls: [{hosts: [bad.test], secretName: "+secret()+"}]")}
