@@ -22,6 +22,9 @@ type Cluster struct {
 	Plugins resource.PluginSet
 	// Find returns an object of the namespace as JSON, nil if there is none.
 	Find func(kind, name string) []byte
+	// Omitted, if not nil, returns the name of an entry that Find leaves out of a ConfigMap because it is too long
+	// for a header or has several lines, "" if there is none.
+	Omitted func(configMap string) string
 	// Node returns what stands for a port of a Service, by number or name. With nil the backend or
 	// mirror is left out; an error is reported as a problem.
 	Node func(namespace, name, port string) (*musterv1.Node, error)

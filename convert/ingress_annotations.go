@@ -91,7 +91,7 @@ var nginxAnnotations = []annotation{
 	{"ssl-redirect force-ssl-redirect", carried, "", "GET and HEAD get 301, other methods 308. ACME challenges are exempt."},
 	{"permanent-redirect permanent-redirect-code temporal-redirect temporal-redirect-code from-to-www-redirect", carried, "", ""},
 	{"enable-cors cors-allow-origin cors-allow-methods cors-allow-headers cors-expose-headers cors-allow-credentials cors-max-age", carried, "", "With the origin `*`, browsers cannot read responses to requests with credentials, as with nginx."},
-	{"custom-headers", carried, "", "The ConfigMap must be in the Ingress's namespace."},
+	{"custom-headers", carried, "", "In a cluster, the ConfigMap must be in the Ingress's namespace. Entries with several lines, or beyond 16 KiB in all, are reported."},
 	{"canary canary-by-header canary-by-header-value canary-by-header-pattern canary-by-cookie canary-weight canary-weight-total", carried, "", "A canary inherits all other annotations from the main Ingress. In a cluster, both must be in one namespace. `auth-tls-secret` on the canary alone closes its paths."},
 	{"backend-protocol", carried, "", "`FCGI` and `AJP` close the routes."},
 	{"proxy-connect-timeout proxy-send-timeout proxy-read-timeout", carried, "", "The defaults are 5, 60 and 60 seconds. The larger of the last two applies to both."},
@@ -105,7 +105,8 @@ var nginxAnnotations = []annotation{
 	{"mirror-target", carried, "", "The copy keeps the request's path."},
 
 	{"allowlist-source-range whitelist-source-range denylist-source-range", guarding, "", "The deny list takes precedence."},
-	{"auth-url auth-method auth-signin auth-signin-redirect-param auth-response-headers auth-proxy-set-headers auth-request-redirect auth-always-set-cookie", guarding, "", "`$host` in the host of `auth-url` needs a rule with an exact host, and `$scheme` the redirect to HTTPS. ACME challenges are exempt."},
+	{"auth-url auth-method auth-signin auth-signin-redirect-param auth-response-headers auth-request-redirect auth-always-set-cookie", guarding, "", "`$host` in the host of `auth-url` needs a rule with an exact host, and `$scheme` the redirect to HTTPS. ACME challenges are exempt."},
+	{"auth-proxy-set-headers", guarding, "", "In a cluster, the ConfigMap must be in the Ingress's namespace. An entry with several lines, or beyond 16 KiB in all, closes the routes."},
 	{"enable-global-auth", guarding, "", "There is no global authentication, so `true` without `auth-url` closes the routes."},
 	{"auth-type auth-secret auth-secret-type auth-realm", guarding, "", "`basic` with bcrypt or apr1 hashes. Other hashes and `digest` close the routes. ACME challenges are exempt."},
 	{"auth-tls-secret auth-tls-verify-client auth-tls-verify-depth auth-tls-match-cn auth-tls-pass-certificate-to-upstream", guarding, "", "Apply to the whole host. With `optional`, no certificate is requested and backends get `ssl-client-verify: NONE`. A revocation list closes the host."},

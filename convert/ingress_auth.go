@@ -118,9 +118,11 @@ func (k *kubernetes) authRequest(i ingress, to plugins, address *value) map[stri
 	}
 	if ref := i.note("auth-proxy-set-headers"); ref != nil {
 		entries, found := k.entries(i, "ConfigMap", ref)
-		maps.Copy(headers, entries)
+		headerValues(headers).setAll(entries)
 		if !found {
 			k.close(to, resource.WhereService, "auth-proxy-set-headers", "its ConfigMap is not in the files", ref)
+		} else if omitted := k.omittedHeader(i, ref); omitted != "" { // the service would get the client's
+			k.close(to, resource.WhereService, "auth-proxy-set-headers", omitted, ref)
 		}
 	}
 	s := k.snippet(i, to, "auth-snippet")

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -334,16 +335,41 @@ func (k *kubernetes) snippets(i ingress, to plugins, shared *pathPlugins) {
 	}
 	var custom map[string]string
 	if v := i.note("custom-headers"); v != nil {
-		var found bool
-		if custom, found = k.entries(i, "ConfigMap", v); !found {
-			k.close(to, resource.WhereService, "custom-headers", "its ConfigMap is not in the files", v)
-		}
-		from = v
+		custom, from = k.customHeaders(i, to, v), v
 	}
 	if changes := i.responseChanges(parsed[0], parsed[1], custom); len(changes) > 0 {
 		k.add(to, resource.WhereService, "response-rewrite", map[string]any{"headers": changes}, from)
 		noteUnderscores(changes, from, k.warn)
 	}
+}
+
+// customHeaders returns the response headers in the ConfigMap of custom-headers.
+func (k *kubernetes) customHeaders(i ingress, to plugins, ref *value) map[string]string {
+	headers, found := k.entries(i, "ConfigMap", ref)
+	if !found {
+		k.close(to, resource.WhereService, "custom-headers", "its ConfigMap is not in the files", ref)
+		return nil
+	}
+	if !k.has(level.CustomHeaders) {
+		k.left(ref, "is skipped: it needs feature "+level.CustomHeaders.String(), "")
+		return nil
+	}
+	if omitted := k.omittedHeader(i, ref); omitted != "" {
+		k.left(ref, "is converted without some headers: "+omitted, "")
+	}
+	return headers
+}
+
+// omittedHeader says why the entries of a ConfigMap that was found are incomplete, or returns "".
+func (k *kubernetes) omittedHeader(i ingress, ref *value) string {
+	if k.live == nil || k.live.Omitted == nil {
+		return ""
+	}
+	_, name, _ := strings.Cut(i.qualified(ref.text()), "/")
+	if entry := k.live.Omitted(name); entry != "" {
+		return "the entry " + entry + " of the ConfigMap " + name + " has several lines, or makes the headers too large"
+	}
+	return ""
 }
 
 // headerChanges returns the field headers of proxy-rewrite.

@@ -284,9 +284,13 @@ func (k *kubernetes) class(name string) *manifest {
 	return k.byName[[3]string{"IngressClass", "default", name}]
 }
 
-// secret returns an entry of a Secret or ConfigMap.
+// secret returns an entry of a Secret.
 func (k *kubernetes) secret(namespace, name string, keys ...string) string {
-	m := cmp.Or(k.find("Secret", namespace, name), k.find("ConfigMap", namespace, name))
+	return k.find("Secret", namespace, name).firstEntry(keys...)
+}
+
+// firstEntry returns the first of the entries that has a value. m may be nil.
+func (m *manifest) firstEntry(keys ...string) string {
 	if m == nil {
 		return ""
 	}

@@ -23,14 +23,15 @@ type kubeCertificate struct {
 // serve has a certificate served for hosts; with ca, clients must show one of its own.
 func (k *kubernetes) serve(c kubeCertificate) { k.certificates = append(k.certificates, &c) }
 
-// authority returns the CA certificates in a Secret. One with a revocation list has none: revoked
+// authority returns the CA certificates in a Secret or ConfigMap. One with a revocation list has none: revoked
 // certificates would be accepted.
 func (k *kubernetes) authority(secret string) string {
 	namespace, name, _ := strings.Cut(secret, "/")
-	if k.secret(namespace, name, "ca.crl") != "" {
+	m := cmp.Or(k.find("Secret", namespace, name), k.find("ConfigMap", namespace, name))
+	if m.firstEntry("ca.crl") != "" {
 		return ""
 	}
-	return k.secret(namespace, name, "ca.crt", "cert")
+	return m.firstEntry("ca.crt", "cert")
 }
 
 // keyPair returns the certificate and key in a Secret, nil if it lacks one.

@@ -61,6 +61,7 @@ func (t *translator) convert(u *unit) {
 		return &musterv1.Node{Host: name + ":" + port}, nil
 	})
 	converter.Host = func(name string) convert.Host { return t.settings(u, name) }
+	converter.Omitted = func(configMap string) string { return t.omittedEntry(u.Namespace, configMap) }
 	converter.DefaultCertificate, converter.Plugins = placeholderCertificate(), levelPlugins{t.options}
 	if u.Kind == "Ingress" {
 		converter.Policies = func(kind, targetKind, name string) []string {

@@ -10,8 +10,6 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
-
-	"github.com/musterhq/muster/convert"
 )
 
 const apisixGroup = "apisix.apache.org"
@@ -91,6 +89,8 @@ type Object struct {
 	json []byte
 	// unknown describes the fields of its spec that body lacks, for the kinds of the Gateway API.
 	unknown []string
+	// omitted names an entry of a ConfigMap that was not kept, if there is one.
+	omitted string
 }
 
 // Key returns what names the object.
@@ -102,19 +102,17 @@ func (k Kind) Decode(fields map[string]any) (*Object, error) {
 	annotations, _ := meta["annotations"].(map[string]any)
 	delete(meta, "managedFields")
 	delete(annotations, corev1.LastAppliedConfigAnnotation)
-	if k.Name == "ConfigMap" {
-		entries, _ := fields["data"].(map[string]any)
-		maps.DeleteFunc(entries, func(name string, _ any) bool { return name != caKey && name != convert.PluginsKey })
-		delete(fields, "binaryData")
-	}
 	spec, _ := fields["spec"].(object)
+	var omitted string
 	switch k.Name {
+	case "ConfigMap":
+		omitted = trimConfigMap(fields)
 	case "BackendTLSPolicy":
 		upgradePolicy(spec, meta["namespace"])
 	case "Gateway":
 		upgradeGateway(spec)
 	}
-	o := &Object{unknown: unknownFields(k.Name, spec)}
+	o := &Object{unknown: unknownFields(k.Name, spec), omitted: omitted}
 	data, err := json.Marshal(fields)
 	if err == nil {
 		err = json.Unmarshal(data, o)

@@ -237,6 +237,11 @@ const (
 	// OwnedHeaders: A write is refused if its plugin changes a header that another [owner's](../operate/owners.md) global rule sets or removes.
 	// Stored objects are served as before, and the owner's dry run lists them.
 	OwnedHeaders
+	// CustomHeaders: `muster ingress` sends the response headers of the annotation [`custom-headers`](ingress-annotations.md). Below the level
+	// it sends none, and the Ingress gets an Event.
+	//
+	// Remedy: Check the ConfigMaps of the Ingresses with that Event: a header such as `Content-Security-Policy` can stop a page from working.
+	CustomHeaders
 	// DirectKeyShards: Envoy no longer crashes if a credential changes just as a drain ends, in a group whose credentials are in
 	// [shards](limits.md#many-credentials). Each connection manager of such a group grows by 34 KB, and the move into shards also drains
 	// connections without TLS.
