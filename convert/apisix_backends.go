@@ -24,6 +24,8 @@ type weightedUpstream struct {
 	*musterv1.Upstream
 	name   string
 	weight *value
+	// fields are further ones of its entry in traffic-split.
+	fields map[string]any
 }
 
 // merge returns one upstream for backends that differ only in their one node, else nil.
@@ -33,7 +35,7 @@ func merge(backends []weightedUpstream, usualWeight float64) *musterv1.Upstream 
 	var weights []*value
 	for _, b := range backends {
 		settings := proto.CloneOf(b.Upstream)
-		if len(settings.Nodes) != 1 {
+		if len(settings.Nodes) != 1 || len(b.fields) > 0 {
 			return nil
 		}
 		nodes, weights, settings.Nodes = append(nodes, settings.Nodes[0]), append(weights, b.weight), nil
@@ -48,16 +50,18 @@ func merge(backends []weightedUpstream, usualWeight float64) *musterv1.Upstream 
 }
 
 // splitTraffic returns the first backend with a weight above 0, and the traffic-split that gives the others their
-// shares, if there are any. They become named upstreams of the service.
+// shares, if there are any or a backend has fields. The others become named upstreams of the service.
 func (s *kubeService) splitTraffic(backends []weightedUpstream, usualWeight float64) (first *musterv1.Upstream, config map[string]any) {
 	var shares []any
+	hasFields := false
 	for _, b := range backends {
 		weight := b.weight.number(usualWeight)
 		if weight <= 0 {
 			continue
 		}
 		share := map[string]any{"weight": weight}
-		shares = append(shares, share)
+		maps.Copy(share, b.fields)
+		shares, hasFields = append(shares, share), hasFields || len(b.fields) > 0
 		if first == nil {
 			first = b.Upstream
 			continue
@@ -65,7 +69,7 @@ func (s *kubeService) splitTraffic(backends []weightedUpstream, usualWeight floa
 		b.Id, b.Name = "backend-"+strconv.Itoa(len(s.Upstreams)+1), b.name
 		share["upstream_id"], s.Upstreams = b.Id, append(s.Upstreams, b.Upstream)
 	}
-	if len(shares) < 2 {
+	if len(shares) < 2 && !hasFields {
 		return cmp.Or(first, &musterv1.Upstream{}), nil
 	}
 	return first, map[string]any{"rules": []any{map[string]any{"weighted_upstreams": shares}}}
@@ -83,7 +87,7 @@ func (k *kubernetes) apisixBackends(s *kubeService, r *kubeRoute, m *manifest, r
 			r.EnableWebsocket = proto.Bool(true)
 		}
 		if weight := b.get("weight"); len(up.Nodes) > 0 {
-			backends = append(backends, weightedUpstream{up, b.get("serviceName").text(), weight})
+			backends = append(backends, weightedUpstream{up, b.get("serviceName").text(), weight, nil})
 		}
 	}
 	for _, u := range rule.get("upstreams").items() {
@@ -92,7 +96,7 @@ func (k *kubernetes) apisixBackends(s *kubeService, r *kubeRoute, m *manifest, r
 			k.left(rule, "responds with 503: its ApisixUpstream "+u.get("name").text()+" is not in the files", "pass all manifests to muster convert at once")
 			return false
 		}
-		backends = append(backends, weightedUpstream{k.externalUpstream(external), external.name, weight})
+		backends = append(backends, weightedUpstream{k.externalUpstream(external), external.name, weight, nil})
 	}
 	if len(named) == 0 && !slices.ContainsFunc(backends, func(b weightedUpstream) bool { return hasNodes(b.Upstream) }) {
 		k.left(rule, "responds with 503: it has no backend", "")

@@ -116,8 +116,8 @@ type Listener struct {
 type Rule struct {
 	// Routes are one for each match, without id, hosts and upstream.
 	Routes []*musterv1.Route
-	// Headers are those of traffic-split, by the index of the backend whose filter changes them.
-	Headers map[int]any
+	// Headers and ResponseHeaders are those of traffic-split, by the index of the backend whose filter changes them.
+	Headers, ResponseHeaders map[int]any
 	// Problems keep the rule from being served, and Warnings do not.
 	Problems, Warnings resource.Problems
 }
@@ -126,7 +126,7 @@ type Rule struct {
 func (c Cluster) Rule(kind string, data []byte, at Listener) Rule {
 	k := newKubernetes(newConverter(c.Plugins), &c)
 	rule, m := k.parse(File{Data: data}), &manifest{kind: kind, namespace: c.Namespace}
-	out := Rule{Headers: map[int]any{}}
+	out := Rule{Headers: map[int]any{}, ResponseHeaders: map[int]any{}}
 	matches := rule.get("matches").items()
 	if len(matches) == 0 {
 		matches = []*value{nil}
@@ -142,12 +142,15 @@ func (c Cluster) Rule(kind string, data []byte, at Listener) Rule {
 		}
 	}
 	for i, ref := range rule.get("backendRefs").items() {
-		for _, f := range ref.get("filters").items() {
-			if changes := f.get("requestHeaderModifier"); changes != nil {
-				out.Headers[i] = listsOf(headerChanges(changes, false))
-			} else {
-				k.left(f, "a backend supports only the filter RequestHeaderModifier", "")
-			}
+		fields, refusals := k.backendFilters(ref)
+		for _, r := range refusals {
+			k.left(r.from, r.reason, "")
+		}
+		if headers := fields[requestHeadersField]; headers != nil {
+			out.Headers[i] = headers
+		}
+		if headers := fields[responseHeadersField]; headers != nil {
+			out.ResponseHeaders[i] = headers
 		}
 	}
 	out.Problems, out.Warnings = k.liveResult().Problems, k.warnings

@@ -155,8 +155,10 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 		port := k.servicePort(namespace, name, ref.get("port"))
 		up := k.routeBackend(m.kind, namespace, name, port.get("name").text(), port.get("appProtocol").text())
 		up.Nodes, refusals = []*musterv1.Node{k.node(namespace, name, ref.get("port"), ref)}, append(refusals, k.serviceRefusals(namespace, name, ref)...)
+		fields, refused := k.backendFilters(ref)
+		refusals = append(refusals, refused...)
 		if weight := ref.get("weight"); up.Nodes[0] != nil {
-			backends = append(backends, weightedUpstream{up, name, weight})
+			backends = append(backends, weightedUpstream{up, name, weight, fields})
 		}
 	}
 	var split map[string]any

@@ -91,12 +91,19 @@ func (k *kubernetes) ingressPlugins(i ingress, s *kubeService) pathPlugins {
 
 // accepts reports whether a route can have a plugin with all of a configuration.
 func (k *kubernetes) accepts(name string, config map[string]any) bool {
+	return k.problemOf(name, config) == ""
+}
+
+// problemOf says why a route cannot have a plugin with all of a configuration, or returns "".
+func (k *kubernetes) problemOf(name string, config map[string]any) string {
 	s, err := structpb.NewStruct(listsOf(config).(map[string]any))
 	if err != nil {
-		return false
+		return err.Error()
 	}
-	refused, _ := k.plugins.Check(name, resource.WhereRoute, s).Warnings()
-	return len(refused) == 0
+	if refused, _ := k.plugins.Check(name, resource.WhereRoute, s).Warnings(); len(refused) > 0 {
+		return cmp.Or(refused[0].Message, "it is not valid")
+	}
+	return ""
 }
 
 // splitWebSockets gives WebSockets routes of their own where a service limits bodies. The feature level

@@ -42,7 +42,7 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string, l
 		for _, text := range textsOf(converted.Warnings) {
 			a.warnings = append(a.warnings, fmt.Sprintf("rules[%d].%s", i, text))
 		}
-		upstream, more := t.forward(o, l.gateway, rule, converted.Headers)
+		upstream, more := t.forward(o, l.gateway, rule, converted)
 		for j, r := range converted.Routes {
 			r.Id, r.Name = routeID(o, fmt.Sprintf("%02d.%02d", i, j), l.id, l.host), o.Key().String()+"/"+strconv.Itoa(i)
 			r.ListenerIds, r.UpstreamId, r.Timeout = []string{l.id}, upstream, rule.timeout()
@@ -111,7 +111,7 @@ func config(fields object) *structpb.Struct {
 
 // forward returns the upstream of a rule, and the plugins that share its requests out. The share of
 // invalid backends is answered with an error.
-func (t *translator) forward(o *Object, g *gateway, r rule, headers map[int]any) (upstream string, _ plugins) {
+func (t *translator) forward(o *Object, g *gateway, r rule, converted convert.Rule) (upstream string, _ plugins) {
 	var shares []any
 	var total, lost float64
 	for i, ref := range r.BackendRefs {
@@ -125,8 +125,11 @@ func (t *translator) forward(o *Object, g *gateway, r rule, headers map[int]any)
 			continue
 		}
 		share := object{"upstream_id": id, "weight": weight}
-		if headers[i] != nil {
-			share["headers"] = headers[i]
+		if headers := converted.Headers[i]; headers != nil {
+			share["headers"] = headers
+		}
+		if headers := converted.ResponseHeaders[i]; headers != nil {
+			share["response_headers"] = headers
 		}
 		upstream, shares = cmp.Or(upstream, id), append(shares, share)
 	}
@@ -137,7 +140,7 @@ func (t *translator) forward(o *Object, g *gateway, r rule, headers map[int]any)
 	if upstream == "" {
 		return "", answer(status)
 	}
-	if len(shares) > 1 || len(headers) > 0 {
+	if len(shares) > 1 || len(converted.Headers)+len(converted.ResponseHeaders) > 0 {
 		out["traffic-split"] = config(object{"rules": []any{object{"weighted_upstreams": shares}}})
 	}
 	if lost > 0 {

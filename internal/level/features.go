@@ -242,6 +242,9 @@ const (
 	//
 	// Remedy: Check the ConfigMaps of the Ingresses with that Event: a header such as `Content-Security-Policy` can stop a page from working.
 	CustomHeaders
+	// BackendResponseHeaders: `muster ingress` applies a `ResponseHeaderModifier` on a backend of an HTTPRoute or GRPCRoute, as
+	// `response_headers` of `traffic-split`. Below the level the rule is served without it, and the route gets an Event.
+	BackendResponseHeaders
 	// DirectKeyShards: Envoy no longer crashes if a credential changes just as a drain ends, in a group whose credentials are in
 	// [shards](limits.md#many-credentials). Each connection manager of such a group grows by 34 KB, and the move into shards also drains
 	// connections without TLS.

@@ -132,6 +132,9 @@ func (c *grpcCompiler) shares(e *state.Entry, rule plugin.Split, when grpcWhen) 
 		if len(to.Add)+len(to.Remove) > 0 {
 			c.warn(rule.Origin, to.Path+".headers", "a proxyless gRPC client cannot change the headers of its calls", "")
 		}
+		if len(to.ResponseAdd)+len(to.ResponseRemove) > 0 {
+			c.warn(rule.Origin, to.Path+".response_headers", "a proxyless gRPC client cannot change the headers of responses", "")
+		}
 		if weight := uint64(to.Weight); weight < left {
 			t.fraction = &corev3.RuntimeFractionalPercent{DefaultValue: &typev3.FractionalPercent{
 				Numerator: uint32(max(1, weight*1e6/left)), Denominator: typev3.FractionalPercent_MILLION,

@@ -151,10 +151,13 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 			}
 			a.route = c.template(up, cluster, o)
 		}
-		if a.route != nil && len(to.Add)+len(to.Remove) > 0 {
+		if a.route != nil && len(to.Add)+len(to.Remove)+len(to.ResponseAdd)+len(to.ResponseRemove) > 0 {
 			a.route = proto.CloneOf(a.route)
 			a.route.RequestHeadersToAdd = append(a.route.RequestHeadersToAdd, to.Add...)
 			a.route.RequestHeadersToRemove = append(a.route.RequestHeadersToRemove, to.Remove...)
+			// The route's own come last, since scripts rely on some of them.
+			a.route.ResponseHeadersToAdd = slices.Concat(to.ResponseAdd, a.route.ResponseHeadersToAdd)
+			a.route.ResponseHeadersToRemove = append(a.route.ResponseHeadersToRemove, to.ResponseRemove...)
 		}
 		c.expect(a.route)
 		out = append(out, a)

@@ -179,8 +179,12 @@ type Vars struct {
 // plugin's, or the route's own.
 type Share struct {
 	// Add and Remove change the headers of its requests.
-	Add      []*corev3.HeaderValueOption
-	Remove   []string
+	Add    []*corev3.HeaderValueOption
+	Remove []string
+	// ResponseAdd and ResponseRemove change those of the responses.
+	ResponseAdd    []*corev3.HeaderValueOption
+	ResponseRemove []string
+
 	Path     string
 	Weight   uint32
 	ID       string

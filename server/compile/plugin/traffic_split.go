@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
@@ -12,6 +14,12 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
+
+const shareHeadersSchema = `{
+	"add": {"type": "object", "additionalProperties": {}, "description": "Headers that are added."},
+	"set": {"type": "object", "additionalProperties": {}, "description": "Headers that are replaced."},
+	"remove": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Names of headers to remove first."}
+}`
 
 func trafficSplit() Plugin {
 	return Plugin{
@@ -50,11 +58,8 @@ services:
 					"weighted_upstreams": {"type": "array", "minItems": 1, "maxItems": 20, "description": "The upstreams for the rule's requests; an entry without upstream and upstream_id is the route's own upstream.", "items": {"type": "object", "properties": {
 						"upstream_id": {"description": "The id of one of the group's upstreams or, from `+level.SplitToServiceUpstreams.String()+` on, of one of the service's."},
 						"upstream": {"type": "object", "additionalProperties": {}, "description": "An inline upstream, as on a route."},
-						"headers": {"type": "object", "description": "Header changes for requests to this upstream, applied after proxy-rewrite.", "properties": {
-							"add": {"type": "object", "additionalProperties": {}, "description": "Headers that are added."},
-							"set": {"type": "object", "additionalProperties": {}, "description": "Headers that are replaced."},
-							"remove": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Names of headers to remove first."}
-						}},
+						"headers": {"type": "object", "description": "Header changes for requests to this upstream, applied after proxy-rewrite.", "properties": `+shareHeadersSchema+`},
+						"response_headers": {"type": "object", "description": "Header changes for the responses to this upstream's share of the requests, also those from plugins, applied before proxy-cache and response-rewrite. Values have no variables. Not in APISIX.", "properties": `+shareHeadersSchema+`},
 						"weight": {"type": "integer", "default": 1, "minimum": 0, "maximum": 1000000, "description": "The relative weight of this upstream."}
 					}}}
 				}}}
@@ -104,17 +109,12 @@ func shareOf(out *Output, at string, to *structpb.Struct) (Share, resource.Probl
 		share.Weight = uint32(w.GetNumberValue())
 	}
 	changes, problems := mutations(fields["headers"].GetStructValue(), catalog.InRequestHeaders)
-	if problems = append(problems, checkHeaderLengths(Config{Struct: to})...); len(problems) > 0 {
+	if problems = slices.Concat(problems, checkHeaderLengths(Config{Struct: to}), checkResponseHeaders(fields["response_headers"])); len(problems) > 0 {
 		return share, under(at, problems)
 	}
 	out.withRealIP(changes)
-	for _, change := range changes {
-		if change.GetAppend() != nil {
-			share.Add = append(share.Add, change.GetAppend())
-		} else {
-			share.Remove = append(share.Remove, change.GetRemove())
-		}
-	}
+	share.Add, share.Remove = routeChanges(changes)
+	share.ResponseAdd, share.ResponseRemove = routeChanges(out.responseMutations(fields["response_headers"].GetStructValue()))
 	out.noteIDs(changes)
 	share.Remove = append(share.Remove, unreadSpellings(changes)...)
 	inline := fields["upstream"].GetStructValue()
@@ -127,6 +127,36 @@ func shareOf(out *Output, at string, to *structpb.Struct) (Share, resource.Probl
 	u, problems := inlineUpstream(inline)
 	share.Upstream = out.upstream("traffic-split", at+".upstream", u, Tuning{})
 	return share, under(at+".upstream", problems)
+}
+
+// checkResponseHeaders checks the field response_headers of a share. It has no variables, because proxy-cache stores
+// these headers and would give one caller's values to another.
+func checkResponseHeaders(headers *structpb.Value) resource.Problems {
+	config := Config{Struct: &structpb.Struct{Fields: map[string]*structpb.Value{"headers": headers}}}
+	var problems resource.Problems
+	for _, u := range variablesIn(catalog.InResponseHeaders, "headers")(config) {
+		problems = append(problems, problemAt(u.path, resource.CodeUnsupported, "variables such as $"+u.name+" are not supported here", "use response-rewrite")...)
+	}
+	if len(problems) == 0 {
+		_, problems = mutations(headers.GetStructValue(), catalog.InResponseHeaders)
+		problems = append(problems, checkHeaderLengths(config)...)
+	}
+	for i := range problems {
+		problems[i].Path = "response_" + problems[i].Path // the checks are for a field named headers
+	}
+	return problems
+}
+
+// routeChanges turns mutations into the two lists of a route, whose removals come first.
+func routeChanges(changes []*mutationrulesv3.HeaderMutation) (add []*corev3.HeaderValueOption, remove []string) {
+	for _, change := range changes {
+		if change.GetAppend() != nil {
+			add = append(add, change.GetAppend())
+		} else {
+			remove = append(remove, change.GetRemove())
+		}
+	}
+	return add, remove
 }
 
 // inlineUpstream reads an upstream that stands in a plugin's configuration.

@@ -80,7 +80,9 @@ func headerWritesOf(name string, c Config) (_ []HeaderWrite, known bool) {
 	case "traffic-split":
 		for i, rule := range items(c.Struct, "rules") {
 			for j, to := range items(rule, "weighted_upstreams") {
-				w.rewrite("rules["+strconv.Itoa(i)+"].weighted_upstreams["+strconv.Itoa(j)+"].headers", to.GetFields()["headers"], catalog.InRequestHeaders)
+				at := "rules[" + strconv.Itoa(i) + "].weighted_upstreams[" + strconv.Itoa(j) + "]"
+				w.rewrite(at+".headers", to.GetFields()["headers"], catalog.InRequestHeaders)
+				w.rewrite(at+".response_headers", to.GetFields()["response_headers"], catalog.InResponseHeaders)
 			}
 		}
 	case "request-id":

@@ -62,6 +62,7 @@ func TestCheck_OwnedHeaders(t *testing.T) {
 
 		{setFrames, `response-rewrite: {headers: {add: ["x-frame-options: SAMEORIGIN"]}}`, frames},
 		{setFrames, `response-rewrite: {headers: {remove: [X-Muster-Rule-1]}}`, frames},
+		{setFrames, `traffic-split: {rules: [{weighted_upstreams: [{response_headers: {remove: [X-Frame-Options]}}]}]}`, "response_headers" + frames},
 		{setFrames, `mocking: {response_headers: {X-Frame-Options: a}}`, frames},
 		{setFrames, `fault-injection: {abort: {headers: {X-Frame-Options: a}}}`, frames},
 		{`response-rewrite: {headers: {set: {Cache-Control: no-store}}}`, `proxy-cache: {hide_cache_headers: true}`, "hide_cache_headers: changes the response header Cache-Control"},

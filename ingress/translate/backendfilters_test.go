@@ -1,0 +1,40 @@
+package translate_test
+
+import (
+	"strings"
+	"testing"
+)
+
+// routeTo returns a Gateway and an HTTPRoute with one rule for the backends.
+func routeTo(backends string) string {
+	return strings.Replace(routes(1), "{name: orders, port: 80}", backends, 1)
+}
+
+func TestTranslate_FiltersOfBackends(t *testing.T) {
+	const closed = `"response_status":500`
+	response := func(value string) string {
+		return "{type: ResponseHeaderModifier, responseHeaderModifier: {add: [{name: Set-Cookie, value: " + value + "}]}}"
+	}
+	const request = "{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: X-Side, value: canary}]}}"
+	for name, c := range map[string]struct {
+		level         uint32
+		filters       string
+		group, status []string
+	}{
+		"response": {7, response("side=canary"), []string{`"response_headers":{"add":{"Set-Cookie":"side=canary"}}`, "!" + closed}, []string{"!warning"}},
+		"below the level": {
+			6, request + ", " + response("side=canary"),
+			[]string{"!Set-Cookie", "X-Side", "!" + closed},
+			[]string{"warning: rules[0].backendRefs[1].filters[1]: is skipped", "level 7", "!Accepted=False"},
+		},
+		"invalid response header": {7, response("$novelty"), []string{"!Set-Cookie", "!" + closed}, []string{"warning", "$novelty"}},
+		"invalid request header":  {7, strings.Replace(request, "canary", "$novelty", 1), []string{closed}, []string{"$novelty"}},
+		"another filter":          {7, "{type: ExternalAuth}", []string{closed}, []string{"a backend supports only"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got := translateAt(t, c.level, routeTo("{name: orders, port: 80}, {name: leaving, port: 80, filters: ["+c.filters+"]}"))
+			wantIn(t, got.group, c.group...)
+			wantIn(t, got.status, c.status...)
+		})
+	}
+}
