@@ -89,6 +89,10 @@ func (k *kubernetes) routeBackend(kind, namespace, service, portName, appProtoco
 	if kind == "GRPCRoute" || appProtocol == "kubernetes.io/h2c" { // HTTP/2
 		up.Scheme = strings.Replace(cmp.Or(up.Scheme, "http"), "http", "grpc", 1)
 	}
+	if up.GetTimeout().GetConnect() == 0 && k.has(level.RouteConnectTimeouts) {
+		up.Timeout = cmp.Or(up.Timeout, &musterv1.Timeout{Send: usualTimeout, Read: usualTimeout})
+		up.Timeout.Connect = connectTimeout
+	}
 	return up
 }
 

@@ -86,6 +86,7 @@ type Guard struct {
 
 // Objects converts Ingresses and APISIX's kinds. Each file is one object, and names its service. A canary
 // must come with its main Ingress. Routes with a negative priority take what no path of their host matches.
+// A node of an Ingress with the weight 0 is to serve while the others have no endpoints.
 func (c Cluster) Objects(files []File) *Result {
 	k := newKubernetes(newConverter(c.Plugins), &c)
 	var documents []*value

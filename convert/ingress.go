@@ -30,6 +30,8 @@ type ingress struct {
 	annotated bool
 	// apisix says that its paths match as with APISIX's controller.
 	apisix bool
+	// mayEndPassthrough says that the group has [level.EndedPassthrough].
+	mayEndPassthrough bool
 	// policies are its HTTPRoutePolicies.
 	policies []*manifest
 }
@@ -48,6 +50,8 @@ type ingressPath struct {
 	// routes are one for each name of the host.
 	routes    []*kubeRoute
 	hasCanary bool
+	// passthrough says that its host has ssl-passthrough.
+	passthrough bool
 	// hasPolicy says that an HTTPRoutePolicy may leave some of its requests to the same path of another Ingress.
 	hasPolicy bool
 	// leavesExact is set for a Prefix path that is a regular expression only because of other Ingresses.
@@ -60,6 +64,7 @@ func (k *kubernetes) newIngress(m *manifest) ingress {
 	if i.apisix = strings.Contains(class, "apisix") || k.isAPISIXClass(class, i.annotated); k.live != nil {
 		i.apisix = k.live.has(level.APISIXIngressPaths) && (i.apisix || k.live.forAPISIX(i.annotated))
 	}
+	i.mayEndPassthrough = k.has(level.EndedPassthrough)
 	i.policies = k.policiesOf(policyTarget{routePolicyKind, "Ingress", m.namespace, m.name})
 	i.forNginx = strings.Contains(class, "nginx") || i.annotated || k.live == nil && k.isNginxClass(class)
 	i.nginx = !i.apisix && !strings.Contains(class, "apisix") && (i.forNginx || class == "" || k.live != nil)
@@ -190,6 +195,7 @@ func (k *kubernetes) ingress(i ingress) *kubeService {
 		k.close(s.GetPlugins(), resource.WhereService, "svc-namespace", "backends must be in the Ingress's namespace", v)
 	}
 	k.ingressTLS(i)
+	k.endPassthrough(i, s)
 	shared := k.ingressPlugins(i, s)
 	var hosts []string
 	for _, rule := range spec.get("rules").items() {
@@ -235,6 +241,7 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 	from, h, key := cmp.Or(path, backend), k.host(host), k.pathKey(i, host, path)
 	kind := path.get("pathType").text()
 	taken := &ingressPath{from: from, owner: i.manifest, service: s, hasPolicy: len(i.policies) > 0, leavesExact: kind == "Prefix" && !i.usesRegex() && !strings.HasSuffix(pathOf(path), "/")}
+	taken.passthrough = h.Passthrough || i.passthrough() != nil
 	besidePrefix := kind == "Exact" && k.paths[key] != nil && k.paths[key].leavesExact
 	if besidePrefix {
 		key += " Exact"
@@ -291,6 +298,8 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 		k.addRewrite(i, r, headers, shared.forwarded, path, backend)
 		if h.Closed != "" && !closed.Is(s.GetPlugins()) {
 			k.closeRoute(r.Route, h.Closed, from)
+		} else if taken.passthrough {
+			k.guardPassthrough(i, s, r, path)
 		}
 		s.routes, taken.routes = append(s.routes, r), append(taken.routes, r)
 	}

@@ -22,8 +22,6 @@ const (
 	reported
 	// closing ones close the routes of their object.
 	closing
-	// closingHost ones close all routes of their object's hosts.
-	closingHost
 )
 
 // annotation is a row of the table of annotations, which also generates docs/reference/ingress-annotations.md.
@@ -74,7 +72,7 @@ var annotationTable = []gatewayAnnotations{
 		"projectcontour.io", "contour.heptio.com", "ingress.cilium.io", "ingress.pomerium.io", "higress.io", "zalando.org", "ingress.citrix.com", "getambassador.io",
 	}, []annotation{
 		{"router.entrypoints router.tls router.tls.certresolver router.tls.domains.* router.priority service.* " +
-			"listen-ports certificate-arn ssl-policy ssl-redirect target-type target-group-attributes load-balancer-* group.* subnets tags ip-address-type healthcheck-* success-codes backend-protocol backend-protocol-version " +
+			"listen-ports certificate-arn ssl-policy ssl-redirect target-type target-group-attributes load-balancer-* group.* subnets tags ip-address-type healthcheck-* success-codes protocol backend-protocol backend-protocol-version " +
 			"proxy-connect-timeout proxy-read-timeout proxy-send-timeout client-max-body-size redirect-to-https hsts* ssl-services grpc-services lb-method " +
 			"timeout* load-balance response-timeout request-timeout num-retries retry-on upstream-protocol.* max-* health-probe-* loadbalancer-mode",
 			reported, "", "Settings of other gateways are not converted."},
@@ -92,7 +90,7 @@ var nginxAnnotations = []annotation{
 	{"permanent-redirect permanent-redirect-code temporal-redirect temporal-redirect-code from-to-www-redirect", carried, "", ""},
 	{"enable-cors cors-allow-origin cors-allow-methods cors-allow-headers cors-expose-headers cors-allow-credentials cors-max-age", carried, "", "With the origin `*`, browsers cannot read responses to requests with credentials, as with nginx."},
 	{"custom-headers", carried, "", "In a cluster, the ConfigMap must be in the Ingress's namespace. Entries with several lines, or beyond 16 KiB in all, are reported."},
-	{"canary canary-by-header canary-by-header-value canary-by-header-pattern canary-by-cookie canary-weight canary-weight-total", carried, "", "A canary inherits all other annotations from the main Ingress. In a cluster, both must be in one namespace. `auth-tls-secret` on the canary alone closes its paths."},
+	{"canary canary-by-header canary-by-header-value canary-by-header-pattern canary-by-cookie canary-weight canary-weight-total", carried, "", "A canary inherits all other annotations from the main Ingress. In a cluster, both must be in one namespace. `auth-tls-secret` on the canary alone closes its paths. In a cluster, the main backend serves while the canary has no ready pod."},
 	{"backend-protocol", carried, "", "`FCGI` and `AJP` close the routes."},
 	{"proxy-connect-timeout proxy-send-timeout proxy-read-timeout", carried, "", "The defaults are 5, 60 and 60 seconds. The larger of the last two applies to both."},
 	{"proxy-next-upstream proxy-next-upstream-tries", carried, "", "Retries on status codes are reported."},
@@ -110,6 +108,7 @@ var nginxAnnotations = []annotation{
 	{"enable-global-auth", guarding, "", "There is no global authentication, so `true` without `auth-url` closes the routes."},
 	{"auth-type auth-secret auth-secret-type auth-realm", guarding, "", "`basic` with bcrypt or apr1 hashes. Other hashes and `digest` close the routes. ACME challenges are exempt."},
 	{"auth-tls-secret auth-tls-verify-client auth-tls-verify-depth auth-tls-match-cn auth-tls-pass-certificate-to-upstream", guarding, "", "Apply to the whole host. With `optional`, no certificate is requested and backends get `ssl-client-verify: NONE`. A revocation list closes the host."},
+	{"ssl-passthrough", guarding, "false", "TLS ends at the data plane, with a note or an Event: clients get the host's certificate, and the backend gets no client certificates. It needs `backend-protocol: HTTPS` or `GRPCS` and no `proxy-ssl-secret`, and otherwise closes the host. Other paths of the host need the same, except ACME challenges. A mirror closes the routes."},
 	{"configuration-snippet server-snippet auth-snippet", guarding, "", "See [Snippets](#snippets)."},
 
 	{"proxy-buffering proxy-buffer-size proxy-buffers-number proxy-busy-buffers-size proxy-max-temp-file-size proxy-request-buffering client-body-buffer-size", harmless, "", "Requests and responses are streamed."},
@@ -137,7 +136,6 @@ var nginxAnnotations = []annotation{
 	{"client-max-body-size hsts hsts-* ssl-protocols use-forwarded-headers enable-underscores-in-headers keep-alive proxy-stream-timeout", reported, "", "This is not an annotation of ingress-nginx, which ignores it too."},
 
 	{"enable-modsecurity enable-owasp-core-rules modsecurity-snippet", closing, "false", "There is no web application firewall."},
-	{"ssl-passthrough", closingHost, "false", "The backend may rely on terminating TLS itself; use a TLSRoute."},
 }
 
 var apisixAnnotations = []annotation{
@@ -232,7 +230,7 @@ func treatmentOf(kind, name, text string) (treatment, string) {
 	switch {
 	case kind == "Ingress" && row == annotation{treatment: harmless}:
 		return withCustomPrefix(name, text)
-	case row.names != "" && row.treatment >= reported && (text == "" || strings.EqualFold(text, row.unless)):
+	case row.names != "" && (row.treatment >= reported || row.unless != "") && (text == "" || strings.EqualFold(text, row.unless)):
 		return harmless, ""
 	case kind != "Ingress" && row.treatment == carried:
 		return reported, "it applies only to Ingresses"

@@ -77,7 +77,10 @@ func TestTreatmentOf(t *testing.T) {
 		{"Ingress", "ingress.kubernetes.io/Auth-URL", "x", closing},
 		{"Ingress", "ingress.kubernetes.io/auth-url", "x", guarding},
 		{"Ingress", "nginx.ingress.kubernetes.io/enable-modsecurity", "false", harmless},
-		{"Ingress", "nginx.ingress.kubernetes.io/ssl-passthrough", "true", closingHost},
+		{"Ingress", "nginx.ingress.kubernetes.io/ssl-passthrough", "true", guarding},
+		{"Service", "nginx.ingress.kubernetes.io/ssl-passthrough", "true", closing},
+		{"Service", "nginx.ingress.kubernetes.io/ssl-passthrough", "false", harmless},
+		{"Ingress", "ingress.kubernetes.io/protocol", "https", reported},
 		{"Ingress", "traefik.ingress.kubernetes.io/router.middlewares", "x", closing},
 		{"Ingress", "traefik.ingress.kubernetes.io/router.entrypoints", "web", reported},
 		{"Ingress", "konghq.com/headers.x-key", "k", closing},
@@ -173,12 +176,12 @@ Annotations of ingress-nginx also work with its early prefix, ` + "`ingress.kube
 
 On a Service, HTTPRoute or any other kind nothing is carried over: access controls close the routes, and the rest is reported.
 `)
-	treatments := []string{"Carried over", "Carried over", "Harmless", "Reported", "Closes", "Closes the host"}
+	treatments := []string{"Carried over", "Carried over", "Harmless", "Reported", "Closes"}
 	for _, g := range annotationTable {
 		fmt.Fprintf(&b, "\n## %s\n\nPrefixes, with their subdomains: %s.\n\n| Annotations | Treatment | Notes |\n| --- | --- | --- |\n", g.title, code(g.domains))
 		for _, row := range g.rows {
 			treatment := treatments[row.treatment]
-			if row.unless != "" {
+			if row.unless != "" && row.treatment >= reported {
 				treatment += ", unless `" + row.unless + "`"
 			}
 			fmt.Fprintf(&b, "| %s | %s | %s |\n", code(strings.Fields(row.names)), treatment, row.note)

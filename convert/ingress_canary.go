@@ -34,6 +34,9 @@ func (k *kubernetes) canary(i ingress) {
 			k.left(t.from, "is skipped: no other Ingress has the same host, path and path type", "pass all manifests to muster convert at once")
 			return
 		}
+		if from := i.passthrough(); from != nil && !t.main.passthrough { // the main Ingress decides how the canary is reached
+			refusals = append(refusals, refusal{"ssl-passthrough", "only the canary has it; add it to the main Ingress", from})
+		}
 		if t.node != nil {
 			targets = append(targets, t)
 		}
@@ -106,6 +109,11 @@ func (k *kubernetes) split(i ingress, of *kubeRoute, node *musterv1.Node, from *
 		return slices.Insert(slices.Clone(condition), 1, any("!"))
 	}
 	stable, canary := of.GetUpstream().GetNodes(), []*musterv1.Node{node}
+	if k.live != nil && len(stable) == 1 && !sameAddress(stable[0], node) { // see [Cluster.Objects]
+		standby := proto.CloneOf(stable[0])
+		standby.Weight = proto.Int32(0)
+		canary = append(canary, standby)
+	}
 	total := max(100, int32(i.note("canary-weight-total").number(100)))
 	share := min(total, int32(i.note("canary-weight").number(0)))
 	always, never := k.canaryHeader(i)

@@ -26,6 +26,8 @@ type Host struct {
 	Client ClientAuth
 	// Snippet is the server-snippet.
 	Snippet string
+	// Passthrough is set if an Ingress has ssl-passthrough and is served. All backends of the host must then have TLS.
+	Passthrough bool
 }
 
 // ClientAuth is what the auth-tls annotations require of a host's clients. The zero value is nothing.
@@ -52,7 +54,7 @@ func (h Host) Merge(younger Host) Host {
 	}
 	h.Regex, h.TLS = h.Regex || younger.Regex, h.TLS || younger.TLS
 	h.Secret, h.Aliases, h.Closed = cmp.Or(h.Secret, younger.Secret), cmp.Or(h.Aliases, younger.Aliases), cmp.Or(h.Closed, younger.Closed)
-	h.Snippet = cmp.Or(h.Snippet, younger.Snippet)
+	h.Snippet, h.Passthrough = cmp.Or(h.Snippet, younger.Snippet), h.Passthrough || younger.Passthrough
 	return h
 }
 
@@ -62,6 +64,7 @@ func (i ingress) claims() map[string]Host {
 		return nil
 	}
 	shared, claims := Host{Client: i.clientAuth(), Closed: i.closesHosts(), Snippet: i.note("server-snippet").text()}, map[string]Host{}
+	shared.Passthrough = i.passthrough() != nil && shared.Closed == ""
 	target, useRegex, secrets := i.note("rewrite-target").text(), i.flag(false, "use-regex"), i.tlsSecrets()
 	for _, rule := range i.get("spec", "rules").items() {
 		name, h := hostOf(rule), shared
@@ -87,13 +90,8 @@ func isRegexName(name string) bool {
 // closesHosts returns why an Ingress closes its hosts, or "".
 func (i ingress) closesHosts() string {
 	of := " of the Ingress " + i.namespace + "/" + i.name + " is not supported"
-	for _, a := range i.annotations.fields() {
-		if rowOf(a.name).treatment != closingHost {
-			continue
-		}
-		if t, _ := treatmentOf(i.kind, a.name, a.text()); t == closingHost {
-			return a.name + of
-		}
+	if i.passthroughProblem() != "" {
+		return "the ssl-passthrough" + of
 	}
 	if parseSnippet(i.note("server-snippet").text()).refused != "" {
 		return "the server-snippet" + of

@@ -13,6 +13,10 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
+// Timeouts in seconds: that of an upstream without any, and ingress-nginx's for connecting. With the first, a pod on
+// a dead node would hold requests for a minute before another is tried.
+const usualTimeout, connectTimeout = 60, 5
+
 // serviceOf returns the name and port of a backend's Service.
 func serviceOf(backend *value) (name string, port *value) {
 	service := backend.get("service")
@@ -27,6 +31,9 @@ func (k *kubernetes) ingressNode(i ingress, backend *value) *musterv1.Node {
 		k.left(cmp.Or(backend, i.value), "specifies no Service: its requests get 503", "")
 		backend.plain()
 		return nil
+	}
+	if i.nginx {
+		port = k.nginxPort(k.backendNamespace(i), name, port)
 	}
 	return k.node(k.backendNamespace(i), name, port, backend)
 }
@@ -78,16 +85,15 @@ func (k *kubernetes) upstreamSettings(i ingress, to plugins) *musterv1.Upstream 
 	default:
 		k.close(to, resource.WhereService, "backend-protocol", "only HTTP and gRPC are supported", protocol)
 	}
-	const usual, nginxConnect = 60, 5
 	t := &musterv1.Timeout{
 		Connect: durationOf(i.note("proxy-connect-timeout", "upstream-connect-timeout")),
-		Send:    cmp.Or(durationOf(i.note("proxy-send-timeout", "upstream-send-timeout")), usual),
-		Read:    cmp.Or(durationOf(i.note("proxy-read-timeout", "upstream-read-timeout")), usual),
+		Send:    cmp.Or(durationOf(i.note("proxy-send-timeout", "upstream-send-timeout")), usualTimeout),
+		Read:    cmp.Or(durationOf(i.note("proxy-read-timeout", "upstream-read-timeout")), usualTimeout),
 	}
 	if i.nginx {
-		t.Connect = cmp.Or(t.Connect, nginxConnect)
+		t.Connect = cmp.Or(t.Connect, connectTimeout)
 	}
-	if t.Connect = cmp.Or(t.Connect, usual); t.Connect != usual || t.Send != usual || t.Read != usual {
+	if t.Connect = cmp.Or(t.Connect, usualTimeout); t.Connect != usualTimeout || t.Send != usualTimeout || t.Read != usualTimeout {
 		up.Timeout = t
 	}
 	k.retries(i, up)
@@ -115,7 +121,7 @@ func (k *kubernetes) retries(i ingress, up *musterv1.Upstream) {
 
 // backendTLS converts the proxy-ssl annotations.
 func (k *kubernetes) backendTLS(i ingress, to plugins, up *musterv1.Upstream) {
-	if up.GetScheme() != "https" && up.GetScheme() != "grpcs" {
+	if !isTLS(up.GetScheme()) {
 		return
 	}
 	tls := &musterv1.UpstreamTls{Sni: i.note("proxy-ssl-name").text()}

@@ -211,6 +211,11 @@ func (v *value) text() string {
 	return ""
 }
 
+// withText returns a value that stands at the same place, and has another text.
+func (v *value) withText(text string) *value {
+	return &value{file: v.file, path: v.path, line: v.line, column: v.column, parent: v.parent, data: text}
+}
+
 // texts returns the strings of a list, or of a text with commas between them.
 func (v *value) texts() []string {
 	if v == nil {

@@ -3,6 +3,7 @@ package translate
 import (
 	"cmp"
 	"maps"
+	"math"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -31,6 +32,19 @@ type backend struct {
 	appProtocol  string
 	// external is the host of a backend without endpoints.
 	external string
+}
+
+// standby is the weight of a backend that serves only while the others have no endpoints. It is no field of backend,
+// because the ids of upstreams are made of those.
+const standby = math.MinInt32
+
+// markStandby lets the backends of an Ingress without a weight stand by: that is the main one beside a canary.
+func markStandby(backends []backend) {
+	for i, b := range backends {
+		if b.weight == 0 {
+			backends[i].weight = standby
+		}
+	}
 }
 
 // envoyAdminPort is on each data plane's loopback address, for which any DNS name can stand.
@@ -121,8 +135,25 @@ type endpoint struct {
 	port int32
 }
 
-// nodes spreads each backend's weight over its endpoints.
+// nodes returns the endpoints of backends.
 func (c Cluster) nodes(backends []backend) []*musterv1.Node {
+	var active, waiting []backend
+	for _, b := range backends {
+		if b.weight == standby {
+			b.weight = 1
+			waiting = append(waiting, b)
+		} else {
+			active = append(active, b)
+		}
+	}
+	if nodes := c.weightedNodes(active); len(nodes) > 0 {
+		return nodes
+	}
+	return c.weightedNodes(waiting)
+}
+
+// weightedNodes spreads each backend's weight over its endpoints.
+func (c Cluster) weightedNodes(backends []backend) []*musterv1.Node {
 	var total int64
 	for _, b := range backends {
 		total += int64(max(0, b.weight))

@@ -147,7 +147,7 @@ func (t *translator) indexIngress(u *unit, spec hostSpec) {
 			u.hosts = append(u.hosts, host)
 		}
 		for _, alias := range aliasesOf(want) {
-			t.state(Key{aliasSettings, u.Namespace, alias}, convert.Host{TLS: want.TLS, Closed: want.Closed, Client: want.Client})
+			t.state(Key{aliasSettings, u.Namespace, alias}, convert.Host{TLS: want.TLS, Closed: want.Closed, Passthrough: want.Passthrough, Client: want.Client})
 			u.hosts = append(u.hosts, alias)
 		}
 	}

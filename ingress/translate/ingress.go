@@ -158,6 +158,9 @@ func (t *translator) ingressRoute(u *unit, owner Key, from path, s *musterv1.Ser
 	t.putIngressListeners()
 	r.Upstream = proto.CloneOf(cmp.Or(r.Upstream, s.GetUpstream()))
 	if backends := backendsOf(r.Upstream, known); len(backends) > 0 {
+		if u.Kind == "Ingress" {
+			markStandby(backends)
+		}
 		r.Upstream.Nodes = nil
 		r.UpstreamId, r.Upstream = t.upstream(owner, r.Upstream, backends...), nil
 	}
@@ -340,7 +343,7 @@ func (t *translator) guardHosts(u *unit) {
 			}
 			// Package convert applies the settings of a host to Ingresses only.
 			if named && u.Kind != "Ingress" {
-				if h := t.imposed(owner, host); h.Closed != "" || h.Client.Subject != "" {
+				if h := t.imposed(owner, host); h.Closed != "" || h.Passthrough || h.Client.Subject != "" {
 					t.close(item, "an Ingress in the namespace "+owner.Namespace+" restricts all of "+host+" with annotations, which apply only to Ingresses")
 				}
 			}

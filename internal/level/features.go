@@ -245,6 +245,21 @@ const (
 	// BackendResponseHeaders: `muster ingress` applies a `ResponseHeaderModifier` on a backend of an HTTPRoute or GRPCRoute, as
 	// `response_headers` of `traffic-split`. Below the level the rule is served without it, and the route gets an Event.
 	BackendResponseHeaders
+	// EndedPassthrough: `muster ingress` serves an Ingress with [`ssl-passthrough`](ingress-annotations.md) and `backend-protocol: HTTPS`, and
+	// ends the client's TLS at the data plane. Below the level, the host is closed.
+	//
+	// Remedy: Remove `backend-protocol` from an Ingress that must stay closed, or replace the Ingress by a TLSRoute.
+	EndedPassthrough
+	// ExternalTargetPorts: An Ingress reaches an ExternalName Service at its `targetPort`, as with ingress-nginx. Below the level it
+	// uses `port`, and gets an Event if the two differ.
+	//
+	// Remedy: Remove `targetPort` from the Services that those Events name, if `port` is right.
+	ExternalTargetPorts
+	// RouteConnectTimeouts: HTTPRoutes and GRPCRoutes wait 5 seconds for a connection to an endpoint, as Ingresses do. Below the level
+	// they wait 60 seconds.
+	//
+	// Remedy: Set `timeout.connect` in a BackendTrafficPolicy for a backend that needs longer.
+	RouteConnectTimeouts
 	// DirectKeyShards: Envoy no longer crashes if a credential changes just as a drain ends, in a group whose credentials are in
 	// [shards](limits.md#many-credentials). Each connection manager of such a group grows by 34 KB, and the move into shards also drains
 	// connections without TLS.
