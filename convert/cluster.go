@@ -154,6 +154,11 @@ func (c Cluster) Rule(kind string, data []byte, at Listener) Rule {
 			out.ResponseHeaders[i] = headers
 		}
 	}
+	rule.unread(func(v *value) { // the caller knows which fields there are, but not their values
+		if v.invalid() {
+			k.left(v, "it must be "+v.expected, "")
+		}
+	})
 	out.Problems, out.Warnings = k.liveResult().Problems, k.warnings
 	return out
 }

@@ -32,7 +32,7 @@ func (k *kubernetes) httpRoute(m *manifest) {
 	}
 	at := k.attach(m)
 	s := k.begin(m)
-	s.EnableWebsocket, s.age = proto.Bool(true), m.age()
+	s.EnableWebsocket, s.age = proto.Bool(m.kind == "HTTPRoute"), m.age()
 	for _, g := range at.gateways {
 		k.useProxy(s, g)
 	}
@@ -94,7 +94,8 @@ func (k *kubernetes) redirectToHTTPS() {
 		}
 		if !served { // whatever serves HTTPS is not in the files
 			r := &kubeRoute{from: p.rule, fallback: true, Route: &musterv1.Route{Name: "https", Hosts: p.hosts, Uris: []string{"/*"}, Plugins: plugins{}}}
-			k.add(r.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"uri": "https://$host$request_uri", "ret_code": 301.0}, p.rule)
+			to := p.rule.get("filters").items()[0].get("requestRedirect")
+			k.add(r.GetPlugins(), resource.WhereRoute, "redirect", redirectOf(to, "", Listener{Scheme: "http", Port: 80}), p.rule)
 			p.service.routes = append(p.service.routes, r)
 		}
 	}
@@ -279,7 +280,7 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 			rewrite["headers"] = headerChanges(f.get("requestHeaderModifier"), false)
 		case "ResponseHeaderModifier":
 			headers := headerChanges(f.get("responseHeaderModifier"), true)
-			add("response-rewrite", map[string]any{"headers": headers})
+			k.warnOnly(func() { add("response-rewrite", map[string]any{"headers": headers}) })
 			noteUnderscores(headers, f, k.warn)
 		case "RequestRedirect":
 			config := redirectOf(f.get("requestRedirect"), path, at)
@@ -327,7 +328,7 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 		if len(mirrors) > 1 {
 			config["others"] = mirrors[1:]
 		}
-		k.addOnce(r.GetPlugins(), "proxy-mirror", config, filters)
+		k.warnOnly(func() { k.addOnce(r.GetPlugins(), "proxy-mirror", config, filters) })
 	}
 }
 

@@ -160,6 +160,20 @@ func (k *kubernetes) warn(v *value, message, hint string) {
 	k.warnings = append(k.warnings, p)
 }
 
+// warnOnly calls convert, which converts something that guards nothing, and treats its notes as warn does.
+func (k *kubernetes) warnOnly(convert func()) {
+	before := len(k.problems)
+	convert()
+	if k.live == nil {
+		return
+	}
+	for _, p := range k.problems[before:] {
+		k.warn(k.noted[p], p.Message, p.Hint)
+		delete(k.noted, p)
+	}
+	k.problems = k.problems[:before]
+}
+
 func readKubernetes(c *converter, documents []*value) { newKubernetes(c, nil).read(documents) }
 
 func (k *kubernetes) read(documents []*value) {

@@ -1,25 +1,22 @@
 package convert_test
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/rogpeppe/go-internal/txtar"
-	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/convert"
 	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/testmanifests"
 	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -27,40 +24,6 @@ import (
 
 // novelty is the name of what no gateway has.
 const novelty = "novelty"
-
-// manifestSets returns the Kubernetes objects of the golden files and of the behaviour cases, by file.
-func manifestSets(t *testing.T) map[string][]any {
-	t.Helper()
-	golden, _ := filepath.Glob("testdata/*.txtar")
-	cases, _ := filepath.Glob("../test/e2e/behaviour/testdata/*ingress_*.txtar")
-	placeholder := regexp.MustCompile(`\$\$|\$\w+(\([^)]*\))?`)
-	sets := map[string][]any{}
-	for _, name := range slices.Concat(golden, cases) {
-		archive, err := txtar.ParseFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, f := range archive.Files {
-			if f.Name == "config.yaml" {
-				f.Data = placeholder.ReplaceAllFunc(f.Data, func(found []byte) []byte {
-					if found[1] == '$' {
-						return found[1:]
-					}
-					return []byte("80")
-				})
-			}
-			decoder := yaml.NewDecoder(bytes.NewReader(f.Data))
-			for document := map[string]any(nil); decoder.Decode(&document) == nil; document = nil {
-				if items, isList := document["items"].([]any); isList {
-					sets[name] = append(sets[name], items...)
-				} else if document["apiVersion"] != nil {
-					sets[name] = append(sets[name], document)
-				}
-			}
-		}
-	}
-	return sets
-}
 
 // addition is a way to add something unknown to a manifest.
 type addition struct {
@@ -183,7 +146,7 @@ func byPosition(guards map[string]string) map[string]string {
 // plugins, each alone and then in seeded combinations.
 func TestKubernetes_UnknownPartsAreReportedAndOpenNothing(t *testing.T) {
 	testmode.SkipIfShort(t)
-	sets := manifestSets(t)
+	sets := testmanifests.Sets(t, "..")
 	if len(sets) < 10 {
 		t.Fatalf("only %d files have manifests", len(sets))
 	}

@@ -19,6 +19,7 @@ import (
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
 	"github.com/musterhq/muster/convert"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -57,7 +58,7 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string, l
 			closes, warnings := t.extend(o, l.gateway, name, r, leads)
 			guard, a.warnings = cmp.Or(guard, closes), append(a.warnings, warnings...)
 			if upstream != "" {
-				r.EnableWebsocket = new(o.Kind == "HTTPRoute" && r.Plugins["client-control"] == nil)
+				r.EnableWebsocket = new(o.Kind == "HTTPRoute" && (r.Plugins["client-control"] == nil || t.options.has(level.WebSocketBodyLimits)))
 				forwardPort(r, l.Port)
 			}
 			if unresolved || problem != "" || guard != "" {

@@ -86,7 +86,8 @@ func TestTranslate_SSLPassthrough(t *testing.T) {
 			if routes := strings.Join(targets(got.plan), ", "); routes != c.want {
 				t.Errorf("got %q, want %q\n%s", routes, c.want, got.status)
 			}
-			if wantIn(t, got.status, c.says); !strings.Contains(c.want, "closed") {
+			wantIn(t, got.status, c.says)
+			if !strings.Contains(c.want, "closed") {
 				wantIn(t, got.group, "!client_cert")
 			}
 		})
