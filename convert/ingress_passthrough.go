@@ -1,7 +1,6 @@
 package convert
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -66,7 +65,9 @@ func (k *kubernetes) endPassthrough(i ingress, s *kubeService) {
 // guardPassthrough closes a route of a host with ssl-passthrough, of whichever Ingress, unless all its requests
 // reach a backend with TLS and without a certificate. The solver of an ACME challenge needs no TLS.
 func (k *kubernetes) guardPassthrough(i ingress, s *kubeService, r *kubeRoute, path *value) {
-	plugin := func(name string) bool { return cmp.Or(r.own(name), s.GetPlugins()[name]) != nil }
+	plugin := func(name string) bool {
+		return r.own(name) != nil || s.GetPlugins()[name] != nil || k.isShared(s, name)
+	}
 	var problem string
 	switch {
 	case closed.Is(s.GetPlugins()):

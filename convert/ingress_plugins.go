@@ -82,11 +82,15 @@ func (k *kubernetes) ingressPlugins(i ingress, s *kubeService) pathPlugins {
 	k.snippets(i, to, &shared)
 	k.apisixAnnotations(i, to)
 	k.pluginConfig(i, to)
-	spread := slices.ContainsFunc(slices.Concat(k.everywhere, s.shared), func(p sharedPlugins) bool { return p.plugins["proxy-rewrite"] != nil })
-	if len(shared.forwarded) > 0 && to["proxy-rewrite"] == nil && !spread { // a service has only one
+	if len(shared.forwarded) > 0 && to["proxy-rewrite"] == nil && !k.isShared(s, "proxy-rewrite") { // a service has only one
 		add("proxy-rewrite", map[string]any{"headers": i.headerChanges(shared.forwarded, nil)}, i.value)
 	}
 	return shared
+}
+
+// isShared reports whether a service will get a plugin from a global rule or a GatewayProxy.
+func (k *kubernetes) isShared(s *kubeService, plugin string) bool {
+	return slices.ContainsFunc(slices.Concat(k.everywhere, s.shared), func(p sharedPlugins) bool { return p.plugins[plugin] != nil })
 }
 
 // accepts reports whether a route can have a plugin with all of a configuration.

@@ -53,6 +53,9 @@ func TestTranslate_SSLPassthrough(t *testing.T) {
 	const policy = `- {kind: BackendTrafficPolicy, metadata: {namespace: a, name: p}, spec: {targetRefs: [{group: "", kind: Service, name: web}], tlsSecret: {name: tls}}}` + "\n"
 	const split = `- {kind: ApisixPluginConfig, metadata: {namespace: a, name: split}, spec: {plugins: [{name: traffic-split, enable: true,
     config: {rules: [{weighted_upstreams: [{upstream: {nodes: [{host: 10.0.0.9, port: 80}]}}]}]}}]}}` + "\n"
+	const mirroringClass = `- {kind: IngressClass, metadata: {name: muster}, spec: {controller: example.com/muster,
+    parameters: {apiGroup: apisix.apache.org, kind: GatewayProxy, namespace: muster, name: p}}}
+- {kind: GatewayProxy, metadata: {namespace: muster, name: p}, spec: {plugins: [{name: proxy-mirror, enabled: true, config: {host: "http://m.test"}}]}}` + "\n"
 	for name, c := range map[string]struct {
 		level               uint32
 		objects, want, says string
@@ -66,6 +69,7 @@ func TestTranslate_SSLPassthrough(t *testing.T) {
 		"certificate of policy": {7, served + policy, "h.test /*: closed", "the data plane's certificate"},
 		"snippet":               {7, ingress("a/cd", 0, "h.test/", on, https, "configuration-snippet=proxy_ssl_certificate /a;"), "h.test /*: closed", "proxy_ssl_certificate"},
 		"mirror":                {7, ingress("a/cd", 0, "h.test/", on, https, "mirror-target=http://m.test"), "h.test /*: closed", "other backends"},
+		"mirror of the class":   {7, served + mirroringClass, "h.test /*: closed", "other backends"},
 		"split":                 {7, strings.Replace(served, "annotations: {", "annotations: {k8s.apisix.apache.org/plugin-config-name: split, ", 1) + split, "h.test /*: closed", "other backends"},
 		"default backend":       {7, withDefault(on, https), "default: https", "TLS ends at the data plane"},
 		"plain default backend": {7, withDefault(on), "default: closed", "set backend-protocol: HTTPS"},
