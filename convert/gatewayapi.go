@@ -301,7 +301,7 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 				k.closeRoute(r.Route, "its new path must have %3F for ? and %24 for $", f)
 			}
 		case "CORS":
-			add("cors", k.corsFilter(f.get("cors")))
+			k.warnOnly(func() { add("cors", k.corsFilter(f.get("cors"))) }) // without it, browsers allow less
 		case "RequestMirror":
 			if config := k.mirror(m, f); config != nil {
 				mirrors = append(mirrors, config)

@@ -346,7 +346,7 @@ func (k *kubernetes) snippets(i ingress, to plugins, shared *pathPlugins) {
 	}
 	var custom map[string]string
 	if v := i.note("custom-headers"); v != nil {
-		custom, from = k.customHeaders(i, to, v), v
+		custom, from = k.customHeaders(i, v), v
 	}
 	if changes := i.responseChanges(parsed[0], parsed[1], custom); len(changes) > 0 {
 		k.add(to, resource.WhereService, "response-rewrite", map[string]any{"headers": changes}, from)
@@ -354,11 +354,12 @@ func (k *kubernetes) snippets(i ingress, to plugins, shared *pathPlugins) {
 	}
 }
 
-// customHeaders returns the response headers in the ConfigMap of custom-headers.
-func (k *kubernetes) customHeaders(i ingress, to plugins, ref *value) map[string]string {
+// customHeaders returns the response headers in the ConfigMap of custom-headers. They guard nothing, so routes are
+// served without those that are missing.
+func (k *kubernetes) customHeaders(i ingress, ref *value) map[string]string {
 	headers, found := k.entries(i, "ConfigMap", ref)
 	if !found {
-		k.close(to, resource.WhereService, "custom-headers", "its ConfigMap is not in the files", ref)
+		k.left(ref, "is skipped: its ConfigMap is not in the files", "")
 		return nil
 	}
 	if !k.has(level.CustomHeaders) {

@@ -38,3 +38,17 @@ func TestTranslate_FiltersOfBackends(t *testing.T) {
 		})
 	}
 }
+
+func TestTranslate_WhatGuardsNothingClosesNoRoute(t *testing.T) {
+	for name, objects := range map[string]string{
+		"sessionPersistence": strings.Replace(routes(1), "backendRefs:", "sessionPersistence: {type: Cookie}, backendRefs:", 1),
+		"cors":               strings.Replace(routes(1), "backendRefs:", "filters: [{type: CORS, cors: {allowOrigins: ['https://a.test'], maxAge: -5}}], backendRefs:", 1),
+		"custom-headers":     teams() + ingress("a/shop", 1, "shop.test/", "custom-headers=b/headers"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			got := translateAt(t, 7, objects)
+			wantIn(t, got.group, "upstream_id", `!"response_status":50`)
+			wantIn(t, got.status, "warning", "!Accepted=False")
+		})
+	}
+}

@@ -38,10 +38,13 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string, l
 	annotated := unappliedGuard(o)
 	for i, rule := range body[route](o).Spec.Rules {
 		converted := converter.Rule(o.Kind, rule.json, convert.Listener{Scheme: strings.ToLower(string(l.Protocol)), Port: l.Port})
-		unresolved, problem := t.missingExtension(o, rule) != nil, rule.problem(converted)
+		unresolved, problem := t.missingExtension(o, rule) != nil, firstProblem(converted)
 		guard := cmp.Or(annotated, o.unknownAt("rules", i))
 		for _, text := range textsOf(converted.Warnings) {
 			a.warnings = append(a.warnings, fmt.Sprintf("rules[%d].%s", i, text))
+		}
+		if rule.SessionPersistence != nil {
+			a.warnings = append(a.warnings, fmt.Sprintf("rules[%d].sessionPersistence: is skipped: it is not supported, so any endpoint may get a request", i))
 		}
 		upstream, more := t.forward(o, l.gateway, rule, converted)
 		for j, r := range converted.Routes {
@@ -76,15 +79,12 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string, l
 	return a
 }
 
-// problem says what of a rule cannot be served.
-func (r rule) problem(converted convert.Rule) string {
-	switch {
-	case len(converted.Problems) > 0:
-		return converted.Problems[0].Path + ": " + converted.Problems[0].Message
-	case r.SessionPersistence != nil:
-		return "sessionPersistence: is not supported"
+// firstProblem says what of a rule cannot be served.
+func firstProblem(converted convert.Rule) string {
+	if len(converted.Problems) == 0 {
+		return ""
 	}
-	return ""
+	return converted.Problems[0].Path + ": " + converted.Problems[0].Message
 }
 
 func routeResource(r *musterv1.Route) *musterv1.Resource {
