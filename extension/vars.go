@@ -10,8 +10,14 @@ import (
 // Var returns a variable of nginx, "" if the request has none of that name.
 func (r *Request) Var(name string) string { return catalog.VariableNamed(name).Value(r.exchange()) }
 
-// Key is Var for the key of a limit. Of a header it returns the first line only.
-func (r *Request) Key(name string) string { return catalog.VariableNamed(name).Key(r.exchange()) }
+// Key is Var for the key of a limit. Of a header it returns the first line only, and of the path its last reading.
+func (r *Request) Key(name string) string {
+	x := r.exchange()
+	if r.HasReadings() {
+		x.Path = r.Header.Get(normalPathHeader)
+	}
+	return catalog.VariableNamed(name).Key(x)
+}
 
 func (r *Request) exchange() *catalog.Exchange {
 	return &catalog.Exchange{

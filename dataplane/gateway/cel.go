@@ -45,6 +45,13 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 		return func(x *exchange, _ http.Header) string { _, port := splitPort(x.host); return port }, nil
 	case wire.LastSegmentExpression:
 		return func(x *exchange, _ http.Header) string { return x.path[strings.LastIndexByte(x.path, '/')+1:] }, nil
+	case wire.SlashesExpression:
+		return func(x *exchange, _ http.Header) string {
+			if hasReadings.MatchString(x.path) {
+				return "1"
+			}
+			return ""
+		}, nil
 	case wire.QueryExpression:
 		return func(x *exchange, _ http.Header) string { return x.query }, nil
 	case wire.QueryMarkExpression:

@@ -128,6 +128,9 @@ func (g *Gateway) newFilter(config *anypb.Any, previous httpFilter) (httpFilter,
 func (g *Gateway) newHTTPFilters(list []*hcmv3.HttpFilter, previous *filterChain) ([]chainFilter, *router, error) {
 	var out []chainFilter
 	for i, hf := range list {
+		if hf.GetName() == wire.SlashesFilter { // see checkSlashes
+			continue
+		}
 		if hf.GetConfigDiscovery() != nil {
 			out = append(out, chainFilter{name: hf.GetName(), disabled: hf.GetDisabled()})
 			continue

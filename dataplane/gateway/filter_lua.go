@@ -64,6 +64,8 @@ func newLuaOverride(m *luav3.LuaPerRoute) (any, error) {
 		return newRuleChanges(m.GetFilterContext())
 	case wire.ForwardAuthScript:
 		return authService{m.GetFilterContext(), wire.ForwardAuth}, nil
+	case wire.SlashesScript:
+		return slashesScript{}, nil
 	case wire.CSRFScript:
 		return csrfGuard{}, nil
 	case wire.LimitTextScript:

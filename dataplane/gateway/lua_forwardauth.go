@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -33,7 +34,7 @@ func (s authService) request(x *exchange) *reply {
 	}
 	for _, settings := range services {
 		if service := settings.GetFields()["service"].GetStructValue(); service != nil {
-			if refusal := askService(x, service.GetFields()); refusal != nil {
+			if refusal := askAboutReadings(x, service.GetFields()); refusal != nil {
 				return refusal
 			}
 		}
@@ -42,6 +43,22 @@ func (s authService) request(x *exchange) *reply {
 }
 
 func (authService) response(*exchange, http.Header) {}
+
+// askAboutReadings is askService, but responds with 400 if the service admits the path and not each of its readings.
+func askAboutReadings(x *exchange, service map[string]*structpb.Value) *reply {
+	path, admitted := x.path, true
+	for _, reading := range x.readings() {
+		unvouched := maps.Clone(service) // only the answer about the path itself changes the request
+		delete(unvouched, "upstream")
+		x.path = reading
+		admitted = admitted && askService(x, unvouched) == nil
+	}
+	x.path = path
+	if refusal := askService(x, service); refusal != nil || admitted {
+		return refusal
+	}
+	return ambiguousSlashes
+}
 
 // maxAuthAnswer bounds the body of a service's answer. A longer one is dropped.
 const maxAuthAnswer = 1 << 20

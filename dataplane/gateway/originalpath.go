@@ -1,9 +1,12 @@
 package gateway
 
 import (
+	"cmp"
 	"net/http"
 	"net/url"
 	"strings"
+
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 )
 
 // ambiguousPath refuses a path that a route cannot forward as the client wrote it.
@@ -17,8 +20,8 @@ func (x *exchange) keepOriginalPath() *reply {
 	if !x.route.match.original || x.route.forward == nil {
 		return nil
 	}
-	path := x.route.rewritten(x.clientPath)
-	if hasDotSegment(x.clientPath) || hasDotSegment(path) || beginsWithHost(path) || !samePath(path, x.route.rewritten(x.path)) {
+	path, normal := x.route.rewritten(x.clientPath), cmp.Or(http1.FirstValue(x.in.Header, normalPathHeader), x.path)
+	if hasDotSegment(x.clientPath) || hasDotSegment(path) || beginsWithHost(path) || !samePath(path, x.route.rewritten(normal)) {
 		return ambiguousPath
 	}
 	x.upstreamPath = path

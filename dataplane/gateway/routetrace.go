@@ -15,8 +15,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/routing"
+	"github.com/musterhq/muster/wire"
 )
 
 // MatchRequest finds the routes of a request as a gateway would, for the server's TraceRequest. It runs
@@ -64,6 +66,10 @@ func MatchRequest(cfg routing.Config, req routing.Request) (routing.Match, error
 		match, err := newRouteMatch(conditions)
 		return err == nil && match.matches(x)
 	}
+	if x.in.Header[slashesHeader] != nil && !x.admitReadings(func() *structpb.Struct { return x.tracedMark(cfg.VirtualHosts) }) {
+		m.AmbiguousSlashes = true
+		return m, nil
+	}
 	var vhost []byte
 	if m.VirtualHost, vhost, err = findVirtualHost(cfg.VirtualHosts, x.vhostKey()); err != nil {
 		return m, err
@@ -72,6 +78,19 @@ func MatchRequest(cfg routing.Config, req routing.Request) (routing.Match, error
 		return m, fmt.Errorf("virtual host %s: %w", m.VirtualHost, err)
 	}
 	return m, nil
+}
+
+// tracedMark returns the metadata under wire.SlashesFilter of the request's route, nil if it finds none.
+func (x *exchange) tracedMark(hosts iter.Seq2[string, []byte]) *structpb.Struct {
+	_, vhost, err := findVirtualHost(hosts, x.vhostKey())
+	if err != nil {
+		return nil
+	}
+	routes, err := x.matchingRoutes(vhost)
+	if err != nil || len(routes) == 0 {
+		return nil
+	}
+	return routes[0].GetMetadata().GetFilterMetadata()[wire.SlashesFilter]
 }
 
 // routingListener compiles a listener without its HTTP filters, logs and tracer, which start tasks, and without

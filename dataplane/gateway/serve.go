@@ -321,6 +321,9 @@ func (s *listenerServer) routeIn(x *exchange) *reply {
 	if !x.normalize() {
 		return &reply{status: http.StatusBadRequest, closing: true, reason: "path_normalization_failed"}
 	}
+	if x.routedPath != "" && x.routedPath != x.fullPath() { // identify has written headers for another listener's normalization
+		return &reply{status: http.StatusServiceUnavailable, closing: true}
+	}
 	x.routedPath = x.fullPath()
 	x.identify()
 
@@ -335,6 +338,9 @@ func (s *listenerServer) routeIn(x *exchange) *reply {
 	}
 	if x.route = x.vhost.match(x); x.route == nil {
 		return noRoute
+	}
+	if refusal := x.checkSlashes(found); refusal != nil {
+		return refusal
 	}
 	if x.route.forward != nil {
 		x.cluster.name, x.cluster.weighted = x.route.forward.choose()

@@ -52,6 +52,10 @@ func (p *authRequest) prepare() (err error) {
 }
 
 func (p *authRequest) Request(ctx context.Context, r *extension.Request) *extension.Response {
+	return inEveryReading(ctx, r, p.judge)
+}
+
+func (p *authRequest) judge(ctx context.Context, r *extension.Request) *extension.Response {
 	u, ok := p.urlFor(r)
 	if !ok || !plainHost.MatchString(r.Host) {
 		return extension.Text(http.StatusBadRequest, "")

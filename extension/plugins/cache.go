@@ -126,8 +126,12 @@ func (p *proxyCache) invalidate(r *extension.Request, key storeKey) {
 }
 
 func (p *proxyCache) keyOf(r *extension.Request) storeKey {
+	spelling := r.UpstreamPath
+	if spelling == "" && r.HasReadings() { // $uri is the same for /a%2Fb and /a/b
+		spelling = r.Path
+	}
 	// With the scheme, or a redirect to HTTPS would be kept for HTTPS, too.
-	parts := append(values(r, p.Key), p.id, r.Scheme, r.UpstreamPath, strconv.FormatBool(r.Method == http.MethodPost && slices.Contains(p.Methods, r.Method)))
+	parts := append(values(r, p.Key), p.id, r.Scheme, spelling, strconv.FormatBool(r.Method == http.MethodPost && slices.Contains(p.Methods, r.Method)))
 	for _, text := range p.Key {
 		parts = append(parts, fmt.Sprintf("%q", occurrences(r, text)))
 	}

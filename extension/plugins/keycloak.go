@@ -31,6 +31,13 @@ type keycloak struct {
 }
 
 func (p *keycloak) Request(ctx context.Context, r *extension.Request) *extension.Response {
+	if p.ByPath {
+		return inEveryReading(ctx, r, p.judge)
+	}
+	return p.judge(ctx, r)
+}
+
+func (p *keycloak) judge(ctx context.Context, r *extension.Request) *extension.Response {
 	ask := p.decide
 	if r.URI() == p.PasswordURI && r.Method == http.MethodPost && strings.HasPrefix(r.Header.Get("Content-Type"), formType) {
 		ask = p.logIn

@@ -62,6 +62,10 @@ func decisionOf(resp *extension.Response) (d decision, err error) {
 }
 
 func (p *opa) Request(ctx context.Context, r *extension.Request) *extension.Response {
+	return inEveryReading(ctx, r, p.judge)
+}
+
+func (p *opa) judge(ctx context.Context, r *extension.Request) *extension.Response {
 	url := strings.TrimSuffix(p.Host, "/") + "/v1/data/" + strings.TrimPrefix(p.Policy, "/")
 	resp, err := p.askUpTo(ctx, maxOPAResponse, url, http.Header{"Content-Type": {"application/json"}}, p.input(r))
 	if err != nil {

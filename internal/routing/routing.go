@@ -29,6 +29,8 @@ type Match struct {
 	ClientCertificate bool
 	// Rejected is the status of a request that is refused before routing, otherwise 0.
 	Rejected int
+	// AmbiguousSlashes is set if wire.SlashesScript refuses the request. Routes is empty then.
+	AmbiguousSlashes bool
 	// Host and Path are normalized. Host is in lower case and has no port.
 	Host, Path string
 	// VirtualHost is the name of the one that was searched.

@@ -10,6 +10,7 @@ import (
 
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	grpclogv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/grpc/v3"
 	otellogv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/open_telemetry/v3"
 	streamv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stream/v3"
@@ -192,6 +193,13 @@ func pathFilter() *hcmv3.HttpFilter {
 	return &hcmv3.HttpFilter{Name: wire.PathFilter, Disabled: true, ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: packed(&setstatev3.Config{
 		OnRequestHeaders: []*filterstatev3.FilterStateValue{stateValue(wire.RequestedPath, "envoy.string", "%PATH(NQ)%")},
 	})}}
+}
+
+// setRouteMetadata sets one part in a copy of a route's metadata, which routes may share.
+func setRouteMetadata(route *routev3.Route, part string, value *structpb.Struct) {
+	m := &corev3.Metadata{FilterMetadata: map[string]*structpb.Struct{}}
+	maps.Copy(m.FilterMetadata, route.GetMetadata().GetFilterMetadata())
+	route.Metadata = withMetadata(m, part, value)
 }
 
 // routeMetadata adds to that of a route's plugins, which may be nil, what logs tell of the route.

@@ -84,7 +84,7 @@ func (t *txn) compileChallenges(shared map[string]*anypb.Any) {
 		}
 	}
 	routes = append(routes, t.challenges.route(thumbprints[len(thumbprints)-1], nil)...)
-	v := newVirtualHost(challengeHost, commonRoutes{first: string(routes) + t.redirect, notFound: t.from.fixed.notFound}, 0, 0, domains...)
+	v := newVirtualHost(challengeHost, commonRoutes{first: string(routes) + t.redirect, notFound: t.notFound()}, 0, 0, domains...)
 	for _, ssl := range origins {
 		v.origin(ssl)
 	}
@@ -185,7 +185,7 @@ func (t *txn) compileChallengeNodes() {
 // challengeNode builds the virtual host of a node in the challenge directory. The routes for tokens precede the response, but no
 // route of another owner does. So the order of writing does not matter, and neither does a rollback or the end of a rollout.
 func (t *txn) challengeNode(n *node) Resource {
-	common := commonRoutes{first: t.redirect, notFound: t.from.fixed.notFound}
+	common := commonRoutes{first: t.redirect, notFound: t.notFound()}
 	if t.challenges == nil || t.challenges.claims[n.host] == nil {
 		return t.after.nodeHost(n, common)
 	}

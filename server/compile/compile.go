@@ -66,7 +66,9 @@ type Compiled struct {
 	ingress bool
 	// manyKeys says whether API keys are spread over shards.
 	manyKeys bool
-	tree     tree
+	// keepsSlashes is the setting keep_escaped_slashes, on which every route depends.
+	keepsSlashes bool
+	tree         tree
 	// redirect holds the routes with which virtual hosts begin: see txn.globalRedirect.
 	redirect string
 	// bodyLimit is that of the global rules, which every route applies.
@@ -120,7 +122,7 @@ type fixed struct {
 
 // Empty is the compilation to begin with. It holds no xDS resource, not even those that every
 // group has.
-func Empty() *Compiled { return emptyWith(&fixed{plugin.Set(), notFound()}) }
+func Empty() *Compiled { return emptyWith(&fixed{plugin.Set(), encodedRoutes(notFoundRoute())}) }
 
 func emptyWith(f *fixed) *Compiled {
 	return &Compiled{
@@ -198,6 +200,7 @@ func (t *txn) compile(changes []state.Change) {
 			t.object(f.object)
 		}
 	}
+	t.updateSlashes()
 	t.anonymousChanged()
 	t.refuseAuthPairs(changes)
 	t.closeRoutesOfRules()

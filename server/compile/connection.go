@@ -78,6 +78,11 @@ func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen tel
 	if proxies != nil && appendsPeer(at, proxies) {
 		hops += max(uint32(proxies.GetHops()), 1)
 	}
+	early, slashes := earlyMutations(at, proxies), hcmv3.HttpConnectionManager_UNESCAPE_AND_FORWARD
+	if checksSlashes(httpFilters) {
+		early = append(early, setHeader(wire.SlashesHeader, "%CEL("+wire.SlashesExpression+")%"))
+		slashes = hcmv3.HttpConnectionManager_KEEP_UNCHANGED
+	}
 	m := &hcmv3.HttpConnectionManager{
 		StatPrefix: "http",
 		RouteSpecifier: &hcmv3.HttpConnectionManager_Rds{Rds: &hcmv3.Rds{
@@ -85,8 +90,8 @@ func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen tel
 		}},
 		StripTrailingHostDot:         true,
 		NormalizePath:                wrapperspb.Bool(true),
-		MergeSlashes:                 true,
-		PathWithEscapedSlashesAction: hcmv3.HttpConnectionManager_UNESCAPE_AND_FORWARD,
+		MergeSlashes:                 slashes != hcmv3.HttpConnectionManager_KEEP_UNCHANGED,
+		PathWithEscapedSlashesAction: slashes,
 		// The client's address stands in X-Forwarded-For, counted from the end, where the
 		// early mutations write that of the connection.
 		UseRemoteAddress:           wrapperspb.Bool(true),
@@ -97,7 +102,7 @@ func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen tel
 		UpgradeConfigs:             []*hcmv3.HttpConnectionManager_UpgradeConfig{{UpgradeType: "websocket", Enabled: wrapperspb.Bool(false)}},
 		EarlyHeaderMutationExtensions: []*corev3.TypedExtensionConfig{{
 			Name:        wire.RouteKeyHeader,
-			TypedConfig: packed(&earlyheadersv3.HeaderMutation{Mutations: earlyMutations(at, proxies)}),
+			TypedConfig: packed(&earlyheadersv3.HeaderMutation{Mutations: early}),
 		}},
 		HttpFilters:      httpFilters,
 		AccessLog:        seen.logs,
@@ -183,7 +188,9 @@ func httpFilters(chain []plugin.ChainFilter) []*hcmv3.HttpFilter {
 		if plugin.IsLimitShard(f.Name) { // it is a composite while it has limits of both statuses
 			filter.GetConfigDiscovery().TypeUrls = []string{shortened(f.Config).GetTypeUrl(), shortened(packed(&matchingv3.ExtensionWithMatcher{})).GetTypeUrl()}
 		}
-		filter.Disabled = f.Name != wire.AllLimits // routes of lower levels do not enable it, so the route configuration disables it
+		// Routes of lower levels do not enable AllLimits, so the route configuration disables it. SlashesFilter must also
+		// run for routes that were compiled without it.
+		filter.Disabled = f.Name != wire.AllLimits && f.Name != wire.SlashesFilter
 		filters = append(filters, filter)
 	}
 	return append(filters, &hcmv3.HttpFilter{

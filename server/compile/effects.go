@@ -49,7 +49,7 @@ func CompareLevels(ctx context.Context, before, after state.View) (LevelChange, 
 // compileRecording compiles a view for data planes and for proxyless clients, and adds the effects of features to a set.
 // Disabled routes count, because they may be enabled after the change.
 func compileRecording(v state.View, effects level.Effects) *Compiled {
-	compiled, _, _ := emptyWith(&fixed{plugin.Set().Recording(effects), notFound()}).Next(v, allOf(v))
+	compiled, _, _ := emptyWith(&fixed{plugin.Set().Recording(effects), encodedRoutes(notFoundRoute())}).Next(v, allOf(v))
 	t, services := compiled.txn(v), map[string]*grpcCompiler{}
 	for e := range v.All(musterv1.Kind_KIND_ROUTE) {
 		if !enabled(e.Served().GetRoute().Status) {

@@ -115,6 +115,7 @@ func firstPart(parts *radix.Node[part], name string) (content string) {
 func (c *routeCompiler) announce(o *plugin.Output) {
 	if firstPart(c.index.Root(), setsPart(musterv1.Kind_KIND_GLOBAL_RULE, codeOfRules)) != "" {
 		o.NoteIDs()
+		o.JudgedAs(c.key)
 	}
 	for _, key := range []resource.Key{c.key, {Kind: musterv1.Kind_KIND_SERVICE, ID: cmp.Or(c.service.GetId(), plugin.NoService)}} {
 		if holds(c.index.Root(), "\x00"+plugin.NamedPrefix+key.String()+"\x00") {

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -22,14 +21,14 @@ func (t *txn) globalRedirect() string {
 		configs := plugin.Of(e.Key, resource.WhereGlobalRule, e.Served().GetGlobalRule().GetPlugins())
 		if configs = slices.DeleteFunc(configs, func(c plugin.Configured) bool { return c.Name != "redirect" }); len(configs) > 0 {
 			output, _ := t.plugins.Compile(e.Key, configs) // globalRules reports the problems
-			return string(encodedRoutes(redirectRoutes(t.view, output.Answers)...))
+			return string(encodedRoutes(t.redirectRoutes(output.Answers)...))
 		}
 	}
 	return ""
 }
 
-func redirectRoutes(v state.View, answers []plugin.Answer) []*routev3.Route {
+func (t *txn) redirectRoutes(answers []plugin.Answer) []*routev3.Route {
 	all := &routev3.Route{Match: anyPath(&conditions{}), TypedPerFilterConfig: map[string]*anypb.Any{}}
 	plugin.SkipServices(all.TypedPerFilterConfig)
-	return (&routeCompiler{view: v, meter: &meter{}}).answers(all, pattern{literal: "/"}, answers, nil)
+	return (&routeCompiler{plugins: t.plugins, view: t.view, meter: &meter{}}).answers(all, pattern{literal: "/"}, answers, nil)
 }

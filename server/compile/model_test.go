@@ -190,6 +190,7 @@ func draw(t *rapid.T, tb testing.TB) *musterv1.Resource {
 	case "settings":
 		return &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{
 			ProxyProtocol: proto.Bool(rapid.Bool().Draw(t, "proxy protocol")), TrustedProxies: &musterv1.TrustedProxies{Addresses: []string{"10.0.0.0/8"}},
+			KeepEscapedSlashes: proto.Bool(rapid.Bool().Draw(t, "keep escaped slashes")),
 		}}}
 	}
 	raw, err := anypb.New(&clusterv3.Cluster{Name: pick([]string{"service/1", "service/2", "raw"}, "name")})

@@ -36,6 +36,7 @@ func TestPinned_WhatGatewaysImplementInGo(t *testing.T) {
 		"cookie.lua":                     "c2f025833cdab2cb",
 		"csrf.lua":                       "2956ce85a7a45c90",
 		"forward_auth.lua":               "e802ad73c1c65adc",
+		"forward_auth_readings.lua":      "cb1fbf35119fe90e",
 		"json.lua":                       "352077f0eca4082e",
 		"jwt_base64.lua":                 "847a9bcc78879ebb",
 		"jwt_signature.lua":              "5b0e185d9086e37f",
@@ -48,6 +49,7 @@ func TestPinned_WhatGatewaysImplementInGo(t *testing.T) {
 		"responses.lua":                  "860ad680bf861d48",
 		"responses_of_rules.lua":         "507fa620fdab1736",
 		"sha256.lua":                     "9fdb8b02ad334bb9",
+		"slashes.lua":                    "dc98d3729962e205",
 		"the filter for untraced routes": "4efe128a58287b6f",
 		"the trace sampler":              "a9fa3280195544fc",
 	}, `The embedded gateway runs no Lua and no CEL. A gateway of feature level 2 recognizes a script by its first

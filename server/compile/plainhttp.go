@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
@@ -189,9 +188,7 @@ func (c *routeCompiler) markNoChallenges(route *routev3.Route, p pattern) {
 
 func (c *routeCompiler) mark(route *routev3.Route, value string) {
 	if c.view.Level().Has(level.RefusedPlainHTTP) {
-		m := &corev3.Metadata{FilterMetadata: map[string]*structpb.Struct{}} // routes may share theirs
-		maps.Copy(m.FilterMetadata, route.GetMetadata().GetFilterMetadata())
-		route.Metadata = withMetadata(m, wire.PlainHTTP, &structpb.Struct{Fields: map[string]*structpb.Value{wire.PlainHTTP: structpb.NewStringValue(value)}})
+		setRouteMetadata(route, wire.PlainHTTP, &structpb.Struct{Fields: map[string]*structpb.Value{wire.PlainHTTP: structpb.NewStringValue(value)}})
 	}
 }
 

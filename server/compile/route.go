@@ -301,6 +301,7 @@ func (c *routeCompiler) answers(route *routev3.Route, p pattern, list []plugin.A
 		one.Match.Headers = append(one.Match.Headers, a.Match...)
 		c.markNoChallenges(one, p)
 		c.markRedirect(one, a)
+		c.markResponding(one)
 		if a.Filters != nil {
 			one.TypedPerFilterConfig = a.Filters
 			delete(one.GetMetadata().GetFilterMetadata(), wire.CSRF) // its script needs no entry in the filters
@@ -420,7 +421,7 @@ func (c *routeCompiler) place(variants []variant, conditions *conditions) []*pla
 		}
 		for _, one := range choices {
 			if conditions.n > 0 && all.Preflight != "" {
-				routes = append(routes, preflight(first, all, p, one))
+				routes = append(routes, c.markPreflights(preflight(first, all, p, one)))
 			}
 		}
 		placements = append(placements, c.placed(c.hosts(), p, priorityOf(c.view.Level(), c.route), conditions, routes)...)
@@ -484,6 +485,7 @@ func (c *routeCompiler) routes(list []alternative, p pattern, conditions *condit
 			if problem := c.match(route, p, conditions, r.Rewrite); problem != "" {
 				return nil, problem
 			}
+			c.markForwarding(route, output)
 			if output.ReplacesBody {
 				c.markNoChallenges(route, p)
 			}

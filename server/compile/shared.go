@@ -146,6 +146,9 @@ func (t *txn) globalRules() {
 	if t.plugins.UseLegacyScripts(perFilter) {
 		private = append(private, oldScriptsMark)
 	}
+	if t.keepsSlashes {
+		private = append(private, plugin.CheckSlashes(perFilter)...)
+	}
 	t.compileChallenges(perFilter)
 	t.put(Resource{
 		Key:     Key{wire.RouteConfigurationType, RouteConfig},

@@ -85,6 +85,8 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 		t.reject(0, "the TLS handshake fails: an IP address is not sent as a server name, and the listener has no default certificate")
 	case t.match.NoChain:
 		t.reject(0, "the TLS handshake fails: the listener has no certificate for "+req.ServerName)
+	case t.match.AmbiguousSlashes:
+		t.reject(400, "the path has escaped or repeated slashes, by which an upstream could read it as one with other guards, a dot segment or a host, or which the route's rewrite cannot keep")
 	case t.match.Rejected != 0:
 		t.reject(t.match.Rejected, "the method, path or headers are invalid or too large")
 	default:

@@ -58,6 +58,8 @@ type txn struct {
 	challenges *challenges
 	// manyKeys is that of the result. It is set when all parts are known.
 	manyKeys bool
+	// keepsSlashes is that of the result.
+	keepsSlashes bool
 
 	problems resource.Problems
 	warnings resource.Problems
@@ -79,7 +81,7 @@ func (c *Compiled) txn(v state.View) *txn {
 	return &txn{
 		from: c, view: v, plugins: plugins, acceptance: newAcceptance(plugins),
 		tree: c.tree.txn(), routes: c.routes.Txn(), owned: c.owned.Txn(), parts: c.parts.Txn(), partsOf: c.partsOf.Txn(),
-		out: c.out.Txn(), raw: c.raw.Txn(), challenges: c.challenges, bodyLimit: c.bodyLimit,
+		out: c.out.Txn(), raw: c.raw.Txn(), challenges: c.challenges, bodyLimit: c.bodyLimit, keepsSlashes: plugins.KeepsSlashes(),
 		todo: map[string]struct{}{}, touched: map[Key]*Resource{}, stale: map[string]struct{}{},
 		changed: map[resource.Key]struct{}{}, checked: map[resource.Key]resource.Problems{}, consumers: map[string]bool{},
 		codeUsers: map[resource.Key]struct{}{}, meter: &meter{size: c.usage.size}, allowance: c.usage.allowance,
@@ -398,10 +400,10 @@ func (t *txn) place(before, after []*placement) {
 func (t *txn) compileTree() {
 	after, dirty, catchAll := t.tree.commit()
 	t.after, t.redirect = after, t.globalRedirect()
-	if t.redirect != t.from.redirect {
+	if t.redirect != t.from.redirect || t.keepsSlashes != t.from.keepsSlashes {
 		dirty, catchAll = after.withAllNodes(dirty), true
 	}
-	common := commonRoutes{first: t.redirect, notFound: t.from.fixed.notFound}
+	common := commonRoutes{first: t.redirect, notFound: t.notFound()}
 	for _, at := range slices.SortedFunc(maps.Keys(dirty), comparePlaces) {
 		key := Key{wire.VirtualHostType, virtualHostName(at.tier, at.path)}
 		n, found := after.exact.Get(exactKey(at.tier, at.path))
@@ -423,7 +425,7 @@ func (t *txn) compileTree() {
 // commit finds out what differs.
 func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next := &Compiled{
-		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), ingress: t.view.Ingress(), manyKeys: t.manyKeys,
+		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), ingress: t.view.Ingress(), manyKeys: t.manyKeys, keepsSlashes: t.keepsSlashes,
 		tree: t.after, redirect: t.redirect, bodyLimit: t.bodyLimit, challenges: t.challenges, routes: t.routes.Commit(), owned: t.owned.Commit(),
 		parts: t.parts.Commit(), partsOf: t.partsOf.Commit(),
 		out: t.out.Commit(), raw: t.raw.Commit(), findings: &findings{leftShards: t.from.manyKeys && !t.manyKeys},

@@ -35,6 +35,9 @@ func (t *txn) chains() (plain, encrypted []plugin.ChainFilter, origins []resourc
 			plain[i] = plugin.Logins(joined(nil, logins))
 		}
 	}
+	if t.keepsSlashes {
+		plain = slices.Insert(plain, 0, slashesFilter())
+	}
 	switch direct := t.view.Level().Has(level.DirectKeyShards); {
 	case direct && t.manyKeys:
 		plain = withShortTypes(withKeyFilters(plain, plugin.WithKeyShards))

@@ -16,13 +16,12 @@ const (
 	virtualHostRoutesField  protowire.Number = 3
 )
 
-// notFound is the encoded route that ends virtual hosts. It has no name, so that logs show
-// none.
-func notFound() []byte {
-	return encodedRoutes(&routev3.Route{
+// notFoundRoute ends virtual hosts. It has no name, so that logs show none.
+func notFoundRoute() *routev3.Route {
+	return &routev3.Route{
 		Match:  &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_Prefix{Prefix: "/"}},
 		Action: notFoundAction(),
-	})
+	}
 }
 
 // missingCluster is for routes that lead nowhere. Envoy's cors filter ignores direct responses.

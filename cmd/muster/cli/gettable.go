@@ -233,6 +233,9 @@ func resourceSummary(r *musterv1.Resource, known *musterv1.ObjectSummary, names 
 		if r.GetSettings().GetProxyProtocol() {
 			add("PROXY protocol")
 		}
+		if r.GetSettings().GetKeepEscapedSlashes() {
+			add("keeps escaped slashes")
+		}
 		if log := r.GetSettings().GetAccessLog(); log != nil && log.Enabled != nil && !log.GetEnabled() {
 			add("no access log")
 		} else if log.GetOtlpEndpoint() != "" {

@@ -106,6 +106,8 @@ func (e *execution) runAt(ctx context.Context, r *extension.Request, place codec
 	switch {
 	case err != nil:
 		return failureResponse(err)
+	case !responded && e.request.readPath && r.HasReadings(): // code has effects, so it cannot run again for each reading
+		return extension.Text(http.StatusBadRequest, "")
 	case place == e.Places[0] && e.followsResponse():
 		r.OnResponse(func(resp *extension.Response) { e.filterResponse(ctx, resp) })
 	case !responded && len(e.response.Header) > 0:

@@ -24,6 +24,8 @@ type request struct {
 	// target is the path and query before code has changed any.
 	target string
 	id     string
+	// readPath is set once code has read the path.
+	readPath bool
 
 	// current is the request at the place whose code is running. For the phases of the response it is a copy of the last one.
 	current *extension.Request
@@ -74,6 +76,7 @@ func (r *request) Variable(name string) (value string, known bool) {
 		}
 		return values[at], values[0] != ""
 	}
+	r.readPath = r.readPath || name == "uri" || name == "request_uri" || name == "request"
 	switch name {
 	case "request_uri":
 		return r.target, true

@@ -173,5 +173,6 @@ func (o *Output) callProgram(p *codeconfig.Program, id string) {
 	}
 	o.mutate(requestIDFilter, addition(codeconfig.VariablesHeader, strings.Join(formats, "\t"), corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 	o.NoteIDs()
+	o.JudgedAs(o.object)
 	o.PrivateHeaders = append(o.PrivateHeaders, codeconfig.VariablesHeader, p.StateHeader())
 }

@@ -50,6 +50,7 @@ func announcingHeader(kind musterv1.Kind) string {
 
 // Announce tells consumer-restriction the id of the route, or of its service.
 func (o *Output) Announce(object resource.Key) {
+	o.JudgedAs(object)
 	header := announcingHeader(object.Kind)
 	o.mutate(requestIDFilter, addition(header, object.ID, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 	o.PrivateHeaders = append(o.PrivateHeaders, header)

@@ -68,6 +68,9 @@ func (o *Output) keyParts(c limitCountConfig) []string {
 func (o *Output) keyCopy(header string, v catalog.Variable) []*mutationrulesv3.HeaderMutation {
 	const overwrite = corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
 	changes := []*mutationrulesv3.HeaderMutation{addition(header, v.LogFormat(), overwrite)}
+	if v.Name == "uri" && o.set.KeepsSlashes() { // an empty value changes nothing
+		changes = append(changes, addition(header, "%REQ("+wire.NormalPathHeader+")%", overwrite))
+	}
 	spelled, known := twoSpellings[v.Name]
 	if !known {
 		return changes

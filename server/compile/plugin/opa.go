@@ -1,6 +1,9 @@
 package plugin
 
-import "github.com/musterhq/muster/resource"
+import (
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
 
 func opa() Plugin {
 	return Plugin{
@@ -83,9 +86,11 @@ type opaObject struct {
 func compileOPA(out *Output, config Config) {
 	fields, objects := config.withDefaults(), map[string]opaObject{}
 	if r := out.route; r != nil && config.GetFields()["with_route"].GetBoolValue() {
+		out.JudgedAs(out.object)
 		objects["route"] = opaObject{ID: r.GetId(), Name: r.GetName(), URIs: r.GetUris(), Hosts: r.GetHosts(), Methods: r.GetMethods(), Labels: r.GetLabels()}
 	}
 	if s := out.service; s != nil && config.GetFields()["with_service"].GetBoolValue() {
+		out.JudgedAs(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: s.GetId()})
 		objects["service"] = opaObject{ID: s.GetId(), Name: s.GetName(), Hosts: s.GetHosts(), Labels: s.GetLabels()}
 	}
 	if len(objects) > 0 {

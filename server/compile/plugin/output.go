@@ -105,6 +105,8 @@ type Output struct {
 	restricted bool
 	// limitShard is the shard that holds the object's latest local limit.
 	limitShard string
+	// identities are the objects of JudgedAs.
+	identities []string
 	// conflict says what the plugin being compiled cannot do beside the others.
 	conflict resource.Problems
 }

@@ -66,9 +66,13 @@ services:
 				out.warn("block_rules", "below "+level.BlockRuleFlags.String()+" a flag such as (?i) applies only to its own rule; in APISIX and from "+level.BlockRuleFlags.String()+" also to the later ones",
 					"limit the flag with (?i:...), or raise the group to "+level.BlockRuleFlags.String())
 			}
-			blocked := []*rbacconfigv3.Permission{c.matching(rules)}
-			if escaped := withEscapes(rules, out.level.Has(level.BlockRuleBoundaries)); escaped != nil { // APISIX decodes the path but not the query, and drops an empty query
-				blocked = append(blocked, both(headerIs(":path", regexMatcher(`[^?]*(?:%(?s:.*)|\?)`)), c.matching(escaped)))
+			var blocked []*rbacconfigv3.Permission
+			escaped := withEscapes(rules, out.level.Has(level.BlockRuleBoundaries))
+			for _, target := range out.targetHeaders() {
+				blocked = append(blocked, c.matching(target, rules))
+				if escaped != nil { // APISIX decodes the path but not the query, and drops an empty query
+					blocked = append(blocked, both(headerIs(target, regexMatcher(`[^?]*(?:%(?s:.*)|\?)`)), c.matching(target, escaped)))
+				}
 			}
 			out.refuse("uri-blocker", c.Status, body, append(blocked, unreadable(":path"))...)
 		},
@@ -108,13 +112,13 @@ func sharingFlags(rules []string) []string {
 	return rules
 }
 
-// matching selects the requests in whose path and query one of the rules finds something.
-func (c uriBlockerConfig) matching(rules []string) *rbacconfigv3.Permission {
+// matching selects the requests in whose path and query, which a header holds, one of the rules finds something.
+func (c uriBlockerConfig) matching(header string, rules []string) *rbacconfigv3.Permission {
 	match := containing(rules)
 	if c.AnyCase {
 		match.GetSafeRegex().Regex = "(?i)" + match.GetSafeRegex().GetRegex()
 	}
-	return headerIs(":path", match)
+	return headerIs(header, match)
 }
 
 func uriBlockerOf(config Config) (c uriBlockerConfig) {

@@ -77,6 +77,7 @@ func Check(req Request, d impact.Difference) resource.Problems {
 	for _, change := range c.Changes {
 		c.checkOverrides(change)
 		c.checkClientAddress(change)
+		c.checkSlashes(change)
 		if change.After != nil {
 			c.checkReferences(change)
 			c.checkReferrers(change)

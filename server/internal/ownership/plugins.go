@@ -59,6 +59,23 @@ func (c *checker) checkClientAddress(change state.Change) {
 	}
 }
 
+// checkSlashes refuses keep_escaped_slashes beside a protected guard, whose requests would reach its upstream in new spellings.
+// Removing the setting weakens nothing.
+func (c *checker) checkSlashes(change state.Change) {
+	keeps := func(e *state.Entry) bool { return resourceOf(e).GetSettings().GetKeepEscapedSlashes() }
+	if !keeps(change.After) || keeps(change.Before) {
+		return
+	}
+	guarded := first(slices.Values(c.protected()), func(e *state.Entry) bool {
+		guards := guard.Of(e.Resource, getter(c.After))
+		delete(guards, "hosts") // nearly every route has some
+		return len(guards) > 0
+	})
+	if guarded != nil {
+		c.refuse(change.Key, "keep_escaped_slashes", "changes the paths that pass the guards of %s", guarded, "")
+	}
+}
+
 func changesPlugin(change state.Change, name string) bool {
 	return !proto.Equal(pluginsOf(change.Before)[name], pluginsOf(change.After)[name])
 }

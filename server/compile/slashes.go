@@ -1,0 +1,101 @@
+package compile
+
+import (
+	"slices"
+	"strings"
+
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
+)
+
+// This file compiles the setting keep_escaped_slashes: it gives routes the marks that wire.SlashesScript compares.
+
+// The values of wire.GuardsKey for routes that forward nothing. A route that responds itself has its digest after markResponds.
+const (
+	markNotFound  = "404"
+	markPreflight = "preflight"
+	markResponds  = "responds:"
+)
+
+// updateSlashes compiles the unchanged objects again if the setting has changed.
+func (t *txn) updateSlashes() {
+	if !t.from.started || t.keepsSlashes == t.from.keepsSlashes {
+		return
+	}
+	t.ruleSet = true
+	for e := range t.view.Entries() {
+		if _, done := t.changed[e.Key]; !done {
+			t.object(e.Key)
+		}
+	}
+}
+
+// notFound returns the encoded route that ends virtual hosts.
+func (t *txn) notFound() []byte {
+	if !t.keepsSlashes {
+		return t.from.fixed.notFound
+	}
+	route := notFoundRoute()
+	setSlashesMark(route, map[string]string{wire.GuardsKey: markNotFound})
+	return encodedRoutes(route)
+}
+
+// slashesFilter precedes the filters of plugins, because it changes the request's route while it runs.
+func slashesFilter() plugin.ChainFilter {
+	return plugin.ChainFilter{Name: wire.SlashesFilter, Config: packed(plugin.SlashesFilter())}
+}
+
+func checksSlashes(filters []*hcmv3.HttpFilter) bool {
+	return slices.ContainsFunc(filters, func(f *hcmv3.HttpFilter) bool { return f.GetName() == wire.SlashesFilter })
+}
+
+// markForwarding marks a route whose match and rewrite are set, unless the rewrite could treat the readings of a path
+// differently. Only these cannot: a constant path, whole segments in place of the prefix, and the rewrite of an original
+// path, which the gateway checks.
+func (c *routeCompiler) markForwarding(route *routev3.Route, o *plugin.Output) {
+	if !c.plugins.KeepsSlashes() {
+		return
+	}
+	mark := map[string]string{wire.GuardsKey: o.GuardsDigest()}
+	from, to := route.GetMatch().GetPrefix(), route.GetRoute().GetPrefixRewrite()
+	switch {
+	case o.Rewrite.Computed, o.Rewrite.ByCode:
+		return
+	case o.Rewrite.Path != "", route.GetMatch().GetPath() != "", o.Rewrite.Original:
+	case route.GetRoute().GetRegexRewrite() != nil:
+		return
+	case to == "":
+	case !strings.HasSuffix(from, "/") || !strings.HasSuffix(to, "/"):
+		return
+	case to == "/":
+		mark[wire.RootKey] = from
+	}
+	setSlashesMark(route, mark)
+}
+
+// markResponding marks a route that responds itself. It differs from one that forwards, which would avoid the response.
+func (c *routeCompiler) markResponding(route *routev3.Route) {
+	if c.plugins.KeepsSlashes() {
+		guards := route.GetMetadata().GetFilterMetadata()[wire.SlashesFilter].GetFields()[wire.GuardsKey].GetStringValue()
+		setSlashesMark(route, map[string]string{wire.GuardsKey: markResponds + guards})
+	}
+}
+
+func (c *routeCompiler) markPreflights(route *routev3.Route) *routev3.Route {
+	if c.plugins.KeepsSlashes() {
+		setSlashesMark(route, map[string]string{wire.GuardsKey: markPreflight})
+	}
+	return route
+}
+
+func setSlashesMark(route *routev3.Route, mark map[string]string) {
+	fields := map[string]*structpb.Value{}
+	for key, value := range mark {
+		fields[key] = structpb.NewStringValue(value)
+	}
+	setRouteMetadata(route, wire.SlashesFilter, &structpb.Struct{Fields: fields})
+}
