@@ -485,7 +485,7 @@ func (c *routeCompiler) routes(list []alternative, p pattern, conditions *condit
 			if problem := c.match(route, p, conditions, r.Rewrite); problem != "" {
 				return nil, problem
 			}
-			c.markForwarding(route, output)
+			c.markForwarding(route, output, r.Rewrite)
 			if output.ReplacesBody {
 				c.markNoChallenges(route, p)
 			}

@@ -56,23 +56,24 @@ func checksSlashes(filters []*hcmv3.HttpFilter) bool {
 // markForwarding marks a route whose match and rewrite are set, unless the rewrite could treat the readings of a path
 // differently. Only these cannot: a constant path, whole segments in place of the prefix, and the rewrite of an original
 // path, which the gateway checks.
-func (c *routeCompiler) markForwarding(route *routev3.Route, o *plugin.Output) {
-	if !c.plugins.KeepsSlashes() {
+func (c *routeCompiler) markForwarding(route *routev3.Route, o *plugin.Output, rewrite plugin.Rewrite) {
+	if !c.plugins.KeepsSlashes() || rewrite.Computed || rewrite.ByCode {
 		return
 	}
 	mark := map[string]string{wire.GuardsKey: o.GuardsDigest()}
 	from, to := route.GetMatch().GetPrefix(), route.GetRoute().GetPrefixRewrite()
-	switch {
-	case o.Rewrite.Computed, o.Rewrite.ByCode:
-		return
-	case o.Rewrite.Path != "", route.GetMatch().GetPath() != "", o.Rewrite.Original:
-	case route.GetRoute().GetRegexRewrite() != nil:
-		return
-	case to == "":
-	case !strings.HasSuffix(from, "/") || !strings.HasSuffix(to, "/"):
-		return
-	case to == "/":
-		mark[wire.RootKey] = from
+	rewrites := to != "" || route.GetRoute().GetRegexRewrite() != nil
+	constant := rewrite.Path != "" || route.GetMatch().GetPath() != ""
+	if rewrites && !constant && !rewrite.Original {
+		if to == "" && len(rewrite.Regexes) > 0 {
+			to = rewrite.Regexes[0].InPlaceOf(from)
+		}
+		if !strings.HasSuffix(from, "/") || !strings.HasSuffix(to, "/") {
+			return
+		}
+		if to == "/" {
+			mark[wire.RootKey] = from
+		}
 	}
 	setSlashesMark(route, mark)
 }

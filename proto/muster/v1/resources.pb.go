@@ -3978,8 +3978,8 @@ type Settings struct {
 	//
 	// Example: {team: platform}
 	Labels map[string]string `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Whether nodes get `%2F` and `//` in a path as the client wrote them, which GitLab, RabbitMQ and S3 need.
-	// Such a request gets 400 where the difference could lead around a guard.
+	// Whether nodes get `%2F`, `%5C` and `//` in a path as the client wrote them, which GitLab, RabbitMQ and S3 need.
+	// Such a request gets 400 unless its sent and its normalized path meet the same guards.
 	//
 	// Default: false
 	// Example: true

@@ -62,7 +62,7 @@ Afterwards, variables such as $args in logs and response headers have the new qu
 For a query, for variables in uri other than $uri, and for groups in headers, Envoy needs
 [an agent](../operate/agent-plugins.md); without one it responds with 503.
 
-With use_real_request_uri_unsafe the upstream gets [the original path](../traffic/applications.md#paths-with-escaped-slashes), while routes and
+With use_real_request_uri_unsafe the upstream gets [the original path](../traffic/applications.md#the-original-path), while routes and
 plugins see the normalized one. Envoy responds with 503 on such a route.`,
 		Example: `
 services:

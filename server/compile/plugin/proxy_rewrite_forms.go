@@ -2,6 +2,7 @@ package plugin
 
 import (
 	"regexp/syntax"
+	"slices"
 	"strings"
 )
 
@@ -48,9 +49,8 @@ func (r Regex) NewPrefix(prefix string) string {
 	}
 	text, _ := substitution(r.Substitution, groups, 0)
 	if group := take(syntax.OpCapture); group != nil {
-		rest, kept := group.Sub[0], false
-		if text, kept = strings.CutSuffix(text, `\1`); !kept || rest.Op != syntax.OpStar || rest.Flags&syntax.NonGreedy != 0 ||
-			(rest.Sub[0].Op != syntax.OpAnyChar && rest.Sub[0].Op != syntax.OpAnyCharNotNL) {
+		var kept bool
+		if text, kept = strings.CutSuffix(text, `\1`); !kept || !capturesRest(group) {
 			return ""
 		}
 		take(syntax.OpEndText)
@@ -59,4 +59,59 @@ func (r Regex) NewPrefix(prefix string) string {
 		return ""
 	}
 	return text + prefix[len(string(literal.Rune)):]
+}
+
+// InPlaceOf returns the text that takes the place of a prefix in all longer paths that begin with it, or "" if the rest
+// of a path may matter. Unlike [Regex.NewPrefix] it knows choices, as in `^/api/?` and `^/api(/|$)(.*)`.
+func (r Regex) InPlaceOf(prefix string) string {
+	parts, _ := r.parts()
+	if len(parts) == 0 || parts[0].Op != syntax.OpBeginText {
+		return ""
+	}
+	if at := slices.IndexFunc(parts, capturesRest); at >= 0 && longestMatch(parts[at+1:]...) == 0 {
+		parts = parts[:at]
+	}
+	if longestMatch(parts...) > len(prefix) {
+		return ""
+	}
+	const rest = "\x00" // no path or replacement has one
+	text, kept := strings.CutSuffix(r.Rewritten(prefix+rest), rest)
+	if !kept || strings.Contains(text, rest) {
+		return ""
+	}
+	return text
+}
+
+// capturesRest reports whether an expression is `(.*)`.
+func capturesRest(re *syntax.Regexp) bool {
+	if re.Op != syntax.OpCapture {
+		return false
+	}
+	star := re.Sub[0]
+	return star.Op == syntax.OpStar && star.Flags&syntax.NonGreedy == 0 && (star.Sub[0].Op == syntax.OpAnyChar || star.Sub[0].Op == syntax.OpAnyCharNotNL)
+}
+
+// longestMatch bounds how many characters of a path some consecutive expressions read.
+func longestMatch(parts ...*syntax.Regexp) (n int) {
+	const unbounded = 1 << 20
+	for _, re := range parts {
+		switch re.Op {
+		case syntax.OpBeginText, syntax.OpEndText, syntax.OpEmptyMatch:
+		case syntax.OpLiteral:
+			n += len(re.Rune)
+		case syntax.OpCharClass:
+			n++
+		case syntax.OpCapture, syntax.OpConcat, syntax.OpQuest:
+			n += longestMatch(re.Sub...)
+		case syntax.OpAlternate:
+			var longest int
+			for _, choice := range re.Sub {
+				longest = max(longest, longestMatch(choice))
+			}
+			n += longest
+		default:
+			return unbounded
+		}
+	}
+	return n
 }

@@ -24,6 +24,27 @@ func TestRegex_NewPrefix(t *testing.T) {
 	}
 }
 
+func TestRegex_InPlaceOf(t *testing.T) {
+	for r, want := range map[Regex]string{
+		{`^/api/?`, "/"}:             "/",
+		{`^/api(/|$)(.*)$`, "/b/$2"}: "/b/",
+		{`^/(api|a)/(.*)`, "/$1/$2"}: "/api/",
+		{`^/other`, "/b"}:            "",
+		{`^/api/a?`, "/"}:            "", // the rest decides what is replaced
+		{`^/api/+`, "/"}:             "",
+		{`^/api/\b`, "/"}:            "",
+		{`^/api/([^/]+)`, "/$1"}:     "",
+		{`^/api/(.*)\.json`, "/$1"}:  "",
+		{`^/api/(.*)`, "/$1/x"}:      "",
+		{`^/api/(.*)`, "/$1/$1"}:     "",
+		{`/?x`, "/"}:                 "",
+	} {
+		if got := r.InPlaceOf("/api/"); got != want {
+			t.Errorf("%v: got %q, want %q", r, got, want)
+		}
+	}
+}
+
 // Data planes replace every match of an expression, and APISIX the first.
 func TestRegex_CheaperFormsGiveTheSamePath(t *testing.T) {
 	groups := regexp.MustCompile(`\\(\d)`)
