@@ -40,6 +40,17 @@ func TestBehaviour_HostSpellings(t *testing.T) {
 	}
 }
 
+// TestBehaviour_HostSpellingsWithKeptSlashes repeats that in a group with keep_escaped_slashes.
+func TestBehaviour_HostSpellingsWithKeptSlashes(t *testing.T) {
+	t.Parallel()
+	l := newSpellingLab(t, level.Newest, exhaustive)
+	l.routes += keptSlashes
+	l.planes = l.site.planes(t, l.id)
+	l.checkAll(t)
+}
+
+const keptSlashes = "settings: {keep_escaped_slashes: true}\n"
+
 // hostSpelling is how a request names its host.
 type hostSpelling struct {
 	// fields are header lines. Over HTTP/2, Host is :authority, and host is the header.
@@ -89,6 +100,9 @@ func requestSpellings() (all []rawhttp.Head) {
 		for _, rest := range []string{"admin/a", "admin;x/a", "%61dmin%2Fa"} {
 			all = append(all, rawhttp.Head{Method: http.MethodGet, Target: before + rest})
 		}
+	}
+	for _, target := range []string{"/admin%2fa", "/admin%5Ca", "/admin//a", "/open%2F..%2Fadmin/a", "/open/..%5Cadmin/a"} {
+		all = append(all, rawhttp.Head{Method: http.MethodGet, Target: target})
 	}
 	for _, target := range []string{"", "*", "admin/a", "/%", "/%u0061dmin/a", "/a;1/b;2/c;3/d;4/e;5/f;6"} {
 		all = append(all, rawhttp.Head{Method: http.MethodGet, Target: target})
