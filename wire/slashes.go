@@ -10,6 +10,8 @@ const (
 	SlashesScript = "-- muster/slashes/1\n"
 	// GuardsKey is equal for routes that admit the same requests. A route without it takes no path that has readings.
 	GuardsKey = "guards"
+	// NormalizingMark begins the GuardsKey of a route that takes such a path only in its normalized form.
+	NormalizingMark = "normalizes:"
 	// RootKey is the prefix that the route replaces by a single slash, if it does.
 	RootKey = "root"
 

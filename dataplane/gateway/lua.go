@@ -26,7 +26,7 @@ var scriptDigests = map[string][]string{
 	wire.LoggersScript:        {"d9181951707c30ecf55aa0435ebe2a1473b993c5d829e06966e1e45e9592b94a"},
 	wire.NewMethodScript:      {"6d535d81e2cba8eb2400a7adb25536637d0c5946206d7a08b5eff58c15f70eba"},
 	wire.UserinfoScript:       {"950002593c66db9ef1db3daa55b3d5911651efe7ba33910d2d6bf8e7d6a6d802"},
-	wire.SlashesScript:        {"dc98d3729962e205ce8806559335eeeb0a2cf86379927c9ecc706b90694c81b5"},
+	wire.SlashesScript:        {"1036a74e915806b953783a2f2c21f9bd50beefcb3ae765a96056d9aad41c6289"},
 	wire.MethodScript:         {"d97fbd770507594e5dabb55d4419d007ec66d8c18d08132c740da1e8161e3560"},
 }
 

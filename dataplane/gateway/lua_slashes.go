@@ -45,11 +45,15 @@ func (x *exchange) checkSlashes(hosts *domains) *reply {
 	if !x.admitReadings(markOfRoute) {
 		return ambiguousSlashes
 	}
+	if x.routedPath != x.fullPath() { // it was normalized, and markOfRoute has found its route
+		x.routedPath, x.vhost = x.fullPath(), hosts.find(x.vhostKey())
+		x.route = x.vhost.match(x)
+	}
 	return nil
 }
 
 // admitReadings reports whether all readings of the path lead to its own guards, and notes them for the guards that judge
-// paths. markOfRoute routes the request as it is then, and returns the route's metadata under wire.SlashesFilter.
+// paths, or normalizes the path if its route demands that. markOfRoute routes the request as it is then, and returns the route's metadata under wire.SlashesFilter.
 func (x *exchange) admitReadings(markOfRoute func() *structpb.Struct) bool {
 	mark := markOfRoute().GetFields()
 	guards := mark[wire.GuardsKey].GetStringValue()
@@ -57,15 +61,23 @@ func (x *exchange) admitReadings(markOfRoute func() *structpb.Struct) bool {
 	if guards == "" || readings == nil {
 		return false
 	}
-	defer x.routeBy(x.path)
+	sent, normal, normalizes := x.path, readings[len(readings)-1], strings.HasPrefix(guards, wire.NormalizingMark)
 	for i, reading := range readings {
 		x.routeBy(reading)
 		if markOfRoute().GetFields()[wire.GuardsKey].GetStringValue() != guards {
+			x.routeBy(sent)
 			return false
 		}
-		x.in.Header.Set(wire.ReadingHeaders()[i], x.fullPath())
+		if !normalizes {
+			x.in.Header.Set(wire.ReadingHeaders()[i], x.fullPath())
+		}
 	}
-	x.in.Header.Set(normalPathHeader, x.path)
+	if normalizes {
+		delete(x.in.Header, slashesHeader)
+		return !strings.Contains(normal, "..") && !strings.Contains(normal, "./") // of which the rewrite could make a dot segment
+	}
+	x.in.Header.Set(normalPathHeader, normal)
+	x.routeBy(sent)
 	return true
 }
 

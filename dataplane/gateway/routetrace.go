@@ -70,6 +70,7 @@ func MatchRequest(cfg routing.Config, req routing.Request) (routing.Match, error
 		m.AmbiguousSlashes = true
 		return m, nil
 	}
+	m.Path = x.path // which admitReadings may have normalized
 	var vhost []byte
 	if m.VirtualHost, vhost, err = findVirtualHost(cfg.VirtualHosts, x.vhostKey()); err != nil {
 		return m, err

@@ -53,14 +53,14 @@ func checksSlashes(filters []*hcmv3.HttpFilter) bool {
 	return slices.ContainsFunc(filters, func(f *hcmv3.HttpFilter) bool { return f.GetName() == wire.SlashesFilter })
 }
 
-// markForwarding marks a route whose match and rewrite are set, unless the rewrite could treat the readings of a path
-// differently. Only these cannot: a constant path, whole segments in place of the prefix, and the rewrite of an original
-// path, which the gateway checks.
+// markForwarding marks a route whose match and rewrite are set. If the rewrite could treat the readings of a path differently,
+// they must all lead to this route, which gets the normalized one. Only these rewrites cannot: a constant path, whole segments
+// in place of the prefix, and the rewrite of an original path, which the gateway checks.
 func (c *routeCompiler) markForwarding(route *routev3.Route, o *plugin.Output, rewrite plugin.Rewrite) {
-	if !c.plugins.KeepsSlashes() || rewrite.Computed || rewrite.ByCode {
+	if !c.plugins.KeepsSlashes() {
 		return
 	}
-	mark := map[string]string{wire.GuardsKey: o.GuardsDigest()}
+	mark, normalizes := map[string]string{wire.GuardsKey: o.GuardsDigest()}, rewrite.Computed || rewrite.ByCode
 	from, to := route.GetMatch().GetPrefix(), route.GetRoute().GetPrefixRewrite()
 	rewrites := to != "" || route.GetRoute().GetRegexRewrite() != nil
 	constant := rewrite.Path != "" || route.GetMatch().GetPath() != ""
@@ -68,12 +68,13 @@ func (c *routeCompiler) markForwarding(route *routev3.Route, o *plugin.Output, r
 		if to == "" && len(rewrite.Regexes) > 0 {
 			to = rewrite.Regexes[0].InPlaceOf(from)
 		}
-		if !strings.HasSuffix(from, "/") || !strings.HasSuffix(to, "/") {
-			return
-		}
+		normalizes = normalizes || !strings.HasSuffix(from, "/") || !strings.HasSuffix(to, "/")
 		if to == "/" {
 			mark[wire.RootKey] = from
 		}
+	}
+	if normalizes {
+		mark = map[string]string{wire.GuardsKey: wire.NormalizingMark + o.GuardsDigest() + c.key.ID}
 	}
 	setSlashesMark(route, mark)
 }

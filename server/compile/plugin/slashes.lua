@@ -47,6 +47,12 @@ function envoy_on_request(request)
   if not readings or not guards or route:get("guards") ~= guards then
     return request:respond({[":status"] = "400"}, "")
   end
+  if run > #readings and guards:find("^normalizes:") then -- the request has its last reading, and keeps it
+    if readings[#readings]:find("%.[./]") then return request:respond({[":status"] = "400"}, "") end
+    for number = 1, #readings do headers:remove("x-muster-reading-" .. number) end
+    headers:remove(STATE)
+    return
+  end
   if run > #readings + 1 then
     headers:replace("x-muster-normal-path", readings[#readings])
     headers:remove(STATE)
