@@ -71,7 +71,8 @@ func TestTranslate_AListenerThatCannotBeServedTakesDownNoOther(t *testing.T) {
 				}
 			}
 		}
-		if slices.Sort(programmed); strings.Join(programmed, " ") != c.want {
+		slices.Sort(programmed)
+		if strings.Join(programmed, " ") != c.want {
 			t.Errorf("%q: %v are served, want %q", c.steps, programmed, c.want)
 		}
 	}
