@@ -108,7 +108,7 @@ var nginxAnnotations = []annotation{
 	{"enable-global-auth", guarding, "", "There is no global authentication, so `true` without `auth-url` closes the routes."},
 	{"auth-type auth-secret auth-secret-type auth-realm", guarding, "", "`basic` with bcrypt or apr1 hashes. Other hashes and `digest` close the routes. ACME challenges are exempt."},
 	{"auth-tls-secret auth-tls-verify-client auth-tls-verify-depth auth-tls-match-cn auth-tls-pass-certificate-to-upstream", guarding, "", "Apply to the whole host. With `optional`, no certificate is requested and backends get `ssl-client-verify: NONE`. A revocation list closes the host."},
-	{"ssl-passthrough", guarding, "false", "TLS ends at the data plane, with a note or an Event: clients get the host's certificate, and the backend gets no client certificates. It needs `backend-protocol: HTTPS` or `GRPCS` and no `proxy-ssl-secret`, and otherwise closes the host. Other paths of the host need the same, except ACME challenges. A mirror closes the routes."},
+	{"ssl-passthrough", guarding, "false", "TLS ends at the data plane, with a note or an Event: clients get the host's certificate, and the backend gets no client certificates. It needs `backend-protocol: HTTPS` or `GRPCS` and no `proxy-ssl-secret`, and otherwise closes the host. Other paths of the host need the same, except ACME challenges and those of the host's namespace if that is another. A mirror closes the routes."},
 	{"configuration-snippet server-snippet auth-snippet", guarding, "", "See [Snippets](#snippets)."},
 
 	{"proxy-buffering proxy-buffer-size proxy-buffers-number proxy-busy-buffers-size proxy-max-temp-file-size proxy-request-buffering client-body-buffer-size", harmless, "", "Requests and responses are streamed."},

@@ -63,7 +63,7 @@ func (k *kubernetes) endPassthrough(i ingress, s *kubeService) {
 }
 
 // guardPassthrough closes a route of a host with ssl-passthrough, of whichever Ingress, unless all its requests
-// reach a backend with TLS and without a certificate. The solver of an ACME challenge needs no TLS.
+// reach a backend with TLS and without a certificate. The solver of an ACME challenge needs no TLS, but a rewrite could lead to any path.
 func (k *kubernetes) guardPassthrough(i ingress, s *kubeService, r *kubeRoute, path *value) {
 	plugin := func(name string) bool {
 		return r.own(name) != nil || s.GetPlugins()[name] != nil || k.isShared(s, name)
@@ -74,7 +74,7 @@ func (k *kubernetes) guardPassthrough(i ingress, s *kubeService, r *kubeRoute, p
 		return
 	case r.Upstream.GetTls().GetClientCert() != "" || i.note("proxy-ssl-secret") != nil:
 		problem = "every client would reach the backend with the data plane's certificate"
-	case !isTLS(r.Upstream.GetScheme()) && !isChallenge(pathOf(path)):
+	case !isTLS(r.Upstream.GetScheme()) && (!isChallenge(pathOf(path)) || i.note("rewrite-target") != nil):
 		problem = "the backend would get plain HTTP; set backend-protocol: HTTPS"
 	case plugin("traffic-split") || plugin("proxy-mirror"):
 		problem = "traffic-split or a mirror would send its requests to other backends"

@@ -102,6 +102,11 @@ func (g *group) write(ctx context.Context, plan *translate.Plan, keys []resource
 		for key := range tx.held {
 			tx.refusals[key] = []refusal{{message: tx.why}}
 		}
+		for _, why := range tx.refusals[resource.SettingsKey()] { // they have no object for an Event
+			if tx.settings != nil {
+				g.log.Error("a setting from the flags was refused", "group", g.id, "error", why.String())
+			}
+		}
 		g.listed, g.newSettings, g.refusals, g.waiting, g.why = false, nil, tx.refusals, tx.waiting, tx.why
 		return nil
 	case codes.ResourceExhausted, codes.InvalidArgument: // too much as a whole: what is served must still follow its pods

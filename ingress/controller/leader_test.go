@@ -455,6 +455,19 @@ func TestLeader_KeepsEscapedSlashesOnceTheLevelAllows(t *testing.T) {
 	}
 }
 
+func TestLeader_RefusedEscapedSlashesHoldUpNoOtherSetting(t *testing.T) {
+	r := newRig(t, Config{KeepEscapedSlashes: new(true), ProxyProtocol: new(true)})
+	var log strings.Builder
+	r.group.log = slog.New(slog.NewTextHandler(&log, nil))
+	r.server.refuses = func(put *musterv1.Resource) string {
+		return map[bool]string{true: "settings.keep_escaped_slashes"}[put.GetSettings().GetKeepEscapedSlashes()]
+	}
+	r.work()
+	if s := r.server.resources[resource.SettingsKey()].GetSettings(); !s.GetProxyProtocol() || !strings.Contains(log.String(), "keep_escaped_slashes: is refused") {
+		t.Errorf("settings %v, log:\n%s", s, &log)
+	}
+}
+
 func TestLeader_LeavesTheCharsetAsItIs(t *testing.T) {
 	for _, stored := range []string{"", "iso-8859-1"} {
 		r := newRig(t, Config{})

@@ -23,10 +23,17 @@ type installation struct {
 	release string
 }
 
+func (t *translator) group() string {
+	return strings.TrimPrefix(t.options.Controller, ControllerPrefix)
+}
+
 // installationOf returns the one that a class or a Service of data planes names.
-func installationOf(o *Object) installation {
-	i := installation{name: o.Labels[installationLabel]}
-	if o.Labels["app.kubernetes.io/name"] == "muster" && o.Labels["app.kubernetes.io/component"] != "" {
+func (t *translator) installationOf(o *Object) installation {
+	i, component := installation{name: o.Labels[installationLabel]}, "ingress-"+t.group()
+	if o.Kind == "Service" {
+		component = "envoy-" + t.group()
+	}
+	if o.Labels["app.kubernetes.io/name"] == "muster" && o.Labels["app.kubernetes.io/component"] == component {
 		i.release = o.Labels["app.kubernetes.io/instance"]
 	}
 	return i
@@ -51,12 +58,17 @@ func (t *translator) isSelf(i installation) bool {
 }
 
 func (t *translator) self() installation {
-	self := installation{name: t.options.Installation}
+	var self installation
+	release, fromChart := strings.CutSuffix(t.options.Service.Name, "-envoy-"+t.group())
 	if service := t.get(t.options.Service); service != nil { // Argo CD may replace the release's name in all labels
-		self.release = installationOf(service).release
-	} else if release, fromChart := strings.CutSuffix(t.options.Service.Name, "-envoy-"+strings.TrimPrefix(t.options.Controller, ControllerPrefix)); fromChart {
+		self = t.installationOf(service)
+	} else if fromChart {
 		self.release = release
 	}
+	if self.name == "" && self.release != "" { // an older chart runs this controller
+		self.name = t.options.Service.Namespace + "." + release + "." + t.group()
+	}
+	self.name = cmp.Or(t.options.Installation, self.name)
 	return self
 }
 
@@ -80,7 +92,7 @@ func (t *translator) installations() (all []installation) {
 	classes := t.classes()
 	for _, fromChart := range []bool{true, false} {
 		for _, class := range classes {
-			i := installationOf(class)
+			i := t.installationOf(class)
 			if i != (installation{}) && (i.release != "") == fromChart && !slices.ContainsFunc(all, i.is) {
 				all = append(all, i)
 			}
@@ -96,8 +108,8 @@ func (t *translator) serves(class *Object) bool {
 		return false
 	case controllerOf(class) != t.options.Controller:
 		return t.isPreviewed(class)
-	case installationOf(class) != installation{}:
-		return t.isSelf(installationOf(class))
+	case t.installationOf(class) != installation{}:
+		return t.isSelf(t.installationOf(class))
 	}
 	// An installation without a name can have no other classes, and nothing tells how old it is.
 	known := t.installations()
@@ -109,7 +121,7 @@ func (t *translator) serves(class *Object) bool {
 func (t *translator) isPreviewed(class *Object) bool {
 	name, controller := class.Labels[installationLabel], controllerOf(class)
 	return class.Kind == "IngressClass" && controller != t.options.Controller && !strings.HasPrefix(controller, ControllerPrefix) &&
-		name != "" && name == t.options.Installation
+		name != "" && t.isSelf(installation{name: name})
 }
 
 // isRivalClass reports whether a class, which may be nil, is that of another installation with this controller's name.
@@ -164,6 +176,11 @@ func (t *translator) rivalParents() map[Key]bool {
 			parents[class.Key()] = true
 		}
 	}
+	for _, class := range t.all("IngressClass") { // also of other products, which rivals may serve too
+		if class.Labels[installationLabel] != "" && !t.serves(class) {
+			parents[class.Key()] = true
+		}
+	}
 	if len(parents) == 0 {
 		return nil
 	}
@@ -195,7 +212,10 @@ func (t *translator) reportClasses() {
 
 func (t *translator) classWarning(class *Object, known, rivals []installation) string {
 	const remedy = ": set its label " + installationLabel + " to the installation that is to serve it"
-	switch named := installationOf(class); {
+	switch named := t.installationOf(class); {
+	case named.name == "" && named.release != "" && !t.isSelf(named):
+		return "the installation " + t.self().String() + " does not serve it, since it has the labels of the release " + named.release +
+			"; upgrade that release, or if there is none, set the class's label " + installationLabel
 	case named.release != "" || len(rivals) == 0:
 		return ""
 	case named.name != "":

@@ -13,8 +13,8 @@ import (
 const edge = translate.ControllerPrefix + "edge"
 
 // chartLabels returns those of a release in the namespace muster, from the chart or from an older one.
-func chartLabels(release string, older bool) string {
-	labels := "app.kubernetes.io/name: muster, app.kubernetes.io/component: edge, app.kubernetes.io/instance: " + release
+func chartLabels(release, component string, older bool) string {
+	labels := "app.kubernetes.io/name: muster, app.kubernetes.io/component: " + component + "-edge, app.kubernetes.io/instance: " + release
 	if older {
 		return labels
 	}
@@ -31,8 +31,8 @@ func class(name string, minute int, labels string) string {
 
 // release returns the classes of a release, with their objects, and the Service of its data planes.
 func release(name string, minute int, older bool) string {
-	return class(name, minute, chartLabels(name, older)) +
-		fmt.Sprintf("- {kind: Service, metadata: {namespace: muster, name: %s-envoy-edge, labels: {%s}}, spec: {type: LoadBalancer}}\n", name, chartLabels(name, older))
+	return class(name, minute, chartLabels(name, "ingress", older)) +
+		fmt.Sprintf("- {kind: Service, metadata: {namespace: muster, name: %s-envoy-edge, labels: {%s}}, spec: {type: LoadBalancer}}\n", name, chartLabels(name, "envoy", older))
 }
 
 // planOf returns the plan of a release's controller. An older chart does not name the installation.
@@ -67,17 +67,22 @@ func TestTranslate_InstallationsServeOnlyTheirClasses(t *testing.T) {
 		a, b, warned string
 	}{
 		{name: "two releases", objects: two, a: "a", b: "b"},
-		{name: "one is upgraded", objects: release("a", 2, false) + release("b", 3, true), a: "a", b: "b"},
-		{name: "the controllers are upgraded before the classes", objects: release("a", 2, true) + release("b", 3, true), a: "a", b: "b"},
-		{name: "only the image is upgraded", objects: release("a", 2, true) + release("b", 3, true), older: true, a: "a", b: "b"},
-		{name: "the Services are gone", objects: class("a", 2, chartLabels("a", true)) + class("b", 3, chartLabels("b", true)), older: true, a: "a", b: "b"},
+		{name: "one is upgraded", objects: release("a", 2, false) + release("b", 3, true), a: "a", b: "b", warned: "b!"},
+		{name: "the controllers are upgraded before the classes", objects: release("a", 2, true) + release("b", 3, true), a: "a", b: "b", warned: "b!"},
+		{name: "only the image is upgraded", objects: release("a", 2, true) + release("b", 3, true), older: true, a: "a", b: "b", warned: "b!"},
+		{name: "the Services are gone", objects: class("a", 2, chartLabels("a", "ingress", true)) + class("b", 3, chartLabels("b", "ingress", true)), older: true, a: "a", b: "b", warned: "b!"},
 		{
-			name: "Argo CD has replaced the release in the labels", older: true, a: "a", b: "b",
+			name: "Argo CD has replaced the release in the labels", older: true, a: "a", b: "b", warned: "b!",
 			objects: strings.ReplaceAll(release("a", 2, true)+release("b", 3, true), "instance: ", "instance: app-"),
 		},
 		{name: "a hand-made class beside one", objects: release("a", 2, false) + class("own", 1, ""), a: "a own"},
+		{
+			name: "with the usual labels", a: "a own",
+			objects: release("a", 2, false) + class("own", 1, "app.kubernetes.io/name: muster, app.kubernetes.io/component: controller, app.kubernetes.io/instance: prod"),
+		},
+		{name: "labelled before the chart is upgraded", objects: release("a", 2, true) + class("own", 1, "muster/installation: muster.a.edge"), older: true, a: "a own"},
 		{name: "beside two", objects: two + class("own", 1, ""), a: "a own", b: "b", warned: "own!"},
-		{name: "beside two, of which b is older", objects: release("a", 4, false) + release("b", 3, true) + class("own", 5, ""), a: "a", b: "b own", warned: "own!"},
+		{name: "beside two, of which b is older", objects: release("a", 4, false) + release("b", 3, true) + class("own", 5, ""), a: "a", b: "b own", warned: "b! own!"},
 		{name: "with a label", objects: two + class("own", 1, "muster/installation: muster.b.edge"), a: "a", b: "b own"},
 		{
 			name: "an old class does not make its installation the oldest", a: "a other", b: "b own", warned: "other!",
@@ -138,6 +143,7 @@ func TestTranslate_ALabelledClassOfAnotherProductIsServedWithoutStatus(t *testin
 
 func TestReport_KeepsTheEntriesOfOtherInstallations(t *testing.T) {
 	objects := release("a", 2, false) + release("b", 3, false) +
+		strings.ReplaceAll(class("nginx", 1, "muster/installation: muster.a.edge"), edge, "k8s.io/ingress-nginx") +
 		policy("BackendTrafficPolicy", "shop/retries", 1, "Service/web", "retries: 1") +
 		`- {kind: BackendTLSPolicy, metadata: {namespace: shop, name: tls}, spec: {targetRefs: [{group: "", kind: Service, name: web}], validation: {hostname: web.test}}}
 - {kind: HTTPRoute, metadata: {namespace: shop, name: both}, spec: {parentRefs: [{name: a}, {name: b}], rules: [{backendRefs: [{name: web, port: 80}]}]}}
@@ -146,7 +152,7 @@ func TestReport_KeepsTheEntriesOfOtherInstallations(t *testing.T) {
 	for key, want := range map[translate.Key]int{
 		{Kind: "HTTPRoute", Namespace: "shop", Name: "both"}:               2,
 		{Kind: "BackendTLSPolicy", Namespace: "shop", Name: "tls"}:         2,
-		{Kind: "BackendTrafficPolicy", Namespace: "shop", Name: "retries"}: 4, // also at both IngressClasses
+		{Kind: "BackendTrafficPolicy", Namespace: "shop", Name: "retries"}: 5, // also at the three IngressClasses
 	} {
 		var status translate.Status
 		for turn := range 4 {

@@ -1,10 +1,13 @@
 package translate
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
@@ -62,20 +65,32 @@ type standing int
 const (
 	invalidListener standing = iota
 	validListener
-	acceptedListener // its object has the port for its protocol already
+	servedListener // its object has the port for its protocol already
 )
 
-// claim is the message of an accepted listener. The status has no other place for its port and protocol, which can be edited.
-func (l *listener) claim() string { return fmt.Sprintf("%s on port %d", l.Protocol, l.Port) }
+// claim begins the message of a listener that has its port. The status has no other place for the port and protocol,
+// which can be edited.
+func (l *listener) claim() string {
+	return fmt.Sprintf("it has the port %d for %s.", l.Port, l.Protocol)
+}
+
+// accepted returns the condition Accepted. A listener that was served keeps its claim while it is invalid.
+func (l *listener) accepted() metav1.Condition {
+	c := condition("Accepted", cmp.Or(l.refused, l.conflict))
+	if l.conflict == nil && (l.fault() == nil || l.standing() == servedListener) {
+		c.Message = strings.TrimSpace(l.claim() + " " + c.Message)
+	}
+	return c
+}
 
 func (l *listener) standing() standing {
-	accepted := slices.ContainsFunc(l.parent.Status.Listeners, func(was gatewayv1.ListenerStatus) bool {
+	claimed := slices.ContainsFunc(l.parent.Status.Listeners, func(was gatewayv1.ListenerStatus) bool {
 		c := meta.FindStatusCondition(was.Conditions, "Accepted")
-		return c != nil && c.Message == l.claim()
+		return c != nil && strings.HasPrefix(c.Message, l.claim())
 	})
 	switch {
-	case accepted:
-		return acceptedListener
+	case claimed:
+		return servedListener
 	case l.refused != nil || l.badCert != nil:
 		return invalidListener
 	}

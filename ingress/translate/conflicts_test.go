@@ -24,6 +24,7 @@ func listeners(names string) (list string) {
 			"https":   "protocol: HTTPS, hostname: https.test, tls: {certificateRefs: [{name: tls}]}",
 			"partial": "protocol: HTTPS, hostname: partial.test, tls: {certificateRefs: [{name: pending}, {name: tls}, {namespace: other, name: tls}]}",
 			"pending": "protocol: HTTPS, hostname: pending.test, tls: {certificateRefs: [{name: pending}]}",
+			"refused": "protocol: HTTPS, hostname: https.test, tls: {certificateRefs: [{name: tls}], options: {a: b}}",
 			"tls":     "protocol: TLS, hostname: tls.test, tls: {mode: Passthrough}",
 		}[name])
 	}
@@ -42,6 +43,8 @@ func TestTranslate_AListenerThatCannotBeServedTakesDownNoOther(t *testing.T) {
 		{[]string{"tls", "tls https", "https"}, "https"},
 		{[]string{"https", "http https tcp"}, "https"},
 		{[]string{"https http:80", "https http"}, "https"},
+		{[]string{"pending", "pending tls"}, "tls"},
+		{[]string{"https / tls", "refused / tls", "refused / tls", "https / tls"}, "https"},
 		{[]string{"http tcp"}, ""},
 		{[]string{"tls pending"}, "tls"},
 		{[]string{"pending https partial"}, "https partial"},

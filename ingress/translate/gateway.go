@@ -242,10 +242,8 @@ func (t *translator) gatewayStatus(g *gateway, addresses []Address) {
 	for _, p := range g.parents {
 		var invalid []string
 		for _, l := range p.listeners {
-			accepted := condition("Accepted", cmp.Or(l.refused, l.conflict))
-			accepted.Message = cmp.Or(accepted.Message, l.claim())
 			l.status.Conditions = []metav1.Condition{
-				accepted, condition("ResolvedRefs", cmp.Or(l.badCert, l.skippedCert, l.badKinds)), condition("Programmed", l.fault()),
+				l.accepted(), condition("ResolvedRefs", cmp.Or(l.badCert, l.skippedCert, l.badKinds)), condition("Programmed", l.fault()),
 			}
 			if l.conflict != nil {
 				l.status.Conditions = append(l.status.Conditions, despite("Conflicted", l.conflict))

@@ -17,22 +17,23 @@ const inheritsNote = "muster/inherits"
 var (
 	// toolKey matches the labels and annotations with which tools find and manage their own objects.
 	toolKey = regexp.MustCompile(`^(muster|(.+\.)?(helm\.sh|argoproj\.io|fluxcd\.io|cattle\.io|k14s\.io)|(app|kubectl|applyset)\.kubernetes\.io)/`)
-	// singleKey matches the annotations that name one address, DNS name or load balancer.
-	singleKey = regexp.MustCompile(`(?i)(hostname|/target|/set-identifier|eip-allocations|ip(v[46])?-addresses|[-/]ips|allow-shared-ip|sharing-key|` +
-		`(load-?balancer|[./]elb|hetzner\.cloud)[-./]?(id|name|address|ips?|ipv[46])|(pip|pls|dns-label)-name(-ipv6)?)$`)
+	// singleKey matches the annotations that name one address, DNS name or load balancer, unless sharedKey does too.
+	singleKey = regexp.MustCompile(`(?i)(hostname|/target|/set-identifier|eip-allocations|allow-shared-ip|sharing-key|lbid|[-./](ids?|ips|ipv[46]|ip(v[46])?-address(es)?)|` +
+		`(load-?balancer|[./]elb|hetzner\.cloud)[-./]?(name|label|address|ips?)|(pip|pls|dns-label)-name)$`)
+	sharedKey = regexp.MustCompile(`(?i)(subnet|network|vpc|vswitch|zone|project|cert(ificate)?|group|acl|firewall)s?[-.]ids?$|(disable|use)-[a-z0-9-]+$`)
 	// statusKey matches the annotations in which a cloud records what it has made for a Service.
 	statusKey = regexp.MustCompile(`(-status|/ip-allocated-from-pool|^service\.kubernetes\.io/(backend-service|healthcheck|firewall-rule.*|.*forwarding-rule.*))$`)
 
 	// internalWord and publicWord match what clouds call the two kinds of load balancers.
 	internalWord = regexp.MustCompile(`(?i)internal|intranet|private`)
-	publicWord   = regexp.MustCompile(`(?i)^(external|internet|internet-facing|public)$`)
+	publicWord   = regexp.MustCompile(`(?i)^(internet|internet-facing|public)$`)
 )
 
 // inheritable returns the labels or annotations of the data planes' Service that hold for other Services too.
 func inheritable(of map[string]string) map[string]string {
 	all := map[string]string{}
 	for key, value := range of {
-		if !toolKey.MatchString(key) && !singleKey.MatchString(key) && !statusKey.MatchString(key) {
+		if !toolKey.MatchString(key) && (!singleKey.MatchString(key) || sharedKey.MatchString(key)) && !statusKey.MatchString(key) {
 			all[key] = value
 		}
 	}
@@ -62,18 +63,30 @@ func isWithin(ranges, outer string) bool {
 	return true
 }
 
-// inherit adds what a Gateway's Service takes from the data planes' to the Gateway's own labels or annotations. The own ones
-// take precedence, unless they would open the load balancer to more clients: then their keys are returned.
-func inherit(own, inherited map[string]string) (skipped []string) {
-	internal := false
+// widens reports whether a Gateway's own label or annotation could open its load balancer to more clients than the
+// inherited ones do. Clouds have too many to know them all, so any replacement could, unless its values say otherwise.
+func widens(key, value string, inherited map[string]string) bool {
+	var internal, public bool
 	for key, value := range inherited {
-		internal = internal || asksForInternal(key, value)
+		internal, public = internal || asksForInternal(key, value), public || asksForPublic(key, value)
 	}
+	groups, replaces := inherited[key]
+	switch {
+	case !replaces: // some load balancers are internal by default
+		return (asksForPublic(key, value) && !public) || (internal && strings.EqualFold(value, "external"))
+	case value == groups || asksForPublic(key, groups):
+		return false
+	case key == corev1.AnnotationLoadBalancerSourceRangesKey:
+		return !isWithin(value, groups)
+	}
+	return asksForInternal(key, groups) || !internalWord.MatchString(value)
+}
+
+// inherit adds what a Gateway's Service takes from the data planes' to the Gateway's own labels or annotations. It
+// returns the keys of the own ones that it has removed or replaced.
+func inherit(own, inherited map[string]string) (skipped []string) {
 	for _, key := range slices.Sorted(maps.Keys(own)) {
-		value, groups := own[key], inherited[key]
-		replacesInternal := groups != "" && asksForInternal(key, groups)
-		widens := key == corev1.AnnotationLoadBalancerSourceRangesKey && groups != "" && !isWithin(value, groups)
-		if value != groups && (replacesInternal || widens || (internal && asksForPublic(key, value))) {
+		if widens(key, own[key], inherited) {
 			delete(own, key)
 			skipped = append(skipped, key)
 		}
@@ -100,7 +113,7 @@ func (t *translator) followModel(g *gateway, s, model, old *corev1.Service) {
 		return
 	}
 	for _, key := range slices.Concat(inherit(s.Annotations, annotations), inherit(s.Labels, inheritable(model.Labels))) {
-		report.warn(key + " of its infrastructure is skipped: its load balancer would admit more clients than that of " + t.options.Service.String())
+		report.warn(key + " of its infrastructure is skipped: its load balancer could admit more clients than that of " + t.options.Service.String())
 	}
 	s.Annotations[inheritsNote] = "true"
 }

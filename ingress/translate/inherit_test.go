@@ -45,10 +45,16 @@ func TestTranslate_ANewServiceInheritsAnnotations(t *testing.T) {
 			"metallb.io/loadBalancerIPs: a, lbipam.cilium.io/ips: a, networking.gke.io/load-balancer-ip-addresses: a"},
 		{name: "names", model: "external-dns.alpha.kubernetes.io/hostname: a, external-dns.alpha.kubernetes.io/internal-hostname: a, " + azure + "dns-label-name: a, " +
 			aws + "name: a, load-balancer.hetzner.cloud/name: a, kubernetes.digitalocean.com/load-balancer-id: a"},
+		{name: "ids", model: "service.beta.kubernetes.io/linode-loadbalancer-nodebalancer-id: a, service.kubernetes.io/tke-existed-lbid: a, " +
+			"loadbalancer.openstack.org/port-id: a, service.beta.kubernetes.io/scw-loadbalancer-ip-ids: a, kubernetes.civo.com/ipv4-address: a, load-balancer.hetzner.cloud/private-ipv4: a"},
 		{name: "what clouds write", model: "cloud.google.com/neg-status: a, service.kubernetes.io/tcp-forwarding-rule: a"},
 		{name: "a Gateway can be internal", model: aws + "scheme: internet-facing", own: aws + "scheme: internal", want: aws + "scheme: internal"},
 		{name: "but not public", model: gke + "Internal", own: gke + "''", want: gke + "Internal", warned: true},
 		{name: "also by another key", model: aws + "internal: 'true'", own: aws + "scheme: internet-facing", want: aws + "internal: 'true'", warned: true},
+		{name: "or by a value that muster does not know", model: "metallb.io/address-pool: lan", own: "metallb.io/address-pool: wan", want: "metallb.io/address-pool: lan", warned: true},
+		{name: "or where internal is the default", model: aws + "type: external", own: aws + "scheme: internet-facing", want: aws + "type: external", warned: true},
+		{name: "a public group's Gateway can choose", model: "metallb.io/address-pool: public", own: "metallb.io/address-pool: lan", want: "metallb.io/address-pool: lan"},
+		{name: "a controller of AWS", own: aws + "type: external", want: aws + "type: external"},
 		{name: "fewer sources", model: ranges + "10.0.0.0/8", own: ranges + "10.1.0.0/16", want: ranges + "10.1.0.0/16"},
 		{name: "more sources", model: ranges + "10.0.0.0/8", own: ranges + "'10.1.0.0/16, 10.0.0.0/7'", want: ranges + "10.0.0.0/8", warned: true},
 	} {
@@ -63,7 +69,7 @@ func TestTranslate_ANewServiceInheritsAnnotations(t *testing.T) {
 }
 
 func TestTranslate_ANewServiceInheritsTheLabelsThatSelectAPool(t *testing.T) {
-	s, _ := gatewayService("labels: {pool: lan, "+chartLabels("a", false)+"}", "", nil)
+	s, _ := gatewayService("labels: {pool: lan, "+chartLabels("a", "envoy", false)+"}", "", nil)
 	if want := map[string]string{"pool": "lan", "gateway.networking.k8s.io/gateway-name": "web"}; !maps.Equal(s.Labels, want) {
 		t.Errorf("labels %v", s.Labels)
 	}

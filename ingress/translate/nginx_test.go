@@ -82,6 +82,10 @@ func TestTranslate_SSLPassthrough(t *testing.T) {
 		"challenge": {
 			7, served + ingress("a/solver", 1, "h.test/.well-known/acme-challenge/t"), "h.test /*: https, h.test /.well-known/acme-challenge/t:", "TLS ends",
 		},
+		"rewritten challenge": {
+			7, served + ingress("a/solver", 1, "h.test/.well-known/acme-challenge/(.*)", "rewrite-target=/$1"),
+			"h.test /*: https, h.test /.well-known/acme-challenge/(.*): closed", "TLS ends",
+		},
 		"canary":                 {7, served + canary(on, "backend-protocol=HTTP", secret), "h.test /* canary by cookie: https, h.test /*: https", "TLS ends"},
 		"only the canary has it": {7, ingress("a/cd", 0, "h.test/") + canary(on, https), "h.test /*:", "only the canary has it"},
 	} {

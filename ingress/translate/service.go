@@ -60,11 +60,11 @@ func (t *translator) hasNeighbour(g *Object) bool {
 	if !t.isRivalClass(class) {
 		return false
 	}
-	rival := installationOf(class)
+	rival := t.installationOf(class)
 	if rival == (installation{}) {
 		rival = t.installations()[0]
 	}
-	return slices.ContainsFunc(t.localServices(), func(s *Object) bool { return s.Key() != t.options.Service && rival.is(installationOf(s)) })
+	return slices.ContainsFunc(t.localServices(), func(s *Object) bool { return s.Key() != t.options.Service && rival.is(t.installationOf(s)) })
 }
 
 func (t *translator) serviceName(g *gateway) string {

@@ -179,7 +179,7 @@ const routerFilter = "envoy.filters.http.router"
 
 // httpFilters is the fixed chain: every plugin's filters, disabled, and the router.
 func httpFilters(chain []plugin.ChainFilter) []*hcmv3.HttpFilter {
-	filters := []*hcmv3.HttpFilter{pathFilter()}
+	var filters []*hcmv3.HttpFilter
 	for _, f := range chain {
 		filter := &hcmv3.HttpFilter{Name: f.Name, ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: f.Config}}
 		if f.Discovered {
@@ -193,7 +193,11 @@ func httpFilters(chain []plugin.ChainFilter) []*hcmv3.HttpFilter {
 		filter.Disabled = f.Name != wire.AllLimits && f.Name != wire.SlashesFilter
 		filters = append(filters, filter)
 	}
-	return append(filters, &hcmv3.HttpFilter{
+	first := 0
+	if checksSlashes(filters) { // it may normalize the path, which is also the key of limits
+		first = 1
+	}
+	return append(slices.Insert(filters, first, pathFilter()), &hcmv3.HttpFilter{
 		Name:       routerFilter,
 		ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: packed(&routerv3.Router{SuppressEnvoyHeaders: true})},
 	})

@@ -36,7 +36,8 @@ func (s *Plugins) KeepsSlashes() bool {
 // it responds with 403.
 func SlashesFilter() proto.Message {
 	const runsForThePath = 2
-	runs := slices.Repeat([]proto.Message{scripted()}, len(wire.ReadingHeaders())+runsForThePath)
+	readings := wire.ReadingHeaders()
+	runs := slices.Repeat([]proto.Message{scripted()}, len(readings[:])+runsForThePath)
 	unchecked := denyRules(map[string]*rbacconfigv3.Policy{
 		"403:script_missing:" + wire.SlashesFilter: anyClient(except(headerMissing(wire.SlashesHeader))),
 	})
