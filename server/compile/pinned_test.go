@@ -49,7 +49,7 @@ func TestPinned_WhatGatewaysImplementInGo(t *testing.T) {
 		"responses.lua":                  "860ad680bf861d48",
 		"responses_of_rules.lua":         "507fa620fdab1736",
 		"sha256.lua":                     "9fdb8b02ad334bb9",
-		"slashes.lua":                    "dc98d3729962e205",
+		"slashes.lua":                    "1036a74e915806b9",
 		"the filter for untraced routes": "4efe128a58287b6f",
 		"the trace sampler":              "a9fa3280195544fc",
 	}, `The embedded gateway runs no Lua and no CEL. A gateway of feature level 2 recognizes a script by its first
