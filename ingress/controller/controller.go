@@ -129,13 +129,21 @@ func (c *Controller) Run(ctx context.Context) {
 		}
 	}
 	tasks.Go(func() { c.probe(ctx) })
+	election := c.newLease()
+	election.run(ctx, func(ctx context.Context) { c.lead(ctx, election) })
+}
+
+func (c *Controller) newLease() *lease {
 	host, _ := os.Hostname() // for people only
-	l := &lease{
-		leases: c.cfg.Kube.Resource(schema.GroupVersionResource{Group: "coordination.k8s.io", Version: "v1", Resource: "leases"}).Namespace(c.cfg.Namespace),
+	return &lease{
+		leases: c.leases().Namespace(c.cfg.Namespace),
 		name:   "muster-ingress-" + strings.ReplaceAll(strings.ToLower(c.cfg.Group), "_", "-"),
-		self:   host + "_" + rand.Text(), installation: c.cfg.Installation, log: c.cfg.Logger,
+		self:   host + "_" + rand.Text(), installation: c.cfg.Installation, service: c.cfg.Service, log: c.cfg.Logger,
 	}
-	l.run(ctx, c.lead)
+}
+
+func (c *Controller) leases() dynamic.NamespaceableResourceInterface {
+	return c.cfg.Kube.Resource(schema.GroupVersionResource{Group: "coordination.k8s.io", Version: "v1", Resource: "leases"})
 }
 
 // manager is the name under which the group is claimed. It differs between clusters, so that a

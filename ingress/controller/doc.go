@@ -3,6 +3,7 @@
 //
 //	watch.go       informers; every replica keeps the objects
 //	lease.go       one replica leads
+//	seniority.go   which installation is the oldest
 //	leader.go      change -> plan of package translate -> transaction
 //	group.go       the claim, and what the group holds
 //	transaction.go the changes to it, without what the server refuses

@@ -17,8 +17,9 @@ import (
 // leader is a replica while it holds the Lease.
 type leader struct {
 	*Controller
-	group    *group
-	reporter *reporter
+	group     *group
+	reporter  *reporter
+	seniority seniority
 
 	// mu guards the plan against the reporter, which reads the owners of items.
 	mu    sync.Mutex
@@ -45,11 +46,15 @@ func newOutcome() outcome {
 	return outcome{reports: map[translate.Key]*translate.Report{}, revisions: map[translate.Key]uint64{}}
 }
 
-func (c *Controller) lead(ctx context.Context) {
+func (c *Controller) lead(ctx context.Context, election *lease) {
 	l := c.newLeader()
 	c.metrics.leader.Set(1)
 	defer c.metrics.resign()
 	defer c.health.wrote(nil)
+	l.seniority = c.awaitSeniority(ctx, election)
+	if ctx.Err() != nil {
+		return
+	}
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	tasks.Go(func() { l.reporter.run(ctx) })
@@ -183,6 +188,7 @@ func (l *leader) update(changed []translate.Key) translate.Changes {
 	}
 	old, options := cmp.Or(l.plan, &translate.Plan{}), l.options
 	l.level, options.Level = l.group.level, l.group.level
+	options.Predecessor, options.Since = l.seniority.predecessor, l.seniority.since
 	l.plan = translate.Translate(l.cluster, options, nil)
 	changes := translate.Changes{Services: true}
 	for _, plan := range []*translate.Plan{old, l.plan} {

@@ -23,8 +23,11 @@ const (
 	renewPeriod   = 2 * time.Second
 )
 
-// installationNote is the annotation that says whose a Lease is.
-const installationNote = "muster/installation"
+// These annotations say whose a Lease is.
+const (
+	installationNote = "muster/installation"
+	serviceNote      = "muster/service"
+)
 
 var errHeld = errors.New("another replica holds the Lease")
 
@@ -33,9 +36,9 @@ var errHeld = errors.New("another replica holds the Lease")
 type lease struct {
 	leases     dynamic.ResourceInterface
 	name, self string
-	// installation may be empty.
-	installation string
-	log          *slog.Logger
+	// installation may be empty. service is the name of its data planes' Service.
+	installation, service string
+	log                   *slog.Logger
 	// The Lease has had this version since then, by this process's clock: clocks of machines differ.
 	version string
 	since   time.Time
@@ -101,18 +104,33 @@ func (l *lease) write(ctx context.Context, holder string) error {
 // releases without installations, so an upgrade never has two leaders. Each further one adds its own name.
 func (l *lease) read(ctx context.Context) (name string, _ *unstructured.Unstructured, _ error) {
 	current, err := l.leases.Get(ctx, l.name, metav1.GetOptions{})
-	if err != nil || l.installation == "" || cmp.Or(current.GetAnnotations()[installationNote], l.installation) == l.installation {
+	if err != nil || l.isOwn(current) {
 		return l.name, current, err
 	}
-	name = l.name + "." + l.installation
+	name = l.name + "." + cmp.Or(l.installation, l.service)
 	current, err = l.leases.Get(ctx, name, metav1.GetOptions{})
 	return name, current, err
+}
+
+// isOwn reports whether a Lease is this installation's. If only one of them has a name, the Service decides, so that a
+// name can be added or removed.
+func (l *lease) isOwn(lease *unstructured.Unstructured) bool {
+	notes := lease.GetAnnotations()
+	if name := notes[installationNote]; (name == "") == (l.installation == "") {
+		return name == l.installation
+	}
+	return cmp.Or(notes[serviceNote], l.service) == l.service
 }
 
 // marked notes in a Lease that it is this installation's.
 func (l *lease) marked(lease *unstructured.Unstructured) *unstructured.Unstructured {
 	if l.installation != "" {
-		_ = unstructured.SetNestedField(lease.Object, l.installation, "metadata", "annotations", installationNote) // annotations are a map
+		annotate(lease, installationNote, l.installation)
 	}
+	annotate(lease, serviceNote, l.service)
 	return lease
+}
+
+func annotate(o *unstructured.Unstructured, name, value string) {
+	_ = unstructured.SetNestedField(o.Object, value, "metadata", "annotations", name) // annotations are a map
 }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -123,9 +124,32 @@ func TestLease_EachInstallationOfANamespaceHasOneLeader(t *testing.T) {
 		{"b2", "b", "b2", errHeld},
 		{"a2", "a", "a2", nil},
 	} {
-		l := &lease{leases: shared, name: "edge", self: step.replica, installation: step.installation}
+		l := &lease{leases: shared, name: "edge", self: step.replica, installation: step.installation, service: cmp.Or(step.installation, "a")}
 		if err := l.write(t.Context(), step.holder); !errors.Is(err, step.want) {
 			t.Fatalf("%+v: got %v", step, err)
+		}
+	}
+}
+
+func TestLease_TheServiceDecidesIfOnlyOneHasAName(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		first, second lease
+		shared        bool
+	}{
+		{"a release beside a controller without a name", lease{service: "planes"}, lease{installation: "a", service: "a"}, false},
+		{"the reverse", lease{installation: "a", service: "a"}, lease{service: "planes"}, false},
+		{"a name is added", lease{service: "planes"}, lease{installation: "a", service: "planes"}, true},
+		{"the Service is renamed", lease{service: "planes"}, lease{service: "new"}, true},
+	} {
+		leases := namespace{leases: map[string]*unstructured.Unstructured{}}
+		c.first.leases, c.first.self = leases, "first"
+		c.second.leases, c.second.self = leases, "second"
+		if err := c.first.write(t.Context(), "first"); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.second.write(t.Context(), "second"); errors.Is(err, errHeld) != c.shared {
+			t.Errorf("%s: the second gets %v", c.name, err)
 		}
 	}
 }

@@ -261,6 +261,17 @@ func (w *watcher) get(key translate.Key) *translate.Object {
 	return w.objects[key]
 }
 
+func (w *watcher) services(namespace string) (all []*translate.Object) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for key, o := range w.objects {
+		if key.Kind == "Service" && key.Namespace == namespace {
+			all = append(all, o)
+		}
+	}
+	return all
+}
+
 // client returns the API for the objects of a kind and namespace.
 func (w *watcher) client(key translate.Key) dynamic.ResourceInterface {
 	w.mu.Lock()

@@ -63,6 +63,7 @@ func TestChart(t *testing.T) {
 		{"a switch back to Envoys fails no request", func() { c.rollUnderLoad("groupDefaults.dataPlane=envoy", "envoy/1.40.0") }},
 		{"the move from ingress-nginx fails no request", c.moveFromNginx},
 		{"two releases keep to their own objects, also in one namespace", c.secondRelease},
+		{"an older controller without the chart keeps its class", c.olderController},
 		{"an upgrade to a bad tag fails, and is rolled back", c.rollBack},
 		{"a server that has lost its volume joins again", c.loseVolume},
 		{"a reinstall keeps the data", c.reinstall},

@@ -109,3 +109,31 @@ func (c release) secondRelease() {
 	c.kubectl(t, "", "delete", "gateway/web", "gateway/lan", "httproute/both", "ingress/payroll", "ingress/own", "ingressclass/own")
 	c.helm("uninstall internal")
 }
+
+// olderController starts one without the chart, a name or a label on its class.
+func (c release) olderController() {
+	t, plane := c.t, c.ready("envoy-default")[0]
+	c.kubectl(t, "", "create", "namespace", "old")
+	c.kubectl(t, "", "create", "service", "clusterip", "planes", "-n", "old", "--tcp", "80")
+	c.write("old.key", "unused") // it needs no server to take its Lease
+	old := c.start("old", "muster ingress -g default --kubeconfig admin.yaml --api-key-file old.key --addr 127.0.0.1:1 --namespace old --service planes")
+	c.await(t, "-n old lease/muster-ingress-default", "{.metadata.annotations}", "planes")
+	restart := func(barrier string) {
+		c.kubectl(t, "", "delete", "pods", "-n", "muster", "-l", "app.kubernetes.io/component=ingress-default")
+		c.barrier(barrier, "muster")
+	}
+	c.kubectl(t, "", "delete", "lease", "-n", "muster", "muster-ingress-default") // the release is now the younger one
+	restart("younger")
+
+	c.apply(t, `{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: old}, spec: {controller: github.com/musterhq/muster/default}}`)
+	c.kubectl(t, "", "create", "ingress", "old", "--class", "old", "--rule", "old.test/*=shop:80")
+	c.await(t, "events --field-selector involvedObject.name=old", "{.items[*].message}", "that with the Lease old/muster-ingress-default")
+	c.barrier("beside", "muster")
+	check(t, answered(plane, "old.test/", "404"))
+
+	check(t, old.stop(os.Interrupt))
+	c.kubectl(t, "", "delete", "lease", "-n", "old", "muster-ingress-default")
+	restart("alone")
+	answers(t, plane, "old.test/", "200 OK")
+	c.kubectl(t, "", "delete", "ingress/old", "ingressclass/old")
+}

@@ -23,20 +23,30 @@ type installation struct {
 	release string
 }
 
-func (t *translator) group() string {
-	return strings.TrimPrefix(t.options.Controller, ControllerPrefix)
+func (o Options) group() string {
+	return strings.TrimPrefix(o.Controller, ControllerPrefix)
+}
+
+// IsChartService reports whether a Service, which may be nil, is one that the Helm chart made for a group with this id.
+func (o Options) IsChartService(service *Object) bool {
+	return service != nil && releaseOf(service, "envoy-"+o.group()) != ""
+}
+
+// releaseOf returns the release of the chart that made an object for a component, "" if there is none.
+func releaseOf(o *Object, component string) string {
+	if o.Labels["app.kubernetes.io/name"] != "muster" || o.Labels["app.kubernetes.io/component"] != component {
+		return ""
+	}
+	return o.Labels["app.kubernetes.io/instance"]
 }
 
 // installationOf returns the one that a class or a Service of data planes names.
 func (t *translator) installationOf(o *Object) installation {
-	i, component := installation{name: o.Labels[installationLabel]}, "ingress-"+t.group()
+	component := "ingress-"
 	if o.Kind == "Service" {
-		component = "envoy-" + t.group()
+		component = "envoy-"
 	}
-	if o.Labels["app.kubernetes.io/name"] == "muster" && o.Labels["app.kubernetes.io/component"] == component {
-		i.release = o.Labels["app.kubernetes.io/instance"]
-	}
-	return i
+	return installation{name: o.Labels[installationLabel], release: releaseOf(o, component+t.options.group())}
 }
 
 func (i installation) String() string { return cmp.Or(i.name, i.release, "without a name") }
@@ -59,14 +69,14 @@ func (t *translator) isSelf(i installation) bool {
 
 func (t *translator) self() installation {
 	var self installation
-	release, fromChart := strings.CutSuffix(t.options.Service.Name, "-envoy-"+t.group())
+	release, fromChart := strings.CutSuffix(t.options.Service.Name, "-envoy-"+t.options.group())
 	if service := t.get(t.options.Service); service != nil { // Argo CD may replace the release's name in all labels
 		self = t.installationOf(service)
 	} else if fromChart {
 		self.release = release
 	}
 	if self.name == "" && self.release != "" { // an older chart runs this controller
-		self.name = t.options.Service.Namespace + "." + release + "." + t.group()
+		self.name = t.options.Service.Namespace + "." + release + "." + t.options.group()
 	}
 	self.name = cmp.Or(t.options.Installation, self.name)
 	return self
@@ -111,9 +121,26 @@ func (t *translator) serves(class *Object) bool {
 	case t.installationOf(class) != installation{}:
 		return t.isSelf(t.installationOf(class))
 	}
-	// An installation without a name can have no other classes, and nothing tells how old it is.
+	return t.olderRival() == installation{}
+}
+
+// olderRival returns the installation that serves the classes without a label, or zero if this one does.
+func (t *translator) olderRival() installation {
+	if t.options.Predecessor != "" {
+		return installation{name: "that with the Lease " + t.options.Predecessor}
+	}
 	known := t.installations()
-	return len(known) == 0 || t.isSelf(known[0]) || t.self() == installation{}
+	if len(known) == 0 || t.isSelf(known[0]) {
+		return installation{}
+	}
+	// A controller without the chart may lack the permission to list Leases, so it also goes by the classes of releases.
+	isOlder := func(class *Object) bool {
+		return t.installationOf(class).release != "" && class.CreationTimestamp.Time.Before(t.options.Since)
+	}
+	if t.self().release != "" || slices.ContainsFunc(t.classes(), isOlder) {
+		return known[0]
+	}
+	return installation{}
 }
 
 // isPreviewed reports whether a class is an IngressClass of another product that names this installation. Both then serve
@@ -216,15 +243,14 @@ func (t *translator) classWarning(class *Object, known, rivals []installation) s
 	case named.name == "" && named.release != "" && !t.isSelf(named):
 		return "the installation " + t.self().String() + " does not serve it, since it has the labels of the release " + named.release +
 			"; upgrade that release, or if there is none, set the class's label " + installationLabel
-	case named.release != "" || len(rivals) == 0:
+	case named.release != "" || len(rivals) == 0 && t.options.Predecessor == "":
 		return ""
 	case named.name != "":
 		if t.isSelf(named) || slices.ContainsFunc(known, func(i installation) bool { return i.is(named) && i.release != "" }) {
 			return ""
 		}
 		return "the installation " + t.self().String() + " does not serve it: its label " + installationLabel + " names " + named.name + ", which is not a release of the chart"
-	case t.self() == installation{}:
-		return "both a controller without --installation and the installation " + known[0].String() + " serve it" + remedy
 	}
-	return "several installations have its controller name, and only the oldest serves it, " + known[0].String() + remedy
+	oldest := cmp.Or(t.olderRival(), t.self(), installation{name: "that with the Service " + t.options.Service.Namespace + "/" + t.options.Service.Name})
+	return "several installations have its controller name, and only the oldest serves it, " + oldest.String() + remedy
 }

@@ -108,12 +108,33 @@ func TestTranslate_InstallationsServeOnlyTheirClasses(t *testing.T) {
 	}
 }
 
-func TestTranslate_AControllerWithoutANameKeepsItsClassBesideARelease(t *testing.T) {
+func TestTranslate_AControllerWithoutTheChartKeepsItsClassBesideYoungerOnes(t *testing.T) {
+	for _, c := range []struct{ name, installation, others, want string }{
+		{"a younger release", "", release("a", 6, false), "own"},
+		{"an older release", "", release("a", 4, false), ""},
+		{"named, beside a younger release", "first", release("a", 6, false), "own"},
+		{"named, and an old class is given to another", "first", class("other", 1, "muster/installation: second"), "own"},
+		{"an old class is given to a younger release", "", release("a", 6, false) + class("other", 1, "muster/installation: muster.a.edge"), "own"},
+	} {
+		o := options()
+		o.Controller, o.Installation, o.Service.Name = edge, c.installation, "planes"
+		o.Since = time.Date(2026, 1, 1, 0, 5, 0, 0, time.UTC)
+		plan := translate.Translate(load(c.others+class("own", 1, "")), o, nil)
+		if served, warned := reported(plan, "Gateway"), reported(plan, "IngressClass"); served != c.want || !strings.Contains(warned, "own!") {
+			t.Errorf("%s: it serves %q, with Events for %q", c.name, served, warned)
+		}
+	}
+}
+
+func TestTranslate_AReleaseLeavesClassesWithoutALabelToItsPredecessor(t *testing.T) {
 	o := options()
-	o.Controller = edge
-	plan := translate.Translate(load(release("a", 2, false)+class("own", 1, "")), o, nil)
-	if served, warned := reported(plan, "Gateway"), reported(plan, "IngressClass"); served != "own" || warned != "own!" {
-		t.Errorf("it serves %q, with Events for %q", served, warned)
+	o.Controller, o.Installation, o.Service.Name, o.Predecessor = edge, "muster.a.edge", "a-envoy-edge", "old/muster-ingress-edge"
+	plan := translate.Translate(load(release("a", 2, false)+class("own", 1, "")+class("given", 1, "muster/installation: muster.a.edge")), o, nil)
+	if served, warned := reported(plan, "Gateway"), reported(plan, "IngressClass"); served != "a given" || warned != "own!" {
+		t.Fatalf("it serves %q, with Events for %q", served, warned)
+	}
+	if warnings := plan.Reports[translate.Key{Kind: "IngressClass", Name: "own"}].Warnings; !strings.Contains(fmt.Sprint(warnings), o.Predecessor) {
+		t.Errorf("the Event does not name the Lease: %v", warnings)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -22,6 +23,10 @@ type Options struct {
 	Controller string
 	// Installation tells apart the controllers with that name: classes have it as a label. It may be empty.
 	Installation string
+	// Predecessor, if not empty, names the Lease of an older installation, which serves the classes without that label.
+	Predecessor string
+	// Since is when this installation's Lease was created.
+	Since time.Time
 	// Service leads to the data planes.
 	Service Key
 	// Plugins are those that objects may have.

@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"maps"
@@ -60,10 +61,7 @@ func (t *translator) hasNeighbour(g *Object) bool {
 	if !t.isRivalClass(class) {
 		return false
 	}
-	rival := t.installationOf(class)
-	if rival == (installation{}) {
-		rival = t.installations()[0]
-	}
+	rival := cmp.Or(t.installationOf(class), t.olderRival())
 	return slices.ContainsFunc(t.localServices(), func(s *Object) bool { return s.Key() != t.options.Service && rival.is(t.installationOf(s)) })
 }
 

@@ -60,6 +60,7 @@ metadata: {name: {{ $name }}, labels: {{ include "muster.labels" $it }}}
 rules:
   - {apiGroups: [""], resources: [namespaces, services, secrets, configmaps], verbs: [list, watch]}
   - {apiGroups: [""], resources: [events], verbs: [create]}
+  - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [muster-ingress-{{ $id }}], verbs: [list]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
   - {apiGroups: [networking.k8s.io], resources: [ingressclasses, ingresses], verbs: [list, watch]}
   - {apiGroups: [networking.k8s.io], resources: [ingresses/status], verbs: [patch]}
