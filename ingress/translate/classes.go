@@ -243,7 +243,7 @@ func (t *translator) classWarning(class *Object, known, rivals []installation) s
 	case named.name == "" && named.release != "" && !t.isSelf(named):
 		return "the installation " + t.self().String() + " does not serve it, since it has the labels of the release " + named.release +
 			"; upgrade that release, or if there is none, set the class's label " + installationLabel
-	case named.release != "" || len(rivals) == 0 && t.options.Predecessor == "":
+	case named.release != "", len(rivals) == 0 && t.options.Predecessor == "":
 		return ""
 	case named.name != "":
 		if t.isSelf(named) || slices.ContainsFunc(known, func(i installation) bool { return i.is(named) && i.release != "" }) {
