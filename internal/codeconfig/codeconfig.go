@@ -1,6 +1,7 @@
 package codeconfig
 
 import (
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/luaapi"
 	"github.com/musterhq/muster/wire"
 )
@@ -85,6 +86,8 @@ func SourceID(name, digest string) string { return name + "@" + digest }
 // Program is all code of a route, or of the global rules.
 type Program struct {
 	Global bool `json:"global,omitempty"`
+	// Level is the group's level. It is 0 below level 7, whose data planes refuse the field.
+	Level level.Level `json:"level,omitempty"`
 	// Places are those at which the data plane calls the program, in order. Some have no Calls: the first begins the phases of the
 	// response, and the last shows them the request as other plugins have left it.
 	Places []Place `json:"places"`

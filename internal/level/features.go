@@ -16,6 +16,19 @@ const (
 	//
 	// Remedy: Remove the setting that gives way, or use another header.
 	OwnersRulesFirst
+	// BodyFilterParts: [`body_filter`](lua.md#response-bodies) gets a body in parts as they arrive, and then an empty last part, as in nginx. Below the level
+	// it gets the whole body in one call, unless that is a stream of server-sent events.
+	//
+	// Remedy: Have code that needs the whole body, such as a mask, call `core.response.hold_body_chunk`. Otherwise it misses text that is split between two parts.
+	BodyFilterParts
+	// LuaCaches: [`core.lrucache`](lua.md#caches) keeps plain data between requests, until its `ttl` ends. Below the level it forgets everything after each request.
+	//
+	// Remedy: Check that each key names all that its value depends on, and that the `ttl` is short enough.
+	LuaCaches
+	// LargeBodies: Plugins and code that read a request's body follow `client-control` or `max_req_body_size` above 1 MiB. Below the level, a larger body gets 413.
+	//
+	// Remedy: Lower the limit to 1 MiB, or check that the data planes have the memory for such bodies.
+	LargeBodies
 	// KeptAuthorization: After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless
 	// the access token goes there. Below the level, the header is removed.
 	//
@@ -237,6 +250,9 @@ const (
 	// OwnedHeaders: A write is refused if its plugin changes a header that another [owner's](../operate/owners.md) global rule sets or removes.
 	// Stored objects are served as before, and the owner's dry run lists them.
 	OwnedHeaders
+	// CheckedEnvironment: New or changed Lua code is refused if it compares a variable value with the result of `os.getenv` for a name that `env` lacks. Below the level
+	// it gets a warning.
+	CheckedEnvironment
 	// CustomHeaders: `muster ingress` sends the response headers of the annotation [`custom-headers`](ingress-annotations.md). Below the level
 	// it sends none, and the Ingress gets an Event.
 	//
@@ -391,6 +407,9 @@ const (
 	SideBySideRules = level7 | Feature(Additive) | iota
 	// GlobalBodyLimits: A global rule can have `client-control`.
 	GlobalBodyLimits
+	// MoreLuaAPI: [Lua code](lua.md) can read `ctx.jwt_auth_payload`, `ctx.curr_req_matched`, a route's labels and the path that `proxy-rewrite` has set. All data planes
+	// have `resty.cookie`, `resty.jit-uuid`, `jwt:sign`, `core.utils.resolve_var` and the `connect` of `resty.http`.
+	MoreLuaAPI
 	// TrafficResponders: [Live traffic](../traffic/observability.md#live-traffic) says whether an Envoy or the application answered an error, as it does
 	// for gateways at every level.
 	TrafficResponders = level6 | Feature(Additive) | iota

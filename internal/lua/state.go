@@ -31,6 +31,7 @@ const (
 	cellBytes     = 40
 	tableBytes    = 96
 	functionBytes = 64
+	closureBytes  = 256 // a native with what it captures in Go
 	levelBytes    = 320 // of Go's stack, for a level of the syntax tree
 )
 

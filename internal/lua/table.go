@@ -15,8 +15,10 @@ type Table struct {
 	entries []entry // the other keys, in insertion order. A deleted key stays until entries is full.
 	index   []int32 // open addressing: 1 + a position in entries. Small tables have none.
 	meta    *Table
-	numeric bool // entries has had a number as a key
-	frozen  bool
+	// borrowed is set while array, entries and index are those of a frozen table.
+	borrowed *borrowing
+	numeric  bool // entries has had a number as a key
+	frozen   bool
 }
 
 type entry struct{ key, value Value }
@@ -50,10 +52,10 @@ func (t *Table) SetMeta(m *Table) {
 // Get is rawget. It charges nothing, and takes time in proportion to a key's length.
 func (t *Table) Get(k Value) Value {
 	if i := arrayIndex(k); uint(i) < uint(len(t.array)) {
-		return t.array[i]
+		return t.own(t.array[i])
 	}
 	if i := t.find(k); i >= 0 {
-		return t.entries[i].value
+		return t.own(t.entries[i].value)
 	}
 	return nil
 }
@@ -140,6 +142,9 @@ func (s *State) checkWritable(t *Table) {
 		s.allocString(128)
 		e := Error{Chunk: chunk, Line: line, Message: "attempt to change a read-only table; copy it, or use a table of your own"}
 		s.Throw(e.Error())
+	}
+	if t.borrowed != nil {
+		s.detach(t)
 	}
 }
 
@@ -236,14 +241,14 @@ func (s *State) advance(t *Table, c *cursor) (key, value Value) {
 		s.Step(1)
 		if value = t.array[c.array]; value != nil {
 			c.array++
-			return number(c.array), value
+			return number(c.array), t.own(value)
 		}
 	}
 	for c.array = math.MaxInt; c.entry < len(t.entries); c.entry++ {
 		s.Step(1)
 		if e := t.entries[c.entry]; e.value != nil {
 			c.entry++
-			return e.key, e.value
+			return e.key, t.own(e.value)
 		}
 	}
 	return nil, nil
@@ -307,7 +312,7 @@ func Freeze(t *Table) *Table {
 				}
 			}
 		case *Userdata:
-			pending = append(pending, v.Meta)
+			pending = append(pending, v.Meta, v.Kept)
 		case *Function:
 			pending = append(pending, v.globals)
 			for _, c := range v.upvalues {

@@ -21,7 +21,7 @@ var tableLibrary = Freeze(Library(map[string]Value{
 func (s *State) element(t *Table, i int) Value {
 	s.Step(1)
 	if i >= 1 && i <= len(t.array) {
-		return t.array[i-1]
+		return t.own(t.array[i-1])
 	}
 	s.Step(2)
 	return t.Get(float64(i))

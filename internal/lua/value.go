@@ -7,9 +7,15 @@ type Value = any
 
 // Userdata is a Go value that scripts can use only through its metatable.
 type Userdata struct {
+	// Data counts as [UserdataBytes], so it must be small, and share no memory with a string of the script.
 	Data any
+	// Kept has the strings and tables that the object needs. It may be nil.
+	Kept *Table
 	Meta *Table
 }
+
+// UserdataBytes is what a Userdata costs with its Data.
+const UserdataBytes = 512
 
 // Native is a function in Go. It must not keep args, and may return a part of it. It charges its work and
 // its allocations to s before it does them.
@@ -32,6 +38,12 @@ type cell struct {
 
 // NewFunction returns an immutable function, which states can share. "bad argument" errors show the name.
 func NewFunction(name string, f Native) *Function { return &Function{name: name, native: f} }
+
+// NewClosure returns a native for one state. f must reach the script's strings and tables only through kept, where they count as memory.
+func (s *State) NewClosure(name string, kept *Table, f Native) *Function {
+	s.Alloc(closureBytes)
+	return &Function{name: name, native: f, upvalues: []*cell{{value: kept}}}
+}
 
 // Truthy reports whether v is neither nil nor false.
 func Truthy(v Value) bool {

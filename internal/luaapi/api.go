@@ -238,7 +238,7 @@ func (r *Request) missingModule(name string) lua.Value {
 
 // object returns a value whose methods are the functions of a library.
 func (r *Request) object(library string, data any) lua.Value {
-	r.s.Alloc(512)
+	r.s.Alloc(lua.UserdataBytes)
 	return &lua.Userdata{Data: data, Meta: r.api.objects[library]}
 }
 
@@ -270,6 +270,11 @@ func (p proxy) meta(more map[string]lua.Value) *lua.Table {
 
 func function(name string, f native) *lua.Function {
 	return lua.NewFunction(name, func(s *lua.State, args values) values { return f(s.Host.(*Request), args) })
+}
+
+// closure returns a function for one request. f must reach the code's strings and tables only through kept.
+func (r *Request) closure(name string, kept *lua.Table, f native) *lua.Function {
+	return r.s.NewClosure(name, kept, func(_ *lua.State, args values) values { return f(r, args) })
 }
 
 func method(name string, f native) map[string]lua.Value {

@@ -51,12 +51,12 @@ func (r *Request) headerLines(name string, v lua.Value) (lines []string) {
 	add := func(v lua.Value) {
 		line := r.s.ToString(v)
 		r.read(len(line))
-		r.s.Alloc(32)
+		r.s.Alloc(32 + len(line))
 		if !httpguts.ValidHeaderFieldValue(line) {
 			r.abort("the value of the header %s has a line break or another control character", name)
 		}
 		if line = textproto.TrimString(line); line != "" {
-			lines = append(lines, line)
+			lines = append(lines, strings.Clone(line)) // it may be a small part of a large string
 		}
 	}
 	if list, is := v.(*lua.Table); is {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -25,6 +26,10 @@ type Module struct {
 // Code is one plugin with its configuration.
 type Code struct {
 	Name string
+	// Level is the group's level, or 0 below level 7.
+	Level level.Level
+	// Version changes with the code, its env and Config.
+	Version string
 	// Phases has the one phase of inline functions, or those that were stored for a custom plugin.
 	Phases []Phase
 	// Functions are inline functions. They are nil for a custom plugin.
@@ -48,6 +53,8 @@ type Description struct {
 // Plugin is code that is ready to run. It is immutable.
 type Plugin struct {
 	name      string
+	level     level.Level
+	version   string
 	phases    []Phase
 	functions []*lua.Chunk
 	modules   map[string]module
@@ -116,7 +123,7 @@ func withoutSecrets(modules map[string]Module) map[string]Module {
 }
 
 func (a *API) newPlugin(c Code, realEnv bool) *Plugin {
-	p := &Plugin{name: c.Name, phases: slices.Clone(c.Phases), functions: slices.Clone(c.Functions), modules: map[string]module{}}
+	p := &Plugin{name: c.Name, level: c.Level, version: c.Version, phases: slices.Clone(c.Phases), functions: slices.Clone(c.Functions), modules: map[string]module{}}
 	for name, m := range c.Modules {
 		p.modules[name] = module{m.Chunk, a.moduleGlobals(p, maps.Clone(m.Env))}
 		if realEnv {

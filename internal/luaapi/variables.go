@@ -66,6 +66,8 @@ func (r *Request) ctxField(key lua.Value) lua.Value {
 		return r.api.ctxVar
 	case "headers":
 		return r.requestHeaders(false)
+	case "jwt_auth_payload":
+		return r.tokenClaims()
 	case "conf_type":
 		return "route"
 	case "conf_id":

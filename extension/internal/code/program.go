@@ -1,6 +1,9 @@
 package code
 
 import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/codeconfig"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/internal/luaapi"
 	"github.com/musterhq/muster/internal/pluginconfig"
@@ -64,7 +68,7 @@ func (rt *Runtime) newProgram(_ string, text []byte) (any, error) {
 		return nil, errors.New("this release does not know a phase of the code; upgrade the data plane")
 	}
 	for i := range p.Uses {
-		u, err := rt.newUse(&p.Uses[i])
+		u, err := rt.newUse(&p.Uses[i], p.Level)
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +78,7 @@ func (rt *Runtime) newProgram(_ string, text []byte) (any, error) {
 }
 
 // newUse keeps the sources of a use, which a later revision may remove while requests still run it.
-func (rt *Runtime) newUse(config *codeconfig.Use) (*use, error) {
+func (rt *Runtime) newUse(config *codeconfig.Use, groupLevel level.Level) (*use, error) {
 	ids := slices.Clone(config.Functions)
 	for _, m := range config.Modules {
 		ids = append(ids, m.Source)
@@ -96,8 +100,17 @@ func (rt *Runtime) newUse(config *codeconfig.Use) (*use, error) {
 			}
 			chunks[id] = chunk
 		}
-		return rt.api().Prepare(codeOf(config, chunks))
+		code := codeOf(config, chunks)
+		code.Level, code.Version = groupLevel, rt.versionOf(config)
+		return rt.api().Prepare(code)
 	})}, nil
+}
+
+// versionOf returns a digest of a use. Its key is random, so code that shows the digest tells nothing about the secrets in it.
+func (rt *Runtime) versionOf(u *codeconfig.Use) string {
+	digest := hmac.New(sha256.New, []byte(rt.versionKey))
+	digest.Write(pluginconfig.Encode(u))
+	return hex.EncodeToString(digest.Sum(nil)[:16])
 }
 
 // codeOf returns a use with its compiled sources, which chunks has by id.

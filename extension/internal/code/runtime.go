@@ -23,6 +23,7 @@ type Runtime struct {
 	connections *outbound.Pool
 	failures    *prometheus.CounterVec
 	machine     string
+	versionKey  string
 	// loading lets one source be parsed at a time: a parse can take hundreds of times the source's size.
 	loading sync.Mutex
 	// open has the *execution of each request whose code runs at several places, by the name in its state header.
@@ -32,7 +33,7 @@ type Runtime struct {
 // New returns the runtime of a host.
 func New(host *extension.Host) *Runtime {
 	rt := &Runtime{
-		host: host, api: sync.OnceValue(luaapi.New), capacity: newCapacity(), connections: outbound.NewPool(),
+		host: host, api: sync.OnceValue(luaapi.New), capacity: newCapacity(), connections: outbound.NewPool(), versionKey: rand.Text(),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_lua_failures_total", Help: "Requests in which Lua code failed, by reason: error, steps, memory, depth or overload.",
 		}, []string{"reason"}),

@@ -10,7 +10,6 @@ import (
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/codeconfig"
@@ -103,6 +102,9 @@ func (o *Output) compileProgram() (problems resource.Problems) {
 // outline returns the program for some calls without sources and configurations, and the plugin of each use.
 func (o *Output) outline(calls []codeCall) (p codeconfig.Program, configs []Configured) {
 	p.Global = o.global()
+	if o.level.Has(level.MoreLuaAPI) {
+		p.Level = o.level
+	}
 	for _, call := range calls {
 		at := slices.IndexFunc(configs, func(c Configured) bool { return c.Name == call.Name })
 		if at < 0 {
@@ -164,9 +166,10 @@ func (o *Output) callProgram(p *codeconfig.Program, id string) {
 		o.PrivateHeaders = append(o.PrivateHeaders, codeconfig.PathHeader)
 	}
 	o.requireState(o.guardKeys(&Plugin{}, o.enabled))
-	if p.ReadsBody && o.BodyBuffer.GetValue() < wire.MaxBody {
-		o.BodyBuffer = wrapperspb.UInt64(wire.MaxBody)
+	if p.ReadsBody {
+		o.bufferForCode()
 	}
+	o.passTokenClaims(p)
 	var formats []string
 	for _, name := range codeconfig.Variables() {
 		formats = append(formats, catalog.VariableNamed(name).Format())

@@ -112,6 +112,13 @@ func guardCall(plugin, readsBody string) func(*Output, Config) {
 	}
 }
 
+// bufferForCode has Envoy hold the bodies that code reads.
+func (o *Output) bufferForCode() {
+	if o.BodyBuffer.GetValue() < wire.MaxBody {
+		o.BodyBuffer = wrapperspb.UInt64(wire.MaxBody)
+	}
+}
+
 // deliver gives a plugin of package extension a configuration.
 func (o *Output) deliver(plugin, id string, config any) { o.add(Delivered(plugin, id, config)) }
 
