@@ -5,10 +5,25 @@ import (
 	"errors"
 	"net/http"
 	"regexp"
+	"slices"
+	"strconv"
+	"strings"
 )
 
 // MaxResponse is the length of the longest response body that steps can rewrite or copy, in bytes.
 const MaxResponse = 8 << 20
+
+// maxPart is the length of the longest part that FilterParts makes, and of the longest body that it keeps in one part.
+const maxPart = 64 << 10
+
+// bodyUnit is how much of a body is held before the rewrites get it.
+type bodyUnit int
+
+const (
+	anyPart bodyUnit = iota
+	wholeEvent
+	wholeBody
+)
 
 // Response is the answer of a step, or the response that Request.OnResponse shows. There steps may
 // change Status and Header.
@@ -25,8 +40,8 @@ type Response struct {
 	copies   []func([]byte)
 	held     []byte
 	reserved int
-	whole    bool // a rewrite needs the whole body
-	begun    bool // the rewrites have seen a part of it
+	unit     bodyUnit // the largest that a rewrite needs
+	begun    bool     // the rewrites have seen a part of it
 }
 
 // Text returns an answer in plain text.
@@ -59,8 +74,48 @@ func (r *Response) RewriteEvents(f func([]byte) []byte) { r.FilterBody(false, un
 // FilterBody is RewriteBody if whole is set, and otherwise RewriteEvents. f also learns which part is the last; after
 // events that is usually an empty one. An error breaks the response off.
 func (r *Response) FilterBody(whole bool, f func(part []byte, last bool) ([]byte, error)) {
+	if whole {
+		r.addRewrite(wholeBody, f)
+	} else {
+		r.addRewrite(wholeEvent, f)
+	}
+}
+
+// FilterParts calls f as nginx calls a body filter: with the parts of the body as they arrive, and then with an empty last one.
+// Each server-sent event is one part, and so is a body with a Content-Length of up to 64 KiB. Other bodies are not held, and may have
+// any length. An error breaks the response off.
+func (r *Response) FilterParts(f func(part []byte, last bool) ([]byte, error)) {
+	unit, longest := anyPart, maxPart
+	length, err := strconv.Atoi(r.Header.Get("Content-Length"))
+	if r.HasEvents() {
+		unit, longest = wholeEvent, MaxResponse
+	} else if err == nil && length <= maxPart {
+		unit = wholeBody
+	}
+	r.addRewrite(unit, func(arrived []byte, last bool) (out []byte, _ error) {
+		for part := range slices.Chunk(arrived, longest) {
+			filtered, err := f(part, false)
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, filtered...)
+		}
+		if !last {
+			return out, nil
+		}
+		rest, err := f(nil, true)
+		return append(out, rest...), err
+	})
+}
+
+// HasEvents reports whether the body is a stream of server-sent events.
+func (r *Response) HasEvents() bool {
+	return strings.HasPrefix(strings.ToLower(r.Header.Get("Content-Type")), "text/event-stream")
+}
+
+func (r *Response) addRewrite(unit bodyUnit, f func(part []byte, last bool) ([]byte, error)) {
 	r.Header.Del("Content-Length")
-	r.rewrites, r.whole = append(r.rewrites, f), r.whole || whole
+	r.rewrites, r.unit = append(r.rewrites, f), max(r.unit, unit)
 }
 
 func unlessEmpty(f func([]byte) []byte) func([]byte, bool) ([]byte, error) {
@@ -85,13 +140,16 @@ func (r *Response) Rewrites() bool { return len(r.rewrites) > 0 }
 
 // Pass takes the next part of the body, and returns what to send in its place.
 func (r *Response) Pass(part []byte, last bool) ([]byte, error) {
+	if r.Rewrites() && r.unit == anyPart {
+		return r.passPart(part, last)
+	}
 	if size := len(r.held) + len(part); size > MaxResponse || !r.reserve(size) {
 		if r.Rewrites() {
 			return nil, ErrTooLarge
 		}
 		r.held, r.copies = nil, nil
 	}
-	if r.Rewrites() && !r.whole {
+	if r.Rewrites() && r.unit == wholeEvent {
 		return r.passEvents(part, last)
 	}
 	if r.WantsBody() {
@@ -122,6 +180,14 @@ func (r *Response) reserve(size int) bool {
 	more := size - r.reserved
 	r.reserved = size
 	return r.Reserve(2 * more)
+}
+
+func (r *Response) passPart(part []byte, last bool) ([]byte, error) {
+	part, err := r.rewritten(part, last)
+	if last {
+		r.copies, r.rewrites = nil, nil
+	}
+	return part, err
 }
 
 // endOfEvent matches the end of a line and an empty one.

@@ -2,6 +2,9 @@ package lua
 
 import "slices"
 
+// borrowedBytes is a borrowed table with its entry in the outer one.
+const borrowedBytes = tableBytes + 2*entryBytes
+
 // loan is one call of Borrow.
 type loan struct {
 	state *State
@@ -24,9 +27,9 @@ func (s *State) Borrow(original *Table, bytes int) *Table {
 }
 
 func (l *loan) copyOf(original *Table) *Table {
-	l.state.Alloc(tableBytes + 2*entryBytes)
+	l.state.Alloc(borrowedBytes)
 	t := *original
-	t.frozen, t.borrowed = false, &borrowing{loan: l}
+	t.frozen, t.shared, t.borrowed = false, false, &borrowing{loan: l}
 	return &t
 }
 

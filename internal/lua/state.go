@@ -65,14 +65,15 @@ type State struct {
 	Host any
 
 	frame
-	callers    []frame
-	stack      []Value // local variables, arguments and results
-	top        int
-	tailCallee *Function
-	paidHeight int        // the greatest frame.height so far
-	thrown     *exception // set while a panic that Try may catch unwinds
-	stringMeta *Table
-	identities map[Value]int
+	callers      []frame
+	stack        []Value // local variables, arguments and results
+	top          int
+	tailCallee   *Function
+	paidHeight   int        // the greatest frame.height so far
+	thrown       *exception // set while a panic that Try may catch unwinds
+	stringMeta   *Table
+	identities   map[Value]int
+	lastIdentity int
 
 	firstCallers [6]frame
 	firstStack   [32]Value

@@ -173,18 +173,17 @@ func stringMatch(s *State, args []Value) []Value {
 }
 
 func stringGmatch(s *State, args []Value) []Value {
-	subject, pattern := s.CheckString(args, 0), s.CheckString(args, 1)
-	s.Alloc(2*functionBytes + cellBytes)
-	from := &cell{value: 0}
+	subject, pattern, from := &cell{value: s.CheckString(args, 0)}, &cell{value: s.CheckString(args, 1)}, &cell{value: 0}
+	s.Alloc(closureBytes + 3*cellBytes)
 	iterator := NewFunction("gmatch", func(s *State, _ []Value) []Value {
-		m := s.newMatcher(subject, pattern, false)
+		m := s.newMatcher(subject.value.(string), pattern.value.(string), false)
 		if !m.search(from.value.(int)) {
 			return nil
 		}
 		s.setCell(from, max(m.end, m.start+1))
 		return m.pushCaptures(true)
 	})
-	iterator.upvalues = []*cell{from} // for Freeze
+	iterator.upvalues = []*cell{subject, pattern, from} // for Freeze and Recount
 	return s.Return(iterator)
 }
 

@@ -18,7 +18,8 @@ type Table struct {
 	// borrowed is set while array, entries and index are those of a frozen table.
 	borrowed *borrowing
 	numeric  bool // entries has had a number as a key
-	frozen   bool
+	frozen   bool // scripts cannot change it
+	shared   bool // it is frozen with all that it reaches, and belongs to no state
 }
 
 type entry struct{ key, value Value }
@@ -49,7 +50,10 @@ func (t *Table) SetMeta(m *Table) {
 	t.meta = m
 }
 
-// Get is rawget. It charges nothing, and takes time in proportion to a key's length.
+// Seal makes t read-only. Unlike with Freeze, the table stays its state's own, and what it reaches can still change.
+func (t *Table) Seal() { t.frozen = true }
+
+// Get is rawget. It charges only for the copy of a table within a borrowed one, and takes time in proportion to a key's length.
 func (t *Table) Get(k Value) Value {
 	if i := arrayIndex(k); uint(i) < uint(len(t.array)) {
 		return t.own(t.array[i])
@@ -304,8 +308,8 @@ func Freeze(t *Table) *Table {
 		pending = pending[:len(pending)-1]
 		switch v := v.(type) {
 		case *Table:
-			if v != nil && !v.frozen {
-				v.frozen = true
+			if v != nil && !v.shared {
+				v.frozen, v.shared = true, true
 				pending = append(append(pending, v.meta), v.array...)
 				for _, e := range v.entries {
 					pending = append(pending, e.key, e.value)

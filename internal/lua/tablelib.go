@@ -62,7 +62,7 @@ func tableInsert(s *State, args []Value) []Value {
 	position, n := s.CheckInt(args, 1), t.Len()
 	if position >= 1 && position <= n {
 		s.Step((n - position) / valuesPerStep)
-		s.Append(t, t.array[n-1])
+		s.Append(t, t.own(t.array[n-1]))
 		copy(t.array[position:n], t.array[position-1:])
 	} else {
 		for i := n; i >= position; i-- {

@@ -30,6 +30,9 @@ type Function struct {
 	globals  *Table
 }
 
+// capturedBytes is an upvalue of a native that stands for memory in Go.
+type capturedBytes int
+
 // cell holds a local variable that a closure captures.
 type cell struct {
 	value  Value
@@ -40,9 +43,10 @@ type cell struct {
 func NewFunction(name string, f Native) *Function { return &Function{name: name, native: f} }
 
 // NewClosure returns a native for one state. f must reach the script's strings and tables only through kept, where they count as memory.
-func (s *State) NewClosure(name string, kept *Table, f Native) *Function {
-	s.Alloc(closureBytes)
-	return &Function{name: name, native: f, upvalues: []*cell{{value: kept}}}
+// captured is the size of what else f keeps alive, beyond a few variables.
+func (s *State) NewClosure(name string, kept *Table, captured int, f Native) *Function {
+	s.Alloc(closureBytes + cellBytes + captured)
+	return &Function{name: name, native: f, upvalues: []*cell{{value: kept}, {value: capturedBytes(captured)}}}
 }
 
 // Truthy reports whether v is neither nil nor false.
@@ -99,13 +103,18 @@ func (s *State) ToString(v Value) string {
 // identity numbers objects in the order of their first use, so that scripts see no address.
 func (s *State) identity(v Value) int {
 	if s.identities[v] == 0 {
-		s.Alloc(entryBytes)
-		if s.identities == nil {
-			s.identities = map[Value]int{}
-		}
-		s.identities[v] = len(s.identities) + 1
+		s.lastIdentity++
+		s.setIdentity(v, s.lastIdentity)
 	}
 	return s.identities[v]
+}
+
+func (s *State) setIdentity(v Value, number int) {
+	s.Alloc(entryBytes)
+	if s.identities == nil {
+		s.identities = map[Value]int{}
+	}
+	s.identities[v] = number
 }
 
 // asString converts a string or a number.

@@ -71,7 +71,9 @@ type API struct {
 	null, emptyArray                                  *lua.Userdata
 	arrayMeta, emptyArrayMeta                         *lua.Table
 	globalsMeta, ctxMeta, headersMeta, fetchedHeaders *lua.Table
-	ctxVar                                            *lua.Table
+	ctxVar, missingModuleMeta                         *lua.Table
+	// recordMetas has the metatable of each table in recordFields.
+	recordMetas map[string]*lua.Table
 
 	shared  *sharedStore
 	regexes *lru.Cache[regexKey, *regex]
@@ -88,6 +90,8 @@ func New() *API {
 		ctxVar:         frozen(nil, proxy{(*Request).ctxVariable, (*Request).setCtxVariable}.meta(nil)),
 		headersMeta:    frozen(method("__index", indexHeaders(catalog.Dashed)), nil),
 		fetchedHeaders: frozen(method("__index", indexHeaders(canonical)), nil),
+
+		missingModuleMeta: newMissingModuleMeta(), recordMetas: newRecordMetas(),
 	}
 	a.regexes, _ = lru.New[regexKey, *regex](cachedRegexes) // fails only for a size below 1
 	a.schemas, _ = lru.New[string, cachedSchema](cachedSchemas)
@@ -228,12 +232,20 @@ func (a *API) builtIn(name string) lua.Value {
 
 // missingModule can be required, so that an unused require does no harm. Any use of it aborts.
 func (r *Request) missingModule(name string) lua.Value {
-	r.s.Alloc(1024)
-	fail := function(name, func(r *Request, _ values) values {
+	r.s.Alloc(lua.UserdataBytes)
+	return &lua.Userdata{Kept: r.list(name), Meta: r.api.missingModuleMeta}
+}
+
+func newMissingModuleMeta() *lua.Table {
+	fail := function("require", func(r *Request, args values) values {
+		name := "?"
+		if module, is := lua.Arg(args, 0).(*lua.Userdata); is && module.Meta == r.api.missingModuleMeta {
+			name = module.Kept.Get(1.0).(string)
+		}
 		r.abort("the module %s is not available in muster", name)
 		return nil
 	})
-	return &lua.Userdata{Meta: frozen(map[string]lua.Value{"__index": fail, "__newindex": fail, "__call": fail, "__len": fail}, nil)}
+	return frozen(map[string]lua.Value{"__index": fail, "__newindex": fail, "__call": fail, "__len": fail}, nil)
 }
 
 // object returns a value whose methods are the functions of a library.
@@ -274,7 +286,7 @@ func function(name string, f native) *lua.Function {
 
 // closure returns a function for one request. f must reach the code's strings and tables only through kept.
 func (r *Request) closure(name string, kept *lua.Table, f native) *lua.Function {
-	return r.s.NewClosure(name, kept, func(_ *lua.State, args values) values { return f(r, args) })
+	return r.s.NewClosure(name, kept, 0, func(_ *lua.State, args values) values { return f(r, args) })
 }
 
 func method(name string, f native) map[string]lua.Value {

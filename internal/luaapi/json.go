@@ -153,10 +153,9 @@ func coreEncode(r *Request, args values) values {
 }
 
 func delayEncode(r *Request, args values) values {
-	v, force := lua.Arg(args, 0), lua.Arg(args, 1)
-	t := r.s.NewTable()
-	t.SetMeta(r.table("__tostring", function("__tostring", func(r *Request, _ values) values {
-		return values{r.s.ToString(coreEncode(r, values{v, force})[0])}
+	t, kept := r.s.NewTable(), r.table("value", lua.Arg(args, 0), "force", lua.Arg(args, 1))
+	t.SetMeta(r.table("__tostring", r.closure("__tostring", kept, func(r *Request, _ values) values {
+		return values{r.s.ToString(coreEncode(r, values{kept.Get("value"), kept.Get("force")})[0])}
 	})))
 	return values{t}
 }

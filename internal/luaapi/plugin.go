@@ -11,7 +11,7 @@ import (
 	"github.com/musterhq/muster/internal/lua"
 )
 
-// The budgets of one call of Describe, Check or Prepare, and those with which a Request begins.
+// The budgets of one call of Describe, Check or Prepare, and those with which a Request begins. A data plane renews the latter for each call.
 const (
 	LoadSteps, LoadBytes       = 100_000, 1 << 20
 	RequestSteps, RequestBytes = 10_000_000, 32 << 20

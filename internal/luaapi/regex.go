@@ -17,6 +17,8 @@ const (
 	maxPattern     = 4096
 	maxRegexSize   = 5000 // instructions, roughly
 	maxCachedRegex = 1000
+	// instructionBytes is the memory of an instruction, with that of the second form of the expression.
+	instructionBytes = 256
 )
 
 type regexKey struct {
@@ -190,18 +192,21 @@ func (r *Request) search(re *regex, subject string, from int) []int {
 // matches returns a function that gives the next match, or nil.
 func (r *Request) matches(re *regex, subject string) func() []int {
 	from := 0
-	return func() []int {
-		found := r.search(re, subject, from)
-		from = len(subject) + 1
-		if found != nil {
-			from = found[1]
-			if found[0] == found[1] {
-				_, size := re.firstRune(subject[from:])
-				from += max(size, 1)
-			}
+	return func() []int { return r.nextMatch(re, subject, &from) }
+}
+
+// nextMatch searches from an offset on, and moves the offset past the match.
+func (r *Request) nextMatch(re *regex, subject string, from *int) []int {
+	found := r.search(re, subject, *from)
+	*from = len(subject) + 1
+	if found != nil {
+		*from = found[1]
+		if found[0] == found[1] {
+			_, size := re.firstRune(subject[*from:])
+			*from += max(size, 1)
 		}
-		return found
 	}
+	return found
 }
 
 // captures has false for a group that did not take part.
@@ -265,9 +270,11 @@ func regexFind(r *Request, args values) values {
 
 func regexIterator(r *Request, args values) values {
 	re, subject := r.regexArguments(args, 2)
-	next := r.matches(re, subject)
-	r.s.Alloc(256)
-	return values{function("gmatch", func(r *Request, _ values) values { return values{r.captures(re, subject, next())} })}
+	kept, from := r.list(subject), 0
+	return values{r.s.NewClosure("gmatch", kept, re.size*instructionBytes, func(*lua.State, values) values {
+		text := kept.Get(1.0).(string)
+		return values{r.captures(re, text, r.nextMatch(re, text, &from))}
+	})}
 }
 
 func regexReplacer(all bool) native {

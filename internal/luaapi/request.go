@@ -104,9 +104,12 @@ type Request struct {
 // instance is a plugin's state in one request.
 type instance struct {
 	plugin *Plugin
-	conf   lua.Value
-	// held has the parts that hold_body_chunk has collected. ended is set once the plugin has seen or declared the last part.
-	held  []byte
+	conf   *lua.Table
+	// functions has the inline functions whose top level has run.
+	functions []lua.Value
+	// held has a list for each key under which hold_body_chunk has collected parts.
+	held *lua.Table
+	// ended is set once the plugin has seen or declared the last part.
 	ended bool
 }
 
@@ -141,7 +144,7 @@ func (r *Request) Run(p *Plugin, phase Phase) (responded bool, err error) {
 	return r.responded, nil
 }
 
-// FilterBody runs body_filter on the whole body with last, or on each server-sent event and then on an empty last part.
+// FilterBody runs body_filter on a part of the body. Once the code has seen or declared the last part, it drops the others.
 func (r *Request) FilterBody(p *Plugin, part []byte, last bool) ([]byte, error) {
 	if !slices.Contains(p.phases, BodyFilter) {
 		return part, nil
@@ -156,11 +159,16 @@ func (r *Request) FilterBody(p *Plugin, part []byte, last bool) ([]byte, error) 
 			r.current.ended = r.lastPart
 		}
 	})
+	filtered := r.part
+	r.part = ""
 	if err != nil {
 		return nil, err
 	}
-	return []byte(r.part), nil
+	return []byte(filtered), nil
 }
+
+// BodyEnded reports whether the latest body_filter has seen or declared the last part.
+func (r *Request) BodyEnded() bool { return r.current != nil && r.current.ended }
 
 func (r *Request) run(p *Plugin, phase Phase, f func()) error {
 	at := slices.IndexFunc(r.plugins, func(i *instance) bool { return i.plugin == p })
@@ -182,18 +190,20 @@ func (r *Request) run(p *Plugin, phase Phase, f func()) error {
 }
 
 func (r *Request) callPhase() {
-	p := r.current.plugin
+	in, p := r.current, r.current.plugin
+	if in.conf == nil { // code may write to its configuration, which must not outlive the request
+		in.conf = r.s.Borrow(p.config, 0)
+	}
 	var results values
 	if p.functions == nil {
-		// Code may write to its configuration, which must not outlive the request.
-		if r.current.conf == nil {
-			r.current.conf = r.copyData(p.config, 0)
-		}
-		results = r.s.Call(r.handler(p, r.phase), r.current.conf, r.context())
+		results = r.s.Call(r.handler(p, r.phase), in.conf, r.context())
 	}
 	decided := func() bool { return lua.Truthy(lua.Arg(results, 0)) || lua.Truthy(lua.Arg(results, 1)) }
 	for i := 0; i < len(p.functions) && !decided(); i++ {
-		results = r.s.Call(r.inlineFunction(p.functions[i]), p.config, r.context())
+		if i == len(in.functions) {
+			in.functions = append(in.functions, r.inlineFunction(p.functions[i]))
+		}
+		results = r.s.Call(in.functions[i], in.conf, r.context())
 	}
 	if decided() && r.beforeUpstream() {
 		if _, ok := results[0].(float64); !ok {

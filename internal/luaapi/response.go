@@ -145,49 +145,6 @@ func ngxRedirect(r *Request, args values) values {
 	return ngxExit(r, values{float64(status)})
 }
 
-func (r *Request) bodyArgument(key lua.Value) lua.Value {
-	r.needPhase(inBodyFilter, "ngx.arg")
-	switch key {
-	case 1.0:
-		return r.part
-	case 2.0:
-		return r.lastPart
-	}
-	return nil
-}
-
-func (r *Request) setBodyArgument(key, v lua.Value) {
-	r.needPhase(inBodyFilter, "ngx.arg")
-	switch {
-	case key == 2.0:
-		r.lastPart = lua.Truthy(v)
-	case key != 1.0:
-		r.s.Raise("bad index: ngx.arg has only 1 and 2")
-	case v == nil:
-		r.part = ""
-	default:
-		r.part = string(r.flatten(nil, v, 0))
-	}
-}
-
-func holdBodyChunk(r *Request, args values) values {
-	r.s.CheckTable(args, 0) // without ctx, the other arguments would be misread
-	body := r.part
-	if !r.lastPart || r.current.held != nil {
-		r.current.held = r.appendText(r.current.held, r.part)
-	}
-	if !r.lastPart {
-		if !lua.Truthy(lua.Arg(args, 1)) {
-			r.part = ""
-		}
-		return values{nil}
-	}
-	if r.current.held != nil {
-		body, r.current.held = string(r.current.held), nil
-	}
-	return values{body[:max(0, min(len(body), r.s.OptInt(args, 2, len(body))))]}
-}
-
 func clearBodyHeaders(r *Request, _ values) values {
 	for name := range strings.FieldsSeq("Content-Encoding Last-Modified Etag") {
 		r.setResponseHeader(name, nil, false)

@@ -70,6 +70,9 @@ func (r *Request) copyData(v lua.Value, depth int) lua.Value {
 			t.SetMeta(r.api.arrayMeta)
 		}
 		for key, item := range r.s.All(v) {
+			if _, is := key.(*lua.Table); is {
+				r.abort("check_schema has made a table a key in the configuration, which can hold only data")
+			}
 			r.s.Set(t, r.copyData(key, depth+1), r.copyData(item, depth+1))
 		}
 		return t

@@ -73,7 +73,7 @@ func (r *Request) ctxField(key lua.Value) lua.Value {
 	case "conf_id":
 		return r.variable("route_id")
 	case "conf_version":
-		return 0.0 // it versions caches, which end with the request
+		return r.current.plugin.version
 	case "matched_route":
 		route := r.record("ctx.matched_route.value", r.variable("route_id"), r.variable("route_name"), r.variable("service_id"))
 		return r.record("ctx.matched_route", route)
@@ -99,15 +99,22 @@ func (r *Request) record(name string, fields ...lua.Value) *lua.Table {
 	for i, key := range recordFields[name] {
 		r.s.Set(t, key, fields[i])
 	}
-	r.s.Step(64)
-	r.s.Alloc(1024)
-	t.SetMeta(proxy{get: func(r *Request, key lua.Value) lua.Value {
-		if field := r.s.ToString(key); !slices.Contains(recordFields[name], field) {
-			r.unsupported(name + "." + field)
-		}
-		return nil
-	}}.meta(nil))
-	return lua.Freeze(t)
+	t.SetMeta(r.api.recordMetas[name])
+	t.Seal()
+	return t
+}
+
+func newRecordMetas() map[string]*lua.Table {
+	metas := map[string]*lua.Table{}
+	for name, fields := range recordFields {
+		metas[name] = proxy{get: func(r *Request, key lua.Value) lua.Value {
+			if field := r.s.ToString(key); !slices.Contains(fields, field) {
+				r.unsupported(name + "." + field)
+			}
+			return nil
+		}}.meta(nil)
+	}
+	return metas
 }
 
 func isReadOnlyField(name string) bool {
@@ -213,7 +220,7 @@ func (r *Request) setNgxVariable(key, v lua.Value) {
 }
 
 func (r *Request) assign(name string, v lua.Value) {
-	r.s.Alloc(64)
+	r.s.Alloc(variableBytes)
 	if r.assigned == nil {
 		r.assigned = map[string]lua.Value{}
 	}
@@ -280,7 +287,7 @@ func registerVariable(r *Request, args values) values {
 	if options, is := lua.Arg(args, 2).(*lua.Table); is {
 		getter.cached = !lua.Truthy(options.Get("no_cacheable"))
 	}
-	r.s.Alloc(64)
+	r.s.Alloc(variableBytes)
 	if r.getters == nil {
 		r.getters = map[string]variableGetter{}
 	}

@@ -9,14 +9,21 @@ import (
 
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/internal/luaapi"
+	"github.com/musterhq/muster/wire"
 )
 
-// Each scope's code has the budget of a request once, and takes it in slices.
+// Each call of code has a new budget, and takes it in slices.
 const (
-	// stepSlice is how many steps code takes at a time. Only the first slice needs no processor of the capacity.
+	// stepSlice is how many steps code takes at a time. Only the first slice of a call needs no processor of the capacity.
 	stepSlice = 100_000
-	// byteSlice is how many bytes code takes at least at a time. The first slice is not counted, like the rest of a request.
+	// A response can have any number of parts, so the first slice of body_filter is in proportion to the part.
+	stepsPerPart, stepsPerByte = 2000, 16
+	// byteSlice is how many bytes code takes at least at a time. A state's first slice is not counted, like the rest of a request.
 	byteSlice = 32 << 10
+	// maxGarbage is how many bytes a state allocates at most before it is recounted.
+	maxGarbage = 4 << 20
+	// What a call may use in addition for each byte of a large request body.
+	stepsPerBodyByte, bytesPerBodyByte = 8, 8
 )
 
 // The limits of a process.
@@ -24,7 +31,7 @@ const (
 	maxHeld = 256 << 20
 	// Requests that have more than smallRequest bytes leave reserved bytes to the others.
 	smallRequest, reserved = 1 << 20, 64 << 20
-	// maxWait is how long code waits for a processor.
+	// maxWait is how long code other than body_filter waits for a processor.
 	maxWait = time.Second
 )
 
@@ -40,58 +47,127 @@ func newCapacity() *capacity {
 	return &capacity{processors: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
 }
 
-// budget is what one Lua state has taken of its limits and of the capacity.
-type budget struct {
-	capacity     *capacity
-	steps, bytes int // beyond the first slices
-	running      bool
+// newLane returns the places that the calls of one program have in the line for the processors. So any number of them delay
+// another program's call by only one slice.
+func (c *capacity) newLane() chan struct{} { return make(chan struct{}, cap(c.processors)) }
+
+// reservation is memory that a request has taken of the capacity.
+type reservation struct {
+	capacity *capacity
+	bytes    int
 }
 
-// refill gives a state more steps or bytes, unless it has reached its limit.
-func (b *budget) refill(ctx context.Context, s *lua.State) error {
-	if more := max(-s.Bytes, byteSlice); s.Bytes < 0 && byteSlice+b.bytes-s.Bytes <= luaapi.RequestBytes {
-		limit := int64(maxHeld)
-		if b.bytes += more; b.bytes > smallRequest {
-			limit -= reserved
-		}
-		if b.capacity.held.Add(int64(more)) > limit {
-			return errOverloaded
-		}
-		s.Bytes += more
+// resize takes more memory, or gives some back. After an error the memory must still be released.
+func (r *reservation) resize(bytes int) error {
+	more, limit := bytes-r.bytes, int64(maxHeld)
+	if r.bytes = bytes; bytes > smallRequest {
+		limit -= reserved
 	}
-	if more := max(-s.Steps, stepSlice); s.Steps < 0 && stepSlice+b.steps-s.Steps <= luaapi.RequestSteps {
-		b.steps, s.Steps = b.steps+more, s.Steps+more
+	if more != 0 && r.capacity.held.Add(int64(more)) > limit && more > 0 {
+		return errOverloaded
+	}
+	return nil
+}
+
+// release gives all memory back.
+func (r *reservation) release() { _ = r.resize(0) } // only growth fails
+
+// budget is what one Lua state has taken of its limits and of the capacity.
+type budget struct {
+	reservation
+	lane    chan struct{}
+	running bool
+	// reachable is the memory that the state held when it was last counted.
+	reachable int
+	// bodyBytes is the length of a large request body that the code has read. Each call may do more for it.
+	bodyBytes int
+
+	// These belong to the current call. usedBefore is the state's memory at its start.
+	stepsLeft, usedBefore int
+	// patient is set if the call waits for a processor as long as its request lasts.
+	patient bool
+}
+
+func newBudget(c *capacity, lane chan struct{}) *budget {
+	return &budget{reservation: reservation{capacity: c}, lane: lane}
+}
+
+// used returns the memory that a state has been charged.
+func (b *budget) used(s *lua.State) int { return byteSlice + b.bytes - s.Bytes }
+
+// begin starts a call, whose first steps need no processor.
+func (b *budget) begin(s *lua.State, firstSteps int) {
+	s.Steps, b.stepsLeft = firstSteps, luaapi.RequestSteps+b.bodyBytes*stepsPerBodyByte-firstSteps
+	b.usedBefore = b.used(s)
+}
+
+// allowBody raises the limits for a request body that the code reads.
+func (b *budget) allowBody(bytes int) {
+	if bytes > wire.MaxBody && bytes > b.bodyBytes {
+		b.stepsLeft += (bytes - b.bodyBytes) * stepsPerBodyByte
+		b.bodyBytes = bytes
+	}
+}
+
+// refill gives a state more steps or bytes, unless its call has reached a limit.
+func (b *budget) refill(ctx context.Context, s *lua.State) error {
+	if allowed := b.usedBefore + luaapi.RequestBytes + b.bodyBytes*bytesPerBodyByte - b.used(s); s.Bytes < 0 && allowed >= 0 {
+		more := -s.Bytes + min(allowed, byteSlice)
+		s.Bytes += more
+		if err := b.resize(b.bytes + more); err != nil {
+			return err
+		}
+	}
+	if more := max(-s.Steps, stepSlice); s.Steps < 0 && -s.Steps <= b.stepsLeft {
+		b.stepsLeft, s.Steps = b.stepsLeft-more, s.Steps+more
 		return b.takeTurn(ctx)
 	}
 	return nil
 }
 
+// recount gives back the memory that the code can no longer reach. It does so only once the state's charge has doubled, which keeps
+// its work in proportion to that of the code.
+func (b *budget) recount(r *luaapi.Request) error {
+	s := r.State()
+	if b.used(s)-b.reachable <= max(byteSlice, min(b.reachable, maxGarbage)) {
+		return nil
+	}
+	// The count is a call of its own, so a state can keep as much as one call can allocate.
+	b.begin(s, stepSlice)
+	if err := r.Recount(); err != nil {
+		return err
+	}
+	b.reachable, s.Bytes = b.used(s)-b.usedBefore, byteSlice
+	return b.resize(b.reachable)
+}
+
 // takeTurn waits for a processor, behind the code that is waiting already.
 func (b *budget) takeTurn(ctx context.Context) error {
 	b.pause()
-	timer := time.NewTimer(maxWait)
-	defer timer.Stop()
+	if !b.patient {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, maxWait, errOverloaded)
+		defer cancel()
+	}
+	select {
+	case b.lane <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 	select {
 	case b.capacity.processors <- struct{}{}:
 		b.running = true
-		return ctx.Err()
-	case <-timer.C:
-		return errOverloaded
 	case <-ctx.Done():
-		return ctx.Err()
+		<-b.lane
 	}
+	return context.Cause(ctx)
 }
 
 // pause gives the processor back, if the code has one.
 func (b *budget) pause() {
 	if b.running {
 		<-b.capacity.processors
+		<-b.lane
 		b.running = false
 	}
-}
-
-// release gives the memory back.
-func (b *budget) release() {
-	b.capacity.held.Add(-int64(b.bytes))
-	b.bytes = 0
 }

@@ -11,8 +11,10 @@ import (
 func TestBudget_LargeRequestsLeaveMemoryToSmallOnes(t *testing.T) {
 	shared := newCapacity()
 	take := func(bytes int) (*budget, error) {
-		b := &budget{capacity: shared}
-		return b, b.refill(t.Context(), lua.NewState(1, -bytes))
+		b, s := newBudget(shared, shared.newLane()), lua.NewState(0, byteSlice)
+		b.begin(s, stepSlice)
+		s.Bytes -= bytes
+		return b, b.refill(t.Context(), s)
 	}
 	var large []*budget
 	for {
@@ -38,7 +40,7 @@ func TestBudget_LargeRequestsLeaveMemoryToSmallOnes(t *testing.T) {
 func TestBudget_CodeWaitsForAProcessorInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shared := &capacity{processors: make(chan struct{}, 1)}
-		first, second := &budget{capacity: shared}, &budget{capacity: shared}
+		first, second := newBudget(shared, shared.newLane()), newBudget(shared, shared.newLane())
 		if err := first.takeTurn(t.Context()); err != nil {
 			t.Fatal(err)
 		}

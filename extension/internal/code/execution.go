@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -31,17 +30,21 @@ type execution struct {
 	// responding is set once response is the response itself.
 	responding bool
 	request    request
+	// partLength is that of the part of the body that body_filter is getting.
+	partLength int
+	// surplus is what body_filter has added to the body, and the data plane may still hold.
+	surplus reservation
 }
 
 // state is the Lua state of one scope.
 type state struct {
 	*luaapi.Request
 	scope  luaapi.Scope
-	budget budget
+	budget *budget
 }
 
 func newExecution(p *program, r *extension.Request) *execution {
-	e := &execution{program: p, response: luaapi.Response{Header: http.Header{}}}
+	e := &execution{program: p, response: luaapi.Response{Header: http.Header{}}, surplus: reservation{capacity: p.runtime.capacity}}
 	e.request = request{execution: e, began: time.Now(), target: r.URI()}
 	return e
 }
@@ -53,8 +56,8 @@ func (e *execution) stateOf(scope luaapi.Scope) *state {
 			return s
 		}
 	}
-	s := &state{Request: e.runtime.api().Begin(&e.request, scope, &e.response), scope: scope, budget: budget{capacity: e.runtime.capacity}}
-	s.State().Steps, s.State().Bytes = stepSlice, byteSlice
+	s := &state{Request: e.runtime.api().Begin(&e.request, scope, &e.response), scope: scope, budget: newBudget(e.runtime.capacity, e.lane)}
+	s.State().Bytes = byteSlice
 	s.State().Refill = func(running *lua.State) {
 		if err := s.budget.refill(e.request.ctx, running); err != nil {
 			running.Abort(err)
@@ -67,8 +70,11 @@ func (e *execution) stateOf(scope luaapi.Scope) *state {
 // errEnded is the error of code that does not run because other code of the request has failed.
 var errEnded = errors.New("the request's code has failed before")
 
+// phaseRunner runs a phase of a plugin, and reports whether that has ended the phase for the others.
+type phaseRunner func(*state, *luaapi.Plugin, luaapi.Phase) (bool, error)
+
 // each runs the calls that match, until one returns true or fails. It reports a failure.
-func (e *execution) each(ctx context.Context, matches func(codeconfig.Call) bool, run func(*state, *luaapi.Plugin, luaapi.Phase) (bool, error)) (stopped bool, err error) {
+func (e *execution) each(ctx context.Context, matches func(codeconfig.Call) bool, run phaseRunner) (stopped bool, err error) {
 	if e.ended {
 		return false, errEnded
 	}
@@ -80,9 +86,8 @@ func (e *execution) each(ctx context.Context, matches func(codeconfig.Call) bool
 		var plugin *luaapi.Plugin
 		if plugin, err = u.prepare(); err == nil {
 			s := e.stateOf(u.Scope)
-			e.request.ctx, e.request.use, e.request.budget = ctx, u, &s.budget
-			stopped, err = run(s, plugin, call.Phase)
-			s.budget.pause()
+			e.request.ctx, e.request.use, e.request.budget = ctx, u, s.budget
+			stopped, err = e.call(s, plugin, call.Phase, run)
 		}
 		e.runtime.report(u, call.Phase, err)
 		if e.ended = err != nil; e.ended || stopped {
@@ -90,6 +95,20 @@ func (e *execution) each(ctx context.Context, matches func(codeconfig.Call) bool
 		}
 	}
 	return false, nil
+}
+
+// call runs a phase of a plugin with a new budget. Afterwards the state is charged only for what it holds.
+func (e *execution) call(s *state, plugin *luaapi.Plugin, phase luaapi.Phase, run phaseRunner) (stopped bool, err error) {
+	defer s.budget.pause()
+	firstSteps := stepSlice
+	if s.budget.patient = phase == luaapi.BodyFilter; s.budget.patient { // a slow response is better than a broken one
+		firstSteps = min(stepSlice, stepsPerPart+stepsPerByte*e.partLength)
+	}
+	s.budget.begin(s.State(), firstSteps)
+	if stopped, err = run(s, plugin, phase); err != nil || phase == luaapi.Log || len(e.Places) == 1 { // the state ends now
+		return stopped, err
+	}
+	return stopped, s.budget.recount(s.Request)
 }
 
 func inPhase(phase luaapi.Phase) func(codeconfig.Call) bool {
@@ -158,20 +177,9 @@ func (e *execution) filterResponse(ctx context.Context, resp *extension.Response
 	case bodiless:
 		resp.FilterBody(false, func([]byte, bool) ([]byte, error) { return nil, nil })
 	case e.has(luaapi.BodyFilter):
-		events := strings.HasPrefix(strings.ToLower(resp.Header.Get("Content-Type")), "text/event-stream")
-		resp.FilterBody(!events, func(part []byte, last bool) ([]byte, error) { return e.filterBody(ctx, part, last) })
+		e.followBody(ctx, resp)
 	}
 	e.response.Header = resp.Header.Clone() // the data plane's from now on
-}
-
-func (e *execution) filterBody(ctx context.Context, part []byte, last bool) ([]byte, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	_, err := e.each(ctx, inPhase(luaapi.BodyFilter), func(s *state, p *luaapi.Plugin, _ luaapi.Phase) (_ bool, err error) {
-		part, err = s.FilterBody(p, part, last)
-		return false, err
-	})
-	return part, err
 }
 
 // finish runs the log phase, and ends the execution.
@@ -190,5 +198,6 @@ func (e *execution) release() {
 	for _, s := range e.states {
 		s.budget.release()
 	}
+	e.surplus.release()
 	e.states, e.ended = nil, true
 }

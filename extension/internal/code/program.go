@@ -45,6 +45,7 @@ type program struct {
 	uses    []*use
 	// fetching counts the HTTP calls that its code is making.
 	fetching atomic.Int64
+	lane     chan struct{}
 }
 
 // use is a plugin on an object.
@@ -57,7 +58,7 @@ type use struct {
 }
 
 func (rt *Runtime) newProgram(_ string, text []byte) (any, error) {
-	p := &program{runtime: rt}
+	p := &program{runtime: rt, lane: rt.capacity.newLane()}
 	if err := pluginconfig.Decode(text, nil, &p.Program); err != nil {
 		return nil, err
 	}
