@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/extension/internal/rewrite"
 	"github.com/musterhq/muster/extension/settings"
 )
 
@@ -30,7 +31,7 @@ func TestRewriteTarget_ConfinesWhatTheClientInserts(t *testing.T) {
 		{settings.Rewrite{URI: "/u/$arg_id"}, "/?id=..%5Cadmin", ""},
 		{settings.Rewrite{URI: "/u/$arg_id"}, "/?id=%252e%252e", "/u/%252e%252e?id=%252e%252e"},
 	} {
-		p, r := rewriteTarget{pathRegexes{Rewrite: c.config}}, &extension.Request{}
+		p, r := rewriteTarget{pathRegexes{rewrite.Rule{Rewrite: c.config}}}, &extension.Request{}
 		if err := p.prepare(); err != nil {
 			t.Fatal(err)
 		}

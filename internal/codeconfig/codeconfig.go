@@ -38,6 +38,8 @@ const PathStep = "lua-path"
 const (
 	// VariablesHeader has the values of [Variables], separated by tabs.
 	VariablesHeader = wire.PrivateHeaderPrefix + "code-variables"
+	// MethodHeader has the client's method, if proxy-rewrite changes that.
+	MethodHeader = wire.PrivateHeaderPrefix + "code-method"
 	// PathHeader has the path that code has chosen for the upstream.
 	PathHeader = wire.PrivateHeaderPrefix + "code-path"
 )
@@ -97,6 +99,18 @@ type Program struct {
 	// ReadsBody and SetsPath say what the route is prepared for.
 	ReadsBody bool `json:"reads_body,omitempty"`
 	SetsPath  bool `json:"sets_path,omitempty"`
+	// Route is set if the code names a part of it. Both need level 7.
+	Route   *luaapi.Route `json:"route,omitempty"`
+	Rewrite *Rewrite      `json:"rewrite,omitempty"`
+}
+
+// Rewrite is what the route's proxy-rewrite does to the path. Data planes do that only after all code has run, and in APISIX later code
+// sees it.
+type Rewrite struct {
+	URI   string   `json:"uri,omitempty"`
+	Pairs []string `json:"regex_uri,omitempty"`
+	// Original is use_real_request_uri_unsafe.
+	Original bool `json:"original,omitempty"`
 }
 
 // StateHeader returns the private header by which later places find the state that the first has made.
@@ -113,6 +127,8 @@ type Call struct {
 	Use   int          `json:"use"`
 	Phase luaapi.Phase `json:"phase"`
 	Place Place        `json:"place"`
+	// AfterRewrite is set if APISIX makes the call after Program.Rewrite.
+	AfterRewrite bool `json:"after_rewrite,omitempty"`
 }
 
 // Use is a plugin on an object.

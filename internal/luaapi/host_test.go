@@ -52,6 +52,8 @@ func (h *fakeHost) SetBody(body []byte) error   { h.body = body; return nil }
 func (h *fakeHost) Now() time.Time              { return h.now }
 func (h *fakeHost) Log(_ int, text string)      { h.logs = append(h.logs, text) }
 
+func (h *fakeHost) UpstreamHeader() map[string][]string { return h.ResponseHeader }
+
 func (h *fakeHost) SetHeader(name string, lines []string) {
 	h.Exchange.Header[name] = lines
 	if len(lines) == 0 {
@@ -60,7 +62,10 @@ func (h *fakeHost) SetHeader(name string, lines []string) {
 }
 
 func (h *fakeHost) Variable(name string) (string, bool) {
-	v := catalog.VariableNamed(name)
+	if name == "upstream_uri" {
+		return "", true
+	}
+	v := catalog.VariableNamed(strings.TrimPrefix(name, "client "))
 	return v.Value(&h.Exchange), v.Name != "" && name != "time_local"
 }
 

@@ -38,6 +38,10 @@ type Code struct {
 	Modules map[string]Module
 	// Config is decoded JSON, without _meta.
 	Config map[string]any
+	// Route is nil unless the code may read it.
+	Route *Route
+	// Assigns reports whether code that shares ctx with this one assigns a name in ctx.var. It may be nil.
+	Assigns func(variable string) bool
 	// Secrets are values in Config that no error or log line may show.
 	Secrets []string
 }
@@ -59,6 +63,8 @@ type Plugin struct {
 	functions []*lua.Chunk
 	modules   map[string]module
 	config    *lua.Table
+	route     *preparedRoute
+	assigns   func(variable string) bool
 	// secrets are the values in env and Code.Secrets, also as JSON writes them.
 	secrets []string
 }
@@ -124,6 +130,7 @@ func withoutSecrets(modules map[string]Module) map[string]Module {
 
 func (a *API) newPlugin(c Code, realEnv bool) *Plugin {
 	p := &Plugin{name: c.Name, level: c.Level, version: c.Version, phases: slices.Clone(c.Phases), functions: slices.Clone(c.Functions), modules: map[string]module{}}
+	p.route, p.assigns = prepareRoute(c.Route), c.Assigns
 	for name, m := range c.Modules {
 		p.modules[name] = module{m.Chunk, a.moduleGlobals(p, maps.Clone(m.Env))}
 		if realEnv {

@@ -29,15 +29,23 @@ const (
 // Phases returns the phases in their order.
 func Phases() []Phase { return []Phase{Rewrite, Access, HeaderFilter, BodyFilter, Log} }
 
+// The names by which a Host is asked for uri and request_method as they were when the route was chosen. APISIX's ctx.var keeps those.
+const (
+	ClientPath   = "client uri"
+	ClientMethod = "client request_method"
+)
+
 // Host is a request as a data plane has it. An error from it aborts the code, and is the Cause of the lua.Error.
 type Host interface {
 	// Header returns the request's headers by canonical keys, without Host. It may have private headers. It is only read.
 	Header() map[string][]string
 	// SetHeader gets a canonical name and valid values. Without values it removes the header.
 	SetHeader(name string, values []string)
-	// Variable returns a variable of internal/catalog that has a value in this phase. It is asked for http_host,
-	// but for no other http_NAME, nor for arg_NAME, cookie_NAME, sent_http_NAME, request_body and status.
+	// Variable returns a variable of internal/catalog that has a value in this phase, upstream_uri, ClientPath or ClientMethod. It is
+	// asked for no variable of a header but http_host, nor for arg_NAME, cookie_NAME, request_body and status.
 	Variable(name string) (value string, known bool)
+	// UpstreamHeader returns the headers of the upstream's response as they arrived, or nil. It is only read.
+	UpstreamHeader() map[string][]string
 	// SetPath sets the path that the upstream gets.
 	SetPath(escaped string) error
 	SetQuery(query string)

@@ -13,10 +13,10 @@ var (
 	// ctxVariables are fields of ctx that have the value of the variable of the same name.
 	ctxVariables = []string{"consumer_name", "route_id", "route_name", "service_id", "service_name"}
 	// ctxSupplied are the other fields of APISIX's ctx that muster has.
-	ctxSupplied = []string{"var", "consumer", "matched_route", "conf_type", "conf_id", "conf_version"}
+	ctxSupplied = []string{"var", "consumer", "matched_route", "conf_type", "conf_id", "conf_version", "curr_req_matched"}
 	// ctxMissing are fields with which APISIX routes a request or names its consumer.
 	ctxMissing = []string{
-		"balancer_ip", "balancer_port", "consumer_group_id", "consumer_ver", "curr_req_matched", "global_rules", "matched_upstream", "pass_host", "picked_server", "plugins",
+		"balancer_ip", "balancer_port", "consumer_group_id", "consumer_ver", "global_rules", "matched_upstream", "pass_host", "picked_server", "plugins",
 		"server_picker", "upstream_conf", "upstream_host", "upstream_id", "upstream_key", "upstream_scheme", "upstream_version",
 	}
 	// missingVariables are those of the catalog of which Envoy tells its agent nothing.
@@ -29,7 +29,7 @@ var (
 	recordFields = map[string][]string{
 		"ctx.consumer":            {"username", "consumer_name", "custom_id", "credential_id"},
 		"ctx.matched_route":       {"value"},
-		"ctx.matched_route.value": {"id", "name", "service_id"},
+		"ctx.matched_route.value": {"id", "name", "service_id", "labels"},
 	}
 )
 
@@ -74,8 +74,14 @@ func (r *Request) ctxField(key lua.Value) lua.Value {
 		return r.variable("route_id")
 	case "conf_version":
 		return r.current.plugin.version
+	case "curr_req_matched":
+		return r.routeMatch()
 	case "matched_route":
-		route := r.record("ctx.matched_route.value", r.variable("route_id"), r.variable("route_name"), r.variable("service_id"))
+		var labels lua.Value
+		if r.current.plugin.route != nil {
+			labels = r.routeLabels()
+		}
+		route := r.record("ctx.matched_route.value", r.variable("route_id"), r.variable("route_name"), r.variable("service_id"), labels)
 		return r.record("ctx.matched_route", route)
 	case "consumer":
 		consumer := r.variable("consumer_name")
@@ -108,8 +114,11 @@ func newRecordMetas() map[string]*lua.Table {
 	metas := map[string]*lua.Table{}
 	for name, fields := range recordFields {
 		metas[name] = proxy{get: func(r *Request, key lua.Value) lua.Value {
-			if field := r.s.ToString(key); !slices.Contains(fields, field) {
+			switch field := r.s.ToString(key); {
+			case !slices.Contains(fields, field):
 				r.unsupported(name + "." + field)
+			case field == "labels":
+				return r.routeLabels()
 			}
 			return nil
 		}}.meta(nil)
@@ -153,8 +162,8 @@ func (r *Request) variable(name string) lua.Value {
 	if header, is := strings.CutPrefix(name, "sent_http_"); is {
 		return r.headerVariable(r.responseHeaders(), header)
 	}
-	if header, is := strings.CutPrefix(name, "upstream_http_"); is && isPrivate(header) {
-		return nil
+	if header, is := strings.CutPrefix(name, "upstream_http_"); is {
+		return r.headerVariable(r.host.UpstreamHeader(), header)
 	}
 	if wanted, is := strings.CutPrefix(name, "arg_"); is {
 		for argument := range strings.SplitSeq(r.query(), "&") {
@@ -180,15 +189,19 @@ func (r *Request) variable(name string) lua.Value {
 	case "status":
 		return strconv.Itoa(1000 + r.response.Status)[1:]
 	}
-	r.s.Step(16)
-	if !isVariable(name) {
+	if !isVariable(name) && name != "upstream_uri" {
 		r.unsupported("the variable " + name)
 	}
+	return r.hostVariable(name)
+}
+
+func (r *Request) hostVariable(name string) lua.Value {
+	r.s.Step(16)
 	value, known := r.host.Variable(name)
 	switch {
 	case !known:
 		r.abort("the variable %s is not available in %s", name, r.phase)
-	case value == "" && name != "is_args":
+	case value == "" && name != "is_args" && name != "upstream_uri":
 		return nil
 	}
 	r.write(len(value))
@@ -227,7 +240,8 @@ func (r *Request) assign(name string, v lua.Value) {
 	r.assigned[name] = v
 }
 
-// ctxVariable differs from ngx.var as APISIX's does: it decodes arguments, and takes the last cookie of a name.
+// ctxVariable differs from ngx.var as APISIX's does: it decodes arguments, takes the last cookie of a name, and keeps the client's
+// path and method.
 func (r *Request) ctxVariable(key lua.Value) (v lua.Value) {
 	name := r.text(values{key}, 0)
 	if v, found := r.assigned[name]; found {
@@ -238,6 +252,14 @@ func (r *Request) ctxVariable(key lua.Value) (v lua.Value) {
 			r.assign(name, v)
 		}
 		return v
+	}
+	switch assigns := r.current.plugin.assigns; {
+	case name == "uri":
+		return r.hostVariable(ClientPath)
+	case name == "request_method":
+		return r.hostVariable(ClientMethod)
+	case isOwnVariable(name) && !strings.HasPrefix(name, "post_arg_") && assigns != nil && assigns(name):
+		return nil
 	}
 	if wanted, is := strings.CutPrefix(name, "cookie_"); is {
 		for key, value := range catalog.RawCookies(r.cookies()) {

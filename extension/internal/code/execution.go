@@ -27,6 +27,8 @@ type execution struct {
 
 	// response has the headers that code has set for the response, and later the response itself.
 	response luaapi.Response
+	// forwarded is set once the request has passed the last place.
+	forwarded bool
 	// responding is set once response is the response itself.
 	responding bool
 	request    request
@@ -86,7 +88,7 @@ func (e *execution) each(ctx context.Context, matches func(codeconfig.Call) bool
 		var plugin *luaapi.Plugin
 		if plugin, err = u.prepare(); err == nil {
 			s := e.stateOf(u.Scope)
-			e.request.ctx, e.request.use, e.request.budget = ctx, u, s.budget
+			e.request.ctx, e.request.call, e.request.use, e.request.budget = ctx, call, u, s.budget
 			stopped, err = e.call(s, plugin, call.Phase, run)
 		}
 		e.runtime.report(u, call.Phase, err)
@@ -137,6 +139,10 @@ func (e *execution) runAt(ctx context.Context, r *extension.Request, place codec
 		})
 	}
 	if !responded {
+		e.forwarded = place == codeconfig.AfterLimits
+		if e.forwarded && e.followsResponse() && e.namesUpstreamHeaders() { // the filters in between may change them
+			r.OnResponse(e.keepUpstreamHeader)
+		}
 		return nil
 	}
 	answer := &extension.Response{Status: e.response.Status, Header: e.response.Header, Body: e.response.Body}
@@ -154,8 +160,17 @@ func (e *execution) addHeaders(resp *extension.Response) {
 	e.response.Header = http.Header{}
 }
 
+func (e *execution) keepUpstreamHeader(resp *extension.Response) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.forwarded && e.request.upstreamHeader == nil {
+		e.request.upstreamHeader = resp.Header.Clone()
+	}
+}
+
 // filterResponse runs header_filter, and has body_filter see the body.
 func (e *execution) filterResponse(ctx context.Context, resp *extension.Response) {
+	e.keepUpstreamHeader(resp)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.ended { // this is the answer to that failure

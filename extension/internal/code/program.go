@@ -7,13 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/extension/internal/rewrite"
+	"github.com/musterhq/muster/extension/settings"
 	"github.com/musterhq/muster/internal/codeconfig"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/internal/luaapi"
 	"github.com/musterhq/muster/internal/pluginconfig"
@@ -23,20 +25,35 @@ import (
 // Sources are parsed and configurations prepared at their first request, so that a data plane with much code applies a
 // revision as fast as any other. The leader has loaded all of it before.
 
-// source returns the compiled form of a source.
-type source func() (*lua.Chunk, error)
+// source is the text of a custom plugin or an inline function.
+type source struct {
+	chunk func() (*lua.Chunk, error)
+	// assigned returns the names that it assigns in ctx.var.
+	assigned             func() []string
+	namesUpstreamHeaders bool
+}
 
 func (rt *Runtime) newSource(_ string, text []byte) (any, error) {
 	var s codeconfig.Source
 	if err := pluginconfig.Decode(text, nil, &s); err != nil {
 		return nil, err
 	}
-	return source(sync.OnceValues(func() (*lua.Chunk, error) {
-		rt.loading.Lock()
-		defer rt.loading.Unlock()
-		return lua.Compile(s.Name, s.Text)
-	})), nil
+	return &source{
+		chunk: sync.OnceValues(func() (*lua.Chunk, error) {
+			rt.loading.Lock()
+			defer rt.loading.Unlock()
+			return lua.Compile(s.Name, s.Text)
+		}),
+		assigned: sync.OnceValue(func() []string {
+			rt.loading.Lock()
+			defer rt.loading.Unlock()
+			return rt.api().AssignedVariables(s.Text)
+		}),
+		namesUpstreamHeaders: namesUpstreamHeaders(s.Text),
+	}, nil
 }
+
+func namesUpstreamHeaders(text string) bool { return strings.Contains(text, "upstream_http_") }
 
 // program is all code of a route, or of the global rules.
 type program struct {
@@ -46,13 +63,17 @@ type program struct {
 	// fetching counts the HTTP calls that its code is making.
 	fetching atomic.Int64
 	lane     chan struct{}
+	// rewriteRule returns Rewrite, which must be set.
+	rewriteRule func() (*rewrite.Rule, error)
 }
 
 // use is a plugin on an object.
 type use struct {
 	*codeconfig.Use
-	title   string
-	prepare func() (*luaapi.Plugin, error)
+	title                string
+	sources              map[string]*source // by id
+	namesUpstreamHeaders bool
+	prepare              func() (*luaapi.Plugin, error)
 	// lines and errors limit what the code logs, and what is logged about it.
 	lines, errors logLimit
 }
@@ -63,48 +84,76 @@ func (rt *Runtime) newProgram(_ string, text []byte) (any, error) {
 		return nil, err
 	}
 	unknown := func(c codeconfig.Call) bool {
-		return c.Use < 0 || c.Use >= len(p.Uses) || !slices.Contains(luaapi.Phases(), c.Phase) || !slices.Contains(p.Places, c.Place)
+		return c.Use < 0 || c.Use >= len(p.Uses) || !slices.Contains(luaapi.Phases(), c.Phase) || !slices.Contains(p.Places, c.Place) ||
+			(c.AfterRewrite && p.Rewrite == nil)
 	}
 	if len(p.Places) == 0 || slices.ContainsFunc(p.Calls, unknown) {
 		return nil, errors.New("this release does not know a phase of the code; upgrade the data plane")
 	}
 	for i := range p.Uses {
-		u, err := rt.newUse(&p.Uses[i], p.Level)
+		u, err := p.newUse(&p.Uses[i])
 		if err != nil {
 			return nil, err
 		}
 		p.uses = append(p.uses, u)
 	}
+	p.rewriteRule = sync.OnceValues(func() (*rewrite.Rule, error) {
+		rule := &rewrite.Rule{Rewrite: settings.Rewrite{URI: p.Rewrite.URI, Pairs: p.Rewrite.Pairs}}
+		return rule, rule.Compile()
+	})
 	return p, nil
 }
 
 // newUse keeps the sources of a use, which a later revision may remove while requests still run it.
-func (rt *Runtime) newUse(config *codeconfig.Use, groupLevel level.Level) (*use, error) {
+func (p *program) newUse(config *codeconfig.Use) (*use, error) {
 	ids := slices.Clone(config.Functions)
 	for _, m := range config.Modules {
 		ids = append(ids, m.Source)
 	}
-	sources := map[string]source{}
+	u := &use{Use: config, title: config.Title(), sources: map[string]*source{}}
+	u.namesUpstreamHeaders = namesUpstreamHeaders(string(pluginconfig.Encode(config.Config)))
 	for _, id := range ids {
-		s, found := rt.host.Recent(codeconfig.Sources, id).(source)
+		s, found := p.runtime.host.Recent(codeconfig.Sources, id).(*source)
 		if !found {
 			return nil, fmt.Errorf("%s: the source %s is missing", config.Title(), id)
 		}
-		sources[id] = s
+		u.sources[id], u.namesUpstreamHeaders = s, u.namesUpstreamHeaders || s.namesUpstreamHeaders
 	}
-	return &use{Use: config, title: config.Title(), prepare: sync.OnceValues(func() (*luaapi.Plugin, error) {
+	u.prepare = sync.OnceValues(func() (*luaapi.Plugin, error) {
 		chunks := map[string]*lua.Chunk{}
 		for _, id := range ids {
-			chunk, err := sources[id]()
+			chunk, err := u.sources[id].chunk()
 			if err != nil {
 				return nil, err
 			}
 			chunks[id] = chunk
 		}
 		code := codeOf(config, chunks)
-		code.Level, code.Version = groupLevel, rt.versionOf(config)
-		return rt.api().Prepare(code)
-	})}, nil
+		code.Level, code.Version, code.Route = p.Level, p.runtime.versionOf(config), p.Route
+		code.Assigns = func(variable string) bool { return p.assigns(config.Scope, variable) }
+		return p.runtime.api().Prepare(code)
+	})
+	return u, nil
+}
+
+// assigns reports whether the code of a scope assigns a name in ctx.var.
+func (p *program) assigns(scope luaapi.Scope, variable string) bool {
+	for _, u := range p.uses {
+		if u.Scope != scope {
+			continue
+		}
+		for _, s := range u.sources {
+			if _, found := slices.BinarySearch(s.assigned(), variable); found {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// namesUpstreamHeaders reports whether any of the program's code or configurations names a variable upstream_http_NAME.
+func (p *program) namesUpstreamHeaders() bool {
+	return slices.ContainsFunc(p.uses, func(u *use) bool { return u.namesUpstreamHeaders })
 }
 
 // versionOf returns a digest of a use. Its key is random, so code that shows the digest tells nothing about the secrets in it.

@@ -100,8 +100,12 @@ func (r *request) Log(level int, text string) {
 	case level == notice:
 		severity = slog.LevelInfo
 	}
-	if logger := r.execution.runtime.host.Logger; logger.Enabled(r.ctx, severity) && r.use.lines.allow(linesPerSecond) {
-		logger.Log(r.ctx, severity, "Lua code logged", "plugin", r.use.Plugin, "object", r.use.Object, "text", shortened(text))
+	switch rt := r.execution.runtime; {
+	case !rt.host.Logger.Enabled(r.ctx, severity):
+	case r.use.lines.allow(linesPerSecond):
+		rt.host.Logger.Log(r.ctx, severity, "Lua code logged", "plugin", r.use.Plugin, "object", r.use.Object, "text", shortened(text))
+	default:
+		rt.dropped.add(r.use)
 	}
 }
 

@@ -1,18 +1,15 @@
 package code
 
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/musterhq/muster/extension"
-	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/wire"
 )
@@ -32,8 +29,12 @@ type request struct {
 	// changed names the headers that code has changed at this place.
 	changed []string
 
+	// upstreamHeader is nil until the upstream has responded.
+	upstreamHeader http.Header
+
 	// These belong to the code that is running.
 	ctx    context.Context //nolint:containedctx // luaapi is pure, and passes no context to its host
+	call   codeconfig.Call
 	use    *use
 	budget *budget
 
@@ -59,6 +60,7 @@ func (r *request) leave() {
 func (r *request) Header() map[string][]string { return r.current.Header }
 
 func (r *request) SetHeader(name string, values []string) {
+	name = strings.Clone(name) // it may be a small part of a large string
 	r.current.Header.Del(name)
 	for _, value := range values {
 		r.current.Header.Add(name, value)
@@ -68,43 +70,7 @@ func (r *request) SetHeader(name string, values []string) {
 	}
 }
 
-func (r *request) Variable(name string) (value string, known bool) {
-	if at := slices.Index(codeconfig.Variables(), name); at >= 0 {
-		values := strings.SplitN(r.current.Header.Get(codeconfig.VariablesHeader), "\t", len(codeconfig.Variables()))
-		if at >= len(values) { // empty values at the end lose their tabs
-			return "", values[0] != ""
-		}
-		return values[at], values[0] != ""
-	}
-	r.readPath = r.readPath || name == "uri" || name == "request_uri" || name == "request"
-	switch name {
-	case "request_uri":
-		return r.target, true
-	case "request_id":
-		return r.requestID(), true
-	case "request":
-		protocol, _ := r.Variable("server_protocol")
-		return r.current.Method + " " + r.target + " " + protocol, true
-	}
-	x := catalog.Exchange{
-		Method: r.current.Method, Scheme: r.current.Scheme, Host: r.current.Host, Query: r.current.Query, Consumer: r.current.Consumer(),
-		Path: cmp.Or(r.current.Header.Get(codeconfig.PathHeader), r.current.Path), Client: r.current.Client.String(),
-		Machine: r.execution.runtime.machine, Start: r.Now(), Duration: time.Since(r.began),
-	}
-	v := catalog.VariableNamed(name)
-	return v.Value(&x), v.Name != ""
-}
-
-// requestID returns X-Request-Id, or else a random id in nginx's form.
-func (r *request) requestID() string {
-	if id := cmp.Or(r.current.Header.Get("X-Request-Id"), r.id); id != "" {
-		return id
-	}
-	var random [16]byte
-	_, _ = rand.Read(random[:]) // it never fails
-	r.id = hex.EncodeToString(random[:])
-	return r.id
-}
+func (r *request) UpstreamHeader() map[string][]string { return r.upstreamHeader }
 
 // dotSegment also matches what some servers take for one.
 var dotSegment = regexp.MustCompile(`(?i)(^|/|%2F|%5C)(\.|%2E){1,2}($|[/;]|%2F|%5C)`)

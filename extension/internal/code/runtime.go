@@ -22,6 +22,7 @@ type Runtime struct {
 	capacity    *capacity
 	connections *outbound.Pool
 	failures    *prometheus.CounterVec
+	dropped     *droppedLines
 	machine     string
 	versionKey  string
 	// loading lets one source be parsed at a time: a parse can take hundreds of times the source's size.
@@ -33,7 +34,8 @@ type Runtime struct {
 // New returns the runtime of a host.
 func New(host *extension.Host) *Runtime {
 	rt := &Runtime{
-		host: host, api: sync.OnceValue(luaapi.New), capacity: newCapacity(), connections: outbound.NewPool(), versionKey: rand.Text(),
+		host: host, api: sync.OnceValue(luaapi.New), capacity: newCapacity(), connections: outbound.NewPool(),
+		dropped: newDroppedLines(), versionKey: rand.Text(),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_lua_failures_total", Help: "Requests in which Lua code failed, by reason: error, steps, memory, depth or overload.",
 		}, []string{"reason"}),
@@ -49,7 +51,7 @@ func New(host *extension.Host) *Runtime {
 // First returns the plugins that hold the configurations, and the steps that precede all other steps of their calls.
 func (rt *Runtime) First() []extension.Plugin {
 	return []extension.Plugin{
-		{Name: codeconfig.Sources, New: rt.newSource},
+		{Name: codeconfig.Sources, New: rt.newSource, Run: func(ctx context.Context) { rt.dropped.report(ctx, rt.host.Logger) }},
 		{Name: codeconfig.Programs, New: rt.newProgram, Run: rt.connections.Run},
 		rt.At(codeconfig.BeforeAuthentication), rt.At(codeconfig.AfterAuthentication),
 		rt.At(codeconfig.BeforeRestrictions), rt.At(codeconfig.AfterRestrictions),

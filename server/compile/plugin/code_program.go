@@ -87,6 +87,7 @@ func (o *Output) compileProgram() (problems resource.Problems) {
 		}
 	}
 	program, configs := o.outline(calls)
+	o.describeRoute(&program, calls, configs)
 	o.warnOfScopes(configs)
 	// The id changes with all that the route must agree with. Envoy has the previous route for a moment, and so needs the previous program.
 	sum := sha256.Sum256(pluginconfig.Encode(program))

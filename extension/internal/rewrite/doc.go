@@ -1,0 +1,2 @@
+// Package rewrite computes the path and query that proxy-rewrite makes of a request's.
+package rewrite
