@@ -85,8 +85,9 @@ discovery: envoy consul dnsmasq eureka .tmp/1bc0432/muster ## Follow Consul, dns
 LUA_TIME ?= 2m
 
 .PHONY: lua
-lua: lua-tools ## Compare the Lua evaluator with LuaJIT for LUA_TIME, and its API with nginx. Installs both from Debian.
-	PATH="$$PATH:/usr/sbin" MUSTER_LUA_TIME=$(LUA_TIME) $(GO) test -tags lua -count 1 -timeout 2h ./internal/lua/... ./internal/luaapi/...
+lua: lua-tools envoy-newest ## Compare the Lua evaluator with LuaJIT for LUA_TIME, and both data planes with nginx. Installs the judges from Debian.
+	PATH="$$PATH:/usr/sbin" MUSTER_LUA_TIME=$(LUA_TIME) MUSTER_LUA_ENVOY=$(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy \
+		$(GO) test -tags lua -count 1 -timeout 2h ./internal/lua/... ./internal/luaapi/...
 
 .PHONY: kafka
 kafka: kafka-jars ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Needs Java 17.

@@ -43,8 +43,8 @@ func writeFile(t *testing.T, path, text string) string {
 	return path
 }
 
-// startServer runs a program until the test ends.
-func startServer(t *testing.T, program string, args ...string) {
+// startServer runs a program until the test ends, and returns its process ID.
+func startServer(t *testing.T, program string, args ...string) int {
 	var output bytes.Buffer
 	cmd := exec.Command(program, args...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "TZ=UTC", "HOME="+t.TempDir(), "XDG_CONFIG_HOME="+t.TempDir()), &output, &output
@@ -58,6 +58,7 @@ func startServer(t *testing.T, program string, args ...string) {
 			t.Logf("%s:\n%s", program, &output)
 		}
 	})
+	return cmd.Process.Pid
 }
 
 func (c nginxCase) send(address string) (*Response, error) {
@@ -76,13 +77,41 @@ func (c nginxCase) send(address string) (*Response, error) {
 	return &Response{response.StatusCode, response.Header, body}, err
 }
 
-func startNginx(t *testing.T, upstream string) string {
+// codeRoute is a route with a custom plugin, which nginx and muster can both serve.
+type codeRoute struct {
+	name string
+	code map[Phase]string
+	// plugins are further ones for muster. directives, and code at the end of rewrite, do the same in nginx.
+	plugins                  object
+	directives, nginxRewrite string
+}
+
+type object = map[string]any
+
+func caseRoutes() (routes []codeRoute) {
+	for _, c := range nginxCases {
+		routes = append(routes, codeRoute{name: c.name, code: c.code()})
+	}
+	return routes
+}
+
+func waitForAnswer(t *testing.T, address string) {
+	testwait.Until(t, address+" answers", func() bool {
+		_, err := nginxCase{name: "none"}.send(address)
+		return err == nil
+	})
+}
+
+func startNginx(t *testing.T, upstream string, routes []codeRoute) string {
 	dir, address := t.TempDir(), ports.Addr(t)
 	var locations strings.Builder
-	for _, c := range nginxCases {
-		fmt.Fprintf(&locations, "location ~ ^/%s(/|$) { proxy_pass http://%s;\n", c.name, upstream)
-		for phase, statements := range c.code() {
-			file := writeFile(t, filepath.Join(dir, c.name+"."+string(phase)), "local f = (function() "+functionSource(statements)+" end)() f()")
+	for _, r := range routes {
+		fmt.Fprintf(&locations, "location ~ ^/%s(/|$) { proxy_pass http://%s; %s\n", r.name, upstream, r.directives)
+		for phase, statements := range r.code {
+			if phase == Rewrite && r.nginxRewrite != "" {
+				statements += "\n" + r.nginxRewrite
+			}
+			file := writeFile(t, filepath.Join(dir, r.name+"."+string(phase)), "local f = (function() "+functionSource(statements)+" end)() f()")
 			fmt.Fprintf(&locations, "%s_by_lua_file %s;\n", phase, file)
 		}
 		locations.WriteString("}\n")
@@ -92,58 +121,72 @@ func startNginx(t *testing.T, upstream string) string {
 		load_module /usr/lib/nginx/modules/ngx_http_lua_module.so;
 		daemon off; master_process off; pid nginx.pid; events {}
 		http {
-			access_log off; underscores_in_headers on; lua_shared_dict dict 1m;
+			access_log off; underscores_in_headers on; lua_shared_dict dict 1m; proxy_http_version 1.1; proxy_max_temp_file_size 0;
 			client_body_temp_path body; proxy_temp_path proxy; fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi; scgi_temp_path scgi;
 			server { listen `+address+"; "+locations.String()+`}
 		}`)
 	startServer(t, "nginx", "-p", dir, "-c", config, "-e", "stderr")
-	testwait.Until(t, "nginx answers", func() bool {
-		_, err := nginxCases[0].send(address)
-		return err == nil
-	})
+	waitForAnswer(t, address)
 	return address
 }
 
-// startMuster runs muster dev with a custom plugin and a route for each case, and returns the gateway's address.
-func startMuster(t *testing.T, upstream string) string {
+// dataPlane is the gateway, or an Envoy with its agent.
+type dataPlane struct {
+	name, address string
+	// pid is the process that runs the code.
+	pid int
+}
+
+// startMuster runs muster dev, and the Envoy in MUSTER_LUA_ENVOY with an agent.
+func startMuster(t *testing.T, upstream string, routes []codeRoute) []dataPlane {
 	const key = "lua-test-0123456789abcdef0123456789"
-	dir := t.TempDir()
+	dir, envoy := t.TempDir(), os.Getenv("MUSTER_LUA_ENVOY")
+	if envoy == "" {
+		t.Fatal("set MUSTER_LUA_ENVOY to an Envoy binary, as make lua does")
+	}
 	program := filepath.Join(dir, "muster")
 	if output, err := exec.Command("go", "build", "-o", program, "../../cmd/muster").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, output)
 	}
-	offset, err := ports.Offset(7443, 7943, 7085, 7180, 9080, 9443)
+	offset, err := ports.Offset(7443, 7943, 7953, 7085, 7180, 9080, 9081, 9443, 9444, 9901)
 	if err != nil {
 		t.Fatal(err)
 	}
-	type object = map[string]any
-	var plugins, routes []object
-	for _, c := range nginxCases {
-		source, name := "local plugin = {priority = 1}\n", "case-"+c.name
-		for phase, statements := range c.code() {
-			source += fmt.Sprintf("plugin.%s = (function() %s end)()\n", phase, functionSource(statements))
-		}
-		plugins = append(plugins, object{"name": name, "source": source + "return plugin"})
-		routes = append(routes, object{
-			"id": name, "uris": []string{"/" + c.name, "/" + c.name + "/*"}, "plugins": object{name: object{}}, "upstream": object{"nodes": object{upstream: 1}},
-		})
-	}
-	file, err := json.Marshal(object{"custom_plugins": plugins, "routes": routes})
-	if err != nil {
-		t.Fatal(err)
-	}
-	startServer(t, program, "dev", "--data-dir", filepath.Join(dir, "data"), "--api-key", key, "--listen-offset", strconv.Itoa(offset))
-	address := fmt.Sprint("127.0.0.1:", 9080+offset)
-	testwait.Until(t, "the gateway answers", func() bool {
-		_, err := nginxCases[0].send(address)
-		return err == nil
-	})
-	apply := exec.Command(program, "apply", "--wait", "-f", writeFile(t, filepath.Join(dir, "cases.json"), string(file)))
-	apply.Env = append(os.Environ(), "XDG_CONFIG_HOME="+t.TempDir(), "MUSTER_API_KEY="+key, fmt.Sprint("MUSTER_ADDR=127.0.0.1:", 7443+offset))
+	port := func(base int) string { return strconv.Itoa(base + offset) }
+	planes := []dataPlane{{name: "gateway", address: "127.0.0.1:" + port(9080)}, {name: "envoy", address: "127.0.0.1:" + port(9081)}}
+	planes[0].pid = startServer(t, program, "dev", "--data-dir", filepath.Join(dir, "data"), "--api-key", key, "--listen-offset", strconv.Itoa(offset))
+	waitForAnswer(t, planes[0].address)
+	planes[1].pid = startServer(t, program, "agent", "--servers", "127.0.0.1:"+port(7943), "--addr", "127.0.0.1:"+port(7953), "--data-dir", filepath.Join(dir, "agent"),
+		"--envoy", envoy, "--admin-port", port(9901), "--http-port", port(9081), "--https-port", port(9444), "--", "--concurrency", "1")
+	waitForAnswer(t, planes[1].address)
+
+	apply := exec.Command(program, "apply", "--wait", "-f", writeFile(t, filepath.Join(dir, "cases.json"), musterFile(t, upstream, routes)))
+	apply.Env = append(os.Environ(), "XDG_CONFIG_HOME="+t.TempDir(), "MUSTER_API_KEY="+key, "MUSTER_ADDR=127.0.0.1:"+port(7443))
 	if output, err := apply.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, output)
 	}
-	return address
+	return planes
+}
+
+func musterFile(t *testing.T, upstream string, routes []codeRoute) string {
+	var pluginObjects, routeObjects []object
+	for _, r := range routes {
+		source, name := "local plugin = {priority = 2000}\n", "case-"+r.name
+		for phase, statements := range r.code {
+			source += fmt.Sprintf("plugin.%s = (function() %s end)()\n", phase, functionSource(statements))
+		}
+		plugins := object{name: object{}}
+		maps.Copy(plugins, r.plugins)
+		pluginObjects = append(pluginObjects, object{"name": name, "source": source + "return plugin"})
+		routeObjects = append(routeObjects, object{
+			"id": name, "name": "name-" + r.name, "uris": []string{"/" + r.name, "/" + r.name + "/*"}, "plugins": plugins, "upstream": object{"nodes": object{upstream: 1}},
+		})
+	}
+	file, err := json.Marshal(object{"custom_plugins": pluginObjects, "routes": routeObjects})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(file)
 }
 
 func compareAnswers(t *testing.T, address string) {
@@ -159,7 +202,7 @@ func compareAnswers(t *testing.T, address string) {
 }
 
 func TestNginx_GivesTheRecordedAnswers(t *testing.T) {
-	address := startNginx(t, startUpstream(t))
+	address := startNginx(t, startUpstream(t), caseRoutes())
 	if *rewrite {
 		archive := &txtar.Archive{Comment: []byte("The answers of nginx with its Lua module to the cases in nginxcases_test.go. A $ ends each body.\n")}
 		for _, c := range nginxCases {
@@ -174,6 +217,8 @@ func TestNginx_GivesTheRecordedAnswers(t *testing.T) {
 	compareAnswers(t, address)
 }
 
-func TestGateway_GivesTheAnswersOfNginx(t *testing.T) {
-	compareAnswers(t, startMuster(t, startUpstream(t)))
+func TestDataPlanes_GiveTheAnswersOfNginx(t *testing.T) {
+	for _, plane := range startMuster(t, startUpstream(t), caseRoutes()) {
+		t.Run(plane.name, func(t *testing.T) { compareAnswers(t, plane.address) })
+	}
 }

@@ -50,17 +50,22 @@ func librarySections() (sections []librarySection) {
 	return sections
 }
 
-func TestReference_IsCurrent(t *testing.T) {
-	variables := []string{"content_length", "content_type"}
+// listedVariables returns the variables in the reference.
+func listedVariables() []string {
+	variables := []string{"content_length", "content_type", "upstream_uri"}
 	for _, v := range catalog.Variables() {
 		if isVariable(v.String()) {
 			variables = append(variables, v.String())
 		}
 	}
 	slices.Sort(variables)
+	return variables
+}
+
+func TestReference_IsCurrent(t *testing.T) {
 	var page strings.Builder
 	err := template.Must(template.ParseFiles("testdata/reference.tmpl")).Execute(&page, map[string]any{
-		"Libraries": librarySections(), "Variables": codeList(variables), "Trusted": codeList(trustedHeaders), "Framing": codeList(framingHeaders),
+		"Libraries": librarySections(), "Variables": codeList(listedVariables()), "Trusted": codeList(trustedHeaders), "Framing": codeList(framingHeaders),
 		"CtxVariables": codeList(ctxVariables), "CtxMissing": codeList(ctxMissing), "CtxResults": codeList(ctxResults),
 		"Consumer": codeList(recordFields["ctx.consumer"]), "Route": codeList(recordFields["ctx.matched_route.value"]),
 		"Limits": []string{

@@ -1,9 +1,12 @@
 package code
 
 import (
+	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/musterhq/muster/internal/lua"
 )
@@ -56,5 +59,34 @@ func TestBudget_CodeWaitsForAProcessorInTurn(t *testing.T) {
 		if err := <-waited; err != nil {
 			t.Errorf("waiting code: %v", err)
 		}
+	})
+}
+
+func TestBudget_OneProgramHasOnePlaceInLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shared := &capacity{processors: make(chan struct{}, 1)}
+		lane := shared.newLane()
+		ctx, cancel := context.WithCancel(t.Context())
+		var streams sync.WaitGroup
+		for range 500 {
+			streams.Go(func() {
+				b := newBudget(shared, lane)
+				defer b.pause()
+				for b.patient = true; b.takeTurn(ctx) == nil; {
+					time.Sleep(10 * time.Millisecond) // a slice
+				}
+				if ctx.Err() == nil {
+					t.Error("a stream has given up waiting")
+				}
+			})
+		}
+		time.Sleep(time.Minute)
+		other, began := newBudget(shared, shared.newLane()), time.Now()
+		if err := other.takeTurn(t.Context()); err != nil || time.Since(began) > 20*time.Millisecond {
+			t.Errorf("another program waited %v: %v", time.Since(began), err)
+		}
+		other.pause()
+		cancel()
+		streams.Wait()
 	})
 }

@@ -31,6 +31,8 @@ type plane struct {
 	metrics *prometheus.Registry
 	sources int
 	config  map[string]any
+	// edit changes a program before it is loaded.
+	edit func(*codeconfig.Program)
 }
 
 func newPlane(t testing.TB) *plane {
@@ -67,6 +69,9 @@ func (p *plane) load(functions ...function) {
 			place = codeconfig.AfterLimits
 		}
 		program.Calls = append(program.Calls, codeconfig.Call{Use: i, Phase: f.phase, Place: place})
+	}
+	if p.edit != nil {
+		p.edit(&program)
 	}
 	if err := p.Configure(codeconfig.Programs, "r", pluginconfig.Encode(program)); err != nil {
 		p.t.Fatal(err)

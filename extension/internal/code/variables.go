@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -38,6 +39,8 @@ func (r *request) Variable(name string) (value string, known bool) {
 		return r.clientMethod(), true
 	case "request_uri":
 		return r.target, true
+	case "request_time":
+		return strconv.FormatFloat(time.Since(r.began).Seconds(), 'f', 3, 64), true
 	case "request_id":
 		return r.requestID(), true
 	case "request":
@@ -47,7 +50,7 @@ func (r *request) Variable(name string) (value string, known bool) {
 	x := catalog.Exchange{
 		Method: r.current.Method, Scheme: r.current.Scheme, Host: r.current.Host, Query: r.current.Query, Consumer: r.current.Consumer(),
 		Path: cmp.Or(chosenPath, r.current.Path), Client: r.current.Client.String(),
-		Machine: r.execution.runtime.machine, Start: r.Now(), Duration: time.Since(r.began),
+		Machine: r.execution.runtime.machine, Start: r.Now(),
 	}
 	v := catalog.VariableNamed(name)
 	return v.Value(&x), v.Name != ""
