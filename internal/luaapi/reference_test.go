@@ -71,7 +71,11 @@ func TestReference_IsCurrent(t *testing.T) {
 		"Limits": []string{
 			fmt.Sprintf("A source | %d KiB", lua.MaxSource>>10),
 			fmt.Sprintf("Checking a source or a configuration | %d steps and %d MiB. A step is about one operation of Lua.", LoadSteps, LoadBytes>>20),
-			fmt.Sprintf("A request | %d million steps, %d MiB allocated in all, and 200 nested calls", RequestSteps/1_000_000, RequestBytes>>20),
+			fmt.Sprintf("A call | %d million steps, %d MiB allocated, and 200 nested calls. A request body above 1 MiB adds 8 steps and 8 bytes for each of its bytes.",
+				RequestSteps/1_000_000, RequestBytes>>20),
+			"What a request's code keeps between calls | As much as a call can allocate",
+			fmt.Sprintf("What `body_filter` writes | 16 times what it gets, and %d MiB more", RequestBytes>>20),
+			"The code of all requests | 256 MiB for a data plane",
 			"Calls of `resty.http` in a request | 10, with 1 MiB each and 60 s in all",
 			fmt.Sprintf("The body of an answer | %d MiB", maxAnswer>>20),
 			fmt.Sprintf("The headers of a message, after code sets one | %d lines and %d KiB", maxHeaderLines, maxHeaderBytes>>10),
