@@ -153,7 +153,7 @@ func (r *Request) setResponseHeader(key, v lua.Value, add bool) {
 		lines = slices.Concat(header[name], lines)
 	}
 	switch {
-	case !r.mayChange(header, name, lines):
+	case describesConnection(name, lines), !r.mayChange(header, name, lines):
 	case r.sent:
 		r.log(levelError, values{"attempt to set the header ", name, " after sending out response headers"})
 	case len(lines) == 0:
@@ -161,6 +161,12 @@ func (r *Request) setResponseHeader(key, v lua.Value, add bool) {
 	default:
 		header[name] = lines
 	}
+}
+
+// describesConnection reports whether a response header says only what the data plane decides for each connection.
+// Another transfer coding than chunked would describe the body.
+func describesConnection(name string, lines []string) bool {
+	return name == "Connection" || name == "Keep-Alive" || (name == "Transfer-Encoding" && len(lines) == 1 && strings.EqualFold(lines[0], "chunked"))
 }
 
 // responseHeaderSetter takes names and values in turn, or a table of them.
