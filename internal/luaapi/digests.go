@@ -60,7 +60,7 @@ func hmacSHA1(r *Request, args values) values {
 
 func checksum(r *Request, args values) values {
 	h := crc32.NewIEEE()
-	r.hashText(h, r.text(args, 0))
+	r.hashText(h, r.s.OptString(args, 0, ""))
 	return values{float64(h.Sum32())}
 }
 
@@ -125,11 +125,19 @@ func decodeBase64(r *Request, args values) values {
 	return values{r.decodeBase64(base64.RawStdEncoding, r.text(args, 0))}
 }
 
+const noString = "must provide a string"
+
 func encodeBase64URL(r *Request, args values) values {
+	if lua.Arg(args, 0) == nil {
+		return values{nil, noString}
+	}
 	return r.encodeBase64(base64.RawURLEncoding, r.text(args, 0))
 }
 
 func decodeBase64URL(r *Request, args values) values {
+	if lua.Arg(args, 0) == nil {
+		return values{nil, noString}
+	}
 	if decoded := r.decodeBase64(base64.RawURLEncoding, r.text(args, 0)); decoded != nil {
 		return values{decoded}
 	}

@@ -127,11 +127,20 @@ func (r *Request) setRequestHeader(name string, v lua.Value, add bool) {
 	r.host.SetHeader(name, lines)
 }
 
-// requestHeaderSetter also takes the ctx that APISIX's functions have as their first argument.
-func requestHeaderSetter(add bool) native {
+// afterCtx drops the ctx that APISIX's functions have as their first argument. Old code leaves it out.
+func afterCtx(f native) native {
 	return func(r *Request, args values) values {
 		if _, named := lua.Arg(args, 0).(string); !named && len(args) > 1 {
 			args = args[1:]
+		}
+		return f(r, args)
+	}
+}
+
+func requestHeaderSetter(add bool) native {
+	return func(r *Request, args values) values {
+		if add {
+			r.refuseNil(args, 1)
 		}
 		r.setRequestHeader(r.s.CheckString(args, 0), lua.Arg(args, 1), add)
 		return nil
@@ -139,13 +148,13 @@ func requestHeaderSetter(add bool) native {
 }
 
 func clearHeader(r *Request, args values) values {
-	r.setRequestHeader(r.s.CheckString(args, 0), nil, false)
+	r.setRequestHeader(r.nameText(lua.Arg(args, 0)), nil, false)
 	return nil
 }
 
 func (r *Request) setResponseHeader(key, v lua.Value, add bool) {
 	r.needPhase(inRequest, "ngx.header")
-	name := r.s.CheckString(values{key}, 0)
+	name := r.nameText(key)
 	lines, header := r.headerLines(name, v), r.response.Header
 	r.write(len(name))
 	name = canonical(strings.ReplaceAll(name, "_", "-"))
@@ -182,6 +191,9 @@ func responseHeaderSetter(add bool) native {
 			return nil
 		}
 		for i := 0; i < len(args); i += 2 {
+			if add {
+				r.refuseNil(args, i+1)
+			}
 			r.setResponseHeader(args[i], lua.Arg(args, i+1), add)
 		}
 		return nil
@@ -200,7 +212,7 @@ func (r *Request) responseHeaders() map[string][]string {
 
 func (r *Request) responseHeader(key lua.Value) lua.Value {
 	r.needPhase(inRequest, "ngx.header")
-	name := r.text(values{key}, 0)
+	name := r.nameText(key)
 	r.write(2 * len(name))
 	if isPrivate(name) {
 		return nil

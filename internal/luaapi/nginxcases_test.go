@@ -11,6 +11,8 @@ import (
 
 	diff "github.com/google/go-cmp/cmp"
 	"github.com/rogpeppe/go-internal/txtar"
+
+	"github.com/musterhq/muster/internal/level"
 )
 
 // nginxAnswers is written by `go test -tags lua ./internal/luaapi -run Nginx -rewrite`.
@@ -61,7 +63,9 @@ func transcript(r *Response) string {
 
 const allBytes = `local all = "" for i = 0, 255 do all = all .. string.char(i) end `
 
-var nginxCases = []nginxCase{
+var nginxCases = slices.Concat(writtenCases, nilCases())
+
+var writtenCases = []nginxCase{
 	{name: "print", access: `ngx.print("a", 1.5, true, nil, ngx.null, {"b", {"c", 2}}) ngx.say() show(ngx.say("x"), ngx.headers_sent, ngx.flush())
 		show(fails(ngx.print, {a = 1}), fails(ngx.say, print))`},
 	{name: "status", access: `local before, sent = ngx.status, ngx.headers_sent ngx.status = 418 show(before, sent, ngx.status, ngx.var.status)`},
@@ -78,6 +82,10 @@ var nginxCases = []nginxCase{
 	{name: "header", access: `ngx.header.t_a = 1 ngx.header["t-b"] = {"x", "y"} ngx.header["T-C"] = "1" ngx.header["T-C"] = nil ngx.header["T-D"] = "1" ngx.header["T-D"] = {}
 		require("ngx.resp").add_header("T-E", "1") require("ngx.resp").add_header("T-E", "2") ngx.header["T-F"] = "1" ngx.header["T-F"] = ""
 		show(ngx.header["T-A"], ngx.header.t_b, ngx.header.t_c, ngx.resp.get_headers().t_e, ngx.var.sent_http_t_a)`},
+	{
+		name: "connection-headers", access: `ngx.header.Connection = "keep-alive" ngx.header["Keep-Alive"] = "timeout=5" ngx.header["T-A"] = 1`,
+		headerFilter: `ngx.header.Connection = "close" ngx.header.keep_alive = nil ngx.header["T-B"] = 1`,
+	},
 	{
 		name: "filters", access: `ngx.ctx.seen = ngx.get_phase() ngx.header["T-Early"] = "1"`,
 		headerFilter: `ngx.header["T-A"] = ngx.ctx.seen .. " " .. ngx.get_phase() .. " " .. ngx.status .. " " .. text(ngx.header.t_many) .. " " .. tostring(ngx.headers_sent)
@@ -196,7 +204,9 @@ func (c nginxCase) serve(t *testing.T) *Response {
 	}
 	r := testAPI().Begin(h, Scope{}, response)
 	run := func(phase Phase) bool {
-		responded, err := r.Run(inline(t, phase, functionSource(c.code()[phase])), phase)
+		p := inline(t, phase, functionSource(c.code()[phase]))
+		p.level = level.Newest
+		responded, err := r.Run(p, phase)
 		if err != nil {
 			t.Fatal(err)
 		}

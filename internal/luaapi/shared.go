@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	maxShared      = 16 << 20
-	maxSharedValue = 1 << 20
-	entryOverhead  = 256
+	maxShared         = 16 << 20
+	maxSharedValue    = 1 << 20
+	entryOverhead     = 320
+	maxDictionaryName = 255
 )
 
 // Scope identifies the code that shares state: ngx.shared, and within a request ctx.
@@ -107,7 +108,14 @@ func (s *sharedStore) evict() {
 }
 
 func (r *Request) dictionary(key lua.Value) lua.Value {
-	return r.object("ngx.shared.DICT", dictionaryName(r.text(values{key}, 0)))
+	if key == nil {
+		return nil
+	}
+	name := r.text(values{key}, 0)
+	if len(name) > maxDictionaryName {
+		r.abort("the name of a dictionary in ngx.shared is longer than %d bytes", maxDictionaryName)
+	}
+	return r.object("ngx.shared.DICT", dictionaryName(strings.Clone(name)))
 }
 
 // withEntry calls f under the lock with the live entry that a method's arguments name, or an empty one, and stores what f leaves.
@@ -180,7 +188,11 @@ func sharedSetter(refusal string) native {
 	return func(r *Request, args values) values {
 		entry := sharedEntry{lua.Arg(args, 2), float64(r.s.OptInt(args, 4, 0)), r.lifetime(args, 3)}
 		switch v := entry.value.(type) {
-		case nil, bool, float64:
+		case nil:
+			if refusal != "" {
+				return values{false, "attempt to add or replace nil values", false}
+			}
+		case bool, float64:
 		case string:
 			if len(v) > maxSharedValue {
 				return values{false, "no memory", false}
@@ -210,6 +222,9 @@ func sharedDelete(r *Request, args values) values {
 
 func sharedIncrement(r *Request, args values) values {
 	amount, initial := r.s.CheckNumber(args, 2), sharedEntry{expires: r.lifetime(args, 4)}
+	if lua.Arg(args, 4) != nil {
+		r.refuseNil(args, 3)
+	}
 	if lua.Arg(args, 3) != nil {
 		initial.value = r.s.CheckNumber(args, 3)
 	}
