@@ -67,7 +67,7 @@ func (a *API) members() []member {
 		{"ngx.get_phase()", nil, func(r *Request, _ values) values { return values{string(r.phase)} }, "The phase, or `init` while the code is loaded"},
 		{"ngx.null", nil, a.null, "JSON's null"},
 		{"ngx.OK", nil, constants{"OK": 0, "ERROR": -1}, "Results of nginx"},
-		{"ngx.ERR", nil, constants{"STDERR": 0, "EMERG": 1, "ALERT": 2, "CRIT": 3, "ERR": levelError, "WARN": 5, "NOTICE": 6, "INFO": 7, "DEBUG": 8}, "Log levels"},
+		{"ngx.ERR", nil, constants{"STDERR": 0, "EMERG": 1, "ALERT": 2, "CRIT": 3, "ERR": levelError, "WARN": levelWarning, "NOTICE": 6, "INFO": 7, "DEBUG": 8}, "Log levels"},
 		{"ngx.HTTP_OK", nil, constants{
 			"HTTP_OK": 200, "HTTP_CREATED": 201, "HTTP_ACCEPTED": 202, "HTTP_NO_CONTENT": 204, "HTTP_PARTIAL_CONTENT": 206,
 			"HTTP_SPECIAL_RESPONSE": 300, "HTTP_MOVED_PERMANENTLY": 301, "HTTP_MOVED_TEMPORARILY": 302, "HTTP_SEE_OTHER": 303, "HTTP_NOT_MODIFIED": 304,

@@ -99,6 +99,7 @@ type Request struct {
 	lastPart        bool
 	json            jsonOptions
 	globalCache     lua.Value
+	topLevel        topLevel
 }
 
 // instance is a plugin's state in one request.

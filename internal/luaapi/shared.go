@@ -25,7 +25,7 @@ type Scope struct {
 	Namespace string `json:"namespace,omitempty"`
 }
 
-// sharedStore is ngx.shared for all scopes. Nothing is charged while it is locked, since a charge may wait.
+// sharedStore is ngx.shared and core.lrucache for all scopes. Nothing is charged while it is locked, since a charge may wait.
 type sharedStore struct {
 	mu     sync.Mutex
 	scopes map[Scope]*scopeStore
@@ -34,19 +34,23 @@ type sharedStore struct {
 
 type scopeStore struct {
 	entries *simplelru.LRU[sharedKey, sharedEntry]
-	bytes   int
+	// caches has the names of each cache's entries, in the order of their use.
+	caches map[fingerprint]*simplelru.LRU[string, struct{}]
+	bytes  int
 }
 
 // dictionaryName is the data of a dictionary's object.
 type dictionaryName string
 
+// sharedKey has either a cache or a dictionary.
 type sharedKey struct {
+	cache      fingerprint
 	dictionary dictionaryName
 	name       string
 }
 
 type sharedEntry struct {
-	value   lua.Value // a boolean, number or string; nil for no entry
+	value   lua.Value // a boolean, number, string or *cachedData; nil for no entry
 	flags   float64
 	expires time.Time // zero for never
 }
@@ -56,6 +60,9 @@ func (e sharedEntry) live(now time.Time) bool {
 }
 
 func entrySize(key sharedKey, e sharedEntry) int {
+	if data, is := e.value.(*cachedData); is {
+		return entryOverhead + cacheOverhead + data.bytes
+	}
 	text, _ := e.value.(string)
 	return entryOverhead + len(key.dictionary) + len(key.name) + len(text)
 }
@@ -66,7 +73,7 @@ func (s *sharedStore) with(scope Scope, f func(o *scopeStore)) (evicted bool) {
 	defer s.mu.Unlock()
 	if s.scopes[scope] == nil {
 		o := &scopeStore{}
-		o.entries, _ = simplelru.NewLRU(math.MaxInt, func(key sharedKey, e sharedEntry) { o.bytes -= entrySize(key, e) })
+		o.entries, _ = simplelru.NewLRU(math.MaxInt, o.removed)
 		if s.scopes == nil {
 			s.scopes = map[Scope]*scopeStore{}
 		}
@@ -120,7 +127,7 @@ func (r *Request) dictionary(key lua.Value) lua.Value {
 
 // withEntry calls f under the lock with the live entry that a method's arguments name, or an empty one, and stores what f leaves.
 func (r *Request) withEntry(args values, f func(e *sharedEntry, now time.Time) values) (results values, evicted bool) {
-	key, now := sharedKey{receiver[dictionaryName](r, args), r.s.ToString(lua.Arg(args, 1))}, r.now()
+	key, now := sharedKey{dictionary: receiver[dictionaryName](r, args), name: r.s.ToString(lua.Arg(args, 1))}, r.now()
 	switch {
 	case lua.Arg(args, 1) == nil:
 		return values{nil, "nil key"}, false
@@ -144,7 +151,7 @@ func (r *Request) withEntry(args values, f func(e *sharedEntry, now time.Time) v
 		o.entries.Remove(key)
 		if e.value != nil {
 			// A string may be a small part of a large one.
-			o.entries.Add(sharedKey{dictionaryName(strings.Clone(string(key.dictionary))), strings.Clone(key.name)}, e)
+			o.entries.Add(sharedKey{dictionary: key.dictionary, name: strings.Clone(key.name)}, e)
 			o.bytes += entrySize(key, e)
 		}
 	})
@@ -282,7 +289,7 @@ func (r *Request) sweep(args values, all bool) (names []string) {
 	r.s.Alloc(64 * count)
 	r.shared.with(r.scope, func(o *scopeStore) {
 		for _, key := range o.entries.Keys() {
-			if key.dictionary != dictionary {
+			if key.dictionary != dictionary || key.cache != (fingerprint{}) {
 				continue
 			}
 			if e, _ := o.entries.Peek(key); all || !e.live(now) {
