@@ -12,8 +12,15 @@ import (
 	"github.com/musterhq/muster/internal/lua"
 )
 
+// ReasonHeader is where Host.Fetch puts the reason phrase of a response. Code cannot see it as a header.
+const ReasonHeader = ":reason"
+
 // httpClient is the data of an object of resty.http.
-type httpClient struct{ timeout time.Duration }
+type httpClient struct {
+	timeout time.Duration
+	// connection is nil before connect and after close.
+	connection *connection
+}
 
 // fetchOptions are the options of request_uri that have an effect, and those that need none.
 var fetchOptions = []string{
@@ -44,16 +51,25 @@ func requestURI(r *Request, args values) values {
 			r.unsupported("the option " + name + " of request_uri")
 		}
 	}
-	call := Outbound{
-		Method: strings.ToUpper(r.s.OptString(values{options.Get("method")}, 0, "GET")), URL: r.outboundURL(address, options),
-		Header: map[string][]string{}, Timeout: client.timeout, Verify: options.Get("ssl_verify") != false,
-	}
-	r.write(len(call.Method))
+	call := Outbound{URL: r.outboundURL(address, options), Timeout: client.timeout, Verify: options.Get("ssl_verify") != false}
 	if call.URL == "" {
 		return values{nil, "bad uri: " + address}
 	}
+	client.connection = nil
+	result, body, failure := r.fetch(call, options)
+	if result == nil {
+		return values{nil, failure}
+	}
+	r.s.Set(result, "body", body)
+	return values{result}
+}
+
+// fetch adds the method, headers and body of the options to a call, and makes it. The result is nil after a failure.
+func (r *Request) fetch(call Outbound, options *lua.Table) (result *lua.Table, body, failure string) {
+	call.Method, call.Header = strings.ToUpper(r.s.OptString(values{options.Get("method")}, 0, "GET")), map[string][]string{}
+	r.write(len(call.Method))
 	if !httpguts.ValidHeaderFieldName(call.Method) || call.Method == "CONNECT" { //nolint:usestdlibvars // a pure package does not import net/http
-		r.abort("request_uri cannot use the method '%s'", call.Method)
+		r.abort("resty.http cannot use the method '%s'", call.Method)
 	}
 	if headers := options.Get("headers"); headers != nil {
 		for key, v := range r.s.All(r.s.CheckTable(values{headers}, 0)) {
@@ -70,7 +86,7 @@ func requestURI(r *Request, args values) values {
 	response, failure, err := r.host.Fetch(call)
 	r.check(err)
 	if response == nil {
-		return values{nil, failure}
+		return nil, "", failure
 	}
 	r.write(2 * len(response.Body))
 	// Code often passes these on to its own response.
@@ -78,7 +94,9 @@ func requestURI(r *Request, args values) values {
 	maps.DeleteFunc(header, func(name string, _ []string) bool { return name != "Content-Length" && among(framingHeaders, name) })
 	headers := r.headerTable(header, true)
 	headers.SetMeta(r.api.fetchedHeaders)
-	return values{r.table("status", float64(response.Status), "headers", headers, "body", string(response.Body), "has_body", len(response.Body) > 0)}
+	hasBody := call.Method != "HEAD" && response.Status >= 200 && response.Status != 204 && response.Status != 304 //nolint:usestdlibvars // as above
+	result = r.table("status", float64(response.Status), "reason", r.oneOrList(header[ReasonHeader]), "headers", headers, "has_body", hasBody)
+	return result, string(response.Body), ""
 }
 
 // outboundURL is empty if the address is not one of HTTP.

@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"strings"
 	"syscall"
 	"time"
 
@@ -71,5 +72,7 @@ func (r *request) send(ctx context.Context, call luaapi.Outbound) (*luaapi.Respo
 	if len(body) > maxFetched {
 		return nil, errFetchedSize
 	}
+	_, reason, _ := strings.Cut(resp.Status, " ")
+	resp.Header[luaapi.ReasonHeader] = []string{reason}
 	return &luaapi.Response{Status: resp.StatusCode, Header: resp.Header, Body: body}, err
 }
