@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/go-jose/go-jose/v4"
@@ -83,8 +84,7 @@ func Signed(token, algorithm, encodedKey string) bool {
 	}
 	var key any
 	if strings.HasPrefix(algorithm, "HS") {
-		// go-jose refuses short secrets, which APISIX accepts. HMAC pads them with zeros anyway, to 64 bytes or more.
-		key = append(raw, make([]byte, max(0, 64-len(raw)))...)
+		key = padded(raw)
 	} else if key, err = x509.ParsePKIXPublicKey(raw); err != nil {
 		return false
 	}
@@ -94,4 +94,9 @@ func Signed(token, algorithm, encodedKey string) bool {
 	}
 	_, err = parsed.Verify(key)
 	return err == nil
+}
+
+// padded lengthens a short secret, which APISIX accepts and go-jose refuses. HMAC pads it with zeros anyway, to 64 bytes or more.
+func padded(secret []byte) []byte {
+	return slices.Concat(secret, make([]byte, max(0, 64-len(secret))))
 }

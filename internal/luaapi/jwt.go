@@ -10,15 +10,31 @@ import (
 	"github.com/musterhq/muster/internal/lua"
 )
 
+const (
+	badSecretType = "invalid secret type (must be string or function)"
+	keyMismatch   = "the algorithm does not fit the key"
+)
+
+// jwtKey returns a key that is a string.
+func (r *Request) jwtKey(v lua.Value) (key string, ok bool) {
+	if _, is := v.(*lua.Function); is {
+		r.unsupported("a function as the key of resty.jwt")
+	}
+	key, ok = v.(string)
+	return key, ok
+}
+
 func loadJWT(r *Request, args values) values {
 	invalid := func(reason string) values {
 		return values{r.table("valid", false, "verified", false, "reason", reason)}
 	}
-	parts := strings.SplitN(r.text(args, 1), ".", 4)
+	text, _ := lua.Arg(args, 1).(string)
+	r.read(len(text))
+	parts := strings.SplitN(text, ".", 4)
 	if len(parts) != 3 {
 		return invalid("invalid jwt string")
 	}
-	token := r.table("raw_header", parts[0], "raw_payload", parts[1], "signature", parts[2], "valid", true, "verified", false)
+	token := r.table("typ", "JWT", "raw_header", parts[0], "raw_payload", parts[1], "signature", parts[2], "valid", true, "verified", false)
 	for i, name := range []string{"header", "payload"} {
 		object, ok := safely(decodeJSON)(r, values{r.decodeBase64(base64.RawURLEncoding, parts[i])})[0].(*lua.Table)
 		if !ok {
@@ -30,7 +46,10 @@ func loadJWT(r *Request, args values) values {
 }
 
 func verifyJWT(r *Request, args values) values {
-	token := loadJWT(r, values{nil, lua.Arg(args, 2)})[0]
+	token := loadJWT(r, values{nil, lua.Arg(args, 2)})[0].(*lua.Table)
+	if token.Get("valid") == false {
+		return values{r.table("verified", false, "reason", token.Get("reason"))}
+	}
 	return verifyJWTObject(r, append(values{nil, args[1], token}, args[3:]...))
 }
 
@@ -39,7 +58,10 @@ func verifyJWTObject(r *Request, args values) values {
 	if !lua.Truthy(token.Get("valid")) {
 		return values{token}
 	}
-	reason := r.signatureFault(token, r.s.OptString(args, 1, ""))
+	reason := badSecretType
+	if key, ok := r.jwtKey(args[1]); ok {
+		reason = r.signatureFault(token, key)
+	}
 	if reason == "" {
 		reason = r.claimFault(token, args[3:])
 	}
@@ -61,7 +83,7 @@ func (r *Request) signatureFault(token *lua.Table, key string) string {
 	algorithm, _ := r.s.Index(token.Get("header"), "alg").(string)
 	raw := []byte(key)
 	if strings.Contains(key, "-----BEGIN") == strings.HasPrefix(algorithm, "HS") {
-		return "the algorithm does not fit the key"
+		return keyMismatch
 	}
 	if block, _ := pem.Decode(raw); block != nil {
 		r.s.Step(10_000 + len(block.Bytes)*len(block.Bytes)/20)

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -186,6 +188,7 @@ func (a *API) members() []member {
 		{"apisix.core.string.rfind_char(text, char, from)", nil, findLastByte, "The last index of a byte, or nil"},
 		{"apisix.core.string.encode_args(t)", nil, encodeArguments, "As `ngx.encode_args`"},
 		{"apisix.core.string.decode_args(query)", nil, decodeArguments, "As `ngx.decode_args`"},
+		{"apisix.core.utils.resolve_var(template, variables, escape)", nil, resolveVariables, "Replaces `$name`, `${name}` and `${name ?? default}` from a table such as `ctx.var`; also gives nil and the number of values. `\\$` stays as it is."},
 
 		{"resty.http.new()", nil, newClient, "A client"},
 		{"resty.http:request_uri(url, options)", inAccess, requestURI, "A table with `status`, `reason`, `headers` and `body`, or nil and a message. The options are `method`, `path`, `query`, `headers`, `body` and `ssl_verify`."},
@@ -211,6 +214,18 @@ func (a *API) members() []member {
 		{"resty.jwt:load_jwt(token)", nil, loadJWT, "A table with `valid`, `header` and `payload`. **It verifies nothing.**"},
 		{"resty.jwt:verify(key, token, claims)", nil, verifyJWT, "The same with `verified` and `reason`. The key is a secret, or a public key or certificate in PEM. `exp` and `nbf` are always checked; `claims` may have a function for each claim, and `lifetime_grace_period`."},
 		{"resty.jwt:verify_jwt_obj(key, loaded, claims)", nil, verifyJWTObject, "Verifies the result of `load_jwt`"},
+		{"resty.jwt:sign(key, token)", inRequest, signJWT, "Signs a table with `header` and `payload`, or throws one with `reason`. The key is a secret, or a private key in PEM of up to 4096 bits. `header.alg` is one of HS, RS, PS and ES with 256, 384 or 512, or EdDSA."},
+		{"resty.cookie:new()", inRequest, newCookieJar, "The request's cookies"},
+		{"resty.cookie:get(name)", nil, getCookie, "The last cookie of a name, or nil; also a message if the request has no cookies"},
+		{"resty.cookie:get_all()", nil, allCookies, "A table of them, or nil and a message"},
+		{"resty.cookie:get_cookie_size()", nil, cookieSize, "The length of the header"},
+		{"resty.cookie:set(cookie)", inRequest, setCookie, "Adds a `Set-Cookie` header with `key`, `value`, `expires`, `max_age`, `domain`, `path`, `secure`, `httponly`, `samesite`, `partitioned` and `extension`"},
+		{"resty.cookie.get_cookie_string(cookie)", nil, cookieString, "The value of that header"},
+		{"resty.jit-uuid.generate_v4()", nil, randomUUID, "An unpredictable UUID. Calling the module does the same."},
+		{"resty.jit-uuid.generate_v3(namespace, name)", nil, namedUUID(uuid.NewMD5), "The UUID of a name by MD5, or nil and a message"},
+		{"resty.jit-uuid.generate_v5(namespace, name)", nil, namedUUID(uuid.NewSHA1), "The same by SHA-1"},
+		{"resty.jit-uuid.is_valid(text)", nil, isUUID, "Whether a value is a UUID with dashes"},
+		{"resty.jit-uuid.seed(seed)", nil, seedUUID, "Has no effect"},
 	}
 	for level, name := range []string{"stderr", "emerg", "alert", "crit", "error", "warn", "notice", "info", "debug"} {
 		all = append(all, member{"apisix.core.log." + name + "(...)", nil, logAt(level), "Logs at this level"})
