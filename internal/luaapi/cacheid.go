@@ -73,13 +73,13 @@ func (r *Request) newCacheID(o cacheOptions) fingerprint {
 		source = r.fingerprint(r.configurationID(), float64(at))
 	}
 	for _, m := range r.modules {
-		if r.s.Step(1); m.chunk == top.chunk && m.value == nil {
+		if m.chunk == top.chunk && m.value == nil {
 			source = r.fingerprint(r.codeID(), m.name)
 		}
 	}
 	var site callSite
 	site.chunk, site.line = r.s.Position()
-	r.s.Step(32)
+	r.s.Step(32 + len(r.modules))
 	r.s.Alloc(128)
 	if top.caches == nil {
 		top.caches = map[callSite]int{}

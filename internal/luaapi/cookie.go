@@ -112,7 +112,8 @@ func setCookie(r *Request, args values) values {
 		return baked
 	}
 	lines := r.response.Header["Set-Cookie"]
-	if r.read(len(line) * len(lines)); !slices.Contains(lines, line) {
+	r.read(len(line) * len(lines))
+	if !slices.Contains(lines, line) {
 		r.setResponseHeader("Set-Cookie", line, true)
 	}
 	return values{true}

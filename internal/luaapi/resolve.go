@@ -20,11 +20,12 @@ func resolveVariables(r *Request, args values) values {
 	rest, count := args[0].(string), 0.0
 	for {
 		before, after, found := strings.Cut(rest, "$")
-		if out = r.appendText(out, before); !found {
+		out, rest = r.appendText(out, before), after
+		if !found {
 			return values{string(out), nil, count}
 		}
 		var reference string
-		if rest = after; !strings.HasSuffix(before, `\`) {
+		if !strings.HasSuffix(before, `\`) {
 			reference, rest = r.cutReference(after)
 		}
 		if reference == "" {
@@ -50,7 +51,8 @@ func resolveVariables(r *Request, args values) values {
 func (r *Request) cutReference(text string) (reference, rest string) {
 	if inner, braced := strings.CutPrefix(text, "{"); braced {
 		inner, rest, closed := strings.Cut(inner, "}")
-		if r.read(len(inner)); !closed || inner == "" {
+		r.read(len(inner))
+		if !closed || inner == "" {
 			return "", text
 		}
 		return inner, rest
