@@ -99,7 +99,8 @@ func (r *Request) mayChange(header map[string][]string, name string, lines []str
 
 func (r *Request) setRequestHeader(name string, v lua.Value, add bool) {
 	lines, header := r.headerLines(name, v), r.host.Header()
-	if name = canonical(name); among(trustedHeaders, name) {
+	name = strings.Clone(canonical(name)) // it may be a small part of a large string
+	if among(trustedHeaders, name) {
 		r.abort("code cannot change the header %s, which muster sets", name)
 	}
 	if add {
@@ -168,7 +169,7 @@ func (r *Request) setResponseHeader(key, v lua.Value, add bool) {
 	case len(lines) == 0:
 		delete(header, name)
 	default:
-		header[name] = lines
+		header[strings.Clone(name)] = lines
 	}
 }
 
