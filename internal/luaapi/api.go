@@ -191,7 +191,11 @@ func (a *API) library(name string, fields map[string]lua.Value) *lua.Table {
 	if name == "ngx.shared" {
 		fields, access.get = nil, (*Request).dictionary
 	}
-	t := frozen(fields, access.meta(nil))
+	var metamethods map[string]lua.Value
+	if name == "resty.jit-uuid" {
+		metamethods = map[string]lua.Value{"__call": fields["generate_v4"]}
+	}
+	t := frozen(fields, access.meta(metamethods))
 	a.objects[name] = frozen(map[string]lua.Value{"__index": t}, nil)
 	return t
 }

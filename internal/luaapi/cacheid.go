@@ -41,7 +41,7 @@ func (r *Request) fingerprint(parts ...any) fingerprint {
 
 // codeID changes with the running plugin's code, its libraries and their env.
 func (r *Request) codeID() fingerprint {
-	return r.fingerprint(r.current.plugin.name, r.current.plugin.version)
+	return r.fingerprint(r.current.plugin.name, r.current.plugin.codeVersion)
 }
 
 // configurationID stands for the running plugin on this route, until either its code or its configuration changes.

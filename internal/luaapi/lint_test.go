@@ -78,7 +78,7 @@ function _M.access(conf, ctx)
 	for _ in io.lines("a") do end -- io is not available
 	local client = http.new()
 	client:request_uri("http://a")
-	client:connect("a") -- resty.http.connect is not available
+	client:proxy_request() -- resty.http.proxy_request is not available
 	dict:lpush("a", 1) -- lpush is not available
 	match("a", [[^\d+ # digits]], "jox")
 	match("a", "(?<!a)b") -- regular expression

@@ -1,6 +1,7 @@
 package luaapi
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -30,6 +31,8 @@ type Code struct {
 	Level level.Level
 	// Version changes with the code, its env and Config.
 	Version string
+	// CodeVersion changes with the code and its env, and is the same for each Config.
+	CodeVersion string
 	// Phases has the one phase of inline functions, or those that were stored for a custom plugin.
 	Phases []Phase
 	// Functions are inline functions. They are nil for a custom plugin.
@@ -61,6 +64,8 @@ type Plugin struct {
 	config    *lua.Table
 	// secrets are the values in env and Code.Secrets, also as JSON writes them.
 	secrets []string
+	// codeVersion is Code.CodeVersion, or else Code.Version.
+	codeVersion string
 }
 
 type module struct {
@@ -124,6 +129,7 @@ func withoutSecrets(modules map[string]Module) map[string]Module {
 
 func (a *API) newPlugin(c Code, realEnv bool) *Plugin {
 	p := &Plugin{name: c.Name, level: c.Level, version: c.Version, phases: slices.Clone(c.Phases), functions: slices.Clone(c.Functions), modules: map[string]module{}}
+	p.codeVersion = cmp.Or(c.CodeVersion, c.Version)
 	for name, m := range c.Modules {
 		p.modules[name] = module{m.Chunk, a.moduleGlobals(p, maps.Clone(m.Env))}
 		if realEnv {
@@ -217,6 +223,8 @@ func (r *Request) configure(p *Plugin, config map[string]any) lua.Value {
 }
 
 func (r *Request) runChunk(chunk *lua.Chunk, globalsMeta *lua.Table, args ...lua.Value) lua.Value {
+	defer func(outer topLevel) { r.topLevel = outer }(r.topLevel)
+	r.topLevel = topLevel{chunk: chunk}
 	globals := r.s.NewTable()
 	globals.SetMeta(globalsMeta)
 	return lua.Arg(r.s.Call(r.s.Load(chunk, globals), args...), 0)

@@ -79,6 +79,8 @@ func (r *Request) setStatus(v lua.Value) {
 	r.needPhase(inRequest, "ngx.status")
 	status, _ := r.s.AsNumber(v)
 	switch {
+	case v == nil:
+		r.s.Raise("the status must be a number, and is nil")
 	case !(status >= 200 && status < 600):
 		r.abort("the status %s is not between 200 and 599", r.s.ToString(v))
 	case !r.sent:

@@ -102,6 +102,7 @@ func (rt *Runtime) newUse(config *codeconfig.Use, groupLevel level.Level) (*use,
 		}
 		code := codeOf(config, chunks)
 		code.Level, code.Version = groupLevel, rt.versionOf(config)
+		code.CodeVersion = rt.versionOf(&codeconfig.Use{Functions: config.Functions, Modules: config.Modules})
 		return rt.api().Prepare(code)
 	})}, nil
 }
