@@ -61,6 +61,8 @@ type State struct {
 	Refill func(*State)
 	// Random is the source of math.random, such as rand.Float64. Without one, math.random aborts.
 	Random func() float64
+	// Address, if set, chooses the number that tostring shows for an object. Otherwise objects are numbered from 1.
+	Address func(Value) uint64
 	// Host is for natives.
 	Host any
 
@@ -72,8 +74,8 @@ type State struct {
 	paidHeight   int        // the greatest frame.height so far
 	thrown       *exception // set while a panic that Try may catch unwinds
 	stringMeta   *Table
-	identities   map[Value]int
-	lastIdentity int
+	identities   map[Value]uint64
+	lastIdentity uint64
 
 	firstCallers [6]frame
 	firstStack   [32]Value

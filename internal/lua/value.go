@@ -15,7 +15,7 @@ type Userdata struct {
 }
 
 // UserdataBytes is what a Userdata costs with its Data.
-const UserdataBytes = 512
+const UserdataBytes = 1024
 
 // Native is a function in Go. It must not keep args, and may return a part of it. It charges its work and
 // its allocations to s before it does them.
@@ -100,19 +100,22 @@ func (s *State) ToString(v Value) string {
 	return fmt.Sprintf("%s: 0x%08x", TypeName(v), s.identity(v))
 }
 
-// identity numbers objects in the order of their first use, so that scripts see no address.
-func (s *State) identity(v Value) int {
-	if s.identities[v] == 0 {
+// identity returns the number of an object. Scripts see no real address.
+func (s *State) identity(v Value) uint64 {
+	if _, known := s.identities[v]; !known {
 		s.lastIdentity++
+		if s.Address != nil {
+			s.lastIdentity = s.Address(v)
+		}
 		s.setIdentity(v, s.lastIdentity)
 	}
 	return s.identities[v]
 }
 
-func (s *State) setIdentity(v Value, number int) {
+func (s *State) setIdentity(v Value, number uint64) {
 	s.Alloc(entryBytes)
 	if s.identities == nil {
-		s.identities = map[Value]int{}
+		s.identities = map[Value]uint64{}
 	}
 	s.identities[v] = number
 }

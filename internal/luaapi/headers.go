@@ -99,7 +99,8 @@ func (r *Request) mayChange(header map[string][]string, name string, lines []str
 
 func (r *Request) setRequestHeader(name string, v lua.Value, add bool) {
 	lines, header := r.headerLines(name, v), r.host.Header()
-	if name = canonical(name); among(trustedHeaders, name) {
+	name = strings.Clone(canonical(name)) // it may be a small part of a large string
+	if among(trustedHeaders, name) {
 		r.abort("code cannot change the header %s, which muster sets", name)
 	}
 	if add {
@@ -127,11 +128,20 @@ func (r *Request) setRequestHeader(name string, v lua.Value, add bool) {
 	r.host.SetHeader(name, lines)
 }
 
-// requestHeaderSetter also takes the ctx that APISIX's functions have as their first argument.
-func requestHeaderSetter(add bool) native {
+// afterCtx drops the ctx that APISIX's functions have as their first argument. Old code leaves it out.
+func afterCtx(f native) native {
 	return func(r *Request, args values) values {
 		if _, named := lua.Arg(args, 0).(string); !named && len(args) > 1 {
 			args = args[1:]
+		}
+		return f(r, args)
+	}
+}
+
+func requestHeaderSetter(add bool) native {
+	return func(r *Request, args values) values {
+		if add {
+			r.refuseNil(args, 1)
 		}
 		r.setRequestHeader(r.s.CheckString(args, 0), lua.Arg(args, 1), add)
 		return nil
@@ -139,13 +149,13 @@ func requestHeaderSetter(add bool) native {
 }
 
 func clearHeader(r *Request, args values) values {
-	r.setRequestHeader(r.s.CheckString(args, 0), nil, false)
+	r.setRequestHeader(r.nameText(lua.Arg(args, 0)), nil, false)
 	return nil
 }
 
 func (r *Request) setResponseHeader(key, v lua.Value, add bool) {
 	r.needPhase(inRequest, "ngx.header")
-	name := r.s.CheckString(values{key}, 0)
+	name := r.nameText(key)
 	lines, header := r.headerLines(name, v), r.response.Header
 	r.write(len(name))
 	name = canonical(strings.ReplaceAll(name, "_", "-"))
@@ -153,14 +163,20 @@ func (r *Request) setResponseHeader(key, v lua.Value, add bool) {
 		lines = slices.Concat(header[name], lines)
 	}
 	switch {
-	case !r.mayChange(header, name, lines):
+	case describesConnection(name, lines), !r.mayChange(header, name, lines):
 	case r.sent:
 		r.log(levelError, values{"attempt to set the header ", name, " after sending out response headers"})
 	case len(lines) == 0:
 		delete(header, name)
 	default:
-		header[name] = lines
+		header[strings.Clone(name)] = lines
 	}
+}
+
+// describesConnection reports whether a response header says only what the data plane decides for each connection.
+// Another transfer coding than chunked would describe the body.
+func describesConnection(name string, lines []string) bool {
+	return name == "Connection" || name == "Keep-Alive" || (name == "Transfer-Encoding" && len(lines) == 1 && strings.EqualFold(lines[0], "chunked"))
 }
 
 // responseHeaderSetter takes names and values in turn, or a table of them.
@@ -176,6 +192,9 @@ func responseHeaderSetter(add bool) native {
 			return nil
 		}
 		for i := 0; i < len(args); i += 2 {
+			if add {
+				r.refuseNil(args, i+1)
+			}
 			r.setResponseHeader(args[i], lua.Arg(args, i+1), add)
 		}
 		return nil
@@ -194,7 +213,7 @@ func (r *Request) responseHeaders() map[string][]string {
 
 func (r *Request) responseHeader(key lua.Value) lua.Value {
 	r.needPhase(inRequest, "ngx.header")
-	name := r.text(values{key}, 0)
+	name := r.nameText(key)
 	r.write(2 * len(name))
 	if isPrivate(name) {
 		return nil

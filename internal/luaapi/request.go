@@ -107,6 +107,7 @@ type Request struct {
 	lastPart        bool
 	json            jsonOptions
 	globalCache     lua.Value
+	topLevel        topLevel
 }
 
 // instance is a plugin's state in one request.
@@ -128,6 +129,9 @@ var errExit = errors.New("exit")
 func (a *API) Begin(host Host, scope Scope, response *Response) *Request {
 	r := &Request{api: a, s: lua.NewState(RequestSteps, RequestBytes), host: host, scope: scope, shared: a.shared, response: response}
 	r.s.Host, r.s.Random = r, rand.Float64
+	if host != nil {
+		r.s.Address = r.address
+	}
 	return r
 }
 

@@ -73,7 +73,7 @@ func (r *Request) ctxField(key lua.Value) lua.Value {
 	case "conf_id":
 		return r.variable("route_id")
 	case "conf_version":
-		return r.current.plugin.version
+		return r.confVersion()
 	case "curr_req_matched":
 		return r.routeMatch()
 	case "matched_route":

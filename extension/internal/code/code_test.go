@@ -92,7 +92,7 @@ func (p *plane) at(ctx context.Context, place codeconfig.Place, r *extension.Req
 }
 
 func newRequest() *extension.Request {
-	return &extension.Request{Method: http.MethodGet, Path: "/", Header: http.Header{}}
+	return &extension.Request{Method: http.MethodGet, Path: "/", Header: http.Header{http.CanonicalHeaderKey(codeconfig.VariablesHeader): {"127.0.0.1\t80\tHTTP/1.1\tr1"}}}
 }
 
 // serve passes a request through both places.

@@ -129,7 +129,8 @@ func (p *program) newUse(config *codeconfig.Use) (*use, error) {
 			chunks[id] = chunk
 		}
 		code := codeOf(config, chunks)
-		code.Level, code.Version, code.Route = p.Level, p.runtime.versionOf(config), p.Route
+		code.Level, code.Route = p.Level, p.Route
+		code.Version, code.CodeVersion = p.runtime.versionOf(config, p.Route), p.runtime.versionOf(config.Functions, config.Modules)
 		code.Assigns = func(variable string) bool { return p.assigns(config.Scope, variable) }
 		return p.runtime.api().Prepare(code)
 	})
@@ -156,10 +157,10 @@ func (p *program) namesUpstreamHeaders() bool {
 	return slices.ContainsFunc(p.uses, func(u *use) bool { return u.namesUpstreamHeaders })
 }
 
-// versionOf returns a digest of a use. Its key is random, so code that shows the digest tells nothing about the secrets in it.
-func (rt *Runtime) versionOf(u *codeconfig.Use) string {
+// versionOf returns a digest of configurations. Its key is random, so code that shows the digest tells nothing about the secrets in it.
+func (rt *Runtime) versionOf(configs ...any) string {
 	digest := hmac.New(sha256.New, []byte(rt.versionKey))
-	digest.Write(pluginconfig.Encode(u))
+	digest.Write(pluginconfig.Encode(configs))
 	return hex.EncodeToString(digest.Sum(nil)[:16])
 }
 

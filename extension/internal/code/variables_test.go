@@ -19,7 +19,6 @@ func (p *plane) answerTo(target string) string {
 	defer r.Done()
 	r.Host = "a.example.com"
 	r.Path, r.Query, _ = strings.Cut(target, "?")
-	r.Header.Set(codeconfig.VariablesHeader, "127.0.0.1\t80\tHTTP/1.1\tr1")
 	p.at(p.t.Context(), codeconfig.BeforeAuthentication, r)
 	return p.at(p.t.Context(), codeconfig.AfterLimits, r)
 }
