@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/internal/luaapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -48,6 +49,8 @@ type Result struct {
 	// failure is empty if the code is valid.
 	failure  string
 	warnings []luaapi.Warning
+	// ofProgram has the warnings that a change of a library can cause.
+	ofProgram []luaapi.Warning
 }
 
 // Worker runs jobs, one at a time.
@@ -73,17 +76,52 @@ func (w *Worker) compile(name, source string) (*lua.Chunk, error) {
 	return lua.Compile(name, source)
 }
 
-func (w *Worker) lint(source string, custom bool, exists func(string) bool) []luaapi.Warning {
-	w.Steps += stepsPerByte * len(source)
-	all := w.API.Lint(source, custom, exists)
-	warnings := slices.Clone(all[:min(len(all), maxWarnings)])
-	for i, warning := range warnings {
-		warnings[i].Message, warnings[i].Hint = shorten(warning.Message), shorten(warning.Hint)
+// lint returns the warnings about a source, and separately its comparisons with a variable that env lacks.
+func (w *Worker) lint(source luaapi.Source, at level.Level, libraries map[string]luaapi.Source) (warnings, comparisons []luaapi.Warning) {
+	w.Steps += stepsPerByte * len(source.Text)
+	for _, warning := range w.API.Lint(source, at, libraries) {
+		warning.Message, warning.Hint = shorten(warning.Message), shorten(warning.Hint)
+		if warning.Unset == nil {
+			warnings = append(warnings, warning)
+		} else {
+			warning.Unset.Variable = shorten(warning.Unset.Variable)
+			comparisons = append(comparisons, warning)
+		}
 	}
-	if more := len(all) - len(warnings); more > 0 {
-		warnings = append(warnings, luaapi.Warning{Line: all[maxWarnings].Line, Message: fmt.Sprintf("%d more warnings from this line on are not listed", more)})
+	if more := len(warnings) - maxWarnings; more > 0 {
+		rest := luaapi.Warning{Line: warnings[maxWarnings].Line, Message: fmt.Sprintf("%d more warnings from this line on are not listed", more)}
+		warnings = append(slices.Clone(warnings[:maxWarnings]), rest)
 	}
-	return warnings
+	return warnings, comparisons
+}
+
+// lintPlugin is lint for the first of some custom plugins. The others are its libraries, which matter only for what they do with env.
+func (w *Worker) lintPlugin(plugins []*musterv1.CustomPlugin, at level.Level) (warnings, comparisons []luaapi.Warning) {
+	readsEnv := slices.ContainsFunc(plugins, func(p *musterv1.CustomPlugin) bool { return strings.Contains(p.GetSource(), "getenv") })
+	sources := map[string]luaapi.Source{}
+	for i, p := range plugins {
+		source := luaapi.Source{Name: p.GetId(), Text: p.GetSource(), Env: envNames(p)}
+		if i > 0 && readsEnv {
+			w.Steps += stepsPerByte * len(source.Text)
+		} else if i > 0 {
+			source.Text = ""
+		}
+		sources[p.GetId()] = source
+	}
+	return w.lint(sources[plugins[0].GetId()], at, sources)
+}
+
+// lintBodyFilter adds the warnings about a body_filter. The first source has it, and the others are its libraries.
+func (w *Worker) lintBodyFilter(result *Result, at level.Level, sources ...luaapi.Source) {
+	for _, source := range sources {
+		w.Steps += len(source.Text)
+	}
+	if !at.Has(level.BodyFilterParts) {
+		result.warnings = append(result.warnings, luaapi.WholeBodyWarning(sources[0].Text))
+	}
+	if warning, found := luaapi.ScanParts(sources...); found {
+		result.ofProgram = append(result.ofProgram, warning)
+	}
 }
 
 // modules compiles custom plugins. Describe and Check use only the names in their env.
@@ -123,16 +161,24 @@ func customNames(names []string) []string {
 }
 
 // describeJob runs the top level of a custom plugin.
-func describeJob(p *program) Job {
-	return Job{digestOf("describe", p.digest), func(w *Worker) Result {
+func describeJob(p *program, at level.Level) Job {
+	return Job{digestOf("describe", p.digest, at), func(w *Worker) Result {
 		own := p.plugins[0]
 		modules, err := w.modules(p.plugins)
 		if err != nil {
 			return Result{failure: describe(err, own.GetId())}
 		}
-		result := Result{warnings: w.lint(own.GetSource(), true, func(name string) bool { return modules[name].Chunk != nil })}
+		var result Result
+		result.warnings, result.ofProgram = w.lintPlugin(p.plugins, at)
 		d, steps, err := w.API.Describe(own.GetId(), modules)
 		w.Steps += steps
+		if slices.Contains(d.Phases, luaapi.BodyFilter) {
+			var sources []luaapi.Source
+			for _, plugin := range p.plugins {
+				sources = append(sources, luaapi.Source{Name: plugin.GetId(), Text: plugin.GetSource()})
+			}
+			w.lintBodyFilter(&result, at, sources...)
+		}
 		switch {
 		case err != nil:
 			result.failure = describe(err, own.GetId())
@@ -148,14 +194,19 @@ func describeJob(p *program) Job {
 	}}
 }
 
-// inlineJob checks an inline function, which depends on no configuration.
-func inlineJob(s resource.Source) Job {
-	return Job{digestOf("inline", s.Plugin, s.Text), func(w *Worker) Result {
+// inlineJob checks an inline function, which depends on no configuration but its phase.
+func inlineJob(s resource.Source, phase luaapi.Phase, at level.Level) Job {
+	return Job{digestOf("inline", s.Plugin, s.Text, phase, at), func(w *Worker) Result {
 		chunk, err := w.compile(s.Plugin, s.Text)
 		if err != nil {
 			return Result{failure: describe(err, s.Plugin)}
 		}
-		result := Result{warnings: w.lint(s.Text, false, func(string) bool { return false })}
+		var result Result
+		source := luaapi.Source{Text: s.Text, Phase: phase}
+		result.warnings, result.ofProgram = w.lint(source, at, nil)
+		if phase == luaapi.BodyFilter {
+			w.lintBodyFilter(&result, at, source)
+		}
 		steps, err := w.API.Check(luaapi.Code{Name: s.Plugin, Functions: []*lua.Chunk{chunk}})
 		w.Steps += steps
 		result.failure = describe(err, s.Plugin)

@@ -1,6 +1,7 @@
 package loader
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/luaapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -16,18 +18,31 @@ import (
 // Runner returns the result of a job, or false if it has none.
 type Runner func(Job) (Result, bool)
 
+// Lookup returns an object, or nil.
+type Lookup func(resource.Key) *musterv1.Resource
+
+// Group is a version of a group.
+type Group struct {
+	// Lookup finds its custom plugins. One without a module counts as not loaded yet.
+	Lookup Lookup
+	Level  level.Level
+	// Before finds the objects as they were, and so decides which code is new. Without it no code is, and what
+	// is refused only in new code gets a warning.
+	Before Lookup
+}
+
 // Loader loads the code of one version of a group. Once its Runner has returned false, it asks for no more jobs, and what it
 // returns means nothing.
 type Loader struct {
-	lookup   func(resource.Key) *musterv1.Resource
+	group    Group
 	runner   Runner
 	stopped  bool
 	programs map[string]*program
 }
 
-// New returns a loader for the custom plugins that lookup finds. One without a module counts as not loaded yet.
-func New(lookup func(resource.Key) *musterv1.Resource, runner Runner) *Loader {
-	return &Loader{lookup: lookup, runner: runner, programs: map[string]*program{}}
+// New returns a loader for a group.
+func New(group Group, runner Runner) *Loader {
+	return &Loader{group: group, runner: runner, programs: map[string]*program{}}
 }
 
 func (l *Loader) run(job Job) (result Result) {
@@ -40,7 +55,7 @@ func (l *Loader) run(job Job) (result Result) {
 }
 
 func (l *Loader) plugin(name string) *musterv1.CustomPlugin {
-	return l.lookup(resource.CustomPluginKey(name)).GetCustomPlugin()
+	return l.group.Lookup(resource.CustomPluginKey(name)).GetCustomPlugin()
 }
 
 // program is a custom plugin, followed by the libraries that it can require.
@@ -86,6 +101,15 @@ func Same(a, b *musterv1.CustomPlugin) bool {
 
 // Module loads an existing custom plugin. The module is nil if one of the problems is not a warning.
 func (l *Loader) Module(name string) (*musterv1.LuaModule, resource.Problems) {
+	return l.module(name, true)
+}
+
+// Dependent is Module for a plugin of which only a library has changed. It leaves out the warnings that no library can cause.
+func (l *Loader) Dependent(name string) (*musterv1.LuaModule, resource.Problems) {
+	return l.module(name, false)
+}
+
+func (l *Loader) module(name string, edited bool) (*musterv1.LuaModule, resource.Problems) {
 	key := resource.CustomPluginKey(name)
 	if luaapi.Reserved(name) {
 		return nil, resource.Problems{{Object: key, Path: "id", Code: resource.CodeConflict, Message: fmt.Sprintf("%q is reserved for a built-in module", name), Hint: "choose another name"}}
@@ -94,29 +118,74 @@ func (l *Loader) Module(name string) (*musterv1.LuaModule, resource.Problems) {
 	if len(p.plugins) > resource.MaxModules {
 		return nil, Result{failure: fmt.Sprintf("requires more than %d libraries, directly or through others", resource.MaxModules-1)}.problems(key, "source")
 	}
-	scanned, described := l.scanned(p.plugins[0]), l.run(describeJob(p))
+	scanned, described := l.scanned(p.plugins[0]), l.run(describeJob(p, l.group.Level))
+	if !edited {
+		described.warnings = nil
+	}
+	problems := l.judge(described, key, "source", l.isNewComparison)
 	if described.module == nil {
-		problems := described.problems(key, "source")
 		missing := func(name string) bool { return l.plugin(name) == nil && strings.Contains(described.failure, name) }
 		if slices.ContainsFunc(scanned.GetRequires(), missing) {
 			problems[0].Hint = "if it is a library of yours, add it as a custom plugin; without a server, it must be in the files too"
 		}
 		return nil, problems
 	}
+	if refused, _ := problems.Warnings(); len(refused) > 0 {
+		return nil, problems
+	}
 	module := proto.CloneOf(scanned)
 	module.Priority, module.Phases, module.Schema = described.module.GetPriority(), slices.Clone(described.module.GetPhases()), described.module.GetSchema()
-	return module, described.problems(key, "source")
+	return module, problems
 }
 
-// Inline checks the inline functions of an object, except those that its earlier version, which may be nil, has too.
+// isNewComparison reports whether a source that takes part in a comparison has changed, or env has lost the variable.
+func (l *Loader) isNewComparison(c luaapi.UnsetComparison) bool {
+	before := func(name string) *musterv1.CustomPlugin {
+		return l.group.Before(resource.CustomPluginKey(name)).GetCustomPlugin()
+	}
+	_, removed := before(c.Reader).GetEnv()[c.Variable]
+	return removed || before(c.Reader).GetSource() != l.plugin(c.Reader).GetSource() || before(c.Comparer).GetSource() != l.plugin(c.Comparer).GetSource()
+}
+
+// judge returns the problems of a result, and refuses the comparisons that are new. It calls isNew only if the group has Before.
+func (l *Loader) judge(r Result, key resource.Key, path string, isNew func(luaapi.UnsetComparison) bool) resource.Problems {
+	problems := r.problems(key, path)
+	for _, w := range r.ofProgram {
+		p := problemOf(w, key, path)
+		if w.Unset != nil && l.group.Level.Has(level.CheckedEnvironment) && l.group.Before != nil && isNew(*w.Unset) {
+			p.Code, p.Warning = resource.CodeInvalid, false
+		}
+		problems = append(problems, p)
+	}
+	return problems
+}
+
+// Inline checks the inline functions of an object, except those that its earlier version, which may be nil, has in the same phase.
 func (l *Loader) Inline(r, before *musterv1.Resource) (problems resource.Problems) {
 	if r.GetCustomPlugin() != nil {
 		return nil
 	}
-	for _, s := range NewSources(r, before) {
-		problems = append(problems, l.run(inlineJob(s)).problems(resource.KeyOf(r), s.Path)...)
+	type function struct {
+		text  string
+		phase luaapi.Phase
+	}
+	had := map[function]bool{}
+	for _, s := range resource.Sources(before) {
+		had[function{s.Text, phaseOf(before, s)}] = true
+	}
+	for _, s := range resource.Sources(r) {
+		if key, phase := resource.KeyOf(r), phaseOf(r, s); !had[function{s.Text, phase}] {
+			problems = append(problems, l.judge(l.run(inlineJob(s, phase, l.group.Level)), key, s.Path, func(luaapi.UnsetComparison) bool {
+				return !slices.ContainsFunc(resource.Sources(l.group.Before(key)), func(stored resource.Source) bool { return stored.Text == s.Text })
+			})...)
+		}
 	}
 	return problems
+}
+
+// phaseOf returns the phase of one of an object's inline functions.
+func phaseOf(r *musterv1.Resource, s resource.Source) luaapi.Phase {
+	return cmp.Or(luaapi.Phase(resource.RequestPlugins(r)[s.Plugin].GetFields()["phase"].GetStringValue()), luaapi.Access)
 }
 
 // NewSources returns the sources of an object that its earlier version, which may be nil, lacks.
@@ -183,14 +252,17 @@ func References(r *musterv1.Resource) (refs []resource.Reference) {
 	return refs
 }
 
+// problems leaves out the warnings that need [Loader.judge].
 func (r Result) problems(key resource.Key, path string) (problems resource.Problems) {
 	if r.failure != "" {
 		problems = append(problems, resource.Problem{Object: key, Path: path, Code: resource.CodeInvalid, Message: r.failure})
 	}
 	for _, w := range r.warnings {
-		problems = append(problems, resource.Problem{
-			Object: key, Path: path, Code: resource.CodeUnsupported, Message: resource.AtLine(w.Line, w.Message), Hint: w.Hint, Warning: true,
-		})
+		problems = append(problems, problemOf(w, key, path))
 	}
 	return problems
+}
+
+func problemOf(w luaapi.Warning, key resource.Key, path string) resource.Problem {
+	return resource.Problem{Object: key, Path: path, Code: resource.CodeUnsupported, Message: resource.AtLine(w.Line, w.Message), Hint: w.Hint, Warning: true}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -19,7 +20,7 @@ func load(t *testing.T, text string, runner Runner) ([]*musterv1.Resource, resou
 	for _, r := range file.Resources {
 		objects[resource.KeyOf(r)] = r
 	}
-	return file.Resources, New(func(key resource.Key) *musterv1.Resource { return objects[key] }, runner).Load(file.Resources)
+	return file.Resources, New(Group{Lookup: func(key resource.Key) *musterv1.Resource { return objects[key] }, Level: level.Newest}, runner).Load(file.Resources)
 }
 
 // chain returns plugins of which each requires the next.
@@ -46,6 +47,7 @@ routes: [{id: r, plugins: {own: {token: "%s", _meta: {priority: 2}}}}]`
 		{name: "no value of env", text: `custom_plugins: [{name: a, source: 'error("got " .. os.getenv("K"))', env: {K: hunter2}}]`, want: "got 1"},
 		{name: "a message for a terminal", text: `custom_plugins: [{name: a, source: 'error("\27\255" .. ("x"):rep(9999))'}]`, want: "\ufffd\ufffd" + strings.Repeat("x", maxMessage-2) + "..."},
 		{name: "an inline value", text: `routes: [{id: r, plugins: {serverless-pre-function: {functions: ['return 1']}}}]`, want: "functions[0]: the code must return a function"},
+		{name: "an inline phase", text: `routes: [{id: r, plugins: {serverless-pre-function: {phase: log, functions: ['return function() ngx.say() end']}}}]`, want: "fails in log", warning: true},
 		{name: "a valid secret", text: fmt.Sprintf(long, strings.Repeat("s", 20))},
 		{name: "an invalid secret", text: fmt.Sprintf(long, "short"), want: "route/r: plugins.own: "},
 		{name: "a reference", text: fmt.Sprintf(long, "$env://T"), want: "only a server can check", warning: true},

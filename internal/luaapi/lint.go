@@ -2,7 +2,6 @@ package luaapi
 
 import (
 	"cmp"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,9 +9,12 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/internal/manual"
 )
+
+// This file has the linter's walk over statements and scopes. It visits each node of the syntax tree once.
 
 const maxWarnings = 50
 
@@ -27,85 +29,162 @@ var (
 type Warning struct {
 	Line          int
 	Message, Hint string
+	// Unset is set if the warning is a reason to refuse new code in a group with [level.CheckedEnvironment].
+	Unset *UnsetComparison
 }
 
-// Lint returns at most 50 warnings, by line, and none for a source that does not parse. custom is false for an
-// inline function. exists reports whether a custom plugin of a name can be required.
-func (a *API) Lint(source string, custom bool, exists func(plugin string) bool) []Warning {
-	block, err := lua.Parse("", source)
-	if err != nil {
-		return nil
-	}
-	l := &linter{api: a, custom: custom, exists: exists, locals: map[string][]local{}, ownVariables: map[string]bool{}, usedFields: map[string]bool{}, regexBudget: 10 * LoadSteps}
-	if custom {
-		l.plugin = pluginFields(block)
-	}
-	l.block(block)
-	l.checkPlugin()
-	for _, use := range l.variables {
-		if !l.ownVariables[use.Message] {
-			l.warn(use.Line, "the variable "+use.Message+" is not available in muster", referenceHint)
-		}
-	}
+// Source is code to lint.
+type Source struct {
+	// Name is that of a custom plugin or library, and empty for an inline function.
+	Name, Text string
+	// Env has the names that os.getenv knows.
+	Env []string
+	// Phase is that of an inline function, if it is known.
+	Phase Phase
+}
+
+// Lint returns the warnings about a source in a group of a level, and none if it does not parse. Those with Unset come first,
+// and then the others by line; there are at most 50 of each. libraries are the custom plugins that the source can require, by name.
+// One without a text is not examined.
+func (a *API) Lint(source Source, at level.Level, libraries map[string]Source) []Warning {
+	l := (&lintRun{api: a, level: at, libraries: libraries, exports: map[string]*node{}, shared: map[string]*node{}}).lint(source)
 	slices.SortStableFunc(l.warnings, func(a, b Warning) int { return cmp.Compare(a.Line, b.Line) })
-	return l.warnings
+	comparisons := l.unsetComparisons()
+	return append(comparisons, slices.DeleteFunc(l.warnings, func(w Warning) bool {
+		return slices.ContainsFunc(comparisons, func(c Warning) bool { return c.Line == w.Line && strings.HasPrefix(c.Message, w.Message) })
+	})...)
 }
 
-// local is a local variable. path is the full name of the part of the API that it holds, if that is known.
+// lintRun is what the linters of a source and of its libraries share.
+type lintRun struct {
+	api       *API
+	level     level.Level
+	libraries map[string]Source
+	// exports has what each source returns, and shared the tables that all code has, such as ctx.
+	exports, shared map[string]*node
+	// tested has the values that code checks for nil.
+	tested      []*node
+	comparisons []comparison
+}
+
+// local is a local variable.
 type local struct {
-	path     string
+	*node
 	topLevel bool
 }
 
+// scope is a function or the top level.
+type scope struct {
+	// phase is set if muster calls the function, for this phase.
+	phase Phase
+	// results stands for the first result of all its returns.
+	results *node
+}
+
 type linter struct {
-	api    *API
-	custom bool
-	exists func(string) bool
+	*lintRun
+	source Source
 
 	// locals has the declarations of each name, the innermost last. declared lists the names in scope in their order.
 	locals   map[string][]local
 	declared []string
-	// functions counts the enclosing functions.
+	globals  map[string]*node
+	// functions counts the enclosing functions, and scope is the innermost.
 	functions int
-	// phase is set if the innermost function is the plugin's for a phase.
-	phase Phase
+	scope     scope
 
 	// plugin has the fields of a custom plugin's table, and usedFields the names of the fields that the source reads, in any table.
 	plugin     map[string]pluginField
 	usedFields map[string]bool
 
-	// variables has the reads of unknown variables, with the name as the message. The source may define them later.
-	variables    []Warning
-	ownVariables map[string]bool
-	regexBudget  int
-	warnings     []Warning
+	// unless has warnings that hold only if the source does not define a name, and defined the names that it defines anywhere.
+	unless  []conditional
+	defined map[string]bool
+	// globalReads has the reads of globals that muster does not supply.
+	globalReads []*ast.IdentExpr
+	// unset has the node that stands for all reads of a name that env lacks.
+	unset  map[string]*node
+	caches cacheUses
+
+	// The budgets bound the work on constants, which a source can use any number of times.
+	regexBudget, textBudget int
+	warnings                []Warning
+}
+
+type conditional struct {
+	Warning
+	name string
+}
+
+func (r *lintRun) lint(source Source) *linter {
+	l := &linter{
+		lintRun: r, source: source, locals: map[string][]local{}, globals: map[string]*node{}, usedFields: map[string]bool{},
+		defined: map[string]bool{}, unset: map[string]*node{}, regexBudget: 10 * LoadSteps, textBudget: 16 * lua.MaxSource,
+	}
+	l.scope.results = nodeIn(r.exports, source.Name)
+	block, err := lua.Parse("", source.Text)
+	if err != nil {
+		return l
+	}
+	l.plugin = pluginFields(block)
+	if source.Name == "" {
+		l.plugin = inlineFields(block, source.Phase)
+	}
+	l.block(block)
+	l.checkPlugin()
+	for _, w := range l.unless {
+		if !l.defined[w.name] {
+			l.warn(w.Line, w.Message, w.Hint)
+		}
+	}
+	l.checkGlobals()
+	l.noteCaches()
+	return l
 }
 
 func (l *linter) warn(line int, message, hint string) {
-	if w := (Warning{line, message, hint}); len(l.warnings) < maxWarnings && !slices.Contains(l.warnings, w) {
+	if w := (Warning{Line: line, Message: message, Hint: hint}); len(l.warnings) < maxWarnings && !slices.Contains(l.warnings, w) {
 		l.warnings = append(l.warnings, w)
 	}
 }
 
-func (l *linter) declare(name, path string) {
-	if path == "" && (name == "ctx" || name == "api_ctx") {
-		path = "ctx"
-	}
-	l.locals[name], l.declared = append(l.locals[name], local{path, l.functions == 0}), append(l.declared, name)
+// warnUnless warns if the source defines a name nowhere, not even further down.
+func (l *linter) warnUnless(name string, line int, message, hint string) {
+	l.unless = append(l.unless, conditional{Warning{Line: line, Message: message, Hint: hint}, name})
 }
 
+// declare adds a local variable. It knows ctx and conf by their usual names.
+func (l *linter) declare(name string, v value) {
+	if v.path == "" && !v.constructed && (name == "ctx" || name == "api_ctx") {
+		v.path = "ctx"
+	}
+	n := &node{}
+	n.assign(v)
+	if name == "conf" {
+		share(n, nodeIn(l.shared, name))
+	}
+	l.locals[name], l.declared = append(l.locals[name], local{n, l.functions == 0}), append(l.declared, name)
+}
+
+// lookup returns a variable, and whether it is local.
 func (l *linter) lookup(name string) (local, bool) {
 	if all := l.locals[name]; len(all) > 0 {
 		return all[len(all)-1], true
 	}
-	return local{topLevel: true}, false
+	return local{nodeIn(l.globals, name), true}, false
 }
 
-// block checks statements in a scope that begins with some names.
-func (l *linter) block(statements []ast.Stmt, names ...string) {
+// binding is a variable with which a block begins.
+type binding struct {
+	name string
+	value
+}
+
+// block checks statements in a scope of their own.
+func (l *linter) block(statements []ast.Stmt, first ...binding) {
 	outer := len(l.declared)
-	for _, name := range names {
-		l.declare(name, "")
+	for _, b := range first {
+		l.declare(b.name, b.value)
 	}
 	for _, s := range statements {
 		l.statement(s)
@@ -119,99 +198,159 @@ func (l *linter) block(statements []ast.Stmt, names ...string) {
 func (l *linter) statement(s ast.Stmt) {
 	switch s := s.(type) {
 	case *ast.LocalAssignStmt:
-		if len(s.Exprs) == 1 {
-			if _, is := s.Exprs[0].(*ast.FunctionExpr); is {
-				l.declare(s.Names[0], "") // it may call itself
-			}
-		}
-		paths := append(l.expressions(s.Exprs...), make([]string, len(s.Names))...)
-		for i, name := range s.Names {
-			l.declare(name, paths[i])
-			if i < len(s.Exprs) {
-				l.checkSecret(name, s.Exprs[i])
-			}
-		}
+		l.localAssignment(s)
 	case *ast.AssignStmt:
-		l.expressions(s.Rhs...)
+		all := l.spread(s.Rhs, len(s.Lhs))
 		for i, target := range s.Lhs {
-			if name := l.assignment(target); i < len(s.Rhs) {
+			if name := l.assignment(target, all[i]); i < len(s.Rhs) {
 				l.checkSecret(name, s.Rhs[i])
 			}
 		}
 	case *ast.FuncCallStmt:
-		l.expressions(s.Expr)
+		l.expression(s.Expr)
 	case *ast.FuncDefStmt:
-		if name, is := s.Name.Func.(*ast.IdentExpr); is {
-			if _, found := l.lookup(name.Value); !found {
-				l.declare(name.Value, "")
-			}
-		} else if s.Name.Func != nil {
-			l.assignment(s.Name.Func)
-		}
-		l.expressions(s.Func)
+		l.definition(s)
 	case *ast.ReturnStmt:
-		l.expressions(s.Exprs...)
+		l.scope.results.assign(l.spread(s.Exprs, 1)[0])
 	case *ast.DoBlockStmt:
 		l.block(s.Stmts)
 	case *ast.IfStmt:
-		l.expressions(s.Condition)
+		l.test(l.expression(s.Condition))
 		l.block(s.Then)
 		l.block(s.Else)
 	case *ast.WhileStmt:
-		l.expressions(s.Condition)
+		l.test(l.expression(s.Condition))
 		l.block(s.Stmts)
 	case *ast.RepeatStmt:
-		l.block(append(slices.Clip(s.Stmts), &ast.FuncCallStmt{Expr: s.Condition}))
+		l.block(append(slices.Clip(s.Stmts), &ast.IfStmt{Condition: s.Condition}))
 	case *ast.NumberForStmt:
 		l.expressions(s.Init, s.Limit, s.Step)
-		l.block(s.Stmts, s.Name)
+		l.block(s.Stmts, binding{name: s.Name})
 	case *ast.GenericForStmt:
-		l.expressions(s.Exprs...)
-		l.block(s.Stmts, s.Names...)
+		iterated, variables := l.expressions(s.Exprs...)[0], make([]binding, len(s.Names))
+		for i, name := range s.Names {
+			variables[i].name = name
+			if i == 1 {
+				variables[i].value = iterated.element()
+				variables[i].choices = iterated.items
+			}
+		}
+		l.block(s.Stmts, variables...)
 	}
 }
 
-// assignment checks the target of one, and returns its last name.
-func (l *linter) assignment(target ast.Expr) (name string) {
-	if field, is := target.(*ast.AttrGetExpr); is {
-		parent := l.expressions(field.Object, field.Key)[0]
-		name, _ = literal(field.Key)
-		switch settable := name == "" || name == "args" || name == "upstream_uri"; {
-		case (parent == "ctx.var" && isOwnVariable(name)) || name == "upstream_uri":
-			l.ownVariables[name] = true
-		case parent == "ctx" && isReadOnlyField(name), parent == "ngx.var" && !settable, parent == "ctx.var" && !settable && !strings.HasPrefix(name, "http_"),
-			l.isLibrary(parent) && l.api.named[parent+"."+name] != true:
-			l.warn(target.Line(), fmt.Sprintf("code cannot set %s.%s", parent, name), referenceHint)
+// spread checks the expressions of an assignment, and returns at least n values.
+func (l *linter) spread(all []ast.Expr, n int) []value {
+	found, rest := l.expressions(all...), value{isNil: true}
+	if last := len(all) - 1; last >= 0 && isMultiple(all[last]) {
+		rest = value{sort: found[last].element().sort}
+		if second := found[last].second; second != nil {
+			found = append(found, *second)
 		}
-		if parent != "" {
-			return name
-		}
-	} else if variable, is := target.(*ast.IdentExpr); is {
-		name = variable.Value
 	}
-	l.checkLifetime(target)
+	for len(found) < n {
+		found = append(found, rest)
+	}
+	return found
+}
+
+func (l *linter) localAssignment(s *ast.LocalAssignStmt) {
+	if len(s.Exprs) == 1 {
+		if _, is := s.Exprs[0].(*ast.FunctionExpr); is {
+			l.declare(s.Names[0], value{}) // it may call itself
+		}
+	}
+	all := l.spread(s.Exprs, len(s.Names))
+	for i, name := range s.Names {
+		l.declare(name, all[i])
+		if i < len(s.Exprs) {
+			l.checkSecret(name, s.Exprs[i])
+		}
+	}
+}
+
+func (l *linter) definition(s *ast.FuncDefStmt) {
+	if s.Name.Func == nil {
+		receiver := l.expression(s.Name.Receiver)
+		receiver.node.field(s.Name.Method).assign(l.function(s.Func, binding{"self", receiver}))
+	} else if name := variableName(s.Name.Func); name != "" { // it is no state, even within a function
+		v, _ := l.lookup(name)
+		v.assign(l.function(s.Func))
+	} else {
+		l.assignment(s.Name.Func, l.function(s.Func))
+	}
+}
+
+// function checks a function. A method has its receiver as the first parameter.
+func (l *linter) function(f *ast.FunctionExpr, parameters ...binding) value {
+	own, outer := &node{}, l.scope
+	l.functions, l.scope = l.functions+1, scope{l.phaseOf(f), own.field(resultField)}
+	for _, name := range f.ParList.Names {
+		parameters = append(parameters, binding{name: name})
+	}
+	for i := range parameters {
+		given := own.field(parameterField(i))
+		given.receive(parameters[i].node)
+		parameters[i].node = given
+		if i == 1 && l.scope.phase != "" && parameters[0].name != "self" {
+			parameters[i].path = "ctx"
+		}
+	}
+	l.block(f.Stmts, parameters...)
+	result := l.scope.results.held
+	l.functions, l.scope = l.functions-1, outer
+	return value{node: own, sort: object, result: &result}
+}
+
+// assignment checks one, and returns the last name of its target.
+func (l *linter) assignment(target ast.Expr, v value) (name string) {
+	var to *node
+	var parent value
+	if field, is := target.(*ast.AttrGetExpr); is {
+		parent = l.expression(field.Object)
+		name = l.expression(field.Key).text
+		l.checkAssignedField(target.Line(), parent.path, name, v)
+		l.changeTable(field.Object, parent, v)
+		to = parent.node.fieldFor(name, v)
+	} else {
+		name = variableName(target)
+		variable, _ := l.lookup(name)
+		to = variable.node
+	}
+	if v.operands != nil && slices.Contains(v.operands.from, to) { // as in `a = a or 1`
+		l.test(value{node: to})
+	}
+	v.constant = v.constant && l.functions == 0
+	if parent.path == "" {
+		l.checkLifetime(target)
+	}
+	to.assign(v)
 	return name
+}
+
+// rootOf returns the name of the variable with which an expression such as a.b[c] begins, or "".
+func rootOf(e ast.Expr) string {
+	for field, is := e.(*ast.AttrGetExpr); is; field, is = e.(*ast.AttrGetExpr) {
+		e = field.Object
+	}
+	return variableName(e)
 }
 
 // checkLifetime warns if a function changes a top-level variable, or a table in one.
 func (l *linter) checkLifetime(target ast.Expr) {
-	line := target.Line()
-	for field, is := target.(*ast.AttrGetExpr); is; field, is = target.(*ast.AttrGetExpr) {
-		target = field.Object
-	}
-	if name, is := target.(*ast.IdentExpr); is && l.functions > 0 {
-		if v, _ := l.lookup(name.Value); v.topLevel && v.path == "" && name.Value != "_" && name.Value != "ngx" {
-			l.warn(line, "a function changes "+name.Value+", which starts anew with each request", "keep state between requests in ngx.shared")
+	if name := rootOf(target); name != "" && l.functions > 0 {
+		if v, _ := l.lookup(name); v.topLevel && v.held.path == "" && name != "_" && name != "ngx" {
+			l.warn(target.Line(), "a function changes "+name+", which starts anew with each request", "keep state between requests in ngx.shared")
 		}
 	}
 }
 
-func (l *linter) checkSecret(name string, value ast.Expr) {
-	if fallback, is := value.(*ast.LogicalOpExpr); is {
-		value = fallback.Rhs
+func (l *linter) checkSecret(name string, e ast.Expr) {
+	if fallback, is := e.(*ast.LogicalOpExpr); is {
+		e = fallback.Rhs
 	}
-	if text, ok := literal(value); ok && secretName.MatchString(name) && secretValue.MatchString(text) && !strings.Contains(catalog.Dashed(text), catalog.Dashed(name)) {
-		l.warnOfKey(value.Line(), name+" looks like a key")
+	if text, ok := literal(e); ok && secretName.MatchString(name) && secretValue.MatchString(text) && !strings.Contains(catalog.Dashed(text), catalog.Dashed(name)) {
+		l.warnOfKey(e.Line(), name+" looks like a key")
 	}
 }
 
@@ -233,163 +372,4 @@ func isMultiple(e ast.Expr) bool {
 		return true
 	}
 	return false
-}
-
-// expressions checks each, and returns the paths of their values.
-func (l *linter) expressions(all ...ast.Expr) (paths []string) {
-	for _, e := range all {
-		paths = append(paths, l.expression(e))
-	}
-	return paths
-}
-
-func (l *linter) expression(e ast.Expr) (path string) {
-	switch e := e.(type) {
-	case *ast.IdentExpr:
-		if v, found := l.lookup(e.Value); found {
-			return v.path
-		}
-		if l.api.globals.Get(e.Value) != nil {
-			return e.Value
-		}
-		if slices.Contains(missingGlobals, e.Value) {
-			l.missing(e.Line(), e.Value)
-		}
-	case *ast.AttrGetExpr:
-		parent := l.expressions(e.Object, e.Key)[0]
-		if key, ok := literal(e.Key); ok || parent == "ngx.shared" {
-			return l.field(e.Line(), parent, key)
-		}
-	case *ast.FuncCallExpr:
-		return l.call(e)
-	case *ast.FunctionExpr:
-		outer := l.phase
-		l.functions, l.phase = l.functions+1, l.phaseOf(e)
-		l.block(e.Stmts, append([]string{"self"}, e.ParList.Names...)...)
-		l.functions, l.phase = l.functions-1, outer
-	case *ast.TableExpr:
-		for _, f := range e.Fields {
-			name, _ := literal(f.Key)
-			l.expressions(f.Key, f.Value)
-			l.checkSecret(name, f.Value)
-		}
-	case *ast.StringExpr:
-		if strings.Contains(e.Value, "PRIVATE KEY-----") && len(e.Value) > 100 {
-			l.warnOfKey(e.Line(), "the source has a private key")
-		}
-	case *ast.LogicalOpExpr:
-		l.expressions(e.Lhs, e.Rhs)
-	case *ast.RelationalOpExpr:
-		l.expressions(e.Lhs, e.Rhs)
-	case *ast.StringConcatOpExpr:
-		l.expressions(e.Lhs, e.Rhs)
-	case *ast.ArithmeticOpExpr:
-		l.expressions(e.Lhs, e.Rhs)
-	case *ast.UnaryMinusOpExpr:
-		l.expressions(e.Expr)
-	case *ast.UnaryNotOpExpr:
-		l.expressions(e.Expr)
-	case *ast.UnaryLenOpExpr:
-		l.expressions(e.Expr)
-	}
-	return ""
-}
-
-func (l *linter) missing(line int, name string) {
-	l.warn(line, name+" is not available in muster", referenceHint)
-}
-
-func (l *linter) isLibrary(path string) bool {
-	return l.api.objects[path] != nil || slices.Contains(standardLibraries, path)
-}
-
-// field returns the path of a field, and warns if muster lacks it.
-func (l *linter) field(line int, parent, key string) string {
-	path := parent + "." + key
-	l.usedFields[key] = true
-	switch {
-	case parent == "ngx.shared":
-		return "ngx.shared.DICT"
-	case path == "ngx.ctx.api_ctx":
-		return "ctx"
-	case parent == "ngx.var" && !isVariable(key), parent == "ctx.var" && !isVariable(key) && !strings.HasPrefix(key, "post_arg_"):
-		l.variables = append(l.variables, Warning{Line: line, Message: key})
-	case parent == "ctx" && slices.Contains(ctxMissing, key), recordFields[parent] != nil && !slices.Contains(recordFields[parent], key):
-		l.missing(line, path)
-	case path == "ctx.var", recordFields[path] != nil, l.api.named[path] != nil:
-		return path
-	case l.api.objects[parent] != nil:
-		l.missing(line, path)
-	}
-	return ""
-}
-
-func (l *linter) call(e *ast.FuncCallExpr) (path string) {
-	paths, args := l.expressions(append([]ast.Expr{e.Func, e.Receiver}, e.Args...)...), e.Args
-	function := paths[0]
-	if e.Receiver != nil {
-		function = l.field(e.Line(), paths[1], e.Method)
-	}
-	if function == "pcall" && len(args) > 0 {
-		function, args = paths[2], args[1:]
-	}
-	if phases := l.api.phases[function]; l.phase != "" && phases != nil && !slices.Contains(phases, l.phase) {
-		l.warn(e.Line(), fmt.Sprintf("%s fails in %s", function, l.phase), fmt.Sprintf("its phases are %v", phases))
-	}
-	args = append(slices.Clip(args), nil, nil, nil, nil)
-	first, isLiteral := literal(args[0])
-	switch library, name := splitName(function); {
-	case function == "require" && isLiteral:
-		if module := l.require(e.Line(), first); paths[0] != "pcall" {
-			return module
-		}
-	case function == "require":
-		l.warn(e.Line(), "the name of a module is not literal", "only built-in modules can be required in this way")
-	case function == "apisix.core.request.header" && args[1] == nil && !isMultiple(args[0]):
-		l.warn(e.Line(), headerUsage, "")
-	case name == "register_var":
-		l.ownVariables[first] = true
-	case name == "insert" && args[0] != nil:
-		l.checkLifetime(args[0])
-	case name == "new" && (strings.HasPrefix(library, "resty.") || strings.HasPrefix(library, "cjson")):
-		return library
-	case library == "ngx.re" && strings.HasSuffix(name, "sub"):
-		l.checkRegex(args[1], args[3])
-	case library == "ngx.re":
-		l.checkRegex(args[1], args[2])
-	case (library == "ngx.req" || library == "apisix.core.request") && strings.HasSuffix(name, "_header"):
-		if second, ok := literal(args[1]); ok && !isLiteral && library != "ngx.req" {
-			first = second
-		}
-		if isPrivate(first) || among(trustedHeaders, first) {
-			l.warn(e.Line(), "code cannot change the header "+first, referenceHint)
-		}
-	}
-	return ""
-}
-
-func (l *linter) require(line int, name string) (path string) {
-	plugin := strings.TrimPrefix(name, pluginPrefix)
-	switch {
-	case l.api.builtIn(name) != nil:
-		return name
-	case Reserved(plugin):
-		l.warn(line, "the module "+name+" is not available in muster; code fails where it uses the module", referenceHint)
-	case !l.custom:
-		l.warn(line, "an inline function cannot require "+name+"; code fails where it uses the module", "move the code into a custom plugin")
-	case l.exists == nil || !l.exists(plugin):
-		l.warn(line, "the module "+name+" is neither built in nor a custom plugin; code fails where it uses the module", "add "+plugin+" to custom_plugins")
-	}
-	return ""
-}
-
-func (l *linter) checkRegex(pattern, options ast.Expr) {
-	text, ok := literal(pattern)
-	flags, _ := literal(options)
-	key := newRegexKey(text, flags)
-	if l.regexBudget -= key.parseCost() + maxRegexSize; ok && l.regexBudget >= 0 {
-		if _, err := compileRegex(key); err != nil {
-			l.warn(pattern.Line(), fmt.Sprintf("muster cannot run this regular expression: %v", err), "write it for RE2, without lookaround and backreferences")
-		}
-	}
 }

@@ -66,6 +66,16 @@ func pluginFields(block []ast.Stmt) map[string]pluginField {
 	return fields
 }
 
+// inlineFields returns the function that the source of an inline one returns, as the field for its phase.
+func inlineFields(block []ast.Stmt, phase Phase) map[string]pluginField {
+	for _, s := range block {
+		if s, is := s.(*ast.ReturnStmt); is && len(s.Exprs) > 0 && phase != "" {
+			return map[string]pluginField{string(phase): {line: s.Line(), value: s.Exprs[0]}}
+		}
+	}
+	return nil
+}
+
 // variableName returns "" for an expression that is not a variable.
 func variableName(e ast.Expr) string {
 	if variable, is := e.(*ast.IdentExpr); is {

@@ -42,6 +42,23 @@ func (p customPlugins) lookup(key resource.Key) *musterv1.Resource {
 	return resourceOf(e)
 }
 
+// forLoader returns the plugins as a loader takes them. Code is new if before, which may be nil, lacks it.
+func (p customPlugins) forLoader(before loader.Lookup) loader.Group {
+	return loader.Group{Lookup: p.lookup, Level: p.view.Level(), Before: before}
+}
+
+// objectsOf finds the objects of a view.
+func objectsOf(view state.View) loader.Lookup { return customPlugins{view: view}.lookup }
+
+// baseline returns what a transaction's code is compared with to find out whether it is new. None is in a rollback or a
+// revert, because a return to earlier content must always be possible.
+func (tx *transaction) baseline(before state.View) loader.Lookup {
+	if tx.forward.GetRollback() != nil || tx.forward.GetRevert() != nil {
+		return nil
+	}
+	return objectsOf(before)
+}
+
 func resourceOf(e *state.Entry) *musterv1.Resource {
 	if e == nil {
 		return nil
@@ -103,13 +120,14 @@ func (s *Service) fillModules(tx *transaction, d *draft, group string, base stat
 	stale := slices.DeleteFunc(withDependents(base, edited), func(key resource.Key) bool { return plugins.lookup(key) == nil })
 	modules := make([]*musterv1.LuaModule, len(stale))
 	var problems resource.Problems
-	if err := s.withLoader(tx, plugins.lookup, func(l *loader.Loader) {
+	if err := s.withLoader(tx, plugins.forLoader(tx.baseline(base)), func(l *loader.Loader) {
 		for i, key := range stale {
-			var found resource.Problems
-			modules[i], found = l.Module(key.ID)
-			if i >= len(edited) { // its warnings are not new
-				found, _ = found.Warnings()
+			load := l.Module
+			if i >= len(edited) {
+				load = l.Dependent
 			}
+			var found resource.Problems
+			modules[i], found = load(key.ID)
 			problems = append(problems, found...)
 		}
 	}); err != nil {
@@ -141,7 +159,7 @@ func (s *Service) fillModules(tx *transaction, d *draft, group string, base stat
 
 // checkCode checks new inline functions, changed configurations of custom plugins, and all that depends on a changed or deleted
 // custom plugin. A renewed secret is not checked: the old one must stop working.
-func (s *Service) checkCode(e *evaluation, after state.View, changes []state.Change) (problems resource.Problems, _ error) {
+func (s *Service) checkCode(e *evaluation, base, after state.View, changes []state.Change) (problems resource.Problems, _ error) {
 	rollsBack := e.commit.GetRollbackTo() != 0
 	var edited []resource.Key
 	var others []state.Change
@@ -172,9 +190,13 @@ func (s *Service) checkCode(e *evaluation, after state.View, changes []state.Cha
 		users[key.ID] = slices.Collect(after.Referrers(key))
 	}
 	plugins := customPlugins{view: after}
-	err := s.withLoader(e.tx, plugins.lookup, func(l *loader.Loader) {
-		for _, key := range affected {
-			if !written[key] && !rollsBack { // fillModules has seen only one side of a rollout
+	err := s.withLoader(e.tx, plugins.forLoader(e.tx.baseline(base)), func(l *loader.Loader) {
+		for i, key := range affected {
+			if rollsBack && i < len(edited) { // it keeps the stored modules, so fillModules has not warned
+				_, found := l.Module(key.ID)
+				_, warnings := found.Warnings()
+				problems = append(problems, warnings...)
+			} else if !written[key] && !rollsBack { // fillModules has seen only one side of a rollout
 				if module, _ := l.Module(key.ID); !proto.Equal(module, plugins.lookup(key).GetCustomPlugin().GetModule()) {
 					problems = append(problems, resource.Problem{
 						Object: key, Path: "source", Code: resource.CodeConflict,
@@ -228,6 +250,6 @@ func (s *Service) loadText(ctx context.Context, g *state.Group, changes []*muste
 		}
 		problems = l.Load(objects)
 	}
-	err := s.loadCode(ctx, &transaction{group: g.ID()}, &unloadedCode{plugins.lookup, load})
+	err := s.loadCode(ctx, &transaction{group: g.ID()}, &unloadedCode{plugins.forLoader(objectsOf(g.View())), load})
 	return problems, err
 }

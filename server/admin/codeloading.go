@@ -9,7 +9,6 @@ import (
 
 	"github.com/musterhq/muster/internal/loader"
 	"github.com/musterhq/muster/internal/luaapi"
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/internal/slots"
 )
@@ -61,7 +60,7 @@ func (c *codeRunner) run(ctx context.Context, group string, w *loader.Worker, jo
 
 // unloadedCode is a use of a loader that needs results which the transaction does not have yet.
 type unloadedCode struct {
-	lookup func(resource.Key) *musterv1.Resource
+	group loader.Group
 	// use must change nothing but its own results, because it is repeated.
 	use func(*loader.Loader)
 }
@@ -69,11 +68,11 @@ type unloadedCode struct {
 func (*unloadedCode) Error() string { return "the code is not loaded yet" }
 
 // withLoader calls use with a loader that runs no code. It returns an [unloadedCode] if that was not enough.
-func (s *Service) withLoader(tx *transaction, lookup func(resource.Key) *musterv1.Resource, use func(*loader.Loader)) (err error) {
-	use(loader.New(lookup, func(job loader.Job) (loader.Result, bool) {
+func (s *Service) withLoader(tx *transaction, group loader.Group, use func(*loader.Loader)) (err error) {
+	use(loader.New(group, func(job loader.Job) (loader.Result, bool) {
 		result, known := s.knownResult(tx, job)
 		if !known {
-			err = &unloadedCode{lookup, use}
+			err = &unloadedCode{group, use}
 		}
 		return result, known
 	}))
@@ -93,7 +92,7 @@ func (s *Service) loadCode(ctx context.Context, tx *transaction, unloaded *unloa
 		tx.codeResults = map[loader.Digest]loader.Result{}
 	}
 	worker := &loader.Worker{Steps: tx.codeSteps}
-	unloaded.use(loader.New(unloaded.lookup, func(job loader.Job) (loader.Result, bool) {
+	unloaded.use(loader.New(unloaded.group, func(job loader.Job) (loader.Result, bool) {
 		result, known := s.knownResult(tx, job)
 		switch {
 		case known:

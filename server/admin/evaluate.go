@@ -249,7 +249,7 @@ func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compil
 	if problems = append(problems, s.checkReferences(after.Group.View(), after.Changes)...); len(problems) > 0 {
 		return nil, withoutSecrets(after.Group.View(), problems), nil // the compiler would repeat them
 	}
-	if problems, err = s.checkCode(e, after.Group.View(), after.Changes); err != nil {
+	if problems, err = s.checkCode(e, before.View(), after.Group.View(), after.Changes); err != nil {
 		return nil, nil, err
 	}
 	problems, warnings := withoutSecrets(after.Group.View(), problems).Warnings()

@@ -37,7 +37,8 @@ that is not in the files, or a masked secret, unless you pass --complete. Only a
 check the values of references to secrets.
 
 It loads Lua code, has custom plugins check their configurations, and names the line of each
-error and of each API that muster lacks. It knows only the custom plugins in the files.
+error, of each API that muster lacks, and of code that works otherwise than in APISIX. It
+knows only the custom plugins in the files.
 
 It warns when two routes with the same path and priority can match one request. That is a
 problem if the route that gets it lacks a guard of the other.
@@ -79,11 +80,12 @@ level would not have says so.`,
 				t.Text("%s", strings.TrimSuffix(b.String(), "\n"))
 				return
 			}
-			t.Text("%s: %s, no problems", strings.Join(args, ", "), cmdline.Plural(len(src.Resources), "resource"))
+			verdict := "no problems"
+			if len(warnings) > 0 {
+				verdict = cmdline.Plural(len(warnings), "warning")
+			}
+			t.Text("%s: %s, %s", strings.Join(args, ", "), cmdline.Plural(len(src.Resources), "resource"), verdict)
 		})
-		if len(problems) == 0 && len(warnings) > 0 {
-			a.Say("See %s above.", cmdline.Plural(len(warnings), "warning"))
-		}
 		if err == nil && len(problems) > 0 {
 			return &cmdline.Failure{Err: errors.New(cmdline.Plural(len(problems), "problem")), Code: cmdline.ExitInvalid}
 		}
@@ -134,16 +136,21 @@ func lintWithLowerLevels(src *apply.Source, at level.Level, complete bool) (fail
 	return failures, warnings, err
 }
 
-// compilerAt returns compileAlone for a level.
+// compilerAt returns compileAlone for a level, and for code that is all new.
 func compilerAt(at level.Level) apply.Compiler {
+	return compilerFor(at, func(resource.Key) *musterv1.Resource { return nil })
+}
+
+// compilerFor returns compileAlone for a level. before is as in [loader.Group]: without it, a server decides which code is new.
+func compilerFor(at level.Level, before loader.Lookup) apply.Compiler {
 	return func(objects []*musterv1.Resource) (resource.Problems, resource.Problems, error) {
-		return compileAlone(objects, at)
+		return compileAlone(objects, at, before)
 	}
 }
 
 // compileAlone commits objects to an empty group of a level and compiles it, like a server.
-func compileAlone(objects []*musterv1.Resource, at level.Level) (problems, warnings resource.Problems, err error) {
-	unloaded, codeWarnings := loadAlone(objects, at).Warnings()
+func compileAlone(objects []*musterv1.Resource, at level.Level, before loader.Lookup) (problems, warnings resource.Problems, err error) {
+	unloaded, codeWarnings := loadAlone(objects, at, before).Warnings()
 	if len(unloaded) > 0 { // the compiler would repeat them
 		return unloaded, codeWarnings, nil
 	}
@@ -172,7 +179,7 @@ func compileAlone(objects []*musterv1.Resource, at level.Level) (problems, warni
 }
 
 // loadAlone loads the code of objects that are a whole group, and gives its custom plugins their modules.
-func loadAlone(objects []*musterv1.Resource, at level.Level) resource.Problems {
+func loadAlone(objects []*musterv1.Resource, at level.Level, before loader.Lookup) resource.Problems {
 	if !at.Has(level.LuaCode) {
 		return nil
 	}
@@ -182,8 +189,8 @@ func loadAlone(objects []*musterv1.Resource, at level.Level) resource.Problems {
 			plugins[resource.KeyOf(r)] = r
 		}
 	}
-	worker := &loader.Worker{}
-	return loader.New(func(key resource.Key) *musterv1.Resource { return plugins[key] }, worker.Run).Load(objects)
+	group := loader.Group{Lookup: func(key resource.Key) *musterv1.Resource { return plugins[key] }, Level: at, Before: before}
+	return loader.New(group, (&loader.Worker{}).Run).Load(objects)
 }
 
 // tiesOf warns of the ties that some objects have in a group, whether or not they are new. It modifies the group's objects.

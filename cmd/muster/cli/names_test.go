@@ -101,7 +101,7 @@ func TestNames_NoCommandShowsADerivedID(t *testing.T) {
 	s.muster("wait")
 	const invalid, conflict, failed = cmdline.ExitInvalid, cmdline.ExitConflict, cmdline.ExitTimeout
 
-	s.named(0, "lint all.yaml", "no problems")
+	s.named(0, "lint all.yaml", "21 resources, 1 warning")
 	s.named(invalid, "lint all.yaml twice.yaml", "service/shop is also defined")
 	s.named(invalid, "lint all.yaml wrong.yaml", "service/db is of type stream", "ssl/shop.test is not of type client")
 	s.named(cmdline.ExitDifferent, "diff -f all.yaml", "+ route/orders", `service_id: "shop"`, `upstream_id: "canary"`, `group_id: "gold"`)

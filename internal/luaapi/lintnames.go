@@ -1,0 +1,63 @@
+package luaapi
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/resource"
+)
+
+// This file has the warnings about names that code uses and may not have.
+
+// newerNames came with [level.MoreLuaAPI].
+var newerNames = []string{
+	"apisix.core.utils.resolve_var", "ctx.curr_req_matched", "ctx.jwt_auth_payload", "ctx.matched_route.value.labels",
+	"resty.cookie", "resty.http.connect", "resty.http.request", "resty.jit-uuid", "resty.jwt.sign",
+}
+
+// isTooNew warns if the group's level lacks a module or a member.
+func (l *linter) isTooNew(line int, path string) bool {
+	if l.level.Has(level.MoreLuaAPI) || !slices.Contains(newerNames, path) {
+		return false
+	}
+	l.warnUnless(path, line, fmt.Sprintf("%s needs %s; below it, data planes may respond with 500", path, level.MoreLuaAPI),
+		"upgrade the group's data planes, and raise its level")
+	return true
+}
+
+// checkGlobals warns at the first read of each global that nothing assigns. Each source has globals of its own.
+func (l *linter) checkGlobals() {
+	var known []string
+	warned := map[string]bool{}
+	for _, read := range l.globalReads {
+		name := read.Value
+		if l.globals[name].assignments > 0 || warned[name] || len(l.warnings) >= maxWarnings {
+			continue
+		}
+		warned[name] = true
+		if known == nil {
+			known = l.variableNames()
+		}
+		hint := "assign it, or declare it with local"
+		if near := resource.Nearest(name, known); near == name {
+			hint = "the local variable of that name is not in scope here; declare it earlier, or in an outer block"
+		} else if near != "" && len(name) > 2 { // any two short names are near
+			hint = fmt.Sprintf("did you mean %q?", near)
+		}
+		l.warn(read.Line(), "the global "+name+" is never assigned, so it is always nil", hint)
+	}
+}
+
+// variableNames returns the names of all variables that have a value somewhere in the source.
+func (l *linter) variableNames() []string {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(l.locals)), maps.Keys(fieldsOf(l.api.globals)))
+	for name, global := range l.globals {
+		if global.assignments > 0 {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}

@@ -1,0 +1,135 @@
+package luaapi
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/lua"
+)
+
+// This file finds the code in body_filter whose result depends on how a body is split into parts.
+
+// partUses is what a source does with ngx.arg. A number is the line of the first such use, or 0.
+type partUses struct {
+	// clears is for an assignment of nil or "" to ngx.arg[1], and writes for any other.
+	writes, clears int
+	// reads is for ngx.arg[1], and readsLast and ends are for ngx.arg[2].
+	reads, readsLast, ends bool
+	// holds is set if hold_body_chunk keeps parts back.
+	holds bool
+}
+
+func scanParts(source string) (u partUses) {
+	t := tokens(slices.Collect(lua.Tokens(source)))
+	targets := t.targets()
+	for i := range t.ngxTable("arg") {
+		index, line := t.at(i+1), t[i-1].Line
+		at, assigned := targets[i+3]
+		switch {
+		case !t.is(i, "[") || index.Kind != lua.Number || !t.is(i+2, "]"): // anything may happen to it
+			u.writes, u.reads = cmp.Or(u.writes, line), true
+		case index.Text == "2":
+			u.ends, u.readsLast = u.ends || (assigned && !t.is(at, "false", "nil")), u.readsLast || !assigned
+		case !assigned:
+			u.reads = true
+		case (t.is(at, "nil") || (t.at(at).Kind == lua.String && t[at].Text == "")) && !t.is(at+1, "..", "or", "and"):
+			u.clears = cmp.Or(u.clears, line)
+		default:
+			u.writes = cmp.Or(u.writes, line)
+		}
+	}
+	for i := range t {
+		switch name, next := t.name(i); {
+		case name == "hold_body_chunk" && t.passesOn(next):
+			u.reads = true
+		case name == "hold_body_chunk":
+			u.holds = true
+		case name == "arg" && t.is(next, "[") && t.is(next+1, "1") && u.writes+u.clears == 0: // the source may have got ngx from another
+			if _, assigned := targets[next+3]; assigned {
+				u.writes, u.reads = t[i].Line, true
+			}
+		}
+	}
+	return u
+}
+
+// passesOn reports whether the arguments of hold_body_chunk, which begin at an index, may have it pass the parts on.
+func (t tokens) passesOn(i int) bool {
+	if !t.is(i, "(") {
+		return false
+	}
+	for i++; t.at(i).Kind == lua.Name || t.is(i, "."); {
+		i++
+	}
+	return !t.is(i, ")") && !(t.is(i, ",") && t.is(i+1, "false", "nil"))
+}
+
+// ScanParts examines a source with a body_filter, followed by its libraries. It returns a warning if they change parts in a way
+// that works only for a whole body. It takes linear time, and runs nothing.
+func ScanParts(sources ...Source) (w Warning, found bool) {
+	w, at := judgeParts(sources)
+	if at > 0 {
+		w.Line, w.Message = 0, fmt.Sprintf("in line %d of the library %s, %s", w.Line, sources[at].Name, w.Message)
+	}
+	return w, at >= 0
+}
+
+// judgeParts returns the index of the source that its warning is about, or -1. Code that never reads a part cannot miss text.
+// It is still named if it may not replace all parts, or writes its text for each.
+func judgeParts(sources []Source) (w Warning, source int) {
+	const holdHint = "get the whole body from core.response.hold_body_chunk"
+	split := Warning{
+		Message: fmt.Sprintf("body_filter rewrites ngx.arg[1] without hold_body_chunk; from %s it gets a body in parts, and misses text that is split between two", level.BodyFilterParts),
+		Hint:    holdHint,
+	}
+	var all partUses
+	source = -1
+	for i, s := range sources {
+		u := scanParts(s.Text)
+		line := cmp.Or(u.writes, u.clears)
+		if u.reads && line > 0 && !u.holds { // whatever the other sources hold
+			split.Line = line
+			return split, i
+		}
+		if line > 0 && (source < 0 || (all.writes == 0 && u.writes > 0)) {
+			split.Line, source = line, i
+		}
+		all = partUses{
+			cmp.Or(all.writes, u.writes), cmp.Or(all.clears, u.clears),
+			all.reads || u.reads, all.readsLast || u.readsLast, all.ends || u.ends, all.holds || u.holds,
+		}
+	}
+	w = split
+	switch {
+	case source < 0, all.holds:
+	case all.reads:
+		return w, source
+	case all.readsLast && (all.writes == 0 || all.clears == 0):
+		w.Message = fmt.Sprintf("body_filter replaces only some parts; from %s the last part is empty, and the others have been sent by then", level.BodyFilterParts)
+		w.Hint = "to replace the body, assign ngx.arg[1] and set ngx.arg[2] = true in the first call, or " + holdHint
+		return w, source
+	case all.writes > 0 && !all.ends && !all.readsLast:
+		w.Message = fmt.Sprintf("body_filter assigns ngx.arg[1] without ending the body; from %s it is called at least twice, and sends the text each time", level.BodyFilterParts)
+		w.Hint = "also set ngx.arg[2] = true"
+		return w, source
+	}
+	return Warning{}, -1
+}
+
+// WholeBodyWarning is for a source with a body_filter in a group without [level.BodyFilterParts].
+func WholeBodyWarning(source string) Warning {
+	w := Warning{
+		Line: 1, Hint: "raise the group's level",
+		Message: fmt.Sprintf("below %s, body_filter is called once, with the whole body and ngx.arg[2] true, and streams other than server-sent events are held "+
+			"until they end; nginx passes parts as they arrive, and then an empty last one", level.BodyFilterParts),
+	}
+	for token := range lua.Tokens(source) {
+		if token.Text == string(BodyFilter) {
+			w.Line = token.Line
+			break
+		}
+	}
+	return w
+}
