@@ -2,7 +2,9 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -166,6 +168,11 @@ func (s *Service) setLevel(ctx context.Context, req *musterv1.UpdateGroupRequest
 		return nil
 	}
 	if err := s.checkLevelChange(ctx, g, req); err != nil {
+		if _, older := errors.AsType[*olderPlanesError](err); older {
+			if parts := checkBodyFilters(g, req); parts != nil { // force overrides both, so the caller must know of both
+				return fmt.Errorf("%w. Also, %s", err, parts.Error())
+			}
+		}
 		return err
 	}
 	resp, err := s.write(ctx, levelTransaction(ctx, req))
@@ -231,10 +238,45 @@ func levelTransaction(ctx context.Context, req *musterv1.UpdateGroupRequest) *tr
 	return &transaction{
 		group: req.GetGroup().GetId(), editsAll: editsAllGroups(ctx),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_SetLevel{SetLevel: req}},
-		command: func(*state.Group) (draft, error) {
-			return draft{commit: &musterv1.CommitCommand{Level: l, Message: fmt.Sprintf("set level %d", l)}}, nil
+		command: func(g *state.Group) (draft, error) {
+			return draft{commit: &musterv1.CommitCommand{Level: l, Message: fmt.Sprintf("set level %d", l)}}, checkBodyFilters(g, req)
 		},
 	}
+}
+
+// checkBodyFilters refuses a raise, without force, after which stored code would change the parts of a body one by one.
+func checkBodyFilters(g *state.Group, req *musterv1.UpdateGroupRequest) error {
+	if req.GetForce() || g.View().Level().Has(level.BodyFilterParts) || !level.Level(req.GetGroup().GetLevel()).Has(level.BodyFilterParts) {
+		return nil
+	}
+	problems := compile.PartRewrites(g.View())
+	if g.Rollout() != nil {
+		problems = append(problems, slices.DeleteFunc(compile.PartRewrites(g.Stable().View()), func(p resource.Problem) bool {
+			return slices.ContainsFunc(problems, func(staged resource.Problem) bool { return staged.Object == p.Object })
+		})...)
+	}
+	for i := range problems {
+		problems[i].Hint += "; to raise the level with this code, pass --force"
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return &bodyFiltersError{g.ID(), violationsOf(problems, nil)}
+}
+
+// bodyFiltersError is the refusal of checkBodyFilters.
+type bodyFiltersError struct {
+	group      string
+	violations []violation
+}
+
+func (e *bodyFiltersError) Error() string {
+	first := e.violations[0]
+	text := fmt.Sprintf("group %q has code that may need whole bodies: %s: %s (%s)", e.group, first.field, first.message, first.hint)
+	if len(e.violations) > 1 {
+		text += "; --dry-run lists more such code"
+	}
+	return text
 }
 
 // olderPlanesError refuses to raise a level, without force, above that of known data planes.

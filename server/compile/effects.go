@@ -62,6 +62,7 @@ func compileRecording(v state.View, effects level.Effects) *Compiled {
 		}
 	}
 	recordObjects(v, effects)
+	recordCode(v, effects)
 	return compiled
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
@@ -60,11 +61,15 @@ func (r Release) level(ctx context.Context, conn *grpc.ClientConn, id string, lo
 		})
 	var preview *musterv1.PreviewLevelResponse
 	if !older { // otherwise the attempt fails and is repeated
-		// A failure only costs the log lines.
-		preview, _ = musterv1.NewLevelServiceClient(conn).PreviewLevel(ctx, &musterv1.PreviewLevelRequest{Group: id, Level: want})
+		preview, err = musterv1.NewLevelServiceClient(conn).PreviewLevel(ctx, &musterv1.PreviewLevelRequest{Group: id, Level: want})
 	}
+	// Force is meant for the offline data planes. It must not pass code that only a person can judge.
+	needsPerson := !level.Level(got.GetGroup().GetLevel()).Has(level.BodyFilterParts) && level.Level(want).Has(level.BodyFilterParts) &&
+		(err != nil || slices.ContainsFunc(preview.GetFeatures(), func(f *musterv1.LevelFeature) bool {
+			return f.GetName() == "BodyFilterParts" && f.GetTotalAffected() > 0
+		}))
 	_, err = admin.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{
-		Group: &musterv1.Group{Id: id, Level: want}, UpdateMask: []string{"level"}, Force: !older,
+		Group: &musterv1.Group{Id: id, Level: want}, UpdateMask: []string{"level"}, Force: !older && !needsPerson,
 	})
 	if err == nil {
 		logPreview(logger.With("group", id, "level", want), preview)

@@ -190,6 +190,26 @@ func TestSetup_LogsWhatARaiseChanges(t *testing.T) {
 	}
 }
 
+func TestLevel_DoesNotForceARaiseWithCodeThatRewritesParts(t *testing.T) {
+	t.Parallel()
+	n := newNamespace(t)
+	n.release.Groups["edge"] = Group{Level: uint32(level.BodyFilterParts.Level() - 1)}
+	n.run()
+	n.release.Groups["edge"] = Group{Level: uint32(level.BodyFilterParts.Level())}
+	for _, value := range []string{"ngx.arg[1]:upper()", "nil"} {
+		_, err := musterv1.NewAdminServiceClient(n.conn).Commit(n.admin, &musterv1.CommitRequest{Group: "edge", Changes: []*musterv1.Change{{
+			Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_CustomPlugin{CustomPlugin: &musterv1.CustomPlugin{
+				Id: "mask", Source: "return {priority = 1, body_filter = function() ngx.arg[1] = " + value + " end}",
+			}}}},
+		}}})
+		n.check(err)
+		err = n.release.level(n.admin, n.conn, "edge", slog.New(slog.DiscardHandler))
+		if refused := status.Code(err) == codes.FailedPrecondition; refused != (value != "nil") || (!refused && err != nil) {
+			t.Errorf("with %s: %v", value, err)
+		}
+	}
+}
+
 func TestSetup_KeepsManualProxySettings(t *testing.T) {
 	t.Parallel()
 	n := newNamespace(t)

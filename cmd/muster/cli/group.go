@@ -238,7 +238,7 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 	}
 	f.add(cmd)
 	edits.add(cmd)
-	force := cmd.Flags().Bool("force", false, "raise the level even if the group has older gateways, agents or relays")
+	force := cmd.Flags().Bool("force", false, "raise the level even if the group has older gateways, agents or relays, or Lua code that rewrites parts of a body")
 	dryRun := cmd.Flags().Bool("dry-run", false, "with --level: list what the level would change for the stored objects, and change nothing")
 	managedBy := cmd.Flags().String("managed-by", "", `manual pauses the group's Kubernetes controller and allows manual changes; "" lets a controller claim the group`)
 	a.OutputFlag(cmd)
@@ -311,6 +311,8 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		}
 		if info, _ := cmdline.Detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonDataPlanesOlder {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster dp forget for gateways that are gone; or --force, and older ones may refuse the group's configuration"}
+		} else if info.GetReason() == admin.ReasonBodyFilters {
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict}
 		}
 		if cmd.Flags().Changed("level") {
 			err = c.orNewerLevel(cmd.Context(), c.orOlderServer(cmd.Context(), err, level.GroupLevels, "--level"), f.level)

@@ -50,7 +50,7 @@ control_plane_key_prefix, and in a quota compiled_bytes, deny_xds_resources and 
 		Args:    cmdline.ExactArgs("FILE"),
 	}
 	cmd.Flags().BoolVar(&applier.dryRun, "dry-run", false, "show what would change, but change nothing")
-	cmd.Flags().BoolVar(&applier.force, "force", false, "raise levels even if a group has older gateways, agents or relays")
+	cmd.Flags().BoolVar(&applier.force, "force", false, "raise levels even if a group has older gateways, agents or relays, or Lua code that rewrites parts of a body")
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		entries, err := readGroupFile(a.Env, args[0])

@@ -428,7 +428,7 @@ type UpdateGroupRequest struct {
 	// Field names of Group; empty replaces name, description, labels, image_tag and history_limit.
 	UpdateMask []string `protobuf:"bytes,2,rep,name=update_mask,json=updateMask,proto3" json:"update_mask,omitempty"`
 	RequestId  string   `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Raise the level even if the group has older gateways, agents or relays.
+	// Raise the level even if the group has older gateways, agents or relays, or Lua code that rewrites parts of a body.
 	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	// Refuse with Aborted unless this is the group's updated_at. It needs servers of level 4, and does not
 	// apply to a change of the level.

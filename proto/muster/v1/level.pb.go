@@ -82,7 +82,7 @@ type PreviewLevelRequest struct {
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// The level that the group would get.
 	Level uint32 `protobuf:"varint,2,opt,name=level,proto3" json:"level,omitempty"`
-	// As in UpdateGroupRequest: older gateways, agents and relays are no reason for a refusal.
+	// As in UpdateGroupRequest: older gateways, agents and relays, and Lua code that rewrites parts of a body, are no reason for a refusal.
 	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1,0 +1,51 @@
+package compile
+
+import (
+	"slices"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/luaapi"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
+)
+
+// This file finds the code that works differently after a raise. It includes code that is disabled or that nothing uses, because
+// a write that puts such code to use does not check it again.
+
+// recordCode adds the effects of features on the sources of a view.
+func recordCode(v state.View, effects level.Effects) {
+	for _, p := range PartRewrites(v) {
+		effects.Add(level.BodyFilterParts, p.Object, p.Path)
+	}
+	for e := range v.Entries() {
+		for _, s := range resource.Sources(e.Resource) {
+			if luaapi.UsesCache(s.Text) {
+				effects.Add(level.LuaCaches, e.Key, s.Path)
+			}
+		}
+	}
+}
+
+// PartRewrites returns a problem for each source with a body_filter that needs the whole body, and does not collect it.
+func PartRewrites(v state.View) (problems resource.Problems) {
+	plugins := pluginsOfGroup(plugin.Set(), v)
+	for e := range v.Entries() {
+		for _, s := range resource.Sources(e.Resource) {
+			var sources []luaapi.Source
+			if slices.Contains(e.Resource.GetCustomPlugin().GetModule().GetPhases(), string(luaapi.BodyFilter)) {
+				for _, library := range plugins.Libraries(s.Plugin) {
+					sources = append(sources, luaapi.Source{Name: library.GetId(), Text: library.GetSource()})
+				}
+			} else if resource.RequestPlugins(e.Served())[s.Plugin].GetFields()["phase"].GetStringValue() == string(luaapi.BodyFilter) {
+				sources = []luaapi.Source{{Text: s.Text}}
+			}
+			if w, found := luaapi.ScanParts(sources...); found {
+				problems = append(problems, resource.Problem{
+					Object: e.Key, Path: s.Path, Code: resource.CodeConflict, Message: resource.AtLine(w.Line, w.Message), Hint: w.Hint,
+				})
+			}
+		}
+	}
+	return problems
+}
