@@ -21,6 +21,8 @@ const (
 	codeOfRules = "code"
 	// seesResponses marks its entries that have a phase of the response.
 	seesResponses = "responses"
+	// readsNewPath marks those that read the path after proxy-rewrite.
+	readsNewPath = "new-path"
 	// localLimit lists the consumers with a limit that follows all code.
 	localLimit = "local-limit"
 )
@@ -117,6 +119,9 @@ func (t *txn) codeEntries(c plugin.Configured) []plugin.Part {
 	if t.plugins.SeesResponses(c) {
 		effects = append(effects, seesResponses)
 	}
+	if t.plugins.MissesNewPath(c) != "" {
+		effects = append(effects, readsNewPath)
+	}
 	entries := []plugin.Part{entry(codeOfRules, effects...)}
 	if t.plugins.RunsEarly(c) && t.plugins.Row(c).Phase == catalog.Access {
 		entries = append(entries, entry(guardsOfRules))
@@ -137,7 +142,7 @@ func (t *txn) limitEntries(consumer resource.Key, configs []plugin.Configured) (
 // checkCode compares the order of the route's code with that of consumers' limits and of global code. It returns the route's index entries.
 func (c *routeCompiler) checkCode(configs []plugin.Configured) (parts []plugin.Part) {
 	for _, p := range configs {
-		if !p.Disabled() && (p.Name == "response-rewrite" || c.plugins.IsCode(p.Name)) {
+		if !p.Disabled() && (p.Name == "response-rewrite" || p.RewritesPath() || c.plugins.IsCode(p.Name)) {
 			c.warnOfGlobalCode(p)
 		}
 		for _, limit := range []string{"limit-count", "limit-req"} {
@@ -167,6 +172,9 @@ func (c *routeCompiler) warnOfGlobalCode(p plugin.Configured) {
 		}
 		if slices.Contains(words[2:], seesResponses) && (p.Name == "response-rewrite" || c.plugins.SeesResponses(p)) {
 			warn(fmt.Sprintf("%s in a global rule sees the response after a route's %s; in APISIX it sees it before", words[1], p.Name), "")
+		}
+		if slices.Contains(words[2:], readsNewPath) && p.RewritesPath() {
+			warn(plugin.OldPathWarning(words[1] + " in a global rule"))
 		}
 		if field := c.plugins.ContextFields(p).Common(words[2:]); field != "" {
 			warn(fmt.Sprintf("%s in a global rule does not share %s with a route's %s; in APISIX it does", words[1], field, p.Name), plugin.ContextHint)

@@ -134,6 +134,7 @@ func compileCode(out *Output, config Config) {
 		out.conflict = problemAt("", resource.CodeConflict, message, hint)
 		return
 	}
+	out.warnOfOldPath(c)
 	if out.owner != out.object { // the service or plugin config has delivered its sources
 		return
 	}

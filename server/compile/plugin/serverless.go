@@ -91,6 +91,8 @@ type inlineFunction struct {
 	id      string
 	facts   luaapi.Facts
 	context luaapi.ContextFields
+	// readsPath is the result of [luaapi.ScanPath].
+	readsPath int
 }
 
 // inlineFunctions returns the functions of an inline plugin; none for another.
@@ -104,7 +106,7 @@ func (s *Plugins) inlineFunctions(c Configured) []inlineFunction {
 			source := codeconfig.Source{Name: "functions[" + strconv.Itoa(i) + "]", Text: text.GetStringValue()}
 			sum := sha256.Sum256([]byte(source.Text))
 			id := codeconfig.SourceID(source.Name, hex.EncodeToString(sum[:]))
-			functions = append(functions, inlineFunction{source, id, luaapi.Scan(source.Text), luaapi.ScanContext(source.Text)})
+			functions = append(functions, inlineFunction{source, id, luaapi.Scan(source.Text), luaapi.ScanContext(source.Text), luaapi.ScanPath(source.Text)})
 		}
 		return functions
 	})
