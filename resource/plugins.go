@@ -61,6 +61,13 @@ type PluginFields interface {
 	PublicFields(plugin string, where Where) map[string]bool
 }
 
+// PluginHints is a [PluginSet] whose advice depends on the other plugins of an object.
+type PluginHints interface {
+	// HintBeside returns a better hint for a problem from Check, or "". all has the object's plugins, and must not be changed.
+	// It must be safe for concurrent use.
+	HintBeside(p Problem, plugin string, where Where, all map[string]*structpb.Struct) string
+}
+
 // PluginTypes is a [PluginFields] that also knows the types of fields, by which the values of variables are read.
 type PluginTypes interface {
 	// FieldType returns the JSON Schema type of a field, or of its items if it is a list; empty if it is unknown. The path is as

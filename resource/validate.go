@@ -1,6 +1,7 @@
 package resource
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"regexp"
@@ -272,11 +273,12 @@ func (c *checker) status(path string, status *int32) {
 // plugins checks an object's plugins by the plugin set.
 func (c *checker) plugins(plugins map[string]*structpb.Struct, where Where) {
 	for _, name := range sortedKeys(plugins) {
-		c.plugin(FieldPath("plugins", name), name, where, plugins[name])
+		c.plugin(FieldPath("plugins", name), name, where, plugins[name], plugins)
 	}
 }
 
-func (c *checker) plugin(path, name string, where Where, config *structpb.Struct) {
+// plugin checks one plugin. all has the plugins of its object, or is nil.
+func (c *checker) plugin(path, name string, where Where, config *structpb.Struct, all map[string]*structpb.Struct) {
 	if c.validator.Plugins == nil {
 		return
 	}
@@ -303,6 +305,9 @@ func (c *checker) plugin(path, name string, where Where, config *structpb.Struct
 	for _, p := range problems {
 		if slices.ContainsFunc(secret, func(field string) bool { return dependsOn(p, field) }) {
 			continue
+		}
+		if set, is := c.validator.Plugins.(PluginHints); is && all != nil {
+			p.Hint = cmp.Or(set.HintBeside(p, name, where, all), p.Hint)
 		}
 		if hint := hints[p.Path]; hint != "" && !p.Warning {
 			p.Hint = hint

@@ -234,7 +234,7 @@ func (c *checker) credential(credential *musterv1.Credential) {
 			c.add(path, CodeInvalid, fmt.Sprintf("%s is not an auth plugin for credentials", quote(name)), "one of "+strings.Join(authPlugins, ", "))
 			continue
 		}
-		c.plugin(path, name, WhereCredential, credential.GetPlugins()[name])
+		c.plugin(path, name, WhereCredential, credential.GetPlugins()[name], nil)
 	}
 }
 
@@ -251,7 +251,7 @@ func (c *checker) metadata(metadata *musterv1.PluginMetadata) {
 	c.id("id", metadata.GetId())
 	c.labels(metadata.GetLabels())
 	if metadata.GetId() != "" {
-		c.plugin("metadata", metadata.GetId(), WhereMetadata, metadata.GetMetadata())
+		c.plugin("metadata", metadata.GetId(), WhereMetadata, metadata.GetMetadata(), nil)
 	}
 }
 

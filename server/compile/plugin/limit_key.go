@@ -11,6 +11,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
@@ -49,6 +50,25 @@ func (c limitCountConfig) checkLocalKey(config Config) resource.Problems {
 func limitHint(place catalog.Places) string {
 	return variablesHint(place) + "; server_addr, and on a route route_id and service_id, count all callers together"
 }
+
+// HintBeside implements resource.PluginHints. Beside code, a limit's unknown variable is probably one that the code defines.
+func (s *Plugins) HintBeside(p resource.Problem, plugin string, where resource.Where, all map[string]*structpb.Struct) string {
+	if p.Code != resource.CodeUnsupported || !slices.Contains([]string{"limit-conn", "limit-count", "limit-req"}, plugin) || s.byName[plugin] == nil {
+		return ""
+	}
+	config := s.config(plugin, where, all[plugin])
+	if config.schema == nil || !strings.HasSuffix(p.Path, "key") || !slices.ContainsFunc(sortedKeys(all), s.IsCode) {
+		return ""
+	}
+	for _, u := range limitVariables(config) {
+		if u.path == p.Path && catalog.VariableNamed(u.name).Name == "" {
+			return codeKeyHint
+		}
+	}
+	return ""
+}
+
+const codeKeyHint = "limits do not see the variables of Lua code: set a request header in the code, and use http_NAME as the key"
 
 // keyParts returns the headers that a request is counted by, and "" for its address. A variable that
 // no header holds is copied to a private one.
