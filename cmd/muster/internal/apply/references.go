@@ -49,9 +49,9 @@ func (s *Source) Needs() (warnings resource.Problems) {
 	return warnings
 }
 
-// withAllTies adds to the warnings of a trial the ties of the routes that it left out. They are compiled with stand-ins for
-// what the files lack, so they are never bypasses unless only an upstream is missing.
-func (s *Source) withAllTies(warnings resource.Problems) (resource.Problems, error) {
+// withLeftOut adds to the results of a trial the ties and the inline functions of the objects that it left out. They are compiled
+// with stand-ins for what the files lack, so ties are never bypasses unless only an upstream is missing.
+func (s *Source) withLeftOut(problems, warnings resource.Problems) (_, _ resource.Problems, err error) {
 	objects, guessed := map[resource.Key]*musterv1.Resource{}, map[resource.Key]bool{}
 	for _, r := range s.Resources {
 		if r.GetConsumer() == nil && r.GetCredential() == nil {
@@ -69,16 +69,25 @@ func (s *Source) withAllTies(warnings resource.Problems) (resource.Problems, err
 	for _, r := range objects {
 		all = append(all, r)
 	}
-	_, found, err := s.compileWithStored(all)
+	refused, found, err := s.compileWithStored(all)
+	inCode := func(p resource.Problem) bool {
+		r := objects[p.Object]
+		return r.GetCustomPlugin() == nil && slices.ContainsFunc(resource.Sources(r), func(code resource.Source) bool { return code.Path == p.Path })
+	}
+	for _, p := range refused {
+		if inCode(p) && !slices.Contains(problems, p) {
+			problems = append(problems, p)
+		}
+	}
 	for _, p := range found {
 		if guessed[p.Object] && overlap.IsTie(p) {
 			p = overlap.Tolerated(p)
 		}
-		if overlap.IsTie(p) && !slices.Contains(warnings, p) {
+		if (overlap.IsTie(p) || inCode(p)) && !slices.Contains(warnings, p) {
 			warnings = append(warnings, p)
 		}
 	}
-	return warnings, err
+	return problems, warnings, err
 }
 
 // standIn returns an object without effects for a key, nil for a kind that has none. The routes of a service tie only with

@@ -14,8 +14,8 @@ import (
 // Compiler commits objects to an empty group and compiles it, like a server. It may modify the objects.
 type Compiler func(objects []*musterv1.Resource) (problems, warnings resource.Problems, err error)
 
-// Trial compiles the objects that need nothing outside the files, and finds the ties of most other routes. It
-// modifies the objects: the group sets their times.
+// Trial compiles the objects that need nothing outside the files, and finds the ties and the faulty code of most
+// others. It modifies the objects: the group sets their times.
 func (s *Source) Trial() (problems, warnings resource.Problems, err error) {
 	whole := make(map[resource.Key]*musterv1.Resource, len(s.Resources))
 	keys := make([]resource.Key, len(s.Resources))
@@ -36,7 +36,7 @@ func (s *Source) Trial() (problems, warnings resource.Problems, err error) {
 		return nil, nil, err
 	}
 	if len(objects) < len(s.Resources) {
-		if warnings, err = s.withAllTies(warnings); err != nil {
+		if refused, warnings, err = s.withLeftOut(refused, warnings); err != nil {
 			return nil, nil, err
 		}
 	}
