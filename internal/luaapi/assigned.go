@@ -1,19 +1,15 @@
 package luaapi
 
 import (
-	"maps"
 	"slices"
 
-	"github.com/musterhq/muster/internal/lua"
+	"github.com/musterhq/muster/internal/level"
 )
 
-// AssignedVariables returns the names that a source assigns in ctx.var, sorted.
+// AssignedVariables returns the names that a source assigns in ctx.var, sorted. It uses the linter, so that code which lint
+// accepts can read them.
 func (a *API) AssignedVariables(source string) []string {
-	block, err := lua.Parse("", source)
-	if err != nil {
-		return nil
-	}
-	l := &linter{api: a, locals: map[string][]local{}, ownVariables: map[string]bool{}, usedFields: map[string]bool{}}
-	l.block(block)
-	return slices.Sorted(maps.Keys(l.ownVariables))
+	l := a.newLintRun(level.Newest, nil).lint(Source{Text: source})
+	slices.Sort(l.assignedVariables)
+	return slices.Compact(l.assignedVariables)
 }

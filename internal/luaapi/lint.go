@@ -47,7 +47,7 @@ type Source struct {
 // and then the others by line; there are at most 50 of each. libraries are the custom plugins that the source can require, by name.
 // One without a text is not examined.
 func (a *API) Lint(source Source, at level.Level, libraries map[string]Source) []Warning {
-	l := (&lintRun{api: a, level: at, libraries: libraries, exports: map[string]*node{}, shared: map[string]*node{}}).lint(source)
+	l := a.newLintRun(at, libraries).lint(source)
 	slices.SortStableFunc(l.warnings, func(a, b Warning) int { return cmp.Compare(a.Line, b.Line) })
 	comparisons := l.unsetComparisons()
 	return append(comparisons, slices.DeleteFunc(l.warnings, func(w Warning) bool {
@@ -65,6 +65,10 @@ type lintRun struct {
 	// tested has the values that code checks for nil.
 	tested      []*node
 	comparisons []comparison
+}
+
+func (a *API) newLintRun(at level.Level, libraries map[string]Source) *lintRun {
+	return &lintRun{api: a, level: at, libraries: libraries, exports: map[string]*node{}, shared: map[string]*node{}}
 }
 
 // local is a local variable.
@@ -100,6 +104,8 @@ type linter struct {
 	// unless has warnings that hold only if the source does not define a name, and defined the names that it defines anywhere.
 	unless  []conditional
 	defined map[string]bool
+	// assignedVariables has the names that it assigns in ctx.var.
+	assignedVariables []string
 	// globalReads has the reads of globals that muster does not supply.
 	globalReads []*ast.IdentExpr
 	// unset has the node that stands for all reads of a name that env lacks.

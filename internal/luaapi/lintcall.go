@@ -150,6 +150,9 @@ func (l *linter) checkArguments(function string, c call) {
 		l.missing(c.line, "ngx.escape_uri with another type than 0 or 2")
 	case function == "os.date" && first.text != "":
 		l.checkDateFormat(c.line, first.text)
+	case function == "resty.http.connect":
+		l.warn(c.line, "connect opens no connection, so it does not fail for a service that is down; request does",
+			"handle the error of request as that of connect")
 	case function == "resty.http.request_uri":
 		for _, key := range c.arg(1).keys {
 			if !slices.Contains(fetchOptions, key) {

@@ -180,7 +180,9 @@ func (l *linter) member(line int, parent, key string) string {
 func (l *linter) checkAssignedField(line int, parent, name string, v value) {
 	path := parent + "." + name
 	switch settable := name == "" || name == "args" || name == "upstream_uri"; {
-	case parent == "ctx.var" && isOwnVariable(name), parent == "ctx" && slices.Contains(ctxResults, name):
+	case parent == "ctx.var" && isOwnVariable(name):
+		l.defined[path], l.assignedVariables = true, append(l.assignedVariables, strings.Clone(name))
+	case parent == "ctx" && slices.Contains(ctxResults, name):
 		l.defined[path] = true
 	case parent == "ngx.header":
 		l.checkResponseHeader(line, name, v)

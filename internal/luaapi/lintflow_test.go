@@ -178,6 +178,7 @@ func TestLint_NamesWhatFailsOrDiffers(t *testing.T) {
 		`os.date("!%Y %%j %U")`:                                                     "%U in os.date",
 		`local o = {method = "GET", proxy_opts = {}} http.new():request_uri("", o)`: "the option proxy_opts",
 		`ngx.exit(ngx.OK)`:                                                          "without an answer",
+		`http.new():connect({})`:                                                    "opens no connection",
 		`ngx.say(1) ngx.exit(0)`:                                                    "",
 	})
 	got := testAPI().Lint(Source{Text: `return function(_, c) ngx.say(c.picked_server) end`, Phase: Log}, level.Newest, nil)

@@ -14,7 +14,7 @@ type validCall struct {
 	before, after string
 }
 
-func call(member string, args ...string) validCall { return validCall{member: member, args: args} }
+func nilCall(member string, args ...string) validCall { return validCall{member: member, args: args} }
 
 func (c validCall) with(before, after string) validCall {
 	c.before, c.after = before, after
@@ -66,38 +66,38 @@ var validCalls = []struct {
 	calls []validCall
 }{
 	{"basics", []validCall{
-		call("require", `"cjson"`), call("print", `"a"`), call("ngx.log", "ngx.INFO", `"a"`), call("os.getenv", `"NONE"`), call("ngx.exit", "200"),
-		call("table.new", "1", "1"), call("table.clear", "{1}"), call("table.clone", "{1}"), call("table.nkeys", "{1}"), call("table.isempty", "{1}"), call("table.isarray", "{1}"),
-		call("ngx.http_time", "1"), call("ngx.cookie_time", "1"), call("ngx.parse_http_time", `"x"`), call("os.date", `"!%%"`, "1"),
-		call("ngx.print", `"a"`, `"b"`), call("ngx.say", `"a"`, `"b"`),
+		nilCall("require", `"cjson"`), nilCall("print", `"a"`), nilCall("ngx.log", "ngx.INFO", `"a"`), nilCall("os.getenv", `"NONE"`), nilCall("ngx.exit", "200"),
+		nilCall("table.new", "1", "1"), nilCall("table.clear", "{1}"), nilCall("table.clone", "{1}"), nilCall("table.nkeys", "{1}"), nilCall("table.isempty", "{1}"), nilCall("table.isarray", "{1}"),
+		nilCall("ngx.http_time", "1"), nilCall("ngx.cookie_time", "1"), nilCall("ngx.parse_http_time", `"x"`), nilCall("os.date", `"!%%"`, "1"),
+		nilCall("ngx.print", `"a"`, `"b"`), nilCall("ngx.say", `"a"`, `"b"`),
 	}},
-	{"redirect", []validCall{call("ngx.redirect", `"https://example.org/"`, "301")}},
+	{"redirect", []validCall{nilCall("ngx.redirect", `"https://example.org/"`, "301")}},
 	{"texts", []validCall{
-		call("ngx.encode_base64", `"a"`, "true"), call("ngx.decode_base64", `"YQ"`), call("ngx.base64.encode_base64url", `"a"`), call("ngx.base64.decode_base64url", `"YQ"`),
-		call("ngx.escape_uri", `"a/ b"`, "0"), call("ngx.unescape_uri", `"%41"`), call("ngx.encode_args", "{a = 1}"), call("ngx.decode_args", `"a=1"`, "10"),
-		call("ngx.md5", `"a"`), call("ngx.md5_bin", `"a"`), call("ngx.sha1_bin", `"a"`), call("ngx.hmac_sha1", `"k"`, `"a"`), call("ngx.crc32_short", `"a"`), call("ngx.crc32_long", `"a"`),
-		call("cjson.encode", "1"), call("cjson.decode", `"1"`), call("cjson.safe.encode", "1"),
+		nilCall("ngx.encode_base64", `"a"`, "true"), nilCall("ngx.decode_base64", `"YQ"`), nilCall("ngx.base64.encode_base64url", `"a"`), nilCall("ngx.base64.decode_base64url", `"YQ"`),
+		nilCall("ngx.escape_uri", `"a/ b"`, "0"), nilCall("ngx.unescape_uri", `"%41"`), nilCall("ngx.encode_args", "{a = 1}"), nilCall("ngx.decode_args", `"a=1"`, "10"),
+		nilCall("ngx.md5", `"a"`), nilCall("ngx.md5_bin", `"a"`), nilCall("ngx.sha1_bin", `"a"`), nilCall("ngx.hmac_sha1", `"k"`, `"a"`), nilCall("ngx.crc32_short", `"a"`), nilCall("ngx.crc32_long", `"a"`),
+		nilCall("cjson.encode", "1"), nilCall("cjson.decode", `"1"`), nilCall("cjson.safe.encode", "1"),
 	}},
 	{"request", []validCall{
-		call("ngx.req.set_header", `"T-A"`, `"new"`).with(`ngx.req.set_header("T-A", "old")`, "ngx.var.http_t_a"),
-		call("ngx.req.add_header", `"T-A"`, `"new"`).with(`ngx.req.set_header("T-A", "old")`, "ngx.var.http_t_a"),
-		call("ngx.req.clear_header", `"T-A"`).with(`ngx.req.set_header("T-A", "old")`, "ngx.var.http_t_a"),
-		call("ngx.req.get_uri_args", "10"), call("ngx.req.get_post_args", "10").with("ngx.req.read_body()", ""),
-		call("ngx.req.set_uri_args", `"b=2"`).with("", "ngx.var.args"), call("ngx.req.set_uri", `"/new"`, "false").with("", "ngx.var.uri"),
-		call("ngx.req.set_body_data", `"new"`).with("", "ngx.req.get_body_data()"),
-		call("ngx.resp.add_header", `"T-B"`, `"new"`).with(`ngx.header["T-B"] = "old"`, `ngx.header["T-B"]`),
+		nilCall("ngx.req.set_header", `"T-A"`, `"new"`).with(`ngx.req.set_header("T-A", "old")`, "ngx.var.http_t_a"),
+		nilCall("ngx.req.add_header", `"T-A"`, `"new"`).with(`ngx.req.set_header("T-A", "old")`, "ngx.var.http_t_a"),
+		nilCall("ngx.req.clear_header", `"T-A"`).with(`ngx.req.set_header("T-A", "old")`, "ngx.var.http_t_a"),
+		nilCall("ngx.req.get_uri_args", "10"), nilCall("ngx.req.get_post_args", "10").with("ngx.req.read_body()", ""),
+		nilCall("ngx.req.set_uri_args", `"b=2"`).with("", "ngx.var.args"), nilCall("ngx.req.set_uri", `"/new"`, "false").with("", "ngx.var.uri"),
+		nilCall("ngx.req.set_body_data", `"new"`).with("", "ngx.req.get_body_data()"),
+		nilCall("ngx.resp.add_header", `"T-B"`, `"new"`).with(`ngx.header["T-B"] = "old"`, `ngx.header["T-B"]`),
 	}},
 	{"regex", []validCall{
-		call("ngx.re.match", `"A nil"`, `"a|nil"`, `"i"`, "{pos = 1}"), call("ngx.re.find", `"A nil"`, `"(a)|nil"`, `"i"`, "{pos = 1}", "0"),
-		call("ngx.re.sub", `"A nil"`, `"a|nil"`, `"x"`, `"i"`), call("ngx.re.gsub", `"A nil"`, `"a|nil"`, `"x"`, `"i"`),
-		call("ngx.re.split", `"1A2i3"`, `"a|i"`, `"i"`, "nil", "2"),
+		nilCall("ngx.re.match", `"A nil"`, `"a|nil"`, `"i"`, "{pos = 1}"), nilCall("ngx.re.find", `"A nil"`, `"(a)|nil"`, `"i"`, "{pos = 1}", "0"),
+		nilCall("ngx.re.sub", `"A nil"`, `"a|nil"`, `"x"`, `"i"`), nilCall("ngx.re.gsub", `"A nil"`, `"a|nil"`, `"x"`, `"i"`),
+		nilCall("ngx.re.split", `"1A2i3"`, `"a|i"`, `"i"`, "nil", "2"),
 	}},
 	{"shared", []validCall{
-		call("ngx.shared.DICT.get", dict, `"k"`).with(withEntry, ""), call("ngx.shared.DICT.ttl", dict, `"k"`), call("ngx.shared.DICT.get_keys", dict, "1"),
-		call("ngx.shared.DICT.set", dict, `"k"`, "2", "100", "7").with(withEntry, theEntry), call("ngx.shared.DICT.add", dict, `"new"`, "2", "100", "7").with(withEntry, theEntry),
-		call("ngx.shared.DICT.replace", dict, `"k"`, "2", "100", "7").with(withEntry, theEntry), call("ngx.shared.DICT.delete", dict, `"k"`).with(withEntry, theEntry),
-		call("ngx.shared.DICT.incr", dict, `"new"`, "2", "10", "100").with(withEntry, theEntry), call("ngx.shared.DICT.expire", dict, `"k"`, "100").with(withEntry, theEntry),
-		call("ngx.shared.DICT.flush_all", dict).with(withEntry, theEntry),
+		nilCall("ngx.shared.DICT.get", dict, `"k"`).with(withEntry, ""), nilCall("ngx.shared.DICT.ttl", dict, `"k"`), nilCall("ngx.shared.DICT.get_keys", dict, "1"),
+		nilCall("ngx.shared.DICT.set", dict, `"k"`, "2", "100", "7").with(withEntry, theEntry), nilCall("ngx.shared.DICT.add", dict, `"new"`, "2", "100", "7").with(withEntry, theEntry),
+		nilCall("ngx.shared.DICT.replace", dict, `"k"`, "2", "100", "7").with(withEntry, theEntry), nilCall("ngx.shared.DICT.delete", dict, `"k"`).with(withEntry, theEntry),
+		nilCall("ngx.shared.DICT.incr", dict, `"new"`, "2", "10", "100").with(withEntry, theEntry), nilCall("ngx.shared.DICT.expire", dict, `"k"`, "100").with(withEntry, theEntry),
+		nilCall("ngx.shared.DICT.flush_all", dict).with(withEntry, theEntry),
 	}},
 }
 
@@ -106,8 +106,8 @@ var reducedCalls = []struct {
 	validCall
 	part string
 }{
-	{call("os.time", "{}"), "type(v)"}, {call("ngx.re.gmatch", `"A nil"`, `"a|nil"`, `"i"`), "v()"}, {call("cjson.safe.decode", `"1"`), "v"},
-	{call("ngx.req.get_headers", "10", "true"), "v.Host, v.host"}, {call("ngx.resp.get_headers", "10", "true"), `v["T-B"], v["t-b"]`},
+	{nilCall("os.time", "{}"), "type(v)"}, {nilCall("ngx.re.gmatch", `"A nil"`, `"a|nil"`, `"i"`), "v()"}, {nilCall("cjson.safe.decode", `"1"`), "v"},
+	{nilCall("ngx.req.get_headers", "10", "true"), "v.Host, v.host"}, {nilCall("ngx.resp.get_headers", "10", "true"), `v["T-B"], v["t-b"]`},
 }
 
 // nilCases call each function with nil in place of each argument, and use nil as a key and a value of each field.

@@ -16,9 +16,20 @@ type Route struct {
 	Labels map[string]string `json:"labels,omitempty"`
 }
 
-// NamesRoute reports whether a source may read a Route. Code that computes the names fails when it does.
-func NamesRoute(source string) bool {
-	return strings.Contains(source, "curr_req_matched") || (strings.Contains(source, "labels") && strings.Contains(source, "matched_route"))
+// ScanRoute examines a source with its libraries. It returns the first source and line that may read a Route, or -1. Code that
+// computes the names fails when it reads them. It takes linear time, and runs nothing.
+func ScanRoute(sources ...string) (source, line int) {
+	hasRoute := slices.ContainsFunc(sources, func(text string) bool { return strings.Contains(text, "matched_route") })
+	for i, text := range sources {
+		at := strings.Index(text, "curr_req_matched")
+		if at < 0 && hasRoute {
+			at = strings.Index(text, "labels")
+		}
+		if at >= 0 {
+			return i, 1 + strings.Count(text[:at], "\n")
+		}
+	}
+	return -1, 0
 }
 
 // preparedRoute is a Route in the form that requests need. It is immutable.

@@ -63,7 +63,13 @@ func (t tokens) passesOn(i int) bool {
 	for i++; t.at(i).Kind == lua.Name || t.is(i, "."); {
 		i++
 	}
-	return !t.is(i, ")") && !(t.is(i, ",") && t.is(i+1, "false", "nil"))
+	// What follows max_size bytes passes too.
+	for omitted := 0; omitted < 2 && !t.is(i, ")"); omitted, i = omitted+1, i+2 {
+		if !t.is(i, ",") || !t.is(i+1, "false", "nil") {
+			return true
+		}
+	}
+	return false
 }
 
 // ScanParts examines a source with a body_filter, followed by its libraries. It returns a warning if they change parts in a way

@@ -174,7 +174,7 @@ func (c *routeCompiler) warnOfGlobalCode(p plugin.Configured) {
 			warn(fmt.Sprintf("%s in a global rule sees the response after a route's %s; in APISIX it sees it before", words[1], p.Name), "")
 		}
 		if slices.Contains(words[2:], readsNewPath) && p.RewritesPath() {
-			warn(plugin.OldPathWarning(words[1] + " in a global rule"))
+			warn(plugin.OldPathOfRule(words[1]))
 		}
 		if field := c.plugins.ContextFields(p).Common(words[2:]); field != "" {
 			warn(fmt.Sprintf("%s in a global rule does not share %s with a route's %s; in APISIX it does", words[1], field, p.Name), plugin.ContextHint)

@@ -23,6 +23,20 @@ func TestEffects_OfCode(t *testing.T) {
 	}
 }
 
+func TestNext_WarnsOfAGlobalRuleThatReadsItsRoute(t *testing.T) {
+	for file, want := range map[string]bool{
+		`global_rules: {` + inline("log", 1, "return ctx.curr_req_matched._path") + `}`:     true,
+		`global_rules: {` + inline("log", 1, "return ctx.matched_route.value.labels") + `}`: true,
+		`global_rules: {` + inline("log", 1, "return ctx.matched_route.value.id") + `}`:     false,
+		withPlugins(inline("log", 1, "return ctx.curr_req_matched._path")):                  false,
+	} {
+		compiled, problems := nextWith(storeOfLevel(t, uint32(level.Newest)), compile.Empty(), file)
+		if len(problems) > 0 || mentions(compiled.Warnings(), "line 1 of functions[0] fails") != want {
+			t.Errorf("%s: %v, %v", file, problems, compiled.Warnings())
+		}
+	}
+}
+
 func TestNext_WarnsOfTheOldPath(t *testing.T) {
 	const read, rewrite = "return ngx.var.uri", "proxy-rewrite: {uri: /b}"
 	service := func(plugins string) string {
@@ -49,7 +63,7 @@ func TestNext_WarnsOfTheOldPath(t *testing.T) {
 				compiled, _ = nextWith(s, compiled, c.first)
 			}
 			compiled, problems := nextWith(s, compiled, c.second)
-			if want := c.warned && !at.Has(level.MoreLuaAPI); len(problems) > 0 || mentions(compiled.Warnings(), "the path that proxy-rewrite has set") != want {
+			if want := c.warned && (!at.Has(level.MoreLuaAPI) || strings.Contains(name, "global")); len(problems) > 0 || mentions(compiled.Warnings(), "the path that proxy-rewrite has set") != want {
 				t.Errorf("%s at level %s: %v, %v", name, at, problems, compiled.Warnings())
 			}
 		}

@@ -135,6 +135,7 @@ func compileCode(out *Output, config Config) {
 		return
 	}
 	out.warnOfOldPath(c)
+	out.warnOfMissingRoute(c)
 	if out.owner != out.object { // the service or plugin config has delivered its sources
 		return
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// In APISIX, proxy-rewrite changes ngx.var.uri and upstream_uri. Code sees that only with [level.MoreLuaAPI].
+// In APISIX, proxy-rewrite changes ngx.var.uri and upstream_uri. Only a route's own code sees that, and only with [level.MoreLuaAPI].
 
 // RewritesPath reports whether the plugin is an enabled proxy-rewrite that sets the path.
 func (c Configured) RewritesPath() bool {
@@ -22,7 +22,8 @@ func (c Configured) RewritesPath() bool {
 // MissesNewPath says where code reads the path, if it has a phase after a route's proxy-rewrite and would not get the new path.
 // Otherwise it returns "".
 func (s *Plugins) MissesNewPath(c Configured) (where string) {
-	if s.level.Has(level.MoreLuaAPI) || !slices.ContainsFunc(s.callsOf(c), codeCall.followsRewrite) {
+	supplied := s.level.Has(level.MoreLuaAPI) && c.Where != resource.WhereGlobalRule
+	if supplied || !slices.ContainsFunc(s.callsOf(c), codeCall.followsRewrite) {
 		return ""
 	}
 	type pathOf struct{ library *musterv1.CustomPlugin }
@@ -47,10 +48,16 @@ func (c codeCall) followsRewrite() bool {
 	return c.row.Compare(catalog.PluginNamed("proxy-rewrite")) > 0
 }
 
-// OldPathWarning is for the pair of [Configured.RewritesPath] and [Plugins.MissesNewPath].
-func OldPathWarning(code string) (message, hint string) {
-	return fmt.Sprintf("below %s, %s does not get the path that proxy-rewrite has set from ngx.var.uri or upstream_uri; in APISIX it does", level.MoreLuaAPI, code),
-		"raise the group's level; for the client's path, read ctx.var.uri"
+// oldPathMessage follows the name of code in a warning about the pair of [Configured.RewritesPath] and [Plugins.MissesNewPath].
+const oldPathMessage = " does not get the path that proxy-rewrite has set from ngx.var.uri or upstream_uri; in APISIX it does"
+
+// OldPathOfRule returns that warning for the code of a global rule.
+func OldPathOfRule(plugin string) (message, hint string) {
+	return plugin + " in a global rule" + oldPathMessage, "use the plugin on services; for the client's path, read ctx.var.uri"
+}
+
+func oldPathWarning(code string) (message, hint string) {
+	return fmt.Sprintf("below %s, %s%s", level.MoreLuaAPI, code, oldPathMessage), "raise the group's level; for the client's path, read ctx.var.uri"
 }
 
 // warnOfOldPath warns at the code, and also at proxy-rewrite if another object has that.
@@ -60,10 +67,10 @@ func (o *Output) warnOfOldPath(c Configured) {
 		return
 	}
 	if where := o.set.MissesNewPath(c); where != "" {
-		message, hint := OldPathWarning(where)
+		message, hint := oldPathWarning(where)
 		o.warn("", message, hint)
 		if rewrite := o.configs[at]; rewrite.Origin != c.Origin {
-			message, _ = OldPathWarning(fmt.Sprintf("%s in %s", where, c.Origin))
+			message, _ = oldPathWarning(fmt.Sprintf("%s in %s", where, c.Origin))
 			o.Warnings = append(o.Warnings, resource.Problem{
 				Object: rewrite.Origin, Path: "plugins." + rewrite.Name, Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true,
 			})

@@ -1,12 +1,12 @@
 package plugin
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 
-	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/luaapi"
@@ -20,7 +20,7 @@ func (o *Output) describeRoute(p *codeconfig.Program, calls []codeCall, configs 
 		return
 	}
 	// Without these, the routes of a service share one program, and a new label changes none.
-	if slices.ContainsFunc(configs, o.set.namesRoute) {
+	if slices.ContainsFunc(configs, func(c Configured) bool { return o.set.readsRoute(c) != "" }) {
 		p.Route = o.routeForCode()
 	}
 	at := slices.IndexFunc(o.configs, func(c Configured) bool { return c.Name == "proxy-rewrite" && !c.Disabled() })
@@ -33,7 +33,7 @@ func (o *Output) describeRoute(p *codeconfig.Program, calls []codeCall, configs 
 		p.Rewrite.Pairs = append(p.Rewrite.Pairs, text.GetStringValue())
 	}
 	for i, call := range calls {
-		p.Calls[i].AfterRewrite = catalog.PluginNamed("proxy-rewrite").Compare(call.row) < 0
+		p.Calls[i].AfterRewrite = call.followsRewrite()
 	}
 	if fields["method"].GetStringValue() != "" {
 		o.mutate(requestIDFilter, addition(codeconfig.MethodHeader, "%REQ(:METHOD)%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
@@ -41,14 +41,30 @@ func (o *Output) describeRoute(p *codeconfig.Program, calls []codeCall, configs 
 	}
 }
 
-// namesRoute reports whether code or one of its libraries may read a [luaapi.Route].
-func (s *Plugins) namesRoute(c Configured) bool {
+// readsRoute says where code or one of its libraries may read a [luaapi.Route]. Otherwise it returns "".
+func (s *Plugins) readsRoute(c Configured) (where string) {
+	var names, sources []string
 	for _, library := range s.Libraries(c.Name) {
-		if luaapi.NamesRoute(library.GetSource()) {
-			return true
-		}
+		names, sources = append(names, library.GetId()), append(sources, library.GetSource())
 	}
-	return slices.ContainsFunc(s.inlineFunctions(c), func(f inlineFunction) bool { return luaapi.NamesRoute(f.source.Text) })
+	for _, f := range s.inlineFunctions(c) {
+		names, sources = append(names, f.source.Name), append(sources, f.source.Text)
+	}
+	if at, line := luaapi.ScanRoute(sources...); at >= 0 {
+		return fmt.Sprintf("line %d of %s", line, names[at])
+	}
+	return ""
+}
+
+// warnOfMissingRoute is for the code of a global rule, whose one program serves all routes.
+func (o *Output) warnOfMissingRoute(c Configured) {
+	if !o.global() {
+		return
+	}
+	if where := o.set.readsRoute(c); where != "" {
+		o.warn("", where+" fails if it reads ctx.curr_req_matched or the route's labels: a global rule does not have them",
+			"use the plugin on services, or read ctx.var.route_id")
+	}
 }
 
 // routeForCode returns the route as APISIX merges it with its service.
