@@ -58,6 +58,8 @@ type Env struct {
 	Nodes *nodewatch.Watcher
 	// Logs, if set, are the logs of the process. The host reports their losses with those of its plugins.
 	Logs *logqueue.Set
+	// Memory is how many bytes the process may use, 0 if that is unknown. It bounds [LargeBodies].
+	Memory int64
 }
 
 // grace is how long a configuration outlives its removal: Envoy learns of that after its agent, and
@@ -70,6 +72,7 @@ type Host struct {
 	Env
 	plugins      []Plugin
 	dependencies *dependency.Tracker
+	largeBodies  *LargeBodies
 
 	mu      sync.RWMutex
 	configs map[configKey]*config
@@ -92,7 +95,7 @@ func New(env Env) *Host {
 	if env.Metrics == nil {
 		env.Metrics = prometheus.NewRegistry()
 	}
-	h := &Host{Env: env, configs: map[configKey]*config{}, dependencies: dependency.New(time.Now)}
+	h := &Host{Env: env, configs: map[configKey]*config{}, dependencies: dependency.New(time.Now), largeBodies: newLargeBodies(env.Memory)}
 	env.Metrics.MustRegister(h.dependencies)
 	if env.Logs != nil {
 		env.Metrics.MustRegister(env.Logs)

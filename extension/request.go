@@ -32,14 +32,17 @@ type Request struct {
 	Upgrade bool
 	// Identifying names the headers by which earlier steps may have told who the caller is.
 	Identifying []string
-	// ReadBody is how the data plane reads the whole body, nil if there is none. Steps call Body.
+	// ReadBody is how the data plane reads the whole body, up to BodyLimit. It is nil if there is none. Steps call Body.
 	ReadBody func() ([]byte, error)
 
 	// MaxBody is a limit in bytes that the data plane enforces while it streams the body, 0 for none. Only
 	// the step of client-control sets it, which Envoy calls without the request's headers.
 	MaxBody int64
 
-	body          []byte
+	bodyLimit   int64
+	largeBodies *LargeBodies
+
+	body          *[]byte // shared with copies of the request, so that DropBody frees it
 	bodyErr       error
 	read, newBody bool
 	onResponse    []func(*Response)
@@ -58,19 +61,29 @@ func (r *Request) URI() string {
 	return r.Path + "?" + r.Query
 }
 
-// Body waits for the whole body. One of more than wire.MaxBody bytes gives ErrTooLarge. After an
+// Body waits for the whole body. One of more than BodyLimit bytes gives ErrTooLarge. After an
 // error the step must answer, as by Unreadable.
 func (r *Request) Body() ([]byte, error) {
 	if !r.read && r.ReadBody != nil {
-		r.body, r.bodyErr = r.ReadBody()
-		r.read = true
+		r.body, r.read = new([]byte), true
+		*r.body, r.bodyErr = r.ReadBody()
 	}
-	return r.body, r.bodyErr
+	return r.heldBody(), r.bodyErr
+}
+
+func (r *Request) heldBody() []byte {
+	if r.body == nil {
+		return nil
+	}
+	return *r.body
 }
 
 // SetBody replaces the body, after a call of Body.
 func (r *Request) SetBody(body []byte) {
-	r.body, r.newBody = body, true
+	if r.body == nil {
+		r.body = new([]byte)
+	}
+	*r.body, r.newBody = body, true
 	r.Header.Set("Content-Length", strconv.Itoa(len(body)))
 }
 
@@ -92,7 +105,14 @@ func (r *Request) OnResponded(f func()) { r.onResponded = append(r.onResponded, 
 func UpgradeBody() ([]byte, error) { return nil, errors.New("an upgrade has a body") }
 
 // NewBody returns the body that a step has set.
-func (r *Request) NewBody() (body []byte, set bool) { return r.body, r.newBody }
+func (r *Request) NewBody() (body []byte, set bool) { return r.heldBody(), r.newBody }
+
+// DropBody frees the body, once the steps have run and the data plane has no more use for it.
+func (r *Request) DropBody() {
+	if r.body != nil {
+		*r.body = nil
+	}
+}
 
 // WantsResponse reports whether Respond has something to do.
 func (r *Request) WantsResponse() bool { return len(r.onResponse)+len(r.onResponded) > 0 }

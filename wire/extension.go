@@ -29,6 +29,11 @@ const (
 	PluginAnswered = "plugin_answered"
 	// MaxCallTime is how long Envoy waits for an agent that has asked for more time.
 	MaxCallTime = 3 * time.Minute
-	// MaxBody is the length of the longest request body that a plugin can read, in bytes.
+	// MaxBody is the length of the longest request body that a plugin can read without BodyLimitKey, in bytes.
 	MaxBody = 1 << 20
+	// BodyLimitKey is the key of a call's gRPC metadata by which a route allows longer bodies, from feature level 7 on. Its
+	// value is a decimal number of bytes, at most MaxLargeBody.
+	BodyLimitKey = "muster-body-limit"
+	// MaxLargeBody bounds what Envoy holds of one request for plugins, in bytes.
+	MaxLargeBody = 256 << 20
 )

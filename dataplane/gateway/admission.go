@@ -74,6 +74,8 @@ const (
 	// Connections are refused earlier than requests, so that admitted connections can be served.
 	connectionShare, requestShare = 60, 70
 	bodyShare                     = 25
+	// largeBodyShare is the part of bodyShare up to which plugins get bodies of more than wire.MaxBody bytes.
+	largeBodyShare = 18
 	// What a request can do without, such as a mirror, gets less of both, so that it crowds out nothing.
 	spareShare, spareBodyShare = 50, 12
 	// leastShare is always available, so that a group that is too large for the limit does not stop all traffic.

@@ -1,11 +1,13 @@
 package gateway
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"slices"
 	"strings"
@@ -20,6 +22,7 @@ import (
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/internal/testwait"
+	"github.com/musterhq/muster/wire"
 )
 
 // limitedLab is newLab with limits.
@@ -237,6 +240,40 @@ func TestAdmission_HeldBodiesShareOneBudget(t *testing.T) {
 		_ = c.Close()
 	}
 	l.wantNothingCharged()
+}
+
+func TestAdmission_LargeBodiesLeaveRoomForSmallOnes(t *testing.T) {
+	const size = 2 * wire.MaxBody
+	a := newAdmission(Config{MaxHeapMB: 100, Logger: slog.New(slog.DiscardHandler)}, 0)
+	read := func(length int, chunked bool) error {
+		x := &exchange{in: httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", bytes.NewReader(make([]byte, length))), raw: httptest.NewRecorder()}
+		if x.room.from, x.route = a, (&route{}); chunked {
+			x.in.ContentLength = -1
+		}
+		if _, err := x.readBody(size); err != nil {
+			x.room.end()
+			return err
+		}
+		held := a.held.Load()
+		if _, err := x.readBody(size); length > wire.MaxBody && (err != nil || a.held.Load() != held) {
+			t.Errorf("a second reader takes %d bytes: %v", a.held.Load()-held, err)
+		}
+		return nil
+	}
+	admitted := 0
+	for i := range 20 {
+		if read(size, i%2 == 0) == nil {
+			admitted++
+		}
+	}
+	if admitted != 9 {
+		t.Errorf("18%% of 100 MiB hold %d bodies of 2 MiB", admitted)
+	}
+	for _, chunked := range []bool{false, true} {
+		if err := read(1000000, chunked); err != nil {
+			t.Errorf("a smaller body beside them: %v", err)
+		}
+	}
 }
 
 func TestAllowance_OtherHoldersDegrade(t *testing.T) {

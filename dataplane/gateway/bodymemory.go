@@ -16,12 +16,24 @@ type bodyMemory struct {
 const freeBody = 16 << 10
 
 // take reports whether n more bytes fit into the budget for bodies, and takes them if so.
-func (l *bodyMemory) take(n int) bool { return l.add(int64(n), false) }
+func (l *bodyMemory) take(n int) bool { return l.add(int64(n), needed) }
 
 // takeSpare is take for what the request can do without.
-func (l *bodyMemory) takeSpare(n int) bool { return l.add(int64(n), true) }
+func (l *bodyMemory) takeSpare(n int) bool { return l.add(int64(n), spare) }
 
-func (l *bodyMemory) add(n int64, spare bool) bool {
+// takeLarge is take for a body of more than wire.MaxBody bytes that plugins read or set. It leaves room for smaller ones.
+func (l *bodyMemory) takeLarge(n int) bool { return l.add(int64(n), large) }
+
+// purpose says why a request takes memory.
+type purpose int
+
+const (
+	needed purpose = iota
+	spare
+	large
+)
+
+func (l *bodyMemory) add(n int64, why purpose) bool {
 	if l == nil || l.from == nil || n <= 0 {
 		return true
 	}
@@ -31,10 +43,13 @@ func (l *bodyMemory) add(n int64, spare bool) bool {
 		return false
 	}
 	a, budget := l.from, int64(bodyShare)
-	if spare {
+	switch why {
+	case spare:
 		budget = spareBodyShare
+	case large:
+		budget = largeBodyShare
 	}
-	if held := a.held.Add(n); (a.maxMemory > 0 && held > a.share(budget)) || (spare && a.lacksMemory(n, spareShare) != noShortage) {
+	if held := a.held.Add(n); (a.maxMemory > 0 && held > a.share(budget)) || (why == spare && a.lacksMemory(n, spareShare) != noShortage) {
 		a.shed(bodies)
 	} else if a.charge(n) {
 		l.taken += n

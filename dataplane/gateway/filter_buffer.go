@@ -46,7 +46,7 @@ func (l bodyLimit) request(x *exchange) *reply {
 	if needless && x.in.ContentLength <= int64(l) {
 		return nil
 	}
-	switch _, err := x.holdBody(int64(l)); {
+	switch _, err := x.holdBody(int64(l), x.room.take); {
 	case errors.Is(err, extension.ErrTooLarge):
 		return tooLong
 	case err != nil:
@@ -55,8 +55,8 @@ func (l bodyLimit) request(x *exchange) *reply {
 	return nil
 }
 
-// holdBody reads the whole body of the request, which the upstream gets nevertheless.
-func (x *exchange) holdBody(limit int64) ([]byte, error) {
+// holdBody reads the whole body of the request, which the upstream gets nevertheless. take charges x.room for it.
+func (x *exchange) holdBody(limit int64, take func(int) bool) ([]byte, error) {
 	if x.in.ContentLength > limit {
 		return nil, extension.ErrTooLarge
 	}
@@ -68,7 +68,7 @@ func (x *exchange) holdBody(limit int64) ([]byte, error) {
 	rc := http.NewResponseController(x.raw)
 	for {
 		var fits bool
-		if held, fits = growBody(held, int(min(4<<10, most-int64(len(held)))), int(most), x.room.take); !fits {
+		if held, fits = growBody(held, int(min(4<<10, most-int64(len(held)))), int(most), take); !fits {
 			x.unheld = &reply{status: overloaded.status, reason: overloaded.reason, flags: overloaded.flags, closing: true}
 			return nil, errOverloaded
 		}

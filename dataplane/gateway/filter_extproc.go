@@ -12,6 +12,7 @@ import (
 	extprocv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_proc/v3"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/dataplane/gateway/internal/http1"
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/wire"
 )
@@ -68,6 +69,37 @@ func (x *exchange) steps(filter string) (steps extension.Steps, failClosed bool,
 	return steps, failClosed, err
 }
 
+// bodyLimit returns the value of wire.BodyLimitKey that the route gives a filter, or "".
+func (x *exchange) bodyLimit(filter string) string {
+	o, _ := x.route.perFilter[filter].override.(*extprocv3.ExtProcOverrides)
+	for _, named := range o.GetGrpcInitialMetadata() {
+		if named.GetKey() == wire.BodyLimitKey {
+			return named.GetValue()
+		}
+	}
+	return ""
+}
+
+// readBody is holdBody for plugins. Those of several filters share one copy of a large body.
+func (x *exchange) readBody(limit int64) ([]byte, error) {
+	if held, ok := x.in.Body.(*http1.BufferedBody); ok && len(held.Unread) > wire.MaxBody && int64(len(held.Unread)) <= limit {
+		return held.Unread, nil
+	}
+	var taken int64
+	return x.holdBody(limit, func(n int) bool {
+		taken += int64(max(n, 0))
+		return x.takeForPlugins(n, max(taken, x.in.ContentLength))
+	})
+}
+
+// takeForPlugins takes n bytes for a body that has at least length bytes.
+func (x *exchange) takeForPlugins(n int, length int64) bool {
+	if length > wire.MaxBody {
+		return x.room.takeLarge(n)
+	}
+	return x.room.take(n)
+}
+
 func (c *pluginCall) request(x *exchange) *reply {
 	steps, failClosed, err := x.steps(c.filter)
 	if err != nil && failClosed { // Apply has refused the configuration, and said why
@@ -79,7 +111,8 @@ func (c *pluginCall) request(x *exchange) *reply {
 		Header: x.in.Header, Client: cmp.Or(x.real, x.client),
 	}
 	if r.Upgrade = x.upgrade != ""; x.in.ContentLength != 0 && !r.Upgrade {
-		r.ReadBody = func() ([]byte, error) { return x.holdBody(wire.MaxBody) }
+		x.gw.plugins.LargeBodies().Allow(r, x.bodyLimit(c.filter))
+		r.ReadBody = func() ([]byte, error) { return x.readBody(r.BodyLimit()) }
 	} else if x.in.ContentLength != 0 {
 		r.ReadBody = extension.UpgradeBody
 	}
@@ -91,7 +124,7 @@ func (c *pluginCall) request(x *exchange) *reply {
 		return cmp.Or(x.unheld, &reply{status: answer.Status, header: answer.Header, body: string(answer.Body), reason: wire.PluginAnswered})
 	}
 	if body, set := r.NewBody(); set {
-		if !x.room.take(len(body) - freeBody) {
+		if !x.takeForPlugins(len(body)-freeBody, int64(len(body))) {
 			return overloaded
 		}
 		x.setBody(body)

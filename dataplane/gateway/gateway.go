@@ -229,7 +229,10 @@ func New(cfg Config) (*Gateway, error) {
 		Name: "muster_gateway_disk_behind", Help: "1 while the disk hangs, or lacks the configuration or the certificate in use.",
 	}, func() float64 { return float64(len(cfg.Disk.Failing())) }))
 	g.metrics.registry.MustRegister(prometheus.CollectorFunc(g.collectStats))
-	g.plugins = builtin.New(extension.Env{Group: cfg.Group, NodeID: cfg.NodeID, Logger: g.log, Metrics: g.metrics.registry, Control: client.Conn, Nodes: nodes, Logs: cfg.Logs})
+	g.plugins = builtin.New(extension.Env{
+		Group: cfg.Group, NodeID: cfg.NodeID, Logger: g.log, Metrics: g.metrics.registry, Control: client.Conn, Nodes: nodes, Logs: cfg.Logs,
+		Memory: int64(cfg.MaxHeapMB) << 20,
+	})
 	if g.requestLogs, err = newRequestLogs(cfg); err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}

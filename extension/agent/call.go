@@ -27,7 +27,10 @@ const slow = 250 * time.Millisecond
 // errEnded must stand for every early end of a call: one that ends without an error lets the request pass.
 var errEnded = errors.New("the call ended before the plugins had decided")
 
-type processor struct{ host *extension.Host }
+type processor struct {
+	host *extension.Host
+	room bodyRoom
+}
 
 // Process serves the one call of a request.
 func (p processor) Process(stream extprocv3.ExternalProcessor_ProcessServer) (err error) {
@@ -51,7 +54,8 @@ func (p processor) Process(stream extprocv3.ExternalProcessor_ProcessServer) (er
 	if err != nil || first.GetRequestHeaders() == nil || len(steps) == 0 {
 		return errEnded
 	}
-	c := &call{stream: stream, r: requestOf(first.GetRequestHeaders())}
+	c := &call{stream: stream, r: requestOf(first.GetRequestHeaders()), room: p.room, large: named[wire.BodyLimitKey] != nil}
+	p.host.LargeBodies().Allow(c.r, strings.Join(named[wire.BodyLimitKey], ","))
 	defer c.r.Done()
 	if !first.GetRequestHeaders().GetEndOfStream() && !c.r.Upgrade {
 		c.r.ReadBody = c.readBody
@@ -70,6 +74,11 @@ type call struct {
 	r      *extension.Request
 	atBody bool // Envoy waits for the reply to the body, not to the headers
 
+	room       bodyRoom
+	large      bool  // Envoy may send a large body
+	held       int64 // bytes of the room
+	overloaded bool  // the body found no room
+
 	mu    sync.Mutex  // keeps the timer's message apart from the reply
 	timer *time.Timer // nil unless steps are working
 }
@@ -78,6 +87,9 @@ type call struct {
 func (c *call) startWork() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.timer != nil {
+		return
+	}
 	c.timer = time.AfterFunc(slow, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -109,7 +121,8 @@ func withResponse() *filterv3.ProcessingMode {
 }
 
 func (c *call) readBody() ([]byte, error) {
-	if n, _ := strconv.Atoi(c.r.Header.Get("Content-Length")); n > wire.MaxBody {
+	declared, _ := strconv.ParseInt(c.r.Header.Get("Content-Length"), 10, 64)
+	if declared > c.r.BodyLimit() {
 		return nil, extension.ErrTooLarge
 	}
 	c.stopWork()
@@ -127,8 +140,12 @@ func (c *call) readBody() ([]byte, error) {
 	}); err != nil {
 		return nil, err
 	}
-	m, err := c.stream.Recv()
-	if headerOf(m.GetResponseHeaders()).Get(":status") == "413" { // Envoy's buffer is full
+	receive := c.stream.Recv
+	if c.large && (unknownLength || declared > wire.MaxBody) {
+		receive = c.receiveLarge
+	}
+	m, err := receive()
+	if errors.Is(err, extension.ErrTooLarge) || headerOf(m.GetResponseHeaders()).Get(":status") == "413" { // Envoy's buffer is full
 		return nil, extension.ErrTooLarge
 	}
 	if err != nil || m.GetRequestBody() == nil {
@@ -136,7 +153,7 @@ func (c *call) readBody() ([]byte, error) {
 	}
 	c.atBody = true
 	c.startWork()
-	if len(m.GetRequestBody().GetBody()) > wire.MaxBody || unknownLength && !m.GetRequestBody().GetEndOfStream() {
+	if int64(len(m.GetRequestBody().GetBody())) > c.r.BodyLimit() || unknownLength && !m.GetRequestBody().GetEndOfStream() {
 		return nil, extension.ErrTooLarge
 	}
 	return m.GetRequestBody().GetBody(), nil
@@ -144,9 +161,13 @@ func (c *call) readBody() ([]byte, error) {
 
 // request runs the steps, tells Envoy the outcome, and reports whether the request goes on.
 func (c *call) request(steps extension.Steps) (passed bool, err error) {
+	defer c.releaseBody()
 	r := c.r
 	header, uri := r.Header.Clone(), r.URI()
 	if answer := c.run(steps); answer != nil {
+		if c.overloaded {
+			answer = extension.Text(http.StatusServiceUnavailable, "")
+		}
 		return false, c.stream.Send(immediate(answer))
 	}
 	changes := &extprocv3.CommonResponse{}

@@ -35,9 +35,9 @@ func Start(host *extension.Host) *Server {
 		grpc.MaxRecvMsgSize(32<<20),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 		// Fixed windows spare each call the ping that measures the link, workers the growing of a stack.
-		grpc.StaticStreamWindowSize(2<<20), grpc.StaticConnWindowSize(16<<20), grpc.NumStreamWorkers(64),
+		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(16<<20), grpc.NumStreamWorkers(64),
 	)}
-	extprocv3.RegisterExternalProcessorServer(s.grpc, processor{host})
+	extprocv3.RegisterExternalProcessorServer(s.grpc, processor{host, newBodyRoom(host.LargeBodies().Memory())})
 	host.Register(s.grpc)
 	s.running.Go(func() { host.Run(ctx) })
 	return s

@@ -39,8 +39,10 @@ func (p *degraphql) Request(ctx context.Context, r *extension.Request) *extensio
 		return nil
 	}
 	var given map[string]json.RawMessage
-	if p.Variables != nil && (p.inTurn(ctx, body, func() error { return json.Unmarshal(body, &given) }) != nil || given == nil) {
-		return extension.Text(http.StatusBadRequest, "")
+	if p.Variables != nil {
+		if err := p.inTurn(ctx, r, body, func() error { return json.Unmarshal(body, &given) }); err != nil || given == nil {
+			return extension.Unreadable(err)
+		}
 	}
 	r.Query = ""
 	r.Header.Set("Content-Type", "application/json")

@@ -147,7 +147,7 @@ func (p *keycloak) logIn(ctx context.Context, r *extension.Request, tokens strin
 		return refusal, nil
 	}
 	var given map[string]any
-	if err := p.inTurn(ctx, body, func() error { given = argumentsOf(string(body)); return nil }); err != nil {
+	if err := p.inTurn(ctx, r, body, func() error { given = argumentsOf(string(body)); return nil }); err != nil {
 		return extension.Unreadable(err), nil
 	}
 	form := url.Values{"grant_type": {"password"}}

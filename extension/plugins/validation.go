@@ -68,7 +68,10 @@ func (p *validation) Request(ctx context.Context, r *extension.Request) *extensi
 		if refusal != nil {
 			return refusal
 		}
-		err = p.inTurn(ctx, body, func() error { return settings.FirstFault(p.checkBody(r, body)) })
+		err = p.inTurn(ctx, r, body, func() error { return settings.FirstFault(p.checkBody(r, body)) })
+	}
+	if errors.Is(err, extension.ErrTooLarge) {
+		return extension.Unreadable(err)
 	}
 	if err != nil {
 		return extension.Text(p.Status, cmp.Or(p.Message, settings.FirstFault(err).Error()))

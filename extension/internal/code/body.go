@@ -2,8 +2,7 @@ package code
 
 import (
 	"errors"
-
-	"github.com/musterhq/muster/wire"
+	"fmt"
 )
 
 // bodyError is the error of a body that cannot be read. The client is at fault, and not the code.
@@ -24,8 +23,8 @@ func (r *request) Body() ([]byte, error) {
 }
 
 func (r *request) SetBody(body []byte) error {
-	if len(body) > wire.MaxBody {
-		return errors.New("the new body is larger than 1 MiB")
+	if limit := r.current.BodyLimit(); int64(len(body)) > limit {
+		return fmt.Errorf("the new body is larger than the limit of %d bytes", limit)
 	}
 	switch old, err := r.Body(); {
 	case err != nil:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -151,7 +152,10 @@ func runAgent(a *cmdline.App, cmd *cobra.Command, cfg relay.Config, p planeSetti
 		return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: cmd.CommandPath() + " --help"}
 	}
 	defer debugsocket.Start(debugsocket.Config{Dir: sockets, Logger: cfg.Logger})()
-	host = builtin.New(extension.Env{Group: cfg.Groups[0], NodeID: cfg.ID, Logger: cfg.Logger, Metrics: r.Metrics(), Control: r.Conn, Nodes: nodes, Logs: &a.Logs})
+	host = builtin.New(extension.Env{
+		Group: cfg.Groups[0], NodeID: cfg.ID, Logger: cfg.Logger, Metrics: r.Metrics(), Control: r.Conn, Nodes: nodes, Logs: &a.Logs,
+		Memory: agentMemory(thisMachine(), debug.SetMemoryLimit(-1)),
+	})
 	plugins := agent.Start(host)
 	defer plugins.Stop() // after the Envoy, whose last requests need them
 	given := e.AgentSocket != ""

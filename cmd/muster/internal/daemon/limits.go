@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"runtime/debug"
 	"strconv"
 
@@ -21,6 +22,15 @@ const (
 
 // agentMemoryMB is what an agent needs beside its Envoy, with a group of some thousand routes.
 const agentMemoryMB = 64
+
+// agentMemory returns how many bytes an agent's plugins may plan with: Go's memory limit if there is one, or else the quarter
+// of the machine that Envoy's heap leaves. It is 0 if unknown.
+func agentMemory(m machine, goLimit int64) int64 {
+	if goLimit < math.MaxInt64 {
+		return goLimit
+	}
+	return int64(m.memoryMB) << 20 / 4
+}
 
 // planeLimits are the values of --max-heap and --max-connections of a gateway, or of an agent's Envoy.
 type planeLimits struct {
