@@ -56,6 +56,11 @@ func effectExamples() []effectExample {
 		{level.FixedWindows, `consumers: [{username: ann, plugins: {` + limit + `}}}]`, "consumer/ann plugins.limit-count", "count: 1,", "count: 1, policy: group,"},
 		{level.BufferedRequests, with(`proxy-control: {request_buffering: true}`), "route/r plugins.proxy-control.request_buffering", "request_buffering: true", ""},
 		{
+			level.LargeBodies, with(`request-validation: {body_schema: {}, max_req_body_size: 2000000}`), "route/r plugins.request-validation.max_req_body_size",
+			"2000000", "1048576",
+		},
+		{level.LargeBodies, with(`degraphql: {query: "{a}"}, client-control: {max_body_size: 2000000}`), "route/r plugins.client-control.max_body_size", "2000000", "1048576"},
+		{
 			level.RefusedBypasses,
 			`routes: [{id: read, uri: /a, methods: [GET], upstream: {` + nodes + `}}, {id: write, uri: /a, plugins: {key-auth: {}}, upstream: {` + nodes + `}}]`,
 			"route/read uris[0]", "methods:", "priority: 1, methods:",

@@ -299,6 +299,7 @@ func (c *routeCompiler) answers(route *routev3.Route, p pattern, list []plugin.A
 		c.expect(route)
 		one := proto.CloneOf(route)
 		one.Match.Headers = append(one.Match.Headers, a.Match...)
+		plugin.DropBodyLimit(one.TypedPerFilterConfig)
 		c.markNoChallenges(one, p)
 		c.markRedirect(one, a)
 		c.markResponding(one)

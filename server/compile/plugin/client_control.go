@@ -38,6 +38,9 @@ memory until it is complete, unless streaming is true: set that for large limits
 messages are not limited. Other plugins run first: a request that one of them also rejects gets that plugin's status.
 With request_buffering of proxy-control, all bodies are held.
 
+From feature ` + level.LargeBodies.String() + `, the limit of a route, a service or a global rule also lets plugins and code
+[read bodies](../operate/agent-plugins.md#request-bodies) above 1 MiB.
+
 With streaming, the upstream sees an aborted request when such a body exceeds the limit. Envoy needs
 [an agent](../operate/agent-plugins.md) to count these bodies; without one it responds to them with 503.
 

@@ -64,7 +64,9 @@ func compileGlobalBodyLimit(out *Output, config Config) {
 
 // LimitBodies applies the limit of the global rules to the compiled plugins of a route, unless the route's own limit is
 // no larger. grpc says whether the route's upstream speaks gRPC. The route needs the result as it does [Output.Programs].
+// It also settles how much of a body the route's plugins and code can read.
 func (o *Output) LimitBodies(limit GlobalBodyLimit, grpc bool) []Part {
+	o.allowLargeBodies(limit)
 	if limit.bytes == 0 || (o.MaxBody > 0 && o.MaxBody <= limit.bytes) {
 		return nil
 	}

@@ -32,7 +32,6 @@ services:
 			},
 			"required": ["query"]
 		}`).on(`{"x-unsupported": "use it on a route"}`, resource.WhereGlobalRule),
-		CheckNew: warnOfBodySize,
-		Compile:  guardCall("degraphql", "query"),
+		Compile: guardCall("degraphql", "query"),
 	}
 }

@@ -8,18 +8,9 @@ import (
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
-	"github.com/musterhq/muster/wire"
 )
 
 // These are CheckNew functions for fields that only some values make differ from APISIX.
-
-func warnOfBodySize(config Config) resource.Problems {
-	fields := config.GetFields()
-	if fields["max_req_body_size"].GetNumberValue() <= wire.MaxBody || (fields["body_schema"] == nil && fields["query"] == nil) {
-		return nil
-	}
-	return difference("max_req_body_size", "bodies above 1 MiB get 413; APISIX reads up to this size", "set it to at most 1048576")
-}
 
 func warnOfFilteredSize(config Config) resource.Problems {
 	fields := config.GetFields()

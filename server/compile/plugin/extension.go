@@ -19,9 +19,6 @@ import (
 // needsAgent ends the text of a plugin that calls with failClosed.
 const needsAgent = "\n\nEnvoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one it responds with 503."
 
-// maxBodySchema is the field max_req_body_size.
-const maxBodySchema = `{"type": "integer", "minimum": 1, "description": "Maximum body size in bytes. Larger bodies get 413, as do all bodies above 1 MiB."}`
-
 // extensionFilter makes one call for the plugins of APISIX's rewrite phase that package extension runs, and at
 // level 2 for all: Envoy merges what the route configuration and a route say to it.
 func extensionFilter() Filter {
@@ -106,7 +103,7 @@ func guardCall(plugin, readsBody string) func(*Output, Config) {
 				out.conflict = problemAt(readsBody, resource.CodeUnsupported, "a global rule cannot read bodies: Envoy buffers them only per route", "use the plugin on services")
 				return
 			}
-			out.BodyBuffer = wrapperspb.UInt64(wire.MaxBody)
+			out.readBodies(config.GetFields()[maxBodyField].GetNumberValue())
 		}
 		out.call(plugin, fields, failClosed)
 	}
@@ -114,9 +111,7 @@ func guardCall(plugin, readsBody string) func(*Output, Config) {
 
 // bufferForCode has Envoy hold the bodies that code reads.
 func (o *Output) bufferForCode() {
-	if o.BodyBuffer.GetValue() < wire.MaxBody {
-		o.BodyBuffer = wrapperspb.UInt64(wire.MaxBody)
-	}
+	o.BodyBuffer, o.bodyReaders = wrapperspb.UInt64(wire.MaxBody), append(o.bodyReaders, sizeLimit{})
 }
 
 // deliver gives a plugin of package extension a configuration.

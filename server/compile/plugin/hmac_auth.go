@@ -64,10 +64,6 @@ consumers:
 			if resource.IsReference(config.GetFields()["secret_key"].GetStringValue()) {
 				return unresolved("secret_key")
 			}
-			fields := config.GetFields()
-			if size := fields["max_req_body_size"]; fields["validate_request_body"].GetBoolValue() && (size == nil || size.GetNumberValue() > wire.MaxBody) {
-				return difference("validate_request_body", "bodies above 1 MiB get 413; API7 reads up to max_req_body_size, by default 64 MiB", "set max_req_body_size to at most 1048576")
-			}
 			return nil
 		},
 		// This plugin decides where the filter stands: restrictions and limits need its consumer.

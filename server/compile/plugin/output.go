@@ -103,6 +103,8 @@ type Output struct {
 	realIP bool
 	// restricted reports whether a plugin keeps requests out after package extension has seen them.
 	restricted bool
+	// bodyReaders has the max_req_body_size of each plugin that reads bodies, and a zero value for code that does.
+	bodyReaders []sizeLimit
 	// limitShard is the shard that holds the object's latest local limit.
 	limitShard string
 	// identities are the objects of JudgedAs.

@@ -62,8 +62,7 @@ services:
 			}
 			return problems
 		},
-		CheckNew: warnOfBodySize,
-		Compile:  compileRequestValidation,
+		Compile: compileRequestValidation,
 	}
 }
 
