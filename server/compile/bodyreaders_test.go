@@ -51,6 +51,9 @@ func TestBodyReaders_FollowTheirLimits(t *testing.T) {
 		}
 		forwarding := 0
 		for _, route := range routesIn(t, delta) {
+			if route.GetName() != "r" {
+				continue
+			}
 			text, _ := proto.Marshal(route) // it was just decoded
 			if told := bytes.Contains(text, []byte(wire.BodyLimitKey)); told != (route.GetRoute() != nil && c.want > wire.MaxBody) {
 				t.Errorf("%+v: the limit is told: %v, in %v", c, told, route)

@@ -2,7 +2,6 @@ package plugin
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"strconv"
 
@@ -76,23 +75,27 @@ func (o *Output) allowLargeBodies(ofRules GlobalBodyLimit) {
 		}
 	}
 	if most == wire.MaxBody || !o.level.Has(level.LargeBodies) {
-		o.warnOfUnsignedSizes(control)
+		o.warnOfSignedBodies(control)
 		return
 	}
 	o.BodyBuffer = wrapperspb.UInt64(most)
 	tellBodyLimit(o.PerFilter, most)
 }
 
-// warnOfUnsignedSizes warns if hmac-auth stays at 1 MiB although nobody has chosen that.
-func (o *Output) warnOfUnsignedSizes(control sizeLimit) {
+// warnOfSignedBodies warns if hmac-auth stays at 1 MiB although no setting asks for that.
+func (o *Output) warnOfSignedBodies(control sizeLimit) {
 	at := slices.IndexFunc(o.bodyReaders, func(l sizeLimit) bool { return l.bytes == 0 && l.path == "plugins.hmac-auth."+maxBodyField })
-	if at >= 0 && cmp.Or(control.bytes, wire.MaxLargeBody) > wire.MaxBody {
-		o.Warnings = append(o.Warnings, resource.Problem{
-			Object: o.bodyReaders[at].object, Path: "plugins.hmac-auth.validate_request_body", Code: resource.CodeUnsupported, Warning: true,
-			Message: "bodies above 1 MiB get 413; API7 reads up to max_req_body_size, by default 64 MiB",
-			Hint:    "set max_req_body_size; more than 1048576 needs " + level.LargeBodies.String(),
-		})
+	if at < 0 || (control.bytes > 0 && control.bytes <= wire.MaxBody) {
+		return
 	}
+	hint := "set " + maxBodyField
+	if !o.level.Has(level.LargeBodies) {
+		hint += " to at most 1048576"
+	}
+	o.Warnings = append(o.Warnings, resource.Problem{
+		Object: o.bodyReaders[at].object, Path: "plugins.hmac-auth.validate_request_body", Code: resource.CodeUnsupported, Warning: true,
+		Message: "bodies above 1 MiB get 413; API7 reads up to max_req_body_size, by default 64 MiB", Hint: hint,
+	})
 }
 
 // tellBodyLimit adds a limit to the calls of a typed_per_filter_config that can read bodies.
