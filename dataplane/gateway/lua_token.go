@@ -15,6 +15,7 @@ var (
 	consumerHeader = http.CanonicalHeaderKey("x-consumer-username")
 	keyHeader      = http.CanonicalHeaderKey(wire.PrivateHeaderPrefix + "key")
 	tokenHeader    = http.CanonicalHeaderKey(wire.TokenHeader)
+	payloadHeader  = http.CanonicalHeaderKey(wire.PayloadHeader)
 )
 
 // tokenFinder does what the script behind wire.TokenScript does: it has the next filter look for the
@@ -79,7 +80,7 @@ func queryValues(query, name string) (values []string) {
 }
 
 // tokenVerifier does what the script behind wire.SignatureScript does: it verifies the token as the
-// consumer's entry says.
+// consumer's entry says, and leaves its payload if the route asks for that.
 type tokenVerifier struct{}
 
 func (tokenVerifier) request(x *exchange) *reply {
@@ -96,6 +97,12 @@ func (tokenVerifier) request(x *exchange) *reply {
 		return &reply{status: http.StatusUnauthorized, body: "Client authentication failed.", reason: byScript}
 	}
 	x.in.Header[consumerHeader] = []string{entry[0]}
+	if x.route == nil {
+		return nil
+	}
+	if prefix := x.route.metadata[wire.JWTSignature].GetFields()[wire.PayloadKey].GetStringValue(); prefix != "" {
+		x.in.Header[payloadHeader] = []string{prefix + strings.Split(token, ".")[1]} // a signed token has three parts
+	}
 	return nil
 }
 

@@ -167,7 +167,7 @@ func (r *route) setMetadata(m *corev3.Metadata) error {
 	r.metadata = m.GetFilterMetadata()
 	for name := range r.metadata {
 		switch name {
-		case wire.Responses, wire.RefusalTexts, wire.ForwardAuth, wire.JWTToken, wire.CSRF, wire.AboutRoute, wire.LogMetadata, wire.TraceMetadata,
+		case wire.Responses, wire.RefusalTexts, wire.ForwardAuth, wire.JWTToken, wire.JWTSignature, wire.CSRF, wire.AboutRoute, wire.LogMetadata, wire.TraceMetadata,
 			wire.Credentials, wire.KeyQuery, wire.RealIP, wire.PlainHTTP, wire.CORS, wire.SlashesFilter:
 		default:
 			return fmt.Errorf("metadata of %q is not supported", name)

@@ -1,9 +1,40 @@
 package luaapi
 
-import "github.com/musterhq/muster/internal/lua"
+import (
+	"encoding/base64"
+	"strings"
 
-// tokenClaims is ctx.jwt_auth_payload.
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/lua"
+	"github.com/musterhq/muster/wire"
+)
+
+const claimsField = "jwt_auth_payload"
+
+// tokenClaims is ctx.jwt_auth_payload while ctx lacks it. The table becomes a field of ctx, so all code of the request shares it.
 func (r *Request) tokenClaims() lua.Value {
-	r.unsupported("ctx.jwt_auth_payload")
-	return nil
+	if !r.current.plugin.level.Has(level.MoreLuaAPI) {
+		r.unsupported("ctx." + claimsField)
+	}
+	claims := r.verifiedClaims()
+	if claims != nil {
+		r.s.Set(r.context(), claimsField, claims)
+	}
+	return claims
+}
+
+// verifiedClaims returns the payload of the token that jwt-auth of the code's owner has verified so far, or nil.
+func (r *Request) verifiedClaims() lua.Value {
+	lines := r.host.Header()[canonical(wire.PayloadHeader)]
+	if len(lines) != 1 {
+		return nil
+	}
+	encoded, own := strings.CutPrefix(lines[0], wire.PayloadPrefix(r.scope.Owner))
+	if !own {
+		return nil
+	}
+	r.write(len(encoded))
+	payload, err := base64.RawURLEncoding.DecodeString(encoded)
+	r.check(err)
+	return r.decodeJSON(string(payload), r.api.null)
 }

@@ -39,6 +39,7 @@ func TestPinned_WhatGatewaysImplementInGo(t *testing.T) {
 		"forward_auth_readings.lua":      "cb1fbf35119fe90e",
 		"json.lua":                       "352077f0eca4082e",
 		"jwt_base64.lua":                 "847a9bcc78879ebb",
+		"jwt_payload.lua":                "d4e7ebc79beda2ba",
 		"jwt_signature.lua":              "5b0e185d9086e37f",
 		"jwt_token.lua":                  "2ea2ac892542102a",
 		"key_auth_hide.lua":              "7fe3e2c338d80cc5",

@@ -129,6 +129,9 @@ func (o *Output) authenticate(c credentials) {
 			place["required"] = structpb.NewListValue(c.jwt.requiredList())
 		}
 		o.note(wire.JWTToken, map[string]*structpb.Value{"place": structpb.NewStructValue(&structpb.Struct{Fields: place})})
+		if c.jwt.Store == true {
+			o.storeClaims()
+		}
 	}
 	if c.shared = o.sharesExpressions(); c.shared {
 		o.shareExpressions(c)

@@ -26,6 +26,8 @@ var (
 	tokenScript string
 	//go:embed jwt_signature.lua
 	signatureScript string
+	//go:embed jwt_payload.lua
+	payloadScript string
 	//go:embed sha256.lua
 	sha256Script string
 	//go:embed jwt_base64.lua
@@ -83,7 +85,7 @@ consumers:
 				"realm": {"type": "string", "default": "jwt", "pattern": "`+realmPattern+`", "description": "The realm in the WWW-Authenticate header of rejections."},
 				"anonymous_consumer": `+anonymousSchema+`,
 				"claims_to_verify": {"type": "array", "items": {"type": "string", "enum": ["exp", "nbf"]}, "description": "The claims that a token must have. Both are verified whenever a token has them."},
-				"store_in_ctx": {"x-unused": true}
+				"store_in_ctx": {"description": "If true, [Lua code](../traffic/lua.md) of the same owner gets the verified token's payload as ctx.jwt_auth_payload. Needs feature `+level.MoreLuaAPI.String()+`."}
 			}
 		}`, resource.WhereService, resource.WhereRoute).on(`{"x-unsupported": "put it on services"}`, resource.WhereGlobalRule).on(`{
 			"type": "object",
@@ -109,11 +111,11 @@ consumers:
 			if resource.IsReference(config.GetFields()["secret"].GetStringValue()) {
 				return unresolved("secret")
 			}
-			return append(checkAnonymous(config), checkRequiredClaims(config)...)
+			return slices.Concat(checkAnonymous(config), checkRequiredClaims(config), checkStore(config))
 		},
 		Filters: []Filter{
 			{Name: wire.JWTToken, Config: scripted(), Common: script(tokenSource(), nil), When: wire.TokenHeader, Before: "key-auth"},
-			{Name: wire.JWTSignature, Config: scripted(), Common: script(signatureSource(), nil), When: wire.TokenHeader},
+			{Name: wire.JWTSignature, Config: scripted(), Common: script(signatureSource()+payloadScript, nil), When: wire.TokenHeader},
 		},
 		Compile: func(out *Output, config Config) {
 			var c jwtAuthConfig
@@ -144,6 +146,8 @@ type jwtAuthConfig struct {
 	Anonymous       string   `json:"anonymous_consumer"`
 	Realm           string   `json:"realm"`
 	Required        []string `json:"claims_to_verify"`
+	// Store has no type, because stored objects may have any value.
+	Store any `json:"store_in_ctx"`
 }
 
 func (c *jwtAuthConfig) requiredList() *structpb.ListValue {
@@ -164,6 +168,14 @@ func checkRequiredClaims(config Config) resource.Problems {
 		}
 	}
 	return nil
+}
+
+func checkStore(config Config) resource.Problems {
+	store := config.GetFields()["store_in_ctx"]
+	if _, boolean := store.AsInterface().(bool); store == nil || boolean {
+		return nil
+	}
+	return difference("store_in_ctx", "has no effect, because it is not a boolean; APISIX refuses it", "write true or false, without quotes")
 }
 
 func checkTokenPlaces(config Config) resource.Problems {

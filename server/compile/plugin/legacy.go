@@ -62,6 +62,8 @@ func filterAt(l level.Level, f Filter) (_ Filter, exists bool) {
 		return f, l.Has(level.StandardUserinfo)
 	case f.Name == realIPRecursion:
 		return f, l.Has(level.RecursiveRealIP)
+	case f.Name == wire.JWTSignature && !l.Has(level.MoreLuaAPI):
+		f.Common = script(signatureSource(), nil)
 	case f.Name == keySourceFilter:
 		f.Config = usualKeySource(l)
 	case f.Name == realIPSource:

@@ -105,6 +105,8 @@ type Output struct {
 	restricted bool
 	// bodyReaders has the max_req_body_size of each plugin that reads bodies, and a zero value for code that does.
 	bodyReaders []sizeLimit
+	// claimsOf is the object whose jwt-auth leaves a token's payload for code, or nil.
+	claimsOf *resource.Key
 	// limitShard is the shard that holds the object's latest local limit.
 	limitShard string
 	// identities are the objects of JudgedAs.

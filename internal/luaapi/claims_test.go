@@ -1,0 +1,43 @@
+package luaapi
+
+import (
+	"encoding/base64"
+	"strings"
+	"testing"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/wire"
+)
+
+func payloadLine(owner, payload string) string {
+	return wire.PayloadHeader + ": " + wire.PayloadPrefix(owner) + base64.RawURLEncoding.EncodeToString([]byte(payload))
+}
+
+func TestTokenClaims_AreThoseOfTheCodesOwner(t *testing.T) {
+	const payload, claims = `{"sub":"7","roles":["a"],"none":null}`, `{none=null,roles={1="a"},sub="7"} true`
+	for _, c := range []struct {
+		level         level.Level
+		owner, header string
+		want          string
+	}{
+		{7, "", payloadLine("", payload), claims},
+		{7, "shop", payloadLine("shop", payload), claims},
+		{7, "shop", payloadLine("shop2", payload), "nil true"},
+		{7, "shop", payloadLine("", payload), "nil true"},
+		{7, "", payloadLine("shop", payload), "nil true"},
+		{7, "", "Accept: */*", "nil true"},
+		{0, "", payloadLine("", payload), "ctx.jwt_auth_payload is not available"},
+	} {
+		p := inline(t, Access, functionSource(`show(ctx.jwt_auth_payload, ctx.jwt_auth_payload == ngx.ctx.api_ctx.jwt_auth_payload)`))
+		p.level = c.level
+		response := newResponse()
+		_, err := testAPI().Begin(newHost("GET /", c.header), Scope{Owner: c.owner}, response).Run(p, Access)
+		got := string(response.Body)
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
