@@ -247,7 +247,8 @@ func TestAdmission_LargeBodiesLeaveRoomForSmallOnes(t *testing.T) {
 	a := newAdmission(Config{MaxHeapMB: 100, Logger: slog.New(slog.DiscardHandler)}, 0)
 	read := func(length int, chunked bool) error {
 		x := &exchange{in: httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", bytes.NewReader(make([]byte, length))), raw: httptest.NewRecorder()}
-		if x.room.from, x.route = a, (&route{}); chunked {
+		x.room.from, x.route = a, &route{}
+		if chunked {
 			x.in.ContentLength = -1
 		}
 		if _, err := x.readBody(size); err != nil {

@@ -61,7 +61,8 @@ func TestBodyReaders_FollowTheirLimits(t *testing.T) {
 			if route.GetRoute() == nil {
 				continue
 			}
-			if forwarding++; route.GetRequestBodyBufferLimit().GetValue() != c.want {
+			forwarding++
+			if route.GetRequestBodyBufferLimit().GetValue() != c.want {
 				t.Errorf("%+v: Envoy holds %v", c, route.GetRequestBodyBufferLimit())
 			}
 		}
