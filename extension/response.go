@@ -41,6 +41,7 @@ type Response struct {
 	held     []byte
 	reserved int
 	unit     bodyUnit // the largest that a rewrite needs
+	ended    bool     // a rewrite has declared its end
 	begun    bool     // the rewrites have seen a part of it
 }
 
@@ -108,6 +109,9 @@ func (r *Response) FilterParts(f func(part []byte, last bool) ([]byte, error)) {
 	})
 }
 
+// EndBody ends the response with what the calling rewrite returns. The data plane reads no more of the upstream's body.
+func (r *Response) EndBody() { r.ended = true }
+
 // HasEvents reports whether the body is a stream of server-sent events.
 func (r *Response) HasEvents() bool {
 	return strings.HasPrefix(strings.ToLower(r.Header.Get("Content-Type")), "text/event-stream")
@@ -137,6 +141,12 @@ func (r *Response) WantsBody() bool { return r.Rewrites() || len(r.copies) > 0 }
 
 // Rewrites reports whether Pass returns something else than it gets.
 func (r *Response) Rewrites() bool { return len(r.rewrites) > 0 }
+
+// Ended reports whether a rewrite has called EndBody.
+func (r *Response) Ended() bool { return r.ended }
+
+// DropCopies is for a body that ends early, and so must not be copied.
+func (r *Response) DropCopies() { r.copies = nil }
 
 // Pass takes the next part of the body, and returns what to send in its place.
 func (r *Response) Pass(part []byte, last bool) ([]byte, error) {

@@ -188,6 +188,20 @@ func (x *exchange) passReplaced(body io.Reader, stop func()) {
 	}
 }
 
+// pluginsEndBody reports whether a plugin has ended the response before the upstream. No plugin then copies the body.
+func (x *exchange) pluginsEndBody() bool {
+	ended := slices.ContainsFunc(x.active, func(f activeFilter) bool {
+		w, ok := f.(*pluginBody)
+		return ok && w.resp.Ended()
+	})
+	for i := 0; ended && i < len(x.active); i++ {
+		if w, ok := x.active[i].(*pluginBody); ok {
+			w.resp.DropCopies()
+		}
+	}
+	return ended
+}
+
 func (w *pluginBody) Write(p []byte) (int, error) { return len(p), w.pass(p, false) }
 
 // errBrokenOff is the error of a body that plugins cannot pass on. The client must not take the response for complete.

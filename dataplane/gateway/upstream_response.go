@@ -101,6 +101,10 @@ func (x *exchange) copyBody(resp *http.Response) error {
 			}
 			written += int64(n)
 			x.sent = written
+			if err == nil && x.pluginsEndBody() {
+				resp.Trailer = nil
+				return nil
+			}
 			if written != resp.ContentLength && err == nil {
 				if ferr := rc.Flush(); ferr != nil {
 					return ferr

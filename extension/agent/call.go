@@ -229,7 +229,7 @@ func (c *call) response() error {
 		if err != nil {
 			return err
 		}
-		if err := c.stream.Send(reply); err != nil {
+		if err := c.stream.Send(reply); err != nil || resp.Ended() {
 			return err
 		}
 	}
@@ -278,7 +278,7 @@ func (c *call) responseBody(resp *extension.Response, m *extprocv3.HttpBody) (*e
 	changes := &extprocv3.CommonResponse{}
 	if rewrites {
 		changes.BodyMutation = &extprocv3.BodyMutation{Mutation: &extprocv3.BodyMutation_StreamedResponse{
-			StreamedResponse: &extprocv3.StreamedBodyResponse{Body: part, EndOfStream: m.GetEndOfStream()},
+			StreamedResponse: &extprocv3.StreamedBodyResponse{Body: part, EndOfStream: m.GetEndOfStream() || (m != nil && resp.Ended())},
 		}}
 	}
 	return &extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ResponseBody{ResponseBody: &extprocv3.BodyResponse{Response: changes}}}, err

@@ -29,6 +29,11 @@ const (
 	//
 	// Remedy: Lower the limit to 1 MiB, or check that the data planes have the memory for such bodies.
 	LargeBodies
+	// MoreLuaAPI: [Lua code](lua.md) gets `ctx.jwt_auth_payload`, `ctx.curr_req_matched`, its route's labels, and in `ngx.var.uri` the path that `proxy-rewrite` has set.
+	// All data planes have `resty.cookie`, `resty.jit-uuid`, `jwt:sign`, `core.utils.resolve_var` and the `connect` of `resty.http`.
+	//
+	// Remedy: Read `ctx.var.uri` where the client's path is meant.
+	MoreLuaAPI
 	// KeptAuthorization: After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless
 	// the access token goes there. Below the level, the header is removed.
 	//
@@ -253,6 +258,9 @@ const (
 	// CheckedEnvironment: New or changed Lua code is refused if it compares a variable value with the result of `os.getenv` for a name that `env` lacks. Below the level
 	// it gets a warning.
 	CheckedEnvironment
+	// NilArguments: Lua code fails, as in nginx, if it passes nil for an optional argument where nginx refuses that, as in `ngx.redirect(url, nil)`.
+	// `close` of an HTTP client without a connection gives nil.
+	NilArguments
 	// CustomHeaders: `muster ingress` sends the response headers of the annotation [`custom-headers`](ingress-annotations.md). Below the level
 	// it sends none, and the Ingress gets an Event.
 	//
@@ -407,9 +415,6 @@ const (
 	SideBySideRules = level7 | Feature(Additive) | iota
 	// GlobalBodyLimits: A global rule can have `client-control`.
 	GlobalBodyLimits
-	// MoreLuaAPI: [Lua code](lua.md) can read `ctx.jwt_auth_payload`, `ctx.curr_req_matched`, a route's labels and the path that `proxy-rewrite` has set. All data planes
-	// have `resty.cookie`, `resty.jit-uuid`, `jwt:sign`, `core.utils.resolve_var` and the `connect` of `resty.http`.
-	MoreLuaAPI
 	// TrafficResponders: [Live traffic](../traffic/observability.md#live-traffic) says whether an Envoy or the application answered an error, as it does
 	// for gateways at every level.
 	TrafficResponders = level6 | Feature(Additive) | iota

@@ -11,16 +11,24 @@ import (
 
 const claimsField = "jwt_auth_payload"
 
-// tokenClaims is ctx.jwt_auth_payload while ctx lacks it. The table becomes a field of ctx, so all code of the request shares it.
+// tokenClaims is ctx.jwt_auth_payload while ctx lacks it.
 func (r *Request) tokenClaims() lua.Value {
 	if !r.current.plugin.level.Has(level.MoreLuaAPI) {
 		r.unsupported("ctx." + claimsField)
 	}
-	claims := r.verifiedClaims()
-	if claims != nil {
+	return nil
+}
+
+// storeClaims sets that field before the first code that follows jwt-auth. As in APISIX, it replaces the value of earlier
+// code, and later code may replace or remove it.
+func (r *Request) storeClaims() {
+	if r.claimsStored || !r.current.plugin.level.Has(level.MoreLuaAPI) {
+		return
+	}
+	if claims := r.verifiedClaims(); claims != nil {
+		r.claimsStored = true
 		r.s.Set(r.context(), claimsField, claims)
 	}
-	return claims
 }
 
 // verifiedClaims returns the payload of the token that jwt-auth of the code's owner has verified so far, or nil.

@@ -41,3 +41,20 @@ func TestTokenClaims_AreThoseOfTheCodesOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestTokenClaims_AreAssignedOnceAfterAuthentication(t *testing.T) {
+	h, response := newHost("GET /"), newResponse()
+	r := testAPI().Begin(h, Scope{}, response)
+	for _, statements := range []string{
+		`ctx.jwt_auth_payload = {sub = "early"}`,
+		`assert(rawget(ctx, "jwt_auth_payload").sub == "7"); ctx.jwt_auth_payload = nil`,
+		`assert(ctx.jwt_auth_payload == nil)`,
+	} {
+		p := inline(t, Access, functionSource(statements))
+		p.level = level.MoreLuaAPI.Level()
+		if _, err := r.Run(p, Access); err != nil {
+			t.Errorf("%s: %v", statements, err)
+		}
+		h.Exchange.Header = newHost("GET /", payloadLine("", `{"sub":"7"}`)).Header()
+	}
+}

@@ -140,7 +140,8 @@ func TestExchanges_BodiesAreFilteredAsInNginx(t *testing.T) {
 		"upper":      {all, `if not ngx.arg[2] then ngx.arg[1] = ngx.arg[1]:upper() end`},
 		"clear-last": {all, `if ngx.arg[2] then ngx.arg[1] = nil end`},
 		"observe":    {"empty " + all, `ngx.ctx.last = ngx.arg[1]`},
-		"replace":    {held + " large", `ngx.arg[1], ngx.arg[2] = "sorry", true`},
+		// The upstream of a stream waits for ever after its first line.
+		"replace": {all, `ngx.arg[1], ngx.arg[2] = "sorry", true`},
 		"collect": {held, `local c = ngx.ctx c.parts = c.parts or {} table.insert(c.parts, ngx.arg[1]) ngx.arg[1] = nil
 			if ngx.arg[2] then ngx.arg[1] = table.concat(c.parts):gsub("4000%-1234", "hidden") end`},
 	}
@@ -183,7 +184,7 @@ func TestExchanges_VariablesAreThoseOfNginx(t *testing.T) {
 		ngx.req.set_uri(uri) ngx.req.set_method(ngx.HTTP_PUT)
 		ngx.var.upstream_uri = uri .. (ngx.var.args and (uri:find("?", 1, true) and "&" or "?") .. ngx.var.args or "")`
 	note := noteVariables()
-	route := func(name, inRewrite, inNginx string, plugins object) codeRoute {
+	route := func(name, inRewrite, inNginx string, plugins jsonObject) codeRoute {
 		return codeRoute{
 			name: name, plugins: plugins, nginxRewrite: inNginx,
 			code: map[Phase]string{
@@ -195,8 +196,8 @@ func TestExchanges_VariablesAreThoseOfNginx(t *testing.T) {
 			directives: fmt.Sprintf(`set $route_id case-%[1]s; set $route_name name-%[1]s; set $upstream_uri "";`, name),
 		}
 	}
-	rewriteTo := func(replacement string) object {
-		return object{"proxy-rewrite": object{"regex_uri": []string{"^/[^/]*/(.*)", replacement}, "method": "PUT"}}
+	rewriteTo := func(replacement string) jsonObject {
+		return jsonObject{"proxy-rewrite": jsonObject{"regex_uri": []string{"^/[^/]*/(.*)", replacement}, "method": "PUT"}}
 	}
 	routes := []codeRoute{
 		route("plain", "", "", nil),

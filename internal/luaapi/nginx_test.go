@@ -82,11 +82,11 @@ type codeRoute struct {
 	name string
 	code map[Phase]string
 	// plugins are further ones for muster. directives, and code at the end of rewrite, do the same in nginx.
-	plugins                  object
+	plugins                  jsonObject
 	directives, nginxRewrite string
 }
 
-type object = map[string]any
+type jsonObject = map[string]any
 
 func caseRoutes() (routes []codeRoute) {
 	for _, c := range nginxCases {
@@ -169,20 +169,20 @@ func startMuster(t *testing.T, upstream string, routes []codeRoute) []dataPlane 
 }
 
 func musterFile(t *testing.T, upstream string, routes []codeRoute) string {
-	var pluginObjects, routeObjects []object
+	var pluginObjects, routeObjects []jsonObject
 	for _, r := range routes {
 		source, name := "local plugin = {priority = 2000}\n", "case-"+r.name
 		for phase, statements := range r.code {
 			source += fmt.Sprintf("plugin.%s = (function() %s end)()\n", phase, functionSource(statements))
 		}
-		plugins := object{name: object{}}
+		plugins := jsonObject{name: jsonObject{}}
 		maps.Copy(plugins, r.plugins)
-		pluginObjects = append(pluginObjects, object{"name": name, "source": source + "return plugin"})
-		routeObjects = append(routeObjects, object{
-			"id": name, "name": "name-" + r.name, "uris": []string{"/" + r.name, "/" + r.name + "/*"}, "plugins": plugins, "upstream": object{"nodes": object{upstream: 1}},
+		pluginObjects = append(pluginObjects, jsonObject{"name": name, "source": source + "return plugin"})
+		routeObjects = append(routeObjects, jsonObject{
+			"id": name, "name": "name-" + r.name, "uris": []string{"/" + r.name, "/" + r.name + "/*"}, "plugins": plugins, "upstream": jsonObject{"nodes": jsonObject{upstream: 1}},
 		})
 	}
-	file, err := json.Marshal(object{"custom_plugins": pluginObjects, "routes": routeObjects})
+	file, err := json.Marshal(jsonObject{"custom_plugins": pluginObjects, "routes": routeObjects})
 	if err != nil {
 		t.Fatal(err)
 	}

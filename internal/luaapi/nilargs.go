@@ -8,7 +8,7 @@ import (
 // refuseNil raises an error for an argument that is given and nil, as nginx does where it counts the arguments.
 // Below the level such code works, and must keep working when its data plane is upgraded.
 func (r *Request) refuseNil(args values, i int) {
-	if i < len(args) && args[i] == nil && r.current.plugin.level.Has(level.MoreLuaAPI) {
+	if i < len(args) && args[i] == nil && r.current.plugin.level.Has(level.NilArguments) {
 		r.s.ArgError(i, "value expected, got nil")
 	}
 }

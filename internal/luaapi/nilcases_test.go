@@ -28,7 +28,7 @@ func (c validCall) function() string {
 	case library == "ngx.shared.DICT":
 		return "ngx.shared.dict." + name
 	case c.member == "require": // lint warns of a name that is not literal
-		return "(function() return require end)()"
+		return "(select(1, require))"
 	case library == "table":
 		return fmt.Sprintf("require(%q)", c.member)
 	case library == "ngx.base64", strings.HasPrefix(library, "cjson"), name == "add_header", name == "split":

@@ -66,7 +66,7 @@ func TestReference_IsCurrent(t *testing.T) {
 	var page strings.Builder
 	err := template.Must(template.ParseFiles("testdata/reference.tmpl")).Execute(&page, map[string]any{
 		"Libraries": librarySections(), "Variables": codeList(listedVariables()), "Trusted": codeList(trustedHeaders), "Framing": codeList(framingHeaders),
-		"CtxVariables": codeList(ctxVariables), "CtxMissing": codeList(ctxMissing), "CtxResults": codeList(ctxResults),
+		"CtxVariables": codeList(ctxVariables), "CtxMissing": codeList(ctxMissing), "CtxResults": codeList(slices.DeleteFunc(slices.Clone(ctxResults), func(name string) bool { return name == claimsField })),
 		"Consumer": codeList(recordFields["ctx.consumer"]), "Route": codeList(recordFields["ctx.matched_route.value"]),
 		"Limits": []string{
 			fmt.Sprintf("A source | %d KiB", lua.MaxSource>>10),
@@ -75,7 +75,8 @@ func TestReference_IsCurrent(t *testing.T) {
 				RequestSteps/1_000_000, RequestBytes>>20),
 			"What a request's code keeps between calls | As much as a call can allocate",
 			fmt.Sprintf("What `body_filter` writes | 16 times what it gets, and %d MiB more", RequestBytes>>20),
-			"The code of all requests | 256 MiB for a data plane",
+			"The code of all requests | 256 MiB for a data plane, or half of [its memory](../operate/agent-plugins.md#request-bodies) if that is less, but at least 64 MiB",
+			"A request body that code reads or sets | 1 MiB, or [the route's limit](../operate/agent-plugins.md#request-bodies). If the code runs out of memory for a larger one, the client gets 413.",
 			"Calls of `resty.http` in a request | 10, with 1 MiB each and 60 s in all",
 			fmt.Sprintf("The body of an answer | %d MiB", maxAnswer>>20),
 			fmt.Sprintf("The headers of a message, after code sets one | %d lines and %d KiB", maxHeaderLines, maxHeaderBytes>>10),

@@ -97,6 +97,8 @@ type Request struct {
 	// assigned and getters are the variables that code has added to ctx.var.
 	assigned map[string]lua.Value
 	getters  map[string]variableGetter
+	// claimsStored is set once ctx has got jwt_auth_payload.
+	claimsStored bool
 	// ownHeaders are the request headers that code has set.
 	ownHeaders []string
 	// body is the request's body as code last saw it, for the response phases.
@@ -202,6 +204,7 @@ func (r *Request) run(p *Plugin, phase Phase, f func()) error {
 }
 
 func (r *Request) callPhase() {
+	r.storeClaims()
 	in, p := r.current, r.current.plugin
 	if in.conf == nil { // code may write to its configuration, which must not outlive the request
 		in.conf = r.s.Borrow(p.config, 0)

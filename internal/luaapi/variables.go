@@ -66,7 +66,7 @@ func (r *Request) ctxField(key lua.Value) lua.Value {
 		return r.api.ctxVar
 	case "headers":
 		return r.requestHeaders(false)
-	case "jwt_auth_payload":
+	case claimsField:
 		return r.tokenClaims()
 	case "conf_type":
 		return "route"

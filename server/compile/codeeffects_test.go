@@ -8,18 +8,20 @@ import (
 	"github.com/musterhq/muster/server/compile"
 )
 
-func TestEffects_OfCode(t *testing.T) {
+func codeEffectExamples() []effectExample {
 	const field = "route/r plugins.serverless-pre-function.functions[0]"
 	route := func(plugins string) string {
 		return `routes: [{id: r, uri: /a, upstream: {nodes: {"10.0.0.1:80": 1}}, plugins: {` + plugins + `}}]`
 	}
 	mask := route(inline("body_filter", 1, `ngx.arg[1] = ngx.arg[1]:upper()`))
-	for _, e := range []effectExample{
+	const plugin = "route/r plugins.serverless-pre-function"
+	return []effectExample{
 		{level.BodyFilterParts, mask, field, "ngx.arg[1]:", `require("apisix.core").response.hold_body_chunk(ctx):`},
 		{level.BodyFilterParts, strings.Replace(mask, "priority: 1", "disable: true", 1), field, "body_filter", "log"},
 		{level.LuaCaches, route(inline("access", 1, `require("apisix.core").lrucache.new()`)), field, "lrucache", "table"},
-	} {
-		checkEffectExample(t, e)
+		{level.MoreLuaAPI, route(inline("access", 1, `print(ngx.var.uri)`) + ", proxy-rewrite: {uri: /b}"), plugin, "ngx.var", "ctx.var"},
+		{level.MoreLuaAPI, route(inline("access", 1, `print(ctx.curr_req_matched)`)), plugin, "curr_req_matched", "route_id"},
+		{level.MoreLuaAPI, route(inline("access", 1, `print(ctx.jwt_auth_payload)`)), plugin, "jwt_auth_payload", "route_id"},
 	}
 }
 

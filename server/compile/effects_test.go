@@ -197,7 +197,7 @@ func affectedBy(f level.Feature, effects level.Effects) string {
 // A feature is checked, general or additive. One that is declared as checked must have a check.
 func TestEffects_EachCheckedFeatureHasAnExample(t *testing.T) {
 	for _, d := range level.Between(level.Oldest, level.Newest) {
-		examples := slices.DeleteFunc(effectExamples(), func(e effectExample) bool { return e.feature != d.Feature })
+		examples := slices.DeleteFunc(slices.Concat(effectExamples(), codeEffectExamples()), func(e effectExample) bool { return e.feature != d.Feature })
 		if checked := d.Feature.Class() == level.Checked; checked != (len(examples) > 0) {
 			t.Errorf("%s has %d examples: a feature needs one if and only if it is checked", d.Name, len(examples))
 		}

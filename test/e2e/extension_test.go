@@ -37,7 +37,7 @@ services:
     uris: [/lua]
     plugins:
       serverless-pre-function: {functions: ['return function(_, ctx) ngx.req.read_body(); ctx.size = #(ngx.req.get_body_data() or "") end']}
-      serverless-post-function: {phase: body_filter, functions: ['return function(_, ctx) assert(not ngx.var.arg_fail); ngx.arg[1] = ctx.size .. " " .. #ngx.arg[1] end']}
+      serverless-post-function: {phase: body_filter, functions: ['return function(_, ctx) assert(not ngx.var.arg_fail); ctx.sent = (ctx.sent or 0) + #ngx.arg[1]; ngx.arg[1] = ngx.arg[2] and ctx.size .. " " .. ctx.sent or nil end']}
   - {id: runaway, uris: [/runaway], plugins: {serverless-pre-function: {functions: ['return function() while true do end end']}}}
 `
 

@@ -19,6 +19,7 @@ func (r *request) Body() ([]byte, error) {
 	if err != nil {
 		return nil, bodyError{err}
 	}
+	r.budget.allowBody(len(body))
 	return body, nil
 }
 

@@ -18,15 +18,23 @@ var errSurplus = fmt.Errorf("%w: body_filter writes more than %d times what it g
 
 // followBody has body_filter see the body of a response.
 func (e *execution) followBody(ctx context.Context, resp *extension.Response) {
-	filter := func(part []byte, last bool) ([]byte, error) { return e.filterBody(ctx, part, last) }
-	if e.Level.Has(level.BodyFilterParts) {
+	inParts := e.Level.Has(level.BodyFilterParts)
+	filter := func(part []byte, last bool) ([]byte, error) {
+		part, ended, err := e.filterBody(ctx, part, last)
+		if ended && !last && inParts {
+			resp.EndBody()
+		}
+		return part, err
+	}
+	if inParts {
 		resp.FilterParts(filter)
 	} else {
 		resp.FilterBody(!resp.HasEvents(), filter)
 	}
 }
 
-func (e *execution) filterBody(ctx context.Context, part []byte, last bool) ([]byte, error) {
+// filterBody also reports whether the part is the last, or code has declared it so.
+func (e *execution) filterBody(ctx context.Context, part []byte, last bool) (_ []byte, ended bool, _ error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.partLength = len(part)
@@ -42,5 +50,5 @@ func (e *execution) filterBody(ctx context.Context, part []byte, last bool) ([]b
 		}
 		return false, e.surplus.resize(surplus)
 	})
-	return part, err
+	return part, last, err
 }

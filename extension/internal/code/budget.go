@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/internal/luaapi"
 	"github.com/musterhq/muster/wire"
@@ -28,9 +29,10 @@ const (
 
 // The limits of a process.
 const (
-	maxHeld = 256 << 20
-	// Requests that have more than smallRequest bytes leave reserved bytes to the others.
-	smallRequest, reserved = 1 << 20, 64 << 20
+	// Code can hold half of the process's memory, within these bounds.
+	leastHeld, maxHeld = 64 << 20, 256 << 20
+	// Requests that have more than smallRequest bytes leave a quarter of that to the others.
+	smallRequest = 1 << 20
 	// maxWait is how long code other than body_filter waits for a processor.
 	maxWait = time.Second
 )
@@ -41,10 +43,20 @@ var errOverloaded = errors.New("other code is using the data plane's memory or p
 type capacity struct {
 	processors chan struct{}
 	held       atomic.Int64
+	limit      int
 }
 
-func newCapacity() *capacity {
-	return &capacity{processors: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
+// newCapacity takes the memory of the process, in bytes.
+func newCapacity(memory int64) *capacity {
+	return &capacity{processors: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), limit: int(min(max(memory/2, leastHeld), maxHeld))}
+}
+
+// limitFor returns how much all code may hold after a request has grown to some bytes.
+func (c *capacity) limitFor(bytes int) int {
+	if bytes > smallRequest {
+		return c.limit / 4 * 3
+	}
+	return c.limit
 }
 
 // newLane returns the places that the calls of one program have in the line for the processors. So any number of them delay
@@ -59,11 +71,9 @@ type reservation struct {
 
 // resize takes more memory, or gives some back. After an error the memory must still be released.
 func (r *reservation) resize(bytes int) error {
-	more, limit := bytes-r.bytes, int64(maxHeld)
-	if r.bytes = bytes; bytes > smallRequest {
-		limit -= reserved
-	}
-	if more != 0 && r.capacity.held.Add(int64(more)) > limit && more > 0 {
+	more := bytes - r.bytes
+	r.bytes = bytes
+	if more != 0 && r.capacity.held.Add(int64(more)) > int64(r.capacity.limitFor(bytes)) && more > 0 {
 		return errOverloaded
 	}
 	return nil
@@ -111,10 +121,8 @@ func (b *budget) allowBody(bytes int) {
 
 // refill gives a state more steps or bytes, unless its call has reached a limit.
 func (b *budget) refill(ctx context.Context, s *lua.State) error {
-	if allowed := b.usedBefore + luaapi.RequestBytes + b.bodyBytes*bytesPerBodyByte - b.used(s); s.Bytes < 0 && allowed >= 0 {
-		more := -s.Bytes + min(allowed, byteSlice)
-		s.Bytes += more
-		if err := b.resize(b.bytes + more); err != nil {
+	if s.Bytes < 0 {
+		if err := b.takeBytes(s); err != nil {
 			return err
 		}
 	}
@@ -123,6 +131,19 @@ func (b *budget) refill(ctx context.Context, s *lua.State) error {
 		return b.takeTurn(ctx)
 	}
 	return nil
+}
+
+func (b *budget) takeBytes(s *lua.State) error {
+	limit := min(b.usedBefore+luaapi.RequestBytes+b.bodyBytes*bytesPerBodyByte, b.capacity.limitFor(b.used(s)))
+	switch left := limit - b.used(s); {
+	case left >= 0:
+		more := -s.Bytes + min(left, byteSlice)
+		s.Bytes += more
+		return b.resize(b.bytes + more)
+	case b.bodyBytes > 0 && !b.patient:
+		return bodyError{extension.ErrTooLarge}
+	}
+	return lua.ErrMemory
 }
 
 // recount gives back the memory that the code can no longer reach. It does so only once the state's charge has doubled, which keeps

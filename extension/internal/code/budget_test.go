@@ -12,7 +12,7 @@ import (
 )
 
 func TestBudget_LargeRequestsLeaveMemoryToSmallOnes(t *testing.T) {
-	shared := newCapacity()
+	shared := newCapacity(1 << 30)
 	take := func(bytes int) (*budget, error) {
 		b, s := newBudget(shared, shared.newLane()), lua.NewState(0, byteSlice)
 		b.begin(s, stepSlice)

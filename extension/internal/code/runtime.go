@@ -34,7 +34,7 @@ type Runtime struct {
 // New returns the runtime of a host.
 func New(host *extension.Host) *Runtime {
 	rt := &Runtime{
-		host: host, api: sync.OnceValue(luaapi.New), capacity: newCapacity(), connections: outbound.NewPool(),
+		host: host, api: sync.OnceValue(luaapi.New), capacity: newCapacity(host.LargeBodies().Memory()), connections: outbound.NewPool(),
 		dropped: newDroppedLines(), versionKey: rand.Text(),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_lua_failures_total", Help: "Requests in which Lua code failed, by reason: error, steps, memory, depth or overload.",

@@ -136,6 +136,7 @@ func compileCode(out *Output, config Config) {
 	}
 	out.warnOfOldPath(c)
 	out.warnOfMissingRoute(c)
+	out.recordNewFacts(c)
 	if out.owner != out.object { // the service or plugin config has delivered its sources
 		return
 	}

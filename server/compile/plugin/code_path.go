@@ -23,7 +23,15 @@ func (c Configured) RewritesPath() bool {
 // Otherwise it returns "".
 func (s *Plugins) MissesNewPath(c Configured) (where string) {
 	supplied := s.level.Has(level.MoreLuaAPI) && c.Where != resource.WhereGlobalRule
-	if supplied || !slices.ContainsFunc(s.callsOf(c), codeCall.followsRewrite) {
+	if supplied {
+		return ""
+	}
+	return s.readsNewPath(c)
+}
+
+// readsNewPath says where code reads the path, if it has a phase after a route's proxy-rewrite. Otherwise it returns "".
+func (s *Plugins) readsNewPath(c Configured) (where string) {
+	if !slices.ContainsFunc(s.callsOf(c), codeCall.followsRewrite) {
 		return ""
 	}
 	type pathOf struct{ library *musterv1.CustomPlugin }

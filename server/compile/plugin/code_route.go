@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/level"
@@ -23,11 +24,10 @@ func (o *Output) describeRoute(p *codeconfig.Program, calls []codeCall, configs 
 	if slices.ContainsFunc(configs, func(c Configured) bool { return o.set.readsRoute(c) != "" }) {
 		p.Route = o.routeForCode()
 	}
-	at := slices.IndexFunc(o.configs, func(c Configured) bool { return c.Name == "proxy-rewrite" && !c.Disabled() })
-	if at < 0 {
+	fields, rewrites := o.proxyRewrite()
+	if !rewrites {
 		return
 	}
-	fields := o.configs[at].Config.GetFields()
 	p.Rewrite = &codeconfig.Rewrite{URI: fields["uri"].GetStringValue(), Original: fields[originalPathField].GetBoolValue()}
 	for _, text := range fields["regex_uri"].GetListValue().GetValues() {
 		p.Rewrite.Pairs = append(p.Rewrite.Pairs, text.GetStringValue())
@@ -39,6 +39,27 @@ func (o *Output) describeRoute(p *codeconfig.Program, calls []codeCall, configs 
 		o.mutate(requestIDFilter, addition(codeconfig.MethodHeader, "%REQ(:METHOD)%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 		o.PrivateHeaders = append(o.PrivateHeaders, codeconfig.MethodHeader)
 	}
+}
+
+// recordNewFacts adds code to the effects of [level.MoreLuaAPI] if that tells it something else about a request.
+func (o *Output) recordNewFacts(c Configured) {
+	if o.set.effects == nil {
+		return
+	}
+	rewrite, rewrites := o.proxyRewrite()
+	if o.set.readsRoute(c) != "" || slices.Contains(o.set.ContextFields(c), "ctx.jwt_auth_payload") ||
+		(rewrites && (o.set.readsNewPath(c) != "" || rewrite["method"] != nil)) {
+		o.record(level.MoreLuaAPI, "")
+	}
+}
+
+// proxyRewrite returns the fields of the object's proxy-rewrite, if it has an enabled one.
+func (o *Output) proxyRewrite() (fields map[string]*structpb.Value, found bool) {
+	at := slices.IndexFunc(o.configs, func(c Configured) bool { return c.Name == "proxy-rewrite" && !c.Disabled() })
+	if at < 0 {
+		return nil, false
+	}
+	return o.configs[at].Config.GetFields(), true
 }
 
 // readsRoute says where code or one of its libraries may read a [luaapi.Route]. Otherwise it returns "".
