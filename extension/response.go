@@ -40,9 +40,10 @@ type Response struct {
 	copies   []func([]byte)
 	held     []byte
 	reserved int
+	passes   int
 	unit     bodyUnit // the largest that a rewrite needs
 	ended    bool     // a rewrite has declared its end
-	begun    bool     // the rewrites have seen a part of it
+	begun    bool     // the rewrites have seen a part of it, or get the end of an empty one too
 }
 
 // Text returns an answer in plain text.
@@ -84,7 +85,7 @@ func (r *Response) FilterBody(whole bool, f func(part []byte, last bool) ([]byte
 
 // FilterParts calls f as nginx calls a body filter: with the parts of the body as they arrive, and then with an empty last one.
 // Each server-sent event is one part, and so is a body with a Content-Length of up to 64 KiB. Other bodies are not held, and may have
-// any length. An error breaks the response off.
+// any length. For an empty body f gets only the last part. An error breaks the response off.
 func (r *Response) FilterParts(f func(part []byte, last bool) ([]byte, error)) {
 	unit, longest := anyPart, maxPart
 	length, err := strconv.Atoi(r.Header.Get("Content-Length"))
@@ -93,6 +94,7 @@ func (r *Response) FilterParts(f func(part []byte, last bool) ([]byte, error)) {
 	} else if err == nil && length <= maxPart {
 		unit = wholeBody
 	}
+	r.begun = true
 	r.addRewrite(unit, func(arrived []byte, last bool) (out []byte, _ error) {
 		for part := range slices.Chunk(arrived, longest) {
 			filtered, err := f(part, false)
@@ -111,6 +113,9 @@ func (r *Response) FilterParts(f func(part []byte, last bool) ([]byte, error)) {
 
 // EndBody ends the response with what the calling rewrite returns. The data plane reads no more of the upstream's body.
 func (r *Response) EndBody() { r.ended = true }
+
+// Reads counts the pieces in which the data plane has read the body so far. What the rewrites make of one piece is sent together.
+func (r *Response) Reads() int { return r.passes }
 
 // HasEvents reports whether the body is a stream of server-sent events.
 func (r *Response) HasEvents() bool {
@@ -150,6 +155,7 @@ func (r *Response) DropCopies() { r.copies = nil }
 
 // Pass takes the next part of the body, and returns what to send in its place.
 func (r *Response) Pass(part []byte, last bool) ([]byte, error) {
+	r.passes++
 	if r.Rewrites() && r.unit == anyPart {
 		return r.passPart(part, last)
 	}
@@ -225,7 +231,7 @@ func (r *Response) passEvents(part []byte, last bool) ([]byte, error) {
 
 // rewritten returns nil with an error.
 func (r *Response) rewritten(part []byte, last bool) (_ []byte, err error) {
-	if r.begun = r.begun || len(part) > 0; !r.begun { // Envoy passes on no body that a step could fill
+	if r.begun = r.begun || len(part) > 0; !r.begun { // only FilterParts fills an empty body
 		return part, nil
 	}
 	for _, f := range r.rewrites {

@@ -247,14 +247,24 @@ func (c *call) responseHeaders(resp *extension.Response, m *extprocv3.HttpHeader
 	if status == http.StatusSwitchingProtocols && resp.Status != status { // or Envoy would wait for the end of the tunnel
 		return immediate(extension.Text(resp.Status, ""))
 	}
+	changes := &extprocv3.CommonResponse{}
 	if m.GetEndOfStream() {
-		_, _ = resp.Pass(nil, true) // nothing is never too large
+		c.startWork()
+		body, err := resp.Pass(nil, true)
+		c.stopWork()
+		if err != nil {
+			return immediate(extension.Text(http.StatusServiceUnavailable, ""))
+		}
+		if len(body) > 0 {
+			changes.Status, changes.BodyMutation = extprocv3.CommonResponse_CONTINUE_AND_REPLACE, newBody(body)
+		}
 	}
 	if resp.Status != status {
 		resp.Header[":status"] = []string{strconv.Itoa(resp.Status)}
 	}
+	changes.HeaderMutation = mutation(before, resp.Header)
 	reply := &extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ResponseHeaders{
-		ResponseHeaders: &extprocv3.HeadersResponse{Response: &extprocv3.CommonResponse{HeaderMutation: mutation(before, resp.Header)}},
+		ResponseHeaders: &extprocv3.HeadersResponse{Response: changes},
 	}}
 	if resp.WantsBody() {
 		// Envoy's own buffer would hold only 64 KiB for a client of HTTP/2.

@@ -21,6 +21,10 @@ const (
 	//
 	// Remedy: Have code that needs the whole body, such as a mask, call `core.response.hold_body_chunk`. Otherwise it misses text that is split between two parts.
 	BodyFilterParts
+	// FilteredEmptyBodies: `body_filter` also runs for an empty body, as in nginx, and can fill it.
+	//
+	// Remedy: Check that the code can take an empty text, such as the body of a redirect.
+	FilteredEmptyBodies
 	// LuaCaches: [`core.lrucache`](lua.md#caches) keeps plain data between requests, until its `ttl` ends. Below the level it forgets everything after each request.
 	//
 	// Remedy: Check that each key names all that its value depends on, and that the `ttl` is short enough.
@@ -261,6 +265,9 @@ const (
 	// NilArguments: Lua code fails, as in nginx, if it passes nil for an optional argument where nginx refuses that, as in `ngx.redirect(url, nil)`.
 	// `close` of an HTTP client without a connection gives nil.
 	NilArguments
+	// OuterCompression: Envoy applies `gzip` and `brotli` after the `body_filter` of global rules, as the embedded gateway does at every level. Below the level,
+	// that code gets the compressed body. The raise drains Envoy's connections once.
+	OuterCompression
 	// CustomHeaders: `muster ingress` sends the response headers of the annotation [`custom-headers`](ingress-annotations.md). Below the level
 	// it sends none, and the Ingress gets an Event.
 	//

@@ -49,9 +49,27 @@ func (r *Request) configurationID() fingerprint {
 	return r.fingerprint(r.variable("route_id"), r.current.plugin.name, r.current.plugin.version)
 }
 
-// confVersion is ctx.conf_version. As in APISIX, it differs between routes.
+// confName is ctx.conf_type or ctx.conf_id. Code makes keys of them, so where caches last they name what APISIX has merged by this phase.
+func (r *Request) confName(isType bool) lua.Value {
+	kinds, ids := "route", r.s.ToString(r.variable("route_id"))
+	if r.cachesLast() {
+		if service, has := r.variable("service_id").(string); has {
+			kinds, ids = kinds+"&service", ids+"&"+service
+		}
+		if consumer, has := r.variable("consumer_name").(string); has && r.phase != Rewrite {
+			kinds, ids = kinds+"&consumer", ids+"&"+consumer
+		}
+	}
+	r.write(len(ids))
+	if isType {
+		return kinds
+	}
+	return ids
+}
+
+// confVersion is ctx.conf_version. It differs between routes and between consumers, and changes with all that code can read of them.
 func (r *Request) confVersion() string {
-	id := r.configurationID()
+	id := r.fingerprint(r.configurationID(), r.variable("consumer_name"), r.variable("http_x_consumer_custom_id"))
 	r.write(16)
 	return fmt.Sprintf("%x", id[:8])
 }

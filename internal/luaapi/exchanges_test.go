@@ -56,6 +56,12 @@ func (s *bodyServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	line, size := []byte("card 4000-1234\n"), 0
 	switch kind := path.Base(r.URL.Path); kind {
 	case "empty":
+	case "empty-chunked":
+		send(nil)
+		return
+	case "no-content":
+		w.WriteHeader(http.StatusNoContent)
+		return
 	case "chunked":
 		send(line[:7])
 		send(line[7:])
@@ -106,7 +112,8 @@ func (s *bodyServer) exchange(t *testing.T, address, method, target, body string
 	for lines := bufio.NewReader(response.Body); err == nil; {
 		var line []byte
 		line, err = lines.ReadBytes('\n')
-		if read = append(read, line...); bytes.HasPrefix(bytes.ToLower(line), []byte("data: ")) {
+		read = append(read, line...)
+		if bytes.HasPrefix(bytes.ToLower(line), []byte("data: ")) {
 			s.received <- struct{}{}
 		}
 	}
@@ -130,16 +137,16 @@ func compareExchanges(t *testing.T, nginx string, planes []dataPlane, exchange f
 }
 
 func TestExchanges_BodiesAreFilteredAsInNginx(t *testing.T) {
-	const streams, held = "lines events", "small chunked medium"
+	const streams, held = "lines events", "empty empty-chunked no-content small chunked medium"
 	const all = held + " large large-chunked " + streams
 	filters := map[string]struct{ bodies, code string }{
-		// Where a proxy splits other bodies depends on timing.
+		// Where a proxy splits other bodies depends on timing, and nginx also passes its flushes as empty parts.
 		"parts": {"small " + streams, `ngx.arg[1] = ngx.arg[1] .. "<" .. #ngx.arg[1] .. " " .. tostring(ngx.arg[2]) .. ">\n"`},
 		"count": {all, `local c = ngx.ctx c.bytes = (c.bytes or 0) + #ngx.arg[1]
 			if ngx.arg[2] then ngx.arg[1] = c.bytes .. " bytes, and " .. #ngx.arg[1] .. " in the last part" end`},
 		"upper":      {all, `if not ngx.arg[2] then ngx.arg[1] = ngx.arg[1]:upper() end`},
 		"clear-last": {all, `if ngx.arg[2] then ngx.arg[1] = nil end`},
-		"observe":    {"empty " + all, `ngx.ctx.last = ngx.arg[1]`},
+		"observe":    {all, `ngx.ctx.last = ngx.arg[1]`},
 		// The upstream of a stream waits for ever after its first line.
 		"replace": {all, `ngx.arg[1], ngx.arg[2] = "sorry", true`},
 		"collect": {held, `local c = ngx.ctx c.parts = c.parts or {} table.insert(c.parts, ngx.arg[1]) ngx.arg[1] = nil
@@ -151,8 +158,14 @@ func TestExchanges_BodiesAreFilteredAsInNginx(t *testing.T) {
 			name: name, code: map[Phase]string{HeaderFilter: `ngx.header.content_length = nil`, BodyFilter: filter.code}, directives: "proxy_buffering off;",
 		})
 	}
+	routes = append(routes, codeRoute{name: "answer", code: map[Phase]string{Access: `ngx.print(("abc\n"):rep(2^20))`, BodyFilter: filters["upper"].code}})
 	upstream := startBodyServer(t)
 	nginx, planes := startNginx(t, upstream.address, routes), startMuster(t, upstream.address, routes)
+	for target, method := range map[string]string{"/count/small": http.MethodHead, "/answer": http.MethodGet} {
+		t.Run(method+target, func(t *testing.T) {
+			compareExchanges(t, nginx, planes, func(t *testing.T, address string) string { return upstream.exchange(t, address, method, target, "") })
+		})
+	}
 	for name, filter := range filters {
 		for kind := range strings.FieldsSeq(filter.bodies) {
 			t.Run(name+"/"+kind, func(t *testing.T) {

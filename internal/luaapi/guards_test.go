@@ -67,7 +67,7 @@ func TestAborts_AreNotCaughtAndChangeNothing(t *testing.T) {
 		`ngx.exit(600)`:                                                "between 200 and 599",
 		`ngx.exit(ngx.ERROR)`:                                          "between 200 and 599",
 		`ngx.exit(ngx.OK)`:                                             "would skip",
-		`ngx.print(("x"):rep(2^20), "x")`:                              "larger than 1 MiB",
+		`ngx.print(("x"):rep(2^23), "x")`:                              "larger than 8 MiB",
 		`ngx.re.match("a", "(?!b)a")`:                                  "cannot run the regular expression",
 		`ngx.re.find("a", "(a)\\1")`:                                   "cannot run the regular expression",
 		`ngx.re.gsub("a", "a", "$x")`:                                  "in a replacement",

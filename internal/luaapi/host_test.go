@@ -70,6 +70,7 @@ func (h *fakeHost) Variable(name string) (string, bool) {
 }
 
 func (h *fakeHost) Fetch(call Outbound) (*Response, string, error) {
+	call.Reserve = nil // tests compare the rest
 	h.fetched = append(h.fetched, call)
 	if h.reply == nil {
 		return nil, "connection refused", nil

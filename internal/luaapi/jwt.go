@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
+	"slices"
 	"strings"
 
 	"github.com/musterhq/muster/internal/jwtauth"
@@ -31,7 +32,7 @@ func loadJWT(r *Request, args values) values {
 	text, _ := lua.Arg(args, 1).(string)
 	r.read(len(text))
 	parts := strings.SplitN(text, ".", 4)
-	if len(parts) != 3 {
+	if len(parts) != 3 || slices.Contains(parts, "") {
 		return invalid("invalid jwt string")
 	}
 	token := r.table("typ", "JWT", "raw_header", parts[0], "raw_payload", parts[1], "signature", parts[2], "valid", true, "verified", false)

@@ -104,12 +104,12 @@ func TestConnect(t *testing.T) {
 		{`client:set_timeout(500) local t = {scheme = "https", host = "a.test", ssl_server_name = "a.test", pool_size = 1, method = "post", path = "/a", query = {b = 1}, headers = {Host = "b.test"}, body = "c"}
 			show(client:connect(t)) local res = client:request(t) show(res.status, res.reason, res.headers, res.has_body, res.body, res:read_body()) show((res:read_body()), client:set_keepalive()) show(client:request(t))`,
 			`true|201 "Created" {X-B="2"} true nil "hello"|nil 1|nil "closed"`,
-			[]Outbound{{"POST", "https://a.test/a?b=1", map[string][]string{"Host": {"b.test"}}, []byte("c"), 500 * time.Millisecond, true}}},
+			[]Outbound{{"POST", "https://a.test/a?b=1", map[string][]string{"Host": {"b.test"}}, []byte("c"), 500 * time.Millisecond, true, nil}}},
 		{`show(client:connect("[::1]", 81)) local read = client:request({path = "/a?b"}).body_reader show(read(2), read(2), read(), read()) show(client:request({method = "HEAD", path = "@b.test"}).has_body)`,
-			`1|"he" "ll" "o"|false`, []Outbound{{"GET", "http://[::1]:81/a?b", none, nil, 0, true}, {"HEAD", "http://[::1]:81/@b.test", none, nil, 0, true}}},
+			`1|"he" "ll" "o"|false`, []Outbound{{"GET", "http://[::1]:81/a?b", none, nil, 0, true, nil}, {"HEAD", "http://[::1]:81/@b.test", none, nil, 0, true, nil}}},
 		{`for _, verify in ipairs({true, false}) do client:connect("a.test", 443) client:ssl_handshake(nil, "a.test", verify) client:request({}) client:close() end
 			client:connect({scheme = "https", host = "a.test", port = 80, ssl_verify = false}) client:request({})`, ``,
-			[]Outbound{{"GET", "https://a.test/", none, nil, 0, true}, {"GET", "https://a.test/", none, nil, 0, false}, {"GET", "https://a.test:80/", none, nil, 0, false}}},
+			[]Outbound{{"GET", "https://a.test/", none, nil, 0, true, nil}, {"GET", "https://a.test/", none, nil, 0, false, nil}, {"GET", "https://a.test:80/", none, nil, 0, false, nil}}},
 		{`for _, host in ipairs({"", "u@a.test", "a.test:1", "a.test?", "a.test#", "a test", ("a"):rep(256)}) do assert(not client:connect(host, 80) and not client:request({})) end`, ``, nil},
 	} {
 		h := newHost("GET /")

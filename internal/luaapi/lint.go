@@ -109,8 +109,9 @@ type linter struct {
 	// globalReads has the reads of globals that muster does not supply.
 	globalReads []*ast.IdentExpr
 	// unset has the node that stands for all reads of a name that env lacks.
-	unset  map[string]*node
-	caches cacheUses
+	unset         map[string]*node
+	computedReads []computedRead
+	caches        cacheUses
 
 	// The budgets bound the work on constants, which a source can use any number of times.
 	regexBudget, textBudget int
@@ -144,6 +145,7 @@ func (r *lintRun) lint(source Source) *linter {
 		}
 	}
 	l.checkGlobals()
+	l.checkComputedReads()
 	l.noteCaches()
 	return l
 }

@@ -62,6 +62,9 @@ func (l *linter) callValue(function value, c call) value {
 // callCode follows a call of a function that is not muster's.
 func (l *linter) callCode(function value, args []value) value {
 	for i, arg := range args {
+		if arg.node == nil && arg.text != "" {
+			arg.node = &node{held: arg}
+		}
 		function.node.field(parameterField(i)).receive(arg.node)
 		l.caches.unclear = l.caches.unclear || arg.cached
 	}
@@ -240,7 +243,7 @@ func (l *linter) require(c call) value {
 	case l.source.Name == "":
 		l.warn(line, "an inline function cannot require "+name+"; code fails where it uses the module", "move the code into a custom plugin")
 	case !exists:
-		l.warn(line, "the module "+name+" is neither built in nor a custom plugin; code fails where it uses the module", "add "+plugin+" to custom_plugins")
+		l.warn(line, "the module "+name+" is neither built in nor a custom plugin; code fails where it uses the module", "if it is a library of yours, add "+plugin+" to custom_plugins")
 	default:
 		if l.exports[plugin] == nil {
 			l.lint(library) // for what it returns; its warnings are its own

@@ -33,13 +33,39 @@ type comparison struct {
 
 func (l *linter) getenv(line int, name value) value {
 	switch {
+	case name.isNil:
+		return value{}
 	case name.text == "":
+		l.computedReads = append(l.computedReads, computedRead{line, name.node})
 		return value{}
 	case slices.Contains(l.source.Env, name.text):
 		return value{present: true}
 	}
 	l.warn(line, unsetMessage(name.text, l.source.Name, ""), unsetHint(name.text, l.source.Name))
 	return value{node: &node{read: &unsetRead{l.source.Name, name.text, line, nodeIn(l.unset, name.text)}}}
+}
+
+// computedRead is a call of os.getenv whose argument is not a constant.
+type computedRead struct {
+	line int
+	name *node
+}
+
+// checkComputedReads warns of the constants that reach such a call, as through a function's parameter. It refuses nothing, because
+// it cannot tell which caller gets which result.
+func (l *linter) checkComputedReads() {
+	seen := map[*node]bool{}
+	for _, read := range l.computedReads {
+		if len(l.source.Env) == 0 {
+			l.warn(read.line, "os.getenv is always nil, because the code has no env", unsetHint("the name", l.source.Name))
+			continue
+		}
+		for _, n := range origins(read.name, seen) {
+			if name := n.held.text; name != "" && !slices.Contains(l.source.Env, name) {
+				l.warn(read.line, unsetMessage(name, l.source.Name, ""), unsetHint(name, l.source.Name))
+			}
+		}
+	}
 }
 
 // unsetMessage is about a call in the source reader. where says where that is, if the warning has another line.
@@ -71,6 +97,7 @@ func (l *linter) compare(line int, v, with value) {
 		l.test(v)
 		return
 	}
+	with.constant = with.constant || with.path == "ngx.null"
 	if with.constant { // as in `(a or "") == ""`
 		l.tested = append(l.tested, v.operands)
 	}
@@ -128,6 +155,6 @@ func unsetWarning(own string, r *unsetRead, c comparison) Warning {
 	if r.source == own && w.Line == r.line {
 		call = ""
 	}
-	w.Message = unsetMessage(r.variable, r.source, call) + ", so " + comparer + " takes a missing value for a match"
+	w.Message = unsetMessage(r.variable, r.source, call) + ", so " + comparer + " may take a missing value for a match"
 	return w
 }

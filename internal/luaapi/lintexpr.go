@@ -62,7 +62,9 @@ func (l *linter) evaluate(e ast.Expr) value {
 	case *ast.ArithmeticOpExpr:
 		l.expressions(e.Lhs, e.Rhs)
 	case *ast.UnaryMinusOpExpr:
-		l.expression(e.Expr)
+		if v := l.expression(e.Expr); v.digits != "" {
+			return value{constant: true, digits: "-" + v.digits}
+		}
 	case *ast.UnaryNotOpExpr:
 		l.test(l.expression(e.Expr))
 	case *ast.UnaryLenOpExpr:

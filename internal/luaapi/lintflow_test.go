@@ -58,6 +58,7 @@ func TestLint_ComparisonsWithAnUnsetVariable(t *testing.T) {
 		`local w = "" local function f() return w ~= os.getenv("T") end w = h`:                             true,
 		`return h ~= (os.getenv("T") or "none")`:                                                           false,
 		`return h ~= (os.getenv("SET") or os.getenv("T"))`:                                                 false,
+		`return tonumber(os.getenv("T")) == -1 or os.getenv("T") == ngx.null`:                              false,
 		`return h ~= assert(os.getenv("T"))`:                                                               false,
 		`return h ~= "Bearer " .. os.getenv("T")`:                                                          false,
 		`local ON = "1" return os.getenv("T") == "1" or os.getenv("T") == ON`:                              false,
@@ -85,6 +86,15 @@ func TestLint_ComparisonsWithAnUnsetVariable(t *testing.T) {
 		}
 		if (comparisons > 0) != refused || warnings == 0 {
 			t.Errorf("%s: %d warnings, %d about comparisons", statements, warnings, comparisons)
+		}
+	}
+}
+
+func TestLint_FollowsNamesIntoGetenv(t *testing.T) {
+	const source = `local function env(name) return os.getenv(name) end return ngx.var.http_t ~= env("T"), env("SET")`
+	for want, env := range map[string][]string{"the code has no env": nil, `os.getenv("T") is always nil`: {"SET"}, "[]": {"SET", "T"}} {
+		if got := testAPI().Lint(Source{Name: "own", Text: source, Env: env}, level.Newest, nil); len(got) > 1 || !strings.Contains(fmt.Sprint(got), want) {
+			t.Errorf("with %v: got %v, want %q", env, got, want)
 		}
 	}
 }

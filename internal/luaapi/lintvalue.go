@@ -10,13 +10,12 @@ import (
 // This file has what the linter knows of values. A [value] is known at its place in the source. The graph of [node] shows
 // where values can go in the whole source, in any order of its statements.
 
-// valueSort says whether a cache can copy a value. A table has the highest of its fields.
+// valueSort says whether a cache can copy a value. A table has the highest of its fields. Zero is for plain data.
 type valueSort int
 
 const (
-	plainData valueSort = iota
 	// unknownSort comes from code that the linter does not see.
-	unknownSort
+	unknownSort valueSort = iota + 1
 	// object is a function, a table with a metatable or an object of a library.
 	object
 )

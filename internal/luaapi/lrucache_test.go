@@ -100,10 +100,13 @@ func TestCaches_BetweenRequests(t *testing.T) {
 		"plugin_ctx with another ctx": {plain, `show(lru.plugin_ctx(cache, {conf_type = "tenant", conf_id = ngx.var.arg_id, conf_version = ngx.var.arg_v}, nil, make))`, uses{
 			{query: "id=a", want: "1"}, {query: "id=b", want: "2"}, {query: "id=a", want: "1"}, {query: "id=a&v=2", want: "3"},
 		}},
-		"conf as the key":       {plain, `show(cache(conf, nil, make))`, uses{{want: "1"}, {want: "1"}, {route: "r2", want: "2"}, {conf: "b", want: "3"}}},
-		"tostring as the key":   {plain, `show(cache(tostring(conf), nil, make), cache("k", ("%p"):format(conf), make))`, uses{{want: "1 2"}, {route: "r2", want: "3 4"}}},
-		"a digest of tostring":  {plain, `show(cache(ngx.md5(tostring(conf)), nil, make))`, uses{{want: "1"}, {route: "r2", want: "2"}, {want: "1"}}},
-		"tostring of a table":   {plain, `show(cache(ngx.md5(tostring({})), nil, make))`, uses{{want: "1"}, {want: "2"}}},
+		"conf as the key":      {plain, `show(cache(conf, nil, make))`, uses{{want: "1"}, {want: "1"}, {route: "r2", want: "2"}, {conf: "b", want: "3"}}},
+		"tostring as the key":  {plain, `show(cache(tostring(conf), nil, make), cache("k", ("%p"):format(conf), make))`, uses{{want: "1 2"}, {route: "r2", want: "3 4"}}},
+		"a digest of tostring": {plain, `show(cache(ngx.md5(tostring(conf)), nil, make))`, uses{{want: "1"}, {route: "r2", want: "2"}, {want: "1"}}},
+		"tostring of a table":  {plain, `show(cache(ngx.md5(tostring({})), nil, make))`, uses{{want: "1"}, {want: "2"}}},
+		"conf_id": {plain, `show(ctx.conf_type, ctx.conf_id, cache("k", ctx.conf_version, make))`, uses{
+			{want: `"route" "r1" 1`}, {consumer: "ann", want: `"route&consumer" "r1&ann" 2`}, {consumer: "bob", want: `"route&consumer" "r1&bob" 3`},
+		}},
 		"conf_version":          {plain, `show(cache("k", ctx.conf_version, make))`, uses{{want: "1"}, {want: "1"}, {route: "r2", want: "2"}}},
 		"a table as the key":    {plain + "local key = {}", `show(cache(key, nil, make), cache(key, nil, make), cache({}, nil, make))`, uses{{want: "1 1 2"}, {want: "3 3 4"}}},
 		"ngx.shared is another": {plain, get + ` show(ngx.shared[""]:get_keys()) ngx.shared[""]:flush_all()`, uses{{want: "1 {}"}, {want: "1 {}"}}},

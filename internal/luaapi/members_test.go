@@ -82,8 +82,8 @@ func TestOutbound(t *testing.T) {
 		t.Errorf("got %s (%v), want %s", got, err, want)
 	}
 	if d := cmp.Diff([]Outbound{
-		{"POST", "https://auth.test:1/@b%20c?x=1%202", map[string][]string{"Host": {"example.com"}, "X-A": {"1"}}, []byte("ab"), 600 * time.Millisecond, false},
-		{"GET", "http://auth.test/?a=1", map[string][]string{}, nil, 600 * time.Millisecond, true},
+		{"POST", "https://auth.test:1/@b%20c?x=1%202", map[string][]string{"Host": {"example.com"}, "X-A": {"1"}}, []byte("ab"), 600 * time.Millisecond, false, nil},
+		{"GET", "http://auth.test/?a=1", map[string][]string{}, nil, 600 * time.Millisecond, true, nil},
 	}, h.fetched); d != "" {
 		t.Error(d)
 	}

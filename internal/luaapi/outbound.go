@@ -75,7 +75,11 @@ func (r *Request) fetch(call Outbound, options *lua.Table) (result *lua.Table, b
 		for key, v := range r.s.All(r.s.CheckTable(values{headers}, 0)) {
 			// Code often passes on all headers of its request.
 			name := r.s.ToString(key)
-			if lines := r.headerLines(name, v); lines != nil && !among(framingHeaders, name) && r.mayChange(call.Header, canonical(name), lines) {
+			lines := r.headerLines(name, v)
+			if v == "" { // lua-resty-http sends it, unlike nginx
+				lines = []string{""}
+			}
+			if lines != nil && !among(framingHeaders, name) && r.mayChange(call.Header, canonical(name), lines) {
 				call.Header[canonical(name)] = lines
 			}
 		}
@@ -83,12 +87,13 @@ func (r *Request) fetch(call Outbound, options *lua.Table) (result *lua.Table, b
 	if body := options.Get("body"); lua.Truthy(body) {
 		call.Body = r.flatten(nil, body, 0)
 	}
+	call.Reserve = r.s.Alloc
 	response, failure, err := r.host.Fetch(call)
 	r.check(err)
 	if response == nil {
 		return nil, "", failure
 	}
-	r.write(2 * len(response.Body))
+	r.write(len(response.Body))
 	// Code often passes these on to its own response.
 	header := maps.Clone(response.Header)
 	maps.DeleteFunc(header, func(name string, _ []string) bool { return name != "Content-Length" && among(framingHeaders, name) })

@@ -56,7 +56,7 @@ type Host interface {
 	Now() time.Time
 	// Log gets a level from 0 (ngx.STDERR) to 8 (ngx.DEBUG), and a text without secrets.
 	Log(level int, text string)
-	// Fetch makes one HTTP call, and reads at most 1 MiB. The host limits the calls and their time.
+	// Fetch makes one HTTP call, and limits its response. The host also limits the calls and their time.
 	// Lua gets failure as its `nil, err`.
 	Fetch(r Outbound) (resp *Response, failure string, err error)
 }
@@ -69,6 +69,8 @@ type Outbound struct {
 	Body        []byte
 	Timeout     time.Duration
 	Verify      bool
+	// Reserve must be called before memory is taken for the response's body. It does not return if the code has none left.
+	Reserve func(bytes int)
 }
 
 // Response is an HTTP response with canonical header keys. Code never changes Content-Length: whoever

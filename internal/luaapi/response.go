@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	maxAnswer = 1 << 20
+	maxAnswer = 8 << 20
 	// maxNesting bounds the depth of tables, and so ends cycles.
 	maxNesting = 200
 )
@@ -53,7 +53,7 @@ func printer(end string) native {
 // send makes the response the answer, and fixes its status and headers.
 func (r *Request) send(body []byte) {
 	if len(body) > maxAnswer {
-		r.abort("the body of the answer is larger than 1 MiB")
+		r.abort("the body of the answer is larger than %d MiB", maxAnswer>>20)
 	}
 	if r.response.Status == 0 {
 		r.response.Status = 200

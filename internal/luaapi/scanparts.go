@@ -40,12 +40,21 @@ func scanParts(source string) (u partUses) {
 			u.writes = cmp.Or(u.writes, line)
 		}
 	}
+	holders := map[string]bool{} // other names of hold_body_chunk
 	for i := range t {
-		switch name, next := t.name(i); {
-		case name == "hold_body_chunk" && t.passesOn(next):
-			u.reads = true
+		name, next := t.name(i)
+		holds := name == "hold_body_chunk"
+		if t.isVariable(i) && holders[t[i].Text] {
+			holds, next = true, i+1
+		}
+		switch {
+		case holds && t.is(next, "("):
+			passes := t.passesOn(next)
+			u.reads, u.holds = u.reads || passes, u.holds || !passes
 		case name == "hold_body_chunk":
-			u.holds = true
+			if start := t.startOfTarget(next, nil); t.is(start-1, "=") {
+				holders[t.at(start-2).Text] = true
+			}
 		case name == "arg" && t.is(next, "[") && t.is(next+1, "1") && u.writes+u.clears == 0: // the source may have got ngx from another
 			if _, assigned := targets[next+3]; assigned {
 				u.writes, u.reads = t[i].Line, true
@@ -57,9 +66,6 @@ func scanParts(source string) (u partUses) {
 
 // passesOn reports whether the arguments of hold_body_chunk, which begin at an index, may have it pass the parts on.
 func (t tokens) passesOn(i int) bool {
-	if !t.is(i, "(") {
-		return false
-	}
 	for i++; t.at(i).Kind == lua.Name || t.is(i, "."); {
 		i++
 	}
@@ -95,7 +101,7 @@ func judgeParts(sources []Source) (w Warning, source int) {
 	for i, s := range sources {
 		u := scanParts(s.Text)
 		line := cmp.Or(u.writes, u.clears)
-		if u.reads && line > 0 && !u.holds { // whatever the other sources hold
+		if u.reads && line > 0 { // also beside hold_body_chunk, which another branch may call
 			split.Line = line
 			return split, i
 		}
@@ -109,10 +115,11 @@ func judgeParts(sources []Source) (w Warning, source int) {
 	}
 	w = split
 	switch {
-	case source < 0, all.holds:
+	case source < 0:
 	case all.reads:
 		return w, source
-	case all.readsLast && (all.writes == 0 || all.clears == 0):
+	case all.holds:
+	case all.readsLast:
 		w.Message = fmt.Sprintf("body_filter replaces only some parts; from %s the last part is empty, and the others have been sent by then", level.BodyFilterParts)
 		w.Hint = "to replace the body, assign ngx.arg[1] and set ngx.arg[2] = true in the first call, or " + holdHint
 		return w, source

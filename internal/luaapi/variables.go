@@ -68,10 +68,8 @@ func (r *Request) ctxField(key lua.Value) lua.Value {
 		return r.requestHeaders(false)
 	case claimsField:
 		return r.tokenClaims()
-	case "conf_type":
-		return "route"
-	case "conf_id":
-		return r.variable("route_id")
+	case "conf_type", "conf_id":
+		return r.confName(name == "conf_type")
 	case "conf_version":
 		return r.confVersion()
 	case "curr_req_matched":

@@ -14,7 +14,7 @@ const (
 	unsetGuard    = `function() if ngx.var.http_t ~= os.getenv("T") then return 401 end end`
 	unsetInline   = `routes: [{id: r, uri: %s, plugins: {serverless-pre-function: {phase: %s, functions: ['return ` + unsetGuard + `']}}}]`
 	unsetPlugin   = `custom_plugins: [{name: own, source: 'require("lib") return {priority = %d, access = ` + unsetGuard + `}', env: {%s}}]`
-	unsetCompared = "takes a missing value for a match"
+	unsetCompared = "may take a missing value for a match"
 )
 
 // withUnsetVariables returns a group that got such code below the level that refuses it, and the revision with that code.

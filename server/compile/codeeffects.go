@@ -18,6 +18,9 @@ func recordCode(v state.View, effects level.Effects) {
 	for _, p := range PartRewrites(v) {
 		effects.Add(level.BodyFilterParts, p.Object, p.Path)
 	}
+	for _, f := range bodyFilters(v) {
+		effects.Add(level.FilteredEmptyBodies, f.object, f.path)
+	}
 	for e := range v.Entries() {
 		for _, s := range resource.Sources(e.Resource) {
 			if luaapi.UsesCache(s.Text) {
@@ -29,6 +32,24 @@ func recordCode(v state.View, effects level.Effects) {
 
 // PartRewrites returns a problem for each source with a body_filter that needs the whole body, and does not collect it.
 func PartRewrites(v state.View) (problems resource.Problems) {
+	for _, f := range bodyFilters(v) {
+		if w, found := luaapi.ScanParts(f.sources...); found {
+			problems = append(problems, resource.Problem{
+				Object: f.object, Path: f.path, Code: resource.CodeConflict, Message: resource.AtLine(w.Line, w.Message), Hint: w.Hint,
+			})
+		}
+	}
+	return problems
+}
+
+// bodyFilter is a source with that phase, followed by its libraries.
+type bodyFilter struct {
+	object  resource.Key
+	path    string
+	sources []luaapi.Source
+}
+
+func bodyFilters(v state.View) (all []bodyFilter) {
 	plugins := pluginsOfGroup(plugin.Set(), v)
 	for e := range v.Entries() {
 		for _, s := range resource.Sources(e.Resource) {
@@ -40,12 +61,10 @@ func PartRewrites(v state.View) (problems resource.Problems) {
 			} else if resource.RequestPlugins(e.Served())[s.Plugin].GetFields()["phase"].GetStringValue() == string(luaapi.BodyFilter) {
 				sources = []luaapi.Source{{Text: s.Text}}
 			}
-			if w, found := luaapi.ScanParts(sources...); found {
-				problems = append(problems, resource.Problem{
-					Object: e.Key, Path: s.Path, Code: resource.CodeConflict, Message: resource.AtLine(w.Line, w.Message), Hint: w.Hint,
-				})
+			if sources != nil {
+				all = append(all, bodyFilter{e.Key, s.Path, sources})
 			}
 		}
 	}
-	return problems
+	return all
 }

@@ -18,6 +18,7 @@ func codeEffectExamples() []effectExample {
 	return []effectExample{
 		{level.BodyFilterParts, mask, field, "ngx.arg[1]:", `require("apisix.core").response.hold_body_chunk(ctx):`},
 		{level.BodyFilterParts, strings.Replace(mask, "priority: 1", "disable: true", 1), field, "body_filter", "log"},
+		{level.FilteredEmptyBodies, mask, field, "body_filter", "log"},
 		{level.LuaCaches, route(inline("access", 1, `require("apisix.core").lrucache.new()`)), field, "lrucache", "table"},
 		{level.MoreLuaAPI, route(inline("access", 1, `print(ngx.var.uri)`) + ", proxy-rewrite: {uri: /b}"), plugin, "ngx.var", "ctx.var"},
 		{level.MoreLuaAPI, route(inline("access", 1, `print(ctx.curr_req_matched)`)), plugin, "curr_req_matched", "route_id"},
@@ -35,6 +36,18 @@ func TestNext_WarnsOfAGlobalRuleThatReadsItsRoute(t *testing.T) {
 		compiled, problems := nextWith(storeOfLevel(t, uint32(level.Newest)), compile.Empty(), file)
 		if len(problems) > 0 || mentions(compiled.Warnings(), "line 1 of functions[0] fails") != want {
 			t.Errorf("%s: %v, %v", file, problems, compiled.Warnings())
+		}
+	}
+}
+
+func TestNext_WarnsOfCompressedBodies(t *testing.T) {
+	filter := inline("body_filter", 1, "")
+	for _, file := range []string{`global_rules: {gzip: {}, ` + filter + `}`, `global_rules: {` + filter + `}, ` + withPlugins("brotli: {}")} {
+		for _, at := range []level.Level{level.LuaCode.Level(), level.OuterCompression.Level()} {
+			compiled, problems := nextWith(storeOfLevel(t, uint32(at)), compile.Empty(), file)
+			if len(problems) > 0 || mentions(compiled.Warnings(), "the output of") == at.Has(level.OuterCompression) {
+				t.Errorf("%s at level %s: %v, %v", file, at, problems, compiled.Warnings())
+			}
 		}
 	}
 }

@@ -3,6 +3,7 @@ package code
 import (
 	"context"
 	"fmt"
+	"net/http"
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/internal/level"
@@ -10,17 +11,40 @@ import (
 	"github.com/musterhq/muster/internal/luaapi"
 )
 
-// freeGrowth is how many bytes body_filter can write for each byte that it gets. A data plane reads no more of a response while it
-// cannot send, which bounds these. What code writes beyond them counts as memory, until more of the body has arrived.
-const freeGrowth = 16
+// A data plane reads no more of a response while it cannot send, which bounds the output of most code. So body_filter can add freeGrowth
+// bytes for each that it gets, up to maxFreeGrowth for one read. The surplus counts as memory, until later reads make up for it.
+const freeGrowth, maxFreeGrowth = 15, 1 << 20
 
-var errSurplus = fmt.Errorf("%w: body_filter writes more than %d times what it gets", lua.ErrMemory, freeGrowth)
+var errSurplus = fmt.Errorf("%w: body_filter writes much more than it gets", lua.ErrMemory)
+
+// bodyState is what an execution knows of the body of its response.
+type bodyState struct {
+	// partLength is that of the part that the code is getting.
+	partLength int
+	// read is the number of the current read, and growthLeft what it has left of maxFreeGrowth.
+	read, growthLeft int
+	surplus          reservation
+}
+
+// begin starts a part of a read, and returns how many bytes of output need no memory.
+func (b *bodyState) begin(read, length int) (free int) {
+	if read != b.read {
+		b.read, b.growthLeft = read, maxFreeGrowth
+	}
+	growth := min(freeGrowth*length, b.growthLeft)
+	b.partLength, b.growthLeft = length, b.growthLeft-growth
+	return length + growth
+}
 
 // followBody has body_filter see the body of a response.
 func (e *execution) followBody(ctx context.Context, resp *extension.Response) {
-	inParts := e.Level.Has(level.BodyFilterParts)
+	inParts := e.Level.Has(level.BodyFilterParts) // and level.FilteredEmptyBodies
+	headersOnly := e.request.clientMethod() == http.MethodHead || resp.Status == http.StatusNoContent || resp.Status == http.StatusNotModified
 	filter := func(part []byte, last bool) ([]byte, error) {
-		part, ended, err := e.filterBody(ctx, part, last)
+		if headersOnly {
+			return part, nil
+		}
+		part, ended, err := e.filterBody(ctx, resp.Reads(), part, last)
 		if ended && !last && inParts {
 			resp.EndBody()
 		}
@@ -34,11 +58,10 @@ func (e *execution) followBody(ctx context.Context, resp *extension.Response) {
 }
 
 // filterBody also reports whether the part is the last, or code has declared it so.
-func (e *execution) filterBody(ctx context.Context, part []byte, last bool) (_ []byte, ended bool, _ error) {
+func (e *execution) filterBody(ctx context.Context, read int, part []byte, last bool) (_ []byte, ended bool, _ error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.partLength = len(part)
-	surplusBefore := e.surplus.bytes - freeGrowth*len(part)
+	surplusBefore := e.body.surplus.bytes - e.body.begin(read, len(part))
 	_, err := e.each(ctx, inPhase(luaapi.BodyFilter), func(s *state, p *luaapi.Plugin, _ luaapi.Phase) (_ bool, err error) {
 		if part, err = s.FilterBody(p, part, last); err != nil {
 			return false, err
@@ -48,7 +71,7 @@ func (e *execution) filterBody(ctx context.Context, part []byte, last bool) (_ [
 		if surplus > luaapi.RequestBytes {
 			return false, errSurplus
 		}
-		return false, e.surplus.resize(surplus)
+		return false, e.body.surplus.resize(surplus)
 	})
 	return part, last, err
 }

@@ -54,26 +54,41 @@ func newCapacity(memory int64) *capacity {
 // limitFor returns how much all code may hold after a request has grown to some bytes.
 func (c *capacity) limitFor(bytes int) int {
 	if bytes > smallRequest {
-		return c.limit / 4 * 3
+		return c.unreserved()
 	}
 	return c.limit
 }
 
-// newLane returns the places that the calls of one program have in the line for the processors. So any number of them delay
-// another program's call by only one slice.
-func (c *capacity) newLane() chan struct{} { return make(chan struct{}, cap(c.processors)) }
+// unreserved returns the most that large requests may fill, and the most that one program may hold.
+func (c *capacity) unreserved() int { return c.limit / 4 * 3 }
+
+// share is what all requests of one program have of the capacity.
+type share struct {
+	capacity *capacity
+	// lane has its places in the line for the processors. So any number of its calls delay another program's by only one slice.
+	lane chan struct{}
+	held atomic.Int64
+}
+
+func (c *capacity) newShare() *share {
+	return &share{capacity: c, lane: make(chan struct{}, cap(c.processors))}
+}
 
 // reservation is memory that a request has taken of the capacity.
 type reservation struct {
-	capacity *capacity
-	bytes    int
+	*share
+	bytes int
 }
 
 // resize takes more memory, or gives some back. After an error the memory must still be released.
 func (r *reservation) resize(bytes int) error {
-	more := bytes - r.bytes
+	more := int64(bytes - r.bytes)
+	if more == 0 {
+		return nil
+	}
 	r.bytes = bytes
-	if more != 0 && r.capacity.held.Add(int64(more)) > int64(r.capacity.limitFor(bytes)) && more > 0 {
+	ofAll, ofProgram := int(r.capacity.held.Add(more)), int(r.held.Add(more))
+	if more > 0 && (ofAll > r.capacity.limitFor(bytes) || ofProgram > r.capacity.unreserved()) {
 		return errOverloaded
 	}
 	return nil
@@ -85,7 +100,6 @@ func (r *reservation) release() { _ = r.resize(0) } // only growth fails
 // budget is what one Lua state has taken of its limits and of the capacity.
 type budget struct {
 	reservation
-	lane    chan struct{}
 	running bool
 	// reachable is the memory that the state held when it was last counted.
 	reachable int
@@ -98,9 +112,7 @@ type budget struct {
 	patient bool
 }
 
-func newBudget(c *capacity, lane chan struct{}) *budget {
-	return &budget{reservation: reservation{capacity: c}, lane: lane}
-}
+func newBudget(s *share) *budget { return &budget{reservation: reservation{share: s}} }
 
 // used returns the memory that a state has been charged.
 func (b *budget) used(s *lua.State) int { return byteSlice + b.bytes - s.Bytes }

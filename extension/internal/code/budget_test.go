@@ -14,7 +14,7 @@ import (
 func TestBudget_LargeRequestsLeaveMemoryToSmallOnes(t *testing.T) {
 	shared := newCapacity(1 << 30)
 	take := func(bytes int) (*budget, error) {
-		b, s := newBudget(shared, shared.newLane()), lua.NewState(0, byteSlice)
+		b, s := newBudget(shared.newShare()), lua.NewState(0, byteSlice)
 		b.begin(s, stepSlice)
 		s.Bytes -= bytes
 		return b, b.refill(t.Context(), s)
@@ -43,7 +43,7 @@ func TestBudget_LargeRequestsLeaveMemoryToSmallOnes(t *testing.T) {
 func TestBudget_CodeWaitsForAProcessorInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shared := &capacity{processors: make(chan struct{}, 1)}
-		first, second := newBudget(shared, shared.newLane()), newBudget(shared, shared.newLane())
+		first, second := newBudget(shared.newShare()), newBudget(shared.newShare())
 		if err := first.takeTurn(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -65,12 +65,12 @@ func TestBudget_CodeWaitsForAProcessorInTurn(t *testing.T) {
 func TestBudget_OneProgramHasOnePlaceInLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shared := &capacity{processors: make(chan struct{}, 1)}
-		lane := shared.newLane()
+		program := shared.newShare()
 		ctx, cancel := context.WithCancel(t.Context())
 		var streams sync.WaitGroup
 		for range 500 {
 			streams.Go(func() {
-				b := newBudget(shared, lane)
+				b := newBudget(program)
 				defer b.pause()
 				for b.patient = true; b.takeTurn(ctx) == nil; {
 					time.Sleep(10 * time.Millisecond) // a slice
@@ -81,7 +81,7 @@ func TestBudget_OneProgramHasOnePlaceInLine(t *testing.T) {
 			})
 		}
 		time.Sleep(time.Minute)
-		other, began := newBudget(shared, shared.newLane()), time.Now()
+		other, began := newBudget(shared.newShare()), time.Now()
 		if err := other.takeTurn(t.Context()); err != nil || time.Since(began) > 20*time.Millisecond {
 			t.Errorf("another program waited %v: %v", time.Since(began), err)
 		}
@@ -89,4 +89,17 @@ func TestBudget_OneProgramHasOnePlaceInLine(t *testing.T) {
 		cancel()
 		streams.Wait()
 	})
+}
+
+func TestBudget_OneProgramLeavesMemoryToOthers(t *testing.T) {
+	shared := newCapacity(1 << 30)
+	hoarder := shared.newShare()
+	for range maxHeld / byteSlice {
+		if b := newBudget(hoarder); b.resize(byteSlice) != nil {
+			b.release()
+		}
+	}
+	if err := newBudget(shared.newShare()).resize(smallRequest); err != nil || hoarder.held.Load() < maxHeld/2 {
+		t.Errorf("beside a program with %d bytes: %v", hoarder.held.Load(), err)
+	}
 }

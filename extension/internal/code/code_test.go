@@ -199,7 +199,11 @@ func TestFetch_StaysWithinItsLimits(t *testing.T) {
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/large":
-			_, _ = w.Write(make([]byte, 1<<20+1))
+			_, _ = w.Write(make([]byte, 8<<20+1))
+		case "/medium":
+			_, _ = w.Write(make([]byte, 8<<20))
+		case "/encoding":
+			_, _ = fmt.Fprint(w, r.Header["Accept-Encoding"], r.Header["X-Empty"][:1])
 		case "/hang":
 			<-r.Context().Done()
 		case "/moved":
@@ -211,13 +215,15 @@ func TestFetch_StaysWithinItsLimits(t *testing.T) {
 	defer service.Close()
 	p := newPlane(t)
 	for body, want := range map[string]string{
-		`return 200, get("/", {headers = {Host = "a.test"}}).body`:      "200 a.test",
-		`return 200, tostring(get("/moved").status)`:                    "200 302",
-		`c:set_timeout(10); return 200, (select(2, get("/hang")))`:      "200 timeout",
-		`pcall(get, "/large")`:                                          "500",
-		`for i = 1, 10 do get("/") end`:                                 "passed",
-		`for i = 1, 11 do pcall(get, "/") end`:                          "500",
-		`return 200, tostring((c:request_uri("file:///etc/hostname")))`: "200 nil",
+		`return 200, get("/", {headers = {Host = "a.test"}}).body`:          "200 a.test",
+		`return 200, tostring(get("/moved").status)`:                        "200 302",
+		`c:set_timeout(10); return 200, (select(2, get("/hang")))`:          "200 timeout",
+		`return 200, tostring(#get("/medium").body)`:                        "200 8388608",
+		`return 200, get("/encoding", {headers = {["X-Empty"] = ""}}).body`: "200 [] []",
+		`pcall(get, "/large")`:                                              "500",
+		`for i = 1, 10 do get("/") end`:                                     "passed",
+		`for i = 1, 11 do pcall(get, "/") end`:                              "500",
+		`return 200, tostring((c:request_uri("file:///etc/hostname")))`:     "200 nil",
 	} {
 		p.load(function{luaapi.Access, "", `local c = require("resty.http").new()
 			local function get(path, options) return c:request_uri("` + service.URL + `" .. path, options) end ` + body})

@@ -32,10 +32,7 @@ type execution struct {
 	// responding is set once response is the response itself.
 	responding bool
 	request    request
-	// partLength is that of the part of the body that body_filter is getting.
-	partLength int
-	// surplus is what body_filter has added to the body, and the data plane may still hold.
-	surplus reservation
+	body       bodyState
 }
 
 // state is the Lua state of one scope.
@@ -46,7 +43,8 @@ type state struct {
 }
 
 func newExecution(p *program, r *extension.Request) *execution {
-	e := &execution{program: p, response: luaapi.Response{Header: http.Header{}}, surplus: reservation{capacity: p.runtime.capacity}}
+	e := &execution{program: p, response: luaapi.Response{Header: http.Header{}}}
+	e.body.surplus.share = p.share
 	e.request = request{execution: e, began: time.Now(), target: r.URI()}
 	return e
 }
@@ -58,7 +56,7 @@ func (e *execution) stateOf(scope luaapi.Scope) *state {
 			return s
 		}
 	}
-	s := &state{Request: e.runtime.api().Begin(&e.request, scope, &e.response), scope: scope, budget: newBudget(e.runtime.capacity, e.lane)}
+	s := &state{Request: e.runtime.api().Begin(&e.request, scope, &e.response), scope: scope, budget: newBudget(e.share)}
 	s.State().Bytes = byteSlice
 	s.State().Refill = func(running *lua.State) {
 		if err := s.budget.refill(e.request.ctx, running); err != nil {
@@ -104,7 +102,7 @@ func (e *execution) call(s *state, plugin *luaapi.Plugin, phase luaapi.Phase, ru
 	defer s.budget.pause()
 	firstSteps := stepSlice
 	if s.budget.patient = phase == luaapi.BodyFilter; s.budget.patient { // a slow response is better than a broken one
-		firstSteps = min(stepSlice, stepsPerPart+stepsPerByte*e.partLength)
+		firstSteps = min(stepSlice, stepsPerPart+stepsPerByte*e.body.partLength)
 	}
 	s.budget.begin(s.State(), firstSteps)
 	if stopped, err = run(s, plugin, phase); err != nil || phase == luaapi.Log || len(e.Places) == 1 { // the state ends now
@@ -147,6 +145,13 @@ func (e *execution) runAt(ctx context.Context, r *extension.Request, place codec
 	}
 	answer := &extension.Response{Status: e.response.Status, Header: e.response.Header, Body: e.response.Body}
 	e.response = luaapi.Response{Header: http.Header{}}
+	if len(answer.Body) > byteSlice { // a slow client keeps it in memory
+		unsent := &reservation{share: e.share}
+		r.OnDone(unsent.release)
+		if err := unsent.resize(len(answer.Body)); err != nil {
+			return failureResponse(err)
+		}
+	}
 	return answer
 }
 
@@ -213,6 +218,6 @@ func (e *execution) release() {
 	for _, s := range e.states {
 		s.budget.release()
 	}
-	e.surplus.release()
+	e.body.surplus.release()
 	e.states, e.ended = nil, true
 }

@@ -20,12 +20,12 @@ import (
 const (
 	maxFetches   = 10
 	maxFetchTime = time.Minute
-	maxFetched   = 1 << 20
+	maxFetched   = 8 << 20
 	// maxFetching bounds the concurrent calls of a program. It ends the recursion of code that calls its own route.
 	maxFetching = 1000
 )
 
-var errFetchedSize = errors.New("the response of an HTTP call is larger than 1 MiB")
+var errFetchedSize = errors.New("the response of an HTTP call is larger than 8 MiB")
 
 func (r *request) Fetch(call luaapi.Outbound) (_ *luaapi.Response, failure string, err error) {
 	if r.fetches++; r.fetches > maxFetches {
@@ -56,6 +56,18 @@ func (r *request) Fetch(call luaapi.Outbound) (_ *luaapi.Response, failure strin
 	return nil, err.Error(), nil
 }
 
+// reservingReader charges for what it reads twice, since a buffer grows by copying.
+type reservingReader struct {
+	io.Reader
+	reserve func(bytes int)
+}
+
+func (r reservingReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.reserve(2 * n)
+	return n, err
+}
+
 func (r *request) send(ctx context.Context, call luaapi.Outbound) (*luaapi.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, call.Method, call.URL, bytes.NewReader(call.Body))
 	if err != nil {
@@ -68,7 +80,7 @@ func (r *request) send(ctx context.Context, call luaapi.Outbound) (*luaapi.Respo
 		return nil, err
 	}
 	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxFetched+1))
+	body, err := io.ReadAll(reservingReader{io.LimitReader(resp.Body, maxFetched+1), call.Reserve})
 	if len(body) > maxFetched {
 		return nil, errFetchedSize
 	}

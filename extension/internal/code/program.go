@@ -62,7 +62,7 @@ type program struct {
 	uses    []*use
 	// fetching counts the HTTP calls that its code is making.
 	fetching atomic.Int64
-	lane     chan struct{}
+	share    *share
 	// rewriteRule returns Rewrite, which must be set.
 	rewriteRule func() (*rewrite.Rule, error)
 }
@@ -79,7 +79,7 @@ type use struct {
 }
 
 func (rt *Runtime) newProgram(_ string, text []byte) (any, error) {
-	p := &program{runtime: rt, lane: rt.capacity.newLane()}
+	p := &program{runtime: rt, share: rt.capacity.newShare()}
 	if err := pluginconfig.Decode(text, nil, &p.Program); err != nil {
 		return nil, err
 	}

@@ -40,7 +40,8 @@ func New(host *extension.Host) *Runtime {
 			Name: "muster_lua_failures_total", Help: "Requests in which Lua code failed, by reason: error, steps, memory, depth or overload.",
 		}, []string{"reason"}),
 	}
-	rt.machine, _ = os.Hostname() // or $hostname has no value
+	rt.connections.DisableCompression() // as in lua-resty-http
+	rt.machine, _ = os.Hostname()       // or $hostname has no value
 	for _, reason := range []string{reasonError, reasonSteps, reasonMemory, reasonDepth, reasonOverload} {
 		rt.failures.WithLabelValues(reason) // starts at 0, so that an alert sees the first increase
 	}

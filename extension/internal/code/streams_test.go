@@ -138,7 +138,8 @@ func TestStreams_CannotHoardMemory(t *testing.T) {
 		for i := 0; i < 40 && err == nil; i++ {
 			_, err = resp.Pass([]byte(event), false)
 		}
-		if r.Done(); !errors.Is(err, lua.ErrMemory) {
+		r.Done()
+		if !errors.Is(err, lua.ErrMemory) {
 			t.Errorf("%s: %v", keep, err)
 		}
 	}
@@ -158,6 +159,26 @@ func TestStreams_ThatHoardLeaveRoomForOthers(t *testing.T) {
 	_, resp := p.respond(eventStream)
 	if _, err := resp.Pass(bytes.Repeat([]byte(event), 1000), true); err != nil || hoarders < 10 || hoarders > 12 {
 		t.Errorf("beside %d streams that hold 15 MiB, another gets %v", hoarders, err)
+	}
+}
+
+func TestBodyFilter_IsChargedForWhatItAddsToOneRead(t *testing.T) {
+	for _, edit := range []func(*codeconfig.Program){nil, newestLevel} {
+		p := newPlane(t)
+		p.edit = edit
+		p.load(function{luaapi.BodyFilter, "", `ngx.arg[1] = ngx.arg[1]:rep(14)`})
+		unsent, body := 0, make([]byte, 2<<20)
+		for range 12 {
+			_, resp := p.respond("Transfer-Encoding: chunked")
+			out, err := resp.Pass(body, true)
+			if err != nil {
+				break
+			}
+			unsent += len(out)
+		}
+		if unsent == 0 || unsent > 256<<20 {
+			t.Errorf("with level 7: %v; slow clients keep %d bytes", edit != nil, unsent)
+		}
 	}
 }
 

@@ -109,7 +109,8 @@ func TestUpstreamHeaders_AreThoseThatArrived(t *testing.T) {
 	resp := &extension.Response{Status: http.StatusOK, Header: http.Header{"X-A": {"original"}}}
 	last.Respond(resp)
 	resp.Header.Del("X-A") // as a filter between the two places may
-	if first.Respond(resp); resp.Header.Get("X-Seen") != "original" {
+	first.Respond(resp)
+	if resp.Header.Get("X-Seen") != "original" {
 		t.Errorf("got %v", resp.Header)
 	}
 }

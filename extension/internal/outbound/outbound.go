@@ -31,6 +31,11 @@ func NewPool() *Pool {
 	return p
 }
 
+// DisableCompression has requests ask for no encoding that their caller has not asked for. It must precede them.
+func (p *Pool) DisableCompression() {
+	p.verified.DisableCompression, p.unverified.DisableCompression = true, true
+}
+
 // Transport returns the transport that verifies certificates, or the one that does not. Neither follows redirects.
 func (p *Pool) Transport(verify bool) *http.Transport {
 	if verify {

@@ -16,6 +16,9 @@ import (
 // chainAt returns the filter chain of a level. The older one also has the filters of routes in APISIX's order,
 // because it gets such routes while it drains.
 func chainAt(l level.Level, plugins []Plugin) []ChainFilter {
+	if l.Has(level.OuterCompression) {
+		return withOuterCompression(withLimitShards(orderedChain(plugins)))
+	}
 	if l.Has(level.LimitShards) {
 		return withLimitShards(orderedChain(plugins))
 	}
