@@ -123,8 +123,9 @@ func (s *Service) openIDWarnings(tx *transaction, v state.View, changes []*muste
 		at := openid.DocumentURL(e.Resource)
 		if _, known := v.Secret(at); !known && len(openid.Derived(e.Resource)) > 0 {
 			cause := cmp.Or(tx.documents[at], s.documentRefusal(v, at, used), errors.New("the leader tries again every minute"))
-			warn("discovery", fmt.Sprintf("the document was not read (%v); without it muster has to guess %s", cause, strings.Join(openid.Derived(e.Resource), ", ")),
-				"let the servers read it, or copy these to the fields of the same names and the issuer to claim_validator.issuer.valid_issuers")
+			hint := "copy these to the fields of the same names and the issuer to claim_validator.issuer.valid_issuers; or " +
+				cmp.Or(s.hostHint(v, e), "let the servers read it")
+			warn("discovery", fmt.Sprintf("the document was not read (%v); without it muster has to guess %s", cause, strings.Join(openid.Derived(e.Resource), ", ")), hint)
 		}
 		config := openid.Config(e.Served())
 		if f := level.KeyCacheTime; !v.Level().Has(f) && config["jwk_expires_in"] != nil {

@@ -279,6 +279,7 @@ func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compil
 			}
 		}
 	}
+	s.addHostHints(after.Group.View(), problems)
 	return compiled, withoutSecrets(after.Group.View(), problems), nil
 }
 

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/secrets"
 )
 
 // Secrets looks up the secrets to which a group's resources refer.
@@ -131,12 +133,17 @@ func (s *Service) lookUp(ctx context.Context, tx *transaction, g *state.Group, u
 	problems := s.lookUpClaims(tx, g, unknown)
 	refs := withoutClaims(unknown.refs)
 	found, failed := s.cfg.Secrets.Lookup(ctx, g.ID(), refs)
+	hinted := map[string]bool{} // by manager
 	for _, ref := range refs {
-		if _, ok := found[ref]; !ok {
-			problems = append(problems, resource.Problem{
-				Object: unknown.of[ref], Code: resource.CodeReference, Message: fmt.Sprintf("%s: %v", ref, failed[ref]),
-			})
+		if _, ok := found[ref]; ok {
+			continue
 		}
+		problem := resource.Problem{Object: unknown.of[ref], Code: resource.CodeReference, Message: fmt.Sprintf("%s: %v", ref, failed[ref])}
+		if manager := secrets.ManagerOf(ref); errors.Is(failed[ref], secrets.ErrNoManager) && !hinted[manager] {
+			hinted[manager] = true
+			problem.Hint = managerHint(manager, failed)
+		}
+		problems = append(problems, problem)
 	}
 	if len(problems) > 0 {
 		return &invalidError{violationsOf(problems, tx.forward.GetCommit().GetChanges())}

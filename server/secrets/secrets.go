@@ -37,6 +37,15 @@ type notFoundError string
 func (e notFoundError) Error() string      { return string(e) }
 func (notFoundError) Is(target error) bool { return target == ErrNotFound }
 
+// ErrNoManager matches the error for a reference that the file gives the group no manager for, or for a variable that the
+// manager does not list.
+var ErrNoManager = errors.New("no secret manager gives the group this secret")
+
+type noManagerError string
+
+func (e noManagerError) Error() string      { return string(e) }
+func (noManagerError) Is(target error) bool { return target == ErrNoManager }
+
 // ManagerOf returns the name of the manager in a reference.
 func ManagerOf(ref string) string {
 	manager, _ := split(ref)
@@ -103,7 +112,7 @@ func (m Managers) Lookup(ctx context.Context, group string, refs []string) (map[
 		if i < 0 {
 			mu.Lock()
 			for _, ref := range refs {
-				failed[ref] = fmt.Errorf("the servers have no secret manager %s for this group", name)
+				failed[ref] = noManagerError("the servers have no secret manager " + name + " for this group")
 			}
 			mu.Unlock()
 			continue
@@ -154,7 +163,7 @@ func (m manager) reader(ctx context.Context) (read func(name string) (string, er
 
 func (m manager) readVariable(name string) (string, error) {
 	if !matches(m.Variables, name) {
-		return "", errors.New("this group may not read the variable")
+		return "", noManagerError("this group may not read the variable")
 	}
 	value, found := os.LookupEnv(name)
 	if !found {

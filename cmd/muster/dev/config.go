@@ -50,6 +50,13 @@ type Config struct {
 	FreeHTTPPort, FreeHTTPSPort int
 	// RolloutWebhookHosts are the hosts that webhooks may name, besides the echo upstream.
 	RolloutWebhookHosts []string
+	// DiscoveryHosts are the hosts from which the servers may read the discovery documents of openid-connect.
+	DiscoveryHosts []string
+	// SecretsFile is the servers' file of secret managers and ACME issuers.
+	SecretsFile string
+	// SecretVariables are the environment variables, as names or patterns, that every group may read with $env://.
+	// They take the place of SecretsFile.
+	SecretVariables []string
 	// RegistriesFile is the gateways' file of service registries.
 	RegistriesFile string
 	// Version is what the server and the gateways report.

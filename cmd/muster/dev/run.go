@@ -154,6 +154,10 @@ func (p *process) startEcho(ctx context.Context, cfg Config, info *Info) error {
 // startControlPlane starts the server in this process, or several in their own.
 func (p *process) startControlPlane(ctx context.Context, cfg Config, info *Info, settled <-chan struct{}) error {
 	cfg.RolloutWebhookHosts = append([]string{"http://" + info.EchoAddr}, cfg.RolloutWebhookHosts...)
+	var err error
+	if cfg.SecretsFile, err = secretsFile(cfg); err != nil {
+		return err
+	}
 	if len(cfg.Servers) > 0 {
 		return p.startServers(ctx, cfg, info, settled)
 	}
@@ -173,6 +177,8 @@ func (p *process) startControlPlane(ctx context.Context, cfg Config, info *Info,
 		Insecure:  true,
 		Logger:    cfg.Logger,
 
+		SecretsFile:         cfg.SecretsFile,
+		DiscoveryHosts:      cfg.DiscoveryHosts,
 		RolloutWebhookHosts: cfg.RolloutWebhookHosts,
 	})
 	if err != nil {

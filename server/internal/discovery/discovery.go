@@ -46,6 +46,19 @@ func (h Hosts) Check() error {
 	return nil
 }
 
+// Entry returns the entry of [Hosts] that allows a URL and no other origin, or "HOST" if no entry can.
+func Entry(address string) string {
+	u, err := url.Parse(address)
+	if err != nil || strings.Contains(u.Host, "*") {
+		return "HOST"
+	}
+	entry := strings.TrimPrefix(u.Scheme+"://"+u.Host, "https://")
+	if !hostSyntax.MatchString(entry) {
+		return "HOST"
+	}
+	return entry
+}
+
 // Allows reports whether a URL may be asked.
 func (h Hosts) Allows(address string) bool {
 	scheme, host, port := origin(address)

@@ -118,3 +118,18 @@ func TestHint_SaysWhatIsWrongWithAListedHost(t *testing.T) {
 		}
 	}
 }
+
+func TestEntry_AllowsOnlyTheOrigin(t *testing.T) {
+	for address, want := range map[string]string{
+		"https://id.example.com/realms/r?x=1": "id.example.com",
+		"https://ann:pw@id.example.com:8443/": "id.example.com:8443",
+		"http://keycloak:8080/realms/r":       "http://keycloak:8080",
+		"https://*.example.com/":              "HOST",
+		"https://a$(b).example.com/":          "HOST",
+	} {
+		got := Entry(address)
+		if got != want || (got != "HOST" && !(Hosts{got}).Allows(address)) {
+			t.Errorf("Entry(%q) = %q, want %q", address, got, want)
+		}
+	}
+}

@@ -32,6 +32,7 @@ With --servers it runs a cluster, each server in its own process and all logging
 console. A server that exits is restarted after two seconds: kill the leader and watch.`,
 		Example: `  muster dev
   muster dev --gateways 3
+  muster dev --secret-variables 'SHOP_*' --discovery-hosts http://localhost:8080
   muster dev --servers 3
   muster dev --relays 2 --gateways 4
   muster dev --gateways 0 --listen-offset 100 --data-dir /tmp/second`,
@@ -46,6 +47,11 @@ console. A server that exits is restarted after two seconds: kill the leader and
 	fl.IntVar(&offset, "listen-offset", 0, "number added to every port, to run several at the same time")
 	fl.StringSliceVar(&cfg.RolloutWebhookHosts, "rollout-webhook-hosts", nil,
 		"hosts that webhooks may name besides the echo upstream, such as hooks.slack.com or http://127.0.0.1:8000")
+	fl.StringSliceVar(&cfg.DiscoveryHosts, "discovery-hosts", nil,
+		"hosts from which the discovery documents of openid-connect may be read, such as id.example.com or http://localhost:8080 (default: none)")
+	fl.StringSliceVar(&cfg.SecretVariables, "secret-variables", nil,
+		"environment variables of this command that $env:// may read, such as SHOP_KEY or 'SHOP_*' (default: none)")
+	fl.StringVar(&cfg.SecretsFile, "secrets-file", "", "file that configures secret managers and ACME issuers, as a server's secrets_file (default: none)")
 	registriesFlag(fl, &cfg.RegistriesFile)
 	fl.StringVar(&level, "log-level", "warn", "debug, info, warn or error; info by default for several servers")
 	_ = cmd.MarkFlagDirname("data-dir")
@@ -70,6 +76,9 @@ console. A server that exits is restarted after two seconds: kill the leader and
 		if cfg.RegistriesFile != "" {
 			cfg.RegistriesFile = a.Env.Path(cfg.RegistriesFile)
 		}
+		if cfg.SecretsFile != "" {
+			cfg.SecretsFile = a.Env.Path(cfg.SecretsFile)
+		}
 		cfg.Version = a.Version
 		cfg.Console, cfg.ServerLogLevel = a.Env.Stderr, "info"
 		if cmd.Flags().Changed("log-level") {
@@ -80,6 +89,9 @@ console. A server that exits is restarted after two seconds: kill the leader and
 			a.Announce(cmd.Context(), cfg.Logger)
 		}
 		err = dev.Run(cmd.Context(), cfg)
+		if errors.Is(err, dev.ErrTwoSecretSources) {
+			return cmdline.Usagef("--secrets-file and --secret-variables: %s", err)
+		}
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster dev --listen-offset " + strconv.Itoa(offset+100)}
 		}
