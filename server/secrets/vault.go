@@ -19,6 +19,8 @@ type vault struct {
 	TokenFile string `yaml:"token_file"`
 	Namespace string `yaml:"namespace"`
 	CAFile    string `yaml:"ca_file"`
+	// UseProxy follows HTTPS_PROXY and NO_PROXY. It is off by default, since a Vault is usually reached directly also where they are set.
+	UseProxy bool `yaml:"use_proxy"`
 
 	names *names.Resolver
 }

@@ -18,6 +18,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/net/http/httpproxy"
 )
 
 const (
@@ -74,11 +76,12 @@ func (v *vault) connect() (*vaultClient, error) {
 			return nil, errors.New("the manager's ca_file cannot be read")
 		}
 	}
-	return &vaultClient{vault: v, token: token, http: &http.Client{
-		Timeout:       vaultTimeout,
-		Transport:     &http.Transport{DialContext: v.names.Dial, TLSClientConfig: config, MaxIdleConnsPerHost: concurrentReads, TLSHandshakeTimeout: vaultTimeout},
-		CheckRedirect: followStandby,
-	}}, nil
+	transport := &http.Transport{DialContext: v.names.Dial, TLSClientConfig: config, MaxIdleConnsPerHost: concurrentReads, TLSHandshakeTimeout: vaultTimeout}
+	if v.UseProxy {
+		proxyFor := httpproxy.FromEnvironment().ProxyFunc()
+		transport.Proxy = func(r *http.Request) (*url.URL, error) { return proxyFor(r.URL) }
+	}
+	return &vaultClient{vault: v, token: token, http: &http.Client{Timeout: vaultTimeout, Transport: transport, CheckRedirect: followStandby}}, nil
 }
 
 // followStandby follows the 307 with which a standby names the active node. The token goes there too, so
