@@ -68,7 +68,7 @@ type Options struct {
 	From string
 	// Plugins are those that objects may have.
 	Plugins resource.PluginSet
-	// Env finds environment variables, as in resource.Decoder.
+	// Env finds environment variables, as in resource.Decoder. In Kong's files, a whole value can also be $NAME.
 	Env func(name string) (value string, found bool)
 }
 
@@ -81,11 +81,16 @@ func Files(files []File, o Options) (*Result, error) {
 	}
 	c := newConverter(o.Plugins)
 	c.notesWarnings = true
+	var decoder resource.Decoder
+	if o.Env != nil {
+		c.env = &environment{find: o.Env, given: map[string]bool{}}
+		decoder.Env = c.env.lookUp
+	}
 	documents := make([][]*value, len(all))
 	var unknown []*value
 	texts := map[string][]byte{}
 	for _, file := range files {
-		read, problems := resource.Decoder{Env: o.Env}.Documents(file.Name, file.Data)
+		read, problems := decoder.Documents(file.Name, file.Data)
 		if texts[file.Name] = file.Data; len(problems) > 0 && len(read) == 0 && foreignFormat(file.Data) != "" {
 			problems[0].Hint = "this looks like " + foreignFormat(file.Data) + ", which is not converted"
 		}

@@ -35,7 +35,24 @@ func (l lacking) Check(plugin string, _ resource.Where, _ *structpb.Struct) reso
 	return nil
 }
 
-// TestFiles converts the files of each archive. Its comment may say `lacking: PLUGIN...`;
+// envOf returns the variables of a line `env: NAME=VALUE...`, or nil without one.
+func envOf(comment string) func(string) (string, bool) {
+	_, list, found := strings.Cut(comment, "\nenv:")
+	if !found {
+		return nil
+	}
+	list, _, _ = strings.Cut(list, "\n")
+	return func(name string) (string, bool) {
+		for pair := range strings.FieldsSeq(list) {
+			if value, ok := strings.CutPrefix(pair, name+"="); ok {
+				return value, true
+			}
+		}
+		return "", false
+	}
+}
+
+// TestFiles converts the files of each archive. Its comment may say `lacking: PLUGIN...` and `env: NAME=VALUE...`;
 // muster.yaml is what comes out, problems what is said of the rest.
 func TestFiles(t *testing.T) {
 	names, err := filepath.Glob("testdata/*.txtar")
@@ -64,7 +81,7 @@ func TestFiles(t *testing.T) {
 				kept.Files = append(kept.Files, f)
 				files = append(files, convert.File{Name: f.Name, Data: f.Data})
 			}
-			converted, err := convert.Files(files, convert.Options{Plugins: plugins})
+			converted, err := convert.Files(files, convert.Options{Plugins: plugins, Env: envOf(string(archive.Comment))})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -174,6 +174,9 @@ func newKong(c *converter, documents []*value) *kong {
 func readKong(c *converter, documents []*value) {
 	k := newKong(c, documents)
 	c.kongFiles = k
+	for _, d := range documents {
+		k.substituteVariables(d)
+	}
 	k.readFiles()
 	for _, d := range documents {
 		d.ignore("_workspace", "_comment", "_konnect", "_ignore", "vaults", "licenses", "rbac_roles", "rbac_role_endpoints")

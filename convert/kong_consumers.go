@@ -254,6 +254,8 @@ func (k *kong) placeForConsumers(to plugins, where resource.Where, of *kongConsu
 				k.place(to, where, of.value, p)
 			} else if k.usePlugin(of.value, p); p.fault != nil {
 				k.close(to, where, p.name, p.reason, p.fault)
+			} else if at := k.transformHeaders(p.config, nil, false).lostAuthorization(); at != nil {
+				k.close(to, where, p.name, authorizationLost, at)
 			}
 		}
 	}) && of.fault == nil
@@ -356,7 +358,7 @@ func (k *kong) credential(c *kongConsumer, v *value, plugin string, fields map[s
 	config, why, hint := map[string]any{}, "", ""
 	for _, from := range slices.Sorted(maps.Keys(fields)) {
 		if text := v.get(from).text(); kongReference.MatchString(text) {
-			why, hint = "its "+from+" is a reference, which would be used literally as the "+from, referenceHint
+			why, hint = "its "+from+" is a reference, which would be used literally as the "+from, k.referenceHint(text)
 		} else if text != "" {
 			config[fields[from]] = text
 		}
@@ -397,11 +399,6 @@ func (k *kong) jwtCredential(config map[string]any) {
 		config["base64_secret"] = true
 	}
 }
-
-// kongReference matches what decK, Kong or a template engine replaces by a value.
-var kongReference = regexp.MustCompile(`\{vault://[^}]*\}?|\$?\{\{.*\}\}|\$\{\w+(:?[-=?][^}]*)?\}|^\$([A-Z][A-Z0-9]+|\w*_\w*)$`)
-
-const referenceHint = "--env substitutes environment variables; replace other references with their values"
 
 // hashedPassword matches what Kong's Admin API gives back in place of a password.
 var hashedPassword = regexp.MustCompile(`^[0-9a-f]{40}$`)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -138,6 +139,12 @@ func (k *kong) pathChanges(r *kongRoute, p *kongPath) *requestChanges {
 	return changes
 }
 
+func authorizationHint() string {
+	return "give the route serverless-pre-function with " +
+		`{functions: ["return function() ngx.req.set_header('Authorization', VALUE) end"]}, then remove ` + "`mocking`; for Supabase, see " +
+		manual.URL("docs/moving/from-kong.md#self-hosted-supabase")
+}
+
 // rewriteRequests adds the one plugin that makes all changes to a route's requests. all are Kong's
 // plugins that apply to the route.
 func (k *kong) rewriteRequests(route *musterv1.Route, owner *value, all kongPlugins, changes *requestChanges) {
@@ -157,6 +164,13 @@ func (k *kong) rewriteRequests(route *musterv1.Route, owner *value, all kongPlug
 		}
 		if k.transformRequest(p, changes); authenticates {
 			k.noteIdentityChanges(p)
+		}
+		// The route keeps its other changes, so that the hint is all that it needs.
+		if at := changes.headers.lostAuthorization(); at != nil {
+			if !closed.Is(route.GetPlugins()) {
+				route.Plugins[closed.Plugin] = closed.Config("its header Authorization was not converted")
+			}
+			k.left(at, "its route responds with 503: "+authorizationLost, authorizationHint())
 		}
 		from = p.value
 	}

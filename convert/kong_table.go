@@ -151,7 +151,7 @@ func kongTable() map[string]*kongRow {
 			report("echo", "the response does not repeat the request", "false"),
 		}},
 		requestTransformer: {"proxy-rewrite", serves, []kongFields{
-			carry("remove.headers rename.headers replace.headers add.headers append.headers", "`headers`, `host`; templates may refer to headers"),
+			carry("remove.headers rename.headers replace.headers add.headers append.headers", "`headers`, `host`; templates may refer to headers; any other value for `Authorization` closes the route"),
 			carry("http_method replace.uri", "`method`, `uri`; a template in the URI closes the route"),
 			report(transformerParts("querystring body"), "only headers can be changed"),
 		}},
@@ -246,22 +246,4 @@ func (k *kong) account(p *kongPlugin, row *kongRow) {
 func (f kongFields) isUsual(v *value) bool {
 	b, isBool := v.asBool()
 	return slices.Contains(f.usual, v.text()) || (isBool && slices.Contains(f.usual, strconv.FormatBool(b)))
-}
-
-// references reports and visits the strings in a value that Kong, decK or a script would have replaced.
-func (k *kong) references(v *value, visit func(*value)) {
-	if v == nil {
-		return
-	}
-	if text, _ := v.data.(string); kongReference.MatchString(text) && !v.invalid() {
-		k.left(v, "is a reference, which is not resolved", referenceHint)
-		visit(v)
-	}
-	items, _ := v.data.([]*value)
-	for _, item := range items {
-		k.references(item, visit)
-	}
-	for _, m := range v.fields() {
-		k.references(m.value, visit)
-	}
 }

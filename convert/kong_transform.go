@@ -39,6 +39,29 @@ type headerChange struct {
 	// ifPresent replaces the value, ifAbsent is the value of a missing header.
 	ifPresent, ifAbsent string
 	appended            []string
+	// lost is the change that could not be converted, if the header is Authorization.
+	lost *value
+}
+
+const authorizationLost = "the upstream would get another Authorization header than from Kong"
+
+// loseAuthorization reports whether one of the headers of a change that cannot be converted is Authorization, and then
+// records the change. Removing that header would turn every caller into an anonymous one, so the caller closes the object.
+func (l *headerChangeList) loseAuthorization(change *value, names ...string) bool {
+	if !slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(strings.TrimSpace(name), "Authorization") }) {
+		return false
+	}
+	h := l.of("Authorization")
+	h.lost = cmp.Or(h.lost, change)
+	return true
+}
+
+// lostAuthorization returns the first change that loseAuthorization has recorded, or nil.
+func (l headerChangeList) lostAuthorization() *value {
+	if h := l["authorization"]; h != nil {
+		return h.lost
+	}
+	return nil
 }
 
 func (l *headerChangeList) of(name string) *headerChange {
@@ -52,10 +75,14 @@ func (l *headerChangeList) of(name string) *headerChange {
 	return (*l)[key]
 }
 
-func (l *headerChangeList) remove(name string) { *l.of(name) = headerChange{name: name, removed: true} }
+func (l *headerChangeList) remove(name string) {
+	h := l.of(name)
+	*h = headerChange{name: name, removed: true, lost: h.lost}
+}
 
 func (l *headerChangeList) set(name, text string) {
-	*l.of(name) = headerChange{name: name, ifPresent: text, ifAbsent: text}
+	h := l.of(name)
+	*h = headerChange{name: name, ifPresent: text, ifAbsent: text, lost: h.lost}
 }
 
 // replace changes the value of a header that is there.
@@ -142,7 +169,9 @@ func (k *kong) transformHeaders(c *value, list headerChangeList, response bool) 
 			k.left(pair, "only removes "+from+": this header cannot be renamed", "")
 			list.remove(from)
 		case !ok || list[strings.ToLower(from)] != nil:
-			k.left(pair, "removes both headers, since the upstream may trust the new one: "+from+" cannot be renamed", "")
+			if !list.loseAuthorization(pair, from, to) {
+				k.left(pair, "removes both headers, since the upstream may trust the new one: "+from+" cannot be renamed", "")
+			}
 			list.remove(from)
 			list.remove(strings.TrimSpace(to))
 		default:
@@ -156,6 +185,7 @@ func (k *kong) transformHeaders(c *value, list headerChangeList, response bool) 
 			text, ok := kongTemplate(strings.TrimSpace(template), response)
 			switch {
 			case !response && strings.EqualFold(name, "host"): // see transformRequest
+			case !ok && !response && list.loseAuthorization(pair, name):
 			case !ok && !response && action != "append":
 				k.left(pair, "removes the header instead, since the upstream may trust it: its value is not supported", kongTemplateHint)
 				list.remove(name)
