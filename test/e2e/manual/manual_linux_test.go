@@ -125,8 +125,8 @@ func (p page) follow(s *shell, c command) {
 	}
 }
 
-// followAll follows some pages in one shell.
-func followAll(t *testing.T, pages ...page) {
+// followAll follows some pages in one shell, and returns it.
+func followAll(t *testing.T, pages ...page) *shell {
 	t.Helper()
 	s := startShell(t)
 	for _, p := range pages {
@@ -137,6 +137,7 @@ func followAll(t *testing.T, pages ...page) {
 			p.follow(s, c)
 		}
 	}
+	return s
 }
 
 func TestQuickStartThenTour(t *testing.T) {
@@ -162,7 +163,10 @@ func TestEveryCommandIsTested(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tested := slices.Concat(firstSteps(), pages(), []page{{file: acmePage}, {file: discoveryPage}, {file: "docs/explanation/layouts.md"}}) // test/examples runs the last
+	tested := slices.Concat(firstSteps(), pages(), []page{
+		{file: acmePage}, {file: discoveryPage}, {file: kongPage}, {file: modelsPage},
+		{file: "docs/explanation/layouts.md"}, // test/examples runs it
+	})
 	for _, file := range files {
 		file = strings.TrimPrefix(file, repo+"/")
 		if strings.Contains(read(t, file), "\n<!-- Generated") || slices.ContainsFunc(tested, func(p page) bool { return p.file == file }) {

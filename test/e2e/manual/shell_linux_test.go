@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// role makes the test binary act as muster, or as the first process of the namespaces.
+	// role makes the test binary act as muster, as stand-ins for other services, or as the first process of the namespaces.
 	role = "TEST_MANUAL_ROLE"
 	repo = "../../.."
 )
@@ -34,6 +34,9 @@ func TestMain(m *testing.M) {
 	case "muster":
 		ctx, _ := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 		os.Exit(cli.Run(ctx, os.Args[1:], cli.OSEnv()))
+	case "stand-ins":
+		fmt.Println(serveStandIns(os.Args[1:]))
+		os.Exit(1)
 	case "init":
 		fmt.Println(becomeShell())
 		os.Exit(1)

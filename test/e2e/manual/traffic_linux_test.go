@@ -28,7 +28,6 @@ func trafficPages() []page {
 		{"docs/change/notifications.md", withDev, []rule{{match: "curl", poll: true}}},
 		{"docs/moving/from-apisix.md", withDev, nil},
 		{"docs/moving/apisix-controller.md", withDev, []rule{{match: "kubectl", skip: "needs Kubernetes with APISIX's controller; server/internal/apisixapi replays its requests"}}},
-		{"docs/moving/from-kong.md", withDev, nil},
 		{"docs/moving/from-ingress-nginx.md", nil, []rule{{match: "## Steps", skip: "needs Kubernetes; make chart-e2e runs it"}}},
 		{"docs/moving/convert.md", nil, ifInstalled("jq")},
 		{"docs/reference/apisix-api.md", withDev, nil},
