@@ -56,7 +56,7 @@ func (s *Service) hostHint(v state.View, e *state.Entry) string {
 	}
 	host := "HOST"
 	if at == document {
-		host = discovery.Entry(at)
+		host = openid.HostEntry(at)
 	}
 	return "an admin adds " + host + " to the servers' discovery_hosts" + trialHint + "--discovery-hosts " + host
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -34,29 +33,14 @@ var ErrNotAllowed = errors.New("the host is not in the servers' discovery_hosts"
 // A host `*.example.com` matches all subdomains.
 type Hosts []string
 
-var hostSyntax = regexp.MustCompile(`^(?:https?://)?(?:(?:\*\.)?[\w-]+(?:\.[\w-]+)*|\[[0-9a-fA-F:]+\])(?::[0-9]{1,5})?$`)
-
 // Check reports the first invalid entry.
 func (h Hosts) Check() error {
 	for _, entry := range h {
-		if !hostSyntax.MatchString(entry) {
+		if !openid.IsHostEntry(entry) {
 			return fmt.Errorf("%q is not a host; write id.example.com, *.example.com or http://keycloak:8080", entry)
 		}
 	}
 	return nil
-}
-
-// Entry returns the entry of [Hosts] that allows a URL and no other origin, or "HOST" if no entry can.
-func Entry(address string) string {
-	u, err := url.Parse(address)
-	if err != nil || strings.Contains(u.Host, "*") {
-		return "HOST"
-	}
-	entry := strings.TrimPrefix(u.Scheme+"://"+u.Host, "https://")
-	if !hostSyntax.MatchString(entry) {
-		return "HOST"
-	}
-	return entry
 }
 
 // Allows reports whether a URL may be asked.

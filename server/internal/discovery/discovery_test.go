@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/internal/names"
+	"github.com/musterhq/muster/internal/openid"
 )
 
 func TestHosts_Allows(t *testing.T) {
@@ -119,7 +120,7 @@ func TestHint_SaysWhatIsWrongWithAListedHost(t *testing.T) {
 	}
 }
 
-func TestEntry_AllowsOnlyTheOrigin(t *testing.T) {
+func TestHostEntry_AllowsOnlyTheOrigin(t *testing.T) {
 	for address, want := range map[string]string{
 		"https://id.example.com/realms/r?x=1": "id.example.com",
 		"https://ann:pw@id.example.com:8443/": "id.example.com:8443",
@@ -127,9 +128,9 @@ func TestEntry_AllowsOnlyTheOrigin(t *testing.T) {
 		"https://*.example.com/":              "HOST",
 		"https://a$(b).example.com/":          "HOST",
 	} {
-		got := Entry(address)
+		got := openid.HostEntry(address)
 		if got != want || (got != "HOST" && !(Hosts{got}).Allows(address)) {
-			t.Errorf("Entry(%q) = %q, want %q", address, got, want)
+			t.Errorf("HostEntry(%q) = %q, want %q", address, got, want)
 		}
 	}
 }

@@ -1,0 +1,25 @@
+package openid
+
+import (
+	"net/url"
+	"regexp"
+	"strings"
+)
+
+var hostSyntax = regexp.MustCompile(`^(?:https?://)?(?:(?:\*\.)?[\w-]+(?:\.[\w-]+)*|\[[0-9a-fA-F:]+\])(?::[0-9]{1,5})?$`)
+
+// IsHostEntry reports whether a text can be an entry of the servers' discovery_hosts.
+func IsHostEntry(entry string) bool { return hostSyntax.MatchString(entry) }
+
+// HostEntry returns the entry of discovery_hosts that allows a URL and no other origin, for a hint. It returns "HOST" if no entry can.
+func HostEntry(address string) string {
+	u, err := url.Parse(address)
+	if err != nil || strings.Contains(u.Host, "*") {
+		return "HOST"
+	}
+	entry := strings.TrimPrefix(u.Scheme+"://"+u.Host, "https://")
+	if !IsHostEntry(entry) {
+		return "HOST"
+	}
+	return entry
+}
