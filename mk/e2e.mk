@@ -77,7 +77,7 @@ acme: envoy pebble bind .tmp/1bc0432/muster ## Obtain and renew certificates fro
 
 # The tests themselves limit how many are busy, so that those which wait for minutes all start at once.
 .PHONY: discovery
-discovery: envoy consul dnsmasq eureka .tmp/1bc0432/muster ## Follow Consul, dnsmasq, Eureka and a fake Nacos, on the gateway and on Envoy. TEST=Sources runs one test.
+discovery: envoy consul dnsmasq eureka .tmp/1bc0432/muster .tmp/011e0a2/muster ## Follow Consul, dnsmasq, Eureka and a fake Nacos, on the gateway and on Envoy. TEST=Sources runs one test.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(released_programs) PATH="$(CURDIR)/$(dir $(CONSUL)):$$PATH:/usr/sbin" \
 		MUSTER_E2E_CONSUL=$(CURDIR)/$(CONSUL) MUSTER_E2E_EUREKA=$(CURDIR)/$(EUREKA) \
 		$(GO) test -tags e2e -count 1 -vet off -parallel 64 -timeout 30m -v -run '^TestDiscovery_$(TEST)' ./test/e2e ./test/e2e/manual

@@ -38,6 +38,16 @@ const (
 	//
 	// Remedy: Read `ctx.var.uri` where the client's path is meant.
 	MoreLuaAPI
+	// EmptyServices: An upstream loses its nodes when a healthy registry [lists no instance](../traffic/discovery.md#when-the-last-instance-leaves): at once
+	// with Consul, and after three polls with the others. Below the level they stay for 5 minutes, also if another service gets their addresses.
+	//
+	// Remedy: No setting keeps this. Register a new instance before the last one is deregistered.
+	EmptyServices
+	// EurekaStatus: Only its `status` says whether an instance in Eureka gets requests. Below the level, one whose `overriddenStatus` is `UP` also
+	// gets them while it is `DOWN` or `STARTING`.
+	//
+	// Remedy: No setting keeps this. Check that the instances that serve have the status `UP`.
+	EurekaStatus
 	// KeptAuthorization: After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless
 	// the access token goes there. Below the level, the header is removed.
 	//
