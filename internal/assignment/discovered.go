@@ -21,6 +21,7 @@ const FirstWait = 3 * time.Second
 type Config struct {
 	discovery.Query
 	Form
+	discovery.Rules
 }
 
 // Assignment returns the endpoints of a cluster whose query has some nodes.

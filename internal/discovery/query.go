@@ -122,6 +122,15 @@ func CheckName(name string) error {
 	return nil
 }
 
+// Rules are the features of a group's level that apply to the responses to a query. They are no part of the [Query], so
+// that its nodes outlast a change of the level.
+type Rules struct {
+	// BelieveEmpty is level.EmptyServices: an empty list from a healthy registry removes the nodes.
+	BelieveEmpty bool `json:"believe_empty,omitempty"`
+	// IgnoreOverride is level.EurekaStatus: only the field status says whether an instance is up.
+	IgnoreOverride bool `json:"ignore_override,omitempty"`
+}
+
 // Node is a healthy instance of a service, at one address.
 type Node struct {
 	Addr netip.Addr `json:"addr"`

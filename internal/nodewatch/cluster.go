@@ -44,6 +44,7 @@ func (w *Watcher) Open(id string, text []byte) (io.Closer, error) {
 	}
 	c.list = w.lists[q]
 	c.list.clusters++
+	c.list.rules = c.config.Rules
 	w.clusters[id] = c
 	close(w.opened)
 	w.opened = make(chan struct{})

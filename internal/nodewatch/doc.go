@@ -4,6 +4,6 @@
 // runs only while the gateway or an Envoy follows one of them. So a removed upstream stops asking and reporting at
 // once, and an Envoy that restarts gets the last nodes.
 //
-// A failure never removes a node. list.go has the rules for each response, source.go the requests of a query,
-// servers.go the health of a registry's servers, and store.go the file.
+// A failure never removes a node. list.go has the rules for each response, empty.go those for believing an empty list,
+// source.go the requests of a query, servers.go the health of a registry's servers, and store.go the file.
 package nodewatch

@@ -3,7 +3,6 @@ package nodewatch
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"net/netip"
 	"os"
@@ -18,8 +17,10 @@ import (
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	"go.uber.org/goleak"
 
+	"github.com/musterhq/muster/internal/assignment"
 	"github.com/musterhq/muster/internal/discovery"
 	"github.com/musterhq/muster/internal/disk"
+	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/internal/registry"
 	"github.com/musterhq/muster/internal/sleep"
 )
@@ -39,15 +40,18 @@ type response struct {
 	skipped   error
 	err       error
 	hangs     bool
+	filtered  bool
 }
 
 func lists(nodes ...string) response { return response{nodes: nodes} }
 
-// site is a Consul of two servers, and a disk.
+// site is a registry of two servers, and a disk. It is a Consul in a group of level 6, unless a test says otherwise.
 type site struct {
 	*testing.T
 	registriesFile string
 	refused        error // a server's fault
+	registryType   string
+	rules          discovery.Rules
 
 	mu            sync.Mutex
 	responses     [2]response
@@ -60,23 +64,28 @@ type site struct {
 	file          []byte
 	writes        int
 	writeErr      error
+	options       registry.Options // of the last request
+	blind         bool             // the token sees no other service
+	tokenErr      error
+	tokenChecks   int
 }
 
 // inSite runs a test with a fake clock.
 func inSite(t *testing.T, test func(s *site)) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "registries.yaml")
-	if err := os.WriteFile(file, []byte(`discovery: {consul: {servers: ["http://127.0.0.1:1", "http://127.0.0.1:2"]}}`), 0o600); err != nil {
+	const registries = `discovery: {consul: {servers: &urls ["http://127.0.0.1:1", "http://127.0.0.1:2"]}, eureka: {host: *urls, fetch_interval: 3}}`
+	if err := os.WriteFile(file, []byte(registries), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	set, _, err := registry.Load(file, os.LookupEnv)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, refused := set.Registry(discovery.Consul).Fetch(t.Context(), 0, discovery.Query{Type: discovery.Consul, Service: "a"}, registry.Wait{})
+	_, refused := set.Registry(discovery.Consul).Fetch(t.Context(), 0, discovery.Query{Type: discovery.Consul, Service: "a"}, registry.Options{})
 	set.Close()
 	synctest.Test(t, func(t *testing.T) {
-		test(&site{T: t, registriesFile: file, refused: refused, changed: make(chan struct{}), index: 1})
+		test(&site{T: t, registriesFile: file, refused: refused, registryType: discovery.Consul, changed: make(chan struct{}), index: 1})
 	})
 }
 
@@ -114,11 +123,11 @@ func (s *site) set(responses ...response) {
 	})
 }
 
-func (s *site) fetch(ctx context.Context, server int, q discovery.Query, w registry.Wait) (registry.List, error) {
+func (s *site) fetch(ctx context.Context, server int, q discovery.Query, w registry.Options) (registry.List, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests[server]++
-	s.lastService = q.Service
+	s.lastService, s.options = q.Service, w
 	count, pause, changed := &s.polls, 10*time.Millisecond, chan struct{}(nil)
 	if w.Index > 0 {
 		count = &s.waiting
@@ -149,14 +158,25 @@ func (s *site) fetch(ctx context.Context, server int, q discovery.Query, w regis
 	if r.err != nil {
 		return registry.List{}, r.err
 	}
-	list := registry.List{Instances: len(r.nodes) + r.unhealthy, Skipped: r.skipped}
+	list := registry.List{Instances: len(r.nodes) + r.unhealthy, Skipped: r.skipped, Filtered: r.filtered}
 	for _, n := range r.nodes {
 		list.Nodes = append(list.Nodes, discovery.Node{Addr: netip.MustParseAddr(n), Weight: 1})
 	}
+	if q.Type != discovery.Consul {
+		return list, nil
+	}
+	list.Version = s.index
 	if list.Instances > 0 {
 		list.Index = s.index
 	}
 	return list, nil
+}
+
+func (s *site) seesInstances(context.Context, int) (bool, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tokenChecks++
+	return !s.blind, s.tokenErr
 }
 
 // start runs a watcher until stop or the end of the test.
@@ -165,7 +185,7 @@ func (s *site) start() (w *Watcher, stop func()) {
 	if err != nil {
 		s.Fatal(err)
 	}
-	w.sources[discovery.Consul].fetch = s.fetch
+	w.sources[s.registryType].fetch, w.sources[s.registryType].seesInstances = s.fetch, s.seesInstances
 	return w, s.background(w.Run)
 }
 
@@ -188,12 +208,19 @@ type follower struct {
 	nodes   []string
 }
 
-func (s *site) follow(w *Watcher, service string, hasEndpoints bool) *follower {
-	c, err := w.Open(service, fmt.Appendf(nil, `{"type":"consul","service":%q,"default_port":80}`, service))
+// open configures the cluster of a service, with the site's rules.
+func (s *site) open(w *Watcher, service string) io.Closer {
+	c, err := w.Open(service, pluginconfig.Encode(assignment.Config{
+		Query: discovery.Query{Type: s.registryType, Service: service}, Form: assignment.Form{DefaultPort: 80}, Rules: s.rules,
+	}))
 	if err != nil {
 		s.Fatal(err)
 	}
-	f := &follower{T: s.T, cluster: c}
+	return c
+}
+
+func (s *site) follow(w *Watcher, service string, hasEndpoints bool) *follower {
+	f := &follower{T: s.T, cluster: s.open(w, service)}
 	f.stop = s.background(func(ctx context.Context) {
 		w.Follow(ctx, service, hasEndpoints, func(a *endpointv3.ClusterLoadAssignment) {
 			f.mu.Lock()

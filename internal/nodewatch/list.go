@@ -10,13 +10,15 @@ import (
 	"github.com/musterhq/muster/internal/registry"
 )
 
-// emptyGrace is how long nodes outlast a registry that lists no instance, as it does after a restart. Without a limit,
-// requests would go to whoever gets the addresses next.
+// emptyGrace is how long nodes outlast an empty list that is not believed, as that of a registry that has restarted.
+// Without a limit, requests would go to whoever gets the addresses next.
 const emptyGrace = 5 * time.Minute
 
 var (
 	errNoInstance = errors.New("the registry lists no instance; check the name, and the token's rights")
+	errRemoved    = errors.New("the registry lists no instance any more")
 	errNodesKept  = errors.New("the registry lists no instance; the last nodes stay for 5 minutes")
+	errPolling    = errors.New("the registry lists no instance; the last nodes stay until 3 polls have shown that")
 	errUnhealthy  = errors.New("the registry lists no healthy instance")
 )
 
@@ -30,6 +32,9 @@ type list struct {
 	emptyAt          time.Time     // of the last response, if it was empty
 	emptyFor         time.Duration // since the last instance; the time of failures does not count
 	fault            fault
+	// rules are those of the cluster that was opened last. A data plane has one group, so others are from before a
+	// change of its level.
+	rules discovery.Rules
 
 	clusters, followers int
 	unusedSince         time.Time          // while both are 0
@@ -43,26 +48,33 @@ func newList(now time.Time) *list {
 
 // update applies the outcome of a request. It returns whether the file needs the change, and what is wrong with the
 // service, if anything.
-func (l *list) update(response registry.List, err error, now time.Time) (changed bool, problem error) {
+func (l *list) update(o outcome, v verdict, now time.Time) (changed bool, problem error) {
 	nodes, known := l.nodes, l.known
 	switch {
-	case err != nil:
-		l.emptyAt, problem = time.Time{}, err
-	case response.Instances == 0:
+	case o.err != nil:
+		l.emptyAt, problem = time.Time{}, o.err
+		if stale, ok := errors.AsType[*registry.StaleError](o.err); ok && len(stale.Nodes) > 0 {
+			if asOf := now.Add(-stale.Age); asOf.After(l.confirmed) {
+				nodes, known, l.confirmed, l.emptyFor = stale.Nodes, true, asOf, 0
+			} else if !known {
+				nodes, known, l.emptyFor = stale.Nodes, true, 0
+			}
+		}
+	case o.Instances == 0:
 		if !l.emptyAt.IsZero() {
 			l.emptyFor += now.Sub(l.emptyAt)
 		}
 		l.emptyAt = now
-		if l.emptyFor >= emptyGrace {
+		if v.believed || l.emptyFor >= emptyGrace {
 			nodes, known = nil, true
 		}
-		problem = errNodesKept
 		if len(nodes) == 0 {
-			l.confirmed, problem = now, errNoInstance
+			l.confirmed = now
 		}
+		problem = v.problem(len(nodes) > 0)
 	default:
-		nodes, known, l.confirmed, l.emptyAt, l.emptyFor = response.Nodes, true, now, time.Time{}, 0
-		problem = response.Skipped
+		nodes, known, l.confirmed, l.emptyAt, l.emptyFor = o.Nodes, true, now, time.Time{}, 0
+		problem = o.Skipped
 		if len(nodes) == 0 {
 			problem = errUnhealthy
 		}

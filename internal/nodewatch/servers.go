@@ -15,6 +15,8 @@ type serverHealth struct {
 	fault
 	// doubted is set if a query other than the witness has got no response since the last probe.
 	doubted bool
+	// failures counts the results that have shown the server to fail.
+	failures int
 }
 
 // order returns the servers, the failing ones last, and how many are healthy.
@@ -56,8 +58,8 @@ func (s *source) interruptWaits() {
 	s.waits, s.endWaits = context.WithCancel(context.Background())
 }
 
-// observe takes the result of a query's request.
-func (s *source) observe(server int, q discovery.Query, err error) {
+// observe takes the result of a query's request, and returns the server's failures.
+func (s *source) observe(server int, q discovery.Query, err error) (failures int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.responding, q)
@@ -66,9 +68,10 @@ func (s *source) observe(server int, q discovery.Query, err error) {
 		s.witness, s.responding[q] = q, true
 	case s.witness != q && s.witness != (discovery.Query{}):
 		s.health[server].doubted = true
-		return
+		return s.health[server].failures
 	}
 	s.judge(server, q, err)
+	return s.health[server].failures
 }
 
 // forget takes the end of a query, so that no probe asks for a removed service.
@@ -90,6 +93,7 @@ func (s *source) judge(server int, q discovery.Query, err error) {
 	h := &s.health[server]
 	var ofServer error
 	if registry.ServerFault(err) {
+		h.failures++
 		ofServer = fmt.Errorf("%s: %w", q.Type, err)
 		if h.cause == "" && !slices.ContainsFunc(s.health[:server], func(h serverHealth) bool { return h.cause == "" }) {
 			s.interruptWaits()
@@ -112,7 +116,7 @@ func (s *source) probe(ctx context.Context, server int) {
 		if due = due || h.doubted || h.cause != ""; !due || q.Type == "" {
 			continue
 		}
-		if _, err := s.fetch(ctx, server, q, registry.Wait{}); ctx.Err() == nil {
+		if _, err := s.fetch(ctx, server, q, registry.Options{}); ctx.Err() == nil {
 			s.mu.Lock()
 			s.judge(server, q, err)
 			s.mu.Unlock()

@@ -2,7 +2,9 @@ package nodewatch
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -26,7 +28,8 @@ const (
 type source struct {
 	servers           []string
 	interval, maxWait time.Duration
-	fetch             func(ctx context.Context, server int, q discovery.Query, w registry.Wait) (registry.List, error)
+	fetch             func(ctx context.Context, server int, q discovery.Query, o registry.Options) (registry.List, error)
+	seesInstances     func(ctx context.Context, server int) (bool, error)
 	log               *slog.Logger
 	// polls and waiting have an element for each poll under way, and for each query that may wait.
 	polls, waiting chan struct{}
@@ -47,7 +50,8 @@ type source struct {
 
 func newSource(r *registry.Registry, log *slog.Logger) *source {
 	s := &source{
-		servers: r.Servers, interval: r.Interval, maxWait: r.MaxWait, fetch: r.Fetch, log: log, health: make([]serverHealth, len(r.Servers)),
+		servers: r.Servers, interval: r.Interval, maxWait: r.MaxWait, fetch: r.Fetch, seesInstances: r.SeesInstances,
+		log: log, health: make([]serverHealth, len(r.Servers)),
 		polls: make(chan struct{}, registry.MaxPolls), waiting: make(chan struct{}, registry.MaxWaiting),
 		retries: make(chan struct{}, registry.MaxPolls/2), responding: map[discovery.Query]bool{},
 	}
@@ -60,27 +64,39 @@ type outcome struct {
 	registry.List
 	server int
 	err    error
+	// failures is the server's count after the request.
+	failures int
 }
 
-// repeat runs a query until ctx ends. record gets each outcome.
-func (s *source) repeat(ctx context.Context, q discovery.Query, record func(outcome)) {
+// repeat runs a query until ctx ends. record gets each outcome, and the verdict if its list is empty.
+func (s *source) repeat(ctx context.Context, q discovery.Query, rules func() discovery.Rules, record func(outcome, verdict)) {
 	defer s.forget(q)
 	var last outcome
 	var limit time.Duration // of the next wait
+	seen := newEvidence(q.Type)
 	waits := false
 	defer func() { s.setWaiting(waits, false) }()
 	for {
 		began := time.Now()
+		var round []outcome
 		if waits {
-			last, waits = s.wait(ctx, q, last.server, registry.Wait{Index: last.Index, Limit: limit})
+			round, waits = s.wait(ctx, q, last.server, registry.Options{Index: last.Index, Limit: limit})
 		}
-		if !waits || last.Instances == 0 {
-			last = s.poll(ctx, q, !waits && last.err != nil)
+		if len(round) > 0 && round[0].Instances > 0 {
+			last = round[0]
+		} else {
+			polled := s.poll(ctx, q, registry.Options{IgnoreOverride: rules().IgnoreOverride}, last.err != nil)
+			last, round = best(polled), append(round, polled...)
+		}
+		seen.add(round)
+		var v verdict
+		if last.err == nil && last.Instances == 0 && rules().BelieveEmpty {
+			v = s.judgeEmpty(ctx, seen)
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		record(last)
+		record(last, v)
 		waits = s.setWaiting(waits, last.Index != 0 && s.waitsAt(last.server) != nil)
 		pause := s.interval
 		if last.err != nil {
@@ -98,6 +114,15 @@ func (s *source) repeat(ctx context.Context, q discovery.Query, record func(outc
 			return
 		}
 	}
+}
+
+// judgeEmpty returns the verdict on an empty list. It asks Consul about the token at most once after a list with nodes.
+func (s *source) judgeEmpty(ctx context.Context, seen *evidence) verdict {
+	if seen.needsTokenCheck() {
+		defer acquire(ctx, s.polls)()
+		seen.addTokenCheck(s.seesInstances(ctx, seen.listed.server))
+	}
+	return seen.verdict()
 }
 
 // setWaiting takes or returns a query's place among those that wait, and reports whether the query has one.
@@ -120,40 +145,58 @@ func (s *source) releaseAfter(d time.Duration) { time.AfterFunc(d, func() { <-s.
 
 // wait returns the outcome after a change, and whether the query still has its place. It has no outcome if the query
 // must stop waiting.
-func (s *source) wait(ctx context.Context, q discovery.Query, server int, w registry.Wait) (o outcome, waits bool) {
+func (s *source) wait(ctx context.Context, q discovery.Query, server int, options registry.Options) (round []outcome, waits bool) {
 	allowed := s.waitsAt(server)
 	if allowed == nil {
-		return outcome{}, true
+		return nil, true
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(allowed, cancel)()
 	began := time.Now()
-	o = s.ask(ctx, server, q, w)
+	o := s.ask(ctx, server, q, options)
 	if ctx.Err() == nil {
-		return o, true
+		return []outcome{o}, true
 	}
 	s.releaseAfter(s.maxWait - time.Since(began))
-	return outcome{}, false
+	return nil, false
 }
 
 // poll asks the servers in turn until one lists an instance: another may just have restarted. It asks those that
-// fail only if no other responds.
-func (s *source) poll(ctx context.Context, q discovery.Query, retry bool) (best outcome) {
+// fail only if no other responds. It returns at least one outcome.
+func (s *source) poll(ctx context.Context, q discovery.Query, options registry.Options, retry bool) (round []outcome) {
 	if retry {
 		defer acquire(ctx, s.retries)()
 	}
 	defer acquire(ctx, s.polls)()
 	order, healthy := s.order()
 	for i, server := range order {
-		if i > 0 && (best.Instances > 0 || (i >= healthy && !registry.ServerFault(best.err))) {
+		round = append(round, s.ask(ctx, server, q, options))
+		if o := best(round); o.Instances > 0 || (i+1 >= healthy && !registry.ServerFault(o.err)) {
 			break
 		}
-		if o := s.ask(ctx, server, q, registry.Wait{}); i == 0 || o.err == nil || registry.ServerFault(best.err) {
-			best = o
+	}
+	return round
+}
+
+// best returns the outcome of a poll that counts: the last list, else a fault of the query, else the newest stale list,
+// else the last fault of a server.
+func best(round []outcome) outcome {
+	chosen := round[0]
+	for _, o := range round[1:] {
+		if o.err == nil || (registry.ServerFault(chosen.err) && (!registry.ServerFault(o.err) || staleAge(o) <= staleAge(chosen))) {
+			chosen = o
 		}
 	}
-	return best
+	return chosen
+}
+
+// staleAge returns the age of the nodes in a failed outcome, or the largest duration if it has none.
+func staleAge(o outcome) time.Duration {
+	if stale, ok := errors.AsType[*registry.StaleError](o.err); ok && len(stale.Nodes) > 0 {
+		return stale.Age
+	}
+	return math.MaxInt64
 }
 
 // acquire waits for a slot, or until ctx ends.
@@ -166,11 +209,10 @@ func acquire(ctx context.Context, slots chan struct{}) (release func()) {
 	}
 }
 
-func (s *source) ask(ctx context.Context, server int, q discovery.Query, w registry.Wait) outcome {
-	response, err := s.fetch(ctx, server, q, w)
+func (s *source) ask(ctx context.Context, server int, q discovery.Query, options registry.Options) outcome {
+	response, err := s.fetch(ctx, server, q, options)
 	if ctx.Err() != nil {
 		return outcome{err: ctx.Err()}
 	}
-	s.observe(server, q, err)
-	return outcome{response, server, err}
+	return outcome{List: response, server: server, err: err, failures: s.observe(server, q, err)}
 }

@@ -141,7 +141,9 @@ func (w *Watcher) join(q discovery.Query, l *list) (leave func()) {
 		ctx, stop := context.WithCancel(w.ctx)
 		l.stop, l.started = stop, time.Now()
 		if ctx.Err() == nil {
-			w.queries.Go(func() { w.sources[q.Type].repeat(ctx, q, func(o outcome) { w.record(q, l, o) }) })
+			w.queries.Go(func() {
+				w.sources[q.Type].repeat(ctx, q, func() discovery.Rules { return w.rulesOf(l) }, func(o outcome, v verdict) { w.record(q, l, o, v) })
+			})
 		}
 	}
 	return func() {
@@ -154,10 +156,16 @@ func (w *Watcher) join(q discovery.Query, l *list) (leave func()) {
 	}
 }
 
-func (w *Watcher) record(q discovery.Query, l *list, o outcome) {
+func (w *Watcher) rulesOf(l *list) discovery.Rules {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	changed, problem := l.update(o.List, o.err, time.Now())
+	return l.rules
+}
+
+func (w *Watcher) record(q discovery.Query, l *list, o outcome, v verdict) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	changed, problem := l.update(o, v, time.Now())
 	w.unsaved = w.unsaved || changed
 	// The log has a server's fault once, not for each service.
 	if ofServer := l.fault.ofServer; l.fault.set(problem) && !l.fault.ofServer && (problem != nil || !ofServer) {

@@ -30,15 +30,17 @@ var errTruncated = errors.New("the response is truncated even over TCP")
 
 // nameServer is a server of the file, or all of the system's resolv.conf.
 type nameServer struct {
-	address string // empty for the system's
+	address string        // empty for the system's
+	timeout time.Duration // of the lookup of one type of record
 	dial    func(ctx context.Context, network, address string) (net.Conn, error)
 	targets *names.Resolver
 }
 
 // nameServer returns the server at an address, which also resolves the targets of its SRV records.
 func (s *Set) nameServer(address string) *nameServer {
-	n := &nameServer{address: address, dial: s.names.Dialer(net.Dialer{Timeout: tcpTimeout}), targets: &s.names}
+	n := &nameServer{address: address, timeout: serverTimeout, dial: s.names.Dialer(net.Dialer{Timeout: tcpTimeout}), targets: &s.names}
 	if address == "" {
+		n.timeout = systemTimeout
 		return n
 	}
 	slots := make(chan struct{}, maxLookups)
@@ -55,12 +57,14 @@ func (s *Set) nameServer(address string) *nameServer {
 	return n
 }
 
-func (n *nameServer) fetch(ctx context.Context, q discovery.Query, _ Wait) (List, error) {
-	name, portText, _ := strings.Cut(q.Service, ":")
-	instances, err := n.lookup(ctx, name)
+func (n *nameServer) fetch(ctx context.Context, q discovery.Query, _ Options) (List, error) {
+	name, portText, hasPort := strings.Cut(q.Service, ":")
+	instances, err := n.lookup(ctx, name, hasPort)
 	switch cause := lookupCause(err); {
 	case names.NotFound(err):
 		return List{}, nil
+	case refused(err) && !hasPort:
+		return List{}, errors.New("the name server refuses the query; if the name has addresses and no SRV records, add :PORT to service_name")
 	case cause == "server misbehaving" || cause == "lame referral":
 		return List{}, errors.New("the name server fails or refuses the query")
 	case cause == errTruncated.Error():
@@ -76,19 +80,31 @@ func (n *nameServer) fetch(ctx context.Context, q discovery.Query, _ Wait) (List
 	return listOf(ctx, n.targets, instances, 0)
 }
 
-// lookup returns a name's SRV records, else its A records, else its AAAA records.
-func (n *nameServer) lookup(ctx context.Context, name string) (instances []instance, err error) {
-	timeout := systemTimeout
-	if n.address != "" {
-		timeout = serverTimeout
-		if _, notAddr := netip.ParseAddr(name); notAddr != nil {
-			name = strings.TrimSuffix(name, ".") + "." // the system's search domains are not this server's
+// lookup returns a name's SRV records, else its addresses. With hasPort it also does without a response for the SRV
+// records. Otherwise their failure would send requests to the default port of those addresses.
+func (n *nameServer) lookup(ctx context.Context, name string, hasPort bool) ([]instance, error) {
+	if _, notAddr := netip.ParseAddr(name); notAddr != nil && n.address != "" {
+		name = strings.TrimSuffix(name, ".") + "." // the system's search domains are not this server's
+	}
+	instances, err := n.lookupSRV(ctx, name)
+	switch {
+	case len(instances) > 0:
+		return instances, nil
+	case err == nil || names.NotFound(err):
+		return n.lookupAddresses(ctx, name)
+	case hasPort && lookupCause(err) != errTruncated.Error():
+		// The failure stays unless there are addresses: the name may have only SRV records.
+		if instances, _ = n.lookupAddresses(ctx, name); len(instances) > 0 {
+			return instances, nil
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	return nil, err
+}
+
+func (n *nameServer) lookupSRV(ctx context.Context, name string) (instances []instance, err error) {
+	ctx, cancel := context.WithTimeout(ctx, n.timeout)
 	defer cancel()
-	resolver := &net.Resolver{PreferGo: true, StrictErrors: true, Dial: n.connectTCPFirst} // vet:allow names has no SRV, and hides failures behind the last addresses
-	_, records, err := resolver.LookupSRV(ctx, "", "", name)
+	_, records, err := n.resolver().LookupSRV(ctx, "", "", name)
 	slices.SortFunc(records, func(a, b *net.SRV) int { return cmp.Compare(a.Target, b.Target) }) // Go shuffles them
 	for _, r := range records {
 		// The target "." says that the service is not available (RFC 2782).
@@ -97,17 +113,43 @@ func (n *nameServer) lookup(ctx context.Context, name string) (instances []insta
 	if records != nil && err != nil { // Go has left out the invalid records
 		return append(instances, instance{err: errors.New("a target is not a DNS name")}), nil
 	}
-	if len(records) > 0 || (err != nil && !names.NotFound(err)) {
-		return instances, err
-	}
-	addrs, err := resolver.LookupNetIP(ctx, "ip4", name)
+	return instances, err
+}
+
+// lookupAddresses returns a name's A records, else its AAAA records. A server that has no other to ask refuses the
+// query for a type of which it has no record.
+func (n *nameServer) lookupAddresses(ctx context.Context, name string) ([]instance, error) {
+	instances, err := n.lookupFamily(ctx, "ip4", name)
 	if _, otherFamily := errors.AsType[*net.AddrError](err); otherFamily || names.NotFound(err) {
-		addrs, err = resolver.LookupNetIP(ctx, "ip6", name)
+		return n.lookupFamily(ctx, "ip6", name)
 	}
+	if refused(err) {
+		if instances, _ = n.lookupFamily(ctx, "ip6", name); len(instances) > 0 {
+			return instances, nil
+		}
+	}
+	return instances, err
+}
+
+func (n *nameServer) lookupFamily(ctx context.Context, network, name string) (instances []instance, err error) {
+	ctx, cancel := context.WithTimeout(ctx, n.timeout)
+	defer cancel()
+	addrs, err := n.resolver().LookupNetIP(ctx, network, name)
 	for _, addr := range addrs {
 		instances = append(instances, instance{host: addr.String(), weight: 1, healthy: true})
 	}
 	return instances, err
+}
+
+func (n *nameServer) resolver() *net.Resolver {
+	return &net.Resolver{PreferGo: true, StrictErrors: true, Dial: n.connectTCPFirst} // vet:allow names has no SRV, and hides failures behind the last addresses
+}
+
+// refused reports whether a lookup got an error code such as REFUSED. Go has the same words for SERVFAIL, which it
+// marks as temporary.
+func refused(err error) bool {
+	failure, ok := errors.AsType[*net.DNSError](err)
+	return ok && failure.Err == "server misbehaving" && !failure.IsTemporary
 }
 
 // connect returns a connection for one query. Go's resolver would keep reading from it after ctx is canceled.

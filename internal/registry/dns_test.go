@@ -1,117 +1,25 @@
 package registry_test
 
 import (
-	"encoding/binary"
 	"fmt"
-	"io"
-	"net"
-	"net/netip"
-	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
-
-	"golang.org/x/net/dns/dnsmessage"
 
 	"github.com/musterhq/muster/internal/discovery"
 	"github.com/musterhq/muster/internal/registry"
 	"github.com/musterhq/muster/internal/testmode"
+	"github.com/musterhq/muster/internal/testregistry"
 )
 
-// zone has the records of names below test: an address, "PRIORITY WEIGHT PORT TARGET", or one of the faults servfail,
-// truncated and silent.
-type zone map[string][]string
-
-// respond returns nil for no response. Like Consul, it cuts a response over UDP without marking it.
-func (z zone) respond(query []byte, udp bool) []byte {
-	var m dnsmessage.Message
-	if m.Unpack(query) != nil {
-		return nil
-	}
-	q := m.Questions[0]
-	m.Response, m.Authoritative, m.Additionals = true, true, nil
-	records, exists := z[strings.TrimSuffix(q.Name.String(), ".test.")]
-	if !exists {
-		m.RCode = dnsmessage.RCodeNameError
-	}
-	for _, record := range records {
-		var body dnsmessage.ResourceBody
-		var srv dnsmessage.SRVResource
-		var target string
-		addr, _ := netip.ParseAddr(record)
-		switch n, _ := fmt.Sscanf(record, "%d %d %d %s", &srv.Priority, &srv.Weight, &srv.Port, &target); {
-		case record == "silent":
-			return nil
-		case record == "servfail":
-			m.RCode = dnsmessage.RCodeServerFailure
-		case record == "truncated":
-			m.Truncated = true
-		case n == 4 && q.Type == dnsmessage.TypeSRV:
-			srv.Target, body = dnsmessage.MustNewName(target), &srv
-		case addr.Is4() && q.Type == dnsmessage.TypeA:
-			body = &dnsmessage.AResource{A: addr.As4()}
-		case addr.Is6() && q.Type == dnsmessage.TypeAAAA:
-			body = &dnsmessage.AAAAResource{AAAA: addr.As16()}
-		}
-		if body != nil && (!udp || len(m.Answers) < 3) {
-			m.Answers = append(m.Answers, dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class}, Body: body})
-		}
-	}
-	response, _ := m.Pack()
-	return response
-}
+type zone = testregistry.Zone
 
 type nameServer struct {
 	*registry.Registry
-	zone atomic.Pointer[zone]
-	tcp  net.Listener
-	udp  net.PacketConn
+	*testregistry.DNS
 }
 
 func startNameServer(t *testing.T, z zone) *nameServer {
-	s := &nameServer{}
-	s.zone.Store(&z)
-	for s.udp == nil {
-		var err error
-		if s.tcp, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
-			t.Fatal(err)
-		}
-		if s.udp, err = net.ListenPacket("udp", s.tcp.Addr().String()); err != nil {
-			_ = s.tcp.Close()
-		}
-	}
-	var running sync.WaitGroup
-	t.Cleanup(func() {
-		_, _ = s.tcp.Close(), s.udp.Close()
-		running.Wait()
-	})
-	running.Go(func() {
-		for query := make([]byte, 512); ; {
-			n, from, err := s.udp.ReadFrom(query)
-			if err != nil {
-				return
-			}
-			if response := s.zone.Load().respond(query[:n], true); response != nil {
-				_, _ = s.udp.WriteTo(response, from)
-			}
-		}
-	})
-	running.Go(func() {
-		for {
-			conn, err := s.tcp.Accept()
-			if err != nil {
-				return
-			}
-			var size uint16
-			_ = binary.Read(conn, binary.BigEndian, &size)
-			query, _ := io.ReadAll(io.LimitReader(conn, int64(size)))
-			response := s.zone.Load().respond(query, false)
-			_, _ = conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(response))), response...))
-			_ = conn.Close()
-		}
-	})
-	s.Registry = load(t, discovery.DNS, "servers: ['"+s.tcp.Addr().String()+"']")
-	return s
+	fake := testregistry.StartDNS(t, z)
+	return &nameServer{load(t, discovery.DNS, "servers: ['"+fake.TCP.Addr().String()+"']"), fake}
 }
 
 func (s *nameServer) fetch(t *testing.T, service string) string {
@@ -148,16 +56,41 @@ func TestDNS_Records(t *testing.T) {
 	}
 }
 
+func TestDNS_AFailedQueryForOneType(t *testing.T) {
+	const fails = "query: the name server fails or refuses the query"
+	s := startNameServer(t, zone{
+		"web":  {"127.0.0.1", "SRV servfail"},
+		"srv":  {"0 1 80 web.test.", "SRV servfail"},
+		"cut":  {"0 1 80 web.test.", "127.0.0.9", "SRV truncated"},
+		"dual": {"127.0.0.1", "::1", "A servfail"},
+	})
+	for service, want := range map[string]string{
+		"web.test:90":  "127.0.0.1:90*1 of 1",
+		"web.test":     fails, // the port may be in an SRV record
+		"srv.test:90":  fails, // and no empty list
+		"cut.test:90":  "query: the response is truncated even over TCP",
+		"dual.test:90": fails, // a passing failure must not move the traffic to IPv6
+	} {
+		t.Run(service, func(t *testing.T) { expect(t, s.fetch(t, service), want) })
+	}
+}
+
+func TestDNS_AddressesGetTheirOwnTime(t *testing.T) {
+	testmode.SkipIfShort(t)
+	t.Parallel()
+	expect(t, startNameServer(t, zone{"web": {"127.0.0.1", "SRV silent"}}).fetch(t, "web.test:90"), "127.0.0.1:90*1 of 1")
+}
+
 func TestDNS_SurvivesFailures(t *testing.T) {
 	const want = "127.0.0.1:80*1 (one.test 0) of 1"
 	srv := []string{"0 1 80 one.test."}
 	s := startNameServer(t, zone{"srv": srv, "one": {"127.0.0.1"}})
 	expect(t, s.fetch(t, "srv.test"), want)
-	s.zone.Store(&zone{"srv": srv, "one": {"servfail"}})
+	s.Zone.Store(&zone{"srv": srv, "one": {"servfail"}})
 	expect(t, s.fetch(t, "srv.test"), want)
-	_ = s.tcp.Close()
+	_ = s.TCP.Close()
 	expect(t, s.fetch(t, "srv.test"), want)
-	_ = s.udp.Close()
+	_ = s.UDP.Close()
 	expect(t, s.fetch(t, secret+".test"), "server: connection refused")
 }
 
@@ -173,7 +106,7 @@ func TestDNS_KeepsEnvoysNumberOfPriorities(t *testing.T) {
 	for i := range 130 {
 		z["srv"] = append(z["srv"], fmt.Sprintf("%d 1 %d one.test.", 2*i, i+1))
 	}
-	list, err := startNameServer(t, z).Fetch(t.Context(), 0, discovery.Query{Type: discovery.DNS, Service: "srv.test"}, registry.Wait{})
+	list, err := startNameServer(t, z).Fetch(t.Context(), 0, discovery.Query{Type: discovery.DNS, Service: "srv.test"}, registry.Options{})
 	if err != nil || len(list.Nodes) != 130 {
 		t.Fatalf("%d nodes, %v", len(list.Nodes), err)
 	}

@@ -25,7 +25,7 @@ type eurekaPort struct {
 	Enabled any         `json:"@enabled"` // with or without quotes, depending on the server's codec
 }
 
-func (e eureka) fetch(ctx context.Context, q discovery.Query, _ Wait) (List, error) {
+func (e eureka) fetch(ctx context.Context, q discovery.Query, o Options) (List, error) {
 	if q.Service == "delta" {
 		q.Service = "DELTA" // apps/delta is another API, and Eureka ignores the case of names
 	}
@@ -46,7 +46,13 @@ func (e eureka) fetch(ctx context.Context, q discovery.Query, _ Wait) (List, err
 	if len(array) > 0 && array[0] == '{' { // older servers write a single instance without an array
 		array = slices.Concat([]byte("["), array, []byte("]"))
 	}
-	instances, err := decodeEntries(array, func(entry eurekaEntry) instance { return e.instance(entry, q.SecurePort) })
+	instances, err := decodeEntries(array, func(entry eurekaEntry) instance {
+		// Eureka has merged the override into the status already, and knows better when it applies.
+		if !o.IgnoreOverride && entry.OverriddenStatus != "" && entry.OverriddenStatus != "UNKNOWN" {
+			entry.Status = entry.OverriddenStatus
+		}
+		return e.instance(entry, q.SecurePort)
+	})
 	if err != nil {
 		return List{}, err
 	}
@@ -54,14 +60,10 @@ func (e eureka) fetch(ctx context.Context, q discovery.Query, _ Wait) (List, err
 }
 
 func (e eureka) instance(entry eurekaEntry, secure bool) instance {
-	status := entry.Status
-	if entry.OverriddenStatus != "" && entry.OverriddenStatus != "UNKNOWN" {
-		status = entry.OverriddenStatus
-	}
-	if status == "" {
+	if entry.Status == "" {
 		return instance{err: errors.New("an entry has no status")}
 	}
-	if status != "UP" {
+	if entry.Status != "UP" {
 		return instance{}
 	}
 	ports := []eurekaPort{entry.Port, entry.SecurePort}

@@ -24,6 +24,8 @@ const maxBody = 16 << 20
 
 const errOtherAPI = serverError("the response is not that of this registry's API; check the address and the prefix")
 
+const credentialsHint = "; check the credentials in the registries' file, and their rights" //nolint:gosec // no credential
+
 // httpServer is a server of Consul, Eureka or Nacos.
 type httpServer struct {
 	base      string        // the URL without credentials or a final slash
@@ -92,7 +94,7 @@ func statusError(status int) error {
 	case http.StatusBadRequest:
 		return errors.New(text)
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return errors.New(text + "; check the credentials in the registries' file, and their rights")
+		return errors.New(text + credentialsHint)
 	}
 	return serverError(text)
 }

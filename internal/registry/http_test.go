@@ -13,8 +13,10 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,7 +54,7 @@ func withUser(url string) string { return strings.Replace(url, "://", "://ann:${
 // fetch describes the result of a query: "ADDRESS*WEIGHT ... of INSTANCES", or the error and who is at fault.
 func fetch(t *testing.T, r *registry.Registry, q discovery.Query) string {
 	t.Helper()
-	list, err := r.Fetch(t.Context(), 0, q, registry.Wait{})
+	list, err := r.Fetch(t.Context(), 0, q, registry.Options{})
 	if text := fmt.Sprint(err, list.Skipped); strings.Contains(text, secret) {
 		t.Errorf("a secret is quoted: %s", text)
 	}
@@ -151,6 +153,7 @@ func TestFetch_Responses(t *testing.T) {
 			`{"hosts": [{"ip": "::1", "port": 1, "weight": 1, "healthy": true, "metadata": {"gRPC_port": "9"}}, {"ip": "::1", "port": 2, "weight": 1, "healthy": true},
 			{"ip": "::1", "port": 3, "weight": 1, "healthy": true, "metadata": {"gRPC_port": "x"}}]}`, "[::1]:2*100 [::1]:9*100 of 3; skipped 1 of 3 entries: a port...",
 		},
+		{"disabled", discovery.Query{Type: nacos}, `{"hosts": [{"ip": "::1", "port": 1, "weight": 1, "healthy": true, "enabled": false}]}`, "of 1"},
 		{"an error code", discovery.Query{Type: nacos}, `{"code": 30000, "message": "` + secret + `", "data": []}`, "query: error code 30000"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -236,14 +239,14 @@ func TestConsul_WaitsBeyondTheTimeout(t *testing.T) {
 	})
 	r := load(t, q.Type, at(q.Type, url)+", timeout: {connect: 50, read: 1}")
 	expect(t, fetch(t, r, q), "server: timeout")
-	for _, wait := range []registry.Wait{{Index: 7}, {Index: 7, Limit: time.Hour}, {Index: 8, Limit: 5 * time.Second}} {
+	for _, wait := range []registry.Options{{Index: 7}, {Index: 7, Limit: time.Hour}, {Index: 8, Limit: 5 * time.Second}} {
 		if list, err := r.Fetch(t.Context(), 0, q, wait); err != nil || list.Index != 42 {
 			t.Errorf("%v: got %v, %v", wait, list, err)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := r.Fetch(ctx, 0, q, registry.Wait{Index: 7}); !errors.Is(err, context.Canceled) || registry.ServerFault(err) {
+	if _, err := r.Fetch(ctx, 0, q, registry.Options{Index: 7}); !errors.Is(err, context.Canceled) || registry.ServerFault(err) {
 		t.Errorf("when canceled: %v", err)
 	}
 	url = serve(t, respond(http.StatusOK, `[{"Service": {"Address": "::1"}}]`))
@@ -289,7 +292,7 @@ func TestFetch_AsksTheGivenServer(t *testing.T) {
 	}
 	r := load(t, discovery.Consul, "servers: ['http://"+dead.Addr().String()+"', '"+serve(t, respond(http.StatusOK, "[]"))+"']")
 	q := discovery.Query{Type: discovery.Consul, Service: "a"}
-	if _, err := r.Fetch(t.Context(), 1, q, registry.Wait{}); errors.Join(err, dead.Close()) != nil {
+	if _, err := r.Fetch(t.Context(), 1, q, registry.Options{}); errors.Join(err, dead.Close()) != nil {
 		t.Fatal(err)
 	}
 	expect(t, fetch(t, r, q), "server: connection refused")
@@ -306,7 +309,7 @@ func TestNacos_LogsInOnceForEachToken(t *testing.T) {
 		for logins := 1; logins <= 2; logins++ {
 			var queries sync.WaitGroup
 			for range registry.MaxPolls {
-				queries.Go(func() { expect(t, fetch(t, r, q), "[::1]:1*100 of 4") })
+				queries.Go(func() { expect(t, fetch(t, r, q), "[::1]:1*100 of 3") })
 			}
 			queries.Wait()
 			if nacos.Logins() != logins {
@@ -317,6 +320,64 @@ func TestNacos_LogsInOnceForEachToken(t *testing.T) {
 		expect(t, fetch(t, r, discovery.Query{Type: q.Type, Service: "a", Namespace: "n", Group: "g"}), "[::1]:5*250 of 1")
 		expect(t, fetch(t, r, discovery.Query{Type: q.Type, Service: "a", Namespace: "n"}), "of 0")
 		expect(t, fetch(t, load(t, q.Type, at(q.Type, url)), q), "query: status 403...")
-		expect(t, fetch(t, load(t, q.Type, at(q.Type, strings.Replace(url, "://", "://ann:"+secret+"@", 1))), q), "query: login: status 403...")
+		expect(t, fetch(t, r, discovery.Query{Type: q.Type, Service: "g@@a", Namespace: "n"}), "[::1]:5*250 of 1")
+	}
+}
+
+func TestNacos_ListsOtherClustersOnlyByV1(t *testing.T) {
+	for v3, want := range map[bool]string{false: "[::1]:1*100 [::1]:2*100 of 2", true: "[::1]:1*100 of 1"} {
+		nacos := &testregistry.Nacos{V3: v3}
+		nacos.Set(testregistry.Service{Name: "a"}, testregistry.Instance{IP: "::1", Port: 1, Weight: 1}, testregistry.Instance{IP: "::1", Port: 2, Weight: 1, Cluster: "east"})
+		expect(t, fetch(t, load(t, discovery.Nacos, at(discovery.Nacos, serve(t, nacos.ServeHTTP))), discovery.Query{Type: discovery.Nacos, Service: "a"}), want)
+	}
+}
+
+func TestConsul_ReadsTheHeaders(t *testing.T) {
+	const listed = "[::1]:0*1 of 1 at 42"
+	const stale = "server: the server has no leader..."
+	q := discovery.Query{Type: discovery.Consul, Service: "a"}
+	withHeaders := func(body string, header ...string) *registry.Registry {
+		return load(t, q.Type, at(q.Type, serve(t, func(w http.ResponseWriter, r *http.Request) {
+			for pair := range slices.Chunk(header, 2) {
+				w.Header().Set(pair[0], pair[1])
+			}
+			respond(http.StatusOK, body)(w, r)
+		})))
+	}
+	for _, c := range []struct{ leader, contact, want string }{
+		{"true", "99000", listed},
+		{"false", "4000", listed}, // an election
+		{"false", "", listed},
+		{"false", "6000", stale},
+		{"false", "9223372036854", stale}, // it has never had one
+		{"false", "99999999999999999999", stale},
+	} {
+		expect(t, fetch(t, withHeaders(`[{"Service": {"Address": "::1"}}]`, "X-Consul-KnownLeader", c.leader, "X-Consul-LastContact", c.contact), q), c.want)
+	}
+	for value, want := range map[string]bool{"true": true, "false": false, "": false} {
+		list, err := withHeaders("[]", "X-Consul-Results-Filtered-By-ACLs", value).Fetch(t.Context(), 0, q, registry.Options{})
+		if err != nil || list.Filtered != want || list.Version != 42 {
+			t.Errorf("with %q: %+v, %v", value, list, err)
+		}
+	}
+}
+
+func TestConsul_LooksAtFewServicesForInstances(t *testing.T) {
+	consul := testregistry.NewConsul()
+	consul.Grant(secret, testregistry.Rights{Services: []string{""}})
+	for i := range 1000 {
+		consul.Set(fmt.Sprint("s", i), testregistry.ConsulInstance{NodeAddress: "127.0.0.1"})
+	}
+	var requests atomic.Int32
+	r := load(t, discovery.Consul, "token: "+secret+", "+at(discovery.Consul, serve(t, func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
+		consul.ServeHTTP(w, r)
+	})))
+	if sees, err := r.SeesInstances(t.Context(), 0); sees || err != nil || requests.Swap(0) != 5 {
+		t.Errorf("without rights to nodes: %t, %v", sees, err)
+	}
+	consul.Grant(secret, testregistry.Rights{Nodes: true, Services: []string{""}})
+	if sees, err := r.SeesInstances(t.Context(), 0); !sees || err != nil || requests.Load() != 1 {
+		t.Errorf("with all rights: %t, %v, in %d requests", sees, err, requests.Load())
 	}
 }

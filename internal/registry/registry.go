@@ -64,7 +64,7 @@ type Registry struct {
 
 // source is one server.
 type source interface {
-	fetch(ctx context.Context, q discovery.Query, w Wait) (List, error)
+	fetch(ctx context.Context, q discovery.Query, o Options) (List, error)
 }
 
 func (r *Registry) add(server string, s source) {
@@ -83,27 +83,43 @@ type List struct {
 	// Index is Consul's, to wait on. It is 0 if the query must be polled: for other types, without keepalive, after
 	// an empty list, and if an instance has a host name.
 	Index uint64
+	// Version is Consul's index, also if the query must be polled. A deregistration raises it. Lost rights do not, and
+	// neither does lost data, until other changes have made up for it.
+	Version uint64
+	// Filtered is set if Consul says that the token's rights hide instances, which Consul 1.7 never does.
+	Filtered bool
 }
 
-// Wait makes Consul hold a request until the list changes. The zero value makes the request a poll.
-type Wait struct {
-	// Index is that of the last List.
+// Options are those of one request. The zero value makes it a poll.
+type Options struct {
+	// Index is that of the last List. It makes Consul hold the request until the list changes.
 	Index uint64
 	// Limit shortens the wait that the file sets, if it is above 0.
 	Limit time.Duration
+	// IgnoreOverride is that of [discovery.Rules].
+	IgnoreOverride bool
 }
 
 // Fetch asks the server at a position in Servers once, within the registry's timeouts. Errors name neither the
 // registry nor the server. Fetch is safe for concurrent use.
-func (r *Registry) Fetch(ctx context.Context, server int, q discovery.Query, w Wait) (List, error) {
+func (r *Registry) Fetch(ctx context.Context, server int, q discovery.Query, o Options) (List, error) {
 	if err := q.Check(); err != nil {
 		return List{}, err
 	}
-	list, err := r.sources[server].fetch(ctx, q, w)
+	list, err := r.sources[server].fetch(ctx, q, o)
 	if ctx.Err() != nil {
 		return List{}, ctx.Err() // the server is not at fault, and lookups may have been cut short
 	}
 	return list, err
+}
+
+// SeesInstances reports whether the token can read an instance of any service at a server of Consul, which responds to
+// a token without rights with empty lists. It makes a few polls, and is false for the other types.
+func (r *Registry) SeesInstances(ctx context.Context, server int) (bool, error) {
+	if c, ok := r.sources[server].(*consul); ok {
+		return c.seesInstances(ctx)
+	}
+	return false, nil
 }
 
 // serverError is a failure that concerns all queries to a server.
@@ -112,8 +128,8 @@ type serverError string
 func (e serverError) Error() string { return string(e) }
 
 // ServerFault reports whether an error of Fetch says that the server itself failed: by no connection, a timeout, TLS,
-// a 5xx status or another API. It is false for what may concern one query: 400, 401, 403, SERVFAIL, and a list that
-// is too large or has no valid entry.
+// a 5xx status, another API or a [StaleError]. It is false for what may concern one query: 400, 401, 403, SERVFAIL, and
+// a list that is too large or has no valid entry.
 func ServerFault(err error) bool {
 	_, ok := errors.AsType[serverError](err)
 	return ok

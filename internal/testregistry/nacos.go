@@ -3,20 +3,22 @@ package testregistry
 import (
 	"cmp"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 )
 
 // Nacos is the handler of a Nacos server with the context path /nacos. The zero value is Nacos 2 without
 // authentication. Set the fields before the first request; the methods are safe for concurrent use.
 type Nacos struct {
-	// V3 makes it Nacos 3, which serves the v3 API and responds to v1 with status 410.
+	// V3 makes it Nacos 3.0 with the v1 API switched off, which then responds with status 410.
 	V3 bool
 	// User and Password switch authentication on.
 	User, Password string
+	// DeniedNamespace is one that the user may not read.
+	DeniedNamespace string
 
 	mu       sync.Mutex
 	services map[Service][]Instance
@@ -38,6 +40,8 @@ type Instance struct {
 	Weight              float64
 	Unhealthy, Disabled bool
 	Metadata            map[string]string
+	// Cluster is DEFAULT if it is empty.
+	Cluster string
 }
 
 // Set replaces the instances of a service.
@@ -57,7 +61,7 @@ func (n *Nacos) ExpireTokens() {
 	n.tokens = nil
 }
 
-// Logins counts the successful logins.
+// Logins counts the logins, also the refused ones.
 func (n *Nacos) Logins() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -70,12 +74,8 @@ const TokenPrefix = "nacos-token-"
 // ServeHTTP serves the login and the list of instances.
 func (n *Nacos) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	status, body := n.respond(r)
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(body) // the client may have left
+	writeJSON(w, status, body)
 }
-
-type object = map[string]any
 
 func failure(status int, message string) (int, object) {
 	return status, object{"status": status, "error": http.StatusText(status), "message": message}
@@ -106,12 +106,15 @@ func (n *Nacos) respond(r *http.Request) (int, object) {
 }
 
 func (n *Nacos) login(r *http.Request) (int, object) {
-	if r.FormValue("username") != n.User || r.FormValue("password") != n.Password {
-		return failure(http.StatusForbidden, "unknown user!")
+	n.logins++
+	switch {
+	case r.FormValue("username") != n.User, r.FormValue("password") != n.Password && n.V3:
+		return failure(http.StatusInternalServerError, "user not found!")
+	case r.FormValue("password") != n.Password:
+		return failure(http.StatusForbidden, "user not found!")
 	}
 	token := TokenPrefix + rand.Text()
 	n.tokens = append(n.tokens, token)
-	n.logins++
 	return http.StatusOK, object{"accessToken": token, "tokenTtl": 18000, "globalAdmin": false, "username": n.User}
 }
 
@@ -123,17 +126,27 @@ func (n *Nacos) list(r *http.Request) (int, object) {
 	if s.Name == "" {
 		return failure(http.StatusBadRequest, "Param 'serviceName' is required.")
 	}
+	if s.Namespace == n.DeniedNamespace {
+		return failure(http.StatusForbidden, "authorization failed!")
+	}
+	cluster := r.FormValue("clusters")
+	if n.V3 {
+		cluster = cmp.Or(r.FormValue("clusterName"), "DEFAULT")
+	} else if group, service, grouped := strings.Cut(s.Name, "@@"); grouped {
+		s.Group, s.Name = group, service
+	}
 	name, hosts := s.Group+"@@"+s.Name, []object{}
 	for _, in := range n.services[s] {
-		if in.Unhealthy && r.FormValue("healthyOnly") == "true" {
+		in.Cluster = cmp.Or(in.Cluster, "DEFAULT")
+		if in.Disabled || (cluster != "" && in.Cluster != cluster) || (in.Unhealthy && r.FormValue("healthyOnly") == "true") {
 			continue
 		}
 		if in.Metadata == nil {
 			in.Metadata = map[string]string{}
 		}
 		hosts = append(hosts, object{
-			"instanceId": fmt.Sprintf("%s#%d#DEFAULT#%s", in.IP, in.Port, name), "ip": in.IP, "port": in.Port, "weight": in.Weight,
-			"healthy": !in.Unhealthy, "enabled": !in.Disabled, "ephemeral": true, "clusterName": "DEFAULT", "serviceName": name, "metadata": in.Metadata,
+			"instanceId": fmt.Sprintf("%s#%d#%s#%s", in.IP, in.Port, in.Cluster, name), "ip": in.IP, "port": in.Port, "weight": in.Weight,
+			"healthy": !in.Unhealthy, "enabled": true, "ephemeral": true, "clusterName": in.Cluster, "serviceName": name, "metadata": in.Metadata,
 		})
 	}
 	if n.V3 {

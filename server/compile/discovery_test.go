@@ -1,11 +1,18 @@
 package compile_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 
+	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/assignment"
+	"github.com/musterhq/muster/internal/discovery"
 	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/wire"
 )
@@ -75,6 +82,29 @@ func TestDiscovery_NeedsItsLevel(t *testing.T) {
 		}
 		if secrets, problems := compileDiscovery(t, levels.Newest, text); len(secrets) != 1 || problems != "" {
 			t.Errorf("%s: %v, %q", text, secrets, problems)
+		}
+	}
+}
+
+// A data plane of level 6 must be able to read the secret, and a change of the level must replace no cluster.
+func TestDiscovery_RulesOnlyAddToTheSecret(t *testing.T) {
+	secretAt := func(l levels.Level, registryType string) (name string, config []byte) {
+		view, _ := commitText(t, uint32(l), "in.yaml", []byte("upstreams: [{id: u, service_name: a, discovery_type: "+registryType+"}]"))
+		_, delta, _ := compile.Full(view)
+		for _, r := range delta.Upsert {
+			if secret := (&tlsv3.Secret{}); strings.HasPrefix(r.Name, wire.ExtensionSecrets+"discovery/") && proto.Unmarshal(r.Body, secret) == nil {
+				return r.Name, []byte(secret.GetGenericSecret().GetSecret().GetInlineString())
+			}
+		}
+		return "", nil
+	}
+	for registryType, rules := range map[string]discovery.Rules{"consul": {BelieveEmpty: true}, "eureka": {BelieveEmpty: true, IgnoreOverride: true}} {
+		var below, at, released assignment.Config
+		oldName, oldText := secretAt(levels.EmptyServices.Level()-1, registryType)
+		name, text := secretAt(levels.EmptyServices.Level(), registryType)
+		err := errors.Join(pluginconfig.Decode(oldText, nil, &below), pluginconfig.Decode(text, nil, &at), pluginconfig.Decode(text, nil, &released.Query, &released.Form))
+		if err != nil || name != oldName || released != below || at.Rules != rules {
+			t.Errorf("%s has %s, and below the level %s has %s: %v", name, text, oldName, oldText, err)
 		}
 	}
 }

@@ -73,6 +73,7 @@ func recordObjects(v state.View, effects level.Effects) {
 		if strings.HasPrefix(openid.DocumentURL(e.Resource), openid.SecretURL) {
 			effects.Add(level.SecretDocuments, e.Key, "plugins.openid-connect.discovery")
 		}
+		recordDiscovery(e, effects)
 		s := e.Served().GetSsl()
 		if level.RefusesPlainHTTP(s) {
 			effects.Add(level.RefusedPlainHTTP, e.Key, "client")

@@ -40,6 +40,14 @@ func effectExamples() []effectExample {
 	const limit, login = `limit-count: {count: 1, time_window: 1`, `client_secret: s, redirect_uri: /a, `
 	const multi = `multi-auth: {auth_plugins: [{basic-auth: {}}, {key-auth: {}}]}`
 	return []effectExample{
+		{
+			level.EmptyServices, `upstreams: [{id: u, discovery_type: consul, service_name: a}]`, "upstream/u discovery_type",
+			"discovery_type: consul, service_name: a", nodes,
+		},
+		{
+			level.EurekaStatus, `stream_routes: [{id: s, server_port: 9000, upstream: {scheme: tcp, discovery_type: eureka, service_name: a}}]`,
+			"stream_route/s upstream.discovery_type", "eureka", "nacos",
+		},
 		{level.KeptAuthorization, openID(login), "route/r plugins.openid-connect", "redirect_uri", "access_token_in_authorization_header: true, redirect_uri"},
 		{level.StandardUserinfo, openID(`bearer_only: true`), "route/r plugins.openid-connect.set_userinfo_header", "bearer_only", "set_userinfo_header: false, bearer_only"},
 		{
