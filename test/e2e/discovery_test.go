@@ -31,6 +31,7 @@ const (
 func TestDiscovery_LastNodesOutliveAnEmptyListByFiveMinutesAndAFailureForGood(t *testing.T) {
 	needConsul(t)
 	s := startDiscoverySite(t)
+	s.setLevel("6") // the later ones believe this empty list
 	s.follow("emptied", "refused")
 	dns := s.startDNS(srvRecord("down.test", "a.test", s.a, 0, 1))
 	s.setRegistries(s.consulEntry(s.proxy.URL), dnsEntry(dns.addr))
@@ -311,7 +312,7 @@ func TestDiscovery_ConsulRestartsEmptyWithALowerIndex(t *testing.T) {
 	stop := s.startLoad(50*time.Millisecond, "orders")
 	s.check(s.consul.Restart(t.Context()))
 	s.useToken(1, "read")
-	s.awaitFailing(map[string]string{"discovery consul:orders": "no instance"})
+	s.awaitFailing(map[string]string{"discovery consul:orders": nodesStay})
 	s.checkServed("orders", "a")
 	for _, backend := range []*upstream.Backend{s.b, s.c} {
 		s.register("orders", backend)
@@ -338,7 +339,7 @@ func TestDiscovery_ARevokedTokenIsReplacedInItsFile(t *testing.T) {
 	s.checkServed("orders", "a")
 
 	s.useToken(2, "deny") // Consul responds with an empty list
-	s.awaitFailing(map[string]string{"discovery consul:orders": "no instance"})
+	s.awaitFailing(map[string]string{"discovery consul:orders": nodesStay})
 	s.checkServed("orders", "a")
 
 	s.useToken(3, "read")

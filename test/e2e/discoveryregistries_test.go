@@ -13,11 +13,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/consul"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/upstream"
@@ -34,6 +36,17 @@ func (s *discoverySite) startConsul(config string) *consul.Server {
 	s.check(err)
 	s.t.Cleanup(func() { server.Kill() })
 	return server
+}
+
+// startConsulCluster makes the last of three servers the site's Consul.
+func (s *discoverySite) startConsulCluster() *consul.Cluster {
+	s.t.Helper()
+	testmode.NeedLoopback(s.t, "127.0.1.1", "127.0.2.3")
+	cluster, err := consul.StartCluster(s.t.Context(), os.Getenv(consul.BinaryVariable), s.t.TempDir(), consul.DenyByDefault)
+	s.check(err)
+	s.t.Cleanup(cluster.Close)
+	s.consul = cluster.Servers[2]
+	return cluster
 }
 
 func (s *discoverySite) consulEntry(urls ...string) string {
@@ -147,16 +160,25 @@ func respondWith(status int) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) { http.Error(w, fmt.Sprint(r.URL, r.Header), status) }
 }
 
-// dnsServer is a dnsmasq that asks no other server, unless a record says so. The names a.test, b.test and c.test are 127.0.0.1.
+// dnsServer is a dnsmasq that asks no other server, unless a record says so.
 type dnsServer struct {
 	*control.Process
-	addr string
+	addr    string
+	options []string // that outlast a restart
 }
 
-// startDNS takes records as options of dnsmasq.
+// knowsAllNames makes dnsmasq say that it has no record, instead of refusing the query.
+const knowsAllNames = "--local=/#/"
+
+// startDNS takes records as options of dnsmasq. The names a.test, b.test and c.test are 127.0.0.1.
 func (s *discoverySite) startDNS(records ...string) *dnsServer {
 	s.t.Helper()
-	d := &dnsServer{addr: s.addr()}
+	return s.startDNSWith([]string{knowsAllNames, "--host-record=a.test,b.test,c.test,127.0.0.1"}, records...)
+}
+
+func (s *discoverySite) startDNSWith(options []string, records ...string) *dnsServer {
+	s.t.Helper()
+	d := &dnsServer{addr: s.addr(), options: options}
 	s.restartDNS(d, records...)
 	s.t.Cleanup(func() { d.Kill() })
 	return d
@@ -168,8 +190,8 @@ func (s *discoverySite) restartDNS(d *dnsServer, records ...string) {
 		d.Kill()
 	}
 	var err error
-	d.Process, err = control.Start("dnsmasq", append([]string{"--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--local=/#/", "--cache-size=0",
-		"--bind-interfaces", "--listen-address=127.0.0.1", "--port=" + portOf(d.addr), "--host-record=a.test,b.test,c.test,127.0.0.1"}, records...)...)
+	d.Process, err = control.Start("dnsmasq", slices.Concat([]string{"--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--cache-size=0",
+		"--bind-interfaces", "--listen-address=127.0.0.1", "--port=" + portOf(d.addr)}, d.options, records)...)
 	s.check(err)
 	s.await("dnsmasq listens", func() error { return unless(strings.Contains(d.Output(), "started"), d.Output()) })
 }
@@ -236,4 +258,15 @@ func (s *discoverySite) registerInEureka(server, app string, instances ...eureka
 		s.check(resp.Body.Close())
 		s.check(unless(resp.StatusCode == http.StatusNoContent, "Eureka responds with "+resp.Status))
 	}
+}
+
+// changeInEureka sends a request without a body to a path below apps/.
+func (s *discoverySite) changeInEureka(method, server, path string) {
+	s.t.Helper()
+	req, err := http.NewRequestWithContext(s.t.Context(), method, server+"/eureka/apps/"+path, http.NoBody)
+	s.check(err)
+	resp, err := http.DefaultClient.Do(req)
+	s.check(err)
+	s.check(resp.Body.Close())
+	s.check(unless(resp.StatusCode == http.StatusOK, "Eureka responds with "+resp.Status))
 }

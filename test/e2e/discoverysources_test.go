@@ -27,6 +27,8 @@ func TestDiscovery_Sources(t *testing.T) {
 	}
 	eureka := startEureka(t) // before the other tests, beside which Java takes minutes
 	needConsul(t)
+	t.Run("contract", func(t *testing.T) { checkEurekaContract(t, eureka) })
+	t.Run("last instances", func(t *testing.T) { testLastInstances(newDiscoverySite(t), eureka) })
 	t.Run("lists", func(t *testing.T) { testLists(newDiscoverySite(t), eureka) })
 	t.Run("failures", func(t *testing.T) { testFailures(newDiscoverySite(t), eureka) })
 }

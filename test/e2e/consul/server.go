@@ -63,15 +63,23 @@ func (s *Server) Restart(ctx context.Context) (err error) {
 	if s.Process, err = control.Start(s.binary, s.args...); err != nil {
 		return err
 	}
+	if err = s.AwaitLeader(ctx); err != nil {
+		s.Kill()
+	}
+	return err
+}
+
+// AwaitLeader returns when the server accepts writes, or fails after a minute.
+func (s *Server) AwaitLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {
-		if err = s.Put(ctx, "/v1/kv/ready", true); err == nil {
+		err := s.Put(ctx, "/v1/kv/ready", true)
+		if err == nil {
 			return nil
 		}
 		if !sleep.For(ctx, 100*time.Millisecond) {
-			s.Kill()
-			return fmt.Errorf("consul does not start: %w\n%s", err, s.Output())
+			return fmt.Errorf("consul accepts no writes: %w\n%s", err, s.Output())
 		}
 	}
 }
@@ -121,28 +129,41 @@ func (s *Server) Put(ctx context.Context, path string, value any) error {
 	if err != nil {
 		return err
 	}
-	return s.send(ctx, http.MethodPut, path, body)
+	_, err = s.send(ctx, http.MethodPut, path, body)
+	return err
 }
 
 // Delete deletes what a path names.
 func (s *Server) Delete(ctx context.Context, path string) error {
-	return s.send(ctx, http.MethodDelete, path, nil)
+	_, err := s.send(ctx, http.MethodDelete, path, nil)
+	return err
 }
 
-func (s *Server) send(ctx context.Context, method, path string, body []byte) error {
+// Snapshot returns all data, for Restore.
+func (s *Server) Snapshot(ctx context.Context) ([]byte, error) {
+	return s.send(ctx, http.MethodGet, "/v1/snapshot", nil)
+}
+
+// Restore replaces all data, while the server goes on responding.
+func (s *Server) Restore(ctx context.Context, snapshot []byte) error {
+	_, err := s.send(ctx, http.MethodPut, "/v1/snapshot", snapshot)
+	return err
+}
+
+func (s *Server) send(ctx context.Context, method, path string, body []byte) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, s.URL+path, bytes.NewReader(body))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	req.Header.Set("X-Consul-Token", masterToken)
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, text)
+		return nil, fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, text)
 	}
-	return err
+	return text, err
 }
