@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/musterhq/muster/internal/discovery"
@@ -86,15 +87,23 @@ func (n *nameServer) lookup(ctx context.Context, name string, hasPort bool) ([]i
 	if _, notAddr := netip.ParseAddr(name); notAddr != nil && n.address != "" {
 		name = strings.TrimSuffix(name, ".") + "." // the system's search domains are not this server's
 	}
+	var early sync.WaitGroup
+	defer early.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	addresses := sync.OnceValues(func() ([]instance, error) { return n.lookupAddresses(ctx, name) })
+	if hasPort { // so that a dead server costs one timeout
+		early.Go(func() { _, _ = addresses() })
+	}
 	instances, err := n.lookupSRV(ctx, name)
 	switch {
 	case len(instances) > 0:
 		return instances, nil
 	case err == nil || names.NotFound(err):
-		return n.lookupAddresses(ctx, name)
+		return addresses()
 	case hasPort && lookupCause(err) != errTruncated.Error():
 		// The failure stays unless there are addresses: the name may have only SRV records.
-		if instances, _ = n.lookupAddresses(ctx, name); len(instances) > 0 {
+		if instances, _ = addresses(); len(instances) > 0 {
 			return instances, nil
 		}
 	}
@@ -141,7 +150,7 @@ func (n *nameServer) lookupFamily(ctx context.Context, network, name string) (in
 	return instances, err
 }
 
-func (n *nameServer) resolver() *net.Resolver {
+func (n *nameServer) resolver() *net.Resolver { // vet:allow the type of the resolver below
 	return &net.Resolver{PreferGo: true, StrictErrors: true, Dial: n.connectTCPFirst} // vet:allow names has no SRV, and hides failures behind the last addresses
 }
 

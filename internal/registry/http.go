@@ -24,7 +24,7 @@ const maxBody = 16 << 20
 
 const errOtherAPI = serverError("the response is not that of this registry's API; check the address and the prefix")
 
-const credentialsHint = "; check the credentials in the registries' file, and their rights" //nolint:gosec // no credential
+const credentialsHint = "; check the credentials in the registries' file, and their rights"
 
 // httpServer is a server of Consul, Eureka or Nacos.
 type httpServer struct {
