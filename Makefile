@@ -42,6 +42,7 @@ VAULT_VERSION      := 2.0.1
 PROMETHEUS_VERSION := 2.34.0
 PEBBLE_VERSION     := 2.10.3
 CONSUL_VERSION     := 1.7.3
+KEYCLOAK_VERSION   := 26.7.3
 
 BUF         := .tmp/buf/node_modules/.bin/buf
 STATICCHECK := $(GO) tool -modfile=tools/go.mod staticcheck
@@ -58,6 +59,7 @@ PROMETHEUS  := .tmp/prometheus/$(PROMETHEUS_VERSION)/bin/prometheus
 PEBBLE      := .tmp/pebble/$(PEBBLE_VERSION)
 CONSUL      := .tmp/consul/$(CONSUL_VERSION)/bin/consul
 EUREKA      := .tmp/eureka/target
+KEYCLOAK    := .tmp/keycloak/$(KEYCLOAK_VERSION)
 PROMTOOL    := $(or $(shell command -v promtool),$(CURDIR)/.tmp/promtool)
 E2E_TIMEOUT ?= 120m
 

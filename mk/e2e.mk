@@ -69,6 +69,12 @@ test-vault: $(VAULT) ## Look secrets up in a real Vault, which micromamba instal
 oidc: .tmp/oidc/installed ## Test `muster login` at a real identity provider, which comes from npm.
 	MUSTER_TEST_OIDC=$(CURDIR)/.tmp/oidc/provider.mjs $(GO) test -count 1 -run TestLogin ./cmd/muster/cli
 
+.PHONY: keycloak
+keycloak: envoy keycloak-tools ## Log in and out at Keycloak in Chromium, on the gateway and on Envoy, and compare the fake provider with it. Needs Java 17 and Maven.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" CHROMIUM="$(CHROMIUM)" MUSTER_E2E_PLAYWRIGHT=$(CURDIR)/$(CONSOLE)/node_modules/playwright-core \
+		$(GO) run ./test/internal/keycloak/withkeycloak $(KEYCLOAK) \
+		$(GO) test -count 1 -vet off -timeout 15m -v -run '^TestKeycloak_$(TEST)' ./test/e2e ./test/e2e/behaviour
+
 .PHONY: acme
 acme: envoy pebble bind .tmp/1bc0432/muster ## Obtain and renew certificates from Pebble, on the gateway and on Envoy. Installs Debian's BIND.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_PEBBLE=$(CURDIR)/$(PEBBLE) $(released_programs) PATH="$$PATH:/usr/sbin" \

@@ -143,6 +143,17 @@ $(EUREKA)/installed: $(shell find test/eureka -type f)
 	$(MVN) --batch-mode --quiet -f $(dir $(EUREKA))pom.xml compile dependency:copy-dependencies
 	touch $@
 
+.PHONY: keycloak-tools
+keycloak-tools: $(KEYCLOAK)/installed $(CONSOLE)/node_modules/.package-lock.json
+
+# The build is Keycloak's only write to its folder. It would look for SSSD on the machine's D-Bus.
+$(KEYCLOAK)/installed:
+	rm -rf $(@D) && mkdir -p $(@D)
+	$(MVN) --batch-mode --quiet dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:$(KEYCLOAK_VERSION):tar.gz -DoutputDirectory=$(CURDIR)/$(@D)
+	cd $(@D) && tar -xzf *.tar.gz --strip-components 1 --no-same-owner && rm *.tar.gz
+	DBUS_SYSTEM_BUS_ADDRESS=unix:path=$(@D)/no-bus $(@D)/bin/kc.sh build --db dev-mem
+	touch $@
+
 # Unlike the package dnsmasq, this one starts no service.
 .PHONY: dnsmasq
 dnsmasq:

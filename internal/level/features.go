@@ -48,6 +48,11 @@ const (
 	//
 	// Remedy: No setting keeps this. Check that the instances that serve have the status `UP`.
 	EurekaStatus
+	// ConfiguredLogoutPages: A logout of `openid-connect` sends `post_logout_redirect_uri` to the provider only if it is set, as APISIX does. Below
+	// the level it sends `/` of the request's host, and a provider at which that is not registered refuses the logout.
+	//
+	// Remedy: If users should still return to `/`, set `post_logout_redirect_uri` to that URL.
+	ConfiguredLogoutPages
 	// KeptAuthorization: After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless
 	// the access token goes there. Below the level, the header is removed.
 	//
@@ -266,6 +271,11 @@ const (
 	// MeasuredDenyLists: A rollout [measures](gates.md#what-is-measured) a deny list that only gains entries, like a new guard. Below the level,
 	// such a change waits for approval.
 	MeasuredDenyLists = level7 | Feature(General) | iota
+	// KeptIDTokens: After a login on Envoy, browsers keep the ID token as long as the refresh token, so that a logout after a pause has an
+	// `id_token_hint`. The embedded gateway does so at every level.
+	//
+	// Remedy: A proxy in front of Envoy must accept response headers that are larger by one ID token.
+	KeptIDTokens
 	// OwnedHeaders: A write is refused if its plugin changes a header that another [owner's](../operate/owners.md) global rule sets or removes.
 	// Stored objects are served as before, and the owner's dry run lists them.
 	OwnedHeaders
@@ -436,6 +446,8 @@ const (
 	SideBySideRules = level7 | Feature(Additive) | iota
 	// GlobalBodyLimits: A global rule can have `client-control`.
 	GlobalBodyLimits
+	// PublicClients: A login of `openid-connect` with `use_pkce` and `session.secret` needs no `client_secret`.
+	PublicClients
 	// TrafficResponders: [Live traffic](../traffic/observability.md#live-traffic) says whether an Envoy or the application answered an error, as it does
 	// for gateways at every level.
 	TrafficResponders = level6 | Feature(Additive) | iota
