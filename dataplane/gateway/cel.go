@@ -92,15 +92,7 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 		plain := regexp.MustCompile("^" + wire.PlainPath + "$")
 		return func(x *exchange, _ http.Header) string { return plain.ReplaceAllString(x.path, "$1") }, nil
 	case wire.LogoutAtProviderExpression:
-		return func(x *exchange, resp http.Header) string {
-			const last = "&post_logout_redirect_uri="
-			at := resp.Get("Location")
-			i := strings.LastIndex(at, last)
-			if x.reason != loggedOut || i < 0 {
-				return ""
-			}
-			return at[:i+len(last)]
-		}, nil
+		return logoutWithoutPage(openid.PageParameter), nil
 	case wire.LastForwardedExpression:
 		return func(x *exchange, _ http.Header) string {
 			all := strings.Split(strings.Join(x.in.Header["X-Forwarded-For"], ","), ",")

@@ -30,6 +30,10 @@ func loginExpression(text string) func(*exchange, http.Header) string {
 		return dropOldestFlow("state")
 	case openid.DropVerifierExpression:
 		return dropOldestFlow("verifier")
+	case openid.NoPageExpression:
+		return logoutWithoutPage("")
+	case openid.KeepIDTokenExpression, openid.RefreshInTimeExpression:
+		return func(*exchange, http.Header) string { return "" } // loginRequest.keep gives the cookies these lifetimes
 	}
 	for _, recognize := range []func(string) func(*exchange, http.Header) string{tokenExpression, keyExpression} {
 		if f := recognize(text); f != nil {
@@ -58,6 +62,18 @@ func bearerReplacement(x *exchange, _ http.Header) string {
 		return openid.NoBearer
 	}
 	return ""
+}
+
+// logoutWithoutPage gives the URL of a logout at the provider, with suffix in place of openid.PageParameter and its value.
+func logoutWithoutPage(suffix string) func(*exchange, http.Header) string {
+	return func(x *exchange, resp http.Header) string {
+		at := resp.Get("Location")
+		i := strings.LastIndex(at, openid.PageParameter)
+		if x.reason != loggedOut || i < 0 {
+			return ""
+		}
+		return at[:i] + suffix
+	}
 }
 
 func dropOldestFlow(cookie string) func(*exchange, http.Header) string {

@@ -157,7 +157,7 @@ func anyMatches(all []headerMatch, x *exchange) bool {
 // session is what the provider has given.
 type session struct {
 	access, id, refresh string
-	expires             int64 // Unix seconds
+	expires             int64 // of the access token or the ID token, whichever is first, in Unix seconds
 }
 
 // session returns that of the cookies, nil if it is not good.
@@ -208,16 +208,13 @@ func (l *loginRequest) keep(x *exchange, s *session) []string {
 	set(l.names.GetOauthHmac(), l.key.sign(l.signedText(x, s)), left)
 	set(l.names.GetOauthExpires(), strconv.FormatInt(s.expires, 10), left)
 	set(l.names.GetBearerToken(), l.key.encrypt(s.access), left)
-	if s.id != "" {
-		set(l.names.GetIdToken(), l.key.encrypt(s.id), cmp.Or(tokenExpiry(s.id)-now, left))
-	}
-	if s.refresh != "" {
+	if s.refresh == "" {
+		set(l.names.GetIdToken(), l.key.encrypt(s.id), cmp.Or(tokenExpiry(s.id), s.expires)-now)
+	} else {
 		const week = 7 * 24 * 3600
-		seconds := int64(week)
-		if at := tokenExpiry(s.refresh); at > 0 {
-			seconds = at - now
-		}
-		set(l.names.GetRefreshToken(), l.key.encrypt(s.refresh), seconds)
+		refreshable := cmp.Or(tokenExpiry(s.refresh), now+week) - now
+		set(l.names.GetIdToken(), l.key.encrypt(s.id), refreshable) // a logout needs it, also when it has expired
+		set(l.names.GetRefreshToken(), l.key.encrypt(s.refresh), refreshable)
 	}
 	return append(out, deletedCookies(stale...)...)
 }
@@ -388,7 +385,11 @@ func (l *loginRequest) ask(ctx context.Context, x *exchange, form url.Values) (*
 	}
 	seconds, _ := tokens.Seconds.Int64() // 0 if it is missing
 	seconds = cmp.Or(seconds, int64(l.GetDefaultExpiresIn().AsDuration()/time.Second))
-	return &session{access: tokens.Access, id: tokens.ID, refresh: tokens.Refresh, expires: x.gw.now().Unix() + seconds}, nil
+	expires := x.gw.now().Unix() + seconds
+	if at := tokenExpiry(tokens.ID); at > 0 {
+		expires = min(expires, at)
+	}
+	return &session{access: tokens.Access, id: tokens.ID, refresh: tokens.Refresh, expires: expires}, nil
 }
 
 // logOut ends the session here and, if the provider can, there.
@@ -401,7 +402,7 @@ func (l *loginRequest) logOut(x *exchange) *reply {
 			separator = "&"
 		}
 		at = end + separator + "id_token_hint=" + l.cookies.get(l.names.GetIdToken()) + "&client_id=" + l.GetCredentials().GetClientId() +
-			"&post_logout_redirect_uri=" + url.QueryEscape(at)
+			openid.PageParameter + url.QueryEscape(at)
 	}
 	return redirectTo(at, loggedOut, append(gone, deletedCookies(l.pieces...)...))
 }

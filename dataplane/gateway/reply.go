@@ -62,8 +62,8 @@ func (c *filterChain) setReplies(m *hcmv3.LocalReplyConfig) error {
 			continue
 		}
 		switch cel.GetExpression() {
-		case openid.NoIDTokenExpression:
-			continue // loginFilter admits no session without an ID token
+		case openid.NoIDTokenExpression, openid.ExpiredIDTokenExpression:
+			continue // loginFilter admits no refresh without a new ID token
 		case openid.EndedExpression:
 			continue // see exchange.denied
 		case openid.StaleExpression, openid.StaleWithSessionExpression:

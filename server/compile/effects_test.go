@@ -49,6 +49,10 @@ func effectExamples() []effectExample {
 			"stream_route/s upstream.discovery_type", "eureka", "nacos",
 		},
 		{level.KeptAuthorization, openID(login), "route/r plugins.openid-connect", "redirect_uri", "access_token_in_authorization_header: true, redirect_uri"},
+		{
+			level.ConfiguredLogoutPages, openID(login), "route/r plugins.openid-connect.post_logout_redirect_uri",
+			"redirect_uri", `post_logout_redirect_uri: "https://a.test/", redirect_uri`,
+		},
 		{level.StandardUserinfo, openID(`bearer_only: true`), "route/r plugins.openid-connect.set_userinfo_header", "bearer_only", "set_userinfo_header: false, bearer_only"},
 		{
 			level.StandardUserinfo, openID(`bearer_only: true, introspect: true, client_secret: s`), "route/r plugins.openid-connect.set_userinfo_header",

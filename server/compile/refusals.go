@@ -46,12 +46,15 @@ func hasLogins(f *hcmv3.HttpFilter) bool {
 	return f.GetName() == plugin.LoginFilter && f.GetTypedConfig().MessageIs((*matchingv3.ExtensionWithMatcher)(nil))
 }
 
-// loginReplies end a session that a refresh left without an ID token (OpenID Connect Core, section 12.2), or whose
+// loginReplies end a session that a refresh left without a valid ID token (OpenID Connect Core, section 12.2), or whose
 // lifetime is over, and respond to stale callbacks.
 func loginReplies(l level.Level) []*hcmv3.ResponseMapper {
 	all := []*hcmv3.ResponseMapper{loginAgain(openid.NoIDTokenExpression)}
 	if l.Has(level.TokenChecks) {
 		all = append(all, loginAgain(openid.EndedExpression))
+	}
+	if l.Has(level.KeptIDTokens) {
+		all = append(all, loginAgain(openid.ExpiredIDTokenExpression, "id"))
 	}
 	if l.Has(level.RepeatedCallbacks) {
 		all = append(all, staleCallbacks()...)
@@ -76,13 +79,14 @@ func staleCallbacks() []*hcmv3.ResponseMapper {
 }
 
 // loginAgain ends the session of some refusals, and has the browser repeat its request, which starts a new login.
-func loginAgain(refusals string) *hcmv3.ResponseMapper {
+// moreCookies end the names of further cookies to delete.
+func loginAgain(refusals string, moreCookies ...string) *hcmv3.ResponseMapper {
 	const add = corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD
 	m := &hcmv3.ResponseMapper{
 		Filter: detailed(refusals), StatusCode: wrapperspb.UInt32(302),
 		HeadersToAdd: []*corev3.HeaderValueOption{headerOption("location", "%REQ(:SCHEME)%://%REQ(:AUTHORITY)%%REQ(:PATH)%", add)},
 	}
-	for _, cookie := range []string{"session", "refresh"} {
+	for _, cookie := range append([]string{"session", "refresh"}, moreCookies...) {
 		m.HeadersToAdd = append(m.HeadersToAdd, headerOption("set-cookie", "%REQ("+openid.CookiesHeader+")%"+cookie+openid.Deleted, add))
 	}
 	return m

@@ -45,7 +45,7 @@ func (c openIDConfig) callChecks(out *Output, config Config) string {
 	if out.global() {
 		header += "-global"
 	}
-	for _, name := range []string{"session", "jwk_expires_in", "use_jwks"} {
+	for _, name := range []string{"session", "jwk_expires_in", "use_jwks", "use_pkce"} {
 		delete(fields, name)
 	}
 	fields["ssl_verify"] = c.Verify

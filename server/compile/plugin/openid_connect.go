@@ -32,7 +32,7 @@ func openIDConnect() Plugin {
 			"X-Raw-ID-Token, X-Refresh-Token and X-Userinfo are removed.\n\n" +
 			"With bearer_only, a request without a valid token gets 401, and one with a token for another audience gets\n" +
 			"403.\n\n" +
-			"For a login, browsers are redirected to the provider and return to redirect_uri, whose path must match the\n" +
+			"For a [login](../traffic/logins.md), browsers are redirected to the provider and return to redirect_uri, whose path must match the\n" +
 			"route. The login needs HTTPS: browsers do not send its cookies over plain HTTP. The cookies are HttpOnly,\n" +
 			"Secure and SameSite=Lax, contain the encrypted tokens, and are valid on every data plane of the group. The\n" +
 			"session lasts as long as the provider refreshes its tokens. The upstream also gets the access token and the ID\n" +
@@ -85,7 +85,7 @@ services:
 				"token_signing_alg_values_expected": {"type": "string", "description": "The algorithm that a token must have, such as RS256, with public_key, or with bearer_only and use_jwks."},
 				"bearer_only": {"type": "boolean", "default": false, "description": "Whether requests must have a token. Otherwise browsers log in."},
 				"client_id": {"type": "string", "description": "The gateway's client id at the provider, for a login. With match_with_client_id, a required audience of the token."},
-				"client_secret": {"type": "string", "x-secret": true, "description": "The secret for client_id, for a login."},
+				"client_secret": {"type": "string", "x-secret": true, "description": "The secret for client_id, for a login. A public client has use_pkce and session.secret instead, from feature ` + level.PublicClients.String() + `."},
 				"redirect_uri": {"type": "string", "description": "Where the provider redirects browsers after a login: a URL or a path of the route. The default is the requested path followed by /.apisix/redirect, as in API7: the route then needs a *, and the provider must allow all such URLs."},
 				"scope": {"type": "string", "default": "openid", "description": "The scopes to request, separated by spaces."},
 				"authorization_endpoint": {"type": "string", "description": "The URL at which browsers log in, from the discovery document. Specific to muster."},
@@ -95,9 +95,10 @@ services:
 				"token_endpoint_auth_method": {"type": "string", "default": "client_secret_basic", "description": "How client_secret is sent to the provider: client_secret_basic or client_secret_post."},
 				"unauth_action": {"type": "string", "default": "auth", "description": "What happens to requests without a session: auth redirects them to the provider, deny responds with 401, pass lets them through. A session that the provider does not refresh is redirected to it."},
 				"logout_path": {"type": "string", "default": "/logout", "description": "The path that ends the session at the gateway and, if supported, at the provider."},
-				"post_logout_redirect_uri": {"type": "string", "description": "Where browsers are redirected after a logout. The default is / on the same host."},
+				"post_logout_redirect_uri": {"type": "string", "description": "Where browsers are redirected after a logout; it must be registered at the provider. Without it they stay at the provider, or go to / if that has no logout. Below feature ` + level.ConfiguredLogoutPages.String() + ` the default is / on the same host."},
+				"use_pkce": {"description": "With true, a login needs no client_secret. Logins always use PKCE."},
 				"session": {"type": "object", "description": "Besides secret, it can have absolute_timeout (or cookie.lifetime), idling_timeout and rolling_timeout, in seconds. The shortest ends a session, counted from the login.", "additionalProperties": {}, "properties": {
-					"secret": {"type": "string", "x-secret": true, "description": "The secret that encrypts and signs cookies. By default it is derived from client_secret."}
+					"secret": {"type": "string", "x-secret": true, "description": "The secret that encrypts and signs cookies. By default it is derived from client_secret; a public client must set it."}
 				}},
 				"set_id_token_header": {"type": "boolean", "default": true, "description": "Whether the claims are also sent upstream in X-ID-Token, after a login with set_userinfo_header."},
 				"set_refresh_token_header": {"type": "boolean", "default": false, "description": "Must be false for a login."},
@@ -132,7 +133,7 @@ services:
 				` + unused(`access_token_expires_leeway accept_none_alg accept_unsupported_alg
 					cache_segment client_jwt_assertion_expires_in client_rsa_private_key client_rsa_private_key_id
 					force_reauthorize iat_slack introspection_expiry_claim jwt_verification_cache_ignore
-					proxy_opts refresh_session_interval revoke_tokens_on_logout session_contents use_nonce use_pkce`) + `
+					proxy_opts refresh_session_interval revoke_tokens_on_logout session_contents use_nonce`) + `
 			}
 		}`),
 		Check:    checkOpenID,
@@ -274,6 +275,11 @@ func compileOpenID(out *Output, config Config) {
 		known.logout = "" // an empty one says that the provider has none
 	}
 	if !c.BearerOnly {
+		if c.isPublic() && !out.level.Has(level.PublicClients) {
+			out.conflict = problemAt("client_secret", resource.CodeRequired, "is required below "+level.PublicClients.String(),
+				"raise the group's level; or write any text, which Keycloak ignores for a public client")
+			return
+		}
 		if out.conflict = c.missingEndpoints(known); out.conflict != nil {
 			return
 		}

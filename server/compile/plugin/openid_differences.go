@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -62,6 +63,10 @@ func checkNewOpenID(config Config) resource.Problems {
 		"have the provider put the claims into the ID token")
 	warn(login && c.ClientAuth == "client_secret_basic" && strings.ContainsAny(c.ClientID, "+%:"), "client_id",
 		"is sent unencoded in the Authorization header, so the provider may misread it", "set token_endpoint_auth_method: client_secret_post")
+	warn(login && c.isPublic(), "client_secret", "is missing, so data planes send the text "+publicSecret+" as the secret; Keycloak ignores it for a public client, but other providers may refuse it",
+		"if logins fail, register a confidential client")
+	warn(login && dropsSecureCookies(c.RedirectURI), "redirect_uri", "does not use HTTPS, so logins fail: their cookies are Secure, and browsers drop them over plain HTTP except at localhost",
+		"use an https:// URL; for a trial, use http://localhost")
 	warn(fields["jwk_expires_in"] != nil && fields["jwk_expires_in"].GetNumberValue() <= 0, "jwk_expires_in", "has no effect: it is not a positive number", "remove it")
 
 	ignored(true, "proxy_opts", "data planes connect to the provider directly")
@@ -85,6 +90,19 @@ func checkNewOpenID(config Config) resource.Problems {
 		warn(login && !known, below("session", name), "has no effect: the names and attributes of the cookies are fixed", "remove it")
 	}
 	return problems
+}
+
+// dropsSecureCookies reports whether a URL has plain HTTP and a host that browsers do not trust (W3C Secure Contexts, section 3.1).
+func dropsSecureCookies(uri string) bool {
+	u := parseURL(uri)
+	if u == nil || u.Scheme != "http" {
+		return false
+	}
+	host := strings.ToLower(strings.TrimSuffix(u.Hostname(), "."))
+	if address, err := netip.ParseAddr(host); err == nil {
+		return !address.IsLoopback()
+	}
+	return host != "localhost" && !strings.HasSuffix(host, ".localhost")
 }
 
 // claimScopes lists the scopes that ask for claims. A provider may return those only from its userinfo endpoint (OpenID Connect

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -69,11 +70,18 @@ type openIDLogin struct {
 	ClientAuth    string         `json:"token_endpoint_auth_method"`
 	DefaultExpiry int64          `json:"access_token_expires_in"`
 	Renew         bool           `json:"renew_access_token_on_expiry"`
+	PKCE          any            `json:"use_pkce"` // the schema takes any value, because all logins use PKCE
 	Session       struct {
 		Secret  string `json:"secret"`
 		Storage string `json:"storage"`
 	} `json:"session"`
 }
+
+// isPublic reports whether the client has no secret, and relies on PKCE.
+func (c openIDLogin) isPublic() bool { return c.Secret == "" && c.PKCE == true }
+
+// publicSecret is sent for a public client, because Envoy needs a secret.
+const publicSecret = "none"
 
 // parameter returns one of authorization_params as text, "" if it is missing or no scalar.
 func (c openIDLogin) parameter(name string) string {
@@ -109,10 +117,16 @@ func checkLogin(c openIDConfig, where resource.Where) resource.Problems {
 		add("bearer_only", resource.CodeUnsupported, "a login needs a route to which the provider can redirect browsers", "use the plugin on a service; or set bearer_only: true")
 		return problems
 	}
-	for _, field := range [][2]string{{"client_id", c.ClientID}, {"client_secret", c.Secret}} {
-		if field[1] == "" {
-			add(field[0], resource.CodeRequired, "is required for a login", "get it from the provider; or set bearer_only: true to require a token in the Authorization header")
-		}
+	const orBearer = "; or set bearer_only: true to require a token in the Authorization header"
+	if c.ClientID == "" {
+		add("client_id", resource.CodeRequired, "is required for a login", "get it from the provider"+orBearer)
+	}
+	switch {
+	case c.Secret != "":
+	case !c.isPublic():
+		add("client_secret", resource.CodeRequired, "is required for a login", "get it from the provider; for a public client, set use_pkce: true and session.secret"+orBearer)
+	case c.Session.Secret == "":
+		add("session.secret", resource.CodeRequired, "is required without client_secret, to protect the cookies", "set a random text of at least 16 characters")
 	}
 	back := loginPath(c.RedirectURI)
 	switch {
@@ -137,7 +151,7 @@ func checkLogin(c openIDConfig, where resource.Where) resource.Problems {
 		add("scope", resource.CodeInvalid, "lacks openid, without which there is no ID token to verify", "write openid profile email")
 	}
 	if n := len(c.Session.Secret); n > 0 && n < 16 {
-		add("session.secret", resource.CodeInvalid, "must have at least 16 characters", "or omit it to derive it from client_secret")
+		add("session.secret", resource.CodeInvalid, "must have at least 16 characters", "or, with a client_secret, omit it to derive it from that")
 	}
 	one := func(path, value, reason string, allowed ...string) {
 		if !slices.Contains(allowed, value) {
@@ -189,6 +203,9 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 		secret = hex.EncodeToString(sum[:])
 	}
 	secret += c.sessionKind()
+	if c.isPublic() {
+		c.Secret = publicSecret
+	}
 	// RFC 6749, section 2.3.1. Data planes send the secret as it is.
 	if encoded := strings.ReplaceAll(url.QueryEscape(c.Secret), "+", "%20"); c.ClientAuth == "client_secret_basic" && encoded != c.Secret {
 		if out.record(level.EncodedClientSecret, "client_secret"); out.level.Has(level.EncodedClientSecret) {
@@ -206,6 +223,10 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 	query := authorize.Query()
 	for name := range c.Params {
 		query.Set(name, c.parameter(name))
+	}
+	// Keycloak still accepts a login that is exactly max_age old. In that second, an ended session would be redirected in circles.
+	if c.rule.claim == authenticatedAt && query.Get("max_age") == strconv.FormatInt(c.rule.seconds, 10) {
+		query.Set("max_age", strconv.FormatInt(c.rule.seconds-1, 10))
 	}
 	authorize.RawQuery = query.Encode()
 	redirect, back := c.RedirectURI, pathIs(loginPath(c.RedirectURI))
@@ -266,9 +287,12 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 		}}
 	}
 	out.chooseConfig("openid-connect", LoginFilter, wire.LoginHeader, &oauth2v3.OAuth2{Config: config})
-	out.changeNames(c.loginHeaders())
+	out.changeNames(c.loginHeaders(out))
 	if out.level.Has(level.UnfinishedLogins) { // older gateways reject the expressions
 		out.changeNames(c.sessionHeaders())
+	}
+	if c.Renew && out.level.Has(level.KeptIDTokens) { // likewise
+		out.changeNames(keptIDToken())
 	}
 	if !out.level.Has(level.RepeatedCallbacks) {
 		c.legacyStaleCallback(out)
@@ -278,7 +302,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 }
 
 // loginHeaders are changed before the login, and in its responses.
-func (c openIDConfig) loginHeaders() *headermutationv3.Mutations {
+func (c openIDConfig) loginHeaders(out *Output) *headermutationv3.Mutations {
 	m := &headermutationv3.Mutations{}
 	if c.RedirectURI == "" {
 		back := "%CEL(" + wire.PlainPathExpression + ")%" + returnSuffix
@@ -291,6 +315,11 @@ func (c openIDConfig) loginHeaders() *headermutationv3.Mutations {
 			to = "%CEL(" + wire.LogoutAtProviderExpression + ")%" + to
 		}
 		m.ResponseMutations = append(m.ResponseMutations, addition("location", to, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
+	}
+	if c.AfterLogout == "" && c.EndSession != "" {
+		if out.record(level.ConfiguredLogoutPages, "post_logout_redirect_uri"); out.level.Has(level.ConfiguredLogoutPages) {
+			m.ResponseMutations = append(m.ResponseMutations, addition("location", "%CEL("+openid.NoPageExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
+		}
 	}
 	if query := c.logoutQuery(); query != "" {
 		to := "%RESP(location)%" + fmt.Sprintf(wire.LogoutExpression, strings.ReplaceAll(query, "%", openid.EscapedPercent))
@@ -331,6 +360,15 @@ func (c openIDConfig) sessionHeaders() *headermutationv3.Mutations {
 		m.RequestMutations = append(m.RequestMutations, addition("cookie", c.callbackMark(), add))
 	}
 	return m
+}
+
+// keptIDToken has browsers keep the ID token for a logout. Of two Set-Cookie headers for one name, the later one holds.
+func keptIDToken() *headermutationv3.Mutations {
+	const add = corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD
+	return &headermutationv3.Mutations{ResponseMutations: []*mutationrulesv3.HeaderMutation{
+		addition("set-cookie", "%CEL("+openid.RefreshInTimeExpression+")%", add),
+		addition("set-cookie", "%CEL("+openid.KeepIDTokenExpression+")%", add),
+	}}
 }
 
 // callbackMark is a format that gives openid.CallbackCookie for the path to which the provider redirects, and nothing for others.

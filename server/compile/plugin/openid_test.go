@@ -40,6 +40,15 @@ func TestOpenID_NamesDifferencesAtTheirFields(t *testing.T) {
 		login + `use_jwks: true, unauth_action: pass`:                                                                      "bearer_only unauth_action",
 		login + `force_reauthorize: true, revoke_tokens_on_logout: true`:                                                   "force_reauthorize! revoke_tokens_on_logout",
 		login + `session: {idling_timeout: 4, cookie: {lifetime: 5}, cookie_name: s}, renew_access_token_on_expiry: false`: "session.cookie_name session.idling_timeout",
+		login + `redirect_uri: "http://app.test:9080/back"`:                                                                "redirect_uri",
+		login + `redirect_uri: "http://10.0.0.5/back"`:                                                                     "redirect_uri",
+		login + `redirect_uri: "http://localhost.test/back"`:                                                               "redirect_uri",
+		login + `redirect_uri: "http://LocalHost:9080/back"`:                                                               "",
+		login + `redirect_uri: "http://app.localhost/back"`:                                                                "",
+		login + `redirect_uri: "http://127.0.0.1:9080/back"`:                                                               "",
+		login + `redirect_uri: "http://[::1]:9080/back"`:                                                                   "",
+		login + `redirect_uri: "https://app.test/back"`:                                                                    "",
+		bearer + `use_jwks: true, redirect_uri: "http://app.test/back"`:                                                    "",
 		`discovery: "https://id.test/realms/r", client_id: "a+b", client_secret: b`:                                        "client_id",
 		`discovery: "http://keycloak:8080/realms/r", client_id: a, client_secret: b`:                                       "discovery",
 		`discovery: "https://id.test/am/oauth2/realms/root", client_id: a, client_secret: b`:                               "discovery",
@@ -63,6 +72,33 @@ func TestOpenID_ALoginWithoutEndpointsDoesNotCompile(t *testing.T) {
 	_, problems := compileOpenIDAt(t, level.Newest, `discovery: "https://id.test", client_id: a, client_secret: b, authorization_endpoint: "https://id.test/a"`)
 	if len(problems) != 1 || problems[0].Path != "plugins.openid-connect.token_endpoint" {
 		t.Errorf("got %v", problems)
+	}
+}
+
+func TestOpenID_PublicClients(t *testing.T) {
+	const client, session = `discovery: "https://id.test/realms/r", client_id: a, `, `session: {secret: sixteen-or-more-characters}`
+	for fields, want := range map[string]string{
+		`use_pkce: true, ` + session:                   "",
+		`use_pkce: true`:                               "session.secret", // anybody could derive the key of the cookies
+		`use_pkce: false, ` + session:                  "client_secret",
+		`use_pkce: {a: [1]}, ` + session:               "client_secret",
+		`use_pkce: true, introspect: true, ` + session: "introspect",
+	} {
+		var got []string
+		for _, p := range Set().Faults("openid-connect", resource.WhereRoute, config(t, "{"+client+fields+"}")) {
+			got = append(got, p.Path)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: %q, want %q", fields, got, want)
+		}
+	}
+	public := client + `use_pkce: true, ` + session
+	if _, problems := compileOpenIDAt(t, level.PublicClients.Level(), public); len(problems) > 0 {
+		t.Errorf("at the level: %v", problems)
+	}
+	_, problems := compileOpenIDAt(t, level.PublicClients.Level()-1, public)
+	if len(problems) != 1 || problems[0].Warning || !strings.Contains(problems[0].Message, "level 7") {
+		t.Errorf("below the level: %v", problems)
 	}
 }
 
