@@ -29,22 +29,22 @@ func TestUpgrade_BehaviourAtLevel3(t *testing.T) {
 	}
 	for _, c := range cases {
 		for i, step := range c.Steps {
-			c.Steps[i].Expect = *cmp.Or(step.BelowLevel5, step.BelowLevel6, &step.Expect)
+			c.Steps[i].Expect = *cmp.Or(step.BelowLevel5, step.BelowLevel6, step.BelowLevel7, &step.Expect)
 		}
 	}
 	runCasesAt(t, s, cases, configuredFirst)
 }
 
-// TestUpgrade_BehaviourAtLevel5 runs the behaviour cases that say what groups below level 6 give.
+// TestUpgrade_BehaviourAtLevel5 runs the behaviour cases that say what groups below level 6 or 7 give.
 func TestUpgrade_BehaviourAtLevel5(t *testing.T) {
 	s := newSiteHere(t)
 	s.level = level.Fifth
 	cases := slices.DeleteFunc(loadCases(t), func(c *behaviour.Case) bool {
-		return !slices.ContainsFunc(c.Steps, func(step behaviour.Step) bool { return step.BelowLevel6 != nil })
+		return !slices.ContainsFunc(c.Steps, func(step behaviour.Step) bool { return cmp.Or(step.BelowLevel6, step.BelowLevel7) != nil })
 	})
 	for _, c := range cases {
 		for i, step := range c.Steps {
-			c.Steps[i].Expect = *cmp.Or(step.BelowLevel6, &step.Expect)
+			c.Steps[i].Expect = *cmp.Or(step.BelowLevel6, step.BelowLevel7, &step.Expect)
 		}
 	}
 	runCasesAt(t, s, cases, configuredFirst)

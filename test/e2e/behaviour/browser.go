@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/http/cookiejar"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 )
@@ -49,7 +50,11 @@ func (w *World) browse(ctx context.Context, gate Gate, s Step, n int) answer {
 		}
 		to, err := u.Parse(a.header.Get("Location"))
 		if err == nil && to.Hostname() == "127.0.0.1" {
-			to, err = w.idp.visit(to)
+			page := w.visitProvider(ctx, jar, to, !s.NoPassword)
+			if page.status != http.StatusFound || to.Path == logoutPath {
+				return page
+			}
+			to, err = url.Parse(page.header.Get("Location"))
 		}
 		if err != nil {
 			return answer{err: err}
@@ -57,4 +62,23 @@ func (w *World) browse(ctx context.Context, gate Gate, s Step, n int) answer {
 		s.Send, s.Body = "GET "+to.String(), ""
 	}
 	return answer{err: http.ErrUseLastResponse}
+}
+
+// visitProvider has a browser open a page of the identity provider. Its user may enter the password, but confirms nothing.
+func (w *World) visitProvider(ctx context.Context, jar http.CookieJar, u *url.URL, withPassword bool) answer {
+	send := func(method, form string) answer {
+		req, page := httptest.NewRequestWithContext(ctx, method, u.String(), strings.NewReader(form)), httptest.NewRecorder()
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		for _, c := range jar.Cookies(u) {
+			req.AddCookie(c)
+		}
+		w.idp.ServeHTTP(page, req)
+		jar.SetCookies(u, (&http.Response{Header: page.Header()}).Cookies())
+		return answer{status: page.Code, header: page.Header(), body: page.Body.String()}
+	}
+	a := send(http.MethodGet, "")
+	if withPassword && strings.Contains(a.body, `name="password"`) {
+		return send(http.MethodPost, "password="+password)
+	}
+	return a
 }

@@ -69,9 +69,10 @@ type Step struct {
 	// ClientCert is the name of the client certificate, as pki.Authority.Leaf takes it.
 	ClientCert string `yaml:"client_cert"`
 	// Browser names one whose cookies the request has. With Follow it also follows redirects, through the
-	// identity provider, too.
-	Browser string `yaml:"browser"`
-	Follow  bool   `yaml:"follow"`
+	// identity provider, too. It stops at the provider's response to a logout and, with NoPassword, at a password prompt.
+	Browser    string `yaml:"browser"`
+	Follow     bool   `yaml:"follow"`
+	NoPassword bool   `yaml:"no_password"`
 	// RepeatCookie names a cookie of the browser whose value is sent in a header of this name, too.
 	RepeatCookie string `yaml:"repeat_cookie"`
 	// Draining sends the request over a connection from before a configuration that drains, if
@@ -88,9 +89,10 @@ type Step struct {
 	Eventually time.Duration `yaml:"eventually"`
 
 	Expect Expect `yaml:"expect"`
-	// BelowLevel5 and BelowLevel6, if set, are what groups of a lower feature level give instead.
+	// BelowLevel5, BelowLevel6 and BelowLevel7, if set, are what groups of a lower feature level give instead.
 	BelowLevel5 *Expect `yaml:"below_level_5"`
 	BelowLevel6 *Expect `yaml:"below_level_6"`
+	BelowLevel7 *Expect `yaml:"below_level_7"`
 	// OnEnvoy, if set, is what Envoy gives instead. The manual's comparison of data planes must have the difference.
 	OnEnvoy *Expect `yaml:"on_envoy"`
 }

@@ -1,133 +1,137 @@
 package behaviour
 
 import (
-	"encoding/json"
+	"crypto/rand"
 	"fmt"
+	"html"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
-	"golang.org/x/oauth2"
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// Where Keycloak has browsers log in and gives tokens.
+// Where Keycloak has browsers log in and out, and gives tokens.
 const (
-	loginPath = "/realms/test/protocol/openid-connect/auth"
-	tokenPath = "/realms/test/protocol/openid-connect/token"
+	loginPath  = "/realms/test/protocol/openid-connect/auth"
+	logoutPath = "/realms/test/protocol/openid-connect/logout"
+	tokenPath  = "/realms/test/protocol/openid-connect/token"
 )
 
-// Every client of the provider has both secrets.
-const clientSecret, oddSecret = "secret-of-the-shop", "a+b %41/c=:d"
+// password is that of alice, the only user.
+const password = "password-of-alice"
 
-// grant is what the provider promised a client: by a code or by a refresh token, each good once.
-type grant struct {
-	client, back, challenge, scope string
-	// authenticated is the time of the login if the client has asked for it with max_age, else 0.
-	authenticated int64
+// redirectURIs and logoutPages are registered for every client.
+func redirectURIs() []string {
+	return []string{"https://shop.test/*", "http://shop.test/*", "https://one.test/*"}
+}
+func logoutPages() []string { return []string{"https://www.test", "https://www.test/bye"} }
+
+func isRegistered(patterns []string, uri string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		prefix, wildcard := strings.CutSuffix(pattern, "*")
+		return uri == pattern || (wildcard && strings.HasPrefix(uri, prefix))
+	})
 }
 
-// visit has a browser ask the provider. Everybody is alice, and logged in. It returns where the provider
-// sends the browser.
-func (p *idp) visit(u *url.URL) (*url.URL, error) {
-	answer := httptest.NewRecorder()
-	p.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, u.String(), nil))
-	if answer.Code != http.StatusFound {
-		return nil, fmt.Errorf("the provider answers %s: %d %s", u.Path, answer.Code, answer.Body)
-	}
-	return url.Parse(answer.Header().Get("Location"))
-}
+// sessionCookie holds the ID of a browser's session at the provider.
+const sessionCookie = "provider_session"
 
-// logIn sends a browser back with a code. With the scope `refused` it says that alice may not, and with
-// `timeless` it ignores max_age.
+// logIn sends a browser back with a code, after its password if it has no session that is recent enough. With the scope
+// `refused` it says that alice may not.
 func (p *idp) logIn(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	g := grant{q.Get("client_id"), q.Get("redirect_uri"), q.Get("code_challenge"), q.Get("scope"), 0}
-	if q.Has("max_age") && !slices.Contains(strings.Fields(g.scope), "timeless") {
-		g.authenticated = time.Now().Unix()
-	}
+	g := grant{kind: codeGrant, client: q.Get("client_id"), back: q.Get("redirect_uri"), challenge: q.Get("code_challenge"), scope: q.Get("scope")}
 	back, err := url.Parse(g.back)
-	if err != nil || back.Host == "" || q.Get("response_type") != "code" || q.Get("code_challenge_method") != "S256" {
-		http.Error(w, "bad request: "+r.URL.RawQuery, http.StatusBadRequest)
+	if err != nil || !isRegistered(redirectURIs(), g.back) {
+		http.Error(w, "redirect_uri is not registered", http.StatusBadRequest)
 		return
 	}
-	to := url.Values{"state": {q.Get("state")}}
-	if slices.Contains(strings.Fields(g.scope), "refused") {
-		to.Set("error", "access_denied")
-	} else {
-		to.Set("code", p.promise(g))
+	respond := func(name, value string) {
+		back.RawQuery = url.Values{"state": {q.Get("state")}, name: {value}}.Encode()
+		http.Redirect(w, r, back.String(), http.StatusFound)
 	}
-	back.RawQuery = to.Encode()
-	http.Redirect(w, r, back.String(), http.StatusFound)
-}
-
-func (p *idp) promise(g grant) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.grants = append(p.grants, &g)
-	return fmt.Sprintf("grant-%d", len(p.grants))
-}
-
-// redeem returns what was promised by a code, nil if it was used.
-func (p *idp) redeem(code string) *grant {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for i, g := range p.grants {
-		if g != nil && code == fmt.Sprintf("grant-%d", i+1) {
-			p.grants[i] = nil
-			return g
-		}
+	if q.Get("response_type") != "code" || q.Get("code_challenge_method") != "S256" {
+		respond("error", "invalid_request")
+		return
 	}
-	return nil
-}
-
-// giveTokens gives tokens for a code or a refresh token. With the scope `short` they are good for two
-// seconds, with `once` there is no refresh token, and with `plain` a refresh gives no ID token. With `named` the ID
-// token has a name that base64 and base64url encode differently.
-func (p *idp) giveTokens(w http.ResponseWriter, r *http.Request) {
-	client, secret, basic := r.BasicAuth()
-	secret, _ = url.QueryUnescape(secret) // RFC 6749, section 2.3.1; an error leaves no secret
-	if !basic {
-		client, secret = r.PostFormValue("client_id"), r.PostFormValue("client_secret")
-	}
-	code := r.PostFormValue("code") + r.PostFormValue("refresh_token")
-	g := p.redeem(code)
+	now := time.Now().Unix()
+	g.session = sessionOf(r)
+	since, loggedIn := p.sessions[g.session]
+	maxAge, err := strconv.ParseInt(q.Get("max_age"), 10, 64)
+	tooOld := err == nil && now-since > maxAge
 	switch {
-	case g == nil || g.client != client || secret != clientSecret && secret != oddSecret:
-		http.Error(w, `{"error":"invalid_client"}`, http.StatusUnauthorized)
-		return
-	case r.PostFormValue("grant_type") == "authorization_code" &&
-		(g.back != r.PostFormValue("redirect_uri") || g.challenge != oauth2.S256ChallengeFromVerifier(r.PostFormValue("code_verifier"))):
-		http.Error(w, `{"error":"invalid_grant"}`, http.StatusBadRequest)
-		return
-	}
-	scopes := strings.Fields(g.scope)
-	seconds := 60
-	if slices.Contains(scopes, "short") {
-		seconds = 2
-	}
-	access, err := p.token(fmt.Sprintf("sub=alice typ=access exp=%d", seconds))
-	claims := fmt.Sprintf("sub=alice aud=%s iat=0 exp=%d", client, seconds)
-	if g.authenticated != 0 {
-		claims += fmt.Sprintf(" auth_time=%d", g.authenticated-time.Now().Unix())
-	}
-	if slices.Contains(scopes, "named") {
-		claims += " name=~~~~~~??????"
-	}
-	id, err2 := p.token(claims)
-	if err != nil || err2 != nil {
-		http.Error(w, "no token", http.StatusInternalServerError)
+	case r.PostFormValue("password") == password:
+		if !loggedIn {
+			g.session = rand.Text()
+		}
+		p.sessions[g.session] = now
+		http.SetCookie(w, &http.Cookie{Name: sessionCookie, Value: g.session, Path: "/"})
+	case !loggedIn || tooOld || q.Get("prompt") == "login":
+		showForm(w, r, "password")
 		return
 	}
-	tokens := map[string]any{"access_token": access, "id_token": id, "expires_in": seconds, "token_type": "Bearer"}
-	if !slices.Contains(scopes, "once") {
-		tokens["refresh_token"] = p.promise(*g)
+	if g.has("refused") {
+		respond("error", "access_denied")
+		return
 	}
-	if slices.Contains(scopes, "plain") && r.PostFormValue("grant_type") == "refresh_token" {
-		delete(tokens, "id_token")
+	g.withAuthTime = q.Has("max_age") && !g.has("timeless")
+	respond("code", p.promise(g))
+}
+
+// logOut ends a session at once if a hint names it, and otherwise after a confirmation.
+func (p *idp) logOut(w http.ResponseWriter, r *http.Request) {
+	q := r.URL.Query()
+	session, hinted, page := sessionOf(r), q.Get("id_token_hint") != "", q.Get("post_logout_redirect_uri")
+	_, loggedIn := p.sessions[session]
+	hint, err := p.readHint(q.Get("id_token_hint"))
+	switch {
+	case hinted && (err != nil || (q.Has("client_id") && q.Get("client_id") != hint.Client)):
+		http.Error(w, "id_token_hint is invalid", http.StatusBadRequest)
+		return
+	case page != "" && !isRegistered(logoutPages(), page):
+		http.Error(w, "post_logout_redirect_uri is not registered", http.StatusBadRequest)
+		return
+	case loggedIn && hint.Session != session && !r.PostForm.Has("confirmLogout"):
+		showForm(w, r, "confirmLogout")
+		return
 	}
-	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(tokens)
+	delete(p.sessions, session)
+	delete(p.sessions, hint.Session)
+	if page != "" {
+		http.Redirect(w, r, page, http.StatusFound)
+		return
+	}
+	fmt.Fprint(w, "You are logged out")
+}
+
+// idTokenHint has the claims that a logout reads.
+type idTokenHint struct {
+	Client  string `json:"aud"`
+	Session string `json:"sid"`
+}
+
+// readHint verifies an ID token, which may have expired.
+func (p *idp) readHint(text string) (hint idTokenHint, err error) {
+	token, err := jwt.ParseSigned(text, []jose.SignatureAlgorithm{jose.ES256})
+	if err == nil {
+		err = token.Claims(&p.key.PublicKey, &hint)
+	}
+	return hint, err
+}
+
+func sessionOf(r *http.Request) string {
+	if c, err := r.Cookie(sessionCookie); err == nil {
+		return c.Value
+	}
+	return ""
+}
+
+// showForm asks for a field, which Keycloak's form has too.
+func showForm(w http.ResponseWriter, r *http.Request, field string) {
+	fmt.Fprintf(w, `<form method="post" action="%s"><input name="%s"></form>`, html.EscapeString(r.URL.RequestURI()), field)
 }

@@ -20,27 +20,40 @@ import (
 // keysPath is where Keycloak has the keys of a realm.
 const keysPath = "/realms/test/protocol/openid-connect/certs"
 
-// idp is an identity provider: it signs tokens and publishes its key.
+// idp is an identity provider: it signs tokens, publishes its key, and logs browsers in and out. It must not be kinder than
+// Keycloak: checkContract runs against both.
 type idp struct {
 	key *ecdsa.PrivateKey
 	rsa func() (*rsa.PrivateKey, error) // made when it is first used
 
-	mu     sync.Mutex
-	grants []*grant
+	mu       sync.Mutex       // held during a request
+	grants   map[string]grant // by code or refresh token
+	sessions map[string]int64 // the time of the password in Unix seconds, by ID
 }
 
 func newIDP() (*idp, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	return &idp{key: key, rsa: sync.OnceValues(func() (*rsa.PrivateKey, error) { return rsa.GenerateKey(rand.Reader, 2048) })}, err
+	return &idp{
+		key: key, rsa: sync.OnceValues(func() (*rsa.PrivateKey, error) { return rsa.GenerateKey(rand.Reader, 2048) }),
+		grants: map[string]grant{}, sessions: map[string]int64{},
+	}, err
 }
 
-// ServeHTTP serves the keys, logins and tokens.
+// ServeHTTP serves the keys, logins, logouts and tokens.
 func (p *idp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if err := r.ParseForm(); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	switch r.URL.Path {
 	case keysPath:
 		p.serveKeys(w)
 	case loginPath:
 		p.logIn(w, r)
+	case logoutPath:
+		p.logOut(w, r)
 	case tokenPath:
 		p.giveTokens(w, r)
 	default:
