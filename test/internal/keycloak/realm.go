@@ -32,7 +32,7 @@ type Client struct {
 	Lifetime time.Duration
 }
 
-// Realm is a realm of one test. Each of its refresh tokens works once.
+// Realm is a realm of one test. It rotates refresh tokens, and refuses their reuse.
 type Realm struct {
 	// Issuer is its URL, and Discovery that of its discovery document.
 	Issuer, Discovery string
