@@ -58,8 +58,9 @@ func fixedAtLevel4() []string {
 		"error_bad_escape_before_guards",                                                 // an expression that older gateways reject
 		"gzip_ranges_and_types", "methods_custom", "request_oddities", "upgrade_offered", // fields that older gateways reject
 		"openid_login_unauth_action", "openid_login_unfinished", // the cookies of unfinished logins
-		"referer_restriction_case", // a case-sensitive whitelist
-		"ssl_shared",               // one counter for all certificates
+		"openid_login_expired_id_token", // a new login after a refresh without an ID token
+		"referer_restriction_case",      // a case-sensitive whitelist
+		"ssl_shared",                    // one counter for all certificates
 	}
 }
 
