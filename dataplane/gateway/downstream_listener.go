@@ -77,7 +77,8 @@ type filterChain struct {
 	upgrades                                     map[string]bool // enabled, by lower-case type; a route's own come first
 	notFound                                     string          // the body of a 404 for a missing cluster
 	denials                                      []denial
-	brokenStatus                                 int // of wire.BreakerExpression, 0 without that mapper
+	brokenStatus                                 int    // of wire.BreakerExpression, 0 without that mapper
+	stalePage                                    string // of openid.StaleExpression, empty without that mapper
 	logs                                         []accessLog
 	tracer                                       *tracer // nil for none
 	texts                                        bool    // replies have the texts of refusals that the route has

@@ -306,7 +306,7 @@ func (l *loginRequest) callback(x *exchange, hasSession bool) *reply {
 	at, id, err := l.returning(x)
 	switch {
 	case errors.Is(err, errStale):
-		return staleCallback(hasSession || l.refreshToken() != "")
+		return staleCallback(x, hasSession || l.refreshToken() != "")
 	case err != nil:
 		return l.refused(err, id)
 	case hasSession: // another request has logged in meanwhile
@@ -316,12 +316,13 @@ func (l *loginRequest) callback(x *exchange, hasSession bool) *reply {
 }
 
 // staleCallback leads a browser to the application after a login that is over: see openid.StaleCallback.
-func staleCallback(hasSession bool) *reply {
+func staleCallback(x *exchange, hasSession bool) *reply {
 	reason := strings.ReplaceAll(openid.StaleCallback, " ", "_")
 	if hasSession {
 		return redirectTo("/", reason, nil)
 	}
-	return &reply{status: http.StatusUnauthorized, body: openid.StalePage, reason: reason, header: http.Header{"Content-Type": {openid.StalePageType}}}
+	page := cmp.Or(x.chain.stalePage, openid.StalePage)
+	return &reply{status: http.StatusUnauthorized, body: page, reason: reason, header: http.Header{"Content-Type": {openid.StalePageType}}}
 }
 
 // logIn has the provider change the code of a callback into tokens, and redirects the browser to at.

@@ -66,8 +66,11 @@ func (c *filterChain) setReplies(m *hcmv3.LocalReplyConfig) error {
 			continue // loginFilter admits no refresh without a new ID token
 		case openid.EndedExpression:
 			continue // see exchange.denied
-		case openid.StaleExpression, openid.StaleWithSessionExpression:
-			continue // see loginRequest.staleCallback
+		case openid.StaleWithSessionExpression:
+			continue // see staleCallback
+		case openid.StaleExpression:
+			c.stalePage = dataOf(r.GetBodyFormatOverride().GetTextFormatSource())
+			continue
 		}
 		if len(r.GetHeadersToAdd()) > 0 {
 			return fmt.Errorf("mappers[%d].headers_to_add: is not supported", i)

@@ -63,6 +63,7 @@ func descriptions() []Description {
 		{SharedTLS, "SharedTLS", "The `ssl` objects of the listener `https` share a connection manager.", "Upgrade Envoys before 1.40 first, run them below an agent of level 5, or pass them `--separate-ssls`."},
 		{MeasuredDenyLists, "MeasuredDenyLists", "A rollout measures a deny list that only gains entries, like a new guard. Below the level, such a change waits for approval.", ""},
 		{KeptIDTokens, "KeptIDTokens", "After a login on Envoy, browsers keep the ID token as long as the refresh token, so that a logout after a pause has an `id_token_hint`. The embedded gateway does so at every level.", "A proxy in front of Envoy must accept response headers that are larger by one ID token."},
+		{ExplainedLogins, "ExplainedLogins", "The page of a login that has expired says that logins need HTTPS and cookies.", ""},
 		{OwnedHeaders, "OwnedHeaders", "A write is refused if its plugin changes a header that another owner's global rule sets or removes. Stored objects are served as before, and the owner's dry run lists them.", ""},
 		{CheckedEnvironment, "CheckedEnvironment", "New or changed Lua code is refused if it compares a variable value with the result of `os.getenv` for a name that `env` lacks. Below the level it gets a warning.", ""},
 		{NilArguments, "NilArguments", "Lua code fails, as in nginx, if it passes nil for an optional argument where nginx refuses that, as in `ngx.redirect(url, nil)`. `close` of an HTTP client without a connection gives nil.", ""},

@@ -276,6 +276,8 @@ const (
 	//
 	// Remedy: A proxy in front of Envoy must accept response headers that are larger by one ID token.
 	KeptIDTokens
+	// ExplainedLogins: The page of a login that has expired says that logins need HTTPS and cookies.
+	ExplainedLogins
 	// OwnedHeaders: A write is refused if its plugin changes a header that another [owner's](../operate/owners.md) global rule sets or removes.
 	// Stored objects are served as before, and the owner's dry run lists them.
 	OwnedHeaders

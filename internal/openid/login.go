@@ -46,8 +46,10 @@ const (
 	// StaleCallback is the response code detail of Envoy's refusal. Unlike others it has spaces; only logs replace them.
 	StaleCallback = "CSRF token validation failed"
 	// StalePage is the body for a browser without a session. A redirect would loop if the browser refuses cookies, as over plain HTTP.
-	StalePage     = `This login has expired, or was already used. Logins also need HTTPS and cookies. <a href="/">Start again</a>`
-	StalePageType = "text/html; charset=utf-8"
+	// Listeners hold the text, so changing it drains connections: level.ExplainedLogins has ExplainedStalePage instead.
+	StalePage          = `This login has expired, or was already used. <a href="/">Start again</a>`
+	ExplainedStalePage = `This login has expired, or was already used. Logins also need HTTPS and cookies. <a href="/">Start again</a>`
+	StalePageType      = "text/html; charset=utf-8"
 
 	// StaleExpression holds for that refusal, from feature level 6, and StaleWithSessionExpression if the browser also has a session
 	// or can refresh one.

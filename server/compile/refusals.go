@@ -57,13 +57,17 @@ func loginReplies(l level.Level) []*hcmv3.ResponseMapper {
 		all = append(all, loginAgain(openid.ExpiredIDTokenExpression, "id"))
 	}
 	if l.Has(level.RepeatedCallbacks) {
-		all = append(all, staleCallbacks()...)
+		all = append(all, staleCallbacks(l)...)
 	}
 	return all
 }
 
 // staleCallbacks lead a browser that returns from a login that is over to the application.
-func staleCallbacks() []*hcmv3.ResponseMapper {
+func staleCallbacks(l level.Level) []*hcmv3.ResponseMapper {
+	page := openid.StalePage
+	if l.Has(level.ExplainedLogins) {
+		page = openid.ExplainedStalePage
+	}
 	return []*hcmv3.ResponseMapper{
 		{
 			Filter: detailed(openid.StaleWithSessionExpression), StatusCode: wrapperspb.UInt32(302), Body: inline(""),
@@ -72,7 +76,7 @@ func staleCallbacks() []*hcmv3.ResponseMapper {
 		{
 			Filter: detailed(openid.StaleExpression),
 			BodyFormatOverride: &corev3.SubstitutionFormatString{
-				Format: &corev3.SubstitutionFormatString_TextFormatSource{TextFormatSource: inline(openid.StalePage)}, ContentType: openid.StalePageType,
+				Format: &corev3.SubstitutionFormatString_TextFormatSource{TextFormatSource: inline(page)}, ContentType: openid.StalePageType,
 			},
 		},
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -31,14 +32,15 @@ func checkNewOpenID(config Config) resource.Problems {
 
 	provider, _ := providerOf(c.Discovery)
 	const unread = "unless the servers may read the document (their setting discovery_hosts), "
-	const copyThem = "or copy the document's URLs to the fields of the same names, and its issuer to claim_validator.issuer.valid_issuers"
+	allowOrCopy := "allow the host, as with muster dev --discovery-hosts " + openid.HostEntry(c.Discovery) +
+		"; or copy the document's URLs to the fields of the same names, and its issuer to claim_validator.issuer.valid_issuers"
 	switch derivesLogin := login && (c.Authorize == "" || c.Token == ""); {
 	case derivesLogin && provider.authorize == "":
-		warn(true, "discovery", unread+"a login needs authorization_endpoint and token_endpoint", "allow the host, "+copyThem)
+		warn(true, "discovery", unread+"a login needs authorization_endpoint and token_endpoint", allowOrCopy)
 	case derivesLogin && provider.guessed:
-		warn(true, "discovery", unread+"browsers are sent to "+provider.authorize, "allow the host, "+copyThem)
+		warn(true, "discovery", unread+"browsers are sent to "+provider.authorize, allowOrCopy)
 	case fetchesKeys && c.JWKS == "" && provider.guessed:
-		warn(true, "discovery", unread+"keys are expected at "+provider.keys, "allow the host, "+copyThem)
+		warn(true, "discovery", unread+"keys are expected at "+provider.keys, allowOrCopy)
 	}
 
 	const unrevoked = "tokens are verified with the provider's keys, so a revoked one is accepted until it expires; APISIX would introspect them"
