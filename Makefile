@@ -41,6 +41,8 @@ OPA_VERSION        := 1.17.0
 VAULT_VERSION      := 2.0.1
 PROMETHEUS_VERSION := 2.34.0
 PEBBLE_VERSION     := 2.10.3
+# The second CA of `make acme`, from conda-forge. The benchmarks build CADDY_VERSION.
+CADDY_CA_VERSION   := 2.11.2
 CONSUL_VERSION     := 1.7.3
 KEYCLOAK_VERSION   := 26.7.3
 
@@ -57,6 +59,7 @@ KUBERNETES  := .tmp/kubernetes/$(KUBERNETES_VERSION)
 H2SPEC      := .tmp/h2spec/h2spec
 PROMETHEUS  := .tmp/prometheus/$(PROMETHEUS_VERSION)/bin/prometheus
 PEBBLE      := .tmp/pebble/$(PEBBLE_VERSION)
+CADDY_CA    := .tmp/caddy-ca/$(CADDY_CA_VERSION)/bin/caddy
 CONSUL      := .tmp/consul/$(CONSUL_VERSION)/bin/consul
 EUREKA      := .tmp/eureka/target
 KEYCLOAK    := .tmp/keycloak/$(KEYCLOAK_VERSION)

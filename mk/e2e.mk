@@ -76,10 +76,11 @@ keycloak: envoy keycloak-tools ## Log in and out at Keycloak in Chromium, on the
 		$(GO) test -count 1 -vet off -timeout 15m -v -run '^TestKeycloak_$(TEST)' ./test/e2e ./test/e2e/behaviour
 
 .PHONY: acme
-acme: envoy pebble bind .tmp/1bc0432/muster ## Obtain and renew certificates from Pebble, on the gateway and on Envoy. Installs Debian's BIND.
+acme: envoy pebble caddy-ca bind .tmp/1bc0432/muster .tmp/011e0a2/muster ## Obtain and renew certificates from Pebble and Caddy, on the gateway and on Envoy. Needs micromamba, and installs Debian's BIND.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_PEBBLE=$(CURDIR)/$(PEBBLE) $(released_programs) PATH="$$PATH:/usr/sbin" \
 		$(GO) test -tags e2e -count 1 -vet off -parallel 9 -timeout 40m -v -run '^TestACME_' ./test/e2e ./test/e2e/manual
-	$(GO) test -tags e2e -count 1 -v -run '^TestYear_AThousandNames' ./server/internal/acme
+	MUSTER_E2E_PEBBLE=$(CURDIR)/$(PEBBLE) MUSTER_E2E_CADDY=$(CURDIR)/$(CADDY_CA) \
+		$(GO) test -tags e2e -count 1 -v -run '^TestContract_|^TestYear_AThousandNames' ./server/internal/acme
 
 # The tests themselves limit how many are busy, so that those which wait for minutes all start at once.
 .PHONY: discovery

@@ -125,6 +125,12 @@ pebble: $(PEBBLE)/pebble ## Install Pebble, the ACME server for tests, under .tm
 $(PEBBLE)/pebble:
 	CGO_ENABLED=0 GOBIN=$(CURDIR)/$(@D) $(GO) install $(foreach p,pebble-challtestsrv pebble,github.com/letsencrypt/pebble/v2/cmd/$(p)@v$(PEBBLE_VERSION))
 
+.PHONY: caddy-ca
+caddy-ca: $(CADDY_CA)
+
+$(CADDY_CA):
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(@D)) --channel conda-forge caddy=$(CADDY_CA_VERSION)
+
 .PHONY: bind
 bind:
 	@scripts/debian.sh named:bind9 nsupdate:bind9-dnsutils
