@@ -96,7 +96,7 @@ type AcmeName struct {
 	Ssl *ResourceKey `protobuf:"bytes,4,opt,name=ssl,proto3" json:"ssl,omitempty"`
 	// Only ISSUED is healthy.
 	State AcmeState `protobuf:"varint,5,opt,name=state,proto3,enum=muster.v1.AcmeState" json:"state,omitempty"`
-	// Why the name is not issued, such as the CA's error. It is one line of text from outside.
+	// Why the name is not issued, such as the CA's error, or that it is issued by a staging CA. It is one line of text from outside.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	// When the served certificate expires, which may be one from before the claim. Absent while a self-signed one is served.
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
@@ -706,7 +706,8 @@ type AcmeRecord struct {
 	Version uint64 `protobuf:"fixed64,3,opt,name=version,proto3" json:"version,omitempty"`
 	// The private key of the certificate or of the account, in PEM.
 	Key string `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
-	// The URL of the CA from which the record has its account, certificate or failures.
+	// The URL of the CA from which the record has its account or certificate; without either, that of its attempts. A name's
+	// failures and order are at the CA of its issuer's account.
 	Directory string `protobuf:"bytes,5,opt,name=directory,proto3" json:"directory,omitempty"`
 	// The account's URL, once it is registered.
 	AccountUrl string `protobuf:"bytes,6,opt,name=account_url,json=accountUrl,proto3" json:"account_url,omitempty"`
@@ -720,12 +721,15 @@ type AcmeRecord struct {
 	Routine bool `protobuf:"varint,11,opt,name=routine,proto3" json:"routine,omitempty"`
 	// The groups against whose max_names the name counts.
 	Groups []string `protobuf:"bytes,12,rep,name=groups,proto3" json:"groups,omitempty"`
-	// When a user last asked for a renewal.
+	// When an attempt was last requested, by a user or a further group, or succeeded after failures. While it equals
+	// next_attempt_at, that attempt is outstanding.
 	RequestedAt *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=requested_at,json=requestedAt,proto3" json:"requested_at,omitempty"`
-	// The unfinished order, and the private key for its certificate.
+	// The unfinished order, and the private key for its certificate. In an account's record, order_url is the directory of
+	// another CA that has yet to give an account; the error and the pause then concern that CA.
 	OrderUrl string `protobuf:"bytes,14,opt,name=order_url,json=orderUrl,proto3" json:"order_url,omitempty"`
 	OrderKey string `protobuf:"bytes,15,opt,name=order_key,json=orderKey,proto3" json:"order_key,omitempty"`
-	// An attempt has begun and not ended. A new leader continues its order at once.
+	// An attempt has begun and not ended. A new leader continues its order at once. In an account's record, a reset has
+	// begun, so the account may be deactivated.
 	Attempting bool `protobuf:"varint,16,opt,name=attempting,proto3" json:"attempting,omitempty"`
 	// The attempts since the last success, including a running one.
 	Failures uint32 `protobuf:"varint,17,opt,name=failures,proto3" json:"failures,omitempty"`

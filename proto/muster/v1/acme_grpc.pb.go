@@ -35,11 +35,13 @@ type AcmeServiceClient interface {
 	// ListAcmeNames returns the claimed names of the groups that the caller may see, ordered by group, issuer and name.
 	ListAcmeNames(ctx context.Context, in *ListAcmeNamesRequest, opts ...grpc.CallOption) (*ListAcmeNamesResponse, error)
 	// RenewAcmeName has a certificate ordered now. The caller must be allowed to write an ssl that claims the name. It is
-	// accepted once an hour for each name, and not while the CA has asked for a pause.
+	// accepted once an hour for each name, and after each of its first four failures in a row, but not while the CA has asked
+	// for a pause.
 	RenewAcmeName(ctx context.Context, in *RenewAcmeNameRequest, opts ...grpc.CallOption) (*RenewAcmeNameResponse, error)
 	// ExportAcmeSsls returns a group's ssls that have `acme`, with their certificates and private keys in its place.
 	ExportAcmeSsls(ctx context.Context, in *ExportAcmeSslsRequest, opts ...grpc.CallOption) (*ExportAcmeSslsResponse, error)
-	// ResetAcmeAccount deactivates an issuer's account at its CA, and replaces it. Certificates stay.
+	// ResetAcmeAccount deactivates an issuer's account at its CA, and registers a new one. Certificates stay. If the CA
+	// refuses the new account, the call fails, and the leader keeps trying.
 	ResetAcmeAccount(ctx context.Context, in *ResetAcmeAccountRequest, opts ...grpc.CallOption) (*ResetAcmeAccountResponse, error)
 	// ForgetAcmeRecords deletes an issuer's records of names that no group claims, and its account if none is left.
 	ForgetAcmeRecords(ctx context.Context, in *ForgetAcmeRecordsRequest, opts ...grpc.CallOption) (*ForgetAcmeRecordsResponse, error)
@@ -112,11 +114,13 @@ type AcmeServiceServer interface {
 	// ListAcmeNames returns the claimed names of the groups that the caller may see, ordered by group, issuer and name.
 	ListAcmeNames(context.Context, *ListAcmeNamesRequest) (*ListAcmeNamesResponse, error)
 	// RenewAcmeName has a certificate ordered now. The caller must be allowed to write an ssl that claims the name. It is
-	// accepted once an hour for each name, and not while the CA has asked for a pause.
+	// accepted once an hour for each name, and after each of its first four failures in a row, but not while the CA has asked
+	// for a pause.
 	RenewAcmeName(context.Context, *RenewAcmeNameRequest) (*RenewAcmeNameResponse, error)
 	// ExportAcmeSsls returns a group's ssls that have `acme`, with their certificates and private keys in its place.
 	ExportAcmeSsls(context.Context, *ExportAcmeSslsRequest) (*ExportAcmeSslsResponse, error)
-	// ResetAcmeAccount deactivates an issuer's account at its CA, and replaces it. Certificates stay.
+	// ResetAcmeAccount deactivates an issuer's account at its CA, and registers a new one. Certificates stay. If the CA
+	// refuses the new account, the call fails, and the leader keeps trying.
 	ResetAcmeAccount(context.Context, *ResetAcmeAccountRequest) (*ResetAcmeAccountResponse, error)
 	// ForgetAcmeRecords deletes an issuer's records of names that no group claims, and its account if none is left.
 	ForgetAcmeRecords(context.Context, *ForgetAcmeRecordsRequest) (*ForgetAcmeRecordsResponse, error)

@@ -101,6 +101,9 @@ func (m *Manager) Lookup(g *state.Group, claims []claim.Claim, mayInherit func(*
 		// Another ssl may have the claim already, with a worse certificate than the name has now.
 		held := cmp.Or(c.Secret(g.View().Secret), c.Secret(g.Stable().View().Secret))
 		if _, refusal := v.issuers.permit(g.ID(), c); refusal == nil {
+			if held.Source == claim.Issued && isStaging(v.directory(c.Issuer)) {
+				held.Source = claim.Inherited // so what the group serves comes first
+			}
 			found[c.Ref()] = v.secretFor(c, served.improve(c.Name, held, v.now)).Encode()
 		} else if held.Source != "" {
 			found[c.Ref()] = served.improve(c.Name, held, v.now).Encode()
@@ -127,6 +130,19 @@ func (v view) record(c claim.Claim) *musterv1.AcmeRecord { return v.ACMERecord(c
 
 func (v view) account(issuer string) *musterv1.AcmeRecord { return v.ACMERecord(issuer, "") }
 
+// directory returns an issuer's url, or "" if there is no such issuer.
+func (v view) directory(issuer string) string {
+	if i := v.issuers[issuer]; i != nil {
+		return i.URL
+	}
+	return ""
+}
+
+// needsOrder reports whether a claim's certificate is missing, due for renewal, or from the issuer's previous CA.
+func (v view) needsOrder(c claim.Claim) bool {
+	return isDue(v.record(c), v.now) || v.record(c).GetDirectory() != v.directory(c.Issuer)
+}
+
 func (v view) thumbprint(issuer string) string {
 	if _, known := v.thumbprints[issuer]; !known {
 		v.thumbprints[issuer] = thumbprintOf(v.issuers[issuer], v.account(issuer))
@@ -135,11 +151,13 @@ func (v view) thumbprint(issuer string) string {
 }
 
 // secretFor returns what a group should have for a permitted claim, in place of what it holds. The record's certificate replaces an
-// inherited one unless it is due for renewal and ends first, as that of a name which was dropped long ago may be.
+// inherited one unless it is due for renewal and ends first, as that of a name which was dropped long ago may be. One from the
+// issuer's previous CA replaces no valid certificate.
 func (v view) secretFor(c claim.Claim, held claim.Secret) claim.Secret {
 	r := v.record(c)
 	worse := held.Source == claim.Inherited && isDue(r, v.now) && outlasts(held, timeOf(r.GetNotAfter()))
-	if isValid(r, v.now) && r.GetDirectory() == v.issuers[c.Issuer].URL && !worse {
+	outdated := r.GetDirectory() != v.directory(c.Issuer) && held.Cert != r.GetChain() && outlasts(held, v.now)
+	if isValid(r, v.now) && !worse && !outdated && !v.sparesSecret(c, held) {
 		held = claim.Secret{Source: claim.Issued, Cert: r.GetChain(), Key: r.GetKey()}
 	}
 	held.Thumbprint = v.thumbprint(c.Issuer)

@@ -1,7 +1,6 @@
 package acme
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/x509"
@@ -10,7 +9,6 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -48,32 +46,14 @@ func (m *Manager) connectCA(ctx context.Context, i *Issuer, account *musterv1.Ac
 	c := &caClient{
 		issuer: i, transport: transport, account: acmez.Account{PrivateKey: key, Location: account.GetAccountUrl()}, log: m.cfg.Logger,
 		client: &acmez.Client{
-			Directory: i.URL, HTTPClient: &http.Client{Transport: transport, Timeout: requestTimeout}, UserAgent: "muster", PollInterval: pollInterval, PollTimeout: pollTimeout,
+			HTTPClient: &http.Client{Transport: transport, Timeout: requestTimeout}, UserAgent: "muster", PollInterval: pollInterval, PollTimeout: pollTimeout,
 		},
 	}
-	if err := c.probe(ctx); err != nil {
+	if err := c.loadDirectory(ctx); err != nil {
 		c.close()
 		return nil, c.explain(err)
 	}
 	return c, nil
-}
-
-// probe reads the directory. acmez does that under a lock for all CAs, so a CA that hangs must not get that far.
-func (c *caClient) probe(ctx context.Context) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.issuer.URL, http.NoBody)
-	if err != nil {
-		return err
-	}
-	req.Header.Set("User-Agent", c.client.UserAgent)
-	resp, err := c.client.HTTPClient.Do(req)
-	if err != nil {
-		return err
-	}
-	if err := resp.Body.Close(); err != nil || resp.StatusCode != http.StatusOK {
-		return cmp.Or(err, fmt.Errorf("the CA's directory responded with %d", resp.StatusCode))
-	}
-	_, err = c.client.GetDirectory(ctx)
-	return err
 }
 
 func (c *caClient) close() { c.transport.next.CloseIdleConnections() }
@@ -113,8 +93,12 @@ func (c *caClient) register(ctx context.Context) (string, error) {
 		}
 	}
 	account, err := c.client.NewAccount(ctx, account)
-	if err == nil && account.Location == "" {
+	switch {
+	case err != nil:
+	case account.Location == "":
 		err = errors.New("the CA sent no URL for the account")
+	case account.Status == acmez.StatusDeactivated || account.Status == acmez.StatusRevoked:
+		err = fmt.Errorf("the account is %s", account.Status)
 	}
 	return account.Location, c.explain(err)
 }
@@ -210,36 +194,6 @@ func (c *caClient) finalize(ctx context.Context, order acmez.Order, name, key st
 		return order, nil // the caller reports its error, which may be absent
 	}
 	return order, err
-}
-
-// authorize passes the challenge of an authorization, from whatever step an earlier leader left it at.
-func (c *caClient) authorize(ctx context.Context, url string) error {
-	authorization, err := c.client.GetAuthorization(ctx, c.account, url)
-	if err != nil {
-		return err
-	}
-	kind := acmez.ChallengeTypeHTTP01
-	if c.issuer.DNSCommand != "" {
-		kind = acmez.ChallengeTypeDNS01
-	}
-	i := slices.IndexFunc(authorization.Challenges, func(ch acmez.Challenge) bool { return ch.Type == kind })
-	switch {
-	case i >= 0:
-		challenge := authorization.Challenges[i]
-		record := txtRecord{c.issuer.DNSCommand, challenge.DNS01TXTRecordName() + ".", challenge.DNS01KeyAuthorization(), c.log}
-		defer record.cleanUp(ctx)
-		if authorization.Status == acmez.StatusPending && challenge.Status == acmez.StatusPending {
-			if err = record.present(ctx, c.issuer.dnsWait()); err == nil {
-				_, err = c.client.InitiateChallenge(ctx, c.account, challenge)
-			}
-		}
-	case authorization.Status == acmez.StatusPending:
-		err = fmt.Errorf("the CA offers no %s challenge for the name", kind)
-	}
-	if err == nil {
-		_, err = c.client.PollAuthorization(ctx, c.account, authorization)
-	}
-	return err
 }
 
 func (c *caClient) window(ctx context.Context, leaf *x509.Certificate) (w window) {

@@ -156,21 +156,24 @@ func (f fleetProgress) of(ctx context.Context, key groupVersion) *musterv1.WaitR
 	return f.known[key]
 }
 
-// canRespond reports whether the data planes of some groups can be expected to pass a claim's HTTP-01 challenge: some are connected, and
+// canRespond reports whether the data planes of a job's groups can be expected to pass its HTTP-01 challenge: some are connected, and
 // they have its route. A failed validation would count against the CA's limits. The oldest claim ends the wait, so that no group can
-// delay the others' renewal by claiming the name again and again.
-func (f fleetProgress) canRespond(ctx context.Context, v view, c claim.Claim, groups []*groupState) bool {
-	some, all := false, true
-	for _, g := range groups {
-		route := g.routes[c]
+// delay the others' renewal by claiming the name again and again. A requested attempt is one of few, so for maxSettleTime it waits
+// for all groups, also for those whose rollouts are about to add the name.
+func (f fleetProgress) canRespond(ctx context.Context, v view, j job) bool {
+	awaitsAll := isRequested(j.record) && j.record.GetFailures() > 0 && v.now.Sub(timeOf(j.record.GetRequestedAt())).Abs() < maxSettleTime
+	some, all := false, !awaitsAll || !j.staged
+	for _, g := range j.groups {
+		route := g.routes[j.Claim]
 		progress, waited := f.of(ctx, groupVersion{g.ID(), route.version}), v.now.Sub(route.since).Abs()
-		if route.thumbprint != v.thumbprint(c.Issuer) || progress.GetConnected() == 0 {
+		if route.thumbprint != v.thumbprint(j.Issuer) || progress.GetConnected() == 0 {
 			continue
 		}
-		if waited >= maxSettleTime {
+		overdue, settled := waited >= maxSettleTime, waited >= settleTime && progress.GetDone()
+		if overdue && !awaitsAll {
 			return true
 		}
-		some, all = true, all && waited >= settleTime && progress.GetDone()
+		some, all = true, all && (settled || overdue)
 	}
 	return some && all
 }

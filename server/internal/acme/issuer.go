@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	acmez "github.com/mholt/acmez/v3/acme"
+
 	"github.com/musterhq/muster/internal/claim"
 )
 
@@ -74,6 +76,13 @@ func (i *Issuer) dnsWait() time.Duration {
 		return defaultDNSWait
 	}
 	return *i.DNSWait
+}
+
+func (i *Issuer) challengeType() string {
+	if i.DNSCommand != "" {
+		return acmez.ChallengeTypeDNS01
+	}
+	return acmez.ChallengeTypeHTTP01
 }
 
 func (i *Issuer) allows(name string) bool {

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// jobsPerIssuer bounds the running jobs of each issuer, so that a CA that hangs delays no other.
-	jobsPerIssuer = 4
+	// jobsPerIssuer bounds the jobs of each issuer that began within slotTime. Older ones wait for DNS or for a validation that may
+	// never end, and hold back no others. At most waitingPerSlot times as many run in all, so that a CA that hangs costs little.
+	jobsPerIssuer, slotTime, waitingPerSlot = 4, 10 * time.Second, 16
 	// storePause is how long no job starts after one could not store its result. Otherwise it would call the CA again at once.
 	storePause = 15 * time.Second
 )
@@ -40,6 +41,8 @@ type job struct {
 	record, account *musterv1.AcmeRecord
 	// groups have the claim on their stable side, are permitted to, and have room for it.
 	groups []*groupState
+	// staged is set if a further group has the claim in a rollout.
+	staged bool
 }
 
 // turnOf returns the key under which a job runs. A wildcard and its apex share a TXT record, so they take turns.
@@ -56,28 +59,47 @@ func (l *leader) startJobs(ctx context.Context, issuers Issuers) {
 	l.groups = followGroups(l.groups, v)
 	progress := fleetProgress{l.cfg.Fleet, map[groupVersion]*musterv1.WaitResponse{}}
 	for _, j := range l.dueJobs(v) {
-		running := l.busy[j.Issuer]
-		if len(running) >= l.slots || running[turnOf(j)] {
+		if !l.hasSlot(j, v.now) {
 			continue
 		}
-		if j.kind != windowCheck && j.issuer.DNSCommand == "" && !isInterrupted(j.record) && !progress.canRespond(ctx, v, j.Claim, j.groups) {
+		// An issuer whose names have certificates needs no data plane to get an account, and must not learn of a refusal only when they are due.
+		registered := isRegistered(j.account, j.issuer.URL)
+		challenged := j.kind != windowCheck && j.issuer.DNSCommand == "" && !isInterrupted(j.record)
+		if challenged && (registered || j.record.GetChain() == "") && !progress.canRespond(ctx, v, j) {
 			continue
 		}
-		if j.kind != windowCheck && j.account.GetAccountUrl() == "" {
+		if !registered {
 			j.kind, j.Name = registration, ""
-			if running[turnOf(j)] {
-				continue
-			}
 		}
-		l.start(ctx, j)
+		if _, running := l.busy[j.Issuer][turnOf(j)]; !running {
+			l.start(ctx, j)
+		}
 	}
+}
+
+// hasSlot reports whether the running jobs of an issuer leave room for another. Retries get only half of that for waiting jobs. It
+// needs the lock.
+func (l *leader) hasSlot(j job, now time.Time) bool {
+	recent, limit := 0, l.slots*waitingPerSlot
+	if j.kind == retry {
+		limit /= 2
+	}
+	for _, began := range l.busy[j.Issuer] {
+		if now.Sub(began).Abs() < slotTime {
+			recent++
+		}
+	}
+	return recent < l.slots && len(l.busy[j.Issuer]) < limit
 }
 
 // dueJobs returns the jobs that no pause holds back, the most urgent first.
 func (l *leader) dueJobs(v view) (jobs []job) {
-	claimants := map[claim.Claim][]*groupState{}
+	claimants, staged := map[claim.Claim][]*groupState{}, map[claim.Claim]bool{}
 	for _, g := range l.groups {
 		for _, c := range g.claims {
+			if c.enabled && !c.stable {
+				staged[c.Claim] = true
+			}
 			if i, _ := v.issuers.permit(g.ID(), c.Claim); i != nil && c.stable && counts(v.record(c.Claim), g.ID()) {
 				claimants[c.Claim] = append(claimants[c.Claim], g)
 			}
@@ -85,11 +107,12 @@ func (l *leader) dueJobs(v view) (jobs []job) {
 	}
 	maps.DeleteFunc(l.windowChecks, func(c claim.Claim, _ time.Time) bool { return claimants[c] == nil })
 	for c, groups := range claimants {
-		j := job{Claim: c, kind: renewal, issuer: v.issuers[c.Issuer], record: v.record(c), account: v.account(c.Issuer), groups: groups}
+		j := job{Claim: c, kind: renewal, issuer: v.issuers[c.Issuer], record: v.record(c), account: v.account(c.Issuer), groups: groups, staged: staged[c]}
 		switch {
-		case isPaused(j.account, v.now) || j.account.GetDirectory() != j.issuer.URL || j.record.GetDirectory() != j.issuer.URL:
+		case isPaused(j.account, v.now) || triedDirectory(j.account) != j.issuer.URL || v.sparesRecord(c):
 			continue
-		case !isDue(j.record, v.now):
+		case !isRegistered(j.account, j.issuer.URL): // the name's pause may be another CA's
+		case !v.needsOrder(c):
 			j.kind = windowCheck
 			if isAhead(l.windowChecks[c], v.now) {
 				continue
@@ -114,9 +137,9 @@ func (l *leader) dueJobs(v view) (jobs []job) {
 // start needs the lock.
 func (l *leader) start(ctx context.Context, j job) {
 	if l.busy[j.Issuer] == nil {
-		l.busy[j.Issuer] = map[string]bool{}
+		l.busy[j.Issuer] = map[string]time.Time{}
 	}
-	l.busy[j.Issuer][turnOf(j)] = true
+	l.busy[j.Issuer][turnOf(j)] = l.cfg.Now()
 	w := &worker{Manager: l.Manager, job: j, log: l.cfg.Logger.With("issuer", j.Issuer, "name", j.Name)}
 	for _, g := range j.groups {
 		w.claimants = append(w.claimants, g.ID())

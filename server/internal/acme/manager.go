@@ -31,7 +31,7 @@ type Fleet interface {
 	Wait(ctx context.Context, group string, spec fleet.WaitSpec, progress func(*musterv1.WaitResponse) error) error
 }
 
-// Config configures a Manager. Only Run needs the fields after Issuers.
+// Config configures a Manager. Only Run needs Leads, Deliver and ClockLead.
 type Config struct {
 	Store Store
 	Fleet Fleet
@@ -134,8 +134,8 @@ type leader struct {
 	connections map[string]connection
 
 	mu sync.Mutex
-	// busy has the running jobs of each issuer, by turnOf.
-	busy map[string]map[string]bool
+	// busy says when the running jobs of each issuer began, by turnOf.
+	busy map[string]map[string]time.Time
 	// windowChecks has the time of each name's next request for its renewal window.
 	windowChecks map[claim.Claim]time.Time
 	// storeFailedAt is when a job last failed to store its result.
@@ -143,7 +143,7 @@ type leader struct {
 }
 
 func (m *Manager) newLeader() *leader {
-	return &leader{Manager: m, slots: jobsPerIssuer, jobEnded: make(chan struct{}, 1), busy: map[string]map[string]bool{}, windowChecks: map[claim.Claim]time.Time{}}
+	return &leader{Manager: m, slots: jobsPerIssuer, jobEnded: make(chan struct{}, 1), busy: map[string]map[string]time.Time{}, windowChecks: map[claim.Claim]time.Time{}}
 }
 
 // step updates the records, delivers certificates, and starts the jobs that are due.
@@ -163,7 +163,7 @@ func (l *leader) step(ctx context.Context) {
 	l.startJobs(ctx, v.issuers)
 }
 
-// connection has the fields of an issuer whose correction can make its CA usable. A new URL resets the records anyway.
+// connection has the fields of an issuer whose correction can make its CA usable. A new URL ends the pause anyway.
 type connection struct{ caFile, email, eabKeyID, eabKeyFile string }
 
 // retryChangedIssuers ends the pause of each issuer whose connection has changed, and the pauses of its names that would end no later.

@@ -1,6 +1,7 @@
 package acme
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,8 @@ const (
 	storeTimeout = 10 * time.Second
 	// changesPerCommand bounds a log entry to a few megabytes.
 	changesPerCommand = 500
+	// maxConflicts is how often a change starts again after a conflict.
+	maxConflicts = 5
 )
 
 var (
@@ -61,7 +64,7 @@ func (m *Manager) write(ctx context.Context, changes ...*musterv1.AcmeRecordChan
 
 // update edits a copy of a record and stores it if it differs. It starts again after a conflict, and returns the result.
 func (m *Manager) update(ctx context.Context, c claim.Claim, edit func(*musterv1.AcmeRecord) error) (*musterv1.AcmeRecord, error) {
-	for attempts := 5; ; attempts-- {
+	for attempts := maxConflicts; ; attempts-- {
 		stored := m.cfg.Store.State().ACMERecord(c.Issuer, c.Name)
 		if stored == nil {
 			return nil, errObsolete
@@ -103,12 +106,13 @@ func (v view) recordChanges(groups []*groupState, expiry time.Time) (changes []*
 					continue
 				}
 				r := edit(c.Claim)
-				counted[c.Issuer][c.Name], r.Groups = true, append(r.Groups, g.ID())
-			}
-			for _, key := range []claim.Claim{c.Claim, {Issuer: c.Issuer}} {
-				if v.record(key).GetDirectory() != i.URL {
-					startAt(edit(key), i.URL)
+				counted[c.Issuer][c.Name], r.Groups, r.Directory = true, append(r.Groups, g.ID()), cmp.Or(r.GetDirectory(), i.URL)
+				if i.DNSCommand == "" && r.GetFailures() > 0 && !isRateLimited(r, v.now) { // the CA may reach only this group
+					requestAttempt(r, v.now)
 				}
+			}
+			if account := (claim.Claim{Issuer: c.Issuer}); edited[account] == nil && triedDirectory(v.record(account)) != i.URL {
+				tryDirectory(edit(account), i.URL)
 			}
 		}
 	}
@@ -125,15 +129,17 @@ func (v view) recordChanges(groups []*groupState, expiry time.Time) (changes []*
 	return changes
 }
 
-// startAt makes a record, which may be new, start afresh at a CA. Groups keep their certificates until that CA has sent one.
-func startAt(r *musterv1.AcmeRecord, directory string) {
-	if r.GetName() != "" {
-		r.Chain, r.Key, r.NotBefore, r.NotAfter = "", "", nil, nil
-	} else if r.GetKey() == "" {
-		r.Key = newKey()
+// requestAttempt moves a name's next attempt to the earliest time that the bound on requests allows. An attempt that can begin now
+// loses the previous one's error, so that the status awaits its result.
+func requestAttempt(r *musterv1.AcmeRecord, now time.Time) {
+	at := earliestRequest(r, now)
+	if at.After(now) && !isPaused(r, at) { // the attempt comes sooner anyway
+		return
 	}
-	r.Directory, r.AccountUrl, r.RenewAt = directory, "", nil
-	endAttempts(r)
+	r.RequestedAt, r.NextAttemptAt, r.RateLimited = timestamppb.New(at), timestamppb.New(at), false
+	if !at.After(now) {
+		r.Error = ""
+	}
 }
 
 // endAttempts removes all traces of attempts from a record.

@@ -3,12 +3,10 @@ package acme
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/claim"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -25,16 +23,24 @@ func (m *Manager) Renew(ctx context.Context, group string, c claim.Claim) error 
 	if refusal := (reporter{view: v, group: group, counted: map[string]int{}}).refusal(&groupClaim{Claim: c}); refusal != nil {
 		return refusal
 	}
+	if v.sparesRecord(c) {
+		return stagingRefusal()
+	}
 	_, err := m.update(ctx, c, func(r *musterv1.AcmeRecord) error {
 		for _, paused := range []*musterv1.AcmeRecord{r, v.account(c.Issuer)} {
 			if isRateLimited(paused, v.now) {
 				return &Refusal{"the CA has asked for a pause", "the next attempt is at " + timeOf(paused.GetNextAttemptAt()).Format(time.RFC3339)}
 			}
 		}
-		if next := timeOf(r.GetRequestedAt()).Add(requestInterval); isAhead(next, v.now) {
-			return &Refusal{"a renewal of " + c.Name + " was requested less than an hour ago", "try again at " + next.Format(time.RFC3339)}
+		if next := earliestRequest(r, v.now); next.After(v.now) {
+			reason, remedy := c.Name+" had a request for a renewal or a failed attempt less than an hour ago", "try again at "
+			if isRequested(r) {
+				next, remedy = timeOf(r.GetNextAttemptAt()), "the next attempt is due at "
+			}
+			return &Refusal{reason, remedy + next.Format(time.RFC3339)}
 		}
-		r.RequestedAt, r.RenewAt, r.NextAttemptAt, r.Error = timestamppb.New(v.now), nil, timestamppb.New(v.now), ""
+		r.RenewAt = nil
+		requestAttempt(r, v.now)
 		return nil
 	})
 	if err == nil {
@@ -54,43 +60,6 @@ func (m *Manager) endPause(ctx context.Context, c claim.Claim) error {
 		}
 		return nil
 	})
-	return err
-}
-
-// Reset deactivates an issuer's account at the CA, gives it a new key, and has failing names tried again. It can
-// be repeated after any error.
-func (m *Manager) Reset(ctx context.Context, issuer string) error {
-	v := m.newView(m.readIssuers())
-	i, account := v.issuers[issuer], v.account(issuer)
-	switch {
-	case i == nil:
-		return &Refusal{"the secrets file of this server has no manager acme/" + issuer + ", or cannot be read", "the account can be deactivated only at its CA's url"}
-	case account == nil:
-		return &Refusal{"the issuer " + issuer + " has no account yet", "it gets one with its first claim"}
-	}
-	ca, err := m.connect(ctx, i, account)
-	if err == nil {
-		defer ca.close()
-		err = ca.deactivate(ctx)
-	}
-	if err != nil {
-		return &Refusal{fmt.Sprintf("the account cannot be deactivated: %.*q", maxError, err.Error()), "it stays in use, so try again"}
-	}
-	_, err = m.update(ctx, claim.Claim{Issuer: issuer}, func(r *musterv1.AcmeRecord) error {
-		if r.GetKey() == account.GetKey() {
-			r.Key, r.AccountUrl = newKey(), ""
-			endAttempts(r)
-		}
-		return nil
-	})
-	for r := range v.ACMERecords() { // the old account may be why they failed
-		if err == nil && r.GetIssuer() == issuer && r.GetName() != "" && r.GetError() != "" && !r.GetRateLimited() {
-			_, err = m.update(ctx, claim.Claim{Issuer: issuer, Name: r.GetName()}, func(r *musterv1.AcmeRecord) error {
-				r.NextAttemptAt = timestamppb.New(v.now)
-				return nil
-			})
-		}
-	}
 	return err
 }
 

@@ -21,7 +21,9 @@ const (
 	retryInterval = time.Minute
 	// longPause is the time between two orders for a name with a valid certificate, if they keep failing or coming early.
 	longPause = 4 * time.Hour
-	// requestInterval is the least time between two renewals of a name that users ask for.
+	// hourlyFailures is how often Let's Encrypt lets a name fail in an hour.
+	hourlyFailures = 5
+	// requestInterval is the least time between two requests for an attempt, except between a name's first failures.
 	requestInterval = time.Hour
 	// maxPause bounds Retry-After. A time that is further away was stored by a server whose clock was wrong.
 	maxPause = week
@@ -29,8 +31,7 @@ const (
 	clockSkew = time.Minute
 )
 
-// backoff returns the pause after a number of failures in a row. Let's Encrypt allows a name five failures an hour, and the
-// pauses leave one of them for `acme renew`.
+// backoff returns the pause after a number of failures in a row. The pauses leave one of [hourlyFailures] for a request.
 func backoff(r *musterv1.AcmeRecord, now time.Time) time.Duration {
 	first := []time.Duration{15 * time.Second, 2 * time.Minute, 15 * time.Minute, time.Hour}
 	switch n := int(max(r.GetFailures(), 1)); {
@@ -40,6 +41,29 @@ func backoff(r *musterv1.AcmeRecord, now time.Time) time.Duration {
 		return longPause
 	}
 	return day
+}
+
+// earliestRequest returns when an attempt may begin before its turn, for `acme renew` or a further group. Up to the fifth attempt in a
+// row, that is now. The sixth then follows either a pause of an hour, or by an hour the request for the fifth, and so on.
+func earliestRequest(r *musterv1.AcmeRecord, now time.Time) time.Time {
+	free := endedFailures(r) > 0 && r.GetFailures() < hourlyFailures
+	if next := timeOf(r.GetRequestedAt()).Add(requestInterval); !free && isAhead(next, now) {
+		return next
+	}
+	return now
+}
+
+// endedFailures returns a name's failures in a row, without a running attempt.
+func endedFailures(r *musterv1.AcmeRecord) uint32 {
+	if r.GetAttempting() {
+		return max(r.GetFailures(), 1) - 1
+	}
+	return r.GetFailures()
+}
+
+// isRequested reports whether a name's next attempt was requested, and has not begun.
+func isRequested(r *musterv1.AcmeRecord) bool {
+	return r.GetRequestedAt() != nil && timeOf(r.GetRequestedAt()).Equal(timeOf(r.GetNextAttemptAt()))
 }
 
 // timeOf returns the zero time for an absent one.

@@ -3,13 +3,10 @@ package acme
 import (
 	"context"
 	"crypto"
-	"crypto/rand"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -51,14 +48,14 @@ type simulation struct {
 	fault func(call, name string) error
 	// suggest returns the window of a certificate.
 	suggest func(leaf *x509.Certificate) window
-	orders  []*simulatedOrder
-	issued  int
-}
-
-type simulatedOrder struct {
-	name, chain string
-	at          time.Time
-	invalid     bool
+	// wrongURLs have no CA, and aliases lead to the CA at another URL.
+	wrongURLs map[string]bool
+	aliases   map[string]string
+	// keepsFailedOrders lets an order go on after a failed validation, as step-ca does.
+	keepsFailedOrders bool
+	accounts          map[string]*fakeAccount // by URL
+	orders            []*simulatedOrder
+	issued            int
 }
 
 func newSimulation(t *testing.T, groups ...string) *simulation {
@@ -67,15 +64,14 @@ func newSimulation(t *testing.T, groups ...string) *simulation {
 		t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), offline: map[string]bool{}, behind: map[string]bool{}, lifetime: 90 * day,
 		issuers: Issuers{"ca": {URL: "https://ca.test/dir", Names: []string{"*.test"}, Serves: func(string) bool { return true }}},
 		fault:   func(string, string) error { return nil }, suggest: func(*x509.Certificate) window { return window{} },
+		accounts: map[string]*fakeAccount{},
 	}
 	s.signer, _ = parseKey(newKey())
 	s.manager = New(Config{
 		Store: s, Fleet: s, Now: func() time.Time { return s.now }, Issuers: func() (Issuers, error) { return s.issuers, nil },
 		Deliver: s.deliver, ClockLead: func() time.Duration { return 0 }, Logger: slog.New(slog.DiscardHandler),
 	})
-	s.manager.connect = func(context.Context, *Issuer, *musterv1.AcmeRecord) (authority, error) {
-		return s, s.fault("connect", "")
-	}
+	s.manager.connect = s.connect
 	s.restart()
 	for _, id := range groups {
 		s.must(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Name: id, Level: uint32(level.Newest)}}})
@@ -125,53 +121,6 @@ func (s *simulation) Live(group string) int {
 
 func (s *simulation) Wait(_ context.Context, group string, _ fleet.WaitSpec, progress func(*musterv1.WaitResponse) error) error {
 	return progress(&musterv1.WaitResponse{Connected: uint32(s.Live(group)), Done: !s.offline[group] && !s.behind[group]})
-}
-
-func (s *simulation) register(context.Context) (string, error) {
-	return "account", s.fault("register", "")
-}
-func (s *simulation) deactivate(context.Context) error { return s.fault("deactivate", "") }
-func (*simulation) close()                             {}
-
-func (s *simulation) window(_ context.Context, leaf *x509.Certificate) window { return s.suggest(leaf) }
-
-func (s *simulation) newOrder(_ context.Context, name string, _ *x509.Certificate) (string, error) {
-	if err := s.fault("order", name); err != nil {
-		return "", err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.orders = append(s.orders, &simulatedOrder{name: name, at: s.now})
-	return strconv.Itoa(len(s.orders) - 1), nil
-}
-
-func (s *simulation) order(url string) *simulatedOrder {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	i, _ := strconv.Atoi(url)
-	return s.orders[i]
-}
-
-func (s *simulation) isOpen(_ context.Context, url string) bool { return !s.order(url).invalid }
-
-func (s *simulation) complete(_ context.Context, url, name, key string) (string, error) {
-	o := s.order(url)
-	if err := s.fault("validate", name); err != nil {
-		o.invalid = !asCAError(err).unreachable
-		return "", err
-	}
-	if o.chain == "" {
-		subject, _ := parseKey(key)
-		template := &x509.Certificate{DNSNames: []string{name}, NotBefore: s.now, NotAfter: s.now.Add(s.lifetime)}
-		der, err := x509.CreateCertificate(rand.Reader, template, &x509.Certificate{}, subject.Public(), s.signer)
-		if err != nil {
-			return "", err
-		}
-		s.mu.Lock()
-		o.chain, s.issued = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), s.issued+1
-		s.mu.Unlock()
-	}
-	return o.chain, s.fault("download", name)
 }
 
 // restart gives the simulation a leader that remembers nothing.

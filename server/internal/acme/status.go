@@ -1,7 +1,6 @@
 package acme
 
 import (
-	"cmp"
 	"sync"
 	"time"
 
@@ -55,15 +54,21 @@ func (r reporter) status(c *groupClaim) *musterv1.AcmeName {
 	}
 	// A renewal and its delivery take a small part of the lifetime, unless something that no record knows holds them up.
 	overdue := r.now.After(latestRenewal(from, until).Add(max(until.Sub(from)/20, 2*maxSettleTime)))
+	replacing := record.GetRenewAt() == nil || record.GetDirectory() != r.directory(c.Issuer) || (c.secret.Cert != record.GetChain() && !record.GetRoutine())
 	switch issued := c.secret.Source == claim.Issued; {
 	case issued && r.now.After(until):
-		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_EXPIRED, cmp.Or(failure, r.delay(c))
+		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_EXPIRED, failure
+		if failure == "" { // only then the issuer is sure to exist
+			n.Reason = r.delay(c)
+		}
 	case failure != "":
 		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_FAILING, failure
 	case issued && overdue:
 		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_FAILING, "the renewal is overdue: "+r.delay(c)
-	case !issued, record.GetRenewAt() == nil, c.secret.Cert != record.GetChain() && !record.GetRoutine(): // or it must be replaced now
+	case !issued, replacing, r.lacksAccount(c):
 		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_PENDING, r.delay(c)
+	case isStaging(record.GetDirectory()):
+		n.State, n.Reason = musterv1.AcmeState_ACME_STATE_ISSUED, "the certificate is from a staging CA, so clients refuse it"
 	default:
 		n.State = musterv1.AcmeState_ACME_STATE_ISSUED
 	}
@@ -93,7 +98,9 @@ func (r reporter) failure(c *groupClaim) string {
 	switch refusal := r.refusal(c); {
 	case refusal != nil:
 		return refusal.Error()
-	case !isDue(record, r.now):
+	case r.sparesRecord(c.Claim), r.sparesSecret(c.Claim, c.secret) && record.GetDirectory() == r.directory(c.Issuer):
+		return stagingRefusal().Error()
+	case !r.needsOrder(c.Claim) && !r.lacksAccount(c):
 		return ""
 	case account.GetError() != "" && recent && c.stable:
 		return account.GetError()
@@ -101,10 +108,17 @@ func (r reporter) failure(c *groupClaim) string {
 	return record.GetError()
 }
 
+// lacksAccount reports whether the issuer could not renew a claim now. A claim that a rollout adds causes no registration.
+func (r reporter) lacksAccount(c *groupClaim) bool {
+	return c.stable && !isRegistered(r.account(c.Issuer), r.directory(c.Issuer))
+}
+
 // delay says what a claim without a failure waits for.
 func (r reporter) delay(c *groupClaim) string {
 	switch record := r.record(c.Claim); {
-	case !isDue(record, r.now):
+	case !r.needsOrder(c.Claim) && r.lacksAccount(c):
+		return "the issuer's account has yet to be registered"
+	case !r.needsOrder(c.Claim):
 		return "the leader has a certificate, and has yet to give it to the group"
 	case !c.stable:
 		return "it is ordered when the rollout has finished"
@@ -118,12 +132,16 @@ func (r reporter) delay(c *groupClaim) string {
 
 func (r reporter) addSchedule(n *musterv1.AcmeName, c *groupClaim) {
 	record, account := r.record(c.Claim), r.account(c.Issuer)
-	n.Failures = record.GetFailures()
-	if record.GetAttempting() {
-		n.Failures = max(n.GetFailures(), 1) - 1
+	n.Failures = endedFailures(record)
+	times := []*timestamppb.Timestamp{record.GetNextAttemptAt(), account.GetNextAttemptAt()}
+	switch {
+	case r.sparesRecord(c.Claim):
+		times = append(times, record.GetNotAfter())
+	case !r.needsOrder(c.Claim) && !r.lacksAccount(c):
+		times = append(times, record.GetRenewAt())
 	}
 	var next time.Time
-	for _, t := range []*timestamppb.Timestamp{record.GetRenewAt(), record.GetNextAttemptAt(), account.GetNextAttemptAt()} {
+	for _, t := range times {
 		if timeOf(t).After(next) && timeOf(t).After(r.now) && c.stable {
 			next, n.NextAttemptAt = timeOf(t), t
 		}

@@ -25,8 +25,8 @@ type caTransport struct {
 
 	status      int // 0 without a response
 	unreachable bool
-	// retryAt is from the Retry-After of an error.
-	retryAt time.Time
+	// retryAt is from the Retry-After of an error, and pollAt from that of another response.
+	retryAt, pollAt time.Time
 }
 
 func newTransport(i *Issuer, resolver *names.Resolver, now func() time.Time) (*caTransport, error) {
@@ -52,18 +52,26 @@ func (t *caTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, errors.New("the CA named a URL without https")
 	}
 	resp, err := t.next.RoundTrip(req)
-	t.status, t.unreachable, t.retryAt = 0, true, (time.Time{})
+	t.status, t.unreachable, t.retryAt, t.pollAt = 0, true, time.Time{}, time.Time{}
 	if err != nil {
 		return nil, err
 	}
 	t.status, t.unreachable = resp.StatusCode, resp.StatusCode >= http.StatusBadGateway && resp.StatusCode <= http.StatusGatewayTimeout
-	if value := resp.Header.Get("Retry-After"); t.status == http.StatusTooManyRequests || t.status == http.StatusServiceUnavailable {
-		if seconds, err := strconv.ParseUint(value, 10, 32); err == nil {
-			t.retryAt = t.now().Add(time.Duration(seconds) * time.Second)
-		} else {
-			t.retryAt, _ = http.ParseTime(value) // zero without one
-		}
+	if t.status == http.StatusTooManyRequests || t.status == http.StatusServiceUnavailable {
+		t.retryAt = retryAfter(resp, t.now())
+	} else {
+		t.pollAt = retryAfter(resp, t.now())
 	}
 	resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponse)
 	return resp, nil
+}
+
+// retryAfter returns the zero time for a response without that header.
+func retryAfter(resp *http.Response, now time.Time) time.Time {
+	value := resp.Header.Get("Retry-After")
+	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil {
+		return now.Add(time.Duration(seconds) * time.Second)
+	}
+	at, _ := http.ParseTime(value)
+	return at
 }

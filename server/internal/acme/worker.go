@@ -13,7 +13,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/claim"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -82,6 +81,8 @@ type worker struct {
 	ca        authority
 	// nextCheck is set to the time of the next windowCheck.
 	nextCheck time.Time
+	// issuerError is set to the failure that has paused the issuer.
+	issuerError *caError
 }
 
 func (w *worker) run(ctx context.Context) (err error) {
@@ -95,41 +96,12 @@ func (w *worker) run(ctx context.Context) (err error) {
 	defer w.ca.close()
 	switch w.kind {
 	case registration:
-		url, err := w.ca.register(ctx)
-		if err != nil {
-			return w.pauseIssuer(ctx, asCAError(err))
-		}
-		return w.updateAccount(ctx, func(r *musterv1.AcmeRecord) { r.AccountUrl = url; endAttempts(r) })
+		return w.register(ctx)
 	case windowCheck:
 		return w.checkWindow(ctx)
 	default:
 		return w.attempt(ctx)
 	}
-}
-
-func (w *worker) updateAccount(ctx context.Context, edit func(*musterv1.AcmeRecord)) error {
-	_, err := w.update(ctx, claim.Claim{Issuer: w.Issuer}, func(r *musterv1.AcmeRecord) error {
-		if r.GetKey() != w.account.GetKey() || r.GetDirectory() != w.account.GetDirectory() {
-			return errObsolete
-		}
-		edit(r)
-		return nil
-	})
-	return err
-}
-
-// pauseIssuer records a failure that is no name's fault, and holds back all names.
-func (w *worker) pauseIssuer(ctx context.Context, e *caError) error {
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	return w.updateAccount(ctx, func(r *musterv1.AcmeRecord) {
-		logged := r.GetError() != ""
-		e.storeIn(r, retryInterval, w.cfg.Now())
-		if !logged {
-			w.log.Warn("cannot use the ACME issuer", "error", r.GetError())
-		}
-	})
 }
 
 // checkWindow moves a renewal when the CA has moved its window.
@@ -153,10 +125,12 @@ func (w *worker) checkWindow(ctx context.Context) error {
 	return err
 }
 
-// edit updates the name's record, unless another attempt has taken over. A result is worth storing also after the leader has changed.
+// edit updates the name's record, unless another attempt or another CA has taken over. A result is worth storing also after the leader
+// has changed.
 func (w *worker) edit(ctx context.Context, edit func(*musterv1.AcmeRecord)) error {
 	r, err := w.update(context.WithoutCancel(ctx), w.Claim, func(r *musterv1.AcmeRecord) error {
-		if r.GetOrderKey() != w.record.GetOrderKey() || r.GetChain() != w.record.GetChain() || r.GetDirectory() != w.record.GetDirectory() {
+		moved := w.cfg.Store.State().ACMERecord(w.Issuer, "").GetDirectory() != w.issuer.URL
+		if moved || r.GetOrderKey() != w.record.GetOrderKey() || r.GetChain() != w.record.GetChain() || r.GetDirectory() != w.record.GetDirectory() {
 			return errObsolete
 		}
 		edit(r)
@@ -173,12 +147,16 @@ func (w *worker) attempt(ctx context.Context) error {
 	if !isInterrupted(w.record) {
 		url := w.record.GetOrderUrl()
 		open := url != "" && w.record.GetFailures() < attemptsPerOrder && w.ca.isOpen(ctx, url)
-		if err := w.edit(ctx, func(r *musterv1.AcmeRecord) { begin(r, open, w.cfg.Now()) }); err != nil {
+		if err := w.edit(ctx, func(r *musterv1.AcmeRecord) { w.begin(r, open) }); err != nil {
 			return err
 		}
 	}
 	if w.record.GetOrderUrl() == "" {
-		url, err := w.ca.newOrder(ctx, w.Name, leafOf(w.record.GetChain()))
+		var replaces *x509.Certificate
+		if w.record.GetDirectory() == w.issuer.URL {
+			replaces = leafOf(w.record.GetChain())
+		}
+		url, err := w.ca.newOrder(ctx, w.Name, replaces)
 		if err != nil {
 			return w.fail(ctx, asCAError(err))
 		}
@@ -198,12 +176,20 @@ func (w *worker) attempt(ctx context.Context) error {
 }
 
 // begin counts an attempt, and gives it a new key unless it goes on with the last attempt's order.
-func begin(r *musterv1.AcmeRecord, keepOrder bool, now time.Time) {
+func (w *worker) begin(r *musterv1.AcmeRecord, keepOrder bool) {
 	if !keepOrder {
 		r.OrderUrl, r.OrderKey = "", newKey()
 	}
+	if r.GetChain() == "" {
+		r.Directory = w.issuer.URL
+	}
+	now := w.cfg.Now()
+	requestedSince := isRequested(r) && !timeOf(r.GetRequestedAt()).Equal(timeOf(w.record.GetRequestedAt()))
 	r.Attempting, r.RateLimited, r.Failures = true, false, r.GetFailures()+1
 	r.NextAttemptAt = timestamppb.New(now.Add(backoff(r, now)))
+	if requestedSince { // this attempt has not waited for that group's data planes
+		requestAttempt(r, now)
+	}
 }
 
 // fail ends an attempt. An outage before the order counts against no name. Afterwards it does, because it may concern only this
@@ -215,12 +201,16 @@ func (w *worker) fail(ctx context.Context, e *caError) error {
 	now := w.cfg.Now()
 	if e.unreachable && w.record.GetOrderUrl() == "" {
 		return errors.Join(w.edit(ctx, func(r *musterv1.AcmeRecord) {
-			r.Attempting, r.Failures, r.NextAttemptAt = false, max(r.GetFailures(), 1)-1, timestamppb.New(now.Add(retryInterval))
+			r.Attempting, r.Failures, r.NextAttemptAt = false, endedFailures(r), timestamppb.New(now.Add(retryInterval))
 		}), w.pauseIssuer(ctx, e))
 	}
 	err := w.edit(ctx, func(r *musterv1.AcmeRecord) {
+		requested := isRequested(r) // during the attempt
 		r.Attempting = false
 		e.storeIn(r, backoff(r, now), now)
+		if requested && !r.GetRateLimited() {
+			r.NextAttemptAt = r.GetRequestedAt()
+		}
 	})
 	w.log.Warn("cannot obtain a certificate", "error", w.record.GetError(), "failures", w.record.GetFailures(), "next_attempt", timeOf(w.record.GetNextAttemptAt()))
 	return errors.Join(err, w.updateAccount(ctx, func(r *musterv1.AcmeRecord) {
@@ -231,18 +221,15 @@ func (w *worker) fail(ctx context.Context, e *caError) error {
 	}))
 }
 
-// resumeIssuer ends an account's pause after the CA has responded, unless the CA asked for the pause.
-func resumeIssuer(account *musterv1.AcmeRecord) {
-	if !account.GetRateLimited() {
-		endAttempts(account)
-	}
-}
-
 func (w *worker) succeed(ctx context.Context, chain string, leaf *x509.Certificate) error {
 	suggested, now := w.ca.window(ctx, leaf), w.cfg.Now()
 	err := w.edit(ctx, func(r *musterv1.AcmeRecord) {
-		failures, early := r.GetFailures(), now.Before(timeOf(r.GetNotBefore()).Add(lifetimeOf(r)/20))
-		r.Routine = isRoutine(r, leaf, now)
+		failures, sameCA := r.GetFailures(), r.GetDirectory() == w.issuer.URL
+		early := sameCA && now.Before(timeOf(r.GetNotBefore()).Add(lifetimeOf(r)/20))
+		if failures > 1 { // the count starts again, so a request within the hour could exceed hourlyFailures
+			r.RequestedAt = timestamppb.New(now)
+		}
+		r.Directory, r.Routine = w.issuer.URL, sameCA && isRoutine(r, leaf, now)
 		r.Chain, r.Key, r.NotBefore, r.NotAfter = chain, r.GetOrderKey(), timestamppb.New(leaf.NotBefore), timestamppb.New(leaf.NotAfter)
 		r.RenewAt = timestamppb.New(renewalTime(leaf, suggested))
 		// Groups that dropped the name earlier did not cause this certificate.
