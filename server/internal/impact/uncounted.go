@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/claim"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -47,23 +46,6 @@ func (k *classifier) lostName(c state.Change) string {
 	for _, name := range servedNames(c.Before) {
 		if !slices.ContainsFunc(sniPatterns(name), func(pattern string) bool { return k.names[pattern] }) {
 			return name
-		}
-	}
-	return ""
-}
-
-// unissuedName returns a name that a changed ssl begins to claim and that has no certificate from its issuer, or "".
-func (k *classifier) unissuedName(c state.Change) string {
-	claimsOf := func(e *state.Entry) []claim.Claim {
-		if servedNames(e) == nil {
-			return nil
-		}
-		return claim.Of(e.Resource.GetSsl())
-	}
-	had := claimsOf(c.Before)
-	for _, one := range claimsOf(c.After) {
-		if !slices.Contains(had, one) && one.Secret(k.After.Secret).Source != claim.Issued {
-			return one.Name
 		}
 	}
 	return ""
