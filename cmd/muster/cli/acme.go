@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -54,8 +55,8 @@ func acmeRenewCommand(a *cmdline.App) *cobra.Command {
 		Use:   "renew NAME",
 		Short: "Order a name's certificate now",
 		Long: `Order a certificate for a name now, for example after correcting its DNS record. You need the
-right to write an ssl that has the name. It is accepted once an hour for each name, and not
-while the CA has asked for a pause.`,
+right to write an ssl that has the name. It is accepted once an hour for each name, and after
+each of its first four failures in a row, but not while the CA has asked for a pause.`,
 		Example: `  muster acme renew shop.example.com -g edge`,
 		Args:    cmdline.ExactArgs("NAME"),
 	}
@@ -129,7 +130,8 @@ func acmeResetCommand(a *cmdline.App) *cobra.Command {
 		Short: "Replace an issuer's account",
 		Long: `Deactivate an issuer's account at its CA, and create a new one. Do this if its key has leaked,
 as with a backup: whoever has the key can get certificates until then. The certificates stay.
-It needs the role admin for all groups.`,
+If the CA refuses the new account, the command fails with its reason, and the servers keep
+trying. It needs the role admin for all groups.`,
 		Example: `  muster acme reset le`,
 		Args:    cmdline.ExactArgs("ISSUER"),
 	}
@@ -139,7 +141,12 @@ It needs the role admin for all groups.`,
 		if err := a.Confirm(*yes, "deactivate the account of issuer "+issuer, issuer, "muster acme reset "+cmdline.ShellQuote(issuer)); err != nil {
 			return err
 		}
-		if _, err := c.acme().ResetAcmeAccount(cmd.Context(), &musterv1.ResetAcmeAccountRequest{Issuer: issuer}); err != nil {
+		// A slow CA must not make the call go to the next server too: a second reset could use up the key for an account's binding.
+		err := failover.Call(cmd.Context(), c.Servers, 0, func(ctx context.Context, server grpc.ClientConnInterface, _ grpc.CallOption) error {
+			_, err := musterv1.NewAcmeServiceClient(server).ResetAcmeAccount(ctx, &musterv1.ResetAcmeAccountRequest{Issuer: issuer})
+			return err
+		})
+		if err != nil {
 			return c.acmeError(cmd.Context(), err)
 		}
 		return a.Print(nil, func(t *cmdline.Table) { t.Text("the account of issuer %s is replaced", issuer) })

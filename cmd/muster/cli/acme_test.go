@@ -164,8 +164,12 @@ func TestAcme_ANameWithoutACertificateShowsEverywhereAndItsKeyNowhere(t *testing
 	}
 	expect(0, "", "group create default")
 	expect(0, "no problem", "lint ssl.yaml")
-	expect(0, "created", "apply ssl.yaml")
-	expect(0, "created", "apply owned.yaml --owner shop")
+	expect(0, `(?s)created.*\nno certificate yet for api.example.com, www.example.com; wait with: muster acme status --wait -g default\n`, "apply ssl.yaml")
+	expect(0, `(?s)created.*\nno certificate yet for shop.example.com;`, "apply owned.yaml --owner shop")
+	for _, command := range []string{"apply", "apply --skip-invalid", "sync", "apply --groups default", "sync --groups default --waves 1"} {
+		expect(0, `unchanged.*\s*.*\s*no certificate yet for shop.example.com`, command+" owned.yaml --owner shop")
+		expect(0, `"names_without_certificate": \[\s*"shop.example.com"\s*\]`, command+" owned.yaml --owner shop -o json")
+	}
 	expect(7, `api.example.com is pending: no data plane`, "acme status --wait --timeout 1ms")
 	expect(0, `acme/le +self-signed`, "get ssls")
 	expect(0, `acme/le +self-signed +shop`, "get ssl/owned")

@@ -94,16 +94,16 @@ func (c *client) applyFiles(ctx context.Context, files *apply.Source, part *scop
 		return err
 	}
 	if skipInvalid {
-		return c.printValid(ctx, done, w)
+		return c.printValid(ctx, done, c.noteClaims(ctx, files, w), w)
 	}
-	if err := printChanges(c.App, c.Group, done.Response, done.Names, w.dryRun); err != nil {
+	if err := c.printApplied(ctx, files, done.Response, done.Names, w); err != nil {
 		return err
 	}
 	return w.waitFor(ctx, c, done.Response)
 }
 
 // printValid ends apply --skip-invalid. It prints what was done, what was closed and what was left out.
-func (c *client) printValid(ctx context.Context, done *apply.Result, w *writeFlags) error {
+func (c *client) printValid(ctx context.Context, done *apply.Result, uncertified uncertifiedNames, w *writeFlags) error {
 	cmdline.PrintProblems(c.App.Env.Stderr, done.Problems, done.Names)
 	if done.Skipped > 0 {
 		c.partial = fmt.Sprintf("%s skipped, %d closed", cmdline.Plural(done.Skipped, "resource"), len(done.Closed))
@@ -111,7 +111,8 @@ func (c *client) printValid(ctx context.Context, done *apply.Result, w *writeFla
 	answer, err := responseJSON(done.Response, struct {
 		Skipped []problemJSON `json:"skipped"`
 		Closed  []string      `json:"closed"`
-	}{problemsJSON(done.Problems), each(done.Closed, resource.Key.String)})
+		uncertifiedNames
+	}{problemsJSON(done.Problems), each(done.Closed, resource.Key.String), uncertified})
 	if err != nil {
 		return err
 	}
@@ -123,6 +124,7 @@ func (c *client) printValid(ctx context.Context, done *apply.Result, w *writeFla
 		for _, key := range done.Closed {
 			t.Text("%s is closed", done.Names.Of(key))
 		}
+		uncertified.addTo(t, c.Group)
 	})
 	if err != nil {
 		return err

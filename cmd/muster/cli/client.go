@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/claim"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -26,6 +27,8 @@ type client struct {
 	partial string
 	// baseline is what the command has read of the group.
 	baseline baseline
+	// claims are those of the files that the command has committed.
+	claims map[claim.Claim]bool
 }
 
 // connect returns a client of the selected servers. The caller closes it.

@@ -60,6 +60,7 @@ type groupRow struct {
 	Rollout  uint64 `json:"rollout,omitempty"`
 	Detail   string `json:"detail"`
 	Try      string `json:"try,omitempty"`
+	uncertifiedNames
 	// Output is what the command prints for this group alone.
 	Output json.RawMessage `json:"output,omitempty"`
 }

@@ -121,6 +121,7 @@ func runRelease(ctx context.Context, c *client, flags *groupFlags, command group
 	if err == nil && command.check != nil && !slices.ContainsFunc(job.runs, func(g *groupRun) bool { return !g.row.OK }) {
 		err = command.check()
 	}
+	r.addUncertified(ctx)
 	if finished := job.finish(ctx, cmp.Or(r.failure, err), job.fillRows); err == nil || ctx.Err() != nil {
 		return finished
 	}

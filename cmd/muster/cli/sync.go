@@ -204,7 +204,7 @@ func (s *syncing) sync(ctx context.Context, c *client, src *apply.Source, how ap
 		}
 		s.Say("Group %s differed from the files at %s.", c.Group, rev(d.Revision))
 	}
-	if err := printChanges(s.App, c.Group, resp, d.Names, s.write.dryRun); err != nil {
+	if err := c.printApplied(ctx, src, resp, d.Names, s.write); err != nil {
 		return 0, err
 	}
 	s.write.outdated = func(*musterv1.GetRolloutResponse) bool { return how.Outdated != nil && how.Outdated() }
