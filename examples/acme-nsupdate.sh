@@ -26,9 +26,10 @@ cleanup) update="delete $2" ;;
 *) usage ;;
 esac
 
-# Other values of the same name stay.
+# Other values of the same name stay. Beside a CNAME, the name server would ignore the record and report success.
 exec nsupdate -v -t 30 -k "$key" <<END
 server $server $port
+prereq nxrrset $2 CNAME
 update $update TXT "$3"
 send
 END

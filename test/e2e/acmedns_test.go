@@ -25,13 +25,14 @@ options {
 	recursion no; notify no; dnssec-validation no; pid-file none; session-keyfile none;
 };
 controls {};
-zone example.test { type primary; file "zone"; update-policy { grant acme name _acme-challenge.example.test. TXT; }; };
+zone example.test { type primary; file "zone"; update-policy { grant acme name _acme-challenge.example.test. TXT; grant acme name _acme-challenge.alias.example.test. TXT; }; };
 `
 	bindZone = `$TTL 60
 @ SOA ns admin 1 60 60 60 60
 @ NS ns
 ns A 127.0.0.1
 _acme-challenge TXT "of-another-client"
+_acme-challenge.alias CNAME elsewhere
 `
 )
 
@@ -78,6 +79,9 @@ func TestACME_AWildcardAndItsApexByTheShippedScript(t *testing.T) {
 	c.awaitState(shopName, stateFailing, "dns_command")
 	if out, err := exec.CommandContext(t.Context(), c.path("dns.sh"), "present", "_acme-challenge.example.test.", "a\"\nsend").CombinedOutput(); !strings.HasPrefix(string(out), "usage") {
 		t.Errorf("the script accepted a value with a line break: %v: %s", err, out)
+	}
+	if out, err := exec.CommandContext(t.Context(), c.path("dns.sh"), "present", "_acme-challenge.alias.example.test.", "a").CombinedOutput(); err == nil || !strings.Contains(string(out), "YXRRSET") {
+		t.Errorf("the script did not refuse a record beside a CNAME: %v: %s", err, out)
 	}
 }
 
