@@ -138,6 +138,9 @@ func (m *Manager) Reset(ctx context.Context, issuer string) error {
 		return nil
 	})
 	if err == nil {
+		err = m.cfg.Store.ReadIndex(ctx) // a follower's state may lack the new key
+	}
+	if err == nil {
 		err = m.retryFailingNames(ctx, issuer)
 	}
 	if err != nil {

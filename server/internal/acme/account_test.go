@@ -10,6 +10,7 @@ import (
 
 	"github.com/musterhq/muster/internal/claim"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 )
 
 const firstURL, secondURL = "https://ca.test/dir", "https://second.test/dir"
@@ -142,6 +143,32 @@ func (s *simulation) wantAccounts(valid, deactivated int) {
 func TestReset_RegistersAtOnce(t *testing.T) {
 	s := issuedSimulation(t)
 	if err := s.manager.Reset(t.Context(), "ca"); err != nil {
+		t.Fatal(err)
+	}
+	s.wantAccounts(1, 1)
+	s.wantStatus("g", "x.test ISSUED")
+}
+
+// followerStore is a store whose state has a command only after ReadIndex.
+type followerStore struct {
+	*simulation
+	applied *state.State
+}
+
+func (f *followerStore) State() *state.State { return f.applied }
+
+func (f *followerStore) ReadIndex(context.Context) error {
+	f.applied = f.simulation.State()
+	return nil
+}
+
+func TestReset_AtAFollowerThatLags(t *testing.T) {
+	s := issuedSimulation(t)
+	cfg := s.manager.cfg
+	cfg.Store = &followerStore{s, s.State()}
+	follower := New(cfg)
+	follower.connect = s.connect
+	if err := follower.Reset(t.Context(), "ca"); err != nil {
 		t.Fatal(err)
 	}
 	s.wantAccounts(1, 1)

@@ -107,7 +107,7 @@ func (v view) recordChanges(groups []*groupState, expiry time.Time) (changes []*
 				}
 				r := edit(c.Claim)
 				counted[c.Issuer][c.Name], r.Groups, r.Directory = true, append(r.Groups, g.ID()), cmp.Or(r.GetDirectory(), i.URL)
-				if i.DNSCommand == "" && r.GetFailures() > 0 && !isRateLimited(r, v.now) { // the CA may reach only this group
+				if v.retriesForGroup(c.Claim) {
 					requestAttempt(r, v.now)
 				}
 			}
@@ -127,6 +127,12 @@ func (v view) recordChanges(groups []*groupState, expiry time.Time) (changes []*
 		}
 	}
 	return changes
+}
+
+// retriesForGroup reports whether a further group that makes a permitted claim requests an attempt. The CA may reach only that group.
+func (v view) retriesForGroup(c claim.Claim) bool {
+	r := v.record(c)
+	return v.issuers[c.Issuer].DNSCommand == "" && r.GetFailures() > 0 && !isRateLimited(r, v.now)
 }
 
 // requestAttempt moves a name's next attempt to the earliest time that the bound on requests allows. An attempt that can begin now

@@ -31,6 +31,7 @@ func TestWaves_AFurtherGroupEndsThePauseOnceItHasTheRoute(t *testing.T) {
 	s.wantOrders(4)
 	s.behind["c"] = true
 	s.claim("c", "x.test")
+	s.wantStatus("c", "x.test PENDING: "+claim.OrderDue)
 	s.settle()
 	s.restart()
 	s.settle()

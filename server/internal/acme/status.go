@@ -104,6 +104,8 @@ func (r reporter) failure(c *groupClaim) string {
 		return ""
 	case account.GetError() != "" && recent && c.stable:
 		return account.GetError()
+	case c.stable && !counts(record, r.group) && r.retriesForGroup(c.Claim) && !earliestRequest(record, r.now).After(r.now):
+		return "" // the leader's next step requests an attempt
 	}
 	return record.GetError()
 }
