@@ -5,7 +5,6 @@ package e2e
 import (
 	"crypto/x509"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -204,18 +203,8 @@ func TestACME_TheWayBackFailsNoHandshake(t *testing.T) {
 
 	server := c.cluster.Members[0]
 	c.check(server.Stop())
-	c.check(os.RemoveAll(c.path(server.ID)))
 	c.setManagers()
-	server.Binary = old
-	c.check(server.Start())
-	key, err := control.FirstKey(t.Context(), server.Process)
-	c.check(err)
-	api, disconnect, err := control.Connect(control.API{Binary: old, Key: key, Home: c.dir, AdminAddrs: c.AdminAddrs})
-	c.check(err)
-	defer disconnect()
-	c.API = api
-	c.leader()
-	c.run("backup", "restore", c.path("backup"), "--yes")
+	defer c.restoreAt(server, old)()
 	c.apply("consumers: [{username: later}]")
 	c.awaitFleet()
 	stop()
