@@ -33,7 +33,7 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }() // a leftover is in the temporary directory
 	starting, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	server, err := keycloak.Start(starting, args[0], dir)
