@@ -285,7 +285,7 @@ func (c *converter) close(to plugins, where resource.Where, guard, reason string
 	skipped := "the access control " + guard + " is skipped"
 	switch where {
 	case resource.WhereService, resource.WhereRoute:
-		to[closed.Plugin] = closed.Config("its guard " + guard + " was not converted")
+		c.setClosed(to, "its guard "+guard+" was not converted", from)
 		c.left(from, skipped+", and its "+where.String()+" responds with 503: "+reason, "add another access control plugin, then remove `mocking`")
 	case resource.WhereConsumer:
 		c.lostGuards++
@@ -302,13 +302,22 @@ func (c *converter) close(to plugins, where resource.Where, guard, reason string
 	}
 }
 
+// setClosed gives an object the response of a closed one. That takes the place of its own fixed response, which may be what blocks
+// a path, so whoever opens the object must learn of it.
+func (c *converter) setClosed(to plugins, why string, from *value) {
+	if to[closed.Plugin] != nil && !closed.Is(to) {
+		c.left(from, "the 503 replaces a fixed response of the same object", "write that response as `mocking` again when you open the object")
+	}
+	to[closed.Plugin] = closed.Config(why)
+}
+
 // closeRoute makes a route that cannot be converted respond with 503. The caller emits it, with a match
 // that covers all its requests, so that no wider route takes them.
 func (c *converter) closeRoute(r *musterv1.Route, reason string, from *value) {
 	if r.Plugins == nil {
 		r.Plugins = plugins{}
 	}
-	r.Plugins[closed.Plugin] = closed.Config("the route was not converted")
+	c.setClosed(r.GetPlugins(), "the route was not converted", from)
 	c.left(from, "its route responds with 503: "+reason, "rewrite the route, then remove `mocking`")
 }
 

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/closed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -391,7 +390,7 @@ func (k *kong) writeService(s *kongService) {
 	own := s.handDownAuthentication()
 	k.placeOwn(service.GetPlugins(), resource.WhereService, s.value, own, own)
 	if s.fault != nil {
-		service.Plugins[closed.Plugin] = closed.Config("the service was not converted")
+		k.setClosed(service.GetPlugins(), "the service was not converted", s.fault)
 		k.left(s.fault, "the routes of its service respond with 503: "+s.reason, "correct the service, then remove `mocking`")
 	}
 	k.closeIfInDoubt(service, s.value)
@@ -406,7 +405,7 @@ func (k *kong) writeService(s *kongService) {
 // closeIfInDoubt closes a service if access control may be lost in an unknown place.
 func (k *kong) closeIfInDoubt(service *musterv1.Service, from *value) {
 	if fault := k.whole.fault; fault != nil {
-		service.Plugins[closed.Plugin] = closed.Config("the service was not converted")
+		k.setClosed(service.GetPlugins(), "the service was not converted", fault)
 		k.uses(from, fault)
 		k.left(fault, "all routes respond with 503, since any may have lost its access control: "+k.whole.reason, "correct or remove it, and convert again")
 	}

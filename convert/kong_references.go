@@ -26,7 +26,7 @@ func (k *kong) substituteVariables(v *value) {
 	switch data := v.data.(type) {
 	case string:
 		if m := bareVariable.FindStringSubmatch(data); m != nil && k.env != nil && !k.env.given[data] {
-			if text, _ := k.env.find(m[1]); text != "" {
+			if text, _ := k.env.lookUp(m[1]); text != "" {
 				v.data = text
 			}
 		}

@@ -139,12 +139,6 @@ func (k *kong) pathChanges(r *kongRoute, p *kongPath) *requestChanges {
 	return changes
 }
 
-func authorizationHint() string {
-	return "give the route serverless-pre-function with " +
-		`{functions: ["return function() ngx.req.set_header('Authorization', VALUE) end"]}, then remove ` + "`mocking`; for Supabase, see " +
-		manual.URL("docs/moving/from-kong.md#self-hosted-supabase")
-}
-
 // rewriteRequests adds the one plugin that makes all changes to a route's requests. all are Kong's
 // plugins that apply to the route.
 func (k *kong) rewriteRequests(route *musterv1.Route, owner *value, all kongPlugins, changes *requestChanges) {
@@ -165,20 +159,35 @@ func (k *kong) rewriteRequests(route *musterv1.Route, owner *value, all kongPlug
 		if k.transformRequest(p, changes); authenticates {
 			k.noteIdentityChanges(p)
 		}
-		// The route keeps its other changes, so that the hint is all that it needs.
-		if at := changes.headers.lostAuthorization(); at != nil {
-			if !closed.Is(route.GetPlugins()) {
-				route.Plugins[closed.Plugin] = closed.Config("its header Authorization was not converted")
-			}
-			k.left(at, "its route responds with 503: "+authorizationLost, authorizationHint())
-		}
 		from = p.value
 	}
-	config := changes.config()
-	if len(config) == 0 {
-		return
+	k.addRewrite(route, changes, from)
+	if at := changes.headers.lostAuthorization(); at != nil {
+		k.closeForAuthorization(route, at)
 	}
-	k.add(route.GetPlugins(), resource.WhereRoute, "proxy-rewrite", config, from)
+}
+
+// closeForAuthorization closes a route whose Authorization is lost. The route keeps its other changes, so that the hint is all that it needs.
+func (k *kong) closeForAuthorization(route *musterv1.Route, from *value) {
+	response := route.GetPlugins()[closed.Plugin]
+	switch {
+	case closed.Is(route.GetPlugins()):
+	case response != nil && response.GetFields()["_meta"] == nil:
+		return // no request reaches the upstream
+	default:
+		k.setClosed(route.GetPlugins(), "its header Authorization was not converted", from)
+	}
+	hint := "give the route serverless-pre-function with " +
+		`{functions: ["return function() ngx.req.set_header('Authorization', VALUE) end"]}, then remove ` + "`mocking`; for Supabase, see " +
+		manual.URL("docs/moving/from-kong.md#self-hosted-supabase")
+	k.left(from, "its route responds with 503: "+authorizationLost, hint)
+}
+
+func (k *kong) addRewrite(route *musterv1.Route, changes *requestChanges, from *value) {
+	config := changes.config()
+	if len(config) > 0 {
+		k.add(route.GetPlugins(), resource.WhereRoute, "proxy-rewrite", config, from)
+	}
 	// Without its new path a request could reach parts of the upstream that Kong does not expose.
 	written := route.GetPlugins()["proxy-rewrite"].GetFields()
 	if lost := changes.pathLost || (config["uri"] != nil || config["regex_uri"] != nil) && written["uri"] == nil && written["regex_uri"] == nil; lost && !closed.Is(route.GetPlugins()) {
