@@ -153,7 +153,7 @@ func (n *nacos) accessToken(ctx context.Context, refused string) (string, error)
 		return "", ctx.Err() // which says nothing about the next caller's login
 	}
 	n.token, n.loginErr = token, err
-	if err != nil {
+	if err != nil || token == refused { // Nacos repeats a token within a second, or for longer from its cache
 		n.nextLogin = time.Now().Add(loginPause)
 	}
 	return token, err

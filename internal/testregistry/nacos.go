@@ -2,12 +2,12 @@ package testregistry
 
 import (
 	"cmp"
-	"crypto/rand"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // Nacos is the handler of a Nacos server with the context path /nacos. The zero value is Nacos 2 without
@@ -23,6 +23,7 @@ type Nacos struct {
 	mu       sync.Mutex
 	services map[Service][]Instance
 	tokens   []string // that are valid
+	expiries int      // the calls of ExpireTokens
 	logins   int
 }
 
@@ -59,6 +60,7 @@ func (n *Nacos) ExpireTokens() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.tokens = nil
+	n.expiries++
 }
 
 // Logins counts the logins, also the refused ones.
@@ -113,7 +115,8 @@ func (n *Nacos) login(r *http.Request) (int, object) {
 	case r.FormValue("password") != n.Password:
 		return failure(http.StatusForbidden, "user not found!")
 	}
-	token := TokenPrefix + rand.Text()
+	// A real token is a JWT of the user and an expiry in seconds, so logins within a second get the same.
+	token := fmt.Sprint(TokenPrefix, n.expiries, "-", time.Now().Unix())
 	n.tokens = append(n.tokens, token)
 	return http.StatusOK, object{"accessToken": token, "tokenTtl": 18000, "globalAdmin": false, "username": n.User}
 }
