@@ -13,7 +13,7 @@ import (
 
 // This file adds to the results of apply and sync which names of their files have no certificate yet.
 
-// uncertifiedNames are the claimed names for which a group serves a self-signed certificate.
+// uncertifiedNames are the claimed names for which a group serves a self-signed or expired certificate.
 type uncertifiedNames struct {
 	Names []string `json:"names_without_certificate,omitempty"`
 }
@@ -60,7 +60,8 @@ func (c *client) uncertified(ctx context.Context) (u uncertifiedNames) {
 		c.App.Say("warning: cannot tell which names have no certificate yet: %s", cmdline.Message(err))
 	}
 	for _, n := range names {
-		if n.GetExpiresAt() == nil && c.claims[claim.Claim{Issuer: n.GetIssuer(), Name: n.GetName()}] {
+		lacking := n.GetExpiresAt() == nil || n.GetState() == musterv1.AcmeState_ACME_STATE_EXPIRED
+		if lacking && c.claims[claim.Claim{Issuer: n.GetIssuer(), Name: n.GetName()}] {
 			u.Names = append(u.Names, n.GetName())
 		}
 	}

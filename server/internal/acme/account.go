@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -114,7 +115,7 @@ func resumeIssuer(account *musterv1.AcmeRecord) {
 	}
 }
 
-// Reset deactivates an issuer's account at the CA, registers a new key, and has failing names tried again. It can be repeated after any
+// Reset deactivates an issuer's accounts, registers a new key, and has failing names tried again. It can be repeated after any
 // error. The caller has authorized it, and made the state current. Errors are a *Refusal, or the store's.
 func (m *Manager) Reset(ctx context.Context, issuer string) error {
 	v := m.newView(m.readIssuers())
@@ -129,6 +130,7 @@ func (m *Manager) Reset(ctx context.Context, issuer string) error {
 	if err != nil {
 		return err
 	}
+	left := m.deactivateEarlier(ctx, v, i, old)
 	account, err := m.update(context.WithoutCancel(ctx), claim.Claim{Issuer: issuer}, func(r *musterv1.AcmeRecord) error {
 		if r.GetKey() == old.GetKey() {
 			r.Key, r.AccountUrl = newKey(), ""
@@ -149,14 +151,15 @@ func (m *Manager) Reset(ctx context.Context, issuer string) error {
 	w := &worker{Manager: m, job: job{Claim: claim.Claim{Issuer: issuer}, kind: registration, issuer: i, account: account}, log: m.cfg.Logger.With("issuer", issuer)}
 	switch err := w.run(ctx); {
 	case isRegistered(m.cfg.Store.State().ACMERecord(issuer, ""), i.URL): // perhaps by the leader
-		return nil
+		return left
 	case w.issuerError != nil:
-		return &Refusal{
-			fmt.Sprintf("the old account is deactivated, but the CA gave no new one: %.*q", maxError, w.issuerError.reason),
-			"nothing is renewed until you correct the cause, such as a used eab_key_id; the servers then register without another reset",
+		reason := fmt.Sprintf("the old account is deactivated, but the CA gave no new one: %.*q", maxError, w.issuerError.reason)
+		if left != nil {
+			reason = left.Error() + "; otherwise " + reason
 		}
+		return &Refusal{reason, "nothing is renewed until you correct the cause, such as a used eab_key_id; the servers then register without another reset"}
 	default:
-		return err
+		return cmp.Or(left, err)
 	}
 }
 
@@ -173,19 +176,44 @@ func (m *Manager) deactivate(ctx context.Context, issuer string, i *Issuer) (*mu
 	if err != nil {
 		return nil, err
 	}
-	at := *i
+	directory := i.URL
 	if account.GetAccountUrl() != "" { // the issuer may have a new url that has given no account yet
-		at.URL = account.GetDirectory()
+		directory = account.GetDirectory()
 	}
-	ca, err := m.connect(ctx, &at, account)
-	if err == nil {
-		defer ca.close()
-		err = ca.deactivate(ctx)
-	}
-	if err != nil {
+	if err := m.deactivateAt(ctx, directory, *i, account); err != nil {
 		return nil, &Refusal{fmt.Sprintf("the account cannot be deactivated: %.*q", maxError, err.Error()), "it stays in use, so try again"}
 	}
 	return account, nil
+}
+
+// deactivateEarlier deactivates an account's key at the issuer's earlier CAs, as far as its names have certificates from them. One that is
+// gone must not keep the key in use at the present CA, so the result is only a *Refusal to report, or nil.
+func (m *Manager) deactivateEarlier(ctx context.Context, v view, i *Issuer, account *musterv1.AcmeRecord) error {
+	asked := map[string]bool{account.GetDirectory(): true}
+	var failures []string
+	for r := range v.ACMERecords() {
+		if r.GetIssuer() != account.GetIssuer() || r.GetChain() == "" || asked[r.GetDirectory()] {
+			continue
+		}
+		asked[r.GetDirectory()] = true
+		if err := m.deactivateAt(ctx, r.GetDirectory(), *i, account); err != nil {
+			failures = append(failures, fmt.Sprintf("%s: %.*q", r.GetDirectory(), maxError, err.Error()))
+		}
+	}
+	if failures == nil {
+		return nil
+	}
+	return &Refusal{"the key is replaced, but the old one may still have an account at the earlier CA " + strings.Join(failures, ", and at "), "ask that CA to deactivate it"}
+}
+
+func (m *Manager) deactivateAt(ctx context.Context, directory string, i Issuer, account *musterv1.AcmeRecord) error {
+	i.URL = directory
+	ca, err := m.connect(ctx, &i, account)
+	if err != nil {
+		return err
+	}
+	defer ca.close()
+	return ca.deactivate(ctx)
 }
 
 // retryFailingNames ends the pauses of an issuer's names, which may have failed because of the old account.

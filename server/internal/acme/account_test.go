@@ -252,3 +252,43 @@ func TestStatus_AnExpiredNameOfARemovedIssuer(t *testing.T) {
 	s.run(91*day, day)
 	s.wantStatus("g", "x.test EXPIRED: the servers have no issuer ca")
 }
+
+func TestReset_DeactivatesTheKeyAtAnEarlierCA(t *testing.T) {
+	for _, gone := range []bool{false, true} {
+		s := issuedSimulation(t)
+		stolen := s.State().ACMERecord("ca", "").GetKey()
+		s.issuers["ca"].URL = stagingURL // x.test keeps its certificate from the first CA
+		s.claim("g", "x.test", "y.test")
+		s.settle()
+		s.wrongURLs = map[string]bool{firstURL: gone}
+		err := s.manager.Reset(t.Context(), "ca")
+		if gone != (err != nil) || (gone && !strings.Contains(err.Error(), "earlier CA "+firstURL)) {
+			t.Errorf("gone=%v: got %v", gone, err)
+		}
+		if s.State().ACMERecord("ca", "").GetKey() == stolen {
+			t.Errorf("gone=%v: the stolen key is still in use", gone)
+		}
+		for url, account := range s.accounts {
+			if !gone && account.key == stolen && !account.deactivated {
+				t.Errorf("the stolen key still has the account %s", url)
+			}
+		}
+	}
+}
+
+func TestChangedURL_AWaitingRenewalIsStillDelivered(t *testing.T) {
+	s := issuedSimulation(t)
+	first := s.secret("g", "x.test")
+	for len(s.orders) < 2 {
+		s.run(time.Hour, time.Hour)
+	}
+	if s.secret("g", "x.test") != first {
+		t.Fatal("the renewal did not wait for its delivery")
+	}
+	s.issuers["ca"].URL = stagingURL
+	s.run(2*day, time.Hour)
+	if s.secret("g", "x.test").Cert != s.State().ACMERecord("ca", "x.test").GetChain() {
+		t.Errorf("the group still has the old certificate: %v", s.manager.Status(s.group("g")))
+	}
+	s.wantOrders(2)
+}

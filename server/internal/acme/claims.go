@@ -152,11 +152,12 @@ func (v view) thumbprint(issuer string) string {
 
 // secretFor returns what a group should have for a permitted claim, in place of what it holds. The record's certificate replaces an
 // inherited one unless it is due for renewal and ends first, as that of a name which was dropped long ago may be. One from the
-// issuer's previous CA replaces no valid certificate.
+// issuer's previous CA replaces a valid certificate only as its renewal.
 func (v view) secretFor(c claim.Claim, held claim.Secret) claim.Secret {
 	r := v.record(c)
 	worse := held.Source == claim.Inherited && isDue(r, v.now) && outlasts(held, timeOf(r.GetNotAfter()))
-	outdated := r.GetDirectory() != v.directory(c.Issuer) && held.Cert != r.GetChain() && outlasts(held, v.now)
+	renews := held.Source == claim.Issued && !outlasts(held, timeOf(r.GetNotAfter()))
+	outdated := r.GetDirectory() != v.directory(c.Issuer) && !renews && outlasts(held, v.now)
 	if isValid(r, v.now) && !worse && !outdated && !v.sparesSecret(c, held) {
 		held = claim.Secret{Source: claim.Issued, Cert: r.GetChain(), Key: r.GetKey()}
 	}
