@@ -100,7 +100,9 @@ func (x *exchange) denied(policy *rbacPolicy) *reply {
 	if policy.name == openid.EndedPolicy {
 		cookies, _ := x.headerValue(headerName(openid.CookiesHeader))
 		x.restorePath()
-		return redirectTo(x.scheme+"://"+x.host+x.fullPath(), r.reason, []string{cookies + "session" + openid.Deleted, cookies + "refresh" + openid.Deleted})
+		return redirectTo(x.scheme+"://"+x.host+x.fullPath(), r.reason, []string{
+			cookies + "session" + openid.Deleted, cookies + "refresh" + openid.Deleted, cookies + "id" + openid.Deleted,
+		})
 	}
 	for _, d := range x.chain.denials {
 		if !strings.HasPrefix(policy.name, d.policies) {

@@ -50,11 +50,11 @@ func hasLogins(f *hcmv3.HttpFilter) bool {
 // lifetime is over, and respond to stale callbacks.
 func loginReplies(l level.Level) []*hcmv3.ResponseMapper {
 	all := []*hcmv3.ResponseMapper{loginAgain(openid.NoIDTokenExpression)}
-	if l.Has(level.TokenChecks) {
+	switch {
+	case l.Has(level.KeptIDTokens): // with unauth_action: pass, a kept token would count as a session for days
+		all = append(all, loginAgain(openid.EndedExpression, "id"), loginAgain(openid.ExpiredIDTokenExpression, "id"))
+	case l.Has(level.TokenChecks):
 		all = append(all, loginAgain(openid.EndedExpression))
-	}
-	if l.Has(level.KeptIDTokens) {
-		all = append(all, loginAgain(openid.ExpiredIDTokenExpression, "id"))
 	}
 	if l.Has(level.RepeatedCallbacks) {
 		all = append(all, staleCallbacks(l)...)
