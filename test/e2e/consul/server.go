@@ -139,9 +139,24 @@ func (s *Server) Delete(ctx context.Context, path string) error {
 	return err
 }
 
-// Snapshot returns all data, for Restore.
+// Snapshot returns all data, for Restore. It first waits until the server has registered itself, which can take some seconds after its
+// start. Otherwise that write could follow the restore, and raise the catalog's index.
 func (s *Server) Snapshot(ctx context.Context) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for !s.isRegistered(ctx) {
+		if !sleep.For(ctx, 100*time.Millisecond) {
+			return nil, fmt.Errorf("consul has not registered itself:\n%s", s.Output())
+		}
+	}
 	return s.send(ctx, http.MethodGet, "/v1/snapshot", nil)
+}
+
+// isRegistered reports whether the catalog has the service that the leader adds, and the addresses that the agent adds.
+func (s *Server) isRegistered(ctx context.Context) bool {
+	var entries []struct{ TaggedAddresses map[string]string }
+	text, err := s.send(ctx, http.MethodGet, "/v1/catalog/service/consul", nil)
+	return err == nil && json.Unmarshal(text, &entries) == nil && len(entries) > 0 && len(entries[0].TaggedAddresses) > 0
 }
 
 // Restore replaces all data, while the server goes on responding.
