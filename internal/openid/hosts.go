@@ -6,6 +6,9 @@ import (
 	"strings"
 )
 
+// UnlessRead begins the warnings that hold only if the servers do not read a discovery document. Validation cannot tell that.
+const UnlessRead = "unless the servers may read the document (their setting discovery_hosts), "
+
 var hostSyntax = regexp.MustCompile(`^(?:https?://)?(?:(?:\*\.)?[\w-]+(?:\.[\w-]+)*|\[[0-9a-fA-F:]+\])(?::[0-9]{1,5})?$`)
 
 // IsHostEntry reports whether a text can be an entry of the servers' discovery_hosts.

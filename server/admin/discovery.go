@@ -105,6 +105,11 @@ func readError(document string, err error) error {
 	return err
 }
 
+// assumesUnread reports whether a warning of validation guesses what openIDWarnings knows.
+func assumesUnread(w *musterv1.Warning) bool {
+	return strings.HasPrefix(w.GetMessage(), openid.UnlessRead)
+}
+
 // openIDWarnings warns of what depends on the servers and the group, which validation does not know.
 func (s *Service) openIDWarnings(tx *transaction, v state.View, changes []*musterv1.Change) (warnings []*musterv1.Warning) {
 	used := documentCount(v)

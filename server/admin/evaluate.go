@@ -98,7 +98,7 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if req := tx.forward.GetCommit(); req != nil {
 		e.warnings = append(e.warnings, rolloutWarnings(g, req, e.outcome)...)
 	}
-	e.warnings = append(e.warnings, s.openIDWarnings(tx, e.outcome.Group.View(), e.commit.GetChanges())...)
+	e.warnings = append(slices.DeleteFunc(e.warnings, assumesUnread), s.openIDWarnings(tx, e.outcome.Group.View(), e.commit.GetChanges())...)
 	return e, nil
 }
 

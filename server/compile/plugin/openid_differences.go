@@ -31,7 +31,7 @@ func checkNewOpenID(config Config) resource.Problems {
 	}
 
 	provider, _ := providerOf(c.Discovery)
-	const unread = "unless the servers may read the document (their setting discovery_hosts), "
+	const unread = openid.UnlessRead
 	allowOrCopy := "allow the host, as with muster dev --discovery-hosts " + openid.HostEntry(c.Discovery) +
 		"; or copy the document's URLs to the fields of the same names, and its issuer to claim_validator.issuer.valid_issuers"
 	switch derivesLogin := login && (c.Authorize == "" || c.Token == ""); {

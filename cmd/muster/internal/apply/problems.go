@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -73,10 +75,11 @@ func (s *Source) Locate(p resource.Problem, changes []*musterv1.Change) resource
 // MergeWarnings returns the warnings about the files and the server's warnings about a transaction, with
 // their places. It also sets all of them in resp.
 func (s *Source) MergeWarnings(resp *musterv1.CommitResponse, changes []*musterv1.Change) resource.Problems {
-	warnings := slices.Clone(s.Warnings)
+	local := withoutGuesses(s.Warnings, changes)
+	warnings := slices.Clone(local)
 	for _, w := range resp.GetWarnings() {
 		p := s.Locate(resource.Problem{Path: w.GetField(), Message: w.GetMessage(), Hint: w.GetHint(), Warning: true}, changes)
-		if !slices.ContainsFunc(s.Warnings, func(q resource.Problem) bool { return q.Object == p.Object && q.Path == p.Path }) {
+		if !slices.ContainsFunc(local, func(q resource.Problem) bool { return q.Object == p.Object && q.Path == p.Path }) {
 			warnings = append(warnings, p)
 		}
 	}
@@ -89,6 +92,19 @@ func (s *Source) MergeWarnings(resp *musterv1.CommitResponse, changes []*musterv
 		resp.Warnings = append(resp.Warnings, &musterv1.Warning{Field: field, Message: w.Message, Hint: w.Hint})
 	}
 	return warnings
+}
+
+// withoutGuesses leaves out the warnings that a transaction's discovery documents may be unread. The server warns of those that are.
+func withoutGuesses(warnings resource.Problems, changes []*musterv1.Change) resource.Problems {
+	logins := map[resource.Key]bool{}
+	for _, c := range changes {
+		if openid.Config(c.GetPut()) != nil {
+			logins[resource.KeyOf(c.GetPut())] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(warnings), func(p resource.Problem) bool {
+		return logins[p.Object] && strings.HasPrefix(p.Message, openid.UnlessRead)
+	})
 }
 
 // count returns "1 route" or "2 routes".
