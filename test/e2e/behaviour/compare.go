@@ -79,8 +79,8 @@ func meaning(h http.Header, name string) string {
 		return strings.Join(slices.Compact(names), ", ")
 	case name == "Location":
 		return origin.ReplaceAllStringFunc(text, strings.ToLower)
-	case strings.HasPrefix(name, "X-Ratelimit-") && len(values) > 1: // see docs/traffic/rate-limits.md
-		return values[len(values)-1]
+	case strings.HasPrefix(name, "X-Ratelimit-") && len(values) > 1: // the route's is first; see docs/traffic/rate-limits.md
+		return values[0]
 	}
 	return text
 }
