@@ -98,6 +98,48 @@ func TestScaleOfIngresses(t *testing.T) {
 	}
 }
 
+// TestScaleOfHTTPSHosts measures one more HTTPS host beside 250, as an Ingress and as a ListenerSet with a route. Each has its own Secret.
+func TestScaleOfHTTPSHosts(t *testing.T) {
+	const gatewayAPI = "apis/gateway.networking.k8s.io/v1"
+	c := newShop(t)
+	c.apply(t, `{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {name: sets},
+  spec: {gatewayClassName: muster, allowedListeners: {namespaces: {from: Same}}, listeners: [{name: http, port: 80, protocol: HTTP}]}}`)
+	others, times := sized(250, 2), sized(21, 1)
+	for _, way := range []struct {
+		kind, status, served string
+		add                  func(name string)
+	}{
+		{"ingress", "{.status.loadBalancer.ingress[0].ip}", ".", func(name string) {
+			tls := fmt.Sprintf("tls: [{hosts: [%s.test], secretName: %[1]s}]", name)
+			check(t, c.put(t, "apis/networking.k8s.io/v1", "ingresses/"+name, ingressOf("default", name, name+".test", "/", "", tls)))
+		}},
+		{"listenerset", programmed, "True", func(name string) {
+			check(t, c.put(t, gatewayAPI, "listenersets/"+name, fmt.Sprintf(`{apiVersion: gateway.networking.k8s.io/v1, kind: ListenerSet, metadata: {name: %s},
+  spec: {parentRef: {name: sets}, listeners: [{name: https, port: 443, protocol: HTTPS, hostname: %[1]s.test, tls: {certificateRefs: [{name: %[1]s}]}}]}}`, name)))
+			parent := fmt.Sprintf("{kind: ListenerSet, name: %s}", name)
+			check(t, c.put(t, gatewayAPI, "httproutes/"+name, strings.Replace(httpRoute(name, "shop"), "{name: web}", parent, 1)))
+		}},
+	} {
+		add := func(i int) {
+			name := fmt.Sprint(way.kind, i)
+			check(t, c.put(t, "api/v1", "secrets/"+name, tlsSecret(t, name, time.Hour)))
+			way.add(name)
+		}
+		await := func(i int) { c.await(t, fmt.Sprint(way.kind, "/", way.kind, i), way.status, way.served) }
+		for i := range others {
+			add(i)
+		}
+		await(others - 1)
+		time.Sleep(time.Duration(sized(10, 0)) * time.Second) // for the status of the others
+		c.phase(t, fmt.Sprint(times, " times one more ", way.kind, " beside ", others), func() {
+			for i := others; i < others+times; i++ {
+				add(i)
+				await(i)
+			}
+		})
+	}
+}
+
 func (c *shop) put(t *testing.T, api, name, manifest string) error {
 	return c.kube.RESTClient().Patch(types.ApplyPatchType).AbsPath(api, "namespaces/default", name).Param("fieldManager", "test").Body([]byte(manifest)).Do(t.Context()).Error()
 }

@@ -15,17 +15,48 @@ import (
 // better ones. Of the others, two of one object both lose, else the later one.
 func (g *gateway) findConflicts() {
 	known := slices.DeleteFunc(slices.Clone(g.listeners), func(l *listener) bool { return routeKinds[l.Protocol] == nil })
+	protocols := map[gatewayv1.PortNumber]gatewayv1.ProtocolType{}
+	mixed := map[gatewayv1.PortNumber]bool{}
 	for _, l := range known {
-		if at := slices.IndexFunc(known, l.givesWayTo); at >= 0 {
-			l.losesTo(known[at : at+1])
+		protocols[l.Port] = cmp.Or(protocols[l.Port], l.Protocol)
+		mixed[l.Port] = mixed[l.Port] || protocols[l.Port] != l.Protocol
+	}
+	// A Gateway can have thousands of listeners. Without another protocol on its port, one can only conflict with those of its host.
+	contests := map[contest][]*listener{}
+	for _, l := range known {
+		c := contest{port: l.Port}
+		if !mixed[l.Port] {
+			c.host = l.host
+		}
+		contests[c] = append(contests[c], l)
+	}
+	for _, rivals := range contests {
+		settleConflicts(rivals)
+	}
+}
+
+// contest is what listeners compete for.
+type contest struct {
+	port gatewayv1.PortNumber
+	host string
+}
+
+// settleConflicts is findConflicts for some listeners, which are in the order of precedence.
+func settleConflicts(rivals []*listener) {
+	for _, l := range rivals {
+		if at := slices.IndexFunc(rivals, l.givesWayTo); at >= 0 {
+			l.losesTo(rivals[at : at+1])
 		}
 	}
 	var winners []*listener
-	for _, p := range g.parents {
-		left := slices.DeleteFunc(slices.Clone(p.listeners), func(l *listener) bool {
-			return routeKinds[l.Protocol] == nil || l.conflict != nil || l.losesTo(winners)
-		})
+	for len(rivals) > 0 {
+		own := 1 // those of the next object
+		for own < len(rivals) && rivals[own].parent == rivals[0].parent {
+			own++
+		}
+		left := slices.DeleteFunc(slices.Clone(rivals[:own]), func(l *listener) bool { return l.conflict != nil || l.losesTo(winners) })
 		winners = append(winners, slices.DeleteFunc(slices.Clone(left), func(l *listener) bool { return l.losesTo(left) })...)
+		rivals = rivals[own:]
 	}
 }
 

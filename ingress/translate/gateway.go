@@ -12,6 +12,7 @@ import (
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // gateway is a Gateway of this controller.
@@ -220,6 +221,10 @@ func (t *translator) listen(g *gateway, targets map[int32]int32) {
 		}
 	}
 	for _, l := range served {
+		if known := t.items[resource.Key{Kind: musterv1.Kind_KIND_LISTENER, ID: l.id}]; known != nil { // its digest covers all ssls
+			known.own(l.parent.Key())
+			continue
+		}
 		t.putListener(l.parent.Key(), &musterv1.Listener{Id: l.id, Port: targets[l.Port], Protocol: strings.ToLower(string(l.Protocol)), SslIds: ssls[l.Port]})
 	}
 }

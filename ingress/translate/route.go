@@ -154,7 +154,11 @@ func (t *translator) attach(o *Object, l *listener) attachment {
 	}
 	hosts := l.hostsOf(o)
 	var except []string
-	for _, other := range l.gateway.listeners {
+	var narrower []*listener
+	if l.host == "" || l.host[0] == '*' {
+		narrower = l.gateway.listeners
+	}
+	for _, other := range narrower {
 		if other.id != l.id || other.host == l.host || !covers(l.host, other.host) {
 			continue
 		}

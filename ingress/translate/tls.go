@@ -36,8 +36,16 @@ func (t *translator) keyPair(from Key, ref gatewayv1.SecretObjectReference, kind
 		return nil, faultf(invalid, "%s does not exist", to)
 	}
 	s := &musterv1.Ssl{Id: id(from, kind), Type: kind, Cert: string(secret.Data[corev1.TLSCertKey]), Key: string(secret.Data[corev1.TLSPrivateKeyKey])}
-	if problems, _ := resource.Validate(sslResource(s)).Warnings(); len(problems) > 0 {
-		return nil, faultf(invalid, "%s: %s", to, problems[0].Message)
+	// Parsing a key takes longer than all other work for a listener.
+	problem := remember(t, kind+" "+to.String(), func() string {
+		t.get(to)
+		if problems, _ := resource.Validate(sslResource(s)).Warnings(); len(problems) > 0 {
+			return problems[0].Message
+		}
+		return ""
+	})
+	if problem != "" {
+		return nil, faultf(invalid, "%s: %s", to, problem)
 	}
 	return s, nil
 }
