@@ -55,6 +55,11 @@ const (
 	// InternalTLSCluster names the bootstrap's cluster that leads to [InternalTLS], and the statistics of
 	// the TCP proxy in between. It is short because the filter chain of each certificate repeats it.
 	InternalTLSCluster = "_t"
+	// InternalTLSPrefix begins the names of the internal listeners of other listeners with TLS.
+	InternalTLSPrefix = InternalTLS + "/"
+	// InternalClusterPrefix begins the names of the discovered clusters that lead to internal listeners.
+	// They are no upstreams, and only Envoys use them.
+	InternalClusterPrefix = InternalTLSCluster + "/"
 	// CalloutPrefix begins the names of the clusters for URLs that plugins have data planes call. The URL's
 	// scheme and host follow.
 	CalloutPrefix = "callout/"
@@ -64,6 +69,10 @@ const (
 // Servers, relays and agents replace it for Envoys. Behind an older one, Envoy rejects the listener and
 // quotes this name.
 const SharedFilters = "shared filters need a relay or agent of level 4"
+
+// SharedManager is [SharedFilters] for the chains that share their filters only from level 7: those with a
+// client CA, and those of other listeners than https.
+const SharedManager = "shared filters need a relay or agent of level 7"
 
 // Node is an envoy.config.core.v3.Node, as far as GroupOf reads it.
 type Node interface {

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"runtime"
@@ -107,11 +108,14 @@ func eachDecoded[T any](c *change, typeURL string, decode func(*anypb.Any) (T, e
 		if errs[i] == nil {
 			errs[i] = compile(name, decoded[i])
 		}
-		if errs[i] != nil {
+		if errs[i] != nil && !errors.Is(errs[i], errOnlyForEnvoy) {
 			c.refuse(typeURL, name, errs[i])
 		}
 	}
 }
+
+// errOnlyForEnvoy is the result of decoding a resource that the gateway accepts and does not need.
+var errOnlyForEnvoy = errors.New("only Envoy uses this resource")
 
 // decodeBatch is the number of resources that a goroutine takes at a time.
 const decodeBatch = 64

@@ -138,7 +138,7 @@ func (g *Gateway) decodeListener(body *anypb.Any, previous *listenerConfig) (*li
 	var chain *filterChain
 	for i, fc := range m.GetFilterChains() {
 		var err error
-		if f := fc.GetFilters(); len(f) == 1 && f[0].GetName() == wire.SharedFilters && chain != nil {
+		if f := fc.GetFilters(); len(f) == 1 && isShared(f[0]) && chain != nil {
 			chain, err = chain.withSocketOf(fc)
 		} else {
 			chain, err = g.newFilterChain(fc, before, built)
@@ -151,6 +151,11 @@ func (g *Gateway) decodeListener(body *anypb.Any, previous *listenerConfig) (*li
 		}
 	}
 	return l, l.validate()
+}
+
+// isShared reports whether a filter stands for those of the chain before.
+func isShared(f *listenerv3.Filter) bool {
+	return f.GetName() == wire.SharedFilters || f.GetName() == wire.SharedManager
 }
 
 func (l *listenerConfig) validate() error {

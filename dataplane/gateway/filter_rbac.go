@@ -26,7 +26,7 @@ envoy.config.rbac.v3.Policy: permissions principals
 envoy.config.rbac.v3.Permission: any and_rules or_rules not_rule header metadata sourced_metadata
 envoy.config.rbac.v3.SourcedMetadata: metadata_matcher metadata_source
 envoy.config.rbac.v3.Permission.Set: rules
-envoy.config.rbac.v3.Principal: any and_ids or_ids not_id remote_ip direct_remote_ip filter_state
+envoy.config.rbac.v3.Principal: any and_ids or_ids not_id remote_ip direct_remote_ip filter_state header
 envoy.config.rbac.v3.Principal.Set: ids
 `,
 	newFilter: func(_ *Gateway, m proto.Message, _ httpFilter) (httpFilter, error) {
@@ -175,6 +175,8 @@ func newPrincipal(m *rbacconfigv3.Principal) (condition, error) {
 	case *rbacconfigv3.Principal_DirectRemoteIp:
 		prefix, err := newPrefix(id.DirectRemoteIp)
 		return func(x *exchange) bool { return prefix.Contains(x.peer.Addr()) }, err
+	case *rbacconfigv3.Principal_Header:
+		return newPermission(&rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_Header{Header: id.Header}})
 	case *rbacconfigv3.Principal_FilterState:
 		return newStateMatch(id.FilterState)
 	}

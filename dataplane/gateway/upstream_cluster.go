@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,8 @@ import (
 	upstreamsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/musterhq/muster/wire"
 )
 
 // clusterConfig is a compiled Cluster. It is immutable.
@@ -81,6 +84,9 @@ func (g *Gateway) decodeCluster(body *anypb.Any) (*clusterConfig, error) {
 	m := &clusterv3.Cluster{}
 	if err := body.UnmarshalTo(m); err != nil {
 		return nil, err
+	}
+	if strings.HasPrefix(m.GetName(), wire.InternalClusterPrefix) {
+		return nil, errOnlyForEnvoy
 	}
 	discovered := takeAgentSource(m)
 	if err := g.checker.check(m); err != nil {

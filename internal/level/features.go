@@ -53,6 +53,12 @@ const (
 	//
 	// Remedy: If users should still return to `/`, set `post_logout_redirect_uri` to that URL.
 	ConfiguredLogoutPages
+	// SharedManagers: On Envoy 1.40, all `ssl` objects of a listener [share a connection manager](limits.md#many-certificates), also those
+	// with a client CA and those of other listeners than `https`. The raise drains their connections, and each local rate limit gets one
+	// counter for the listener instead of one for each `ssl`.
+	//
+	// Remedy: Raise the limits that clients of several `ssl` objects use together, or pass Envoy `--separate-ssls`.
+	SharedManagers
 	// KeptAuthorization: After a login with `openid-connect` the upstream gets the client's own `Authorization`, as from APISIX, unless
 	// the access token goes there. Below the level, the header is removed.
 	//

@@ -205,7 +205,7 @@ func (s *Service) checkLevelChange(ctx context.Context, g *state.Group, req *mus
 	return nil
 }
 
-// checkSeparateSSLs refuses a raise after which Envoys before 1.40 would reject the listener https. They usually have a
+// checkSeparateSSLs refuses a raise after which Envoys before 1.40 would reject a listener with TLS. They usually have a
 // connection manager for each ssl, so their listener is larger than the compiled one.
 func checkSeparateSSLs(g *state.Group, l level.Level, planes []*musterv1.DataPlane) error {
 	var envoys []string

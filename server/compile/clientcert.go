@@ -13,6 +13,7 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -32,29 +33,93 @@ const clientCertificatesType = "type.googleapis.com/envoy.extensions.filters.htt
 // clientCertificates configures the filter of that name. A request may name another host than
 // the handshake did. If the request's host demands client certificates, the handshake must
 // have been with the same certificate object.
-func clientCertificates(owners map[string]resource.Key, demanding map[string][]string, m *meter) Resource {
-	config := &rbacv3.RBAC{}
+func clientCertificates(at level.Level, owners map[string]resource.Key, demanding map[string][]string, m *meter) Resource {
+	var demands []demand
 	var origins []resource.Key
 	for _, id := range slices.Sorted(maps.Keys(demanding)) {
-		if config.Rules == nil {
-			config.Rules = &rbacconfigv3.RBAC{Action: rbacconfigv3.RBAC_DENY, Policies: map[string]*rbacconfigv3.Policy{}}
-		}
-		var rules []*rbacconfigv3.Permission
+		d := demand{id: id}
 		for _, name := range demanding[id] {
-			rules = append(rules, hostsExcept(name, othersBelow(name, owners)))
-			m.planMessage(owners[name], rules[len(rules)-1])
+			others := othersBelow(name, owners)
+			rule := hostsExcept(name, others)
+			m.planMessage(owners[name], rule)
+			if d.hosts = append(d.hosts, rule); len(others) > 0 {
+				d.withExceptions = append(d.withExceptions, rule)
+			} else {
+				d.names = append(d.names, name)
+			}
 			origins = append(origins, owners[name])
 		}
-		config.Rules.Policies[sslSecret(id)] = &rbacconfigv3.Policy{
-			Permissions: rules,
-			Principals:  []*rbacconfigv3.Principal{notInState(FilterChainKey, exactly(sslSecret(id)))},
-		}
+		demands = append(demands, d)
+	}
+	config := &rbacv3.RBAC{}
+	if len(demands) > 0 {
+		config.Rules = &rbacconfigv3.RBAC{Action: rbacconfigv3.RBAC_DENY, Policies: demandPolicies(at, demands)}
 	}
 	return Resource{
 		Key:     Key{wire.ExtensionConfigType, ClientCertificates},
 		Body:    marshal(&corev3.TypedExtensionConfig{Name: ClientCertificates, TypedConfig: packed(config)}),
 		Origins: slices.Compact(origins),
 	}
+}
+
+// demand has the hosts that only connections of one ssl may request.
+type demand struct {
+	id    string
+	hosts []*rbacconfigv3.Permission
+	// The same hosts: the wildcards that have names of other ssls below them, and the other names.
+	withExceptions []*rbacconfigv3.Permission
+	names          []string
+}
+
+func (d demand) otherConnections() *rbacconfigv3.Principal {
+	return notInState(FilterChainKey, exactly(sslSecret(d.id)))
+}
+
+// demandPolicies returns the policies that refuse the hosts of each demand on other connections. Every request is compared with
+// the permissions of all policies. So many demands share a policy, whose principals are evaluated only for its hosts.
+func demandPolicies(at level.Level, demands []demand) map[string]*rbacconfigv3.Policy {
+	policies := map[string]*rbacconfigv3.Policy{}
+	if !at.Has(level.SharedManagers) || len(demands) <= namesPerRegex { // older gateways reject headers in principals
+		for _, d := range demands {
+			policies[sslSecret(d.id)] = &rbacconfigv3.Policy{Permissions: d.hosts, Principals: []*rbacconfigv3.Principal{d.otherConnections()}}
+		}
+		return policies
+	}
+	for some := range slices.Chunk(demands, namesPerRegex) {
+		policy := &rbacconfigv3.Policy{}
+		var names []string
+		for _, d := range some {
+			names = append(names, d.names...)
+			policy.Permissions = append(policy.Permissions, d.withExceptions...)
+			policy.Principals = append(policy.Principals, allIDs(asPrincipal(anyRule(d.hosts)), d.otherConnections()))
+		}
+		policy.Permissions = append(policy.Permissions, hostsLike(names)...)
+		policies[sslSecret(some[0].id+"..."+some[len(some)-1].id)] = policy
+	}
+	return policies
+}
+
+// asPrincipal converts a rule on headers.
+func asPrincipal(rule *rbacconfigv3.Permission) *rbacconfigv3.Principal {
+	each := func(set *rbacconfigv3.Permission_Set) (ids []*rbacconfigv3.Principal) {
+		for _, r := range set.GetRules() {
+			ids = append(ids, asPrincipal(r))
+		}
+		return ids
+	}
+	switch {
+	case rule.GetAndRules() != nil:
+		return allIDs(each(rule.GetAndRules())...)
+	case rule.GetOrRules() != nil:
+		return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_OrIds{OrIds: &rbacconfigv3.Principal_Set{Ids: each(rule.GetOrRules())}}}
+	case rule.GetNotRule() != nil:
+		return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_NotId{NotId: asPrincipal(rule.GetNotRule())}}
+	}
+	return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_Header{Header: rule.GetHeader()}}
+}
+
+func allIDs(ids ...*rbacconfigv3.Principal) *rbacconfigv3.Principal {
+	return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_AndIds{AndIds: &rbacconfigv3.Principal_Set{Ids: ids}}}
 }
 
 // othersBelow returns the more specific names that other certificate objects have below a server name.

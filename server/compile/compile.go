@@ -43,6 +43,8 @@ type Resource struct {
 	hidden int
 	// expansion is how many bytes the listener https grows by for Envoys with an older bootstrap.
 	expansion int
+	// separate is the same for the chains of a listener that share their filters only on Envoy 1.40. It counts as compiled size.
+	separate int
 }
 
 // Delta is what differs between two compilations.

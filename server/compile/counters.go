@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -62,7 +61,7 @@ func tlsManagers(v state.View, l *musterv1.Listener) int {
 	for e := range v.All(musterv1.Kind_KIND_SSL) {
 		switch s := e.Served().GetSsl(); {
 		case !serves(s) || !offered(l, e.Key.ID) || (ofListeners(s) && len(l.GetSslIds()) == 0):
-		case v.Level().Has(level.SharedTLS) && isDefault(l) && s.GetClient().GetCa() == "":
+		case sharedMark(v.Level(), l, s) != "":
 			shared = 1
 		default:
 			own++

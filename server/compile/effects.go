@@ -2,6 +2,7 @@ package compile
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/musterhq/muster/internal/catalog"
@@ -11,6 +12,7 @@ import (
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
 )
 
 // LevelChange is what a change of a group's level means for its objects.
@@ -62,6 +64,7 @@ func compileRecording(v state.View, effects level.Effects) *Compiled {
 		}
 	}
 	recordObjects(v, effects)
+	t.recordSharedManagers(effects)
 	recordCode(v, effects)
 	return compiled
 }
@@ -85,6 +88,38 @@ func recordObjects(v state.View, effects level.Effects) {
 	if len(shared) > 1 {
 		for _, key := range shared {
 			effects.Add(level.SharedTLS, key, "")
+		}
+	}
+}
+
+// recordSharedManagers names the ssls that have a connection manager of their own only below [level.SharedManagers], and
+// the local limits, whose counters then merge.
+func (t *txn) recordSharedManagers(effects level.Effects) {
+	listeners, _ := t.listeners()
+	group, merges := t.offers(), false
+	for _, l := range listeners {
+		if l.GetProtocol() != ListenerHTTPS {
+			continue
+		}
+		offers := t.offersOf(l, group)
+		if !slices.ContainsFunc(offers, func(o offer) bool { return o.ssl != offers[0].ssl }) {
+			continue // one ssl keeps its manager
+		}
+		for _, o := range offers {
+			if sharedMark(t.view.Level(), l, o.ssl) == wire.SharedManager {
+				merges = true
+				effects.Add(level.SharedManagers, resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: o.ssl.GetId()}, "")
+			}
+		}
+	}
+	if !merges {
+		return
+	}
+	for _, prefix := range localLimitParts {
+		for _, p := range partsAt(t.parts.Root(), prefix) {
+			if p.origin != (resource.Key{}) {
+				effects.Add(level.SharedManagers, p.origin, "plugins")
+			}
 		}
 	}
 }

@@ -179,6 +179,14 @@ func effectExamples() []effectExample {
 		},
 		{level.UncachedLimits, with(limit + `}, proxy-cache: {}`), "route/r plugins.proxy-cache.cache_strategy", "cache: {", "cache: {cache_strategy: memory"},
 		{level.SharedTLS, `ssls: [{id: a, snis: [a.test]}, {id: b, snis: [b.test]}]`, "ssl/a, ssl/b", ", {id: b, snis: [b.test]}", ""},
+		{
+			level.SharedManagers, `ssls: [{id: a, snis: [a.test]}, {id: b, snis: [b.test], client: {ca: x}}], ` + with(limit+"}"),
+			"route/r plugins, ssl/b", "{id: a, snis: [a.test]}, ", "",
+		},
+		{
+			level.SharedManagers, `ssls: [{id: a, snis: [a.test]}, {id: b, snis: [b.test]}], listeners: [{id: l, port: 8443, protocol: https}]`,
+			"ssl/a, ssl/b", "protocol: https", "protocol: https, ssl_ids: [a]",
+		},
 	}
 }
 

@@ -1,152 +1,103 @@
 package compile
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	proxyprotocolv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/proxy_protocol/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	setfilterstatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/set_filter_state/v3"
-	tcpproxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
 	earlyheadersv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/http/early_header_mutation/header_mutation/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/anypb"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/wire"
 )
 
-// Envoy builds every HTTP filter, with all API keys and counters, once for each filter chain. From
-// level 4 the listener https is therefore compiled in a compact form, in which [wire.SharedFilters]
-// replaces the filters of most chains. This file converts that form for Envoys.
+// This file converts listeners in the compact form for Envoys. With an internal listener, the chains only end TLS
+// and forward their connections to its connection manager.
 
-// compactMetadata is the key of the listener metadata that marks the compact form.
-const compactMetadata = "muster.compact"
-
-// compact removes the filters from the chains that can share them. The chains of the oldest such
-// ssl keep theirs and come first: a new ssl never takes that place. A chain that requires client
-// certificates keeps its filters too, because they need the TLS connection.
-func compact(chains []*listenerv3.FilterChain, offers []offer) []*listenerv3.FilterChain {
-	shareable := slices.DeleteFunc(slices.Clone(offers), func(o offer) bool { return o.ssl.GetClient().GetCa() != "" })
-	if len(shareable) == 0 {
-		return chains
-	}
-	oldest := slices.MinFunc(shareable, func(a, b offer) int {
-		return cmp.Or(cmp.Compare(a.created, b.created), cmp.Compare(a.ssl.GetId(), b.ssl.GetId()))
-	})
-	var first, rest []*listenerv3.FilterChain
-	for i, c := range chains {
-		if offers[i].ssl == oldest.ssl {
-			first = append(first, c)
-			continue
-		}
-		if c.GetName() == "" {
-			c.Filters = []*listenerv3.Filter{{Name: wire.SharedFilters}}
-		}
-		rest = append(rest, c)
-	}
-	return append(first, rest...)
-}
-
-// sharesFilters reports whether a chain has the filters of the chain before it.
-func sharesFilters(c *listenerv3.FilterChain) bool {
-	return len(c.GetFilters()) == 1 && c.GetFilters()[0].GetName() == wire.SharedFilters
-}
-
-// SharesTLS reports whether requests to a compiled listener https pass the internal listener of an Envoy that has one.
-func SharesTLS(https []byte) bool { return bytes.Contains(https, []byte(wire.SharedFilters)) }
-
-// SharesTLS is the same for the group's listener https. c may be nil.
-func (c *Compiled) SharesTLS() bool {
-	if c == nil {
-		return false
-	}
-	https := c.effective(Key{wire.ListenerType, ListenerHTTPS})
-	return https != nil && SharesTLS(https.Body)
-}
-
-// FitsSeparateSSLs reports whether the listener https is small enough for Envoys that need a connection
-// manager for each ssl.
-func (c *Compiled) FitsSeparateSSLs() bool {
-	https := c.effective(Key{wire.ListenerType, ListenerHTTPS})
-	return https == nil || len(https.Body)+https.expansion <= maxListener
-}
-
-// HTTPSForEnvoy converts the listener https for an Envoy. If the Envoy's bootstrap has
-// [wire.InternalTLSCluster], certificates share one connection manager in [wire.InternalTLS], which
-// is returned as internal unless it is not needed. Otherwise each gets its own. A listener that is
-// not in the compact form is returned unchanged.
+// HTTPSForEnvoy converts a listener with TLS for an Envoy that cannot use [SharedForEnvoy]. If the Envoy's bootstrap has
+// [wire.InternalTLSCluster], the certificates of the listener https that have no client CA share one connection manager
+// in [wire.InternalTLS], which is returned as internal unless it is not needed. Every other certificate gets its own.
+// A listener that is not in the compact form is returned unchanged.
 func HTTPSForEnvoy(base []byte, hasInternal bool) (https, internal []byte, err error) {
-	if !bytes.Contains(base, []byte(compactMetadata)) {
-		return base, nil, nil
+	l, _, err := decodeCompact(base)
+	if l == nil {
+		return base, nil, err
 	}
-	l := &listenerv3.Listener{}
-	if err := proto.Unmarshal(base, l); err != nil {
-		return nil, nil, fmt.Errorf("compile: listener: %w", err)
+	if !hasInternal || l.GetName() != ListenerHTTPS {
+		expand(l, wire.SharedFilters, wire.SharedManager)
+		return marshal(l), nil, nil
 	}
-	if l.GetMetadata().GetFilterMetadata()[compactMetadata] == nil {
-		return base, nil, nil
+	if !expand(l, wire.SharedManager) {
+		return marshal(l), nil, nil
 	}
-	if !hasInternal {
-		return marshal(expanded(l)), nil, nil
+	return forwarder{listener: l.GetName()}.split(l)
+}
+
+// SharedForEnvoy converts a listener with TLS for an Envoy from 1.40 whose bootstrap has [wire.InternalTLSCluster].
+// From level 7, all its certificates share the connection manager of the listener that is returned as internal. Below, the result
+// is that of [HTTPSForEnvoy].
+func SharedForEnvoy(base []byte) (outer, internal []byte, err error) {
+	l, all, err := decodeCompact(base)
+	if l == nil {
+		return base, nil, err
 	}
+	return forwarder{listener: l.GetName(), all: all}.split(l)
+}
+
+// InternalListenerOf returns the name of the internal listener that a listener can have, and "" if it can have none.
+func InternalListenerOf(listener string) string {
+	if listener == ListenerHTTPS {
+		return wire.InternalTLS
+	}
+	if place, found := strings.CutPrefix(listener, streamPrefix); found {
+		return wire.InternalTLSPrefix + place
+	}
+	return ""
+}
+
+// forwarder divides a listener into one that ends TLS and an internal one that serves HTTP.
+type forwarder struct {
+	listener string
+	// all is set if chains with a client CA are forwarded too.
+	all bool
+}
+
+func (f forwarder) forwards(c *listenerv3.FilterChain) bool { return f.all || !verifiesClients(c) }
+
+func (f forwarder) split(l *listenerv3.Listener) (outer, internal []byte, err error) {
 	chains := l.GetFilterChains()
 	l.FilterChains = nil
-	inner, err := internalListener(l, chains)
-	if err == nil {
-		l.FilterChains, l.FilterChainMatcher, err = terminating(chains)
+	several := f.hasSeveral(chains)
+	// A group can have hundreds of other listeners with one ssl each, which would all have a second connection manager.
+	if several || f.listener == ListenerHTTPS {
+		if internal, err = f.internalListener(l, chains); err != nil {
+			return nil, nil, fmt.Errorf("compile: listener: %w", err)
+		}
 	}
-	if err != nil {
+	if l.FilterChains, l.FilterChainMatcher, err = f.terminating(chains, several); err != nil {
 		return nil, nil, fmt.Errorf("compile: listener: %w", err)
-	}
-	if inner != nil {
-		internal = marshal(inner)
 	}
 	return marshal(l), internal, nil
 }
 
-// expanded gives every chain its filters. If the result is too large, it returns a listener that
-// Envoy rejects by the name of a filter, so that Envoy keeps the last one and its status says why.
-func expanded(l *listenerv3.Listener) *listenerv3.Listener {
-	if proto.Size(l)+expansionOf(l) > maxListener {
-		l.FilterChains = []*listenerv3.FilterChain{{Filters: []*listenerv3.Filter{{
-			Name: "too many ssls for this Envoy's bootstrap: write it again with `muster bootstrap envoy`, without --separate-ssls; below an agent, use Envoy 1.40",
-		}}}}
-	}
-	var filters []*listenerv3.Filter
-	for _, c := range l.GetFilterChains() {
-		if sharesFilters(c) {
-			c.Filters = filters
-		}
-		filters = c.GetFilters()
-	}
-	return l
-}
-
-// expansionOf returns how many bytes the filters take that the chains of a listener share.
-func expansionOf(l *listenerv3.Listener) (size int) {
-	each := 0
-	for _, c := range l.GetFilterChains() {
-		if sharesFilters(c) {
-			size += each
-		} else {
-			each = proto.Size(&listenerv3.FilterChain{Filters: c.GetFilters()})
-		}
-	}
-	return size
+// hasSeveral reports whether more than one ssl can use the internal listener.
+func (f forwarder) hasSeveral(chains []*listenerv3.FilterChain) bool {
+	otherKind := func(c *listenerv3.FilterChain) bool { return verifiesClients(c) != verifiesClients(chains[0]) }
+	return slices.ContainsFunc(chains, sharesFilters) || (f.all && slices.ContainsFunc(chains, otherKind))
 }
 
 // internalListener returns the listener that serves HTTP for the outer one, nil if no chain can use it.
-func internalListener(outer *listenerv3.Listener, chains []*listenerv3.FilterChain) (*listenerv3.Listener, error) {
+func (f forwarder) internalListener(outer *listenerv3.Listener, chains []*listenerv3.FilterChain) ([]byte, error) {
 	l := &listenerv3.Listener{
-		Name:              wire.InternalTLS,
+		Name:              InternalListenerOf(f.listener),
 		StatPrefix:        wire.InternalTLS,
 		ListenerSpecifier: &listenerv3.Listener_InternalListener{InternalListener: &listenerv3.Listener_InternalListenerConfig{}},
 		ListenerFilters:   []*listenerv3.ListenerFilter{listenerFilter("envoy.filters.listener.proxy_protocol", &proxyprotocolv3.ProxyProtocol{})},
@@ -157,11 +108,14 @@ func internalListener(outer *listenerv3.Listener, chains []*listenerv3.FilterCha
 	seen := map[bool]bool{} // by whether the chain is for proxies
 	for _, c := range chains {
 		proxies := c.GetFilterChainMatch().GetSourcePrefixRanges()
-		if c.GetName() != "" || sharesFilters(c) || seen[len(proxies) > 0] {
+		if !f.forwards(c) || sharesFilters(c) || seen[len(proxies) > 0] {
 			continue
 		}
 		seen[len(proxies) > 0] = true
 		filters, err := editFilter(c.GetFilters(), &hcmv3.HttpConnectionManager{}, assumeHTTPS)
+		if err == nil && f.all {
+			filters, err = receivingHandshake(filters)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -170,17 +124,22 @@ func internalListener(outer *listenerv3.Listener, chains []*listenerv3.FilterCha
 	if len(l.FilterChains) == 0 {
 		return nil, nil
 	}
-	return l, nil
+	return marshal(l), nil
 }
 
 // assumeHTTPS sets the scheme where Envoy would take it from the connection, which has no TLS here.
 func assumeHTTPS(m *hcmv3.HttpConnectionManager) error {
+	return appendEarly(m, addHeader(forwardedProto, ListenerHTTPS))
+}
+
+// appendEarly adds to the mutations that precede routing.
+func appendEarly(m *hcmv3.HttpConnectionManager, mutations ...*mutationrulesv3.HeaderMutation) error {
 	for _, e := range m.GetEarlyHeaderMutationExtensions() {
 		early := &earlyheadersv3.HeaderMutation{}
 		if err := e.GetTypedConfig().UnmarshalTo(early); err != nil {
 			return err
 		}
-		early.Mutations = append(early.Mutations, addHeader(forwardedProto, ListenerHTTPS))
+		early.Mutations = append(early.Mutations, mutations...)
 		e.TypedConfig = packed(early)
 	}
 	return nil
@@ -204,30 +163,13 @@ func editFilter[M proto.Message](filters []*listenerv3.Filter, config M, edit fu
 	return filters, nil
 }
 
-// forwardedIdle closes a forwarded connection without traffic. Before Envoy 1.40 a close by the connection
-// manager only half-closes it, and after a refused upload nothing else releases it and its buffers.
-// It leaves room for the common timeout of one hour on WebSockets.
-const forwardedIdle = 65 * time.Minute
-
-// forwarding is a chain that only terminates TLS. Each change resends all of them, so names are short.
-func forwarding(id string, socket *corev3.TransportSocket, proxy *anypb.Any) *listenerv3.FilterChain {
-	return &listenerv3.FilterChain{
-		Name:            id,
-		Filters:         []*listenerv3.Filter{{Name: "t", ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: proxy}}},
-		TransportSocket: &corev3.TransportSocket{Name: "t", ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: shortened(socket.GetTypedConfig())}},
-	}
-}
-
 // terminating returns the chains of the outer listener and the matcher that selects them.
 //
-// The only ssl without a client CA is served by a chain with its own connection manager, which
+// Unless there are several that can be forwarded, an ssl is served by a chain with its own connection manager, which
 // costs less per request. The oldest ssl always has both kinds of chain, and only the matcher
 // changes with the number of ssls, which drains nothing.
-func terminating(chains []*listenerv3.FilterChain) ([]*listenerv3.FilterChain, *chainMatcher, error) {
-	proxy := shortened(packed(&tcpproxyv3.TcpProxy{
-		StatPrefix: wire.InternalTLSCluster, ClusterSpecifier: &tcpproxyv3.TcpProxy_Cluster{Cluster: wire.InternalTLSCluster}, IdleTimeout: durationpb.New(forwardedIdle),
-	}))
-	several := slices.ContainsFunc(chains, sharesFilters)
+func (f forwarder) terminating(chains []*listenerv3.FilterChain, several bool) ([]*listenerv3.FilterChain, *chainMatcher, error) {
+	forwarding := forwardingOf(f.listener)
 	var out []*listenerv3.FilterChain
 	var proxies []*corev3.CidrRange
 	var choices []chainChoice
@@ -254,8 +196,8 @@ func terminating(chains []*listenerv3.FilterChain) ([]*listenerv3.FilterChain, *
 			direct.Name += proxiesSuffix
 		} else {
 			choice := chainChoice{names: c.GetFilterChainMatch().GetServerNames(), chain: direct.Name, direct: true}
-			if c.GetName() == "" {
-				add(forwarding(id, c.GetTransportSocket(), proxy))
+			if f.forwards(c) {
+				add(forwarding.chain(id, c))
 				if several {
 					choice.chain, choice.direct = id, false
 				}

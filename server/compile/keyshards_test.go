@@ -86,7 +86,7 @@ func TestNextWithin_ListenerHolds1000ClientCAsWithKeyShards(t *testing.T) {
 
 func TestNext_RefusesKeysWhoseShardsMakeAListenerTooLarge(t *testing.T) {
 	testmode.SkipIfShort(t)
-	st := storeOfLevel(t, uint32(level.Newest))
+	st := storeOfLevel(t, uint32(level.SharedManagers.Level()-1))
 	view, _ := st.commit(clientCASsls(1300))
 	compiled, _, problems := compile.Full(view)
 	if len(problems) > 0 {
@@ -94,5 +94,16 @@ func TestNext_RefusesKeysWhoseShardsMakeAListenerTooLarge(t *testing.T) {
 	}
 	if _, _, problems = compiled.Next(st.commit(consumers(t, 200))); len(problems) != 1 || !strings.Contains(problems[0].Hint, "with this many credentials") {
 		t.Errorf("problems = %v, want one that names the credentials as the cause", problems)
+	}
+}
+
+func TestNext_SharedManagersAdmitWhatOnlySeparateOnesExceed(t *testing.T) {
+	testmode.SkipIfShort(t)
+	st := storeOfLevel(t, uint32(level.SharedManagers.Level()))
+	view, _ := st.commit(clientCASsls(1300))
+	before, _, _ := compile.Full(view)
+	after, _, problems := before.Next(st.commit(consumers(t, 200)))
+	if len(problems) > 0 || !before.FitsSeparateSSLs() || after.FitsSeparateSSLs() {
+		t.Errorf("problems %v; separate managers fit before: %t, after: %t", problems, before.FitsSeparateSSLs(), after.FitsSeparateSSLs())
 	}
 }

@@ -49,16 +49,13 @@ func httpsListener(at level.Level, object *musterv1.Listener, settings *musterv1
 	if len(chains) == 0 {
 		return nil
 	}
-	metadata := listenerMetadata(settings, seen)
-	if at.Has(level.SharedTLS) && isDefault(object) { // older gateways reject it
-		chains, metadata = compact(chains, offers), withMetadata(metadata, compactMetadata, &structpb.Struct{})
-	}
-	if proxies := settings.GetTrustedProxies(); proxies != nil {
-		chains = append(chains, chainsForProxies(proxies, networkFilters(at, object, httpFilters, seen, proxies), chains)...)
-	}
 	l := listener(object)
 	l.ListenerFilters = append(listenerFilters(settings), listenerFilter("envoy.filters.listener.tls_inspector", &tlsinspectorv3.TlsInspector{}))
-	l.FilterChains, l.Metadata = chains, metadata
+	l.FilterChains, l.Metadata = chains, listenerMetadata(settings, seen)
+	compact(at, object, l, offers)
+	if proxies := settings.GetTrustedProxies(); proxies != nil {
+		l.FilterChains = append(l.FilterChains, chainsForProxies(proxies, networkFilters(at, object, httpFilters, seen, proxies), l.FilterChains)...)
+	}
 	return l
 }
 

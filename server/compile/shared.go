@@ -209,10 +209,12 @@ func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 			t.meter.planMessage(listenerKey(id), chain)
 		}
 		r := Resource{Key: Key{wire.ListenerType, l.GetName()}, Body: marshal(l), Origins: origins}
-		if r.Name == ListenerHTTPS {
-			r.expansion = min(expansionOf(l), maxListener)
-		}
+		r.expansion = min(expansionOf(l, wire.SharedFilters), maxListener)
+		r.separate = min(expansionOf(l, wire.SharedManager), maxListener)
 		resources = append(resources, r)
+		if needsInternalCluster(l) {
+			resources = append(resources, internalCluster(r.Name))
+		}
 	}
 	if t.view.Level().Has(level.AEADCiphers) {
 		resources = append(resources, emptySecret(wire.AEADCiphers))
@@ -279,7 +281,7 @@ func (t *txn) offers() []offer {
 			demanding[s.GetId()] = append(demanding[s.GetId()], name)
 		}
 	}
-	t.put(clientCertificates(taken, demanding, t.meter))
+	t.put(clientCertificates(t.view.Level(), taken, demanding, t.meter))
 	return out
 }
 
@@ -338,7 +340,10 @@ func rawName(x *musterv1.XdsResource) string {
 // clashes reports raw messages under a name that is taken.
 func (t *txn) clashes(next *Compiled, k Key) {
 	_, compiled := next.out.Get(outKey(k))
-	compiled = compiled || k == Key{wire.ListenerType, wire.InternalTLS} && t.view.Level().Has(level.SharedTLS) // in the view for Envoys
+	if at := t.view.Level(); k.TypeURL == wire.ListenerType { // in the view for Envoys
+		compiled = compiled || (k.Name == wire.InternalTLS && at.Has(level.SharedTLS)) ||
+			(strings.HasPrefix(k.Name, wire.InternalTLSPrefix) && at.Has(level.SharedManagers))
+	}
 	var first *Resource
 	next.raw.Root().WalkPrefix(append(outKey(k), 0), func(_ []byte, r *Resource) bool {
 		switch {

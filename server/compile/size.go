@@ -178,7 +178,7 @@ func (r *Resource) size() int64 {
 	if r == nil {
 		return 0
 	}
-	return int64(resourceOverhead + len(r.Name) + len(r.Body) + originOverhead*len(r.Origins) + hiddenOverhead*r.hidden)
+	return int64(resourceOverhead + len(r.Name) + len(r.Body) + r.separate + originOverhead*len(r.Origins) + hiddenOverhead*r.hidden)
 }
 
 func partSize(at string, config []byte) int64 { return int64(partOverhead + len(at) + len(config)) }

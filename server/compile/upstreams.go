@@ -23,9 +23,11 @@ const (
 // CountUpstreams counts the clusters with and without health checks, active or passive.
 func (c *Compiled) CountUpstreams() (checked, unchecked uint32) {
 	visit := func(_ []byte, r *Resource) bool {
-		if hasField(r.Body, clusterHealthChecks, clusterOutlierDetection) {
+		switch {
+		case strings.HasPrefix(r.Name, wire.InternalClusterPrefix):
+		case hasField(r.Body, clusterHealthChecks, clusterOutlierDetection):
 			checked++
-		} else {
+		default:
 			unchecked++
 		}
 		return false

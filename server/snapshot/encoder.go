@@ -294,7 +294,7 @@ func (e *Encoder) EncodeChange(typeURL string, from, to *Set, up []*Resource, re
 			return append(e.EncodeDelta(typeURL, to.String(), first, nil), e.EncodeDelta(typeURL, to.String(), rest, removed)...)
 		}
 	}
-	return e.EncodeDelta(typeURL, to.String(), up, removed)
+	return e.EncodeDelta(typeURL, to.String(), internalFirst(typeURL, up), removed)
 }
 
 // EncodeDelta encodes resources and removals as one or more DeltaDiscoveryResponses,
@@ -341,6 +341,7 @@ func (e *Encoder) EncodeDelta(typeURL, version string, up []*Resource, removed [
 
 // EncodeSotW encodes a DiscoveryResponse of the resources.
 func (e *Encoder) EncodeSotW(typeURL, version string, up []*Resource, wrapped bool) *Frame {
+	up = internalFirst(typeURL, up)
 	size := sizeOf(responseVersion, len(version)) + sizeOf(sotwTypeURL, len(typeURL))
 	for _, r := range up {
 		size += sizeOf(responseResources, r.size()+len(e.ttl)+sizeOf(anyTypeURL, len(wrappedType))+8)

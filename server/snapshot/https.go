@@ -1,57 +1,92 @@
 package snapshot
 
 import (
+	"slices"
+
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/wire"
 )
 
-// httpsVariant is the key of the result of withHTTPS.
-type httpsVariant struct{ internal bool }
+// httpsVariant is the key of the result of withHTTPS. Its fields are View.InternalTLS and View.SharedManagers.
+type httpsVariant struct{ internal, shared bool }
 
-// withHTTPS returns the set of listeners for Envoys, with or without [wire.InternalTLSCluster] in their
-// bootstrap. The internal listener changes and disappears at the revisions of https.
-func (t *Set) withHTTPS(hasInternal bool) *Set {
-	if _, taken := t.Get(wire.InternalTLS); taken { // by a raw resource, at level 2
-		hasInternal = false
-	}
-	https, found := t.Get(compile.ListenerHTTPS)
-	rev, gone := t.gone.Get([]byte(compile.ListenerHTTPS))
-	if !found && (!gone || !hasInternal) {
-		return t
-	}
-	return t.variants.get(httpsVariant{hasInternal}, func() *Set {
-		var internal []byte
+// withHTTPS returns the set of listeners for Envoys. An internal listener changes and disappears at the revisions
+// of the listener that leads to it.
+func (t *Set) withHTTPS(v httpsVariant) *Set {
+	return t.variants.get(v, func() *Set {
+		internal := map[string][]byte{} // by the outer listener
 		s := t.derive(t.version, func(r *Resource) ([]byte, uint64) {
-			if r.Name != compile.ListenerHTTPS {
-				return r.Body, r.Rev
-			}
-			outer, inner, err := compile.HTTPSForEnvoy(r.Body, hasInternal)
+			outer, inner, err := t.listenerForEnvoy(r, v)
 			if err != nil {
 				return r.Body, r.Rev // a raw resource, for the data plane to judge
 			}
-			internal = inner
+			internal[r.Name] = inner
 			return outer, r.Rev
 		})
-		if !hasInternal {
-			return s
-		}
-		if found {
-			rev = https.Rev
-		}
 		e := s.edit(t.version)
-		if before, was := e.gone.Delete([]byte(wire.InternalTLS)); was {
-			e.byRev.Delete(revKey(before, wire.InternalTLS))
-			rev = max(rev, before)
-		}
-		if internal != nil {
-			r := newResource(wire.ListenerType, wire.InternalTLS, "", wire.NewVersion(t.version.Epoch, rev), internal, https.Origins, https.view)
-			r.follows = true
-			e.index(r, rev)
-		} else {
-			e.gone.Insert([]byte(wire.InternalTLS), rev)
-			e.byRev.Insert(revKey(rev, wire.InternalTLS), change{name: wire.InternalTLS})
+		for rev, c := range t.changesFrom(0) {
+			if name := t.internalListenerOf(c.name, v); name != "" {
+				e.follow(name, internal[c.name], c.resource, rev)
+			}
 		}
 		e.set.byName, e.set.byRev, e.set.gone = e.byName.Commit(), e.byRev.Commit(), e.gone.Commit()
 		return e.set
 	})
+}
+
+// internalListenerOf returns the name that a listener's internal listener would have in a variant, "" for none.
+func (t *Set) internalListenerOf(listener string, v httpsVariant) string {
+	name := compile.InternalListenerOf(listener)
+	if _, taken := t.Get(name); taken { // by a raw resource, at a level that does not reserve the name
+		return ""
+	}
+	if v.shared || (v.internal && name == wire.InternalTLS) {
+		return name
+	}
+	return ""
+}
+
+func (t *Set) listenerForEnvoy(r *Resource, v httpsVariant) (outer, internal []byte, err error) {
+	if compile.InternalListenerOf(r.Name) == "" {
+		return r.Body, nil, nil
+	}
+	hasInternal := t.internalListenerOf(r.Name, v) != ""
+	if hasInternal && v.shared {
+		return compile.SharedForEnvoy(r.Body)
+	}
+	return compile.HTTPSForEnvoy(r.Body, hasInternal)
+}
+
+// follow adds an internal listener at the revision of its outer one, or without a body its removal.
+func (e *edit) follow(name string, body []byte, outer *Resource, rev uint64) {
+	if before, was := e.gone.Delete([]byte(name)); was {
+		e.byRev.Delete(revKey(before, name))
+		rev = max(rev, before)
+	}
+	if body == nil {
+		e.gone.Insert([]byte(name), rev)
+		e.byRev.Insert(revKey(rev, name), change{name: name})
+		return
+	}
+	r := newResource(wire.ListenerType, name, "", wire.NewVersion(e.to.Epoch, rev), body, outer.Origins, outer.view)
+	r.follows = true
+	e.index(r, rev)
+}
+
+// internalFirst returns the resources of a response in the order in which Envoy must apply them, which it does one by one. An
+// internal listener of level 7 precedes the listener that leads to it, because the earlier form would lose a client's certificate.
+// After the level is lowered it follows, by its name, for the same reason.
+func internalFirst(typeURL string, resources []*Resource) []*Resource {
+	if typeURL != wire.ListenerType {
+		return resources
+	}
+	var first, rest []*Resource
+	for _, r := range resources {
+		if compile.ReceivesHandshakes(r.Name, r.Body) {
+			first = append(first, r)
+		} else {
+			rest = append(rest, r)
+		}
+	}
+	return slices.Concat(first, rest)
 }

@@ -24,6 +24,10 @@ func needsSeparateSSLs(n *corev3.Node) bool {
 	return node.KeepsRefusedUploads(agentOf(n)) && !n.GetMetadata().GetFields()[wire.MetadataSharedSSLs].GetBoolValue()
 }
 
+// sharesManagers reports whether an Envoy can have one connection manager for all ssls of a listener. Older ones keep
+// refused uploads in an internal listener, and cannot pass a client's certificate to it.
+func sharesManagers(userAgent string) bool { return !node.KeepsRefusedUploads(userAgent) }
+
 // envoyWarnings returns Stream.Warnings for a client, nil if it can have none.
 func envoyWarnings(n *corev3.Node, c session.Client, feed Feed) func() []string {
 	if c.Family != session.Envoy {

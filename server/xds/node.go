@@ -31,6 +31,7 @@ func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
 	case name == "envoy":
 		c.Family, c.View.Envoy = session.Envoy, true
 		c.View.InternalTLS = node.GetMetadata().GetFields()[wire.MetadataInternalTLS].GetBoolValue()
+		c.View.SharedManagers = sharesManagers(c.Agent)
 		if v := node.GetUserAgentBuildVersion().GetVersion(); v != nil &&
 			(v.GetMajorNumber() < oldestMajor || v.GetMajorNumber() == oldestMajor && v.GetMinorNumber() < oldestMinor) {
 			return session.Client{}, status.Errorf(codes.FailedPrecondition,

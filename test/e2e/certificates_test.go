@@ -239,5 +239,5 @@ ssls:
 
 	apply(first)
 	keep()
-	draining(int64(len(all))) // those of the removed ssls, of which one has a copy for proxies
+	draining(int64(len(all) + 1)) // those of the removed ssls; the one with a client CA also has a direct chain and its copy for proxies
 }

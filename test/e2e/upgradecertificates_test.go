@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strings"
@@ -84,4 +85,49 @@ func TestUpgrade_CertificatesAtBothLevels(t *testing.T) {
 
 	d.run("", "group", "update", group, "--level", "2")
 	check(false)
+}
+
+// TestUpgrade_ClientCAsBehindRelays raises the level of a group with client CAs on two listeners, and then changes one in a rollout.
+// Behind a relay of level 6, Envoy rejects the listeners and keeps the last ones.
+func TestUpgrade_ClientCAsBehindRelays(t *testing.T) {
+	site := newSiteHere(t)
+	site.level = 6
+	s, d := newTenantSite(t, site, "shop"), &deployment{t: t}
+	d.api = s.API
+	behind := func(binary, name, address string) *plane {
+		relay, err := control.StartRelay(binary, t.TempDir(), name, s.XDSAddr())
+		d.check(err)
+		t.Cleanup(relay.Kill)
+		return s.below(relay).startEnvoyAt(t, s.id, envoys[0], address, "--label", "relay="+name)
+	}
+	current, old := behind(muster, "current", "127.0.0.10"), behind(released(t, "011e0a2"), "old", "127.0.0.11")
+	s.served = []*plane{current, old}
+	port := planePorts(t)[0]
+	s.apply(fmt.Sprintf("listeners: [{id: other, port: %d, protocol: https}]\nroutes: [{id: all, uri: /*, UPSTREAM}]\nssls:\n", port) +
+		s.ssl("a", "a.test", "a") + s.ssl("b", "b.test", "b"))
+	check := func(p *plane, sni, tenant, want string, listeners int64) {
+		t.Helper()
+		d.await(p.id+" has its listeners", func() error {
+			n, err := p.envoy.Sum(t.Context(), `^listener_manager\.total_listeners_active$`)
+			return cmp.Or(err, unless(n == listeners, fmt.Sprint(n, " listeners")))
+		})
+		for _, to := range []string{p.gate.HTTPS, atPort(p.gate.HTTPS, port)} {
+			s.expect(handshake{to: to, config: s.tlsConfig(sni, tenant)}, want, sni, "a.test")
+		}
+	}
+
+	d.run("", "group", "update", s.id, "--level", "7", "--force")
+	d.await("the NACK behind the older relay", func() error {
+		dp, err := s.status(t.Context(), s.id, old.id)
+		return cmp.Or(err, unless(strings.Contains(dp.String(), wire.SharedManager), dp.String()))
+	})
+	check(old, "b.test", "b", "200 421", 3)
+	check(current, "b.test", "b", "200 421", 5)
+
+	// The cohort's listener loses its internal listener, and gets it back with the abort.
+	single := fmt.Sprintf("listeners: [{id: other, port: %d, protocol: https, ssl_ids: [a]}]", port)
+	d.run(single, "apply", "-g", s.id, "-f", "-", "--rollout=relay=current:approve;quiet=proceed,lost=100%")
+	check(current, "a.test", "a", "200 200", 4)
+	d.run("", "rollout", "abort", "-g", s.id)
+	check(current, "b.test", "b", "200 421", 5)
 }

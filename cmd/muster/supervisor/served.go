@@ -71,6 +71,9 @@ func (f *fallible) update(snap *snapshot.Snapshot) {
 		nodes.settled = true
 	}
 	f.clusters.update(snap, wire.ClusterType, func(r *snapshot.Resource) (*fallibleCluster, bool) {
+		if strings.HasPrefix(r.Name, wire.InternalClusterPrefix) {
+			return nil, false
+		}
 		c := &clusterv3.Cluster{}
 		fixed := proto.Unmarshal(r.Body, c) == nil && c.GetType() == clusterv3.Cluster_EDS && c.GetEdsClusterConfig().GetServiceName() == "" &&
 			len(c.GetHealthChecks()) == 0 && c.GetOutlierDetection() == nil

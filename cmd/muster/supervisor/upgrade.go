@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/musterhq/muster/internal/sleep"
@@ -131,7 +132,7 @@ func (s *Supervisor) awaitTakeOver(ctx context.Context) error {
 			continue
 		}
 		for name := range s.parent.listeners {
-			if !active[name] && name != wire.InternalTLS { // which an Envoy before 1.40 does not get
+			if !active[name] && !strings.HasPrefix(name, wire.InternalTLS) { // which an Envoy before 1.40 does not get
 				return fmt.Errorf("it does not serve the listener %q", name)
 			}
 		}

@@ -138,7 +138,7 @@ func parseClusters(r io.Reader, calls outcomes, known map[string]*fallibleCluste
 	for lines.Scan() {
 		if name, dynamic, found := bytes.Cut(lines.Bytes(), []byte("::added_via_api::")); found {
 			down, cluster = cluster.appendDown(down, history, now), listedCluster{}
-			if string(dynamic) == "true" {
+			if string(dynamic) == "true" && !bytes.HasPrefix(name, []byte(wire.InternalClusterPrefix)) {
 				cluster = newListedCluster(string(name), known[string(name)])
 			}
 		} else if cluster.name != "" {

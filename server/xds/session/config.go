@@ -33,7 +33,8 @@ type Timing struct {
 	// need. Envoy itself waits up to 15 s for endpoints. Default 5s.
 	Gate time.Duration
 	// Linger is how long a gRPC client keeps clusters that it still asks for after it
-	// acknowledged the routes that no longer use them, and Envoy unused shards of API keys. Default 1s.
+	// acknowledged the routes that no longer use them, and Envoy unused shards of API keys and clusters
+	// for internal listeners. Default 1s.
 	Linger time.Duration
 	// WarmUp is how long grpc-go has to ask for a new cluster and its endpoints before its
 	// routes switch to the cluster; a tenth of that once it acknowledged both. Default 2s.

@@ -73,7 +73,7 @@ func (s *Session) takeUnused(now time.Time, t *typeState, routes wire.Version) (
 			continue
 		case routes.Less(l.gone) || s.usedByRefused(name):
 			continue
-		case s.client.Family != GRPC && !isKeyShard(t, name):
+		case s.client.Family != GRPC && !isKeyShard(t, name) && !isInternalCluster(t, name):
 			// A client that came back may not have asked yet for everything that it has.
 			l.removeAt = s.settleAt
 		case l.removeAt.IsZero():
@@ -96,6 +96,12 @@ func (s *Session) takeUnused(now time.Time, t *typeState, routes wire.Version) (
 // it removes one just when the last request that uses the replaced key-auth filter ends.
 func isKeyShard(t *typeState, name string) bool {
 	return t.typeURL == wire.ExtensionConfigType && strings.HasPrefix(name, wire.KeyShardPrefix)
+}
+
+// isInternalCluster reports whether a resource leads to an internal listener. Those linger, because a connection
+// uses one only after its handshake.
+func isInternalCluster(t *typeState, name string) bool {
+	return t.typeURL == wire.ClusterType && strings.HasPrefix(name, wire.InternalClusterPrefix)
 }
 
 // mustRemove reports whether the client still has a resource that it is to lose.

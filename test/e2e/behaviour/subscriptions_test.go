@@ -98,7 +98,7 @@ func (l listenerFilters) of(t *testing.T, listener []byte) map[string]bool {
 	if used, known := l[string(listener)]; known {
 		return used
 	}
-	outer, internal, err := compile.HTTPSForEnvoy(listener, true)
+	outer, internal, err := compile.SharedForEnvoy(listener)
 	if err != nil {
 		t.Fatal(err)
 	}

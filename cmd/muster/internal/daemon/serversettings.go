@@ -110,7 +110,7 @@ func ServerSettings() []Setting {
 		signed(duration("xds_keepalive", limits.Keepalive, "how often an idle connection is pinged")),
 		signed(duration("xds_min_ping", limits.MinPing, "minimum interval between a data plane's pings; more frequent pings close its connection")),
 		duration("xds_gate", timing.Gate, "how long routes wait for the acknowledgement of the clusters they may need"),
-		duration("xds_linger", timing.Linger, "how long a gRPC client keeps removed clusters to which it is still subscribed, and Envoy unused shards of API keys"),
+		duration("xds_linger", timing.Linger, "how long a gRPC client keeps removed clusters to which it is still subscribed, and Envoy unused shards of API keys and clusters for internal listeners"),
 		duration("xds_settle", timing.Settle, "how long a new stream may take to name the resources that the client has, before any are removed"),
 		duration("xds_catch_up", timing.CatchUp, "how long a data plane with a newer version waits for the server to catch up"),
 		duration("xds_ttl", timing.TTL, "how long clients keep resources that the server does not confirm; 0 is no limit"),

@@ -1,0 +1,142 @@
+package compile_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/wire"
+)
+
+// growingSsls adds ssls of each kind to the listener https and to another.
+var growingSsls = []string{
+	`{settings: {trusted_proxies: {addresses: [10.0.0.0/8]}}, listeners: [{id: l, port: 8443, protocol: https}], ssls: [{id: m, snis: [m.test], client: {ca: x}}]}`,
+	`ssls: [{id: c, snis: [c.test], client: {ca: y}}]`,
+	`ssls: [{id: open, snis: [open.test]}]`,
+	`ssls: [{id: default, snis: ["*", d.test]}, {id: a, snis: ["*.a.test"], client: {ca: x}}]`,
+}
+
+// tlsListenersAfter commits each file in turn, and returns the listeners with TLS after each, by name.
+func tlsListenersAfter(t *testing.T, level uint32, files []string) (steps []map[string][]byte) {
+	t.Helper()
+	s := storeOfLevel(t, level)
+	for _, text := range files {
+		file, _ := resource.DecodeFile("case.yaml", []byte(text))
+		view, _ := s.commit(file.Resources)
+		_, delta, problems := compile.Full(view)
+		listeners := map[string][]byte{}
+		for _, r := range delta.Upsert {
+			if r.TypeURL == wire.ListenerType && r.Name != compile.ListenerHTTP {
+				listeners[r.Name] = r.Body
+			}
+		}
+		if len(problems) > 0 || len(listeners) != 2 {
+			t.Fatalf("listeners %v: %v", slices.Collect(maps.Keys(listeners)), problems)
+		}
+		steps = append(steps, listeners)
+	}
+	return steps
+}
+
+// encodedChains returns the filter chains of a listener.
+func encodedChains(t *testing.T, body []byte) []string {
+	t.Helper()
+	l := &listenerv3.Listener{}
+	if err := proto.Unmarshal(body, l); err != nil {
+		t.Fatal(err)
+	}
+	var chains []string
+	for _, c := range l.GetFilterChains() {
+		encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(c)
+		chains = append(chains, string(encoded))
+	}
+	return chains
+}
+
+func TestHTTPSForEnvoy_OlderEnvoysKeepTheirManagers(t *testing.T) {
+	forEnvoy := func(body []byte, hasInternal bool) []*listenerv3.Listener {
+		outer, internal, err := compile.HTTPSForEnvoy(body, hasInternal)
+		both := []*listenerv3.Listener{{}, {}}
+		if err := errors.Join(err, proto.Unmarshal(outer, both[0]), proto.Unmarshal(internal, both[1])); err != nil {
+			t.Fatal(err)
+		}
+		both[0].FilterChainMatcher = nil // it lists the names in the order of the chains
+		for _, c := range slices.Concat(both[0].GetFilterChains(), both[1].GetFilterChains()) {
+			for _, f := range c.GetFilters() {
+				f.GetTypedConfig().Value = nil // other features change the HTTP filters
+			}
+		}
+		slices.SortFunc(both[0].FilterChains, func(a, b *listenerv3.FilterChain) int { return strings.Compare(a.String(), b.String()) })
+		return both
+	}
+	before := tlsListenersAfter(t, 6, growingSsls)
+	for step, listeners := range tlsListenersAfter(t, 7, growingSsls) {
+		for name, body := range listeners {
+			for _, hasInternal := range []bool{false, true} {
+				got, want := forEnvoy(body, hasInternal), forEnvoy(before[step][name], hasInternal)
+				if !proto.Equal(got[0], want[0]) || !proto.Equal(got[1], want[1]) {
+					t.Errorf("step %d, %s, internal listener %t: the raise changes the listener", step, name, hasInternal)
+				}
+			}
+		}
+	}
+}
+
+func TestSharedForEnvoy_NewCertificatesChangeNoChain(t *testing.T) {
+	steps := tlsListenersAfter(t, 7, growingSsls)
+	for name := range steps[0] {
+		var chainsBefore []string
+		var internalBefore []byte
+		for step, listeners := range steps {
+			outer, internal, err := compile.SharedForEnvoy(listeners[name])
+			if err != nil {
+				t.Fatal(err)
+			}
+			chains := encodedChains(t, outer)
+			if slices.ContainsFunc(chainsBefore, func(c string) bool { return !slices.Contains(chains, c) }) {
+				t.Errorf("%s, step %d: a chain has changed", name, step)
+			}
+			if (internal != nil) != (step > 0 || name == compile.ListenerHTTPS) || (internalBefore != nil && !slices.Equal(internal, internalBefore)) {
+				t.Errorf("%s, step %d: the internal listener has %d bytes, and had %d", name, step, len(internal), len(internalBefore))
+			}
+			chainsBefore, internalBefore = chains, internal
+		}
+	}
+}
+
+func TestSharedForEnvoy_AnSslTakesLessThanAKilobyte(t *testing.T) {
+	file := &strings.Builder{}
+	file.WriteString("listeners: [{id: l, port: 8443, protocol: https}]\nssls:\n")
+	for i := range 500 {
+		fmt.Fprintf(file, "- {id: c%d, snis: [c%[1]d.example.com], client: {ca: x}}\n", i)
+	}
+	for name, body := range tlsListenersAfter(t, 7, []string{file.String()})[0] {
+		if outer, _, err := compile.SharedForEnvoy(body); err != nil || len(outer) > 500_000 || len(body) > 500_000 {
+			t.Errorf("%s takes %d bytes, and %d for Envoy: %v", name, len(body), len(outer), err)
+		}
+	}
+}
+
+// Servers build the separate form for any Envoy that asks, so a tenant could get around its quota with it.
+func TestNextWithin_CountsSeparateManagersOfOtherListeners(t *testing.T) {
+	s := storeOfLevel(t, 7)
+	before, _, _ := compile.Full(s.group().View())
+	file := manySsls(200) + "listeners: [{id: l, port: 8443, protocol: https}]"
+	var size int
+	for _, body := range tlsListenersAfter(t, 7, []string{file})[0] {
+		expanded, _, _ := compile.HTTPSForEnvoy(body, false)
+		size += len(expanded)
+	}
+	view, changes := s.commitYAML(file)
+	if _, _, _, err := before.NextWithin(t.Context(), view, changes, compile.Limit{Bytes: uint64(size)}); err == nil {
+		t.Errorf("a quota of %d bytes admits listeners of that size", size)
+	}
+}
