@@ -466,10 +466,10 @@ func (r *runner) slowReader(ctx context.Context) error {
 }
 
 // plainOnly are scenarios that are the same with TLS, or are not measured with it.
-var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "memory", "groups", "ban", "certificates", "tree", "rollouts", "rolloutcost", "discovery"}
+var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "memory", "groups", "ban", "certificates", "listeners", "tree", "rollouts", "rolloutcost", "discovery"}
 
 // namedOnly are scenarios that take gigabytes or minutes, or need other software.
-var namedOnly = []string{"idle", "agent", "console", "certificates", "tree", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "rollouts", "rolloutcost", "discovery"}
+var namedOnly = []string{"idle", "agent", "console", "certificates", "listeners", "tree", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "rollouts", "rolloutcost", "discovery"}
 
 func (r *runner) run(ctx context.Context, only []string) error {
 	var all error
@@ -496,6 +496,7 @@ func (r *runner) run(ctx context.Context, only []string) error {
 		{[]string{"B16"}, r.routing},
 		{[]string{"B17"}, r.bulk},
 		{[]string{"certificates"}, r.certificates},
+		{[]string{"listeners"}, r.listeners},
 		{[]string{"B18"}, r.changes},
 		{[]string{"idle"}, r.mainThreadCost},
 		{[]string{"proxies"}, r.proxies},

@@ -51,6 +51,10 @@ bench-routes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy $(BENCH_BASE
 bench-certificates: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure Envoy with up to 10,000 certificates, which takes 3 GB, and write it into bench/README.md.
 	$(GO) -C bench run . run -only certificates -samples 3 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
+.PHONY: bench-listeners
+bench-listeners: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure one more HTTPS host of a ListenerSet or with a client CA, and write it into bench/README.md.
+	$(GO) -C bench run . run -only listeners -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
+
 .PHONY: bench-plugins
 bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the CPU per request of plugins that need an agent, and write it into bench/README.md.
 	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
