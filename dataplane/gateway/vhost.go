@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/internal/radix"
+	"github.com/musterhq/muster/internal/routeindex"
 )
 
 // virtualHost is a compiled VirtualHost. It is immutable.
@@ -16,6 +17,7 @@ type virtualHost struct {
 	name                  string
 	domains               []string // lower case
 	routes                []*route
+	index                 *routeindex.Index // of routes; may be nil
 	perFilter             map[string]perFilter
 	onRequest, onResponse mutations
 	originalPaths         bool // one of its routes forwards the path as the client wrote it
@@ -58,11 +60,31 @@ func (g *Gateway) newVirtualHost(m *routev3.VirtualHost) (*virtualHost, error) {
 		}
 		v.routes, v.originalPaths = append(v.routes, r), v.originalPaths || r.match.original
 	}
+	v.index = indexOf(m.GetRoutes())
 	return v, nil
+}
+
+func indexOf(routes []*routev3.Route) *routeindex.Index {
+	if len(routes) <= routeindex.MaxListed {
+		return nil
+	}
+	described := make([]routeindex.Route, len(routes))
+	for i, r := range routes {
+		described[i] = routeindex.RouteOf(r.GetMatch(), 1)
+	}
+	return routeindex.New(described)
 }
 
 // match returns the first route that a request matches.
 func (v *virtualHost) match(x *exchange) *route {
+	if v.index != nil {
+		for _, i := range v.index.For(x.path) {
+			if r := v.routes[i]; r.match.matches(x) {
+				return r
+			}
+		}
+		return nil
+	}
 	for _, r := range v.routes {
 		if r.match.matches(x) {
 			return r
