@@ -9,6 +9,7 @@ import (
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	filev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/file/v3"
 	streamv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stream/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -46,6 +48,16 @@ func SotWRouteConfiguration(rds []byte, vhosts iter.Seq[[]byte]) ([]byte, error)
 		out = protowire.AppendBytes(out, vhost)
 	}
 	return out, nil
+}
+
+// RememberingTokens returns a route configuration for Envoys whose scripts remember verified tokens, and whether it differs
+// from body.
+func RememberingTokens(body []byte) ([]byte, bool) {
+	config := &routev3.RouteConfiguration{}
+	if proto.Unmarshal(body, config) != nil || !plugin.RememberTokens(config.GetTypedPerFilterConfig()) {
+		return body, false
+	}
+	return marshal(config), true
 }
 
 // ListenOptions says where one data plane listens. Zero fields change nothing.

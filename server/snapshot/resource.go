@@ -33,6 +33,7 @@ type Resource struct {
 	head         []byte // goes before Encoded
 	versionGiven bool   // the version came from upstream
 	follows      bool   // it has the revision of another resource, and may not have changed then
+	hasIndex     bool   // it is the result of withIndexedRoutes for another resource
 	anyLen       int    // the Any is the last anyLen bytes of head and Encoded
 	view         compile.View
 	content      string // the content part of wire.Version
@@ -41,6 +42,7 @@ type Resource struct {
 	// unbumped is the resource before its version was bumped; see edit.bump.
 	unbumped *Resource
 	sourced  atomic.Pointer[sourcedBody] // a cache
+	indexed  atomic.Pointer[Resource]    // a cache
 }
 
 // Any returns the encoded google.protobuf.Any of the resource.

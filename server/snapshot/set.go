@@ -45,7 +45,7 @@ type Set struct {
 type template func(name string, epoch uint64) (*Resource, bool)
 
 // lineage is the identity of a chain of snapshots that follow from each other.
-type lineage struct{ _ byte }
+type lineage struct{ hosts indexedHosts }
 
 // change is the last change of a name; resource is nil for a tombstone.
 type change struct {

@@ -327,6 +327,8 @@ func (s *Snapshot) Set(typeURL string, view View) *Set {
 		return s.Set(typeURL, view).withSources(typeURL, from)
 	case typeURL == wire.ExtensionConfigType && view.Envoy:
 		return set.forEnvoy(view)
+	case typeURL == wire.VirtualHostType && view.Envoy && view.Client == compile.ViewDelta:
+		return set.withIndexedRoutes()
 	case typeURL == wire.ClusterType && view.Roots != "":
 		return set.withRoots(view.Roots)
 	case typeURL == wire.ListenerType && view.Envoy:

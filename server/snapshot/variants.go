@@ -21,7 +21,7 @@ const maxVariants = 64
 // elsewhere, have other files, or do not use ADS.
 type variants struct {
 	mu   sync.Mutex
-	sets map[any]*Set // by compile.ListenOptions, compile.Sources, envoyVariant, httpsVariant, limitsVariant, trafficVariant and file of roots
+	sets map[any]*Set // by compile.ListenOptions, compile.Sources, envoyVariant, httpsVariant, indexedVariant, limitsVariant, trafficVariant and file of roots
 	// newest is the result of Set.Newest; nil before the first call.
 	newest []*Resource
 	// crossings are results of Set.crossing.
@@ -80,9 +80,13 @@ func (t *Set) forEnvoy(view View) *Set {
 	return t.replacedForEnvoy(compile.ClientCertificates, compile.ClientCertificatesForEnvoy).withUnshardedLimits(view)
 }
 
-// withCurrentScripts returns the set of route configurations for Envoys.
-func (t *Set) withCurrentScripts() *Set {
-	return t.replacedForEnvoy(compile.RouteConfig, compile.RouteConfigurationForEnvoy)
+// withEnvoysScripts returns the set of route configurations for Envoys.
+func (t *Set) withEnvoysScripts() *Set {
+	return t.replacedForEnvoy(compile.RouteConfig, func(compiled []byte) ([]byte, bool) {
+		body, current := compile.RouteConfigurationForEnvoy(compiled)
+		body, remembering := compile.RememberingTokens(body)
+		return body, current || remembering
+	})
 }
 
 // replacedForEnvoy returns the set with another body for one resource, or t if that has not changed.
@@ -157,21 +161,19 @@ func (t *Set) derive(to wire.Version, body func(*Resource) ([]byte, uint64)) *Se
 func (s *Snapshot) routeConfigurations(set *Set, view View) *Set {
 	inline := &s.inline.compiled
 	if view.Envoy {
-		if scripted := set.withCurrentScripts(); scripted != set {
-			set, inline = scripted, &s.inline.scripted
-		}
+		set, inline = set.withEnvoysScripts(), &s.inline.forEnvoy
 	}
 	if view.Client != compile.ViewSotW {
 		return set
 	}
 	// Virtual hosts are in the delta view. State of the world has no VHDS, so they go here.
-	return inline.set(set, s.Set(wire.VirtualHostType, View{Client: compile.ViewDelta}))
+	return inline.set(set, s.Set(wire.VirtualHostType, View{Client: compile.ViewDelta, Envoy: view.Envoy}))
 }
 
 // inlineRoutes holds the sets of route configurations with their virtual hosts inline: as compiled, and
-// from withCurrentScripts. Each is derived when a state-of-the-world client first asks, and shared by
+// for Envoys. Each is derived when a state-of-the-world client first asks, and shared by
 // snapshots between which neither type changed.
-type inlineRoutes struct{ compiled, scripted inlineSet }
+type inlineRoutes struct{ compiled, forEnvoy inlineSet }
 
 type inlineSet struct {
 	once sync.Once

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/musterhq/muster/internal/routeindex"
 	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/redisserver"
@@ -63,6 +64,43 @@ func TestBehaviour_KeyShards(t *testing.T) {
 	}
 	authenticates := regexp.MustCompile(`(key|basic|jwt|multi)_auth`)
 	runCasesAt(t, s, slices.DeleteFunc(loadCases(t), func(c *behaviour.Case) bool { return !authenticates.MatchString(c.Name) }), runningFirst)
+}
+
+// TestBehaviour_IndexedRoutes repeats the cases in groups with so many further routes without a host that data planes index
+// the catch-all, and the virtual hosts that inherit from it.
+func TestBehaviour_IndexedRoutes(t *testing.T) {
+	s, uris := newSiteHere(t), make([]string, routeindex.MaxListed+1)
+	for i := range uris {
+		uris[i] = fmt.Sprint("/~further/", i)
+	}
+	s.always = filepath.Join(t.TempDir(), "routes.yaml")
+	file := "routes: [{id: further, uris: [" + strings.Join(uris, ", ") + "], upstream: {nodes: []}}]\n"
+	if err := os.WriteFile(s.always, []byte(file), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Run("padding", func(t *testing.T) {
+		s.group(t, "padded")
+		g := &testGroup{site: s, id: "padded", planes: s.planes(t, "padded")}
+		if err := g.apply(t.Context(), "routes:\n"+wideRoute); err != nil {
+			t.Fatal(err)
+		}
+		for _, p := range g.planes {
+			if p.envoy != nil && !p.hasRouteIndex(t) {
+				t.Errorf("%s has no index", p.name)
+			}
+		}
+	})
+	runCasesAt(t, s, loadCases(t), runningFirst)
+}
+
+// hasRouteIndex reports whether an Envoy has a virtual host with an index.
+func (p *plane) hasRouteIndex(t *testing.T) bool {
+	t.Helper()
+	dump, err := p.envoy.Get(t.Context(), "/config_dump?resource=dynamic_route_configs")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Contains(string(dump), "envoy.config.route.v3.RouteList")
 }
 
 // TestBehaviour_TimeLimits repeats the cases that expect a response within a time.

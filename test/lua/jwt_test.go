@@ -75,9 +75,9 @@ func token(algorithm, header, claims string) string {
 
 func headerFor(algorithm string) string { return `{"alg":"` + algorithm + `"}` }
 
-// verifier loads the script jwt-signature, with an agent.
+// verifier loads the script jwt-signature as Envoys get it, with an agent.
 func verifier(t *testing.T) script {
-	s := load(t, "jwt_signature.lua", "sha256.lua", "jwt_base64.lua", "json.lua").withFastHMAC()
+	s := load(t, "jwt_signature.lua", "sha256.lua", "jwt_base64.lua", "json.lua", "envoy/memory.lua", "envoy/remembered_signatures.lua").withFastHMAC()
 	s.SetGlobal("call", s.NewFunction(func(*lua.LState) int {
 		h := headersOf(s.Get(2))
 		s.Push(s.NewTable())
@@ -99,13 +99,15 @@ func signedRequest(token, algorithm string, grace int) message {
 // checkToken checks that both the script and the Go code admit a token, or that neither does.
 func (s script) checkToken(t rapid.TB, want bool, token, algorithm string, grace int) {
 	t.Helper()
-	got := s.run(t, "request", signedRequest(token, algorithm, grace))
 	status, consumer := "401", ""
 	if want {
 		status, consumer = "", "ann"
 	}
-	if got.status() != status || first(got.headers["x-consumer-username"]) != consumer || got.headers["x-muster-token"] != nil {
-		t.Fatalf("%s %s: the script gives %q and %v, want admitted = %v", algorithm, token, got.status(), got.headers, want)
+	for range 2 { // the second time from memory
+		got := s.run(t, "request", signedRequest(token, algorithm, grace))
+		if got.status() != status || first(got.headers["x-consumer-username"]) != consumer || got.headers["x-muster-token"] != nil {
+			t.Fatalf("%s %s: the script gives %q and %v, want admitted = %v", algorithm, token, got.status(), got.headers, want)
+		}
 	}
 	if (jwtauth.Signed(token, algorithm, signers()[algorithm].key) && jwtauth.Timely(jwtauth.Claims(token), now, float64(grace))) != want {
 		t.Fatalf("%s %s: package jwtauth differs from admitted = %v", algorithm, token, want)
@@ -209,9 +211,14 @@ func TestSignature_WithoutAnAgent(t *testing.T) {
 	}
 }
 
+// finder loads the script jwt-token as Envoys get it.
+func finder(t *testing.T) script {
+	return load(t, "jwt_token.lua", "jwt_base64.lua", "json.lua", "cookie.lua", "envoy/memory.lua", "envoy/remembered_keys.lua")
+}
+
 func TestToken_NamesTheKeyInItsClaim(t *testing.T) {
 	t.Parallel()
-	s := load(t, "jwt_token.lua", "jwt_base64.lua", "json.lua", "cookie.lua")
+	s := finder(t)
 	rapid.Check(t, func(t *rapid.T) {
 		value := cmp.Or(oneOf(t, "value", "", `"k"`, `"https:\/\/k"`, `"k\r\nx: y"`, `"k\u0000"`), jsonText(t, 1))
 		claims := oneOf(t, "before", `{`, `{"t":{"key":"x"},`, `{"key":"x",`, `[{`) + `"key":` + value + oneOf(t, "after", `}`, `,"Key":"x"}`, `}]`, `,"exp":1}`, `,"t":{"exp":1}}`)

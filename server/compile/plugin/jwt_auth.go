@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/level"
@@ -36,10 +37,26 @@ var (
 	jsonScript string
 	//go:embed cookie.lua
 	cookieScript string
+	//go:embed envoy/memory.lua
+	memoryScript string
+	//go:embed envoy/remembered_keys.lua
+	rememberedKeysScript string
+	//go:embed envoy/remembered_signatures.lua
+	rememberedSignaturesScript string
 )
 
 func tokenSource() string     { return tokenScript + base64Script + jsonScript + cookieScript }
 func signatureSource() string { return signatureScript + sha256Script + base64Script + jsonScript }
+
+// RememberTokens replaces the current scripts of jwt-auth in a typed_per_filter_config by ones that remember verified
+// tokens, and reports whether there were any. Only Envoys may get the result: gateways reject any other text than theirs.
+func RememberTokens(perFilter map[string]*anypb.Any) bool {
+	texts := map[string]string{tokenSource(): tokenSource() + memoryScript + rememberedKeysScript}
+	for _, text := range []string{signatureSource(), signatureSource() + payloadScript} {
+		texts[text] = text + memoryScript + rememberedSignaturesScript
+	}
+	return replaceScripts(perFilter, texts)
+}
 
 // jwtPrefix begins the keys under which the shards of key-auth have consumers by their tokens' claim.
 const jwtPrefix = " jwt/"
