@@ -221,6 +221,8 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 		DynamicResources: dynamic,
 		LayeredRuntime:   runtime,
 		OverloadManager:  overload,
+		// A worker builds its copy of a cluster, with the balancer, only when it first uses it.
+		ClusterManager: &bootstrapv3.ClusterManager{EnableDeferredClusterCreation: true},
 		StaticResources: &bootstrapv3.Bootstrap_StaticResources{
 			Clusters: clusters,
 		},

@@ -17,9 +17,7 @@ const (
 // A cluster's bind configuration takes precedence over the cluster manager's, and Envoy ignores both
 // for Unix sockets.
 func guardByTTL(b *bootstrapv3.Bootstrap) {
-	b.ClusterManager = &bootstrapv3.ClusterManager{
-		UpstreamBindConfig: &corev3.BindConfig{SocketOptions: ipOption(ipTTL, ttlguard.Upstream)},
-	}
+	b.ClusterManager.UpstreamBindConfig = &corev3.BindConfig{SocketOptions: ipOption(ipTTL, ttlguard.Upstream)}
 	for _, c := range b.GetStaticResources().GetClusters() {
 		c.UpstreamBindConfig = &corev3.BindConfig{SocketOptions: ipOption(ipTTL, ttlguard.Min)}
 	}
