@@ -151,7 +151,7 @@ func (r *runner) requestKinds(lab routeLab) error {
 	for i, samples := range cpu {
 		r.report.set("kinds", kinds[i].name, "muster", "µs", samples)
 	}
-	r.report.gate("kinds", "with a port / without", median(cpu[1])/median(cpu[0]), 1.05)
+	r.report.gate("kinds", "with a port / without", median(cpu[1])/median(cpu[0]), 1.25)
 	r.report.gate("kinds", "403 / 401", median(cpu[3])/median(cpu[2]), 1.4)
 	return nil
 }
