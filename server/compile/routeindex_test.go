@@ -41,7 +41,8 @@ func TestVirtualHostForEnvoy_IsValidAndKeepsItsOtherFields(t *testing.T) {
 		if (indexed.GetMatcher().GetMatcherTree() != nil) != (wantParameters == 0) {
 			t.Errorf("%s: the matcher is a %T", format, indexed.GetMatcher().GetMatcherType())
 		}
-		if listed.Routes, indexed.Matcher = nil, nil; !proto.Equal(listed, indexed) {
+		listed.Routes, indexed.Matcher = nil, nil
+		if !proto.Equal(listed, indexed) {
 			t.Errorf("%s: besides its matcher it has %v", format, indexed)
 		}
 	}

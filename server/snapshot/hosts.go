@@ -46,10 +46,11 @@ func (t *Set) indexAll() (_ *Set, indexed int) {
 	for r := range t.All() {
 		if own := r.withIndexedRoutes(); own != r {
 			e.forget(r)
-			e.insert(own)
+			e.index(own, own.Rev)
 			indexed++
 		}
 	}
+	e.dirty = true
 	return e.commit(t), indexed
 }
 
@@ -73,7 +74,8 @@ func (t *Set) indexChanges(before *Set, indexed int) (*Set, int) {
 			continue
 		}
 		r := c.resource.withIndexedRoutes()
-		if e.index(r, rev); r.hasIndex {
+		e.index(r, rev)
+		if r.hasIndex {
 			indexed++
 		}
 	}

@@ -104,6 +104,13 @@ func TestSet_IndexedHostsFollowTheCompiledOnes(t *testing.T) {
 				if held := versionsAfter(asked[earlier], set); !maps.Equal(held, want) {
 					t.Fatalf("from snapshot %d to %d an Envoy has %v, want %v", earlier, at, held, want)
 				}
+				if asked[earlier] == nil {
+					continue
+				}
+				got, same := changes(set.Changes(asked[earlier])), changes(compiled.Changes(all[earlier].Set(virtualHosts, deltaGateway)))
+				if got != same {
+					t.Fatalf("from snapshot %d to %d an Envoy gets %q, and a gateway %q", earlier, at, got, same)
+				}
 			}
 		}
 	})
@@ -116,7 +123,8 @@ func versionsAfter(from, to *Set) map[string]string {
 		held = versionsAfter(nil, from)
 	}
 	for name, r := range to.Changes(from) {
-		if delete(held, name); r != nil {
+		delete(held, name)
+		if r != nil {
 			held[name] = r.Version
 		}
 	}

@@ -225,7 +225,8 @@ func TestRouteIndex_RefusalIsTracedAndClosed(t *testing.T) {
 	apply(host(bad))
 	for _, p := range planes {
 		s.awaitOutput(t, "xds_resource/narrow", "dp", "show", p.id)
-		if awaitResponse(t, "narrow.test/s7/x", http.StatusCreated, "", p); !p.hasRouteIndex(t) {
+		awaitResponse(t, "narrow.test/s7/x", http.StatusCreated, "", p)
+		if !p.hasRouteIndex(t) {
 			t.Errorf("%s has no index", p.id)
 		}
 	}

@@ -144,7 +144,8 @@ func TestRemembered_OnlyValidTokensTakeTheBoundedMemory(t *testing.T) {
 		}
 	}
 	before := *w.parsed
-	if w.send(idle, byKey(), consumerOf("HS256")); *w.parsed != before+3 {
+	w.send(idle, byKey(), consumerOf("HS256"))
+	if *w.parsed != before+3 {
 		t.Errorf("after %d bytes of other tokens, the scripts read %d parts of an idle one, want 3", memory, *w.parsed-before)
 	}
 }
