@@ -466,10 +466,10 @@ func (r *runner) slowReader(ctx context.Context) error {
 }
 
 // plainOnly are scenarios that are the same with TLS, or are not measured with it.
-var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "memory", "groups", "ban", "certificates", "listeners", "tree", "rollouts", "rolloutcost", "discovery"}
+var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "memory", "groups", "ban", "certificates", "listeners", "tree", "rollouts", "rolloutcost", "discovery", "shapes"}
 
 // namedOnly are scenarios that take gigabytes or minutes, or need other software.
-var namedOnly = []string{"idle", "agent", "console", "certificates", "listeners", "tree", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "rollouts", "rolloutcost", "discovery"}
+var namedOnly = []string{"idle", "agent", "console", "certificates", "listeners", "tree", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "rollouts", "rolloutcost", "discovery", "shapes"}
 
 func (r *runner) run(ctx context.Context, only []string) error {
 	var all error
@@ -506,6 +506,7 @@ func (r *runner) run(ctx context.Context, only []string) error {
 		{[]string{"plugins"}, r.plugins},
 		{[]string{"routes"}, r.routes},
 		{[]string{"limits"}, r.limits},
+		{[]string{"shapes"}, r.shapes},
 		{[]string{"logs"}, r.logs},
 		{[]string{"discovery"}, r.discovery},
 		{[]string{"memory"}, r.groupMemory},

@@ -47,6 +47,10 @@ bench-routes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy $(BENCH_BASE
 	$(GO) -C bench run . run -only routes,limits -muster $(CURDIR)/bin/muster -released $(CURDIR)/$(lastword $^) \
 		-envoy $(CURDIR)/$(word 2,$^) -out $(CURDIR)/bench/README.md
 
+.PHONY: bench-shapes
+bench-shapes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure routes of a wildcard, repeated tokens, unused clusters and a hand-written Envoy, and write it into bench/README.md.
+	$(GO) -C bench run . run -only shapes -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
+
 .PHONY: bench-certificates
 bench-certificates: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure Envoy with up to 10,000 certificates, which takes 3 GB, and write it into bench/README.md.
 	$(GO) -C bench run . run -only certificates -samples 3 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
