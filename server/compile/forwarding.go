@@ -35,6 +35,8 @@ const (
 	// manager only half-closes it, and after a refused upload nothing else releases it and its buffers.
 	// It leaves room for the common timeout of one hour on WebSockets.
 	forwardedIdle = 65 * time.Minute
+	// handshakeTimeout bounds a handshake with a client CA, during which no connection manager has the connection yet.
+	handshakeTimeout = time.Minute
 	// forwardedBuffer is the size of each buffer on the way, as in the bootstrap.
 	forwardedBuffer = 64 << 10
 
@@ -47,7 +49,11 @@ const (
 // forwarding holds the filters of a listener's chains that only end TLS. Each change resends all of them, so names are short.
 type forwarding struct{ open, verifying []*listenerv3.Filter }
 
-func forwardingOf(listener string) forwarding {
+// forwardingOf returns those of a listener, whose id is needed unless it is https.
+//
+// A port can pass to another listener object, with other certificates and routes, while handshakes are under way. So the id comes
+// from the chain that has verified the client, not from the internal listener.
+func forwardingOf(listener, id string) forwarding {
 	filter := func(config proto.Message) *listenerv3.Filter {
 		return &listenerv3.Filter{Name: "t", ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: shortened(packed(config))}}
 	}
@@ -56,19 +62,34 @@ func forwardingOf(listener string) forwarding {
 			StatPrefix: wire.InternalTLSCluster, ClusterSpecifier: &tcpproxyv3.TcpProxy_Cluster{Cluster: cluster}, IdleTimeout: durationpb.New(forwardedIdle),
 		}
 	}
-	open, verifying := proxyTo(internalClusterOf(listener)), proxyTo(internalClusterOf(listener))
-	if listener == ListenerHTTPS {
-		open = proxyTo(wire.InternalTLSCluster)
+	open, verifying := []*listenerv3.Filter{filter(proxyTo(wire.InternalTLSCluster))}, proxyTo(internalClusterOf(listener))
+	state := &setfilterstatev3.Config{}
+	if listener != ListenerHTTPS {
+		state.OnNewConnection = []*filterstatev3.FilterStateValue{forwardedState(ListenerKey, id)}
+		open = []*listenerv3.Filter{filter(state), filter(proxyTo(internalClusterOf(listener)))}
 	}
 	// The state is copied when the proxy connects.
 	verifying.UpstreamConnectMode = tcpproxyv3.UpstreamConnectMode_ON_DOWNSTREAM_TLS_HANDSHAKE
 	verifying.MaxEarlyDataBytes = wrapperspb.UInt32(forwardedBuffer)
-	handshake := &setfilterstatev3.Config{OnDownstreamTlsHandshake: []*filterstatev3.FilterStateValue{
+	state.OnDownstreamTlsHandshake = []*filterstatev3.FilterStateValue{
 		forwardedState(FilterChainKey, sslSecret("%FILTER_CHAIN_NAME%")),
 		forwardedState(peerCertKey, "%DOWNSTREAM_PEER_CERT%"),
 		forwardedState(sniKey, "%REQUESTED_SERVER_NAME%"),
-	}}
-	return forwarding{[]*listenerv3.Filter{filter(open)}, []*listenerv3.Filter{filter(handshake), filter(verifying)}}
+	}
+	return forwarding{open, []*listenerv3.Filter{filter(state), filter(verifying)}}
+}
+
+// listenerIDOf returns the id that a chain with filters writes into the filter state.
+func listenerIDOf(c *listenerv3.FilterChain) (id string, err error) {
+	_, err = editFilter(c.GetFilters(), &setfilterstatev3.Config{}, func(state *setfilterstatev3.Config) error {
+		for _, v := range state.GetOnNewConnection() {
+			if v.GetObjectKey() == ListenerKey {
+				id = v.GetFormatString().GetTextFormatSource().GetInlineString()
+			}
+		}
+		return nil
+	})
+	return id, err
 }
 
 // forwardedState is a value that reaches the internal listener. Envoy's pool gives all its connections the state of
@@ -81,23 +102,25 @@ func forwardedState(key, format string) *filterstatev3.FilterStateValue {
 
 // chain returns the forwarding form of a compiled chain, named by the id of its ssl.
 func (f forwarding) chain(id string, c *listenerv3.FilterChain) *listenerv3.FilterChain {
-	filters, socket := f.open, "t"
-	if verifiesClients(c) {
-		filters, socket = f.verifying, c.GetTransportSocket().GetName() // see socketOf
-	}
 	context := shortened(c.GetTransportSocket().GetTypedConfig())
-	return &listenerv3.FilterChain{
+	out := &listenerv3.FilterChain{
 		Name:            id,
-		Filters:         filters,
-		TransportSocket: &corev3.TransportSocket{Name: socket, ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: context}},
+		Filters:         f.open,
+		TransportSocket: &corev3.TransportSocket{Name: "t", ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: context}},
 	}
+	if verifiesClients(c) {
+		out.Filters, out.TransportSocketConnectTimeout = f.verifying, durationpb.New(handshakeTimeout)
+		out.TransportSocket.Name = c.GetTransportSocket().GetName() // see socketOf
+	}
+	return out
 }
 
-// receivingHandshake returns the filters of an internal listener that takes the name of the chain, the client's certificate and the SNI
-// from the forwarded state.
-func receivingHandshake(filters []*listenerv3.Filter) ([]*listenerv3.Filter, error) {
+// receivingHandshake returns the filters of a listener's internal one, which rely on the forwarded state.
+func receivingHandshake(listener string, filters []*listenerv3.Filter) ([]*listenerv3.Filter, error) {
 	filters, err := editFilter(filters, &setfilterstatev3.Config{}, func(state *setfilterstatev3.Config) error {
-		state.OnNewConnection = slices.DeleteFunc(state.OnNewConnection, func(v *filterstatev3.FilterStateValue) bool { return v.GetObjectKey() == FilterChainKey })
+		state.OnNewConnection = slices.DeleteFunc(state.OnNewConnection, func(v *filterstatev3.FilterStateValue) bool {
+			return v.GetObjectKey() == FilterChainKey || (v.GetObjectKey() == ListenerKey && listener != ListenerHTTPS)
+		})
 		return nil
 	})
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	"google.golang.org/protobuf/proto"
@@ -109,6 +110,19 @@ func TestSharedForEnvoy_NewCertificatesChangeNoChain(t *testing.T) {
 			}
 			chainsBefore, internalBefore = chains, internal
 		}
+	}
+}
+
+// No connection manager has such a connection yet, whose idle timeout would end it.
+func TestSharedForEnvoy_HandshakesWithAClientCAHaveATimeout(t *testing.T) {
+	outer, _, err := compile.SharedForEnvoy(tlsListenersAfter(t, 7, growingSsls[:2])[1][compile.ListenerHTTPS])
+	l := &listenerv3.Listener{}
+	if err := errors.Join(err, proto.Unmarshal(outer, l)); err != nil {
+		t.Fatal(err)
+	}
+	at := slices.IndexFunc(l.GetFilterChains(), func(c *listenerv3.FilterChain) bool { return c.GetName() == "c" })
+	if at < 0 || l.GetFilterChains()[at].GetTransportSocketConnectTimeout().AsDuration() != time.Minute {
+		t.Errorf("the chain at %d has no timeout of a minute", at)
 	}
 }
 

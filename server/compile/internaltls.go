@@ -2,6 +2,7 @@ package compile
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -114,7 +115,7 @@ func (f forwarder) internalListener(outer *listenerv3.Listener, chains []*listen
 		seen[len(proxies) > 0] = true
 		filters, err := editFilter(c.GetFilters(), &hcmv3.HttpConnectionManager{}, assumeHTTPS)
 		if err == nil && f.all {
-			filters, err = receivingHandshake(filters)
+			filters, err = receivingHandshake(f.listener, filters)
 		}
 		if err != nil {
 			return nil, err
@@ -169,7 +170,14 @@ func editFilter[M proto.Message](filters []*listenerv3.Filter, config M, edit fu
 // costs less per request. The oldest ssl always has both kinds of chain, and only the matcher
 // changes with the number of ssls, which drains nothing.
 func (f forwarder) terminating(chains []*listenerv3.FilterChain, several bool) ([]*listenerv3.FilterChain, *chainMatcher, error) {
-	forwarding := forwardingOf(f.listener)
+	if len(chains) == 0 {
+		return nil, nil, errors.New("it has no filter chain")
+	}
+	listenerID, err := listenerIDOf(chains[0])
+	if err != nil {
+		return nil, nil, err
+	}
+	forwarding := forwardingOf(f.listener, listenerID)
 	var out []*listenerv3.FilterChain
 	var proxies []*corev3.CidrRange
 	var choices []chainChoice

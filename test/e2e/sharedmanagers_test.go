@@ -332,6 +332,41 @@ func TestSharedManagers_ShortConnectionsLoseNoData(t *testing.T) {
 	}
 }
 
+// A client can delay the end of its handshake until the port belongs to another listener.
+func TestSharedManagers_AHandshakeKeepsItsListener(t *testing.T) {
+	t.Parallel()
+	site := newSiteHere(t)
+	site.drainSeconds = 600
+	s := newTenantSite(t, site, "handover")
+	s.served = []*plane{s.startEnvoyAt(t, s.id, envoys[0], "127.0.0.10")}
+	port := planePorts(t)[0]
+	to := atPort(s.served[0].gate.HTTPS, port)
+	giveTo := func(tenant string) {
+		ssls := s.ssl(tenant+"1", "one.test", tenant) + s.ssl(tenant+"2", "two.test", tenant)
+		s.apply(fmt.Sprintf(`
+listeners: [{id: %s, port: %d, protocol: https, ssl_ids: [%[1]s1, %[1]s2]}]
+routes: [{id: %[1]s, uri: /*, listener_ids: [%[1]s], UPSTREAM}]
+ssls:
+`, tenant, port) + strings.ReplaceAll(ssls, "snis:", "type: listener, snis:"))
+		s.expect(handshake{to: to, config: s.tlsConfig("two.test", tenant)}, "200", "other.test")
+	}
+	giveTo("a")
+	config := s.tlsConfig("two.test", "a")
+	present := config.GetClientCertificate
+	config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		giveTo("b")
+		return present(request)
+	}
+	conn, err := tls.Dial("tcp", to, config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if status, _ := (&tlsClient{conn, bufio.NewReader(conn)}).get(t, "other.test", "/"); status != http.StatusNotFound {
+		t.Errorf("status %d for a route of the next listener", status)
+	}
+}
+
 func TestSharedManagers_AChangedCAClosesItsConnections(t *testing.T) {
 	t.Parallel()
 	site := newSiteHere(t)
