@@ -144,6 +144,22 @@ func (s *State) Groups() iter.Seq[*Group] {
 	}
 }
 
+// ChangedGroups yields, by id, the groups that differ from those of another state, with nil for one that s lacks. A nil
+// state has no groups. If one state was derived from the other, it costs O(changed groups).
+func (s *State) ChangedGroups(since *State) iter.Seq2[string, *Group] {
+	from := radix.New[*Group]()
+	if since != nil {
+		from = since.groups
+	}
+	return func(yield func(string, *Group) bool) {
+		for id := range radix.Changes(from.Root(), s.groups.Root()) {
+			if g, _ := s.groups.Get(id); !yield(string(id), g) {
+				return
+			}
+		}
+	}
+}
+
 // Lookup resolves a full path, `<control_plane_key_prefix>/<kind>/<id>`.
 func (s *State) Lookup(path string) (*Group, *Entry, bool) {
 	prefix, id, found := s.prefixes.Root().LongestPrefix([]byte(path))

@@ -9,7 +9,10 @@ import (
 // is withheld, or has been deleted since.
 func (p *Publisher) Published(st *state.State) bool {
 	now := p.cfg.Store.State()
-	for g := range st.Groups() {
+	for _, g := range st.ChangedGroups(p.checked.Load()) {
+		if g == nil {
+			continue
+		}
 		current, ok := now.Group(g.ID())
 		if !ok || current.ID() != g.ID() || Uncommitted(current) || p.Withheld(g.ID()) != "" {
 			continue
@@ -18,6 +21,7 @@ func (p *Publisher) Published(st *state.State) bool {
 			return false
 		}
 	}
+	p.checked.Store(st)
 	return true
 }
 

@@ -58,6 +58,8 @@ type Publisher struct {
 	ready   atomic.Bool
 	trials  chan struct{} // holds a token for each running trial
 	blanks  blanks
+	// checked is the last state for which Published was true. It stays true for the groups of that state.
+	checked atomic.Pointer[state.State]
 
 	mu     sync.RWMutex
 	groups map[string]*group // by id

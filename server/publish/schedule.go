@@ -19,6 +19,7 @@ type scheduler struct {
 	// publish makes a state the served one; nil stands for a deleted group.
 	publish func(id string, next *state.Group)
 
+	scanned *state.State
 	tasks   map[string]*task // by group id
 	queue   []*task          // those that wait for a goroutine, oldest first
 	running int
@@ -66,27 +67,17 @@ func (s *scheduler) run(ctx context.Context, store Store, wake <-chan struct{}, 
 	}
 }
 
-// scan queues every group that differs from the state. An unchanged group costs one comparison of
-// pointers.
+// scan queues every group that differs from the last scanned state.
 func (s *scheduler) scan(st *state.State) {
-	n := 0
-	for next := range st.Groups() {
-		n++
-		t := s.tasks[next.ID()]
+	for id, next := range st.ChangedGroups(s.scanned) {
+		t := s.tasks[id]
 		if t == nil {
-			t = &task{id: next.ID()}
-			s.tasks[t.id] = t
+			t = &task{id: id}
+			s.tasks[id] = t
 		}
 		s.want(t, next)
 	}
-	if len(s.tasks) == n {
-		return
-	}
-	for id, t := range s.tasks {
-		if found, ok := st.Group(id); !ok || found.ID() != id {
-			s.want(t, nil)
-		}
-	}
+	s.scanned = st
 }
 
 func (s *scheduler) want(t *task, next *state.Group) {
