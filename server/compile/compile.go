@@ -85,6 +85,8 @@ type Compiled struct {
 	// partsOf where each object's stand.
 	parts   *radix.Tree[part]
 	partsOf *radix.Tree[[]string]
+	// keysByAge orders the parts of API keys that partsAt lists, the oldest first: see ageKey.
+	keysByAge *radix.Tree[struct{}]
 	// out holds what was compiled, raw the xds_resources also by their ids.
 	out, raw  *radix.Tree[*Resource]
 	*findings // a pointer keeps Compiled comparable
@@ -137,6 +139,8 @@ func emptyWith(f *fixed) *Compiled {
 		partsOf:  radix.New[[]string](),
 		out:      radix.New[*Resource](),
 		raw:      radix.New[*Resource](),
+
+		keysByAge: radix.New[struct{}](),
 	}
 }
 

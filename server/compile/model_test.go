@@ -253,41 +253,46 @@ func TestNext_EqualsFull(t *testing.T) {
 			view, changes := w.change(rt, t)
 			w.step(rt, view, changes)
 		}
-		view := w.store.group().View()
-		compiled, delta, problems := compile.Full(view)
-		if want, got := closedObjects(compiled), closedObjects(w.compiled); !slices.Equal(want, got) {
-			rt.Fatalf("closed by steps: %v\nby Full: %v", got, want)
-		}
-		if w.compiled.Size() != compiled.Size() || w.compiled.DefaultLimit() != compiled.DefaultLimit() {
-			rt.Fatalf("size and limit by steps: %d, %d; by Full: %d, %d", w.compiled.Size(), w.compiled.DefaultLimit(), compiled.Size(), compiled.DefaultLimit())
-		}
-		full := map[compile.Key]compile.Resource{}
-		for _, r := range delta.Upsert {
-			full[r.Key] = r
-		}
-		for k, r := range full {
-			have, found := w.client[k]
-			if !found {
-				rt.Fatalf("%v is in Full only", k)
-			}
-			if string(have.Body) != string(r.Body) || have.View != r.View {
-				rt.Fatalf("%v differs: by steps\n%v\nby Full\n%v", k, message(t, have), message(t, r))
-			}
-		}
-		for k := range w.client {
-			if _, found := full[k]; !found {
-				rt.Fatalf("%v is there by steps only", k)
-			}
-		}
-		if len(problems) == 0 {
-			return
-		}
-		for _, p := range problems {
-			if p.Object.ID == "" || p.Message == "" || p.Code == "" {
-				rt.Fatalf("a problem without object, code or message: %+v", p)
-			}
-		}
+		w.equalsFull(rt, t)
 	})
+}
+
+// equalsFull compares the world with a full compilation.
+func (w *world) equalsFull(rt *rapid.T, t *testing.T) {
+	view := w.store.group().View()
+	compiled, delta, problems := compile.Full(view)
+	if want, got := closedObjects(compiled), closedObjects(w.compiled); !slices.Equal(want, got) {
+		rt.Fatalf("closed by steps: %v\nby Full: %v", got, want)
+	}
+	if w.compiled.Size() != compiled.Size() || w.compiled.DefaultLimit() != compiled.DefaultLimit() {
+		rt.Fatalf("size and limit by steps: %d, %d; by Full: %d, %d", w.compiled.Size(), w.compiled.DefaultLimit(), compiled.Size(), compiled.DefaultLimit())
+	}
+	full := map[compile.Key]compile.Resource{}
+	for _, r := range delta.Upsert {
+		full[r.Key] = r
+	}
+	for k, r := range full {
+		have, found := w.client[k]
+		if !found {
+			rt.Fatalf("%v is in Full only", k)
+		}
+		if string(have.Body) != string(r.Body) || have.View != r.View {
+			rt.Fatalf("%v differs: by steps\n%v\nby Full\n%v", k, message(t, have), message(t, r))
+		}
+	}
+	for k := range w.client {
+		if _, found := full[k]; !found {
+			rt.Fatalf("%v is there by steps only", k)
+		}
+	}
+	if len(problems) == 0 {
+		return
+	}
+	for _, p := range problems {
+		if p.Object.ID == "" || p.Message == "" || p.Code == "" {
+			rt.Fatalf("a problem without object, code or message: %+v", p)
+		}
+	}
 }
 
 // change commits a random transaction.

@@ -38,6 +38,9 @@ func partAt(p plugin.Part, owner resource.Key) string {
 	return p.Plugin + "\x00" + p.Name + "\x00" + unique + "\x00" + at
 }
 
+// uniqueOf returns the prefix of a result of partAt that the parts with the same unique value have in common.
+func uniqueOf(at []byte) []byte { return at[:bytes.LastIndexByte(at, 0)+1] }
+
 // share sets what an object adds to shared configurations.
 func (t *txn) share(owner resource.Key, parts []plugin.Part) {
 	had, _ := t.partsOf.Get([]byte(owner.String()))
@@ -233,7 +236,7 @@ func partsAt(parts *radix.Node[part], prefix string) []part {
 	var out []part
 	var last []byte
 	parts.WalkPrefix([]byte(prefix), func(at []byte, p part) bool {
-		if unique := at[:bytes.LastIndexByte(at, 0)]; !bytes.Equal(unique, last) {
+		if unique := uniqueOf(at); !bytes.Equal(unique, last) {
 			out, last = append(out, p), unique
 		}
 		return false

@@ -58,6 +58,8 @@ type txn struct {
 	challenges *challenges
 	// manyKeys is that of the result. It is set when all parts are known.
 	manyKeys bool
+	// keysByAge is that of the result once fewKeys has run.
+	keysByAge *radix.Tree[struct{}]
 	// keepsSlashes is that of the result.
 	keepsSlashes bool
 
@@ -80,7 +82,7 @@ func (c *Compiled) txn(v state.View) *txn {
 	plugins := pluginsOfGroup(c.fixed.plugins, v)
 	return &txn{
 		from: c, view: v, plugins: plugins, acceptance: newAcceptance(plugins),
-		tree: c.tree.txn(), routes: c.routes.Txn(), owned: c.owned.Txn(), parts: c.parts.Txn(), partsOf: c.partsOf.Txn(),
+		tree: c.tree.txn(), routes: c.routes.Txn(), owned: c.owned.Txn(), parts: c.parts.Txn(), partsOf: c.partsOf.Txn(), keysByAge: c.keysByAge,
 		out: c.out.Txn(), raw: c.raw.Txn(), challenges: c.challenges, bodyLimit: c.bodyLimit, keepsSlashes: plugins.KeepsSlashes(),
 		todo: map[string]struct{}{}, touched: map[Key]*Resource{}, stale: map[string]struct{}{},
 		changed: map[resource.Key]struct{}{}, checked: map[resource.Key]resource.Problems{}, consumers: map[string]bool{},
@@ -427,7 +429,7 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next := &Compiled{
 		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), ingress: t.view.Ingress(), manyKeys: t.manyKeys, keepsSlashes: t.keepsSlashes,
 		tree: t.after, redirect: t.redirect, bodyLimit: t.bodyLimit, challenges: t.challenges, routes: t.routes.Commit(), owned: t.owned.Commit(),
-		parts: t.parts.Commit(), partsOf: t.partsOf.Commit(),
+		parts: t.parts.Commit(), partsOf: t.partsOf.Commit(), keysByAge: t.keysByAge,
 		out: t.out.Commit(), raw: t.raw.Commit(), findings: &findings{leftShards: t.from.manyKeys && !t.manyKeys},
 		usage: usage{t.view, t.allowance, t.meter.size, t.expansion()},
 	}

@@ -1,10 +1,12 @@
 package compile
 
 import (
-	"cmp"
+	"bytes"
+	"encoding/binary"
 	"slices"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/radix"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -87,34 +89,54 @@ func (t *txn) chainsChanged() bool {
 	return t.manyKeys != t.from.manyKeys
 }
 
-func (t *txn) keysChanged() bool {
-	for name := range t.stale {
-		if plugin.IsKeyShard(name) {
-			return true
-		}
-	}
-	return false
-}
-
 // fewKeys compiles the keys for TLS filter chains of a group with few keys. Once the group has
 // many, only draining chains use it. It then holds the oldest keys, which those chains knew.
 func (t *txn) fewKeys() {
-	if !t.start && !t.keysChanged() {
+	if t.keysByAge = t.from.keysByAgeWith(t.parts.Root()); !t.start && t.keysByAge == t.from.keysByAge {
 		return
 	}
 	var oldest []part
 	length := 0
-	for _, p := range partsAt(t.parts.Root(), keyParts) {
-		at, _ := slices.BinarySearchFunc(oldest, p.created+1, func(q part, created uint64) int { return cmp.Compare(q.created, created) })
-		if length >= plugin.FewBytes && at == len(oldest) {
-			continue
-		}
-		oldest, length = slices.Insert(oldest, at, p), length+len(p.config)
-		for last := len(oldest) - 1; length-len(oldest[last].config) >= plugin.FewBytes; last-- {
-			oldest, length = oldest[:last], length-len(oldest[last].config)
-		}
-	}
+	t.keysByAge.Root().Walk(func(key []byte, _ struct{}) bool {
+		p, _ := t.parts.Get(key[ageBytes:])
+		oldest, length = append(oldest, p), length+len(p.config)
+		return length >= plugin.FewBytes
+	})
 	r := extension(plugin.FewKeys, plugin.HoldingKeys(joined(nil, oldest)), nil)
 	r.Origins = originsOf(oldest)
 	t.put(r)
+}
+
+// keysByAgeWith returns what c.keysByAge becomes with other parts. It is the same tree if no part of a key differs.
+func (c *Compiled) keysByAgeWith(parts *radix.Node[part]) *radix.Tree[struct{}] {
+	index := c.keysByAge.Txn()
+	var last []byte
+	for changed := range radix.Changes(c.parts.Root(), parts) {
+		value := uniqueOf(changed)
+		if !bytes.HasPrefix(changed, []byte(keyParts)) || bytes.Equal(value, last) {
+			continue
+		}
+		last = value
+		if key, found := ageKey(c.parts.Root(), value); found {
+			index.Delete(key)
+		}
+		if key, found := ageKey(parts, value); found {
+			index.Insert(key, struct{}{})
+		}
+	}
+	return index.Commit()
+}
+
+// ageBytes is the length of the revision in an ageKey.
+const ageBytes = 8
+
+// ageKey returns the key in keysByAge of the part that has a unique value: the revision that created it, and where it stands.
+func ageKey(parts *radix.Node[part], value []byte) (key []byte, found bool) {
+	parts.WalkPrefix(value, func(at []byte, p part) bool {
+		if found = len(uniqueOf(at)) == len(value); found {
+			key = append(binary.BigEndian.AppendUint64(make([]byte, 0, ageBytes+len(at)), p.created), at...)
+		}
+		return found
+	})
+	return key, found
 }
