@@ -276,7 +276,7 @@ func (c *control) receive(server string, resp *musterv1.AttendResponse) {
 		c.cutOff = ""
 		c.watchTraffic(resp.GetTrafficWatches()) // relays that follow each other must not keep a watch alive
 	}
-	if resp.GetReceived() != 0 {
+	if resp.GetReceived() != 0 && !c.reports.brief {
 		c.noteLag(resp.GetNewer(), route.GetBehind())
 	}
 	if resp.GetGroups() != nil {

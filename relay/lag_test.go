@@ -62,7 +62,7 @@ func TestRelay_BehindIsNotReadyAndSendsDataPlanesElsewhere(t *testing.T) {
 	ready := func(want bool) func() bool {
 		return func() bool {
 			for _, r := range []*testRelay{stuck, below, agent} {
-				r.groups.published.Add(1) // makes it report now
+				r.groups.published.requireWhole() // makes it report now
 			}
 			return (stuck.Ready() == nil) == want && (below.Ready() == nil) == want && (agent.control.behind() == nil) == want && agent.Ready() == nil
 		}
@@ -91,7 +91,7 @@ func TestRelay_UpstreamThatConfirmsNothingCountsAsLost(t *testing.T) {
 	r := newRelay(t, "r", []string{c.addr()}, responses.of("Attend"), func(cfg *Config) { cfg.Upstreaming.FirstResponse = 300 * time.Millisecond })
 	cutOff := func(want bool) func() bool {
 		return func() bool {
-			r.groups.published.Add(1) // makes it report now
+			r.groups.published.requireWhole() // makes it report now
 			return r.control.Route().GetCutOff() == want
 		}
 	}
@@ -172,7 +172,7 @@ func TestRelay_AgentLeavesAStaleSourceBehindALoadBalancer(t *testing.T) {
 	revisions.Store(true)
 	rev := c.service("edge", "s", 81)
 	testwait.Until(t, "the change arrives, and the agent reports to the server", func() bool {
-		stuck.groups.published.Add(1) // makes it report now
+		stuck.groups.published.requireWhole() // makes it report now
 		return p.at(rev)() && len(agent.control.Route().GetRelays()) == 1 && !agent.control.Route().GetCutOff()
 	})
 }

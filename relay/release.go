@@ -177,7 +177,7 @@ func (s *subscriptions) releaseUnused(passed time.Duration) bool {
 		s.log.Info("released a group that is neither listed nor used", "carries", sub.id)
 	}
 	if len(unused) > 0 {
-		s.published.Add(1)
+		s.published.requireWhole()
 	}
 	return len(unused) > 0
 }

@@ -3,8 +3,10 @@ package relay
 import (
 	"context"
 	"crypto/tls"
+	"maps"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,12 +17,13 @@ import (
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/wire"
 )
 
 const (
 	// reportInterval is how long changes are collected before a report, reportUrgent while somebody
 	// upstream waits for acknowledgements. An immediate report would hold only the first data planes
-	// that have a change, and delay the others. reportIdle is the longest time between two reports.
+	// that have a change, and delay the others. reportIdle is the longest time between two whole reports.
 	reportInterval = 250 * time.Millisecond
 	reportUrgent   = 25 * time.Millisecond
 	reportIdle     = 5 * time.Second
@@ -59,9 +62,48 @@ type reporter struct {
 	since       uint64 // the upstream has the fleet's changes up to here
 	until       uint64 // the pending report has those up to here
 	more        bool   // the last report had no room for all changes
-	served      uint64 // the publications in the last report
-	last        time.Time
+	canBrief    bool   // the upstream accepts brief reports; its first response decides
+	brief       bool   // the last report was one
+	selfChanged bool   // the relay's certificate or dependencies, since the last report
+	relaysSince uint64 // the upstream has the versions of the relays below up to here
+	lastWhole   time.Time
 	changed     time.Time // since when there is something to report; zero when there is nothing
+}
+
+// unreported has the versions that the relay has published since its last report. It is safe for concurrent use.
+type unreported struct {
+	mu         sync.Mutex
+	versions   map[string]*musterv1.RelayedVersion // by group
+	needsWhole bool                                // they do not suffice: the relay has begun or ceased to serve a group
+}
+
+func (u *unreported) add(group string, v wire.Version, first bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.versions == nil {
+		u.versions = map[string]*musterv1.RelayedVersion{}
+	}
+	u.versions[group], u.needsWhole = &musterv1.RelayedVersion{Group: group, Epoch: v.Epoch, Revision: v.Revision}, u.needsWhole || first
+}
+
+func (u *unreported) requireWhole() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.needsWhole = true
+}
+
+func (u *unreported) empty() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return len(u.versions) == 0 && !u.needsWhole
+}
+
+func (u *unreported) take() (versions []*musterv1.RelayedVersion, needsWhole bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	versions, needsWhole = slices.Collect(maps.Values(u.versions)), u.needsWhole
+	u.versions, u.needsWhole = nil, false
+	return versions, needsWhole
 }
 
 // goodbye lets another goroutine announce the relay's stop.
@@ -97,12 +139,12 @@ func (r *reporter) begin() {
 // answered handles a response of the upstream.
 func (r *reporter) answered(resp *musterv1.AttendResponse) {
 	if r.number == 0 {
-		// An agent has one data plane.
-		r.batches = resp.GetAcceptsCohorts() && !r.agent
+		// An agent has one data plane and one group.
+		r.batches, r.canBrief = resp.GetAcceptsCohorts() && !r.agent, resp.GetAcceptsBrief() && !r.agent
 	}
 	r.fleet.ReportSingly(resp.GetUnknown())
 	r.urgent = resp.GetUrgent()
-	r.fleet.SetUpstreamWaiting(r.urgent) // the relays below
+	r.fleet.SetUpstreamWaitingFor(resp.GetUrgentGroups(), r.urgent) // the relays below
 	if r.pending && resp.GetReceived() == r.number {
 		r.pending, r.since = false, r.until
 		if r.stopped && !r.more {
@@ -120,30 +162,32 @@ func (r *reporter) due(answered bool, now time.Time) *musterv1.RelayReport {
 	if r.urgent {
 		wait = min(wait, max(reportUrgent, time.Duration(r.planes)*reportPerPlane))
 	}
-	published := r.groups.published.Load()
-	renewed, stopping := false, r.goodbye.wanted.Load()
+	stopping := r.goodbye.wanted.Load()
 	if now.Sub(r.checked) >= selfCheckInterval {
-		r.checked, renewed = now, r.renewed()
-		renewed = r.updateDependencies() || renewed
+		renewed, failing := r.renewed(), r.updateDependencies()
+		r.checked, r.selfChanged = now, r.selfChanged || renewed || failing
 		r.updateHealth()
 	}
-	if r.changed.IsZero() && (r.fleet.Changes() != r.since || published != r.served || renewed) {
+	if r.changed.IsZero() && (r.fleet.Changes() != r.since || !r.groups.published.empty() || r.selfChanged) {
 		r.changed = now
 	}
-	switch {
-	case r.last.IsZero(), r.more, stopping && !r.stopped, now.Sub(r.last) >= reportIdle:
-	case r.changed.IsZero() || now.Sub(r.changed) < wait:
+	whole := r.lastWhole.IsZero() || stopping && !r.stopped || now.Sub(r.lastWhole) >= reportIdle
+	if !whole && !r.more && (r.changed.IsZero() || now.Sub(r.changed) < wait) {
 		return nil
 	}
-	r.changed, r.stopped, r.planes = time.Time{}, stopping, 0
-	for _, v := range r.groups.versions() {
+	r.changed, r.stopped = time.Time{}, stopping
+	report := r.fleet.Report(r.since, r.batches)
+	relays := r.relays(whole)
+	if !r.brief {
+		r.lastWhole, r.planes = now, 0
+	}
+	for _, v := range relays[0].GetGroups() {
 		r.planes = max(r.planes, r.fleet.LiveHere(v.GetGroup()))
 	}
-	report := r.fleet.Report(r.since, r.batches)
 	r.number++
-	r.pending, r.until, r.more, r.served, r.last = true, report.Until, report.More, published, now
+	r.pending, r.until, r.more = true, report.Until, report.More
 	return &musterv1.RelayReport{
-		Number: r.number, DataPlanes: report.DataPlanes, Cohorts: report.Cohorts, Relays: r.relays(), TurnedAway: r.fleet.TurnedAwayHere(),
+		Number: r.number, DataPlanes: report.DataPlanes, Cohorts: report.Cohorts, Relays: relays, Brief: r.brief, TurnedAway: r.fleet.TurnedAwayHere(),
 	}
 }
 
@@ -186,13 +230,22 @@ func (r *reporter) renewed() bool {
 	return true
 }
 
-// relays returns this relay, then those below it, which may have its id in another group.
-func (r *reporter) relays() []*musterv1.RelayState {
+// relays returns this relay, then those below it, which may have its id in another group. It sets r.brief if their new
+// versions suffice.
+func (r *reporter) relays(whole bool) []*musterv1.RelayState {
+	versions, needsWhole := r.groups.published.take()
+	if whole || needsWhole || r.selfChanged || !r.canBrief {
+		r.relaysSince, r.selfChanged = 0, false
+	}
+	var below []*musterv1.RelayState
+	if below, r.relaysSince, r.brief = r.fleet.RelaysSince(r.relaysSince); r.brief {
+		return append([]*musterv1.RelayState{{Id: r.id, Groups: versions}}, below...)
+	}
 	out := []*musterv1.RelayState{{
 		Id: r.id, Connected: true, Version: r.version, Level: uint32(level.Newest), Groups: r.groups.versions(),
 		Stopped: r.stopped, Certificate: r.certificate, Loopback: r.loopback, FailingDependencies: r.own,
 	}}
-	for _, s := range r.fleet.RelayStates() {
+	for _, s := range below {
 		if s.GetRelay() == "" {
 			s.Relay = r.id
 		}

@@ -76,9 +76,8 @@ type subscriber struct {
 	metrics  *metrics
 	disk     *disk.Disk
 	// run starts a part of the relay, which ends with its context.
-	run func(func(ctx context.Context) error)
-	// published counts publications: the reporter sees by it that there is news.
-	published atomic.Uint64
+	run       func(func(ctx context.Context) error)
+	published unreported
 	secrets   *secretWatch
 }
 
@@ -157,7 +156,6 @@ func (p publication) publish(s *snapshot.Snapshot) {
 	p.fleet.Published(s.Group(), v)
 	p.hub.Publish(s)
 	p.sub.servedGroup.Store(new(s.GroupCreated()))
-	p.sub.served.Store(&v)
-	p.published.Add(1)
+	p.published.add(s.Group(), v, p.sub.served.Swap(&v) == nil)
 	p.metrics.served(s.Group(), v)
 }

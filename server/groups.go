@@ -11,7 +11,7 @@ import (
 
 	"github.com/musterhq/muster/manifest"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/server/publish"
+	"github.com/musterhq/muster/server/internal/grouplist"
 	"github.com/musterhq/muster/server/relayapi"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/server/xdsport"
@@ -22,52 +22,31 @@ import (
 type servedGroups struct{ srv *Server }
 
 var (
-	_ xdsport.Groups  = servedGroups{}
-	_ relayapi.Polled = servedGroups{}
+	_ xdsport.Groups     = servedGroups{}
+	_ grouplist.Offering = servedGroups{}
 )
+
+// Offer implements grouplist.Offering.
+func (g servedGroups) Offer() (grouplist.Offer, error) {
+	if !g.srv.pub.Ready() || g.srv.store.Diverged() != nil {
+		return grouplist.Offer{}, errNotServing
+	}
+	return g.srv.offered.update(g.srv.store), nil
+}
 
 // Groups implements relayapi.Groups.
 func (g servedGroups) Groups() ([]*musterv1.RelayedGroup, error) {
-	if !g.srv.pub.Ready() || g.srv.store.Diverged() != nil {
-		return nil, errNotServing
-	}
-	var out []*musterv1.RelayedGroup
-	for group := range g.srv.store.State().Groups() {
-		if publish.Uncommitted(group) {
-			continue // a relay would wait for it, and not be ready for the others
-		}
-		meta := group.Meta()
-		if meta.GetTemplate() != "" {
-			continue
-		}
-		out = append(out, &musterv1.RelayedGroup{
-			Id: group.ID(), Name: meta.GetName(), Labels: meta.GetLabels(), CreatedAt: meta.GetCreatedAt(),
-			GrpcClients: g.srv.grpcGroups.has(group.ID()),
-		})
-	}
-	return out, nil
-}
-
-// Pending returns the groups that Groups omits.
-func (g servedGroups) Pending() (out []*musterv1.RelayedGroup) {
-	for group := range g.srv.store.State().Groups() {
-		if publish.Uncommitted(group) && group.Meta().GetTemplate() == "" {
-			out = append(out, &musterv1.RelayedGroup{Id: group.ID(), CreatedAt: group.Meta().GetCreatedAt()})
-		}
-	}
-	return out
+	offer, err := g.Offer()
+	return offer.Served.All(), err
 }
 
 // Watch implements relayapi.Groups.
 func (g servedGroups) Watch() (<-chan struct{}, func()) { return g.srv.store.Watch() }
 
-// Changes implements relayapi.Polled.
-func (g servedGroups) Changes() uint64 { return g.srv.grpcGroups.changes.Load() }
-
 // Subscribe implements xds.Source.
 func (g servedGroups) Subscribe(group string, node *corev3.Node, wake func()) (xds.Feed, error) {
 	if xds.Proxyless(node) {
-		g.srv.grpcGroups.add(group)
+		g.srv.offered.update(g.srv.store, group)
 	}
 	return g.srv.pub.Subscribe(group, node, wake)
 }

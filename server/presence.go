@@ -86,11 +86,14 @@ type peerPresence struct {
 	merging sync.Mutex // held while the outcome of a request reaches the fleet; guards removed
 	removed bool
 
-	asking sync.Mutex // held during a request; guards the next three
-	// instance, since and unknown come from its last answer.
-	instance string
-	since    uint64
-	unknown  []*musterv1.DataPlaneSet
+	asking sync.Mutex // held during a request; guards the next five
+	// These come from its last answer.
+	instance    string
+	since       uint64
+	unknown     []*musterv1.DataPlaneSet
+	relaysSince uint64
+	// allRelaysAt is when an answer last had all relays. Only such answers say when each was last seen.
+	allRelaysAt time.Time
 
 	mu             sync.Mutex
 	version, admin string
@@ -112,17 +115,18 @@ func newPresence(store peerStore, registry *fleet.Registry, dataDir, version, ad
 // answer answers the request of another server.
 func (p *presence) answer(req *musterv1.PresenceRequest) *musterv1.PresenceResponse {
 	p.fleet.MergeForgotten(req.GetForgotten())
-	since := req.GetSince()
+	since, relaysSince := req.GetSince(), req.GetRelaysSince()
 	if req.GetInstance() != p.instance {
-		since = 0
+		since, relaysSince = 0, 0
 	} else {
 		p.fleet.ReportSingly(req.GetUnknown())
 	}
 	report := p.fleet.Report(since, req.GetAcceptsCohorts())
+	relays, relaysUntil, brief := p.fleet.RelaysSince(relaysSince)
 	return &musterv1.PresenceResponse{
 		Instance: p.instance, Until: report.Until, More: report.More, DataPlanes: report.DataPlanes, Cohorts: report.Cohorts,
-		Version: p.version, AdminAddress: p.admin,
-		Relays: p.fleet.RelayStates(), TurnedAway: p.fleet.TurnedAwayHere(), NewestEntry: raftstore.NewestEntry, Level: uint32(level.Newest),
+		Version: p.version, AdminAddress: p.admin, Relays: relays, RelaysUntil: relaysUntil, Brief: brief,
+		TurnedAway: p.fleet.TurnedAwayHere(), NewestEntry: raftstore.NewestEntry, Level: uint32(level.Newest),
 		XdsAddress: p.xds, FailingDependencies: p.fleet.Dependencies().Failing(), TrafficWatches: p.ownWatches(),
 	}
 }
@@ -248,7 +252,12 @@ func (p *presence) merge(peer *peerPresence, resp *musterv1.PresenceResponse, er
 	}
 	peer.answered(resp, p.now())
 	p.watchTraffic(resp.GetTrafficWatches())
-	p.fleet.MergePeerRelays(peer.id, resp.GetRelays())
+	if peer.relaysSince = resp.GetRelaysUntil(); resp.GetBrief() {
+		p.fleet.MergePeerProgress(peer.id, resp.GetRelays())
+	} else {
+		peer.allRelaysAt = p.now()
+		p.fleet.MergePeerRelays(peer.id, resp.GetRelays())
+	}
 	p.fleet.MergePeerTurnedAway(peer.id, resp.GetTurnedAway())
 	p.fleet.MergePeerDependencies(peer.id, resp.GetFailingDependencies())
 	complete, unknown := p.fleet.MergePeerReport(peer.id, resp.GetInstance(), resp.GetDataPlanes(), resp.GetCohorts())
@@ -261,9 +270,13 @@ func (p *presence) merge(peer *peerPresence, resp *musterv1.PresenceResponse, er
 }
 
 func (p *presence) request(ctx context.Context, peer *peerPresence) (*musterv1.PresenceResponse, error) {
+	if p.now().Sub(peer.allRelaysAt) >= presenceInterval {
+		peer.relaysSince = 0
+	}
 	message, err := proto.Marshal(&musterv1.PeerMessage{Message: &musterv1.PeerMessage_PresenceRequest{
 		PresenceRequest: &musterv1.PresenceRequest{
 			Instance: peer.instance, Since: peer.since, Forgotten: p.fleet.Forgotten(), AcceptsCohorts: true, Unknown: peer.unknown,
+			RelaysSince: peer.relaysSince,
 		},
 	}})
 	if err != nil {

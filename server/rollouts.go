@@ -12,6 +12,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/grouplist"
 	"github.com/musterhq/muster/server/internal/rollout"
 )
 
@@ -88,22 +89,25 @@ func (r *rollouts) progress(ctx context.Context, group string) *musterv1.Rollout
 func (r *rollouts) run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
+	rollingOut := grouplist.Filter{Keep: func(g *state.Group) bool { return g.Rollout() != nil }}
 	return every(ctx, rolloutInterval, func() {
-		watches := map[string]*rolloutWatch{}
-		for g := range r.s.store.State().Groups() {
-			w := r.watchOf(g.ID())
-			if g.Rollout() != nil && r.s.leads() && r.s.Ready() == nil && !w.watches(g) {
+		st, watches := r.s.store.State(), map[string]*rolloutWatch{}
+		for _, g := range rollingOut.Of(st) {
+			if w := r.watchOf(g.ID()); r.s.leads() && r.s.Ready() == nil && !w.watches(g) {
 				if judge := r.judgeOf(g); judge != nil {
 					w = newRolloutWatch(g, judge, w)
+					watches[g.ID()] = w
 					running.Go(func() { r.watch(ctx, g.ID(), w) })
 				}
-			}
-			if w != nil {
-				watches[g.ID()] = w
 			}
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
+		for id, w := range r.watches {
+			if g, found := st.Group(id); found && g.ID() == id && watches[id] == nil {
+				watches[id] = w
+			}
+		}
 		r.watches = watches
 	})
 }

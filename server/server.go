@@ -72,7 +72,7 @@ type Server struct {
 	backups  *backup.Schedule // nil without a schedule
 	stored   storedCertificates
 
-	grpcGroups grpcGroups
+	offered offeredGroups
 
 	// published is pub.Published, except in tests; see watchPublisher.
 	published       func(*state.State) bool

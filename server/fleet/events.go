@@ -60,7 +60,7 @@ func (r *Registry) Connected(s *xds.Stream) {
 		p.streams = append(p.streams, &stream{id: s.ID, typeURL: s.TypeURL})
 	}
 	p.info, p.seen, p.server = s, now, r.cfg.Server
-	g.noteKind(p)
+	r.noteKind(g, p)
 	r.enroll(g, p)
 	r.markChanged(g, p)
 	g.wakeWaiters()

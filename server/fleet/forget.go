@@ -153,7 +153,7 @@ func (r *Registry) MergeForgotten(planes []*musterv1.DataPlane) {
 		if fresh {
 			r.forgotten[key] = at
 			r.relays.sweepBy(time.Time{})
-			r.seq.Add(1)
+			r.relaysChanged()
 			if len(r.forgotten) > forgottenLimit {
 				delete(r.forgotten, oldest(r.forgotten))
 			}

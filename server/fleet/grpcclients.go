@@ -5,16 +5,21 @@ import "strings"
 // HasGRPCClients reports whether this registry has learned of a proxyless gRPC client of a group, at
 // any server.
 func (r *Registry) HasGRPCClients(groupID string) bool {
-	g := r.find(groupID)
-	if g == nil {
-		return false
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.hadGRPCClient
+	_, has := r.hadGRPCClient.Load(r.find(groupID))
+	return has
 }
 
-// noteKind is called for each data plane that connects or is reported.
-func (g *group) noteKind(p *plane) {
-	g.hadGRPCClient = g.hadGRPCClient || p.info.Proxyless || strings.HasPrefix(p.info.UserAgent, "gRPC")
+// GroupsWithGRPCClients returns the groups for which HasGRPCClients is true, in no order.
+func (r *Registry) GroupsWithGRPCClients() (ids []string) {
+	for g := range r.hadGRPCClient.Range {
+		ids = append(ids, g.(*group).id)
+	}
+	return ids
+}
+
+// noteKind is called for each data plane that connects or is reported. The caller holds g.mu.
+func (r *Registry) noteKind(g *group, p *plane) {
+	if !g.dropped && (p.info.Proxyless || strings.HasPrefix(p.info.UserAgent, "gRPC")) {
+		r.hadGRPCClient.Store(g, struct{}{})
+	}
 }

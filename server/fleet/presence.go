@@ -71,7 +71,7 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 			p.awaitReported(m, r.cfg.Now())
 			r.noteArrival(of[p.id], p)
 			of[p.id] = p
-			g.noteKind(p)
+			r.noteKind(g, p)
 			r.enrollReported(g, p, from, reported.numbers[m])
 			if m.GetState() == offline {
 				g.newlyOffline++
@@ -114,7 +114,7 @@ func (r *Registry) PeerLost(server string) {
 	delete(r.relays.ofPeers, server)
 	delete(r.peerDependencies, server)
 	r.mu.Unlock()
-	r.seq.Add(1)
+	r.relaysChanged()
 	r.turnedAway.replace(source{id: server}, nil)
 	for _, g := range r.allGroups() {
 		g.mu.Lock()
@@ -130,12 +130,6 @@ func (r *Registry) PeerLost(server string) {
 		g.mu.Unlock()
 	}
 }
-
-// Waiting reports whether a call of Wait is under way, here or at a relay's upstream.
-func (r *Registry) Waiting() bool { return r.waiting.Load() > 0 || r.upstreamWaiting.Load() }
-
-// SetUpstreamWaiting records, at a relay, whether somebody waits at its upstream.
-func (r *Registry) SetUpstreamWaiting(is bool) { r.upstreamWaiting.Store(is) }
 
 // Export returns the data planes and relays below this server, to save them on disk. It includes the data planes that
 // are connected to other servers, or awaited there: those servers may not start again before a wait.
@@ -175,6 +169,7 @@ func (r *Registry) Import(f *musterv1.RememberedFleet) {
 	r.mu.Lock()
 	r.relays.gone = append(r.relays.gone, disconnected(f.GetRelays()...)...)
 	r.mu.Unlock()
+	r.progress.reset()
 	recent := r.cfg.Now().Sub(f.GetAt().AsTime()) <= longestAbsence
 	for id, planes := range byGroup(f.GetDataPlanes()) {
 		g := r.find(id)
@@ -189,7 +184,7 @@ func (r *Registry) Import(f *musterv1.RememberedFleet) {
 					p.awaitedUntil = r.cfg.Now().Add(reconnectWithin)
 				}
 				g.planes[p.id] = p
-				g.noteKind(p)
+				r.noteKind(g, p)
 				r.markChanged(g, p)
 			}
 		}

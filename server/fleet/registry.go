@@ -63,13 +63,15 @@ type Config struct {
 
 // Registry holds the data planes of every group. Its methods may be called concurrently.
 type Registry struct {
-	cfg             Config
-	seq             atomic.Uint64 // number of the last change of a data plane
-	lastRoster      atomic.Uint64
-	waiting         atomic.Int64 // calls of Wait
-	upstreamWaiting atomic.Bool  // somebody waits at a relay's upstream
-	arrivals        atomic.Uint64
-	stopping        atomic.Bool
+	cfg           Config
+	seq           atomic.Uint64 // number of the last change of a data plane
+	lastRoster    atomic.Uint64
+	arrivals      atomic.Uint64
+	stopping      atomic.Bool
+	hadGRPCClient sync.Map // its keys are of type *group
+	changed       changedGroups
+	progress      progressLog
+	waits         waits
 
 	mu        sync.RWMutex
 	groups    map[string]*group
@@ -90,6 +92,10 @@ type group struct {
 	warnings    func(group string, listeners []string) []string
 	committedAt func(group string, v Version) (time.Time, bool)
 
+	// seq is the number of its last change, and element its place in Registry.changed, which guards both.
+	seq     uint64
+	element *list.Element
+
 	mu       sync.Mutex
 	created  time.Time // zero when unknown
 	current  Version
@@ -103,11 +109,10 @@ type group struct {
 	// relayVersions holds the version that each relay serves, at any server.
 	relayVersions map[string]Version
 	// remote holds the data planes that other servers report, by server and id.
-	remote        map[string]map[string]*plane
-	newlyOffline  int // reported offline by others since removeExpired
-	waiters       map[chan struct{}]struct{}
-	dropped       bool
-	hadGRPCClient bool
+	remote       map[string]map[string]*plane
+	newlyOffline int // reported offline by others since removeExpired
+	waiters      map[chan struct{}]struct{}
+	dropped      bool
 
 	// reports has the data planes of viaRelays and then those of remote, by id.
 	reports map[string][]*plane
@@ -136,6 +141,7 @@ func New(cfg Config) *Registry {
 	}
 	return &Registry{
 		cfg: cfg, groups: map[string]*group{}, instances: map[string]string{}, forgotten: map[planeKey]time.Time{},
+		progress: progressLog{start: 1}, waits: waits{here: map[string]int{}},
 		heard:  map[string]time.Time{},
 		relays: relays{attached: map[string]*relay{}, streams: map[uint64]*relay{}, ofPeers: map[string][]*musterv1.RelayState{}},
 
@@ -156,14 +162,14 @@ func (r *Registry) Created(groupID string, at time.Time) {
 	again := !g.created.IsZero() && !g.created.Equal(at)
 	g.created = at
 	if again {
-		g.hadGRPCClient = false
+		r.hadGRPCClient.Delete(g)
 		for id, p := range g.planes {
 			if !p.live() {
 				delete(g.planes, id)
 				g.changes.Remove(p.element)
 				continue
 			}
-			g.noteKind(p)
+			r.noteKind(g, p)
 			r.markChanged(g, p)
 		}
 		for _, of := range g.viaRelays {
@@ -219,6 +225,8 @@ func (r *Registry) Dropped(groupID string) {
 	if g != nil {
 		g.mu.Lock()
 		g.dropped = true
+		r.hadGRPCClient.Delete(g)
+		r.changed.remove(g)
 		g.wakeWaiters()
 		g.mu.Unlock()
 	}
@@ -408,7 +416,7 @@ func (r *Registry) markChanged(g *group, p *plane) {
 // markProgressed is markChanged for a change that a batch can report, of a data plane that is
 // connected here.
 func (r *Registry) markProgressed(g *group, p *plane) {
-	p.seq = r.seq.Add(1)
+	p.seq = r.numberChanges(g, 1)
 	if p.element == nil {
 		p.element = g.changes.PushBack(p)
 	} else {

@@ -43,6 +43,8 @@ type relay struct {
 	// settleAt is when its data planes are offline unless it reported them on the open stream;
 	// zero afterwards.
 	settleAt time.Time
+	// reportedOn has the groups that may hold data planes from this stream or an earlier one.
+	reportedOn map[string]struct{}
 }
 
 // relays holds the relays of all servers. Registry.mu guards it.
@@ -89,7 +91,9 @@ func (r *Registry) RelayConnected(s *musterv1.RelayState) (number uint64, replac
 	defer r.mu.Unlock()
 	r.relays.lastStream++
 	x := &relay{state: s, stream: r.relays.lastStream, lastStream: r.relays.lastStream, replaced: make(chan struct{}), settleAt: now.Add(relayLostAfter)}
+	x.reportedOn = map[string]struct{}{}
 	if before := r.relays.attached[identityOf(s)]; before != nil {
+		x.reportedOn = before.reportedOn
 		if before.stream != 0 {
 			close(before.replaced)
 			delete(r.relays.streams, before.stream)
@@ -98,7 +102,7 @@ func (r *Registry) RelayConnected(s *musterv1.RelayState) (number uint64, replac
 	}
 	r.relays.attached[identityOf(s)], r.relays.streams[x.stream] = x, x
 	r.relays.sweepBy(x.settleAt)
-	r.seq.Add(1)
+	r.relaysChanged()
 	return x.stream, x.replaced
 }
 
@@ -121,7 +125,7 @@ func (r *Registry) RelayLeft(_ string, number uint64) {
 			x.settleAt = now.Add(relayLostAfter)
 		}
 		r.relays.sweepBy(x.settleAt)
-		r.seq.Add(1)
+		r.relaysChanged()
 	}
 	r.mu.Unlock()
 	r.expireRelays(now)
@@ -137,7 +141,7 @@ func (r *Registry) RelayReported(_ string, number uint64, report *musterv1.Relay
 // ReportSingly.
 func (r *Registry) MergeRelayReport(number uint64, report *musterv1.RelayReport, allowed func(group, node string) bool) (unknown []*musterv1.DataPlaneSet) {
 	now := r.cfg.Now()
-	self, serving := r.mergeRelays(number, report.GetRelays(), allowed, now)
+	self, serving := r.mergeRelays(number, report, allowed, now)
 	if self == nil {
 		return nil
 	}
@@ -194,7 +198,7 @@ func (r *Registry) mergePlanes(g *group, via *musterv1.RelayState, stream uint64
 			g.removeReport(before)
 		}
 		of[p.id] = p
-		g.noteKind(p)
+		r.noteKind(g, p)
 		r.enrollReported(g, p, from, reported.numbers[m])
 		r.markChanged(g, p)
 		if !p.live() {
@@ -224,14 +228,22 @@ func validNodeID(id string) bool { return id != "" && len(id) <= 256 }
 // mergeRelays merges the relays of a report, of which the first with the reporter's id is the
 // reporter. It returns the reporter, or nil if that has a newer stream, and the relays whose
 // versions are current.
-func (r *Registry) mergeRelays(number uint64, reported []*musterv1.RelayState, allowed func(group, node string) bool, now time.Time) (self *musterv1.RelayState, serving []*musterv1.RelayState) {
+func (r *Registry) mergeRelays(number uint64, report *musterv1.RelayReport, allowed func(group, node string) bool, now time.Time) (self *musterv1.RelayState, serving []*musterv1.RelayState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	x := r.relays.streams[number]
 	if x == nil {
 		return nil, nil
 	}
-	self = proto.CloneOf(x.state)
+	for _, m := range report.GetDataPlanes() {
+		if _, known := x.reportedOn[m.GetGroup()]; !known && allowed(m.GetGroup(), "") {
+			x.reportedOn[m.GetGroup()] = struct{}{}
+		}
+	}
+	self = shallowCopy(x.state)
+	self.LastSeen = timestamppb.New(now)
+	reported := report.GetRelays()
+	var progress []*musterv1.RelayedVersion // of the reporter, in a brief report
 	var below []*musterv1.RelayState
 	seenSelf := false
 	for _, s := range reported[:min(len(reported), relayLimit)] {
@@ -239,6 +251,8 @@ func (r *Registry) mergeRelays(number uint64, reported []*musterv1.RelayState, a
 		s.Groups = slices.DeleteFunc(s.GetGroups(), func(v *musterv1.RelayedVersion) bool { return !allowed(v.GetGroup(), "") })
 		s.Certificate, s.FailingDependencies = wellFormed(s.GetCertificate()), dependency.Sanitize(s.GetFailingDependencies())
 		switch {
+		case !seenSelf && s.GetId() == self.GetId() && report.GetBrief():
+			seenSelf, progress = true, s.GetGroups()
 		case !seenSelf && s.GetId() == self.GetId():
 			seenSelf = true
 			self.Groups, self.Level, self.Stopped, self.Loopback = s.GetGroups(), s.GetLevel(), s.GetStopped(), s.GetLoopback()
@@ -253,34 +267,59 @@ func (r *Registry) mergeRelays(number uint64, reported []*musterv1.RelayState, a
 				s.Scope = self.GetScope()
 			}
 			below = append(below, s)
-			if own := r.relays.attached[identityOf(s)]; s.GetConnected() && (own == nil || own.stream == 0) {
-				serving = append(serving, s)
-			}
 		}
 	}
+	if report.GetBrief() {
+		self.Groups = withVersions(self.GetGroups(), progress)
+		x.state = self
+		x.below, below = withProgress(x.below, below)
+		r.progress.add(self, progress)
+		serving = slices.DeleteFunc(slices.Clone(below), r.hasOwnStream)
+		for _, s := range serving {
+			r.progress.add(s, s.GetGroups())
+		}
+		return self, append(serving, &musterv1.RelayState{Id: self.GetId(), Connected: true, Groups: progress})
+	}
+	serving = slices.DeleteFunc(slices.Clone(below), r.hasOwnStream)
 	// A relay that restarts forgets those that were below it.
 	below = append(below, disconnected(missingFrom(below, x.below)...)...)
 	below = below[:min(len(below), relayLimit-1)]
 	if !sameStanding(self, x.state) || !slices.EqualFunc(below, x.below, sameStanding) {
-		r.seq.Add(1)
+		r.relaysChanged()
+	} else {
+		r.progress.add(self, changedVersions(x.state, self))
+		for i, s := range below {
+			if !r.hasOwnStream(s) {
+				r.progress.add(s, changedVersions(x.below[i], s))
+			}
+		}
 	}
-	self.LastSeen = timestamppb.New(now)
 	x.state, x.below = self, below
 	return self, append(serving, self)
+}
+
+// hasOwnStream reports whether a relay is connected here, so that what others report of it is older. The caller holds r.mu.
+func (r *Registry) hasOwnStream(s *musterv1.RelayState) bool {
+	own := r.relays.attached[identityOf(s)]
+	return own != nil && own.stream != 0
 }
 
 // sameStanding reports whether two reports of a relay agree in what must be saved and passed on
 // promptly.
 func sameStanding(a, b *musterv1.RelayState) bool {
 	return a.GetId() == b.GetId() && a.GetConnected() == b.GetConnected() && proto.Equal(a.GetCertificate(), b.GetCertificate()) &&
-		a.GetLevel() == b.GetLevel() && a.GetLoopback() == b.GetLoopback() && maps.Equal(groupsOf(a), groupsOf(b)) &&
+		a.GetLevel() == b.GetLevel() && a.GetLoopback() == b.GetLoopback() && a.GetAgent() == b.GetAgent() && a.GetScope() == b.GetScope() &&
+		slices.EqualFunc(a.GetGroups(), b.GetGroups(), func(x, y *musterv1.RelayedVersion) bool { return x.GetGroup() == y.GetGroup() }) &&
 		slices.EqualFunc(a.GetFailingDependencies(), b.GetFailingDependencies(), func(x, y *musterv1.FailingDependency) bool { return proto.Equal(x, y) })
 }
 
-func groupsOf(s *musterv1.RelayState) map[string]bool {
-	groups := make(map[string]bool, len(s.GetGroups()))
-	for _, v := range s.GetGroups() {
-		groups[v.GetGroup()] = true
+// groups returns a copy of reportedOn. For an agent it adds the groups that it serves, with or without its data plane.
+func (x *relay) groups() map[string]struct{} {
+	groups := maps.Clone(x.reportedOn)
+	if x.state.GetAgent() {
+		for _, v := range x.state.GetGroups() {
+			groups[v.GetGroup()] = struct{}{}
+		}
 	}
 	return groups
 }
@@ -334,6 +373,7 @@ func (r *Registry) expireRelays(now time.Time) {
 		default:
 			x.settleAt = time.Time{}
 			settled = append(settled, *x)
+			settled[len(settled)-1].reportedOn = x.groups() // it is read without the lock
 			if x.stream == 0 {
 				delete(r.relays.attached, identity)
 				r.relays.gone = append(append(r.relays.gone, x.state), x.below...)
@@ -343,8 +383,10 @@ func (r *Registry) expireRelays(now time.Time) {
 	r.pruneGone(now)
 	r.mu.Unlock()
 	for _, x := range settled {
-		for _, g := range r.allGroups() {
-			r.settle(g, &x, now)
+		for id := range x.reportedOn {
+			if g := r.find(id); g != nil {
+				r.settle(g, &x, now)
+			}
 		}
 		if x.state.GetStopped() && !x.state.GetAgent() { // as long as after a crash
 			r.awaitBelow(x.state, now, relayLostAfter)
@@ -376,7 +418,8 @@ func (r *Registry) settle(g *group, x *relay, now time.Time) {
 		lastSeen = x.state.GetConnectedAt().AsTime()
 	}
 	of := g.viaRelays[identity]
-	if x.state.GetAgent() && of[x.state.GetId()] == nil && groupsOf(x.state)[g.id] {
+	isOwn := func(v *musterv1.RelayedVersion) bool { return v.GetGroup() == g.id }
+	if x.state.GetAgent() && of[x.state.GetId()] == nil && slices.ContainsFunc(x.state.GetGroups(), isOwn) {
 		r.followAgent(g, x.state, lastSeen, now)
 	}
 	for id, p := range of {

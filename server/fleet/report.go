@@ -2,8 +2,10 @@ package fleet
 
 import (
 	"cmp"
+	"container/list"
 	"encoding/binary"
 	"slices"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -33,6 +35,45 @@ type change struct {
 	batch *musterv1.Cohort
 }
 
+// changedGroups orders the groups by their last changes, so that a report visits no others. Its lock is the innermost.
+type changedGroups struct {
+	mu     sync.Mutex
+	groups list.List
+}
+
+// numberChanges returns the last of n new numbers for changes in a group. The caller holds g.mu.
+func (r *Registry) numberChanges(g *group, n uint64) uint64 {
+	// Whoever has read a number finds its group in the list.
+	r.changed.mu.Lock()
+	defer r.changed.mu.Unlock()
+	g.seq = r.seq.Add(n)
+	if g.element != nil {
+		r.changed.groups.MoveToBack(g.element)
+	} else if !g.dropped {
+		g.element = r.changed.groups.PushBack(g)
+	}
+	return g.seq
+}
+
+func (c *changedGroups) remove(g *group) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if g.element != nil {
+		c.groups.Remove(g.element)
+		g.element = nil
+	}
+}
+
+// after returns the groups with a change after since.
+func (c *changedGroups) after(since uint64) (groups []*group) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for e := c.groups.Back(); e != nil && e.Value.(*group).seq > since; e = e.Prev() {
+		groups = append(groups, e.Value.(*group))
+	}
+	return groups
+}
+
 // Report returns the data planes of this server and its relays that changed after since; 0 requests
 // all. With inBatches, which must be the same for all calls since 0, data planes that only made
 // progress are in batches, and the batches of relays are passed on without visiting their members.
@@ -45,7 +86,7 @@ func (r *Registry) Report(since uint64, inBatches bool) Report {
 		collect, out.Cohorts = (*group).batchChanges, &musterv1.Cohorts{}
 	}
 	var changes []change
-	for _, g := range r.allGroups() {
+	for _, g := range r.changed.after(since) {
 		g.mu.Lock()
 		changes = append(changes, collect(g, since)...)
 		g.mu.Unlock()

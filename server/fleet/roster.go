@@ -155,7 +155,7 @@ func (r *Registry) mergeBatches(g *group, from reporter, reported []*musterv1.Co
 		m.State.Types = m.GetState().GetTypes()[:min(len(m.GetState().GetTypes()), typeLimit)]
 		c := &batch{members: ro.members.intersection(m.GetMembers().GetWords()), state: planeOf(m.GetState(), true)}
 		if ro.id != 0 {
-			c.seq = r.seq.Add(rosterSize)
+			c.seq = r.numberChanges(g, rosterSize)
 		}
 		ro.countBatch(c)
 		for _, older := range ro.batches {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -56,6 +58,52 @@ func (e *NotReachedError) Error() string {
 // Unwrap returns the context's error.
 func (e *NotReachedError) Unwrap() error { return e.cause }
 
+// waits says where somebody waits for acknowledgements.
+type waits struct {
+	mu   sync.Mutex
+	here map[string]int // calls of Wait, by group
+	// upstream says that somebody waits at a relay's upstream: in upstreamGroups, or in unknown groups if that is empty.
+	upstream       bool
+	upstreamGroups []string
+}
+
+func (w *waits) add(groupID string, n int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.here[groupID] += n; w.here[groupID] == 0 {
+		delete(w.here, groupID)
+	}
+}
+
+// Waiting reports whether a call of Wait is under way, here or at a relay's upstream.
+func (r *Registry) Waiting() bool {
+	_, waiting := r.WaitingFor()
+	return waiting
+}
+
+// WaitingFor is Waiting with the groups of those calls, in order. It returns none if they are not all known.
+func (r *Registry) WaitingFor() (groups []string, waiting bool) {
+	w := &r.waits
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.upstream && len(w.upstreamGroups) == 0 {
+		return nil, true
+	}
+	groups = slices.AppendSeq(slices.Clone(w.upstreamGroups), maps.Keys(w.here))
+	slices.Sort(groups)
+	return slices.Compact(groups), len(groups) > 0
+}
+
+// SetUpstreamWaiting records, at a relay, whether somebody waits at its upstream.
+func (r *Registry) SetUpstreamWaiting(is bool) { r.SetUpstreamWaitingFor(nil, is) }
+
+// SetUpstreamWaitingFor is SetUpstreamWaiting with the result of the upstream's WaitingFor.
+func (r *Registry) SetUpstreamWaitingFor(groups []string, waiting bool) {
+	r.waits.mu.Lock()
+	defer r.waits.mu.Unlock()
+	r.waits.upstream, r.waits.upstreamGroups = waiting, groups
+}
+
 // Wait returns nil once enough data planes acknowledged the version. progress
 // is called from this goroutine, first at once and then when the numbers
 // changed; the last call before nil has done set. It returns
@@ -66,9 +114,9 @@ func (r *Registry) Wait(ctx context.Context, groupID string, spec WaitSpec, prog
 	g.mu.Lock()
 	g.waiters[wake] = struct{}{}
 	g.mu.Unlock()
-	r.waiting.Add(1)
+	r.waits.add(groupID, 1)
 	defer func() {
-		r.waiting.Add(-1)
+		r.waits.add(groupID, -1)
 		g.mu.Lock()
 		delete(g.waiters, wake)
 		g.mu.Unlock()

@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,6 +20,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/grouplist"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/wire"
 )
@@ -72,14 +72,13 @@ const (
 	maxNamed     = 10_000
 	maxLabels    = 64
 	maxRelayID   = 256
-	// checkInterval is how often a stream checks for changed groups and for waiting callers.
-	checkInterval = 100 * time.Millisecond
 )
 
 // Service implements muster.v1.RelayService.
 type Service struct {
 	musterv1.UnimplementedRelayServiceServer
 	cfg      Config
+	feed     newsFeed
 	draining context.Context
 	drain    context.CancelFunc
 }
@@ -93,6 +92,7 @@ func New(cfg Config) *Service {
 		cfg.ReceivedAt = func(context.Context) time.Time { return time.Time{} }
 	}
 	s := &Service{cfg: cfg}
+	s.feed.cfg = &s.cfg
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s
 }
@@ -114,7 +114,7 @@ func (s *Service) Attend(stream grpc.BidiStreamingServer[musterv1.AttendRequest,
 	// The goroutine ends with the stream's context, which ends when this handler returns.
 	go func() { ended <- receive(ctx, stream, requests) }()
 
-	c := &control{Service: s, stream: stream}
+	c := &control{Service: s, stream: stream, news: &news{}, named: map[string]bool{}}
 	late, expire := context.WithCancel(context.Background())
 	defer expire()
 	hello := slowlink.AfterFunc(helloTimeout, func() time.Time { return s.cfg.ReceivedAt(ctx) }, expire)
@@ -163,16 +163,22 @@ type control struct {
 	// replaced is closed when another relay with the same id and scope connects.
 	replaced <-chan struct{}
 
-	groups  *musterv1.RelayedGroups           // that the relay wants and may follow
-	unsent  bool                              // the relay does not have groups yet
-	allowed map[string]bool                   // by id: whether the relay may report on a group
-	newer   []*musterv1.RelayedVersion        // than those of the last report, until they are sent
-	unknown []*musterv1.DataPlaneSet          // members of the last report's batches, until they are sent
-	refusal error                             // why relays can follow no group
-	urgent  bool                              // as last sent
-	route   *musterv1.RelayRoute              // as last sent
-	revoked *revoked.List                     // as last sent
-	watches map[string]*musterv1.TrafficWatch // those of all groups at the last send
+	news *news // that the fields below follow
+	// groups has those of news.offer that the relay wants and may follow.
+	groups grouplist.Offer
+	// named has the ids of the groups that the relay's certificate allows by a name that they have, or once had.
+	named    map[string]bool
+	reported map[string]wire.Version    // by group, in the last whole report
+	newer    []*musterv1.RelayedVersion // than those of the last report, until they are sent
+	unknown  []*musterv1.DataPlaneSet   // members of the last report's batches, until they are sent
+
+	// As last sent.
+	sentGroups *grouplist.Offer
+	urgent     bool
+	waited     []string
+	route      *musterv1.RelayRoute
+	revoked    *revoked.List
+	watches    map[string]*musterv1.TrafficWatch // those of all groups
 }
 
 func (c *control) begin(hello *musterv1.RelayHello) (err error) {
@@ -206,13 +212,8 @@ func (c *control) end() {
 }
 
 func (c *control) run(requests <-chan *musterv1.AttendRequest, ended <-chan error) error {
-	wake, stop := c.cfg.Groups.Watch()
-	defer stop()
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
-	polled, _ := c.cfg.Groups.(Polled)
-	changes := uint64(0)
-	changed := !c.updateGroups()
+	defer c.feed.join()()
+	c.follow(c.feed.check())
 	if err := c.send(0); err != nil {
 		return err
 	}
@@ -233,29 +234,13 @@ func (c *control) run(requests <-chan *musterv1.AttendRequest, ended <-chan erro
 			}
 			// Check the report against the groups of this moment: since the relay got the list, a
 			// group may have been deleted or replaced.
-			select {
-			case <-wake:
-				changed = true
-			default:
-			}
-			if changed {
-				changed = !c.updateGroups()
-			}
+			c.follow(c.feed.check())
 			c.unknown = c.cfg.Fleet.MergeRelayReport(c.number, report, func(group, node string) bool {
-				return c.allowed[group] && (node == "" || c.scope.AllowsNode(node))
+				return c.allowed(group) && (node == "" || c.scope.AllowsNode(node))
 			})
 			received, c.newer = report.GetNumber(), c.newerThan(report)
-		case <-wake:
-			changed = true
-			continue // the next tick handles it: a busy store changes often
-		case <-tick.C:
-			if polled != nil {
-				now := polled.Changes()
-				changed, changes = changed || now != changes, now
-			}
-			if changed || c.groups == nil {
-				changed = !c.updateGroups()
-			}
+		case <-c.news.outdated:
+			c.follow(c.feed.last())
 		}
 		if err := c.send(received); err != nil {
 			return err
@@ -263,55 +248,49 @@ func (c *control) run(requests <-chan *musterv1.AttendRequest, ended <-chan erro
 	}
 }
 
-// updateGroups finds out which groups the relay may follow now. It returns false if the groups are not
-// known yet. It reads all groups, so the stream calls it only after a change.
-func (c *control) updateGroups() bool {
-	all, err := c.cfg.Groups.Groups()
-	if status.Code(err) == codes.FailedPrecondition {
-		c.refusal = err
-	}
-	if err != nil {
-		return false
-	}
-	groups := &musterv1.RelayedGroups{}
-	before := c.allowed
-	c.allowed = make(map[string]bool, len(all))
-	for _, g := range all {
-		// A relay keeps following a group after the selector, or the name in its certificate, no
-		// longer matches.
-		allowed := c.scope.AllowsGroup(g.GetId()) || c.scope.AllowsGroup(g.GetName())
-		c.allowed[g.GetId()] = allowed || before[g.GetId()]
-		if !allowed {
-			continue
+// follow finds out which groups the relay may follow now. It visits only the groups that have changed.
+func (c *control) follow(n *news) {
+	for id, g := range n.offer.Served.Changes(c.news.offer.Served) {
+		allowed := g != nil && c.scope.AllowsGroup(id)
+		if g == nil {
+			delete(c.named, id)
+		} else if !allowed && c.scope.AllowsGroup(g.GetName()) {
+			c.named[id], allowed = true, true
 		}
-		if Wanted(g, c.hello.GetGroups(), c.hello.GetLabels()) {
-			groups.Groups = append(groups.Groups, g)
+		if !allowed || !Wanted(g, c.hello.GetGroups(), c.hello.GetLabels()) {
+			g = nil
+		}
+		c.groups.Served = c.groups.Served.With(id, g)
+	}
+	for id, g := range n.offer.Pending.Changes(c.news.offer.Pending) {
+		if c.scope.AllowsGroup(id) { // whatever the relay selects, it may have the deleted group
+			c.groups.Pending = c.groups.Pending.With(id, g)
 		}
 	}
-	if p, ok := c.cfg.Groups.(pendingGroups); ok {
-		// Whatever the relay selects, it may have the deleted group.
-		groups.Pending = slices.DeleteFunc(p.Pending(), func(g *musterv1.RelayedGroup) bool { return !c.scope.AllowsGroup(g.GetId()) })
-	}
-	byID := func(x, y *musterv1.RelayedGroup) int { return strings.Compare(x.GetId(), y.GetId()) }
-	slices.SortFunc(groups.Groups, byID)
-	slices.SortFunc(groups.Pending, byID)
-	if c.groups == nil || !proto.Equal(groups, c.groups) {
-		c.groups, c.unsent = groups, true
-	}
-	return true
+	c.news = n
 }
 
-// newerThan returns the versions served here of the groups for which the relay reports an older one.
+// allowed reports whether the relay may report on a group. It keeps following a group after the selector, or the name in
+// its certificate, no longer matches.
+func (c *control) allowed(id string) bool {
+	return c.named[id] || c.scope.AllowsGroup(id) && c.news.offer.Served.Get(id) != nil
+}
+
+// newerThan returns the versions served here of the groups for which a whole report has an older one.
 func (c *control) newerThan(report *musterv1.RelayReport) (newer []*musterv1.RelayedVersion) {
-	if c.cfg.Served == nil || len(report.GetRelays()) == 0 {
+	if report.GetBrief() || len(report.GetRelays()) == 0 {
 		return nil
 	}
-	reported := map[string]wire.Version{}
-	for _, v := range report.GetRelays()[0].GetGroups() { // the sender is first
-		reported[v.GetGroup()] = wire.NewVersion(v.GetEpoch(), v.GetRevision())
+	own := report.GetRelays()[0].GetGroups() // the sender is first
+	c.reported = make(map[string]wire.Version, len(own))
+	for _, v := range own {
+		c.reported[v.GetGroup()] = wire.NewVersion(v.GetEpoch(), v.GetRevision())
 	}
-	for _, g := range c.groups.GetGroups() {
-		if v := c.cfg.Served(g.GetId()); reported[g.GetId()].Less(v) {
+	if c.cfg.Served == nil {
+		return nil
+	}
+	for _, g := range c.groups.Served.All() {
+		if v := c.cfg.Served(g.GetId()); c.reported[g.GetId()].Less(v) {
 			newer = append(newer, &musterv1.RelayedVersion{Group: g.GetId(), Epoch: v.Epoch, Revision: v.Revision})
 		}
 	}
@@ -320,40 +299,50 @@ func (c *control) newerThan(report *musterv1.RelayReport) (newer []*musterv1.Rel
 
 // send sends what the relay does not have yet.
 func (c *control) send(received uint64) error {
-	if c.refusal != nil {
-		return c.refusal
+	if c.news.refusal != nil {
+		return c.news.refusal
 	}
-	resp := &musterv1.AttendResponse{Received: received, Urgent: c.cfg.Fleet.Waiting(), AcceptsCohorts: true}
+	resp := &musterv1.AttendResponse{Received: received, AcceptsCohorts: true, AcceptsBrief: true}
+	resp.UrgentGroups, resp.Urgent = c.waitedFor()
 	resp.Unknown, c.unknown = c.unknown, nil
 	resp.Newer, c.newer = c.newer, nil
-	if c.unsent {
-		resp.Groups, c.unsent = c.groups, false
+	if !proto.Equal(c.news.route, c.route) {
+		resp.Route, c.route = c.news.route, c.news.route
+		c.sentGroups = nil // the route decides whether the list counts as complete
 	}
-	if route := c.cfg.Route(); !proto.Equal(route, c.route) {
-		resp.Route, c.route = route, route
-		resp.Groups = c.groups // the route decides whether the list counts as complete
+	if c.news.known && (c.sentGroups == nil || *c.sentGroups != c.groups) {
+		resp.Groups, c.sentGroups = &musterv1.RelayedGroups{Groups: c.groups.Served.All(), Pending: c.groups.Pending.All()}, new(c.groups)
 	}
 	resp.Revocations = c.revocations(resp.Groups != nil)
 	resp.TrafficWatches = c.renewedWatches()
-	if resp.Groups == nil && resp.Route == nil && resp.Revocations == nil && resp.TrafficWatches == nil && received == 0 && resp.Urgent == c.urgent {
+	if resp.Groups == nil && resp.Route == nil && resp.Revocations == nil && resp.TrafficWatches == nil && received == 0 &&
+		resp.Urgent == c.urgent && slices.Equal(resp.UrgentGroups, c.waited) {
 		return nil
 	}
-	c.urgent = resp.Urgent
+	c.urgent, c.waited = resp.Urgent, resp.UrgentGroups
 	return c.stream.Send(resp)
+}
+
+// waitedFor returns whether somebody may wait for the relay's data planes, and in which groups if that is known.
+func (c *control) waitedFor() (groups []string, urgent bool) {
+	for _, id := range c.news.waited {
+		if _, serves := c.reported[id]; serves && c.allowed(id) || c.groups.Served.Get(id) != nil {
+			groups = append(groups, id)
+		}
+	}
+	return groups, len(groups) > 0 || c.news.urgent && len(c.news.waited) == 0
 }
 
 // renewedWatches returns the watches of the relay's groups that it has not been sent. An agent gets them only if
 // its data plane is in the sample.
 func (c *control) renewedWatches() (out []*musterv1.TrafficWatch) {
-	if c.cfg.TrafficWatches == nil || c.groups == nil {
+	if !c.news.known {
 		return nil
 	}
 	sent := c.watches
-	if c.watches = c.cfg.TrafficWatches(); len(c.watches) == 0 {
-		return nil
-	}
-	for _, g := range c.groups.GetGroups() {
-		if w := c.watches[g.GetId()]; w != nil && w != sent[g.GetId()] && (!c.hello.GetAgent() || traffic.InSample(w, wire.Draw(c.hello.GetRelay()))) {
+	c.watches = c.news.watches
+	for id, w := range c.watches {
+		if w != sent[id] && c.groups.Served.Get(id) != nil && (!c.hello.GetAgent() || traffic.InSample(w, wire.Draw(c.hello.GetRelay()))) {
 			out = append(out, w)
 		}
 	}
@@ -362,13 +351,13 @@ func (c *control) renewedWatches() (out []*musterv1.TrafficWatch) {
 
 // revocations returns those of whoever could connect to the relay, if they or its groups have changed.
 func (c *control) revocations(newGroups bool) (out []*musterv1.Revocation) {
-	if c.cfg.Revoked == nil || c.cfg.Revoked() == c.revoked && !newGroups {
+	if c.news.revoked == c.revoked && !newGroups {
 		return nil
 	}
-	c.revoked = c.cfg.Revoked()
+	c.revoked = c.news.revoked
 	for _, r := range c.revoked.All() {
 		ofRelay := r.GetGroup() == "" && r.GetRole() == musterv1.JoinRole_JOIN_ROLE_RELAY
-		if (ofRelay || c.allowed[r.GetGroup()]) && c.scope.AllowsNode(r.GetId()) {
+		if (ofRelay || c.allowed(r.GetGroup())) && c.scope.AllowsNode(r.GetId()) {
 			out = append(out, &musterv1.Revocation{Role: r.GetRole(), Group: r.GetGroup(), Id: r.GetId(), At: r.GetAt(), Since: r.GetSince()})
 		}
 	}

@@ -2272,7 +2272,9 @@ type PresenceRequest struct {
 	// The sender understands `PresenceResponse.cohorts`.
 	AcceptsCohorts bool `protobuf:"varint,4,opt,name=accepts_cohorts,json=acceptsCohorts,proto3" json:"accepts_cohorts,omitempty"`
 	// Members of the previous answer's cohorts that the sender does not know. They are reported singly.
-	Unknown       []*DataPlaneSet `protobuf:"bytes,5,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	Unknown []*DataPlaneSet `protobuf:"bytes,5,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	// The `relays_until` of the previous answer, which allows a brief one; 0 requests all relays.
+	RelaysSince   uint64 `protobuf:"varint,6,opt,name=relays_since,json=relaysSince,proto3" json:"relays_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2342,6 +2344,13 @@ func (x *PresenceRequest) GetUnknown() []*DataPlaneSet {
 	return nil
 }
 
+func (x *PresenceRequest) GetRelaysSince() uint64 {
+	if x != nil {
+		return x.RelaysSince
+	}
+	return 0
+}
+
 // PresenceResponse is the data planes of a server that changed.
 type PresenceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2371,8 +2380,12 @@ type PresenceResponse struct {
 	Cohorts *Cohorts `protobuf:"bytes,12,opt,name=cohorts,proto3" json:"cohorts,omitempty"`
 	// The groups whose traffic is watched. Only the leader has any.
 	TrafficWatches []*TrafficWatch `protobuf:"bytes,13,rep,name=traffic_watches,json=trafficWatches,proto3" json:"traffic_watches,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// For the next request's `relays_since`.
+	RelaysUntil uint64 `protobuf:"varint,14,opt,name=relays_until,json=relaysUntil,proto3" json:"relays_until,omitempty"`
+	// `relays` has only the versions that changed, as with `RelayReport.brief`.
+	Brief         bool `protobuf:"varint,15,opt,name=brief,proto3" json:"brief,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PresenceResponse) Reset() {
@@ -2501,6 +2514,20 @@ func (x *PresenceResponse) GetTrafficWatches() []*TrafficWatch {
 		return x.TrafficWatches
 	}
 	return nil
+}
+
+func (x *PresenceResponse) GetRelaysUntil() uint64 {
+	if x != nil {
+		return x.RelaysUntil
+	}
+	return 0
+}
+
+func (x *PresenceResponse) GetBrief() bool {
+	if x != nil {
+		return x.Brief
+	}
+	return false
 }
 
 // RememberedFleet is what a server keeps on disk of its data planes.
@@ -2723,13 +2750,14 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\rWriteResponse\x123\n" +
 	"\x06commit\x18\x01 \x01(\v2\x19.muster.v1.CommitResponseH\x00R\x06commit\x12\x18\n" +
 	"\x06status\x18\x02 \x01(\fH\x00R\x06statusB\t\n" +
-	"\aoutcome\"\xd3\x01\n" +
+	"\aoutcome\"\xf6\x01\n" +
 	"\x0fPresenceRequest\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x122\n" +
 	"\tforgotten\x18\x03 \x03(\v2\x14.muster.v1.DataPlaneR\tforgotten\x12'\n" +
 	"\x0faccepts_cohorts\x18\x04 \x01(\bR\x0eacceptsCohorts\x121\n" +
-	"\aunknown\x18\x05 \x03(\v2\x17.muster.v1.DataPlaneSetR\aunknown\"\xd0\x04\n" +
+	"\aunknown\x18\x05 \x03(\v2\x17.muster.v1.DataPlaneSetR\aunknown\x12!\n" +
+	"\frelays_since\x18\x06 \x01(\x04R\vrelaysSince\"\x89\x05\n" +
 	"\x10PresenceResponse\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x125\n" +
@@ -2748,7 +2776,9 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"xdsAddress\x12O\n" +
 	"\x14failing_dependencies\x18\v \x03(\v2\x1c.muster.v1.FailingDependencyR\x13failingDependencies\x12,\n" +
 	"\acohorts\x18\f \x01(\v2\x12.muster.v1.CohortsR\acohorts\x12@\n" +
-	"\x0ftraffic_watches\x18\r \x03(\v2\x17.muster.v1.TrafficWatchR\x0etrafficWatches\"\xa3\x01\n" +
+	"\x0ftraffic_watches\x18\r \x03(\v2\x17.muster.v1.TrafficWatchR\x0etrafficWatches\x12!\n" +
+	"\frelays_until\x18\x0e \x01(\x04R\vrelaysUntil\x12\x14\n" +
+	"\x05brief\x18\x0f \x01(\bR\x05brief\"\xa3\x01\n" +
 	"\x0fRememberedFleet\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x125\n" +
 	"\vdata_planes\x18\x02 \x03(\v2\x14.muster.v1.DataPlaneR\n" +

@@ -590,12 +590,16 @@ type RelayReport struct {
 	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	// Data planes that changed; those of relays below with their hops.
 	DataPlanes []*DataPlane `protobuf:"bytes,2,rep,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
-	// The sender and every relay below it, always all of them.
+	// The sender and every relay below it: all of them, unless `brief` is set.
 	Relays []*RelayState `protobuf:"bytes,3,rep,name=relays,proto3" json:"relays,omitempty"`
 	// The clients that they refused.
 	TurnedAway []*TurnedAway `protobuf:"bytes,4,rep,name=turned_away,json=turnedAway,proto3" json:"turned_away,omitempty"`
 	// Only on a stream whose upstream has set `accepts_cohorts`.
-	Cohorts       *Cohorts `protobuf:"bytes,5,opt,name=cohorts,proto3" json:"cohorts,omitempty"`
+	Cohorts *Cohorts `protobuf:"bytes,5,opt,name=cohorts,proto3" json:"cohorts,omitempty"`
+	// Since the last report, relays have only changed the versions of their groups. `relays` has the sender,
+	// and an entry with id, agent, scope and connected for the others that did. Each has only the changed
+	// versions. Only on a stream whose upstream has set `accepts_brief`, and never in its first report.
+	Brief         bool `protobuf:"varint,6,opt,name=brief,proto3" json:"brief,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -663,6 +667,13 @@ func (x *RelayReport) GetCohorts() *Cohorts {
 		return x.Cohorts
 	}
 	return nil
+}
+
+func (x *RelayReport) GetBrief() bool {
+	if x != nil {
+		return x.Brief
+	}
+	return false
 }
 
 // Cohorts reports acknowledgements for many data planes at once. It accompanies a list of single data
@@ -1089,8 +1100,12 @@ type AttendResponse struct {
 	Unknown []*DataPlaneSet `protobuf:"bytes,7,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	// The watches of the relay's groups that began or were renewed.
 	TrafficWatches []*TrafficWatch `protobuf:"bytes,8,rep,name=traffic_watches,json=trafficWatches,proto3" json:"traffic_watches,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The sender understands `RelayReport.brief`. It confirms such a report without `newer`.
+	AcceptsBrief bool `protobuf:"varint,9,opt,name=accepts_brief,json=acceptsBrief,proto3" json:"accepts_brief,omitempty"`
+	// With `urgent`: the relay's groups in which somebody waits. None means that it may be any.
+	UrgentGroups  []string `protobuf:"bytes,10,rep,name=urgent_groups,json=urgentGroups,proto3" json:"urgent_groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AttendResponse) Reset() {
@@ -1182,6 +1197,20 @@ func (x *AttendResponse) GetUnknown() []*DataPlaneSet {
 func (x *AttendResponse) GetTrafficWatches() []*TrafficWatch {
 	if x != nil {
 		return x.TrafficWatches
+	}
+	return nil
+}
+
+func (x *AttendResponse) GetAcceptsBrief() bool {
+	if x != nil {
+		return x.AcceptsBrief
+	}
+	return false
+}
+
+func (x *AttendResponse) GetUrgentGroups() []string {
+	if x != nil {
+		return x.UrgentGroups
 	}
 	return nil
 }
@@ -1435,7 +1464,7 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	" \x01(\bR\x05agent\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf1\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x02\n" +
 	"\vRelayReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x125\n" +
 	"\vdata_planes\x18\x02 \x03(\v2\x14.muster.v1.DataPlaneR\n" +
@@ -1443,7 +1472,8 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\x06relays\x18\x03 \x03(\v2\x15.muster.v1.RelayStateR\x06relays\x126\n" +
 	"\vturned_away\x18\x04 \x03(\v2\x15.muster.v1.TurnedAwayR\n" +
 	"turnedAway\x12,\n" +
-	"\acohorts\x18\x05 \x01(\v2\x12.muster.v1.CohortsR\acohorts\"P\n" +
+	"\acohorts\x18\x05 \x01(\v2\x12.muster.v1.CohortsR\acohorts\x12\x14\n" +
+	"\x05brief\x18\x06 \x01(\bR\x05brief\"P\n" +
 	"\aCohorts\x12\x18\n" +
 	"\anumbers\x18\x01 \x03(\x04R\anumbers\x12+\n" +
 	"\acohorts\x18\x02 \x03(\v2\x11.muster.v1.CohortR\acohorts\"g\n" +
@@ -1475,7 +1505,7 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\x0eRelayedVersion\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"\xab\x03\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\"\xf5\x03\n" +
 	"\x0eAttendResponse\x120\n" +
 	"\x06groups\x18\x01 \x01(\v2\x18.muster.v1.RelayedGroupsR\x06groups\x12\x1a\n" +
 	"\breceived\x18\x02 \x01(\x04R\breceived\x12\x16\n" +
@@ -1485,7 +1515,10 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\x05newer\x18\x05 \x03(\v2\x19.muster.v1.RelayedVersionR\x05newer\x12'\n" +
 	"\x0faccepts_cohorts\x18\x06 \x01(\bR\x0eacceptsCohorts\x121\n" +
 	"\aunknown\x18\a \x03(\v2\x17.muster.v1.DataPlaneSetR\aunknown\x12@\n" +
-	"\x0ftraffic_watches\x18\b \x03(\v2\x17.muster.v1.TrafficWatchR\x0etrafficWatches\"s\n" +
+	"\x0ftraffic_watches\x18\b \x03(\v2\x17.muster.v1.TrafficWatchR\x0etrafficWatches\x12#\n" +
+	"\raccepts_brief\x18\t \x01(\bR\facceptsBrief\x12#\n" +
+	"\rurgent_groups\x18\n" +
+	" \x03(\tR\furgentGroups\"s\n" +
 	"\n" +
 	"RelayRoute\x12\x17\n" +
 	"\acut_off\x18\x01 \x01(\bR\x06cutOff\x12\x16\n" +

@@ -11,6 +11,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/grouplist"
 )
 
 const (
@@ -41,16 +42,18 @@ type challengeRoute struct {
 	since      time.Time
 }
 
-// followGroups returns the groups with claims. It reads only those that differ from the previous result.
-func followGroups(previous []*groupState, v view) (groups []*groupState) {
+// withClaims returns a filter for the groups that have claims.
+func withClaims() *grouplist.Filter {
+	return &grouplist.Filter{Keep: func(g *state.Group) bool { return g.View().HasClaims() || g.Stable().View().HasClaims() }}
+}
+
+// followGroups returns the groups of a filter. It reads only those that differ from the previous result.
+func followGroups(previous []*groupState, filter *grouplist.Filter, v view) (groups []*groupState) {
 	known := make(map[string]*groupState, len(previous))
 	for _, g := range previous {
 		known[g.ID()] = g
 	}
-	for g := range v.Groups() {
-		if !g.View().HasClaims() && !g.Stable().View().HasClaims() {
-			continue
-		}
+	for _, g := range filter.Of(v.State) {
 		s := known[g.ID()]
 		if s == nil {
 			s = &groupState{}

@@ -56,7 +56,7 @@ func (l *leader) startJobs(ctx context.Context, issuers Issuers) {
 	if v.now.Sub(l.storeFailedAt).Abs() < storePause {
 		return
 	}
-	l.groups = followGroups(l.groups, v)
+	l.groups = followGroups(l.groups, l.claiming, v)
 	progress := fleetProgress{l.cfg.Fleet, map[groupVersion]*musterv1.WaitResponse{}}
 	for _, j := range l.dueJobs(v) {
 		if !l.hasSlot(j, v.now) {

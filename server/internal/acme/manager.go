@@ -13,6 +13,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/grouplist"
 )
 
 // The bounds of the time between two steps of the leader. The end of a job brings the next step forward.
@@ -126,6 +127,7 @@ func (m *Manager) lead(ctx context.Context) {
 // leader is what a leader remembers beside the records. Losing it costs a short wait, and a request for each renewal window.
 type leader struct {
 	*Manager
+	claiming *grouplist.Filter
 	groups   []*groupState // those with claims, by id
 	slots    int           // for the jobs of each issuer
 	jobs     sync.WaitGroup
@@ -143,13 +145,16 @@ type leader struct {
 }
 
 func (m *Manager) newLeader() *leader {
-	return &leader{Manager: m, slots: jobsPerIssuer, jobEnded: make(chan struct{}, 1), busy: map[string]map[string]time.Time{}, windowChecks: map[claim.Claim]time.Time{}}
+	return &leader{
+		Manager: m, claiming: withClaims(), slots: jobsPerIssuer, jobEnded: make(chan struct{}, 1),
+		busy: map[string]map[string]time.Time{}, windowChecks: map[claim.Claim]time.Time{},
+	}
 }
 
 // step updates the records, delivers certificates, and starts the jobs that are due.
 func (l *leader) step(ctx context.Context) {
 	v := l.newView(nil)
-	if l.groups = followGroups(l.groups, v); len(l.groups) > 0 {
+	if l.groups = followGroups(l.groups, l.claiming, v); len(l.groups) > 0 {
 		v.issuers = l.readIssuers()
 		l.retryChangedIssuers(ctx, v)
 	}

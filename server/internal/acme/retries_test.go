@@ -80,7 +80,7 @@ func TestWaves_ARequestDuringAnAttemptIsNotLost(t *testing.T) {
 		"a further group": func(s *simulation) error {
 			s.claim("b", "x.test")
 			v := s.manager.newView(s.issuers)
-			return s.manager.write(t.Context(), v.recordChanges(followGroups(nil, v), s.now)...)
+			return s.manager.write(t.Context(), v.recordChanges(followGroups(nil, withClaims(), v), s.now)...)
 		},
 	} {
 		for _, during := range []string{"connect", "validate"} {

@@ -15,6 +15,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/internal/discovery"
+	"github.com/musterhq/muster/server/internal/grouplist"
 )
 
 const (
@@ -88,12 +89,13 @@ func (n *Notifier) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	caughtUp, limit := false, maxQueue
+	withWebhook := grouplist.Filter{Keep: func(g *state.Group) bool { return g.Meta().GetNotifications() != nil }}
 	for sleep.For(ctx, interval) {
 		// A new leader must have applied the last cursors of the previous one.
 		caughtUp = n.cfg.Leads() && (caughtUp || n.catchUp(ctx))
 		next, backlogged := map[string]*webhookSender{}, 0
-		for g := range n.cfg.Store.State().Groups() {
-			if !caughtUp || g.Meta().GetNotifications() == nil {
+		for _, g := range withWebhook.Of(n.cfg.Store.State()) {
+			if !caughtUp {
 				continue
 			}
 			c := n.senderOf(g.ID())
