@@ -43,7 +43,7 @@ type View struct {
 	// entries holds every resource at `<kind>/<id>`.
 	entries *radix.Tree[*Entry]
 	// members indexes routes and stream routes by their service, and all resources that
-	// refer to a shared one or to a secret by that. It also lists the resources that have an owner.
+	// refer to a shared one or to a secret by that. It also lists the resources that have an owner, and the users of each plugin.
 	members *radix.Tree[*Entry]
 	// secrets holds what references to secrets stand for.
 	secrets *radix.Tree[string]
@@ -191,7 +191,7 @@ func secretPrefix(ref string) []byte { return []byte(secretMembers + ref + "\x00
 
 // memberKeys returns the keys of e in a view's members.
 func memberKeys(e *Entry) [][]byte {
-	var keys [][]byte
+	keys := pluginUserKeys(e)
 	if service := parentService(e.Resource); service != "" {
 		keys = append(keys, append(memberPrefix(e.Key.Kind, service), e.Key.ID...))
 	}
@@ -255,7 +255,7 @@ func (v View) With(entries []*Entry) View {
 		t.set(e)
 	}
 	changed := t.commit()
-	v.entries, v.members = changed.entries, changed.members
+	v.entries, v.members, v.secrets = changed.entries, changed.members, changed.secrets
 	return v
 }
 

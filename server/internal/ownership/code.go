@@ -142,7 +142,7 @@ func (g *gapFinder) codeGaps() {
 	if len(guards) == 0 {
 		return
 	}
-	users := requestHandlers(g.After)
+	users := slices.Values(g.After.PluginUsers(set.IsCode))
 	g.warnOfOthers(resource.Key{}, "the code of these objects runs before the owner's global rules, and can change or answer requests first", users, func(e *state.Entry) bool {
 		return slices.ContainsFunc(slices.Collect(enabledPlugins(e)), func(name string) bool { return precededBy(set, guards, e, name) != nil })
 	})

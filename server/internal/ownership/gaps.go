@@ -103,10 +103,10 @@ func (g *gapFinder) guardGaps(change state.Change) {
 	sources := entriesOf(g.After, musterv1.Kind_KIND_SETTINGS, musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_ROUTE)
 	g.inputGaps(change, sources)
 	if enables(e, tracer) {
-		g.warnOfOthers(e.Key, "its sampler is replaced by that of these objects", sources, func(source *state.Entry) bool { return enables(source, tracer) })
+		g.warnOfOthers(e.Key, "its sampler is replaced by that of these objects", g.sourcesWith(tracer), func(source *state.Entry) bool { return enables(source, tracer) })
 	}
 	if enables(e, guard.IPRestriction) {
-		g.warnOfOthers(e.Key, "restricts the address that a proxy or client reports, because of real-ip, trusted_proxies or proxy_protocol in these objects", sources, func(source *state.Entry) bool {
+		g.warnOfOthers(e.Key, "restricts the address that a proxy or client reports, because of real-ip, trusted_proxies or proxy_protocol in these objects", g.sourcesWith(realIP), func(source *state.Entry) bool {
 			settings := source.Resource.GetSettings() // usual behind a load balancer, and frozen from now on
 			return enables(source, realIP) || (!enables(change.Before, guard.IPRestriction) && (settings.GetTrustedProxies() != nil || settings.GetProxyProtocol()))
 		})
@@ -124,6 +124,12 @@ func (g *gapFinder) guardGaps(change state.Change) {
 	if holdsSecret(e) && !holdsSecret(change.Before) {
 		g.warn(e.Key, "has a secret, which every data plane of the group receives", "whoever runs one of them can read it")
 	}
+}
+
+// sourcesWith yields the settings, and the request handlers that configure a plugin.
+func (g *gapFinder) sourcesWith(plugin string) iter.Seq[*state.Entry] {
+	users := g.After.PluginUsers(func(name string) bool { return name == plugin })
+	return slices.Values(append(slices.Collect(g.After.All(musterv1.Kind_KIND_SETTINGS)), users...))
 }
 
 // consumerGaps warns when an object other than a global rule begins to authenticate consumers.
