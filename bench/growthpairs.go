@@ -110,7 +110,8 @@ func (r *runner) reportPair(c comparison, small, large *site) {
 		a, b := small.processes[i], large.processes[i]
 		for _, w := range large.writes {
 			what := c.name + ": " + w.name + of
-			if row(what, a.writes[w], b.writes[w]); slices.Contains(c.writes, w) && !r.smoke {
+			row(what, a.writes[w], b.writes[w])
+			if slices.Contains(c.writes, w) && !r.smoke {
 				r.report.gate("pairs", what, b.writes[w]/a.writes[w], c.limit)
 			}
 		}

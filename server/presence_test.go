@@ -14,6 +14,7 @@ import (
 
 	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/xds"
@@ -112,6 +113,26 @@ func TestPresence_Exchange(t *testing.T) {
 	}
 	if v, _ := n.at["a"].peerInfo("nobody"); v != "" {
 		t.Fatalf("nobody is %q", v)
+	}
+}
+
+func TestPresence_RelaysAreBriefBetweenWholeAnswers(t *testing.T) {
+	n, c := newPeers(t, "a", "b")
+	a, b := n.at["a"], n.at["b"].fleet
+	stream, _ := b.RelayJoined("r", "test", "")
+	for i, step := range []struct {
+		after time.Duration
+		brief bool
+	}{{0, false}, {presenceUrgent, true}, {presenceUrgent, true}, {presenceInterval, false}} {
+		c.advance(step.after)
+		revision := uint64(1 + i)
+		own := &musterv1.RelayState{Id: "r", Groups: []*musterv1.RelayedVersion{{Group: "g", Epoch: 1, Revision: revision}}}
+		b.MergeRelayReport(stream, &musterv1.RelayReport{Relays: []*musterv1.RelayState{own}}, func(string, string) bool { return true })
+		resp, err := a.request(t.Context(), a.peers["b"])
+		a.merge(a.peers["b"], resp, err)
+		if got := a.fleet.Relays("g"); resp.GetBrief() != step.brief || len(got) != 1 || got[0].GetServedRevision() != revision {
+			t.Errorf("step %d: brief: %t, relays: %v", i, resp.GetBrief(), got)
+		}
 	}
 }
 

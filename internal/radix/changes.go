@@ -16,7 +16,7 @@ func Changes[T any](from, to *Node[T]) iter.Seq[[]byte] {
 // changes compares two ascending lists of subtrees. It returns false when yield does.
 func changes[T any](a, b []*Node[T], yield func([]byte) bool) bool {
 	for len(a) > 0 || len(b) > 0 {
-		if len(a) == 0 || len(b) > 0 && bytes.Compare(b[0].key, a[0].key) < 0 {
+		if len(a) == 0 || (len(b) > 0 && bytes.Compare(b[0].key, a[0].key) < 0) {
 			a, b = b, a // the comparison is symmetric
 		}
 		n := a[0]
@@ -31,8 +31,10 @@ func changes[T any](a, b []*Node[T], yield func([]byte) bool) bool {
 			}
 			below = b[:taken]
 		}
-		shared := taken == 1 && n == b[0]
-		if !shared && (n.value != value && !yield(n.key) || !changes(n.children, below, yield)) {
+		if n.value != value && !yield(n.key) {
+			return false
+		}
+		if shared := taken == 1 && n == b[0]; !shared && !changes(n.children, below, yield) {
 			return false
 		}
 		a, b = a[1:], b[taken:]

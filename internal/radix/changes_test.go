@@ -16,7 +16,8 @@ func TestChanges_AreTheKeysThatWereWritten(t *testing.T) {
 		edit := func(tree *Tree[int]) *Tree[int] {
 			txn := tree.Txn()
 			for _, k := range rapid.SliceOfN(key, 0, 30).Draw(t, "keys") {
-				if writes++; rapid.Bool().Draw(t, "insert") {
+				writes++
+				if rapid.Bool().Draw(t, "insert") {
 					txn.Insert([]byte(k), writes)
 				} else {
 					txn.Delete([]byte(k))

@@ -37,7 +37,8 @@ func TestRelaysSince_BriefReportsEndWhereWholeOnesDo(t *testing.T) {
 		}
 		toPeer := func() {
 			states, until, brief := server.RelaysSince(serverSince)
-			if serverSince = until; brief {
+			serverSince = until
+			if brief {
 				peer.MergePeerProgress("server", states)
 			} else {
 				peer.MergePeerRelays("server", states)

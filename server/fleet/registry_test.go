@@ -11,13 +11,17 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/musterhq/muster/internal/testmode"
+	"github.com/musterhq/muster/internal/testseed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/wire"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(testmode.Tune(m)) }
+func TestMain(m *testing.M) {
+	testseed.SetRapid()
+	goleak.VerifyTestMain(testmode.Tune(m))
+}
 
 // clock is a clock that the test sets.
 type clock struct{ at time.Time }
