@@ -22,7 +22,8 @@ func changes[T any](a, b []*Node[T], yield func([]byte) bool) bool {
 		n := a[0]
 		// The counterpart of n is the node with its key, or else the subtrees that would be below it.
 		var value *T
-		below, taken := b[:0], 0
+		var below []*Node[T]
+		taken := 0
 		if len(b) > 0 && bytes.Equal(n.key, b[0].key) {
 			value, below, taken = b[0].value, b[0].children, 1
 		} else {
