@@ -23,7 +23,7 @@ import (
 
 // ssl compiles a certificate object.
 func (t *txn) ssl(key resource.Key, s *musterv1.Ssl) {
-	t.listener = true
+	t.listener = t.listener || !t.onlyRenewed(key)
 	var resources []Resource
 	if len(t.obstacles(key)) > 0 {
 		t.referrers(key)
