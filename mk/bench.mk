@@ -30,6 +30,10 @@ bench-rollout-cost: ## Measure a rollout to 10,000 simulated data planes beside 
 bench-pages: build ## Measure what the console's pages cost the server with 10,000 services, and write it into bench/README.md.
 	$(GO) -C bench run . run -only pages -muster $(CURDIR)/bin/muster -out $(CURDIR)/bench/README.md
 
+.PHONY: bench-pairs
+bench-pairs: ## Measure a write and an idle minute with two sizes at ten times, which takes 6 GB, and write it into bench/README.md.
+	$(GO) -C bench run . run -only pairs -out $(CURDIR)/bench/README.md
+
 .PHONY: bench-ban
 bench-ban: build ## Measure a ban in 1,000 groups beside as many bare commits, and write it into bench/README.md.
 	$(GO) -C bench run . run -only ban -muster $(CURDIR)/bin/muster -out $(CURDIR)/bench/README.md
