@@ -43,12 +43,10 @@ type listener struct {
 	host string
 	// id is that of the group's listener for the port.
 	id     string
-	ssl    *musterv1.Ssl
 	status *gatewayv1.ListenerStatus
 
-	refused, conflict, badCert, badKinds *fault
-	// skippedCert is the first of its certificates that cannot be used. The others are served.
-	skippedCert *fault
+	termination
+	conflict, badKinds *fault
 	// taken are the server names that TLSRoutes and TCPRoutes have.
 	taken map[string]Key
 }
@@ -172,7 +170,7 @@ func (t *translator) addParent(g *gateway, o *Object, listeners []gatewayv1.List
 		l.status.Name = l.Name
 		l.findKinds()
 		if l.Protocol == "HTTPS" || l.Protocol == "TLS" && !l.passthrough() {
-			t.terminate(l)
+			t.rememberTermination(l, i)
 		}
 		if l.TLS != nil && len(l.TLS.Options) > 0 {
 			l.refused = unsupportedValue("muster has no TLS options, and those of another controller may restrict access: remove tls.options")
@@ -217,7 +215,7 @@ func (t *translator) listen(g *gateway, targets map[int32]int32) {
 	for _, l := range served {
 		if l.ssl != nil {
 			ssls[l.Port] = append(ssls[l.Port], l.ssl.Id)
-			t.put(l.parent.Key(), sslResource(l.ssl))
+			t.add(Item{Resource: sslResource(l.ssl), Digest: l.sslDigest, Owners: []Key{l.parent.Key()}})
 		}
 	}
 	for _, l := range served {

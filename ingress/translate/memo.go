@@ -1,7 +1,5 @@
 package translate
 
-import "cmp"
-
 // memo is a part of a translation, such as that of a route at a listener: what it read, and what came of it.
 type memo struct {
 	reads  map[Key]*Object
@@ -14,7 +12,7 @@ type memo struct {
 // remember runs a step, or takes its items and result from the plan before if the objects that it got
 // are the same. key holds all else that the step depends on.
 func remember[T any](t *translator, key string, step func() T) T {
-	m := cmp.Or(t.memos[key], t.earlier[key])
+	m := t.earlier[key]
 	if m != nil && t.holds(m) {
 		for _, item := range m.puts {
 			t.add(item)

@@ -2,6 +2,7 @@ package translate
 
 import (
 	"cmp"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -36,18 +37,32 @@ func (t *translator) keyPair(from Key, ref gatewayv1.SecretObjectReference, kind
 		return nil, faultf(invalid, "%s does not exist", to)
 	}
 	s := &musterv1.Ssl{Id: id(from, kind), Type: kind, Cert: string(secret.Data[corev1.TLSCertKey]), Key: string(secret.Data[corev1.TLSPrivateKeyKey])}
-	// Parsing a key takes longer than all other work for a listener.
-	problem := remember(t, kind+" "+to.String(), func() string {
-		t.get(to)
-		if problems, _ := resource.Validate(sslResource(s)).Warnings(); len(problems) > 0 {
-			return problems[0].Message
-		}
-		return ""
-	})
-	if problem != "" {
-		return nil, faultf(invalid, "%s: %s", to, problem)
+	if problems, _ := resource.Validate(sslResource(s)).Warnings(); len(problems) > 0 {
+		return nil, faultf(invalid, "%s: %s", to, problems[0].Message)
 	}
 	return s, nil
+}
+
+// termination is what a listener's TLS settings result in.
+type termination struct {
+	ssl       *musterv1.Ssl
+	sslDigest string
+	// refused may have other causes too.
+	refused, badCert *fault
+	// skippedCert is the first of its certificates that cannot be used. The others are served.
+	skippedCert *fault
+}
+
+// rememberTermination is terminate for the listener at an index of its parent. Parsing keys takes longer than all other work for a listener.
+func (t *translator) rememberTermination(l *listener, index int) {
+	l.termination = remember(t, fmt.Sprint("TLS of ", l.parent.Key(), " ", index), func() termination {
+		t.get(l.gateway.Key())
+		t.get(l.parent.Key())
+		if t.terminate(l); l.ssl != nil {
+			l.sslDigest = string(resource.Digest(sslResource(l.ssl)))
+		}
+		return l.termination
+	})
 }
 
 // terminate finds the certificates of a listener at which TLS ends.
