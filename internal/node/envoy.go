@@ -30,3 +30,6 @@ func KeepsRefusedUploads(userAgent string) bool { return EnvoyBefore(userAgent, 
 
 // ExposedToUploads is the warning for such a data plane while requests take that way. Relays pass it on as text.
 const ExposedToUploads = "any client can use up this Envoy's heap with refused uploads: upgrade to Envoy 1.40, run it below an agent without --shared-ssls, or write its bootstrap with --separate-ssls"
+
+// PacedCertificates is the warning that says why an Envoy is not synced yet. It passes by itself.
+const PacedCertificates = "new certificates wait for up to 25 s, because this Envoy keeps each replaced listener in memory for its drain time"

@@ -4,6 +4,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 
@@ -29,7 +30,7 @@ func needsSeparateSSLs(n *corev3.Node) bool {
 func sharesManagers(userAgent string) bool { return !node.KeepsRefusedUploads(userAgent) }
 
 // envoyWarnings returns Stream.Warnings for a client, nil if it can have none.
-func envoyWarnings(n *corev3.Node, c session.Client, feed Feed) func() []string {
+func envoyWarnings(n *corev3.Node, c session.Client, feed Feed, paced *atomic.Bool) func() []string {
 	if c.Family != session.Envoy {
 		return nil
 	}
@@ -39,6 +40,9 @@ func envoyWarnings(n *corev3.Node, c session.Client, feed Feed) func() []string 
 		s := feed.Current()
 		if s == nil {
 			return nil
+		}
+		if paced.Load() {
+			warnings = append(warnings, node.PacedCertificates)
 		}
 		if exposed {
 			if https, found := s.Set(wire.ListenerType, snapshot.View{}).Get(compile.ListenerHTTPS); found && compile.SharesTLS(https.Body) {

@@ -55,6 +55,8 @@ type stream struct {
 	client atomic.Pointer[Stream] // nil before the first request was accepted
 	// movable: Spread may ask the data plane to connect elsewhere.
 	movable atomic.Bool
+	// paced is session.Session.Paced, for the warnings.
+	paced atomic.Bool
 	// The group's revision and the synced one, for metrics.
 	newest, synced atomic.Uint64
 	watch          streamWatch
@@ -243,7 +245,7 @@ func (st *stream) begin(b []byte) error {
 		}
 		return err
 	}
-	info.Warnings = envoyWarnings(node, c, feed)
+	info.Warnings = envoyWarnings(node, c, feed, &st.paced)
 	if feed.Current() == nil {
 		feed.Close()
 		st.srv.metrics.refused(reasonNotReady)
@@ -431,6 +433,7 @@ func (st *stream) flush(wait bool) (done bool) {
 		effects = st.sess.Effects()
 	}
 	st.watch.counts.Store(st.sess.CountsForWatch())
+	st.paced.Store(st.sess.Paced())
 	ahead := st.sess.Unanswered()
 	if was := st.owed.Load(); was >= 0 && st.owed.CompareAndSwap(was, int64(ahead)) {
 		st.outbound.Backlog(ahead - int(was))

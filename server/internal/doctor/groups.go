@@ -91,7 +91,7 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 		if p, found := f.exposure(dp); found {
 			planes.add(dp.GetId(), p)
 		}
-		if i := slices.IndexFunc(dp.GetWarnings(), func(w string) bool { return w != node.ExposedToUploads }); i >= 0 {
+		if i := slices.IndexFunc(dp.GetWarnings(), func(w string) bool { return w != node.ExposedToUploads && w != node.PacedCertificates }); i >= 0 {
 			planes.add(dp.GetId(), problem{warning, group, "with a warning: " + dp.GetWarnings()[i], show})
 		}
 	}

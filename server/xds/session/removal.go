@@ -52,11 +52,12 @@ func (s *Session) routesAt() *snapshot.Snapshot {
 		if t.phase != phaseRoutes || t.removedLast {
 			continue
 		}
-		if t.acked.snapshot == nil {
+		at := s.refersTo(t)
+		if at == nil {
 			return nil
 		}
-		if t.acked.snapshot.Version().Less(oldest.Version()) {
-			oldest = t.acked.snapshot
+		if at.Version().Less(oldest.Version()) {
+			oldest = at
 		}
 	}
 	return oldest

@@ -58,16 +58,22 @@ func (s *Session) mustRest(now time.Time, t *typeState, to *snapshot.Snapshot) b
 	same := func(typeURL string) bool {
 		return from.Set(typeURL, s.client.View).Same(to.Set(typeURL, s.client.View))
 	}
-	fromRollout, fromCandidate := from.Side()
-	toRollout, toCandidate := to.Side()
 	switch {
 	case same(t.typeURL):
 		return false
 	case t.replyDue || len(t.requested) > 0: // a listener waits for the response
 		return false
-	case fromRollout != toRollout || fromCandidate != toCandidate: // an abort is urgent, and gates count from the switch
+	case !sameSide(from, to):
 		return false
 	}
 	// These go first, and only the routes of the same revision are sure to match them.
 	return same(wire.ExtensionConfigType) && same(wire.ListenerType) && (!s.client.Delta || same(wire.RouteConfigurationType))
+}
+
+// sameSide reports whether no rollout begins, ends or takes in the client between two snapshots. Nothing
+// waits otherwise: an abort is urgent, and gates count from the switch.
+func sameSide(from, to *snapshot.Snapshot) bool {
+	fromRollout, fromCandidate := from.Side()
+	toRollout, toCandidate := to.Side()
+	return fromRollout == toRollout && fromCandidate == toCandidate
 }

@@ -183,6 +183,10 @@ func testResource(typeURL, name, content string) snapshot.Upsert {
 			m = adsListener(name)
 			break
 		}
+		if strings.Contains(content, "ssl=") {
+			m = tlsListener(name, content)
+			break
+		}
 		m = &listenerv3.Listener{Name: name, StatPrefix: content, Address: &corev3.Address{Address: &corev3.Address_SocketAddress{
 			SocketAddress: &corev3.SocketAddress{Address: "0.0.0.0", PortSpecifier: &corev3.SocketAddress_PortValue{PortValue: 9080}},
 		}}}
@@ -220,6 +224,30 @@ func adsListener(name string) *listenerv3.Listener {
 			ConfigSource: &corev3.ConfigSource{ConfigSourceSpecifier: &corev3.ConfigSource_Ads{Ads: &corev3.AggregatedConfigSource{}}},
 		}},
 	}}}
+}
+
+// tlsListener has a chain for each ssl=NAME of the content, one with a client CA for each ca=NAME, and the size of kb=N.
+func tlsListener(name, content string) *listenerv3.Listener {
+	l := &listenerv3.Listener{Name: name}
+	for word := range strings.FieldsSeq(content) {
+		key, value, _ := strings.Cut(word, "=")
+		if kb, _ := strconv.Atoi(value); key == "kb" {
+			l.StatPrefix = strings.Repeat("x", kb*1000)
+			continue
+		}
+		context, err := anypb.New(&tlsv3.DownstreamTlsContext{
+			RequireClientCertificate: wrapperspb.Bool(key == "ca"),
+			CommonTlsContext:         &tlsv3.CommonTlsContext{TlsCertificateSdsSecretConfigs: []*tlsv3.SdsSecretConfig{{Name: value}}},
+		})
+		if err != nil {
+			panic(err) // a message built above
+		}
+		l.FilterChains = append(l.FilterChains, &listenerv3.FilterChain{
+			FilterChainMatch: &listenerv3.FilterChainMatch{ServerNames: []string{value}},
+			TransportSocket:  &corev3.TransportSocket{ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: context}},
+		})
+	}
+	return l
 }
 
 func testCluster(name, content string) *clusterv3.Cluster {

@@ -47,8 +47,9 @@ type Session struct {
 	atomic bool
 	pinned *snapshot.Snapshot
 
-	watch watch
-	rest  rest
+	watch  watch
+	rest   rest
+	pacing pacing
 
 	effects []Effect
 	fault   error // why the stream ends, found while something was to be sent
@@ -166,6 +167,9 @@ func (s *Session) Deadline() time.Time {
 		if s.rest.waiting && s.rests(t) {
 			at(s.rest.until)
 			continue
+		}
+		if s.pacing.waiting && s.paces(t) {
+			at(s.pacing.until)
 		}
 		if r := s.nextRetry(t); r != nil && s.sendable(t) != nil {
 			at(t.quarantine[r.Name].retryAt)
@@ -325,7 +329,7 @@ func (s *Session) advance(now time.Time) error {
 	if s.atomic && !slices.ContainsFunc(s.types, (*typeState).busy) {
 		s.pinned = s.newest
 	}
-	s.rest.waiting = false
+	s.rest.waiting, s.pacing.waiting = false, false
 	for _, t := range s.types {
 		if t.phase == phaseRoutes && s.ordered() {
 			s.updateClustersReady(now)
@@ -360,6 +364,10 @@ func (s *Session) advanceType(now time.Time, t *typeState) {
 			s.rest.waiting = true
 			return
 		}
+		if s.mustPause(now, t, to) {
+			s.pacing.waiting = true
+			return
+		}
 		set := to.Set(t.typeURL, s.client.View)
 		t.sub.names.share(set)
 		if s.client.Delta {
@@ -392,6 +400,9 @@ func (s *Session) advanceType(now time.Time, t *typeState) {
 func (s *Session) completePush(t *typeState, set *snapshot.Set, of *snapshot.Snapshot) {
 	t.acked.set, t.acked.snapshot, t.acked.floor = set, of, of
 	t.push, t.accepted = push{}, nil
+	if s.paces(t) {
+		s.pacing.checked, s.pacing.set = nil, nil
+	}
 	// lookup may have taken a resource from a newer snapshot than the type was at.
 	maps.DeleteFunc(t.acked.leftovers, func(name string, _ leftover) bool { return hasName(set, name) })
 	for _, name := range slices.Sorted(maps.Keys(t.quarantine)) {
@@ -413,6 +424,7 @@ func (s *Session) send(now time.Time, t *typeState, r response) {
 		s.fault = errNeedsADS
 		return
 	}
+	s.pauseAfter(now, t, &r)
 	s.nonce++
 	t.lastNonce = s.nonce
 	forWatch := s.onlyForWatch(t)

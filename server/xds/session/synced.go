@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -13,11 +14,15 @@ import (
 // That its first types are current says nothing about the others, so the report waits for them.
 func (s *Session) reportSynced(now time.Time) {
 	s.syncedWaits = false
-	if len(s.types) == 0 || s.synced == s.newest.Version() {
+	upTo := s.newest
+	if s.pacing.waiting { // while certificates keep coming, the client never has the newest
+		upTo = s.find(wire.ListenerType).acked.snapshot
+	}
+	if len(s.types) == 0 || s.synced == upTo.Version() {
 		return
 	}
 	for _, t := range s.types {
-		if t.acked.snapshot != s.newest || t.busy() || len(t.requested) > 0 || s.mustRemove(t) {
+		if !s.has(t, upTo) || len(t.requested) > 0 || s.mustRemove(t) {
 			return
 		}
 		if t.phase == phaseManifest && len(t.quarantine) > 0 {
@@ -30,8 +35,18 @@ func (s *Session) reportSynced(now time.Time) {
 	if s.syncedWaits = s.settling(now) && slices.ContainsFunc(knownTypes[:], s.omits); s.syncedWaits {
 		return
 	}
-	s.synced = s.newest.Version()
+	s.synced = upTo.Version()
 	s.report(Effect{Synced: s.synced})
+}
+
+// has reports whether the client has everything of a type up to a snapshot.
+func (s *Session) has(t *typeState, upTo *snapshot.Snapshot) bool {
+	at := t.acked.snapshot
+	if upTo == s.newest {
+		return at == upTo && !t.busy()
+	}
+	// Routes may always be on their way to a later one. A response of another type may be one that a listener waits for.
+	return at != nil && !at.Version().Less(upTo.Version()) && (!t.busy() || s.rests(t))
 }
 
 // omits reports whether the client has not asked for a type that it would need to serve the group.
