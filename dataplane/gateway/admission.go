@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"runtime"
 	runtimemetrics "runtime/metrics"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +30,8 @@ type admission struct {
 	unexplained atomic.Int64 // by how much the last measurement exceeded charged
 
 	shortages [resources]shortage
+
+	aheadBuffers sync.Pool // of readAhead, which charges those in use
 }
 
 // resource is what the gateway can run out of.

@@ -26,6 +26,7 @@ type clientConn struct {
 	headBytes   atomic.Int64 // read since the last request
 	patience    atomic.Int64 // how long a write may make no progress; 0 is no limit
 
+	ahead   readAhead
 	cork    cork
 	windows windowCharge
 
@@ -50,7 +51,7 @@ var errOverloaded = errors.New("overflow") // Envoy's text
 
 // Read implements net.Conn. It fails if there is no memory for a long head.
 func (c *clientConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+	n, err := c.ahead.read(b, c.Conn, c.on.admission)
 	if n == 0 || c.requests.Load() > 0 {
 		return n, err
 	}
@@ -143,6 +144,7 @@ func (c *clientConn) Close() error {
 	c.closed, c.headCost = true, 0
 	c.mu.Unlock()
 	if first {
+		c.ahead.close(c.on.admission)
 		c.on.admission.charged.Add(-cost)
 		c.on.admission.clients.remove(c)
 		c.on.connected.Add(-1)

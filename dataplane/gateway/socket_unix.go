@@ -4,6 +4,7 @@ package gateway
 
 import (
 	"errors"
+	"os"
 	"syscall"
 )
 
@@ -27,6 +28,20 @@ func hasNothing(fd uintptr) bool {
 func hasInput(socket syscall.RawConn) bool {
 	n := 0
 	return socket.Control(func(fd uintptr) { n, _, _ = syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK) }) == nil && n > 0
+}
+
+// readNow reads from a descriptor without waiting. done is false if there is no input yet.
+func readNow(fd uintptr, b []byte) (n int, done bool, err error) {
+	for {
+		switch n, err = syscall.Read(int(fd), b); {
+		case err == nil:
+			return n, true, nil
+		case errors.Is(err, syscall.EAGAIN):
+			return 0, false, nil
+		case !errors.Is(err, syscall.EINTR):
+			return 0, true, os.NewSyscallError("read", err)
+		}
+	}
 }
 
 func outOfDescriptors(err error) bool {

@@ -196,7 +196,7 @@ func (x *exchange) prepareBody() {
 	if fits {
 		limit = int(length)
 	}
-	x.body = &replay{src: x.in.Body, limit: limit, room: &x.room, progress: x.progress, small: small && x.buffered}
+	x.body = &replay{src: x.bodySource(), limit: limit, room: &x.room, progress: x.progress, small: small && x.buffered}
 	if whole, ok := x.in.Body.(*http1.BufferedBody); ok && fits {
 		x.body.held, x.body.end = whole.Unread, io.EOF
 	}
