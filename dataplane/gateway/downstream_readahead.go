@@ -50,7 +50,8 @@ func (r *readAhead) read(b []byte, conn net.Conn, a *admission) (int, error) {
 	}
 	n := copy(b, r.held)
 	r.held = r.held[n:]
-	if r.left.Store(int32(len(r.held))); len(r.held) == 0 {
+	r.left.Store(int32(len(r.held)))
+	if len(r.held) == 0 {
 		r.release(a)
 	}
 	return n, nil
@@ -67,7 +68,8 @@ func (r *readAhead) fill(socket *net.TCPConn, a *admission) (err error) {
 		if !ok {
 			buffer = new(aheadBuffer)
 		}
-		n, done := 0, false
+		var n int
+		var done bool
 		n, done, err = readNow(fd, buffer[:])
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -122,7 +124,7 @@ func (r *readAhead) awaitDrained() {
 // bodySource returns the body to forward. The connection reads ahead if that is long and arrives in records
 // or frames. A body without a length may be a stream of messages, which are small.
 func (x *exchange) bodySource() io.Reader {
-	if x.buffered || x.in.ContentLength <= streamWindow || x.in.ProtoMajor < 2 && x.in.TLS == nil {
+	if x.buffered || x.in.ContentLength <= streamWindow || (x.in.ProtoMajor < 2 && x.in.TLS == nil) {
 		return x.in.Body
 	}
 	ahead := &x.conn.ahead

@@ -39,16 +39,18 @@ func onlyGains(from, to []byte) bool {
 	gained := false
 	for key, was := range before.chains {
 		if is := after.chains[key]; !slices.EqualFunc(was, is, equalChains) {
-			if gained = true; !slices.EqualFunc(was, is, keepsCertificates) {
+			if !slices.EqualFunc(was, is, keepsCertificates) {
 				return false
 			}
+			gained = true
 		}
 	}
 	for key, is := range after.chains {
 		if _, known := before.chains[key]; !known {
-			if gained = true; key.chain != "" || !before.servesAlike(key.serverName, is) {
+			if key.chain != "" || !before.servesAlike(key.serverName, is) {
 				return false
 			}
+			gained = true
 		}
 	}
 	return gained

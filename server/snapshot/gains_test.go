@@ -24,9 +24,10 @@ func compiledAfter(t *testing.T, at level.Level, pair testcert.Pair, commits ...
 	apply := func(cmd *musterv1.Command) {
 		cmd.Time = timestamppb.Now()
 		next, res := s.Apply(cmd)
-		if s = next; res.Err != nil {
+		if res.Err != nil {
 			t.Fatal(res.Err)
 		}
+		s = next
 	}
 	apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: uint32(at)}}})
 	for _, resources := range commits {

@@ -35,7 +35,7 @@ func (s *Session) paces(t *typeState) bool {
 
 // pauseAfter begins the pause after a response.
 func (s *Session) pauseAfter(now time.Time, t *typeState, r *response) {
-	if !s.paces(t) || t.acked.set == nil && !s.order.returning { // a new Envoy replaces nothing
+	if !s.paces(t) || (t.acked.set == nil && !s.order.returning) { // a new Envoy replaces nothing
 		return
 	}
 	var pause time.Duration
