@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/e2e/control"
 	e2eenvoy "github.com/musterhq/muster/test/e2e/envoy"
 	"github.com/musterhq/muster/test/e2e/pki"
@@ -120,6 +121,9 @@ func (r *runner) withCertificates(ctx context.Context, n int, l level.Level, sam
 	}
 	var sent, certificateCPU, consumerCPU []float64
 	for i := range samples {
+		if i > 0 { // Envoy's timers would count while the certificate is paced: a second for each 100 KB
+			sleep.For(ctx, time.Duration(sent[i-1]*10)*time.Millisecond)
+		}
 		one, err := sslsOf(authority, n+i, n+i+1)
 		if err != nil {
 			return costs, err
@@ -180,14 +184,14 @@ func (e *measuredEnvoy) settle(ctx context.Context, authority *pki.Authority, ce
 	defer cancel()
 	dialer := &tls.Dialer{Config: &tls.Config{ServerName: certificateHost(certificate), RootCAs: authority.Pool(), MinVersion: tls.VersionTLS12}}
 	for before := -1.0; ctx.Err() == nil; time.Sleep(time.Second) {
+		if _, err := e.dev.CLI(ctx, "", "wait"); err != nil { // first, because Envoy is idle while a certificate is paced
+			continue
+		}
 		now, err := cpuOf(e.Pid())
 		if err != nil {
 			return 0, err
 		}
 		if now-before < 0.02 { // its timers alone take up to half of that
-			if _, err := e.dev.CLI(ctx, "", "wait"); err != nil {
-				continue
-			}
 			if conn, err := dialer.DialContext(ctx, "tcp", e.https); err == nil {
 				return now, conn.Close()
 			}
@@ -203,6 +207,7 @@ func (e *measuredEnvoy) request(ctx context.Context, authority *pki.Authority, c
 	if err != nil {
 		return 0, err
 	}
+	req.Host = certificateHost(certificate)
 	req.Header.Set("Apikey", "key-0")
 	config := &tls.Config{ServerName: certificateHost(certificate), RootCAs: authority.Pool(), MinVersion: tls.VersionTLS12}
 	resp, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(req)

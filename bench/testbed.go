@@ -38,6 +38,15 @@ type testbedProxy struct {
 
 // onTestbed calls measure with new processes. envoy may be empty.
 func (r *runner) onTestbed(ctx context.Context, envoy string, app http.Handler, measure func(*testbed) error) error {
+	return r.onTestbedWith(ctx, envoy, func(_ context.Context, b *testbed) (*net.TCPAddr, error) {
+		server := httptest.NewServer(app)
+		b.closers = append(b.closers, server.Close)
+		return server.Listener.Addr().(*net.TCPAddr), nil
+	}, measure)
+}
+
+// onTestbedWith is onTestbed for the application that startApp starts.
+func (r *runner) onTestbedWith(ctx context.Context, envoy string, startApp func(context.Context, *testbed) (*net.TCPAddr, error), measure func(*testbed) error) error {
 	if r.nginx == "" {
 		return errors.New("name an nginx binary with -nginx")
 	}
@@ -47,10 +56,14 @@ func (r *runner) onTestbed(ctx context.Context, envoy string, app http.Handler, 
 			c()
 		}
 	}()
-	if err := b.prepare(app); err != nil {
+	err := b.prepare()
+	if err == nil {
+		b.app, err = startApp(ctx, b)
+	}
+	if err != nil {
 		return err
 	}
-	err := errors.Join(b.start(ctx, "Embedded gateway", os.Args[0], (*proxyRun).embedded), b.start(ctx, "nginx", r.nginx, (*proxyRun).nginx))
+	err = errors.Join(b.start(ctx, "Embedded gateway", os.Args[0], (*proxyRun).embedded), b.start(ctx, "nginx", r.nginx, (*proxyRun).nginx))
 	if envoy != "" {
 		err = errors.Join(err, b.start(ctx, "Envoy with muster", envoy, (*proxyRun).envoy))
 	}
@@ -60,8 +73,8 @@ func (r *runner) onTestbed(ctx context.Context, envoy string, app http.Handler, 
 	return measure(b)
 }
 
-// prepare starts the nodes and makes the certificate.
-func (b *testbed) prepare(app http.Handler) (err error) {
+// prepare starts the node and makes the certificate.
+func (b *testbed) prepare() (err error) {
 	if b.dir, err = os.MkdirTemp("", "muster-bench-"); err != nil {
 		return err
 	}
@@ -70,9 +83,7 @@ func (b *testbed) prepare(app http.Handler) (err error) {
 	if err != nil {
 		return err
 	}
-	server := httptest.NewServer(app)
-	b.closers = append(b.closers, func() { _ = node.Close() }, server.Close)
-	b.node, b.app = node.Addr().(*net.TCPAddr), server.Listener.Addr().(*net.TCPAddr)
+	b.closers, b.node = append(b.closers, func() { _ = node.Close() }), node.Addr().(*net.TCPAddr)
 	certs, err := newCertificates()
 	if err != nil {
 		return err

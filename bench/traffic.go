@@ -35,7 +35,7 @@ func (r *runner) traffic(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	return r.webSocketRow(ctx, app)
+	return errors.Join(r.uploadRows(ctx, app), r.webSocketRow(ctx, app))
 }
 
 // trafficRow records the samples of the gateway, nginx and Envoy. A ratio is the median of the rounds' ratios,
