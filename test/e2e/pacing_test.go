@@ -16,7 +16,7 @@ import (
 // and below each kind of parent. The last release does not pace, and must serve the same.
 func TestCertificates_OneByOne(t *testing.T) {
 	const group, before = "shop", 1200 // certificates, for a pause of about 3 s
-	old, d, s := released(t, "011e0a2"), &deployment{t: t}, newSiteHere(t)
+	old, d, s := released(t, "011E0A2"), &deployment{t: t}, newSiteHere(t)
 	d.api, s.level = s.API, 6
 	s.group(t, group)
 	backend := startBackend(t, "a").Addr()
@@ -82,14 +82,18 @@ func TestCertificates_OneByOne(t *testing.T) {
 		})
 	}
 
-	// A wait ends although certificates keep coming.
+	// A paced Envoy reaches a revision although certificates keep coming. The others may never catch up meanwhile.
 	host, revision := add()
-	waited := make(chan error, 1)
-	go func() { waited <- s.wait(t.Context(), group, revision, len(planes)) }()
-	for len(waited) == 0 {
-		add()
+	for _, p := range paced {
+		d.await(p.id+" has the revision", func() error {
+			dp, err := s.status(t.Context(), group, p.id)
+			if dp.GetRevision() >= revision {
+				return nil
+			}
+			add()
+			return fmt.Errorf("%v, error: %w", dp, err)
+		})
 	}
-	d.check(<-waited)
 	serve(host, planes...)
 	for _, p := range paced {
 		if n, most := updates(p), 1+int64(time.Since(began)/(2*time.Second)); n > most {
