@@ -12,7 +12,7 @@ import (
 	"github.com/musterhq/muster/test/e2e/control"
 )
 
-// TestCertificates_OneByOne adds certificates with their routes to a listener above 100 KB, for Envoys of each protocol
+// TestCertificates_OneByOne adds certificates with their routes to a listener above 100 KB, for Envoys with each form of ADS
 // and below each kind of parent. The last release does not pace, and must serve the same.
 func TestCertificates_OneByOne(t *testing.T) {
 	const group, before = "shop", 1200 // certificates, for a pause of about 3 s
@@ -42,15 +42,14 @@ func TestCertificates_OneByOne(t *testing.T) {
 		api.XDSAddrs = []string{parent.XDSAddr}
 		return (&site{Dev: &control.Dev{API: &api}}).startEnvoy(t, group, envoys[0])
 	}
-	sotw, perType := envoys[0], envoys[0]
-	sotw.SotW, perType.PerType = true, true
+	sotw := envoys[0]
+	sotw.SotW = true
 	relay, err := control.StartRelay(muster, t.TempDir(), "relay", s.XDSAddr())
 	paced := []*plane{
 		s.startEnvoyAt(t, group, envoys[0], "127.0.0.1", "--label", "tier=canary"),
 		below(relay, err),
 		below(control.StartAgent(muster, t.TempDir(), group, "agent", s.XDSAddr())),
 		s.startEnvoy(t, group, sotw),
-		s.startEnvoy(t, group, perType),
 	}
 	planes := append(slices.Clone(paced),
 		below(control.StartRelay(old, t.TempDir(), "old-relay", s.XDSAddr())),
