@@ -466,10 +466,10 @@ func (r *runner) slowReader(ctx context.Context) error {
 }
 
 // plainOnly are scenarios that are the same with TLS, or are not measured with it.
-var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "memory", "groups", "ban", "certificates", "listeners", "tree", "rollouts", "rolloutcost", "discovery", "shapes", "pairs"}
+var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "memory", "groups", "ban", "certificates", "listeners", "tree", "rollouts", "rolloutcost", "discovery", "shapes", "pairs", "onebyone"}
 
 // namedOnly are scenarios that take gigabytes or minutes, or need other software.
-var namedOnly = []string{"idle", "agent", "console", "certificates", "listeners", "tree", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "rollouts", "rolloutcost", "discovery", "shapes", "pairs"}
+var namedOnly = []string{"idle", "agent", "console", "certificates", "listeners", "tree", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "rollouts", "rolloutcost", "discovery", "shapes", "pairs", "onebyone"}
 
 func (r *runner) run(ctx context.Context, only []string) error {
 	var all error
@@ -497,6 +497,7 @@ func (r *runner) run(ctx context.Context, only []string) error {
 		{[]string{"B17"}, r.bulk},
 		{[]string{"certificates"}, r.certificates},
 		{[]string{"listeners"}, r.listeners},
+		{[]string{"onebyone"}, r.oneByOne},
 		{[]string{"B18"}, r.changes},
 		{[]string{"idle"}, r.mainThreadCost},
 		{[]string{"proxies"}, r.proxies},

@@ -59,6 +59,10 @@ bench-shapes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure r
 bench-certificates: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure Envoy with up to 10,000 certificates, which takes 3 GB, and write it into bench/README.md.
 	$(GO) -C bench run . run -only certificates -samples 3 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
+.PHONY: bench-one-by-one
+bench-one-by-one: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Add 100 certificates one by one beside 10,000, and write Envoy's heap into bench/README.md.
+	$(GO) -C bench run . run -only onebyone -samples 1 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
+
 .PHONY: bench-listeners
 bench-listeners: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure one more HTTPS host of a ListenerSet or with a client CA, and write it into bench/README.md.
 	$(GO) -C bench run . run -only listeners -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
@@ -75,7 +79,7 @@ bench-discovery: build envoy-newest consul ## Measure how soon data planes follo
 # Release 0.6, whose Envoy writes its logs itself.
 LOG_BASELINE := .tmp/011e0a2/muster
 
-# nginx is the machine's own: `apt-get install nginx-light libnginx-mod-stream`.
+# nginx and h2load are the machine's own: `apt-get install nginx-light libnginx-mod-stream nghttp2-client`.
 .PHONY: bench-proxies
 bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy build $(LOG_BASELINE) .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request, and on real traffic, against nginx, Caddy and a minimal Envoy, and write it into bench/README.md.
 	$(GO) -C bench run . run -only proxies,accesslog,requests,traffic -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< \
@@ -124,5 +128,5 @@ sized = $(if $(MUSTER_BENCH_TRIAL),$(2),$(1))
 
 .PHONY: bench-trial
 bench-trial: ## Run every benchmark target once at a tiny size, without judging or writing its figures; for CI.
-	@scripts/debian.sh nginx:nginx-light /usr/lib/nginx/modules/ngx_stream_module.so:libnginx-mod-stream chromium:chromium
+	@scripts/debian.sh nginx:nginx-light /usr/lib/nginx/modules/ngx_stream_module.so:libnginx-mod-stream h2load:nghttp2-client chromium:chromium
 	MUSTER_BENCH_TRIAL=1 $(MAKE) --keep-going $(bench_targets)
