@@ -49,7 +49,7 @@ func TestNext_RenewalCostsNothingForOtherCertificates(t *testing.T) {
 		renewed := certificate("c0", "new")
 		renewed.GetSsl().UpdateTime = 1
 		view, changes := st.commit([]*musterv1.Resource{renewed})
-		return testing.AllocsPerRun(3, func() { compiled.Next(view, changes) })
+		return testing.AllocsPerRun(3, func() { _, _, _ = compiled.Next(view, changes) })
 	}
 	if few, many := allocations(20), allocations(200); many > 1.5*few {
 		t.Errorf("%.0f allocations among 200 certificates, and %.0f among 20", many, few)

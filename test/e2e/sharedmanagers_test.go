@@ -111,7 +111,9 @@ func (h handshake) client() *http.Client {
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(cmp.Or(h.from, "127.0.0.1"))}}
 	return &http.Client{Timeout: ackTimeout, Transport: &http.Transport{
 		TLSClientConfig: h.config, ForceAttemptHTTP2: h.http2, MaxConnsPerHost: 1,
-		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) { return dialer.DialContext(ctx, network, h.to) },
+		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return dialer.DialContext(ctx, network, h.to)
+		},
 	}}
 }
 
@@ -326,7 +328,8 @@ func TestSharedManagers_ShortConnectionsLoseNoData(t *testing.T) {
 			t.Fatalf("request %d: %v", i, err)
 		}
 		got, err := io.ReadAll(resp.Body)
-		if _ = resp.Body.Close(); err != nil || string(got) != body {
+		_ = resp.Body.Close()
+		if err != nil || string(got) != body {
 			t.Fatalf("request %d: %d of %d bytes: %v", i, len(got), len(body), err)
 		}
 	}
