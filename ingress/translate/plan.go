@@ -175,18 +175,16 @@ func (t *translator) gatewayAPI() {
 	t.readPolicies()
 	t.gateways()
 	t.reportClasses()
-	var routes []*Object
 	for _, kind := range []string{"HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute"} {
 		for _, r := range t.all(kind) {
 			t.route(r)
-			routes = append(routes, r)
 		}
 	}
 	t.guardRoutes() // may add warnings
-	for _, r := range routes {
+	for key, report := range t.reports {
 		// The controller does not look at the status of a report that it knows.
-		if old := t.Reports[r.Key()]; old != nil && sameOfRoute(old, t.report(r)) {
-			t.reports[r.Key()] = old
+		if old := t.Reports[key]; old != nil && old.saysSame(report) {
+			t.reports[key] = old
 		}
 	}
 }

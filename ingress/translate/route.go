@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -89,14 +88,6 @@ func (t *translator) route(o *Object) {
 
 func parentKey(o *Object, ref gatewayv1.ParentReference) Key {
 	return Key{text(ref.Kind, "Gateway"), text(ref.Namespace, o.Namespace), string(ref.Name)}
-}
-
-// sameOfRoute reports whether two reports say the same of one version of a route.
-func sameOfRoute(a, b *Report) bool {
-	same := a.Object == b.Object && slices.Equal(a.Warnings, b.Warnings) && maps.Equal(a.rivals, b.rivals)
-	return same && slices.EqualFunc(a.status.Parents, b.status.Parents, func(a, b ParentStatus) bool {
-		return a.ParentRef == b.ParentRef && slices.Equal(a.Conditions, b.Conditions)
-	})
 }
 
 // listenersFor returns the listeners of a parent that take a route, or why none does.

@@ -3,6 +3,7 @@ package translate
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -62,6 +63,25 @@ func (t *translator) report(o *Object) *Report {
 		t.reports[o.Key()] = &Report{Object: o, controller: t.options.Controller, rivals: t.rivals}
 	}
 	return t.reports[o.Key()]
+}
+
+// saysSame reports whether two reports say the same of one version of a route or a ListenerSet. For other kinds, of
+// which there are few, it is false.
+func (r *Report) saysSame(other *Report) bool {
+	if r.Object != other.Object || (r.Object.Kind != "ListenerSet" && !strings.HasSuffix(r.Object.Kind, "Route")) {
+		return false
+	}
+	sameParent := func(a, b ParentStatus) bool {
+		return a.ParentRef == b.ParentRef && slices.Equal(a.Conditions, b.Conditions)
+	}
+	sameKind := func(a, b gatewayv1.RouteGroupKind) bool { return a.Kind == b.Kind } // all have one group
+	sameListener := func(a, b gatewayv1.ListenerStatus) bool {
+		return a.Name == b.Name && a.AttachedRoutes == b.AttachedRoutes && slices.Equal(a.Conditions, b.Conditions) &&
+			slices.EqualFunc(a.SupportedKinds, b.SupportedKinds, sameKind)
+	}
+	a, b := r.status, other.status
+	return slices.Equal(r.Warnings, other.Warnings) && maps.Equal(r.rivals, other.rivals) && slices.Equal(a.Conditions, b.Conditions) &&
+		slices.EqualFunc(a.Parents, b.Parents, sameParent) && slices.EqualFunc(a.Listeners, b.Listeners, sameListener)
 }
 
 // warn adds a warning, unless the report has it.
