@@ -119,9 +119,9 @@ unit-ingress: ## Run the Kubernetes controller's tests that need no cluster.
 	$(GO) -C ingress test -count 1 $(TEST_FLAGS) $(or $(PACKAGES),./...)
 
 .PHONY: behaviour-newest
-behaviour-newest: envoy-newest ## Run the behaviour suite on the newest Envoy and the embedded gateway.
+behaviour-newest: envoy-newest ## Run the behaviour suite on the newest Envoy and the embedded gateway. e2e repeats it with indexed routes.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(firstword $(ENVOY_VERSIONS)))" \
-		$(GO) test -count 1 $(TEST_FLAGS) -run TestBehaviour $(or $(PACKAGES),./test/e2e)
+		$(GO) test -count 1 $(TEST_FLAGS) -run TestBehaviour -skip TestBehaviour_IndexedRoutes $(or $(PACKAGES),./test/e2e)
 
 .PHONY: test
 test: ## Run the tests of unit with the race detector.

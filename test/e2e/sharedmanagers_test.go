@@ -168,6 +168,15 @@ func (c *lastSession) Put(_ string, state *tls.ClientSessionState) {
 	c.state = cmp.Or(state, c.state)
 }
 
+// firstEnvoy skips a test that has no Envoy.
+func firstEnvoy(t *testing.T) envoy.Binary {
+	t.Helper()
+	if len(envoys) == 0 {
+		t.Skip("MUSTER_E2E_ENVOYS names no Envoy")
+	}
+	return envoys[0]
+}
+
 func atPort(address string, port int) string {
 	host, _, _ := net.SplitHostPort(address)
 	return net.JoinHostPort(host, strconv.Itoa(port))
@@ -308,7 +317,7 @@ func TestSharedManagers_ShortConnectionsLoseNoData(t *testing.T) {
 	t.Parallel()
 	const size = 900_000
 	s := newTenantSite(t, newSiteHere(t), "short")
-	s.served = []*plane{s.startEnvoyAt(t, s.id, envoys[0], "127.0.0.10")}
+	s.served = []*plane{s.startEnvoyAt(t, s.id, firstEnvoy(t), "127.0.0.10")}
 	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		_, _ = w.Write(body)
@@ -341,7 +350,7 @@ func TestSharedManagers_AHandshakeKeepsItsListener(t *testing.T) {
 	site := newSiteHere(t)
 	site.drainSeconds = 600
 	s := newTenantSite(t, site, "handover")
-	s.served = []*plane{s.startEnvoyAt(t, s.id, envoys[0], "127.0.0.10")}
+	s.served = []*plane{s.startEnvoyAt(t, s.id, firstEnvoy(t), "127.0.0.10")}
 	port := planePorts(t)[0]
 	to := atPort(s.served[0].gate.HTTPS, port)
 	giveTo := func(tenant string) {
@@ -375,7 +384,7 @@ func TestSharedManagers_AChangedCAClosesItsConnections(t *testing.T) {
 	site := newSiteHere(t)
 	site.drainSeconds = 1
 	s := newTenantSite(t, site, "changed-ca")
-	s.served = []*plane{s.startEnvoyAt(t, s.id, envoys[0], "127.0.0.10")}
+	s.served = []*plane{s.startEnvoyAt(t, s.id, firstEnvoy(t), "127.0.0.10")}
 	const routes = "routes: [{id: all, uri: /*, UPSTREAM}]\nssls:\n"
 	s.apply(routes + s.ssl("a", "a.test", "a") + s.ssl("b", "b.test", "b"))
 	open := map[string]*tlsClient{}
@@ -405,9 +414,9 @@ func TestSharedManagers_ChangesFailNoConnection(t *testing.T) {
 	site := newSiteHere(t)
 	site.level, site.drainSeconds = 6, 5
 	s := newTenantSite(t, site, "changes")
-	sotw := envoys[0]
+	sotw := firstEnvoy(t)
 	sotw.SotW = true
-	for i, binary := range []envoy.Binary{envoys[0], sotw} {
+	for i, binary := range []envoy.Binary{firstEnvoy(t), sotw} {
 		s.served = append(s.served, s.startEnvoyAt(t, s.id, binary, fmt.Sprint("127.0.0.", 10+i)))
 	}
 	port := planePorts(t)[0]
