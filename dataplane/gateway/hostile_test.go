@@ -593,7 +593,8 @@ func TestRelay_TunnelBeginsAfterTheBody(t *testing.T) {
 			_, _ = io.Copy(conn, rw)
 		}
 	})
-	l.apply(catchAll(to("/stalled", "c", `,"idleTimeout":"0.1s","upgradeConfigs":[{"upgradeType":"websocket"}]`), to("/", "c", `,"upgradeConfigs":[{"upgradeType":"websocket"}]`)))
+	// The timeout must not end the request before the node has answered, which would give 408.
+	l.apply(catchAll(to("/stalled", "c", `,"idleTimeout":"2s","upgradeConfigs":[{"upgradeType":"websocket"}]`), to("/", "c", `,"upgradeConfigs":[{"upgradeType":"websocket"}]`)))
 	const handshake = " HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nContent-Length: 4\r\n\r\nbo"
 	if got := l.dial().ask("GET /stalled" + handshake); got != http.StatusBadRequest {
 		t.Errorf("half of a body got %d", got)
