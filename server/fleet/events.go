@@ -47,7 +47,7 @@ func (r *Registry) Connected(s *xds.Stream) {
 	}
 	if !p.live() {
 		// On a new stream, refused content is sent again.
-		p.refusals = nil
+		p.refusals, p.untracked = nil, false
 	}
 	if !p.live() || !s.Proxyless && s.TypeURL == wire.ListenerType { // without ADS, that stream decides between servers
 		p.connected = now
@@ -56,10 +56,15 @@ func (r *Registry) Connected(s *xds.Stream) {
 	p.hops, p.warnings, p.agent = nil, nil, false
 	p.self = selfReport{} // reported again for each stream
 	p.stopped, p.certificate, p.awaitedUntil = false, Presented(s.Certificate, now), time.Time{}
-	if len(p.streams) < streamLimit {
+	if len(p.streams) < maxStreams(s) {
 		p.streams = append(p.streams, &stream{id: s.ID, typeURL: s.TypeURL})
+	} else {
+		p.untracked = true
 	}
 	p.info, p.seen, p.server = s, now, r.cfg.Server
+	if p.atStreamLimit() {
+		p.updateAcked()
+	}
 	r.noteKind(g, p)
 	r.enroll(g, p)
 	r.markChanged(g, p)

@@ -20,7 +20,8 @@ import (
 
 // These limits bound the memory that one data plane takes.
 const (
-	streamLimit  = 256
+	// streamLimit applies when a stream does not tell the server's limit.
+	streamLimit  = 1000
 	typeLimit    = 32
 	refusalLimit = 64
 	// objectLimit bounds the objects listed for a refused resource. A filter with every
@@ -45,6 +46,8 @@ type plane struct {
 	server  string      // the server that it is, or was last, connected to
 	streams []*stream   // the live ones, oldest first
 	info    *xds.Stream // the newest one
+	// untracked is set when it has had a stream that streams had no room for, until it is offline.
+	untracked bool
 	// elsewhere is set while it is connected to another server or a relay.
 	elsewhere bool
 	// stopped is set when it announced its stop, agent when the last hop is its own agent.
@@ -99,6 +102,14 @@ type refusal struct {
 }
 
 func (p *plane) live() bool { return len(p.streams) > 0 || p.elsewhere }
+
+// atStreamLimit reports whether the data plane may need streams that were refused or are not
+// tracked. What it has acknowledged on the others then says nothing about what it serves.
+func (p *plane) atStreamLimit() bool {
+	return len(p.streams) > 0 && (p.untracked || len(p.streams) >= maxStreams(p.info))
+}
+
+func maxStreams(s *xds.Stream) int { return cmp.Or(s.MaxStreams, streamLimit) }
 
 // preferredTo reports whether p is a better report of a data plane than o, from another
 // server or relay: the one where it is connected wins, then the newest. An Envoy without ADS may have
@@ -242,6 +253,9 @@ func (p *plane) updateAcked() bool {
 			}
 		}
 	}
+	if p.atStreamLimit() {
+		p.acked = Version{}
+	}
 	if before.Less(p.acked) {
 		p.ackedAt = p.seen
 	}
@@ -331,6 +345,10 @@ func (p *plane) message(g *group, now time.Time, opts ListOptions) *musterv1.Dat
 		m.Refusals = append(m.Refusals, r.msg)
 	}
 	m.Warnings = p.warn(g)
+	if p.atStreamLimit() {
+		m.Warnings = append(slices.Clip(m.Warnings), fmt.Sprintf(
+			"it has reached the limit of %d streams and may lack certificates or nodes; use ADS (no --per-type), or raise xds_streams_per_connection", maxStreams(p.info)))
+	}
 	if has := p.newest(); !g.versionExists(has) && !slices.ContainsFunc(m.Warnings, isAheadWarning) {
 		m.Warnings = append(m.Warnings[:len(m.Warnings):len(m.Warnings)], fmt.Sprintf("%s: it has version %s, the newest here is %s, and it rejects older versions; see %s",
 			aheadOfCluster, has, g.current, manual.URL("docs/on-call/recovery.md#data-planes-that-are-ahead")))

@@ -57,6 +57,8 @@ type Stream struct {
 	Certificate *x509.Certificate
 	// ConnectedAt is when the stream's first request was accepted.
 	ConnectedAt time.Time
+	// MaxStreams is how many streams the server accepts on the connection; 0 when unknown.
+	MaxStreams int
 	// Warnings, if set, returns what the data plane cannot honour of the group's newest revision. It does
 	// not block.
 	Warnings func() []string

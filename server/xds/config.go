@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"math"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -93,6 +94,14 @@ type Limits struct {
 
 // DefaultLimits returns the defaults.
 func DefaultLimits() Limits { return Limits{}.withDefaults() }
+
+// maxStreams returns how many streams a data plane may have on one connection.
+func (l Limits) maxStreams() int {
+	if l.StreamsPerConnection < 0 {
+		return math.MaxInt
+	}
+	return l.StreamsPerConnection
+}
 
 func (l Limits) withDefaults() Limits {
 	orDefault(&l.Connections, 20000)

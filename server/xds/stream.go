@@ -232,7 +232,7 @@ func (st *stream) begin(b []byte) error {
 	info := &Stream{
 		ID: st.srv.ids.Add(1), Group: group, Node: node.GetId(), UserAgent: c.Agent, Level: uint32(level.OfFeatures(node.GetClientFeatures())),
 		Protocol: "sotw", TypeURL: st.only, Relay: c.View.Relay, Proxyless: c.Family == session.GRPC, Address: st.conn, ConnectedAt: time.Now(),
-		Certificate: st.cert, Labels: labels, Stageable: stageable(node),
+		Certificate: st.cert, Labels: labels, Stageable: stageable(node), MaxStreams: st.srv.cfg.Limits.maxStreams(),
 	}
 	if st.delta {
 		info.Protocol = "delta"

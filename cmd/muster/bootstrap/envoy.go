@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"strconv"
@@ -295,11 +296,22 @@ func (e Envoy) servers() (*clusterv3.Cluster, error) {
 			},
 		}
 	}
+	// Without ADS, Envoy has a stream for each certificate and upstream. Only the server may limit
+	// them: it would not learn of those that Envoy holds back or opens on another connection.
+	var anyNumber *wrapperspb.UInt32Value
+	var breakers *clusterv3.CircuitBreakers
+	if e.PerType {
+		anyNumber = wrapperspb.UInt32(math.MaxInt32)
+		breakers = &clusterv3.CircuitBreakers{
+			Thresholds: []*clusterv3.CircuitBreakers_Thresholds{{MaxRequests: anyNumber, MaxPendingRequests: anyNumber}},
+		}
+	}
 	http2, err := anypb.New(&httpv3.HttpProtocolOptions{
 		UpstreamProtocolOptions: &httpv3.HttpProtocolOptions_ExplicitHttpConfig_{
 			ExplicitHttpConfig: &httpv3.HttpProtocolOptions_ExplicitHttpConfig{
 				ProtocolConfig: &httpv3.HttpProtocolOptions_ExplicitHttpConfig_Http2ProtocolOptions{
 					Http2ProtocolOptions: &corev3.Http2ProtocolOptions{
+						MaxConcurrentStreams: anyNumber,
 						// Notices a server that went away without a word. Any frame restarts the timeout, and
 						// on a slow link frames are up to eight seconds apart.
 						ConnectionKeepalive: &corev3.KeepaliveSettings{
@@ -320,7 +332,8 @@ func (e Envoy) servers() (*clusterv3.Cluster, error) {
 		// A name such as localhost may have addresses of both kinds and a server at one.
 		DnsLookupFamily: clusterv3.Cluster_ALL,
 		// With the TLS handshake, which takes three round trips on a slow link.
-		ConnectTimeout: durationpb.New(5 * time.Second),
+		ConnectTimeout:  durationpb.New(5 * time.Second),
+		CircuitBreakers: breakers,
 		LoadAssignment: &endpointv3.ClusterLoadAssignment{
 			ClusterName: xdsCluster,
 			Endpoints:   []*endpointv3.LocalityLbEndpoints{{LbEndpoints: endpoints}},
