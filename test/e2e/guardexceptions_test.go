@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"net/http"
 	"slices"
 	"testing"
 
@@ -27,6 +28,8 @@ func (l *pairLab) exceptionFor(t *testing.T, b guardBypass) string {
 		return "a guard sees the client address that an earlier plugin has set"
 	case guard.name == "consumer-restriction" && l.findsOtherConsumer(t, other, b.request):
 		return "a guard sees the consumer that an earlier plugin has found"
+	case other.name == "proxy-cache" && l.isCachedHead(t, b):
+		return "a cache answers HEAD from the response to a GET that the guard admits"
 	case l.admitsChanged(t, b):
 		return "a guard sees the method and headers that an earlier plugin has set"
 	}
@@ -61,6 +64,18 @@ func (l *pairLab) findsOtherConsumer(t *testing.T, p placedPlugin, request int) 
 	t.Helper()
 	usual, found := l.forwardedBy(t, keyAuthSetup(), false)[request], l.forwardedAlone(t, p)[request]
 	return p.findsConsumer() && found != nil && found.Header[compileplugin.ConsumerHeader] != usual.Header[compileplugin.ConsumerHeader]
+}
+
+// isCachedHead reports whether a request is a HEAD that the pair refuses while its cache is empty, and that the guard alone
+// admits as a GET.
+func (l *pairLab) isCachedHead(t *testing.T, b guardBypass) bool {
+	t.Helper()
+	request := l.requests[b.request]
+	if request.Method != http.MethodHead || l.send(t, b.plane, l.serve(t, b.pair.setup())[0], request, false) != nil {
+		return false
+	}
+	request.Method = http.MethodGet
+	return l.send(t, b.plane, l.serve(t, b.pair.guard.alone())[0], request, false) != nil
 }
 
 // admitsChanged reports whether the guard alone admits the request as the other plugin alone forwards it.

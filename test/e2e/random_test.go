@@ -83,24 +83,28 @@ func (l *lab) expand(t *testing.T, text string) string {
 	return expanded
 }
 
-// accepted returns a configuration without the lines that muster refuses.
+// hiddenKeyWarning is lint's warning of the one documented difference by which muster admits a request that the model refuses.
+const hiddenKeyWarning = "APISIX has removed it by then"
+
+// accepted returns a configuration without the lines that muster refuses, or that get hiddenKeyWarning.
 func (l *lab) accepted(t *testing.T, config string) string {
 	t.Helper()
 	for {
 		out, lintErr := l.site.CLI(t.Context(), l.expand(t, config), "lint", "-", "-o", "json")
-		if lintErr == nil {
+		if lintErr == nil && !strings.Contains(out, hiddenKeyWarning) {
 			return config
 		}
 		var problems []struct {
 			Line    int
 			Warning bool
+			Message string
 		}
 		if err := json.Unmarshal([]byte(out), &problems); err != nil {
 			t.Fatalf("%v: %v", lintErr, err)
 		}
 		var refused []int
 		for _, p := range problems {
-			if !p.Warning {
+			if !p.Warning || strings.Contains(p.Message, hiddenKeyWarning) {
 				refused = append(refused, p.Line)
 			}
 		}
