@@ -37,14 +37,17 @@ export class ApiError extends Error {
   /** The fields of the request that are at fault. */
   readonly problems: TextProblem[];
 
-  constructor(status: Status) {
+  constructor(status: Status, problems = violationsOf(status)) {
     super(status.message);
     this.code = status.code ?? 0;
-    this.problems = (status.details ?? [])
-      .flatMap((detail) => detail.field_violations ?? [])
-      .map((v) => ({ field: v.field, message: v.description, hint: v.localized_message?.message }));
+    this.problems = problems;
   }
 }
+
+const violationsOf = ({ details = [] }: Status): TextProblem[] =>
+  details
+    .flatMap((detail) => detail.field_violations ?? [])
+    .map((v) => ({ field: v.field, message: v.description, hint: v.localized_message?.message }));
 
 export const hasCode = (error: unknown, code: number) => error instanceof ApiError && error.code === code;
 

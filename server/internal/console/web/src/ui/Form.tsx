@@ -1,17 +1,30 @@
-import type { ComponentChildren, InputHTMLAttributes } from "preact";
-import { useId } from "preact/hooks";
+import { type ComponentChildren, createContext, type InputHTMLAttributes } from "preact";
+import { useContext, useId, useLayoutEffect, useRef } from "preact/hooks";
 import { useAction } from "../api/hooks";
+import { ApiError } from "../api/http";
 import { readOnly } from "../api/live";
+import type { TextProblem } from "../api/types";
+import { capitalize } from "../format";
 import { Failure } from "./Page";
 
 export type Values = Record<string, string | undefined>;
 
 export const valuesOf = (form: HTMLFormElement) => Object.fromEntries(new FormData(form)) as Values;
 
+/** Returns an error that a form shows at the field with this name. */
+export const fieldError = (field: string, message: string) => new ApiError({ message }, [{ field, message }]);
+
+/** The problems of the last submission, each with the name of its form field. */
+const FieldProblems = createContext<TextProblem[]>([]);
+
 interface FormProps {
   submit: string;
   onSubmit: (values: Values) => Promise<unknown>;
   onChange?: (values: Values) => void;
+  /** Returns the form field for a field that the server has refused. By default they have the same name. */
+  fieldOf?: (path: string) => string | undefined;
+  /** A second button. It also works with fields that are incomplete. */
+  secondary?: { label: string; run: (values: Values) => Promise<unknown> };
   /** Set if submitting works without a leader. */
   reads?: boolean;
   danger?: boolean;
@@ -19,23 +32,39 @@ interface FormProps {
   children?: ComponentChildren;
 }
 
-/** A form whose controls keep their own values. It shows the error of a submission. */
-export function Form({ submit, onSubmit, onChange, reads, danger, disabled, children }: FormProps) {
+/** A form whose controls keep their own values. It shows each problem of a submission at its field, or else below them. */
+export function Form({ submit, onSubmit, onChange, fieldOf, secondary, reads, danger, disabled, children }: FormProps) {
   const action = useAction();
+  const form = useRef<HTMLFormElement>(null);
   const blocked = reads ? "" : readOnly.value;
+  const placed: TextProblem[] = [];
+  const unplaced: TextProblem[] = [];
+  for (const problem of action.error instanceof ApiError ? action.error.problems : []) {
+    const field = fieldOf?.(problem.field ?? "") ?? problem.field ?? "";
+    if (form.current?.elements.namedItem(field)) placed.push({ ...problem, field });
+    else unplaced.push(problem);
+  }
+  const rest = placed.length === 0 ? action.error : unplaced.length > 0 && new ApiError({}, unplaced);
+  useLayoutEffect(() => form.current?.querySelector<HTMLElement>("[aria-invalid=true]")?.focus(), [action.error]);
+  const run = (handler: (values: Values) => Promise<unknown>) => {
+    const values = form.current ? valuesOf(form.current) : {};
+    action.run(() => handler(values));
+  };
   return (
     <form
+      ref={form}
       class="form"
       onInput={(event) => onChange?.(valuesOf(event.currentTarget))}
       onSubmit={(event) => {
         event.preventDefault();
-        const values = valuesOf(event.currentTarget);
-        action.run(() => onSubmit(values));
+        run(onSubmit);
       }}
     >
-      <fieldset disabled={disabled}>{children}</fieldset>
-      <Failure error={action.error} />
-      <div>
+      <FieldProblems.Provider value={placed}>
+        <fieldset disabled={disabled}>{children}</fieldset>
+      </FieldProblems.Provider>
+      <Failure error={rest} />
+      <div class="inline">
         <button
           type="submit"
           class={danger ? "danger" : "primary"}
@@ -44,6 +73,11 @@ export function Form({ submit, onSubmit, onChange, reads, danger, disabled, chil
         >
           {submit}
         </button>
+        {secondary && (
+          <button type="button" disabled={disabled || action.busy} onClick={() => run(secondary.run)}>
+            {secondary.label}
+          </button>
+        )}
       </div>
     </form>
   );
@@ -53,33 +87,57 @@ interface FieldProps
   extends Pick<InputHTMLAttributes, "required" | "placeholder" | "autocomplete" | "pattern" | "min" | "disabled"> {
   label: string;
   name: string;
+  /** A checkbox is checked by any text. Its value is "on", or absent. */
   initial?: string;
   hint?: string;
-  type?: "text" | "password" | "number" | "lines";
+  type?: "text" | "password" | "number" | "lines" | "checkbox";
+  /** The height of a field of the type `lines`. */
+  rows?: number;
   /** Pairs of a value and its text, which make the field a selection. */
   options?: [string, string][];
+  /** Shown below the control. */
+  children?: ComponentChildren;
 }
 
-export function Field({ label, initial, hint, type = "text", options, ...attributes }: FieldProps) {
+export function Field({ label, initial, hint, type = "text", rows = 2, options, children, ...attributes }: FieldProps) {
   const id = useId();
-  const common = { id, "aria-describedby": hint && `${id}-hint`, autocomplete: "off", spellcheck: false, ...attributes };
+  const problems = useContext(FieldProblems).filter(({ field }) => field === attributes.name);
+  const invalid = problems.length > 0;
+  const described = {
+    id,
+    "aria-invalid": invalid || undefined,
+    "aria-describedby": [invalid && `${id}-error`, hint && `${id}-hint`].filter(Boolean).join(" ") || undefined,
+  };
+  const common = { ...described, autocomplete: "off", spellcheck: false, ...attributes };
   return (
-    <div class="field">
+    <div class={type === "checkbox" ? "field checkbox" : "field"}>
       <label for={id}>{label}</label>
       {options ? (
-        <select id={id} name={attributes.name} aria-describedby={common["aria-describedby"]}>
+        <select {...described} name={attributes.name} required={attributes.required}>
           {options.map(([value, text]) => (
-            <option key={value} value={value}>
+            <option key={value} value={value} selected={value === initial || undefined}>
               {text}
             </option>
           ))}
         </select>
       ) : type === "lines" ? (
-        <textarea {...common} rows={2} defaultValue={initial} />
+        <textarea {...common} rows={rows} defaultValue={initial} />
+      ) : type === "checkbox" ? (
+        <input {...common} type="checkbox" defaultChecked={Boolean(initial)} />
       ) : (
         <input {...common} type={type as "text"} defaultValue={initial} />
       )}
+      {invalid && (
+        <div id={`${id}-error`} class="field-error">
+          {problems.map(({ message = "", hint }) => (
+            <div key={message}>
+              {capitalize(message)} {hint && `(${hint})`}
+            </div>
+          ))}
+        </div>
+      )}
       {hint && <small id={`${id}-hint`}>{hint}</small>}
+      {children}
     </div>
   );
 }
