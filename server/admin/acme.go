@@ -35,7 +35,7 @@ func (a acmeService) ListAcmeNames(ctx context.Context, req *musterv1.ListAcmeNa
 		if err != nil {
 			return nil, toStatus(err)
 		}
-		return &musterv1.ListAcmeNamesResponse{Names: a.s.cfg.ACME.Status(g)}, nil
+		return &musterv1.ListAcmeNamesResponse{Names: a.s.cfg.ACME.Status(g), Issuers: a.s.cfg.ACME.IssuersOf(g.ID())}, nil
 	}
 	st, err := a.s.read(ctx, false)
 	if err != nil {

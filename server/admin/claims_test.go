@@ -30,6 +30,16 @@ func withIssuers(t *testing.T, texts ...string) *harness {
 	return h
 }
 
+func TestListAcmeNames_NamesOnlyTheGroupsIssuers(t *testing.T) {
+	service := acmeService{s: withIssuers(t).svc}
+	for group, want := range map[string][]string{"g": {"ca", "dns"}, "": nil} {
+		resp, err := service.ListAcmeNames(t.Context(), &musterv1.ListAcmeNamesRequest{Group: group})
+		if err != nil || !slices.Equal(resp.GetIssuers(), want) {
+			t.Errorf("group %q has the issuers %q, %v; want %q", group, resp.GetIssuers(), err, want)
+		}
+	}
+}
+
 // issue gives group g a certificate for a name, as the leader does.
 func (h *harness) issue(name string, p testcert.Pair) {
 	h.t.Helper()

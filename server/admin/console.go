@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/certificate"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -184,7 +185,7 @@ func (s *Service) DescribeChanges(ctx context.Context, req *musterv1.DescribeCha
 	names := display.Changes(req.GetChanges()).Or(namesOf(g))
 	resp := &musterv1.DescribeChangesResponse{}
 	for i, c := range req.GetChanges() {
-		d := &musterv1.ChangeDescription{}
+		d := &musterv1.ChangeDescription{CertificatesBefore: leavesOf(c.GetBefore()), CertificatesAfter: leavesOf(c.GetAfter())}
 		if d.Before, err = textOf(c.GetBefore()); err == nil {
 			d.After, err = textOf(c.GetAfter())
 		}
@@ -197,4 +198,15 @@ func (s *Service) DescribeChanges(ctx context.Context, req *musterv1.DescribeCha
 		resp.Descriptions = append(resp.Descriptions, d)
 	}
 	return resp, nil
+}
+
+// leavesOf describes the certificates of an ssl. Other objects have none.
+func leavesOf(r *musterv1.Resource) (leaves []*musterv1.CertificateSummary) {
+	for _, chain := range certificate.Of(r.GetSsl()).Chains() {
+		leaf := chain[0]
+		leaves = append(leaves, &musterv1.CertificateSummary{
+			Names: leaf.DNSNames, Issuer: leaf.Issuer.CommonName, ExpiresAt: timestamppb.New(leaf.NotAfter), Algorithm: leaf.PublicKeyAlgorithm.String(),
+		})
+	}
+	return leaves
 }

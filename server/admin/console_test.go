@@ -5,10 +5,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/testcert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -80,6 +82,39 @@ func TestObjectText_KeepsSecretsThroughAnEdit(t *testing.T) {
 	}
 	if fields := fieldsOf(strings.Replace(got.GetText(), "***", "other-s3cret", 1)); len(fields) != 1 || fields[0].GetPath() != "plugins.key-auth.key" {
 		t.Errorf("a new key changes %v", fields)
+	}
+}
+
+func TestDescribeChanges_SummarizesCertificates(t *testing.T) {
+	h := newHarness(t)
+	h.group("g")
+	ssl := func(cert string, more ...string) *musterv1.Resource {
+		return &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: "s", Cert: cert, Certs: more}}}
+	}
+	root, old, renewed := testcert.New(t, time.Hour, "root"), testcert.New(t, time.Hour, "old", "a.test"), testcert.New(t, 48*time.Hour, "new", "a.test", "*.b.test")
+	resp, err := h.svc.DescribeChanges(t.Context(), &musterv1.DescribeChangesRequest{Group: "g", Changes: []*musterv1.ResourceChange{
+		{Before: ssl(old.Cert), After: ssl(renewed.Cert+root.Cert, old.Cert)},
+		{After: ssl("$secret://vault/a/cert")},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	describe := func(leaves []*musterv1.CertificateSummary) (texts []string) {
+		for _, leaf := range leaves {
+			left := time.Until(leaf.GetExpiresAt().AsTime()).Round(time.Hour)
+			texts = append(texts, fmt.Sprint(leaf.GetNames(), " ", leaf.GetIssuer(), " ", leaf.GetAlgorithm(), " ", left))
+		}
+		return texts
+	}
+	replaced, referred := resp.GetDescriptions()[0], resp.GetDescriptions()[1]
+	if got, want := describe(replaced.GetCertificatesBefore()), []string{"[a.test] old ECDSA 1h0m0s"}; !slices.Equal(got, want) {
+		t.Errorf("before: %q, want %q", got, want)
+	}
+	if got, want := describe(replaced.GetCertificatesAfter()), []string{"[a.test *.b.test] new ECDSA 48h0m0s", "[a.test] old ECDSA 1h0m0s"}; !slices.Equal(got, want) {
+		t.Errorf("after: %q, want %q", got, want)
+	}
+	if got := referred.GetCertificatesAfter(); got != nil {
+		t.Errorf("a reference is described as %v", got)
 	}
 }
 

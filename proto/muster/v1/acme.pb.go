@@ -261,6 +261,8 @@ type ListAcmeNamesResponse struct {
 	Names []*AcmeName `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// If the request names a group: the issuers that it may use, sorted, as an ssl's `acme` has them. Needs a server of level 7.
+	Issuers       []string `protobuf:"bytes,70,rep,name=issuers,proto3" json:"issuers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -307,6 +309,13 @@ func (x *ListAcmeNamesResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *ListAcmeNamesResponse) GetIssuers() []string {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
 }
 
 type RenewAcmeNameRequest struct {
@@ -1032,10 +1041,11 @@ const file_muster_v1_acme_proto_rawDesc = "" +
 	"\x14ListAcmeNamesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"j\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\"\x84\x01\n" +
 	"\x15ListAcmeNamesResponse\x12)\n" +
 	"\x05names\x18\x01 \x03(\v2\x13.muster.v1.AcmeNameR\x05names\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"V\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x18\n" +
+	"\aissuers\x18F \x03(\tR\aissuers\"V\n" +
 	"\x14RenewAcmeNameRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +

@@ -512,9 +512,12 @@ type ChangeDescription struct {
 	// The object as YAML; empty when it was created.
 	Before string `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
 	// The object as YAML; empty when it was deleted.
-	After         string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	After string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	// Of an ssl: its `cert` and `certs` on each side. Empty if one of them is not PEM. Needs a server of level 7.
+	CertificatesBefore []*CertificateSummary `protobuf:"bytes,70,rep,name=certificates_before,json=certificatesBefore,proto3" json:"certificates_before,omitempty"`
+	CertificatesAfter  []*CertificateSummary `protobuf:"bytes,71,rep,name=certificates_after,json=certificatesAfter,proto3" json:"certificates_after,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ChangeDescription) Reset() {
@@ -568,6 +571,92 @@ func (x *ChangeDescription) GetAfter() string {
 	return ""
 }
 
+func (x *ChangeDescription) GetCertificatesBefore() []*CertificateSummary {
+	if x != nil {
+		return x.CertificatesBefore
+	}
+	return nil
+}
+
+func (x *ChangeDescription) GetCertificatesAfter() []*CertificateSummary {
+	if x != nil {
+		return x.CertificatesAfter
+	}
+	return nil
+}
+
+// CertificateSummary describes the first certificate of a chain.
+type CertificateSummary struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its subject alternative names of the type DNS.
+	Names []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	// The common name of its issuer.
+	Issuer    string                 `protobuf:"bytes,2,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	// The kind of its key, such as `RSA` or `ECDSA`.
+	Algorithm     string `protobuf:"bytes,4,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CertificateSummary) Reset() {
+	*x = CertificateSummary{}
+	mi := &file_muster_v1_console_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CertificateSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CertificateSummary) ProtoMessage() {}
+
+func (x *CertificateSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_console_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CertificateSummary.ProtoReflect.Descriptor instead.
+func (*CertificateSummary) Descriptor() ([]byte, []int) {
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CertificateSummary) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *CertificateSummary) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *CertificateSummary) GetExpiresAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpiresAt
+	}
+	return nil
+}
+
+func (x *CertificateSummary) GetAlgorithm() string {
+	if x != nil {
+		return x.Algorithm
+	}
+	return ""
+}
+
 // FieldChange is a field that differs between two versions of an object.
 type FieldChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -583,7 +672,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_muster_v1_console_proto_msgTypes[8]
+	mi := &file_muster_v1_console_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +684,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[8]
+	mi := &file_muster_v1_console_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +697,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{8}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FieldChange) GetPath() string {
@@ -642,7 +731,7 @@ type GetSchemaRequest struct {
 
 func (x *GetSchemaRequest) Reset() {
 	*x = GetSchemaRequest{}
-	mi := &file_muster_v1_console_proto_msgTypes[9]
+	mi := &file_muster_v1_console_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -654,7 +743,7 @@ func (x *GetSchemaRequest) String() string {
 func (*GetSchemaRequest) ProtoMessage() {}
 
 func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[9]
+	mi := &file_muster_v1_console_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -667,7 +756,7 @@ func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
 func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{9}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetSchemaRequest) GetGroup() string {
@@ -689,7 +778,7 @@ type GetSchemaResponse struct {
 
 func (x *GetSchemaResponse) Reset() {
 	*x = GetSchemaResponse{}
-	mi := &file_muster_v1_console_proto_msgTypes[10]
+	mi := &file_muster_v1_console_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +790,7 @@ func (x *GetSchemaResponse) String() string {
 func (*GetSchemaResponse) ProtoMessage() {}
 
 func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[10]
+	mi := &file_muster_v1_console_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +803,7 @@ func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
 func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{10}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetSchemaResponse) GetObjects() []*SchemaObject {
@@ -743,7 +832,7 @@ type SchemaObject struct {
 
 func (x *SchemaObject) Reset() {
 	*x = SchemaObject{}
-	mi := &file_muster_v1_console_proto_msgTypes[11]
+	mi := &file_muster_v1_console_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -755,7 +844,7 @@ func (x *SchemaObject) String() string {
 func (*SchemaObject) ProtoMessage() {}
 
 func (x *SchemaObject) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[11]
+	mi := &file_muster_v1_console_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -768,7 +857,7 @@ func (x *SchemaObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaObject.ProtoReflect.Descriptor instead.
 func (*SchemaObject) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{11}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SchemaObject) GetFields() []*SchemaField {
@@ -816,7 +905,7 @@ type SchemaField struct {
 
 func (x *SchemaField) Reset() {
 	*x = SchemaField{}
-	mi := &file_muster_v1_console_proto_msgTypes[12]
+	mi := &file_muster_v1_console_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -828,7 +917,7 @@ func (x *SchemaField) String() string {
 func (*SchemaField) ProtoMessage() {}
 
 func (x *SchemaField) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[12]
+	mi := &file_muster_v1_console_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -841,7 +930,7 @@ func (x *SchemaField) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaField.ProtoReflect.Descriptor instead.
 func (*SchemaField) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SchemaField) GetName() string {
@@ -942,7 +1031,7 @@ type PluginDescription struct {
 
 func (x *PluginDescription) Reset() {
 	*x = PluginDescription{}
-	mi := &file_muster_v1_console_proto_msgTypes[13]
+	mi := &file_muster_v1_console_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1043,7 @@ func (x *PluginDescription) String() string {
 func (*PluginDescription) ProtoMessage() {}
 
 func (x *PluginDescription) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[13]
+	mi := &file_muster_v1_console_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,7 +1056,7 @@ func (x *PluginDescription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginDescription.ProtoReflect.Descriptor instead.
 func (*PluginDescription) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{13}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PluginDescription) GetName() string {
@@ -1003,7 +1092,7 @@ type GetNamesRequest struct {
 
 func (x *GetNamesRequest) Reset() {
 	*x = GetNamesRequest{}
-	mi := &file_muster_v1_console_proto_msgTypes[14]
+	mi := &file_muster_v1_console_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1015,7 +1104,7 @@ func (x *GetNamesRequest) String() string {
 func (*GetNamesRequest) ProtoMessage() {}
 
 func (x *GetNamesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[14]
+	mi := &file_muster_v1_console_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1028,7 +1117,7 @@ func (x *GetNamesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNamesRequest.ProtoReflect.Descriptor instead.
 func (*GetNamesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{14}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetNamesRequest) GetGroup() string {
@@ -1055,7 +1144,7 @@ type GetNamesResponse struct {
 
 func (x *GetNamesResponse) Reset() {
 	*x = GetNamesResponse{}
-	mi := &file_muster_v1_console_proto_msgTypes[15]
+	mi := &file_muster_v1_console_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1067,7 +1156,7 @@ func (x *GetNamesResponse) String() string {
 func (*GetNamesResponse) ProtoMessage() {}
 
 func (x *GetNamesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[15]
+	mi := &file_muster_v1_console_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1080,7 +1169,7 @@ func (x *GetNamesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNamesResponse.ProtoReflect.Descriptor instead.
 func (*GetNamesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{15}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetNamesResponse) GetNames() map[string]string {
@@ -1102,7 +1191,7 @@ type CheckRollbacksRequest struct {
 
 func (x *CheckRollbacksRequest) Reset() {
 	*x = CheckRollbacksRequest{}
-	mi := &file_muster_v1_console_proto_msgTypes[16]
+	mi := &file_muster_v1_console_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1114,7 +1203,7 @@ func (x *CheckRollbacksRequest) String() string {
 func (*CheckRollbacksRequest) ProtoMessage() {}
 
 func (x *CheckRollbacksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[16]
+	mi := &file_muster_v1_console_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1127,7 +1216,7 @@ func (x *CheckRollbacksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRollbacksRequest.ProtoReflect.Descriptor instead.
 func (*CheckRollbacksRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CheckRollbacksRequest) GetGroup() string {
@@ -1154,7 +1243,7 @@ type CheckRollbacksResponse struct {
 
 func (x *CheckRollbacksResponse) Reset() {
 	*x = CheckRollbacksResponse{}
-	mi := &file_muster_v1_console_proto_msgTypes[17]
+	mi := &file_muster_v1_console_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1166,7 +1255,7 @@ func (x *CheckRollbacksResponse) String() string {
 func (*CheckRollbacksResponse) ProtoMessage() {}
 
 func (x *CheckRollbacksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[17]
+	mi := &file_muster_v1_console_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1179,7 +1268,7 @@ func (x *CheckRollbacksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRollbacksResponse.ProtoReflect.Descriptor instead.
 func (*CheckRollbacksResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{17}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CheckRollbacksResponse) GetRefusals() map[uint64]string {
@@ -1204,7 +1293,7 @@ type ConsoleSessionRequest struct {
 
 func (x *ConsoleSessionRequest) Reset() {
 	*x = ConsoleSessionRequest{}
-	mi := &file_muster_v1_console_proto_msgTypes[18]
+	mi := &file_muster_v1_console_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1305,7 @@ func (x *ConsoleSessionRequest) String() string {
 func (*ConsoleSessionRequest) ProtoMessage() {}
 
 func (x *ConsoleSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[18]
+	mi := &file_muster_v1_console_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1318,7 @@ func (x *ConsoleSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleSessionRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleSessionRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{18}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ConsoleSessionRequest) GetId() string {
@@ -1264,7 +1353,7 @@ type ConsoleSessionResponse struct {
 
 func (x *ConsoleSessionResponse) Reset() {
 	*x = ConsoleSessionResponse{}
-	mi := &file_muster_v1_console_proto_msgTypes[19]
+	mi := &file_muster_v1_console_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1365,7 @@ func (x *ConsoleSessionResponse) String() string {
 func (*ConsoleSessionResponse) ProtoMessage() {}
 
 func (x *ConsoleSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[19]
+	mi := &file_muster_v1_console_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1378,7 @@ func (x *ConsoleSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleSessionResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleSessionResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{19}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ConsoleSessionResponse) GetSecret() string {
@@ -1337,11 +1426,19 @@ const file_muster_v1_console_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x123\n" +
 	"\achanges\x18\x02 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\"[\n" +
 	"\x17DescribeChangesResponse\x12@\n" +
-	"\fdescriptions\x18\x01 \x03(\v2\x1c.muster.v1.ChangeDescriptionR\fdescriptions\"q\n" +
+	"\fdescriptions\x18\x01 \x03(\v2\x1c.muster.v1.ChangeDescriptionR\fdescriptions\"\x8f\x02\n" +
 	"\x11ChangeDescription\x12.\n" +
 	"\x06fields\x18\x01 \x03(\v2\x16.muster.v1.FieldChangeR\x06fields\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\tR\x05after\"O\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\x12N\n" +
+	"\x13certificates_before\x18F \x03(\v2\x1d.muster.v1.CertificateSummaryR\x12certificatesBefore\x12L\n" +
+	"\x12certificates_after\x18G \x03(\v2\x1d.muster.v1.CertificateSummaryR\x11certificatesAfter\"\x9b\x01\n" +
+	"\x12CertificateSummary\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\x16\n" +
+	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x129\n" +
+	"\n" +
+	"expires_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x1c\n" +
+	"\talgorithm\x18\x04 \x01(\tR\talgorithm\"O\n" +
 	"\vFieldChange\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
@@ -1417,7 +1514,7 @@ func file_muster_v1_console_proto_rawDescGZIP() []byte {
 	return file_muster_v1_console_proto_rawDescData
 }
 
-var file_muster_v1_console_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_muster_v1_console_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_muster_v1_console_proto_goTypes = []any{
 	(*GetObjectTextRequest)(nil),    // 0: muster.v1.GetObjectTextRequest
 	(*GetObjectTextResponse)(nil),   // 1: muster.v1.GetObjectTextResponse
@@ -1427,60 +1524,64 @@ var file_muster_v1_console_proto_goTypes = []any{
 	(*DescribeChangesRequest)(nil),  // 5: muster.v1.DescribeChangesRequest
 	(*DescribeChangesResponse)(nil), // 6: muster.v1.DescribeChangesResponse
 	(*ChangeDescription)(nil),       // 7: muster.v1.ChangeDescription
-	(*FieldChange)(nil),             // 8: muster.v1.FieldChange
-	(*GetSchemaRequest)(nil),        // 9: muster.v1.GetSchemaRequest
-	(*GetSchemaResponse)(nil),       // 10: muster.v1.GetSchemaResponse
-	(*SchemaObject)(nil),            // 11: muster.v1.SchemaObject
-	(*SchemaField)(nil),             // 12: muster.v1.SchemaField
-	(*PluginDescription)(nil),       // 13: muster.v1.PluginDescription
-	(*GetNamesRequest)(nil),         // 14: muster.v1.GetNamesRequest
-	(*GetNamesResponse)(nil),        // 15: muster.v1.GetNamesResponse
-	(*CheckRollbacksRequest)(nil),   // 16: muster.v1.CheckRollbacksRequest
-	(*CheckRollbacksResponse)(nil),  // 17: muster.v1.CheckRollbacksResponse
-	(*ConsoleSessionRequest)(nil),   // 18: muster.v1.ConsoleSessionRequest
-	(*ConsoleSessionResponse)(nil),  // 19: muster.v1.ConsoleSessionResponse
-	nil,                             // 20: muster.v1.GetNamesResponse.NamesEntry
-	nil,                             // 21: muster.v1.CheckRollbacksResponse.RefusalsEntry
-	(*ResourceKey)(nil),             // 22: muster.v1.ResourceKey
-	(*Resource)(nil),                // 23: muster.v1.Resource
-	(*timestamppb.Timestamp)(nil),   // 24: google.protobuf.Timestamp
-	(*Change)(nil),                  // 25: muster.v1.Change
-	(*ResourceChange)(nil),          // 26: muster.v1.ResourceChange
+	(*CertificateSummary)(nil),      // 8: muster.v1.CertificateSummary
+	(*FieldChange)(nil),             // 9: muster.v1.FieldChange
+	(*GetSchemaRequest)(nil),        // 10: muster.v1.GetSchemaRequest
+	(*GetSchemaResponse)(nil),       // 11: muster.v1.GetSchemaResponse
+	(*SchemaObject)(nil),            // 12: muster.v1.SchemaObject
+	(*SchemaField)(nil),             // 13: muster.v1.SchemaField
+	(*PluginDescription)(nil),       // 14: muster.v1.PluginDescription
+	(*GetNamesRequest)(nil),         // 15: muster.v1.GetNamesRequest
+	(*GetNamesResponse)(nil),        // 16: muster.v1.GetNamesResponse
+	(*CheckRollbacksRequest)(nil),   // 17: muster.v1.CheckRollbacksRequest
+	(*CheckRollbacksResponse)(nil),  // 18: muster.v1.CheckRollbacksResponse
+	(*ConsoleSessionRequest)(nil),   // 19: muster.v1.ConsoleSessionRequest
+	(*ConsoleSessionResponse)(nil),  // 20: muster.v1.ConsoleSessionResponse
+	nil,                             // 21: muster.v1.GetNamesResponse.NamesEntry
+	nil,                             // 22: muster.v1.CheckRollbacksResponse.RefusalsEntry
+	(*ResourceKey)(nil),             // 23: muster.v1.ResourceKey
+	(*Resource)(nil),                // 24: muster.v1.Resource
+	(*timestamppb.Timestamp)(nil),   // 25: google.protobuf.Timestamp
+	(*Change)(nil),                  // 26: muster.v1.Change
+	(*ResourceChange)(nil),          // 27: muster.v1.ResourceChange
 }
 var file_muster_v1_console_proto_depIdxs = []int32{
-	22, // 0: muster.v1.GetObjectTextRequest.key:type_name -> muster.v1.ResourceKey
-	23, // 1: muster.v1.GetObjectTextResponse.referrers:type_name -> muster.v1.Resource
-	24, // 2: muster.v1.GetObjectTextResponse.expires_at:type_name -> google.protobuf.Timestamp
-	22, // 3: muster.v1.GetObjectTextResponse.key:type_name -> muster.v1.ResourceKey
-	22, // 4: muster.v1.GetObjectTextResponse.referrer_keys:type_name -> muster.v1.ResourceKey
+	23, // 0: muster.v1.GetObjectTextRequest.key:type_name -> muster.v1.ResourceKey
+	24, // 1: muster.v1.GetObjectTextResponse.referrers:type_name -> muster.v1.Resource
+	25, // 2: muster.v1.GetObjectTextResponse.expires_at:type_name -> google.protobuf.Timestamp
+	23, // 3: muster.v1.GetObjectTextResponse.key:type_name -> muster.v1.ResourceKey
+	23, // 4: muster.v1.GetObjectTextResponse.referrer_keys:type_name -> muster.v1.ResourceKey
 	4,  // 5: muster.v1.CheckTextRequest.reported:type_name -> muster.v1.TextProblem
-	25, // 6: muster.v1.CheckTextResponse.changes:type_name -> muster.v1.Change
+	26, // 6: muster.v1.CheckTextResponse.changes:type_name -> muster.v1.Change
 	4,  // 7: muster.v1.CheckTextResponse.problems:type_name -> muster.v1.TextProblem
-	26, // 8: muster.v1.DescribeChangesRequest.changes:type_name -> muster.v1.ResourceChange
+	27, // 8: muster.v1.DescribeChangesRequest.changes:type_name -> muster.v1.ResourceChange
 	7,  // 9: muster.v1.DescribeChangesResponse.descriptions:type_name -> muster.v1.ChangeDescription
-	8,  // 10: muster.v1.ChangeDescription.fields:type_name -> muster.v1.FieldChange
-	11, // 11: muster.v1.GetSchemaResponse.objects:type_name -> muster.v1.SchemaObject
-	13, // 12: muster.v1.GetSchemaResponse.plugins:type_name -> muster.v1.PluginDescription
-	12, // 13: muster.v1.SchemaObject.fields:type_name -> muster.v1.SchemaField
-	20, // 14: muster.v1.GetNamesResponse.names:type_name -> muster.v1.GetNamesResponse.NamesEntry
-	21, // 15: muster.v1.CheckRollbacksResponse.refusals:type_name -> muster.v1.CheckRollbacksResponse.RefusalsEntry
-	0,  // 16: muster.v1.ConsoleService.GetObjectText:input_type -> muster.v1.GetObjectTextRequest
-	2,  // 17: muster.v1.ConsoleService.CheckText:input_type -> muster.v1.CheckTextRequest
-	5,  // 18: muster.v1.ConsoleService.DescribeChanges:input_type -> muster.v1.DescribeChangesRequest
-	9,  // 19: muster.v1.ConsoleService.GetSchema:input_type -> muster.v1.GetSchemaRequest
-	14, // 20: muster.v1.ConsoleService.GetNames:input_type -> muster.v1.GetNamesRequest
-	16, // 21: muster.v1.ConsoleService.CheckRollbacks:input_type -> muster.v1.CheckRollbacksRequest
-	1,  // 22: muster.v1.ConsoleService.GetObjectText:output_type -> muster.v1.GetObjectTextResponse
-	3,  // 23: muster.v1.ConsoleService.CheckText:output_type -> muster.v1.CheckTextResponse
-	6,  // 24: muster.v1.ConsoleService.DescribeChanges:output_type -> muster.v1.DescribeChangesResponse
-	10, // 25: muster.v1.ConsoleService.GetSchema:output_type -> muster.v1.GetSchemaResponse
-	15, // 26: muster.v1.ConsoleService.GetNames:output_type -> muster.v1.GetNamesResponse
-	17, // 27: muster.v1.ConsoleService.CheckRollbacks:output_type -> muster.v1.CheckRollbacksResponse
-	22, // [22:28] is the sub-list for method output_type
-	16, // [16:22] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	9,  // 10: muster.v1.ChangeDescription.fields:type_name -> muster.v1.FieldChange
+	8,  // 11: muster.v1.ChangeDescription.certificates_before:type_name -> muster.v1.CertificateSummary
+	8,  // 12: muster.v1.ChangeDescription.certificates_after:type_name -> muster.v1.CertificateSummary
+	25, // 13: muster.v1.CertificateSummary.expires_at:type_name -> google.protobuf.Timestamp
+	12, // 14: muster.v1.GetSchemaResponse.objects:type_name -> muster.v1.SchemaObject
+	14, // 15: muster.v1.GetSchemaResponse.plugins:type_name -> muster.v1.PluginDescription
+	13, // 16: muster.v1.SchemaObject.fields:type_name -> muster.v1.SchemaField
+	21, // 17: muster.v1.GetNamesResponse.names:type_name -> muster.v1.GetNamesResponse.NamesEntry
+	22, // 18: muster.v1.CheckRollbacksResponse.refusals:type_name -> muster.v1.CheckRollbacksResponse.RefusalsEntry
+	0,  // 19: muster.v1.ConsoleService.GetObjectText:input_type -> muster.v1.GetObjectTextRequest
+	2,  // 20: muster.v1.ConsoleService.CheckText:input_type -> muster.v1.CheckTextRequest
+	5,  // 21: muster.v1.ConsoleService.DescribeChanges:input_type -> muster.v1.DescribeChangesRequest
+	10, // 22: muster.v1.ConsoleService.GetSchema:input_type -> muster.v1.GetSchemaRequest
+	15, // 23: muster.v1.ConsoleService.GetNames:input_type -> muster.v1.GetNamesRequest
+	17, // 24: muster.v1.ConsoleService.CheckRollbacks:input_type -> muster.v1.CheckRollbacksRequest
+	1,  // 25: muster.v1.ConsoleService.GetObjectText:output_type -> muster.v1.GetObjectTextResponse
+	3,  // 26: muster.v1.ConsoleService.CheckText:output_type -> muster.v1.CheckTextResponse
+	6,  // 27: muster.v1.ConsoleService.DescribeChanges:output_type -> muster.v1.DescribeChangesResponse
+	11, // 28: muster.v1.ConsoleService.GetSchema:output_type -> muster.v1.GetSchemaResponse
+	16, // 29: muster.v1.ConsoleService.GetNames:output_type -> muster.v1.GetNamesResponse
+	18, // 30: muster.v1.ConsoleService.CheckRollbacks:output_type -> muster.v1.CheckRollbacksResponse
+	25, // [25:31] is the sub-list for method output_type
+	19, // [19:25] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_console_proto_init() }
@@ -1496,7 +1597,7 @@ func file_muster_v1_console_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_console_proto_rawDesc), len(file_muster_v1_console_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

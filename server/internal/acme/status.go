@@ -1,6 +1,7 @@
 package acme
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -25,6 +26,17 @@ func (m *Manager) Status(g *state.Group) (names []*musterv1.AcmeName) {
 			names = append(names, r.status(c))
 		}
 	}
+	return names
+}
+
+// IssuersOf returns the sorted names of the issuers that a group may use.
+func (m *Manager) IssuersOf(group string) (names []string) {
+	for name, issuer := range m.recentIssuers() {
+		if issuer.Serves(group) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
 	return names
 }
 
