@@ -53,7 +53,7 @@ export function bytes(n: number): string {
 }
 
 /** Quotes a word for a POSIX shell. Control characters are escaped, because a terminal would obey them on pasting. */
-function quote(word: string): string {
+export function quote(word: string): string {
   if (/^[\w@%+=:,./-]+$/.test(word)) return word;
   if (!/\p{C}/u.test(word)) return `'${word.replaceAll("'", "'\\''")}'`;
   return `$'${word.replace(/[\p{C}'\\]/gu, (c) => `\\U${c.codePointAt(0)?.toString(16).padStart(8, "0")}`)}'`;

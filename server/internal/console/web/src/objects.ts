@@ -23,12 +23,20 @@ export const kinds: Record<string, { title: string; example?: string }> = {
   },
   consumer: {
     title: "Consumers",
-    example:
-      "consumers:\n  - username: example\n    credentials:\n      - name: key\n        type: key-auth\n        config:\n          key:\n",
+    example: `consumers:
+  - username: example
+    # credentials:
+    #   - {name: key, type: key-auth, config: {key: A-LONG-RANDOM-TEXT}}
+`,
   },
   ssl: {
     title: "Certificates",
-    example: "ssls:\n  - id: example\n    snis: [example.com]\n    certificates:\n      - certificate:\n        key:\n",
+    example: `ssls:
+  - id: example
+    snis: [example.com]
+    # An ACME issuer of the servers. For your own certificate, write cert and key instead.
+    acme: le
+`,
   },
   global_rule: { title: "Global rules", example: "global_rules:\n  request-id: {}\n" },
   credential: { title: "Credentials" },

@@ -25,6 +25,9 @@ export const sections = new Map<string, Place>([
 export const groupViews = new Map<string, Place>([
   ["objects", { title: "Objects", manual: "docs/reference/objects.md" }],
   ["new", { title: "New objects", manual: "docs/change/console.md#editing", below: "objects" }],
+  ["add", { title: "Add an object", manual: "docs/change/console-tasks.md", below: "objects" }],
+  ["replace", { title: "Replace", manual: "docs/change/console-tasks.md", below: "objects" }],
+  ["revoke", { title: "Revoke a key", manual: "docs/change/console-tasks.md#consumers-and-keys", below: "objects" }],
   ["traffic", { title: "Traffic", manual: "docs/traffic/observability.md#live-traffic" }],
   ["plugins", { title: "Plugins", manual: "docs/reference/plugins.md" }],
   ["history", { title: "History", manual: "docs/reference/cli.md#muster-history" }],

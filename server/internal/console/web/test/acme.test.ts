@@ -6,7 +6,8 @@ import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import type { Browser, Page } from "playwright-core";
-import { button, inspect, launch, newProfile, rows, see, signIn } from "./browser";
+import { button, errorAt, fill, inspect, launch, link, newProfile, publish, rows, see, signIn } from "./browser";
+import { newCertificate } from "./certificates";
 import { markup } from "./fixture";
 import { eventually, Processes, setting } from "./processes";
 
@@ -77,6 +78,29 @@ test("the list and the page say why a name has no certificate", async () => {
   await see(rows(page, "Certificates").first(), "pending");
   await inspect(page, "acme-ssl");
   await page.unrouteAll({ behavior: "ignoreErrors" });
+});
+
+test("the forms offer the group's issuer", async () => {
+  await open("/add/ssl");
+  await page.getByLabel("Source").selectOption("ACME issuer le");
+  await fill(page, { Names: "c.elsewhere" });
+  await button(page, "Review changes").click();
+  await errorAt(page, "Names", "does not allow the name");
+  await fill(page, { Names: "c.example" });
+  await publish(page);
+  await see(rows(page, "Certificates"), "pending");
+
+  const { cert, key } = await newCertificate(processes, "own", ["c.example"]);
+  await link(page, "ssl/c.example").click();
+  await link(page, "Replace the certificate").click();
+  await fill(page, { Certificate: cert, "Private key": key });
+  await publish(page);
+  assert.doesNotMatch(await processes.muster(["get", "ssl/c.example", "-o", "yaml"]), /acme/);
+  await page.reload();
+  await page.getByLabel("Source").selectOption("ACME issuer le");
+  await publish(page);
+  assert.doesNotMatch(await processes.muster(["get", "ssl/c.example", "-o", "yaml"]), /CERTIFICATE/);
+  await processes.muster(["delete", "ssl/c.example", "--yes"]);
 });
 
 test("deliveries fail no edit, rollback or deletion", async () => {

@@ -4,7 +4,7 @@ import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { AxeResults } from "axe-core";
 import { type Browser, type BrowserContextOptions, chromium, type Locator, type Page } from "playwright-core";
-import { patience, setting } from "./processes";
+import { eventually, patience, setting } from "./processes";
 
 export function launch(): Promise<Browser> {
   return chromium.launch({
@@ -49,6 +49,28 @@ export const link = (within: Page | Locator, name: string) => within.getByRole("
 export const rows = (page: Page, table: string) => page.getByRole("table", { name: table, exact: true }).locator("tbody tr");
 export const see = (within: Page | Locator, text: string | RegExp) =>
   within.getByText(text).filter({ visible: true }).first().waitFor();
+
+/** Fills fields by their labels. */
+export async function fill(page: Page, values: Record<string, string>) {
+  for (const [label, value] of Object.entries(values)) await page.getByLabel(label, { exact: true }).fill(value);
+}
+
+/** Waits for an error that describes the field with this label. */
+export const errorAt = (page: Page, label: string, text: string | RegExp) =>
+  eventually(async () => {
+    const [id] = (await page.getByLabel(label, { exact: true }).getAttribute("aria-describedby"))?.split(" ") ?? [];
+    assert.equal(await page.locator(`.field-error[id="${id}"]`).filter({ hasText: text }).count(), 1, `${label}: ${text}`);
+  });
+
+/** Reviews a form or a text, publishes it, and waits for the outcome. */
+export async function publish(page: Page, outcome = "Published as") {
+  await button(page, "Review changes").click();
+  await button(page, "Publish").click();
+  await see(page, outcome);
+}
+
+/** Returns the text to copy that has this label. */
+export const commandIn = (page: Page, label: string) => page.getByRole("figure", { name: label }).locator("code").innerText();
 
 const axe = readFileSync(new URL("../node_modules/axe-core/axe.min.js", import.meta.url), "utf8");
 

@@ -88,7 +88,8 @@ export async function startDev(processes: Processes) {
     simulators[process].child.stdin.write(`${JSON.stringify({ Group, Server, Prefix, Count, Version: "1.40.0", ...more })}\n`);
   }
 
-  return { origin, link, keys, api, apply, settled, xds: address(7943), simulate, simulators, relays };
+  const addresses = { xds: address(7943), http: address(9080), echo: address(7180) };
+  return { origin, link, keys, api, apply, settled, ...addresses, output: dev.output, simulate, simulators, relays };
 }
 
 export async function startFixture(processes: Processes) {

@@ -71,7 +71,7 @@ export class Processes {
         if (!match) throw new Error(`${program} has not printed ${pattern}:\n${output}`);
         return match;
       });
-    return { child, printed };
+    return { child, printed, output: () => output };
   }
 
   /** Runs a command of muster, and returns its output. */

@@ -25,8 +25,8 @@ export const deleteGroup = (group: string, force: boolean) => remove(path`groups
 // Reads with `stale` also work without a leader.
 export const resources = (group: string, query: Query) =>
   get<t.Resources>(path`groups/${group}/resources`, { stale: true, all_owners: true, ...query });
-export const object = (group: string, kind: string, id: string) =>
-  get<t.StoredObject>(path`groups/${group}/resources/${kind}/${id}`, { stale: true });
+export const object = (group: string, kind: string, id: string, stale = true) =>
+  get<t.StoredObject>(path`groups/${group}/resources/${kind}/${id}`, { stale });
 export const objectText = (group: string, kind: string, id: string, stale = true) =>
   get<t.ObjectText>(path`groups/${group}/resources/${kind}/${id}/text`, { stale });
 export const revisions = (group: string, query: Query) =>

@@ -24,7 +24,14 @@ export function setToken(value: string | null) {
 }
 
 /** The gRPC status codes that the console handles. */
-export const Code = { NotFound: 5, PermissionDenied: 7, Aborted: 10, Unavailable: 14, Unauthenticated: 16 } as const;
+export const Code = {
+  NotFound: 5,
+  PermissionDenied: 7,
+  FailedPrecondition: 9,
+  Aborted: 10,
+  Unavailable: 14,
+  Unauthenticated: 16,
+} as const;
 
 interface Status {
   code?: number;

@@ -30,6 +30,7 @@ export type Permission = Api<access.CanIResponseJson>;
 export type AcmeName = Api<acme.AcmeNameJson>;
 export type AcmeNames = Api<acme.ListAcmeNamesResponseJson>;
 
+export type Change = Api<group.ChangeJson>;
 export type CommitRequest = Api<admin.CommitRequestJson>;
 export type CommitResponse = Api<admin.CommitResponseJson>;
 export type Diff = Api<admin.DiffRevisionsResponseJson>;
@@ -46,6 +47,7 @@ export type Peer = Api<cluster.PeerJson>;
 export type Peers = Api<cluster.ListPeersResponseJson>;
 export type Diagnosis = Api<doctor.DiagnoseResponseJson>;
 
+export type CertificateSummary = Api<text.CertificateSummaryJson>;
 export type ChangeDescription = Api<text.ChangeDescriptionJson>;
 export type CheckedText = Api<text.CheckTextResponseJson>;
 export type Descriptions = Api<text.DescribeChangesResponseJson>;
@@ -98,4 +100,5 @@ export type ObjectSummary = Api<objects.ObjectSummaryJson>;
 
 export type Resource = Api<resources.ResourceJson>;
 export type ResourceKey = Api<resources.ResourceKeyJson>;
+export type Ssl = Api<resources.SslJson>;
 export type Upstream = Api<resources.UpstreamJson>;

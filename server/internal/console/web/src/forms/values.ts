@@ -5,6 +5,9 @@ import { fieldError } from "../ui/Form";
 /** Splits a list at commas and white space. */
 export const listOf = (text = "") => text.split(/[\s,]+/).filter(Boolean);
 
+/** Is listOf, but undefined for an empty list, which a file leaves out. */
+export const optionalList = (text?: string) => (listOf(text).length > 0 ? listOf(text) : undefined);
+
 const nodePattern = /^(?:([a-z]+):\/\/)?(?:\[([^\]]*)\]|([^:/]*))(?::(\d{1,5}))?\/?$/;
 
 /** Reads nodes such as `10.0.0.5:8080`, `[::1]:80` or `https://app.internal`. Its errors belong to the form field `field`. */

@@ -6,6 +6,7 @@ import { useQuery } from "../api/hooks";
 import type { ChangeDescription, ResourceChange, ResourceKey } from "../api/types";
 import { enumWord, number } from "../format";
 import { sourcesOf, titleOf } from "../objects";
+import { CertificateChange } from "../objects/Certificates";
 import { objectUrl } from "../router";
 import { useNames } from "../ui/names";
 import { Loaded } from "../ui/Page";
@@ -36,6 +37,12 @@ export function Changes({ group, changes }: { group: string; changes: ResourceCh
 /** A line of YAML with a derived id, and the indentation of the key that follows it in the same mapping. */
 const derivedIdLine = /^( *(?:- )?)id: "?[0-9a-f]{40}"?\n( *)(?=\w)/gm;
 const withoutId = (line: string, start: string, next: string) => (start.length === next.length ? start : line);
+
+/** Shortens certificates to their last characters, which tell them apart. The YAML has them whole. */
+const withoutPem = (value: string) =>
+  value.replace(/-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----(\\n)?/g, (_, text: string) => {
+    return `(certificate …${text.replace(/\\[rn]|=/g, "").slice(-8)})`;
+  });
 
 /** `keys` are those of all pages, because a change may refer to an object that another one creates. */
 function ChangePage({ group, changes, keys }: { group: string; changes: ResourceChange[]; keys: (ResourceKey | undefined)[] }) {
@@ -81,6 +88,7 @@ function Change({ group, change, description, named }: Props) {
           {yaml ? "Show fields" : "Show YAML"}
         </button>
       </div>
+      <CertificateChange before={description.certificates_before} after={description.certificates_after} />
       {yaml ? (
         <TextDiff before={shown(description.before)} after={shown(description.after)} />
       ) : (
@@ -92,7 +100,8 @@ function Change({ group, change, description, named }: Props) {
                 <TextDiff before={oldCode[path]} after={newCode[path]} />
               ) : (
                 <>
-                  {before && <del>{named(before)}</del>} {before && after && "→"} {after && <ins>{named(after)}</ins>}
+                  {before && <del>{named(withoutPem(before))}</del>} {before && after && "→"}{" "}
+                  {after && <ins>{named(withoutPem(after))}</ins>}
                 </>
               )}
             </li>

@@ -4,14 +4,13 @@ import * as api from "../api/calls";
 import { ApiError } from "../api/http";
 import { readOnly } from "../api/live";
 import { signedIn } from "../api/session";
-import type { CommitResponse, ObjectText, ResourceKey, TextProblem } from "../api/types";
-import { bodyOf, keyOf, ownerOf, sameKey, titleOf } from "../objects";
+import type { CommitResponse, ResourceKey, TextProblem } from "../api/types";
 import { useUnsaved } from "../router";
 import type { Editor } from "../ui/editor";
 import { Failure, Panel } from "../ui/Page";
 import { Status } from "../ui/Status";
 import { YamlEditor } from "../ui/YamlEditor";
-import { pastDeliveries, sameEdition } from "./deliveries";
+import { commitChanges, type Editing } from "./commit";
 import { AddPlugin, useSchema } from "./Plugins";
 import { Review, type SendOptions } from "./Review";
 
@@ -19,9 +18,7 @@ interface Props {
   group: string;
   title: string;
   /** The stored object that the text replaces. Any other object in the text must be new. */
-  editing?: { key: ResourceKey; kind: string; base: ObjectText };
-  /** The owner of that object. Without one, the request names the owner that the text has. */
-  owner?: string;
+  editing?: Editing;
   /** The objects whose ids the text may have. */
   mentioned?: ResourceKey[];
   original: string;
@@ -39,7 +36,6 @@ export function Draft({
   group,
   title,
   editing,
-  owner,
   mentioned = [],
   original,
   text,
@@ -75,22 +71,8 @@ export function Draft({
     setChecked({ text, problems });
     if (!changes)
       throw new Error(problems ? "Correct the problems that are listed below the text." : "The text declares no object.");
-    const keys = changes.map(({ put }) => keyOf(put));
-    const isEdited = (key: ResourceKey) => sameKey(key, editing?.key);
-    async function storedRevision() {
-      const stored = editing && (await api.objectText(group, editing.kind, editing.key.id ?? "", false).catch(() => undefined));
-      return editing && stored && sameEdition(stored, editing.base) ? stored.revision : undefined;
-    }
     try {
-      const named = owner ?? changes.map(({ put }) => ownerOf(bodyOf(put))).find(Boolean);
-      const commit = (revision?: string) => {
-        const preconditions = keys.map((key) => ({ key, revision: isEdited(key) ? revision : "0" }));
-        return api.commit(group, { ...options, changes, preconditions, owner: named });
-      };
-      const response = await pastDeliveries(editing?.base.revision, commit, storedRevision);
-      if (!editing || keys.some(isEdited)) return response;
-      const message = `${titleOf(editing.key)} stays as it is, because the text no longer declares it. Another id is another object.`;
-      return { ...response, warnings: [{ message }, ...(response.warnings ?? [])] };
+      return await commitChanges(group, changes, options, editing);
     } catch (error) {
       if (!(error instanceof ApiError) || error.problems.length === 0) throw error;
       setChecked({ text, ...(await api.checkText(group, text, error.problems)) });

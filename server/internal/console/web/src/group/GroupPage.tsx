@@ -7,12 +7,14 @@ import { DataPlanePage } from "../fleet/DataPlanePage";
 import { DataPlanes } from "../fleet/DataPlanes";
 import { Upstreams } from "../fleet/Upstreams";
 import { rev } from "../format";
+import { RevokeKey } from "../forms/Consumer";
+import { AddObject, ReplaceSecret } from "../forms/views";
 import { labelTexts } from "../objects";
 import { Named } from "../objects/Named";
 import { groupViews, tabPath } from "../places";
 import { RolloutMark } from "../rollout/marks";
 import { RolloutPage } from "../rollout/RolloutPage";
-import { groupUrl, pageUrl, revisionUrl, unsaved } from "../router";
+import { groupUrl, pageUrl, param, revisionUrl, unsaved } from "../router";
 import { TrafficPage } from "../traffic/TrafficPage";
 import { Banner, Empty, Header, Loading, Tags } from "../ui/Page";
 import { Share } from "../ui/Status";
@@ -94,6 +96,12 @@ function View({ id, group, path: [view = "objects", first, ...rest] }: { id: str
       );
     case "new":
       return <NewObject group={id} />;
+    case "add":
+      return <AddObject group={id} kind={first} />;
+    case "replace":
+      return <ReplaceSecret key={param("id")} group={id} kind={first} />;
+    case "revoke":
+      return <RevokeKey key={param("id")} group={id} kind={first} />;
     case "plugins":
       return <Plugins group={id} />;
     case "history":

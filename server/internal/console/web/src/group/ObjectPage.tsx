@@ -7,6 +7,7 @@ import { readOnly } from "../api/live";
 import type { CommitResponse, ObjectDescription, ObjectText } from "../api/types";
 import { RefusalBanner, useRefusals } from "../fleet/Refusals";
 import { capitalize, command, plural, rev } from "../format";
+import { FormLinks } from "../forms/links";
 import { keyFrom, kinds, sameKey, titleOf } from "../objects";
 import { AcmePanel } from "../objects/Acme";
 import { CodePanels } from "../objects/Code";
@@ -14,12 +15,13 @@ import { HealthMark, toneOf } from "../objects/Health";
 import { Details, Members, OwnHistory } from "../objects/Relations";
 import { Serving } from "../objects/Serving";
 import { mayReplace, rolloutUrl, useStagedIn } from "../rollout/marks";
-import { groupUrl, navigate, pageUrl, param, revisionUrl, unsaved } from "../router";
+import { groupUrl, navigate, param, revisionUrl, unsaved } from "../router";
 import { TrafficPanel } from "../traffic/TrafficPanel";
-import { Banner, Command, Loaded, Panel, useTitle, Warnings } from "../ui/Page";
+import { Banner, Command, Loaded, Panel, useTitle } from "../ui/Page";
 import { TextDiff } from "./Changes";
 import { Draft } from "./Draft";
 import { sameEdition } from "./deliveries";
+import { Published } from "./Published";
 import { Review } from "./Review";
 import { healthVersionOf, useRestriction, versionOf } from "./state";
 
@@ -123,6 +125,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
           <HealthMark of={description?.summary?.health} />
         </div>
         <div class="actions">
+          <FormLinks group={group} of={key} owner={owner} revision={latest.revision} />
           {example && (
             <a class="button" href={groupUrl(group, "/trace", { url: example.url, method: example.method })}>
               Trace a request
@@ -163,23 +166,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
       <Members group={group} of={key} text={latest} refusals={allRefusals} />
       <div class="columns wide-first">
         <div class="stack">
-          {published && !edited && (
-            <Banner
-              tone="ok"
-              actions={
-                published.rollout ? (
-                  <a href={rolloutUrl(group, published.rollout)}>Follow the rollout</a>
-                ) : (
-                  <a href={pageUrl("topology", { group })}>Watch it spread</a>
-                )
-              }
-            >
-              {published.rollout
-                ? `Staged as ${rev(published.revision)}. This only started a rollout: the change reaches all data planes if that finishes.`
-                : `Published as ${rev(published.revision)}.`}
-            </Banner>
-          )}
-          {!edited && <Warnings of={published?.warnings} />}
+          {published && !edited && <Published group={group} response={published} />}
           {outdated && edited && (
             <Banner tone="warn">
               <strong>
@@ -200,8 +187,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
           <Draft
             group={group}
             title="Definition"
-            editing={{ key, base, kind }}
-            owner={owner}
+            editing={{ key, base }}
             mentioned={[latest.key ?? key, ...(description?.uses ?? [])]}
             original={original}
             text={text}

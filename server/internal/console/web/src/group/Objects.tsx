@@ -1,5 +1,6 @@
 import { RefusalBanners, useRefusals } from "../fleet/Refusals";
 import { command } from "../format";
+import { addTitle, addUrl, useForms } from "../forms/links";
 import { kinds } from "../objects";
 import { HealthSelect } from "../objects/Health";
 import { ObjectList, useObjects } from "../objects/ObjectList";
@@ -14,9 +15,11 @@ export function Objects({ group }: { group: string }) {
   const refusals = useRefusals(group);
   const counts = list.data?.counts ?? {};
   const total = Object.values(counts).reduce((a, b) => a + b, 0);
-  const create = useRestriction(group, "write", kind ?? "service") === "" && (
-    <a class="button primary" href={groupUrl(group, "/new", { kind })}>
-      New object
+  const mayWrite = useRestriction(group, "write", kind ?? "service") === "";
+  const form = useForms(group).find((form) => form === (kind ?? form));
+  const add = form && (
+    <a class="button primary" href={addUrl(group, form)}>
+      {addTitle(form)}
     </a>
   );
   return (
@@ -26,7 +29,14 @@ export function Objects({ group }: { group: string }) {
         <div class="toolbar">
           <Search label="Search name, host, path, plugin or label" />
           <HealthSelect />
-          <div class="actions">{create}</div>
+          <div class="actions">
+            {mayWrite && (
+              <a class={add ? "button" : "button primary"} href={groupUrl(group, "/new", { kind })}>
+                New object
+              </a>
+            )}
+            {add}
+          </div>
         </div>
         <nav class="toolbar facets" aria-label="Kinds">
           <Facet name="kind" count={list.data && total}>
@@ -48,15 +58,18 @@ export function Objects({ group }: { group: string }) {
               <Empty title="No object matches">None has this health. Only services, routes and upstreams have one.</Empty>
             ) : search ? (
               <Empty title="No object matches">Every word must occur in a name, host, path, node, plugin or label.</Empty>
-            ) : !create ? (
+            ) : add ? (
+              <Empty title="Nothing here yet" action={add}>
+                {form === "service" && "A service sends the requests for its hosts and paths to your servers."}
+              </Empty>
+            ) : !mayWrite ? (
               <Empty title="Nothing here yet" />
             ) : (
               <Empty
                 title="Nothing here yet"
                 action={<Command text={command("apply -f FILE", ["-g", group])} label="Command that applies a file" />}
               >
-                {kind ? "Add the first one with New object" : "Start with a service and its routes: choose New object"}, or apply
-                a file.
+                Add the first one with New object, or apply a file.
               </Empty>
             )
           }

@@ -5,7 +5,7 @@ import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import { number } from "../format";
 import { versionOf } from "../group/state";
-import { few, keyOf, labelOf } from "../objects";
+import { bodyOf, few, keyOf, labelOf, ownerOf } from "../objects";
 import { groupUrl, objectUrl } from "../router";
 import { Empty, Loaded, Panel } from "../ui/Page";
 import { pageSize, Table } from "../ui/Table";
@@ -28,7 +28,7 @@ export function Named({ group, kind, name, href, absent, children }: Props) {
   const chosen = useRef<string>(undefined);
   const version = useRef<string>(undefined);
   if (!chosen.current) version.current = versionOf(group);
-  const query = useQuery([group, kind, name], () => find(group, kind, name), { refresh: version.current });
+  const query = useQuery([group, kind, name], () => findObjects(group, kind, name), { refresh: version.current });
   chosen.current ??= query.data?.total === 1 ? query.data.choices[0]?.key.id : undefined;
   if (chosen.current) return children(chosen.current);
   return (
@@ -73,12 +73,17 @@ export function Named({ group, kind, name, href, absent, children }: Props) {
   );
 }
 
-async function find(group: string, kind: string, name: string) {
+/** Returns the object with this id, or else those with this name. */
+export async function findObjects(group: string, kind: string, name: string) {
   const query = { kinds: kind, order: "name", summaries: true, settings: true, page_size: pageSize };
   const byId = await api.resources(group, { ...query, ids: name });
   const { resources = [], total = 0 } = byId.total ? byId : await api.resources(group, { ...query, names: name });
   return {
     total,
-    choices: resources.map(({ resource, display_name, summary }) => ({ key: { ...keyOf(resource), display_name }, summary })),
+    choices: resources.map(({ resource, display_name, summary }) => ({
+      key: { ...keyOf(resource), display_name },
+      owner: ownerOf(bodyOf(resource)),
+      summary,
+    })),
   };
 }

@@ -1,4 +1,5 @@
 // A page of objects, with the columns of their kind.
+import type { ComponentChildren } from "preact";
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import type { ObjectSummary, RefusalCount, ResourceKey, Resources } from "../api/types";
@@ -53,9 +54,11 @@ interface Props {
   refusals: RefusalCount[];
   /** Set if all objects belong to the one whose page this is. */
   members?: boolean;
+  /** Returns the links of a last column. */
+  actions?: (key: ResourceKey, body: Body) => ComponentChildren;
 }
 
-export function ObjectList({ group, label, kind, list, refusals, members }: Props) {
+export function ObjectList({ group, label, kind, list, refusals, members, actions }: Props) {
   const rows = (list.resources ?? []).map(({ resource, display_name, summary = {}, revision, author }): Row => {
     return { key: { ...keyOf(resource), display_name }, body: bodyOf(resource), summary, revision, author };
   });
@@ -96,7 +99,12 @@ export function ObjectList({ group, label, kind, list, refusals, members }: Prop
         label={label}
         rows={rows}
         id={({ key }) => `${key.kind}/${key.id}`}
-        columns={[name, ...columnsOf(group, kind, members, issuer), changed]}
+        columns={[
+          name,
+          ...columnsOf(group, kind, members, issuer),
+          changed,
+          actions ? { title: "Actions", class: "end", cell: ({ key, body }) => actions(key, body) } : false,
+        ]}
       />
       <Pager
         shown={rows.length}

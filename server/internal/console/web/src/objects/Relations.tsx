@@ -3,6 +3,7 @@ import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import type { ObjectDescription, ObjectText, RefusalCount, ResourceKey } from "../api/types";
 import { enumWord, number, rev } from "../format";
+import { useKeyLinks } from "../forms/links";
 import { versionOf } from "../group/state";
 import { kindOf, kinds, titleOf } from "../objects";
 import { groupUrl, revisionUrl } from "../router";
@@ -28,28 +29,39 @@ export function Members({
   refusals: RefusalCount[];
 }) {
   const first = text.referrer_keys?.find((key) => isMember(key, of));
-  return first ? <MemberList group={group} kind={kindOf(first)} parent={of.id} refusals={refusals} /> : null;
+  return first ? <MemberList group={group} kind={kindOf(first)} parent={of.id} owner={text.owner} refusals={refusals} /> : null;
 }
 
 function MemberList({
   group,
   kind,
   parent,
+  owner,
   refusals,
 }: {
   group: string;
   kind: string;
   parent?: string;
+  owner?: string;
   refusals: RefusalCount[];
 }) {
   const list = useObjects(group, kind, { parent, page_size: 20 });
   const title = kinds[kind]?.title ?? kind;
+  const keyLinks = useKeyLinks(group, owner);
   return (
     <Panel title={title} actions={kind !== "credential" && <HealthSelect />}>
       <Loaded query={list}>
         {(list) =>
           list.total ? (
-            <ObjectList members group={group} label={title} kind={kind} list={list} refusals={refusals} />
+            <ObjectList
+              members
+              group={group}
+              label={title}
+              kind={kind}
+              list={list}
+              refusals={refusals}
+              actions={kind === "credential" ? keyLinks : undefined}
+            />
           ) : (
             <Empty title="No object matches" />
           )

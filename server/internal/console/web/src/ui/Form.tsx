@@ -45,7 +45,10 @@ export function Form({ submit, onSubmit, onChange, fieldOf, secondary, reads, da
     else unplaced.push(problem);
   }
   const rest = placed.length === 0 ? action.error : unplaced.length > 0 && new ApiError({}, unplaced);
-  useLayoutEffect(() => form.current?.querySelector<HTMLElement>("[aria-invalid=true]")?.focus(), [action.error]);
+  useLayoutEffect(() => {
+    const controls = [...(form.current?.querySelectorAll<HTMLInputElement>("[name]") ?? [])];
+    controls.find(({ name }) => placed.some(({ field }) => field === name))?.focus();
+  }, [action.error]);
   const run = (handler: (values: Values) => Promise<unknown>) => {
     const values = form.current ? valuesOf(form.current) : {};
     action.run(() => handler(values));
@@ -95,6 +98,8 @@ interface FieldProps
   rows?: number;
   /** Pairs of a value and its text, which make the field a selection. */
   options?: [string, string][];
+  /** The id of a datalist with suggestions. */
+  list?: string;
   /** Shown below the control. */
   children?: ComponentChildren;
 }

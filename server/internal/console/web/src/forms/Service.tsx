@@ -1,0 +1,125 @@
+// The forms for a service with its first route, and for a further route.
+import * as api from "../api/calls";
+import { useQuery } from "../api/hooks";
+import { kindOf, labelOf } from "../objects";
+import { findObjects } from "../objects/Named";
+import { param } from "../router";
+import { Field, fieldError, type Values } from "../ui/Form";
+import { Loaded } from "../ui/Page";
+import { OwnerField, ReferenceField } from "./fields";
+import { ObjectForm, type Outcome } from "./ObjectForm";
+import { ownedBy, resolve } from "./stored";
+import { TryRoute } from "./TryIt";
+import { listOf, optionalList, upstreamOf } from "./values";
+import type { FormProps } from "./views";
+
+const fields = {
+  id: "name",
+  name: "name",
+  service_id: "service",
+  hosts: "hosts",
+  uris: "paths",
+  methods: "methods",
+  upstream: "nodes",
+  plugins: "key",
+};
+
+const nameOf = ({ name }: Values) => (name || "example").trim();
+const nodesOf = ({ nodes }: Values) => (listOf(nodes).length > 0 ? upstreamOf("nodes", nodes) : undefined);
+const pluginsOf = ({ key }: Values) => (key ? { "key-auth": { hide_credentials: true } } : undefined);
+
+/** A path may have commas. */
+const matchOf = ({ paths = "", methods }: Values) => ({
+  uris: paths.trim() ? paths.trim().split(/,?\s+/) : ["/*"],
+  methods: optionalList(methods?.toUpperCase()),
+});
+
+function MatchFields({ hosts }: { hosts: string }) {
+  return (
+    <>
+      <Field label="Hosts" name="hosts" placeholder="shop.example.com" hint={`Separate them with spaces. ${hosts}`} />
+      <Field label="Paths" name="paths" required initial="/*" hint="Exact, or a prefix with a trailing *, as in /orders/*." />
+      <Field label="Methods" name="methods" placeholder="GET POST" hint="Empty: all." />
+    </>
+  );
+}
+
+const nodesHint = "The servers that get the requests, as HOST:PORT or https://HOST:PORT.";
+
+const tryRoute =
+  (group: string) =>
+  ({ keys }: Outcome) => {
+    const route = keys.find((key) => kindOf(key) === "route");
+    return route && <TryRoute group={group} id={route.id ?? ""} />;
+  };
+
+export function AddService(props: FormProps) {
+  const { group } = props;
+  async function propose(values: Values) {
+    const [name, labels] = [nameOf(values), ownedBy(values.owner)];
+    // The server would accept a second service with this name under another id.
+    if (values.name && (await findObjects(group, "service", name)).total)
+      throw fieldError("name", "A service has this name already.");
+    const service = { name, labels, hosts: optionalList(values.hosts), upstream: nodesOf(values), plugins: pluginsOf(values) };
+    return { file: { services: [{ ...service, routes: [{ name, labels, ...matchOf(values) }] }] } };
+  }
+  return (
+    <ObjectForm {...props} fields={fields} propose={propose} result={tryRoute(group)}>
+      <Field label="Name" name="name" required placeholder="shop" />
+      <MatchFields hosts="Empty: any host." />
+      <Field label="Nodes" name="nodes" required placeholder="10.0.0.5:8080 10.0.0.6:8080" hint={nodesHint} />
+      <Field
+        label="Require an API key"
+        name="key"
+        type="checkbox"
+        hint="Admits every consumer of the group, also on routes that you add later."
+      />
+      <OwnerField group={group} kind="service" />
+    </ObjectForm>
+  );
+}
+
+export function AddRoute(props: FormProps) {
+  const { group } = props;
+  const chosen = param("service");
+  // The field shows the service's name, unless that is ambiguous.
+  const initial = useQuery([group, chosen], async () => {
+    const name = chosen && labelOf((await api.objectText(group, "service", chosen)).key ?? {});
+    const [found, other] = name ? (await findObjects(group, "service", name)).choices : [];
+    return (found?.key.id === chosen && !other ? name : chosen) ?? "";
+  });
+  async function propose(values: Values) {
+    const service = values.service ? await resolve(group, "service", "service", values.service.trim()) : undefined;
+    const route = {
+      name: nameOf(values),
+      labels: ownedBy(service?.owner),
+      service_id: service?.key.id ?? "example",
+      hosts: optionalList(values.hosts),
+      ...matchOf(values),
+      upstream: nodesOf(values),
+      plugins: pluginsOf(values),
+    };
+    const namesakes = service ? (await findObjects(group, "route", route.name)).choices : [];
+    if (values.name && namesakes.some(({ summary }) => summary?.parent?.id === service?.key.id))
+      throw fieldError("name", "A route of this service has this name already.");
+    return { file: { routes: [route] } };
+  }
+  return (
+    <Loaded query={initial}>
+      {(service) => (
+        <ObjectForm {...props} fields={fields} propose={propose} result={tryRoute(group)}>
+          <ReferenceField group={group} kind="service" label="Service" required initial={service} />
+          <Field label="Name" name="name" required placeholder="orders" />
+          <MatchFields hosts="Empty: those of the service." />
+          <Field label="Nodes" name="nodes" hint={`${nodesHint} Empty: those of the service.`} />
+          <Field
+            label="Require an API key"
+            name="key"
+            type="checkbox"
+            hint="If the service requires one, the route does so anyway."
+          />
+        </ObjectForm>
+      )}
+    </Loaded>
+  );
+}
