@@ -51,9 +51,18 @@ after(async () => {
 });
 
 const views = ["", "new-group", "data-planes", "topology", "access", "audit"].concat(
-  ["new", "plugins", "history", "history/diff?to=1", "rollout", "data-planes", "add-data-plane", "settings"].map(
-    (view) => `groups/${shop}/${view}`,
-  ),
+  [
+    "new",
+    "add/service",
+    "revoke/credential?id=a/b",
+    "plugins",
+    "history",
+    "history/diff?to=1",
+    "rollout",
+    "data-planes",
+    "add-data-plane",
+    "settings",
+  ].map((view) => `groups/${shop}/${view}`),
 );
 
 async function planePath() {

@@ -8,6 +8,7 @@ import type { CommitResponse, ObjectDescription, ObjectText } from "../api/types
 import { RefusalBanner, useRefusals } from "../fleet/Refusals";
 import { capitalize, command, plural, rev } from "../format";
 import { FormLinks } from "../forms/links";
+import { TryRoute } from "../forms/TryIt";
 import { keyFrom, kinds, sameKey, titleOf } from "../objects";
 import { AcmePanel } from "../objects/Acme";
 import { CodePanels } from "../objects/Code";
@@ -93,6 +94,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
   const [{ base, original, text }, setDraft] = useState(fresh);
   const [published, setPublished] = useState<CommitResponse>();
   const [deleting, setDeleting] = useState(false);
+  const [trying, setTrying] = useState(false);
   const { owner } = latest;
   const restriction = useRestriction(group, "write", kind, owner);
   const mayDelete = useRestriction(group, "delete", kind, owner) === "";
@@ -126,6 +128,11 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
         </div>
         <div class="actions">
           <FormLinks group={group} of={key} owner={owner} revision={latest.revision} />
+          {example && kind === "route" && (
+            <button type="button" aria-expanded={trying} onClick={() => setTrying(!trying)}>
+              Try it
+            </button>
+          )}
           {example && (
             <a class="button" href={groupUrl(group, "/trace", { url: example.url, method: example.method })}>
               Trace a request
@@ -160,6 +167,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
           onDone={({ rollout }) => navigate(rollout ? rolloutUrl(group) : groupUrl(group))}
         />
       )}
+      {trying && <TryRoute group={group} id={id} />}
       {kind === "ssl" && <AcmePanel group={group} id={id} revision={latest.revision} />}
       {description && <Serving group={group} of={description} />}
       {description?.example && <TrafficPanel group={group} of={key} />}
