@@ -41,12 +41,16 @@ type record struct {
 	endpoints bool
 	// secrets is set if the revision changed nothing but the values of secrets.
 	secrets bool
+	edits   []Edit
 }
 
 func (r *record) revision() uint64 { return r.info.GetRevision() }
 
 func newRecord(whole *musterv1.Revision, view View, mark uint64) *record {
-	return &record{info: withoutBodies(whole), mark: mark, whole: whole, size: proto.Size(whole), view: view, endpoints: onlyEndpoints(whole), secrets: onlySecrets(whole)}
+	return &record{
+		info: withoutBodies(whole), mark: mark, whole: whole, size: proto.Size(whole), view: view,
+		endpoints: onlyEndpoints(whole), secrets: onlySecrets(whole), edits: editsOf(whole),
+	}
 }
 
 // withoutBodies copies a revision with display names in place of the objects before and after.
@@ -185,7 +189,7 @@ var (
 func (r *record) pack() *record {
 	// Marshalling cannot fail: the message came from the log or a snapshot.
 	encoded, _ := marshal.Marshal(r.whole)
-	return &record{info: r.info, mark: r.mark, before: r.before, endpoints: r.endpoints, secrets: r.secrets, packed: packer.EncodeAll(encoded, nil)}
+	return &record{info: r.info, mark: r.mark, before: r.before, endpoints: r.endpoints, secrets: r.secrets, edits: r.edits, packed: packer.EncodeAll(encoded, nil)}
 }
 
 // open returns the revision with the objects before and after.

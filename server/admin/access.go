@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -221,6 +222,7 @@ func (s *Service) CanI(ctx context.Context, req *musterv1.CanIRequest) (*musterv
 		return nil, toStatus(&state.InvalidError{Field: "verb, kind", Reason: err.Error()})
 	}
 	var group *musterv1.Group
+	var owned error
 	if req.GetGroup() != "" {
 		g, err := s.readGroup(ctx, req.GetGroup(), true)
 		if err != nil {
@@ -229,11 +231,17 @@ func (s *Service) CanI(ctx context.Context, req *musterv1.CanIRequest) (*musterv
 		if !action.OfCluster() {
 			group = g.Meta()
 		}
+		if action == (auth.Action{Verb: auth.Delete, Kind: auth.KindGroup}) {
+			owned = checkDeleter(ctx, g)
+		}
 	}
 	caller, _ := auth.FromContext(ctx)
 	resp := &musterv1.CanIResponse{}
 	if resp.Allowed, resp.Why = caller.May(action, group); resp.GetAllowed() && action.Verb != auth.Read && !caller.ForOwner(req.GetOwner()).Allows(action, group) {
 		resp.Allowed, resp.Why = false, fmt.Sprintf("%s has no such grant that lists owner %q", caller.Name, req.GetOwner())
+	}
+	if resp.GetAllowed() && owned != nil {
+		resp.Allowed, resp.Why = false, status.Convert(owned).Message()
 	}
 	return resp, nil
 }

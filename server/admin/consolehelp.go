@@ -6,6 +6,8 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/internal/rollback"
 	"github.com/musterhq/muster/server/internal/schema"
 )
 
@@ -18,7 +20,12 @@ func (s *Service) GetSchema(ctx context.Context, req *musterv1.GetSchemaRequest)
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	return schema.Of(s.cfg.Plugins, g.View().Level()), nil
+	resp, version := &musterv1.GetSchemaResponse{}, schema.Version(g)
+	if version != req.GetKnownVersion() {
+		resp = schema.WithCustom(schema.Of(s.cfg.Plugins, g.View().Level()), g.View())
+	}
+	resp.Version = version
+	return resp, nil
 }
 
 // GetNames implements ConsoleService.
@@ -51,10 +58,15 @@ func (s *Service) CheckRollbacks(ctx context.Context, req *musterv1.CheckRollbac
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	resp := &musterv1.CheckRollbacksResponse{Refusals: map[uint64]string{}}
+	resp := &musterv1.CheckRollbacksResponse{Refusals: map[uint64]string{}, Reverts: map[uint64]*musterv1.RevertOffer{}}
+	caller, _ := auth.FromContext(ctx)
+	history := rollback.HistoryOf(g)
 	for _, revision := range req.GetRevisions() {
 		if err := g.CheckRollback(revision); err != nil {
 			resp.Refusals[revision] = err.Error()
+		}
+		if _, kept := g.RevisionInfo(revision); kept {
+			resp.Reverts[revision] = s.offerRevert(caller, g, history.Scope(revision))
 		}
 	}
 	return resp, nil

@@ -52,3 +52,27 @@ func TestCheckRollbacks_RefusesWhatARollbackWould(t *testing.T) {
 		}
 	}
 }
+
+func TestGetSchema_SendsOnlyItsVersionUntilACustomPluginChanges(t *testing.T) {
+	h := history(t)
+	known := ""
+	for _, c := range []struct {
+		step    string
+		changes bool
+	}{
+		{routes("a/1"), true},
+		{routes("a/2"), false},
+		{"custom_plugins: [{id: p, source: one}]", true},
+		{"custom_plugins: [{id: p, source: two}]", true},
+		{"-route/a", false},
+		{"-custom_plugin/p", true},
+		{"level", true},
+	} {
+		h.step(c.step)
+		resp, err := h.svc.GetSchema(t.Context(), &musterv1.GetSchemaRequest{Group: "g", KnownVersion: known})
+		if err != nil || (len(resp.GetObjects()) > 0) != c.changes || (resp.GetVersion() != known) != c.changes {
+			t.Errorf("after %s: %d objects and version %q after %q, %v", c.step, len(resp.GetObjects()), resp.GetVersion(), known, err)
+		}
+		known = resp.GetVersion()
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -18,6 +19,7 @@ import (
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/rollback"
 	"github.com/musterhq/muster/server/internal/weight"
 )
 
@@ -147,6 +149,7 @@ func classify(err error) mapped {
 		filters  *bodyFiltersError
 		quota    *quotaError
 		reached  *fleet.NotReachedError
+		revert   *rollback.RevertError
 	)
 	msg := err.Error()
 	switch {
@@ -196,6 +199,8 @@ func classify(err error) mapped {
 		return mapped{codes.FailedPrecondition, ReasonRollout, msg, blocked.metadata(), nil}
 	case errors.As(err, &rollout):
 		return mapped{codes.FailedPrecondition, ReasonRollout, msg, map[string]string{"group": rollout.Group}, nil}
+	case errors.As(err, &revert) && len(revert.Later) > 0:
+		return mapped{codes.FailedPrecondition, ReasonRefused, msg, map[string]string{"later_revisions": strings.Trim(fmt.Sprint(revert.Later), "[]")}, nil}
 	case errors.As(err, &live):
 		return mapped{codes.FailedPrecondition, ReasonDataPlanesLive, msg,
 			map[string]string{"group": live.group, "connected": strconv.Itoa(live.n)}, nil}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -36,7 +37,7 @@ func (s *Service) ListRevisions(ctx context.Context, req *musterv1.ListRevisions
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	resp := &musterv1.ListRevisionsResponse{OmittedChanges: map[uint64]uint32{}}
+	resp := &musterv1.ListRevisionsResponse{OmittedChanges: map[uint64]uint32{}, Owners: map[uint64]string{}}
 	search := listing.NewSearch(req.GetSearch())
 	for rev := range g.Revisions() {
 		if rev.GetRevision() > newest {
@@ -64,9 +65,20 @@ func (s *Service) ListRevisions(ctx context.Context, req *musterv1.ListRevisions
 		if omitted := total - len(rev.GetChanges()); omitted > 0 {
 			resp.OmittedChanges[rev.GetRevision()] = uint32(omitted)
 		}
+		if name := ownerOfRevision(g, rev.GetRevision()); name != "" {
+			resp.Owners[rev.GetRevision()] = name
+		}
 		resp.Revisions = append(resp.Revisions, rev)
 	}
 	return resp, nil
+}
+
+// ownerOfRevision returns the first owner among the objects that a revision changed; empty if there is none.
+func ownerOfRevision(g *state.Group, revision uint64) (name string) {
+	for _, e := range g.Edits(revision) {
+		name = cmp.Or(name, e.Owner())
+	}
+	return name
 }
 
 // withFirstChanges returns a shallow copy of a revision with at most n changes.

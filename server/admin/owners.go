@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -188,20 +189,45 @@ func (s *Service) checkApprover(ctx context.Context, req *musterv1.ChangeRollout
 	return nil
 }
 
-// keepOwned completes the draft of a rollback with the objects that it must leave to their owners.
-func keepOwned(d *draft, g *state.Group, named string) {
+// keepOwned completes the draft of a rollback with the objects that it must leave to their owners. It returns how many
+// of them differ, by owner.
+func keepOwned(d *draft, g *state.Group, named string) map[string]uint32 {
 	back, _ := g.Changes(g.Revision(), d.commit.GetRollbackTo()) // the evaluation reports a missing revision
-	kept := map[resource.Key]bool{}
+	kept, differing := map[resource.Key]bool{}, map[string]uint32{}
 	for _, c := range slices.Concat(back, g.Staged()) {
 		name := otherOwner(named, append(onEitherSide(g, c.Key), c.After)...)
 		if name == "" || kept[c.Key] {
 			continue
 		}
 		kept[c.Key], d.commit.RollbackKeeps = true, append(d.commit.RollbackKeeps, c.Key.Proto())
-		if len(d.warnings) < maxViolations && c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
+		if c.Result() == musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
+			continue
+		}
+		differing[name]++
+		if len(d.warnings) < maxViolations {
 			d.warnings = append(d.warnings, &musterv1.Warning{Field: c.Key.String(), Message: fmt.Sprintf("is not rolled back, because it belongs to owner %q", name)})
 		}
 	}
+	return differing
+}
+
+// keptOwners describes the result of keepOwned for a rollback to a revision.
+func keptOwners(g *state.Group, to uint64, objects map[string]uint32) (all []*musterv1.KeptOwner) {
+	const maxOwners, maxRevisions = 10, 5
+	for _, name := range slices.Sorted(maps.Keys(objects))[:min(len(objects), maxOwners)] {
+		kept := &musterv1.KeptOwner{Owner: name, Objects: objects[name]}
+		concerns := func(e state.Edit) bool { return e.From == name || e.To == name }
+		for info := range g.Revisions() {
+			if info.GetRevision() <= to || len(kept.GetRevisions()) == maxRevisions {
+				break
+			}
+			if slices.ContainsFunc(g.Edits(info.GetRevision()), concerns) {
+				kept.Revisions = append(kept.Revisions, info.GetRevision())
+			}
+		}
+		all = append(all, kept)
+	}
+	return all
 }
 
 // checkDeleter refuses to delete a group with objects that the caller could not delete.

@@ -42,8 +42,7 @@ func (r revertService) Revert(ctx context.Context, req *musterv1.RevertRequest) 
 	return &musterv1.RevertResponse{Commit: resp}, nil
 }
 
-// checkAborter lets a caller with rules for some kinds abort only their own rollout, as ChangeRollout does. The leader does not know
-// the caller's rules.
+// checkAborter applies mayAbort to a revert that aborts a rollout. The leader does not know the caller's rules.
 func (s *Service) checkAborter(ctx context.Context, req *musterv1.RevertRequest) error {
 	g, err := s.readGroup(ctx, req.GetGroup(), false)
 	if err != nil {
@@ -52,11 +51,16 @@ func (s *Service) checkAborter(ctx context.Context, req *musterv1.RevertRequest)
 	if n := req.GetRevision(); n > g.Revision() { // it could start a rollout before the leader gets the request
 		return &state.InvalidError{Field: "revision", Reason: fmt.Sprintf("revision %d does not exist yet", n)}
 	}
-	caller, known := auth.FromContext(ctx)
+	if caller, known := auth.FromContext(ctx); known && rollback.Aborts(g, req.GetRevision()) {
+		return s.mayAbort(caller, g)
+	}
+	return nil
+}
+
+// mayAbort lets a caller with rules for some kinds abort only their own rollout, as ChangeRollout does.
+func (s *Service) mayAbort(caller auth.Identity, g *state.Group) error {
 	may := func(verb string) bool { return caller.Allows(auth.Action{Verb: verb, Kind: auth.KindAny}, g.Meta()) }
-	mayAbortAny := !known || (may(auth.Write) && may(auth.Delete))
-	if mayAbortAny || !rollback.Aborts(g, req.GetRevision()) ||
-		auth.IsRolloutAuthor(s.cfg.Store.State(), g.Rollout(), caller.Name, s.cfg.Now()) {
+	if (may(auth.Write) && may(auth.Delete)) || auth.IsRolloutAuthor(s.cfg.Store.State(), g.Rollout(), caller.Name, s.cfg.Now()) {
 		return nil
 	}
 	return &state.RolloutError{Group: g.ID(), Reason: fmt.Sprintf("rollout %d is still running, and only its author or an editor can abort it", g.Rollout().GetId())}

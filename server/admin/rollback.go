@@ -28,7 +28,9 @@ func (s *Service) Rollback(ctx context.Context, req *musterv1.RollbackRequest) (
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	return &musterv1.RollbackResponse{Revision: resp.GetRevision(), Epoch: resp.GetEpoch(), Changes: resp.GetChanges(), Warnings: resp.GetWarnings()}, nil
+	return &musterv1.RollbackResponse{
+		Revision: resp.GetRevision(), Epoch: resp.GetEpoch(), Changes: resp.GetChanges(), Warnings: resp.GetWarnings(), KeptOwners: tx.keptOwners,
+	}, nil
 }
 
 func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest) (*transaction, error) {
@@ -47,7 +49,9 @@ func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest)
 			return draft{}, err
 		}
 		d := draft{commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), RollbackTo: req.GetToRevision(), Secrets: tx.secrets}}
-		keepOwned(&d, g, tx.owner)
+		if kept := keepOwned(&d, g, tx.owner); tx.dryRun {
+			tx.keptOwners = keptOwners(g, req.GetToRevision(), kept)
+		}
 		revisions := expectedObjects(g, req)
 		byObjects := revisions != nil && g.Rollout().GetId() <= req.GetExpectedRevision()
 		if byObjects {

@@ -42,6 +42,8 @@ type transaction struct {
 	// codeResults holds what loading its code has found, and codeSteps what that has cost.
 	codeResults map[loader.Digest]loader.Result
 	codeSteps   int
+	// keptOwners is what the last evaluation of a rollback's dry run has left to owners.
+	keptOwners []*musterv1.KeptOwner
 	// seen is the revision of the group that this server had when the call began, and during its rollout, or 0.
 	seen, during uint64
 	// forward is the request as another server gets it, without the author.

@@ -1781,8 +1781,11 @@ type ListRevisionsResponse struct {
 	NextPageToken string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// How many changes max_changes or object left out, by revision.
 	OmittedChanges map[uint64]uint32 `protobuf:"bytes,21,rep,name=omitted_changes,json=omittedChanges,proto3" json:"omitted_changes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The owner of the objects that a revision changed, by revision: the one that they had afterwards, or else before. Of
+	// several, the first. Servers below level 7 leave it out.
+	Owners        map[uint64]string `protobuf:"bytes,70,rep,name=owners,proto3" json:"owners,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListRevisionsResponse) Reset() {
@@ -1832,6 +1835,13 @@ func (x *ListRevisionsResponse) GetNextPageToken() string {
 func (x *ListRevisionsResponse) GetOmittedChanges() map[uint64]uint32 {
 	if x != nil {
 		return x.OmittedChanges
+	}
+	return nil
+}
+
+func (x *ListRevisionsResponse) GetOwners() map[uint64]string {
+	if x != nil {
+		return x.Owners
 	}
 	return nil
 }
@@ -2114,7 +2124,9 @@ type RollbackResponse struct {
 	Epoch    uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Changes  []*ResourceChange      `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
 	// As in CommitResponse, without fields.
-	Warnings      []*Warning `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []*Warning `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Of a dry run: the owners whose objects the rollback leaves, by name, 10 at most. Servers below level 7 leave it out.
+	KeptOwners    []*KeptOwner `protobuf:"bytes,70,rep,name=kept_owners,json=keptOwners,proto3" json:"kept_owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2177,6 +2189,76 @@ func (x *RollbackResponse) GetWarnings() []*Warning {
 	return nil
 }
 
+func (x *RollbackResponse) GetKeptOwners() []*KeptOwner {
+	if x != nil {
+		return x.KeptOwners
+	}
+	return nil
+}
+
+// KeptOwner is an owner whose objects a rollback does not restore, because the request does not name it.
+type KeptOwner struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Owner string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	// How many of its objects differ from the revision to restore.
+	Objects uint32 `protobuf:"varint,2,opt,name=objects,proto3" json:"objects,omitempty"`
+	// The later revisions that changed its objects, the newest first, 5 at most.
+	Revisions     []uint64 `protobuf:"varint,3,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptOwner) Reset() {
+	*x = KeptOwner{}
+	mi := &file_muster_v1_admin_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptOwner) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptOwner) ProtoMessage() {}
+
+func (x *KeptOwner) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_admin_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptOwner.ProtoReflect.Descriptor instead.
+func (*KeptOwner) Descriptor() ([]byte, []int) {
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *KeptOwner) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *KeptOwner) GetObjects() uint32 {
+	if x != nil {
+		return x.Objects
+	}
+	return 0
+}
+
+func (x *KeptOwner) GetRevisions() []uint64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return nil
+}
+
 type GetServerInfoRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2185,7 +2267,7 @@ type GetServerInfoRequest struct {
 
 func (x *GetServerInfoRequest) Reset() {
 	*x = GetServerInfoRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[27]
+	mi := &file_muster_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2279,7 @@ func (x *GetServerInfoRequest) String() string {
 func (*GetServerInfoRequest) ProtoMessage() {}
 
 func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[27]
+	mi := &file_muster_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2292,7 @@ func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 type GetServerInfoResponse struct {
@@ -2232,7 +2314,7 @@ type GetServerInfoResponse struct {
 
 func (x *GetServerInfoResponse) Reset() {
 	*x = GetServerInfoResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[28]
+	mi := &file_muster_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2244,7 +2326,7 @@ func (x *GetServerInfoResponse) String() string {
 func (*GetServerInfoResponse) ProtoMessage() {}
 
 func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[28]
+	mi := &file_muster_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2257,7 +2339,7 @@ func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetServerInfoResponse) GetServerId() string {
@@ -2326,7 +2408,7 @@ type XDSPort struct {
 
 func (x *XDSPort) Reset() {
 	*x = XDSPort{}
-	mi := &file_muster_v1_admin_proto_msgTypes[29]
+	mi := &file_muster_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2420,7 @@ func (x *XDSPort) String() string {
 func (*XDSPort) ProtoMessage() {}
 
 func (x *XDSPort) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[29]
+	mi := &file_muster_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2433,7 @@ func (x *XDSPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XDSPort.ProtoReflect.Descriptor instead.
 func (*XDSPort) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *XDSPort) GetAddress() string {
@@ -2526,14 +2608,18 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\vmax_changes\x18\x16 \x01(\rH\x00R\n" +
 	"maxChanges\x88\x01\x01\x12.\n" +
 	"\x06object\x182 \x01(\v2\x16.muster.v1.ResourceKeyR\x06objectB\x0e\n" +
-	"\f_max_changes\"\x94\x02\n" +
+	"\f_max_changes\"\x95\x03\n" +
 	"\x15ListRevisionsResponse\x121\n" +
 	"\trevisions\x18\x01 \x03(\v2\x13.muster.v1.RevisionR\trevisions\x12&\n" +
 	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\x12]\n" +
-	"\x0fomitted_changes\x18\x15 \x03(\v24.muster.v1.ListRevisionsResponse.OmittedChangesEntryR\x0eomittedChanges\x1aA\n" +
+	"\x0fomitted_changes\x18\x15 \x03(\v24.muster.v1.ListRevisionsResponse.OmittedChangesEntryR\x0eomittedChanges\x12D\n" +
+	"\x06owners\x18F \x03(\v2,.muster.v1.ListRevisionsResponse.OwnersEntryR\x06owners\x1aA\n" +
 	"\x13OmittedChangesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xa2\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a9\n" +
+	"\vOwnersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa2\x01\n" +
 	"\x14DiffRevisionsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -2559,12 +2645,18 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x12\x14\n" +
 	"\x05owner\x18< \x01(\tR\x05owner\x12E\n" +
 	"\x10expected_objects\x18F \x01(\v2\x1a.muster.v1.ExpectedObjectsR\x0fexpectedObjectsB\x14\n" +
-	"\x12_expected_revision\"\xa9\x01\n" +
+	"\x12_expected_revision\"\xe0\x01\n" +
 	"\x10RollbackResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\x12.\n" +
-	"\bwarnings\x18( \x03(\v2\x12.muster.v1.WarningR\bwarnings\"\x16\n" +
+	"\bwarnings\x18( \x03(\v2\x12.muster.v1.WarningR\bwarnings\x125\n" +
+	"\vkept_owners\x18F \x03(\v2\x14.muster.v1.KeptOwnerR\n" +
+	"keptOwners\"Y\n" +
+	"\tKeptOwner\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x18\n" +
+	"\aobjects\x18\x02 \x01(\rR\aobjects\x12\x1c\n" +
+	"\trevisions\x18\x03 \x03(\x04R\trevisions\"\x16\n" +
 	"\x14GetServerInfoRequest\"\xdf\x01\n" +
 	"\x15GetServerInfoResponse\x12\x1b\n" +
 	"\tserver_id\x18\x01 \x01(\tR\bserverId\x12\x18\n" +
@@ -2614,7 +2706,7 @@ func file_muster_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_muster_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_muster_v1_admin_proto_goTypes = []any{
 	(ListOrder)(0),                // 0: muster.v1.ListOrder
 	(*CreateGroupRequest)(nil),    // 1: muster.v1.CreateGroupRequest
@@ -2644,86 +2736,90 @@ var file_muster_v1_admin_proto_goTypes = []any{
 	(*DiffRevisionsResponse)(nil), // 25: muster.v1.DiffRevisionsResponse
 	(*RollbackRequest)(nil),       // 26: muster.v1.RollbackRequest
 	(*RollbackResponse)(nil),      // 27: muster.v1.RollbackResponse
-	(*GetServerInfoRequest)(nil),  // 28: muster.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil), // 29: muster.v1.GetServerInfoResponse
-	(*XDSPort)(nil),               // 30: muster.v1.XDSPort
-	nil,                           // 31: muster.v1.ListResourcesResponse.CountsEntry
-	nil,                           // 32: muster.v1.ListRevisionsResponse.OmittedChangesEntry
-	(*Group)(nil),                 // 33: muster.v1.Group
-	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
-	(*Change)(nil),                // 35: muster.v1.Change
-	(*ResourceKey)(nil),           // 36: muster.v1.ResourceKey
-	(*ResourceChange)(nil),        // 37: muster.v1.ResourceChange
-	(*StoredResource)(nil),        // 38: muster.v1.StoredResource
-	(Kind)(0),                     // 39: muster.v1.Kind
-	(Health)(0),                   // 40: muster.v1.Health
-	(*Revision)(nil),              // 41: muster.v1.Revision
+	(*KeptOwner)(nil),             // 28: muster.v1.KeptOwner
+	(*GetServerInfoRequest)(nil),  // 29: muster.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil), // 30: muster.v1.GetServerInfoResponse
+	(*XDSPort)(nil),               // 31: muster.v1.XDSPort
+	nil,                           // 32: muster.v1.ListResourcesResponse.CountsEntry
+	nil,                           // 33: muster.v1.ListRevisionsResponse.OmittedChangesEntry
+	nil,                           // 34: muster.v1.ListRevisionsResponse.OwnersEntry
+	(*Group)(nil),                 // 35: muster.v1.Group
+	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
+	(*Change)(nil),                // 37: muster.v1.Change
+	(*ResourceKey)(nil),           // 38: muster.v1.ResourceKey
+	(*ResourceChange)(nil),        // 39: muster.v1.ResourceChange
+	(*StoredResource)(nil),        // 40: muster.v1.StoredResource
+	(Kind)(0),                     // 41: muster.v1.Kind
+	(Health)(0),                   // 42: muster.v1.Health
+	(*Revision)(nil),              // 43: muster.v1.Revision
 }
 var file_muster_v1_admin_proto_depIdxs = []int32{
-	33, // 0: muster.v1.CreateGroupRequest.group:type_name -> muster.v1.Group
-	33, // 1: muster.v1.CreateGroupResponse.group:type_name -> muster.v1.Group
+	35, // 0: muster.v1.CreateGroupRequest.group:type_name -> muster.v1.Group
+	35, // 1: muster.v1.CreateGroupResponse.group:type_name -> muster.v1.Group
 	17, // 2: muster.v1.CreateGroupResponse.warnings:type_name -> muster.v1.Warning
-	33, // 3: muster.v1.GetGroupResponse.group:type_name -> muster.v1.Group
-	33, // 4: muster.v1.ListGroupsResponse.groups:type_name -> muster.v1.Group
-	33, // 5: muster.v1.UpdateGroupRequest.group:type_name -> muster.v1.Group
-	34, // 6: muster.v1.UpdateGroupRequest.expected_updated_at:type_name -> google.protobuf.Timestamp
-	33, // 7: muster.v1.UpdateGroupResponse.group:type_name -> muster.v1.Group
+	35, // 3: muster.v1.GetGroupResponse.group:type_name -> muster.v1.Group
+	35, // 4: muster.v1.ListGroupsResponse.groups:type_name -> muster.v1.Group
+	35, // 5: muster.v1.UpdateGroupRequest.group:type_name -> muster.v1.Group
+	36, // 6: muster.v1.UpdateGroupRequest.expected_updated_at:type_name -> google.protobuf.Timestamp
+	35, // 7: muster.v1.UpdateGroupResponse.group:type_name -> muster.v1.Group
 	17, // 8: muster.v1.UpdateGroupResponse.warnings:type_name -> muster.v1.Warning
-	35, // 9: muster.v1.CommitRequest.changes:type_name -> muster.v1.Change
+	37, // 9: muster.v1.CommitRequest.changes:type_name -> muster.v1.Change
 	13, // 10: muster.v1.CommitRequest.preconditions:type_name -> muster.v1.Precondition
 	12, // 11: muster.v1.CommitRequest.expected_objects:type_name -> muster.v1.ExpectedObjects
 	13, // 12: muster.v1.ExpectedObjects.objects:type_name -> muster.v1.Precondition
-	36, // 13: muster.v1.Precondition.key:type_name -> muster.v1.ResourceKey
+	38, // 13: muster.v1.Precondition.key:type_name -> muster.v1.ResourceKey
 	11, // 14: muster.v1.CommitInPartsRequest.part:type_name -> muster.v1.CommitRequest
 	16, // 15: muster.v1.CommitInPartsResponse.commit:type_name -> muster.v1.CommitResponse
-	37, // 16: muster.v1.CommitResponse.changes:type_name -> muster.v1.ResourceChange
+	39, // 16: muster.v1.CommitResponse.changes:type_name -> muster.v1.ResourceChange
 	17, // 17: muster.v1.CommitResponse.warnings:type_name -> muster.v1.Warning
-	36, // 18: muster.v1.GetResourceRequest.key:type_name -> muster.v1.ResourceKey
-	38, // 19: muster.v1.GetResourceResponse.resource:type_name -> muster.v1.StoredResource
-	39, // 20: muster.v1.ListResourcesRequest.kinds:type_name -> muster.v1.Kind
+	38, // 18: muster.v1.GetResourceRequest.key:type_name -> muster.v1.ResourceKey
+	40, // 19: muster.v1.GetResourceResponse.resource:type_name -> muster.v1.StoredResource
+	41, // 20: muster.v1.ListResourcesRequest.kinds:type_name -> muster.v1.Kind
 	0,  // 21: muster.v1.ListResourcesRequest.order:type_name -> muster.v1.ListOrder
-	40, // 22: muster.v1.ListResourcesRequest.health:type_name -> muster.v1.Health
-	38, // 23: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
-	31, // 24: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
-	36, // 25: muster.v1.ListRevisionsRequest.object:type_name -> muster.v1.ResourceKey
-	41, // 26: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
-	32, // 27: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
-	37, // 28: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
-	12, // 29: muster.v1.RollbackRequest.expected_objects:type_name -> muster.v1.ExpectedObjects
-	37, // 30: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
-	17, // 31: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
-	30, // 32: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
-	1,  // 33: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
-	3,  // 34: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
-	5,  // 35: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
-	7,  // 36: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
-	9,  // 37: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
-	11, // 38: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
-	14, // 39: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
-	18, // 40: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
-	20, // 41: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
-	22, // 42: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
-	24, // 43: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
-	26, // 44: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
-	28, // 45: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
-	2,  // 46: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
-	4,  // 47: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
-	6,  // 48: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
-	8,  // 49: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
-	10, // 50: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
-	16, // 51: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
-	15, // 52: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
-	19, // 53: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
-	21, // 54: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
-	23, // 55: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
-	25, // 56: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
-	27, // 57: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
-	29, // 58: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
-	46, // [46:59] is the sub-list for method output_type
-	33, // [33:46] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	42, // 22: muster.v1.ListResourcesRequest.health:type_name -> muster.v1.Health
+	40, // 23: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
+	32, // 24: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
+	38, // 25: muster.v1.ListRevisionsRequest.object:type_name -> muster.v1.ResourceKey
+	43, // 26: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
+	33, // 27: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
+	34, // 28: muster.v1.ListRevisionsResponse.owners:type_name -> muster.v1.ListRevisionsResponse.OwnersEntry
+	39, // 29: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
+	12, // 30: muster.v1.RollbackRequest.expected_objects:type_name -> muster.v1.ExpectedObjects
+	39, // 31: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
+	17, // 32: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
+	28, // 33: muster.v1.RollbackResponse.kept_owners:type_name -> muster.v1.KeptOwner
+	31, // 34: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
+	1,  // 35: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
+	3,  // 36: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
+	5,  // 37: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
+	7,  // 38: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
+	9,  // 39: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
+	11, // 40: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
+	14, // 41: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
+	18, // 42: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
+	20, // 43: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
+	22, // 44: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
+	24, // 45: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
+	26, // 46: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
+	29, // 47: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
+	2,  // 48: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
+	4,  // 49: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
+	6,  // 50: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
+	8,  // 51: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
+	10, // 52: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
+	16, // 53: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
+	15, // 54: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
+	19, // 55: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
+	21, // 56: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
+	23, // 57: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
+	25, // 58: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
+	27, // 59: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
+	30, // 60: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
+	48, // [48:61] is the sub-list for method output_type
+	35, // [35:48] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_admin_proto_init() }
@@ -2743,7 +2839,7 @@ func file_muster_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_admin_proto_rawDesc), len(file_muster_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

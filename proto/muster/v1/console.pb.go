@@ -724,7 +724,9 @@ func (x *FieldChange) GetAfter() string {
 type GetSchemaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id or name.
-	Group         string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The version of an earlier response. If it is still current, the response has nothing else.
+	KnownVersion  string `protobuf:"bytes,70,opt,name=known_version,json=knownVersion,proto3" json:"known_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -766,14 +768,25 @@ func (x *GetSchemaRequest) GetGroup() string {
 	return ""
 }
 
+func (x *GetSchemaRequest) GetKnownVersion() string {
+	if x != nil {
+		return x.KnownVersion
+	}
+	return ""
+}
+
 type GetSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first is a whole file. Fields refer to the others by their index.
 	Objects []*SchemaObject `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
 	// By name.
-	Plugins       []*PluginDescription `protobuf:"bytes,2,rep,name=plugins,proto3" json:"plugins,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Plugins []*PluginDescription `protobuf:"bytes,2,rep,name=plugins,proto3" json:"plugins,omitempty"`
+	// Changes with the group's level and custom plugins.
+	Version string `protobuf:"bytes,70,opt,name=version,proto3" json:"version,omitempty"`
+	// How many custom plugins are left out, after the first 1,000.
+	OmittedPlugins uint32 `protobuf:"varint,71,opt,name=omitted_plugins,json=omittedPlugins,proto3" json:"omitted_plugins,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetSchemaResponse) Reset() {
@@ -818,6 +831,20 @@ func (x *GetSchemaResponse) GetPlugins() []*PluginDescription {
 		return x.Plugins
 	}
 	return nil
+}
+
+func (x *GetSchemaResponse) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *GetSchemaResponse) GetOmittedPlugins() uint32 {
+	if x != nil {
+		return x.OmittedPlugins
+	}
+	return 0
 }
 
 // SchemaObject is a mapping with known keys.
@@ -897,7 +924,7 @@ type SchemaField struct {
 	Items uint32 `protobuf:"varint,10,opt,name=items,proto3" json:"items,omitempty"`
 	// If set, the value is that of one field of `object`, and the sibling with this name says of which.
 	SelectedBy string `protobuf:"bytes,11,opt,name=selected_by,json=selectedBy,proto3" json:"selected_by,omitempty"`
-	// A value, as YAML. That of a plugin is JSON, and valid at this place.
+	// A value, as YAML. That of a plugin is JSON, and valid at this place; that of a custom plugin only has the required fields.
 	Example       string `protobuf:"bytes,12,opt,name=example,proto3" json:"example,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1024,7 +1051,13 @@ type PluginDescription struct {
 	// What it does, first in one sentence.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	// Whether Envoy needs an agent for it: `No`, `Yes` or a condition. Empty for a plugin that the manual lacks.
-	Agent         string `protobuf:"bytes,3,opt,name=agent,proto3" json:"agent,omitempty"`
+	Agent string `protobuf:"bytes,3,opt,name=agent,proto3" json:"agent,omitempty"`
+	// Set for a custom plugin of the group.
+	Custom bool `protobuf:"varint,70,opt,name=custom,proto3" json:"custom,omitempty"`
+	// Of a custom plugin: its owner, whose objects alone can use it.
+	Owner string `protobuf:"bytes,71,opt,name=owner,proto3" json:"owner,omitempty"`
+	// Set if a custom plugin's fields are left out, because the schemas of the group's plugins exceed 1 MiB together.
+	FieldsOmitted bool `protobuf:"varint,72,opt,name=fields_omitted,json=fieldsOmitted,proto3" json:"fields_omitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1078,6 +1111,27 @@ func (x *PluginDescription) GetAgent() string {
 		return x.Agent
 	}
 	return ""
+}
+
+func (x *PluginDescription) GetCustom() bool {
+	if x != nil {
+		return x.Custom
+	}
+	return false
+}
+
+func (x *PluginDescription) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *PluginDescription) GetFieldsOmitted() bool {
+	if x != nil {
+		return x.FieldsOmitted
+	}
+	return false
 }
 
 type GetNamesRequest struct {
@@ -1236,7 +1290,9 @@ func (x *CheckRollbacksRequest) GetRevisions() []uint64 {
 type CheckRollbacksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why a rollback is refused, by revision.
-	Refusals      map[uint64]string `protobuf:"bytes,1,rep,name=refusals,proto3" json:"refusals,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Refusals map[uint64]string `protobuf:"bytes,1,rep,name=refusals,proto3" json:"refusals,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// For each of the revisions that is kept. Servers below level 7 leave it out.
+	Reverts       map[uint64]*RevertOffer `protobuf:"bytes,70,rep,name=reverts,proto3" json:"reverts,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1278,6 +1334,68 @@ func (x *CheckRollbacksResponse) GetRefusals() map[uint64]string {
 	return nil
 }
 
+func (x *CheckRollbacksResponse) GetReverts() map[uint64]*RevertOffer {
+	if x != nil {
+		return x.Reverts
+	}
+	return nil
+}
+
+// RevertOffer says how the caller can revert a revision. Only a dry run finds objects that were edited since.
+type RevertOffer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The owner to name in the request.
+	Owner string `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	// Why the caller cannot revert it; empty if the caller can.
+	Refusal       string `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevertOffer) Reset() {
+	*x = RevertOffer{}
+	mi := &file_muster_v1_console_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevertOffer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevertOffer) ProtoMessage() {}
+
+func (x *RevertOffer) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_console_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevertOffer.ProtoReflect.Descriptor instead.
+func (*RevertOffer) Descriptor() ([]byte, []int) {
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *RevertOffer) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *RevertOffer) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
 // ConsoleSessionRequest asks the server that holds a console session about it.
 type ConsoleSessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1293,7 +1411,7 @@ type ConsoleSessionRequest struct {
 
 func (x *ConsoleSessionRequest) Reset() {
 	*x = ConsoleSessionRequest{}
-	mi := &file_muster_v1_console_proto_msgTypes[19]
+	mi := &file_muster_v1_console_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1423,7 @@ func (x *ConsoleSessionRequest) String() string {
 func (*ConsoleSessionRequest) ProtoMessage() {}
 
 func (x *ConsoleSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[19]
+	mi := &file_muster_v1_console_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1436,7 @@ func (x *ConsoleSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleSessionRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleSessionRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{19}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ConsoleSessionRequest) GetId() string {
@@ -1353,7 +1471,7 @@ type ConsoleSessionResponse struct {
 
 func (x *ConsoleSessionResponse) Reset() {
 	*x = ConsoleSessionResponse{}
-	mi := &file_muster_v1_console_proto_msgTypes[20]
+	mi := &file_muster_v1_console_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1483,7 @@ func (x *ConsoleSessionResponse) String() string {
 func (*ConsoleSessionResponse) ProtoMessage() {}
 
 func (x *ConsoleSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_console_proto_msgTypes[20]
+	mi := &file_muster_v1_console_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1496,7 @@ func (x *ConsoleSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleSessionResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleSessionResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_console_proto_rawDescGZIP(), []int{20}
+	return file_muster_v1_console_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ConsoleSessionResponse) GetSecret() string {
@@ -1442,12 +1560,15 @@ const file_muster_v1_console_proto_rawDesc = "" +
 	"\vFieldChange\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\tR\x05after\"(\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\"M\n" +
 	"\x10GetSchemaRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"~\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12#\n" +
+	"\rknown_version\x18F \x01(\tR\fknownVersion\"\xc1\x01\n" +
 	"\x11GetSchemaResponse\x121\n" +
 	"\aobjects\x18\x01 \x03(\v2\x17.muster.v1.SchemaObjectR\aobjects\x126\n" +
-	"\aplugins\x18\x02 \x03(\v2\x1c.muster.v1.PluginDescriptionR\aplugins\"]\n" +
+	"\aplugins\x18\x02 \x03(\v2\x1c.muster.v1.PluginDescriptionR\aplugins\x12\x18\n" +
+	"\aversion\x18F \x01(\tR\aversion\x12'\n" +
+	"\x0fomitted_plugins\x18G \x01(\rR\x0eomittedPlugins\"]\n" +
 	"\fSchemaObject\x12.\n" +
 	"\x06fields\x18\x01 \x03(\v2\x16.muster.v1.SchemaFieldR\x06fields\x12\x1d\n" +
 	"\n" +
@@ -1466,11 +1587,14 @@ const file_muster_v1_console_proto_rawDesc = "" +
 	" \x01(\rR\x05items\x12\x1f\n" +
 	"\vselected_by\x18\v \x01(\tR\n" +
 	"selectedBy\x12\x18\n" +
-	"\aexample\x18\f \x01(\tR\aexample\"Q\n" +
+	"\aexample\x18\f \x01(\tR\aexample\"\xa6\x01\n" +
 	"\x11PluginDescription\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x14\n" +
-	"\x05agent\x18\x03 \x01(\tR\x05agent\"9\n" +
+	"\x05agent\x18\x03 \x01(\tR\x05agent\x12\x16\n" +
+	"\x06custom\x18F \x01(\bR\x06custom\x12\x14\n" +
+	"\x05owner\x18G \x01(\tR\x05owner\x12%\n" +
+	"\x0efields_omitted\x18H \x01(\bR\rfieldsOmitted\"9\n" +
 	"\x0fGetNamesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
 	"\x03ids\x18\x02 \x03(\tR\x03ids\"\x8a\x01\n" +
@@ -1482,12 +1606,19 @@ const file_muster_v1_console_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"K\n" +
 	"\x15CheckRollbacksRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1c\n" +
-	"\trevisions\x18\x02 \x03(\x04R\trevisions\"\xa2\x01\n" +
+	"\trevisions\x18\x02 \x03(\x04R\trevisions\"\xc0\x02\n" +
 	"\x16CheckRollbacksResponse\x12K\n" +
-	"\brefusals\x18\x01 \x03(\v2/.muster.v1.CheckRollbacksResponse.RefusalsEntryR\brefusals\x1a;\n" +
+	"\brefusals\x18\x01 \x03(\v2/.muster.v1.CheckRollbacksResponse.RefusalsEntryR\brefusals\x12H\n" +
+	"\areverts\x18F \x03(\v2..muster.v1.CheckRollbacksResponse.RevertsEntryR\areverts\x1a;\n" +
 	"\rRefusalsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"O\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aR\n" +
+	"\fRevertsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.muster.v1.RevertOfferR\x05value:\x028\x01\"=\n" +
+	"\vRevertOffer\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x18\n" +
+	"\arefusal\x18\x02 \x01(\tR\arefusal\"O\n" +
 	"\x15ConsoleSessionRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x10\n" +
@@ -1514,7 +1645,7 @@ func file_muster_v1_console_proto_rawDescGZIP() []byte {
 	return file_muster_v1_console_proto_rawDescData
 }
 
-var file_muster_v1_console_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_muster_v1_console_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_muster_v1_console_proto_goTypes = []any{
 	(*GetObjectTextRequest)(nil),    // 0: muster.v1.GetObjectTextRequest
 	(*GetObjectTextResponse)(nil),   // 1: muster.v1.GetObjectTextResponse
@@ -1535,53 +1666,57 @@ var file_muster_v1_console_proto_goTypes = []any{
 	(*GetNamesResponse)(nil),        // 16: muster.v1.GetNamesResponse
 	(*CheckRollbacksRequest)(nil),   // 17: muster.v1.CheckRollbacksRequest
 	(*CheckRollbacksResponse)(nil),  // 18: muster.v1.CheckRollbacksResponse
-	(*ConsoleSessionRequest)(nil),   // 19: muster.v1.ConsoleSessionRequest
-	(*ConsoleSessionResponse)(nil),  // 20: muster.v1.ConsoleSessionResponse
-	nil,                             // 21: muster.v1.GetNamesResponse.NamesEntry
-	nil,                             // 22: muster.v1.CheckRollbacksResponse.RefusalsEntry
-	(*ResourceKey)(nil),             // 23: muster.v1.ResourceKey
-	(*Resource)(nil),                // 24: muster.v1.Resource
-	(*timestamppb.Timestamp)(nil),   // 25: google.protobuf.Timestamp
-	(*Change)(nil),                  // 26: muster.v1.Change
-	(*ResourceChange)(nil),          // 27: muster.v1.ResourceChange
+	(*RevertOffer)(nil),             // 19: muster.v1.RevertOffer
+	(*ConsoleSessionRequest)(nil),   // 20: muster.v1.ConsoleSessionRequest
+	(*ConsoleSessionResponse)(nil),  // 21: muster.v1.ConsoleSessionResponse
+	nil,                             // 22: muster.v1.GetNamesResponse.NamesEntry
+	nil,                             // 23: muster.v1.CheckRollbacksResponse.RefusalsEntry
+	nil,                             // 24: muster.v1.CheckRollbacksResponse.RevertsEntry
+	(*ResourceKey)(nil),             // 25: muster.v1.ResourceKey
+	(*Resource)(nil),                // 26: muster.v1.Resource
+	(*timestamppb.Timestamp)(nil),   // 27: google.protobuf.Timestamp
+	(*Change)(nil),                  // 28: muster.v1.Change
+	(*ResourceChange)(nil),          // 29: muster.v1.ResourceChange
 }
 var file_muster_v1_console_proto_depIdxs = []int32{
-	23, // 0: muster.v1.GetObjectTextRequest.key:type_name -> muster.v1.ResourceKey
-	24, // 1: muster.v1.GetObjectTextResponse.referrers:type_name -> muster.v1.Resource
-	25, // 2: muster.v1.GetObjectTextResponse.expires_at:type_name -> google.protobuf.Timestamp
-	23, // 3: muster.v1.GetObjectTextResponse.key:type_name -> muster.v1.ResourceKey
-	23, // 4: muster.v1.GetObjectTextResponse.referrer_keys:type_name -> muster.v1.ResourceKey
+	25, // 0: muster.v1.GetObjectTextRequest.key:type_name -> muster.v1.ResourceKey
+	26, // 1: muster.v1.GetObjectTextResponse.referrers:type_name -> muster.v1.Resource
+	27, // 2: muster.v1.GetObjectTextResponse.expires_at:type_name -> google.protobuf.Timestamp
+	25, // 3: muster.v1.GetObjectTextResponse.key:type_name -> muster.v1.ResourceKey
+	25, // 4: muster.v1.GetObjectTextResponse.referrer_keys:type_name -> muster.v1.ResourceKey
 	4,  // 5: muster.v1.CheckTextRequest.reported:type_name -> muster.v1.TextProblem
-	26, // 6: muster.v1.CheckTextResponse.changes:type_name -> muster.v1.Change
+	28, // 6: muster.v1.CheckTextResponse.changes:type_name -> muster.v1.Change
 	4,  // 7: muster.v1.CheckTextResponse.problems:type_name -> muster.v1.TextProblem
-	27, // 8: muster.v1.DescribeChangesRequest.changes:type_name -> muster.v1.ResourceChange
+	29, // 8: muster.v1.DescribeChangesRequest.changes:type_name -> muster.v1.ResourceChange
 	7,  // 9: muster.v1.DescribeChangesResponse.descriptions:type_name -> muster.v1.ChangeDescription
 	9,  // 10: muster.v1.ChangeDescription.fields:type_name -> muster.v1.FieldChange
 	8,  // 11: muster.v1.ChangeDescription.certificates_before:type_name -> muster.v1.CertificateSummary
 	8,  // 12: muster.v1.ChangeDescription.certificates_after:type_name -> muster.v1.CertificateSummary
-	25, // 13: muster.v1.CertificateSummary.expires_at:type_name -> google.protobuf.Timestamp
+	27, // 13: muster.v1.CertificateSummary.expires_at:type_name -> google.protobuf.Timestamp
 	12, // 14: muster.v1.GetSchemaResponse.objects:type_name -> muster.v1.SchemaObject
 	14, // 15: muster.v1.GetSchemaResponse.plugins:type_name -> muster.v1.PluginDescription
 	13, // 16: muster.v1.SchemaObject.fields:type_name -> muster.v1.SchemaField
-	21, // 17: muster.v1.GetNamesResponse.names:type_name -> muster.v1.GetNamesResponse.NamesEntry
-	22, // 18: muster.v1.CheckRollbacksResponse.refusals:type_name -> muster.v1.CheckRollbacksResponse.RefusalsEntry
-	0,  // 19: muster.v1.ConsoleService.GetObjectText:input_type -> muster.v1.GetObjectTextRequest
-	2,  // 20: muster.v1.ConsoleService.CheckText:input_type -> muster.v1.CheckTextRequest
-	5,  // 21: muster.v1.ConsoleService.DescribeChanges:input_type -> muster.v1.DescribeChangesRequest
-	10, // 22: muster.v1.ConsoleService.GetSchema:input_type -> muster.v1.GetSchemaRequest
-	15, // 23: muster.v1.ConsoleService.GetNames:input_type -> muster.v1.GetNamesRequest
-	17, // 24: muster.v1.ConsoleService.CheckRollbacks:input_type -> muster.v1.CheckRollbacksRequest
-	1,  // 25: muster.v1.ConsoleService.GetObjectText:output_type -> muster.v1.GetObjectTextResponse
-	3,  // 26: muster.v1.ConsoleService.CheckText:output_type -> muster.v1.CheckTextResponse
-	6,  // 27: muster.v1.ConsoleService.DescribeChanges:output_type -> muster.v1.DescribeChangesResponse
-	11, // 28: muster.v1.ConsoleService.GetSchema:output_type -> muster.v1.GetSchemaResponse
-	16, // 29: muster.v1.ConsoleService.GetNames:output_type -> muster.v1.GetNamesResponse
-	18, // 30: muster.v1.ConsoleService.CheckRollbacks:output_type -> muster.v1.CheckRollbacksResponse
-	25, // [25:31] is the sub-list for method output_type
-	19, // [19:25] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	22, // 17: muster.v1.GetNamesResponse.names:type_name -> muster.v1.GetNamesResponse.NamesEntry
+	23, // 18: muster.v1.CheckRollbacksResponse.refusals:type_name -> muster.v1.CheckRollbacksResponse.RefusalsEntry
+	24, // 19: muster.v1.CheckRollbacksResponse.reverts:type_name -> muster.v1.CheckRollbacksResponse.RevertsEntry
+	19, // 20: muster.v1.CheckRollbacksResponse.RevertsEntry.value:type_name -> muster.v1.RevertOffer
+	0,  // 21: muster.v1.ConsoleService.GetObjectText:input_type -> muster.v1.GetObjectTextRequest
+	2,  // 22: muster.v1.ConsoleService.CheckText:input_type -> muster.v1.CheckTextRequest
+	5,  // 23: muster.v1.ConsoleService.DescribeChanges:input_type -> muster.v1.DescribeChangesRequest
+	10, // 24: muster.v1.ConsoleService.GetSchema:input_type -> muster.v1.GetSchemaRequest
+	15, // 25: muster.v1.ConsoleService.GetNames:input_type -> muster.v1.GetNamesRequest
+	17, // 26: muster.v1.ConsoleService.CheckRollbacks:input_type -> muster.v1.CheckRollbacksRequest
+	1,  // 27: muster.v1.ConsoleService.GetObjectText:output_type -> muster.v1.GetObjectTextResponse
+	3,  // 28: muster.v1.ConsoleService.CheckText:output_type -> muster.v1.CheckTextResponse
+	6,  // 29: muster.v1.ConsoleService.DescribeChanges:output_type -> muster.v1.DescribeChangesResponse
+	11, // 30: muster.v1.ConsoleService.GetSchema:output_type -> muster.v1.GetSchemaResponse
+	16, // 31: muster.v1.ConsoleService.GetNames:output_type -> muster.v1.GetNamesResponse
+	18, // 32: muster.v1.ConsoleService.CheckRollbacks:output_type -> muster.v1.CheckRollbacksResponse
+	27, // [27:33] is the sub-list for method output_type
+	21, // [21:27] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_console_proto_init() }
@@ -1597,7 +1732,7 @@ func file_muster_v1_console_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_console_proto_rawDesc), len(file_muster_v1_console_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -42,11 +42,12 @@ type ConsoleServiceClient interface {
 	// DescribeChanges turns the changes of a dry run or of DiffRevisions into differences of fields.
 	DescribeChanges(ctx context.Context, in *DescribeChangesRequest, opts ...grpc.CallOption) (*DescribeChangesResponse, error)
 	// GetSchema describes what a file of the group may hold, for completion and help in an editor. It leaves out what
-	// the server rejects or sets itself, and what the group's feature level lacks.
+	// the server rejects or sets itself, and what the group's feature level lacks. It includes the group's custom plugins.
 	GetSchema(ctx context.Context, in *GetSchemaRequest, opts ...grpc.CallOption) (*GetSchemaResponse, error)
 	// GetNames returns the display names of derived ids, for texts that quote them, such as a data plane's errors.
 	GetNames(ctx context.Context, in *GetNamesRequest, opts ...grpc.CallOption) (*GetNamesResponse, error)
-	// CheckRollbacks says to which revisions the group cannot return, without the cost of a dry run for each.
+	// CheckRollbacks says to which revisions the group cannot return, and which ones the caller can revert, without the
+	// cost of a dry run for each.
 	CheckRollbacks(ctx context.Context, in *CheckRollbacksRequest, opts ...grpc.CallOption) (*CheckRollbacksResponse, error)
 }
 
@@ -133,11 +134,12 @@ type ConsoleServiceServer interface {
 	// DescribeChanges turns the changes of a dry run or of DiffRevisions into differences of fields.
 	DescribeChanges(context.Context, *DescribeChangesRequest) (*DescribeChangesResponse, error)
 	// GetSchema describes what a file of the group may hold, for completion and help in an editor. It leaves out what
-	// the server rejects or sets itself, and what the group's feature level lacks.
+	// the server rejects or sets itself, and what the group's feature level lacks. It includes the group's custom plugins.
 	GetSchema(context.Context, *GetSchemaRequest) (*GetSchemaResponse, error)
 	// GetNames returns the display names of derived ids, for texts that quote them, such as a data plane's errors.
 	GetNames(context.Context, *GetNamesRequest) (*GetNamesResponse, error)
-	// CheckRollbacks says to which revisions the group cannot return, without the cost of a dry run for each.
+	// CheckRollbacks says to which revisions the group cannot return, and which ones the caller can revert, without the
+	// cost of a dry run for each.
 	CheckRollbacks(context.Context, *CheckRollbacksRequest) (*CheckRollbacksResponse, error)
 	mustEmbedUnimplementedConsoleServiceServer()
 }

@@ -20,6 +20,8 @@ import (
 type RevertError struct {
 	Revision uint64
 	Reason   string
+	// Later has revisions that edited the same objects since, the newest first. It may be incomplete.
+	Later []uint64
 }
 
 func (e *RevertError) Error() string {
@@ -32,7 +34,7 @@ func (e *RevertError) Error() string {
 // because of later changes comes with the refused command.
 func Revert(g *state.Group, revision uint64, secrets map[string]string, now time.Time) (*musterv1.CommitCommand, resource.Problems, error) {
 	cmd := &musterv1.CommitCommand{Secrets: secrets}
-	starts, last := rolloutChain(g, revision)
+	starts, last := HistoryOf(g).rolloutChain(revision)
 	switch {
 	case Aborts(g, revision):
 		cmd.Rollout = &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, Id: last.GetId(), Step: last.GetStep()}
@@ -56,7 +58,7 @@ func Revert(g *state.Group, revision uint64, secrets map[string]string, now time
 
 // Aborts reports whether the revert of a revision aborts the group's rollout.
 func Aborts(g *state.Group, revision uint64) bool {
-	_, last := rolloutChain(g, revision)
+	_, last := HistoryOf(g).rolloutChain(revision)
 	return last != nil && last == g.Rollout()
 }
 
@@ -64,23 +66,38 @@ func note(format string, args ...any) resource.Problems {
 	return resource.Problems{{Warning: true, Message: fmt.Sprintf(format, args...)}}
 }
 
-// rolloutChain returns the ids of a rollout and of those that it replaced or was replaced by, the oldest first, and the
-// newest of them. Both are nil if no known rollout has the id.
-func rolloutChain(g *state.Group, id uint64) (ids []uint64, last *musterv1.Rollout) {
-	known := map[uint64]*musterv1.Rollout{}
+// History is a group's history with an index of its rollouts.
+type History struct {
+	group *state.Group
+	// rollouts has the known ones by id, and replacements by the id of the one that they replaced.
+	rollouts, replacements map[uint64]*musterv1.Rollout
+}
+
+// HistoryOf indexes the kept revisions of a group.
+func HistoryOf(g *state.Group) History {
+	h := History{g, map[uint64]*musterv1.Rollout{}, map[uint64]*musterv1.Rollout{}}
 	for r := range g.EndedRollouts() {
-		known[r.GetId()] = r
+		h.rollouts[r.GetId()] = r
 	}
 	if r := g.Rollout(); r != nil {
-		known[r.GetId()] = r
+		h.rollouts[r.GetId()] = r
 	}
-	last = known[id]
-	for _, later := range slices.Sorted(maps.Keys(known)) {
-		if last != nil && known[later].GetReplaces() == last.GetId() {
-			last = known[later]
+	for _, r := range h.rollouts {
+		if r.GetReplaces() != 0 {
+			h.replacements[r.GetReplaces()] = r
 		}
 	}
-	for id := last.GetId(); id != 0; id = known[id].GetReplaces() {
+	return h
+}
+
+// rolloutChain returns the ids of a rollout and of those that it replaced or was replaced by, the oldest first, and the
+// newest of them. Both are nil if no known rollout has the id.
+func (h History) rolloutChain(id uint64) (ids []uint64, last *musterv1.Rollout) {
+	last = h.rollouts[id]
+	for h.replacements[last.GetId()] != nil {
+		last = h.replacements[last.GetId()]
+	}
+	for id := last.GetId(); id != 0; id = h.rollouts[id].GetReplaces() {
 		ids = append(ids, id)
 	}
 	slices.Reverse(ids)
@@ -96,17 +113,17 @@ type reverter struct {
 	warnings resource.Problems
 }
 
-func (r *reverter) refuse(format string, args ...any) error {
-	return &RevertError{r.revision, fmt.Sprintf(format, args...)}
+func (r *reverter) refuse(format string, args ...any) *RevertError {
+	return &RevertError{Revision: r.revision, Reason: fmt.Sprintf(format, args...)}
 }
 
 // readHistory sets the changes to undo. starts are the revisions that started a finished rollout, or nil.
 func (r *reverter) readHistory(starts []uint64) error {
 	info, _ := r.group.RevisionInfo(r.revision)
 	rollout := info.GetRollout().GetRollout()
-	if starts == nil && rollout.GetEndedRevision() != 0 && rollout.GetState() != musterv1.RolloutState_ROLLOUT_STATE_FINISHED {
+	if starts == nil && unfinished(rollout) {
 		// The history compares an abort with the rejected candidate, which must not come back.
-		aborted, _ := rolloutChain(r.group, rollout.GetId())
+		aborted, _ := HistoryOf(r.group).rolloutChain(rollout.GetId())
 		if err := r.merge(aborted...); err != nil {
 			return err
 		}
@@ -222,22 +239,35 @@ func (r *reverter) check(cmd *musterv1.CommitCommand, now time.Time) error {
 func (r *reverter) checkEdits(changes []state.Change) error {
 	const shown = 10
 	var edits []string
+	var edited []resource.Key
 	for _, c := range changes {
 		switch made, own := r.made[c.Key]; {
 		case own && sameContent(made.After, c.Before), !own && c.After != nil:
+			continue
 		case c.Before == nil:
 			edits = append(edits, fmt.Sprintf("%s was deleted", c.Key))
 		default:
 			edits = append(edits, fmt.Sprintf("%s was written in revision %d by %s", c.Key, c.Before.Revision, c.Before.Author))
 		}
+		edited = append(edited, c.Key)
 	}
 	if len(edits) == 0 {
 		return nil
 	}
 	if len(edits) > shown {
-		edits = append(edits[:shown], fmt.Sprintf("and %d more", len(edits)-shown))
+		edits, edited = append(edits[:shown], fmt.Sprintf("and %d more", len(edits)-shown)), edited[:shown]
 	}
-	return r.refuse("that would undo later changes (%s); revert those first, or apply the objects as they should be", strings.Join(edits, ", "))
+	err := r.refuse("that would undo later changes (%s); revert those first, or apply the objects as they should be", strings.Join(edits, ", "))
+	for info := range r.group.Revisions() {
+		n := info.GetRevision()
+		if n <= r.revision || len(err.Later) == shown {
+			break
+		}
+		if len(r.group.Edits(n)) > 0 && slices.ContainsFunc(edited, func(key resource.Key) bool { return r.group.ChangeOf(n, key) != nil }) {
+			err.Later = append(err.Later, n)
+		}
+	}
+	return err
 }
 
 // sameContent compares entries, which may be nil, without their times and the values of their secrets.
