@@ -25,7 +25,8 @@ func rollbackCommand(a *cmdline.App) *cobra.Command {
 rewritten. The command shows the changes and asks for confirmation.
 
 It warns of each consumer, credential and certificate that comes back. A valid certificate
-stays if the earlier one has expired.`,
+stays if the earlier one has expired. Objects with an owner stay unless --owner names it; the
+command lists them, with the commands that undo their changes.`,
 		Example: `  muster rollback --to r41 -g edge
   muster rollback --to r41 --dry-run
   muster rollback --to r41 --yes -m "r42 broke checkout" --wait`,
@@ -71,6 +72,8 @@ type rollback struct {
 	yes   bool
 	// aborts is the rollout whose abort was confirmed, or 0. seen is the group's revision at that time.
 	aborts, seen uint64
+	// saidKept is set once an attempt has named the owners whose objects stay.
+	saidKept bool
 }
 
 // attempt compares, confirms and commits. It may be called again, and then asks no more.
@@ -90,6 +93,7 @@ func (r *rollback) attempt(ctx context.Context, c *client) error {
 	}
 	called := display.Changes(preview.GetChanges())
 	c.warn(ctx, &apply.Source{}, rolledBack(preview), nil)
+	r.sayKept(c, preview.GetKeptOwners())
 	if w.dryRun {
 		return printChanges(c.App, c.Group, rolledBack(preview), called, true)
 	}
@@ -126,6 +130,21 @@ func (r *rollback) attempt(ctx context.Context, c *client) error {
 		return err
 	}
 	return w.waitFor(ctx, c, rolledBack(resp))
+}
+
+// sayKept names the commands that undo what the rollback leaves to owners.
+func (r *rollback) sayKept(c *client, owners []*musterv1.KeptOwner) {
+	if r.saidKept {
+		return
+	}
+	for _, kept := range owners {
+		r.saidKept = true
+		flags := fmt.Sprintf("-g %s --owner %s", cmdline.ShellQuote(c.Group), cmdline.ShellQuote(kept.GetOwner()))
+		c.App.Say("To roll back the objects of owner %q too: muster rollback --to %s %s", kept.GetOwner(), rev(r.to), flags)
+		if revisions := kept.GetRevisions(); len(revisions) > 0 {
+			c.App.Say("To undo only their last change: muster revert %s %s", rev(revisions[0]), flags)
+		}
+	}
 }
 
 func (r *rollback) confirm(ctx context.Context, c *client, changes []*musterv1.ResourceChange) error {
