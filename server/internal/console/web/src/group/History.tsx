@@ -7,32 +7,14 @@ import { RolloutEventLink } from "../rollout/marks";
 import { groupUrl, navigate, param, revisionUrl, withParams } from "../router";
 import { Search } from "../ui/Filters";
 import { valuesOf } from "../ui/Form";
-import { Banner, Command, Empty, Loaded, Panel, Time, useTitle } from "../ui/Page";
+import { Command, Empty, Loaded, Panel, Tags, Time, useTitle } from "../ui/Page";
 import { Pager } from "../ui/Pager";
 import { pageSize, Table } from "../ui/Table";
 import { Changes, changesPerPage } from "./Changes";
-import { Review } from "./Review";
-import { summaryOf, useRestriction, versionOf } from "./state";
+import { checksOf, mayUndo, Origin, previous, RollbackLink, revisionOf, UndoLink, useMayRollBack } from "./revisions";
+import { summaryOf, versionOf } from "./state";
 
 const currentOf = (group: string) => summaryOf(group)?.group?.revision ?? "0";
-const previous = (revision: string) => `${Math.max(0, Number(revision) - 1)}`;
-const rollbackUrl = (group: string, to?: string) => groupUrl(group, "/history/rollback", { to });
-
-const useMayRollBack = (group: string) =>
-  [useRestriction(group, "write", "*"), useRestriction(group, "delete", "*")].every((restriction) => restriction === "");
-
-/** Returns why the server refuses a rollback, by revision. If it cannot say, the rollback's review will. */
-const refusalsOf = async (group: string, revisions: string[]) =>
-  (await api.checkRollbacks(group, revisions).catch(() => undefined))?.refusals ?? {};
-
-function RollbackLink({ group, to, refusal }: { group: string; to: string; refusal?: string }) {
-  if (!refusal) return <a href={rollbackUrl(group, to)}>Roll back to {rev(to)}</a>;
-  return (
-    <span class="muted" title={refusal}>
-      {rev(to)} cannot be restored
-    </span>
-  );
-}
 
 /** A form that leads to the diff of any two revisions. */
 function Compare({ group, from, to }: { group: string; from: string; to: string }) {
@@ -71,7 +53,7 @@ function Revisions({ group, kind, id }: { group: string; kind?: string; id?: str
   const query = { ...object, search: param("q"), limit: pageSize, max_changes: 3, page_token: param("page") };
   async function load() {
     const page = await api.revisions(group, query);
-    return { ...page, refusals: await refusalsOf(group, page.revisions?.flatMap((r) => r.revision ?? []) ?? []) };
+    return { ...page, ...(await checksOf(group, page.revisions?.flatMap((r) => r.revision ?? []) ?? [])) };
   }
   const list = useQuery([group, query], load, { refresh: versionOf(group), keep: true });
   const mayRollBack = useMayRollBack(group);
@@ -89,7 +71,7 @@ function Revisions({ group, kind, id }: { group: string; kind?: string; id?: str
           <Compare group={group} from={previous(current)} to={current} />
         </div>
         <Loaded query={list}>
-          {({ revisions, omitted_changes = {}, next_page_token, refusals }) =>
+          {({ revisions, omitted_changes = {}, owners, next_page_token, refusals = {}, reverts = {} }) =>
             revisions ? (
               <>
                 <Table
@@ -108,6 +90,10 @@ function Revisions({ group, kind, id }: { group: string; kind?: string; id?: str
                     },
                     { title: "Time", cell: (r) => <Time at={r.committed_at} /> },
                     { title: "Author", cell: (r) => r.author },
+                    owners !== undefined && {
+                      title: "Owner",
+                      cell: ({ revision = "" }) => owners[revision] && <Tags of={[owners[revision]]} />,
+                    },
                     {
                       title: "Message",
                       class: "text message line",
@@ -127,8 +113,13 @@ function Revisions({ group, kind, id }: { group: string; kind?: string; id?: str
                         changes.map(({ key = {} }) => titleOf(key)).join(", ") +
                         (omitted_changes[revision] ? ` and ${number(omitted_changes[revision])} more` : ""),
                     },
+                    Object.values(reverts).some(mayUndo) && {
+                      title: "This change",
+                      class: "end",
+                      cell: ({ revision = "" }) => <UndoLink group={group} revision={revision} offer={reverts[revision]} />,
+                    },
                     mayRollBack && {
-                      title: "Action",
+                      title: "Whole group",
                       class: "end",
                       cell: ({ revision = "" }) =>
                         revision === current ? (
@@ -154,26 +145,17 @@ function Revisions({ group, kind, id }: { group: string; kind?: string; id?: str
   );
 }
 
-/** Says who made a revision, when and why. */
-function Origin({ group, revision }: { group: string; revision: string }) {
-  // A page starts at the revision that its token names.
-  const query = { limit: 1, max_changes: 0, page_token: revision };
-  const made = useQuery([group, query], () => api.revisions(group, query), { refresh: versionOf(group) }).data?.revisions?.[0];
-  if (made?.revision !== revision) return null;
-  return (
-    <span>
-      by {made.author}, <Time at={made.committed_at} />
-      {made.message && `: ${made.message}`}
-    </span>
-  );
-}
-
 export function RevisionDiff({ group }: { group: string }) {
   const to = param("to") ?? currentOf(group);
   const from = param("from") ?? previous(to);
   const query = { from, to, page_size: changesPerPage, page_token: param("page") };
-  const load = async () => ({ ...(await api.diff(group, query)), refusals: await refusalsOf(group, [from]) });
-  useTitle(from === previous(to) ? rev(to) : `${rev(from)} to ${rev(to)}`);
+  const single = from === previous(to);
+  async function load() {
+    const page = await api.diff(group, query);
+    const [checks, made] = await Promise.all([checksOf(group, [from, to]), single ? revisionOf(group, to) : undefined]);
+    return { ...page, ...checks, made };
+  }
+  useTitle(single ? rev(to) : `${rev(from)} to ${rev(to)}`);
   const diff = useQuery([group, query], load, { refresh: versionOf(group) });
   const mayRollBack = useMayRollBack(group);
   return (
@@ -183,13 +165,16 @@ export function RevisionDiff({ group }: { group: string }) {
         actions={<Compare key={`${from} ${to}`} group={group} from={from} to={to} />}
       >
         <Loaded query={diff}>
-          {({ changes, total, next_page_token, refusals }) =>
+          {({ changes, total, next_page_token, refusals = {}, reverts = {}, made }) =>
             changes ? (
               <>
                 <div class="toolbar">
                   <span class="muted">{plural(total, "object")}</span>
-                  {from === previous(to) && <Origin group={group} revision={to} />}
-                  {mayRollBack && from !== "0" && <RollbackLink group={group} to={from} refusal={refusals[from]} />}
+                  {made && <Origin of={made} />}
+                  <div class="actions">
+                    {made && <UndoLink group={group} revision={to} offer={reverts[to]} />}
+                    {mayRollBack && from !== "0" && <RollbackLink group={group} to={from} refusal={refusals[from]} />}
+                  </div>
                 </div>
                 <Changes group={group} changes={changes} />
                 <Pager shown={changes.length} total={total} next={next_page_token} />
@@ -201,30 +186,6 @@ export function RevisionDiff({ group }: { group: string }) {
         </Loaded>
       </Panel>
       <Command text={command("diff", rev(from), rev(to), ["-g", group])} />
-    </>
-  );
-}
-
-export function Rollback({ group }: { group: string }) {
-  const to = param("to");
-  const running = summaryOf(group)?.rollout;
-  useTitle(`Roll back to ${rev(to)}`);
-  return (
-    <>
-      {running && <Banner tone="warn">This also aborts rollout {running.id}. A rollback reaches all data planes at once.</Banner>}
-      <Review
-        key={to}
-        group={group}
-        title={`Roll back to ${rev(to)}`}
-        submit="Roll back"
-        danger
-        wholeGroup
-        unstaged
-        send={(options) => api.rollback(group, { ...options, to_revision: to })}
-        onCancel={() => navigate(groupUrl(group, "/history"))}
-        onDone={() => navigate(groupUrl(group, "/history"))}
-      />
-      <Command text={command("rollback", ["--to", rev(to)], ["-g", group])} />
     </>
   );
 }
