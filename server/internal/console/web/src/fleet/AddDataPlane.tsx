@@ -4,7 +4,7 @@ import { useCan, useQuery } from "../api/hooks";
 import type { CreatedJoinToken, ServerInfo } from "../api/types";
 import { type Argument, command } from "../format";
 import { Field, Form, type Values } from "../ui/Form";
-import { Banner, Command, Loaded, Panel, Time } from "../ui/Page";
+import { Banner, Command, Empty, Loaded, Panel, Time } from "../ui/Page";
 
 /**
  * Proposes the addresses at which another machine reaches the xDS ports, for the user to correct. The browser's host
@@ -20,64 +20,64 @@ function xdsAddresses({ address = "", cluster_addresses = [] }: ServerInfo["xds"
 
 export function AddDataPlane({ group }: { group: string }) {
   const server = useQuery([], api.serverInfo);
+  const allowed = useCan("write", "join-token", group);
+  const [token, setToken] = useState<CreatedJoinToken>();
   return (
     <>
       <Panel title="Add a data plane">
         <Loaded query={server}>
           {({ xds }) =>
-            xds?.tls ? (
-              <WithToken group={group} servers={xdsAddresses(xds)} />
+            token || !xds?.tls ? (
+              <JoinCommands group={group} xds={xds} token={token} />
+            ) : allowed === false ? (
+              <Empty title="Only an admin of this group can create join tokens" />
             ) : (
-              <StartCommands
-                note="This server accepts plaintext on loopback, so no join token is needed. Run one of these on the same machine."
-                connection={[
-                  ["-g", group],
-                  ["--servers", xds?.address],
-                ]}
-              />
+              <Form
+                submit="Create join token"
+                disabled={!allowed}
+                fieldOf={tokenFieldOf}
+                onSubmit={async (values) => setToken(await createToken(group, values))}
+              >
+                <TokenFields xds={xds} />
+              </Form>
             )
           }
         </Loaded>
       </Panel>
-      {server.data?.xds?.tls && <Command text={command("join-token create --for data-plane", ["-g", group])} />}
+      {server.data?.xds?.tls && <Command text={tokenCommand(group)} />}
     </>
   );
 }
 
-function WithToken({ group, servers }: { group: string; servers: string }) {
-  const [created, setCreated] = useState<CreatedJoinToken>();
-  const allowed = useCan("write", "join-token", group);
-  async function create({ addresses = "", ttl, uses }: Values) {
-    const list = addresses.split(",").map((address) => address.trim());
-    setCreated(
-      await api.createJoinToken({
-        role: "JOIN_ROLE_DATA_PLANE",
-        group,
-        servers: list,
-        ttl,
-        uses: uses ? Number(uses) : undefined,
-      }),
-    );
-  }
-  if (created) {
-    return (
-      <>
-        <Banner tone="ok">
-          The join token expires <Time at={created.kept?.expires_at} /> and is not shown again. Whoever has it can read this
-          group's configuration, including its private keys.
-        </Banner>
-        <StartCommands note="Run one of these on the new machine." connection={[["--join-token", created.token]]} />
-      </>
-    );
-  }
+export const tokenCommand = (group: string, { addresses, ttl, uses }: Values = {}) =>
+  command(
+    "join-token create --for data-plane",
+    ["-g", group],
+    ["--servers", addresses?.replaceAll(" ", "")],
+    ["--ttl", ttl],
+    ["--uses", uses || undefined],
+  );
+
+export const tokenFieldOf = (path: string) => (path.startsWith("servers") ? "addresses" : undefined);
+
+/** Creates a join token from the values of TokenFields. */
+export const createToken = (group: string, { addresses = "", ttl, uses }: Values) =>
+  api.createJoinToken({
+    role: "JOIN_ROLE_DATA_PLANE",
+    group,
+    servers: addresses.split(",").map((address) => address.trim()),
+    ttl,
+    uses: uses ? Number(uses) : undefined,
+  });
+
+export function TokenFields({ xds }: Pick<ServerInfo, "xds">) {
   return (
-    <Form submit="Create join token" disabled={!allowed} onSubmit={create}>
-      {allowed === false && <p>Only an admin of this group can create join tokens.</p>}
+    <>
       <Field
         label="Server addresses"
         name="addresses"
         required
-        initial={servers}
+        initial={xdsAddresses(xds)}
         hint="The xDS ports of servers or relays, as the new machine reaches them. A server's setting xds_advertise sets its own."
       />
       <Field
@@ -97,7 +97,31 @@ function WithToken({ group, servers }: { group: string; servers: string }) {
         initial="1"
         hint="How many machines may join with it. Empty: any number."
       />
-    </Form>
+    </>
+  );
+}
+
+/** The commands that start a data plane. A server without TLS needs no token. */
+export function JoinCommands({ group, xds, token }: Pick<ServerInfo, "xds"> & { group: string; token?: CreatedJoinToken }) {
+  if (!token) {
+    return (
+      <StartCommands
+        note="This server accepts plaintext on loopback, so no join token is needed. Run one of these on the same machine."
+        connection={[
+          ["-g", group],
+          ["--servers", xds?.address],
+        ]}
+      />
+    );
+  }
+  return (
+    <>
+      <Banner tone="ok">
+        The join token expires <Time at={token.kept?.expires_at} /> and is not shown again. Whoever has it can read this group's
+        configuration, including its private keys.
+      </Banner>
+      <StartCommands note="Run one of these on the new machine." connection={[["--join-token", token.token]]} />
+    </>
   );
 }
 

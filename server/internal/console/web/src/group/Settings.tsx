@@ -1,85 +1,14 @@
-// Creating a group, and changing or deleting it.
+// Changing or deleting a group.
 import { useEffect, useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useCan } from "../api/hooks";
-import { summaries } from "../api/live";
 import type { Group, UpdatedGroup } from "../api/types";
-import { type Argument, command, listItem, number, plural } from "../format";
-import { groupUrl, navigate, pageUrl, unsaved, useUnsaved } from "../router";
-import { Field, Form, type Values } from "../ui/Form";
-import { Banner, Command, Facts, Header, Panel, Time, Warnings } from "../ui/Page";
-
-const lines = (text = "") => text.split("\n").flatMap((line) => line.trim() || []);
-
-/** Converts the values of a form, whose names are those of the group's fields. */
-function groupOf({ labels, history_limit, min_data_planes, ...texts }: Values): Group {
-  const pairs = lines(labels).map((line) => [line.split("=")[0], line.split("=").slice(1).join("=")]);
-  return {
-    ...texts,
-    ...(labels !== undefined && { labels: Object.fromEntries(pairs) }),
-    ...(history_limit !== undefined && { history_limit: Number(history_limit) }),
-    ...(min_data_planes !== undefined && { min_data_planes: Number(min_data_planes) }),
-  };
-}
-
-function flagsOf({ id: _, labels, ...fields }: Values): Argument[] {
-  const flags = Object.entries(fields).map(([name, value]): Argument => [`--${name.replaceAll("_", "-")}`, value]);
-  const pairs = labels === undefined ? [] : lines(labels).length > 0 ? lines(labels) : [""];
-  return [...flags, ...pairs.map((label): Argument => ["--label", listItem(label)])];
-}
-
-export function NewGroup() {
-  const [values, setValues] = useState<Values>({});
-  const [created, setCreated] = useState<string>();
-  const allowed = useCan("write", "group");
-  // The group's page reads the watch, which follows a moment later.
-  const listed = created !== undefined && summaries.value?.has(created);
-  useEffect(() => {
-    if (listed) navigate(groupUrl(created), { replace: true });
-  }, [listed, created]);
-  return (
-    <>
-      <Header title="New group" />
-      <Panel>
-        <Form
-          submit="Create group"
-          disabled={allowed === false || created !== undefined}
-          onChange={(values) => setValues(Object.fromEntries(Object.entries(values).filter(([, value]) => value)))}
-          onSubmit={async (values) => setCreated((await api.createGroup(groupOf(values))).group?.id)}
-        >
-          {allowed === false && <p>Only an editor of all groups can create one.</p>}
-          <Field
-            label="ID"
-            name="id"
-            required
-            placeholder="edge"
-            hint="Letters, digits, -, _ and . It cannot be changed later."
-          />
-          <Field label="Name" name="name" hint="Default: the ID." />
-          <Field label="Description" name="description" />
-          <Field
-            label="Type"
-            name="type"
-            hint="It cannot be changed later."
-            options={[
-              ["", "Gateway"],
-              ["api7_ingress_controller", "Kubernetes ingress controller"],
-            ]}
-          />
-          <Field
-            label="Key prefix"
-            name="control_plane_key_prefix"
-            placeholder={`/gateway_groups/${values.id || "edge"}`}
-            hint="It cannot be changed later."
-          />
-          <Field label="Image tag" name="image_tag" hint="The version that the group's data planes should run." />
-          <Field label="Labels" name="labels" type="lines" hint="One name=value per line." />
-        </Form>
-      </Panel>
-      <Command text={command("group create", values.id || "ID", ...flagsOf(values))} />
-    </>
-  );
-}
+import { command, plural } from "../format";
+import { navigate, pageUrl, unsaved, useUnsaved } from "../router";
+import { Field, Form, fieldError, type Values } from "../ui/Form";
+import { Banner, Command, Facts, Panel, Time, Warnings } from "../ui/Page";
+import { QuotaForm, quotaText } from "./quota";
+import { flagsOf, groupFieldOf, groupOf } from "./settingValues";
 
 function valuesFrom(group: Group): Values {
   return {
@@ -95,15 +24,10 @@ function valuesFrom(group: Group): Values {
   };
 }
 
-function quotaOf({ quota: { deny_xds_resources, deny_code, ...limits } = {} }: Group): string {
-  const set = Object.entries(limits).filter(([, limit]) => Number(limit));
-  const texts = set.map(([name, limit]) => `${number(Number(limit))} ${name.replaceAll("_", " ")}`);
-  return [...texts, ...(deny_xds_resources ? ["no xDS resources"] : []), ...(deny_code ? ["no new code"] : [])].join(", ");
-}
-
 export function Settings({ group }: { group: Group }) {
   const id = group.id ?? "";
   const [mayWrite, mayDelete] = [useCan("write", "group", id), useCan("delete", "group", id)];
+  const mayLimit = useCan("write", "quota");
   // Names and labels decide who has access.
   const fixed = useCan("write", "group") === false && { disabled: true, hint: "Only an editor of all groups can change this." };
   // The form keeps the settings as it read them, so that saving fails if they changed meanwhile.
@@ -145,7 +69,8 @@ export function Settings({ group }: { group: Group }) {
         <Panel title="Settings">
           <Form
             key={`${read.epoch} ${read.updated_at}`}
-            submit="Save"
+            submit={mayWrite === false ? undefined : "Save"}
+            fieldOf={groupFieldOf}
             disabled={!mayWrite}
             onChange={(values) =>
               setChanged(Object.fromEntries(Object.entries(values).filter(([name, value]) => value !== initial[name])))
@@ -207,11 +132,12 @@ export function Settings({ group }: { group: Group }) {
                 "Key prefix": <code>{group.control_plane_key_prefix}</code>,
                 "Feature level": group.level,
                 "Managed by": group.managed_by,
-                Quota: quotaOf(group),
+                Quota: quotaText(group.quota),
                 Created: <Time at={group.created_at} />,
               }}
             />
           </Panel>
+          {mayLimit && <QuotaForm group={id} quota={group.quota} />}
           {mayDelete && <DeleteGroup group={group} />}
         </div>
       </div>
@@ -222,7 +148,7 @@ export function Settings({ group }: { group: Group }) {
 
 function DeleteGroup({ group: { id = "", resources = "0", data_planes } }: { group: Group }) {
   async function remove({ confirmation }: Values) {
-    if (confirmation !== id) throw new Error(`That is not the group's ID, ${id}.`);
+    if (confirmation !== id) throw fieldError("confirmation", `That is not the group's ID, ${id}.`);
     await api.deleteGroup(id, true);
     unsaved.value = false;
     navigate(pageUrl(""));

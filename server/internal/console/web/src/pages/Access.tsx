@@ -1,4 +1,5 @@
 import { useState } from "preact/hooks";
+import { generateKey, KeyFields, keyFieldOf, NewKey } from "../access/keys";
 import * as api from "../api/calls";
 import { useCan, useQuery } from "../api/hooks";
 import { summaries } from "../api/live";
@@ -6,7 +7,7 @@ import { caller } from "../api/session";
 import type { ApiKey, Grant } from "../api/types";
 import { command, enumWord, every } from "../format";
 import { ConfirmButton, Field, Form, type Values } from "../ui/Form";
-import { Banner, Command, Empty, Header, Loaded, Panel, Tags, Time } from "../ui/Page";
+import { Command, Empty, Header, Loaded, Panel, Tags, Time } from "../ui/Page";
 import { type Column, Table } from "../ui/Table";
 
 function grantColumns<T>(grantOf: (row: T) => Grant | undefined): Column<T>[] {
@@ -43,30 +44,18 @@ export function Access() {
   );
 }
 
-const base64 = (bytes: Uint8Array) => btoa(String.fromCharCode(...bytes));
-
-/** Creates a key. As on the command line, the server gets only its hash. */
-async function createKey({ name, role, group, days }: Values): Promise<string> {
-  const secret = `mst-${base64(crypto.getRandomValues(new Uint8Array(24)))
-    .replaceAll("+", "-")
-    .replaceAll("/", "_")}`;
-  await api.createApiKey({
-    name,
-    sha256: base64(new Uint8Array(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(secret)))),
-    grant: { role: role as Grant["role"], ...(group === "*" ? { all_groups: true } : { groups: [group ?? ""] }) },
-    expires_at: days ? new Date(Date.now() + Number(days) * 86_400_000).toISOString() : undefined,
-  });
-  return secret;
-}
-
 function ApiKeys() {
   const keys = useQuery([], api.apiKeys, { refresh: every(30) });
   const [creating, setCreating] = useState(false);
   const [secret, setSecret] = useState("");
   const groups = [...(summaries.value?.keys() ?? [])].sort().map((id): [string, string] => [id, id]);
-  const roles = ["VIEWER", "SECRETS_READER", "EDITOR", "ADMIN"].map((r): [string, string] => [`ROLE_${r}`, enumWord(r, "")]);
   async function create(values: Values) {
-    setSecret(await createKey(values));
+    const { secret, key } = await generateKey(
+      values,
+      values.group === "*" ? { all_groups: true } : { groups: [values.group ?? ""] },
+    );
+    await api.createApiKey(key);
+    setSecret(secret);
     setCreating(false);
     keys.reload();
   }
@@ -91,19 +80,13 @@ function ApiKeys() {
       }
     >
       {creating && (
-        <Form submit="Create key" onSubmit={create}>
-          <Field label="Name" name="name" required hint="Appears as the author in the history and the audit log." />
-          <Field label="Role" name="role" options={roles} />
-          <Field label="Group" name="group" options={[...groups, ["*", "All groups and the cluster"]]} />
-          <Field label="Expires after days" name="days" type="number" min={1} initial="90" hint="Empty: until it is revoked." />
+        <Form submit="Create key" fieldOf={keyFieldOf} onSubmit={create}>
+          <KeyFields nameLabel="Name">
+            <Field label="Group" name="group" options={[...groups, ["*", "All groups and the cluster"]]} />
+          </KeyFields>
         </Form>
       )}
-      {secret && (
-        <Banner tone="ok">
-          Copy the new key now. It is not shown again.
-          <Command text={secret} label="New API key" prompt={false} />
-        </Banner>
-      )}
+      {secret && <NewKey secret={secret} />}
       <Loaded query={keys}>
         {({ keys: stored = [], file_keys: inFile = [] }) => (
           <Table

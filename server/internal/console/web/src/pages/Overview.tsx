@@ -14,9 +14,11 @@ import { Pager } from "../ui/Pager";
 import { connectedOf, Share, Status, type Tone } from "../ui/Status";
 import { pageSize, Table } from "../ui/Table";
 import { ClusterPanels, Stat, useCluster } from "./Cluster";
+import { useMayOnboard } from "./NewTenant";
 
 export function Overview() {
   const mayCreate = useCan("write", "group");
+  const mayOnboard = useMayOnboard();
   const create = mayCreate && (
     <a class="button primary" href={pageUrl("new-group")}>
       New group
@@ -24,7 +26,14 @@ export function Overview() {
   );
   return (
     <>
-      <Header title="Overview">{create}</Header>
+      <Header title="Overview">
+        {mayOnboard && (
+          <a class="button" href={pageUrl("new-tenant")}>
+            New tenant
+          </a>
+        )}
+        {create}
+      </Header>
       {summaries.value ? <Content groups={[...summaries.value.values()].sort(worstFirst)} mayCreate={mayCreate} /> : <Loading />}
     </>
   );

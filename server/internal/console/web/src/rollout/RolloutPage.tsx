@@ -162,6 +162,7 @@ function Controls({ group, rollout, progress }: Props) {
   const kind = kindOf(rollout.staged?.[0] ?? {}) || "*";
   const [writesKind, deletesKind] = [useCan("write", kind, group), useCan("delete", kind, group)];
   const mayAbort = (mayWrite && mayDelete) || (rollout.author === caller.value?.name && (writesKind || deletesKind));
+  const mayApprove = useCan("write", "*", group, rollout.owner);
   const [message, setMessage] = useState("");
   const { busy, error, run } = useAction();
   if (!mayWrite && !mayAbort) return null;
@@ -190,7 +191,7 @@ function Controls({ group, rollout, progress }: Props) {
             (stateOf(rollout) === "paused"
               ? button("Resume", () => send({ action: "ROLLOUT_ACTION_RESUME" }))
               : button("Pause", () => send({ action: "ROLLOUT_ACTION_PAUSE" })))}
-          {mayWrite && !approved && button(`Approve step ${step + 1}`, approve, worse ? undefined : "primary")}
+          {mayApprove && !approved && button(`Approve step ${step + 1}`, approve, worse ? undefined : "primary")}
           {mayAbort && button("Abort", abort, "danger")}
         </div>
       </div>
