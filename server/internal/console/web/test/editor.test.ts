@@ -255,3 +255,61 @@ test("code is shown as text with its lines, and its problems have theirs", async
   await link(page, "route/coded").click();
   await see(lines("plugins.serverless-post-function.functions[0]").nth(1), "end");
 });
+
+test("the group's custom plugins are offered with their fields, as soon as they are published", async () => {
+  await muster.api("POST", "groups", { id: "custom", level: (await muster.api("GET", "server")).level });
+  await openEditor("custom");
+  const source = `local node = {type = "object", properties = {next = {["$ref"] = "#/definitions/node"}, leaf = {type = "boolean"}}}
+    return {priority = 1, access = function() end, schema = {
+      type = "object", required = {"mode"}, definitions = {node = node},
+      properties = {
+        mode = {type = "string", enum = {"strict", "lax"}, description = [[${markup}]]},
+        scope = {type = "string", default = os.getenv("SCOPE")},
+        ["a: b"] = {type = "integer"},
+        tree = {["$ref"] = "#/definitions/node"},
+      }}}`;
+  const custom_plugins = [
+    { name: "tenant-check", desc: markup, source, env: { SCOPE: "a-secret-scope" } },
+    { name: "tenant-library", source: "return {}" },
+  ];
+  const loaded = page.waitForResponse(
+    async (response) => /\/schema/.test(response.url()) && /tenant-check/.test(await response.text()),
+  );
+  await muster.apply("custom", { custom_plugins }, "", "dev");
+  assert.doesNotMatch(await (await loaded).text(), /a-secret-scope|local node|tenant-library/);
+
+  const route = "routes:\n  - id: a\n    uri: /a\n    upstream: {nodes: []}\n";
+  await write(`${route}    plugins:\n      ¦`);
+  await page.keyboard.type("tenant-c");
+  await accept("tenant-check");
+  await accept("mode");
+  await accept("strict");
+  await page.keyboard.press("Enter");
+  await page.keyboard.press("Control+Space");
+  await page.locator(".cm-completionLabel").getByText("tree").waitFor();
+  assert.deepEqual(await offered(), ["a: b", "scope", "tree", "_meta"]);
+  await accept("a: b");
+  await page.keyboard.type("1");
+  assert.match(await text(), /tenant-check:\n {8}mode: strict\n {8}"a: b": 1$/);
+
+  await write(`${route}¦`);
+  await button(page, "Add a plugin…").click();
+  await page.keyboard.type("tenant-");
+  await button(dialog(), "Insert tenant-check").click();
+  await button(page, "Review changes").click();
+  await button(page, "Publish").click();
+  await see(page, "Changes from r1 to r2");
+
+  await link(page, "Plugins").click();
+  await page.getByLabel("Search plugins").fill("tenant-check");
+  await page.getByText("api-breaker").waitFor({ state: "hidden" });
+  await page.getByText("tenant-check", { exact: true }).click();
+  await see(page.getByRole("table"), "tree.leaf");
+  await see(page.getByRole("table"), markup);
+  await inspect(page, "custom-plugin-fields");
+  const again = page.waitForResponse(/\/schema\?known_version/);
+  await muster.apply("custom", { routes: [{ id: "a", uri: "/b", upstream: { nodes: [] } }] }, "", "dev");
+  assert.deepEqual(Object.keys(await (await again).json()), ["version"]);
+  await see(page.getByRole("table"), "tree.leaf");
+  assert.equal(await page.locator("#injected").count(), 0);
+});

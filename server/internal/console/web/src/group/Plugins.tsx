@@ -1,6 +1,6 @@
 // The catalogue of plugins: a page of a group, and a dialog that adds one to the editor's text.
 import type { ComponentChildren } from "preact";
-import { useMemo, useState } from "preact/hooks";
+import { useMemo, useRef, useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import type { PluginDescription, Schema, SchemaField } from "../api/types";
@@ -12,10 +12,18 @@ import type { Editor } from "../ui/editor";
 import { Search, Select } from "../ui/Filters";
 import { Command, Empty, Loaded, Panel } from "../ui/Page";
 import { Table } from "../ui/Table";
-import { summaryOf } from "./state";
+import { versionOf } from "./state";
 
-export const useSchema = (group: string) =>
-  useQuery([group], () => api.schema(group), { refresh: summaryOf(group)?.group?.level });
+/** Returns the group's schema. It is the same object until the level or a custom plugin changes. */
+export function useSchema(group: string) {
+  const known = useRef<Schema>(undefined);
+  async function load() {
+    const schema = await api.schema(group, known.current?.version);
+    if (schema.objects) known.current = schema;
+    return known.current ?? schema;
+  }
+  return useQuery([group], load, { refresh: versionOf(group) });
+}
 
 const wordOf = (kind = "") => kind.replaceAll("_", " ");
 const summaryOfPlugin = ({ text = "" }: PluginDescription) => text.split(/(?<=\.)\s/, 1)[0];
@@ -23,12 +31,20 @@ const summaryOfPlugin = ({ text = "" }: PluginDescription) => text.split(/(?<=\.
 /** Adds the spaces that people write to JSON, which is YAML too. */
 const spaced = (json: string) => json.replace(/"(?:[^"\\]|\\.)*"|[:,]/g, (token) => (token.length > 1 ? token : `${token} `));
 
-/** Returns a plugin's field on each kind that can have it, or on one. */
-function usesOf({ objects = [] }: Schema, plugin?: string, only?: string) {
-  return objects.flatMap(({ plugins_of: kind, fields }) => {
-    const field = kind && (!only || kind === only) && fields?.find(({ name }) => name === plugin);
-    return field ? [{ kind, field }] : [];
-  });
+/** A plugin's field on a kind that can have it. */
+interface Use {
+  kind: string;
+  field: SchemaField;
+}
+
+/** Returns the uses of all plugins by their names, on each kind or on one. */
+function usesOf({ objects = [] }: Schema, only?: string): Map<string | undefined, Use[]> {
+  const uses = new Map<string | undefined, Use[]>();
+  for (const { plugins_of: kind, fields = [] } of objects) {
+    if (!kind || (only && kind !== only)) continue;
+    for (const field of fields) uses.set(field.name, [...(uses.get(field.name) ?? []), { kind, field }]);
+  }
+  return uses;
 }
 
 /** Lists the fields of an object and of those that it holds, under their paths. */
@@ -55,7 +71,7 @@ export function Plugins({ group }: { group: string }) {
         </div>
         <Loaded query={schema}>{(data) => <Catalogue schema={data} search={param("q") ?? ""} kind={param("on")} />}</Loaded>
       </Panel>
-      <Command text={command("plugin list")} />
+      <Command text={command("plugin list", ["-g", group])} />
     </>
   );
 }
@@ -139,26 +155,33 @@ interface Props {
 }
 
 function Catalogue({ search, ...props }: Props & { search: string }) {
+  const uses = useMemo(() => usesOf(props.schema, props.kind), [props.schema, props.kind]);
+  const omitted = props.schema.omitted_plugins;
   const words = search.toLowerCase().split(" ");
   const has = (text = "") => words.every((word) => text.toLowerCase().includes(word));
   const rank = (plugin: PluginDescription) =>
     [plugin.name, summaryOfPlugin(plugin), `${plugin.name} ${plugin.text}`].findIndex(has);
   const found = (props.schema.plugins ?? [])
-    .filter((plugin) => rank(plugin) >= 0 && usesOf(props.schema, plugin.name, props.kind).length > 0)
+    .filter((plugin) => rank(plugin) >= 0 && uses.has(plugin.name))
     .sort((a, b) => rank(a) - rank(b));
-  if (found.length === 0) return <Empty title="No plugin matches">Search by name, or by what it does.</Empty>;
   return (
-    <ul class="plugins" aria-label={plural(found.length, "plugin")}>
-      {found.map((plugin) => (
-        <Entry key={plugin.name} plugin={plugin} {...props} />
-      ))}
-    </ul>
+    <>
+      {omitted && <p class="toolbar muted">Not listed: {plural(omitted, "more custom plugin")}.</p>}
+      {found.length === 0 ? (
+        <Empty title="No plugin matches">Search by name, or by what it does.</Empty>
+      ) : (
+        <ul class="plugins" aria-label={plural(found.length, "plugin")}>
+          {found.map((plugin) => (
+            <Entry key={plugin.name} plugin={plugin} uses={uses.get(plugin.name) ?? []} {...props} />
+          ))}
+        </ul>
+      )}
+    </>
   );
 }
 
-function Entry({ plugin, schema, kind, action }: Props & { plugin: PluginDescription }) {
+function Entry({ plugin, schema, uses, action }: Props & { plugin: PluginDescription; uses: Use[] }) {
   const [open, setOpen] = useState(false);
-  const uses = usesOf(schema, plugin.name, kind);
   const { agent = "No" } = plugin;
   return (
     <li>
@@ -166,6 +189,7 @@ function Entry({ plugin, schema, kind, action }: Props & { plugin: PluginDescrip
         <summary>
           <span class="name">{plugin.name}</span>
           <span class="muted">{summaryOfPlugin(plugin)}</span>
+          {plugin.custom && <span class="tag">{plugin.owner ? `custom, for owner ${plugin.owner}` : "custom"}</span>}
           {agent !== "No" && <span class="tag">{agent === "Yes" ? "needs an agent" : "may need an agent"}</span>}
         </summary>
         {open && <Reference plugin={plugin} schema={schema} uses={uses} />}
@@ -175,7 +199,7 @@ function Entry({ plugin, schema, kind, action }: Props & { plugin: PluginDescrip
   );
 }
 
-function Reference({ plugin, schema, uses }: { plugin: PluginDescription; schema: Schema; uses: ReturnType<typeof usesOf> }) {
+function Reference({ plugin, schema, uses }: { plugin: PluginDescription; schema: Schema; uses: Use[] }) {
   const sections = new Map<string, { kinds: string[]; fields: SchemaField[]; example?: string }>();
   for (const { kind, field } of uses) {
     const fields = flatten(schema, field.object);
@@ -188,6 +212,17 @@ function Reference({ plugin, schema, uses }: { plugin: PluginDescription; schema
       {plugin.text?.split("\n\n").map((paragraph) => (
         <p key={paragraph}>{paragraph}</p>
       ))}
+      {plugin.custom && (
+        <p>
+          It is Lua code of this group, for objects {plugin.owner ? `of the owner ${plugin.owner}` : "without an owner"}. Envoy
+          needs an agent.
+        </p>
+      )}
+      {plugin.fields_omitted && (
+        <p>
+          The group's schemas are too large to list its fields. <code>{command("plugin show", plugin.name)}</code> prints them.
+        </p>
+      )}
       {plugin.agent && (
         <p>
           Envoy needs an agent: {plugin.agent.replaceAll("`", "")}.{" "}

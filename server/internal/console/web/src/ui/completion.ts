@@ -25,7 +25,11 @@ function helpOf(schema: Schema, field: SchemaField, object?: SchemaObject): HTML
   const plugin = object?.plugins_of ? schema.plugins?.find(({ name }) => name === field.name) : undefined;
   const help = document.createElement("div");
   help.className = "help";
-  append(help, "strong", `${field.name}: ${plugin ? "plugin" : field.type}${field.required ? ", required" : ""}`);
+  append(
+    help,
+    "strong",
+    `${field.name}: ${plugin ? (plugin.custom ? "custom plugin" : "plugin") : field.type}${field.required ? ", required" : ""}`,
+  );
   // The catalogue has the rest of a plugin's text.
   for (const paragraph of plugin?.text?.split("\n\n", 1) ?? field.text?.split("\n\n") ?? []) append(help, "p", paragraph);
   const example = plugin && field.example ? inline(JSON.parse(field.example)) : field.example;
@@ -33,6 +37,7 @@ function helpOf(schema: Schema, field: SchemaField, object?: SchemaObject): HTML
     Default: field.default_value,
     Values: field.values,
     "Needs an agent": plugin?.agent,
+    "Only for objects of the owner": plugin?.owner,
     Example: example && `\`${example}\``,
   };
   for (const [name, value] of Object.entries(facts)) if (value) append(help, "div", `${name}: ${value}`);
@@ -58,9 +63,11 @@ function keys(outline: Outline, object: SchemaObject | undefined, taken: string[
       info: () => helpOf(outline.schema, field, object),
       apply(view, completion, from, to) {
         const [before, after] = bare ? ["", ""] : afterKey(field, indent);
+        // A custom plugin can give its fields any name.
+        const key = /["']/.test(view.state.sliceDoc(Math.max(0, from - 1), from)) ? completion.label : inline(completion.label);
         view.dispatch({
-          changes: { from, to, insert: field.name + before + after },
-          selection: { anchor: from + completion.label.length + before.length },
+          changes: { from, to, insert: key + before + after },
+          selection: { anchor: from + key.length + before.length },
           annotations: pickedCompletion.of(completion),
           userEvent: "input.complete",
           scrollIntoView: true,
