@@ -91,6 +91,11 @@ const (
 // IsTie reports whether a problem has the hint of a [Tie].
 func IsTie(p resource.Problem) bool { return p.Hint == tieHint || IsBypass(p) }
 
+// Ties returns the problems that are ties, in a new list.
+func Ties(problems resource.Problems) resource.Problems {
+	return slices.DeleteFunc(slices.Clone(problems), func(p resource.Problem) bool { return !IsTie(p) })
+}
+
 // IsBypass reports whether a problem is that of a [Tie] by which the change lets requests avoid a guard. Its object is
 // the route that gets them.
 func IsBypass(p resource.Problem) bool { return p.Hint == bypassHint }

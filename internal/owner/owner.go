@@ -26,6 +26,12 @@ func CheckName(name string) error {
 // Of returns the owner of an object, which may be nil. It is empty if the object has none.
 func Of(r *musterv1.Resource) string { return Labels(r)[Label] }
 
+// Selects reports whether a choice among groups on behalf of an owner, or with "" of nobody, includes a group. It
+// includes a template only for its owner.
+func Selects(name string, g *musterv1.Group) bool {
+	return g.GetTemplate() == "" || g.GetTemplate() == name
+}
+
 // RuleID returns the derived id of the global rule for a plugin. name is the rule's owner, or empty.
 func RuleID(name, plugin string) string {
 	if name == "" {

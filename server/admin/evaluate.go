@@ -294,7 +294,7 @@ func (e *evaluation) warningsOf(compiled *compile.Compiled, before *state.Group,
 	}
 	compiled, _, _ = compile.Full(before.View())
 	compiled, _, _ = compiled.Next(after.Group.View(), after.Changes)
-	return slices.DeleteFunc(compiled.Warnings(), func(p resource.Problem) bool { return !overlap.IsTie(p) })
+	return overlap.Ties(compiled.Warnings())
 }
 
 // refusesBypasses reports whether the transaction must not let requests avoid a guard by a tie of routes. A return to

@@ -11,8 +11,8 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/cmd/muster/internal/promote"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/promote"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"

@@ -13,11 +13,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/cmd/muster/internal/promote"
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/owner"
+	"github.com/musterhq/muster/internal/promote"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
 )
 
 // groupObject is an object in the output of get for several groups.
@@ -51,7 +52,7 @@ func getInGroups(ctx context.Context, c *client, groups *groupFlags, named resou
 	if err != nil {
 		return err
 	}
-	variants := promote.Variants(each(job.runs, func(g *groupRun) promote.Objects {
+	variants := promote.Variants(plugin.EnvironmentOf, each(job.runs, func(g *groupRun) promote.Objects {
 		objects := promote.Objects{}
 		for _, o := range found[g] {
 			objects[o.compared] = o.GetResource()
@@ -87,13 +88,13 @@ func getInGroups(ctx context.Context, c *client, groups *groupFlags, named resou
 // listObjects returns the objects of getInGroups in one group, without their variants.
 func (g *groupRun) listObjects(ctx context.Context, named resource.Key, list func(*client) ([]*musterv1.StoredResource, error)) (objects []groupObject, _ error) {
 	stored, err := list(g.client)
-	stagedState := "staged"
+	deleted := false
 	if named != (resource.Key{}) && status.Code(err) == codes.NotFound {
 		stable, _ := g.findStable(ctx, named, nil)
 		if stable == nil {
 			return nil, nil
 		}
-		stored, err, stagedState = []*musterv1.StoredResource{stable}, nil, "staged deletion"
+		stored, err, deleted = []*musterv1.StoredResource{stable}, nil, true
 	}
 	if err != nil || len(stored) == 0 {
 		return nil, err
@@ -102,14 +103,11 @@ func (g *groupRun) listObjects(ctx context.Context, named resource.Key, list fun
 	if err != nil {
 		return nil, err
 	}
-	staged := map[resource.Key]bool{}
-	for _, key := range running.GetStaged() {
-		staged[resource.KeyFromProto(key)] = true
-	}
+	stateOf := promote.States(running)
 	for _, row := range resourceRows(stored, nil, g.namer(ctx, g.Group)) {
-		o := groupObject{State: "stored", resourceRow: row, compared: cmp.Or(named, row.key)}
-		if staged[row.key] {
-			o.State, g.row.Rollout = stagedState, running.GetId()
+		o := groupObject{State: stateOf(row.key, deleted), resourceRow: row, compared: cmp.Or(named, row.key)}
+		if o.State != promote.Stored {
+			g.row.Rollout = running.GetId()
 		}
 		if o.Object, err = cmdline.MessageJSON(row.StoredResource); err != nil {
 			return nil, err

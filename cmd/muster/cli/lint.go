@@ -207,7 +207,7 @@ func tiesOf(written, group []*musterv1.Resource) (resource.Problems, error) {
 	}
 	compiled, _, _ := compile.Full(view)
 	compiled, _, _ = compiled.Next(view, changes)
-	return slices.DeleteFunc(compiled.Warnings(), func(p resource.Problem) bool { return !overlap.IsTie(p) }), nil
+	return overlap.Ties(compiled.Warnings()), nil
 }
 
 // viewOf commits objects to an empty group of a level. The group stays empty if there are problems.

@@ -16,12 +16,12 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/cmd/muster/internal/promote"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/plan"
+	"github.com/musterhq/muster/internal/promote"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
 )
 
 // promotion is one use of the promote command.
@@ -149,15 +149,8 @@ func (p *promotion) objects(ctx context.Context, c *client, group string) (_ pro
 		p.partial = true
 		stored, revision, err = c.listAll(ctx, 0, false, append(promote.Kinds(), musterv1.Kind_KIND_UPSTREAM)...)
 	}
-	objects, owners := promote.Objects{}, map[string]bool{}
-	for key, sr := range plan.ByKey(stored) {
-		if name := owner.Of(sr.GetResource()); name == p.Owner {
-			objects[key] = sr.GetResource()
-		} else if slices.Contains(promote.Kinds(), key.Kind) {
-			owners[name] = true
-		}
-	}
-	return objects, revision, slices.Sorted(maps.Keys(owners)), err
+	objects, others := promote.OfOwner(each(stored, (*musterv1.StoredResource).GetResource), p.Owner)
+	return objects, revision, others, err
 }
 
 // readSource returns the objects of the source. The first call fixes them, and fails if a rollout may still revert them.
@@ -183,9 +176,8 @@ func (p *promotion) listSource(ctx context.Context, c *client) error {
 	if err != nil && status.Code(err) != codes.Unimplemented {
 		return err
 	}
-	// One that has ended since the listing may have been reverted.
-	if r := newest.GetRollout(); r != nil && (r.GetEndedRevision() == 0 || r.GetEndedRevision() > revision) {
-		return &cmdline.Failure{Err: fmt.Errorf("group %s is in rollout %d, which may still be reverted", p.from, r.GetId()), Code: cmdline.ExitConflict, Try: "muster rollout status --watch -g " + cmdline.ShellQuote(p.from)}
+	if err := promote.CheckSource(p.from, revision, newest.GetRollout()); err != nil {
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster rollout status --watch -g " + cmdline.ShellQuote(p.from)}
 	}
 	p.sourceObjects, p.source = source, revision
 	if len(others) > 0 && others[0] == "" {
@@ -219,24 +211,22 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	if err != nil {
 		return err
 	}
-	planned, err := p.plan(promote.Request{Source: source, Target: target, Named: named, Delete: p.delete, Name: called.Of})
+	existing := plan.ByKey(held)
+	planned, err := p.plan(promote.Request{
+		Source: source, Target: target, Named: named, Delete: p.delete, GivenAs: "the file",
+		Exists: func(key resource.Key) bool { return existing[key] != nil }, Environment: plugin.EnvironmentOf,
+	}, called)
 	if err != nil {
 		return err
 	}
-	if err := p.checkUnowned(planned.Puts, target, held); err != nil {
-		return err
+	if p.Owner != "" && len(planned.Taken) > 0 { // the server refuses to replace the objects of owners
+		return cmdline.Usagef("%s exists in group %s without an owner; apply it there with --owner %s --take-over first", display.TitleOf(planned.After[planned.Taken[0]]), p.to, p.Owner)
 	}
 	req := p.write.request()
 	if err := p.write.checkBase(ctx, c, seen); err != nil {
 		return err
 	}
-	req.Message = strings.TrimSuffix(fmt.Sprintf("promoted from %s %s: %s", p.from, rev(sourceRevision), p.write.message), ": ")
-	for _, r := range planned.Puts {
-		req.Changes = append(req.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
-	}
-	for _, key := range planned.Deletions {
-		req.Changes = append(req.Changes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
-	}
+	req.Message, req.Changes = promote.Message(p.from, sourceRevision, p.write.message), planned.Changes()
 	var after []*musterv1.Resource
 	for _, r := range planned.After {
 		after = append(after, proto.CloneOf(r))
@@ -274,20 +264,6 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	return p.write.waitFor(ctx, c, resp)
 }
 
-// checkUnowned refuses to replace objects without an owner by those of --owner. target has only the owner's objects.
-func (p *promotion) checkUnowned(puts []*musterv1.Resource, target promote.Objects, stored []*musterv1.StoredResource) error {
-	if p.Owner == "" || len(puts) == 0 {
-		return nil
-	}
-	held := plan.ByKey(stored)
-	for _, r := range puts {
-		if key := resource.KeyOf(r); held[key] != nil && target[key] == nil {
-			return cmdline.Usagef("%s exists in group %s without an owner; apply it there with --owner %s --take-over first", display.TitleOf(r), p.to, p.Owner)
-		}
-	}
-	return nil
-}
-
 // command returns a command line that makes the same change.
 func (p *promotion) command() string {
 	line := "muster promote --from " + cmdline.ShellQuote(p.from) + " --to " + cmdline.ShellQuote(p.to)
@@ -311,7 +287,7 @@ func (p *promotion) named(ctx context.Context, c *client) (keys []resource.Key, 
 		if err != nil {
 			return nil, cmdline.Usagef("--only: %s", err)
 		}
-		if !slices.Contains(promote.Kinds(), key.Kind) {
+		if !promote.Promotes(key.Kind) {
 			return nil, cmdline.Usagef("--only %s: only services, routes, plugin configs, global rules and custom plugins are promoted", text)
 		}
 		c.Group = p.from
@@ -332,24 +308,16 @@ func (p *promotion) named(ctx context.Context, c *client) (keys []resource.Key, 
 }
 
 // plan adds the files to a request. It returns a plan whose problems are all warnings.
-func (p *promotion) plan(req promote.Request) (planned promote.Plan, _ error) {
+func (p *promotion) plan(req promote.Request, called display.Namer) (planned promote.Plan, _ error) {
 	if p.delete && len(req.Named) == 0 && len(promote.Select(req.Source, nil)) == 0 {
 		return planned, cmdline.Usagef("group %s has nothing to promote, and --delete would delete everything of these kinds in group %s", p.from, p.to)
 	}
-	req.Given = promote.Objects{}
-	for _, r := range p.given {
-		r = proto.CloneOf(r)
-		resource.Normalize(r)
-		key := resource.KeyOf(r)
-		known := req.Source[key] != nil || req.Target[key] != nil // a dump of the target is a valid file
-		if key.Kind != musterv1.Kind_KIND_UPSTREAM && (!known || !slices.Contains(promote.Kinds(), key.Kind)) {
-			return planned, cmdline.Usagef("the files have %s, which group %s does not promote", req.Name(key), p.from)
-		}
-		req.Given[key] = r
+	if i, ok := req.Give(p.given); !ok {
+		return planned, cmdline.Usagef("the files have %s, which group %s does not promote", called.Of(resource.KeyOf(p.given[i])), p.from)
 	}
 	planned = req.Plan()
 	if p.partial {
-		planned.Differences = slices.DeleteFunc(planned.Differences, func(d promote.Difference) bool { return !slices.Contains(promote.Kinds(), d.Key.Kind) })
+		planned.Differences = slices.DeleteFunc(planned.Differences, func(d promote.Difference) bool { return !promote.Promotes(d.Key.Kind) })
 	}
 	var refusals []string
 	try := ""
@@ -357,7 +325,7 @@ func (p *promotion) plan(req promote.Request) (planned promote.Plan, _ error) {
 		if problem.Warning {
 			continue
 		}
-		refusals = append(refusals, problemLine(problem, req.Name))
+		refusals = append(refusals, problemLine(problem, called.Of))
 		if problem.Code == resource.CodeRequired {
 			try = "-f FILE, with these objects and the target's values"
 		}

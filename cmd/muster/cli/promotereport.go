@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/cmd/muster/internal/promote"
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/promote"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -20,6 +20,9 @@ func (p *promotion) review(changes []*musterv1.ResourceChange, planned promote.P
 		return err
 	}
 	for _, warning := range planned.Problems {
+		if warning.Code == resource.CodeRequired {
+			warning.Message += "; -f can give it"
+		}
 		p.Say("warning: %s", problemLine(warning, called.Of))
 	}
 	for _, tie := range ties {

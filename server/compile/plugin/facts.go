@@ -25,6 +25,12 @@ type Environment struct {
 	Related string
 }
 
+// EnvironmentOf returns the fields of the [Environment] of a plugin. They are empty for an unknown one.
+func EnvironmentOf(name string) (needed, related string) {
+	e := Set().Named(name).Environment
+	return e.Needed, e.Related
+}
+
 // commonDelivery is the part of Plugin.Delivery that has the same names in all plugins. A plugin need not have each field.
 const commonDelivery = "timeout ssl_verify name batch_max_size buffer_duration inactive_timeout max_retry_count retry_delay log_format log_format_extra"
 

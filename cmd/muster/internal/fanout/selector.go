@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -44,7 +45,7 @@ func ParseSelector(terms []string) (Selector, error) {
 
 // Select returns the named groups in the order of their names, and fails if one is missing. Otherwise it returns the groups
 // with all the labels: first those in order, then the others by id. Labels match a template only for its owner.
-func (s Selector) Select(groups []*musterv1.Group, owner string, order []string) (selected []*musterv1.Group, _ error) {
+func (s Selector) Select(groups []*musterv1.Group, ownerName string, order []string) (selected []*musterv1.Group, _ error) {
 	for _, name := range s.Names {
 		i := slices.IndexFunc(groups, func(g *musterv1.Group) bool { return g.GetId() == name })
 		if i < 0 {
@@ -61,7 +62,7 @@ func (s Selector) Select(groups []*musterv1.Group, owner string, order []string)
 		return selected, nil
 	}
 	for _, g := range groups {
-		if s.matches(g) && (g.GetTemplate() == "" || g.GetTemplate() == owner) {
+		if s.matches(g) && owner.Selects(ownerName, g) {
 			selected = append(selected, g)
 		}
 	}

@@ -1,3 +1,3 @@
 // Package promote computes the objects that one group gets from another, with the target's own hosts, nodes and
-// secrets. It is pure.
+// secrets, and the variants of an object in several groups. The command line and the server share it. It is pure.
 package promote

@@ -30,7 +30,7 @@ type Difference struct {
 }
 
 // differences compares the objects that were not copied. The selected ones come first.
-func differences(copied, selected []resource.Key, source, after Objects) []Difference {
+func differences(environment Environment, copied, selected []resource.Key, source, after Objects) []Difference {
 	own := addresses(after)
 	foreign := addresses(source).without(own)
 	rest := after.without(selected)
@@ -49,7 +49,7 @@ func differences(copied, selected []resource.Key, source, after Objects) []Diffe
 				d.UsedBy = used[key]
 			}
 		default:
-			l := &localizer{foreign: foreign, own: own}
+			l := &localizer{environment: environment, foreign: foreign, own: own}
 			if d.Fields = l.differingFields(source[key], after[key]); len(d.Fields) == 0 {
 				continue
 			}

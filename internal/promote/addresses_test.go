@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/cmd/muster/internal/promote"
+	"github.com/musterhq/muster/internal/promote"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -39,7 +39,7 @@ func TestPromote_ReplacesTheSourcesAddresses(t *testing.T) {
 		"a new condition":      {"vars: [[http_host, ==, shop.stage.test]]", "desc: none", ""},
 		"the scheme of probes": {checked("https", "https"), checked("http", "http"), checked("http", "http")},
 	} {
-		puts, problems := promote.Promote([]resource.Key{key}, group(staging, c.source), group(production, c.target), nil)
+		puts, problems := promoteOne(key, group(staging, c.source), group(production, c.target), nil)
 		if refused := len(problems) > 0; refused != (c.want == "") || (!refused && !proto.Equal(puts[0], group(production, c.want)[key])) {
 			t.Errorf("%s: got %v and the problems %v", name, puts[0], problems)
 		}

@@ -14,19 +14,22 @@ import (
 	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
-	"github.com/musterhq/muster/server/compile/plugin"
 )
+
+// Environment returns the fields of a plugin that belong to an environment. It is EnvironmentOf of the compiler's package
+// plugin, which a shared package may not import.
+type Environment func(plugin string) (needed, related string)
 
 func (l *localizer) plugins(plugins, given, target map[string]*structpb.Struct) {
 	for name, config := range plugins {
-		path, own := "plugins."+name, plugin.Set().Named(name).Environment
+		path := "plugins." + name
+		needed, related := l.environment(name)
 		// These are taken out first, so that their content is not reported again.
-		had := present(config, own.Needed)
-		related := own.Related
-		if len(had) == 0 && len(present(given[name], own.Needed))+len(present(target[name], own.Needed)) == 0 {
+		had := present(config, needed)
+		if len(had) == 0 && len(present(given[name], needed))+len(present(target[name], needed)) == 0 {
 			related = ""
 		}
-		fields := strings.Fields(own.Needed + " " + related)
+		fields := strings.Fields(needed + " " + related)
 		for _, field := range fields {
 			set(config, field, nil)
 		}
@@ -49,7 +52,7 @@ func (l *localizer) plugins(plugins, given, target map[string]*structpb.Struct) 
 			set(config, field, cmp.Or(get(given[name], field), get(target[name], field)))
 		}
 		// A limit can do without Redis, if the file says so.
-		optional := len(present(config, own.Needed)) > 0 || (catalog.PluginNamed(name).Is(catalog.Limits) && get(given[name], "policy").GetStringValue() == "local")
+		optional := len(present(config, needed)) > 0 || (catalog.PluginNamed(name).Is(catalog.Limits) && get(given[name], "policy").GetStringValue() == "local")
 		for _, field := range had {
 			switch {
 			case get(config, field) != nil:

@@ -1,8 +1,10 @@
 package promote
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -16,9 +18,14 @@ type Request struct {
 	Named []resource.Key
 	// Delete also deletes the selected objects that the source lacks, unless others still refer to them.
 	Delete bool
-	// Name returns how messages call an object.
-	Name func(resource.Key) string
+	// GivenAs is what messages call Given, such as "the file".
+	GivenAs string
+	// Exists reports whether the target has an object, whatever its owner. It may be nil if Target is the whole group.
+	Exists      func(resource.Key) bool
+	Environment Environment
 }
+
+func (r Request) exists(key resource.Key) bool { return r.Exists != nil && r.Exists(key) }
 
 // Plan is the transaction of a promotion, and its effect.
 type Plan struct {
@@ -26,6 +33,8 @@ type Plan struct {
 	Deletions []resource.Key
 	// Problems that are warnings do not prevent the promotion.
 	Problems resource.Problems
+	// Taken are the puts whose keys the target uses for objects outside the owner's part. They must not be replaced.
+	Taken []resource.Key
 	// After is the target after the transaction, and Differences is how that differs from the source.
 	After       Objects
 	Differences []Difference
@@ -40,11 +49,14 @@ func (r Request) Plan() Plan {
 		}
 	}
 	copied, selected := Select(r.Source, r.Named), Select(r.Target, r.Named)
-	promoted, problems := Promote(copied, r.Source, r.Target, r.Given)
+	promoted, problems := r.Promote(copied)
 	p.Puts, p.After = append(p.Puts, promoted...), Objects{}
 	maps.Copy(p.After, r.Target)
 	for _, put := range p.Puts {
-		p.After[resource.KeyOf(put)] = put
+		key := resource.KeyOf(put)
+		if p.After[key] = put; r.Target[key] == nil && r.exists(key) {
+			p.Taken = append(p.Taken, key)
+		}
 	}
 	if r.Delete {
 		p.Deletions = unneeded(slices.DeleteFunc(slices.Clone(selected), func(key resource.Key) bool { return r.Source[key] != nil }), p.After)
@@ -59,8 +71,24 @@ func (r Request) Plan() Plan {
 	}
 	opened := slices.DeleteFunc(openings(effective, r.Source, r.Target), func(w resource.Problem) bool { return p.After[w.Object] == nil })
 	p.Problems = slices.Concat(problems, namesakes(copied, r.Source, r.Target.without(p.Deletions)), opened)
-	p.Differences = differences(copied, selected, r.Source, p.After)
+	p.Differences = differences(r.Environment, copied, selected, r.Source, p.After)
 	return p
+}
+
+// Changes returns the changes of the transaction.
+func (p Plan) Changes() (changes []*musterv1.Change) {
+	for _, r := range p.Puts {
+		changes = append(changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
+	}
+	for _, key := range p.Deletions {
+		changes = append(changes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
+	}
+	return changes
+}
+
+// Message returns the message of a promotion's revision. note, which may be empty, is the user's.
+func Message(source string, revision uint64, note string) string {
+	return strings.TrimSuffix(fmt.Sprintf("promoted from %s r%d: %s", source, revision, note), ": ")
 }
 
 // without returns a copy that lacks some keys.

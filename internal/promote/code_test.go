@@ -7,6 +7,7 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
 )
 
 // loadedObjects returns the objects of a file, in which the plugin own requires lib.
@@ -29,7 +30,7 @@ func loadedObjects(t *testing.T, text string) Objects {
 func TestPlan_CopiesCodeUnchangedAndWarnsOfItsAddresses(t *testing.T) {
 	const code = `return function() return ngx.redirect("https://staging.example.com/a") end`
 	const route = "routes: [{id: r, uri: /, host: %s.example.com, plugins: {serverless-pre-function: {functions: [%q]}}}]"
-	p := Request{Source: loadedObjects(t, fmt.Sprintf(route, "staging", code)), Target: loadedObjects(t, fmt.Sprintf(route, "www", "old"))}.Plan()
+	p := Request{Environment: plugin.EnvironmentOf, Source: loadedObjects(t, fmt.Sprintf(route, "staging", code)), Target: loadedObjects(t, fmt.Sprintf(route, "www", "old"))}.Plan()
 	if got := resource.Sources(p.Puts[0])[0].Text; got != code {
 		t.Errorf("the code is %s", got)
 	}
@@ -40,7 +41,8 @@ func TestPlan_CopiesCodeUnchangedAndWarnsOfItsAddresses(t *testing.T) {
 
 func TestPlan_KeepsTheLibrariesOfAPluginInUse(t *testing.T) {
 	p := Request{
-		Source: loadedObjects(t, "routes: [{id: r, uri: /r}]"),
+		Environment: plugin.EnvironmentOf,
+		Source:      loadedObjects(t, "routes: [{id: r, uri: /r}]"),
 		Target: loadedObjects(t, `custom_plugins: [{name: own, source: a}, {name: lib, source: b}, {name: unused, source: c}]
 routes: [{id: r, uri: /r, plugins: {own: {}, unused: {}}}, {id: other, uri: /other, plugins: {own: {}}}]`),
 		Named: []resource.Key{{Kind: musterv1.Kind_KIND_ROUTE, ID: "r"}}, Delete: true,

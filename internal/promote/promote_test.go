@@ -5,10 +5,15 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/cmd/muster/internal/promote"
+	"github.com/musterhq/muster/internal/promote"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
 )
+
+func promoteOne(key resource.Key, source, target, given promote.Objects) ([]*musterv1.Resource, resource.Problems) {
+	return promote.Request{Source: source, Target: target, Given: given, Environment: plugin.EnvironmentOf}.Promote([]resource.Key{key})
+}
 
 func TestPromote_MatchesUpstreamsWithoutAnIDByName(t *testing.T) {
 	key := resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: "shop"}
@@ -19,7 +24,7 @@ func TestPromote_MatchesUpstreamsWithoutAnIDByName(t *testing.T) {
 		}
 		return promote.Objects{key: {Kind: &musterv1.Resource_Service{Service: s}}}
 	}
-	puts, problems := promote.Promote([]resource.Key{key}, group(".staging", "green", "red"), group(".production", "blue", "green"), nil)
+	puts, problems := promoteOne(key, group(".staging", "green", "red"), group(".production", "blue", "green"), nil)
 	if got := puts[0].GetService().GetUpstreams()[0].GetNodes()[0].GetHost(); got != "green.production" {
 		t.Errorf("green got the node %s", got)
 	}
@@ -45,7 +50,7 @@ func TestPromote_KeepsTheTargetsReferencesToSecrets(t *testing.T) {
 		{staging, "", production, production},
 		{staging, "", "", ""},
 	} {
-		puts, problems := promote.Promote([]resource.Key{key}, group(c.source), group(c.target), group(c.given))
+		puts, problems := promoteOne(key, group(c.source), group(c.target), group(c.given))
 		got := puts[0].GetPluginConfig().GetPlugins()["csrf"].GetFields()["key"].GetStringValue()
 		if refused := len(problems) > 0; refused != (c.want == "") || (!refused && got != c.want) {
 			t.Errorf("%+v: got %q and the problems %v", c, got, problems)
@@ -59,7 +64,7 @@ func TestPromote_ANewUpstreamKeepsTheSourcesScheme(t *testing.T) {
 		u := &musterv1.Upstream{Scheme: scheme, Nodes: []*musterv1.Node{{Host: host}}}
 		return promote.Objects{key: {Kind: &musterv1.Resource_Service{Service: &musterv1.Service{Id: key.ID, Upstream: u}}}}
 	}
-	puts, problems := promote.Promote([]resource.Key{key}, group("https", "staging"), nil, group("", "production"))
+	puts, problems := promoteOne(key, group("https", "staging"), nil, group("", "production"))
 	if u := puts[0].GetService().GetUpstream(); u.GetScheme() != "https" || len(problems) > 0 {
 		t.Errorf("got %v and the problems %v", u, problems)
 	}
@@ -82,7 +87,7 @@ func TestVariants_IgnoreWhatAPromotionKeeps(t *testing.T) {
 		}
 	}
 	got := ""
-	for _, variants := range promote.Variants(groups) {
+	for _, variants := range promote.Variants(plugin.EnvironmentOf, groups) {
 		got += variants[key]
 	}
 	if want := "ABACDEFGHIJKLMNOPQRSTUVWXYZ??"; got != want {
@@ -99,7 +104,7 @@ func TestVariants_AnIssuerBelongsToItsGroup(t *testing.T) {
 		resource.Normalize(r)
 		groups = append(groups, promote.Objects{key: r})
 	}
-	if v := promote.Variants(groups); v[1][key] != v[0][key] || v[2][key] != v[0][key] {
+	if v := promote.Variants(plugin.EnvironmentOf, groups); v[1][key] != v[0][key] || v[2][key] != v[0][key] {
 		t.Errorf("got %v", v)
 	}
 }

@@ -19,6 +19,9 @@ func Kinds() []musterv1.Kind {
 	return []musterv1.Kind{musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_GLOBAL_RULE, musterv1.Kind_KIND_CUSTOM_PLUGIN}
 }
 
+// Promotes reports whether a kind is one of [Kinds].
+func Promotes(kind musterv1.Kind) bool { return slices.Contains(Kinds(), kind) }
+
 // Objects are objects by key.
 type Objects map[resource.Key]*musterv1.Resource
 
@@ -28,7 +31,7 @@ func Select(source Objects, named []resource.Key) []resource.Key {
 	var keys []resource.Key
 	for key, r := range source {
 		service := resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetRoute().GetServiceId()}
-		if !slices.Contains(Kinds(), key.Kind) || (len(named) > 0 && !slices.Contains(named, key) && !slices.Contains(named, service)) {
+		if !Promotes(key.Kind) || (len(named) > 0 && !slices.Contains(named, key) && !slices.Contains(named, service)) {
 			continue
 		}
 		keys = append(keys, key)
@@ -41,37 +44,42 @@ func Select(source Objects, named []resource.Key) []resource.Key {
 	return slices.Compact(keys)
 }
 
-// Promote returns the selected objects as the target is to have them. source and target have masked secrets.
-// Each field that belongs to an environment comes from the object in given, or else from that in target; the problems say
+// Promote returns the selected objects as the target is to have them.
+// Each field that belongs to an environment comes from the given object, or else from that in the target; the problems say
 // where neither has it. Those that are warnings do not prevent the promotion.
-func Promote(keys []resource.Key, source, target, given Objects) (puts []*musterv1.Resource, problems resource.Problems) {
+func (r Request) Promote(keys []resource.Key) (puts []*musterv1.Resource, problems resource.Problems) {
+	source, target, given := r.Source, r.Target, r.Given
 	own := addresses(target)
 	foreign := addresses(source).without(own)
 	for _, key := range keys {
-		l := &localizer{foreign: foreign, own: own}
-		r := l.object(proto.CloneOf(source[key]), given[key], target[key])
+		l := &localizer{environment: r.Environment, foreign: foreign, own: own}
+		put := l.object(proto.CloneOf(source[key]), given[key], target[key])
 		if given[key] != nil {
-			r, _, _ = resource.Unmask(r, given[key])
+			put, _, _ = resource.Unmask(put, given[key])
 		}
-		r, _, secrets := resource.Unmask(r, target[key]) // the server fills in the masks that remain
+		put, _, secrets := resource.Unmask(put, target[key]) // the server fills in the masks that remain
 		for _, path := range slices.Compact(slices.Sorted(slices.Values(append(l.missing, secrets...)))) {
-			problems = append(problems, resource.Problem{Object: key, Path: path, Code: resource.CodeRequired, Message: "is never copied, and the target has none"})
+			problems = append(problems, missing(key, path))
 		}
 		for _, path := range slices.Sorted(slices.Values(l.omitted)) {
-			problems = append(problems, resource.Problem{Object: key, Path: path, Warning: true, Message: "is left out, because the target has none; -f can give it"})
+			problems = append(problems, resource.Problem{Object: key, Path: path, Code: resource.CodeRequired, Warning: true, Message: "is left out, because the target has none"})
 		}
-		puts, problems = append(puts, r), append(problems, addressesInCode(r, foreign)...)
+		puts, problems = append(puts, put), append(problems, addressesInCode(put, foreign)...)
 	}
-	return puts, slices.Concat(problems, borrowed(given, foreign))
+	return puts, slices.Concat(problems, r.borrowed(foreign))
+}
+
+func missing(key resource.Key, path string) resource.Problem {
+	return resource.Problem{Object: key, Path: path, Code: resource.CodeRequired, Message: "is never copied, and the target has none"}
 }
 
 // borrowed warns of given objects with the source's own addresses, as in a copy of its file. The groups may share
 // a node on purpose, so that is no error.
-func borrowed(given Objects, foreign addressSet) (warnings resource.Problems) {
-	for _, key := range slices.SortedFunc(maps.Keys(given), compareKeys) {
-		for _, address := range slices.Sorted(maps.Keys(addresses(Objects{key: given[key]}))) {
+func (r Request) borrowed(foreign addressSet) (warnings resource.Problems) {
+	for _, key := range slices.SortedFunc(maps.Keys(r.Given), compareKeys) {
+		for _, address := range slices.Sorted(maps.Keys(addresses(Objects{key: r.Given[key]}))) {
 			if foreign[address] {
-				warnings = append(warnings, resource.Problem{Object: key, Warning: true, Message: "the file has " + address + ", which so far only the source uses"})
+				warnings = append(warnings, resource.Problem{Object: key, Warning: true, Message: r.GivenAs + " has " + address + ", which so far only the source uses"})
 			}
 		}
 	}
@@ -109,6 +117,7 @@ func namesakes(keys []resource.Key, source, target Objects) (problems resource.P
 
 // localizer replaces what belongs to the source's environment in one object.
 type localizer struct {
+	environment Environment
 	// foreign holds the hosts and the addresses of nodes that only the source has, and own those of the target.
 	foreign, own addressSet
 	// missing and omitted list the required and the optional fields for which the target has no value.
