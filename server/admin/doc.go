@@ -1,6 +1,6 @@
 // Package admin implements the gRPC API muster.v1 of the admin port: AccessService, AdminService,
 // AuthorityService, ClusterService, ConsoleService, FleetService, InspectService, JoinTokenService, LevelService, TopService,
-// RevertService and RolloutService.
+// PromotionService, RevertService and RolloutService.
 //
 // A commit passes these checks, up to the first that fails. Problems of its objects are reported together,
 // as field violations with a path in the request (`changes[3].put.route.uris[0]`):

@@ -204,6 +204,7 @@ func (s *Service) Register(r grpc.ServiceRegistrar) {
 	musterv1.RegisterRolloutServiceServer(r, s)
 	musterv1.RegisterLevelServiceServer(r, levelService{s: s})
 	musterv1.RegisterRevertServiceServer(r, revertService{s: s})
+	musterv1.RegisterPromotionServiceServer(r, promotionService{s: s})
 	musterv1.RegisterAcmeServiceServer(r, acmeService{s: s})
 	musterv1.RegisterTopServiceServer(r, topService{s: s})
 }

@@ -195,7 +195,7 @@ var spaces = regexp.MustCompile(`\s+`) // protojson varies its spaces
 func TestTenants_NoCallReadsOrChangesAnotherGroup(t *testing.T) {
 	h := tenants(t)
 	var methods []protoreflect.MethodDescriptor
-	for _, name := range []string{"AdminService", "FleetService", "ClusterService", "AccessService", "JoinTokenService", "AuthorityService", "ConsoleService"} {
+	for _, name := range []string{"AdminService", "FleetService", "ClusterService", "AccessService", "JoinTokenService", "AuthorityService", "ConsoleService", "PromotionService"} {
 		d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName("muster.v1." + name))
 		if err != nil {
 			t.Fatal(err)

@@ -176,6 +176,9 @@ InspectService/GetDataPlane       viewer viewer
 InspectService/DescribeObject     viewer viewer
 InspectService/GetUpstreamStatus  viewer viewer
 RevertService/Revert              editor editor
+PromotionService/PlanPromotion    editor editor
+PromotionService/ListPromotionTargets viewer viewer
+PromotionService/ListVariants     viewer viewer
 AcmeService/ListAcmeNames         viewer viewer
 AcmeService/RenewAcmeName         editor editor
 AcmeService/ExportAcmeSsls        admin  -

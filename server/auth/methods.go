@@ -108,6 +108,11 @@ var needs = map[string]need{
 
 	"/muster.v1.RevertService/Revert": {inGroup, Action{Write, KindAny}},
 
+	// The method checks that the caller may read the source.
+	"/muster.v1.PromotionService/PlanPromotion":        {inGroup, Action{Write, KindAny}},
+	"/muster.v1.PromotionService/ListPromotionTargets": {inGroup, Action{Read, KindAny}},
+	"/muster.v1.PromotionService/ListVariants":         {inAny, Action{Read, KindAny}},
+
 	"/muster.v1.AcmeService/ListAcmeNames":     {inGroup, Action{Read, KindAny}}, // or all that the caller may see
 	"/muster.v1.AcmeService/RenewAcmeName":     {inGroup, Action{Write, resource.KindName(musterv1.Kind_KIND_SSL)}},
 	"/muster.v1.AcmeService/ExportAcmeSsls":    {inAll, Action{Read, kindIssuer}},
@@ -160,8 +165,9 @@ func (n need) refused(g *musterv1.Grant, request any) (Action, bool) {
 		changes = nil
 		// A repeated apply commits no changes, and must succeed for whoever could make the first.
 		_, commits := request.(*musterv1.CommitRequest)
+		_, plans := request.(*musterv1.PlanPromotionRequest) // its commit decides about the kinds
 		writesSome := func(r *musterv1.Rule) bool { return r.GetVerb() == Write && may(Action{Write, r.GetKind()}) }
-		if !may(n.Action) && (!commits || !slices.ContainsFunc(g.GetRules(), writesSome)) {
+		if !may(n.Action) && (!commits && !plans || !slices.ContainsFunc(g.GetRules(), writesSome)) {
 			return n.Action, true
 		}
 	}

@@ -99,6 +99,10 @@ var routes = []route{
 	{"POST", "/v1/groups/{group}/names", "ConsoleService.GetNames", wholeRequest},
 	{"POST", "/v1/groups/{group}/check-rollbacks", "ConsoleService.CheckRollbacks", wholeRequest},
 
+	{"POST", "/v1/groups/{group}/plan-promotion", "PromotionService.PlanPromotion", wholeRequest},
+	{"GET", "/v1/groups/{group}/resources/{kind}/{id}/promotion-targets", "PromotionService.ListPromotionTargets", ""},
+	{"GET", "/v1/variants/{kind}/{id}", "PromotionService.ListVariants", ""},
+
 	{"GET", "/v1/doctor", "DoctorService.Diagnose", ""},
 	{"GET", "/v1/debug", "DoctorService.GetDebugInfo", ""},
 }
