@@ -146,6 +146,7 @@ func (p promotionService) plan(ctx context.Context, req *musterv1.PlanPromotionR
 	}
 
 	problems, warnings := planned.Problems.Warnings()
+	warnings = append(warnings, routesLeftOut(source, req)...)
 	upstreams, lacking := r.LackedUpstreams(planned)
 	if problems = append(problems, lacking...); len(planned.Taken) > 0 { // no value would help
 		problems = takenProblems(target, planned.Taken)
@@ -169,6 +170,19 @@ func (p promotionService) plan(ctx context.Context, req *musterv1.PlanPromotionR
 }
 
 func firstOf[T any](all []T, most int) []T { return all[:min(len(all), most)] }
+
+// routesLeftOut warns of the routes that a promoted service leaves behind.
+func routesLeftOut(source *state.Group, req *musterv1.PlanPromotionRequest) (warnings resource.Problems) {
+	if req.GetKey().GetKind() != musterv1.Kind_KIND_SERVICE {
+		return nil
+	}
+	for e := range source.View().RoutesOf(req.GetKey().GetId()) {
+		if e.Owner() != req.GetOwner() {
+			warnings = append(warnings, resource.Problem{Object: e.Key, Message: "is not copied, because its owner differs from that of its service"})
+		}
+	}
+	return warnings
+}
 
 func takenProblems(target *state.Group, taken []resource.Key) (problems resource.Problems) {
 	for _, key := range taken {

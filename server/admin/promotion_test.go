@@ -304,6 +304,9 @@ func TestPromotion_CopiesTheObjectsOfOneOwner(t *testing.T) {
 	if got := h.content("g"); err != nil || !strings.Contains(got, `"owned"`) || strings.Contains(got, `"plain"`) {
 		t.Errorf("%v; the target has %s", err, got)
 	}
+	if w := resp.GetWarnings(); len(w) != 1 || w[0].GetField() != "route/plain" {
+		t.Errorf("warnings: %v", w)
+	}
 
 	// Its commit has preconditions, with which it could take the object over.
 	h.write("empty", put(serviceOf("pay", "10.0.0.3")), put(ownedBy("platform", serviceOf("shop", "10.0.0.3"))))
