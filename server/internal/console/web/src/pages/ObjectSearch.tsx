@@ -9,6 +9,7 @@ import { command, plural, rev } from "../format";
 import { summaryOf } from "../group/state";
 import { bodyOf, few, keyOf, labelTexts, ownerOf, sameKey } from "../objects";
 import { ObjectLink } from "../objects/ObjectLink";
+import { driftUrl } from "../promotion/links";
 import { groupUrl, param, revisionUrl } from "../router";
 import { Search } from "../ui/Filters";
 import { Banner, Command, Empty, Header, Loaded, Loading, Panel, Tags } from "../ui/Page";
@@ -134,6 +135,7 @@ function Matches({ rows }: { rows: Match[] }) {
         { title: "Owner", class: "optional", cell: ({ owner }) => owner },
         { title: "Changed", cell: ({ group, revision }) => <a href={revisionUrl(group.id, revision)}>{rev(revision)}</a> },
         { title: "Author", class: "optional muted", cell: ({ author }) => author },
+        { title: "Variants", class: "optional", cell: ({ group, key }) => <a href={driftUrl(group.id, key)}>Compare groups</a> },
       ]}
     />
   );
