@@ -54,7 +54,8 @@ func (r Request) Plan() Plan {
 	maps.Copy(p.After, r.Target)
 	for _, put := range p.Puts {
 		key := resource.KeyOf(put)
-		if p.After[key] = put; r.Target[key] == nil && r.exists(key) {
+		p.After[key] = put
+		if r.Target[key] == nil && r.exists(key) {
 			p.Taken = append(p.Taken, key)
 		}
 	}

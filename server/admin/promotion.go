@@ -148,7 +148,8 @@ func (p promotionService) plan(ctx context.Context, req *musterv1.PlanPromotionR
 	problems, warnings := planned.Problems.Warnings()
 	warnings = append(warnings, routesLeftOut(source, req)...)
 	upstreams, lacking := r.LackedUpstreams(planned)
-	if problems = append(problems, lacking...); len(planned.Taken) > 0 { // no value would help
+	problems = append(problems, lacking...)
+	if len(planned.Taken) > 0 { // no value would help
 		problems = takenProblems(target, planned.Taken)
 	}
 	for _, problem := range firstOf(problems, maxViolations) {

@@ -210,7 +210,8 @@ func TestPromotion_RefusesASourceInARollout(t *testing.T) {
 	h := newPromotions(t)
 	h.stored(starting(put(serviceOf("other", "10.0.0.1"))))
 	_, err := h.PlanPromotion(h.as(adminKey), &musterv1.PlanPromotionRequest{Source: "g", Group: "staging", Key: shopKey})
-	if wantCode(t, err, codes.FailedPrecondition, ReasonRefused); !strings.Contains(err.Error(), "group g is in rollout 2") {
+	wantCode(t, err, codes.FailedPrecondition, ReasonRefused)
+	if !strings.Contains(err.Error(), "group g is in rollout 2") {
 		t.Error(err)
 	}
 }
