@@ -9,9 +9,10 @@ import { DataPlanes } from "./fleet/DataPlanes";
 import { Topology } from "./fleet/Topology";
 import { clockTime } from "./format";
 import { GroupPage } from "./group/GroupPage";
-import { NewGroup } from "./group/Settings";
+import { NewGroup } from "./group/NewGroup";
 import { Access } from "./pages/Access";
 import { Audit } from "./pages/Audit";
+import { NewTenant } from "./pages/NewTenant";
 import { ObjectSearch } from "./pages/ObjectSearch";
 import { Overview } from "./pages/Overview";
 import { SignIn } from "./pages/SignIn";
@@ -189,6 +190,8 @@ function View() {
       return <Overview />;
     case "new-group":
       return <NewGroup />;
+    case "new-tenant":
+      return <NewTenant />;
     case "data-planes":
       return (
         <>

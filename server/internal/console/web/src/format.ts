@@ -62,12 +62,13 @@ export function quote(word: string): string {
 /** Quotes a value of a flag that takes a list, which muster reads as CSV. */
 export const listItem = (value?: string) => (value && /[",]/.test(value) ? `"${value.replaceAll('"', '""')}"` : value);
 
-/** A command's argument. A pair is a flag, which is left out if its value is undefined. */
-export type Argument = string | false | undefined | [flag: string, value: string | undefined];
+/** A command's argument. A list is a flag. A pair is left out if its value is undefined. */
+export type Argument = string | false | undefined | [flag: string] | [flag: string, value: string | undefined];
 
 /** Returns a command line of muster. */
 export function command(name: string, ...args: Argument[]): string {
-  const wordsOf = (arg: Argument) => (Array.isArray(arg) ? (arg[1] === undefined ? [] : [arg[0], arg[1]]) : arg || []);
+  const wordsOf = (arg: Argument) =>
+    Array.isArray(arg) ? (arg.length === 1 ? arg : arg[1] === undefined ? [] : [arg[0], arg[1]]) : arg || [];
   const operands = args.filter((arg) => typeof arg === "string");
   // An id may start with a hyphen.
   const words = operands.some((operand) => operand.startsWith("-"))

@@ -14,6 +14,7 @@ interface Place {
 export const sections = new Map<string, Place>([
   ["", { title: "Overview", manual: "docs/change/console.md" }],
   ["new-group", { title: "New group", manual: "docs/reference/objects.md#group", below: "" }],
+  ["new-tenant", { title: "New tenant", manual: "docs/change/console-tasks.md#adding-a-tenant", below: "" }],
   ["search", { title: "Search", manual: "docs/change/many-groups.md" }],
   ["data-planes", { title: "Data planes", manual: "docs/operate/data-planes.md" }],
   ["topology", { title: "Topology", manual: "docs/operate/relays.md" }],
@@ -28,6 +29,11 @@ export const groupViews = new Map<string, Place>([
   ["add", { title: "Add an object", manual: "docs/change/console-tasks.md", below: "objects" }],
   ["replace", { title: "Replace", manual: "docs/change/console-tasks.md", below: "objects" }],
   ["revoke", { title: "Revoke a key", manual: "docs/change/console-tasks.md#consumers-and-keys", below: "objects" }],
+  [
+    "promote",
+    { title: "Publish to another group", manual: "docs/change/console-tasks.md#publishing-to-another-group", below: "objects" },
+  ],
+  ["drift", { title: "Compare groups", manual: "docs/change/console-tasks.md#comparing-groups", below: "objects" }],
   ["traffic", { title: "Traffic", manual: "docs/traffic/observability.md#live-traffic" }],
   ["plugins", { title: "Plugins", manual: "docs/reference/plugins.md" }],
   ["history", { title: "History", manual: "docs/reference/cli.md#muster-history" }],

@@ -365,7 +365,7 @@ test("people see only the forms that their role allows", async () => {
     await offered(viewer, `default${path}`, []);
   await open("default/add/service", viewer);
   await see(viewer, "Your role does not allow changes here.");
-  assert.ok(await button(viewer, "Review changes").isDisabled());
+  assert.equal(await button(viewer, "Review changes").count(), 0);
   await open("default/revoke/credential?id=ann/c", viewer);
   await see(viewer, "You cannot revoke this key");
 

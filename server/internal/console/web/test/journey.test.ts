@@ -123,7 +123,7 @@ test("a service goes from an empty cluster to production, and a bad change is un
   await page.getByLabel("Target group").selectOption("production");
   await fill(page, { Hosts: production.host, Nodes: nodeOf(production) });
   await button(page, "Review changes").click();
-  await see(page, /Consumers.* not copied/);
+  await see(page, "The target needs its own.");
   await button(page, "Publish").click();
   await page.waitForURL("**/groups/production/**");
   await link(rows(page, "Routes"), "shop").click();

@@ -16,7 +16,9 @@ export const diagnose = () => get<t.Diagnosis>("doctor");
 export const audit = (query: Query) => get<t.AuditRecords>("audit", query);
 
 export const getGroup = (group: string) => get<t.GroupResponse>(path`groups/${group}`);
-export const createGroup = (group: t.Group) => post<t.GroupResponse>("groups", group);
+export const createGroup = (group: t.Group, request_id?: string) =>
+  call<t.GroupResponse>("POST", "groups", { body: group, query: { request_id } });
+export const setQuota = (group: string, changed: t.Quota) => call("PATCH", path`groups/${group}/quota`, { body: changed });
 /** Replaces the fields that `changed` has, unless the settings are no longer those of `read`. */
 export const updateGroup = (read: t.Group, changed: t.Group) =>
   call<t.UpdatedGroup>("PATCH", path`groups/${read.id}`, { body: changed, query: { expected_updated_at: read.updated_at } });
@@ -36,12 +38,13 @@ export const checkText = (group: string, text: string, reported?: t.TextProblem[
   post<t.CheckedText>(path`groups/${group}/check-text`, { text, reported });
 export const describe = (group: string, changes: t.ResourceChange[]) =>
   post<t.Descriptions>(path`groups/${group}/describe-changes`, { changes });
-export const schema = (group: string) => get<t.Schema>(path`groups/${group}/schema`);
+export const schema = (group: string, known_version?: string) => get<t.Schema>(path`groups/${group}/schema`, { known_version });
 export const names = (group: string, ids: string[]) => post<t.Names>(path`groups/${group}/names`, { ids });
 export const checkRollbacks = (group: string, revisions: string[]) =>
   post<t.RollbackRefusals>(path`groups/${group}/check-rollbacks`, { revisions });
 export const commit = (group: string, req: t.CommitRequest) => post<t.CommitResponse>(path`groups/${group}/commit`, req);
-export const rollback = (group: string, req: t.RollbackRequest) => post<t.CommitResponse>(path`groups/${group}/rollback`, req);
+export const rollback = (group: string, req: t.RollbackRequest) => post<t.RollbackResponse>(path`groups/${group}/rollback`, req);
+export const revert = (group: string, req: t.RevertRequest) => post<t.RevertResponse>(path`groups/${group}/revert`, req);
 export const rollout = (group: string, id?: string) => get<t.RolloutStatus>(path`groups/${group}/rollout`, { id });
 export const changeRollout = (group: string, req: t.RolloutChange) => post(path`groups/${group}/rollout`, req);
 export const trace = (group: string, req: t.TraceRequest) => post<t.Trace>(path`groups/${group}/trace`, req);
@@ -49,6 +52,13 @@ export const describeObject = (group: string, kind: string, id: string) =>
   get<t.ObjectDescription>(path`groups/${group}/resources/${kind}/${id}/description`);
 export const acmeNames = (group: string) => get<t.AcmeNames>(path`groups/${group}/acme/names`);
 export const upstreamStatus = (group: string) => get<t.UpstreamStatus>(path`groups/${group}/upstream-status`);
+
+export const planPromotion = (target: string, req: t.PromotionRequest) =>
+  post<t.Promotion>(path`groups/${target}/plan-promotion`, req);
+export const promotionTargets = (group: string, kind: string, id: string) =>
+  get<t.PromotionTargets>(path`groups/${group}/resources/${kind}/${id}/promotion-targets`);
+export const variants = (kind: string, id: string, groups?: string[]) =>
+  get<t.Variants>(path`variants/${kind}/${id}`, { groups });
 
 /** Lists the data planes of a group, or of all groups. */
 export const dataPlanes = (group: string | undefined, query: Query) =>
@@ -59,7 +69,8 @@ export const dataPlane = (group: string, id: string) => get<t.DataPlaneDetails>(
 export const forgetDataPlane = (group: string, id: string) => remove(path`groups/${group}/data-planes`, { id });
 
 export const apiKeys = () => get<t.ApiKeys>("api-keys");
-export const createApiKey = (key: t.ApiKey) => post("api-keys", key);
+export const createApiKey = (key: t.ApiKey, request_id?: string) =>
+  call("POST", "api-keys", { body: key, query: { request_id } });
 export const revokeApiKey = (name: string) => remove(path`api-keys/${name}`);
 export const joinTokens = () => get<t.JoinTokens>("join-tokens");
 export const createJoinToken = (req: t.JoinTokenRequest) => post<t.CreatedJoinToken>("join-tokens", req);

@@ -25,10 +25,13 @@ export function setToken(value: string | null) {
 
 /** The gRPC status codes that the console handles. */
 export const Code = {
+  InvalidArgument: 3,
   NotFound: 5,
+  AlreadyExists: 6,
   PermissionDenied: 7,
   FailedPrecondition: 9,
   Aborted: 10,
+  OutOfRange: 11,
   Unavailable: 14,
   Unauthenticated: 16,
 } as const;
@@ -36,18 +39,24 @@ export const Code = {
 interface Status {
   code?: number;
   message?: string;
-  details?: { field_violations?: { field?: string; description?: string; localized_message?: { message?: string } }[] }[];
+  details?: {
+    metadata?: Record<string, string>;
+    field_violations?: { field?: string; description?: string; localized_message?: { message?: string } }[];
+  }[];
 }
 
 export class ApiError extends Error {
   readonly code: number;
   /** The fields of the request that are at fault. */
   readonly problems: TextProblem[];
+  /** What the server adds for programs, depending on the error. */
+  readonly metadata: Record<string, string | undefined>;
 
   constructor(status: Status, problems = violationsOf(status)) {
     super(status.message);
     this.code = status.code ?? 0;
     this.problems = problems;
+    this.metadata = status.details?.find(({ metadata }) => metadata)?.metadata ?? {};
   }
 }
 

@@ -11,7 +11,9 @@ import type * as group from "../gen/muster/v1/group_pb";
 import type * as inspect from "../gen/muster/v1/inspect_pb";
 import type * as join from "../gen/muster/v1/join_pb";
 import type * as objects from "../gen/muster/v1/objects_pb";
+import type * as promotion from "../gen/muster/v1/promotion_pb";
 import type * as resources from "../gen/muster/v1/resources_pb";
+import type * as revert from "../gen/muster/v1/revert_pb";
 import type * as rollout from "../gen/muster/v1/rollout_pb";
 
 type SnakeCase<S> = S extends `${infer C}${infer Rest}`
@@ -40,6 +42,8 @@ export type StoredObject = Api<admin.GetResourceResponseJson>;
 export type Resources = Api<admin.ListResourcesResponseJson>;
 export type Revisions = Api<admin.ListRevisionsResponseJson>;
 export type RollbackRequest = Api<admin.RollbackRequestJson>;
+export type RollbackResponse = Api<admin.RollbackResponseJson>;
+export type KeptOwner = Api<admin.KeptOwnerJson>;
 export type ServerInfo = Api<admin.GetServerInfoResponseJson>;
 
 export type AuditRecords = Api<audit.ListAuditRecordsResponseJson>;
@@ -58,6 +62,7 @@ export type RollbackRefusals = Api<text.CheckRollbacksResponseJson>;
 export type Schema = Api<text.GetSchemaResponseJson>;
 export type SchemaField = Api<text.SchemaFieldJson>;
 export type SchemaObject = Api<text.SchemaObjectJson>;
+export type RevertOffer = Api<text.RevertOfferJson>;
 export type TextProblem = Api<text.TextProblemJson>;
 
 export type Block = Api<fleet.DataPlaneBlockJson>;
@@ -71,6 +76,8 @@ export type Summary = Api<fleet.GroupSummaryJson>;
 export type SummaryUpdate = Api<fleet.WatchGroupSummariesResponseJson>;
 
 export type Group = Api<group.GroupJson>;
+export type Quota = Api<group.QuotaJson>;
+export type Revision = Api<group.RevisionJson>;
 export type ResourceChange = Api<group.ResourceChangeJson>;
 
 export type DataPlaneDetails = Api<inspect.GetDataPlaneResponseJson>;
@@ -85,6 +92,9 @@ export type CreatedJoinToken = Api<join.CreateJoinTokenResponseJson>;
 export type JoinTokenRequest = Api<join.CreateJoinTokenRequestJson>;
 export type JoinTokens = Api<join.ListJoinTokensResponseJson>;
 
+export type RevertRequest = Api<revert.RevertRequestJson>;
+export type RevertResponse = Api<revert.RevertResponseJson>;
+
 export type Rollout = Api<rollout.RolloutJson>;
 export type RolloutChange = Api<rollout.ChangeRolloutRequestJson>;
 export type RolloutEvent = Api<rollout.RolloutEventJson>;
@@ -97,6 +107,13 @@ export type RouteTraffic = Api<rollout.RouteTrafficJson>;
 
 export type Health = objects.HealthJson;
 export type ObjectSummary = Api<objects.ObjectSummaryJson>;
+
+export type Promotion = Api<promotion.PlanPromotionResponseJson>;
+export type PromotionProblem = Api<promotion.PromotionProblemJson>;
+export type PromotionRequest = Api<promotion.PlanPromotionRequestJson>;
+export type PromotionTargets = Api<promotion.ListPromotionTargetsResponseJson>;
+export type Variant = Api<promotion.VariantJson>;
+export type Variants = Api<promotion.ListVariantsResponseJson>;
 
 export type Resource = Api<resources.ResourceJson>;
 export type ResourceKey = Api<resources.ResourceKeyJson>;

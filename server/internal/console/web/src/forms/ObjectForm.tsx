@@ -117,6 +117,7 @@ function Filling({ group, title, restriction, propose, fields, onChange, tabs, c
     }
     setReviewed({ ...written, edits });
   }
+  const edit = async (values: Values) => onEdit(await textOf(await propose(values)));
   const fieldOf = (path: string) => {
     const [first = ""] = path.replace(/^changes\[\d+\]\.put\.\w+\.?/, "").split(/[.[]/);
     return Object.hasOwn(fields, first) ? fields[first] : undefined;
@@ -128,10 +129,10 @@ function Filling({ group, title, restriction, propose, fields, onChange, tabs, c
       <Panel title={title} actions={tabs}>
         {restriction && <p class="toolbar muted">Read-only. {restriction}</p>}
         <Form
-          submit="Review changes"
+          submit={restriction ? undefined : "Review changes"}
           disabled={restriction !== ""}
           fieldOf={fieldOf}
-          secondary={{ label: "Edit as YAML", run: async (values) => onEdit(await textOf(await propose(values))) }}
+          secondary={restriction ? undefined : { label: "Edit as YAML", run: edit }}
           onChange={(values) => {
             setEdits((count) => count + 1);
             onChange?.(values);

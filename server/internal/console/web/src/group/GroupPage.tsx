@@ -12,19 +12,23 @@ import { AddObject, ReplaceSecret } from "../forms/views";
 import { labelTexts } from "../objects";
 import { Named } from "../objects/Named";
 import { groupViews, tabPath } from "../places";
+import { Drift } from "../promotion/Drift";
+import { Promote } from "../promotion/Promote";
 import { RolloutMark } from "../rollout/marks";
 import { RolloutPage } from "../rollout/RolloutPage";
 import { groupUrl, pageUrl, param, revisionUrl, unsaved } from "../router";
 import { TrafficPage } from "../traffic/TrafficPage";
 import { Banner, Empty, Header, Loading, Tags } from "../ui/Page";
 import { Share } from "../ui/Status";
-import { History, RevisionDiff, Rollback } from "./History";
+import { History, RevisionDiff } from "./History";
 import { NewObject, ObjectPage } from "./ObjectPage";
 import { Objects } from "./Objects";
 import { Plugins } from "./Plugins";
 import { Problems } from "./Problems";
+import { Rollback } from "./Rollback";
 import { Settings } from "./Settings";
 import { TracePage } from "./Trace";
+import { Undo } from "./Undo";
 
 const tabs = [...groupViews].filter(([, { below }]) => !below);
 
@@ -102,6 +106,10 @@ function View({ id, group, path: [view = "objects", first, ...rest] }: { id: str
       return <ReplaceSecret key={param("id")} group={id} kind={first} />;
     case "revoke":
       return <RevokeKey key={param("id")} group={id} kind={first} />;
+    case "promote":
+      return <Promote group={id} />;
+    case "drift":
+      return <Drift group={id} />;
     case "plugins":
       return <Plugins group={id} />;
     case "history":
@@ -109,6 +117,8 @@ function View({ id, group, path: [view = "objects", first, ...rest] }: { id: str
         <RevisionDiff group={id} />
       ) : first === "rollback" ? (
         <Rollback group={id} />
+      ) : first === "undo" ? (
+        <Undo group={id} />
       ) : (
         <History group={id} />
       );

@@ -15,6 +15,7 @@ import { CodePanels } from "../objects/Code";
 import { HealthMark, toneOf } from "../objects/Health";
 import { Details, Members, OwnHistory } from "../objects/Relations";
 import { Serving } from "../objects/Serving";
+import { OtherGroups } from "../promotion/links";
 import { mayReplace, rolloutUrl, useStagedIn } from "../rollout/marks";
 import { groupUrl, navigate, param, revisionUrl, unsaved } from "../router";
 import { TrafficPanel } from "../traffic/TrafficPanel";
@@ -138,6 +139,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
               Trace a request
             </a>
           )}
+          <OtherGroups group={group} of={key} />
           {mayDelete && (
             <button type="button" disabled={edited || deleting || Boolean(readOnly.value)} onClick={() => setDeleting(true)}>
               Delete…

@@ -1,4 +1,5 @@
 // Every change of objects passes through here: a dry run, its diff, and only then the real request.
+import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useAction, useCan } from "../api/hooks";
@@ -21,11 +22,13 @@ interface Props {
   danger?: boolean;
   /** Set if the effect depends on the whole group, which then must not change after the dry run. */
   wholeGroup?: boolean;
-  /** Set for a rollback, which is never staged and so needs no emergency fix. */
+  /** Offers no emergency fix: a rollback is never staged, and a promotion would keep values that the abort discards. */
   unstaged?: boolean;
   send: (options: SendOptions) => Promise<CommitResponse>;
   onCancel: () => void;
   onDone: (response: CommitResponse) => void;
+  /** Shown above the warnings and the changes. */
+  children?: ComponentChildren;
 }
 
 /** Returns what a review depends on and no precondition covers: a restore reuses revisions, and a plan has none. */
@@ -51,7 +54,7 @@ function Totals({ changes }: { changes: ResourceChange[] }) {
   );
 }
 
-export function Review({ group, title, submit, danger, wholeGroup, unstaged, send, onCancel, onDone }: Props) {
+export function Review({ group, title, submit, danger, wholeGroup, unstaged, send, onCancel, onDone, children }: Props) {
   // The request id makes a second click safe when the outcome of the first is unknown.
   const [plan, setPlan] = useState<CommitResponse & { requestId: string; group?: Group; aborts?: string; replaces?: string }>();
   // An emergency fix, as with --now.
@@ -160,6 +163,7 @@ export function Review({ group, title, submit, danger, wholeGroup, unstaged, sen
           </Banner>
         )}
         {planning.busy && <Loading />}
+        {plan && children}
         <Warnings of={plan?.warnings} />
         {plan && changes.length === 0 && <Empty title="Nothing would change" />}
         {changes.length > 0 && (

@@ -1,7 +1,7 @@
 import { type ComponentChildren, createContext, type InputHTMLAttributes } from "preact";
 import { useContext, useId, useLayoutEffect, useRef } from "preact/hooks";
 import { useAction } from "../api/hooks";
-import { ApiError } from "../api/http";
+import { ApiError, Code } from "../api/http";
 import { readOnly } from "../api/live";
 import type { TextProblem } from "../api/types";
 import { capitalize } from "../format";
@@ -14,11 +14,18 @@ export const valuesOf = (form: HTMLFormElement) => Object.fromEntries(new FormDa
 /** Returns an error that a form shows at the field with this name. */
 export const fieldError = (field: string, message: string) => new ApiError({ message }, [{ field, message }]);
 
+/** Returns the problems of an error. That something exists already is one of the field that names it. */
+function problemsOf(error: unknown): TextProblem[] {
+  if (!(error instanceof ApiError)) return [];
+  return error.code === Code.AlreadyExists ? [{ field: error.metadata.field, message: error.message }] : error.problems;
+}
+
 /** The problems of the last submission, each with the name of its form field. */
 const FieldProblems = createContext<TextProblem[]>([]);
 
 interface FormProps {
-  submit: string;
+  /** Absent for a form that the caller can only read. */
+  submit?: string;
   onSubmit: (values: Values) => Promise<unknown>;
   onChange?: (values: Values) => void;
   /** Returns the form field for a field that the server has refused. By default they have the same name. */
@@ -39,7 +46,7 @@ export function Form({ submit, onSubmit, onChange, fieldOf, secondary, reads, da
   const blocked = reads ? "" : readOnly.value;
   const placed: TextProblem[] = [];
   const unplaced: TextProblem[] = [];
-  for (const problem of action.error instanceof ApiError ? action.error.problems : []) {
+  for (const problem of problemsOf(action.error)) {
     const field = fieldOf?.(problem.field ?? "") ?? problem.field ?? "";
     if (form.current?.elements.namedItem(field)) placed.push({ ...problem, field });
     else unplaced.push(problem);
@@ -68,14 +75,16 @@ export function Form({ submit, onSubmit, onChange, fieldOf, secondary, reads, da
       </FieldProblems.Provider>
       <Failure error={rest} />
       <div class="inline">
-        <button
-          type="submit"
-          class={danger ? "danger" : "primary"}
-          disabled={disabled || action.busy || Boolean(blocked)}
-          title={blocked}
-        >
-          {submit}
-        </button>
+        {submit && (
+          <button
+            type="submit"
+            class={danger ? "danger" : "primary"}
+            disabled={disabled || action.busy || Boolean(blocked)}
+            title={blocked}
+          >
+            {submit}
+          </button>
+        )}
         {secondary && (
           <button type="button" disabled={disabled || action.busy} onClick={() => run(secondary.run)}>
             {secondary.label}
