@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/musterhq/muster/internal/display"
 	"github.com/musterhq/muster/internal/overlap"
@@ -246,19 +247,26 @@ func (p promotionService) ListPromotionTargets(ctx context.Context, req *musterv
 	if !promote.Promotes(key.Kind) {
 		return resp, nil
 	}
-	writes := map[auth.Action]bool{}
-	for _, selected := range promote.Select(partOf(source, e.Owner()), []resource.Key{key}) {
-		writes[auth.Action{Verb: auth.Write, Kind: resource.KindName(selected.Kind)}] = true
-	}
+	// This reads the whole group, which most callers do not need: they may write every kind in a group, or none.
+	kinds := sync.OnceValue(func() map[musterv1.Kind]bool {
+		kinds := map[musterv1.Kind]bool{}
+		for _, selected := range promote.Select(partOf(source, e.Owner()), []resource.Key{key}) {
+			kinds[selected.Kind] = true
+		}
+		return kinds
+	})
 	caller, _ := auth.FromContext(ctx)
 	writer, tx := caller.ForOwner(e.Owner()), &transaction{owner: e.Owner(), editsAll: editsAllGroups(ctx)}
 	for g := range visible(ctx, p.s.cfg.Store.State()) {
 		meta := g.Meta()
-		offered := g.ID() != source.ID() && owner.Selects(e.Owner(), meta) && (tx.enforces() || checkManager(meta, "") == nil)
-		for action := range writes {
-			offered = offered && writer.Allows(action, meta)
+		if g.ID() == source.ID() || !owner.Selects(e.Owner(), meta) || (!tx.enforces() && checkManager(meta, "") != nil) {
+			continue
 		}
-		if offered {
+		refused := func(kind musterv1.Kind) bool {
+			return !writer.Allows(auth.Action{Verb: auth.Write, Kind: resource.KindName(kind)}, meta)
+		}
+		lacked := func(kind musterv1.Kind) bool { return refused(kind) && kinds()[kind] }
+		if !refused(key.Kind) && !slices.ContainsFunc(promote.Kinds(), lacked) {
 			resp.Groups = append(resp.Groups, g.ID())
 		}
 	}

@@ -377,3 +377,23 @@ func TestVariants_OfTheGroupsThatTheCallerSees(t *testing.T) {
 	_, err := h.ListVariants(h.as(adminKey), &musterv1.ListVariantsRequest{Key: cart, Groups: slices.Repeat([]string{"g"}, maxComparedGroups+1)})
 	wantCode(t, err, codes.InvalidArgument, ReasonInvalid)
 }
+
+func TestListVariants_FindsADerivedIDByItsName(t *testing.T) {
+	h := newPromotions(t)
+	const derived = "services: [{name: %s, upstream: {nodes: [{host: a.test}]}, routes: [{name: cart, uris: [/%[1]s]}]}]"
+	h.create(&musterv1.Group{Id: "other"})
+	h.write("other", filePuts(t, derived, "blog")...)
+	puts := filePuts(t, derived, "shop")
+	h.write("empty", puts...)
+	for _, put := range puts {
+		key := resource.KeyOf(put.GetPut())
+		resp, err := h.ListVariants(h.as(adminKey), &musterv1.ListVariantsRequest{Key: key.Proto()})
+		var got []string
+		for _, v := range resp.GetVariants() {
+			got = append(got, v.GetGroup()+" "+v.GetState())
+		}
+		if want := []string{"empty stored", "g stored", "other absent", "staging stored"}; err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: %q, %v; want %q", key, got, err, want)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -30,12 +31,13 @@ func (p promotionService) ListVariants(ctx context.Context, req *musterv1.ListVa
 	if err != nil {
 		return nil, toStatus(err)
 	}
+	name := nameIn(groups, key)
 	resp, objects := &musterv1.ListVariantsResponse{}, make([]promote.Objects, len(groups))
 	for i, g := range groups {
 		if err := ctx.Err(); err != nil {
 			return nil, toStatus(err)
 		}
-		e, status := findVariant(g, key)
+		e, status := findVariant(g, key, name)
 		v := &musterv1.Variant{Group: g.ID(), State: status}
 		if e != nil {
 			objects[i] = promote.Objects{key: resource.Redact(e.Resource)}
@@ -75,11 +77,25 @@ func (p promotionService) comparedGroups(ctx context.Context, named []string) (g
 	return groups, nil
 }
 
-// findVariant returns the object that an id or name means in a group, or nil, and its state.
-func findVariant(g *state.Group, key resource.Key) (*state.Entry, string) {
-	found, deleted := meant(g.View(), key), false
+// nameIn returns the name to look for in groups that lack an id. For a derived id that is the name which the first group gives
+// it, with its service's if it is a route; empty if no group has the id.
+func nameIn(groups []*state.Group, key resource.Key) string {
+	if !display.Derived(key) {
+		return key.ID
+	}
+	for _, g := range groups {
+		if e, found := g.View().Get(key); found {
+			return cmp.Or(display.Namer(g.View().DisplayName).WithService(e.Resource), display.Name(e.Resource))
+		}
+	}
+	return ""
+}
+
+// findVariant returns the object that an id or else a name means in a group, or nil, and its state.
+func findVariant(g *state.Group, key resource.Key, name string) (*state.Entry, string) {
+	found, deleted := meant(g.View(), key, name), false
 	if len(found) == 0 && g.Rollout() != nil {
-		found, deleted = meant(g.Stable().View(), key), true
+		found, deleted = meant(g.Stable().View(), key, name), true
 	}
 	switch len(found) {
 	case 0:
@@ -90,18 +106,18 @@ func findVariant(g *state.Group, key resource.Key) (*state.Entry, string) {
 	return nil, variantAmbiguous
 }
 
-// meant returns the object with an id, or else those with that display name. It does not use the indexes of names: a call
+// meant returns the object with an id, or else those with a display name. It does not use the indexes of names: a call
 // for all groups would build each one, and evict those in use.
-func meant(view state.View, key resource.Key) (found []*state.Entry) {
+func meant(view state.View, key resource.Key, name string) (found []*state.Entry) {
 	if e, exists := view.Get(key); exists {
 		return []*state.Entry{e}
 	}
-	if display.Derived(key) {
+	if name == "" {
 		return nil
 	}
 	names := display.Namer(view.DisplayName)
 	for e := range view.All(key.Kind) {
-		if names.Selects(key.ID, e.Resource) {
+		if names.Selects(name, e.Resource) {
 			found = append(found, e)
 		}
 	}

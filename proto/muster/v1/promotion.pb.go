@@ -476,7 +476,7 @@ func (x *ListPromotionTargetsResponse) GetKey() *ResourceKey {
 
 type ListVariantsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In a group that lacks the id, it is taken as a display name.
+	// In a group that lacks the id, it is taken as a display name. A derived id then stands for the name that it has in another of the groups.
 	Key *ResourceKey `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// Compare only these groups, by id or name, and return their objects; 10 at most. The default is all groups except templates.
 	Groups        []string `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`

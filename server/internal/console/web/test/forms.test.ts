@@ -321,9 +321,7 @@ test("no editor opens with an error", async () => {
     await open(`default/new?kind=${kind}`);
     await see(page, "No problems found in this text");
   }
-  for (const view of ["service", "route", "consumer", "credential", "ssl"]
-    .map((kind) => `add/${kind}`)
-    .concat("replace/ssl?id=two")) {
+  for (const view of ["service", "route", "consumer", "credential"].map((kind) => `add/${kind}`).concat("replace/ssl?id=two")) {
     await open(`default/${view}`);
     await button(page, "Edit as YAML").click();
     await page.getByText("Checking…").waitFor();
@@ -337,6 +335,37 @@ test("no editor opens with an error", async () => {
       view,
     );
   }
+});
+
+test("routes of two services can have one name, and get the ids of a file", async () => {
+  const upstream = { nodes: { [muster.echo]: 1 } };
+  const services = [
+    { name: "east", hosts: ["east.test"], upstream },
+    { id: "west", name: "The west", hosts: ["west.test"], upstream },
+  ];
+  await apply({ services });
+  for (const name of ["east", "west"]) {
+    await open("default/add/route");
+    await fill(page, { Service: name, Name: "admin", Paths: "/billing,/reports" });
+    await publish(page);
+  }
+  const routes = [{ name: "admin", uris: ["/billing", "/reports"] }];
+  assert.doesNotMatch(
+    await apply({ services: services.map((service) => ({ ...service, routes })) }, "--dry-run"),
+    /created|updated/,
+  );
+});
+
+test("a key is shown if the response to publishing it is lost", async () => {
+  await open("default/replace/consumer?id=driver");
+  await button(page, "Review changes").click();
+  await button(page, "Publish").waitFor();
+  await page.route("**/commit", (route) => route.fetch().then(() => route.abort()), { times: 1 });
+  await button(page, "Publish").click();
+  await see(page, "It may have been published");
+  await button(page, "Review changes").click();
+  await see(page, "Nothing would change");
+  await answers(await newKey(), 200);
 });
 
 test("a form starts a rollout in a group with a plan", async () => {
@@ -354,8 +383,7 @@ test("people see only the forms that their role allows", async () => {
   const actions = /^(Add a|New object|Rotate|Revoke|Replace)/;
   const offered = async (page: Page, path: string, want: string[]) => {
     await open(path, page);
-    await page.locator("main .command").last().waitFor();
-    await page.waitForTimeout(300); // an action that should not be there has nothing to wait for
+    await see(page, path.includes("/objects/") ? "No problems found in this text" : "Changed");
     await eventually(async () =>
       assert.deepEqual(await page.locator("main").getByRole("link", { name: actions }).allInnerTexts(), want),
     );
@@ -375,9 +403,16 @@ test("people see only the forms that their role allows", async () => {
   await offered(renewer, "default/objects/consumer/ann", []);
 
   const tenant = await profileOf(await key("pay-team", "--role=editor", "--owner=pay"));
+  let tellOwners = () => {};
+  const ownersKnown = new Promise<void>((resolve) => {
+    tellOwners = resolve;
+  });
+  await tenant.route(/can-i.*owner=pay/, (route) => ownersKnown.then(() => route.continue()));
   await open("default/add/service", tenant);
-  await tenant.getByLabel("Owner").waitFor();
   await fill(tenant, { Name: "pay", Hosts: "pay.test", Nodes: muster.echo });
+  assert.equal(await tenant.locator("main form:invalid").count(), 1);
+  tellOwners();
+  await tenant.locator("main form:valid").waitFor();
   await publish(tenant);
   await link(tenant, "service/pay").click();
   await link(tenant, "Add a route").click();

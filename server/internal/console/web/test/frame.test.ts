@@ -51,17 +51,9 @@ after(async () => {
 });
 
 const views = ["", "new-group", "new-tenant", "data-planes", "topology", "access", "audit"].concat(
-  [
-    "new",
-    "add/service",
-    "plugins",
-    "history",
-    "history/diff?to=1",
-    "rollout",
-    "data-planes",
-    "add-data-plane",
-    "settings",
-  ].map((view) => `groups/${shop}/${view}`),
+  ["new", "add/service", "plugins", "history", "history/diff?to=1", "rollout", "data-planes", "add-data-plane", "settings"].map(
+    (view) => `groups/${shop}/${view}`,
+  ),
 );
 
 async function planePath() {
@@ -95,7 +87,10 @@ test("each view links to a page of the manual that exists", async () => {
   const base = `https://${repository("go.mod").match(/^module (.*)/)?.[1]}/blob/main/`;
   const { plugins } = await muster.api("GET", `groups/${shop}/schema`);
   const targets = plugins.map(({ name }: { name: string }) => `${base}docs/reference/plugins.md#${name}`);
-  for (const view of [...views, ...["objects", "objects/ssl/a", "revoke", "promote", "drift", "upstreams", "trace"].map((view) => `groups/${shop}/${view}`)]) {
+  for (const view of [
+    ...views,
+    ...["objects", "objects/ssl/a", "revoke", "promote", "drift", "upstreams", "trace"].map((view) => `groups/${shop}/${view}`),
+  ]) {
     await open(view);
     targets.push(await link(page, "Manual").getAttribute("href"));
   }

@@ -29,6 +29,7 @@ export const Code = {
   NotFound: 5,
   AlreadyExists: 6,
   PermissionDenied: 7,
+  ResourceExhausted: 8,
   FailedPrecondition: 9,
   Aborted: 10,
   OutOfRange: 11,
@@ -66,6 +67,19 @@ const violationsOf = ({ details = [] }: Status): TextProblem[] =>
     .map((v) => ({ field: v.field, message: v.description, hint: v.localized_message?.message }));
 
 export const hasCode = (error: unknown, code: number) => error instanceof ApiError && error.code === code;
+
+const refusals = [
+  Code.InvalidArgument,
+  Code.NotFound,
+  Code.AlreadyExists,
+  Code.PermissionDenied,
+  Code.ResourceExhausted,
+  Code.FailedPrecondition,
+  Code.Aborted,
+];
+
+/** Reports whether a write that has failed may have happened all the same. */
+export const isUncertain = (error: unknown) => !refusals.some((code) => hasCode(error, code));
 
 export type Query = Record<string, string | string[] | number | boolean | null | undefined>;
 

@@ -27,9 +27,8 @@ async function describe(group: string, ssl: Ssl): Promise<CertificateSummary[]> 
   return descriptions?.[0]?.certificates_after ?? [];
 }
 
-/** Returns the certificate and key of a form, or nothing if both fields are empty. One file may have both. */
+/** Returns the certificate and key of a form. One file may have both. */
 function pairOf({ cert: certText = "", key: keyText = "" }: Values) {
-  if (!certText && !keyText) return undefined;
   const [cert, key] = [certificatesIn(certText), privateKeyIn(keyText.trim() ? keyText : certText)];
   if (!cert) throw fieldError("cert", "This has no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----.");
   if (!key) throw fieldError("key", "This has no private key in PEM, which begins with a line like -----BEGIN PRIVATE KEY-----.");
@@ -131,7 +130,7 @@ export function AddCertificate(props: FormProps) {
       if (!parsed.names) throw fieldError("names", "The certificate has no DNS names. List those that it is served for.");
       snis = parsed.names;
     }
-    const source = pair ?? { acme: values.issuer || "le" };
+    const source = pair ?? { acme: values.issuer };
     return { file: { ssls: [{ snis: snis ?? ["example.com"], labels: ownedBy(values.owner), ...source }] } };
   }
   return (
@@ -159,9 +158,9 @@ export function AddCertificate(props: FormProps) {
 /** Returns an ssl with another certificate at one position, or with an issuer in place of all. */
 function replaced(ssl: Ssl, values: Values): Ssl {
   if (values.issuer) return { ...ssl, cert: undefined, key: undefined, certs: undefined, keys: undefined, acme: values.issuer };
+  if (!values.cert && !values.key) return ssl;
   const pair = pairOf(values);
   const index = Number(values.position ?? 0) - 1;
-  if (!pair) return ssl;
   if (index < 0) return { ...ssl, ...pair, acme: undefined };
   return { ...ssl, certs: ssl.certs?.with(index, pair.cert), keys: ssl.keys?.with(index, pair.key) };
 }

@@ -16,29 +16,33 @@ import { ObjectForm, type Outcome, sendText, textOf } from "./ObjectForm";
 import { ownedBy, readObject, resolve } from "./stored";
 import type { FormProps } from "./views";
 
-/** Returns a key of 192 random bits, the plugins of its credential, and the view that shows it after publishing. */
+/** Returns a key of 192 random bits, the plugins of its credential, and the views of ObjectForm that show it. */
 function useNewKey() {
   const [key] = useState(() =>
     Array.from(crypto.getRandomValues(new Uint8Array(24)), (byte) => byte.toString(16).padStart(2, "0")).join(""),
   );
-  const result = ({ text }: Outcome) =>
+  const shown = (text: string, note: string) =>
     text.includes(key) && (
       <Panel title="The new key">
         <div class="form">
           <p>
-            Copy it now. It is not shown again. Callers send it in the header <code>apikey</code>, unless the route names another.
+            {note} Callers send it in the header <code>apikey</code>, unless the route names another.
           </p>
           <Command text={key} label="New key" prompt={false} />
         </div>
       </Panel>
     );
-  return { key, plugins: { "key-auth": { key } }, result };
+  const views = {
+    result: ({ text }: Outcome) => shown(text, "Copy it now. It is not shown again."),
+    uncertain: (text: string) => shown(text, "It may have been published despite the error, so copy it now."),
+  };
+  return { key, plugins: { "key-auth": { key } }, views };
 }
 
 const generated = <p class="muted">Your browser generates the key, and shows it once after you publish.</p>;
 
 export function AddConsumer(props: FormProps) {
-  const { plugins, result } = useNewKey();
+  const { plugins, views } = useNewKey();
   async function propose({ name, description, owner }: Values) {
     const labels = ownedBy(owner);
     const consumer = { username: (name || "example").trim(), desc: description?.trim() || undefined, labels };
@@ -49,7 +53,7 @@ export function AddConsumer(props: FormProps) {
       {...props}
       fields={{ id: "name", username: "name", consumer: "name", desc: "description" }}
       propose={propose}
-      result={result}
+      {...views}
     >
       <Field
         label="Name"
@@ -66,7 +70,7 @@ export function AddConsumer(props: FormProps) {
 }
 
 export function AddKey(props: FormProps) {
-  const { plugins, result } = useNewKey();
+  const { plugins, views } = useNewKey();
   async function propose({ consumer = "", name }: Values) {
     const found = consumer ? await resolve(props.group, "consumer", "consumer", consumer.trim()) : undefined;
     const credential = {
@@ -78,7 +82,7 @@ export function AddKey(props: FormProps) {
     return { file: { credentials: [credential] } };
   }
   return (
-    <ObjectForm {...props} fields={{ id: "name", name: "name", consumer: "consumer" }} propose={propose} result={result}>
+    <ObjectForm {...props} fields={{ id: "name", name: "name", consumer: "consumer" }} propose={propose} {...views}>
       <ReferenceField group={props.group} kind="consumer" label="Consumer" required initial={param("consumer")} />
       <Field label="Name" name="name" required placeholder="laptop" hint="It tells the consumer's keys apart. They all work." />
       {generated}
@@ -92,7 +96,7 @@ const withKeyAuth = (of: ResourceKey, body: Body, config?: object) => ({
 });
 
 export function RotateKey({ of, body, ...props }: Omit<FormProps, "title"> & { of: ResourceKey; body: Body }) {
-  const { key, result } = useNewKey();
+  const { key, views } = useNewKey();
   async function propose() {
     const { body, editing } = await readObject(props.group, of);
     if (!hasKey(body)) throw new Error(`${titleOf(of)} no longer has an API key.`);
@@ -100,7 +104,7 @@ export function RotateKey({ of, body, ...props }: Omit<FormProps, "title"> & { o
   }
   if (!hasKey(body) || !["consumer", "credential"].includes(kindOf(of))) return <Empty title={`${titleOf(of)} has no API key`} />;
   return (
-    <ObjectForm {...props} title={`Rotate the key of ${labelOf(of)}`} fields={{}} propose={propose} result={result}>
+    <ObjectForm {...props} title={`Rotate the key of ${labelOf(of)}`} fields={{}} propose={propose} {...views}>
       <p>
         The old key stops working when you publish. To give the caller time, add a second key instead, and revoke this one later.
       </p>

@@ -35,7 +35,7 @@ interface Props {
   title: string;
   /** See useRestriction. */
   restriction?: string;
-  /** Fields that are empty must be left out or get an example, because the editor takes a form that is incomplete. */
+  /** It also serves the editor, and so gets required fields that are empty. It gives those an example, or throws a fieldError. */
   propose: (values: Values) => Promise<Proposal>;
   /** The form's fields, by the first part of the objects' fields. That of `id` shows that an object exists already. */
   fields: Record<string, string>;
@@ -44,6 +44,8 @@ interface Props {
   tabs?: ComponentChildren;
   /** Shown after publishing. */
   result?: (outcome: Outcome) => ComponentChildren;
+  /** Shown once it is unknown whether a text was published. */
+  uncertain?: (text: string) => ComponentChildren;
   children: ComponentChildren;
 }
 
@@ -63,44 +65,53 @@ export async function textOf({ file, editing }: Proposal): Promise<Text> {
 }
 
 export function ObjectForm(props: Props) {
-  const { group, title, restriction, result } = props;
+  const { group, title, restriction, result, uncertain } = props;
   const [carried, setCarried] = useState<Text>();
   const [text, setText] = useState("");
   const [done, setDone] = useState<{ response: CommitResponse; text: string }>();
+  const [unconfirmed, setUnconfirmed] = useState<string>();
   useTitle(title);
-  if (done) return <Result group={group} {...done} result={result} />;
-  if (!carried) {
-    const edit = (written: Text) => {
-      setCarried(written);
-      setText(written.text);
-    };
-    return <Filling {...props} onEdit={edit} onPublished={(response, text) => setDone({ response, text })} />;
+  function edit(written: Text) {
+    setCarried(written);
+    setText(written.text);
   }
+  if (done) return <Result group={group} {...done} result={result} />;
   return (
     <>
-      <Draft
-        group={group}
-        title={title}
-        editing={carried.editing}
-        original={carried.editing?.base.text ?? ""}
-        text={text}
-        onInput={setText}
-        restriction={restriction}
-        onPublished={(response) => setDone({ response, text })}
-      />
-      <ApplyCommand group={group} />
+      {carried ? (
+        <Draft
+          group={group}
+          title={title}
+          editing={carried.editing}
+          original={carried.editing?.base.text ?? ""}
+          text={text}
+          onInput={setText}
+          restriction={restriction}
+          onPublished={(response) => setDone({ response, text })}
+          onUncertain={() => setUnconfirmed(text)}
+        />
+      ) : (
+        <Filling
+          {...props}
+          onEdit={edit}
+          onPublished={(response, text) => setDone({ response, text })}
+          onUncertain={setUnconfirmed}
+        />
+      )}
+      {unconfirmed && uncertain?.(unconfirmed)}
+      <Command text={command("apply -f FILE", ["-g", group])} />
     </>
   );
 }
 
-const ApplyCommand = ({ group }: { group: string }) => <Command text={command("apply -f FILE", ["-g", group])} />;
-
 interface FillingProps extends Props {
   onEdit: (text: Text) => void;
   onPublished: (response: CommitResponse, text: string) => void;
+  onUncertain: (text: string) => void;
 }
 
-function Filling({ group, title, restriction, propose, fields, onChange, tabs, children, onEdit, onPublished }: FillingProps) {
+function Filling(props: FillingProps) {
+  const { group, title, restriction, propose, fields, onChange, tabs, children, onEdit, onPublished, onUncertain } = props;
   const [edits, setEdits] = useState(0);
   const [reviewed, setReviewed] = useState<Text & { edits: number }>();
   useUnsaved(edits > 0);
@@ -150,9 +161,9 @@ function Filling({ group, title, restriction, propose, fields, onChange, tabs, c
           send={(options) => sendText(group, reviewed, options)}
           onCancel={() => setReviewed(undefined)}
           onDone={(response) => onPublished(response, reviewed.text)}
+          onUncertain={() => onUncertain(reviewed.text)}
         />
       )}
-      <ApplyCommand group={group} />
     </>
   );
 }

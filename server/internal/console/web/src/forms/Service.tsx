@@ -28,17 +28,33 @@ const nameOf = ({ name }: Values) => (name || "example").trim();
 const nodesOf = ({ nodes }: Values) => (listOf(nodes).length > 0 ? upstreamOf("nodes", nodes) : undefined);
 const pluginsOf = ({ key }: Values) => (key ? { "key-auth": { hide_credentials: true } } : undefined);
 
-/** A path may have commas. */
-const matchOf = ({ paths = "", methods }: Values) => ({
-  uris: paths.trim() ? paths.trim().split(/,?\s+/) : ["/*"],
+const matchOf = ({ paths, methods }: Values) => ({
+  uris: paths ? listOf(paths) : ["/*"],
   methods: optionalList(methods?.toUpperCase()),
 });
+
+/**
+ * Returns the id that a route gets in a file where it is nested in its service. A route outside of one would get an id
+ * from its own name alone, which the routes of other services may have too.
+ */
+async function routeId(group: string, service: { id?: string; name?: string }, name: string) {
+  const text = JSON.stringify({ services: [{ ...service, routes: [{ name, uris: ["/"] }] }] });
+  const { changes, problems } = await api.checkText(group, text);
+  if (!changes) throw fieldError("name", problems?.[0]?.message ?? "This is not a valid name.");
+  return changes.find(({ put }) => put?.route)?.put?.route?.id;
+}
 
 function MatchFields({ hosts }: { hosts: string }) {
   return (
     <>
-      <Field label="Hosts" name="hosts" placeholder="shop.example.com" hint={`Separate them with spaces. ${hosts}`} />
-      <Field label="Paths" name="paths" required initial="/*" hint="Exact, or a prefix with a trailing *, as in /orders/*." />
+      <Field label="Hosts" name="hosts" placeholder="shop.example.com" hint={`Separate them with spaces or commas. ${hosts}`} />
+      <Field
+        label="Paths"
+        name="paths"
+        required
+        initial="/*"
+        hint="Each is exact, or a prefix with a trailing *, as in /cart /orders/*."
+      />
       <Field label="Methods" name="methods" placeholder="GET POST" hint="Empty: all." />
     </>
   );
@@ -90,8 +106,10 @@ export function AddRoute(props: FormProps) {
   });
   async function propose(values: Values) {
     const service = values.service ? await resolve(group, "service", "service", values.service.trim()) : undefined;
+    const name = nameOf(values);
     const route = {
-      name: nameOf(values),
+      id: service && (await routeId(group, { id: service.key.id, name: service.name }, name)),
+      name,
       labels: ownedBy(service?.owner),
       service_id: service?.key.id ?? "example",
       hosts: optionalList(values.hosts),
@@ -99,7 +117,7 @@ export function AddRoute(props: FormProps) {
       upstream: nodesOf(values),
       plugins: pluginsOf(values),
     };
-    const namesakes = service ? (await findObjects(group, "route", route.name)).choices : [];
+    const namesakes = service ? (await findObjects(group, "route", name)).choices : [];
     if (values.name && namesakes.some(({ summary }) => summary?.parent?.id === service?.key.id))
       throw fieldError("name", "A route of this service has this name already.");
     return { file: { routes: [route] } };

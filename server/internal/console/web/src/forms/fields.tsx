@@ -5,15 +5,23 @@ import { useQuery } from "../api/hooks";
 import { caller } from "../api/session";
 import { keyOf } from "../objects";
 import { Field } from "../ui/Form";
+import { Failure } from "../ui/Page";
 
 /** Offers the owners that the caller's grants list for this group. Without any, it is nothing. */
 export function OwnerField({ group, kind }: { group: string; kind: string }) {
   const listed = [...new Set(caller.value?.grants?.flatMap(({ owners = [] }) => owners))];
-  const { data: owners = [] } = useQuery([group, kind, listed], async () => {
+  const { data: owners, error } = useQuery([group, kind, listed], async () => {
     const permissions = await Promise.all(listed.map((owner) => api.canI("write", kind, group, owner)));
     return listed.filter((_, index) => permissions[index]?.allowed);
   });
-  if (owners.length === 0) return null;
+  if (listed.length === 0 || owners?.length === 0) return null;
+  // A required field without a value keeps the form from being sent without its owner.
+  if (!owners)
+    return (
+      <Field key="pending" label="Owner" name="owner" required options={[["", error ? "Unknown" : "Loading…"]]}>
+        <Failure error={error} />
+      </Field>
+    );
   return (
     <Field
       label="Owner"

@@ -28,6 +28,8 @@ interface Props {
   restriction?: string;
   blocked?: boolean;
   onPublished: (response: CommitResponse) => void;
+  /** See Review. */
+  onUncertain?: () => void;
 }
 
 const checkAfterMs = 300;
@@ -43,6 +45,7 @@ export function Draft({
   restriction,
   blocked,
   onPublished,
+  onUncertain,
 }: Props) {
   const [checked, setChecked] = useState<{ text?: string; problems?: TextProblem[]; error?: unknown }>({});
   const [reviewed, setReviewed] = useState<string>();
@@ -151,6 +154,7 @@ export function Draft({
           title="Review"
           submit="Publish"
           send={send}
+          onUncertain={onUncertain}
           onCancel={() => setReviewed(undefined)}
           onDone={(response) => {
             setReviewed(undefined);

@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useAction, useCan } from "../api/hooks";
-import { Code, hasCode } from "../api/http";
+import { Code, hasCode, isUncertain } from "../api/http";
 import type { CommitRequest, CommitResponse, Group, ResourceChange } from "../api/types";
 import { enumWord, number, plural } from "../format";
 import { Field, Form } from "../ui/Form";
@@ -27,6 +27,8 @@ interface Props {
   send: (options: SendOptions) => Promise<CommitResponse>;
   onCancel: () => void;
   onDone: (response: CommitResponse) => void;
+  /** Called when publishing has failed in a way that leaves its outcome unknown. */
+  onUncertain?: () => void;
   /** Shown above the warnings and the changes. */
   children?: ComponentChildren;
 }
@@ -54,7 +56,19 @@ function Totals({ changes }: { changes: ResourceChange[] }) {
   );
 }
 
-export function Review({ group, title, submit, danger, wholeGroup, unstaged, send, onCancel, onDone, children }: Props) {
+export function Review({
+  group,
+  title,
+  submit,
+  danger,
+  wholeGroup,
+  unstaged,
+  send,
+  onCancel,
+  onDone,
+  onUncertain,
+  children,
+}: Props) {
   // The request id makes a second click safe when the outcome of the first is unknown.
   const [plan, setPlan] = useState<CommitResponse & { requestId: string; group?: Group; aborts?: string; replaces?: string }>();
   // An emergency fix, as with --now.
@@ -99,6 +113,7 @@ export function Review({ group, title, submit, danger, wholeGroup, unstaged, sen
       if (basisOf((await api.getGroup(group)).group) === basisOf(plan?.group) && (!running || running === plan?.aborts))
         return onDone(await pastDeliveries(reviewed, sendAt, (base) => afterDeliveries(group, base)));
     } catch (error) {
+      if (isUncertain(error)) onUncertain?.();
       if (!hasCode(error, Code.Aborted)) throw error;
     }
     setMessage(message);

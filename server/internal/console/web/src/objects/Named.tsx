@@ -82,6 +82,7 @@ export async function findObjects(group: string, kind: string, name: string) {
     total,
     choices: resources.map(({ resource, display_name, summary }) => ({
       key: { ...keyOf(resource), display_name },
+      name: bodyOf(resource).name,
       owner: ownerOf(bodyOf(resource)),
       summary,
     })),

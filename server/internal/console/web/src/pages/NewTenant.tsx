@@ -4,7 +4,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { generateKey, KeyFields, keyFieldOf, keyFlagsOf, NewKey } from "../access/keys";
 import * as api from "../api/calls";
 import { useCan, useQuery } from "../api/hooks";
-import { Code, hasCode } from "../api/http";
+import { isUncertain } from "../api/http";
 import type { CreatedJoinToken, Group, ServerInfo } from "../api/types";
 import { createToken, JoinCommands, TokenFields, tokenCommand, tokenFieldOf } from "../fleet/AddDataPlane";
 import { command } from "../format";
@@ -31,9 +31,6 @@ export function NewTenant() {
   );
 }
 
-/** The codes with which a server says that it has changed nothing. After any other failure it may have. */
-const refusals = [Code.InvalidArgument, Code.NotFound, Code.AlreadyExists, Code.PermissionDenied, Code.FailedPrecondition];
-
 /**
  * A creation that happens at most once. Until the server has refused a request, each attempt repeats it with its id, and so
  * gets the first answer. An object that somebody else has created is therefore never mistaken for this one.
@@ -48,7 +45,7 @@ function useCreation<T>() {
       setState({ values: attempt.values, result });
       return result;
     } catch (error) {
-      setState(refusals.some((code) => hasCode(error, code)) ? {} : attempt);
+      setState(isUncertain(error) ? attempt : {});
       throw error;
     }
   }

@@ -146,7 +146,8 @@ function Difference({ of, present, own }: { of: ResourceKey; present: Variant[];
   const query = useQuery(
     [of, groups],
     async () => {
-      const [before, after] = (await api.variants(kindOf(of), of.id ?? "", groups)).variants ?? [];
+      // The third group gives a derived id its name, if neither of the two has that id.
+      const [before, after] = (await api.variants(kindOf(of), of.id ?? "", [...groups, own.group ?? ""])).variants ?? [];
       const { descriptions = [] } = await api.describe(first, [{ before: before?.resource, after: after?.resource }]);
       return descriptions[0] ?? {};
     },
