@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, afterEach, before, test } from "node:test";
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
-import { button, inspect, launch, link, newProfile, rows, see, signIn } from "./browser";
+import { button, fill, inspect, launch, link, newProfile, rows, see, signIn } from "./browser";
 import { markup } from "./fixture";
 import { eventually, freeOffset, Processes, setting } from "./processes";
 
@@ -30,10 +30,6 @@ const json = async (...args: string[]) => JSON.parse(await processes.muster([...
 const quotaOf = async (group: string) => (await json("group", "quota", group)).quota;
 const keysOf = async (group: string) =>
   (await processes.muster(["api-key", "list"])).split("\n").filter((line) => line.split(/\s+/).includes(group));
-
-async function fill(page: Page, values: Record<string, string>) {
-  for (const [label, value] of Object.entries(values)) await field(page, label).fill(value);
-}
 
 /** Waits until a field has the focus and an error. */
 async function refused(page: Page, label: string, error: RegExp) {
@@ -186,6 +182,20 @@ test("lost requests leave no key without a quota, and make no duplicates", async
   await see(page, "The tenant flaky is ready");
   assert.deepEqual([(await keysOf("flaky")).length, (await quotaOf("flaky")).objects], [1, 9]);
   await processes.shell(`MUSTER_API_KEY=${await shown(page, "New API key")} muster get -g flaky`);
+});
+
+test("a write before the quota is reported before a key exists", async () => {
+  const page = await openAs(admin, "new-tenant");
+  await page.route(/\/early\/quota/, async (route) => {
+    await processes.muster(["apply", "-", "-g", "early"], "global_rules: {request-id: {}}");
+    await route.continue();
+  });
+  await fill(page, { ID: "early", "Key name": "early-team" });
+  await button(page, "Create tenant").click();
+  await see(page, "has changed the group before its quota was set");
+  assert.deepEqual(await keysOf("early"), []);
+  await button(page, "Continue").click();
+  await see(page, "The tenant early is ready");
 });
 
 test("a group that somebody has replaced meanwhile gets no key", async () => {

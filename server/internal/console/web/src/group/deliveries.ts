@@ -3,7 +3,7 @@ import * as api from "../api/calls";
 import { Code, hasCode } from "../api/http";
 import type { ObjectText } from "../api/types";
 
-const serversAuthor = "muster";
+export const serversAuthor = "muster";
 const mostAttempts = 20;
 
 /** Reports whether an object is as it was read, apart from deliveries. After a restore, the same revision can have other content. */

@@ -8,6 +8,7 @@ import { isUncertain } from "../api/http";
 import type { CreatedJoinToken, Group, ServerInfo } from "../api/types";
 import { createToken, JoinCommands, TokenFields, tokenCommand, tokenFieldOf } from "../fleet/AddDataPlane";
 import { command } from "../format";
+import { serversAuthor } from "../group/deliveries";
 import { createCommand, GroupFields, groupValuesOf } from "../group/NewGroup";
 import { QuotaFields, quotaChange, quotaCommand } from "../group/quota";
 import { groupFieldOf, groupOf } from "../group/settingValues";
@@ -64,6 +65,17 @@ function Onboarding({ xds }: { xds: ServerInfo["xds"] }) {
   const id = group.result?.id ?? "";
   useUnsaved(Boolean(group.values) && !done);
 
+  // Keys that select groups by label can write as soon as the group exists, and a quota removes nothing.
+  const checked = useRef(false);
+  async function checkUntouched({ id = "", revision = "0" }: Group) {
+    if (checked.current) return;
+    const { revisions = [] } = await api.revisions(id, { max_changes: 0, stale: false });
+    const early = revisions.find((made) => Number(made.revision) > Number(revision) && made.author !== serversAuthor);
+    checked.current = true;
+    if (early)
+      throw new Error(`${early.author} has changed the group before its quota was set. Check its history before you continue.`);
+  }
+
   async function submit(values: Values) {
     if (!key.values) quotaChange(values); // a mistake in it is found before anything exists
     const made = await group.run(values, async (requestId) => {
@@ -78,6 +90,7 @@ function Onboarding({ xds }: { xds: ServerInfo["xds"] }) {
       const change = quotaChange(values, now?.quota);
       if (change) await api.setQuota(id, change);
       setLimited(true);
+      await checkUntouched(made);
     }
     await key.run(values, async (requestId) => {
       const generated = await generateKey(values, { groups: [id] });
