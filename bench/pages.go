@@ -27,7 +27,7 @@ func pageCalls() [][]string {
 		{
 			"/resources/service/" + id + "/text?stale=true", "/resources/service/" + id + "/description",
 			list + "&kinds=route&page_size=20&parent=" + id, "/revisions?stale=true&limit=5&object.kind=service&object.id=" + id,
-			"/traffic?limit=1&service=" + id,
+			"/traffic?limit=1&service=" + id, "/resources/service/" + id + "?stale=true", "/resources/service/" + id + "/promotion-targets",
 		},
 	}
 }
