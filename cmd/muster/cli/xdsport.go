@@ -17,19 +17,23 @@ import (
 // xdsPortDistance is the xDS port minus the admin port, by default and in `muster dev`.
 const xdsPortDistance = 7943 - 7443
 
+// probeTimeout is short, so that a server that is down delays nobody.
+const probeTimeout = 2 * time.Second
+
 // xdsServers returns the given servers, else the xDS ports of the target's servers. It warns if
 // a data plane could not connect to them.
 func xdsServers(ctx context.Context, a *cmdline.App, t cmdline.Target, given []string, tls bootstrap.TLS) ([]string, error) {
 	if len(given) > 0 {
 		return given, nil
 	}
-	return xdsAddresses(ctx, a, t, tls != (bootstrap.TLS{}), func(_ failover.Address, port *musterv1.XDSPort) error { return checkXDSTLS(a, port, tls) })
+	return xdsAddresses(ctx, a, t, probeTimeout, tls != (bootstrap.TLS{}), func(_ failover.Address, port *musterv1.XDSPort) error { return checkXDSTLS(a, port, tls) })
 }
 
-// clusterXDSAddresses returns the xDS ports of the target's servers, then those of the cluster's other members.
+// clusterXDSAddresses returns the xDS ports of the target's servers, then those of the cluster's other members. It waits
+// for a slow server, because its callers cannot do without one, and a guess would end up in their result.
 func clusterXDSAddresses(ctx context.Context, a *cmdline.App, t cmdline.Target) ([]string, error) {
 	var members []string
-	servers, err := xdsAddresses(ctx, a, t, true, func(ep failover.Address, port *musterv1.XDSPort) error {
+	servers, err := xdsAddresses(ctx, a, t, a.RequestTimeout, true, func(ep failover.Address, port *musterv1.XDSPort) error {
 		asked, _, _ := net.SplitHostPort(ep.HostPort)
 		for _, member := range port.GetClusterAddresses() {
 			if host, _, _ := net.SplitHostPort(member); !failover.Loopback(host) || failover.Loopback(asked) {
@@ -46,22 +50,21 @@ func clusterXDSAddresses(ctx context.Context, a *cmdline.App, t cmdline.Target) 
 	return servers, err
 }
 
-// xdsAddresses returns the xDS ports of the target's servers. check may refuse one; encrypted says
-// what to assume of a server that does not answer.
-func xdsAddresses(ctx context.Context, a *cmdline.App, t cmdline.Target, encrypted bool, check func(failover.Address, *musterv1.XDSPort) error) ([]string, error) {
+// xdsAddresses returns the xDS ports of the target's servers. If none answers at once, each gets as long as patience.
+// check may refuse one; encrypted says what to assume of a server that does not answer.
+func xdsAddresses(ctx context.Context, a *cmdline.App, t cmdline.Target, patience time.Duration, encrypted bool, check func(failover.Address, *musterv1.XDSPort) error) ([]string, error) {
 	c, err := a.Dial(ctx, t)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
+	ports := xdsPorts(ctx, c.Servers.Servers(), min(probeTimeout, a.RequestTimeout))
+	if len(ports) == 0 && patience > probeTimeout {
+		ports = xdsPorts(ctx, c.Servers.Servers(), patience)
+	}
 	var servers []string
 	for _, ep := range t.Addresses {
-		var port *musterv1.XDSPort
-		for _, s := range c.Servers.Servers() {
-			if port == nil && s.HostPort == ep.HostPort {
-				port = xdsPort(ctx, s, a.RequestTimeout)
-			}
-		}
+		port := ports[ep.HostPort]
 		if port == nil {
 			if port, err = guessedXDSPort(ep); err != nil {
 				return nil, err
@@ -77,13 +80,22 @@ func xdsAddresses(ctx context.Context, a *cmdline.App, t cmdline.Target, encrypt
 	return servers, nil
 }
 
-// xdsPort asks one server for its xDS port, once. It returns nil without an answer, or for an older
-// server.
-func xdsPort(ctx context.Context, s *failover.Server, timeout time.Duration) *musterv1.XDSPort {
-	ctx, cancel := context.WithTimeout(ctx, min(2*time.Second, timeout))
-	defer cancel()
-	info, _ := musterv1.NewAdminServiceClient(s).GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})
-	return info.GetXds()
+// xdsPorts asks each server for its xDS port, once, and returns the ports by admin address. It leaves out servers that
+// do not answer in time, and older ones.
+func xdsPorts(ctx context.Context, servers []*failover.Server, timeout time.Duration) map[string]*musterv1.XDSPort {
+	ports := map[string]*musterv1.XDSPort{}
+	for _, s := range servers {
+		if ports[s.HostPort] != nil {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		info, _ := musterv1.NewAdminServiceClient(s).GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})
+		cancel()
+		if info.GetXds() != nil {
+			ports[s.HostPort] = info.GetXds()
+		}
+	}
+	return ports
 }
 
 // guessedXDSPort returns a server's default xDS port. It uses TLS if the admin port does.
