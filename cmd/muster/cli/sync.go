@@ -49,7 +49,8 @@ Directories are read recursively, through symbolic links. A broken link is an er
 
 Several teams can share a group: with --selector or --kind the command sees only a part of it.
 Routes written inside services count as services, and credentials inside consumers as
-consumers. An object of another owner is an error, unless --take-over is set.
+consumers. It is an error if an object of the files already exists outside that part. With
+--selector or --owner, --take-over replaces such an object, unless another --owner has it.
 
 With --watch it keeps running and watches the files, including those of a mounted ConfigMap.
 Changes made together form one transaction, which is committed once the files have been
