@@ -11,13 +11,14 @@ import (
 
 const (
 	compatibilityPage = "docs/reference/compatibility.md"
-	// maxTaskWords is the aim of 1,200 words, with some room for corrections.
-	maxTaskWords = 1300
+	// maxTaskWords is the length at which a task page has more than one job. It is well above the aim of 1,000
+	// words, so that nobody packs sentences to stay below it. Examples do not count.
+	maxTaskWords = 1500
 )
 
 var (
 	commitHash = regexp.MustCompile(`\b[0-9a-f]{7,10}\b`)
-	levelOrOld = regexp.MustCompile(`(?i)\blevels?[\s-]+\d|\b(earlier|older|previous) (release|version)s?\b|\b(release|muster|since|before) 0\.\d\b`)
+	oldRelease = regexp.MustCompile(`(?i)\b(earlier|older|previous) (release|version)s?\b|\b(release|muster|since|before) 0\.\d\b`)
 	generated  = regexp.MustCompile(`(?m)^<!-- Generated`)
 )
 
@@ -41,18 +42,19 @@ func manualPages(t *testing.T) map[string]string {
 	return pages
 }
 
-// history returns the words of a page that name a commit, a feature level or an earlier release.
+// history returns the words of a page that name a commit or an earlier release. A feature level is no history:
+// the newest release serves groups of every level.
 func history(page string) []string {
 	hashes := slices.DeleteFunc(commitHash.FindAllString(page, -1), func(word string) bool {
 		return !strings.ContainsAny(word, "0123456789") || (!strings.ContainsAny(word, "abcdef") && word != "4413781") || word == "ed25519"
 	})
-	return append(hashes, levelOrOld.FindAllString(page, -1)...)
+	return append(hashes, oldRelease.FindAllString(page, -1)...)
 }
 
 func TestHistory(t *testing.T) {
 	for text, want := range map[string]int{
 		"Relays of 68ca236 and 4413781":                   2,
-		"needs level 4, or\nLevel\n3":                     2,
+		"needs level 4, or\nLevel\n3":                     0,
 		"since 0.4, unlike earlier releases":              2,
 		"the feature level, 1048576 bytes, a defaced log": 0,
 	} {
@@ -73,8 +75,8 @@ func TestManual_DescribesOnlyTheNewestRelease(t *testing.T) {
 func TestManual_TaskPagesAreShort(t *testing.T) {
 	for file, page := range manualPages(t) {
 		task := !slices.Contains([]string{"docs", "docs/reference", "docs/explanation"}, filepath.ToSlash(filepath.Dir(file)))
-		if n := len(strings.Fields(page)); task && n > maxTaskWords {
-			t.Errorf("%s has %d words: move details to the reference or to a DESIGN.md", file, n)
+		if n := len(strings.Fields(codeBlock.ReplaceAllString(page, ""))); task && n > maxTaskWords {
+			t.Errorf("%s has %d words: split it, or move rare cases to the reference and mechanisms to a DESIGN.md; do not shorten its sentences", file, n)
 		}
 	}
 }

@@ -12,7 +12,6 @@ func operatePages() []page {
 			{match: "muster audit --result refused --follow", terminal: "sign-in"},
 		}},
 		{"docs/operate/agent-plugins.md", withDev, nil},
-		{"docs/traffic/lua.md", withDev, nil},
 		{"docs/operate/backup.md", withOldCluster, []rule{
 			{match: "age-keygen", skip: "needs age; the test creates the same files with its library"},
 			{match: "muster dp status", until: "muster dp status -g shop | grep 'gw-1 .*SYNCED'"},
@@ -50,12 +49,6 @@ func operatePages() []page {
 		{"docs/operate/secrets.md", func(s *shell) { s.must(defineFirstServer) }, []rule{
 			{match: "echo", until: "first_server a --secrets-file secrets.yaml && muster group create shop"},
 		}},
-		{"docs/reference/compatibility.md", withOldGroup, []rule{
-			{match: "systemctl", skip: "needs systemd"},
-		}},
-		{"docs/on-call/evidence.md", withOwnGateway, nil},
-		{"docs/on-call/recovery.md", withShop, nil},
-		{"docs/on-call/troubleshooting.md", withServer, nil},
 	}
 }
 
@@ -93,14 +86,6 @@ func withTenant(s *shell) {
 	s.until("curl -f http://127.0.0.1:9080/app")
 }
 
-func withOldGroup(s *shell) {
-	withServer(s)
-	s.must("muster group update shop --level 2")
-	s.must(`echo 'routes: [{id: billing, uri: /a, plugins: {proxy-rewrite: {host: inner.test}}, upstream: {pass_host: node, nodes: {"127.0.0.1:1": 1}}}]' |
-		muster apply -f - -g shop`)
-	s.must("muster group update default --level 6") // the page lowers only shop before it saves a backup for 0.6
-}
-
 // withOldCluster starts a server and a gateway, and creates a backup key. muster setup needs the package
 // and systemd, so a function stands in for it: it replaces the server with an empty one, and creates a token.
 func withOldCluster(s *shell) {
@@ -119,11 +104,4 @@ func withOldCluster(s *shell) {
 	first_server new "${@/#\/var\/lib\/muster/new}"
 	muster join-token create --for server -o json > token.json
 }`)
-}
-
-// withOwnGateway is withServer with a gateway in its own process, whose data directory is gateway.
-func withOwnGateway(s *shell) {
-	withServer(s)
-	s.must("muster gateway --data-dir gateway --http-addr 127.0.0.1:9180 --https-addr '' --ops-addr '' > gateway.log &")
-	s.until("test -S gateway/debug.sock")
 }

@@ -34,7 +34,7 @@ func parse(page string) ([]command, error) {
 			language = ""
 		case m != nil:
 			language = m[1]
-			if !slices.Contains([]string{"sh", "console", "yaml", "json", "text", "go"}, language) {
+			if !slices.Contains([]string{"sh", "console", "yaml", "json", "text", "go", "mermaid"}, language) {
 				return nil, fmt.Errorf("line %d: unknown block language %q", i+1, language)
 			}
 		case language == "" && strings.HasPrefix(line, "#"):

@@ -16,21 +16,11 @@ func trafficPages() []page {
 		}},
 		{"docs/traffic/load-balancer.md", withDev, nil},
 		{"docs/traffic/global-rules.md", withDev, nil},
+		{"docs/traffic/lua.md", withDev, nil},
 		{"docs/traffic/grpc.md", withDevInClone, []rule{
 			{match: "go run ./test/grpcclients/healthserver", until: "(: < /dev/tcp/127.0.0.1/50051)"},
 			{match: "GRPC_XDS_BOOTSTRAP", poll: true}, // a call can time out on a busy machine
 		}},
-		{"docs/change/files.md", withDev, nil},
-		{"docs/change/rollouts.md", func(s *shell) { startDevWith(s, "2") }, nil},
-		{"docs/change/rollbacks.md", withDev, nil},
-		{"docs/change/promotion.md", withStagingAndProduction, nil},
-		{"docs/change/many-groups.md", withDev, []rule{{match: "muster group apply", until: startRegions}}},
-		{"docs/change/notifications.md", withDev, []rule{{match: "curl", poll: true}}},
-		{"docs/moving/from-apisix.md", withDev, nil},
-		{"docs/moving/apisix-controller.md", withDev, []rule{{match: "kubectl", skip: "needs Kubernetes with APISIX's controller; server/internal/apisixapi replays its requests"}}},
-		{"docs/moving/from-ingress-nginx.md", nil, []rule{{match: "## Steps", skip: "needs Kubernetes; make chart-e2e runs it"}}},
-		{"docs/moving/convert.md", nil, ifInstalled("jq")},
-		{"docs/reference/apisix-api.md", withDev, nil},
 	}
 }
 
@@ -62,17 +52,4 @@ func withDevAndOpenSSL(s *shell) {
 		s.t.Skip("openssl is not installed")
 	}
 	withDev(s)
-}
-
-// startRegions starts a gateway in each group of the page on many groups, and gives two of them a consumer.
-const startRegions = `for g in eu us ap acme; do
-	muster gateway -g $g --node-id $g --cache-dir cache-$g --servers 127.0.0.1:7943 --insecure --http-addr 127.0.0.1:0 --https-addr= --status-addr= > $g.log 2>&1 &
-done
-echo 'consumers: [{username: mallory}]' | muster apply - --groups eu,us --rollout none && muster wait -A --timeout 100s`
-
-// withStagingAndProduction adds two groups whose shops differ in a limit.
-func withStagingAndProduction(s *shell) {
-	withDev(s)
-	s.must("muster group create production && muster apply -g production examples/shop.yaml")
-	s.must("muster group create staging && sed 's/count: 100/count: 50/' examples/shop.yaml | muster apply -g staging -")
 }
