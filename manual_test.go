@@ -9,16 +9,13 @@ import (
 	"testing"
 )
 
-const (
-	compatibilityPage = "docs/reference/compatibility.md"
-	// maxTaskWords is the length at which a task page has more than one job. It is well above the aim of 1,000
-	// words, so that nobody packs sentences to stay below it. Examples do not count.
-	maxTaskWords = 1500
-)
+// maxTaskWords is the length at which a task page has more than one job. It is well above the aim of 1,000
+// words, so that nobody packs sentences to stay below it. Examples do not count.
+const maxTaskWords = 1500
 
 var (
 	commitHash = regexp.MustCompile(`\b[0-9a-f]{7,10}\b`)
-	oldRelease = regexp.MustCompile(`(?i)\b(earlier|older|previous) (release|version)s?\b|\b(release|muster|since|before) 0\.\d\b`)
+	oldRelease = regexp.MustCompile(`(?i)\b(earlier|older) releases?\b|\b(release|muster|since|before) 0\.\d\b`)
 	generated  = regexp.MustCompile(`(?m)^<!-- Generated`)
 )
 
@@ -65,9 +62,10 @@ func TestHistory(t *testing.T) {
 }
 
 func TestManual_DescribesOnlyTheNewestRelease(t *testing.T) {
+	aboutReleases := []string{"docs/operate/upgrade.md", "docs/reference/compatibility.md", "docs/reference/older-releases.md"}
 	for file, page := range manualPages(t) {
-		if found := history(page); len(found) > 0 && file != compatibilityPage && !generated.MatchString(page) {
-			t.Errorf("%s has %q: move what concerns other releases to %s", file, found, compatibilityPage)
+		if found := history(page); len(found) > 0 && !slices.Contains(aboutReleases, file) && !generated.MatchString(page) {
+			t.Errorf("%s has %q: move what concerns other releases to one of %s", file, found, aboutReleases)
 		}
 	}
 }

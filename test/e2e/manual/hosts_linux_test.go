@@ -20,6 +20,8 @@ type lab struct {
 	*testing.T
 	// printed has the secrets that the pages abbreviate, by their prefix.
 	printed map[string]string
+	// dataPlanes are the hosts that serve the group shop.
+	dataPlanes []string
 }
 
 // crashUnits ends muster's processes on a host without notice, and keeps systemd from restarting them.
@@ -32,7 +34,7 @@ func newLab(t *testing.T) *lab {
 	if _, err := exec.LookPath("on"); err != nil {
 		t.Fatal("there is no laboratory: run this test with make production")
 	}
-	return &lab{t, map[string]string{}}
+	return &lab{T: t, printed: map[string]string{}}
 }
 
 // try runs a command on a host and returns what it printed.
@@ -137,12 +139,20 @@ func portsOf(t *testing.T, host string) string {
 	return strings.Join(regexp.MustCompile(`\d+`).FindAllString(row[1], -1), ", ")
 }
 
-// publish makes the data plane gw-1 respond with a body, by the tenant's key and a server.
+// untilServed waits until every data plane responds to the probe with a body.
+func (l *lab) untilServed(body string) {
+	l.Helper()
+	for _, host := range l.dataPlanes {
+		l.until("workstation", "curl -fsS -m 5 http://"+host+"/probe", body)
+	}
+}
+
+// publish makes the data planes respond with a body, by the tenant's key and a server.
 func (l *lab) publish(server, body string) {
 	l.Helper()
 	l.until("workstation", fmt.Sprintf(`echo 'routes: [{name: probe, uris: [/probe], plugins: {mocking: {response_example: %s}}}]' |
 		MUSTER_API_KEY=%s muster apply --addr https://%s:7443 --ca-file ca.pem -g shop -f -`, body, l.printed["tenant"], server))
-	l.until("workstation", "curl -fsS -m 5 http://gw-1/probe", body)
+	l.untilServed(body)
 }
 
 // copy copies a file between two hosts.
@@ -164,14 +174,32 @@ func (l *lab) prepareProduction() {
 }
 
 // followProduction follows the production page on the hosts of prepareProduction, and gives the workstation the CA.
-func (l *lab) followProduction() {
+// daemon is what gw-1 runs: "gateway" as printed, or "agent" as the page says for Envoy.
+func (l *lab) followProduction(daemon string) {
 	l.Helper()
 	commands := (page{file: productionPage}).commands(l.T)
-	if n := l.followOnHosts(productionPage); n != len(commands) {
+	for i, c := range commands {
+		commands[i].text = strings.Replace(c.text, "muster setup gateway", "muster setup "+daemon, 1)
+		if commands[i].text != c.text && daemon == "agent" {
+			commands[i].output[0] = "Wrote /etc/muster-agent/agent.yaml."
+		}
+	}
+	l.dataPlanes = []string{"gw-1"}
+	if n := l.runOnHosts(productionPage, commands); n != len(commands) {
 		l.Errorf("%s has %d commands, of which only %d name their hosts", productionPage, len(commands), n)
 	}
 	l.until("a", "! muster doctor | grep -E '^(WARN|FAIL)'")
 	l.copy("a", "/var/lib/muster/tls/ca.pem", "workstation", "ca.pem")
+}
+
+// addDataPlane sets up a further host as a "gateway" or an "agent", with the command that is printed beside its token.
+func (l *lab) addDataPlane(host, daemon, tokenFlags string) {
+	l.Helper()
+	l.prepare(host, portsOf(l.T, "gw-1"))
+	printed := strings.Split(l.must("a", "muster join-token create --for data-plane -g shop "+tokenFlags), "\n")
+	setup := strings.NewReplacer("setup gateway", "setup "+daemon, "TOKEN", printed[len(printed)-1]).Replace(printed[len(printed)-2])
+	l.must(host, "dpkg -i muster_*.deb && "+setup)
+	l.dataPlanes = append(l.dataPlanes, host)
 }
 
 // followHTTPS obtains certificates as the HTTPS page says, from Pebble on the workstation, and removes them again.
@@ -185,7 +213,9 @@ func (l *lab) followHTTPS() {
 		l.must(host, "chmod 0644 "+caFile)
 	}
 	l.runOnHosts(httpsPage, acmeSetup(l.T, "workstation", caFile))
-	l.until("workstation", "curl -fsS --cacert root.pem --connect-to ::gw-1: https://www.example.com/hello", "hello")
+	for _, host := range l.dataPlanes {
+		l.until("workstation", "curl -fsS --cacert root.pem --connect-to ::"+host+": https://www.example.com/hello", "hello")
+	}
 	l.must("a", "muster delete ssl/site -g shop --yes && muster acme forget le --yes")
 	l.must("workstation", "systemctl stop pebble")
 }
@@ -198,14 +228,15 @@ func TestHosts_Production(t *testing.T) {
 	l := newLab(t)
 	l.prepareProduction()
 	l.prepare("d", portsOf(t, "a"))
-	l.followProduction()
-	l.until("a", "muster dp status -g shop | grep 'gw-1 .*SYNCED.*north'")
+	l.followProduction("gateway")
+	l.addDataPlane("gw-2", "agent", "--servers north-1,north-2")
+	l.until("a", "test $(muster dp status -g shop | grep -c '^gw-. .*SYNCED.*north') = 2")
 	l.until("a", "test $(muster dp status -g shop | grep -c '^north-. *CONNECTED') = 2")
-	l.must("workstation", "curl -fsS http://gw-1:9902/readyz")
+	l.must("workstation", "curl -fsS http://gw-1:9902/readyz && curl -fsS http://gw-2:9902/readyz")
 	l.must("workstation", "curl -fsSL --cacert ca.pem https://b:7443/ | grep -i '<html'")
 	l.publish("c", "first")
 	l.refused("workstation", "MUSTER_API_KEY="+l.printed["tenant"]+" muster group create other --addr https://a:7443 --ca-file ca.pem", "shop-team")
-	for _, host := range []string{"a", "b", "north-1", "gw-1"} {
+	for _, host := range []string{"a", "b", "north-1", "gw-1", "gw-2"} {
 		l.must(host, "! { journalctl --unit 'muster*'; cat /etc/muster*/*; } | grep -E 'm[sj]t-[[:alnum:]_-]{20}' && ! find /etc/muster* -type f -perm /077 | grep .")
 	}
 
@@ -234,7 +265,7 @@ func TestHosts_Production(t *testing.T) {
 	for _, host := range []string{"b", "c", "d"} {
 		l.must(host, "systemctl stop muster && rm -r /var/lib/muster")
 	}
-	l.until("workstation", "curl -fsS -m 5 http://gw-1/probe", "second")
+	l.untilServed("second")
 	l.copy("workstation", "backup.key", "d", "backup.key")
 	l.must("d", "chmod 0600 backup.key && age-keygen -y backup.key >backup.pub")
 	for _, c := range (page{file: "docs/operate/backup.md"}).commands(t) {
@@ -247,7 +278,7 @@ func TestHosts_Production(t *testing.T) {
 			l.printed["join"] = join
 		}
 		if strings.HasPrefix(c.text, "muster dp status") {
-			l.until("d", c.text+" | grep 'gw-1 .*SYNCED'")
+			l.until("d", c.text+" | grep -c '^gw-. .*SYNCED'", "2")
 			l.must("b", l.printed["join"])
 			l.must("c", l.printed["join"])
 			l.until("d", "muster doctor | grep '3 of 3 voters'")

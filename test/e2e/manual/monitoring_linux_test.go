@@ -45,7 +45,7 @@ func TestMonitoring(t *testing.T) {
 				t.Skip("an earlier failure was not repaired")
 			}
 			own := *m
-			own.lab = &lab{t, m.printed}
+			own.lab = &lab{t, m.printed, m.dataPlanes}
 			own.untilHealthy()
 			test(&own)
 		})
@@ -75,15 +75,11 @@ func newMonitored(t *testing.T) *monitored {
 	t.Helper()
 	l := newLab(t)
 	l.prepareProduction()
-	l.prepare("gw-2", portsOf(t, "gw-1"))
 	for host, dir := range smallDisks {
 		l.must(host, "mkdir "+dir+" && mount -t tmpfs -o size=4g disk "+dir)
 	}
-	l.followProduction()
-	// The gateway is set up with the command that is printed beside its token.
-	printed := strings.Split(l.must("a", "muster join-token create --for data-plane -g shop"), "\n")
-	setup := strings.NewReplacer("setup agent", "setup gateway", "TOKEN", printed[len(printed)-1]).Replace(printed[len(printed)-2])
-	l.must("gw-2", "dpkg -i muster_*.deb && "+setup)
+	l.followProduction("agent")
+	l.addDataPlane("gw-2", "gateway", "")
 
 	m := &monitored{service: &service{}, observer: "a"}
 	m.service.start(t)
