@@ -79,7 +79,7 @@ func TestDoctor_WarnsOfARelayOnLoopback(t *testing.T) {
 	token := m.says(0, "Only this machine can use it", "join-token", "create", "--for", "relay")
 	m.says(0, "muster setup relay --join-token TOKEN", "join-token", "create", "--for", "relay", "--servers", "north")
 	m.says(0, "", "group", "create", "edge")
-	m.says(0, "muster setup agent --join-token TOKEN --http-addr :80 --https-addr :443 --ops-addr :9902\n", "join-token", "create", "--for", "data-plane", "-g", "edge", "--servers", "north")
+	m.says(0, "\"agent\"):\n  muster setup gateway --join-token TOKEN --http-addr :80 --https-addr :443 --ops-addr :9902\n", "join-token", "create", "--for", "data-plane", "-g", "edge", "--servers", "north")
 	background(t, m.dir, nil, "relay", "--relay-id", "north", "--data-dir", "north", "--xds-addr", "127.0.0.1:0", "--join-token", strings.TrimSpace(token))
 	m.soon("relay north listens only on a loopback address", "doctor")
 }

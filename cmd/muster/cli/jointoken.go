@@ -131,11 +131,11 @@ func sayHowToJoin(a *cmdline.App, i joinTokenInfo, servers []string) {
 	if a.Env.StdoutTTY && a.Env.StderrTTY {
 		token = i.Token
 	}
-	daemon, flags := i.For, ""
+	daemon, flags, other := i.For, "", ""
 	if joinRoles[i.For] == musterv1.JoinRole_JOIN_ROLE_DATA_PLANE {
-		daemon, flags = "agent", " "+setup.DataPlanePorts
+		daemon, flags, other = "gateway", " "+setup.DataPlanePorts, ` (to run Envoy, replace "gateway" with "agent")`
 	}
-	a.Say("Next, on the new host:\n  muster setup %s --join-token %s%s", daemon, token, flags)
+	a.Say("Next, on the new host%s:\n  muster setup %s --join-token %s%s", other, daemon, token, flags)
 }
 
 // forWhom returns `a data-plane of group edge`.

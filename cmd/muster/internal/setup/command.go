@@ -39,7 +39,7 @@ After a failure, run it again, with other flags if necessary. After a success, r
 changes nothing, and settings are changed in the file.`,
 		Example: `  muster setup server --bootstrap
   muster setup server --join-token TOKEN
-  muster setup agent --join-token TOKEN ` + DataPlanePorts,
+  muster setup gateway --join-token TOKEN ` + DataPlanePorts,
 		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
