@@ -159,7 +159,7 @@ func TestManual_FiguresMatchTheirSources(t *testing.T) {
 	performance := checkFigures(t, performancePage,
 		lastACK,
 		citing("the last one receives a change after #", lastDelivery),
-		citing("the server # times the CPU that it does with 10,000, and # times with a wait",
+		citing("the server # times the CPU that it does with 10,000, and # times with `--wait`",
 			growth("Server CPU per change, over"), growth("Server CPU per change with a wait")),
 		citing("through the API in #, and # writes per second from 128 writers",
 			median("B8", "Concurrency 1, p50 latency through the API", "muster"), median("B8", "Concurrency 128, throughput through the API", "muster")),
@@ -182,6 +182,7 @@ func TestManual_FiguresMatchTheirSources(t *testing.T) {
 		// These have no table.
 		citing("among 100 or 10,000 | 0.1 ms of CPU"),
 		citing("about 3 KB of heap for each change"),
+		citing("1,000 orders, about 5 minutes"),
 	)
 	for file, rest := range map[string]string{"README.md": readme, performancePage: performance} {
 		if found := measurement.FindAllString(rest, -1); len(found) > 0 {

@@ -37,7 +37,7 @@ const devReady = "export MUSTER_ADDR"
 
 // pages returns the pages whose commands need a set-up or rules.
 func pages() []page {
-	return slices.Concat(hostPages(), trafficPages(), changePages(), operatePages(), movingPages(), []page{clusterPage(), apiPage(), terraformPage()})
+	return slices.Concat(hostPages(), trafficPages(), changePages(), operatePages(), movingPages(), []page{clusterPage(), apiPage(), terraformPage(), limitsPage()})
 }
 
 // inClone moves to the repository, with this machine's Go settings and caches.

@@ -45,5 +45,9 @@ const (
 	monitoringPage = "docs/operate/monitoring.md"
 )
 
+func limitsPage() page {
+	return page{"docs/reference/limits.md", withDev, []rule{{match: "muster apply shop.yaml", exit: 4}}}
+}
+
 // hostPages have only commands for hosts, which the suites production and monitoring run.
 func hostPages() []page { return []page{{file: productionPage}, {file: monitoringPage}} }
