@@ -116,7 +116,11 @@ func writeFields(b *strings.Builder, fields []plugin.Field) {
 	b.WriteString("| Field | Type | Default | Meaning |\n| --- | --- | --- | --- |\n")
 	for _, f := range fields {
 		if f.Type != "" {
-			fmt.Fprintf(b, "| `%s` | %s | %s | %s |\n", f.Name, f.Type, strings.Trim(markdown.Replace(defaultOf(f)), "-"), markdown.Replace(meaningOf(f)))
+			value := defaultOf(f)
+			if value == "-" {
+				value = ""
+			}
+			fmt.Fprintf(b, "| `%s` | %s | %s | %s |\n", f.Name, f.Type, markdown.Replace(value), markdown.Replace(meaningOf(f)))
 		}
 	}
 	for _, f := range refusals(fields) {
