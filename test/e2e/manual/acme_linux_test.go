@@ -47,7 +47,7 @@ func TestACME_PagesRunAsPrinted(t *testing.T) {
 	s.must("'" + root + "/test/e2e/manual/lab/pebble' '" + programs + "' localhost 127.0.0.1 > pebble.log 2>&1 &")
 	s.must(defineFirstServer)
 	s.must("cp '" + root + "/packaging/deb/secrets.yaml' . && first_server a --secrets-file secrets.yaml && muster group create shop")
-	s.must(`muster gateway --node-id gw-1 --data-dir gw-1 --http-addr :80 --https-addr :443 --join-token "$(muster join-token create --for data-plane -g shop)" > gw-1.log 2>&1 &`)
+	s.must(`muster gateway --node-id gw-1 --data-dir gw-1 --http-addr 127.0.0.1:80 --https-addr :443 --join-token "$(muster join-token create --for data-plane -g shop)" > gw-1.log 2>&1 &`)
 	s.until("[ -s root.pem ] && muster dp status -g shop | grep 'gw-1 .*SYNCED'")
 	for _, c := range commands {
 		c.text = strings.NewReplacer("/etc/muster/", "", "  # on "+strings.Join(c.hosts(), ", "), "").Replace(c.text)
@@ -55,8 +55,14 @@ func TestACME_PagesRunAsPrinted(t *testing.T) {
 	}
 	const handshake = "curl -sS --cacert root.pem --resolve www.example.com:443:127.0.0.1 https://www.example.com/"
 	s.must(handshake)
-	p := page{file: acmePage}
+	// The page's failing name leads to an address without a gateway, until the reader corrects its record.
+	const changeDNS = `curl -fsS -d '{"host": "api.example.com", "addresses": ["127.0.0.9"]}' http://127.0.0.1:8055/`
+	s.must(changeDNS + "add-a")
+	p := page{file: acmePage, rules: []rule{{match: "muster acme status -g shop", poll: true}}}
 	for _, c := range p.commands(t) {
+		if strings.HasPrefix(c.text, "muster acme renew") {
+			s.must(changeDNS + "clear-a")
+		}
 		p.follow(s, c)
 	}
 	s.must(handshake)
