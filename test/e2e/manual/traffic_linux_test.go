@@ -9,13 +9,15 @@ func trafficPages() []page {
 		{"docs/traffic/routes.md", withDev, []rule{{match: "muster upstream status", poll: true}}},
 		{httpsPage, withDevAndOpenSSL, nil},
 		{"docs/traffic/authentication.md", withDevAndOpenSSL, nil},
-		{"docs/traffic/rate-limits.md", withDev, nil},
+		{"docs/traffic/rate-limits.md", withDev, []rule{{match: "muster dp status", poll: true}}},
 		{"docs/traffic/observability.md", withDev, []rule{
 			{match: "tail", poll: true},
 			{match: "curl -s http://127.0.0.1:7085/metrics", poll: true},
 		}},
 		{"docs/traffic/load-balancer.md", withDev, nil},
-		{"docs/traffic/global-rules.md", withDev, nil},
+		{"docs/traffic/global-rules.md", withDev, []rule{{match: "## What global rules refuse", exit: 2}}},
+		{"docs/reference/plugin-order.md", withDev, nil},
+		{"docs/traffic/logins.md", withProvider, []rule{{match: "muster dev", until: "grep -q '" + devReady + "' dev.log && muster dp status | grep SYNCED"}}},
 		{"docs/traffic/lua.md", withDev, nil},
 		{"docs/traffic/grpc.md", withDevInClone, []rule{
 			{match: "go run ./test/grpcclients/healthserver", until: "(: < /dev/tcp/127.0.0.1/50051)"},
@@ -41,6 +43,9 @@ func startDevWith(s *shell, gateways string) {
 }
 
 func withDev(s *shell) { startDevWith(s, "1") }
+
+// withProvider starts a stand-in for the Keycloak at localhost:8080.
+func withProvider(s *shell) { startStandIns(s, providerName+"=127.0.0.1:8080") }
 
 func withDevInClone(s *shell) {
 	withDev(s)
