@@ -3,14 +3,17 @@ package manual
 import "filippo.io/age"
 
 func operatePages() []page {
-	const needsKubernetes = "needs a Kubernetes cluster; see ingress/test"
+	const (
+		needsKubernetes = "needs a Kubernetes cluster; see ingress/test"
+		needsProvider   = "needs an identity provider and a browser; see TestLogin in cmd/muster/cli"
+	)
 	return []page{
 		{"docs/operate/access.md", withShop, []rule{
-			{match: "## Single sign-on", skip: "needs an identity provider and a browser; see TestLogin in cmd/muster/cli"},
+			{match: "muster group create other", exit: 5},
 			// The page's servers do not exist, so the test changes the addresses and keeps the rest.
 			{match: "muster context set prod", until: "muster context set prod --addr https://127.0.0.1:7443"},
-			{match: "muster audit --result refused --follow", terminal: "sign-in"},
 		}},
+		{"docs/operate/audit.md", withShop, []rule{{match: "muster audit", poll: true}}},
 		{"docs/operate/agent-plugins.md", withDev, nil},
 		{"docs/operate/backup.md", withOldCluster, []rule{
 			{match: "age-keygen", skip: "needs age; the test creates the same files with its library"},
@@ -20,14 +23,21 @@ func operatePages() []page {
 		}},
 		{"docs/operate/ca.md", withBuiltInCA, nil},
 		{"docs/operate/certificates.md", withShop, nil},
+		{"docs/operate/controller.md", withServer, []rule{{match: "muster ingress", skip: needsKubernetes}}},
 		{"docs/operate/data-planes.md", withShop, []rule{
-			{match: "muster agent", envoy: true, terminal: "started", until: "curl -f http://127.0.0.1:9902/readyz"},
+			{match: "muster agent", envoy: true, terminal: "Ctrl-C", until: "curl -f http://127.0.0.1:9902/readyz"},
 			{match: "curl", envoy: true},
+			{match: "muster dp status", envoy: true, poll: true},
+		}},
+		{"docs/operate/encryption.md", withBuiltInCA, nil},
+		{"docs/operate/fallback-store.md", nil, []rule{
+			{match: "muster fallback-store drill", skip: "needs an S3 bucket; see fallbackstore_test.go in cmd/muster/cli"},
 		}},
 		{"docs/operate/gateway.md", withShop, []rule{
 			{match: "systemctl", skip: "needs systemd; see TestHosts_TheGatewayReloads"},
 			{match: "muster gateway reload", until: "muster dp status -g shop | grep 'gateway-.*SYNCED'"},
-			{match: "muster gateway", terminal: "gateway", until: "curl -f http://127.0.0.1:7085/readyz"},
+			{match: "muster gateway", terminal: "Ctrl-C", until: "curl -f http://127.0.0.1:7085/readyz"},
+			{match: "muster dp status", poll: true},
 		}},
 		{"docs/operate/helm.md", nil, []rule{
 			{match: "## Recovery", skip: needsKubernetes},
@@ -36,18 +46,22 @@ func operatePages() []page {
 			{match: "kubectl", skip: needsKubernetes},
 			{match: "curl", skip: needsKubernetes},
 		}},
-		{"docs/operate/kubernetes.md", withServer, []rule{
-			{match: "kubectl", skip: needsKubernetes},
-			{match: "muster ingress", skip: needsKubernetes},
+		{"docs/operate/kubernetes.md", nil, []rule{{match: "kubectl", skip: needsKubernetes}}},
+		{"docs/operate/offboarding.md", withTenant, []rule{{match: "muster dp status", poll: true}}},
+		{"docs/operate/own-envoy.md", withShop, nil},
+		{"docs/operate/owners.md", withDev, []rule{
+			{match: "muster delete global_rule/platform.ip-restriction --yes -g default --api-key-file tenant.key --owner", exit: 5},
+			{match: "muster delete", exit: 2},
+			{match: "muster apply db.yaml -g", exit: 2},
 		}},
-		{"docs/operate/offboarding.md", withTenant, nil},
-		{"docs/operate/owners.md", withShop, nil},
-		{"docs/operate/relays.md", withShop, []rule{
-			{match: "muster relay", terminal: "relay started"},
-			{match: "muster fallback-store drill", skip: "needs an S3 bucket; see fallbackstore_test.go in cmd/muster/cli"},
-		}},
+		{"docs/operate/quotas.md", withShop, []rule{{match: "echo", exit: 4}}},
+		{"docs/operate/relays.md", withShop, []rule{{match: "muster relay", terminal: "Ctrl-C"}}},
 		{"docs/operate/secrets.md", func(s *shell) { s.must(defineFirstServer) }, []rule{
 			{match: "echo", until: "first_server a --secrets-file secrets.yaml && muster group create shop"},
+		}},
+		{"docs/operate/sso.md", withShop, []rule{
+			{match: "muster login", skip: needsProvider},
+			{match: "muster auth can-i", skip: needsProvider},
 		}},
 	}
 }
