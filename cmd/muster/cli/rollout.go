@@ -454,11 +454,11 @@ func shareOf(gate string, share float64, requests uint64) string {
 	if gate == "dependencies" {
 		return fmt.Sprintf("%.0f of %s", share*float64(requests), cmdline.Plural(int(requests), "data plane"))
 	}
-	if gate == "volume" && (share > 0 || requests > 0) { // its share is of the expected requests
-		return fmt.Sprintf("%.1f%% missing, %d seen", 100*share, requests)
-	}
 	if requests == 0 {
 		return "no requests"
+	}
+	if gate == "volume" { // it counts the expected requests, not those that came
+		return fmt.Sprintf("%.1f%% of %d missing", 100*share, requests)
 	}
 	return fmt.Sprintf("%.1f%% of %d", 100*share, requests)
 }

@@ -124,7 +124,7 @@ func TestRollout_HistoryShowsHoldsAndReplacements(t *testing.T) {
 
 func TestShareOf_VolumeIsOfTheExpectedRequests(t *testing.T) {
 	for want, got := range map[string]string{
-		"100.0% missing, 0 seen": shareOf("volume", 1, 0), "no requests": shareOf("volume", 0, 0), "50.0% of 200": shareOf("refused", 0.5, 200),
+		"100.0% of 150 missing": shareOf("volume", 1, 150), "no requests": shareOf("volume", 0, 0), "50.0% of 200": shareOf("refused", 0.5, 200),
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

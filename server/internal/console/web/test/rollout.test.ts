@@ -274,7 +274,7 @@ test("the page shows the count before a step, holds, deadlines and replacements"
 
   const gates = [
     { name: "refused", result: "needs approval", route: "*", cohort_share: 0.5, cohort_requests: "200", rest_requests: "600" },
-    { name: "volume", result: "fail", route: "hello", cohort_share: 1, rest_requests: "600" },
+    { name: "volume", result: "fail", route: "hello", cohort_share: 1, cohort_requests: "150", rest_requests: "600" },
   ];
   status = {
     rollout: { ...running, cohort: ["gateway-1"], held: "route hello lost key-auth" },
@@ -283,7 +283,7 @@ test("the page shows the count before a step, holds, deadlines and replacements"
   await see(page, /This step needs an approval. Route hello lost key-auth/);
   await see(rows(page, "Steps").first(), "needs approval");
   await see(rows(page, "Gates").filter({ hasText: "Other refusals" }), "needs approval");
-  await see(rows(page, "Gates").filter({ hasText: "Missing requests" }), "100.0 % missing, 0 seen");
+  await see(rows(page, "Gates").filter({ hasText: "Missing requests" }), "100.0 % of 150 missing");
 
   status = { rollout: replaced };
   await link(page, "Rollout 800").click();

@@ -276,14 +276,12 @@ function Changes({ progress: { changes = [], omitted_changes: omitted } }: { pro
 
 function Gates({ rollout: { plan = {} }, gates }: { rollout: Rollout; gates: RolloutGate[] }) {
   const margins: Record<string, unknown> = { errors: plan.errors, denied: plan.denied, latency: plan.latency };
-  // The share of volume is of the expected requests, and matters most when there are none.
+  // The gate volume counts the expected requests, not those that came.
   const side = (name: unknown, share: unknown, requests?: string) =>
     name === "dependencies" ? (
       `${Math.round(Number(share ?? 0) * Number(requests ?? 0))} of ${plural(Number(requests ?? 0), "data plane")}`
-    ) : name === "volume" && (share || requests) ? (
-      `${(100 * Number(share ?? 0)).toFixed(1)} % missing, ${number(Number(requests ?? 0))} seen`
     ) : requests ? (
-      `${(100 * Number(share ?? 0)).toFixed(1)} % of ${number(Number(requests))}`
+      `${(100 * Number(share ?? 0)).toFixed(1)} % of ${number(Number(requests))}${name === "volume" ? " missing" : ""}`
     ) : (
       <span class="muted">No requests</span>
     );
