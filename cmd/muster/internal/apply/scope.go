@@ -110,7 +110,7 @@ func (s *Scope) claim(ctx context.Context, g Group, src *Source, held map[resour
 				digests = plan.ByKey(stored)
 			}
 			if !plan.Holds(digests[key], r) {
-				return fmt.Errorf("%s exists without the labels of --selector: it has another owner; use a different id or name, or --take-over", display.TitleOf(r))
+				return fmt.Errorf("%s exists without the labels of --selector, so it belongs to other files; use a different id or name, or --take-over", display.TitleOf(r))
 			}
 		}
 		if err := s.label(r); err != nil {
