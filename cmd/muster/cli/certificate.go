@@ -134,6 +134,9 @@ func namedHolder(cmd *cobra.Command, args []string, all bool, group string) (req
 		}
 	}
 	whose = join.Subject{Role: req.Role, ID: req.Id}.Name()
+	if all {
+		whose = "all data planes and relays"
+	}
 	if all || req.Role == musterv1.JoinRole_JOIN_ROLE_DATA_PLANE || cmd.Flags().Changed("group") {
 		req.Group = group
 		whose += " of group " + group

@@ -24,7 +24,7 @@ func (c *call) absent() error {
 		"/api/services":                  templates,
 		"/api/tokens":                    "tokens are API keys; use `muster api-key create` or /v1/api-keys",
 		"/api/login":                     "there are no passwords; send an API key in X-API-KEY",
-		"/api/users":                     "users come from an identity provider; see " + manual.URL("docs/operate/access.md"),
+		"/api/users":                     "users come from an identity provider; see " + manual.URL("docs/operate/sso.md"),
 	} {
 		if strings.HasPrefix(path, prefix+"/") {
 			// a7 tolerates both statuses, and prints the message of a 400 only.

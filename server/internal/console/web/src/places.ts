@@ -19,7 +19,7 @@ export const sections = new Map<string, Place>([
   ["data-planes", { title: "Data planes", manual: "docs/operate/data-planes.md" }],
   ["topology", { title: "Topology", manual: "docs/operate/relays.md" }],
   ["access", { title: "Access", manual: "docs/operate/access.md" }],
-  ["audit", { title: "Audit", manual: "docs/operate/access.md#audit-log" }],
+  ["audit", { title: "Audit", manual: "docs/operate/audit.md" }],
 ]);
 
 /** The views of a group, in the order of their tabs. */
