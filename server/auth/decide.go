@@ -33,7 +33,11 @@ func (c *call) decide(req any) error {
 	}
 	caller := c.record.Caller
 	if c.held = caller.anywhere(); c.held == nil {
-		return denied(n.Action, caller.Name+" has no role: the servers' oidc_file grants none to this user or their groups")
+		refusal := caller.Name + " has no role: the servers' oidc_file grants none to this user or their groups"
+		if caller.whyNone != "" {
+			refusal += "; " + caller.whyNone
+		}
+		return denied(n.Action, refusal)
 	}
 	everywhere := caller.in(nil)
 	if n.scope == inAll {

@@ -74,6 +74,14 @@ type Identity struct {
 	Grant *musterv1.Grant
 
 	several *[]*musterv1.Grant // of a person; a pointer keeps identities comparable
+	whyNone string             // see WithoutRole
+}
+
+// WithoutRole returns the identity of a person who may do nothing. The person's refusals end with why.
+func WithoutRole(name, why string) Identity {
+	id := Person(name)
+	id.whyNone = why
+	return id
 }
 
 // Person returns the identity of somebody who may do what any of the grants allows.

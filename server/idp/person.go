@@ -49,8 +49,30 @@ func (f *file) person(claims map[string]any) (auth.Identity, error) {
 	case claim == nil && (lookup(claims["_claim_names"], f.GroupsClaim) != nil || isTrue(claims["hasgroups"])):
 		return auth.Identity{}, fmt.Errorf("%s is in too many groups for the ID token to list them; have the provider send only the groups "+
 			"that are assigned to the application, or use app roles as groups_claim", name)
+	case claim == nil:
+		return auth.WithoutRole(namePrefix+name, fmt.Sprintf("the ID token has no claim %q", f.GroupsClaim)), nil
+	default:
+		return auth.WithoutRole(namePrefix+name, describeGroups(groups)), nil
 	}
 	return auth.Person(namePrefix+name, grants...), nil
+}
+
+// describeGroups quotes the first groups of a token, so that a person can compare their spelling with members_of.
+// The text goes into the audit log, so it is bounded.
+func describeGroups(groups []any) string {
+	const shown = 5
+	if len(groups) == 0 {
+		return "the ID token lists no groups"
+	}
+	var names []string
+	for _, group := range groups[:min(len(groups), shown)] {
+		names = append(names, fmt.Sprintf("%.64q", fmt.Sprint(group)))
+	}
+	text := "the ID token lists the groups " + strings.Join(names, ", ")
+	if more := len(groups) - shown; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
 }
 
 // sameName reports whether an entry of people grants its role to a name. It ignores the case of ASCII

@@ -3,8 +3,11 @@ package idp
 import (
 	"maps"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/musterhq/muster/server/auth"
 )
 
 func TestPerson_ReadsClaimsAsProvidersWriteThem(t *testing.T) {
@@ -49,6 +52,27 @@ func TestPerson_ReadsClaimsAsProvidersWriteThem(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestPerson_WithoutARoleLearnsTheGroupsOfTheToken(t *testing.T) {
+	f, err := readFile(write(t, filepath.Join(t.TempDir(), "oidc.yaml"),
+		"issuer: https://id.test\nclient_id: muster\nroles: [{members_of: [ops], role: viewer, all_groups: true}]\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	long := strings.Repeat("x", 64)
+	for want, groups := range map[string]any{
+		`the ID token has no claim "groups"`:                               nil,
+		`the ID token lists no groups`:                                     []any{},
+		`the ID token lists the groups "/ops"`:                             "/ops",
+		`the ID token lists the groups "a\nb", "` + long + `"`:             []any{"a\nb", long + "y"},
+		`the ID token lists the groups "1", "2", "3", "4", "5" and 2 more`: []any{1, 2, 3, 4, 5, 6, 7},
+	} {
+		got, err := f.person(claims{"email": "ann@example.org", "groups": groups})
+		if err != nil || !reflect.DeepEqual(got, auth.WithoutRole("oidc:ann@example.org", want)) {
+			t.Errorf("with the groups %v: %+v, %v; want %s", groups, got, err, want)
 		}
 	}
 }

@@ -66,3 +66,25 @@ routes:
 		t.Errorf("with both sources of secrets: %d\n%s", code, said)
 	}
 }
+
+func TestDev_OffersSingleSignOn(t *testing.T) {
+	provider := httptest.NewServer(http.NotFoundHandler())
+	defer provider.Close()
+	offset, err := ports.Offset(7443, 7943, 7180)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	file := "issuer: " + provider.URL + "\nclient_id: muster\nroles: [{members_of: [ops], role: viewer, all_groups: true}]\n"
+	if err := os.WriteFile(filepath.Join(dir, "oidc.yaml"), []byte(file), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	stdout, _, _ := background(t, dir, nil, "dev", "--data-dir", "data", "--gateways", "0", "--listen-offset", strconv.Itoa(offset), "--oidc-file", "oidc.yaml")
+	stdout.await(t, `bootstrap envoy`)
+
+	// The login fails at the provider, which shows that the server has named it.
+	vars := map[string]string{"MUSTER_ADDR": "127.0.0.1:" + strconv.Itoa(7443+offset), "XDG_CONFIG_HOME": dir}
+	if _, _, said := run(t, dir, vars, "login"); !strings.Contains(said, provider.URL) {
+		t.Errorf("the login did not go to %s: %s", provider.URL, said)
+	}
+}

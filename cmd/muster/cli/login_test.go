@@ -100,7 +100,7 @@ roles:
 	expect(admin, "group create shop", cmdline.ExitOK, "")
 	expect(admin, "group create pay", cmdline.ExitOK, "")
 
-	inBrowser("eve+guests", "oidc:eve@example.org has no role")
+	inBrowser("eve+guests", `oidc:eve@example.org has no role.*lists the groups "guests"`)
 	expect(person, "group list", cmdline.ExitDenied, "muster login")
 
 	inBrowser("ann+staff+shop", `Signed in as oidc:ann@example.org: viewer of all groups; editor of shop\.`)

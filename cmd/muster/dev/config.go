@@ -52,6 +52,8 @@ type Config struct {
 	RolloutWebhookHosts []string
 	// DiscoveryHosts are the hosts from which the servers may read the discovery documents of openid-connect.
 	DiscoveryHosts []string
+	// OIDCFile is the servers' file for single sign-on.
+	OIDCFile string
 	// SecretsFile is the servers' file of secret managers and ACME issuers.
 	SecretsFile string
 	// SecretVariables are the environment variables, as names or patterns, that every group may read with $env://.

@@ -177,6 +177,7 @@ func (p *process) startControlPlane(ctx context.Context, cfg Config, info *Info,
 		Insecure:  true,
 		Logger:    cfg.Logger,
 
+		OIDCFile:            cfg.OIDCFile,
 		SecretsFile:         cfg.SecretsFile,
 		DiscoveryHosts:      cfg.DiscoveryHosts,
 		RolloutWebhookHosts: cfg.RolloutWebhookHosts,

@@ -165,7 +165,7 @@ func (p *process) startServers(ctx context.Context, cfg Config, info *Info, sett
 			"--admin-addr", addrs.Admin, "--xds-addr", addrs.XDS, "--raft-addr", addrs.Raft,
 			"--api-keys-file", keys, "--insecure", "--promote-after", promoteAfter.String(), "--log-level", cfg.ServerLogLevel,
 			"--bootstrap", "--servers", strings.Join(peers, ","), "--rollout-webhook-hosts", strings.Join(cfg.RolloutWebhookHosts, ","),
-			"--secrets-file", cfg.SecretsFile, "--discovery-hosts", strings.Join(cfg.DiscoveryHosts, ","),
+			"--secrets-file", cfg.SecretsFile, "--oidc-file", cfg.OIDCFile, "--discovery-hosts", strings.Join(cfg.DiscoveryHosts, ","),
 		}
 		info.AdminAddrs, info.XDSAddrs = append(info.AdminAddrs, addrs.Admin), append(info.XDSAddrs, addrs.XDS)
 		p.start(ctx, name, (&child{name: name, program: program, args: args, console: p.console, settled: settled}).run)

@@ -52,6 +52,7 @@ console. A server that exits is restarted after two seconds: kill the leader and
 	fl.StringSliceVar(&cfg.SecretVariables, "secret-variables", nil,
 		"environment variables of this command that $env:// may read, such as SHOP_KEY or 'SHOP_*' (default: none)")
 	fl.StringVar(&cfg.SecretsFile, "secrets-file", "", "file that configures secret managers and ACME issuers, as a server's secrets_file (default: none)")
+	fl.StringVar(&cfg.OIDCFile, "oidc-file", "", "file that configures single sign-on, as a server's oidc_file (default: none)")
 	registriesFlag(fl, &cfg.RegistriesFile)
 	fl.StringVar(&level, "log-level", "warn", "debug, info, warn or error; info by default for several servers")
 	_ = cmd.MarkFlagDirname("data-dir")
@@ -73,11 +74,10 @@ console. A server that exits is restarted after two seconds: kill the leader and
 		if cfg.DataDir, err = filepath.Abs(a.Env.Path(cfg.DataDir)); err != nil {
 			return err
 		}
-		if cfg.RegistriesFile != "" {
-			cfg.RegistriesFile = a.Env.Path(cfg.RegistriesFile)
-		}
-		if cfg.SecretsFile != "" {
-			cfg.SecretsFile = a.Env.Path(cfg.SecretsFile)
+		for _, file := range []*string{&cfg.RegistriesFile, &cfg.SecretsFile, &cfg.OIDCFile} {
+			if *file != "" {
+				*file = a.Env.Path(*file)
+			}
 		}
 		cfg.Version = a.Version
 		cfg.Console, cfg.ServerLogLevel = a.Env.Stderr, "info"
