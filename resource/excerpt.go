@@ -212,6 +212,9 @@ func (s *source) mask(number, col int32) (string, int) {
 		for tail > head && isPunctuation(text[tail-1]) {
 			tail--
 		}
+		if end > tail && text[tail] == '}' && slices.Contains(text[head:tail], '{') { // it ends a placeholder, such as ${KEY}
+			tail++
+		}
 		if caret < 0 && int(col)-1 < end {
 			switch at := int(col) - 1; {
 			case at <= head:

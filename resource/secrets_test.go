@@ -8,6 +8,7 @@ import (
 	"encoding/base64"
 	"encoding/pem"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -281,6 +282,18 @@ func TestProblemsOfCertificatesNeverShowTheKey(t *testing.T) {
 	for _, p := range problems {
 		if strings.Contains(p.String()+p.Excerpt, secret) {
 			t.Errorf("leaks: %s\n%s", p, p.Excerpt)
+		}
+	}
+}
+
+func TestExcerpt_MasksAPlaceholderWithItsBrace(t *testing.T) {
+	for text, want := range map[string]string{
+		"ssls:\n  - key: ${KEY}\n    unknown: 1\n":          "- key: ***\n",
+		"ssls:\n  - {unknown: 1,\n     key: a}\nother: 1\n": " key: ***}\n",
+	} {
+		_, problems := resource.DecodeFile("f", []byte(text))
+		if !slices.ContainsFunc(problems, func(p resource.Problem) bool { return strings.Contains(p.Excerpt, want) }) {
+			t.Errorf("no excerpt of %q has %q: %#v", text, want, problems)
 		}
 	}
 }
