@@ -128,7 +128,7 @@ func (s *Service) checkNewCode(group string, r, before *musterv1.Resource) error
 		return nil
 	}
 	return &quotaError{group: group, text: fmt.Sprintf("is denied code, and the transaction adds or changes the code of %s; "+
-		"leave it out, or allow code with `muster group quota %s --deny-code=false`", resource.KeyOf(r), group)}
+		"leave it out, or have an admin of all groups allow code with `muster group quota %s --deny-code=false`", resource.KeyOf(r), group)}
 }
 
 // countChange counts a change of a group, or refuses it.

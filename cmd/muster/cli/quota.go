@@ -75,6 +75,10 @@ given are unchanged.`,
 			if _, err := c.Access.SetQuota(cmd.Context(), &musterv1.SetQuotaRequest{Group: args[0], Quota: set}); err != nil {
 				return noGroup(err)
 			}
+			// The quota is stored, so a failure to read the group only costs the warning.
+			if g, _ := c.GetGroup(cmd.Context(), &musterv1.GetGroupRequest{Group: args[0]}); g.GetGroup().GetTemplate() != "" {
+				a.Say("warning: new groups get a template's objects, but not its quota (set each group's quota, for example in the file of muster group apply)")
+			}
 		}
 		resp, err := c.Access.GetQuota(cmd.Context(), &musterv1.GetQuotaRequest{Group: args[0]})
 		if err != nil {

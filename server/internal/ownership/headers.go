@@ -148,7 +148,7 @@ func (g *gapFinder) headerGaps() {
 		g.warn(rule, "the plugins of others can change its headers below "+level.OwnedHeaders.String(), "raise the group's level")
 	}
 	if g.AllowsCode && at.Has(level.LuaCode) {
-		g.warn(rule, "the Lua code of others can still change its headers",
+		g.warn(rule, "the Lua code of others can still change the headers of this owner's global rules",
 			"`muster group quota "+g.Group+" --deny-code` refuses new and changed code, also the owner's")
 	}
 	set := pluginsIn(g.After)

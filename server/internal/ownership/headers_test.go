@@ -155,7 +155,7 @@ func TestGaps_OwnedHeaders(t *testing.T) {
 		{"no gap", level.Newest, false, routeWith(setFrames), setTenant, ""},
 		{"many writers", level.Newest, false, "routes: [" + strings.Join(routes, ", ") + "]", setTenant, "route/r019, and 980 more"},
 		{"the owner's route", level.Newest, false, `routes: [{id: r, OWNED, uri: /, plugins: {` + otherTenant + `}}]`, setTenant, ""},
-		{"new code", level.Newest, true, "", setFrames, "the Lua code of others can still change its headers"},
+		{"new code", level.Newest, true, "", setFrames, "the Lua code of others can still change the headers of this owner"},
 		{"stored code", level.Newest, false, `routes: [{id: r, uri: /, ` + late + `}]`, setTenant, "--deny-code does not stop the stored Lua code of these objects, which can change its headers: route/r"},
 		{"code beside a rule without headers", level.Newest, true, `routes: [{id: r, uri: /, ` + late + `}]`, "prometheus: {}", ""},
 		{"below the level", level.OwnedHeaders.Level() - 1, false, "", setTenant, "the plugins of others can change its headers below"},
