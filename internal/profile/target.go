@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,8 +66,8 @@ type Target struct {
 // IsDefault reports whether neither a server nor a key is chosen.
 func (t Target) IsDefault() bool { return t.APIKey == "" && t.defaultAddr }
 
-// Target resolves flag > environment > context > default. A context's key goes to that context's
-// address only. insecure allows plaintext to other machines.
+// Target resolves flag > environment > context > default. A context's credentials go only to that
+// context's addresses, or to some of them. insecure allows plaintext to other machines.
 func (e Env) Target(f Flags, insecure bool) (Target, error) {
 	saved, err := e.Selected(f.ContextName)
 	if err != nil {
@@ -74,12 +75,12 @@ func (e Env) Target(f Flags, insecure bool) (Target, error) {
 	}
 	t := Target{DefaultGroup: cmp.Or(saved.Group, "default")}
 	addr := cmp.Or(f.Addr, e.Getenv("MUSTER_ADDR"))
-	if addr != "" || saved.Addr == "" {
-		saved = Context{}
-	}
 	t.defaultAddr = cmp.Or(addr, saved.Addr) == ""
 	if t.Addresses, err = failover.ParseAddresses(cmp.Or(addr, saved.Addr, DefaultAddr)); err != nil {
 		return Target{}, err
+	}
+	if !saved.hasAddresses(t.Addresses) {
+		saved = Context{}
 	}
 	if exposed := t.Addresses.Exposed(); exposed != "" && !insecure {
 		return Target{}, &Error{
@@ -109,6 +110,12 @@ func (e Env) Target(f Flags, insecure bool) (Target, error) {
 		return Target{}, errors.New("--cert-file and --key-file must be set together")
 	}
 	return t, nil
+}
+
+// hasAddresses reports whether all of some addresses are the context's, with the same use of TLS.
+func (c Context) hasAddresses(some failover.Addresses) bool {
+	own, err := failover.ParseAddresses(c.Addr)
+	return err == nil && !slices.ContainsFunc(some, func(a failover.Address) bool { return !slices.Contains(own, a) })
 }
 
 // ReadKey reads an API key from a file, or from stdin when path is "-".

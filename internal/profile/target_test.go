@@ -46,3 +46,30 @@ func TestTLS_ReadsARenewedCertificate(t *testing.T) {
 		t.Error("it presents the expired certificate")
 	}
 }
+
+func TestTarget_SendsAContextsCredentialsOnlyToItsAddresses(t *testing.T) {
+	vars := map[string]string{"XDG_CONFIG_HOME": t.TempDir()}
+	env := Env{Getenv: func(key string) string { return vars[key] }, Path: filepath.Clean}
+	err := env.SaveContexts(&Contexts{Current: "prod", Contexts: []Context{
+		{Name: "prod", Addr: "https://a:7443,https://b:7443", APIKey: "secret", CAFile: "ca.pem"},
+		{Name: "nowhere", APIKey: "secret", CAFile: "ca.pem"},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for flags, want := range map[Flags]bool{
+		{}:                                      true,
+		{Addr: "https://b:7443"}:                true,
+		{Addr: "b:7443,a:7443"}:                 true,
+		{Addr: "https://c:7443"}:                false,
+		{Addr: "https://b:7444"}:                false,
+		{Addr: "http://b:7443"}:                 false,
+		{Addr: "https://b:7443,https://c:7443"}: false,
+		{ContextName: "nowhere"}:                false,
+	} {
+		got, err := env.Target(flags, true)
+		if err != nil || (got.APIKey != "") != want || (got.caFile != "") != want {
+			t.Errorf("%+v: %#v, %v; want the context's credentials: %t", flags, got, err, want)
+		}
+	}
+}
