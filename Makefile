@@ -124,6 +124,8 @@ behaviour-newest: envoy-newest ## Run the behaviour suite on the newest Envoy an
 		$(GO) test -count 1 $(TEST_FLAGS) -run TestBehaviour -skip TestBehaviour_IndexedRoutes $(or $(PACKAGES),./test/e2e)
 
 .PHONY: test
+# The race detector makes the largest packages about ten times slower, and three of them share the CPUs.
+test: TEST_FLAGS += -timeout 50m
 test: ## Run the tests of unit with the race detector.
 	$(GO) test -race -count 1 $(TEST_FLAGS) ./...
 	$(GO) -C ingress test -race -count 1 $(TEST_FLAGS) ./translate ./controller
