@@ -62,7 +62,7 @@ func TestHistory(t *testing.T) {
 }
 
 func TestManual_DescribesOnlyTheNewestRelease(t *testing.T) {
-	aboutReleases := []string{"docs/operate/upgrade.md", "docs/reference/compatibility.md", "docs/reference/older-releases.md"}
+	aboutReleases := []string{"docs/operate/upgrade.md", "docs/operate/downgrade.md", "docs/reference/compatibility.md", "docs/reference/older-releases.md"}
 	for file, page := range manualPages(t) {
 		if found := history(page); len(found) > 0 && !slices.Contains(aboutReleases, file) && !generated.MatchString(page) {
 			t.Errorf("%s has %q: move what concerns other releases to one of %s", file, found, aboutReleases)

@@ -191,6 +191,7 @@ production: lab-files pebble $(OLD_PACKAGE) $(LAST_PACKAGE) ## Run the productio
 	cp $(OLD_PACKAGE)/dist/*.deb .tmp/lab/old && cp $(LAST_PACKAGE)/dist/*.deb .tmp/lab/last
 	cp $(PEBBLE)/* .tmp/lab && cp test/e2e/manual/lab/pebble .tmp/lab/run-pebble
 	$(LAB_TEST) -run TestHosts
+	$(LAB_TEST) -run TestUpgradePages
 
 .PHONY: monitoring
 monitoring: lab-files $(PROMETHEUS) ## Cause failures on those hosts, and check a real Prometheus's alerts and the dashboards. FAILURE=lost_relay runs one.

@@ -43,6 +43,8 @@ func afterQuickStart(s *shell) {
 const (
 	productionPage = "docs/start/production.md"
 	monitoringPage = "docs/operate/monitoring.md"
+	upgradePage    = "docs/operate/upgrade.md"
+	downgradePage  = "docs/operate/downgrade.md"
 )
 
 func limitsPage() page {
@@ -50,4 +52,6 @@ func limitsPage() page {
 }
 
 // hostPages have only commands for hosts, which the suites production and monitoring run.
-func hostPages() []page { return []page{{file: productionPage}, {file: monitoringPage}} }
+func hostPages() []page {
+	return []page{{file: productionPage}, {file: monitoringPage}, {file: upgradePage}, {file: downgradePage}}
+}

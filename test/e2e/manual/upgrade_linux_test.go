@@ -1,0 +1,64 @@
+//go:build production
+
+package manual
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/musterhq/muster/internal/level"
+)
+
+// TestUpgradePages sets up the production page with the last release, upgrades it, and goes back. It uses the host names of
+// TestHosts_Production, and so needs a laboratory of its own.
+func TestUpgradePages(t *testing.T) {
+	l := newLab(t)
+	l.setUpLastRelease()
+	l.publish("a", "before")
+	l.must("workstation", `echo 'routes: [{id: upload, uri: /upload, upstream: {nodes: {"127.0.0.1:1": 1}},`+
+		` plugins: {client-control: {max_body_size: 8000000}, request-validation: {body_schema: {type: object}}}}]' | muster apply -g shop -`)
+	l.must("workstation", "systemd-run --unit load sh -c 'while curl -fsS -m 10 http://gw-1/probe; do sleep 0.1; done'")
+
+	l.followOnHosts(upgradePage)
+	l.untilAllRun(level.Newest)
+	l.must("workstation", "echo 'settings: {keep_escaped_slashes: true}' | muster apply -g shop --wait -")
+	l.refused("workstation", "muster group update shop --level 6", "keep_escaped_slashes")
+	l.must("workstation", "muster delete settings/group -g shop --yes --wait")
+
+	commands := (page{file: downgradePage}).commands(t)
+	restore := slices.IndexFunc(commands, func(c command) bool { return strings.HasPrefix(c.text, "muster backup restore") })
+	l.runOnHosts(downgradePage, commands[:restore])
+	l.copy("workstation", "downgrade.snap", "a", "downgrade.snap")
+	l.runOnHosts(downgradePage, commands[restore:])
+	l.untilAllRun(level.Newest - 1)
+	l.publish("b", "after")
+	l.must("workstation", "systemctl is-active load && systemctl stop load") // no request has failed
+}
+
+// setUpLastRelease follows the production page with the last release's package. Each host gets old.deb and new.deb, and
+// the workstation a context with the admin's key.
+func (l *lab) setUpLastRelease() {
+	l.Helper()
+	l.prepareProduction()
+	for _, host := range []string{"a", "b", "c", "north-1", "north-2", "gw-1", "workstation"} {
+		l.must(host, "rm -f muster_*.deb && cp /mnt/muster_*.deb new.deb && cp /mnt/last/*.deb old.deb && cp old.deb muster_old.deb")
+	}
+	commands := (page{file: productionPage}).commands(l.T)
+	commands = slices.DeleteFunc(commands, func(c command) bool { return c.section == "## The first request" })
+	for i := range commands {
+		commands[i].output = nil // it is that of the newest release
+	}
+	l.runOnHosts(productionPage, commands)
+	l.dataPlanes = []string{"gw-1"}
+	l.copy("a", "/var/lib/muster/tls/ca.pem", "workstation", "ca.pem")
+	l.must("workstation", "dpkg -i old.deb && echo "+l.printed["mst-"]+
+		" | muster context set prod --addr https://a:7443,https://b:7443,https://c:7443 --ca-file ca.pem --api-key-file - && muster context use prod")
+	l.until("workstation", "muster doctor | grep '3 of 3 voters'")
+}
+
+// untilAllRun waits until the servers, the relays and the gateway run the release of a level.
+func (l *lab) untilAllRun(at level.Level) {
+	l.Helper()
+	l.until("workstation", "{ muster cluster peers && muster dp status -g shop; } | grep -cF "+at.Release().Number+".0", "6")
+}
