@@ -278,7 +278,7 @@ func TestHosts_Production(t *testing.T) {
 			l.printed["join"] = join
 		}
 		if strings.HasPrefix(c.text, "muster dp status") {
-			l.until("d", c.text+" | grep -c ' gw-. .*SYNCED'", "2")
+			l.until("d", "test $("+c.text+" | grep -c ' gw-. .*SYNCED') = 2")
 			l.must("b", l.printed["join"])
 			l.must("c", l.printed["join"])
 			l.until("d", "muster doctor | grep '3 of 3 voters'")
