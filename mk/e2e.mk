@@ -70,7 +70,7 @@ oidc: .tmp/oidc/installed ## Test `muster login` at a real identity provider, wh
 	MUSTER_TEST_OIDC=$(CURDIR)/.tmp/oidc/provider.mjs $(GO) test -count 1 -run TestLogin ./cmd/muster/cli
 
 .PHONY: keycloak
-keycloak: envoy keycloak-tools ## Log in and out at Keycloak in Chromium, on the gateway and on Envoy, and compare the fake provider with it. Needs Java 17 and Maven.
+keycloak: envoy keycloak-tools ## Log in and out at Keycloak in Chromium, on the gateway and on Envoy, and compare the fake provider with it. Needs Java 25 and Maven.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" CHROMIUM="$(CHROMIUM)" MUSTER_E2E_PLAYWRIGHT=$(CURDIR)/$(CONSOLE)/node_modules/playwright-core \
 		$(GO) run ./test/internal/keycloak/withkeycloak $(KEYCLOAK) \
 		$(GO) test -count 1 -vet off -timeout 15m -v -run '^TestKeycloak_$(TEST)' ./test/e2e ./test/e2e/behaviour
@@ -97,7 +97,7 @@ lua: lua-tools envoy-newest ## Compare the Lua evaluator with LuaJIT for LUA_TIM
 		$(GO) test -tags lua -count 1 -timeout 2h ./internal/lua/... ./internal/luaapi/...
 
 .PHONY: kafka
-kafka: kafka-jars ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Needs Java 17.
+kafka: kafka-jars ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Needs Java 25.
 	MUSTER_KAFKA_JARS=$(CURDIR)/.tmp/kafka $(GO) test -count 1 -run TestKafka ./extension/loggers
 
 .PHONY: kafka-jars

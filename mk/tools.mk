@@ -59,7 +59,7 @@ $(H2SPEC): tools/go.mod
 
 .PHONY: kubernetes
 kubernetes: chaos-tools $(KUBERNETES)/bin/kube-apiserver ## Install Kubernetes from conda-forge under .tmp/, with micromamba.
-	$(GO) -C ingress build -o $(CURDIR)/$(KUBERNETES)/bin/ sigs.k8s.io/gateway-api/conformance/echo-basic
+	$(GO) -C ingress build -o $(CURDIR)/$(KUBERNETES)/bin/ sigs.k8s.io/gateway-api-conformance-images/echo-basic
 
 $(KUBERNETES)/bin/kube-apiserver:
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(KUBERNETES) --channel conda-forge \
@@ -82,11 +82,9 @@ $(BUF):
 .PHONY: golangci-lint
 golangci-lint: $(GOLANGCI)
 
-# conda-forge's build takes seconds to install; the source takes minutes.
+# From source, because it reads only the Go versions up to the one that built it.
 $(GOLANGCI):
-	if command -v micromamba >/dev/null; then \
-		micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(@D)) --channel conda-forge golangci-lint=$(GOLANGCI_VERSION); \
-	else GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$(GOLANGCI_VERSION); fi
+	GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$(GOLANGCI_VERSION)
 
 .PHONY: actionlint
 actionlint: $(ACTIONLINT)

@@ -52,7 +52,7 @@ func TestAppendText_IsJSON(t *testing.T) {
 		`a"b\`:        `"a\"b\\"`,
 		"two\nlines":  `"two\nlines"`,
 		"é":           `"é"`,
-		"\xffinvalid": `"\ufffdinvalid"`,
+		"\xffinvalid": "\"\ufffdinvalid\"",
 	} {
 		if got := string(appendText(nil, text)); got != want {
 			t.Errorf("%q is written %s, want %s", text, got, want)

@@ -32,6 +32,8 @@ func newHandoff(s *listenerServer) *handoff {
 			BaseContext: func(net.Listener) context.Context { return s.upgrades },
 			// Otherwise net/http would answer `OPTIONS *` itself.
 			DisableGeneralOptionsHandler: true,
+			// The handler limits the lines. net/http would allow fewer, and count each cookie of HTTP/2.
+			MaxHeaderValueCount: maxHeaderBytes,
 		},
 		queue: handedConns{addr: s.socket.Addr(), conns: make(chan net.Conn), closed: closed, close: sync.OnceFunc(func() { close(closed) })},
 	}

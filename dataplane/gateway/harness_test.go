@@ -240,6 +240,7 @@ func body(s string) func(*http.Request) {
 func echo(t *testing.T, name string) *httptest.Server {
 	t.Helper()
 	s := httptest.NewUnstartedServer(&countingHandler{Handler: echoHandler(name)})
+	s.Config.MaxHeaderValueCount = 2 * maxHeaders // so that only the gateway refuses
 	s.Config.Protocols = new(http.Protocols)
 	s.Config.Protocols.SetHTTP1(true)
 	s.Config.Protocols.SetUnencryptedHTTP2(true)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -364,6 +365,37 @@ func TestServe_TooManyHeadersAreRefused(t *testing.T) {
 	}
 }
 
+func TestServe_HTTP2HasTheSameLimitOfHeaderLines(t *testing.T) {
+	l := newLab(t, catchAll(tag("it", `{"prefix":"/"}`)))
+	var protocols http.Protocols
+	protocols.SetUnencryptedHTTP2(true)
+	transport := &http.Transport{Protocols: &protocols}
+	defer transport.CloseIdleConnections()
+	for _, c := range []struct {
+		name   string
+		header http.Header
+		want   int
+	}{
+		{"below the limit", http.Header{"X-A": slices.Repeat([]string{"1"}, 990)}, 200},
+		{"above it", http.Header{"X-A": slices.Repeat([]string{"1"}, 1100)}, 431},
+		{"cookies are one line", http.Header{"Cookie": {strings.Repeat("a=1; ", 1100) + "b=2"}}, 200},
+	} {
+		req, err := http.NewRequestWithContext(t.Context(), "GET", l.base, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header = c.header
+		resp, err := transport.RoundTrip(req)
+		if err != nil {
+			t.Fatal(c.name, err)
+		}
+		_ = resp.Body.Close()
+		if resp.StatusCode != c.want {
+			t.Errorf("%s: %d, want %d", c.name, resp.StatusCode, c.want)
+		}
+	}
+}
+
 func TestRelay_UpgradedConnectionEndsWithItsListener(t *testing.T) {
 	t.Parallel()
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -428,7 +460,7 @@ func TestServe_HTTP2TargetMustBeAPath(t *testing.T) {
 	up := echo(t, "a")
 	l := newLab(t, append(edsCluster("c", up.URL), catchAll(to("/", "c")))...)
 	for path, want := range map[string]string{
-		"/x?a b": "400", "/x?a HTTP/1.0": "400", "http://a.example/x": "400", "/x?a=b": "200", "/x\x7f": "PROTOCOL_ERROR",
+		"/x?a b": "400", "/x?a HTTP/1.0": "400", "http://a.example/x": "PROTOCOL_ERROR", "/x?a=b": "200", "/x\x7f": "PROTOCOL_ERROR",
 	} {
 		if got := l.h2(":method", "GET", ":scheme", "http", ":path", path, ":authority", "a.example"); got != want {
 			t.Errorf("%q: %s, want %s", path, got, want)

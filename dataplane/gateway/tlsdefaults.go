@@ -28,9 +28,6 @@ func (t *table) cipherSuites() []uint16 {
 func byServerName(certificates []tls.Certificate) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	index := map[string][]*tls.Certificate{}
 	for i, c := range certificates {
-		if c.Leaf == nil { // with GODEBUG=x509keypairleaf=0
-			continue
-		}
 		for _, name := range c.Leaf.DNSNames {
 			name = strings.ToLower(name)
 			index[name] = append(index[name], &certificates[i])

@@ -278,10 +278,10 @@ func TestTranslate_StreamPorts(t *testing.T) {
 		return classed("ApisixRoute", namespace, "db", "stream: [{name: db, protocol: TCP, match: {"+match+"}, backend: {serviceName: web, servicePort: 80}}]")
 	}
 	for objects, want := range map[string]string{
-		stream("a", "ingressPort: 3306"):                                                                                                                             "a",
-		stream("a", "ingressPort: 3306") + stream("b", "ingressPort: 3306"):                                                                                          "a",
-		stream("a", "ingressPort: 9901") + stream("b", "ingressPort: 10001") + stream("c", "ingressPort: 22"):                                                        "",
-		named + stream("a", "ingressPort: 8080") + stream("b", "ingressPort: 3306"):                                                                                  "b",
+		stream("a", "ingressPort: 3306"):                                                                      "a",
+		stream("a", "ingressPort: 3306") + stream("b", "ingressPort: 3306"):                                   "a",
+		stream("a", "ingressPort: 9901") + stream("b", "ingressPort: 10001") + stream("c", "ingressPort: 22"): "",
+		named + stream("a", "ingressPort: 8080") + stream("b", "ingressPort: 3306"):                           "b",
 		ingress("a/x", 1, "shop.test/", "tls=shop.test:tls") + stream("a", "ingressPort: 3306, host: shop.test") + stream("b", "ingressPort: 3307, host: shop.test"): "a",
 		apisixTLS("a/x", 1, "shop.test", "tls") + stream("a", "ingressPort: 3306, host: shop.test"):                                                                  "a",
 		apisixTLS("a/x", 1, "shop.test", "gone") + stream("a", "ingressPort: 3306, host: shop.test"):                                                                 "",

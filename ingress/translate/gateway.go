@@ -107,6 +107,9 @@ func unsupported(spec *gatewayv1.GatewaySpec) *fault {
 	if slices.ContainsFunc(spec.Addresses, func(a gatewayv1.GatewaySpecAddress) bool { return a.Value != "" }) {
 		return faultf("UnsupportedAddress", "the address is that of the Gateway's Service: ask the load balancer for one in infrastructure.annotations")
 	}
+	if slices.ContainsFunc(spec.Addresses, func(a gatewayv1.GatewaySpecAddress) bool { return a.Routability != "" }) {
+		return faultf("UnsupportedAddress", "routability is not supported: ask for an internal load balancer in infrastructure.annotations")
+	}
 	return nil
 }
 
@@ -174,6 +177,9 @@ func (t *translator) addParent(g *gateway, o *Object, listeners []gatewayv1.List
 		}
 		if l.TLS != nil && len(l.TLS.Options) > 0 {
 			l.refused = unsupportedValue("muster has no TLS options, and those of another controller may restrict access: remove tls.options")
+		}
+		if l.Filters != nil && len(l.Filters.Requests) > 0 {
+			l.refused = unsupportedValue("a listener's filters are not supported, and may restrict access: guard its routes with a plugin, and remove filters")
 		}
 		l.refused = cmp.Or(l.refused, unsupportedValue(o.unknownAt("listeners", i)))
 		p.listeners = append(p.listeners, l)

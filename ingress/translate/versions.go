@@ -33,7 +33,7 @@ func (t *translator) supportedVersion() metav1.Condition {
 		return condition("SupportedVersion", nil)
 	}
 	return condition("SupportedVersion", faultf("UnsupportedVersion",
-		"these kinds are honoured, but in versions older than v1: %s; install the CRDs of Gateway API v1.6", strings.Join(older, ", ")))
+		"these kinds are honoured, but in versions older than v1: %s; install the CRDs of Gateway API v1.7", strings.Join(older, ", ")))
 }
 
 // upgradePolicy gives a BackendTLSPolicy of v1alpha2 the fields of later versions.
@@ -85,8 +85,9 @@ func field(v any, path ...string) any {
 	return v
 }
 
-// unknownFields describes the fields in the spec of a Gateway API object that v1.6 does not define, each
+// unknownFields describes the fields in the spec of a Gateway API object that v1.7 does not define, each
 // starting with its path. The CRDs of another version may have them, and they may restrict access.
+// Those of sessionPersistence do not count: they differ between versions, and it is skipped as a whole.
 func unknownFields(kind string, spec object) (unknown []string) {
 	known := map[string]func() any{
 		"Gateway": of[gatewayv1.GatewaySpec], "ListenerSet": of[gatewayv1.ListenerSetSpec], "BackendTLSPolicy": of[gatewayv1.BackendTLSPolicySpec],
@@ -98,11 +99,11 @@ func unknownFields(kind string, spec object) (unknown []string) {
 	data, _ := json.Marshal(spec) // it was decoded from JSON
 	problems, err := strictjson.UnmarshalStrict(data, known(), strictjson.DisallowUnknownFields)
 	if err != nil {
-		return []string{"spec does not have the types of Gateway API v1.6: " + err.Error()}
+		return []string{"spec does not have the types of Gateway API v1.7: " + err.Error()}
 	}
 	for _, problem := range problems {
-		if at, isField := errors.AsType[strictjson.FieldError](problem); isField {
-			unknown = append(unknown, "spec."+at.FieldPath()+" is not a field of Gateway API v1.6, and may restrict access")
+		if at, isField := errors.AsType[strictjson.FieldError](problem); isField && !strings.Contains(at.FieldPath(), "].sessionPersistence.") {
+			unknown = append(unknown, "spec."+at.FieldPath()+" is not a field of Gateway API v1.7, and may restrict access")
 		}
 	}
 	return unknown

@@ -24,6 +24,16 @@ func TestTranslate_FieldsOfOtherVersionsAreHonouredOrClose(t *testing.T) {
 		{name: "frontendValidation on a part of it", a: validation, want: "route b.test; tls b.test", says: "spec.listeners[0].tls.frontendValidation"},
 		{name: "backendTLS", gateway: "backendTLS: {clientCertificateRef: {name: tls}}", want: both + "tls a.test; tls b.test; tls client"},
 		{name: "TLS options", b: "options: {gateway.istio.io/tls-terminate-mode: MUTUAL}", want: "route a.test; tls a.test", says: "tls.options"},
+		{
+			name: "a listener's filters", b: "options: {}}, filters: {requests: [{type: ExternalAuth, externalAuth: {protocol: HTTP, backendRef: {name: orders, port: 80}}}]",
+			want: "route a.test; tls a.test", says: "a listener's filters",
+		},
+		{name: "an address without a value", gateway: "addresses: [{type: IPAddress}]", want: both + "tls a.test; tls b.test"},
+		{name: "routability", gateway: "addresses: [{type: IPAddress, routability: Cluster}]", says: "routability is not supported"},
+		{
+			name: "sessionPersistence of v1.6", rule: "{matches: [{path: {value: /x}}], sessionPersistence: {sessionName: s, cookieConfig: {}}, " + backend + "}",
+			want: "route a.test; route a.test; route b.test; route b.test; tls a.test; tls b.test",
+		},
 		{name: "a field of a Gateway", gateway: "allowedClients: [ann]", says: "spec.allowedClients"},
 		{name: "a field of a route", route: "auth: {}", want: "closed a.test; closed b.test; tls a.test; tls b.test", says: "spec.auth"},
 		{

@@ -65,13 +65,13 @@ func TestRegression(t *testing.T) {
 		previous, next *musterv1.Resource
 		want           string
 	}{
-		"a renewal":                               {ssl(valid("a.test", "b.test")), ssl(valid("*.test")), ""},
-		"a lost name":                             {ssl(valid("a.test", "b.test")), ssl(valid("a.test")), "does not cover b.test"},
-		"a name that was never covered":           {ssl(valid("a.test")), ssl(valid("a.test")), ""},
-		"a name that moves":                       {ssl(valid("a.test"), valid("b.test")), ssl(valid("b.test"), valid("a.test")), ""},
-		"expired":                                 {ssl(valid("a.test")), ssl(expired("a.test")), "expired at"},
-		"one of two expired":                      {ssl(expired("a.test"), valid("b.test")), ssl(valid("a.test"), expired("b.test")), "expired at"},
-		"an expired intermediate":                 {ssl(valid("a.test")), ssl(valid("a.test") + oldRoot), "expired at"},
+		"a renewal":                     {ssl(valid("a.test", "b.test")), ssl(valid("*.test")), ""},
+		"a lost name":                   {ssl(valid("a.test", "b.test")), ssl(valid("a.test")), "does not cover b.test"},
+		"a name that was never covered": {ssl(valid("a.test")), ssl(valid("a.test")), ""},
+		"a name that moves":             {ssl(valid("a.test"), valid("b.test")), ssl(valid("b.test"), valid("a.test")), ""},
+		"expired":                       {ssl(valid("a.test")), ssl(expired("a.test")), "expired at"},
+		"one of two expired":            {ssl(expired("a.test"), valid("b.test")), ssl(valid("a.test"), expired("b.test")), "expired at"},
+		"an expired intermediate":       {ssl(valid("a.test")), ssl(valid("a.test") + oldRoot), "expired at"},
 		"an expired intermediate on the last day": {ssl(ending), ssl(valid("a.test") + oldRoot), ""},
 		"only the expired one of two stays":       {ssl(valid("a.test"), oldRoot), ssl(oldRoot), "expired at"},
 		"the same expired intermediate":           {ssl(valid("a.test") + oldRoot), ssl(valid("a.test") + oldRoot), ""},

@@ -77,7 +77,10 @@ func Serve(ctx context.Context, ln net.Listener, name string) error {
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
 	protocols.SetUnencryptedHTTP2(true)
-	srv := &http.Server{Handler: Handler(name), ReadHeaderTimeout: 10 * time.Second, Protocols: &protocols}
+	srv := &http.Server{
+		Handler: Handler(name), ReadHeaderTimeout: 10 * time.Second, Protocols: &protocols,
+		MaxHeaderValueCount: http.DefaultMaxHeaderBytes, // data planes pass on more lines than net/http allows by default
+	}
 	done := make(chan error, 1)
 	stop := context.AfterFunc(ctx, func() {
 		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
