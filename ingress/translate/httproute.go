@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
@@ -162,8 +161,7 @@ func (t *translator) httpUpstream(o *Object, g *gateway, r rule, ref gatewayv1.B
 		if p.refused != nil {
 			return ""
 		}
-		u.Scheme, u.Tls = strings.TrimSuffix(u.Scheme, "s")+"s", proto.CloneOf(p.tls)
-		u.Tls.ClientCertId = g.clientCert
+		u.Scheme, u.Tls = strings.TrimSuffix(u.Scheme, "s")+"s", p.tlsFor(g)
 	}
 	if r.Retry != nil {
 		u.Retries = new(r.retries())

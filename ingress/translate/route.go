@@ -12,7 +12,6 @@ import (
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
 	"github.com/musterhq/muster/convert"
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // route has the fields of all kinds of routes.
@@ -210,34 +209,4 @@ func (t *translator) missingExtension(o *Object, r rule) *fault {
 		}
 	}
 	return nil
-}
-
-// streamRoute gives a TLSRoute or TCPRoute the server names that no older one has.
-func (t *translator) streamRoute(o *Object, l *listener, hosts []string) *fault {
-	var backends []backend
-	for _, r := range body[route](o).Spec.Rules {
-		for _, ref := range r.BackendRefs {
-			if b, f := t.backendRef(o.Key(), ref); f == nil {
-				b.weight = ptr.Deref(ref.Weight, 1)
-				backends = append(backends, b)
-			}
-		}
-	}
-	var lost *fault
-	if guard := cmp.Or(unappliedGuard(o), o.unknownAt("", -1)); guard != "" {
-		backends, lost = nil, faultf(Invalid, "%s", guard)
-	}
-	for _, host := range hosts {
-		if older, taken := l.taken[host]; taken {
-			lost = faultf("Conflicted", "%s is older and matches the same connections", older)
-			continue
-		}
-		l.taken[host] = o.Key()
-		r := &musterv1.StreamRoute{Id: id(o.Key(), string(l.Name), l.id, host), Name: o.Key().String(), ListenerId: l.id, Sni: host, Upstream: &musterv1.Upstream{Scheme: "tcp"}}
-		if l.passthrough() {
-			r.TlsPassthrough = new(true)
-		}
-		t.put(o.Key(), &musterv1.Resource{Kind: &musterv1.Resource_StreamRoute{StreamRoute: r}}, backends...)
-	}
-	return lost
 }

@@ -125,7 +125,7 @@ const (
 )
 
 // Status returns the status that replaces old. It keeps what other controllers wrote for their
-// parents, and the times of conditions that stay.
+// parents, their conditions, and the times of conditions that stay.
 func (r *Report) Status(old Status, d Delivery, now time.Time) Status {
 	if r.keepsStatus {
 		return old
@@ -142,7 +142,7 @@ func (r *Report) Status(old Status, d Delivery, now time.Time) Status {
 				c.LastTransitionTime = was.LastTransitionTime
 			}
 		}
-		return conditions
+		return withForeign(conditions, old)
 	}
 	s := r.status
 	s.Conditions = stamp(s.Conditions, old.Conditions)
@@ -159,6 +159,17 @@ func (r *Report) Status(old Status, d Delivery, now time.Time) Status {
 		s.LoadBalancer = old.LoadBalancer
 	}
 	return s
+}
+
+// withForeign adds the old conditions whose type has a domain prefix, which marks them as another controller's.
+// Each keeps its position, so that the two controllers do not reorder the list in turns.
+func withForeign(own, old []metav1.Condition) []metav1.Condition {
+	for i, c := range old {
+		if strings.Contains(c.Type, "/") {
+			own = slices.Insert(own, min(i, len(own)), c)
+		}
+	}
+	return own
 }
 
 // merge replaces this controller's entries where they stand. Two controllers that each moved theirs
@@ -204,7 +215,8 @@ func Shorten(message string) string {
 func features() []gatewayv1.SupportedFeature {
 	var out []gatewayv1.SupportedFeature
 	for _, name := range slices.Sorted(strings.FieldsSeq(`
-		BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule ListenerSet ReferenceGrant
+		BackendTLSPolicy BackendTLSPolicySANValidation ListenerSet ReferenceGrant
+		GRPCRoute GRPCRouteNamedRouteRule GRPCRouteRequestHeaderModifier
 		Gateway GatewayAddressEmpty GatewayBackendClientCertificate GatewayFrontendClientCertificateValidation
 		GatewayHTTPListenerIsolation GatewayPort8080 TCPRoute TLSRoute TLSRouteModeMixed TLSRouteModeTerminate
 		HTTPRoute HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode HTTPRoute308RedirectStatusCode
@@ -213,7 +225,7 @@ func features() []gatewayv1.SupportedFeature {
 		HTTPRouteMethodMatching HTTPRouteNamedRouteRule HTTPRouteParentRefPort HTTPRoutePathRedirect
 		HTTPRoutePathRewrite HTTPRoutePortRedirect HTTPRouteQueryParamMatching HTTPRouteRequestMirror
 		HTTPRouteRequestMultipleMirrors HTTPRouteRequestPercentageMirror HTTPRouteRequestTimeout
-		HTTPRouteResponseHeaderModification HTTPRouteRetry HTTPRouteSchemeRedirect`)) {
+		HTTPRouteResponseHeaderModification HTTPRouteRetry HTTPRouteRetryCodes HTTPRouteSchemeRedirect`)) {
 		out = append(out, gatewayv1.SupportedFeature{Name: gatewayv1.FeatureName(name)})
 	}
 	return out

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -159,6 +160,13 @@ type policy struct {
 	refused, unresolved *fault
 }
 
+// tlsFor returns the settings with which a Gateway connects to the policy's targets.
+func (p *policy) tlsFor(g *gateway) *musterv1.UpstreamTls {
+	settings := proto.CloneOf(p.tls)
+	settings.ClientCertId = g.clientCert
+	return settings
+}
+
 func (t *translator) readPolicies() {
 	for _, o := range t.all("BackendTLSPolicy") {
 		spec := body[gatewayv1.BackendTLSPolicy](o).Spec
@@ -195,7 +203,10 @@ func (t *translator) policyFor(port servicePort, g *gateway) *policy {
 	var winner *policy
 	for _, rivals := range [][]*policy{t.policies[port], t.policies[servicePort{service: port.service}]} {
 		for i, p := range rivals {
-			winner, t.memo.volatile = cmp.Or(winner, p), true
+			winner = cmp.Or(winner, p)
+			if t.memo != nil { // stream routes are not remembered
+				t.memo.volatile = true
+			}
 			refused, status := p.refused, &p.report.status
 			if i > 0 {
 				refused = faultf("Conflicted", "%s is older and has the same target", rivals[0].report.Object.Key())

@@ -282,6 +282,11 @@ const (
 	//
 	// Remedy: A proxy in front of Envoy must accept response headers that are larger by one ID token.
 	KeptIDTokens
+	// TLSRoutePolicies: `muster ingress` applies a BackendTLSPolicy to a TLSRoute whose listener terminates TLS. Below the level the
+	// route's connections to its backends are not encrypted, and it gets an Event.
+	//
+	// Remedy: If such a route leads to a port without TLS, limit the Service's policy to the other ports with `sectionName`.
+	TLSRoutePolicies
 	// ExplainedLogins: The page of a login that has expired says that logins need HTTPS and cookies.
 	ExplainedLogins
 	// OwnedHeaders: A write is refused if its plugin changes a header that another [owner's](../operate/owners.md) global rule sets or removes.
