@@ -104,7 +104,10 @@ func TestReadSnapshot_Template(t *testing.T) {
 }
 
 func savedFormat(s *state.State) uint32 {
-	for r := range s.Snapshot() {
+	for r, err := range s.Snapshot() {
+		if err != nil {
+			break
+		}
 		return r.GetHeader().GetFormat()
 	}
 	return 0

@@ -36,6 +36,7 @@ func TestServer_LooksUpSecrets(t *testing.T) {
 		}
 		return filepath.Join(dir, name)
 	}
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	identity, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
@@ -162,6 +163,7 @@ func TestServer_MasksSecretAddressesOfDependencies(t *testing.T) {
 	t.Parallel()
 	dir, cfg := t.TempDir(), testConfig(t)
 	cfg.SecretsFile = filepath.Join(dir, "secrets.yaml")
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	identity, _ := age.GenerateX25519Identity()
 	for name, text := range map[string]string{
 		"age": identity.String(), "url": "http://ann:pw@Canary.test:81/logs",

@@ -380,7 +380,7 @@ func TestServe_HTTP2HasTheSameLimitOfHeaderLines(t *testing.T) {
 		{"above it", http.Header{"X-A": slices.Repeat([]string{"1"}, 1100)}, 431},
 		{"cookies are one line", http.Header{"Cookie": {strings.Repeat("a=1; ", 1100) + "b=2"}}, 200},
 	} {
-		req, err := http.NewRequestWithContext(t.Context(), "GET", l.base, nil)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, l.base, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

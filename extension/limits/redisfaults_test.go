@@ -8,10 +8,13 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
@@ -156,8 +159,8 @@ func TestRedis_ClusterFollowsATakeover(t *testing.T) {
 	l.Redis.Addresses = append(l.Redis.Addresses, replica.Addr)
 	testwait.Until(t, "the master announces its replica", func() bool {
 		_ = master.admin.Incr(t.Context(), "offset").Err() // a replica without data is not announced
-		slots := master.admin.ClusterSlots(t.Context()).Val()
-		return len(slots) == 1 && len(slots[0].Nodes) == 2
+		shards := master.admin.ClusterShards(t.Context()).Val()
+		return len(shards) == 1 && len(shards[0].Nodes) == 2 && !slices.ContainsFunc(shards[0].Nodes, func(n redis.Node) bool { return n.Health != "online" })
 	})
 	p := newPlane(t, "g", "limit-count", l)
 	p.expect("a", 1, 200)

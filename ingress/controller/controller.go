@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/client-go/dynamic"
@@ -87,7 +88,7 @@ func New(cfg Config) (*Controller, error) {
 			return nil, fmt.Errorf("the workload %q is neither deployment/NAME nor daemonset/NAME", w)
 		}
 	}
-	if name := cfg.Installation; name != "" && len(validation.IsDNS1123Subdomain(name))+len(validation.IsValidLabelValue(name)) > 0 {
+	if name := cfg.Installation; name != "" && len(validation.IsDNS1123Subdomain(name))+len(content.IsLabelValue(name)) > 0 {
 		return nil, fmt.Errorf("the installation %q is not a DNS name in lower case of at most 63 characters", name)
 	}
 	if problems, _ := resource.Validate(cfg.settings(nil)).Warnings(); len(problems) > 0 {

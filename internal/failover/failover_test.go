@@ -67,7 +67,12 @@ func TestConn_FollowsANameToNewAddresses(t *testing.T) {
 	srv, served := grpc.NewServer(), make(chan error, 1)
 	healthv1.RegisterHealthServer(srv, health.NewServer())
 	go func() { served <- srv.Serve(ln) }()
-	defer func() { srv.Stop(); <-served }()
+	defer func() {
+		srv.Stop()
+		if err := <-served; err != nil {
+			t.Error(err)
+		}
+	}()
 
 	_, port, _ := net.SplitHostPort(ln.Addr().String())
 	var lookups atomic.Int32

@@ -25,6 +25,7 @@ func Passphrase(phrase string, work int) (*Keys, error) {
 
 // PublicKey returns keys that only encrypt, for a public key of age.
 func PublicKey(text string) (*Keys, error) {
+	//lint:ignore SA1019 the keys that users have must keep working
 	recipients, err := age.ParseRecipients(strings.NewReader(text))
 	if err != nil || len(recipients) != 1 {
 		// The parser's error may quote a secret key that was given by mistake.

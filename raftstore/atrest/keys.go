@@ -70,6 +70,7 @@ func Parse(text []byte) (*Keys, error) {
 
 // Generate returns the content of a new key file.
 func Generate() ([]byte, error) {
+	//lint:ignore SA1019 a hybrid public key has 2,000 characters, and users pass it as a flag; Parse takes both types
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, fmt.Errorf("generate a key: %w", err)

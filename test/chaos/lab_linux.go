@@ -52,6 +52,7 @@ func newLab(binary, oldBinary, envoy string) (*lab, error) {
 		return nil, err
 	}
 	l := &lab{dir: dir, binary: binary, oldBinary: oldBinary, envoy: envoy, secret: auth.GenerateKey(), wg: &sync.WaitGroup{}, begin: time.Now()}
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	backupKey, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, err

@@ -49,7 +49,12 @@ func TestGRPCInterop_PassesThroughDataPlanes(t *testing.T) {
 	testgrpc.RegisterTestServiceServer(server, interop.NewTestServer())
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
-	t.Cleanup(func() { server.Stop(); <-served })
+	t.Cleanup(func() {
+		server.Stop()
+		if err := <-served; err != nil {
+			t.Error(err)
+		}
+	})
 
 	leaf, err := authority.Leaf("a.test")
 	if err != nil {

@@ -43,6 +43,7 @@ func serverKeys(has data) (data, error) {
 	if has["at-rest.key"] != nil {
 		return nil, nil
 	}
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	atRest, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, err

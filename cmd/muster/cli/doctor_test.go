@@ -194,6 +194,7 @@ func TestBackups_AScheduledOneInABucketRestores(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(s3.Close)
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	identity, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)

@@ -156,6 +156,7 @@ func TestServer_LeavesPlaintextUntilAsked(t *testing.T) {
 
 func TestSnapshot_EncryptedOpensElsewhere(t *testing.T) {
 	t.Parallel()
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	key, err := age.GenerateX25519Identity()
 	m := newMachine(t)
 	m.must(err)

@@ -62,6 +62,7 @@ func TestSnapshot_LeavesOutHistoryOnlyForANamedRelease(t *testing.T) {
 	}
 
 	const omitted = "Left out 2 revisions of group default: after a restore, its history lists only the revisions after r2."
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	key, err := age.GenerateX25519Identity()
 	m.must(err)
 	m.write("key", key.String())

@@ -118,6 +118,7 @@ consumers: [{username: ann, plugins: {key-auth: {key: "$env://ANN_KEY"}}}]`)
 	m.write("dump.yaml", m.says(0, "", "dump"))
 	m.says(0, "4 resources unchanged", "sync", "dump.yaml", "--wait")
 
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	key, err := age.GenerateX25519Identity()
 	m.must(err)
 	m.write("key", key.String())

@@ -104,6 +104,7 @@ func withTenant(s *shell) {
 // and systemd, so a function stands in for it: it replaces the server with an empty one, and creates a token.
 func withOldCluster(s *shell) {
 	withShop(s)
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		s.t.Fatal(err)

@@ -19,6 +19,7 @@ func TestSettings_AllReachTheServer(t *testing.T) {
 	a := &cmdline.App{Env: cmdline.Env{Stderr: io.Discard, Dir: t.TempDir(), LookupEnv: func(string) (string, bool) { return "", false }}}
 	// Each number and duration is another, so that one in the wrong place shows.
 	values := settingValues{"server_id": "a", "data_dir": "data", "log_level": "info", "log_format": "text", "shutdown_grace": "17s"}
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	identity, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
