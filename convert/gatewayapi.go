@@ -374,6 +374,10 @@ func (k *kubernetes) mirror(m *manifest, filter *value) map[string]any {
 	if n == nil || share == 0 {
 		return nil
 	}
+	if policies := k.policiesFor("Service", ref.get("name").text()); len(policies) > 0 {
+		k.left(filter, "is skipped: its copies would bypass the "+policies[0].name+" of the Service", "add proxy-mirror if the Service may get copies without it")
+		return nil
+	}
 	scheme, host := "http://", n.GetHost()
 	if m.kind == "GRPCRoute" {
 		scheme = "grpc://"

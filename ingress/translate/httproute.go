@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/structpb"
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
@@ -32,7 +31,9 @@ type (
 // For leads see extend.
 func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string, leads bool) (a attachment) {
 	converter := t.converter(o.Namespace, func(namespace, name, port string) (*musterv1.Node, error) {
-		return t.mirror(o.Key(), Key{"Service", namespace, name}, port), nil
+		node, warnings := t.mirror(o.Key(), Key{"Service", namespace, name}, port)
+		a.warnings = append(a.warnings, warnings...)
+		return node, nil
 	})
 	annotated := unappliedGuard(o)
 	for i, rule := range body[route](o).Spec.Rules {
@@ -192,20 +193,6 @@ func (r rule) timeout() *musterv1.Timeout {
 	request, try := seconds(r.Timeouts.Request), seconds(r.Timeouts.BackendRequest)
 	tries, idle := try*float64(1+r.retries()), cmp.Or(try, request, day)
 	return &musterv1.Timeout{Total: min(cmp.Or(request, tries), cmp.Or(tries, request)), Send: idle, Read: idle}
-}
-
-// mirror returns the address of a Service that gets copies, nil if the route may not have it.
-func (t *translator) mirror(from, to Key, port string) *musterv1.Node {
-	b, f := t.backend(to, port)
-	if f != nil || !t.permitted(from, to) {
-		return nil
-	}
-	s := body[corev1.Service](t.get(to))
-	if s.Spec.ClusterIP != corev1.ClusterIPNone {
-		return &musterv1.Node{Host: cmp.Or(b.external, s.Spec.ClusterIP), Port: b.port}
-	}
-	at := slices.IndexFunc(s.Spec.Ports, func(p corev1.ServicePort) bool { return p.Name == b.name })
-	return &musterv1.Node{Host: to.Name + "." + to.Namespace + ".svc", Port: cmp.Or(s.Spec.Ports[at].TargetPort.IntVal, b.port)}
 }
 
 func excludeHosts(r *musterv1.Route, hosts []string) {

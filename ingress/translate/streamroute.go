@@ -56,7 +56,7 @@ func (t *translator) streamUpstream(o *Object, l *listener, backends []backend) 
 		case b.weight == 0:
 		case applies:
 			policies = append(policies, t.policyFor(b.servicePort, l.gateway))
-		case t.policies[b.servicePort] != nil || t.policies[servicePort{service: b.service}] != nil:
+		case t.hasPolicy(b.servicePort):
 			t.report(o).warn("the BackendTLSPolicy of " + b.service.String() + " is skipped, so connections to it are not encrypted: it needs feature " + level.TLSRoutePolicies.String())
 		}
 	}

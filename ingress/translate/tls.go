@@ -194,6 +194,12 @@ func (t *translator) readPolicies() {
 	}
 }
 
+// hasPolicy reports whether a BackendTLSPolicy names a port or its Service. Unlike policyFor, it does not
+// report the policy as applied.
+func (t *translator) hasPolicy(port servicePort) bool {
+	return t.policies[port] != nil || t.policies[servicePort{service: port.service}] != nil
+}
+
 // maxAncestors is how many the status of a policy can hold.
 const maxAncestors = 16
 

@@ -287,6 +287,11 @@ const (
 	//
 	// Remedy: If such a route leads to a port without TLS, limit the Service's policy to the other ports with `sectionName`.
 	TLSRoutePolicies
+	// GuardedMirrors: `muster ingress` skips a `RequestMirror` whose backend has a BackendTLSPolicy, because mirrors cannot follow such a
+	// policy. Below the level the copies are sent without encryption. The route gets an Event in both cases.
+	//
+	// Remedy: If the mirror leads to a port without TLS, limit the Service's policy to the other ports with `sectionName`.
+	GuardedMirrors
 	// ExplainedLogins: The page of a login that has expired says that logins need HTTPS and cookies.
 	ExplainedLogins
 	// OwnedHeaders: A write is refused if its plugin changes a header that another [owner's](../operate/owners.md) global rule sets or removes.
