@@ -104,12 +104,15 @@ func previewLines(p *musterv1.PreviewLevelResponse) []string {
 			general = append(general, featureLines(f)...)
 		}
 	}
-	verb, direction := "Raising", "on"
+	change := fmt.Sprintf("group %s from level %d to %d", p.GetGroup(), p.GetFromLevel(), p.GetToLevel())
+	features := cmdline.Plural(len(p.GetFeatures()), "feature")
+	lines := []string{fmt.Sprintf("Raising %s turns on %s.", change, features)}
 	if p.GetToLevel() < p.GetFromLevel() {
-		verb, direction = "Lowering", "off"
+		lines = []string{
+			fmt.Sprintf("Lowering %s turns off %s.", change, features),
+			fmt.Sprintf("The lists say what each feature does while it is on. At level %d, the group no longer does that.", p.GetToLevel()),
+		}
 	}
-	lines := []string{fmt.Sprintf("%s group %s from level %d to %d turns %s %s.",
-		verb, p.GetGroup(), p.GetFromLevel(), p.GetToLevel(), direction, cmdline.Plural(len(p.GetFeatures()), "feature"))}
 	section := func(heading string, body []string) {
 		if len(body) > 0 {
 			lines = append(append(lines, "", heading), body...)
