@@ -78,6 +78,7 @@ services:
 `
 	const rule = `global_rules: [{id: g, plugins: {ip-restriction: {blacklist: [10.0.0.0/8]}}}]`
 	const corsRule = `global_rules: [{id: g, plugins: {cors: {}}}]`
+	const bodyRule = `global_rules: [{id: g, plugins: {client-control: {max_body_size: 10}}}]`
 	const raw = `
 xds_resources:
 - id: listener
@@ -105,6 +106,7 @@ xds_resources:
 		"preflight of a redirect":   {corsRule, "a.test/moved", true, "302 the route responds itself"},
 		"no upstream":               {`routes: [{id: o, uris: [/o], methods: [OPTIONS], plugins: {cors: {}}}]`, "OPTIONS a.test/o", false, "503 the route has no upstream"},
 		"guard before a 404":        {rule, "a.test/none", false, "The status may be another, because of ip-restriction."},
+		"global body limit":         {bodyRule, "a.test/cors", false, "checks Content-Length earlier than listed"},
 		"deleted secret":            {"", "a.test/deleted", false, "0; http-logger a secret that it needs was deleted; service/s"},
 		"invalid logger":            {"", "a.test/invalid", false, "0; http-logger it cannot be compiled; service/s"},
 		"raw listener":              {raw, "a.test:8000/cors", false, "0 port 8000 belongs to xds_resource/listener"},
