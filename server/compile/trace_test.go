@@ -78,7 +78,6 @@ services:
 `
 	const rule = `global_rules: [{id: g, plugins: {ip-restriction: {blacklist: [10.0.0.0/8]}}}]`
 	const corsRule = `global_rules: [{id: g, plugins: {cors: {}}}]`
-	const bodyRule = `global_rules: [{id: g, plugins: {client-control: {max_body_size: 10}}}]`
 	const raw = `
 xds_resources:
 - id: listener
@@ -106,7 +105,6 @@ xds_resources:
 		"preflight of a redirect":   {corsRule, "a.test/moved", true, "302 the route responds itself"},
 		"no upstream":               {`routes: [{id: o, uris: [/o], methods: [OPTIONS], plugins: {cors: {}}}]`, "OPTIONS a.test/o", false, "503 the route has no upstream"},
 		"guard before a 404":        {rule, "a.test/none", false, "The status may be another, because of ip-restriction."},
-		"global body limit":         {bodyRule, "a.test/cors", false, "checks Content-Length earlier than listed"},
 		"deleted secret":            {"", "a.test/deleted", false, "0; http-logger a secret that it needs was deleted; service/s"},
 		"invalid logger":            {"", "a.test/invalid", false, "0; http-logger it cannot be compiled; service/s"},
 		"raw listener":              {raw, "a.test:8000/cors", false, "0 port 8000 belongs to xds_resource/listener"},
@@ -149,6 +147,29 @@ routes: [{id: all, uris: ["/*"], enable_websocket: true, upstream: {nodes: [{hos
 		resp := traceOf(t, view, compiled, &musterv1.TraceRequestRequest{Url: "http://a.test/.well-known/acme-challenge/t", Headers: []string{header, "Connection: upgrade"}})
 		if (resp.GetStatus() == 403) != refused {
 			t.Errorf("with %s: %v", header, resp)
+		}
+	}
+}
+
+func TestTrace_NotesThatAGlobalBodyLimitPrecedesAuthentication(t *testing.T) {
+	for name, c := range map[string]struct {
+		level   level.Level
+		limit   int
+		plugins string
+		noted   bool
+	}{
+		"a limit":           {level.Newest, 10, "{key-auth: {}}", true},
+		"no limit":          {level.Newest, 0, "{key-auth: {}}", false},
+		"no authentication": {level.Newest, 10, "{}", false},
+		"below the level":   {level.GlobalBodyLimits.Level() - 1, 10, "{key-auth: {}}", false},
+	} {
+		view, _ := storeOfLevel(t, uint32(c.level)).commitYAML(fmt.Sprintf(`
+global_rules: [{id: g, plugins: {client-control: {max_body_size: %d}}}]
+routes: [{id: all, uris: ["/*"], plugins: %s, upstream: {nodes: [{host: 10.0.0.1, port: 80}]}}]`, c.limit, c.plugins))
+		compiled, _, _ := compile.Full(view)
+		notes := strings.Join(traceOf(t, view, compiled, &musterv1.TraceRequestRequest{Url: "http://a.test/"}).GetNotes(), "\n")
+		if strings.Contains(notes, "checks Content-Length earlier than listed") != c.noted {
+			t.Errorf("%s: got the notes %q", name, notes)
 		}
 	}
 }

@@ -61,13 +61,12 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 	all, sources := t.orderedPlugins(service, route)
 	// Envoy's cors filter ignores routes that respond themselves.
 	preflight := matched.GetRoute() != nil && t.match.Meets(anyPath((&conditions{}).preflight()))
-	authenticates, checksLength := false, false
+	authenticates := false
 	var deciding []string
 	for _, c := range all {
 		skipped := t.skipped(c, matched, preflight)
 		t.addPlugin(c, skipped)
 		authenticates = authenticates || (skipped == "" && catalog.PluginNamed(c.Name).Is(catalog.Authenticates))
-		checksLength = checksLength || (skipped == "" && c.Name == plugin.BodyLimit && c.Where == resource.WhereGlobalRule)
 		if skipped == "" && (t.plugins().Row(c).Is(catalog.Guard) || t.fixed.plugins.Named(c.Name).ChangesStatus) && !slices.Contains(deciding, c.Name) {
 			deciding = append(deciding, c.Name)
 		}
@@ -85,7 +84,7 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 	if authenticates {
 		t.note("Credentials are not checked. Plugins of the consumer and its group are not listed; they replace the route's of the same name.")
 	}
-	if authenticates && checksLength {
+	if authenticates && t.plugins().GlobalBodyLimit(rulesOf(t.view)) != (plugin.GlobalBodyLimit{}) {
 		t.note("The client-control of a global rule checks Content-Length earlier than listed, before authentication.")
 	}
 	t.noteOlderOrder(all)
