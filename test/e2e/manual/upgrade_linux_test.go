@@ -29,6 +29,8 @@ func TestUpgradePages(t *testing.T) {
 	commands := (page{file: downgradePage}).commands(t)
 	restore := slices.IndexFunc(commands, func(c command) bool { return strings.HasPrefix(c.text, "muster backup restore") })
 	l.runOnHosts(downgradePage, commands[:restore])
+	// A reader is slow enough for a relay to try the empty cluster, whose CA it must refuse.
+	l.until("a", `muster dp status -A 2>&1 | grep -E "at ($(awk '$2 ~ /^north-/ {print $1}' /etc/hosts | paste -sd '|')) was rejected .*bad certificate"`)
 	l.copy("workstation", "downgrade.snap", "a", "downgrade.snap")
 	l.runOnHosts(downgradePage, commands[restore:])
 	l.untilAllRun(level.Newest - 1)
@@ -60,5 +62,7 @@ func (l *lab) setUpLastRelease() {
 // untilAllRun waits until the servers, the relays and the gateway run the release of a level.
 func (l *lab) untilAllRun(at level.Level) {
 	l.Helper()
-	l.until("workstation", "{ muster cluster peers && muster dp status -g shop; } | grep -cF "+at.Release().Number+".0", "6")
+	// The count has a label, because stderr can have notices about clients that were rejected earlier.
+	count := "{ muster cluster peers && muster dp status -g shop; } | grep -cF " + at.Release().Number + ".0"
+	l.until("workstation", "n=$("+count+") && echo processes: $n", "...", "processes: 6")
 }
