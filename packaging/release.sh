@@ -16,7 +16,7 @@ if [[ -n ${VERSION:-} ]]; then
     echo "release: $VERSION is not a version such as v1.2.3 or v1.2.3-rc.1" >&2
     exit 1
   fi
-  ldflags+=" -X github.com/musterhq/muster/internal/buildversion.release=$version"
+  ldflags+=" -X github.com/musterhq/muster/internal/buildversion.tag=$version"
 elif $in_clone; then
   version=$(git describe --tags --match 'v[0-9]*' --always --dirty)
 else

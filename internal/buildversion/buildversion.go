@@ -5,11 +5,11 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 )
 
-// release is set by the linker for `make release VERSION=...`, and replaces the version that Go takes from git.
-var release string
+// tag is set by the linker for `make release VERSION=...`, and replaces the version that Go takes from git.
+var tag string
 
 // Read returns the program's version, and its commit if that is known.
 func Read() (version, commit string) {
@@ -21,8 +21,8 @@ func Read() (version, commit string) {
 	if info.Main.Version != "" && info.Main.Version != "(devel)" {
 		version, commit = shortVersion(info.Main.Version)
 	}
-	if release != "" {
-		version = release
+	if tag != "" {
+		version = tag
 	}
 	for _, s := range info.Settings {
 		if s.Key == "vcs.revision" {
@@ -36,7 +36,7 @@ func Read() (version, commit string) {
 var untagged = regexp.MustCompile(`^v\d+\.\d+\.\d+-(?:.*\.)?\d{14}-([0-9a-f]{12})(\+dirty)?$`)
 
 // development is the version of a build without a tag: a pre-release of the next release.
-func development() string { return level.Newest.Release().Number + ".0-dev" }
+func development() string { return release.Current.String() + ".0-dev" }
 
 // shortVersion returns a tag as it is. For a commit without one it returns the development version, with the
 // commit's first digits as build metadata.

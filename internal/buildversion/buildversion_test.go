@@ -3,11 +3,11 @@ package buildversion
 import (
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 )
 
 func TestShortVersion(t *testing.T) {
-	next := level.Newest.Release().Number + ".0-dev"
+	next := release.Current.String() + ".0-dev"
 	for module, want := range map[string][2]string{
 		"v1.2.3":                             {"v1.2.3", ""},
 		"v1.2.3+dirty":                       {"v1.2.3+dirty", ""},
