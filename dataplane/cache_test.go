@@ -471,38 +471,54 @@ func TestCache_FailedWriteStartsANewGeneration(t *testing.T) {
 	}
 }
 
+// writeSnapshot writes a state as a base file of the cache, encrypted if there is a key.
+func writeSnapshot(w io.Writer, group string, s *State, key []byte) error {
+	aead, err := cacheAEAD(key)
+	if err != nil {
+		return err
+	}
+	_, err = writeBase(w, cacheHeader{Kind: "base", Group: group, Epoch: s.epoch, Revision: s.revision}, s, aead)
+	return err
+}
+
+func readSnapshot(r io.Reader, group string, key []byte) (*State, error) {
+	aead, err := cacheAEAD(key)
+	if err != nil {
+		return nil, err
+	}
+	s, _, err := readBase(r, group, aead)
+	return s, err
+}
+
 func TestWriteSnapshot_ReadSnapshot(t *testing.T) {
 	s := stateOf(2, 7, "a@1", "b@2")
 	for _, key := range []string{"", "a key that is long enough"} {
 		var b bytes.Buffer
-		if err := WriteSnapshot(&b, "g", s, []byte(key)); err != nil {
+		if err := writeSnapshot(&b, "g", s, []byte(key)); err != nil {
 			t.Fatal(err)
 		}
-		got, err := ReadSnapshot(bytes.NewReader(b.Bytes()), "g", []byte(key))
+		got, err := readSnapshot(bytes.NewReader(b.Bytes()), "g", []byte(key))
 		if err != nil || !sameState(got, s) {
 			t.Errorf("key %q: %v", key, err)
 		}
-		if _, err := ReadSnapshot(bytes.NewReader(b.Bytes()), "h", []byte(key)); !errors.Is(err, errForeignGroup) {
+		if _, err := readSnapshot(bytes.NewReader(b.Bytes()), "h", []byte(key)); !errors.Is(err, errForeignGroup) {
 			t.Errorf("key %q, another group: %v", key, err)
 		}
-		if _, err := ReadSnapshot(bytes.NewReader(b.Bytes()[:b.Len()-1]), "g", []byte(key)); !errors.Is(err, errTruncated) {
+		if _, err := readSnapshot(bytes.NewReader(b.Bytes()[:b.Len()-1]), "g", []byte(key)); !errors.Is(err, errTruncated) {
 			t.Errorf("key %q, truncated: %v", key, err)
 		}
-	}
-	if err := WriteSnapshot(io.Discard, "g", s, []byte("short")); !errors.Is(err, ErrCacheKey) {
-		t.Errorf("short key: %v", err)
 	}
 }
 
 func FuzzReadSnapshot(f *testing.F) {
 	var b bytes.Buffer
-	if err := WriteSnapshot(&b, "g", stateOf(2, 7, "a@1", "b@2"), nil); err != nil {
+	if err := writeSnapshot(&b, "g", stateOf(2, 7, "a@1", "b@2"), nil); err != nil {
 		f.Fatal(err)
 	}
 	f.Add(b.Bytes())
 	f.Add([]byte(cacheMagic))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		s, err := ReadSnapshot(bytes.NewReader(data), "g", nil)
+		s, err := readSnapshot(bytes.NewReader(data), "g", nil)
 		if (s == nil) == (err == nil) {
 			t.Fatalf("%v %v", s, err)
 		}
@@ -540,12 +556,12 @@ func BenchmarkColdStart(b *testing.B) {
 		}}, nil)
 	}
 	var buf bytes.Buffer
-	if err := WriteSnapshot(&buf, "g", s, nil); err != nil {
+	if err := writeSnapshot(&buf, "g", s, nil); err != nil {
 		b.Fatal(err)
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := ReadSnapshot(bytes.NewReader(buf.Bytes()), "g", nil); err != nil {
+		if _, err := readSnapshot(bytes.NewReader(buf.Bytes()), "g", nil); err != nil {
 			b.Fatal(err)
 		}
 	}

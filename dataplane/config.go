@@ -155,11 +155,6 @@ type Config struct {
 	WriteAhead bool
 	// Disk runs the file operations that the clients share with the rest of their program.
 	Disk *disk.Disk
-
-	// Deprecated: use FallbackStore.
-	SecondHome *FallbackStore
-	// Deprecated: use WriteFallbackStore.
-	KeepInSecondHome bool
 }
 
 // Timing holds the client's timeouts. FirstResponse, Manifest and Incomplete are extended while
@@ -193,11 +188,6 @@ type Timing struct {
 	// is available again, or its own receives no changes, and then moves. Half of it is random, and
 	// it grows eightfold over the first checks. Default: 15 s; negative is never.
 	Rebalance time.Duration
-
-	// Deprecated: use FallbackStore.
-	SecondHome time.Duration
-	// Deprecated: use FallbackStoreRetry.
-	SecondHomeRetry time.Duration
 }
 
 // Errors of New.
@@ -218,7 +208,6 @@ const (
 
 // withDefaults checks the configuration and fills in the defaults.
 func (c Config) withDefaults() (Config, error) {
-	c.useOldFields()
 	if c.Upstream == nil {
 		if len(c.Servers) == 0 {
 			return c, ErrNoServers

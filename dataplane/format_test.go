@@ -40,7 +40,7 @@ func TestFormat_ReadsAllFormats(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s, err := ReadSnapshot(bytes.NewReader(b), "id-of-g", []byte(key))
+			s, err := readSnapshot(bytes.NewReader(b), "id-of-g", []byte(key))
 			if err != nil || !sameState(s, base) {
 				t.Errorf("%s/%s: %v, %v", dir, name, s, err)
 			}
@@ -59,7 +59,7 @@ func TestFormat_ReadsAllFormats(t *testing.T) {
 func TestFormat_WritesSameBytes(t *testing.T) {
 	base, _ := formatStates(t)
 	var b bytes.Buffer
-	if err := WriteSnapshot(&b, "id-of-g", base, nil); err != nil {
+	if err := writeSnapshot(&b, "id-of-g", base, nil); err != nil {
 		t.Fatal(err)
 	}
 	golden, err := os.ReadFile("testdata/format1/plain.snapshot")
@@ -77,7 +77,7 @@ func writeFormatFiles(t *testing.T, dir string, base, journal *State) {
 	}
 	for name, key := range map[string]string{"plain.snapshot": "", "sealed.snapshot": formatKey} {
 		if _, err := writeAtomically(filepath.Join(dir, name), func(w io.Writer) (int, error) {
-			return 0, WriteSnapshot(w, "id-of-g", base, []byte(key))
+			return 0, writeSnapshot(w, "id-of-g", base, []byte(key))
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -128,7 +128,7 @@ func TestFormat_RefusesUnknownFormat(t *testing.T) {
 		if test.requires != 0 {
 			header["requires"] = test.requires
 		}
-		_, err := ReadSnapshot(bytes.NewReader(file(header)), "g", nil)
+		_, err := readSnapshot(bytes.NewReader(file(header)), "g", nil)
 		if test.ok != (err == nil) || !test.ok && (!errors.Is(err, errCacheFormat) || !strings.Contains(err.Error(), "this program reads 1 to 1")) {
 			t.Errorf("format %d that needs %d: %v", test.format, test.requires, err)
 		}

@@ -29,11 +29,6 @@ type Hooks struct {
 	// goroutines and possibly at the same time as other hooks.
 	FallbackStoreRead    func(FallbackStoreRead)
 	FallbackStoreWritten func(FallbackStoreWritten)
-
-	// Deprecated: use FallbackStoreRead.
-	SecondHomeRead func(FallbackStoreRead)
-	// Deprecated: use FallbackStoreWritten.
-	SecondHomeWritten func(FallbackStoreWritten)
 }
 
 // Received describes a response of the upstream.

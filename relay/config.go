@@ -115,22 +115,13 @@ type Config struct {
 	// Logger takes structured logs. Default: none.
 	Logger *slog.Logger
 
-	// Deprecated: use FallbackStore.
-	SecondHome *dataplane.FallbackStore
-	// Deprecated: use WriteFallbackStore.
-	KeepInSecondHome bool
-	// Deprecated: use RebalanceAfter.
-	DisperseAfter time.Duration
-
 	// releaseAfter is how long the relay keeps a deleted group that is not used, and keepUnlisted any other
 	// that is neither listed nor used.
 	releaseAfter, keepUnlisted time.Duration
 }
 
 func (c Config) withDefaults() Config {
-	c.FallbackStore = cmp.Or(c.FallbackStore, c.SecondHome)
-	c.WriteFallbackStore = c.WriteFallbackStore || c.KeepInSecondHome
-	c.RebalanceAfter = cmp.Or(c.RebalanceAfter, c.DisperseAfter, time.Minute)
+	c.RebalanceAfter = cmp.Or(c.RebalanceAfter, time.Minute)
 	c.keepUnlisted = cmp.Or(c.keepUnlisted, 7*24*time.Hour)
 	c.releaseAfter = cmp.Or(c.releaseAfter, 30*time.Second)
 	if c.Keeper != nil {

@@ -150,10 +150,6 @@ func (s *subscriptions) about(id string) (name string, labels map[string]string)
 	return g.group.GetName(), g.group.GetLabels()
 }
 
-// fallbackPrefixes begin the names of the metrics: they are exported under the old,
-// deprecated names as well.
-var fallbackPrefixes = []string{"muster_relay_fallback_store_", "muster_relay_second_home_"}
-
 type fallbackMetrics struct {
 	writes   *prometheus.CounterVec
 	reads    *prometheus.CounterVec
@@ -163,18 +159,16 @@ type fallbackMetrics struct {
 func newFallbackMetrics(r prometheus.Registerer) *fallbackMetrics {
 	m := &fallbackMetrics{
 		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "writes_total", Help: "Writes of a group to the fallback store, by result: written, already present, or failed.",
+			Name: "muster_relay_fallback_store_writes_total", Help: "Writes of a group to the fallback store, by result: written, already present, or failed.",
 		}, []string{"group", "result"}),
 		reads: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "reads_total", Help: "Reads of the fallback store while no upstream is reachable, by result: found, nothing newer, or failed.",
+			Name: "muster_relay_fallback_store_reads_total", Help: "Reads of the fallback store while no upstream is reachable, by result: found, nothing newer, or failed.",
 		}, []string{"group", "result"}),
 		revision: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "revision", Help: "The newest revision of a group that is known to be in the fallback store.",
+			Name: "muster_relay_fallback_store_revision", Help: "The newest revision of a group that is known to be in the fallback store.",
 		}, []string{"group"}),
 	}
-	for _, prefix := range fallbackPrefixes {
-		prometheus.WrapRegistererWithPrefix(prefix, r).MustRegister(m.writes, m.reads, m.revision)
-	}
+	r.MustRegister(m.writes, m.reads, m.revision)
 	return m
 }
 

@@ -207,21 +207,7 @@ func TestFallbackMetrics_HaveTheirOldNamesToo(t *testing.T) {
 	for _, f := range families {
 		got[f.GetName()] = f.GetMetric()[0].GetGauge().GetValue()
 	}
-	for _, name := range []string{"muster_relay_fallback_store_revision", "muster_relay_second_home_revision"} {
-		if got[name] != 4 {
-			t.Errorf("%s is %v, not 4", name, got[name])
-		}
-	}
-}
-
-func TestConfig_DeprecatedFieldsStillCount(t *testing.T) {
-	old, store := &dataplane.FallbackStore{}, &dataplane.FallbackStore{}
-	cfg := Config{SecondHome: old, KeepInSecondHome: true, DisperseAfter: time.Hour}
-	if got := cfg.withDefaults(); got.FallbackStore != old || !got.WriteFallbackStore || got.RebalanceAfter != time.Hour {
-		t.Errorf("a deprecated field is ignored: %+v", got)
-	}
-	cfg.FallbackStore = store
-	if cfg.withDefaults().FallbackStore != store {
-		t.Error("SecondHome replaces FallbackStore")
+	if revision := got["muster_relay_fallback_store_revision"]; revision != 4 {
+		t.Errorf("the revision is %v, not 4", revision)
 	}
 }

@@ -48,12 +48,9 @@ func TestGenerateKey(t *testing.T) {
 
 func TestKeyFile_HoldsNoSecret(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys.json")
-	keys, secret, err := LoadOrCreateKeys(path)
-	if err != nil {
+	secret := GenerateKey()
+	if err := WriteKeys(path, []Key{NewKey("admin", RoleAdmin, secret)}); err != nil {
 		t.Fatal(err)
-	}
-	if id, ok := keys.Authenticate(secret); !ok || id.Role != RoleAdmin {
-		t.Fatalf("the new key is of %v", id)
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -65,11 +62,11 @@ func TestKeyFile_HoldsNoSecret(t *testing.T) {
 	if info, _ := os.Stat(path); info.Mode().Perm() != 0o600 {
 		t.Fatalf("mode = %04o, want 0600", info.Mode().Perm())
 	}
-	again, none, err := LoadOrCreateKeys(path)
-	if err != nil || none != "" {
-		t.Fatalf("second load: secret %q, %v", none, err)
+	again, err := ReadKeys(path)
+	if err != nil {
+		t.Fatal(err)
 	}
-	if _, ok := again.Authenticate(secret); !ok {
+	if id, ok := NewKeys(again...).Authenticate(secret); !ok || id.Role != RoleAdmin {
 		t.Fatal("the key does not survive a reload")
 	}
 }

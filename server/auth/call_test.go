@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -35,16 +34,10 @@ func (s *messages) RecvMsg(m any) error {
 	return proto.Unmarshal(data, m.(proto.Message))
 }
 
-func TestAuthenticator_PolicyCanRefuseByGroup(t *testing.T) {
+func TestAuthenticator_AuditsAllowedAndRefusedCalls(t *testing.T) {
 	var records []string
 	a := New(Config{
 		Keys: testKeys(),
-		Authorize: func(ctx context.Context, c Call) error {
-			if c.Group == "pay" && c.Caller.Name != "ann" {
-				return status.Errorf(codes.PermissionDenied, "%s may not use group pay", c.Caller.Name)
-			}
-			return DefaultPolicy().Authorize(ctx, c)
-		},
 		Audit: func(_ context.Context, r Record) {
 			records = append(records, strings.TrimSpace(fmt.Sprintln(r.Caller.Name, r.Method[strings.LastIndex(r.Method, "/")+1:], r.Group, r.Code, r.Refusal, r.Notes)))
 		},
@@ -52,20 +45,19 @@ func TestAuthenticator_PolicyCanRefuseByGroup(t *testing.T) {
 	commit := func(group string) *musterv1.CommitRequest {
 		return &musterv1.CommitRequest{Group: group, Message: "secret"}
 	}
-	callers := map[string]string{"ann": "admin-key", "ed": "editor-key", "?": "wrong"}
+	callers := map[string]string{"ann": "admin-key", "ed": "editor-key", "vi": "viewer-key", "?": "wrong"}
 	for _, c := range []struct {
 		caller, method string
 		request        proto.Message
 		want           string
 	}{
 		{"ed", "AdminService/Commit", commit("shop"), "ed Commit shop OK  [did it]"},
-		{"ed", "AdminService/Commit", commit("pay"), "ed Commit pay PermissionDenied ed may not use group pay []"},
+		{"vi", "AdminService/Commit", commit("pay"), "vi Commit pay PermissionDenied vi has role viewer, which may not write objects; that requires role editor []"},
 		{"ann", "AdminService/Commit", commit("pay"), "ann Commit pay OK  [did it]"},
 		{"?", "AdminService/Commit", commit("pay"), "Commit pay Unauthenticated the API key is not valid []"},
 		{"ed", "FleetService/Wait", &musterv1.WaitRequest{Group: "shop"}, "ed Wait shop OK  [did it]"},
-		{"ed", "FleetService/Wait", &musterv1.WaitRequest{Group: "pay"}, "ed Wait pay PermissionDenied ed may not use group pay []"},
-		{"ed", "AdminService/CommitInParts", &musterv1.CommitInPartsRequest{Part: commit("pay")}, "ed CommitInParts pay PermissionDenied ed may not use group pay []"},
-		{"ed", "ClusterService/SaveSnapshot", &musterv1.SaveSnapshotRequest{}, "ed SaveSnapshot  PermissionDenied ed has role editor, which may not call /muster.v1.ClusterService/SaveSnapshot []"},
+		{"vi", "AdminService/CommitInParts", &musterv1.CommitInPartsRequest{Part: commit("pay")}, "vi CommitInParts pay PermissionDenied vi has role viewer, which may not write objects; that requires role editor []"},
+		{"ed", "ClusterService/SaveSnapshot", &musterv1.SaveSnapshotRequest{}, "ed SaveSnapshot  PermissionDenied ed has role editor, which may not read snapshots; that requires role admin for all groups []"},
 	} {
 		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs("x-api-key", callers[c.caller]))
 		method := "/muster.v1." + c.method
@@ -92,10 +84,10 @@ func TestAuthenticator_PolicyCanRefuseByGroup(t *testing.T) {
 
 func TestAuthenticator_AuditRecordsPanicAsInternal(t *testing.T) {
 	var got codes.Code
-	a := New(Config{Keys: testKeys(), Authorize: func(context.Context, Call) error { return nil }, Audit: func(_ context.Context, r Record) { got = r.Code }})
+	a := New(Config{Keys: testKeys(), Audit: func(_ context.Context, r Record) { got = r.Code }})
 	func() {
 		defer func() { _ = recover() }()
-		_, _ = a.Unary(t.Context(), nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { panic("x") })
+		_, _ = a.Unary(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: "/grpc.health.v1.Health/Check"}, func(context.Context, any) (any, error) { panic("x") })
 	}()
 	if got != codes.Internal {
 		t.Errorf("code %s", got)

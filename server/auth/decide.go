@@ -72,7 +72,7 @@ func (c *call) decide(req any) error {
 
 // authorizeMore decides about a later message of a stream.
 func (c *call) authorizeMore(m any) error {
-	if changes, _ := changesOf(m); len(changes) == 0 || c.hidden != "" || c.cfg.Authorize != nil {
+	if changes, _ := changesOf(m); len(changes) == 0 || c.hidden != "" {
 		return nil
 	}
 	return c.check(needs[c.record.Method], m)

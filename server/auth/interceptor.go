@@ -34,10 +34,6 @@ type Config struct {
 	Store Store
 	// People, if set, returns the person whom an ID token names. Callers see its errors.
 	People func(ctx context.Context, token string) (Identity, error)
-	// Authorize, if set, decides in place of the callers' roles. It refuses a call with a gRPC
-	// status, or returns nil. It also decides for callers without a key. A stream is authorised
-	// when it begins, without a group, and again when its first message names one.
-	Authorize func(context.Context, Call) error
 	// Audit, if set, gets every call when it has ended, refused ones included, and HTTP requests, with
 	// the method HTTP, when it is decided about them.
 	Audit func(context.Context, Record)
@@ -145,9 +141,6 @@ func (s *authorizedStream) authorize(m any) error {
 		return s.call.authorizeMore(m)
 	}
 	s.received = true
-	if s.call.cfg.Authorize != nil && groupOf(m) == "" {
-		return nil
-	}
 	return s.call.authorize(m)
 }
 
@@ -234,12 +227,7 @@ func (a *Authenticator) authenticate(secret string) (Identity, bool) {
 // authorize decides about a call with its request, nil when a stream begins.
 func (c *call) authorize(req any) error {
 	c.record.Group, c.record.Owner, c.record.Reveals = groupOf(req), namedOwner(req), len(revealed(req)) > 0
-	var err error
-	if c.cfg.Authorize != nil {
-		err = c.cfg.Authorize(c.ctx, c.record.Call)
-	} else {
-		err = c.decide(req)
-	}
+	err := c.decide(req)
 	if err == nil || c.keyErr == nil {
 		return err
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 func authenticator() *Authenticator {
-	return New(Config{Keys: testKeys(), Authorize: DefaultPolicy().Authorize})
+	return New(Config{Keys: testKeys()})
 }
 
 func testKeys() *Keys {
@@ -26,7 +26,7 @@ func callUnary(t *testing.T, method string, md ...string) (Identity, error) {
 	t.Helper()
 	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(md...))
 	var id Identity
-	_, err := authenticator().Unary(ctx, nil, &grpc.UnaryServerInfo{FullMethod: method}, func(ctx context.Context, _ any) (any, error) {
+	_, err := authenticator().Unary(ctx, &musterv1.CommitRequest{}, &grpc.UnaryServerInfo{FullMethod: method}, func(ctx context.Context, _ any) (any, error) {
 		id, _ = FromContext(ctx)
 		return nil, nil
 	})
@@ -68,18 +68,17 @@ func TestAuthenticator_Unary(t *testing.T) {
 	}
 }
 
-// A method that is missing in the policy would be refused to everybody.
-func TestDefaultPolicy_HasEveryMethod(t *testing.T) {
-	policy := DefaultPolicy()
+// A method that is missing in needs would be refused to everybody.
+func TestNeeds_HasEveryMethod(t *testing.T) {
 	services := []grpc.ServiceDesc{musterv1.AdminService_ServiceDesc, musterv1.FleetService_ServiceDesc, musterv1.ClusterService_ServiceDesc}
 	for _, s := range services {
 		for _, m := range s.Methods {
-			if policy["/"+s.ServiceName+"/"+m.MethodName] < PermissionRead {
+			if n, ok := needs["/"+s.ServiceName+"/"+m.MethodName]; !ok || n.scope == public {
 				t.Errorf("%s/%s has no permission", s.ServiceName, m.MethodName)
 			}
 		}
 		for _, m := range s.Streams {
-			if policy["/"+s.ServiceName+"/"+m.StreamName] < PermissionRead {
+			if n, ok := needs["/"+s.ServiceName+"/"+m.StreamName]; !ok || n.scope == public {
 				t.Errorf("%s/%s has no permission", s.ServiceName, m.StreamName)
 			}
 		}

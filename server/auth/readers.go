@@ -13,9 +13,9 @@ import (
 // applies. Each takes a few hundred bytes once it is decoded.
 const maxReaderValues = 200_000
 
-// mayBeReader reports whether roles decide about the caller, and give it no write permission for all groups.
+// mayBeReader reports whether the caller is authenticated, and has no write permission for all groups.
 func (c *call) mayBeReader() bool {
-	return c.cfg.Authorize == nil && c.keyErr == nil && !changesSome(c.record.Caller.in(nil))
+	return c.keyErr == nil && !changesSome(c.record.Caller.in(nil))
 }
 
 // checkReader decides by the outline of a large request, which it may modify, whether the whole may be decoded. It

@@ -228,9 +228,6 @@ func TestKeyFile_RefusesInvalidKeys(t *testing.T) {
 		if _, err := ReadKeys(path); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
-		if _, _, err := LoadOrCreateKeys(path); err == nil {
-			t.Errorf("%s: replaced by a new file", name)
-		}
 		err := EditKeys(path, func(keys []Key) ([]Key, error) { return keys, nil })
 		if after, _ := os.ReadFile(path); err == nil || string(after) != content {
 			t.Errorf("%s: overwritten by an edit: %v", name, err)

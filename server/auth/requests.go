@@ -39,7 +39,7 @@ type keyErrKey struct{}
 func (a *Authenticator) bound(method string, next grpc.MethodHandler) grpc.MethodHandler {
 	return func(service any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 		c := a.begin(ctx, method)
-		if c.keyErr != nil && needs[method].scope != public && a.cfg.Authorize == nil {
+		if c.keyErr != nil && needs[method].scope != public {
 			return next(service, context.WithValue(ctx, keyErrKey{}, c.keyErr), func(any) error { return nil }, interceptor)
 		}
 		defer c.freeSlot()

@@ -62,7 +62,7 @@ func (c *call) receive(m proto.Message, decode func(any) error) error {
 
 func (c *call) checkQuota() error {
 	group := c.scale.group
-	if group != "" && c.cfg.Authorize == nil && c.find(group) == nil {
+	if group != "" && c.find(group) == nil {
 		group = noGroup
 	}
 	quota, err := c.cfg.Quota(c.ctx, &musterv1.GetQuotaRequest{Group: group})

@@ -52,13 +52,6 @@ type Config struct {
 	ForgetAfter time.Duration
 	// ClockLead returns how far Now may be ahead of the true time, which delays forgetting. Default: 0.
 	ClockLead func() time.Duration
-
-	// Deprecated: use TraceRefusal.
-	Describe Describe
-	// Deprecated: use Warnings.
-	Warn func(group string, listeners []string) []string
-	// Deprecated: use CommittedAt.
-	Committed func(group string, v Version) (at time.Time, ok bool)
 }
 
 // Registry holds the data planes of every group. Its methods may be called concurrently.
@@ -127,7 +120,6 @@ type group struct {
 
 // New returns an empty Registry.
 func New(cfg Config) *Registry {
-	cfg.useOldFields()
 	if cfg.TraceRefusalOf == nil && cfg.TraceRefusal != nil {
 		cfg.TraceRefusalOf = func(group, _ string, refused *musterv1.Refusal) ([]resource.Key, *musterv1.Revision, bool) {
 			return cfg.TraceRefusal(group, refused)

@@ -2,7 +2,6 @@ package drill
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -46,9 +45,6 @@ type Config struct {
 	// Timeout bounds each start. Default: 30 s.
 	Timeout time.Duration
 	Logger  *slog.Logger
-
-	// Deprecated: use Store.
-	Home *dataplane.FallbackStore
 }
 
 // Report is what a drill found.
@@ -85,7 +81,6 @@ var (
 
 // Run makes a drill. What it reports is true as far as it came when it fails.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
-	cfg.Store = cmp.Or(cfg.Store, cfg.Home)
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = 30 * time.Second
 	}
