@@ -27,8 +27,8 @@ type Options struct {
 	Message string
 	// ExpectedRevision, if set, makes the call fail with ErrConflict unless the group is at this revision.
 	// Otherwise, if another change comes first, the objects are compared again, five times in all. Then Apply sends
-	// all objects regardless of the revision. Sync and Now fail if an object of their difference has changed, and with
-	// servers below level 7 if any has. Up to 50 comparisons that only new secrets or certificates have overtaken do not count.
+	// all objects regardless of the revision. Sync and Now fail if an object of their difference has changed.
+	// Up to 50 comparisons that only new secrets or certificates have overtaken do not count.
 	ExpectedRevision *uint64
 	// DryRun checks everything and returns the changes with their objects, but commits nothing.
 	DryRun bool
@@ -40,7 +40,7 @@ type Options struct {
 	// Now aborts the group's rollout, if it has one, and changes all data planes at once. It excludes a plan.
 	Now bool
 	// PassIdle lets the steps of a rollout pass without traffic. They still wait for approvals, for unmeasured changes
-	// and while the cohort looks worse. It needs servers of level 7.
+	// and while the cohort looks worse.
 	PassIdle bool
 }
 
@@ -48,7 +48,7 @@ type Options struct {
 // objects that differ are sent, and if none does, there is no new revision. The response has a change for
 // each object, also for unchanged ones. The field of a warning starts with its object: "ssl/shop: cert".
 //
-// In a group of level 5, urgent changes such as deleted credentials are committed even if a rollout refuses the others.
+// Urgent changes such as deleted credentials are committed even if a rollout refuses the others.
 // The error is then still ErrConflict.
 func (c *Client) Apply(ctx context.Context, group string, objects []*musterv1.Resource, opts Options) (*musterv1.CommitResponse, error) {
 	return c.converge(ctx, group, objects, opts, applying)
@@ -134,7 +134,7 @@ func (c *Client) compareAndCommit(
 	}
 	p := plan.New(wanted, stored.GetResources(), plan.Deletions(stored.GetResources(), keep))
 	newest, err := musterv1.NewRolloutServiceClient(c).GetRollout(ctx, &musterv1.GetRolloutRequest{Group: group})
-	if err != nil && !errors.Is(err, ErrUnsupported) { // an older server has no rollouts
+	if err != nil {
 		return nil, err
 	}
 	rollout := newest.GetRollout()

@@ -43,7 +43,7 @@ type Client struct {
 var _ grpc.ClientConnInterface = (*Client)(nil)
 
 // Dial checks the configuration and resolves the names of the servers. It connects with the first call, so
-// it succeeds while the servers are down. The caller closes the client.
+// it succeeds while the servers are down. Calls to a server that is too old fail with [ErrUnsupported]. The caller closes the client.
 func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	addresses, err := cfg.addresses()
 	if err != nil {
@@ -85,8 +85,8 @@ func (cfg Config) addresses() (failover.Addresses, error) {
 	return addresses, nil
 }
 
-// New returns a client on an existing connection, such as one to a fake in a test. Credentials, failover
-// and retries are then up to the connection, and Close leaves it open.
+// New returns a client on an existing connection, such as one to a fake in a test. Credentials, failover,
+// retries and the check of the server's release are then up to the connection, and Close leaves it open.
 func New(conn grpc.ClientConnInterface) *Client {
 	if c, ok := conn.(*Client); ok {
 		conn = c.conn

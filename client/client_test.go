@@ -19,6 +19,7 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -157,7 +158,7 @@ type overtakenAdmin struct {
 }
 
 func (*overtakenAdmin) GetServerInfo(context.Context, *musterv1.GetServerInfoRequest) (*musterv1.GetServerInfoResponse, error) {
-	return &musterv1.GetServerInfoResponse{Level: 6}, nil
+	return &musterv1.GetServerInfoResponse{Level: uint32(release.Current)}, nil
 }
 
 func (a *overtakenAdmin) ListResources(context.Context, *musterv1.ListResourcesRequest) (*musterv1.ListResourcesResponse, error) {

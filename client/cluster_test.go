@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/musterhq/muster/client"
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -226,7 +226,7 @@ func startProxy(t *testing.T, target string, before func(ctx context.Context, p 
 	forward := func(_ any, in grpc.ServerStream) error {
 		method, _ := grpc.MethodFromServerStream(in)
 		md, _ := metadata.FromIncomingContext(in.Context())
-		ctx := metadata.NewOutgoingContext(in.Context(), metadata.MD{"x-api-key": md["x-api-key"], level.Header: md.Get(level.Header)})
+		ctx := metadata.NewOutgoingContext(in.Context(), metadata.MD{"x-api-key": md["x-api-key"], release.Header: md.Get(release.Header)})
 		out, err := backend.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method)
 		if err != nil {
 			return err

@@ -15,7 +15,7 @@ import (
 )
 
 // Commit sends one transaction of up to 400,000 changes and 60 MiB, in parts if it is too large for one
-// request. It refuses objects, rollout plans and preconditions that an older server would not understand.
+// request.
 func (c *Client) Commit(ctx context.Context, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
 	resp, err := c.commit(ctx, req)
 	return resp, typed(ctx, err, req.GetChanges())
@@ -37,9 +37,6 @@ func (c *Client) commit(ctx context.Context, req *musterv1.CommitRequest) (resp 
 		wait = 0 // the upload may be slow; pings detect a server that hangs
 	}
 	err = failover.Call(ctx, c.conn, wait, func(ctx context.Context, server grpc.ClientConnInterface, sent grpc.CallOption) (err error) {
-		if err := failover.CheckLevel(ctx, server, req); err != nil { // during an upgrade, the servers differ
-			return err
-		}
 		if req.DryRun {
 			sent = grpc.EmptyCallOption{}
 		}

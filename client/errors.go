@@ -28,7 +28,7 @@ var (
 	ErrConflict = errors.New("conflict")
 	// ErrDenied means that the credentials are missing, wrong or insufficient.
 	ErrDenied = errors.New("denied")
-	// ErrUnsupported means that the server is too old for the method or for a part of the request.
+	// ErrUnsupported means that the server lacks the method, or is older than the release before this package's.
 	ErrUnsupported = errors.New("not supported by the server")
 	// ErrUnavailable means that no server could serve the call. A write may have been committed.
 	ErrUnavailable = errors.New("unavailable")
@@ -105,7 +105,7 @@ const idHint = "only files derive ids from names; set Id, for example to resourc
 func lacksID(p resource.Problem) bool { return p.Path == "id" && p.Code == resource.CodeRequired }
 
 func kindOf(err error) error {
-	if f, ok := errors.AsType[*failover.Error](err); ok && f.Cause == failover.MissingFeature {
+	if f, ok := errors.AsType[*failover.Error](err); ok && f.Cause == failover.OldServer {
 		return ErrUnsupported
 	}
 	switch status.Code(err) {

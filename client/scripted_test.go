@@ -17,21 +17,21 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/client"
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
-// scriptedAdmin is a server of a level, whose calls return the errors of functions.
+// scriptedAdmin is a server of a release, whose calls return the errors of functions.
 type scriptedAdmin struct {
 	musterv1.UnimplementedAdminServiceServer
-	level       level.Level
+	release     release.Number
 	info, write func() error
 }
 
 func (a *scriptedAdmin) GetServerInfo(context.Context, *musterv1.GetServerInfoRequest) (*musterv1.GetServerInfoResponse, error) {
-	return &musterv1.GetServerInfoResponse{Level: uint32(a.level)}, a.info()
+	return &musterv1.GetServerInfoResponse{Level: uint32(a.release)}, a.info()
 }
 
 func (a *scriptedAdmin) Commit(context.Context, *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
@@ -82,7 +82,7 @@ func TestWrite_SaysWhenItsOutcomeIsUnknown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			connect := func() *client.Client { // an address that refuses connections decides nothing
-				addr := startAdmin(t, &scriptedAdmin{write: inTurn(test.errs...)})
+				addr := startAdmin(t, &scriptedAdmin{release: release.Current, info: inTurn(nil), write: inTurn(test.errs...)})
 				return dial(t, ports.Addr(t), addr)
 			}
 			_, commit := connect().Commit(t.Context(), &musterv1.CommitRequest{DryRun: test.dryRun})
@@ -107,32 +107,46 @@ func TestInvoke_NamesTheCallersDeadline(t *testing.T) {
 }
 
 // An older server ignores what it does not know: it would overwrite, or change all data planes at once.
-func TestCommit_NeverReachesAServerThatWouldIgnoreAPart(t *testing.T) {
+func TestCommit_NeverReachesAServerBeforeThePreviousRelease(t *testing.T) {
 	testmode.SkipIfShort(t)
 	t.Parallel()
-	staged, guarded := &musterv1.CommitRequest{Rollout: "5%:2m,100%"}, &musterv1.CommitRequest{Preconditions: []*musterv1.Precondition{{}}}
+	const old = release.Previous - 1
 	for name, test := range map[string]struct {
-		req        *musterv1.CommitRequest
+		release    release.Number
 		info       error
 		afterNewer bool
 		want       error
 	}{
-		"preconditions":           {guarded, nil, false, client.ErrUnsupported},
-		"pass_idle":               {&musterv1.CommitRequest{PassIdle: true}, nil, false, client.ErrUnsupported},
-		"its level is not known":  {staged, errLost, false, client.ErrUnavailable},
-		"a newer one comes first": {staged, nil, true, client.ErrUnsupported},
+		"the previous release":     {release.Previous, nil, false, nil},
+		"the next release":         {release.Current + 1, nil, false, nil},
+		"an older release":         {old, nil, false, client.ErrUnsupported},
+		"it states no release":     {0, nil, false, client.ErrUnsupported},
+		"its release is not known": {old, errLost, false, client.ErrUnavailable},
+		"a newer one comes first":  {old, nil, true, client.ErrUnsupported},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			addrs := []string{startAdmin(t, &scriptedAdmin{level: level.Third, info: inTurn(test.info), write: inTurn(nil)})}
+			var reached atomic.Bool
+			addrs := []string{startAdmin(t, &scriptedAdmin{release: test.release, info: inTurn(test.info), write: func() error { reached.Store(true); return nil }})}
 			if test.afterNewer {
-				stopping := &scriptedAdmin{level: level.Newest, info: inTurn(nil), write: inTurn(withReason(codes.Unavailable, "NOT_READY", nil))}
+				stopping := &scriptedAdmin{release: release.Current, info: inTurn(nil), write: inTurn(withReason(codes.Unavailable, "NOT_READY", nil))}
 				addrs = []string{startAdmin(t, stopping), addrs[0]}
 			}
-			if _, err := dial(t, addrs...).Commit(t.Context(), test.req); !errors.Is(err, test.want) {
-				t.Errorf("got %v, want %v", err, test.want)
+			_, err := dial(t, addrs...).Commit(t.Context(), &musterv1.CommitRequest{})
+			if !errors.Is(err, test.want) || reached.Load() != (test.want == nil) {
+				t.Errorf("got %v, want %v; the server got the commit: %t", err, test.want, reached.Load())
 			}
 		})
+	}
+}
+
+func TestClient_AsksAServerForItsReleaseOnce(t *testing.T) {
+	t.Parallel()
+	c := dial(t, startAdmin(t, &scriptedAdmin{release: release.Current, info: inTurn(nil, status.Error(codes.Internal, "asked again")), write: inTurn(nil)}))
+	for range 2 {
+		if _, err := c.Commit(t.Context(), &musterv1.CommitRequest{}); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

@@ -47,7 +47,7 @@ func (c *Client) Wait(ctx context.Context, req *musterv1.WaitRequest, progress f
 		if resp.GetDone() {
 			return nil
 		}
-		enough := resp.GetConnected() >= max(pinned.GetMinDataPlanes(), resp.GetMinDataPlanes()) // older servers do not say
+		enough := resp.GetConnected() >= resp.GetMinDataPlanes()
 		if n := resp.GetRefused(); n > 0 && resp.GetAcked()+n == resp.GetConnected() && enough {
 			return ErrRefused
 		}

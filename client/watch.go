@@ -27,7 +27,7 @@ var errBreak = errors.New("the loop has ended")
 //
 // When the server fails or loses its leader, the watch continues at the next one, which may be a moment
 // behind. While no server can serve it, it yields ErrUnavailable every few seconds and keeps trying. Any
-// other error is the last value, such as ErrUnsupported from servers without the method. It ends without
+// other error is the last value, such as ErrDenied. It ends without
 // an error when ctx does.
 func (c *Client) Watch(ctx context.Context) iter.Seq2[[]*musterv1.GroupSummary, error] {
 	return func(yield func([]*musterv1.GroupSummary, error) bool) {

@@ -69,7 +69,7 @@ func Keys[T any](all []T, get func(T) *musterv1.ResourceKey) Namer {
 	return func(key resource.Key) string { return index()[key] }
 }
 
-// Changes returns the Namer of changed objects. Servers below level 5 send no display names, but may send bodies.
+// Changes returns the Namer of changed objects. It uses the display names in their keys, or else their bodies.
 func Changes(all []*musterv1.ResourceChange) Namer {
 	return Keys(all, (*musterv1.ResourceChange).GetKey).
 		Or(Objects(all, (*musterv1.ResourceChange).GetAfter)).Or(Objects(all, (*musterv1.ResourceChange).GetBefore))

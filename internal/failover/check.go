@@ -3,16 +3,12 @@ package failover
 import (
 	"context"
 	"fmt"
-	"slices"
 
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
 )
 
 // The limits of a transaction, as in package server/admin.
@@ -37,98 +33,25 @@ func CheckSize(changes, bytes int) error {
 	return &Error{Cause: TooLarge, message: msg, status: status.Error(codes.InvalidArgument, msg)}
 }
 
-// release is what a server runs.
-type release struct {
-	id, version string
-	level       level.Level
-}
-
-// serverOf asks the current server for its level. Callers do not go on without it: an older server
-// ignores the fields that it does not know.
-func serverOf(ctx context.Context, conn grpc.ClientConnInterface) (release, error) {
-	info, err := musterv1.NewAdminServiceClient(conn).GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})
-	if status.Code(err) == codes.Unimplemented { // every release has the method, so this is a fake or another port
-		return release{level: level.Newest}, nil
-	}
-	l := level.OrOldest(info.GetLevel())
-	if info.GetLevel() == 0 && info.GetXds() == nil {
-		l = level.First
-	}
-	return release{info.GetServerId(), info.GetVersion(), l}, err
-}
-
-func (o release) lacks(what string, cause Cause, st error) error {
-	msg := fmt.Sprintf("server %s (version %s, level %s) is older than this command and does not support %s", o.id, o.version, o.level, what)
-	return &Error{Cause: cause, message: msg, status: st}
-}
-
-// Require refuses a request that needs a feature which the server lacks.
-func Require(ctx context.Context, conn grpc.ClientConnInterface, need level.Feature, what string) error {
-	return RequireLevel(ctx, conn, need.Level(), what)
-}
-
-// RequireLevel is [Require] for a level that the user has named.
-func RequireLevel(ctx context.Context, conn grpc.ClientConnInterface, need level.Level, what string) error {
-	o, err := serverOf(ctx, conn)
-	if err == nil && o.level < need {
-		return o.lacks(what, MissingFeature, status.Error(codes.FailedPrecondition, what))
-	}
-	return err
-}
-
-// explainUnimplemented names the server's version when it lacks a method.
-func explainUnimplemented(ctx context.Context, conn grpc.ClientConnInterface, method string, err error) error {
-	if status.Code(err) == codes.Unimplemented && method != musterv1.AdminService_GetServerInfo_FullMethodName {
-		if o, failed := serverOf(ctx, conn); failed == nil && o.level < level.Newest {
-			return o.lacks(method[1:], MissingMethod, err)
-		}
-	}
-	return err
-}
-
-// CheckLevel refuses a transaction of which the server would ignore a part: a rollout plan, pass_idle, preconditions,
-// or at level 1 the fields of an object. Like a server's refusal, the status has a violation for each such object.
-func CheckLevel(ctx context.Context, conn grpc.ClientConnInterface, req *musterv1.CommitRequest) error {
-	var err error
-	if plan := req.GetRollout(); req.GetPassIdle() && plan != "none" && !req.GetNow() {
-		err = Require(ctx, conn, level.IdlePasses, "--pass-idle")
-	} else if plan != "" && plan != "none" {
-		err = Require(ctx, conn, level.Rollouts, "a rollout")
-	} else if len(req.GetPreconditions()) > 0 {
-		err = Require(ctx, conn, level.Preconditions, "preconditions")
-	}
-	if err != nil {
-		return err
-	}
-	changes := req.GetChanges()
-	const few = 100 // for more, asking the server costs less than looking at them
-	if len(changes) <= few && !slices.ContainsFunc(changes, func(c *musterv1.Change) bool { return level.First.Lacks(c.GetPut()) != "" }) {
+// checkRelease refuses a server that is too old, because it would ignore the fields that it does not know. A server that
+// has passed is not asked again. ctx has the credentials.
+func (s *Server) checkRelease(ctx context.Context) error {
+	if s.supported.Load() {
 		return nil
 	}
-	o, err := recentServerOf(ctx, conn)
-	if err != nil || o.level >= level.Newest {
+	info, err := musterv1.NewAdminServiceClient(s.conn).GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})
+	switch status.Code(err) {
+	case codes.OK:
+	case codes.Unauthenticated, codes.PermissionDenied: // the call itself is public, or is refused too
+		return nil
+	case codes.Unimplemented: // every release has the method, so this is a fake or another port
+		return nil
+	default:
 		return err
 	}
-	first, bad := "", &errdetails.BadRequest{}
-	for i, change := range changes {
-		path := o.level.Lacks(change.GetPut())
-		if path == "" {
-			continue
-		}
-		if first == "" {
-			first = fmt.Sprintf("%s in %s", path, resource.KeyOf(change.GetPut()))
-		}
-		bad.FieldViolations = append(bad.FieldViolations, &errdetails.BadRequest_FieldViolation{
-			Field: fmt.Sprintf("changes[%d].put.%s", i, path), Reason: resource.CodeUnsupported,
-			Description: fmt.Sprintf("is not supported by server %s, which has level %s", o.id, o.level),
-		})
+	if err := release.Check(fmt.Sprintf("server %q", info.GetServerId()), release.Number(info.GetLevel())); err != nil {
+		return &Error{Cause: OldServer, message: err.Error(), status: status.Error(codes.FailedPrecondition, err.Error())}
 	}
-	if first == "" {
-		return nil
-	}
-	st, err := status.New(codes.FailedPrecondition, first).WithDetails(bad)
-	if err != nil {
-		return fmt.Errorf("describe the unsupported objects: %w", err)
-	}
-	return o.lacks(first, MissingFeature, st.Err())
+	s.supported.Store(true)
+	return nil
 }

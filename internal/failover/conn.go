@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,8 +22,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/musterhq/muster/internal/endpoints"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/names"
+	"github.com/musterhq/muster/internal/release"
 )
 
 const (
@@ -78,6 +79,8 @@ type Server struct {
 	endpoint endpoints.Endpoint
 	conn     *grpc.ClientConn
 	owner    *Conn
+	// supported is set once the server has passed checkRelease.
+	supported atomic.Bool
 }
 
 // Dial resolves the addresses. A server is connected when it is first called.
@@ -196,13 +199,12 @@ func (c *Conn) next(turn int) {
 // write returns the first response.
 func (c *Conn) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
 	req, write := withRequestID(req)
-	err := c.call(ctx, ResponseTimeout, func(ctx context.Context, server grpc.ClientConnInterface, sent grpc.CallOption) error {
+	return c.call(ctx, ResponseTimeout, func(ctx context.Context, server grpc.ClientConnInterface, sent grpc.CallOption) error {
 		if write {
 			return server.Invoke(ctx, method, req, reply, append(slices.Clip(opts), sent)...)
 		}
 		return server.Invoke(ctx, method, req, reply, opts...)
 	})
-	return explainUnimplemented(ctx, c, method, err)
 }
 
 // withRequestID returns req, or a copy with a request_id if it has that field and it is empty. A request with
@@ -236,6 +238,9 @@ func (s *Server) Invoke(ctx context.Context, method string, req, reply any, opts
 	if err != nil {
 		return err
 	}
+	if err := s.checkRelease(ctx); err != nil {
+		return err
+	}
 	return s.conn.Invoke(ctx, method, req, reply, opts...)
 }
 
@@ -245,16 +250,19 @@ func (s *Server) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkRelease(ctx); err != nil {
+		return nil, err
+	}
 	return s.conn.NewStream(ctx, desc, method, opts...)
 }
 
-// authorize adds the secret, and the level of this program, to the calls of ctx.
+// authorize adds the secret, and the release of this program, to the calls of ctx.
 func (c *Conn) authorize(ctx context.Context) (context.Context, error) {
 	secret, err := c.cfg.Secret(ctx)
 	if err != nil {
 		return nil, err
 	}
-	ctx = metadata.AppendToOutgoingContext(ctx, level.Header, level.Newest.String())
+	ctx = metadata.AppendToOutgoingContext(ctx, release.Header, release.Current.Decimal())
 	if secret = strings.TrimSpace(secret); secret == "" { // it often comes from a file
 		return ctx, nil
 	}

@@ -31,8 +31,7 @@ const (
 	NoMajority                  // the servers have been without a leader for a while
 	OutcomeUnknown              // a write may have been committed
 	TimedOut                    // there was no response within Config.Timeout
-	MissingMethod               // the server is older and lacks the method
-	MissingFeature              // the server is older and would not understand the request
+	OldServer                   // the server is older than the previous release
 	TooLarge                    // no server would accept the transaction
 )
 

@@ -129,7 +129,10 @@ func (c *Conn) call(ctx context.Context, wait time.Duration, attempt Attempt) er
 			defer cancel()
 		}
 		var to peer.Peer // gRPC sets it if the call got a connection
-		err := attempt(limited, s.conn, grpc.Peer(&to))
+		err := s.checkRelease(limited)
+		if err == nil {
+			err = attempt(limited, s.conn, grpc.Peer(&to))
+		}
 		unknown = unknown || (to.Addr != nil && undecided(err))
 		if status.Code(err) == codes.DeadlineExceeded && limited != ctx && ctx.Err() == nil {
 			wait *= 2

@@ -21,7 +21,7 @@ func OnlySecretsSince(ctx context.Context, conn grpc.ClientConnInterface, group 
 	revisions := history.GetRevisions()
 	// The history may have dropped the base, if that was a revision of secrets too.
 	kept := slices.IndexFunc(revisions, func(r *musterv1.Revision) bool { return r.GetRevision() <= base })
-	// Steps of rollouts and changes of the level change no object either.
+	// Steps of rollouts and upgrades of the group change no object either.
 	other := func(r *musterv1.Revision) bool { return r.GetAuthor() != ServersAuthor || r.GetRollout() != nil }
 	if err != nil || kept <= 0 || slices.ContainsFunc(revisions[:kept], other) {
 		return 0, false

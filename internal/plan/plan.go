@@ -45,8 +45,7 @@ func IDs(objects []*musterv1.Resource) (ids []string) {
 	return ids
 }
 
-// New normalizes the wanted objects in place and compares them with the stored digests. A server of level 1
-// lists masked objects instead of digests: then all objects are sent, and the server compares.
+// New normalizes the wanted objects in place and compares them with the stored digests.
 func New(wanted []*musterv1.Resource, stored []*musterv1.StoredResource, deletions []*musterv1.Change) *Plan {
 	p := &Plan{Deletions: deletions, wanted: wanted, same: map[resource.Key]*musterv1.Resource{}}
 	held := ByKey(stored)

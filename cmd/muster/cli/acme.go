@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -10,12 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/failover"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -38,14 +34,9 @@ issuer in the servers' secrets file.`,
 func (c *client) acme() musterv1.AcmeServiceClient { return musterv1.NewAcmeServiceClient(c.Servers) }
 
 // acmeError explains an error of AcmeService, which may be nil.
-func (c *client) acmeError(ctx context.Context, err error) error {
-	switch status.Code(err) {
-	case codes.Unimplemented:
-		return cmp.Or(c.requireServer(ctx, level.ACME, "muster acme"), err)
-	case codes.NotFound:
-		if failover.Info(err).GetReason() == admin.ReasonGroupNotFound {
-			return c.noGroup(err)
-		}
+func (c *client) acmeError(err error) error {
+	if failover.Info(err).GetReason() == admin.ReasonGroupNotFound {
+		return c.noGroup(err)
 	}
 	return err
 }
@@ -64,7 +55,7 @@ each of its first four failures in a row, but not while the CA has asked for a p
 	a.GroupFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		if _, err := c.acme().RenewAcmeName(cmd.Context(), &musterv1.RenewAcmeNameRequest{Group: c.Group, Name: args[0], Owner: a.Owner}); err != nil {
-			return c.acmeError(cmd.Context(), err)
+			return c.acmeError(err)
 		}
 		return a.Print(nil, func(t *cmdline.Table) {
 			t.Text("a certificate for %s will be ordered now; see: muster acme status -g %s", args[0], cmdline.ShellQuote(c.Group))
@@ -89,7 +80,7 @@ role admin for all groups.`,
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		resp, err := c.acme().ExportAcmeSsls(cmd.Context(), &musterv1.ExportAcmeSslsRequest{Group: c.Group})
 		if err != nil {
-			return c.acmeError(cmd.Context(), err)
+			return c.acmeError(err)
 		}
 		var ssls []*musterv1.Resource
 		others, exported := map[string]bool{}, map[string]bool{}
@@ -147,7 +138,7 @@ trying. It needs the role admin for all groups.`,
 			return err
 		})
 		if err != nil {
-			return c.acmeError(cmd.Context(), err)
+			return c.acmeError(err)
 		}
 		return a.Print(nil, func(t *cmdline.Table) { t.Text("the account of issuer %s is replaced", issuer) })
 	})
@@ -180,7 +171,7 @@ the CA's limits. It needs the role admin for all groups.`,
 			resp, err = c.acme().ForgetAcmeRecords(ctx, &musterv1.ForgetAcmeRecordsRequest{Issuer: issuer})
 		}
 		if err != nil {
-			return c.acmeError(ctx, err)
+			return c.acmeError(err)
 		}
 		if n := int(resp.GetClaimed()); n > 0 {
 			a.Say("The account stays, because ssls still have %s; see muster acme status -A.", cmdline.Plural(n, "name"))

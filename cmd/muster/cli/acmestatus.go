@@ -88,7 +88,7 @@ func (c *client) acmeNames(ctx context.Context, group string) (names []*musterv1
 	for req := (&musterv1.ListAcmeNamesRequest{Group: group}); ; {
 		resp, err := c.acme().ListAcmeNames(ctx, req)
 		if err != nil {
-			return nil, c.acmeError(ctx, err)
+			return nil, c.acmeError(err)
 		}
 		names = append(names, resp.GetNames()...)
 		req.PageToken = resp.GetNextPageToken()

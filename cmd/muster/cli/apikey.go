@@ -20,7 +20,6 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/daemon"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -277,11 +276,6 @@ func createInCluster(ctx context.Context, a *cmdline.App, key *musterv1.ApiKey, 
 		return err
 	}
 	defer c.Close()
-	if len(key.GetGrant().GetOwners()) > 0 { // an older server would accept the key, and ignore them
-		if err := c.requireServer(ctx, level.Owners, "--owner"); err != nil {
-			return err
-		}
-	}
 	hash := sha256.Sum256([]byte(secret))
 	key.Sha256 = hash[:]
 	_, err = c.Access.CreateApiKey(ctx, &musterv1.CreateApiKeyRequest{Key: key})

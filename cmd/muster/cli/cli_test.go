@@ -90,6 +90,9 @@ func TestScripts(t *testing.T) {
 			"server": func(ts *testscript.TestScript, _ bool, args []string) {
 				ts.Check(sceneOf(ts).server.option(args[0]))
 			},
+			"store": func(ts *testscript.TestScript, _ bool, args []string) {
+				ts.Check(sceneOf(ts).server.storeUnchecked(ts.ReadFile(args[0])))
+			},
 			"bucket": func(ts *testscript.TestScript, _ bool, args []string) {
 				s3, err := fakeS3()
 				ts.Check(err)

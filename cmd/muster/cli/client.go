@@ -8,7 +8,6 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/claim"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -78,11 +77,6 @@ func (c *client) ownPages(ctx context.Context, req *musterv1.ListResourcesReques
 	req.Owner = c.App.Owner
 	resp, err := c.API.List(ctx, req)
 	if err != nil {
-		if slices.Contains(req.GetKinds(), musterv1.Kind_KIND_CUSTOM_PLUGIN) {
-			err = c.orOlderServer(ctx, err, level.LuaCode, "the kind custom_plugin")
-		} else if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
-			err = c.orOlderServer(ctx, err, level.MoreKinds, "the kind "+resource.KindName(req.GetKinds()[i]))
-		}
 		return nil, 0, c.noRevision(err)
 	}
 	return resp.GetResources(), resp.GetRevision(), nil
@@ -129,10 +123,4 @@ func (c *client) revisionOf(ctx context.Context) (uint64, error) {
 		return 0, c.noGroup(err)
 	}
 	return resp.GetGroup().GetRevision(), nil
-}
-
-// Level returns the group's feature level.
-func (c *client) Level(ctx context.Context) (level.Level, error) {
-	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.Group})
-	return level.OrOldest(resp.GetGroup().GetLevel()), err
 }

@@ -35,7 +35,7 @@ func cliPage() string {
 		{cmdline.ExitDifferent, "A difference was found, or a check's answer is no"},
 		{cmdline.ExitInvalid, "Invalid usage or input"},
 		{cmdline.ExitNotFound, "Not found"},
-		{cmdline.ExitConflict, "Conflict: another change came first, the object exists, a quota is exceeded, a feature level is too low, or `--force` is required"},
+		{cmdline.ExitConflict, "Conflict: another change came first, the object exists, a quota is exceeded, a program is too old, or `--force` is required"},
 		{cmdline.ExitDenied, "Not authenticated, or permission denied"},
 		{cmdline.ExitUnavailable, "The server is unavailable, has no leader or failed"},
 		{cmdline.ExitTimeout, "Timeout, data planes rejected the revision, or a stored object cannot be compiled"},

@@ -143,7 +143,7 @@ func summary(changes []*musterv1.ResourceChange) string {
 }
 
 // printChanges prints `route/foo created` for each change, the number of unchanged objects and the
-// group's revision. called has the names that servers below level 5 do not return.
+// group's revision. called has the names that the response lacks; it may be nil.
 func printChanges(a *cmdline.App, group string, resp *musterv1.CommitResponse, called display.Namer, dryRun bool) error {
 	return a.Print(resp, changesTable(group, resp, called, dryRun))
 }

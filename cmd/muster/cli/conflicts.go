@@ -19,8 +19,7 @@ import (
 // This file keeps a command from undoing what others write meanwhile. The server refuses a transaction that another has overtaken.
 // The command then compares again, and goes on only if the new difference is part of the pinned one.
 
-// maxConflicts is how often a command compares again while other writers come first. With servers below level 7 each conflict is
-// any other writer's success, so about this many can write to one group at once.
+// maxConflicts is how often a command compares again while other writers come first.
 const maxConflicts = 50
 
 // baseline is what a command has read of a group.

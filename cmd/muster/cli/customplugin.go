@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -31,9 +30,7 @@ func customReferences(ctx context.Context, a *cmdline.App) (all []pluginReferenc
 	var stored []*musterv1.StoredResource
 	if err == nil {
 		defer c.Close()
-		if c.requireServer(ctx, level.LuaCode, "") == nil { // an older one has none
-			stored, _, err = c.List(ctx, 0, false, musterv1.Kind_KIND_CUSTOM_PLUGIN)
-		}
+		stored, _, err = c.List(ctx, 0, false, musterv1.Kind_KIND_CUSTOM_PLUGIN)
 	}
 	if err != nil && a.Group == "" {
 		a.Say("warning: custom plugins are left out: %s", cmdline.Message(err))

@@ -18,7 +18,6 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/atomicfile"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -51,7 +50,7 @@ profiles need the role admin. FILE defaults to muster-debug-TIME.zip.`,
 		if _, err := os.Lstat(a.Env.Path(name)); err == nil {
 			return &cmdline.Failure{Err: fmt.Errorf("%s exists", name), Code: cmdline.ExitConflict, Try: "another name"}
 		}
-		c.preferLedWith(cmd.Context(), level.Diagnostics)
+		c.preferLed(cmd.Context())
 		b, err := c.collectBundle(cmd.Context())
 		if err != nil {
 			return err
@@ -103,9 +102,7 @@ func (c *client) collectBundle(ctx context.Context) (*debugBundle, error) {
 		}
 		b.add("server-"+p.GetId()+"-metrics.txt.gz", info.GetMetrics(), err)
 		b.add("server-"+p.GetId()+"-goroutines.txt.gz", info.GetGoroutines(), err)
-		if heap := info.GetHeapProfile(); err != nil || len(heap) > 0 { // older servers have none
-			b.add("server-"+p.GetId()+"-heap.pb.gz", heap, err)
-		}
+		b.add("server-"+p.GetId()+"-heap.pb.gz", info.GetHeapProfile(), err)
 	}
 	if len(b.missing) > 0 {
 		b.add("missing.txt", []byte(strings.Join(b.missing, "\n")+"\n"), nil)

@@ -145,60 +145,57 @@ func (d *deletion) attempt(ctx context.Context, c *client, w *writeFlags) error 
 	if err != nil {
 		return err
 	}
-	seen, err := c.revisionOf(ctx) // as late as possible, because older servers refuse the deletion after any other revision
+	seen, err := c.revisionOf(ctx)
 	if err != nil {
 		return err
 	}
 	req := w.request()
 	req.Changes = changes
 	resp := &musterv1.CommitResponse{Revision: seen}
-	var called display.Namer
 	if len(changes) == 0 {
 		c.baseline.compared = plan.Versions{}
-	} else if resp, called, err = d.commit(ctx, c, w, req, seen); failover.Info(err).GetReason() == admin.ReasonResourceNotFound {
+	} else if resp, err = d.commit(ctx, c, w, req, seen); failover.Info(err).GetReason() == admin.ReasonResourceNotFound {
 		return overtakenError{err} // somebody else has just deleted it
 	} else if err != nil {
 		return c.explainTransaction(ctx, &apply.Source{}, err, changes)
 	}
 	resp.Changes = append(resp.Changes, staged...)
-	if err := printChanges(c.App, c.Group, resp, called, w.dryRun); err != nil {
+	if err := printChanges(c.App, c.Group, resp, nil, w.dryRun); err != nil {
 		return err
 	}
 	return w.waitFor(ctx, c, resp)
 }
 
-// commit sends deletions that expect the revision seen. It also returns the names of the deleted objects.
-func (d *deletion) commit(ctx context.Context, c *client, w *writeFlags, req *musterv1.CommitRequest, seen uint64) (*musterv1.CommitResponse, display.Namer, error) {
+// commit sends deletions that expect the revision seen.
+func (d *deletion) commit(ctx context.Context, c *client, w *writeFlags, req *musterv1.CommitRequest, seen uint64) (*musterv1.CommitResponse, error) {
 	if w.unconfirmedUrgent { // not even a loop that adds credentials may delay a revocation
-		resp, err := c.Transact(ctx, req, nil, nil)
-		return resp, nil, err
+		return c.Transact(ctx, req, nil, nil)
 	}
 	expected, err := w.base(seen)
 	if err == nil {
 		err = w.checkBase(ctx, c, seen)
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	dryRun := proto.CloneOf(req)
 	dryRun.DryRun, dryRun.CompareOnly = true, true
 	preview, err := c.Transact(ctx, dryRun, nil, nil)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	read, err := c.versionsAt(ctx, 0, cascade(req.GetChanges(), preview.GetChanges()))
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	maps.DeleteFunc(read, func(_ resource.Key, stored *musterv1.StoredResource) bool { return stored == nil }) // only the stable side has it
 	if !w.dryRun && w.asks(c) {
 		if err := d.confirm(c, w, preview.GetChanges()); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
 	req.ExpectedRevision = expected
-	resp, err := c.Transact(ctx, req, read, nil)
-	return resp, display.Changes(preview.GetChanges()), err
+	return c.Transact(ctx, req, read, nil)
 }
 
 // cascade returns the objects that deletions remove. Their results may also have those that the abort of a rollout changes.

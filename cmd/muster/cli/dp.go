@@ -16,7 +16,6 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -105,9 +104,6 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 		req.Group, where, flag = "", "any group", "-A"
 	}
 	resp, err := c.Fleet.ListDataPlanes(ctx, req)
-	if s.all {
-		err = c.orOlderServer(ctx, err, level.AllGroupsStatus, "--all-groups")
-	}
 	if err != nil {
 		return c.noGroup(err)
 	}
@@ -293,9 +289,6 @@ seven days, or when the certificate expires if that is later. One that reconnect
 	a.GroupFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		if stopped || offline {
-			if err := c.requireServer(cmd.Context(), level.ForgetByState, "dp forget without ids"); err != nil {
-				return err
-			}
 			resp, err := c.Fleet.ForgetDataPlane(cmd.Context(), &musterv1.ForgetDataPlaneRequest{Group: c.Group, AllStopped: stopped, AllOffline: offline})
 			if err != nil {
 				return c.noGroup(err)
@@ -448,9 +441,6 @@ func remarkLines(t *cmdline.Table, dps []*musterv1.DataPlane, namers func(group 
 		by[remark] = append(by[remark], id)
 	}
 	for _, dp := range dps {
-		if dp.GetLevel() != 0 && dp.GetLevel() < dp.GetGroupLevel() {
-			continue // it is too old, which explains all that it refuses
-		}
 		called := namers(dp.GetGroup())
 		for _, r := range dp.GetRefusals() {
 			remark := " refused " + refusalLine(r, called)

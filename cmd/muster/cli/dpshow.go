@@ -13,7 +13,6 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/admin"
@@ -39,7 +38,7 @@ list what it refuses, its failing dependencies and the upstream nodes that are d
 		if info, _ := cmdline.Detail[*errdetails.ErrorInfo](err); status.Code(err) == codes.NotFound && info.GetReason() != admin.ReasonGroupNotFound {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitNotFound, Try: "muster dp status -g " + cmdline.ShellQuote(c.Group)}
 		} else if err != nil {
-			return c.inspectError(ctx, err, "muster dp show")
+			return c.noGroup(err)
 		}
 		dps := []*musterv1.DataPlane{resp.GetDataPlane()}
 		return a.Print(resp, func(t *cmdline.Table) {
@@ -73,11 +72,11 @@ func describeDataPlane(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetData
 		t.Row("Labels:", joinLabels(labels))
 	}
 	t.Row("Address:", cmdline.OrDash(dp.GetAddress()))
-	t.Row("Version:", withLevel(cmdline.OrDash(dp.GetUserAgent()), dp.GetLevel()))
+	t.Row("Version:", cmdline.OrDash(dp.GetUserAgent()))
 	t.Row("Protocol:", cmdline.OrDash(dp.GetProtocol()))
 	for i := len(resp.GetRelays()) - 1; i >= 0; i-- {
 		r := resp.GetRelays()[i]
-		serves := fmt.Sprintf("%s, serves %s", withLevel(cmp.Or(r.GetVersion(), "version unknown"), r.GetLevel()), rev(dp.GetHops()[i].GetRevision()))
+		serves := fmt.Sprintf("%s, serves %s", cmp.Or(r.GetVersion(), "version unknown"), rev(dp.GetHops()[i].GetRevision()))
 		if r.GetAgent() {
 			t.Row("Agent:", serves)
 		} else {
@@ -122,13 +121,6 @@ func describeDataPlane(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetData
 	}
 }
 
-func withLevel(version string, level uint32) string {
-	if level == 0 {
-		return version
-	}
-	return fmt.Sprintf("%s (level %d)", version, level)
-}
-
 // configurationTable compares the objects of the acknowledged revision with the group's.
 func configurationTable(t *cmdline.Table, resp *musterv1.GetDataPlaneResponse, called display.Namer) {
 	for i, n := range resp.GetObjects() {
@@ -141,9 +133,6 @@ func configurationTable(t *cmdline.Table, resp *musterv1.GetDataPlaneResponse, c
 			acknowledged = "-"
 		}
 		t.Row(resource.KindName(n.GetKind()), strconv.FormatUint(uint64(n.GetExpected()), 10), acknowledged)
-	}
-	if dp := resp.GetDataPlane(); dp.GetLevel() != 0 && dp.GetLevel() < dp.GetGroupLevel() { // remarkLines leaves out what it refuses
-		t.Text("\nIt is too old for the group, which has level %d. Upgrade it; see %s", dp.GetGroupLevel(), manual.URL("docs/reference/compatibility.md"))
 	}
 	if why := resp.GetWithheld(); why != "" {
 		t.Text("\nData planes are not receiving the newest revision: %s", called.In(why))

@@ -10,8 +10,7 @@ import (
 
 func TestConfigurationTable_ExplainsWhatTheDiffLacks(t *testing.T) {
 	for want, resp := range map[string]*musterv1.GetDataPlaneResponse{
-		"too old for the group, which has level 4": {DataPlane: &musterv1.DataPlane{Level: 2, GroupLevel: 4}},
-		"previous secrets of route/r.":             {PendingSecrets: []*musterv1.ResourceKey{{Kind: musterv1.Kind_KIND_ROUTE, Id: "r"}}},
+		"previous secrets of route/r.": {PendingSecrets: []*musterv1.ResourceKey{{Kind: musterv1.Kind_KIND_ROUTE, Id: "r"}}},
 	} {
 		out := &cmdline.Table{}
 		configurationTable(out, resp, nil)

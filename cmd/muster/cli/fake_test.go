@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -44,10 +45,7 @@ type fakeServer struct {
 	losses   int    // answers to lose, after the calls were carried out
 	rival    string // what another operator commits before the next write
 	withheld string // why the newest revision is not served
-	level1   bool   // responds like a server of commit 68ca236
-	level4   bool   // knows no display names, summaries or filter of revisions
-	level5   bool   // has no preview of levels
-	old      bool   // knows no digests
+	tooOld   bool   // states release 0.6
 	sent     int    // how many changes the last transaction had
 	acme     fakeAcme
 	// beforeWrite, if set, runs before each transaction that is no dry run.
@@ -111,12 +109,8 @@ func (s *fakeServer) option(name string) error {
 		s.store.setErr(raftstore.ErrNoLeader)
 	case "lose-answer":
 		s.losses = 1
-	case "level-1":
-		s.level1 = true
-	case "level-4":
-		s.level4 = true
-	case "level-5":
-		s.level5 = true
+	case "too-old":
+		s.tooOld = true
 	case "rival":
 		s.rival = "bob"
 	case "withhold":
@@ -132,25 +126,14 @@ func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnarySer
 		s.groupCalls.Add(1)
 	}
 	s.mu.Lock()
-	if s.level1 {
-		if resp, err := asLevel1(req, info.FullMethod); resp != nil || err != nil {
-			s.mu.Unlock()
-			return resp, err
-		}
+	if _, asks := req.(*musterv1.GetServerInfoRequest); asks && s.tooOld {
+		s.mu.Unlock()
+		return &musterv1.GetServerInfoResponse{ServerId: "s1", Level: 6}, nil
 	}
 	next = s.acme.intercept(s.store, req, next)
-	if s.level5 {
-		next = asLevel5(next)
-	}
-	if s.level4 {
-		next = asLevel4(next)
-	}
 	fail := s.failures > 0
 	if fail {
 		s.failures--
-	}
-	if list, ok := req.(*musterv1.ListResourcesRequest); ok && s.old {
-		list.Digests = false
 	}
 	commit, isCommit := req.(*musterv1.CommitRequest)
 	if isCommit {
@@ -206,6 +189,22 @@ func (s *fakeServer) commitAs(author string) {
 			}}}},
 		}},
 	})
+}
+
+// storeUnchecked commits the objects of a file to the group default, as an earlier release that accepted them has.
+func (s *fakeServer) storeUnchecked(text string) error {
+	file, problems := resource.Decoder{}.File("stored.yaml", []byte(text))
+	if len(problems) > 0 {
+		return problems
+	}
+	commit := &musterv1.CommitCommand{Group: "default"}
+	for _, r := range file.Resources {
+		resource.Normalize(r)
+		commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
+	}
+	cmd := &musterv1.Command{Time: timestamppb.New(noon), Command: &musterv1.Command_Commit{Commit: commit}}
+	result, err := s.store.Apply(context.Background(), cmd) // vet:allow no deadline, it is a map
+	return cmp.Or(err, result.Err)
 }
 
 // fakeStore is the state machine without replication.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/promote"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -58,7 +57,7 @@ func (f *fileFlags) repeat(part *scopeFlags) string {
 func newReader(env cmdline.Env) apply.Reader {
 	plugins := plugin.Set()
 	return apply.Reader{
-		Files: env.Files(), Compile: compilerFor(level.Newest, nil),
+		Files: env.Files(), Compile: compilerFor(nil),
 		Decoder: resource.Decoder{Plugins: plugins}, Validator: resource.Validator{Plugins: plugins, Now: env.Now()},
 		GroupPlugins: func(lookup func(resource.Key) *musterv1.Resource) resource.PluginSet { return plugins.InGroup(lookup) },
 	}

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -79,11 +78,6 @@ is sorted by name, JSON and YAML by id. Secrets are shown as *** unless you ask 
 		kinds, err := kindArgs(args)
 		if err != nil {
 			return err
-		}
-		if search != "" { // which an older server would ignore
-			if err := c.requireServer(cmd.Context(), level.Search, "--search"); err != nil {
-				return err
-			}
 		}
 		list := func(c *client) ([]*musterv1.StoredResource, error) {
 			stored, _, err := c.pages(cmd.Context(), &musterv1.ListResourcesRequest{

@@ -10,18 +10,15 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/groupfile"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/server/admin"
 )
 
 func groupCommand(a *cmdline.App) *cobra.Command {
@@ -41,7 +38,7 @@ func groupCommand(a *cmdline.App) *cobra.Command {
 type groupFields struct {
 	name, description, imageTag, rollout string
 	labels                               []string
-	historyLimit, level, minDataPlanes   uint32
+	historyLimit, minDataPlanes          uint32
 	notify                               notifyFlags
 }
 
@@ -54,7 +51,6 @@ func (f *groupFields) add(cmd *cobra.Command) {
 	fl.Uint32Var(&f.historyLimit, "history-limit", 0, "number of revisions retained for diff and rollback (default 200)")
 	fl.Uint32Var(&f.minDataPlanes, "min-data-planes", 0, "data planes that must be connected for --wait, wait and dp status --exit-code to succeed")
 	fl.StringVar(&f.rollout, "rollout", "", `plan that stages changes by default, such as 5%:2m,100%; none or "" removes it`)
-	fl.Uint32Var(&f.level, "level", 0, "feature level: what objects may use and data planes must understand (see "+manual.URL("docs/reference/compatibility.md")+")")
 	f.notify.add(cmd)
 }
 
@@ -110,18 +106,15 @@ func groupCreateCommand(a *cmdline.App) *cobra.Command {
 		defer c.Close()
 		group := &musterv1.Group{
 			Id: args[0], Name: f.name, Description: f.description, Labels: labels, Type: typ,
-			ControlPlaneKeyPrefix: prefix, ImageTag: f.imageTag, HistoryLimit: f.historyLimit, Level: f.level, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
+			ControlPlaneKeyPrefix: prefix, ImageTag: f.imageTag, HistoryLimit: f.historyLimit, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
 			Notifications: hook, Template: template,
-		}
-		if err := c.requireGroupFields(cmd.Context(), group); err != nil {
-			return err
 		}
 		resp, err := c.CreateGroup(cmd.Context(), &musterv1.CreateGroupRequest{Group: group})
 		if err != nil {
 			if status.Code(err) == codes.AlreadyExists {
 				return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster group get " + cmdline.ShellQuote(args[0])}
 			}
-			return fieldProblems(c.orNewerLevel(cmd.Context(), err, f.level))
+			return fieldProblems(err)
 		}
 		c.sayWarnings(resp.GetWarnings())
 		return a.Print(resp.GetGroup(), func(t *cmdline.Table) {
@@ -133,28 +126,6 @@ func groupCreateCommand(a *cmdline.App) *cobra.Command {
 		})
 	}
 	return cmd
-}
-
-// requireGroupFields refuses a new group with a field that the server would store without acting on it. It would also show a webhook to every reader.
-func (c *client) requireGroupFields(ctx context.Context, g *musterv1.Group) error {
-	for _, field := range []struct {
-		set     bool
-		feature level.Feature
-		flag    string
-	}{
-		{g.GetLevel() != 0, level.GroupLevels, "--level"},
-		{g.GetMinDataPlanes() != 0, level.MinDataPlanes, "--min-data-planes"},
-		{g.GetRollout() != "", level.Rollouts, "--rollout"},
-		{g.GetNotifications() != nil, level.Notifications, "--notify-url"},
-		{g.GetTemplate() != "", level.Templates, "--template"},
-	} {
-		if field.set {
-			if err := c.requireServer(ctx, field.feature, field.flag); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 func groupGetCommand(a *cmdline.App) *cobra.Command {
@@ -201,7 +172,6 @@ func groupGetCommand(a *cmdline.App) *cobra.Command {
 			if g.GetNotifications() != nil {
 				t.Row("notifies", "a webhook (its URL is secret)")
 			}
-			t.Row("level", level.OrOldest(g.GetLevel()).String())
 			t.Row("revision", rev(g.GetRevision()))
 			t.Row("resources", strconv.FormatUint(g.GetResources(), 10))
 			t.Row("history", fmt.Sprintf("%d revisions", g.GetHistoryLimit()))
@@ -230,16 +200,12 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
   muster group update edge --image-tag 1.40.0
   muster group update edge --add-label wave=2 --remove-label canary
   muster group update edge --min-data-planes 3
-  muster group update edge --notify-url-file slack.url
-  muster group update edge --level 5 --dry-run
-  muster group update edge --level 5`,
+  muster group update edge --notify-url-file slack.url`,
 		Args:              cmdline.ExactArgs("GROUP"),
 		ValidArgsFunction: a.CompleteGroups,
 	}
 	f.add(cmd)
 	edits.add(cmd)
-	force := cmd.Flags().Bool("force", false, "raise the level even if the group has older gateways, agents or relays, or Lua code that rewrites parts of a body")
-	dryRun := cmd.Flags().Bool("dry-run", false, "with --level: list what the level would change for the stored objects, and change nothing")
 	managedBy := cmd.Flags().String("managed-by", "", `manual pauses the group's Kubernetes controller and allows manual changes; "" lets a controller claim the group`)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -250,7 +216,7 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		var mask []string
 		for _, m := range []struct{ flag, field string }{
 			{"name", "name"}, {"description", "description"}, {"label", "labels"}, {"image-tag", "image_tag"}, {"history-limit", "history_limit"},
-			{"managed-by", "managed_by"}, {"level", "level"}, {"min-data-planes", "min_data_planes"}, {"rollout", "rollout"},
+			{"managed-by", "managed_by"}, {"min-data-planes", "min_data_planes"}, {"rollout", "rollout"},
 		} {
 			if cmd.Flags().Changed(m.flag) {
 				mask = append(mask, m.field)
@@ -270,11 +236,8 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		if notifies {
 			mask = append(mask, "notifications")
 		}
-		if *dryRun && !slices.Equal(mask, []string{"level"}) {
-			return cmdline.Usagef("--dry-run previews a change of the level: pass --level, and no other field")
-		}
 		if len(mask) == 0 {
-			return &cmdline.UsageError{Err: errors.New("nothing to change: set at least one of --name, --description, --label, --add-label, --remove-label, --image-tag, --history-limit, --level, --min-data-planes, --rollout, --notify-url"), Try: cmd.CommandPath() + " --help"}
+			return &cmdline.UsageError{Err: errors.New("nothing to change: set at least one of --name, --description, --label, --add-label, --remove-label, --image-tag, --history-limit, --min-data-planes, --rollout, --notify-url"), Try: cmd.CommandPath() + " --help"}
 		}
 		c, err := connect(a)
 		if err != nil {
@@ -286,21 +249,13 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		if err != nil {
 			return noGroup(err)
 		}
-		preview, announce := &musterv1.PreviewLevelRequest{Group: got.GetGroup().GetId(), Level: f.level, Force: *force}, func() {}
-		if *dryRun {
-			return c.dryRunLevel(cmd.Context(), preview)
-		}
-		if cmd.Flags().Changed("level") {
-			announce = c.announceLevel(cmd.Context(), level.OrOldest(got.GetGroup().GetLevel()), preview)
-		}
 		req := &musterv1.UpdateGroupRequest{
 			Group: &musterv1.Group{
 				Id: got.GetGroup().GetId(), Name: f.name, Description: f.description, Labels: labels,
-				ImageTag: f.imageTag, HistoryLimit: f.historyLimit, ManagedBy: managedBy, Level: f.level, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
+				ImageTag: f.imageTag, HistoryLimit: f.historyLimit, ManagedBy: managedBy, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
 				Notifications: hook,
 			},
 			UpdateMask: mask,
-			Force:      *force,
 		}
 		before := got.GetGroup()
 		var resp *musterv1.UpdateGroupResponse
@@ -308,26 +263,6 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 			before, resp, err = edits.update(cmd.Context(), c, before, req)
 		} else {
 			resp, err = c.UpdateGroup(cmd.Context(), req)
-		}
-		if info, _ := cmdline.Detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonDataPlanesOlder {
-			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster dp forget for gateways that are gone; or --force, and older ones may refuse the group's configuration"}
-		} else if info.GetReason() == admin.ReasonBodyFilters {
-			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict}
-		}
-		if cmd.Flags().Changed("level") {
-			err = c.orNewerLevel(cmd.Context(), c.orOlderServer(cmd.Context(), err, level.GroupLevels, "--level"), f.level)
-		}
-		if cmd.Flags().Changed("min-data-planes") {
-			err = c.orOlderServer(cmd.Context(), err, level.MinDataPlanes, "--min-data-planes")
-		}
-		if cmd.Flags().Changed("rollout") {
-			err = c.orOlderServer(cmd.Context(), err, level.Rollouts, "--rollout")
-		}
-		if notifies {
-			err = c.orOlderServer(cmd.Context(), err, level.Notifications, "--notify-url")
-		}
-		if cmd.Flags().Changed("managed-by") {
-			err = c.orOlderServer(cmd.Context(), err, level.ManagedGroups, "--managed-by")
 		}
 		if err != nil {
 			return fieldProblems(noGroup(err))
@@ -340,7 +275,6 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		if !maps.Equal(before.GetLabels(), resp.GetGroup().GetLabels()) {
 			c.warnOfSelectors(cmd.Context(), resp.GetGroup().GetId())
 		}
-		announce()
 		return a.Print(resp.GetGroup(), func(t *cmdline.Table) {
 			t.Text("group/%s updated", resp.GetGroup().GetId())
 			generatedSecret(t, hook, resp.GetGroup())

@@ -16,7 +16,6 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/groupfile"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -44,13 +43,12 @@ entry replace all of the group's. FILE is YAML or JSON, or - for standard input:
       labels: {env: tenant}
       template: platform
 
-The other fields are name, description, image_tag, history_limit, level, managed_by, type and
+The other fields are name, description, image_tag, history_limit, managed_by, type and
 control_plane_key_prefix, and in a quota compiled_bytes, deny_xds_resources and deny_code.`,
 		Example: "  muster group apply groups.yaml --dry-run\n  muster group apply groups.yaml",
 		Args:    cmdline.ExactArgs("FILE"),
 	}
 	cmd.Flags().BoolVar(&applier.dryRun, "dry-run", false, "show what would change, but change nothing")
-	cmd.Flags().BoolVar(&applier.force, "force", false, "raise levels even if a group has older gateways, agents or relays, or Lua code that rewrites parts of a body")
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		entries, err := readGroupFile(a.Env, args[0])
@@ -111,7 +109,7 @@ type appliedGroup struct {
 // groupApplier makes groups match their entries. Every step compares first, so a repeated command finishes an interrupted one.
 type groupApplier struct {
 	*client
-	dryRun, force bool
+	dryRun bool
 }
 
 func (g *groupApplier) run(ctx context.Context, entries []groupfile.Entry) error {
@@ -166,12 +164,12 @@ func (g *groupApplier) run(ctx context.Context, entries []groupfile.Entry) error
 
 func (g *groupApplier) create(ctx context.Context, e groupfile.Entry, row *appliedGroup) error {
 	row.Result = "created"
-	if err := g.requireGroupFields(ctx, e.Group); err != nil || g.dryRun {
-		return err
+	if g.dryRun {
+		return nil
 	}
 	resp, err := g.CreateGroup(ctx, &musterv1.CreateGroupRequest{Group: e.Group})
 	if err != nil {
-		return g.orNewerLevel(ctx, err, e.Group.GetLevel())
+		return err
 	}
 	g.sayGroupWarnings(row.Group, resp.GetWarnings())
 	if n := resp.GetGroup().GetResources(); n > 0 {
@@ -184,30 +182,25 @@ func (g *groupApplier) create(ctx context.Context, e groupfile.Entry, row *appli
 	return nil
 }
 
-// update raises the level before the other changes and lowers it after them, because a plan may need the higher one.
 func (g *groupApplier) update(ctx context.Context, e groupfile.Entry, stored *musterv1.Group, row *appliedGroup) error {
 	d, _ := e.Diff(stored)
-	steps := []func(context.Context, groupfile.Entry, *musterv1.Group, *appliedGroup) error{g.setFields, g.setQuota, g.setLevel}
-	if d.Level > stored.GetLevel() {
-		slices.Reverse(steps)
+	if err := g.setFields(ctx, e, d, row); err != nil {
+		return err
 	}
-	for _, step := range steps {
-		if err := step(ctx, e, stored, row); err != nil {
-			return err
-		}
+	if err := g.setQuota(ctx, d.Quota, row); err != nil {
+		return err
 	}
 	row.Result = cmp.Or(mark(len(row.Changes) > 0, "updated"), "unchanged")
 	return nil
 }
 
-func (g *groupApplier) setFields(ctx context.Context, e groupfile.Entry, stored *musterv1.Group, row *appliedGroup) error {
-	d, _ := e.Diff(stored)
+func (g *groupApplier) setFields(ctx context.Context, e groupfile.Entry, d groupfile.Difference, row *appliedGroup) error {
 	if len(d.Fields) == 0 {
 		return nil
 	}
 	if !g.dryRun {
 		group := proto.CloneOf(e.Group)
-		group.Quota, group.Level = nil, 0
+		group.Quota = nil
 		resp, err := g.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{Group: group, UpdateMask: d.Fields})
 		if err != nil {
 			return err
@@ -221,52 +214,16 @@ func (g *groupApplier) setFields(ctx context.Context, e groupfile.Entry, stored 
 	return nil
 }
 
-func (g *groupApplier) setQuota(ctx context.Context, e groupfile.Entry, stored *musterv1.Group, row *appliedGroup) error {
-	d, _ := e.Diff(stored)
-	if d.Quota == nil {
+func (g *groupApplier) setQuota(ctx context.Context, quota *musterv1.Quota, row *appliedGroup) error {
+	if quota == nil {
 		return nil
 	}
-	var err error
-	switch need := state.QuotaLevel(d.Quota); { // an older server would store the fields without acting on them
-	case need.Has(level.LuaCode):
-		err = g.requireServer(ctx, level.LuaCode, "a quota of deny_code")
-	case need.Has(level.CompilerQuotas):
-		err = g.requireServer(ctx, level.CompilerQuotas, "a quota of compiled_bytes or deny_xds_resources")
-	}
-	if err == nil && !g.dryRun {
-		_, err = g.Access.SetQuota(ctx, &musterv1.SetQuotaRequest{Group: row.Group, Quota: d.Quota})
-	}
-	if err == nil {
-		row.Changes = append(row.Changes, "quota")
-	}
-	return err
-}
-
-// setLevel has the checks and the preview of `group update --level`.
-func (g *groupApplier) setLevel(ctx context.Context, e groupfile.Entry, stored *musterv1.Group, row *appliedGroup) error {
-	d, _ := e.Diff(stored)
-	if d.Level == 0 {
-		return nil
-	}
-	from, req := level.OrOldest(stored.GetLevel()), &musterv1.PreviewLevelRequest{Group: row.Group, Level: d.Level, Force: g.force}
-	if g.dryRun {
-		preview, err := g.previewLevel(ctx, req)
-		if err != nil {
+	if !g.dryRun {
+		if _, err := g.Access.SetQuota(ctx, &musterv1.SetQuotaRequest{Group: row.Group, Quota: quota}); err != nil {
 			return err
 		}
-		g.App.Say("%s", strings.Join(previewLines(preview), "\n"))
-		if refusals := preview.GetRefusals(); len(refusals) > 0 {
-			return &cmdline.Failure{Err: errors.New(refusals[0].GetMessage()), Code: cmdline.ExitConflict}
-		}
-	} else {
-		announce := g.announceLevel(ctx, from, req)
-		_, err := g.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{Group: &musterv1.Group{Id: row.Group, Level: d.Level}, UpdateMask: []string{"level"}, Force: g.force})
-		if err != nil {
-			return g.orNewerLevel(ctx, err, d.Level)
-		}
-		announce()
 	}
-	row.Changes = append(row.Changes, fmt.Sprintf("level %s → %d", from, d.Level))
+	row.Changes = append(row.Changes, "quota")
 	return nil
 }
 

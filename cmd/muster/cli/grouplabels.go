@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -49,9 +48,6 @@ func (e *labelEdits) read(cmd *cobra.Command) (given bool, err error) {
 // update sends a request with the edited labels of a group, and returns the group that it replaced. If the group has changed since it
 // was read, it starts again, so that no concurrent change of a label is lost.
 func (e *labelEdits) update(ctx context.Context, c *client, stored *musterv1.Group, req *musterv1.UpdateGroupRequest) (*musterv1.Group, *musterv1.UpdateGroupResponse, error) {
-	if err := c.requireServer(ctx, level.GroupPreconditions, "--add-label or --remove-label"); err != nil {
-		return nil, nil, err
-	}
 	for _, key := range e.removeKeys {
 		if _, has := stored.GetLabels()[key]; !has {
 			c.App.Say("warning: group %s has no label %s", stored.GetId(), key)

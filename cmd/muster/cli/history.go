@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -96,17 +95,10 @@ func (c *client) revisionsOf(ctx context.Context, key resource.Key, limit int) (
 	return c.revisionsWithID(ctx, resource.KeyOf(found.GetResource()), limit)
 }
 
-// revisionsWithID is revisionsOf for an id. Servers below level 5 ignore the filter, so they must not apply the limit.
-func (c *client) revisionsWithID(ctx context.Context, key resource.Key, limit int) (of []*musterv1.Revision, _ error) {
-	resp, err := c.ListRevisions(ctx, &musterv1.ListRevisionsRequest{Group: c.Group, Object: key.Proto()})
-	for _, r := range resp.GetRevisions() {
-		i := slices.IndexFunc(r.GetChanges(), func(change *musterv1.ResourceChange) bool { return resource.KeyFromProto(change.GetKey()) == key })
-		if i >= 0 && (limit == 0 || len(of) < limit) {
-			r.Changes = r.GetChanges()[i : i+1]
-			of = append(of, r)
-		}
-	}
-	return of, err
+// revisionsWithID is revisionsOf for an id.
+func (c *client) revisionsWithID(ctx context.Context, key resource.Key, limit int) ([]*musterv1.Revision, error) {
+	resp, err := c.ListRevisions(ctx, &musterv1.ListRevisionsRequest{Group: c.Group, Object: key.Proto(), Limit: uint32(limit)})
+	return resp.GetRevisions(), err
 }
 
 // findFormer finds an object by a name that it had in a retained revision. If there is none, it returns notFound.
@@ -123,8 +115,7 @@ func (c *client) findFormer(ctx context.Context, key resource.Key, notFound erro
 		for _, change := range r.GetChanges() {
 			changed, name := resource.KeyFromProto(change.GetKey()), change.GetKey().GetDisplayName()
 			deleted := change.GetResult() == musterv1.ChangeResult_CHANGE_RESULT_DELETED
-			// Servers below level 5 send no names, so any deleted object may be the one.
-			if changed.Kind != key.Kind || seen[changed] || !display.Derived(changed) || name == "" && !deleted || !strings.HasSuffix(key.ID, name) {
+			if changed.Kind != key.Kind || seen[changed] || !display.Derived(changed) || name == "" || !strings.HasSuffix(key.ID, name) {
 				continue
 			}
 			revision := r.GetRevision()

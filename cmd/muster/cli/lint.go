@@ -25,7 +25,6 @@ import (
 func lintCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	var complete bool
-	var groupLevel uint32
 	cmd := &cobra.Command{
 		Use:   "lint FILE|DIR|- ...",
 		Short: "Check files without a server",
@@ -41,34 +40,25 @@ error, of each API that muster lacks, and of code that works otherwise than in A
 knows only the custom plugins in the files.
 
 It warns when two routes with the same path and priority can match one request. That is a
-problem if the route that gets it lacks a guard of the other.
-
-It checks for a group of the newest feature level, unless you pass --level. A problem that a lower
-level would not have says so.`,
+problem if the route that gets it lacks a guard of the other.`,
 		Example: `  muster lint shop.yaml
-  muster lint shop.yaml --level 4
   muster lint config/ -o json`,
 		Args: cobra.ArbitraryArgs,
 	}
 	files.add(cmd)
 	cmd.Flags().BoolVar(&complete, "complete", false, "the files are the whole group: fail for all that an empty group refuses")
-	cmd.Flags().Uint32Var(&groupLevel, "level", uint32(level.Newest), "feature level of the group that the files are for")
 	a.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		args = append(files.names, args...)
-		at := level.Level(groupLevel)
-		if at < level.Oldest || at > level.Newest {
-			return cmdline.Usagef("--level must be %s to %s; `muster group get GROUP` shows a group's level", level.Oldest, level.Newest)
-		}
 		reader := files.reader(a)
-		reader.Compile = compilerAt(at)
+		reader.Compile = compilerFor(noObject)
 		src, err := reader.Read(args)
 		var problems, warnings resource.Problems
 		if inv, invalid := errors.AsType[*apply.InvalidError](err); invalid {
 			problems = inv.Problems // without missing references: an invalid object may be the one that seems to be missing
 		} else if err != nil {
 			return err
-		} else if problems, warnings, err = lintWithLowerLevels(src, at, complete); err != nil {
+		} else if problems, warnings, err = lintSource(src, complete); err != nil {
 			return err
 		}
 		problems, warnings = apply.InOrder(slices.Concat(problems, warnings, src.Warnings)).Warnings()
@@ -94,81 +84,43 @@ level would not have says so.`,
 	return cmd
 }
 
-// lintAt returns the failures and warnings of valid files for a group of a level.
-func lintAt(src *apply.Source, at level.Level, complete bool) (failures, warnings resource.Problems, err error) {
-	problems, warnings, err := src.With(compilerAt(at)).Trial()
+// lintSource returns the failures and warnings of valid files.
+func lintSource(src *apply.Source, complete bool) (failures, warnings resource.Problems, err error) {
+	problems, warnings, err := src.Trial()
 	warnings = append(warnings, src.Needs()...)
 	for i, p := range warnings {
-		refused := overlap.IsBypass(p) && at.Has(level.RefusedBypasses)
+		refused := overlap.IsBypass(p)
 		warnings[i].Warning = !refused && (!complete || p.Code != resource.CodeReference && p.Code != resource.CodeTooLarge)
 	}
 	failures, warnings = slices.Concat(problems, warnings).Warnings()
 	return failures, warnings, err
 }
 
-// lintWithLowerLevels is lintAt, whose failures name the highest level that would not have them. A level does not count if
-// the object has another failure there, which may hide the first.
-func lintWithLowerLevels(src *apply.Source, at level.Level, complete bool) (failures, warnings resource.Problems, err error) {
-	type field struct {
-		object resource.Key
-		path   string
-	}
-	failures, warnings, err = lintAt(src, at, complete)
-	failing, unexplained := map[field]bool{}, map[int]bool{}
-	for i, p := range failures {
-		failing[field{p.Object, p.Path}], unexplained[i] = true, true
-	}
-	for lower := at - 1; lower >= level.Oldest && len(unexplained) > 0 && err == nil; lower-- {
-		var there resource.Problems
-		there, _, err = lintAt(src, lower, complete)
-		remaining, worse := map[field]bool{}, map[resource.Key]bool{}
-		for _, p := range there {
-			remaining[field{p.Object, p.Path}] = true
-			worse[p.Object] = worse[p.Object] || !failing[field{p.Object, p.Path}]
-		}
-		for i := range unexplained {
-			if p := &failures[i]; !remaining[field{p.Object, p.Path}] && !worse[p.Object] {
-				p.Hint = strings.TrimPrefix(fmt.Sprintf("%s; a group of level %s accepts it: to check for one, pass --level %[2]s", p.Hint, lower), "; ")
-				delete(unexplained, i)
-			}
-		}
-	}
-	return failures, warnings, err
-}
+// noObject is the [loader.Lookup] of an empty group, in which all code is new.
+func noObject(resource.Key) *musterv1.Resource { return nil }
 
-// compilerAt returns compileAlone for a level, and for code that is all new.
-func compilerAt(at level.Level) apply.Compiler {
-	return compilerFor(at, func(resource.Key) *musterv1.Resource { return nil })
-}
-
-// compilerFor returns compileAlone for a level. before is as in [loader.Group]: without it, a server decides which code is new.
-func compilerFor(at level.Level, before loader.Lookup) apply.Compiler {
+// compilerFor returns compileAlone as a compiler. before is as in [loader.Group]: without it, a server decides which code is new.
+func compilerFor(before loader.Lookup) apply.Compiler {
 	return func(objects []*musterv1.Resource) (resource.Problems, resource.Problems, error) {
-		return compileAlone(objects, at, before)
+		return compileAlone(objects, before)
 	}
 }
 
-// compileAlone commits objects to an empty group of a level and compiles it, like a server.
-func compileAlone(objects []*musterv1.Resource, at level.Level, before loader.Lookup) (problems, warnings resource.Problems, err error) {
-	unloaded, codeWarnings := loadAlone(objects, at, before).Warnings()
+// compileAlone commits objects to an empty group and compiles it, like a server.
+func compileAlone(objects []*musterv1.Resource, before loader.Lookup) (problems, warnings resource.Problems, err error) {
+	unloaded, codeWarnings := loadAlone(objects, before).Warnings()
 	if len(unloaded) > 0 { // the compiler would repeat them
 		return unloaded, codeWarnings, nil
 	}
-	view, problems, err := viewOf(objects, at)
+	view, problems, err := viewOf(objects)
 	if err != nil {
 		return nil, nil, err
 	}
 	var keys []resource.Key
-	tooNew := map[resource.Key]bool{}
 	for _, r := range objects {
 		keys = append(keys, resource.KeyOf(r))
-		if p, lacks := at.GroupProblem(r, "the group"); lacks {
-			p.Hint = "raise the group's level"
-			problems, tooNew[p.Object] = append(problems, p), true
-		}
 	}
 	compiled, _, refused := compile.Full(view)
-	refused = slices.DeleteFunc(refused, func(p resource.Problem) bool { return tooNew[p.Object] }) // the compiler would repeat them
 	if compiled.Size() > compiled.DefaultLimit() {
 		warnings = resource.Problems{{
 			Code: resource.CodeTooLarge, Warning: true, Hint: "see " + manual.URL("docs/reference/limits.md#compiled-size"),
@@ -179,23 +131,20 @@ func compileAlone(objects []*musterv1.Resource, at level.Level, before loader.Lo
 }
 
 // loadAlone loads the code of objects that are a whole group, and gives its custom plugins their modules.
-func loadAlone(objects []*musterv1.Resource, at level.Level, before loader.Lookup) resource.Problems {
-	if !at.Has(level.LuaCode) {
-		return nil
-	}
+func loadAlone(objects []*musterv1.Resource, before loader.Lookup) resource.Problems {
 	plugins := map[resource.Key]*musterv1.Resource{}
 	for _, r := range objects {
 		if r.GetCustomPlugin() != nil {
 			plugins[resource.KeyOf(r)] = r
 		}
 	}
-	group := loader.Group{Lookup: func(key resource.Key) *musterv1.Resource { return plugins[key] }, Level: at, Before: before}
+	group := loader.Group{Lookup: func(key resource.Key) *musterv1.Resource { return plugins[key] }, Level: level.Newest, Before: before}
 	return loader.New(group, (&loader.Worker{}).Run).Load(objects)
 }
 
 // tiesOf warns of the ties that some objects have in a group, whether or not they are new. It modifies the group's objects.
 func tiesOf(written, group []*musterv1.Resource) (resource.Problems, error) {
-	view, _, err := viewOf(group, level.Newest)
+	view, _, err := viewOf(group)
 	if err != nil {
 		return nil, err
 	}
@@ -210,10 +159,10 @@ func tiesOf(written, group []*musterv1.Resource) (resource.Problems, error) {
 	return overlap.Ties(compiled.Warnings()), nil
 }
 
-// viewOf commits objects to an empty group of a level. The group stays empty if there are problems.
-func viewOf(objects []*musterv1.Resource, at level.Level) (view state.View, problems resource.Problems, err error) {
+// viewOf commits objects to an empty group. The group stays empty if there are problems.
+func viewOf(objects []*musterv1.Resource) (view state.View, problems resource.Problems, err error) {
 	const id = "files"
-	st, result := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Name: id, Level: uint32(at)}}})
+	st, result := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Name: id, Level: state.GroupLevel}}})
 	if result.Err != nil {
 		return view, nil, fmt.Errorf("lint: %w", result.Err)
 	}

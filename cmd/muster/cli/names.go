@@ -25,8 +25,8 @@ const (
 	lookupTimeout = 2 * time.Second
 )
 
-// namer returns the names of a group's objects, for those that a response lacks: references between objects, and
-// all that a server below level 5 says. It tries the revisions in order (none, or 0: the current one). After a
+// namer returns the names of a group's objects, for those that a response lacks, such as references between
+// objects. It tries the revisions in order (none, or 0: the current one). After a
 // failed call it stops asking, and objects keep their ids.
 func (c *client) namer(ctx context.Context, group string, revisions ...uint64) display.Namer {
 	if len(revisions) == 0 {
@@ -114,8 +114,8 @@ func (c *client) warnOfNamesakes(ctx context.Context, key resource.Key) {
 	if display.Derived(key) {
 		return
 	}
-	stored, _, _ := c.pages(ctx, &musterv1.ListResourcesRequest{ // the search is for servers that ignore names
-		Group: c.Group, Kinds: []musterv1.Kind{key.Kind}, Names: []string{key.ID}, Search: key.ID, PageSize: listPage,
+	stored, _, _ := c.pages(ctx, &musterv1.ListResourcesRequest{
+		Group: c.Group, Kinds: []musterv1.Kind{key.Kind}, Names: []string{key.ID}, PageSize: listPage,
 	})
 	for _, sr := range stored {
 		if other := resource.KeyOf(sr.GetResource()); other != key && display.Is(sr.GetResource(), key.ID) {

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -18,10 +17,6 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/txtar"
-	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protopath"
-	"google.golang.org/protobuf/reflect/protorange"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/resource"
@@ -159,28 +154,5 @@ func TestNames_NoCommandShowsADerivedID(t *testing.T) {
 	s.named(0, "audit", "created service/shop", "deleted credential/ann/laptop", "deleted xds_resource/raw", "deleted consumer/ann")
 	if records := s.muster("audit", "-o", "json"); !strings.Contains(records, "service/"+resource.GeneratedID("shop")) {
 		t.Errorf("JSON has lost the ids: %s", records)
-	}
-}
-
-// asLevel4 makes a handler ignore the fields of level 5 that concern names, and leave them out.
-func asLevel4(next grpc.UnaryHandler) grpc.UnaryHandler {
-	strip := func(m any) proto.Message {
-		stripped := proto.Clone(m.(proto.Message))
-		_ = protorange.Range(stripped.ProtoReflect(), func(p protopath.Values) error {
-			if last := p.Index(-1); last.Step.Kind() == protopath.FieldAccessStep {
-				if f := last.Step.FieldDescriptor(); f.Number() >= 50 && regexp.MustCompile(`display_name$|^(summaries|object|ids|names)$`).MatchString(string(f.Name())) {
-					p.Index(-2).Value.Message().Clear(f)
-				}
-			}
-			return nil
-		})
-		return stripped
-	}
-	return func(ctx context.Context, req any) (any, error) {
-		resp, err := next(ctx, strip(req))
-		if err != nil {
-			return nil, err
-		}
-		return strip(resp), nil
 	}
 }

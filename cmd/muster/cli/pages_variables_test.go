@@ -43,14 +43,14 @@ Request variables have the names and meanings that they have in APISIX. In a str
 	b.WriteString(`
 ## Variables by place
 
-A 4 means that the group needs [feature level](compatibility.md#feature-levels) 4. An asterisk marks a [difference from APISIX](#differences-from-apisix).
+An asterisk marks a [difference from APISIX](#differences-from-apisix).
 
 ` + head + "\n|" + strings.Repeat(" --- |", len(variablePlaces)+2) + "\n")
 	var differences string
 	for _, v := range catalog.Variables() {
 		fmt.Fprintf(&b, "| ~%s~ | %s |", v, v.Meaning)
 		for _, p := range variablePlaces {
-			cell := map[catalog.Places]string{v.Places & p.place: "yes", v.Added & p.place: "4"}[p.place]
+			cell := mark((v.Places|v.Added)&p.place != 0, "yes")
 			if v.DiffersIn&p.place != 0 {
 				cell += `\*`
 			}
@@ -101,7 +101,6 @@ vars:
 | ~in~ | is in the list of strings |
 | ~ipmatch~ | is an address in one of the ranges |
 
-~OR~, ~!AND~, ~!OR~, ~>~, ~>=~, ~<~ and ~<=~ need level 4. So does any use of ~remote_addr~ or ~ipmatch~ other than ~[remote_addr, ipmatch, ...]~.
 ~has~ is refused, as are a negated ~server_port~ and a port in a value that ~http_host~ must equal. Each alternative becomes an Envoy route, and an expression can have 64.
 
 Every regular expression, also in a plugin, must be one that all data planes accept. Class names are short categories such as ~\pL~ or scripts

@@ -173,7 +173,7 @@ func (p *promotion) listSource(ctx context.Context, c *client) error {
 		return err
 	}
 	newest, err := c.getRollout(ctx, 0)
-	if err != nil && status.Code(err) != codes.Unimplemented {
+	if err != nil {
 		return err
 	}
 	if err := promote.CheckSource(p.from, revision, newest.GetRollout()); err != nil {

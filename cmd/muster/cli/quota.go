@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/dustin/go-humanize"
@@ -9,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -43,10 +41,6 @@ given are unchanged.`,
 			set.DenyXdsResources = denyRaw
 		}
 		if cmd.Flags().Changed("deny-code") {
-			// An older server would store the field without acting on it.
-			if err := c.requireServer(cmd.Context(), level.LuaCode, "--deny-code"); err != nil {
-				return err
-			}
 			set.DenyCode = denyCode
 		}
 		for _, f := range []struct {
@@ -59,16 +53,6 @@ given are unchanged.`,
 					return cmdline.Usagef("--%s %q is not a size such as 10MiB", f.name, f.text)
 				}
 				*f.field = &n
-			}
-		}
-		if set.CompiledBytes != nil || set.DenyXdsResources != nil {
-			// An older server would store the fields without acting on them.
-			resp, err := c.Access.GetQuota(cmd.Context(), &musterv1.GetQuotaRequest{Group: args[0]})
-			if err != nil {
-				return noGroup(err)
-			}
-			if resp.UsedXdsResources == nil {
-				return &cmdline.Failure{Err: errors.New("the server is too old for --compiled-bytes and --deny-xds-resources"), Code: cmdline.ExitConflict, Try: "again after upgrading all servers"}
 			}
 		}
 		if proto.Size(set) > 0 {
@@ -93,9 +77,7 @@ given are unchanged.`,
 			if resp.MaxCompiledBytes != nil {
 				t.Row("compiled bytes", byteSize(resp.GetMaxCompiledBytes())+mark(q.GetCompiledBytes() == 0, " (default)"), byteSize(resp.GetUsedCompiledBytes()))
 			}
-			if resp.UsedXdsResources != nil {
-				t.Row("xds_resources", cmdline.OrDash(mark(q.GetDenyXdsResources(), "denied")), fmt.Sprint(resp.GetUsedXdsResources()))
-			}
+			t.Row("xds_resources", cmdline.OrDash(mark(q.GetDenyXdsResources(), "denied")), fmt.Sprint(resp.GetUsedXdsResources()))
 			if q.GetDenyCode() {
 				t.Row("code", "denied", "-")
 			}

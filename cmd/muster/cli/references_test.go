@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -25,7 +24,7 @@ func eachString(v *structpb.Value, visit func(*string)) {
 }
 
 func TestLint_AcceptsAReferenceInAnyStringOfAPlugin(t *testing.T) {
-	reader := apply.Reader{Validator: resource.Validator{Plugins: plugin.Set()}, Compile: compilerAt(level.Newest)}
+	reader := apply.Reader{Validator: resource.Validator{Plugins: plugin.Set()}, Compile: compilerFor(noObject)}
 	examples := []string{`routes:
 - {id: a, uri: /a, plugins: {redirect: {regex_uri: ["^/(.*)", /b/$1]}}}
 - {id: c, uri: /c, upstream: {nodes: []}, plugins: {request-validation: {body_schema: {type: object}}}}

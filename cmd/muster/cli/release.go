@@ -12,8 +12,6 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/fanout"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/failover"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -51,7 +49,7 @@ type release struct {
 	// urgent makes all groups change at once. keepGoing is also set then.
 	urgent, keepGoing bool
 	calls             chan struct{} // bounds the writes of a large wave
-	// notesChanges is set with --undo, and otherwise if the output is for people and the servers can revert.
+	// notesChanges is set with --undo, and otherwise if the output is for people.
 	notesChanges bool
 	// offlineCounts returns what a wait would find in the groups without connected data planes, from one call for all.
 	offlineCounts func() map[string]*musterv1.WaitResponse
@@ -84,12 +82,6 @@ const releaseRounds = 3
 
 // runRelease makes a write in the selected groups, and prints a row for each.
 func runRelease(ctx context.Context, c *client, flags *groupFlags, command groupWrite) error {
-	if flags.undo {
-		if err := c.requireServer(ctx, level.Reverts, "--undo"); err != nil {
-			return err
-		}
-	}
-	ctx = failover.WithLevelCache(ctx)
 	job, err := newGroupJob(ctx, c, flags)
 	if err != nil {
 		return err
@@ -97,7 +89,7 @@ func runRelease(ctx context.Context, c *client, flags *groupFlags, command group
 	r := &release{groupJob: job, groupWrite: command, calls: make(chan struct{}, parallelCalls)}
 	r.urgent = (command.revokes || command.write.rollout == "none") && len(flags.waves) == 0 && !flags.undo
 	r.keepGoing = r.urgent || flags.keepGoing
-	r.notesChanges = flags.undo || (c.App.Output != "json" && c.App.Output != "yaml" && c.requireServer(ctx, level.Reverts, "revert") == nil)
+	r.notesChanges = flags.undo || (c.App.Output != "json" && c.App.Output != "yaml")
 	r.offlineCounts = sync.OnceValue(func() map[string]*musterv1.WaitResponse { return c.offlineGroups(ctx) })
 	for round, runs := 1, job.runs; len(runs) > 0; round++ {
 		err = r.round(ctx, each(runs, func(g *groupRun) *target { return &target{groupRun: g} }))

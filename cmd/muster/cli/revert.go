@@ -1,18 +1,14 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -87,9 +83,7 @@ func (c *client) previewRevert(ctx context.Context, req *musterv1.RevertRequest)
 func (c *client) revert(ctx context.Context, req *musterv1.RevertRequest) (*musterv1.CommitResponse, error) {
 	req.Group = c.Group
 	resp, err := musterv1.NewRevertServiceClient(c.Servers).Revert(ctx, req)
-	if status.Code(err) == codes.Unimplemented {
-		return nil, cmp.Or(c.requireServer(ctx, level.Reverts, "muster revert"), err)
-	} else if err != nil {
+	if err != nil {
 		if explained := c.noRevision(err); explained != err { //nolint:errorlint // it returns other errors unchanged
 			return nil, explained
 		}

@@ -17,7 +17,6 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	"github.com/musterhq/muster/internal/steering"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -48,10 +47,10 @@ func (c *client) getRollout(ctx context.Context, id uint64) (*musterv1.GetRollou
 	return resp, c.noGroup(err)
 }
 
-// RunningRollout returns nil if the group has none, or the server does not know rollouts.
+// RunningRollout returns nil if the group has none.
 func (c *client) RunningRollout(ctx context.Context) (*musterv1.Rollout, error) {
 	resp, err := c.getRollout(ctx, 0)
-	if status.Code(err) == codes.Unimplemented || resp.GetRollout().GetEndedRevision() != 0 {
+	if resp.GetRollout().GetEndedRevision() != 0 {
 		return nil, nil
 	}
 	return resp.GetRollout(), err
@@ -64,9 +63,6 @@ func (c *client) rolloutOf(ctx context.Context, resp *musterv1.CommitResponse, w
 		return resp.GetRollout(), nil
 	}
 	newest, err := c.getRollout(ctx, 0)
-	if status.Code(err) == codes.Unimplemented {
-		return 0, nil
-	}
 	r := newest.GetRollout()
 	ended := r.GetEndedRevision()
 	if r == nil || r.GetId() > resp.GetRevision() || (ended != 0 && ended <= resp.GetRevision()) {
@@ -148,9 +144,6 @@ func (c *client) namedRollout(ctx context.Context, args []string) (_ *musterv1.G
 		if id, err = parseRev(args[0]); err != nil || id == 0 {
 			return nil, cmdline.Usagef("%q is not the id of a rollout; muster history lists them", args[0])
 		}
-	}
-	if err := c.requireServer(ctx, level.Rollouts, "muster rollout"); err != nil {
-		return nil, err
 	}
 	resp, err := c.getRollout(ctx, id)
 	if err == nil && resp.GetRollout() == nil && id != 0 {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -53,7 +54,11 @@ Manual:      ` + manual.URL("docs/README.md"),
 		if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
 			return cmdline.NoArgs(cmd, words)
 		}
-		return &cmdline.UsageError{Err: err, Try: cmd.CommandPath() + " --help"}
+		try := cmd.CommandPath() + " --help"
+		if _, unknown := errors.AsType[*pflag.NotExistError](err); unknown {
+			try = cmdline.OrChangelog(try, "flag")
+		}
+		return &cmdline.UsageError{Err: err, Try: try}
 	})
 	pf := root.PersistentFlags()
 	a.AddFlags(pf)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -134,8 +133,6 @@ func (c *client) awaitTraffic(ctx context.Context, req *musterv1.GetTrafficReque
 		resp, err := musterv1.NewTopServiceClient(c.Servers).GetTraffic(ctx, req)
 		covered, late := resp.GetUntil().AsTime().Sub(resp.GetSince().AsTime()), time.Since(began) > least+topPatience
 		switch code := status.Code(err); {
-		case code == codes.Unimplemented || code == codes.PermissionDenied: // older servers refuse an unknown method in both ways
-			return nil, cmp.Or(c.requireServer(ctx, level.TrafficWatches, "muster top"), err)
 		case err != nil && (first || late || (code != codes.Unavailable && code != codes.DeadlineExceeded)):
 			return nil, c.noGroup(err)
 		case resp.GetUntil().AsTime().After(shown.GetUntil().AsTime()) && covered >= least-time.Second: // intervals are not exact

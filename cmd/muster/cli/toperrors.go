@@ -64,6 +64,6 @@ func errorsTable(t *cmdline.Table, f *musterv1.TrafficFigures) {
 		t.Row(c.status, c.responder, strconv.FormatUint(c.requests, 10), percentOf(c.requests, f.GetRequests()))
 	}
 	if slices.ContainsFunc(causes, func(c errorCause) bool { return c.responder == unknownCause }) {
-		t.Text("Unknown: servers, gateways, agents and relays below level 6 do not report this, and Envoys only in a group of that level.")
+		t.Text("Unknown: some data planes did not report the status of these responses.")
 	}
 }

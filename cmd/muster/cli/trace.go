@@ -9,14 +9,11 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -111,34 +108,26 @@ func (c *client) trace(ctx context.Context, req *musterv1.TraceRequestRequest, s
 	if err != nil && src != nil {
 		err = c.explainTransaction(ctx, src, err, req.GetChanges())
 	}
-	return resp, c.inspectError(ctx, err, "muster trace")
+	return resp, c.noGroup(err)
 }
 
-// inspectError explains an error of InspectService. Older servers refuse an unknown method in several ways.
-func (c *client) inspectError(ctx context.Context, err error, command string) error {
-	if code := status.Code(err); code == codes.Unimplemented || code == codes.PermissionDenied {
-		return cmp.Or(c.requireServer(ctx, level.Inspection, command), err)
-	}
-	return c.noGroup(err)
-}
-
-// tracedName returns the display name in a key of a trace. Servers below level 5 send only an id and the object's name.
-func tracedName(key *musterv1.ResourceKey, id, name string) string {
+// tracedName returns the display name in a key of a trace, or else the id.
+func tracedName(key *musterv1.ResourceKey, id string) string {
 	if !display.IsDerived(id) {
 		return id
 	}
-	return cmp.Or(key.GetDisplayName(), name, id)
+	return cmp.Or(key.GetDisplayName(), id)
 }
 
 func routeNames(r *musterv1.TracedRoute) (route, service string) {
-	return tracedName(r.GetKey(), r.GetId(), r.GetName()), tracedName(r.GetServiceKey(), r.GetServiceId(), r.GetServiceName())
+	return tracedName(r.GetKey(), r.GetId()), tracedName(r.GetServiceKey(), r.GetServiceId())
 }
 
-func sourceName(key *musterv1.ResourceKey, name string) string {
+func sourceName(key *musterv1.ResourceKey) string {
 	if key == nil {
 		return "-"
 	}
-	return resource.KindName(key.GetKind()) + "/" + tracedName(key, key.GetId(), name)
+	return resource.KindName(key.GetKind()) + "/" + tracedName(key, key.GetId())
 }
 
 func traceTable(t *cmdline.Table, req *musterv1.TraceRequestRequest, resp *musterv1.TraceRequestResponse, names display.Namer) {
@@ -211,7 +200,7 @@ func pluginTable(t *cmdline.Table, plugins []*musterv1.TracedPlugin, names displ
 			text, _ := json.Marshal(p.GetConfig().AsMap()) // AsMap has only JSON values
 			order, config = strconv.Itoa(runs), oneLine(names.In(string(text)))
 		}
-		t.Row(order, p.GetName(), sourceName(p.GetSource(), p.GetSourceName()), config)
+		t.Row(order, p.GetName(), sourceName(p.GetSource()), config)
 	}
 }
 

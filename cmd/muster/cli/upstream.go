@@ -50,7 +50,7 @@ is listed while its recent connections all fail.`,
 		}
 		resp, err := musterv1.NewInspectServiceClient(c.Servers).GetUpstreamStatus(cmd.Context(), &musterv1.GetUpstreamStatusRequest{Group: c.Group})
 		if err != nil {
-			return c.inspectError(cmd.Context(), err, "muster upstream status")
+			return c.noGroup(err)
 		}
 		return a.Print(resp, func(t *cmdline.Table) { upstreamStatusTable(a.Env, t, resp, c.namer(cmd.Context(), c.Group)) })
 	})
@@ -73,7 +73,7 @@ func (c *client) showAllUpstreams(ctx context.Context) error {
 		if status.Code(err) == codes.NotFound { // deleted meanwhile
 			continue
 		} else if err != nil {
-			return c.inspectError(ctx, err, "muster upstream status")
+			return c.noGroup(err)
 		}
 		text, err := cmdline.MessageJSON(resp)
 		if err != nil {

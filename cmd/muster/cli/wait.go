@@ -117,22 +117,22 @@ func (c *client) wait(ctx context.Context, req *musterv1.WaitRequest, timeout ti
 		return last, nil
 	}
 	if errors.Is(err, musterclient.ErrRefused) {
-		return last, c.notAcknowledged(context.WithoutCancel(ctx), last, req, "")
+		return last, c.notAcknowledged(context.WithoutCancel(ctx), last, "")
 	}
 	if status.Code(err) == codes.DeadlineExceeded || errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return last, c.notAcknowledged(context.WithoutCancel(ctx), last, req, fmt.Sprintf("after %s ", timeout))
+		return last, c.notAcknowledged(context.WithoutCancel(ctx), last, fmt.Sprintf("after %s ", timeout))
 	}
 	return last, c.noGroup(err)
 }
 
 // notAcknowledged returns an error that lists the data planes without an acknowledgement. when
 // is the elapsed time.
-func (c *client) notAcknowledged(ctx context.Context, last *musterv1.WaitResponse, req *musterv1.WaitRequest, when string) error {
+func (c *client) notAcknowledged(ctx context.Context, last *musterv1.WaitResponse, when string) error {
 	if last == nil {
 		return &cmdline.Failure{Err: fmt.Errorf("%sthere was no response", when), Code: cmdline.ExitTimeout}
 	}
 	lines := []string{fmt.Sprintf("%s%d of %d connected data planes have acknowledged %s", when, last.GetAcked(), last.GetConnected(), rev(last.GetRevision()))}
-	if least := minimumOf(req, last); last.GetConnected() < least {
+	if least := last.GetMinDataPlanes(); last.GetConnected() < least {
 		lines = append(lines, fmt.Sprintf("  at least %d must be connected", least))
 	}
 	if offline := offlineNote(last); offline != "" {
@@ -207,11 +207,6 @@ func (w *writeFlags) follow(ctx context.Context, c *client, resp *musterv1.Commi
 	none := uint32(0)
 	last, err := c.wait(ctx, &musterv1.WaitRequest{Group: c.Group, Revision: revision, AckedPercent: 100, MinDataPlanes: &none}, w.timeout)
 	return last, c.checkServed(ctx, resp.GetRevision(), resp.GetChanges(), err)
-}
-
-// minimumOf returns how many data planes a wait requires. Older servers do not say.
-func minimumOf(req *musterv1.WaitRequest, resp *musterv1.WaitResponse) uint32 {
-	return max(req.GetMinDataPlanes(), resp.GetMinDataPlanes())
 }
 
 // offlineNote counts the known data planes that a wait left out; it is empty for none.

@@ -81,7 +81,7 @@ func xdsAddresses(ctx context.Context, a *cmdline.App, t cmdline.Target, patienc
 }
 
 // xdsPorts asks each server for its xDS port, once, and returns the ports by admin address. It leaves out servers that
-// do not answer in time, and older ones.
+// do not answer in time.
 func xdsPorts(ctx context.Context, servers []*failover.Server, timeout time.Duration) map[string]*musterv1.XDSPort {
 	ports := map[string]*musterv1.XDSPort{}
 	for _, s := range servers {

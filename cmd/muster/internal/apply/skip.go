@@ -10,7 +10,6 @@ import (
 
 	"github.com/musterhq/muster/internal/closed"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/loader"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -192,17 +191,10 @@ func (s *skipping) closeStored(ctx context.Context, skipped []*musterv1.Resource
 	if err != nil {
 		return err
 	}
-	has, err := s.group.Level(ctx)
-	if err != nil {
-		return err
-	}
 	for i, key := range keys {
 		r := closed.Shared(stored[key].GetResource())
 		if r == nil { // a stream service, which the files make one for HTTP
 			return s.refuse(key, "its stored version cannot be closed")
-		}
-		if level.OfGroup(r, has) > has {
-			return s.refuse(key, "its stored version cannot be closed in a group of level "+has.String())
 		}
 		s.Resources, s.copies[key] = append(s.Resources, r), true
 		s.moved[key] = s.moved[key] || closed.Moves(r.GetService(), skipped[i].GetService())

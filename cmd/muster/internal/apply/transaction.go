@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -143,7 +142,6 @@ type Group interface {
 	Versions(ctx context.Context, of ...*musterv1.Resource) ([]*musterv1.StoredResource, uint64, error)
 	// Fetch returns objects that exist at a revision, with masked secrets.
 	Fetch(ctx context.Context, revision uint64, keys []resource.Key) (map[resource.Key]*musterv1.StoredResource, error)
-	Level(context.Context) (level.Level, error)
 	// RunningRollout returns nil if the group has none.
 	RunningRollout(context.Context) (*musterv1.Rollout, error)
 	// StagedDeletions returns the objects that a rollout deletes, which the candidate lacks.

@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 
@@ -55,13 +54,6 @@ func (s *Source) Trial() (problems, warnings resource.Problems, err error) {
 	}
 	placed, _ = s.tolerate(placed).Warnings()
 	return InOrder(placed), warnings, nil
-}
-
-// With returns a source with the same objects, whose trials use another compiler.
-func (s *Source) With(compile Compiler) *Source {
-	with := *s
-	with.compile = compile
-	return &with
 }
 
 // decidable leaves out the problems that only a server can judge, because they depend on the value of a secret. A plugin that
@@ -141,9 +133,7 @@ func (s *Source) tolerate(problems resource.Problems) resource.Problems {
 	unchanged := map[resource.Key]bool{}
 	for _, r := range s.Resources {
 		key := resource.KeyOf(r)
-		// An older server lists masked objects instead of digests.
-		sr := stored[key]
-		unchanged[key] = sr != nil && (plan.Holds(sr, r) || (sr.GetDigest() == nil && bytes.Equal(resource.Digest(r), resource.Digest(sr.GetResource()))))
+		unchanged[key] = stored[key] != nil && plan.Holds(stored[key], r)
 	}
 	for i, p := range problems {
 		problems[i].Warning = p.Warning || unchanged[p.Object]

@@ -168,19 +168,21 @@ func Usagef(format string, args ...any) error {
 	return &UsageError{Err: fmt.Errorf(format, args...)}
 }
 
+// OrChangelog extends the suggestion for an unknown name, which an earlier release may have had. what is such as "flag".
+func OrChangelog(try, what string) string {
+	return try + "; for a " + what + " of an earlier release, see " + manual.URL("CHANGELOG.md")
+}
+
 // ErrDifferent makes [App.Report] return ExitDifferent without a message.
 var ErrDifferent = errors.New("different")
 
 // classifyCall returns the exit code and the suggestion for a call that the client gave up or did not make.
 func classifyCall(e *failover.Error) (code int, try string) {
-	upgrade := "upgrade the servers first; see " + manual.URL("docs/reference/compatibility.md")
 	switch e.Cause {
 	case failover.TooLarge:
 		return ExitInvalid, "muster apply with a subset of the files at a time, then this command again: unchanged resources do not count"
-	case failover.MissingFeature:
-		return ExitConflict, upgrade
-	case failover.MissingMethod:
-		return ExitUnavailable, upgrade
+	case failover.OldServer:
+		return ExitConflict, ""
 	case failover.TimedOut:
 		return ExitTimeout, "muster cluster peers; or a longer --request-timeout"
 	case failover.NoMajority:

@@ -14,10 +14,8 @@ import (
 
 // Difference leads from a stored group to an entry. The fields that the entry leaves out keep their values.
 type Difference struct {
-	// Fields is the mask of an update. The level and the quota need requests of their own.
+	// Fields is the mask of an update. The quota needs a request of its own.
 	Fields []string
-	// Level is 0 if it stays.
-	Level uint32
 	// Quota has the limits that change; nil if none does.
 	Quota *musterv1.Quota
 	// RemovedLabels is as from [RemovedLabels].
@@ -41,9 +39,6 @@ func (e Entry) Diff(stored *musterv1.Group) (d Difference, problems resource.Pro
 	}
 	if slices.Contains(d.Fields, "labels") {
 		d.RemovedLabels = RemovedLabels(stored.GetLabels(), wanted.GetLabels())
-	}
-	if wanted.GetLevel() != stored.GetLevel() {
-		d.Level = wanted.GetLevel()
 	}
 	if quota := wanted.GetQuota(); quota != nil {
 		for _, name := range quotaFields {

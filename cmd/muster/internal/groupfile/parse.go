@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -19,7 +20,7 @@ import (
 var (
 	fixedFields   = []string{"id", "type", "control_plane_key_prefix", "template"}
 	mutableFields = []string{"name", "description", "labels", "image_tag", "history_limit", "min_data_planes", "rollout", "managed_by"}
-	groupFields   = slices.Concat(fixedFields, mutableFields, []string{"level", "quota"})
+	groupFields   = slices.Concat(fixedFields, mutableFields, []string{"quota"})
 	quotaFields   = []string{"objects", "bytes", "changes_per_minute", "compiled_bytes", "deny_xds_resources", "deny_code"}
 )
 
@@ -85,6 +86,8 @@ func (p *parser) members(object resource.Member, known []string) (valid []resour
 			seen[m.Name], valid = true, append(valid, m)
 		case m.Name == "notifications":
 			p.report(m, "is a secret, which this file cannot set", "use `muster group update --notify-url-file`")
+		case m.Name == "level":
+			p.report(m, "was removed", "delete it; see "+manual.URL("CHANGELOG.md"))
 		case near != "":
 			p.report(m, "unknown field", fmt.Sprintf("did you mean %q?", near))
 		default:
