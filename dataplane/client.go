@@ -21,8 +21,8 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/disk"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/quiet"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/wire"
 )
@@ -156,7 +156,7 @@ func nodeOf(cfg *Config) (*corev3.Node, error) {
 	if cfg.TrafficWatched != nil {
 		node.ClientFeatures = append(node.ClientFeatures, wire.TrafficNotices)
 	}
-	node.ClientFeatures = append(node.ClientFeatures, level.Newest.Feature())
+	node.ClientFeatures = append(node.ClientFeatures, release.Current.Feature())
 	return node, nil
 }
 

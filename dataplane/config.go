@@ -79,7 +79,7 @@ type Config struct {
 	// structpb.NewValue accepts.
 	Metadata map[string]any
 	// UserAgentName and UserAgentVersion are shown to the operator, for example
-	// "muster-gateway" and "0.1.0".
+	// "my-proxy" and "0.1.0". Servers take "muster-gateway" and "muster-relay" for muster's own programs.
 	UserAgentName, UserAgentVersion string
 
 	// RenewTLS, when set, returns the configuration for each new connection instead of TLS, so

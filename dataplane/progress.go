@@ -141,8 +141,8 @@ func (u *Upstream) BusyAt(server string) time.Time {
 	return time.Time{}
 }
 
-// tookTooLong reports whether a server ended a stream while the first request was on its way, as those
-// before level 5 do on a slow link. A fresh stream has a short one.
+// tookTooLong reports whether a server ended a stream while the first request was on its way, as on
+// a very slow link. A fresh stream has a short one.
 func tookTooLong(err error) bool {
 	st := status.Convert(err)
 	return st.Code() == codes.DeadlineExceeded && strings.HasPrefix(st.Message(), "no request came")

@@ -122,7 +122,7 @@ func reportChanges[Request proto.Message, Response any](ctx context.Context, con
 		case codes.OK:
 			known = req
 		case codes.Unimplemented:
-			return // the upstream is older, or not muster
+			return // the upstream is not muster
 		default:
 			known = nil // a failed call may have had an effect
 		}

@@ -1,7 +1,6 @@
 package join
 
 import (
-	"bytes"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
@@ -41,12 +40,7 @@ func (a *Authority) Proof() ([]byte, error) {
 func checkProof(trusted []*x509.Certificate, authorities []byte, info *musterv1.ClusterInfo) error {
 	proof := certificatesIn(info.GetAuthoritiesProof())
 	if len(proof) == 0 {
-		// Servers below level 4 send no proof, and have one CA that never changes.
-		same := func(c *x509.Certificate) bool { return bytes.Equal(certificatePEM(c.Raw), authorities) }
-		if info.GetAuthoritiesVersion() != 0 || !slices.ContainsFunc(trusted, same) {
-			return errors.New("the peer sent other CAs without the cluster's signature")
-		}
-		return nil
+		return errors.New("the peer sent CAs without the cluster's signature")
 	}
 	if uris := proof[0].URIs; len(uris) != 1 || uris[0].Path != proofPath(authorities, info.GetAuthoritiesVersion()) {
 		return errors.New("the peer sent other CAs than those that the cluster signed")

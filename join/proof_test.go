@@ -64,7 +64,7 @@ func TestKeeper_TakesOnlyCAsThatTheClusterSigned(t *testing.T) {
 		cas, certificate bool // whether they are taken
 	}{
 		"a rotation":          {relayed{issuer: rotated, id: "r", authorities: rotated.PEM(), version: version, proof: proof}, true, true},
-		"an older server":     {relayed{issuer: ca, id: "r", authorities: ca.PEM()}, true, true},
+		"no signature":        {relayed{issuer: ca, id: "r", authorities: ca.PEM()}, false, false},
 		"an unsigned CA":      {relayed{issuer: ca, id: "r", authorities: foreign.PEM()}, false, false},
 		"an unsigned version": {relayed{issuer: ca, id: "r", authorities: ca.PEM(), version: version}, false, false},
 		"a self-signed CA":    {relayed{issuer: ca, id: "r", authorities: foreign.PEM(), version: version, proof: must(foreign.Proof())}, false, false},

@@ -82,7 +82,7 @@ func (k *Keeper) watch(ctx context.Context) {
 		watching, cancel := context.WithCancel(ctx)
 		stop := context.AfterFunc(beside.ctx, cancel)
 		if err := k.receive(watching, beside.conn, false); status.Code(err) == codes.Unimplemented {
-			<-watching.Done() // a server or relay of level 2
+			<-watching.Done() // the peer has no join service
 		} else if sleep.For(watching, callTimeout) {
 			k.cfg.Logger.Debug("the watch of the cluster ended", "error", err)
 		}
@@ -121,7 +121,7 @@ func (k *Keeper) receive(ctx context.Context, conn grpc.ClientConnInterface, onc
 // renews the certificate if it is due or the CAs have changed.
 func (k *Keeper) Update(ctx context.Context) error {
 	if id := k.Identity(); !id.expired() {
-		_ = k.ask(ctx, id.client(), true, func(ctx context.Context, conn grpc.ClientConnInterface) error { // older servers have no watch
+		_ = k.ask(ctx, id.client(), true, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			return k.receive(ctx, conn, true)
 		})
 	}

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/expiry"
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/fleet"
@@ -58,11 +58,9 @@ type reporter struct {
 	pending     bool                          // the upstream has not confirmed it yet
 	urgent      bool
 	planes      int    // of the largest group, at the last report
-	batches     bool   // reports have batches; the upstream's first response decides
 	since       uint64 // the upstream has the fleet's changes up to here
 	until       uint64 // the pending report has those up to here
 	more        bool   // the last report had no room for all changes
-	canBrief    bool   // the upstream accepts brief reports; its first response decides
 	brief       bool   // the last report was one
 	selfChanged bool   // the relay's certificate or dependencies, since the last report
 	relaysSince uint64 // the upstream has the versions of the relays below up to here
@@ -138,10 +136,6 @@ func (r *reporter) begin() {
 
 // answered handles a response of the upstream.
 func (r *reporter) answered(resp *musterv1.AttendResponse) {
-	if r.number == 0 {
-		// An agent has one data plane and one group.
-		r.batches, r.canBrief = resp.GetAcceptsCohorts() && !r.agent, resp.GetAcceptsBrief() && !r.agent
-	}
 	r.fleet.ReportSingly(resp.GetUnknown())
 	r.urgent = resp.GetUrgent()
 	r.fleet.SetUpstreamWaitingFor(resp.GetUrgentGroups(), r.urgent) // the relays below
@@ -176,7 +170,7 @@ func (r *reporter) due(answered bool, now time.Time) *musterv1.RelayReport {
 		return nil
 	}
 	r.changed, r.stopped = time.Time{}, stopping
-	report := r.fleet.Report(r.since, r.batches)
+	report := r.fleet.Report(r.since, !r.agent) // an agent has one data plane and one group
 	relays := r.relays(whole)
 	if !r.brief {
 		r.lastWhole, r.planes = now, 0
@@ -234,7 +228,7 @@ func (r *reporter) renewed() bool {
 // versions suffice.
 func (r *reporter) relays(whole bool) []*musterv1.RelayState {
 	versions, needsWhole := r.groups.published.take()
-	if whole || needsWhole || r.selfChanged || !r.canBrief {
+	if whole || needsWhole || r.selfChanged || r.agent {
 		r.relaysSince, r.selfChanged = 0, false
 	}
 	var below []*musterv1.RelayState
@@ -242,7 +236,7 @@ func (r *reporter) relays(whole bool) []*musterv1.RelayState {
 		return append([]*musterv1.RelayState{{Id: r.id, Groups: versions}}, below...)
 	}
 	out := []*musterv1.RelayState{{
-		Id: r.id, Connected: true, Version: r.version, Level: uint32(level.Newest), Groups: r.groups.versions(),
+		Id: r.id, Connected: true, Version: r.version, Level: uint32(release.Current), Groups: r.groups.versions(),
 		Stopped: r.stopped, Certificate: r.certificate, Loopback: r.loopback, FailingDependencies: r.own,
 	}}
 	for _, s := range below {
@@ -254,11 +248,10 @@ func (r *reporter) relays(whole bool) []*musterv1.RelayState {
 	return out
 }
 
-// leadsThrough reports whether a route passes through the relay with an id and instance. Older
-// relays report no instances; behind one, the id must do.
+// leadsThrough reports whether a route passes through the relay with an id and instance.
 func leadsThrough(route *musterv1.RelayRoute, id string, instance uint64) bool {
 	for i, other := range route.GetRelays() {
-		if other == id && (i >= len(route.GetInstances()) || route.GetInstances()[i] == instance) {
+		if other == id && i < len(route.GetInstances()) && route.GetInstances()[i] == instance {
 			return true
 		}
 	}

@@ -21,7 +21,7 @@ type reporting struct {
 	acked   uint64
 }
 
-func newReporting(accepts bool) *reporting {
+func newReporting() *reporting {
 	r := &reporting{now: time.Unix(1000, 0)}
 	r.reporter = reporter{id: "relay", groups: &subscriptions{subscriber: &subscriber{disk: disk.New("")}}, goodbye: newGoodbye(), fleet: fleet.New(fleet.Config{Now: func() time.Time { return r.now }})}
 	r.fleet.Published("g", wire.NewVersion(1, 1))
@@ -31,8 +31,8 @@ func newReporting(accepts bool) *reporting {
 		r.fleet.Subscribed(s, xds.Subscribed{TypeURL: wire.ClusterType})
 		r.streams = append(r.streams, s)
 	}
-	r.answered(&musterv1.AttendResponse{AcceptsCohorts: accepts})
-	r.answered(&musterv1.AttendResponse{AcceptsCohorts: accepts, Received: r.due(true, r.now).GetNumber()})
+	r.answered(&musterv1.AttendResponse{})
+	r.answered(&musterv1.AttendResponse{Received: r.due(true, r.now).GetNumber()})
 	return r
 }
 
@@ -49,23 +49,15 @@ func (r *reporting) next() *musterv1.RelayReport {
 	}
 }
 
-func TestReporter_UsesBatchesOnlyIfTheUpstreamAcceptsThem(t *testing.T) {
-	if report := newReporting(false).next(); report.GetCohorts() != nil || len(report.GetDataPlanes()) != 2 {
-		t.Errorf("to an older upstream: %v", report)
-	}
-	r := newReporting(true)
+func TestReporter_UsesBatchesWhoseMembersTheUpstreamKnows(t *testing.T) {
+	r := newReporting()
 	report := r.next()
 	if len(report.GetCohorts().GetCohorts()) != 1 || len(report.GetDataPlanes()) != 0 {
-		t.Fatalf("to a new upstream: %v", report)
+		t.Fatalf("got %v", report)
 	}
 	r.answered(&musterv1.AttendResponse{Received: report.GetNumber(), Unknown: []*musterv1.DataPlaneSet{report.GetCohorts().GetCohorts()[0].GetMembers()}})
 	if report = r.next(); len(report.GetDataPlanes()) != 2 {
 		t.Errorf("after the upstream did not know the members: %v", report)
-	}
-	r.begin()
-	r.answered(&musterv1.AttendResponse{})
-	if report = r.next(); report.GetCohorts() != nil || len(report.GetDataPlanes()) != 2 {
-		t.Errorf("after a move to an older upstream: %v", report)
 	}
 }
 
@@ -95,7 +87,7 @@ func TestStatus_BatchesPassThroughNestedRelays(t *testing.T) {
 
 func TestReporter_CollectsLongerForAWaitWithManyDataPlanes(t *testing.T) {
 	for planes, want := range map[int]time.Duration{2: reportUrgent, 1000: reportUrgent, 3000: 3 * reportUrgent} {
-		r, sub := newReporting(true), &subscription{id: "g"}
+		r, sub := newReporting(), &subscription{id: "g"}
 		sub.served.Store(new(wire.NewVersion(1, 1)))
 		r.groups.groups = map[string]*subscription{"g": sub}
 		for i := len(r.streams); i < planes; i++ {

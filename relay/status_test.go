@@ -156,8 +156,4 @@ func TestRoute_RelayWithSameIDIsNoLoop(t *testing.T) {
 	agent := newRelay(t, "edge", []string{shared.addr()}, func(cfg *Config) { cfg.Agent, cfg.Groups = true, []string{"g"} })
 	testwait.Until(t, "a route through both", func() bool { return len(agent.control.Route().GetRelays()) == 2 })
 	testwait.Until(t, "both are listed", func() bool { return len(c.planes("g").GetRelays()) == 2 })
-
-	if behindOlder := (&musterv1.RelayRoute{Relays: []string{"new", "old", "edge"}, Instances: []uint64{7}}); !leadsThrough(behindOlder, "edge", 1) {
-		t.Error("a loop through an older relay is not detected")
-	}
 }

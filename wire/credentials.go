@@ -1,6 +1,6 @@
 package wire
 
-// Expressions of the plugins that authenticate consumers, from feature level 5. The embedded gateway recognizes them
+// Expressions of the plugins that authenticate consumers. The embedded gateway recognizes them
 // by their text.
 const (
 	// Unauthenticated holds for the 401 with which key-auth, basic-auth or jwt-auth refuses a request.

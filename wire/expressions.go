@@ -61,8 +61,8 @@ const (
 	TokenExpression = `re.capture(request.headers['authorization'], '[Bb]earer (.*)')`
 )
 
-// Expressions of feature level 4. Envoy compiles a regular expression for each call, and one that matches
-// bytes (\C) in about two thirds of the time of one that matches UTF-8.
+// Expressions that match bytes. Envoy compiles a regular expression for each call, and one with
+// \C in about two thirds of the time of one that matches UTF-8.
 const (
 	// BytewiseHostExpression gives the same as HostExpression. An anchored re.extract costs less than re.capture.
 	BytewiseHostExpression = `!request.host.contains(':') ? request.host : request.host.matches(':[0-9]*$') ? re.extract(request.host, r'^(\C*):', r'\1') : ` +
@@ -124,7 +124,6 @@ const (
 	port    = `(?:[1-9]\d{0,3}|[1-5]\d{4}|6(?:[0-4]\d{3}|5(?:[0-4]\d\d|5(?:[0-2]\d|3[0-5]))))` // 1 to 65535
 )
 
-// Expressions of feature level 5.
 const (
 	// StrictPathExpression is CheckedPathExpression, but also gives RefusedPath for TRACE and for two credentials.
 	StrictPathExpression = `request.method == 'TRACE' || 'authorization' in request.headers && request.headers['authorization'].contains(',') && ` +
@@ -141,7 +140,7 @@ const (
 	TextTypesPattern = `^(?i:text/(?:html|plain|xml)|application/(?:javascript|rss\+xml))$`
 )
 
-// LastSegmentExpression gives what follows the last slash of the path. It needs feature level 6.
+// LastSegmentExpression gives what follows the last slash of the path.
 const LastSegmentExpression = `re.capture(request.url_path, '.*/(.*)')`
 
 // UntrustedKey of a request's metadata under RealIP holds the address that UntrustedPattern has found. UntrustedFormat reads it.

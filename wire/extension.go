@@ -18,7 +18,7 @@ const (
 	RouteStep, GlobalStep = "muster-route-", "muster-global-"
 	// ExtensionFilter is the ext_proc filter that makes the call.
 	ExtensionFilter = "extension"
-	// AccessFilter makes the call for plugins that run after restrictions, from feature level 4 on.
+	// AccessFilter makes the call for plugins that run after restrictions.
 	AccessFilter = "extension-access"
 	// PeerCertHeader holds the client's verified certificate as URL-encoded PEM, and SNIHeader the server
 	// name of the handshake, for client-cert-auth.
@@ -31,7 +31,7 @@ const (
 	MaxCallTime = 3 * time.Minute
 	// MaxBody is the length of the longest request body that a plugin can read without BodyLimitKey, in bytes.
 	MaxBody = 1 << 20
-	// BodyLimitKey is the key of a call's gRPC metadata by which a route allows longer bodies, from feature level 7 on. Its
+	// BodyLimitKey is the key of a call's gRPC metadata by which a route allows longer bodies. Its
 	// value is a decimal number of bytes, at most MaxLargeBody.
 	BodyLimitKey = "muster-body-limit"
 	// MaxLargeBody bounds what Envoy holds of one request for plugins, in bytes.

@@ -2,8 +2,11 @@ package wire
 
 import "google.golang.org/protobuf/types/known/structpb"
 
-// RelayAgent is the user agent name of relays.
+// RelayAgent is the user agent name of relays and agents.
 const RelayAgent = "muster-relay"
+
+// GatewayAgent is the user agent name of the embedded gateway.
+const GatewayAgent = "muster-gateway"
 
 // WholeRevisions is the entry in node.client_features of a data plane that applies
 // revisions whole, by their Manifests: the order of responses does not matter to it.
@@ -66,12 +69,10 @@ const (
 )
 
 // SharedFilters is the name of the only filter in a chain that has the filters of the chain before it.
-// Servers, relays and agents replace it for Envoys. Behind an older one, Envoy rejects the listener and
-// quotes this name.
+// Servers, relays and agents replace it for Envoys. Gateways and caches know it by its text.
 const SharedFilters = "shared filters need a relay or agent of level 4"
 
-// SharedManager is [SharedFilters] for the chains that share their filters only from level 7: those with a
-// client CA, and those of other listeners than https.
+// SharedManager is [SharedFilters] for the chains with a client CA, and those of other listeners than https.
 const SharedManager = "shared filters need a relay or agent of level 7"
 
 // Node is an envoy.config.core.v3.Node, as far as GroupOf reads it.

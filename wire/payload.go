@@ -2,7 +2,7 @@ package wire
 
 import "net/url"
 
-// How jwt-auth with store_in_ctx shows Lua code a token's payload, from feature level 7 on.
+// How jwt-auth with store_in_ctx shows Lua code a token's payload.
 const (
 	// PayloadHeader holds a [PayloadPrefix], and then the payload of the verified token in base64url.
 	PayloadHeader = PrivateHeaderPrefix + "payload"

@@ -1,6 +1,6 @@
 package wire
 
-// This file is the contract of the group setting keep_escaped_slashes, which needs feature level 7. A reading of a path is
+// This file is the contract of the group setting keep_escaped_slashes. A reading of a path is
 // what an upstream makes of it by decoding escaped slashes, by merging repeated ones, or by both.
 
 const (

@@ -33,7 +33,7 @@ const (
 	// TrafficGRPCStatus is the tag with the grpc-status of the headers or trailers, and TrafficFlags
 	// is the one with Envoy's response flags.
 	TrafficGRPCStatus, TrafficFlags = "grpc", "flags"
-	// TrafficViaUpstream is the tag that is `true` if a node sent the response, and else `false`. Groups below level 6 lack it.
+	// TrafficViaUpstream is the tag that is `true` if a node sent the response, and else `false`.
 	TrafficViaUpstream = "upstream"
 	// TrafficNode is the resource attribute with the node's id. [MetadataGroup] is the one with its group.
 	TrafficNode = "muster.node"

@@ -26,14 +26,14 @@ const (
 	KeyShardPrefix = KeyFilter + "/"
 	// LimitShardPrefix begins the names of the extension configurations that hold the local limits of routes.
 	LimitShardPrefix = "limits/"
-	// LimitFilter begins the names of the extension configurations that hold these limits at levels without shards.
+	// LimitFilter begins the names of the extension configurations that hold these limits in a group that has not been upgraded to shards.
 	LimitFilter = "limit-count"
-	// AllLimits is the shard in which a filter chain counts routes of such levels, after the group's level was lowered.
+	// AllLimits is the shard in which a filter chain counts the routes of such a group, after a step back.
 	AllLimits = LimitShardPrefix + "all"
 )
 
 // AEADCiphers is the name of an empty secret. While a group has it, embedded gateways use Envoy's cipher suites. Nothing
-// refers to it, so no Envoy asks for it, and older gateways ignore it.
+// refers to it, so no Envoy asks for it.
 const AEADCiphers = "tls/aead-ciphers"
 
 // CORS is the key of the route metadata that holds the values of CORS response headers, by their names.

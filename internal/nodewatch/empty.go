@@ -22,7 +22,7 @@ const (
 	doubtToken    doubt = "the token sees no instance of other services either"
 )
 
-// evidence is what a running query has seen since its last list with nodes. It is collected at every level, so that it
+// evidence is what a running query has seen since its last list with nodes. It is collected whatever the rules are, so that it
 // is complete after a raise.
 type evidence struct {
 	consul bool

@@ -9,8 +9,7 @@ import (
 	"strings"
 )
 
-// strictField marks a configuration in which every field has an effect. Data planes of feature
-// level 2 ignore it.
+// strictField marks a configuration in which every field has an effect.
 const strictField = "_strict"
 
 // Encode returns a configuration as JSON, marked if it is an object with fields. The value must be

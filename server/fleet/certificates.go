@@ -27,8 +27,7 @@ type Holder struct {
 	// Stopped is set if it is not connected, and stopped cleanly.
 	Stopped  bool
 	LastSeen time.Time
-	// Certificate is the last known one. It is nil without TLS, and for a holder that only
-	// servers or relays below level 4 have seen.
+	// Certificate is the last known one. It is nil without TLS.
 	Certificate *musterv1.ClientCertificate
 }
 
@@ -70,7 +69,7 @@ func (r *Registry) Holders() []Holder {
 	for _, s := range reports {
 		key := holderOf(s.RelayState)
 		if s.GetCertificate() == nil && s.GetScope() == "" && len(s.GetGroups()) == 1 {
-			// Older servers and relays do not say what it is. A data plane with its id makes it an agent.
+			// The stored fleet of an earlier release does not say what it is. A data plane with its id makes it an agent.
 			if _, ok := all[holderKey{false, s.GetGroups()[0].GetGroup(), s.GetId()}]; ok {
 				continue
 			}

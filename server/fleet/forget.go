@@ -17,8 +17,7 @@ type planeKey struct{ group, id string }
 // no server or relay that still has them adds them again.
 const forgottenLimit = 200
 
-// These ids stand for many data planes in a removal. No data plane has them, and older servers
-// pass them on.
+// These ids stand for many data planes in a removal. No data plane has them.
 const (
 	everyStopped = "*stopped"
 	everyOffline = "*offline"

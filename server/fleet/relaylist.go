@@ -117,7 +117,7 @@ func (r *Registry) serving(groupID string, reports []relayReport, rejected rejec
 	ids, identities := map[string]bool{}, map[string]bool{}
 	for _, s := range reports {
 		i := slices.IndexFunc(s.GetGroups(), func(v *musterv1.RelayedVersion) bool { return v.GetGroup() == groupID })
-		// Older servers and relays report only the id, so a disconnected relay is matched by that.
+		// The stored fleet of an earlier release has only the id, so a disconnected relay is matched by that.
 		if i < 0 || identities[identityOf(s.RelayState)] || (!s.GetConnected() && (ids[s.GetId()] || r.leftBeforeCreation(s.RelayState, groupID))) {
 			continue
 		}
@@ -228,8 +228,8 @@ func (r *Registry) pruneGone(now time.Time) {
 	})
 }
 
-// reportKey is equal for two reports of one relay. Older relays report no scope, so the groups
-// substitute for it.
+// reportKey is equal for two reports of one relay. The stored fleet of an earlier release has no scopes, so
+// the groups substitute for them.
 func reportKey(s *musterv1.RelayState) string {
 	key := identityOf(s)
 	if s.GetScope() == "" && s.GetCertificate() == nil && len(s.GetGroups()) == 1 {

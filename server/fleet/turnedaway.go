@@ -129,8 +129,7 @@ type source struct {
 
 // replace replaces the report of a source.
 func (a *turnedAway) replace(from source, reported []*musterv1.TurnedAway) {
-	reported = slices.DeleteFunc(slices.Clone(reported), isResync)
-	reported = reported[:min(len(reported), turnedAwayReportLimit)]
+	reported = slices.Clone(reported[:min(len(reported), turnedAwayReportLimit)])
 	for _, t := range reported {
 		t.Id, t.Group = xds.Printable(t.GetId(), textLimit), xds.Printable(t.GetGroup(), textLimit)
 		t.UserAgent, t.Address = xds.Printable(t.GetUserAgent(), textLimit), xds.Printable(t.GetAddress(), textLimit)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/fleet"
@@ -131,7 +132,7 @@ func TestAttend_HurriesOnlyTheRelaysOfAGroup(t *testing.T) {
 		ofB := follow(t.Context(), t, s, &musterv1.RelayHello{Relay: "y", Groups: []string{"b"}})
 		unlisted := follow(t.Context(), t, s, &musterv1.RelayHello{Relay: "z", Groups: []string{"a former name"}})
 		unlisted.requests <- &musterv1.AttendRequest{Request: &musterv1.AttendRequest_Report{Report: &musterv1.RelayReport{
-			Relays: []*musterv1.RelayState{{Id: "z", Groups: []*musterv1.RelayedVersion{{Group: "a"}}}},
+			Relays: []*musterv1.RelayState{{Id: "z", Level: uint32(release.Current), Groups: []*musterv1.RelayedVersion{{Group: "a"}}}},
 		}}}
 		toldSoon(ofA, ofB, unlisted)
 		expect := func(when string, want ...string) {

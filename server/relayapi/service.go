@@ -79,6 +79,7 @@ type Service struct {
 	musterv1.UnimplementedRelayServiceServer
 	cfg      Config
 	feed     newsFeed
+	tooOld   *oldRelays
 	draining context.Context
 	drain    context.CancelFunc
 }
@@ -91,7 +92,7 @@ func New(cfg Config) *Service {
 	if cfg.ReceivedAt == nil {
 		cfg.ReceivedAt = func(context.Context) time.Time { return time.Time{} }
 	}
-	s := &Service{cfg: cfg}
+	s := &Service{cfg: cfg, tooOld: newOldRelays()}
 	s.feed.cfg = &s.cfg
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s
@@ -193,6 +194,9 @@ func (c *control) begin(hello *musterv1.RelayHello) (err error) {
 	if c.scope, err = c.cfg.Authorize(c.stream.Context(), hello.GetRelay()); err != nil {
 		return err
 	}
+	if err := c.tooOld.refusal(hello); err != nil {
+		return err
+	}
 	state := &musterv1.RelayState{Id: hello.GetRelay(), Version: hello.GetVersion(), Agent: c.scope.IsAgent(), Scope: c.scope.Groups()}
 	if p, ok := peer.FromContext(c.stream.Context()); ok {
 		state.Address, state.Certificate = p.Addr.String(), fleet.Presented(xds.ClientCertificate(p.AuthInfo), time.Now())
@@ -231,6 +235,10 @@ func (c *control) run(requests <-chan *musterv1.AttendRequest, ended <-chan erro
 			report := req.GetReport()
 			if report == nil {
 				return status.Error(codes.InvalidArgument, "a request that is neither a first hello nor a report")
+			}
+			if err := c.tooOld.check(c.hello, report); err != nil {
+				c.cfg.Logger.Warn("relay refused", "relay", c.hello.GetRelay(), "reason", status.Convert(err).Message())
+				return err
 			}
 			// Check the report against the groups of this moment: since the relay got the list, a
 			// group may have been deleted or replaced.
@@ -302,7 +310,8 @@ func (c *control) send(received uint64) error {
 	if c.news.refusal != nil {
 		return c.news.refusal
 	}
-	resp := &musterv1.AttendResponse{Received: received, AcceptsCohorts: true, AcceptsBrief: true}
+	resp := &musterv1.AttendResponse{Received: received}
+	announceReportForms(resp)
 	resp.UrgentGroups, resp.Urgent = c.waitedFor()
 	resp.Unknown, c.unknown = c.unknown, nil
 	resp.Newer, c.newer = c.newer, nil

@@ -37,7 +37,7 @@ type Stream struct {
 	Group, Node string
 	// UserAgent is name/version, for example `envoy/1.40.0`; may be empty.
 	UserAgent string
-	// Level is the feature level that the client states; 0 for none.
+	// Level is the number of the release that the client states; 0 for none.
 	Level uint32
 	// Protocol is `delta` or `sotw`.
 	Protocol string

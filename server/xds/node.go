@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/node"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/xds/session"
 	"github.com/musterhq/muster/wire"
@@ -73,6 +74,24 @@ func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
 	}
 	c.View.Sources, err = sourcesOf(node, delta)
 	return c, err
+}
+
+// checkRelease refuses a gateway, agent or relay that is too old. Other clients may state any release, or none.
+// Every release keeps serving its cache after this status code; after NOT_FOUND or PERMISSION_DENIED, a relay may drop the group.
+func checkRelease(n *corev3.Node) error {
+	var program string
+	switch n.GetUserAgentName() {
+	case wire.GatewayAgent:
+		program = "gateway"
+	case wire.RelayAgent:
+		program = "agent or relay"
+	default:
+		return nil
+	}
+	if err := release.Check(fmt.Sprintf("%s %q", program, n.GetId()), release.OfFeatures(n.GetClientFeatures())); err != nil {
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
+	return nil
 }
 
 // maxSeriesOf reads node.metadata["muster.max_series"]. It is 0 for an Envoy before 1.39, whose stats loggers have

@@ -7,6 +7,7 @@ import (
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"google.golang.org/grpc/codes"
 
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/wire"
 )
@@ -16,7 +17,7 @@ func TestServer_ResyncIsNotARejection(t *testing.T) {
 	f := serve(t, Config{TurnedAway: func(*Stream, error) { rejections.Add(1) }})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	relay := testNode("relay")
-	relay.UserAgentName = wire.RelayAgent
+	relay.UserAgentName, relay.ClientFeatures = wire.RelayAgent, []string{release.Current.Feature()}
 
 	s := f.delta(f.dial())
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/pace"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/slowlink"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/server/xds/session"
@@ -228,9 +228,13 @@ func (st *stream) begin(b []byte) error {
 		st.srv.metrics.refused(reasonDenied)
 		return err
 	}
+	if err := checkRelease(node); err != nil {
+		st.srv.metrics.refused(reasonDenied)
+		return err
+	}
 	st.srv.platforms.adapt(&c.View, group, node.GetId())
 	info := &Stream{
-		ID: st.srv.ids.Add(1), Group: group, Node: node.GetId(), UserAgent: c.Agent, Level: uint32(level.OfFeatures(node.GetClientFeatures())),
+		ID: st.srv.ids.Add(1), Group: group, Node: node.GetId(), UserAgent: c.Agent, Level: uint32(release.OfFeatures(node.GetClientFeatures())),
 		Protocol: "sotw", TypeURL: st.only, Relay: c.View.Relay, Proxyless: c.Family == session.GRPC, Address: st.conn, ConnectedAt: time.Now(),
 		Certificate: st.cert, Labels: labels, Stageable: stageable(node), MaxStreams: st.srv.cfg.Limits.maxStreams(),
 	}

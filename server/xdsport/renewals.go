@@ -39,7 +39,7 @@ func (s dataPlaneService) ReportDependencies(ctx context.Context, req *musterv1.
 }
 
 // closeWhenOverdue closes a connection when the renewal of its certificate becomes overdue, unless
-// it is so already. Envoy and older clients do not report renewals; only a new handshake shows
+// it is so already. Envoy and gRPC clients do not report renewals; only a new handshake shows
 // whether they have a newer certificate.
 func closeWhenOverdue(conn net.Conn, cert *x509.Certificate) (stop func() bool) {
 	wait := time.Until(expiry.Of(cert).Warning())

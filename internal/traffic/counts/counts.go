@@ -15,12 +15,7 @@ func Add(sum, t *musterv1.RouteTraffic) {
 	sum.Redirected += min(t.GetRedirected(), n)
 	sum.Classified += min(t.GetClassified(), n)
 	sum.CountedMicros += t.GetCountedMicros()
-	successes := t.GetSuccessLatency()
-	// A program below level 5 has one histogram, which stands for the successes if nearly all requests are.
-	if t.GetClassified() == 0 && len(successes) == 0 && t.GetErrors()+t.GetDenied() <= n/10 {
-		successes = t.GetLatency()
-	}
-	sum.Latency, sum.SuccessLatency = addHistogram(sum.GetLatency(), t.GetLatency()), addHistogram(sum.GetSuccessLatency(), successes)
+	sum.Latency, sum.SuccessLatency = addHistogram(sum.GetLatency(), t.GetLatency()), addHistogram(sum.GetSuccessLatency(), t.GetSuccessLatency())
 }
 
 func addHistogram(sum, h []uint64) []uint64 {

@@ -7,7 +7,7 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// A change of a group's level can change the filters that count local limits. See server/compile/DESIGN.md.
+// The upgrade of a group that an earlier release wrote can change the filters that count local limits. See server/compile/DESIGN.md.
 
 // followChains tells the kinds of an Envoy's filter chains from its subscriptions.
 func (s *Session) followChains(t *typeState) {
@@ -17,7 +17,7 @@ func (s *Session) followChains(t *typeState) {
 }
 
 // awaitsShardedRoutes reports whether listeners wait for routes, which may take several responses. A chain with
-// shards refuses the limited routes of a lower level, whereas the older chain serves the routes of both.
+// shards refuses the limited routes from before the upgrade, whereas the older chain serves the routes of both.
 func (s *Session) awaitsShardedRoutes(t *typeState, to *snapshot.Snapshot) bool {
 	return t.typeURL == wire.ListenerType && s.client.View.UnshardedChains && to.ShardsLimits() &&
 		slices.ContainsFunc(s.types, func(routes *typeState) bool {

@@ -23,7 +23,7 @@ type servingStatus struct {
 	Connected bool `json:"connected"`
 	// Unreachable is why the last attempt to subscribe failed.
 	Unreachable string `json:"unreachable"`
-	// Resolved has the names of nodes for which the process has addresses, by cluster. Releases before 0.6 send none.
+	// Resolved has the names of nodes for which the process has addresses, by cluster.
 	Resolved map[string][]string `json:"resolved,omitempty"`
 	// unresolved are the other names.
 	unresolved []gateway.UpstreamName
