@@ -34,8 +34,6 @@ const (
 	MetadataCluster = "muster.xds_cluster"
 	// MetadataInternalTLS is true for an Envoy whose bootstrap has [InternalTLSCluster].
 	MetadataInternalTLS = "muster.internal_tls"
-	// MetadataSharedSSLs is true for an Envoy that gets [InternalTLS] from its agent even before 1.40.
-	MetadataSharedSSLs = "muster.shared_ssls"
 	// MetadataMaxSeries is how many counters, and how many histograms, of request metrics an Envoy keeps. It
 	// also says that the bootstrap's eviction interval suits these metrics.
 	MetadataMaxSeries = "muster.max_series"

@@ -17,7 +17,7 @@ const (
 // IsEnvoy reports whether a user agent is that of an Envoy.
 func IsEnvoy(userAgent string) bool { return strings.HasPrefix(userAgent, "envoy/") }
 
-// EnvoyBefore reports whether a user agent, such as `envoy/1.37.0`, is an Envoy older than 1.minor.
+// EnvoyBefore reports whether a user agent, such as `envoy/1.38.0`, is an Envoy older than 1.minor.
 func EnvoyBefore(userAgent string, minor int) bool {
 	var has int
 	_, err := fmt.Sscanf(userAgent, "envoy/1.%d", &has)
@@ -27,9 +27,6 @@ func EnvoyBefore(userAgent string, minor int) bool {
 // KeepsRefusedUploads reports whether a data plane holds the buffers of a refused upload for an hour
 // if the request came through its internal listener.
 func KeepsRefusedUploads(userAgent string) bool { return EnvoyBefore(userAgent, 40) }
-
-// ExposedToUploads is the warning for such a data plane while requests take that way. Relays pass it on as text.
-const ExposedToUploads = "any client can use up this Envoy's heap with refused uploads: upgrade to Envoy 1.40, run it below an agent without --shared-ssls, or write its bootstrap with --separate-ssls"
 
 // PacedCertificates is the warning that says why an Envoy is not synced yet. It passes by itself.
 const PacedCertificates = "new certificates wait for up to 25 s, because this Envoy keeps each replaced listener in memory for its drain time"

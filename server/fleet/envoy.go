@@ -7,7 +7,7 @@ import (
 
 // patched maps the minor versions of Envoy 1.x to the patch release that fixes
 // knownVulnerabilities. Newer minor versions do not have them, older ones get no fixes.
-var patched = map[int]int{37: 6, 38: 4, 39: 1}
+var patched = map[int]int{38: 4, 39: 1}
 
 const (
 	newestPatched        = 39

@@ -4,7 +4,7 @@ import "testing"
 
 func TestVulnerabilities(t *testing.T) {
 	for agent, to := range map[string]string{
-		"envoy/1.36.9": "1.39.1", "envoy/1.37.5": "1.37.6", "envoy/1.37.6": "", "envoy/1.38.3": "1.38.4", "envoy/1.38.4": "",
+		"envoy/1.37.6": "1.39.1", "envoy/1.38.3": "1.38.4", "envoy/1.38.4": "",
 		"envoy/1.39.0": "1.39.1", "envoy/1.39.1": "", "envoy/1.40.0": "", "envoy/2.0.0": "", "envoy": "", "envoy/dev": "", "muster-gateway/0.1.0": "",
 	} {
 		want := 0

@@ -13,21 +13,10 @@ import (
 	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/resource"
-	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/server/xds/session"
 	"github.com/musterhq/muster/wire"
 )
-
-// needsSeparateSSLs reports whether an agent keeps its Envoy away from the internal listener. The version
-// comes with each stream, so the form follows upgrades and downgrades.
-func needsSeparateSSLs(n *corev3.Node) bool {
-	return node.KeepsRefusedUploads(agentOf(n)) && !n.GetMetadata().GetFields()[wire.MetadataSharedSSLs].GetBoolValue()
-}
-
-// sharesManagers reports whether an Envoy can have one connection manager for all ssls of a listener. Older ones keep
-// refused uploads in an internal listener, and cannot pass a client's certificate to it.
-func sharesManagers(userAgent string) bool { return !node.KeepsRefusedUploads(userAgent) }
 
 // envoyWarnings returns Stream.Warnings for a client, nil if it can have none.
 func envoyWarnings(n *corev3.Node, c session.Client, feed Feed, paced *atomic.Bool) func() []string {
@@ -35,7 +24,6 @@ func envoyWarnings(n *corev3.Node, c session.Client, feed Feed, paced *atomic.Bo
 		return nil
 	}
 	alone := !n.GetMetadata().GetFields()[wire.MetadataAgent].GetBoolValue()
-	exposed := c.View.InternalTLS && node.KeepsRefusedUploads(c.Agent)
 	return func() (warnings []string) {
 		s := feed.Current()
 		if s == nil {
@@ -43,11 +31,6 @@ func envoyWarnings(n *corev3.Node, c session.Client, feed Feed, paced *atomic.Bo
 		}
 		if paced.Load() {
 			warnings = append(warnings, node.PacedCertificates)
-		}
-		if exposed {
-			if https, found := s.Set(wire.ListenerType, snapshot.View{}).Get(compile.ListenerHTTPS); found && compile.SharesTLS(https.Body) {
-				warnings = append(warnings, node.ExposedToUploads)
-			}
 		}
 		if alone {
 			warnings = append(warnings, needAgent(s)...)

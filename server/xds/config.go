@@ -39,8 +39,7 @@ type Config struct {
 	// and that do not exist. Default off: published clients do not read them, and one that
 	// does may fail where it would have waited.
 	ResourceErrors bool
-	// Agent says that this is the agent of its clients. It gives an Envoy before 1.40 a connection
-	// manager for each ssl, since clients could use up its heap through a shared one.
+	// Agent says that this is the agent of its clients. It then keeps no encoded responses.
 	Agent bool
 	// Metrics is where the metrics are registered; nil for nowhere.
 	Metrics prometheus.Registerer

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/server/snapshot"
@@ -106,7 +107,7 @@ func TestLimits_RelayMayHaveMoreStreams(t *testing.T) {
 	ask := func(group int) deltaStream {
 		f.hub.Publish(snapshot.Empty(fmt.Sprint(group), 1))
 		n := testNode("relay")
-		n.Cluster, n.UserAgentName = fmt.Sprint(group), wire.RelayAgent
+		n.Cluster, n.UserAgentName, n.ClientFeatures = fmt.Sprint(group), wire.RelayAgent, []string{release.Current.Feature()}
 		s := f.delta(cc)
 		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: n, TypeUrl: wire.RelayedType, ResourceNamesSubscribe: []string{"*"}})
 		return s
@@ -326,7 +327,7 @@ func TestServer_AgentMayShareNodeID(t *testing.T) {
 	first := recv(t, plane)
 	agent := f.delta(f.dial())
 	as := testNode("gw-1")
-	as.UserAgentName = wire.RelayAgent
+	as.UserAgentName, as.ClientFeatures = wire.RelayAgent, []string{release.Current.Feature()}
 	send(t, agent, &discoveryv3.DeltaDiscoveryRequest{Node: as, TypeUrl: wire.RelayedType, ResourceNamesSubscribe: []string{"*"}})
 	recv(t, agent)
 	f.publish(wire.ListenerType, map[string]string{"l": "2"})
@@ -402,11 +403,11 @@ func TestServer_OldEnvoyIsRefused(t *testing.T) {
 	n := testNode("old")
 	n.UserAgentName = "envoy"
 	n.UserAgentVersionType = &corev3.Node_UserAgentBuildVersion{UserAgentBuildVersion: &corev3.BuildVersion{
-		Version: &typev3.SemanticVersion{MajorNumber: 1, MinorNumber: 36, Patch: 4},
+		Version: &typev3.SemanticVersion{MajorNumber: 1, MinorNumber: 37, Patch: 4},
 	}}
 	s := f.delta(f.dial())
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: n, TypeUrl: wire.ListenerType})
-	wantEnd(t, s, codes.FailedPrecondition, "Envoy 1.36 is too old: the configuration of this gateway group needs 1.37")
+	wantEnd(t, s, codes.FailedPrecondition, "Envoy 1.37 is too old: upgrade it to 1.38 or newer")
 }
 
 func TestMetrics(t *testing.T) {

@@ -20,9 +20,8 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// The oldest Envoy with what the compiled resources need: vhost_header, and virtual hosts over
-// ADS.
-const oldestMajor, oldestMinor = 1, 37
+// The oldest supported Envoy.
+const oldestMajor, oldestMinor = 1, 38
 
 // clientOf describes the client of a node.
 func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
@@ -31,12 +30,12 @@ func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
 	switch name := node.GetUserAgentName(); {
 	case name == "envoy":
 		c.Family, c.View.Envoy = session.Envoy, true
-		c.View.InternalTLS = node.GetMetadata().GetFields()[wire.MetadataInternalTLS].GetBoolValue()
 		c.View.SharedManagers = sharesManagers(c.Agent)
+		c.View.InternalTLS = c.View.SharedManagers && node.GetMetadata().GetFields()[wire.MetadataInternalTLS].GetBoolValue()
 		if v := node.GetUserAgentBuildVersion().GetVersion(); v != nil &&
 			(v.GetMajorNumber() < oldestMajor || v.GetMajorNumber() == oldestMajor && v.GetMinorNumber() < oldestMinor) {
 			return session.Client{}, status.Errorf(codes.FailedPrecondition,
-				"Envoy %d.%d is too old: the configuration of this gateway group needs %d.%d or newer",
+				"Envoy %d.%d is too old: upgrade it to %d.%d or newer",
 				v.GetMajorNumber(), v.GetMinorNumber(), oldestMajor, oldestMinor)
 		}
 	case name == wire.RelayAgent:
@@ -75,6 +74,11 @@ func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
 	c.View.Sources, err = sourcesOf(node, delta)
 	return c, err
 }
+
+// sharesManagers reports whether an Envoy can have one connection manager for all ssls of a listener. Older ones keep
+// refused uploads in an internal listener, so that clients could use up their heap. The version comes with each
+// stream, so the form follows upgrades and downgrades.
+func sharesManagers(userAgent string) bool { return !node.KeepsRefusedUploads(userAgent) }
 
 // checkRelease refuses a gateway, agent or relay that is too old. Other clients may state any release, or none.
 // Every release keeps serving its cache after this status code; after NOT_FOUND or PERMISSION_DENIED, a relay may drop the group.

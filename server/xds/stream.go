@@ -216,9 +216,6 @@ func (st *stream) begin(b []byte) error {
 		return err
 	}
 	c.OnlyType = st.only
-	if st.srv.cfg.Agent && needsSeparateSSLs(node) {
-		c.View.InternalTLS = false
-	}
 	labels, err := labelsOf(node)
 	if err != nil {
 		return err

@@ -83,8 +83,6 @@ type Envoy struct {
 	MaxHeapMB int
 	// SeparateSSLs gives each ssl its own connection manager, as without [wire.InternalTLSCluster].
 	SeparateSSLs bool
-	// SharedSSLs keeps an agent from doing the same for an Envoy before 1.40.
-	SharedSSLs bool
 	// MetricsIdleTime is how long Envoy keeps a series of request metrics without a request, at least;
 	// 0 is an hour. MetricsMaxSeries bounds their counters, and their histograms; 0 is 50,000.
 	MetricsIdleTime  time.Duration
@@ -143,9 +141,6 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 	}
 	if e.AgentSocket != "" {
 		metadata[wire.MetadataAgent] = true
-	}
-	if e.SharedSSLs {
-		metadata[wire.MetadataSharedSSLs] = true
 	}
 	if e.PerType {
 		metadata[wire.MetadataCluster] = xdsCluster
@@ -242,7 +237,7 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 }
 
 // linesOfHeaders is a runtime guard that must be off. With it a condition holds if any line of a repeated header
-// matches, so a client could add the value that is exempt from a guard. APISIX and Envoy 1.37 compare the joined lines.
+// matches, so a client could add the value that is exempt from a guard. APISIX compares the joined lines.
 const linesOfHeaders = "envoy.reloadable_features.match_headers_individually"
 
 // layeredRuntime lifts Envoy's limit on regular expressions, which three UUIDs reach:

@@ -58,7 +58,7 @@ func TestTheBootstrapIsWhatItsMessageSays(t *testing.T) {
 	}
 }
 
-// Without eviction, Envoy 1.37 exports a histogram for each route every 5 seconds from its first rollout on.
+// Without eviction, Envoy keeps a histogram for each route from its first rollout on.
 func TestEnvoy_EvictsTheHistogramsOfRollouts(t *testing.T) {
 	b := read(t, Envoy{Group: "g", NodeID: "n", Servers: []string{"127.0.0.1:7943"}})
 	if b.GetStatsEvictionInterval().AsDuration() <= 0 {

@@ -32,7 +32,7 @@ func bootstrapEnvoyCommand(a *cmdline.App) *cobra.Command {
 	var tls bootstrap.TLS
 	cmd := &cobra.Command{
 		Use:   "envoy",
-		Short: "Print an Envoy bootstrap (Envoy 1.37.6, 1.38.4, 1.39.1 or newer)",
+		Short: "Print an Envoy bootstrap (Envoy 1.38.4, 1.39.1 or newer)",
 		Long: `Print the bootstrap of an Envoy of the group. The command asks the servers for their xDS
 ports, unless --servers is set; for a server that does not respond it assumes the admin
 port plus 500.

@@ -95,7 +95,6 @@ func TestConfigPrint_SaysWhyItRefuses(t *testing.T) {
 		{"agent", "max_heap: 512Mi", "f.yaml:1: max_heap: want auto, or an integer"},
 		{"agent", "max_connections: 0", "must be greater than 0"},
 		{"gateway", "labels: {zone: north}", "[zone=north"},
-		{"agent", "separate_ssls: true\nshared_ssls: true", "use only one"},
 		{"relay", "join_token: t\nspiffe_socket: s", "use only one"},
 		{"relay", "fallback_store: s3://bucket/p\nfallback_store_endpoint: ftp://127.0.0.1", "neither https nor http"},
 		{"server", recipient + "backup_store: s3://bucket/p\nbackup_interval: 1s", "at least 10s"},

@@ -41,8 +41,7 @@ func sharedEnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
 	LabelFlag(fl, &e.Labels)
 	fl.IntVar(&e.AdminPort, "admin-port", 9901, adminHelp+", on 127.0.0.1; 0 picks a free port")
 	fl.BoolVar(&e.TTLGuard, "ttl-guard", runtime.GOOS == "linux", "keep routes away from admin and xDS ports on loopback, by the TTL of their packets; needs an Envoy on Linux")
-	fl.BoolVar(&e.SeparateSSLs, "separate-ssls", false, "give each ssl its own connection manager, with a copy of all API keys and local limits; an agent does so by itself for an Envoy before 1.40")
-	fl.BoolVar(&e.SharedSSLs, "shared-ssls", false, "below an agent, let the ssls share a connection manager even before Envoy 1.40, where clients can then use up the heap")
+	fl.BoolVar(&e.SeparateSSLs, "separate-ssls", false, "give each ssl its own connection manager, with a copy of all API keys and local limits; an Envoy before 1.40 always gets that")
 	fl.DurationVar(&e.StatsFlushInterval, "stats-flush-interval", 0, "Envoy's stats_flush_interval, below 5m; 0s is 5s, and below an agent only while statistics are wanted")
 	metricsFlags(fl, &e.MetricsIdleTime, &e.MetricsMaxSeries, "how long a series of request metrics is kept without a request; it ends before twice that time")
 }
@@ -85,9 +84,6 @@ func checkSharedEnvoyFlags(fl *pflag.FlagSet, e bootstrap.Envoy) error {
 	}
 	if e.LogDir != "" && (!path.IsAbs(e.LogDir) || path.Clean(e.LogDir) != e.LogDir) {
 		return cmdline.Usagef("--log-dir %q must be an absolute path without .. or a trailing slash", e.LogDir)
-	}
-	if e.SeparateSSLs && e.SharedSSLs {
-		return cmdline.Usagef("both --separate-ssls and --shared-ssls are set: use only one")
 	}
 	if flush := e.StatsFlushInterval; flush != 0 && (flush < time.Millisecond || flush >= 5*time.Minute) {
 		return cmdline.Usagef("--stats-flush-interval must be at least 1ms and below 5m")
