@@ -59,7 +59,7 @@ package() {
   install -D -m 0644 examples/alerts.yaml "$root/usr/share/doc/muster/examples/alerts.yaml"
   install -D -m 0755 -t "$root/usr/share/doc/muster/examples" examples/acme-nsupdate.sh
   install -D -m 0644 -t "$root/usr/share/doc/muster/examples/grafana" examples/grafana/*.json
-  install -D -m 0755 -t "$root/DEBIAN" packaging/deb/{preinst,postinst,prerm,postrm}
+  install -D -m 0755 -t "$root/DEBIAN" packaging/deb/{postinst,prerm,postrm}
   cat >"$root/DEBIAN/control" <<CONTROL
 Package: muster
 Version: $number

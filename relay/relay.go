@@ -120,7 +120,7 @@ func (r *Relay) listen() (err error) {
 		r.ln, r.certs, err = auth.Listen(r.cfg.Addr, r.cfg.TLS, r.cfg.Logger)
 		if err == nil && r.certs == nil && r.cfg.Agent {
 			if err := ttlguard.Guard(r.ln); err != nil {
-				r.cfg.Logger.Warn("routes can read the group's secrets from the xDS port; use --addr unix:PATH, or 127.0.0.1 on Linux", "error", err)
+				r.cfg.Logger.Warn("routes can read the group's secrets from the xDS port; use --xds-addr unix:PATH, or 127.0.0.1 on Linux", "error", err)
 			}
 		}
 	}

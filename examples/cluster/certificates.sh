@@ -71,9 +71,5 @@ dataplane)
 	[ $# -eq 2 ] || usage
 	leaf "dp-$1-$2" "$2" "URI:spiffe://$(cat "$dir/trust-domain")/group/$1/node/$2"
 	;;
-api-key) # deprecated: the command does it
-	[ $# -eq 2 ] || usage
-	exec muster api-key create "$1" --role "$2" --all-groups --api-keys-file "$dir/api-keys.json"
-	;;
 *) usage ;;
 esac

@@ -193,8 +193,4 @@ func serverFlags(cmd *cobra.Command, servers *[]string, tls *bootstrap.TLS) {
 	fl.StringVar(&tls.CAFile, "servers-ca-file", "", "PEM CAs to trust for the servers")
 	fl.StringVar(&tls.CertFile, "servers-cert-file", "", "PEM file of the data plane's certificate")
 	fl.StringVar(&tls.KeyFile, "servers-key-file", "", "PEM file of the data plane's key")
-	cmdline.OldFlag(fl, "xds-address", "servers")
-	for _, file := range []string{"-ca-file", "-cert-file", "-key-file"} {
-		cmdline.OldFlag(fl, "xds"+file, "servers"+file)
-	}
 }

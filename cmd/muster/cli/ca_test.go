@@ -96,7 +96,7 @@ func TestCA_RotatesWithoutLockingAnythingOut(t *testing.T) {
 			m.change(3)
 
 			stop()
-			said, _ = m.gateway("away", m.xds, "--join-token", old, "--cache-dir", "stolen")
+			said, _ = m.gateway("away", m.xds, "--join-token", old, "--data-dir", "stolen")
 			said.await(t, "unknown (certificate )?authority")
 		})
 	}
@@ -108,20 +108,20 @@ func TestCA_RetireForceClosesConnections(t *testing.T) {
 	m.server()
 	m.storeSecret()
 	m.token("data-plane")
-	m.says(0, "", "snapshot", "save", "before.snap")
+	m.says(0, "", "backup", "save", "before.snap")
 	// With certificate files a gateway does not renew.
 	token := m.token("data-plane")
 	_, stop := m.gateway("fixed", m.xds, "--join-token", token)
 	m.change(1)
 	stop()
-	_, said, _ := background(t, m.dir, nil, gatewayArgs("fixed", m.xds, "--cache-dir", "other",
-		"--xds-ca-file", "fixed/tls/ca.pem", "--xds-cert-file", "fixed/tls/identity.pem", "--xds-key-file", "fixed/tls/identity.pem")...)
+	_, said, _ := background(t, m.dir, nil, gatewayArgs("fixed", m.xds, "--data-dir", "other",
+		"--servers-ca-file", "fixed/tls/ca.pem", "--servers-cert-file", "fixed/tls/identity.pem", "--servers-key-file", "fixed/tls/identity.pem")...)
 	m.change(1)
 	m.says(0, "", "ca", "rotate")
 	m.says(0, "Only one CA is trusted", "ca", "retire", "--force")
 	said.await(t, "unknown (certificate )?authority")
 
-	m.says(0, "were not restored: 1", "snapshot", "restore", "before.snap", "--yes")
+	m.says(0, "were not restored: 1", "backup", "restore", "before.snap", "--yes")
 	if status := m.soon("signing", "ca", "status"); strings.Contains(status, "old") || m.says(0, "", "join-token", "list", "-o", "json") != "[]\n" {
 		t.Errorf("the restore revives the retired CA or its tokens:\n%s", status)
 	}
@@ -129,7 +129,7 @@ func TestCA_RetireForceClosesConnections(t *testing.T) {
 
 // secondServer joins server b to the cluster of a, and returns its arguments without the token.
 func (m *machine) secondServer(raft string) (args []string, stop func() int) {
-	args = serverArgs(withSteadyLeader("--server-id", "b", "--data-dir", "b", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--join", raft)...)
+	args = serverArgs(withSteadyLeader("--server-id", "b", "--data-dir", "b", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--servers", raft)...)
 	_, said, stop := background(m.t, m.dir, nil, append(args, "--join-token", m.token("server", "--uses", "1"))...)
 	m.t.Cleanup(func() {
 		if m.t.Failed() {
@@ -148,8 +148,8 @@ func TestSnapshotRestore_NewServersKeepTheFleet(t *testing.T) {
 	m.storeSecret()
 	m.gateway("site", xds, "--join-token", m.token("data-plane"))
 	m.change(1)
-	m.says(0, "", "snapshot", "save", "b.snap")
-	m.says(0, "epoch is now 2", "snapshot", "restore", "b.snap", "--yes")
+	m.says(0, "", "backup", "save", "b.snap")
+	m.says(0, "epoch is now 2", "backup", "restore", "b.snap", "--yes")
 	m.change(1)
 	stop()
 	oldKey := m.vars["MUSTER_API_KEY"]
@@ -162,7 +162,7 @@ func TestSnapshotRestore_NewServersKeepTheFleet(t *testing.T) {
 	m.write("new.pem", m.read("a/tls/ca.pem"))
 	m.vars["MUSTER_CA_FILE"] = "new.pem"
 	m.says(0, "CA files of the backup's cluster work again. CLI users who have only this cluster's CA need tls/ca.pem from a server before you run muster ca retire.\n"+
-		"This cluster does not have the backup's history, so it cannot know", "snapshot", "restore", "b.snap", "--yes", "--min-epoch", "7")
+		"This cluster does not have the backup's history, so it cannot know", "backup", "restore", "b.snap", "--yes", "--min-epoch", "7")
 	m.soon(`"epoch": 7`, "cluster", "status", "-o", "json")
 	m.change(1)
 	m.awaitDependents()
@@ -221,7 +221,7 @@ func TestServer_JoinsWhenATokenIsAddedLater(t *testing.T) {
 	m := newMachine(t)
 	raft := m.freeAddr()
 	m.server("--raft-addr", raft, "--promote-after", "1h")
-	b := serverArgs("--server-id", "b", "--data-dir", "b", "--raft-addr", m.freeAddr(), "--join", raft)
+	b := serverArgs("--server-id", "b", "--data-dir", "b", "--raft-addr", m.freeAddr(), "--servers", raft)
 	m.says(cmdline.ExitInvalid, "each server would create its own CA", b...)
 	if _, err := os.Stat(filepath.Join(m.dir, "b", "tls")); err == nil {
 		t.Error("the refused server has created a CA")

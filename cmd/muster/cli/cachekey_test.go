@@ -33,8 +33,8 @@ func TestCacheKey_FromEnvironmentOrFile(t *testing.T) {
 		t.Fatal(stderr)
 	}
 	gateway := func(server string, vars map[string]string, args ...string) (*lines, func() int) {
-		_, said, stop := background(t, dir, vars, append([]string{"gateway", "--servers", server, "--cache-dir", "cache",
-			"--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", "", "--log-level", "debug"}, args...)...)
+		_, said, stop := background(t, dir, vars, append([]string{"gateway", "--servers", server, "--data-dir", "cache",
+			"--http-addr", "127.0.0.1:0", "--https-addr", "", "--ops-addr", "", "--log-level", "debug"}, args...)...)
 		return said, stop
 	}
 	first, stop := gateway(addrs[2], map[string]string{"MUSTER_CACHE_KEY": key})

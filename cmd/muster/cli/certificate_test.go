@@ -36,12 +36,12 @@ func (m *machine) freeAddr() string {
 
 func (m *machine) relay(id, upstream string, flags ...string) (addr string, said *lines, stop func() int) {
 	m.t.Helper()
-	_, said, stop = background(m.t, m.dir, nil, append([]string{"relay", "--relay-id", id, "--data-dir", id, "--xds-addr", "127.0.0.1:0", "--upstream", upstream}, flags...)...)
+	_, said, stop = background(m.t, m.dir, nil, append([]string{"relay", "--relay-id", id, "--data-dir", id, "--xds-addr", "127.0.0.1:0", "--servers", upstream}, flags...)...)
 	return said.await(m.t, `Relay \S+ on (\S+),`)[1], said, stop
 }
 
 func gatewayArgs(id, server string, flags ...string) []string {
-	return append([]string{"gateway", "--node-id", id, "--cache-dir", id, "--servers", server, "--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", ""}, flags...)
+	return append([]string{"gateway", "--node-id", id, "--data-dir", id, "--servers", server, "--http-addr", "127.0.0.1:0", "--https-addr", "", "--ops-addr", ""}, flags...)
 }
 
 func (m *machine) gateway(id, server string, flags ...string) (said *lines, stop func() int) {
@@ -77,7 +77,7 @@ func TestCertificateRevoke_ShutsOutAtServersAndRelays(t *testing.T) {
 	far, stopFar := m.gateway("far", lower, "--join-token", planes)
 	m.gateway("other", lower, "--join-token", planes)
 	m.change(3)
-	m.says(0, "", "snapshot", "save", "before.snap")
+	m.says(0, "", "backup", "save", "before.snap")
 
 	m.says(0, "do not know data-plane/naer", "certificate", "revoke", "data-plane/naer")
 	for id, said := range map[string]*lines{"near": near, "far": far} {
@@ -92,9 +92,9 @@ func TestCertificateRevoke_ShutsOutAtServersAndRelays(t *testing.T) {
 
 	// The old token does not let it in again, nor does an old backup; a new token does.
 	stopNear()
-	m.says(0, "", "snapshot", "restore", "before.snap", "--yes")
+	m.says(0, "", "backup", "restore", "before.snap", "--yes")
 	m.says(0, "data-plane/near", "certificate", "revocations")
-	m.says(cmdline.ExitUnavailable, "after the join token was created", gatewayArgs("near", m.xds, "--join-token", planes, "--cache-dir", "empty")...)
+	m.says(cmdline.ExitUnavailable, "after the join token was created", gatewayArgs("near", m.xds, "--join-token", planes, "--data-dir", "empty")...)
 	near, _ = m.gateway("near", m.xds, "--join-token", m.token("data-plane"))
 	m.change(2)
 
@@ -145,7 +145,7 @@ func TestSnapshotRestore_ShutsOutALaterGroupWithTheSameID(t *testing.T) {
 			m := newMachine(t)
 			m.server()
 			m.storeSecret()
-			m.says(0, "", "snapshot", "save", "b.snap")
+			m.says(0, "", "backup", "save", "b.snap")
 			join := func(id string) {
 				_, stop := m.gateway(id, m.xds, "--join-token", m.token("data-plane"))
 				m.change(1)
@@ -160,7 +160,7 @@ func TestSnapshotRestore_ShutsOutALaterGroupWithTheSameID(t *testing.T) {
 				m.says(0, "", "group", "delete", "default", "--force", "--yes")
 				m.soon("tenant", "audit", "--action", "create-api-key") // earlier records are stored too
 			}
-			m.says(0, "was given to another group", "snapshot", "restore", "b.snap", "--yes")
+			m.says(0, "was given to another group", "backup", "restore", "b.snap", "--yes")
 			m.says(0, "admitted since", "certificate", "revocations")
 
 			relay, _, _ := m.relay("r", m.xds, "--join-token", m.token("relay"))
@@ -184,7 +184,7 @@ func TestServer_WaitsForTheClusterOfItsToken(t *testing.T) {
 	raft := m.freeAddr()
 	a := withSteadyLeader("--xds-addr", m.freeAddr(), "--raft-addr", raft, "--promote-after", "10ms")
 	_, stopA := m.server(a...)
-	b := serverArgs(withSteadyLeader("--server-id", "b", "--data-dir", "b", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--join", raft,
+	b := serverArgs(withSteadyLeader("--server-id", "b", "--data-dir", "b", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--servers", raft,
 		"--join-token", m.token("server", "--uses", "1"))...)
 	stopA()
 
@@ -205,7 +205,7 @@ func TestCertificateRevoke_KeepsARemovedServerOut(t *testing.T) {
 	m := newMachine(t)
 	raft := m.freeAddr()
 	said, _ := m.server("--raft-addr", raft, "--promote-after", "10ms")
-	b := serverArgs("--server-id", "b", "--data-dir", "b", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--join", raft, "--join-token", m.token("server"))
+	b := serverArgs("--server-id", "b", "--data-dir", "b", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--servers", raft, "--join-token", m.token("server"))
 	_, joined, stop := background(t, m.dir, nil, b...)
 	joined.await(t, "ready=true")
 	m.soon(`"voters": 2`, "cluster", "status", "-o", "json")

@@ -48,7 +48,7 @@ func startCluster(t *testing.T, servers int, flags ...string) *testCluster {
 			c.start(id, "--bootstrap")
 			continue
 		}
-		c.start(id, "--join", c.peers("a")[0].Address)
+		c.start(id, "--servers", c.peers("a")[0].Address)
 	}
 	c.voters(servers)
 	return c
@@ -72,7 +72,7 @@ func (c *testCluster) start(id string, args ...string) {
 		addrs = append(addrs, m.admin)
 	}
 	c.vars["MUSTER_ADDR"] = strings.Join(addrs, ",")
-	if !slices.Contains(args, "--join") {
+	if !slices.Contains(args, "--servers") {
 		return
 	}
 	c.eventually(id+" is a member", func() bool {
@@ -242,32 +242,32 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 	c.write("one.yaml", "consumers:\n- username: kept\n")
 	c.write("two.yaml", "consumers:\n- username: late\n")
 	c.muster("apply", "-f", "one.yaml")
-	if out := c.muster("snapshot", "save", "a.snap"); !strings.Contains(out, "1 group, 1 resource of epoch 1") {
+	if out := c.muster("backup", "save", "a.snap"); !strings.Contains(out, "1 group, 1 resource of epoch 1") {
 		t.Errorf("save: %s", out)
 	}
 	file := filepath.Join(c.dir, "a.snap")
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the backup is %v, %v", info, err)
 	}
-	if said := c.fails(cmdline.ExitConflict, "snapshot", "save", "a.snap"); !strings.Contains(said, "--overwrite") {
+	if said := c.fails(cmdline.ExitConflict, "backup", "save", "a.snap"); !strings.Contains(said, "--overwrite") {
 		t.Errorf("save over a file: %s", said)
 	}
-	c.muster("snapshot", "save", "a.snap", "--overwrite")
+	c.muster("backup", "save", "a.snap", "--overwrite")
 	good, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The checksum leaves out the audit records, to which each save adds one.
-	c.write("stdout.snap", c.muster("snapshot", "save", "-"))
+	c.write("stdout.snap", c.muster("backup", "save", "-"))
 	checksum := regexp.MustCompile(`checksum +\w{64}`)
-	if got, want := c.muster("snapshot", "inspect", "stdout.snap"), c.muster("snapshot", "inspect", "a.snap"); !checksum.MatchString(got) || checksum.FindString(got) != checksum.FindString(want) {
+	if got, want := c.muster("backup", "inspect", "stdout.snap"), c.muster("backup", "inspect", "a.snap"); !checksum.MatchString(got) || checksum.FindString(got) != checksum.FindString(want) {
 		t.Errorf("saved to stdout:\n%s\nsaved to a file:\n%s", got, want)
 	}
-	if out := c.muster("snapshot", "inspect", "a.snap"); !strings.Contains(out, "checksum") || !regexp.MustCompile(`(?m)^default +default +r1 +1 +20\d\d-`).MatchString(out) {
+	if out := c.muster("backup", "inspect", "a.snap"); !strings.Contains(out, "checksum") || !regexp.MustCompile(`(?m)^default +default +r1 +1 +20\d\d-`).MatchString(out) {
 		t.Errorf("inspect: %s", out)
 	}
 	// A save that fails leaves nothing behind.
-	c.fails(cmdline.ExitInvalid, "snapshot", "save", "nowhere/a.snap")
+	c.fails(cmdline.ExitInvalid, "backup", "save", "nowhere/a.snap")
 	c.muster("apply", "-f", "two.yaml")
 
 	for name, data := range map[string][]byte{
@@ -278,18 +278,18 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 		"long.snap":  append(bytes.Clone(good), 0),
 	} {
 		c.write(name, string(data))
-		c.fails(cmdline.ExitInvalid, "snapshot", "inspect", name)
-		c.fails(cmdline.ExitInvalid, "snapshot", "restore", name, "--yes")
+		c.fails(cmdline.ExitInvalid, "backup", "inspect", name)
+		c.fails(cmdline.ExitInvalid, "backup", "restore", name, "--yes")
 	}
 	if got := c.epoch(); got != 1 {
 		t.Fatalf("a refused restore made epoch %d", got)
 	}
 	c.muster("get", "consumer/late")
-	if said := c.fails(cmdline.ExitInvalid, "snapshot", "restore", "a.snap"); !strings.Contains(said, "without confirmation") || !strings.Contains(said, "epoch 1") {
+	if said := c.fails(cmdline.ExitInvalid, "backup", "restore", "a.snap"); !strings.Contains(said, "without confirmation") || !strings.Contains(said, "epoch 1") {
 		t.Errorf("restore without --yes: %s", said)
 	}
 
-	if out := c.muster("snapshot", "restore", "a.snap", "--yes"); out != "restored 1 group, 1 resource; the epoch is now 2\n" {
+	if out := c.muster("backup", "restore", "a.snap", "--yes"); out != "restored 1 group, 1 resource; the epoch is now 2\n" {
 		t.Errorf("restore: %s", out)
 	}
 	c.muster("get", "consumer/kept")
@@ -301,7 +301,7 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 
 	fresh := startCluster(t, 1)
 	fresh.write("a.snap", string(good))
-	fresh.muster("snapshot", "restore", "a.snap", "--yes")
+	fresh.muster("backup", "restore", "a.snap", "--yes")
 	fresh.muster("get", "consumer/kept")
 	if got := fresh.epoch(); got < 2 {
 		t.Errorf("epoch %d in a fresh cluster, the backup is of epoch 1", got)
@@ -323,8 +323,8 @@ func TestServers_FindsOneThatCanServe(t *testing.T) {
 	c.muster("apply", "-f", "one.yaml", "--request-timeout", "1h")
 	c.muster("get", "consumer/kept", "--request-timeout", "1h")
 	// What only one with a leader can tell is asked of one.
-	c.muster("snapshot", "save", "a.snap")
-	if out := c.muster("snapshot", "save", "-"); len(out) == 0 {
+	c.muster("backup", "save", "a.snap")
+	if out := c.muster("backup", "save", "-"); len(out) == 0 {
 		t.Error("nothing was saved")
 	}
 	c.prints(3, "READY", "cluster", "peers")
@@ -335,7 +335,7 @@ func TestClusterPeers_NamesServersToJoin(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	_, said, _ := background(t, dir, nil, "server", "--server-id", "a", "--data-dir", "a", "--insecure", "--bootstrap",
-		"--join", "127.0.0.1:1", "--admin-addr", "127.0.0.1:0", "--xds-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0")
+		"--servers", "127.0.0.1:1", "--admin-addr", "127.0.0.1:0", "--xds-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0")
 	vars := map[string]string{"MUSTER_API_KEY": said.await(t, `(mst-\S+)`)[1], "MUSTER_ADDR": said.await(t, `admin on (\S+),`)[1]}
 	for range 600 {
 		code, _, peers := run(t, dir, vars, "cluster", "peers")
@@ -367,7 +367,7 @@ func TestServers_IgnoresRemovedServer(t *testing.T) {
 			strings.Contains(c.muster("cluster", "status"), "2 voters; 0 may fail")
 	})
 	began := time.Now()
-	c.muster("snapshot", "save", "a.snap")
+	c.muster("backup", "save", "a.snap")
 	c.muster("group", "get", "default")
 	if took := time.Since(began); *timed && took > 20*time.Second { // after which the removed one would give up
 		t.Errorf("that took %s", took)
@@ -385,20 +385,20 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 	c.eventually("there is no leader", func() bool {
 		return strings.Contains(c.muster("cluster", "status"), "3 voters, 1 reachable; NO QUORUM")
 	})
-	for _, args := range [][]string{{"apply", "-f", "one.yaml"}, {"group", "list"}, {"snapshot", "save", "a.snap"}} {
+	for _, args := range [][]string{{"apply", "-f", "one.yaml"}, {"group", "list"}, {"backup", "save", "a.snap"}} {
 		said := c.fails(cmdline.ExitUnavailable, append(args, "--request-timeout", "1h")...) // it must not wait for that
 		if !strings.Contains(said, "there is no leader: 1 of 3 voters is reachable") || !strings.Contains(said, "muster cluster peers") {
 			t.Errorf("%s:\n%s", args, said)
 		}
 	}
-	c.muster("snapshot", "save", "stale.snap", "--stale")
-	for _, out := range []string{c.muster("snapshot", "inspect", "stale.snap"), c.muster("dump", "--stale")} {
+	c.muster("backup", "save", "stale.snap", "--stale")
+	for _, out := range []string{c.muster("backup", "inspect", "stale.snap"), c.muster("dump", "--stale")} {
 		if !strings.Contains(out, "without a quorum") || !strings.Contains(out, "default") {
 			t.Errorf("it lacks the mark or the group:\n%s", out)
 		}
 	}
 	// Without waiting, the command says what is missing.
-	if said := c.fails(cmdline.ExitTimeout, "snapshot", "save", "a.snap", "--request-timeout", "1ns"); !strings.Contains(said, "no response within 1ns") {
+	if said := c.fails(cmdline.ExitTimeout, "backup", "save", "a.snap", "--request-timeout", "1ns"); !strings.Contains(said, "no response within 1ns") {
 		t.Errorf("a short time:\n%s", said)
 	}
 }
@@ -409,8 +409,8 @@ func TestCluster_RecoveryFromPeersFile(t *testing.T) {
 	c := &testCluster{t: t, dir: t.TempDir(), vars: map[string]string{}, members: map[string]member{}}
 	addr := ports.Addr(t)
 	c.start("a", "--bootstrap", "--raft-addr", addr)
-	c.start("b", "--join", addr)
-	c.start("d", "--join", addr)
+	c.start("b", "--servers", addr)
+	c.start("d", "--servers", addr)
 	c.voters(3)
 	c.muster("group", "create", "default")
 	c.write("one.yaml", "consumers:\n- username: kept\n")
@@ -434,6 +434,6 @@ func TestCluster_RecoveryFromPeersFile(t *testing.T) {
 	if _, err := os.Stat(file + ".done"); err != nil {
 		t.Error(err)
 	}
-	c.start("e", "--join", addr)
+	c.start("e", "--servers", addr)
 	c.voters(2)
 }

@@ -40,17 +40,12 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 	files.add(cmd)
 	cmd.Flags().StringVar(&from, "from", "", "input format, instead of detecting it: "+strings.Join(convert.Formats(), ", "))
 	cmd.Flags().StringVar(&output, "output-file", "", "file to write, in YAML (default: standard output)")
-	cmd.Flags().StringVarP(&output, "output", "o", "", "the old name of --output-file")
-	_ = cmd.Flags().MarkHidden("output")
 	cmd.Flags().StringVar(&reportFile, "report", "", "file to write the outcome of each object to, as JSON")
 	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 2 unless everything is converted exactly")
 	_ = cmd.MarkFlagFilename("report", "json")
 	_ = cmd.MarkFlagFilename("output-file", "yaml", "yml")
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions(convert.Formats(), cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if cmd.Flags().Changed("output") && slices.Contains([]string{"json", "yaml", "table"}, output) {
-			defer a.Say("Warning: for convert, -o names a file, here ./%s, and not a format. Without it, YAML goes to standard output.", output)
-		}
 		texts, err := readTexts(a.Env, append(files.names, args...))
 		if err != nil {
 			return err

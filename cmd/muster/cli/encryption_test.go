@@ -162,13 +162,13 @@ func TestSnapshot_EncryptedOpensElsewhere(t *testing.T) {
 	m.must(err)
 	m.server()
 	m.storeSecret()
-	m.says(0, "is not encrypted", "snapshot", "save", "clear.snap")
-	m.says(0, "is not encrypted", "snapshot", "inspect", "clear.snap")
-	m.says(cmdline.ExitInvalid, "--recipient is empty", "snapshot", "save", "x", "--recipient", "")
-	m.says(cmdline.ExitInvalid, "not an age public key", "snapshot", "save", "x", "--recipient", key.String())
-	m.says(0, "saved", "snapshot", "save", "key.snap", "--recipient", key.Recipient().String())
+	m.says(0, "is not encrypted", "backup", "save", "clear.snap")
+	m.says(0, "is not encrypted", "backup", "inspect", "clear.snap")
+	m.says(cmdline.ExitInvalid, "--recipient is empty", "backup", "save", "x", "--recipient", "")
+	m.says(cmdline.ExitInvalid, "not an age public key", "backup", "save", "x", "--recipient", key.String())
+	m.says(0, "saved", "backup", "save", "key.snap", "--recipient", key.Recipient().String())
 	m.vars[snapshotPassphraseEnv] = "correct horse"
-	piped, saved := m.says(0, "", "snapshot", "save", "-"), m.read("key.snap")
+	piped, saved := m.says(0, "", "backup", "save", "-"), m.read("key.snap")
 	if !m.holds("clear.snap", annsSecret) || strings.Contains(piped+saved, annsSecret) {
 		t.Error("the secret is not in the snapshot in clear, and only there")
 	}
@@ -179,10 +179,10 @@ func TestSnapshot_EncryptedOpensElsewhere(t *testing.T) {
 	for name, text := range map[string]string{"key": key.String(), "phrase": "correct horse\n", "key.snap": saved, "cut.snap": saved[:len(saved)-1], "phrase.snap": piped} {
 		m.write(name, text)
 	}
-	m.says(cmdline.ExitInvalid, "key.snap is encrypted", "snapshot", "restore", "key.snap", "--yes")
-	m.says(cmdline.ExitInvalid, "another key or passphrase", "snapshot", "restore", "phrase.snap", "--yes", "--identity-file", "key")
-	m.says(cmdline.ExitInvalid, "cut.snap", "snapshot", "restore", "cut.snap", "--yes", "--identity-file", "key")
-	m.says(0, "default", "snapshot", "inspect", "phrase.snap", "--passphrase-file", "phrase")
-	m.says(0, "restored 1 group", "snapshot", "restore", "key.snap", "--yes", "--identity-file", "key")
+	m.says(cmdline.ExitInvalid, "key.snap is encrypted", "backup", "restore", "key.snap", "--yes")
+	m.says(cmdline.ExitInvalid, "another key or passphrase", "backup", "restore", "phrase.snap", "--yes", "--identity-file", "key")
+	m.says(cmdline.ExitInvalid, "cut.snap", "backup", "restore", "cut.snap", "--yes", "--identity-file", "key")
+	m.says(0, "default", "backup", "inspect", "phrase.snap", "--passphrase-file", "phrase")
+	m.says(0, "restored 1 group", "backup", "restore", "key.snap", "--yes", "--identity-file", "key")
 	m.says(0, annsSecret, "dump", "--reveal-secrets")
 }

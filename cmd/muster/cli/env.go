@@ -56,5 +56,5 @@ func (e Env) newApp() *cmdline.App {
 		StdinTTY: e.StdinTTY, StdoutTTY: e.StdoutTTY, StderrTTY: e.StderrTTY, PassphraseWork: e.passphraseWork,
 		ServerFatal: e.serverFatal,
 	}
-	return &cmdline.App{Env: env.WithOldNames(), Version: readBuildVersion().Version, RequestTimeout: failover.DefaultTimeout}
+	return &cmdline.App{Env: env, Version: readBuildVersion().Version, RequestTimeout: failover.DefaultTimeout}
 }

@@ -17,9 +17,8 @@ import (
 
 func fallbackStoreCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "fallback-store",
-		Aliases: []string{"second-home"},
-		Short:   "List and test the last good configurations in a bucket",
+		Use:   "fallback-store",
+		Short: "List and test the last good configurations in a bucket",
 		Long: `Relays (--fallback-store) and backup gateways (--fallback-store-write) write the last
 revisions of their groups to an S3-compatible bucket. Relays, agents and gateways read
 them when they have neither a server nor a configuration on disk. These commands need

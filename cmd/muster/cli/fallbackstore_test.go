@@ -153,7 +153,7 @@ func TestFallbackStore_StartsASite(t *testing.T) {
 		t.Errorf("a drill before anything is there: %d\n%s", code, stderr)
 	}
 	writing := func(revision string) string {
-		_, said, stop := background(t, dir, vars, with("relay", "--upstream", addrs[2], "--data-dir", "relay", "--xds-addr", "127.0.0.1:0", "--log-level", "info")...)
+		_, said, stop := background(t, dir, vars, with("relay", "--servers", addrs[2], "--data-dir", "relay", "--xds-addr", "127.0.0.1:0", "--log-level", "info")...)
 		said.await(t, "configuration written to the fallback store.* revision="+revision+" ")
 		stop()
 		return said.String()
@@ -174,8 +174,8 @@ func TestFallbackStore_StartsASite(t *testing.T) {
 	if err := json.Unmarshal([]byte(stdout), &report); err != nil || report.Revision != 1 || report.Resources == 0 || report.Gateway.Seconds <= 0 || report.Agent.Seconds <= 0 {
 		t.Errorf("report: %v\n%s", err, stdout)
 	}
-	gatewayOut, gatewaySaid, stopGateway := background(t, dir, vars, with("gateway", "--servers", "127.0.0.1:1", "--node-id", "g1", "--cache-dir", "cache",
-		"--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", "", "--fallback-store-manifest-key-file", "manifest.pub")...)
+	gatewayOut, gatewaySaid, stopGateway := background(t, dir, vars, with("gateway", "--servers", "127.0.0.1:1", "--node-id", "g1", "--data-dir", "cache",
+		"--http-addr", "127.0.0.1:0", "--https-addr", "", "--ops-addr", "", "--fallback-store-manifest-key-file", "manifest.pub")...)
 	addr := gatewaySaid.await(t, `listener=http address=(\S+)`)[1]
 	gatewaySaid.await(t, `last known good configuration in service.* from="fallback store"`)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}

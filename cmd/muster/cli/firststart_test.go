@@ -16,7 +16,7 @@ func TestServer_BootstrapsWhenItListsOnlyItself(t *testing.T) {
 	m := newMachine(t)
 	raft := m.freeAddr()
 	_, port, _ := net.SplitHostPort(raft)
-	m.server("--raft-addr", raft, "--join", raft+",localhost:"+port)
+	m.server("--raft-addr", raft, "--servers", raft+",localhost:"+port)
 	m.soon("signing", "ca", "status")
 }
 

@@ -48,7 +48,7 @@ func TestJoined_StartsFromDiskWhateverTheCertificate(t *testing.T) {
 		"no-ca":   func(dir string) { m.write(dir+"/tls/ca.pem", "") },
 		"absent":  func(dir string) { m.must(os.RemoveAll(filepath.Join(m.dir, dir, "tls"))) },
 	}
-	agent := []string{"agent", "--node-id", "agent", "--data-dir", "agent", "--addr", "127.0.0.1:0", token[0], token[1]}
+	agent := []string{"agent", "--node-id", "agent", "--data-dir", "agent", "--xds-addr", "127.0.0.1:0", token[0], token[1]}
 	said, stops := map[string]*lines{}, []func() int{stopServer}
 	for id := range faults {
 		_, stop := m.gateway(id, m.xds, token...)
@@ -89,7 +89,7 @@ func TestJoined_StartsFromDiskWithoutAddresses(t *testing.T) {
 	stop()
 	stopRelay()
 	for dir, args := range map[string][]string{
-		"g": {"gateway", "--node-id", "g", "--cache-dir", "g", "--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", ""},
+		"g": {"gateway", "--node-id", "g", "--data-dir", "g", "--http-addr", "127.0.0.1:0", "--https-addr", "", "--ops-addr", ""},
 		"r": {"relay", "--relay-id", "r", "--data-dir", "r", "--xds-addr", "127.0.0.1:0"},
 	} {
 		m.write(dir+"/tls/cluster.json", "{")
@@ -150,7 +150,7 @@ func TestJoined_LearnsAServerThatIsAddedLater(t *testing.T) {
 	_, relay, _ := m.relay("r", m.xds, "--join-token", m.token("relay"))
 	m.change(1)
 	_, second, _ := background(t, m.dir, nil, serverArgs("--server-id", "b", "--data-dir", "b", "--bootstrap=false",
-		"--raft-addr", m.freeAddr(), "--xds-addr", xds, "--join", raft, "--join-token", m.token("server"))...)
+		"--raft-addr", m.freeAddr(), "--xds-addr", xds, "--servers", raft, "--join-token", m.token("server"))...)
 	second.await(t, "ready=true")
 	gateway.await(t, "learned the addresses.*"+xds)
 	relay.await(t, "learned the addresses.*"+xds)
@@ -158,7 +158,7 @@ func TestJoined_LearnsAServerThatIsAddedLater(t *testing.T) {
 
 	stop()
 	stopFirst()
-	_, gateway, _ = background(t, m.dir, nil, "gateway", "--node-id", "g", "--cache-dir", "g", "--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", "")
+	_, gateway, _ = background(t, m.dir, nil, "gateway", "--node-id", "g", "--data-dir", "g", "--http-addr", "127.0.0.1:0", "--https-addr", "", "--ops-addr", "")
 	gateway.await(t, "xDS stream opened.*"+xds)
 	relay.await(t, "control stream open.*"+xds)
 }
@@ -184,7 +184,7 @@ func TestJoined_NewSiteStartsFromTheFallbackStore(t *testing.T) {
 	stopServer()
 
 	gateway, _ := start(token, gatewayArgs("g", m.xds, "-g", "site")...)
-	agent, _ := start(token, "agent", "--node-id", "e", "--data-dir", "e", "--addr", "127.0.0.1:0", "-g", "site")
+	agent, _ := start(token, "agent", "--node-id", "e", "--data-dir", "e", "--xds-addr", "127.0.0.1:0", "-g", "site")
 	mistaken, _ := start(wrong, gatewayArgs("h", m.xds, "-g", "site")...)
 	for _, said := range []*lines{gateway, agent, mistaken} {
 		said.await(t, "last known good configuration in service")

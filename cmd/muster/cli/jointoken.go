@@ -80,7 +80,6 @@ including certificates and keys; a server token gives access to all groups.`,
 	fl.DurationVar(&ttl, "ttl", time.Hour, "how long the token is valid")
 	fl.Uint32Var(&uses, "uses", 0, "how many processes may join with it; 0 is unlimited")
 	fl.StringSliceVar(&servers, "servers", nil, "xDS addresses of servers, relays or load balancers, separated by commas; the default port is "+cmdline.XDSPort+" (default: those of --addr and of all servers)")
-	cmdline.OldFlag(fl, "xds-address", "servers")
 	_ = cmd.RegisterFlagCompletionFunc("for", cobra.FixedCompletions([]string{"data-plane", "relay", "server"}, cobra.ShellCompDirectiveNoFileComp))
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)

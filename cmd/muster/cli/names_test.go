@@ -91,8 +91,8 @@ func TestNames_NoCommandShowsADerivedID(t *testing.T) {
 	tlsPort := s.writeDerived()
 	s.muster("group", "create", "default")
 	s.muster("apply", "a.yaml")
-	background(t, s.dir, nil, "gateway", "--node-id", "gw-0", "--cache-dir", "gw-0", "--servers", s.members["a"].said.await(t, `xDS on (\S+)\. `)[1],
-		"--insecure", "--http-addr", ports.Addr(t), "--https-addr", "", "--status-addr", "", "--label", "site=0")
+	background(t, s.dir, nil, "gateway", "--node-id", "gw-0", "--data-dir", "gw-0", "--servers", s.members["a"].said.await(t, `xDS on (\S+)\. `)[1],
+		"--insecure", "--http-addr", ports.Addr(t), "--https-addr", "", "--ops-addr", "", "--label", "site=0")
 	s.muster("wait")
 	const invalid, conflict, failed = cmdline.ExitInvalid, cmdline.ExitConflict, cmdline.ExitTimeout
 

@@ -97,7 +97,6 @@ changed settings that need a restart. Certificates and API keys are reloaded aut
 
 The settings of a group, such as the proxies in front of its gateways, are an [object](objects.md#settings).
 `)
-	var old strings.Builder
 	for _, name := range daemon.Names() {
 		_, settings := daemon.Command(Env{LookupEnv: func(string) (string, bool) { return "", false }}.newApp(), name)
 		fmt.Fprintf(&b, "\n## muster %s\n", name)
@@ -115,21 +114,8 @@ The settings of a group, such as the proxies in front of its gateways, are an [o
 			if s.Key == "ttl_guard" { // whatever system writes the page
 				value = "`true` on Linux"
 			}
-			if s.Hidden {
-				fmt.Fprintf(&old, "| %s | `%s` | %s |\n", name, s.Key, s.Help)
-				continue
-			}
-			if s.Old != "" && s.Key != "labels" {
-				fmt.Fprintf(&old, "| %s | `%s` | `%s` |\n", name, s.Old, s.Key)
-			}
 			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.Key, value, strings.ReplaceAll(s.Help, "|", "\\|"))
 		}
 	}
-	b.WriteString("\n## Old names\n\nThese names still work, as flags, keys and variables, but `--help` does not list them. If both names are given as flags, the last wins;\n" +
-		"in a file or in the environment they must not differ.\n\n| Command | Old name | Name |\n| --- | --- | --- |\n" + old.String() +
-		"| bootstrap, join-token create | `--xds-address` | `--servers` |\n" +
-		"| bootstrap | `--xds-*-file`, `--http-port`, `--https-port`, `--listen-address` | as for an agent |\n" +
-		"| convert | `-o`, `--output` | `--output-file` |\n" +
-		"| backup | `muster snapshot` | `muster backup` |\n")
 	return b.String()
 }

@@ -31,7 +31,7 @@ func startRegions(t *testing.T, ids ...string) regions {
 	}
 	for _, id := range ids {
 		r.muster("group", "create", id, "--label", "env=prod")
-		_, _, r.stopGateway[id] = background(t, r.dir, nil, "gateway", "--group", id, "--node-id", id, "--cache-dir", id, "--servers", xds, "--insecure", "--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", "")
+		_, _, r.stopGateway[id] = background(t, r.dir, nil, "gateway", "--group", id, "--node-id", id, "--data-dir", id, "--servers", xds, "--insecure", "--http-addr", "127.0.0.1:0", "--https-addr", "", "--ops-addr", "")
 	}
 	r.muster("apply", "a.yaml", "-A", "--rollout", "none")
 	r.muster("wait", "-A", "--timeout", "2m")

@@ -34,8 +34,8 @@ func startStaged(t *testing.T, servers int, flags ...string) *staged {
 	}
 	for i := range 4 {
 		id, addr := fmt.Sprint("gw-", i), ports.Addr(t)
-		background(t, s.dir, nil, "gateway", "--node-id", id, "--cache-dir", id, "--servers", strings.Join(xds, ","), "--insecure",
-			"--http-addr", addr, "--https-addr", "", "--status-addr", "", "--label", fmt.Sprint("site=", i))
+		background(t, s.dir, nil, "gateway", "--node-id", id, "--data-dir", id, "--servers", strings.Join(xds, ","), "--insecure",
+			"--http-addr", addr, "--https-addr", "", "--ops-addr", "", "--label", fmt.Sprint("site=", i))
 		s.gateways = append(s.gateways, addr)
 	}
 	s.serves("aaaa")
@@ -130,12 +130,12 @@ func TestRollout_ARestoreRevertsIt(t *testing.T) {
 	s := startStaged(t, 1)
 	s.muster("apply", "b.yaml", "--rollout", "site=1:approve")
 	s.serves("abaa")
-	s.muster("snapshot", "save", "running.snap")
-	s.muster("snapshot", "inspect", "running.snap", "--compile")
+	s.muster("backup", "save", "running.snap")
+	s.muster("backup", "inspect", "running.snap", "--compile")
 	s.muster("apply", "c.yaml", "--now")
 	s.serves("cccc")
 
-	s.muster("snapshot", "restore", "running.snap", "--yes")
+	s.muster("backup", "restore", "running.snap", "--yes")
 	s.shows("rollout status", "reverted", "the cluster was restored or recovered")
 	s.serves("aaaa")
 	s.muster("apply", "b.yaml", "--rollout", "site=2:approve")

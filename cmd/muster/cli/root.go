@@ -84,12 +84,7 @@ Manual:      ` + manual.URL("docs/README.md"),
 	add("fleet", dpCommand(a), traceCommand(a), upstreamCommand(a), acmeCommand(a), topCommand(a), waitCommand(a), bootstrapCommand(a))
 	add("cluster", doctorCommand(a), debugCommand(a), clusterCommand(a), snapshotCommand(a), fallbackStoreCommand(a), apiKeyCommand(a), authCommand(a), joinTokenCommand(a), certificateCommand(a), caCommand(a), auditCommand(a))
 	add("local", lintCommand(a), convertCommand(a), explainCommand(a), pluginCommand(a), contextCommand(a), loginCommand(a), logoutCommand(a), versionCommand(a))
-	oldBackup := snapshotCommand(a)
-	oldBackup.Use, oldBackup.Hidden = "snapshot", true
-	root.AddCommand(chartCommand(a), oldBackup)
-	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		return pflag.NormalizedName(cmdline.NewName(name))
-	})
+	root.AddCommand(chartCommand(a))
 	root.SetHelpCommandGroupID("local")
 	root.SetCompletionCommandGroupID("local")
 	return root

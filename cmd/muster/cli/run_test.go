@@ -131,7 +131,7 @@ func TestServer_RunsWithAGatewayAndStops(t *testing.T) {
 	}
 	statusAddr := net.JoinHostPort("127.0.0.1", strconv.Itoa(status))
 	_, gateway, stopGateway := background(t, dir, vars, "gateway", "--servers", addrs[2], "--node-id", "g1",
-		"--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", statusAddr, "--require-revision")
+		"--http-addr", "127.0.0.1:0", "--https-addr", "", "--ops-addr", statusAddr, "--require-revision")
 	gateway.await(t, "xDS stream opened")
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
 	readiness := func(want string) {

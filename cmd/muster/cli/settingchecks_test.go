@@ -115,7 +115,7 @@ func TestSettings_WithoutAValueWarnAndNameTheDefault(t *testing.T) {
 	const group = `that of a join token or SPIFFE certificate, else the context's, else "default"`
 	for _, c := range []struct{ name, text, flag, place, key, fallback string }{
 		{"gateway", "http_addr:", "", "f.yaml:1", "http_addr", ":9080"},
-		{"gateway", "node_id: g\nstatus_addr: ~", "", "f.yaml:2", "ops_addr", "127.0.0.1:7085"},
+		{"gateway", "node_id: g\nops_addr: ~", "", "f.yaml:2", "ops_addr", "127.0.0.1:7085"},
 		{"gateway", "group:", "", "f.yaml:1", "group", group},
 		{"agent", `group: ""`, "", "f.yaml:1", "group", group},
 		{"agent", "group: edge", "--group=", "--group", "group", group},
@@ -127,7 +127,6 @@ func TestSettings_WithoutAValueWarnAndNameTheDefault(t *testing.T) {
 		{name: "gateway", text: `https_addr: ""`},
 		{name: "gateway", text: `ops_addr: ""`},
 		{name: "gateway", text: "http_addr:", flag: "--http-addr=:80"},
-		{name: "gateway", text: "status_addr:\nops_addr: 127.0.0.1:1"},
 		{name: "server", text: `raft_addr: ""`},
 		{name: "server", text: "unknown:"},
 	} {

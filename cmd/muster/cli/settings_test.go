@@ -43,11 +43,6 @@ func TestSettings_AllWorkInTheFile(t *testing.T) {
 	}
 	fromDefaults, fromFile := resolve(), resolve("--config", "all.yaml")
 	want := len(daemon.ServerSettings())
-	for _, s := range daemon.ServerSettings() {
-		if s.Old != "" {
-			want++
-		}
-	}
 	if len(fromFile) != want {
 		t.Fatalf("%d of %d settings", len(fromFile), want)
 	}
@@ -65,7 +60,7 @@ func writeSettings(t *testing.T, dir, name, text string) {
 	}
 }
 
-func TestSettings_OldNamesMeanTheSameAsNewOnes(t *testing.T) {
+func TestSettings_RemovedNamesAreRefused(t *testing.T) {
 	t.Parallel()
 	for _, c := range [][3]string{
 		{"server", "join", "servers"},
@@ -76,6 +71,13 @@ func TestSettings_OldNamesMeanTheSameAsNewOnes(t *testing.T) {
 		{"relay", "upstream_ca_file", "servers_ca_file"},
 		{"relay", "upstream_cert_file", "servers_cert_file"},
 		{"relay", "upstream_key_file", "servers_key_file"},
+		{"relay", "second_home", "fallback_store"},
+		{"relay", "second_home_key_file", "fallback_store_key_file"},
+		{"relay", "disperse_after", "rebalance_after"},
+		{"agent", "http_port", "http_addr"},
+		{"agent", "https_port", "https_addr"},
+		{"agent", "listen_address", "http_addr"},
+		{"agent", "shared_ssls", "separate_ssls"},
 		{"agent", "addr", "xds_addr"},
 		{"agent", "xds_ca_file", "servers_ca_file"},
 		{"agent", "xds_cert_file", "servers_cert_file"},
@@ -89,34 +91,20 @@ func TestSettings_OldNamesMeanTheSameAsNewOnes(t *testing.T) {
 		name, old, key, dir := c[0], c[1], c[2], t.TempDir()
 		flag := func(key string) string { return "--" + strings.ReplaceAll(key, "_", "-") }
 		variable := func(key string) string { return "MUSTER_" + strings.ToUpper(key) }
-		check := func(code int, pattern string, vars map[string]string, args ...string) {
+		refused := func(text string, vars map[string]string, args ...string) {
 			t.Helper()
-			got, out, said := run(t, dir, vars, append([]string{"config", "print", name, "--resolved"}, args...)...)
-			if got != code || !regexp.MustCompile(pattern).MatchString(out+said) || code == 0 && said != "" {
-				t.Errorf("%s %v %v: exit code %d, want %d and %s\n%s%s", name, vars, args, got, code, pattern, out, said)
+			code, _, said := run(t, dir, vars, append([]string{"config", "print", name, "--resolved"}, args...)...)
+			if code != 2 || !strings.Contains(said, text) || !strings.Contains(said, "CHANGELOG.md") {
+				t.Errorf("%s %v %v: exit code %d, want 2, %q and the changelog\n%s", name, vars, args, code, text, said)
 			}
 		}
-		const x, y = "127.0.0.1:1", "127.0.0.1:2" // valid as addresses and as files
-		is, differ := "(?m)^"+key+" +"+x+" ", "is the old name of"
-		for _, given := range []string{old, key} {
-			writeSettings(t, dir, "f.yaml", given+": "+x+"\n")
-			check(0, is, nil, "--config", "f.yaml")
-			check(0, is, nil, flag(given), x)
-			if vars := map[string]string{variable(given): x}; name == "server" || name == "relay" {
-				check(0, is, vars)
-			} else {
-				check(0, "(?m)^"+key+` +\S+ +default$`, vars)
+		refused(flag(old), nil, flag(old), "1")
+		for _, value := range []string{"1", ""} {
+			writeSettings(t, dir, "f.yaml", old+": "+value+"\n")
+			refused("f.yaml:1: unknown setting", nil, "--config", "f.yaml")
+			if name == "server" || name == "relay" {
+				refused(variable(old)+" was removed: unset it, and use "+variable(key)+";", map[string]string{variable(old): value})
 			}
-		}
-		check(0, is, nil, flag(old), y, flag(key), x)
-		check(0, is, nil, flag(key), y, flag(old), x)
-		writeSettings(t, dir, "f.yaml", old+": "+x+"\n"+key+": "+y+"\n")
-		check(2, differ, nil, "--config", "f.yaml")
-		if name == "server" || name == "relay" {
-			check(2, differ, map[string]string{variable(old): x, variable(key): y})
-		}
-		if _, help, _ := run(t, dir, nil, name, "--help"); strings.Contains(help, flag(old)+" ") {
-			t.Errorf("%s --help lists %s", name, flag(old))
 		}
 	}
 }

@@ -54,7 +54,7 @@ func restoreUnchecked(t *testing.T, objects string) *machine {
 
 	m.server("--insecure")
 	m.vars["MUSTER_ADDR"], m.vars["MUSTER_CA_FILE"] = strings.TrimPrefix(m.vars["MUSTER_ADDR"], "https://"), ""
-	m.says(0, "restored 1 group", "snapshot", "restore", "old.snap", "--yes")
+	m.says(0, "restored 1 group", "backup", "restore", "old.snap", "--yes")
 	return m
 }
 
@@ -72,7 +72,7 @@ services:
 consumers:
   - {username: ann, plugins: {key-auth: {key: " spaced"}}}
   - {username: bob, plugins: {key-auth: {key: "${KEY}"}}}`)
-	m.says(0, "6 resources, no problem", "snapshot", "inspect", "old.snap", "--compile")
+	m.says(0, "6 resources, no problem", "backup", "inspect", "old.snap", "--compile")
 	const added = "routes: [{id: new, uris: [/new], service_id: s}]"
 	m.write("added.yaml", added)
 	for _, reveal := range []string{"--reveal-secrets=false", "--reveal-secrets"} {
@@ -122,14 +122,14 @@ consumers: [{username: ann, plugins: {key-auth: {key: "$env://ANN_KEY"}}}]`)
 	key, err := age.GenerateX25519Identity()
 	m.must(err)
 	m.write("key", key.String())
-	m.says(0, "saved", "snapshot", "save", "key.snap", "--recipient", key.Recipient().String())
-	m.says(cmdline.ExitTimeout, closed, "snapshot", "inspect", "key.snap", "--compile", "--identity-file", "key")
+	m.says(0, "saved", "backup", "save", "key.snap", "--recipient", key.Recipient().String())
+	m.says(cmdline.ExitTimeout, closed, "backup", "inspect", "key.snap", "--compile", "--identity-file", "key")
 	var reports []struct {
 		Group  string
 		Total  int
 		Faults []struct{ Effect string }
 	}
-	m.must(json.Unmarshal([]byte(m.says(cmdline.ExitTimeout, "", "snapshot", "inspect", "old.snap", "--compile", "-o", "json")), &reports))
+	m.must(json.Unmarshal([]byte(m.says(cmdline.ExitTimeout, "", "backup", "inspect", "old.snap", "--compile", "-o", "json")), &reports))
 	if len(reports) != 1 || reports[0].Group != "default" || reports[0].Total != 2 || reports[0].Faults[0].Effect != "responds with 503" {
 		t.Errorf("%+v", reports)
 	}
@@ -137,7 +137,7 @@ consumers: [{username: ann, plugins: {key-auth: {key: "$env://ANN_KEY"}}}]`)
 
 func TestStored_WithheldRevisionIsNamed(t *testing.T) {
 	m := restoreUnchecked(t, `global_rules: [{id: g, plugins: {new-auth: {}}}]`)
-	m.says(cmdline.ExitTimeout, "would not be published", "snapshot", "inspect", "old.snap", "--compile")
+	m.says(cmdline.ExitTimeout, "would not be published", "backup", "inspect", "old.snap", "--compile")
 	m.write("fixed.yaml", `global_rules: [{id: g, plugins: {key-auth: {}}}]`)
 	m.says(0, "global_rule/g updated", "apply", "fixed.yaml", "--wait")
 }

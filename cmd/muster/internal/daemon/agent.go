@@ -20,6 +20,7 @@ import (
 	"github.com/musterhq/muster/extension/builtin"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/gctune"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/nodewatch"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
@@ -69,17 +70,19 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 	fl.StringVar(&cfg.OpsAddr, "ops-addr", "", "host:port for readiness and metrics, in plaintext and without authentication; empty disables it")
 	fl.StringVar(&f.manifestFile, "manifest-key-file", "", "PEM file of public keys; each revision must be signed with one of them")
 	f.add(a, cmd, "envoy")
-	settings := append(boundSettings(fl, map[string]string{"xds_addr": "addr"}),
+	settings := append(boundSettings(fl),
 		Setting{Key: envoyArgsKey, Help: "list of further arguments for Envoy; on the command line they follow --", bound: true})
-	configFlag(cmd, settings, &file, "")
+	configFlag(cmd, &file, "")
+	// An agent does not use the global flag of this name, so it would be ignored.
+	fl.Func("addr", "", func(string) error {
+		return errors.New("an agent's flag is --xds-addr; see " + manual.URL("CHANGELOG.md"))
+	})
+	_ = fl.MarkHidden("addr")
 	load := func(cmd *cobra.Command) ([]resolved, error) {
-		given := e.Envoy // two flags set each of these fields, and either wins over the file
 		values, err := loadIntoFlags(a, cmd, settings, file)
 		if err != nil {
 			return values, err
 		}
-		e.HTTPPort, e.HTTPSPort = cmp.Or(given.HTTPPort, e.HTTPPort), cmp.Or(given.HTTPSPort, e.HTTPSPort)
-		e.ListenAddress = cmp.Or(given.ListenAddress, e.ListenAddress)
 		e.args = values[len(values)-1].items
 		return values, cmp.Or(checkAgentAddr(cfg.Addr), e.complete(fl, cfg.OpsAddr), f.check(a, valuesOf(values)))
 	}

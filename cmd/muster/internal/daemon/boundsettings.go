@@ -13,19 +13,16 @@ import (
 const setFromFile = "set-from-file"
 
 // boundSettings makes a setting of each flag of an agent or gateway, whose flags are bound to variables and
-// shared with other commands. old has the earlier key of a key.
-func boundSettings(fl *pflag.FlagSet, old map[string]string) []Setting {
+// shared with other commands.
+func boundSettings(fl *pflag.FlagSet) []Setting {
 	var settings []Setting
 	fl.VisitAll(func(f *pflag.Flag) {
 		key := strings.ReplaceAll(f.Name, "-", "_")
-		s := Setting{Key: key, Help: f.Usage, Fallback: flagText(f), Old: old[key], Hidden: f.Hidden, bound: true}
+		s := Setting{Key: key, Help: f.Usage, Fallback: flagText(f), bound: true}
 		s.kind = map[string]settingKind{"bool": boolSetting, "duration": durationSetting, "int": numberSetting}[f.Value.Type()]
 		s.signed = true // the command checks the range
 		if key == "label" {
-			s.Key, s.Old, s.Help = labelsKey, key, "list of KEY=VALUE labels, by which steps of rollouts select the data plane (flag --label)"
-		}
-		if key == "servers_ca_file" || key == "servers_cert_file" || key == "servers_key_file" {
-			s.Old = "xds" + strings.TrimPrefix(key, "servers")
+			s.Key, s.Help = labelsKey, "list of KEY=VALUE labels, by which steps of rollouts select the data plane (flag --label)"
 		}
 		settings = append(settings, s)
 	})
@@ -40,24 +37,16 @@ func loadIntoFlags(a *cmdline.App, cmd *cobra.Command, settings []Setting, file 
 		return values, err
 	}
 	fl := cmd.Flags()
-	// Hidden flags set a part of what a listed flag sets, so they go first and must still hold at the end.
-	for _, hidden := range []bool{true, false} {
-		for i, r := range values {
-			s := settings[i]
-			if r.line == 0 || s.Hidden != hidden || s.Key == envoyArgsKey || (r.Value == "" && s.Fallback == "") {
-				continue
-			}
-			if err := fl.Lookup(s.flag()).Value.Set(r.Value); err != nil {
-				return values, withoutTokens("%s:%d: %s: %s", file, r.line, r.Key, err)
-			}
-			fl.Lookup(s.flag()).Changed = true
-			_ = fl.SetAnnotation(s.flag(), setFromFile, []string{file})
-		}
-	}
 	for i, r := range values {
-		if s := settings[i]; s.Hidden && r.line > 0 && r.Value != s.Fallback && flagText(fl.Lookup(s.flag())) != r.Value {
-			return values, cmdline.Usagef("%s:%d: %s contradicts http_addr or https_addr: remove it", file, r.line, r.Key)
+		s := settings[i]
+		if r.line == 0 || s.Key == envoyArgsKey || (r.Value == "" && s.Fallback == "") {
+			continue
 		}
+		if err := fl.Lookup(s.flag()).Value.Set(r.Value); err != nil {
+			return values, withoutTokens("%s:%d: %s: %s", file, r.line, r.Key, err)
+		}
+		fl.Lookup(s.flag()).Changed = true
+		_ = fl.SetAnnotation(s.flag(), setFromFile, []string{file})
 	}
 	return values, nil
 }

@@ -101,19 +101,14 @@ func configPrintCommand(a *cmdline.App, name string, cmd *cobra.Command) *cobra.
 			return err
 		}
 		var rows []resolved
-		for i, v := range values {
+		for _, v := range values {
 			if v.blank != nil {
 				a.Say("Warning: %s: %s has no value, so its default is used: %s", v.blank.place, v.Key, v.blank.fallback)
 			}
 			if v.Key == "join_token" && v.Value != "" {
 				v.Value = "***"
 			}
-			if !settings[i].Hidden || v.Source != "default" {
-				rows = append(rows, v)
-			}
-			if v.Key = settings[i].Old; v.Key != "" && name == "server" && a.Output != "table" {
-				rows = append(rows, v) // programs may look for it
-			}
+			rows = append(rows, v)
 		}
 		return a.Print(rows, func(t *cmdline.Table) {
 			t.Header("SETTING", "VALUE", "FROM")
@@ -128,9 +123,6 @@ func configPrintCommand(a *cmdline.App, name string, cmd *cobra.Command) *cobra.
 // writeTemplate writes a file in which each setting is a comment.
 func writeTemplate(w io.Writer, settings []Setting) {
 	for _, s := range settings {
-		if s.Hidden {
-			continue
-		}
 		if s.Section != "" {
 			fmt.Fprintf(w, "## %s\n\n", s.Section)
 		}

@@ -31,12 +31,6 @@ func sharedEnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
 	fl.BoolVar(&e.PerType, "per-type", false, "use one stream per type instead of ADS; updates are then unordered")
 	fl.Var(&listenFlag{address: &e.ListenAddress, port: &e.HTTPPort}, "http-addr", "HTTP listen address, such as :80; an IP address in it applies to all listeners without their own (default: the group's, normally :9080)")
 	fl.Var(&listenFlag{address: &e.ListenAddress, port: &e.HTTPSPort}, "https-addr", "HTTPS listen address, with the same IP address as --http-addr (default: the group's, normally :9443)")
-	fl.IntVar(&e.HTTPPort, "http-port", 0, "the port of --http-addr")
-	fl.IntVar(&e.HTTPSPort, "https-port", 0, "the port of --https-addr")
-	fl.StringVar(&e.ListenAddress, "listen-address", "", "the IP address of --http-addr and --https-addr")
-	for _, old := range []string{"http-port", "https-port", "listen-address"} {
-		_ = fl.MarkHidden(old)
-	}
 	fl.StringVar(&e.LogDir, "log-dir", "", "directory, as Envoy or its agent sees it, for the file-logger plugin's files (default stdout)")
 	LabelFlag(fl, &e.Labels)
 	fl.IntVar(&e.AdminPort, "admin-port", 9901, adminHelp+", on 127.0.0.1; 0 picks a free port")
@@ -77,10 +71,8 @@ func checkSharedEnvoyFlags(fl *pflag.FlagSet, e bootstrap.Envoy) error {
 			Try: "the same address in both; a listener in the group's settings can have its own",
 		}
 	}
-	for _, p := range []int{e.HTTPPort, e.HTTPSPort, e.AdminPort} {
-		if p < 0 || p > 65535 {
-			return cmdline.Usagef("port %d is not between 0 and 65535", p)
-		}
+	if e.AdminPort < 0 || e.AdminPort > 65535 {
+		return cmdline.Usagef("port %d is not between 0 and 65535", e.AdminPort)
 	}
 	if e.LogDir != "" && (!path.IsAbs(e.LogDir) || path.Clean(e.LogDir) != e.LogDir) {
 		return cmdline.Usagef("--log-dir %q must be an absolute path without .. or a trailing slash", e.LogDir)
@@ -105,10 +97,7 @@ func (f *listenFlag) Set(s string) error {
 	if _, notIP := netip.ParseAddr(host); err != nil || n < 1 || n > 65535 || (host != "" && notIP != nil) {
 		return errors.New("want :PORT or IP:PORT, with a port from 1 to 65535")
 	}
-	if host != "" || *f.address == f.host {
-		*f.address = host
-	}
-	f.host, *f.port, f.set = host, n, true
+	f.host, *f.address, *f.port, f.set = host, host, n, true
 	return nil
 }
 

@@ -72,11 +72,11 @@ gateway without losing a request; see muster gateway reload.`,
 	limits.add(fl)
 	LabelFlag(fl, &labels)
 	f.add(a, cmd, "gateway")
-	settings := boundSettings(fl, map[string]string{"data_dir": "cache_dir", "ops_addr": "status_addr"})
+	settings := boundSettings(fl)
 	for i, s := range settings {
 		settings[i].emptyDisables = s.Key == "http_addr" || s.Key == "https_addr" || s.Key == "ops_addr"
 	}
-	configFlag(cmd, settings, &file, "")
+	configFlag(cmd, &file, "")
 	successor := fl.Bool(handover.Flag, false, "take over from the gateway that has started this process")
 	_ = fl.MarkHidden(handover.Flag)
 	load := func(cmd *cobra.Command) ([]resolved, error) {

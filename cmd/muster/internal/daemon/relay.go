@@ -23,7 +23,7 @@ import (
 func RelaySettings() []Setting {
 	return append([]Setting{
 		{Section: "Relay", Key: "relay_id", Help: "the relay's stable name, which must be the ID of its certificate (default relay-HOSTNAME)"},
-		{Key: "servers", Old: "upstream", Help: ServersHelp + " (default: from join_token)"},
+		{Key: "servers", Help: ServersHelp + " (default: from join_token)"},
 		{Key: "join_token", Help: "join token, exchanged for an upstream and downstream certificate that is stored in data_dir and renewed"},
 		{Key: "spiffe_socket", Help: spiffeHelp + " for upstream and downstream"},
 		{Key: "groups", Help: "groups to serve, by id or name, separated by commas (default: all that match selector)"},
@@ -36,9 +36,9 @@ func RelaySettings() []Setting {
 		{Key: "xds_tls_client_ca_file", Help: "PEM CAs that data planes' certificates must chain to"},
 		{Key: "xds_connection_age", Help: "age of a connection at which its data plane is asked to reconnect; 0 is never", Fallback: "0s", kind: durationSetting},
 		{Key: "trust_domain", Help: "SPIFFE trust domain of data planes' certificates"},
-		{Section: "Upstream", Key: "servers_ca_file", Old: "upstream_ca_file", Help: "PEM CAs to trust for the upstream"},
-		{Key: "servers_cert_file", Old: "upstream_cert_file", Help: "PEM certificate of the relay, spiffe://DOMAIN/relay/ID"},
-		{Key: "servers_key_file", Old: "upstream_key_file", Help: "PEM key of the relay"},
+		{Section: "Upstream", Key: "servers_ca_file", Help: "PEM CAs to trust for the upstream"},
+		{Key: "servers_cert_file", Help: "PEM certificate of the relay, spiffe://DOMAIN/relay/ID"},
+		{Key: "servers_key_file", Help: "PEM key of the relay"},
 		{Key: "compression", Help: "ask the upstream to compress what it sends", Fallback: "true", kind: boolSetting},
 		{Key: "manifest_key_file", Help: "PEM file of public Ed25519 keys; each revision must be signed with one of them; empty disables verification"},
 		{Key: "cache_key_file", Help: "file with a key of 16 bytes or more that encrypts data_dir (or the key itself in MUSTER_CACHE_KEY)"},

@@ -77,7 +77,7 @@ func TestSettings_AllReachTheServer(t *testing.T) {
 func TestGivenSettings_ReadBackAsTheSameFlags(t *testing.T) {
 	a := &cmdline.App{Env: cmdline.Env{Dir: t.TempDir(), LookupEnv: func(string) (string, bool) { return "", false }}}
 	cmd, settings := Command(a, "agent")
-	err := cmd.ParseFlags(strings.Fields("-g edge --servers a --servers b --label x=1 --xds-ca-file ca.pem --http-addr :80 --sotw -- -l a,b"))
+	err := cmd.ParseFlags(strings.Fields("-g edge --servers a --servers b --label x=1 --servers-ca-file ca.pem --http-addr :80 --sotw -- -l a,b"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,8 +94,8 @@ func TestGivenSettings_ReadBackAsTheSameFlags(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := fmt.Sprint(values[len(values)-1].items, cmd.Flag("servers").Value, cmd.Flag("http-port").Value, cmd.Flag("label").Value, cmd.Flag("sotw").Value)
-	if want := "[-l a,b] [a,b] 80 x=1 true"; got != want {
+	got := fmt.Sprint(values[len(values)-1].items, cmd.Flag("servers").Value, cmd.Flag("http-addr").Value, cmd.Flag("label").Value, cmd.Flag("sotw").Value)
+	if want := "[-l a,b] [a,b] :80 x=1 true"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

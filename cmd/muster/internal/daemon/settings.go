@@ -30,10 +30,6 @@ type Setting struct {
 	emptyDisables bool
 	// Section is the heading in --help above this setting and the following ones.
 	Section string
-	// Old is an earlier key, which still works in all three places.
-	Old string
-	// Hidden settings work, but are not listed.
-	Hidden bool
 	// bound: the setting is made of a flag of an agent or gateway. See boundSettings.
 	bound bool
 }
@@ -72,24 +68,14 @@ func (s Setting) env() string {
 }
 
 // fromEnv returns the value and the name of the setting's variable; the name is empty if it is not set.
-func (s Setting) fromEnv(env cmdline.Env) (value, name string, err error) {
+func (s Setting) fromEnv(env cmdline.Env) (value, name string) {
 	if s.env() == "" {
-		return "", "", nil
+		return "", ""
 	}
 	if v, ok := env.LookupEnv(s.env()); ok && (v != "" || !s.bound) {
-		value, name = v, s.env()
+		return v, s.env()
 	}
-	if s.Old == "" {
-		return value, name, nil
-	}
-	old := "MUSTER_" + strings.ToUpper(s.Old)
-	switch v, ok := env.LookupEnv(old); {
-	case ok && value == "":
-		return v, old, nil
-	case v != "" && v != value:
-		err = cmdline.Usagef("%s is the old name of %s, and they differ: unset it", old, name)
-	}
-	return value, name, err
+	return "", ""
 }
 
 // check refuses a value that does not fit the setting's kind.
@@ -187,19 +173,14 @@ func settingFlags(cmd *cobra.Command, settings []Setting, file *string) {
 		}
 		cmd.Flags().Var(&settingFlag{value: s.Fallback, kind: s.kind}, s.flag(), help)
 	}
-	configFlag(cmd, settings, file, " (env MUSTER_CONFIG)")
+	configFlag(cmd, file, " (env MUSTER_CONFIG)")
 	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return usageBySection(cmd, settings) })
 }
 
-// configFlag adds --config, and the old names of the settings' flags.
-func configFlag(cmd *cobra.Command, settings []Setting, file *string, note string) {
+// configFlag adds --config.
+func configFlag(cmd *cobra.Command, file *string, note string) {
 	cmd.Flags().StringVar(file, "config", "", "YAML `file` of settings, whose keys are the flags with underscores"+note)
 	_ = cmd.MarkFlagFilename("config", "yaml", "yml")
-	for _, s := range settings {
-		if s.Old != "" && dashed(s.Old) != s.flag() {
-			cmdline.OldFlag(cmd.Flags(), dashed(s.Old), s.flag())
-		}
-	}
 }
 
 // settingFlag holds a flag's text; resolve checks it, like the values from the file and the environment.
@@ -286,9 +267,8 @@ func resolve(env cmdline.Env, cmd *cobra.Command, settings []Setting, file strin
 		if !ok {
 			r = resolved{Key: s.Key, Value: s.Fallback, Source: "default"}
 		}
-		v, name, conflict := s.fromEnv(env)
-		err = cmp.Or(err, conflict)
-		if name != "" {
+		err = cmp.Or(err, refuseRemovedVariable(env, s.env()))
+		if v, name := s.fromEnv(env); name != "" {
 			r = resolved{Key: s.Key, Value: v, Source: name}
 		}
 		if given, ok := s.given(cmd.Flags()); ok {
@@ -343,16 +323,12 @@ func readSettings(env cmdline.Env, file string, settings []Setting, help string)
 		if s.Key == envoyArgsKey {
 			r.items = resource.SettingItems(data, s.Key)
 		}
-		other, set := values[s.Key]
-		if set && s.Old != "" && other.Value != r.Value {
-			err = cmp.Or(err, cmdline.Usagef("%s:%d: %s is the old name of %s, and they differ: remove it", file, given.Line, s.Old, s.Key))
-		}
-		if !set || s.Key == given.Key {
-			values[s.Key] = r
-		}
+		values[s.Key] = r
 	}
 	for _, given := range resource.NullSettings(data) {
-		if i := indexOfKey(settings, given.Key); i >= 0 && values[settings[i].Key].line == 0 {
+		if i := indexOfKey(settings, given.Key); i < 0 {
+			err = cmp.Or(err, unknownSetting(file, given, settings, help))
+		} else if values[given.Key].line == 0 {
 			s := settings[i]
 			values[s.Key] = resolved{Key: s.Key, Value: s.Fallback, Source: "default", blank: s.blankAt(fmt.Sprintf("%s:%d", file, given.Line))}
 		}
@@ -360,22 +336,19 @@ func readSettings(env cmdline.Env, file string, settings []Setting, help string)
 	return values, err
 }
 
-// indexOfKey returns the index of the setting that has or had a key; -1 if there is none.
+// indexOfKey returns the index of the setting with a key; -1 if there is none.
 func indexOfKey(settings []Setting, key string) int {
-	key = cmdline.NewName(key)
-	return slices.IndexFunc(settings, func(s Setting) bool { return s.Key == key || (s.Old == key && key != "") })
+	return slices.IndexFunc(settings, func(s Setting) bool { return s.Key == key })
 }
 
 func unknownSetting(file string, given resource.Setting, settings []Setting, help string) error {
 	var keys []string
 	for _, s := range settings {
-		if !s.Hidden {
-			keys = append(keys, s.Key)
-		}
+		keys = append(keys, s.Key)
 	}
 	hint := ""
 	if near := resource.Nearest(given.Key, keys); near != "" {
 		hint = fmt.Sprintf(" (did you mean %q?)", near)
 	}
-	return &cmdline.UsageError{Err: withoutTokens("%s:%d: unknown setting %q%s", file, given.Line, given.Key, hint), Try: help}
+	return &cmdline.UsageError{Err: withoutTokens("%s:%d: unknown setting %q%s", file, given.Line, given.Key, hint), Try: cmdline.OrChangelog(help, "setting")}
 }

@@ -69,6 +69,9 @@ func (h StoreFlags) open(a *cmdline.App, keys []ed25519.PublicKey, writes, insec
 	if err != nil {
 		return nil, err
 	}
+	if err := refuseRemovedVariable(a.Env, storeKeyEnv); err != nil {
+		return nil, err
+	}
 	key, err := readKey(a.Env, h.keyFile, storeKeyEnv, "the fallback store")
 	if err != nil {
 		return nil, err
