@@ -130,7 +130,7 @@ func (c *control) sayGoodbye() {
 
 // begin starts a new stream, on which everything is reported again.
 func (r *reporter) begin() {
-	r.fleet.SetUpstreamWaiting(false)
+	r.fleet.SetUpstreamWaiting(nil)
 	*r = reporter{id: r.id, version: r.version, agent: r.agent, loopback: r.loopback, fleet: r.fleet, groups: r.groups, tls: r.tls, goodbye: r.goodbye, failing: r.failing, health: r.health}
 }
 
@@ -138,7 +138,7 @@ func (r *reporter) begin() {
 func (r *reporter) answered(resp *musterv1.AttendResponse) {
 	r.fleet.ReportSingly(resp.GetUnknown())
 	r.urgent = resp.GetUrgent()
-	r.fleet.SetUpstreamWaitingFor(resp.GetUrgentGroups(), r.urgent) // the relays below
+	r.fleet.SetUpstreamWaiting(resp.GetUrgentGroups()) // the relays below
 	if r.pending && resp.GetReceived() == r.number {
 		r.pending, r.since = false, r.until
 		if r.stopped && !r.more {

@@ -18,8 +18,8 @@ const (
 	settled = waitTime + 2*interval
 )
 
-// atLevel7 runs a test once the service a has the node one.
-func atLevel7(t *testing.T, registryType string, test func(s *site, w *Watcher, f *follower)) {
+// withRules runs a test once the service a has the node one.
+func withRules(t *testing.T, registryType string, test func(s *site, w *Watcher, f *follower)) {
 	t.Helper()
 	inSite(t, func(s *site) {
 		s.registryType, s.rules, s.index = registryType, discovery.Rules{BelieveEmpty: true}, 100
@@ -43,7 +43,7 @@ func (s *site) awaitPoll() {
 }
 
 func TestEmpty_AHealthyConsulIsBelievedAtOnce(t *testing.T) {
-	atLevel7(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
+	withRules(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
 		s.set(response{})
 		f.wantAfter(time.Second/10, "")
 		s.wantFailing(w, "consul:a "+removed)
@@ -56,7 +56,7 @@ func TestEmpty_AHealthyConsulIsBelievedAtOnce(t *testing.T) {
 }
 
 func TestEmpty_OthersAreBelievedAfterThreePollsInARow(t *testing.T) {
-	atLevel7(t, discovery.Eureka, func(s *site, w *Watcher, f *follower) {
+	withRules(t, discovery.Eureka, func(s *site, w *Watcher, f *follower) {
 		for range 2 {
 			s.set(lists(one))
 			s.awaitPoll()
@@ -108,7 +108,7 @@ func TestEmpty_ASignOfTroubleKeepsTheNodesForFiveMinutes(t *testing.T) {
 		"the other server fails":        {discovery.Eureka, func(s *site) { s.set(response{}, down(s)) }, doubtFailure},
 	} {
 		t.Run(name, func(t *testing.T) {
-			atLevel7(t, c.registryType, func(s *site, w *Watcher, f *follower) {
+			withRules(t, c.registryType, func(s *site, w *Watcher, f *follower) {
 				c.trouble(s)
 				f.wantAfter(settled, one)
 				emptyWith(func(s *site) { s.index, s.blind, s.tokenErr = 1000, false, nil })(s) // the sign outlasts its cause
@@ -126,7 +126,7 @@ func TestEmpty_ASignOfTroubleKeepsTheNodesForFiveMinutes(t *testing.T) {
 }
 
 func TestEmpty_AFailureThatOnlyAnotherQueryMetIsASign(t *testing.T) {
-	atLevel7(t, discovery.Eureka, func(s *site, w *Watcher, f *follower) {
+	withRules(t, discovery.Eureka, func(s *site, w *Watcher, f *follower) {
 		s.awaitPoll()
 		source, other := w.sources[discovery.Eureka], discovery.Query{Type: discovery.Eureka, Service: "b"}
 		for _, err := range []error{nil, s.refused, nil} {
@@ -139,7 +139,7 @@ func TestEmpty_AFailureThatOnlyAnotherQueryMetIsASign(t *testing.T) {
 }
 
 func TestEmpty_IsBelievedOfTheSecondServerOnceThatHasListedNodes(t *testing.T) {
-	atLevel7(t, discovery.Consul, func(s *site, _ *Watcher, f *follower) {
+	withRules(t, discovery.Consul, func(s *site, _ *Watcher, f *follower) {
 		s.set(response{err: s.refused}, lists(two))
 		f.wantAfter(settled, two)
 		s.set(response{err: s.refused}, response{})
@@ -148,7 +148,7 @@ func TestEmpty_IsBelievedOfTheSecondServerOnceThatHasListedNodes(t *testing.T) {
 }
 
 func TestEmpty_IsNotBelievedWhileAnotherServerListsNodes(t *testing.T) {
-	atLevel7(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
+	withRules(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
 		s.set(response{}, lists(one))
 		f.wantAfter(time.Hour, one)
 		s.wantFailing(w)
@@ -184,7 +184,7 @@ func TestEmpty_AfterARestartOfTheDataPlane(t *testing.T) {
 }
 
 func TestEmpty_TheClusterThatWasOpenedLastHasTheRules(t *testing.T) {
-	atLevel7(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
+	withRules(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
 		s.rules = discovery.Rules{}
 		s.open(w, "a")
 		s.set(response{})
@@ -203,7 +203,7 @@ func TestEmpty_TheClusterThatWasOpenedLastHasTheRules(t *testing.T) {
 }
 
 func TestEmpty_TwoGroupsKeepTheirOwnRules(t *testing.T) {
-	atLevel7(t, discovery.Consul, func(s *site, _ *Watcher, raised *follower) {
+	withRules(t, discovery.Consul, func(s *site, _ *Watcher, raised *follower) {
 		s.rules = discovery.Rules{}
 		w, _ := s.start()
 		older := s.follow(w, "a", false)
@@ -215,7 +215,7 @@ func TestEmpty_TwoGroupsKeepTheirOwnRules(t *testing.T) {
 }
 
 func TestEmpty_AThousandServicesCheckTheTokenOnceEach(t *testing.T) {
-	atLevel7(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
+	withRules(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
 		all := []*follower{f}
 		for i := range 999 {
 			all = append(all, s.follow(w, strconv.Itoa(i), false))

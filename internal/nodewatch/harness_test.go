@@ -45,7 +45,7 @@ type response struct {
 
 func lists(nodes ...string) response { return response{nodes: nodes} }
 
-// site is a registry of two servers, and a disk. It is a Consul in a group of level 6, unless a test says otherwise.
+// site is a registry of two servers, and a disk. It is a Consul whose clusters have no rules, unless a test says otherwise.
 type site struct {
 	*testing.T
 	registriesFile string

@@ -15,7 +15,7 @@ func TestDecode(t *testing.T) {
 		"an ignored field":        {Encode(object{"host": "a", "note": 1}), ""},
 		"an unknown field":        {Encode(object{"host": "a", "deny": true}), `"deny"`},
 		"an unknown nested field": {Encode(object{"host": "a", "tls": object{"pin": "x"}}), `"tls.pin"`},
-		"from a level 2 server":   {[]byte(`{"host": "a", "written_by_a_user": true}`), ""},
+		"from a cache of 0.2":     {[]byte(`{"host": "a", "written_by_a_user": true}`), ""},
 	} {
 		var first struct{ Host string }
 		var second struct{ TLS struct{ Verify bool } }

@@ -114,8 +114,8 @@ func (a entry) compare(b entry) int {
 	return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(length(b), length(a)), strings.Compare(a.parameters, b.parameters), cmp.Compare(a.index, b.index))
 }
 
-// Above returns the next higher priority, or the same at the end of its width: a step must not raise the feature
-// level that a route needs.
+// Above returns the next higher priority, or the same at the end of its width: a step must not turn a priority
+// that fits into 32 bits into one that does not.
 func Above(priority int64) int64 {
 	if priority == math.MaxInt32 || priority == math.MaxInt64 {
 		return priority

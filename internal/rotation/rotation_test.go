@@ -26,7 +26,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// newCA returns a CA. A limited one has a path length of 0, like those of level 2.
+// newCA returns a CA. A limited one has a path length of 0, like those that 0.2 created.
 func newCA(domain string, limited bool) record {
 	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	template := &x509.Certificate{

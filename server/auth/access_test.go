@@ -184,7 +184,6 @@ AcmeService/RenewAcmeName         editor editor
 AcmeService/ExportAcmeSsls        admin  -
 AcmeService/ResetAcmeAccount      admin  -
 AcmeService/ForgetAcmeRecords     admin  -
-LevelService/PreviewLevel         viewer viewer
 TopService/GetTraffic             viewer viewer
 `
 

@@ -119,8 +119,6 @@ var needs = map[string]need{
 	"/muster.v1.AcmeService/ResetAcmeAccount":  {inAll, Action{Write, kindIssuer}},
 	"/muster.v1.AcmeService/ForgetAcmeRecords": {inAll, Action{Delete, kindIssuer}},
 
-	"/muster.v1.LevelService/PreviewLevel": {inGroup, Action{Read, KindAny}},
-
 	"/muster.v1.TopService/GetTraffic": {inGroup, Action{Read, KindAny}},
 
 	"/muster.v1.DoctorService/Diagnose":     {inAny, Action{Read, KindDataPlane}},

@@ -206,7 +206,7 @@ func TestReport_BatchesGiveTheSameStatusAsSingleReports(t *testing.T) {
 			simulate := func(batches func() bool) *simulation {
 				return &simulation{network: newNetwork(t, batches), rand: rand.New(rand.NewPCG(seed, 1)), halfOpen: seed%3 == 0, revision: 1, acked: map[string]uint64{}}
 			}
-			// With odd seeds, some receivers are of an older release.
+			// With odd seeds, some reports have no batches.
 			mix := rand.New(rand.NewPCG(seed, 2))
 			got, want := simulate(func() bool { return seed%2 == 0 || mix.IntN(3) > 0 }), simulate(func() bool { return false })
 			for step := range 500 {

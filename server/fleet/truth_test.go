@@ -30,7 +30,7 @@ type site struct {
 func newSite(t *testing.T, seed uint64) *site {
 	t.Helper()
 	s := &site{rand: rand.New(rand.NewPCG(seed, 3)), version: rev(1)}
-	s.batches = func() bool { return seed%2 == 0 || s.rand.IntN(3) > 0 } // else a receiver of an older release
+	s.batches = func() bool { return seed%2 == 0 || s.rand.IntN(3) > 0 } // else like an agent's report
 	s.network = newNetwork(t, s.batches)
 	s.links = append(s.links, &uplink{from: s.follower, to: s.server, peer: true, batches: s.batches()})
 	return s

@@ -62,9 +62,8 @@ func (e *NotReachedError) Unwrap() error { return e.cause }
 type waits struct {
 	mu   sync.Mutex
 	here map[string]int // calls of Wait, by group
-	// upstream says that somebody waits at a relay's upstream: in upstreamGroups, or in unknown groups if that is empty.
-	upstream       bool
-	upstreamGroups []string
+	// upstream has the groups in which somebody waits at a relay's upstream.
+	upstream []string
 }
 
 func (w *waits) add(groupID string, n int) {
@@ -76,32 +75,23 @@ func (w *waits) add(groupID string, n int) {
 }
 
 // Waiting reports whether a call of Wait is under way, here or at a relay's upstream.
-func (r *Registry) Waiting() bool {
-	_, waiting := r.WaitingFor()
-	return waiting
-}
+func (r *Registry) Waiting() bool { return len(r.WaitingFor()) > 0 }
 
-// WaitingFor is Waiting with the groups of those calls, in order. It returns none if they are not all known.
-func (r *Registry) WaitingFor() (groups []string, waiting bool) {
+// WaitingFor returns the groups of those calls, in order.
+func (r *Registry) WaitingFor() []string {
 	w := &r.waits
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.upstream && len(w.upstreamGroups) == 0 {
-		return nil, true
-	}
-	groups = slices.AppendSeq(slices.Clone(w.upstreamGroups), maps.Keys(w.here))
+	groups := slices.AppendSeq(slices.Clone(w.upstream), maps.Keys(w.here))
 	slices.Sort(groups)
-	return slices.Compact(groups), len(groups) > 0
+	return slices.Compact(groups)
 }
 
-// SetUpstreamWaiting records, at a relay, whether somebody waits at its upstream.
-func (r *Registry) SetUpstreamWaiting(is bool) { r.SetUpstreamWaitingFor(nil, is) }
-
-// SetUpstreamWaitingFor is SetUpstreamWaiting with the result of the upstream's WaitingFor.
-func (r *Registry) SetUpstreamWaitingFor(groups []string, waiting bool) {
+// SetUpstreamWaiting records, at a relay, the result of its upstream's WaitingFor.
+func (r *Registry) SetUpstreamWaiting(groups []string) {
 	r.waits.mu.Lock()
 	defer r.waits.mu.Unlock()
-	r.waits.upstream, r.waits.upstreamGroups = waiting, groups
+	r.waits.upstream = groups
 }
 
 // Wait returns nil once enough data planes acknowledged the version. progress

@@ -27,8 +27,7 @@ type news struct {
 	route   *musterv1.RelayRoute
 	revoked *revoked.List
 	watches map[string]*musterv1.TrafficWatch
-	// urgent says that somebody waits for acknowledgements: in the groups of waited, or in unknown ones if that is empty.
-	urgent bool
+	// waited has the groups in which somebody waits for acknowledgements.
 	waited []string
 	// outdated is closed when there is newer news.
 	outdated chan struct{}
@@ -36,7 +35,7 @@ type news struct {
 
 func (n *news) equal(o *news) bool {
 	return n.offer == o.offer && n.known == o.known && (n.refusal == nil) == (o.refusal == nil) && proto.Equal(n.route, o.route) &&
-		n.revoked == o.revoked && maps.Equal(n.watches, o.watches) && n.urgent == o.urgent && slices.Equal(n.waited, o.waited)
+		n.revoked == o.revoked && maps.Equal(n.watches, o.watches) && slices.Equal(n.waited, o.waited)
 }
 
 // newsFeed checks for news once for all streams, while there are any. A write that changes none wakes no stream.
@@ -120,7 +119,7 @@ func (f *newsFeed) check() *news {
 	} else if status.Code(err) == codes.FailedPrecondition {
 		next.refusal = err
 	}
-	next.waited, next.urgent = f.cfg.Fleet.WaitingFor()
+	next.waited = f.cfg.Fleet.WaitingFor()
 	if f.cfg.Revoked != nil {
 		next.revoked = f.cfg.Revoked()
 	}

@@ -149,7 +149,7 @@ func TestAttend_HurriesOnlyTheRelaysOfAGroup(t *testing.T) {
 		cancel()
 		synctest.Wait()
 		expect("after it", "[]", "", "[]")
-		s.cfg.Fleet.SetUpstreamWaiting(true)
-		expect("when an older upstream waits", "[urgent:]", "[urgent:]", "[urgent:]")
+		s.cfg.Fleet.SetUpstreamWaiting([]string{"a"})
+		expect("when the upstream waits", "[urgent:a]", "", "[urgent:a]")
 	})
 }

@@ -175,7 +175,6 @@ type control struct {
 
 	// As last sent.
 	sentGroups *grouplist.Offer
-	urgent     bool
 	waited     []string
 	route      *musterv1.RelayRoute
 	revoked    *revoked.List
@@ -312,7 +311,8 @@ func (c *control) send(received uint64) error {
 	}
 	resp := &musterv1.AttendResponse{Received: received}
 	announceReportForms(resp)
-	resp.UrgentGroups, resp.Urgent = c.waitedFor()
+	resp.UrgentGroups = c.waitedFor()
+	resp.Urgent = len(resp.UrgentGroups) > 0
 	resp.Unknown, c.unknown = c.unknown, nil
 	resp.Newer, c.newer = c.newer, nil
 	if !proto.Equal(c.news.route, c.route) {
@@ -325,21 +325,21 @@ func (c *control) send(received uint64) error {
 	resp.Revocations = c.revocations(resp.Groups != nil)
 	resp.TrafficWatches = c.renewedWatches()
 	if resp.Groups == nil && resp.Route == nil && resp.Revocations == nil && resp.TrafficWatches == nil && received == 0 &&
-		resp.Urgent == c.urgent && slices.Equal(resp.UrgentGroups, c.waited) {
+		slices.Equal(resp.UrgentGroups, c.waited) {
 		return nil
 	}
-	c.urgent, c.waited = resp.Urgent, resp.UrgentGroups
+	c.waited = resp.UrgentGroups
 	return c.stream.Send(resp)
 }
 
-// waitedFor returns whether somebody may wait for the relay's data planes, and in which groups if that is known.
-func (c *control) waitedFor() (groups []string, urgent bool) {
+// waitedFor returns the groups in which somebody may wait for the relay's data planes.
+func (c *control) waitedFor() (groups []string) {
 	for _, id := range c.news.waited {
 		if _, serves := c.reported[id]; serves && c.allowed(id) || c.groups.Served.Get(id) != nil {
 			groups = append(groups, id)
 		}
 	}
-	return groups, len(groups) > 0 || c.news.urgent && len(c.news.waited) == 0
+	return groups
 }
 
 // renewedWatches returns the watches of the relay's groups that it has not been sent. An agent gets them only if

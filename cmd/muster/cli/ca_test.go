@@ -21,7 +21,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// limitedCA writes a CA with a path length of 0, as servers of level 2 create it, and returns the
+// limitedCA writes a CA with a path length of 0, as servers of 0.2 created it, and returns the
 // flags of a server that uses it.
 func (m *machine) limitedCA() []string {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -11,7 +11,7 @@ func TestSums_CausesAreBoundedAndNeverExceedTheErrors(t *testing.T) {
 	add := func(errors uint64, counts ...*musterv1.ErrorCount) {
 		sums.Add(&musterv1.WatchedTraffic{Routes: []*musterv1.WatchedRoute{{Route: "r", Errors: errors, Latency: []uint64{errors}, ErrorCounts: counts}}})
 	}
-	add(7) // of an older program
+	add(7) // without causes
 	add(5, &musterv1.ErrorCount{Status: 503, Requests: 1 << 60}, &musterv1.ErrorCount{Status: 504, Requests: 1})
 	for status := range uint32(1000) {
 		add(1, &musterv1.ErrorCount{Status: 1000 + status, Requests: 1})
