@@ -143,11 +143,20 @@ func TestSync_OutlastsRevisionsOfSecrets(t *testing.T) {
 	server := &overtakenAdmin{deliveries: 12}
 	ln, srv := listen(t), grpc.NewServer()
 	musterv1.RegisterAdminServiceServer(srv, server)
+	musterv1.RegisterRolloutServiceServer(srv, noRollout{})
 	serve(t, ln, srv)
 	resp, err := dial(t, ln.Addr().String()).Sync(t.Context(), "edge", objects(t, "consumers: [{username: ours}]"), client.Options{})
 	if err != nil || resp.GetRevision() != 14 {
 		t.Errorf("%v, %v", resp, err)
 	}
+}
+
+type noRollout struct {
+	musterv1.UnimplementedRolloutServiceServer
+}
+
+func (noRollout) GetRollout(context.Context, *musterv1.GetRolloutRequest) (*musterv1.GetRolloutResponse, error) {
+	return &musterv1.GetRolloutResponse{}, nil
 }
 
 // overtakenAdmin has an empty group, to which the servers deliver a secret just before each of the first commits.

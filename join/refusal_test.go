@@ -356,6 +356,7 @@ type joinServer struct {
 func (s joinServer) Join(_ context.Context, req *musterv1.JoinRequest) (*musterv1.JoinResponse, error) {
 	key := must(x509.ParseCertificateRequest(req.GetSigningRequest())).PublicKey
 	resp := &musterv1.JoinResponse{Certificate: must(s.ca.Issue(Subject{Role: req.GetRole(), ID: req.GetId()}, key, time.Now(), time.Hour)), Authorities: s.ca.PEM()}
+	resp.Cluster = &musterv1.ClusterInfo{AuthoritiesVersion: s.ca.record.GetVersion(), AuthoritiesProof: must(s.ca.Proof())}
 	return resp, s.change(resp)
 }
 

@@ -93,6 +93,7 @@ func TestReporter_CollectsLongerForAWaitWithManyDataPlanes(t *testing.T) {
 		for i := len(r.streams); i < planes; i++ {
 			r.fleet.Connected(&xds.Stream{ID: uint64(i + 1), Group: "g", Node: fmt.Sprint("dp-", i)})
 		}
+		r.groups.published.requireWhole() // as for any new group
 		r.answered(&musterv1.AttendResponse{Urgent: true, Received: r.next().GetNumber()})
 		before := r.now
 		r.next()

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/testcert"
 	"github.com/musterhq/muster/internal/testwait"
@@ -45,7 +46,8 @@ func firstNames(t *testing.T, addr string, node *corev3.Node, typeURL string) (n
 // serverAndRelay returns the xDS addresses of a server and its relay, once both serve a revision of group g.
 func serverAndRelay(t *testing.T, c *centre, revision uint64) map[string]string {
 	r := newRelay(t, "r", []string{c.addr()})
-	testwait.Until(t, "the relay serves the revision", newPlane(t, "probe", "g", []string{r.addr()}).at(revision))
+	probe := newPlane(t, "probe", "g", []string{r.addr()}, func(cfg *dataplane.Config) { cfg.UserAgentName = wire.GatewayAgent })
+	testwait.Until(t, "the relay serves the revision", probe.at(revision))
 	return map[string]string{"server": c.addr(), "relay": r.addr()}
 }
 

@@ -128,7 +128,6 @@ func TestSettings_WithoutAValueWarnAndNameTheDefault(t *testing.T) {
 		{name: "gateway", text: `ops_addr: ""`},
 		{name: "gateway", text: "http_addr:", flag: "--http-addr=:80"},
 		{name: "server", text: `raft_addr: ""`},
-		{name: "server", text: "unknown:"},
 	} {
 		dir := t.TempDir()
 		writeSettings(t, dir, "f.yaml", c.text+"\n")

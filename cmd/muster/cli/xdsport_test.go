@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	releases "github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -25,7 +26,7 @@ func (s *slowServer) GetServerInfo(ctx context.Context, _ *musterv1.GetServerInf
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return &musterv1.GetServerInfoResponse{Xds: &musterv1.XDSPort{Address: "127.0.0.1:8501", Tls: true}}, nil
+	return &musterv1.GetServerInfoResponse{Level: uint32(releases.Current), Xds: &musterv1.XDSPort{Address: "127.0.0.1:8501", Tls: true}}, nil
 }
 
 func (*slowServer) CreateJoinToken(_ context.Context, req *musterv1.CreateJoinTokenRequest) (*musterv1.CreateJoinTokenResponse, error) {
