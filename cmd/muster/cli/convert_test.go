@@ -21,7 +21,7 @@ func TestConvert_TooLargeForOneGroupClosesNothing(t *testing.T) {
 	}
 	m := newMachine(t)
 	m.must(os.WriteFile(filepath.Join(m.dir, "kong.yaml"), []byte(b.String()), 0o600))
-	code, _, stderr := run(t, m.dir, m.vars, "convert", "kong.yaml", "-o", "muster.yaml")
+	code, _, stderr := run(t, m.dir, m.vars, "convert", "kong.yaml", "--output-file", "muster.yaml")
 	if code != 0 || !strings.Contains(stderr, "the output is too large for one group") || !strings.Contains(stderr, "601 exact, 0 changed, 0 closed; 1 note") {
 		t.Errorf("exit code %d:\n%.2000s", code, stderr)
 	}
