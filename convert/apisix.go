@@ -54,7 +54,7 @@ func (k *kubernetes) apisixRule(s *kubeService, m *manifest, rule *value) {
 		Name: rule.get("name").text(), Uris: match.get("paths").texts(), Hosts: match.get("hosts").texts(),
 		Methods: match.get("methods").texts(), RemoteAddrs: match.get("remoteAddrs").texts(), Plugins: plugins{},
 	}}
-	k.prioritize(r, 0, rule.get("priority").integer())
+	prioritize(r, 0, rule.get("priority").integer())
 	if rule.get("websocket").is(false) {
 		r.EnableWebsocket = proto.Bool(true)
 	}

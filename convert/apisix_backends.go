@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -29,7 +28,7 @@ type weightedUpstream struct {
 }
 
 // merge returns one upstream for backends that differ only in their one node, else nil.
-func merge(backends []weightedUpstream, usualWeight float64) *musterv1.Upstream {
+func merge(backends []weightedUpstream) *musterv1.Upstream {
 	var up *musterv1.Upstream
 	var nodes []*musterv1.Node
 	var weights []*value
@@ -44,7 +43,7 @@ func merge(backends []weightedUpstream, usualWeight float64) *musterv1.Upstream 
 		}
 	}
 	if up != nil {
-		up.Nodes = weighted(nodes, weights, usualWeight)
+		up.Nodes = weighted(nodes, weights, 1)
 	}
 	return up
 }
@@ -113,11 +112,6 @@ func (k *kubernetes) apisixBackends(s *kubeService, r *kubeRoute, m *manifest, r
 		r.Upstream = &musterv1.Upstream{}
 	case len(backends) == 1 || r.own("traffic-split") != nil: // which replaces the weights in APISIX too
 		r.Upstream = backends[0].Upstream
-	case !k.has(level.SeparateBackends) && merge(backends, apisixWeight) != nil:
-		r.Upstream = merge(backends, apisixWeight)
-		if used := slices.DeleteFunc(slices.Clone(r.Upstream.Nodes), func(n *musterv1.Node) bool { return n.Weight != nil && *n.Weight == 0 }); len(used) > 1 {
-			k.warn(rule, "its backends take over each other's requests; from feature "+level.SeparateBackends.String()+" each keeps its share, as in APISIX", "")
-		}
 	default:
 		var config map[string]any
 		if r.Upstream, config = s.splitTraffic(backends, apisixWeight); config != nil {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -89,7 +88,7 @@ func (k *kubernetes) routeBackend(kind, namespace, service, portName, appProtoco
 	if kind == "GRPCRoute" || appProtocol == "kubernetes.io/h2c" { // HTTP/2
 		up.Scheme = strings.Replace(cmp.Or(up.Scheme, "http"), "http", "grpc", 1)
 	}
-	if up.GetTimeout().GetConnect() == 0 && k.has(level.RouteConnectTimeouts) {
+	if up.GetTimeout().GetConnect() == 0 {
 		up.Timeout = cmp.Or(up.Timeout, &musterv1.Timeout{Send: usualTimeout, Read: usualTimeout})
 		up.Timeout.Connect = connectTimeout
 	}
@@ -160,23 +159,15 @@ func (k *kubernetes) applyRulePolicies(r *kubeRoute, m *manifest, rule string) {
 		}
 	}
 	const span, before, behind = 500_000_000, 1_000_000, -600_000_000
-	reach := int64(span)
-	if k.has(level.WidePriorities) {
-		reach = math.MaxInt64
-	}
 	if usual, priority := exact<<31+longest<<23+2048, k.applyRoutePolicies(r, policies).integer(); priority > usual {
-		k.prioritize(r, before, min(priority-usual, reach))
+		prioritize(r, before, priority-usual)
 	} else {
-		k.prioritize(r, behind, max(-span, min(priority, span)))
+		prioritize(r, behind, max(-span, min(priority, span)))
 	}
 }
 
-// prioritize gives a route the priority base+offset, or the nearest that the group allows. Negative ones keep to 32 bits:
-// the controller's own last routes must come after them, and must not keep a group's level from being lowered.
-func (k *kubernetes) prioritize(r *kubeRoute, base, offset int64) {
-	priority := base + max(math.MinInt32-base, min(offset, math.MaxInt64-max(base, 0)))
-	if !k.has(level.WidePriorities) {
-		priority = level.Oldest.NearestPriority(priority)
-	}
-	setPriority(r.Route, priority)
+// prioritize gives a route the priority base+offset, or the nearest possible one. Negative ones keep to 32 bits:
+// the controller's own last routes must come after them.
+func prioritize(r *kubeRoute, base, offset int64) {
+	setPriority(r.Route, base+max(math.MinInt32-base, min(offset, math.MaxInt64-max(base, 0))))
 }

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/closed"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -40,11 +39,7 @@ type Cluster struct {
 	// Class is the name of the objects' IngressClass, and Proxy the GatewayProxy of that or of their Gateway, if any.
 	Class string
 	Proxy File
-	// Level is the feature level of the group, 0 for the newest.
-	Level uint32
 }
-
-func (c Cluster) has(f level.Feature) bool { return c.Level == 0 || level.Level(c.Level).Has(f) }
 
 // ForAPISIX reports whether the paths of an Ingress with these annotations match as with APISIX's controller.
 func (c Cluster) ForAPISIX(annotations map[string]string) bool {
@@ -52,7 +47,7 @@ func (c Cluster) ForAPISIX(annotations map[string]string) bool {
 }
 
 func (c Cluster) forAPISIX(hasNginxAnnotations bool) bool {
-	return c.has(level.APISIXIngressPaths) && (strings.Contains(c.Class, "apisix") || c.Proxy.Data != nil && !hasNginxAnnotations)
+	return strings.Contains(c.Class, "apisix") || (c.Proxy.Data != nil && !hasNginxAnnotations)
 }
 
 // Hosts returns what an Ingress asks of the hosts of its rules; "" is that of a rule without a host. It

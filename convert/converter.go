@@ -12,7 +12,6 @@ import (
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/closed"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -97,7 +96,7 @@ func noteUnderscores(headers map[string]any, from *value, note func(v *value, me
 	removed, _ := headers["remove"].([]string)
 	for _, line := range slices.Concat(slices.Sorted(maps.Keys(set)), added, removed) {
 		if name, _, _ := strings.Cut(line, ":"); strings.Contains(name, "_") {
-			note(from, "the response header "+name+" stands for "+strings.ReplaceAll(name, "_", "-")+" from feature "+level.DashedResponseHeaders.String(), "write it with dashes")
+			note(from, "the response header "+name+" stands for "+strings.ReplaceAll(name, "_", "-"), "write it with dashes")
 		}
 	}
 }

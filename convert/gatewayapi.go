@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -163,7 +162,7 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 		}
 	}
 	var split map[string]any
-	if shared.Upstream = merge(backends, 1); shared.Upstream == nil && len(backends) > 0 {
+	if shared.Upstream = merge(backends); shared.Upstream == nil && len(backends) > 0 {
 		shared.Upstream, split = s.splitTraffic(backends, 1)
 	}
 	matches := rule.get("matches").items()
@@ -480,7 +479,7 @@ func (k *kubernetes) corsFilter(v *value) map[string]any {
 			config[name] = strings.Join(names, ",")
 		}
 	}
-	if config["allow_headers"] == "*" && k.has(level.LiteralCORS) { // for browsers a literal * does not include Authorization
+	if config["allow_headers"] == "*" { // for browsers a literal * does not include Authorization
 		config["allow_headers"] = "**"
 	}
 	if v.get("allowCredentials").is(false) {

@@ -1,7 +1,5 @@
 package convert
 
-import "github.com/musterhq/muster/internal/level"
-
 // The fields of an entry of traffic-split that the filters of a backend become.
 const requestHeadersField, responseHeadersField = "headers", "response_headers"
 
@@ -20,9 +18,7 @@ func (k *kubernetes) backendFilters(ref *value) (fields map[string]any, refusals
 			fields[requestHeadersField] = headers
 		case "ResponseHeaderModifier":
 			headers := headerChanges(f.get("responseHeaderModifier"), false)
-			if !k.has(level.BackendResponseHeaders) {
-				k.warn(f, "is skipped: the filter "+kind+" of a backend needs feature "+level.BackendResponseHeaders.String(), "")
-			} else if why := k.shareProblem(responseHeadersField, headers); why != "" {
+			if why := k.shareProblem(responseHeadersField, headers); why != "" {
 				k.warn(f, "is skipped: "+why, "")
 			} else {
 				fields[responseHeadersField] = listsOf(headers)

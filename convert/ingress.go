@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/closed"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/precedence"
 	"github.com/musterhq/muster/resource"
 )
@@ -30,8 +29,6 @@ type ingress struct {
 	annotated bool
 	// apisix says that its paths match as with APISIX's controller.
 	apisix bool
-	// mayEndPassthrough says that the group has [level.EndedPassthrough].
-	mayEndPassthrough bool
 	// policies are its HTTPRoutePolicies.
 	policies []*manifest
 }
@@ -62,9 +59,8 @@ type ingressPath struct {
 func (k *kubernetes) newIngress(m *manifest) ingress {
 	i, class := ingress{manifest: m, annotations: m.get("metadata", "annotations"), annotated: m.hasAnnotations(nginxDomain)}, m.class()
 	if i.apisix = strings.Contains(class, "apisix") || k.isAPISIXClass(class, i.annotated); k.live != nil {
-		i.apisix = k.live.has(level.APISIXIngressPaths) && (i.apisix || k.live.forAPISIX(i.annotated))
+		i.apisix = i.apisix || k.live.forAPISIX(i.annotated)
 	}
-	i.mayEndPassthrough = k.has(level.EndedPassthrough)
 	i.policies = k.policiesOf(policyTarget{routePolicyKind, "Ingress", m.namespace, m.name})
 	i.forNginx = strings.Contains(class, "nginx") || i.annotated || k.live == nil && k.isNginxClass(class)
 	i.nginx = !i.apisix && !strings.Contains(class, "apisix") && (i.forNginx || class == "" || k.live != nil)
@@ -281,7 +277,7 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 			if !i.byRegex(h, pathOf(path)) { // else the priority also stands for the length of the path
 				r.Priority = nil
 			}
-			k.prioritize(r, resource.RoutePriority(r.Route), priority.integer())
+			prioritize(r, resource.RoutePriority(r.Route), priority.integer())
 		}
 		headers := maps.Clone(shared.headers)
 		k.inheritSnippet(i, h, headers, from)

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/closed"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -63,13 +62,6 @@ func (k *kubernetes) matchAPISIXPath(i ingress, r *kubeRoute, path *value) {
 		}
 	default:
 		r.Uris = []string{literalURI(text) + "*"}
-	}
-}
-
-// noteWiderPath reports a path that APISIX's controller would match exactly, where the group's level does not.
-func (k *kubernetes) noteWiderPath(i ingress, path *value) {
-	if kind, _ := i.apisixPath(path); kind == "Exact" && path.get("pathType").text() != "Exact" && strings.Contains(i.class(), "apisix") {
-		k.left(path, "also takes longer paths: matching it exactly, as APISIX does, needs feature "+level.APISIXIngressPaths.String()+"; use the pathType Exact or Prefix", "")
 	}
 }
 

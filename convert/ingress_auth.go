@@ -212,7 +212,7 @@ func (k *kubernetes) pathAuth(i ingress, r *kubeRoute, shared pathPlugins, h Hos
 	}
 }
 
-// forwardAuth uses forward-auth where auth-request does not exist, as below feature level 4, and
+// forwardAuth uses forward-auth where auth-request refuses the URL, as it does a very long one, and
 // reports whether it did.
 func (k *kubernetes) forwardAuth(r *kubeRoute, request map[string]any, from *value) bool {
 	uri, _ := request["uri"].(string)

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/closed"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -33,8 +32,6 @@ func (i ingress) passthroughProblem() string {
 		return "the backend would get plain HTTP; set backend-protocol: HTTPS if the data plane may end the client's TLS"
 	case i.note("proxy-ssl-secret") != nil:
 		return "with proxy-ssl-secret every client would reach the backend with that certificate"
-	case !i.mayEndPassthrough:
-		return "ending the client's TLS at the data plane needs feature " + level.EndedPassthrough.String()
 	}
 	return ""
 }

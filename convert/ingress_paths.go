@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/closed"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -79,7 +78,6 @@ func (k *kubernetes) matchPath(i ingress, r *kubeRoute, h Host, path *value) {
 	case kind == "Prefix":
 		r.Uris = prefix(literalURI(text))
 	case !i.forNginx:
-		k.noteWiderPath(i, path)
 		r.Uris = []string{literalURI(strings.TrimSuffix(text, "*")) + "*"}
 		return
 	default:
@@ -292,10 +290,8 @@ func (k *kubernetes) rewritePath(i ingress, r *kubeRoute, rewrite map[string]any
 		plugin, change["ret_code"], change["append_query_string"] = "redirect", 302.0, true
 	}
 	// As in nginx the request's query follows that of the target, but there a final ? removes it.
-	start, _, hasQuery := strings.Cut(target, "?")
+	start, _, _ := strings.Cut(target, "?")
 	switch {
-	case plugin != "redirect" && hasQuery && !k.has(level.ComputedRewrites):
-		k.closeRoute(r.Route, "a query in rewrite-target needs feature "+level.ComputedRewrites.String(), from)
 	case unknown || (plugin != "redirect" && (strings.Contains(start, "://") || strings.HasSuffix(target, "?"))) || !k.accepts(plugin, change):
 		k.closeRoute(r.Route, "this rewrite-target is not supported: it must be a URL, or a path that does not end with ?, with no variables but $1 to $9", from)
 	case plugin == "redirect":

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/closed"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -110,22 +109,6 @@ func (k *kubernetes) problemOf(name string, config map[string]any) string {
 	return ""
 }
 
-// splitWebSockets gives WebSockets routes of their own where a service limits bodies. The feature level
-// that lacks streaming does not allow both on one route.
-func (k *kubernetes) splitWebSockets(s *kubeService) {
-	if !s.GetEnableWebsocket() || s.GetPlugins()["client-control"] == nil || k.accepts("client-control", map[string]any{"max_body_size": 1.0, "streaming": true}) {
-		return
-	}
-	s.EnableWebsocket = nil
-	for _, of := range s.routes {
-		r := of.variant("websocket")
-		r.Methods, r.EnableWebsocket = []string{"GET"}, proto.Bool(true)
-		r.require("http_upgrade", "~*", "^websocket$")
-		k.add(r.GetPlugins(), resource.WhereRoute, "client-control", map[string]any{"max_body_size": 0.0}, of.from)
-		s.routes = append(s.routes, r)
-	}
-}
-
 func (k *kubernetes) cors(i ingress) map[string]any {
 	text := func(name, otherwise string) string {
 		return strings.Join(splitList(cmp.Or(i.note(name).text(), otherwise)), ",")
@@ -147,8 +130,7 @@ func (k *kubernetes) cors(i ingress) map[string]any {
 		config["max_age"] = i.note("cors-max-age").number(1728000)
 	}
 	// nginx responds with a literal *, which browsers do not accept for requests with credentials.
-	// Where that is not available, leaving out the credentials has the same effect.
-	literal := origins == "*" && i.nginx && k.accepts("cors", map[string]any{"literal_wildcard": true})
+	literal := origins == "*" && i.nginx
 	if i.flag(i.nginx, "cors-allow-credentials") && (origins != "*" || literal) {
 		allowCredentials(config)
 	}
@@ -285,9 +267,9 @@ func (k *kubernetes) limits(i ingress, to plugins) {
 	case bytes > math.MaxUint32:
 		k.left(size, "is skipped: limits of 4 GiB or more are not enforced", "")
 	case bytes > 0:
-		config := map[string]any{"max_body_size": bytes, "streaming": true}
-		if bytes <= maxBufferedBody || !k.accepts("client-control", config) {
-			delete(config, "streaming")
+		config := map[string]any{"max_body_size": bytes}
+		if bytes > maxBufferedBody {
+			config["streaming"] = true
 		}
 		k.add(to, resource.WhereService, "client-control", config, size)
 	}
@@ -360,10 +342,6 @@ func (k *kubernetes) customHeaders(i ingress, ref *value) map[string]string {
 	headers, found := k.entries(i, "ConfigMap", ref)
 	if !found {
 		k.left(ref, "is skipped: its ConfigMap is not in the files", "")
-		return nil
-	}
-	if !k.has(level.CustomHeaders) {
-		k.left(ref, "is skipped: it needs feature "+level.CustomHeaders.String(), "")
 		return nil
 	}
 	if omitted := k.omittedHeader(i, ref); omitted != "" {

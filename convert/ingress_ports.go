@@ -2,8 +2,6 @@ package convert
 
 import (
 	"cmp"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 // nginxPort returns the port by which ingress-nginx reaches a backend, for [kubernetes.node]. An Ingress may name a
@@ -23,10 +21,6 @@ func (k *kubernetes) nginxPort(namespace, name string, port *value) *value {
 	}
 	target := found.get("targetPort")
 	if number, _ := target.asNumber(); !isExternal || number == 0 || target.text() == found.get("port").text() {
-		return port
-	}
-	if !k.has(level.ExternalTargetPorts) {
-		k.warn(port, "the targetPort of the Service "+name+" is skipped: it needs feature "+level.ExternalTargetPorts.String(), "")
 		return port
 	}
 	return port.withText(target.text())

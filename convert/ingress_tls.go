@@ -167,11 +167,8 @@ func (k *kubernetes) verifyClient(i ingress, r *kubeRoute, host string, c Client
 		refuse("the Secret " + own.CA + " is not in the files, has no ca.crt, or has a revocation list")
 	case !c.required():
 		withoutCertificate(headers, "NONE")
-	case c.Subject != "" || k.accepts("client-cert-auth", config):
-		k.add(r.GetPlugins(), resource.WhereRoute, "client-cert-auth", config, from)
 	default:
-		withoutCertificate(headers, "")
-		k.left(from, "is converted without the ssl-client-* headers, since client-cert-auth is not available", "")
+		k.add(r.GetPlugins(), resource.WhereRoute, "client-cert-auth", config, from)
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -165,10 +164,6 @@ func (k *kubernetes) balancing(i ingress, to plugins, up *musterv1.Upstream) {
 		}
 		if i.flag(false, "session-cookie-secure") || config["same_site"] == "None" { // browsers drop it otherwise
 			config["secure"] = true
-		}
-		if !k.accepts("affinity-cookie", map[string]any{}) {
-			k.left(affinity, "is skipped: it needs feature "+level.AffinityCookies.String(), "")
-			return
 		}
 		k.add(to, resource.WhereService, "affinity-cookie", config, affinity)
 		up.Type, up.HashOn, up.Key = "chash", "cookie", cmp.Or(i.note("session-cookie-name").text(), "INGRESSCOOKIE")

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/precedence"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -144,9 +143,6 @@ func newKubernetes(c *converter, live *Cluster) *kubernetes {
 		streams: map[*musterv1.StreamRoute]*value{}, closedScopes: map[scope]bool{},
 	}
 }
-
-// has reports whether the group for which objects are converted has a feature. Files are for the newest level.
-func (k *kubernetes) has(f level.Feature) bool { return k.live == nil || k.live.has(f) }
 
 // warn is left for a difference that leaves an object valid. In a cluster a note would close an HTTPRoute's rule, and
 // make an ApisixRoute's status false.
@@ -426,7 +422,6 @@ func (k *kubernetes) write(s *kubeService) {
 	if len(s.routes) == 0 {
 		return
 	}
-	k.splitWebSockets(s)
 	first := s.routes[0]
 	s.Hosts = first.Hosts
 	for _, r := range s.routes {
