@@ -67,7 +67,7 @@ type Config struct {
 	// proxies without addresses remove them.
 	TrustedProxies *musterv1.TrustedProxies
 	ProxyProtocol  *bool
-	// KeepEscapedSlashes, if not nil, replaces that setting, once the group's level has it.
+	// KeepEscapedSlashes, if not nil, replaces that setting.
 	KeepEscapedSlashes *bool
 }
 

@@ -16,7 +16,6 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/ingress/translate"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -42,7 +41,6 @@ type group struct {
 	// digests are those of the group's objects at the revision; nil when they are not known.
 	digests         map[resource.Key]string
 	epoch, revision uint64
-	level           uint32
 	// listed is set from when the group is listed until it has been compared with a whole plan.
 	listed bool
 	// newSettings replace the group's in the next transaction; nil if those need no change.
@@ -145,11 +143,11 @@ func (g *group) read(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list the group %s: %w", g.id, err)
 	}
-	if err := g.readSettings(ctx, list.GetRevision(), level.OrOldest(meta.GetLevel())); err != nil {
+	if err := g.readSettings(ctx, list.GetRevision()); err != nil {
 		return err
 	}
 	g.digests, g.listed = map[resource.Key]string{}, true
-	g.epoch, g.revision, g.level = meta.GetEpoch(), list.GetRevision(), uint32(level.OrOldest(meta.GetLevel()))
+	g.epoch, g.revision = meta.GetEpoch(), list.GetRevision()
 	for _, stored := range list.GetResources() {
 		g.digests[resource.KeyOf(stored.GetResource())] = string(stored.GetDigest())
 	}
@@ -158,17 +156,13 @@ func (g *group) read(ctx context.Context) error {
 
 // readSettings finds out whether the settings need a change. The first transaction always writes them:
 // data planes may wait for a revision, and the cluster may have nothing else to write.
-func (g *group) readSettings(ctx context.Context, revision uint64, has level.Level) error {
+func (g *group) readSettings(ctx context.Context, revision uint64) error {
 	got, err := g.admin.GetResource(ctx, &musterv1.GetResourceRequest{Group: g.id, Key: resource.SettingsKey().Proto()})
 	if err != nil && status.Code(err) != codes.NotFound {
 		return fmt.Errorf("read the settings of the group %s: %w", g.id, err)
 	}
 	stored := cmp.Or(got.GetResource().GetResource().GetSettings(), &musterv1.Settings{})
 	g.newSettings = g.settings(stored)
-	if g.newSettings.GetSettings().GetKeepEscapedSlashes() && has.Lacks(g.newSettings) != "" { // servers would refuse the whole transaction
-		g.log.Warn("--keep-escaped-slashes has no effect until the group's level is raised", "group", g.id, "needs", level.Of(g.newSettings, has).String())
-		g.newSettings.GetSettings().KeepEscapedSlashes = nil
-	}
 	if revision > 0 && proto.Equal(g.newSettings.GetSettings(), stored) {
 		g.newSettings = nil
 	}

@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -22,9 +23,8 @@ type leader struct {
 	seniority seniority
 
 	// mu guards the plan against the reporter, which reads the owners of items.
-	mu    sync.Mutex
-	plan  *translate.Plan
-	level uint32 // of the plan
+	mu   sync.Mutex
+	plan *translate.Plan
 
 	// keys are the items that may differ from the group's, and next is what the reporter will get.
 	keys    []resource.Key
@@ -181,22 +181,15 @@ func (l *leader) replan() {
 	}
 }
 
-// update updates the plan, or makes a new one for a group that has just been listed with another level.
+// update updates the plan, or makes the first.
 func (l *leader) update(changed []translate.Key) translate.Changes {
-	if l.plan != nil && l.level == l.group.level {
+	if l.plan != nil {
 		return l.plan.Update(l.cluster, changed)
 	}
-	old, options := cmp.Or(l.plan, &translate.Plan{}), l.options
-	l.level, options.Level = l.group.level, l.group.level
+	options := l.options
 	options.Predecessor, options.Since = l.seniority.predecessor, l.seniority.since
 	l.plan = translate.Translate(l.cluster, options, nil)
-	changes := translate.Changes{Services: true}
-	for _, plan := range []*translate.Plan{old, l.plan} {
-		for key := range plan.Reports {
-			changes.Reports = append(changes.Reports, key)
-		}
-	}
-	return changes
+	return translate.Changes{Services: true, Reports: slices.Collect(maps.Keys(l.plan.Reports))}
 }
 
 // owners may be called concurrently.

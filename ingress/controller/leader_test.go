@@ -28,7 +28,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/musterhq/muster/ingress/translate"
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -58,7 +58,7 @@ func (s *fakeServer) Invoke(_ context.Context, _ string, request, response any, 
 	}
 	switch response := response.(type) {
 	case *musterv1.GetServerInfoResponse:
-		response.Level = uint32(level.Newest)
+		response.Level = uint32(release.Current)
 	case *musterv1.GetGroupResponse:
 		response.Group = proto.CloneOf(s.group)
 	case *musterv1.UpdateGroupResponse:
@@ -169,7 +169,7 @@ type rig struct {
 
 func newRig(t testing.TB, cfg Config) *rig {
 	r := &rig{TB: t, kube: &fakeKube{statuses: map[string]any{}, events: map[string]string{}}, server: &fakeServer{
-		group:     &musterv1.Group{Id: "edge", Type: state.TypeIngressController, Level: uint32(level.Newest)},
+		group:     &musterv1.Group{Id: "edge", Type: state.TypeIngressController},
 		resources: map[resource.Key]*musterv1.Resource{}, refuses: func(*musterv1.Resource) string { return "" },
 	}}
 	cfg.Kube, cfg.Admin, cfg.Logger, cfg.Group, cfg.Namespace, cfg.Service = r.kube, r.server, slog.New(slog.DiscardHandler), "edge", "muster", "envoy"
@@ -425,7 +425,6 @@ func TestLeader_WritesOnlyTheSettingsThatItIsGiven(t *testing.T) {
 		"removed": {Config{TrustedProxies: &musterv1.TrustedProxies{}}, &musterv1.Settings{TrustedProxies: proxies}, &musterv1.Settings{}, 1},
 	} {
 		r := newRig(t, c.cfg)
-		r.server.group.Level = uint32(level.Fourth)
 		if c.stored != nil {
 			r.server.group.Revision, r.server.resources[resource.SettingsKey()] = 7, Config{}.settings(c.stored)
 		}
@@ -438,16 +437,11 @@ func TestLeader_WritesOnlyTheSettingsThatItIsGiven(t *testing.T) {
 	}
 }
 
-// A charset that the controller wrote by itself would keep the level from being lowered.
-func TestLeader_KeepsEscapedSlashesOnceTheLevelAllows(t *testing.T) {
+func TestLeader_KeepsEscapedSlashes(t *testing.T) {
 	r := newRig(t, Config{KeepEscapedSlashes: new(true), ProxyProtocol: new(true)})
-	for _, l := range []level.Level{level.Sixth, level.Newest} {
-		r.server.group.Level = uint32(l)
-		r.server.group.Revision++
-		r.check(r.round(t.Context(), true))
-		if s := r.server.resources[resource.SettingsKey()].GetSettings(); s.GetKeepEscapedSlashes() != (l == level.Newest) || !s.GetProxyProtocol() {
-			t.Errorf("level %s: settings %v", l, s)
-		}
+	r.check(r.round(t.Context(), true))
+	if s := r.server.resources[resource.SettingsKey()].GetSettings(); !s.GetKeepEscapedSlashes() || !s.GetProxyProtocol() {
+		t.Errorf("the settings are %v", s)
 	}
 	off := Config{KeepEscapedSlashes: new(false)}.settings(r.server.resources[resource.SettingsKey()].GetSettings())
 	if off.GetSettings().KeepEscapedSlashes != nil {
@@ -472,7 +466,6 @@ func TestLeader_LeavesTheCharsetAsItIs(t *testing.T) {
 	for _, stored := range []string{"", "iso-8859-1"} {
 		r := newRig(t, Config{})
 		r.server.resources[resource.SettingsKey()] = Config{}.settings(&musterv1.Settings{Charset: stored})
-		r.server.group.Level = uint32(level.DefaultCharset.Level())
 		r.check(r.round(t.Context(), true))
 		if got := r.server.resources[resource.SettingsKey()].GetSettings().GetCharset(); got != stored {
 			t.Errorf("the charset %q became %q", stored, got)

@@ -67,7 +67,7 @@ var validTag = regexp.MustCompile(`^\w[\w.-]{0,127}$`)
 // withTag returns an image with a tag. A digest stays only if the tag does.
 func withTag(image, tag string) (string, error) {
 	if !validTag.MatchString(tag) {
-		return "", fmt.Errorf("the group's image tag %q is not a valid tag, such as v1.40.0", tag)
+		return "", fmt.Errorf("the group's image tag %q is not a valid tag, such as v1.40.2", tag)
 	}
 	name, _, _ := strings.Cut(image, "@")
 	if strings.HasSuffix(name, ":"+tag) {

@@ -28,7 +28,7 @@ func (cfg Config) settings(stored *musterv1.Settings) *musterv1.Resource {
 		s.ProxyProtocol = cfg.ProxyProtocol
 	}
 	if cfg.KeepEscapedSlashes != nil && *cfg.KeepEscapedSlashes != s.GetKeepEscapedSlashes() {
-		s.KeepEscapedSlashes = nil // a stored false would keep the level from being lowered
+		s.KeepEscapedSlashes = nil
 		if *cfg.KeepEscapedSlashes {
 			s.KeepEscapedSlashes = cfg.KeepEscapedSlashes
 		}

@@ -101,7 +101,7 @@ func (tx *transaction) offer(key resource.Key) (r *musterv1.Resource, keep bool)
 		return r, false
 	case refused < maxOffers && r.GetRoute() != nil:
 		if r = closedAfter(r.GetRoute(), tx.refusals[key]); refused > 1 {
-			tx.plan.KeepFirst(r.GetRoute())
+			translate.KeepFirst(r.GetRoute())
 		}
 		return r, false
 	case tx.servedInPart(key) != nil:

@@ -57,100 +57,72 @@ func TestTranslate_TheOrderOfRoutes(t *testing.T) {
 	const shop = "hosts: [shop.test], paths: [/p]"
 	for _, c := range []struct {
 		name    string
-		level   uint32
 		objects []string
 		want    string
 	}{
 		{
-			"a younger Prefix takes nothing of the same path", 0,
+			"a younger Prefix takes nothing of the same path",
 			[]string{typed("a/x", 1, "Specific:/p"), typed("b/x", 2, "Prefix:/p")},
 			"a/x 0 [/p*]; warned b/x",
 		},
 		{
-			"below the level it is warned", 4,
-			[]string{typed("a/x", 1, "Specific:/p"), typed("b/x", 2, "Prefix:/p")},
-			"a/x 0 [/p*]; b/x 0 [/p /p/*]; warned b/x",
-		},
-		{
-			"nor does an Exact path, with or without a slash", 0,
+			"nor does an Exact path, with or without a slash",
 			[]string{typed("a/x", 1, "Prefix:/p"), typed("b/x", 2, "Exact:/p"), typed("c/x", 2, "Exact:/p/")},
 			"a/x 0 [/p /p/*]; warned b/x; warned c/x",
 		},
 		{
-			"a wider type gets the rest", 0,
+			"a wider type gets the rest",
 			[]string{typed("a/x", 1, "Exact:/p"), typed("b/x", 2, "Prefix:/p"), typed("c/x", 3, "Specific:/p")},
 			"a/x 1 [/p]; b/x 0 [/p/*]; c/x 0 [/p*]; warned b/x",
 		},
 		{
-			"a longer regular expression for the same path loses", 0,
+			"a longer regular expression for the same path loses",
 			[]string{typed("a/x", 1, "Prefix:/p", "use-regex=true"), typed("b/x", 2, "Specific:/P(/|$)(.*)", "use-regex=true")},
 			"a/x 200402 [/*]; warned b/x",
 		},
 		{
-			"within a namespace the types keep their order", 0,
+			"within a namespace the types keep their order",
 			[]string{typed("a/x", 1, "Prefix:/p"), typed("a/y", 2, "Exact:/p")},
 			"a/y 1 [/p]; a/x 0 [/p /p/*]",
 		},
 		{
-			"APISIX's class matches exactly", 0,
+			"APISIX's class matches exactly",
 			[]string{apisixClass, forAPISIX(typed("a/x", 1, "Specific:/")), forAPISIX(typed("a/y", 2, "Prefix:/p/")), forAPISIX(typed("b/x", 3, "Specific:/*"))},
 			"a/x 1 [/]; a/y 0 [/p/ /p/*]; b/x 0 [/*]",
 		},
 		{
-			"but not below the level", 4,
-			[]string{apisixClass, forAPISIX(typed("a/x", 1, "Specific:/p"))},
-			"a/x 0 [/p*]; warned a/x",
-		},
-		{
-			"of equal ApisixRoutes the older wins", 0,
+			"of equal ApisixRoutes the older wins",
 			[]string{prioritized("a/z", 1, 0, shop), prioritized("a/y", 2, 0, shop+", methods: [GET]")},
 			"a/z 0 [/p]; a/y -1 [/p]",
 		},
 		{
-			"positive priorities have 64 bits", 0,
+			"positive priorities have 64 bits",
 			[]string{prioritized("a/z", 1, 1<<40, shop), prioritized("a/y", 2, 1<<40, shop+", methods: [GET]"), prioritized("a/x", 3, -1<<40, shop)},
 			"a/z 1099511627776 [/p]; a/y 1099511627775 [/p]; a/x -2147483648 [/p]",
 		},
 		{
-			"below the level they are clamped", 4,
-			[]string{prioritized("a/z", 1, 1<<40, shop), prioritized("a/x", 3, -1<<40, shop)},
-			"a/z 2147483647 [/p]; a/x -2147483648 [/p]",
-		},
-		{
-			"below the level they tie", 4,
-			[]string{prioritized("a/z", 1, 0, shop), prioritized("a/y", 2, 0, shop+", methods: [GET]")},
-			"a/z 0 [/p]; a/y 0 [/p]; warned a/y",
-		},
-		{
-			"without a warning where the level changes nothing", 4,
-			[]string{prioritized("a/z", 1, 0, shop+", methods: [GET]"), prioritized("a/y", 2, 0, shop+", methods: [PUT], remoteAddrs: [10.0.0.1]"), prioritized("a/x", 3, 0, shop)},
-			"a/z 0 [/p]; a/y 0 [/p]; a/x 0 [/p]",
-		},
-		{
-			"another namespace stays behind the younger routes of the older one", 0,
+			"another namespace stays behind the younger routes of the older one",
 			[]string{prioritized("a/x", 1, 0, shop+", methods: [GET]"), prioritized("b/x", 2, 0, shop), prioritized("a/y", 3, 0, shop+", methods: [PUT]")},
 			"a/x 0 [/p]; a/y 0 [/p]; b/x -1 [/p]",
 		},
 		{
-			"a canary comes before its path", 0,
+			"a canary comes before its path",
 			[]string{typed("a/x", 1, "Exact:/p"), typed("a/y", 2, "Exact:/p", "canary=true", "canary-by-header=x")},
 			"a/y 1 [/p]; a/x 0 [/p]",
 		},
 		{
-			"a policy lets two Ingresses share a path", 0,
+			"a policy lets two Ingresses share a path",
 			[]string{typed("a/x", 1, "Prefix:/p"), typed("a/y", 2, "Prefix:/p"), policy("HTTPRoutePolicy", "a/p", 3, "Ingress/y", `priority: 5, vars: [[arg_v, "==", "2"]]`)},
 			"a/y 5 [/p /p/*]; a/x 0 [/p /p/*]",
 		},
 		{
-			"but takes none of another namespace, and reaches no Ingress there", 0,
+			"but takes none of another namespace, and reaches no Ingress there",
 			[]string{typed("a/y", 1, "Prefix:/p"), typed("b/y", 2, "Prefix:/p"), policy("HTTPRoutePolicy", "b/p", 3, "Ingress/y", `priority: 5, vars: [[uri, "~~", "."]]`)},
 			"a/y 0 [/p /p/*]; warned b/y",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := options()
-			o.Level = c.level
-			plan := translate.Translate(load(teams()+strings.Join(c.objects, "")), o, nil)
+			plan := translate.Translate(load(teams()+strings.Join(c.objects, "")), options(), nil)
 			if got := order(plan); got != c.want {
 				t.Errorf("\n got %s\nwant %s\n%s", got, c.want, statusOf(plan))
 			}
@@ -299,7 +271,7 @@ func TestTranslate_StreamPorts(t *testing.T) {
 	}
 }
 
-func TestTranslate_WhatTheLevelChanges(t *testing.T) {
+func TestTranslate_BackendsRewritesAndHeaders(t *testing.T) {
 	rule := func(more string) string { return apisixRoute("shop", "a", "", more) }
 	two := func(weight int) string {
 		return "- {kind: Service, metadata: {namespace: shop, name: more}, spec: {ports: [{port: 80}]}}\n" +
@@ -317,36 +289,27 @@ func TestTranslate_WhatTheLevelChanges(t *testing.T) {
 	toHTTPS := classed("ApisixGlobalRule", "muster", "all", "plugins: [{name: redirect, config: {http_to_https: true}}]")
 	const closed, allHeaders = `"mocking"`, `{type: CORS, cors: {allowOrigins: ["*"], allowHeaders: ["*"]}}`
 	for _, c := range []struct {
-		level               uint32
 		objects, has, lacks string
 	}{
-		{4, two(10), "warning: spec.http[0]: its backends take over", "InvalidSpec"},
-		{4, two(0), "Accepted", "warning"},
-		{5, two(10), "traffic-split", "warning"},
-		{5, rewriting(`uri: "/new?v=$arg_v"`), `"uri":"/new?v=$arg_v"`, closed},
-		{4, rewriting(`uri: "/new?v=1"`), closed, "/new"},
-		{4, rewriting(`regex_uri: ["^/(.*)", /new/$1], headers: {set: {X-Id: $1, X-Kept: a}}`), `{"remove":["X-Id"],"set":{"X-Kept":"a"}}`, closed},
-		{5, apisixClass + forAPISIX(strings.ReplaceAll(ingress("a/x", 1, "shop.test/", "rewrite-target=/new?v=1"), "nginx.ingress.kubernetes.io", "k8s.apisix.apache.org")), `"uri":"/new?v=1"`, closed},
-		{5, ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new?v=$1"), `"/new?v=$1"]`, "warning"},
-		{4, ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new?v=$1"), "needs feature level 5", "/new"},
-		{5, ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new?"), "not supported", "/new"},
-		{5, ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new/$host"), "not supported", "/new"},
-		{5, ingress("a/x", 1, "shop.test/", "configuration-snippet=proxy_hide_header X_Secret;"), "X_Secret stands for X-Secret", "503"},
-		{5, ingress("a/x", 1, "shop.test/", "configuration-snippet=proxy_hide_header x-a; add_header X-A b;"), `{"set":{"X-A":"b"}}`, "x-a"},
-		{5, toHTTPS, "applies only to the Ingresses and ApisixRoutes of this namespace", "global_rule"},
-		{6, toHTTPS, `"http_to_https":true`, "applies only"},
-		{5, filter(newPath("eplaceFullPath", "/new/$host")), closed, "/new"},
-		{5, filter(newPath("eplacePrefixMatch", "/new?a")), closed, "/new"},
-		{5, filter(newPath("eplacePrefixMatch", "/new") + ", {type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: price, value: $0}]}}"), closed, "/new"},
-		{5, filter("{type: ResponseHeaderModifier, responseHeaderModifier: {remove: [X_Secret]}}"), "warning: rules[0].filters[0]: the response header X_Secret", closed},
-		{5, filter(allHeaders), `"allow_headers":"**"`, closed},
-		{4, filter(allHeaders), `"allow_headers":"*"`, closed},
+		{two(0), "Accepted", "warning"},
+		{two(10), "traffic-split", "warning"},
+		{rewriting(`uri: "/new?v=$arg_v"`), `"uri":"/new?v=$arg_v"`, closed},
+		{apisixClass + forAPISIX(strings.ReplaceAll(ingress("a/x", 1, "shop.test/", "rewrite-target=/new?v=1"), "nginx.ingress.kubernetes.io", "k8s.apisix.apache.org")), `"uri":"/new?v=1"`, closed},
+		{ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new?v=$1"), `"/new?v=$1"]`, "warning"},
+		{ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new?"), "not supported", "/new"},
+		{ingress("a/x", 1, "shop.test/(.*)", "rewrite-target=/new/$host"), "not supported", "/new"},
+		{ingress("a/x", 1, "shop.test/", "configuration-snippet=proxy_hide_header X_Secret;"), "X_Secret stands for X-Secret", "503"},
+		{ingress("a/x", 1, "shop.test/", "configuration-snippet=proxy_hide_header x-a; add_header X-A b;"), `{"set":{"X-A":"b"}}`, "x-a"},
+		{toHTTPS, `"http_to_https":true`, "applies only"},
+		{filter(newPath("eplaceFullPath", "/new/$host")), closed, "/new"},
+		{filter(newPath("eplacePrefixMatch", "/new?a")), closed, "/new"},
+		{filter(newPath("eplacePrefixMatch", "/new") + ", {type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: price, value: $0}]}}"), closed, "/new"},
+		{filter("{type: ResponseHeaderModifier, responseHeaderModifier: {remove: [X_Secret]}}"), "warning: rules[0].filters[0]: the response header X_Secret", closed},
+		{filter(allHeaders), `"allow_headers":"**"`, closed},
 	} {
-		o := options()
-		o.Level = c.level
-		plan := translate.Translate(load(teams()+c.objects), o, nil)
+		plan := translate.Translate(load(teams()+c.objects), options(), nil)
 		if got := string(statusOf(plan)) + string(groupOf(t, plan)); !strings.Contains(got, c.has) || strings.Contains(got, c.lacks) {
-			t.Errorf("at level %d\n%swant %s without %s:\n%s", c.level, c.objects, c.has, c.lacks, got)
+			t.Errorf("%swant %s without %s:\n%s", c.objects, c.has, c.lacks, got)
 		}
 	}
 }

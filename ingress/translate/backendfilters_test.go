@@ -17,22 +17,16 @@ func TestTranslate_FiltersOfBackends(t *testing.T) {
 	}
 	const request = "{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: X-Side, value: canary}]}}"
 	for name, c := range map[string]struct {
-		level         uint32
 		filters       string
 		group, status []string
 	}{
-		"response": {7, response("side=canary"), []string{`"response_headers":{"add":{"Set-Cookie":"side=canary"}}`, "!" + closed}, []string{"!warning"}},
-		"below the level": {
-			6, request + ", " + response("side=canary"),
-			[]string{"!Set-Cookie", "X-Side", "!" + closed},
-			[]string{"warning: rules[0].backendRefs[1].filters[1]: is skipped", "level 7", "!Accepted=False"},
-		},
-		"invalid response header": {7, response("$novelty"), []string{"!Set-Cookie", "!" + closed}, []string{"warning", "$novelty"}},
-		"invalid request header":  {7, strings.Replace(request, "canary", "$novelty", 1), []string{closed}, []string{"$novelty"}},
-		"another filter":          {7, "{type: ExternalAuth}", []string{closed}, []string{"a backend supports only"}},
+		"response":                {response("side=canary"), []string{`"response_headers":{"add":{"Set-Cookie":"side=canary"}}`, "!" + closed}, []string{"!warning"}},
+		"invalid response header": {response("$novelty"), []string{"!Set-Cookie", "!" + closed}, []string{"warning", "$novelty"}},
+		"invalid request header":  {strings.Replace(request, "canary", "$novelty", 1), []string{closed}, []string{"$novelty"}},
+		"another filter":          {"{type: ExternalAuth}", []string{closed}, []string{"a backend supports only"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := translateAt(t, c.level, routeTo("{name: orders, port: 80}, {name: leaving, port: 80, filters: ["+c.filters+"]}"))
+			got := translated(t, routeTo("{name: orders, port: 80}, {name: leaving, port: 80, filters: ["+c.filters+"]}"))
 			wantIn(t, got.group, c.group...)
 			wantIn(t, got.status, c.status...)
 		})
@@ -46,7 +40,7 @@ func TestTranslate_WhatGuardsNothingClosesNoRoute(t *testing.T) {
 		"custom-headers":     teams() + ingress("a/shop", 1, "shop.test/", "custom-headers=b/headers"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := translateAt(t, 7, objects)
+			got := translated(t, objects)
 			wantIn(t, got.group, "upstream_id", `!"response_status":50`)
 			wantIn(t, got.status, "warning", "!Accepted=False")
 		})

@@ -187,10 +187,7 @@ func (t *translator) certify(u *unit) {
 		switch {
 		case s.origin == t.origin && s.host == host:
 			t.putCertificate(u, s, cmp.Or(own.ssl, placeholderCertificate()))
-		case s.rank == unclaimed:
-			if owner, _ := t.owner(host); owner == t.origin {
-				t.putDefaultFor(u, host)
-			}
+		case s.rank == unclaimed: // the default certificate serves it
 		case own.rank != unclaimed && own.rank != defaulted && (own.server != s.server || own.client != s.client) && s.origin != t.origin:
 			u.conflicts = append(u.conflicts, host+" is served with the TLS settings of "+s.String())
 		}
@@ -266,22 +263,10 @@ func (t *translator) defaultCertificate() (_ *musterv1.Ssl, problem string) {
 	return s, ""
 }
 
-// hasCatchAll reports whether the group can have an ssl for all names.
-func (t *translator) hasCatchAll() bool {
-	return t.options.lacks(sslResource(&musterv1.Ssl{Snis: []string{"*"}})) == ""
-}
-
 // serveDefaultCertificate serves the configured default certificate for all names without another.
 func (t *translator) serveDefaultCertificate() {
-	if s, _ := t.defaultCertificate(); s != nil && t.hasCatchAll() {
+	if s, _ := t.defaultCertificate(); s != nil {
 		s.Id, s.Snis = "default", []string{"*"}
 		t.put(Key{}, sslResource(s))
-	}
-}
-
-// putDefaultFor serves it for one host, in a group that cannot have it for all.
-func (t *translator) putDefaultFor(u *unit, host string) {
-	if t.options.DefaultCertificate != (Key{}) && !t.hasCatchAll() {
-		t.putCertificate(u, served{claim{rank: defaulted}, t.origin, host}, placeholderCertificate())
 	}
 }

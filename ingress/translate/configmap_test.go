@@ -9,17 +9,15 @@ import (
 	"github.com/musterhq/muster/ingress/translate"
 )
 
-// outcome is what a cluster is translated to at a level, 0 for the newest.
+// outcome is what a cluster is translated to.
 type outcome struct {
 	plan          *translate.Plan
 	group, status string
 }
 
-func translateAt(t *testing.T, at uint32, list string) outcome {
+func translated(t *testing.T, list string) outcome {
 	t.Helper()
-	o := withFallback()
-	o.Level = at
-	plan := translate.Translate(load(list), o, nil)
+	plan := translate.Translate(load(list), withFallback(), nil)
 	return outcome{plan, string(groupOf(t, plan)), string(statusOf(plan))}
 }
 
@@ -38,23 +36,19 @@ func TestTranslate_HeadersOfConfigMaps(t *testing.T) {
 	custom, auth := []string{"custom-headers=headers"}, []string{"auth-url=http://auth.test/", "auth-proxy-set-headers=a/headers"}
 	large := "X-Large: " + strings.Repeat("x", 16<<10)
 	for name, c := range map[string]struct {
-		level         uint32
 		annotations   []string
 		more          string
 		group, status []string
 	}{
-		"response":                    {7, custom, "", []string{`"X-Group":"admins"`}, []string{"!warning"}},
-		"response below the level":    {6, custom, "", []string{"!X-Group", "!" + closed}, []string{"needs feature level 7"}},
-		"response with several lines": {7, custom, `X-Lines: "a\nb"`, []string{`"X-Group":"admins"`, "!" + closed}, []string{"the entry X-Lines"}},
-		"auth":                        {7, auth, "", []string{`"X-Group":"admins"`}, []string{"!warning"}},
-		"auth at an older level":      {4, auth, "", []string{`"X-Group":"admins"`, "!" + closed}, []string{"!warning"}},
-		"auth without its plugin":     {3, auth, "", []string{closed}, []string{"level 4"}},
-		"auth with several lines":     {7, auth, `X-Lines: "a\nb"`, []string{closed}, []string{"the entry X-Lines"}},
-		"auth with too much":          {7, auth, large, []string{closed}, []string{"the entry X-Large"}},
+		"response":                    {custom, "", []string{`"X-Group":"admins"`}, []string{"!warning"}},
+		"response with several lines": {custom, `X-Lines: "a\nb"`, []string{`"X-Group":"admins"`, "!" + closed}, []string{"the entry X-Lines"}},
+		"auth":                        {auth, "", []string{`"X-Group":"admins"`}, []string{"!warning"}},
+		"auth with several lines":     {auth, `X-Lines: "a\nb"`, []string{closed}, []string{"the entry X-Lines"}},
+		"auth with too much":          {auth, large, []string{closed}, []string{"the entry X-Large"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			configMap := "- {kind: ConfigMap, metadata: {namespace: a, name: headers}, data: {X-Group: admins, " + c.more + "}}\n"
-			got := translateAt(t, c.level, teams()+configMap+ingress("a/web", 0, "h.test/", c.annotations...))
+			got := translated(t, teams()+configMap+ingress("a/web", 0, "h.test/", c.annotations...))
 			wantIn(t, got.group, c.group...)
 			wantIn(t, got.status, c.status...)
 		})

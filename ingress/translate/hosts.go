@@ -39,7 +39,6 @@ const (
 	claims        = "claims"         // namespace or - for all, host; claim
 	matches       = "matches"        // namespace or - for all Ingresses, host and match; nil
 	uriUsers      = "uri users"      // -, host and URI; uriUse
-	ties          = "ties"           // namespace, host and URI and priority; *orderedRoute
 	pathClaims    = "path claims"    // -, host and path; pathClaim
 	notFounds     = "not founds"     // -, host; nil
 	portUsers     = "port users"     // -, port; portUse

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/ingress/translate"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -353,28 +352,20 @@ func TestTranslate_AHostBelongsToOneNamespace(t *testing.T) {
 	}
 }
 
-func TestTranslate_TheDefaultCertificateAndTheLevel(t *testing.T) {
+func TestTranslate_TheDefaultCertificate(t *testing.T) {
 	cluster := load(teams() + ingress("a/x", 1, "plain.test/") + ingress("a/y", 2, "listed.test/", "tls=listed.test") + ingress("a/z", 3, "sso.test/", "auth-tls-secret=a/tls", "auth-tls-match-cn=x"))
 	const routes = "a listed.test/* redirect; a plain.test/*; a sso.test/* "
 	for _, c := range []struct {
-		level        uint32
 		secret, want string
 	}{
-		{4, "tls", routes + "client-cert-auth; tls * c; tls listed.test c; tls sso.test c a"},
-		{3, "tls", routes + "closed; tls listed.test c; tls plain.test c; tls sso.test c a; warned a/z"},
-		{2, "tls", routes + "closed; tls listed.test c; tls plain.test c; tls sso.test c a; warned a/z"},
-		{4, "gone", routes + "client-cert-auth; tls listed.test fallback; tls sso.test fallback a; warned a/y; warned a/z"},
+		{"tls", routes + "client-cert-auth; tls * c; tls listed.test c; tls sso.test c a"},
+		{"gone", routes + "client-cert-auth; tls listed.test fallback; tls sso.test fallback a; warned a/y; warned a/z"},
 	} {
 		o := withFallback()
-		o.Level, o.DefaultCertificate = c.level, translate.Key{Kind: "Secret", Namespace: "c", Name: c.secret}
+		o.DefaultCertificate = translate.Key{Kind: "Secret", Namespace: "c", Name: c.secret}
 		plan := translate.Translate(cluster, o, nil)
-		for key, item := range plan.Items {
-			if path := level.Level(c.level).Lacks(item.Resource); path != "" {
-				t.Errorf("level %d lacks %s of %s", c.level, path, key)
-			}
-		}
 		if describe(plan) != c.want {
-			t.Errorf("level %d, Secret %s:\n got %s\nwant %s\n%s", c.level, c.secret, describe(plan), c.want, statusOf(plan))
+			t.Errorf("Secret %s:\n got %s\nwant %s\n%s", c.secret, describe(plan), c.want, statusOf(plan))
 		}
 	}
 }
@@ -434,7 +425,7 @@ func TestUpdate_EqualsATranslationFromScratch(t *testing.T) {
 		classed("ApisixConsumer", "a", "ann_b", "authParameter: {keyAuth: {value: {key: two}}}")))
 	for seed := range uint64(18) {
 		r, o := rand.New(rand.NewPCG(seed, 0)), withFallback()
-		o.Level, o.DefaultCertificate = uint32(2+seed%4), translate.Key{Kind: "Secret", Namespace: "c", Name: "tls"}
+		o.DefaultCertificate = translate.Key{Kind: "Secret", Namespace: "c", Name: "tls"}
 		cluster, present := translate.Cluster{}, map[translate.Key]*translate.Object{}
 		for _, object := range fixed {
 			cluster.Add(object)
@@ -595,18 +586,14 @@ func TestTranslate_PlainHTTPBesideClientCertificates(t *testing.T) {
 		"a Gateway":                     {gateway, true},
 		"an Ingress without a redirect": {ingress("a/x", 1, "shop.test/", "tls=shop.test:tls", "auth-tls-secret=a/tls", "ssl-redirect=false"), false},
 	} {
-		for _, l := range []level.Level{level.Fourth, level.Newest} {
-			o := options()
-			o.Level = uint32(l)
-			var got []bool
-			for _, item := range translate.Translate(load(teams()+c.objects), o, nil).Items {
-				if s := item.Resource.GetSsl(); s.GetClient() != nil && s.Snis[0] == "shop.test" {
-					got = append(got, s.Client.GetAllowPlainHttp())
-				}
+		var got []bool
+		for _, item := range translate.Translate(load(teams()+c.objects), options(), nil).Items {
+			if s := item.Resource.GetSsl(); s.GetClient() != nil && s.Snis[0] == "shop.test" {
+				got = append(got, s.Client.GetAllowPlainHttp())
 			}
-			if want := c.allowed && l == level.Newest; !slices.Equal(got, []bool{want}) {
-				t.Errorf("%s at level %s: allow_plain_http %v, want %v", name, l, got, want)
-			}
+		}
+		if !slices.Equal(got, []bool{c.allowed}) {
+			t.Errorf("%s: allow_plain_http %v, want %v", name, got, c.allowed)
 		}
 	}
 }

@@ -17,7 +17,6 @@ import (
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
 	"github.com/musterhq/muster/convert"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -61,7 +60,7 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string, l
 			closes, warnings := t.extend(o, l.gateway, name, r, leads)
 			guard, a.warnings = cmp.Or(guard, closes), append(a.warnings, warnings...)
 			if upstream != "" {
-				r.EnableWebsocket = new(o.Kind == "HTTPRoute" && (r.Plugins["client-control"] == nil || t.options.has(level.WebSocketBodyLimits)))
+				r.EnableWebsocket = new(o.Kind == "HTTPRoute")
 				forwardPort(r, l.Port)
 			}
 			if unresolved || problem != "" || guard != "" {

@@ -33,8 +33,6 @@ type converted struct {
 	sources map[string]path
 	// warnings are about what is not served as written, and events about what is.
 	warnings, events []string
-	// ordered are its routes below [level.OrderedKubernetesRoutes].
-	ordered []*orderedRoute
 }
 
 // isForeignGlobalRule reports whether an object is a global rule outside the controller's namespace.
@@ -62,7 +60,7 @@ func (t *translator) convert(u *unit) {
 	})
 	converter.Host = func(name string) convert.Host { return t.settings(u, name) }
 	converter.Omitted = func(configMap string) string { return t.omittedEntry(u.Namespace, configMap) }
-	converter.DefaultCertificate, converter.Plugins = placeholderCertificate(), levelPlugins{t.options}
+	converter.DefaultCertificate = placeholderCertificate()
 	if u.Kind == "Ingress" {
 		converter.Policies = func(kind, targetKind, name string) []string {
 			t.usePolicies(kind, Key{targetKind, u.Namespace, name}, u.class.Key())
@@ -154,7 +152,6 @@ func (t *translator) ingressRoute(u *unit, owner Key, from path, s *musterv1.Ser
 		t.state(Key{Kind: notFounds, Name: hostsOf(r)[0]}, nil)
 	}
 	t.stateURIs(u, from, r)
-	t.stateOrder(u, r)
 	t.putIngressListeners()
 	r.Upstream = proto.CloneOf(cmp.Or(r.Upstream, s.GetUpstream()))
 	if backends := backendsOf(r.Upstream, known); len(backends) > 0 {
@@ -286,7 +283,7 @@ func (t *translator) serve(u *unit) {
 	report.warn(u.warnings...)
 	report.warn(u.conflicts...)
 	items := u.items
-	events := slices.Concat(u.events, t.overtaken(u), t.sharedCredentials(u))
+	events := slices.Concat(u.events, t.sharedCredentials(u))
 	for _, about := range slices.SortedFunc(maps.Keys(u.contested), func(a, b Key) int { return cmp.Compare(a.Name+a.Namespace, b.Name+b.Namespace) }) {
 		if first, _ := t.oldest(about); first != t.origin {
 			report.warn(lostTo(u.contested[about], first))

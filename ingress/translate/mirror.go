@@ -6,7 +6,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -18,15 +17,12 @@ func (t *translator) mirror(from, to Key, port string) (_ *musterv1.Node, warnin
 		return nil, nil
 	}
 	if t.hasPolicy(b.servicePort) {
-		if t.options.has(level.GuardedMirrors) {
-			return nil, []string{"the mirror to " + to.String() + " is skipped: mirrors cannot follow its BackendTLSPolicy; use a port without a policy"}
-		}
-		warnings = []string{"the BackendTLSPolicy of " + to.String() + " is skipped, so mirrored requests are not encrypted: they stop with feature " + level.GuardedMirrors.String()}
+		return nil, []string{"the mirror to " + to.String() + " is skipped: mirrors cannot follow its BackendTLSPolicy; use a port without a policy"}
 	}
 	s := body[corev1.Service](t.get(to))
 	if s.Spec.ClusterIP != corev1.ClusterIPNone {
-		return &musterv1.Node{Host: cmp.Or(b.external, s.Spec.ClusterIP), Port: b.port}, warnings
+		return &musterv1.Node{Host: cmp.Or(b.external, s.Spec.ClusterIP), Port: b.port}, nil
 	}
 	at := slices.IndexFunc(s.Spec.Ports, func(p corev1.ServicePort) bool { return p.Name == b.name })
-	return &musterv1.Node{Host: to.Name + "." + to.Namespace + ".svc", Port: cmp.Or(s.Spec.Ports[at].TargetPort.IntVal, b.port)}, warnings
+	return &musterv1.Node{Host: to.Name + "." + to.Namespace + ".svc", Port: cmp.Or(s.Spec.Ports[at].TargetPort.IntVal, b.port)}, nil
 }

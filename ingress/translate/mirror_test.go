@@ -18,7 +18,6 @@ func TestTranslate_MirrorDoesNotBypassBackendTLSPolicy(t *testing.T) {
 	const skipped = "the mirror to Service/shop/orders is skipped"
 	for _, c := range []struct {
 		name, kind, target, ca string
-		level                  uint32
 		mirror, warning        string
 	}{
 		{name: "the Service", kind: "HTTPRoute", target: "name: orders", ca: "tls", warning: skipped},
@@ -27,11 +26,9 @@ func TestTranslate_MirrorDoesNotBypassBackendTLSPolicy(t *testing.T) {
 		{name: "an invalid policy", kind: "HTTPRoute", target: "name: orders", ca: "missing", warning: skipped},
 		{name: "another port", kind: "HTTPRoute", target: "name: orders, sectionName: other", ca: "tls", mirror: "http://10.96.0.5:80"},
 		{name: "the rule's backend", kind: "HTTPRoute", target: "name: leaving", ca: "tls", mirror: "http://10.96.0.5:80"},
-		{name: "level 6", kind: "HTTPRoute", target: "name: orders", ca: "tls", level: 6, mirror: "http://10.96.0.5:80", warning: "are not encrypted"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			o := options()
-			o.Level = c.level
 			objects := fmt.Sprintf(route, c.kind)
 			// The policy is added to a route that is already served.
 			before := translate.Translate(load(objects), o, nil)

@@ -57,40 +57,38 @@ func TestTranslate_SSLPassthrough(t *testing.T) {
     parameters: {apiGroup: apisix.apache.org, kind: GatewayProxy, namespace: muster, name: p}}}
 - {kind: GatewayProxy, metadata: {namespace: muster, name: p}, spec: {plugins: [{name: proxy-mirror, enabled: true, config: {host: "http://m.test"}}]}}` + "\n"
 	for name, c := range map[string]struct {
-		level               uint32
 		objects, want, says string
 	}{
-		"served":                {7, served, "h.test /*: https", "TLS ends at the data plane"},
-		"gRPC":                  {7, ingress("a/cd", 0, "h.test/", on, "backend-protocol=GRPCS"), "h.test /*: grpcs", "TLS ends at the data plane"},
-		"off":                   {7, ingress("a/cd", 0, "h.test/", "ssl-passthrough=false"), "h.test /*:", "!warning"},
-		"below the level":       {6, served + ingress("a/more", 1, "h.test/x", https), "h.test /*: closed, h.test /x: closed", "level 7"},
-		"plain backend":         {7, ingress("a/cd", 0, "h.test/", on) + ingress("a/more", 1, "h.test/x", https), "h.test /*: closed, h.test /x: closed", "set backend-protocol: HTTPS"},
-		"client certificate":    {7, ingress("a/cd", 0, "h.test/", on, https, secret), "h.test /*: closed", "proxy-ssl-secret"},
-		"certificate of policy": {7, served + policy, "h.test /*: closed", "the data plane's certificate"},
-		"snippet":               {7, ingress("a/cd", 0, "h.test/", on, https, "configuration-snippet=proxy_ssl_certificate /a;"), "h.test /*: closed", "proxy_ssl_certificate"},
-		"mirror":                {7, ingress("a/cd", 0, "h.test/", on, https, "mirror-target=http://m.test"), "h.test /*: closed", "other backends"},
-		"mirror of the class":   {7, served + mirroringClass, "h.test /*: closed", "other backends"},
-		"split":                 {7, strings.Replace(served, "annotations: {", "annotations: {k8s.apisix.apache.org/plugin-config-name: split, ", 1) + split, "h.test /*: closed", "other backends"},
-		"default backend":       {7, withDefault(on, https), "default: https", "TLS ends at the data plane"},
-		"plain default backend": {7, withDefault(on), "default: closed", "set backend-protocol: HTTPS"},
-		"default with secret":   {7, withDefault(on, https, secret), "default: closed", "proxy-ssl-secret"},
-		"other path":            {7, served + ingress("a/more", 1, "h.test/x", https), "h.test /*: https, h.test /x: https", "TLS ends"},
-		"other plain path":      {7, served + ingress("a/more", 1, "h.test/x"), "h.test /*: https, h.test /x: closed", "its host has ssl-passthrough"},
-		"other with secret":     {7, served + ingress("a/more", 1, "h.test/x", https, secret), "h.test /*: https, h.test /x: closed", "its host has ssl-passthrough"},
-		"other namespace":       {7, served + ingress("b/more", 1, "h.test/x"), "h.test /*: https, h.test /x: closed", "its host has ssl-passthrough"},
-		"ApisixRoute":           {7, served + prioritized("a/more", 1, 0, "hosts: [h.test], paths: [/x]"), "h.test /*: https, r: closed", "restricts all of h.test"},
+		"served":                {served, "h.test /*: https", "TLS ends at the data plane"},
+		"gRPC":                  {ingress("a/cd", 0, "h.test/", on, "backend-protocol=GRPCS"), "h.test /*: grpcs", "TLS ends at the data plane"},
+		"off":                   {ingress("a/cd", 0, "h.test/", "ssl-passthrough=false"), "h.test /*:", "!warning"},
+		"plain backend":         {ingress("a/cd", 0, "h.test/", on) + ingress("a/more", 1, "h.test/x", https), "h.test /*: closed, h.test /x: closed", "set backend-protocol: HTTPS"},
+		"client certificate":    {ingress("a/cd", 0, "h.test/", on, https, secret), "h.test /*: closed", "proxy-ssl-secret"},
+		"certificate of policy": {served + policy, "h.test /*: closed", "the data plane's certificate"},
+		"snippet":               {ingress("a/cd", 0, "h.test/", on, https, "configuration-snippet=proxy_ssl_certificate /a;"), "h.test /*: closed", "proxy_ssl_certificate"},
+		"mirror":                {ingress("a/cd", 0, "h.test/", on, https, "mirror-target=http://m.test"), "h.test /*: closed", "other backends"},
+		"mirror of the class":   {served + mirroringClass, "h.test /*: closed", "other backends"},
+		"split":                 {strings.Replace(served, "annotations: {", "annotations: {k8s.apisix.apache.org/plugin-config-name: split, ", 1) + split, "h.test /*: closed", "other backends"},
+		"default backend":       {withDefault(on, https), "default: https", "TLS ends at the data plane"},
+		"plain default backend": {withDefault(on), "default: closed", "set backend-protocol: HTTPS"},
+		"default with secret":   {withDefault(on, https, secret), "default: closed", "proxy-ssl-secret"},
+		"other path":            {served + ingress("a/more", 1, "h.test/x", https), "h.test /*: https, h.test /x: https", "TLS ends"},
+		"other plain path":      {served + ingress("a/more", 1, "h.test/x"), "h.test /*: https, h.test /x: closed", "its host has ssl-passthrough"},
+		"other with secret":     {served + ingress("a/more", 1, "h.test/x", https, secret), "h.test /*: https, h.test /x: closed", "its host has ssl-passthrough"},
+		"other namespace":       {served + ingress("b/more", 1, "h.test/x"), "h.test /*: https, h.test /x: closed", "its host has ssl-passthrough"},
+		"ApisixRoute":           {served + prioritized("a/more", 1, 0, "hosts: [h.test], paths: [/x]"), "h.test /*: https, r: closed", "restricts all of h.test"},
 		"challenge": {
-			7, served + ingress("a/solver", 1, "h.test/.well-known/acme-challenge/t"), "h.test /*: https, h.test /.well-known/acme-challenge/t:", "TLS ends",
+			served + ingress("a/solver", 1, "h.test/.well-known/acme-challenge/t"), "h.test /*: https, h.test /.well-known/acme-challenge/t:", "TLS ends",
 		},
 		"rewritten challenge": {
-			7, served + ingress("a/solver", 1, "h.test/.well-known/acme-challenge/(.*)", "rewrite-target=/$1"),
+			served + ingress("a/solver", 1, "h.test/.well-known/acme-challenge/(.*)", "rewrite-target=/$1"),
 			"h.test /*: https, h.test /.well-known/acme-challenge/(.*): closed", "TLS ends",
 		},
-		"canary":                 {7, served + canary(on, "backend-protocol=HTTP", secret), "h.test /* canary by cookie: https, h.test /*: https", "TLS ends"},
-		"only the canary has it": {7, ingress("a/cd", 0, "h.test/") + canary(on, https), "h.test /*:", "only the canary has it"},
+		"canary":                 {served + canary(on, "backend-protocol=HTTP", secret), "h.test /* canary by cookie: https, h.test /*: https", "TLS ends"},
+		"only the canary has it": {ingress("a/cd", 0, "h.test/") + canary(on, https), "h.test /*:", "only the canary has it"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := translateAt(t, c.level, teams()+c.objects)
+			got := translated(t, teams()+c.objects)
 			if routes := strings.Join(targets(got.plan), ", "); routes != c.want {
 				t.Errorf("got %q, want %q\n%s", routes, c.want, got.status)
 			}
@@ -104,7 +102,7 @@ func TestTranslate_SSLPassthrough(t *testing.T) {
 
 func TestTranslate_SSLPassthroughGetsACertificate(t *testing.T) {
 	for want, options := range map[string][]string{"tls h.test fallback": nil, "tls h.test a": {"tls=h.test:tls"}} {
-		got := translateAt(t, 0, teams()+ingress("a/cd", 0, "h.test/", append(options, "ssl-passthrough=true", "backend-protocol=HTTPS")...))
+		got := translated(t, teams()+ingress("a/cd", 0, "h.test/", append(options, "ssl-passthrough=true", "backend-protocol=HTTPS")...))
 		wantIn(t, describe(got.plan), want)
 	}
 }
@@ -135,22 +133,20 @@ func TestTranslate_TargetPorts(t *testing.T) {
 	const slice = `- {kind: EndpointSlice, metadata: {namespace: shop, name: app, labels: {kubernetes.io/service-name: app}},
     addressType: IPv4, ports: [{name: a, port: 8080}, {name: b, port: 9000}], endpoints: [{addresses: [10.0.2.1]}]}` + "\n"
 	for name, c := range map[string]struct {
-		level                  uint32
 		spec, port, want, says string
 	}{
-		"a targetPort's number":       {6, "ports: [{name: a, port: 80, targetPort: 8080}]", "number: 8080", " 10.0.2.1:8080", "!warning"},
-		"a targetPort's name":         {6, "ports: [{name: a, port: 80, targetPort: web}]", "name: web", " 10.0.2.1:8080", "!warning"},
-		"a port comes first":          {7, "ports: [{name: a, port: 80, targetPort: 8080}, {name: b, port: 8080, targetPort: 9000}]", "number: 8080", " 10.0.2.1:9000", "!warning"},
-		"UDP":                         {7, "ports: [{name: a, port: 80, targetPort: 8080, protocol: UDP}]", "number: 8080", "", "has no TCP port 8080"},
-		"external":                    {7, external("{name: a, port: 80, targetPort: 8080}"), "name: a", " out.test:8080", "!warning"},
-		"external below the level":    {6, external("{name: a, port: 80, targetPort: 8080}"), "name: a", " out.test:80", "level 7"},
-		"external with equal ports":   {6, external("{name: a, port: 80, targetPort: 80}"), "name: a", " out.test:80", "!warning"},
-		"external with a name":        {7, external("{name: a, port: 80, targetPort: web}"), "number: 80", " out.test:80", "!warning"},
-		"external to the admin port":  {7, external("{name: a, port: 80, targetPort: 9901}"), "number: 80", "", "the data plane itself"},
-		"external by its target port": {6, external("{name: a, port: 80, targetPort: 8080}"), "number: 8080", " out.test:8080", "!warning"},
+		"a targetPort's number":       {"ports: [{name: a, port: 80, targetPort: 8080}]", "number: 8080", " 10.0.2.1:8080", "!warning"},
+		"a targetPort's name":         {"ports: [{name: a, port: 80, targetPort: web}]", "name: web", " 10.0.2.1:8080", "!warning"},
+		"a port comes first":          {"ports: [{name: a, port: 80, targetPort: 8080}, {name: b, port: 8080, targetPort: 9000}]", "number: 8080", " 10.0.2.1:9000", "!warning"},
+		"UDP":                         {"ports: [{name: a, port: 80, targetPort: 8080, protocol: UDP}]", "number: 8080", "", "has no TCP port 8080"},
+		"external":                    {external("{name: a, port: 80, targetPort: 8080}"), "name: a", " out.test:8080", "!warning"},
+		"external with equal ports":   {external("{name: a, port: 80, targetPort: 80}"), "name: a", " out.test:80", "!warning"},
+		"external with a name":        {external("{name: a, port: 80, targetPort: web}"), "number: 80", " out.test:80", "!warning"},
+		"external to the admin port":  {external("{name: a, port: 80, targetPort: 9901}"), "number: 80", "", "the data plane itself"},
+		"external by its target port": {external("{name: a, port: 80, targetPort: 8080}"), "number: 8080", " out.test:8080", "!warning"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := translateAt(t, c.level, "- {kind: Service, metadata: {namespace: shop, name: app}, spec: {"+c.spec+"}}\n"+slice+ingressTo("app", "app", c.port))
+			got := translated(t, "- {kind: Service, metadata: {namespace: shop, name: app}, spec: {"+c.spec+"}}\n"+slice+ingressTo("app", "app", c.port))
 			if diff := cmp.Diff([]string{"h.test /*:" + c.want}, targets(got.plan)); diff != "" {
 				t.Errorf("(-want +got)\n%s", diff)
 			}
@@ -161,8 +157,7 @@ func TestTranslate_TargetPorts(t *testing.T) {
 
 func TestTranslate_RoutesHaveTheConnectTimeoutOfIngresses(t *testing.T) {
 	const policy = `- {kind: BackendTrafficPolicy, metadata: {namespace: shop, name: p}, spec: {targetRefs: [{group: "", kind: Service, name: orders}], timeout: {connect: 20s}}}`
-	wantIn(t, translateAt(t, 7, routes(1)).group, `"connect":5,`)
-	wantIn(t, translateAt(t, 7, strings.Replace(routes(1), "HTTPRoute", "GRPCRoute", 1)).group, `"connect":5,`)
-	wantIn(t, translateAt(t, 7, routes(1)+policy).group, `"connect":20`, `!"connect":5`)
-	wantIn(t, translateAt(t, 6, routes(1)).group, `!"connect"`)
+	wantIn(t, translated(t, routes(1)).group, `"connect":5,`)
+	wantIn(t, translated(t, strings.Replace(routes(1), "HTTPRoute", "GRPCRoute", 1)).group, `"connect":5,`)
+	wantIn(t, translated(t, routes(1)+policy).group, `"connect":20`, `!"connect":5`)
 }

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/precedence"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -94,50 +94,10 @@ func (u *update) prioritize(key resource.Key, priority int64) {
 	u.changes.Items, u.changes.Owners = append(u.changes.Items, key), append(u.changes.Owners, item.Owners...)
 }
 
-// orderedRoute is a route of a group whose level leaves ties to the data planes. Those prefer more conditions, and
-// then the lower id.
-type orderedRoute struct {
-	*precedence.Route
-	id, name   string
-	conditions int
-	topics     []Key
-}
-
-// stateOrder states where a route may tie with others of its namespace, if the plan does not untie them.
-func (t *translator) stateOrder(u *unit, r *musterv1.Route) {
-	if t.options.has(level.OrderedKubernetesRoutes) {
-		return
+// KeepFirst raises a closed route that has the highest priority of 32 bits to the highest of all. Such a route
+// stands for a wider path than its own, and must precede the routes of that path. r may be nil.
+func KeepFirst(r *musterv1.Route) {
+	if resource.RoutePriority(r) == math.MaxInt32 {
+		resource.SetRoutePriority(r, math.MaxInt64)
 	}
-	route := &orderedRoute{Route: precedence.New(r, nil), id: r.Id, name: r.Name, conditions: precedence.Conditions(r)}
-	for _, host := range hostsOf(r) {
-		for _, uri := range r.Uris {
-			topic := Key{ties, u.Namespace, fmt.Sprint(uriTopic(host, uri).Name, " ", resource.RoutePriority(r))}
-			t.state(topic, route)
-			route.topics = append(route.topics, topic)
-		}
-	}
-	u.ordered = append(u.ordered, route)
-}
-
-// overtaken names the rules of an ApisixRoute that take requests which untie would give to an earlier route.
-func (t *translator) overtaken(u *unit) (events []string) {
-	if u.Kind != "ApisixRoute" {
-		return nil
-	}
-	for _, r := range u.ordered {
-		for _, topic := range r.topics {
-			for _, f := range t.stated(topic) {
-				earlier := f.value.(*orderedRoute)
-				if earlier == r {
-					break
-				}
-				if cmp.Or(cmp.Compare(r.conditions, earlier.conditions), cmp.Compare(earlier.id, r.id)) > 0 && !r.Excludes(earlier.Route) {
-					events = append(events, fmt.Sprintf("the rule %s takes requests of %s in %s, which comes first from feature %s; give one of them a priority",
-						r.name, earlier.name, f.origin, level.OrderedKubernetesRoutes))
-					break
-				}
-			}
-		}
-	}
-	return events
 }

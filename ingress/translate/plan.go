@@ -31,8 +31,6 @@ type Options struct {
 	Service Key
 	// Plugins are those that objects may have.
 	Plugins resource.PluginSet
-	// Level is the group's feature level, 0 for the newest.
-	Level uint32
 	// DefaultCertificate is the Secret for the hosts of Ingresses that have no certificate, if any.
 	DefaultCertificate Key
 	// FallbackCertificate, with Cert and Key, takes its place for the hosts that must have one.
@@ -227,7 +225,7 @@ func notPermitted(to Key) *fault {
 // converter returns package convert for a namespace.
 func (t *translator) converter(namespace string, node func(namespace, name, port string) (*musterv1.Node, error)) convert.Cluster {
 	return convert.Cluster{
-		Namespace: namespace, Plugins: t.options.Plugins, Level: t.options.Level, Node: node,
+		Namespace: namespace, Plugins: t.options.Plugins, Node: node,
 		Find: func(kind, name string) []byte {
 			if o := t.get(Key{kind, namespace, name}); o != nil {
 				return o.json

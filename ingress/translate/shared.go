@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/precedence"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -107,10 +106,7 @@ func (t *translator) stateURIs(u *unit, from path, r *musterv1.Route) {
 func (t *translator) rival(u *unit, r *musterv1.Route, host, uri string) (winner origin, partial, behind bool) {
 	from := u.sources[r.Id]
 	if owner := t.pathOwner(u, from, r, host, uri); owner != (origin{}) {
-		if t.options.has(level.OwnedIngressPaths) {
-			return owner, false, false
-		}
-		t.report(u.Object).warn(host + from.written + " takes requests of " + owner.String() + ", which is older and has it too; it loses them at feature " + level.OwnedIngressPaths.String())
+		return owner, false, false
 	}
 	if u.byPath(from) && precedence.ByRegex(r) {
 		return origin{}, false, false

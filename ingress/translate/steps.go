@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -177,9 +176,7 @@ func (u *update) run() {
 	for key := range u.held {
 		u.merge(key)
 	}
-	if u.options.has(level.OrderedKubernetesRoutes) {
-		u.untie()
-	}
+	u.untie()
 	u.changes.Services = len(u.dirty[gatewayAPI]) > 0
 }
 

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"k8s.io/utils/ptr"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -22,7 +21,7 @@ func (t *translator) streamRoute(o *Object, l *listener, hosts []string) *fault 
 			}
 		}
 	}
-	upstream, problem := t.streamUpstream(o, l, backends)
+	upstream, problem := t.streamUpstream(l, backends)
 	var lost *fault
 	if guard := cmp.Or(unappliedGuard(o), o.unknownAt("", -1), problem); guard != "" {
 		backends, lost = nil, faultf(Invalid, "%s", guard)
@@ -44,20 +43,15 @@ func (t *translator) streamRoute(o *Object, l *listener, hosts []string) *fault 
 
 // streamUpstream returns the upstream of a stream route, without nodes. Where the listener terminates TLS, the
 // backends' BackendTLSPolicy applies. If that is impossible, problem says why, and the route must get no nodes.
-func (t *translator) streamUpstream(o *Object, l *listener, backends []backend) (_ *musterv1.Upstream, problem string) {
+func (t *translator) streamUpstream(l *listener, backends []backend) (_ *musterv1.Upstream, problem string) {
 	plain := &musterv1.Upstream{Scheme: "tcp"}
 	if l.Protocol != "TLS" || l.passthrough() {
 		return plain, ""
 	}
-	applies := t.options.has(level.TLSRoutePolicies)
 	var policies []*policy
 	for _, b := range backends {
-		switch {
-		case b.weight == 0:
-		case applies:
+		if b.weight != 0 {
 			policies = append(policies, t.policyFor(b.servicePort, l.gateway))
-		case t.hasPolicy(b.servicePort):
-			t.report(o).warn("the BackendTLSPolicy of " + b.service.String() + " is skipped, so connections to it are not encrypted: it needs feature " + level.TLSRoutePolicies.String())
 		}
 	}
 	policies = slices.Compact(policies)

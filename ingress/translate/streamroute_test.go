@@ -24,13 +24,11 @@ func TestTranslate_TLSRouteFollowsBackendTLSPolicy(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, tls, backends, policy string
-		level                       uint32
 		want, says                  string
 	}{
 		{name: "no policy", tls: terminate, backends: orders, want: "tcp to 2 nodes"},
 		{name: "a policy", tls: terminate, backends: orders, policy: policy("tls", "orders"), want: "tls to 2 nodes, verified as o.test"},
 		{name: "passthrough", tls: "{mode: Passthrough}", backends: orders, policy: policy("tls", "orders"), want: "tcp to 2 nodes"},
-		{name: "level 6", tls: terminate, backends: orders, policy: policy("tls", "orders"), level: 6, want: "tcp to 2 nodes", says: "not encrypted"},
 		{name: "an invalid policy", tls: terminate, backends: orders, policy: policy("missing", "orders"), want: "tcp to 0 nodes", says: "is not valid"},
 		{name: "one policy for both", tls: terminate, backends: orders + ", " + leaving, policy: policy("tls", "orders", "leaving"), want: "tls to 3 nodes, verified as o.test"},
 		{name: "a policy for one of two", tls: terminate, backends: leaving + ", " + orders, policy: policy("tls", "orders"), want: "tcp to 0 nodes", says: "not one BackendTLSPolicy"},
@@ -38,7 +36,6 @@ func TestTranslate_TLSRouteFollowsBackendTLSPolicy(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			o := options()
-			o.Level = c.level
 			plan := translate.Translate(load(fmt.Sprintf(`- {kind: Gateway, metadata: {namespace: shop, name: web}, spec: {gatewayClassName: muster, listeners: [
     {name: a, port: 443, protocol: TLS, hostname: a.test, tls: %s}]}}
 - {kind: TLSRoute, metadata: {namespace: shop, name: r}, spec: {parentRefs: [{name: web}], rules: [{backendRefs: [%s]}]}}

@@ -12,7 +12,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -102,10 +101,8 @@ func (t *translator) verifyClients(l *listener, config *gatewayv1.FrontendTLSCon
 	if v == nil {
 		return
 	}
-	l.ssl.Client = &musterv1.SslClient{Depth: new(int32(10))}
-	if t.options.has(level.RefusedPlainHTTP) { // the requirement is the listener's, and routes are bound to listeners
-		l.ssl.Client.AllowPlainHttp = new(true)
-	}
+	// Plain HTTP is allowed: the requirement is the listener's, and routes are bound to listeners.
+	l.ssl.Client = &musterv1.SslClient{Depth: new(int32(10)), AllowPlainHttp: new(true)}
 	if l.ssl.Client.Ca, l.badCert = t.authorities(l.gateway.Key(), v.CACertificateRefs, "InvalidCACertificateKind"); l.badCert != nil {
 		l.refused = &fault{"NoValidCACertificate", l.badCert.message}
 	} else if v.Mode == gatewayv1.AllowInsecureFallback {

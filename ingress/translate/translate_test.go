@@ -26,7 +26,6 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/musterhq/muster/ingress/translate"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -139,7 +138,7 @@ func groupOf(t *testing.T, plan *translate.Plan) []byte {
 		}
 		lines = append(lines, resource.KindName(key.Kind)+" "+string(must(json.Marshal(json.RawMessage(must(resource.EncodeObject(item.Resource)))))))
 	}
-	s, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: uint32(level.Newest)}}})
+	s, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: state.GroupLevel}}})
 	s, result := s.Apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}})
 	group, _ := s.Group("g")
 	if _, _, problems := compile.Full(group.View()); result.Err != nil || len(problems) > 0 {
