@@ -55,7 +55,7 @@ before(async () => {
   Object.assign(processes.env, { MUSTER_ADDR: origins[0], MUSTER_API_KEY: key, MUSTER_CA_FILE: "a/tls/ca.pem" });
   browser = await launch();
   const token = await eventually(() => processes.muster(["join-token", "create", "--for=server", "--uses=1"]));
-  second = start("b", 1, `--join=${address(0, 2)}`, `--join-token=${token}`);
+  second = start("b", 1, `--servers=${address(0, 2)}`, `--join-token=${token}`);
   profile = await newProfile(browser, { ignoreHTTPSErrors: true });
   page = await profile.context.newPage();
 });
@@ -104,13 +104,7 @@ test("the command for a new data plane works as it is shown", async () => {
   await button(page, "Create join token").click();
   const command = await page.getByRole("figure", { name: "Command for the embedded gateway" }).locator("code").innerText();
   await inspect(page, "add-data-plane");
-  processes.start(
-    setting("MUSTER"),
-    ...command.split(" ").slice(1),
-    "--http-addr=127.0.0.1:0",
-    "--https-addr=",
-    "--status-addr=",
-  );
+  processes.start(setting("MUSTER"), ...command.split(" ").slice(1), "--http-addr=127.0.0.1:0", "--https-addr=", "--ops-addr=");
   await link(page.getByRole("navigation", { name: "Group" }), "Data planes").click();
   await see(rows(page, "Data planes"), "synced");
 });

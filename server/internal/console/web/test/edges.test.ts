@@ -339,37 +339,37 @@ test("the next page starts at its top, and a long review with its totals", async
 
 test("the settings follow a restore", async () => {
   await createGroup("restored", undefined, { image_tag: "old" });
-  await processes.muster(["snapshot", "save", "settings.snap"]);
+  await processes.muster(["backup", "save", "settings.snap"]);
   await muster.api("PATCH", "groups/restored", { image_tag: "new" });
   await open("groups/restored/settings");
   const tag = page.getByLabel("Image tag");
   assert.equal(await tag.inputValue(), "new");
-  await processes.muster(["snapshot", "restore", "settings.snap", "--yes"]);
+  await processes.muster(["backup", "restore", "settings.snap", "--yes"]);
   await eventually(async () => assert.equal(await tag.inputValue(), "old"));
 
   // This restore changes only the epoch.
   await tag.fill("mine");
-  await processes.muster(["snapshot", "restore", "settings.snap", "--yes"]);
+  await processes.muster(["backup", "restore", "settings.snap", "--yes"]);
   await button(page, "Load their settings").click();
   await eventually(async () => assert.equal(await tag.inputValue(), "old"));
 });
 
-test("a revision that is used again after a restore is not overwritten", async () => {
-  await createGroup("reused", undefined, { level: 4 }); // later levels skip the numbers of lost revisions
-  await processes.muster(["snapshot", "save", "reused.snap"]);
-  await muster.apply("reused", service("a", "10.1.1.1"), "The first r2", "dev");
+test("a change that follows a restore is not overwritten", async () => {
+  await createGroup("reused");
+  await processes.muster(["backup", "save", "reused.snap"]);
+  await muster.apply("reused", service("a", "10.1.1.1"), "Before the restore", "dev");
   await edit("reused");
   await review();
   // The page learns nothing until it has tried to publish.
   const held: Route[] = [];
   await page.route("**/resources/**", (route) => held.push(route));
-  await processes.muster(["snapshot", "restore", "reused.snap", "--yes"]);
-  assert.equal((await muster.apply("reused", service("a", "10.9.9.9"), "The second r2", "dev")).revision, "2");
+  await processes.muster(["backup", "restore", "reused.snap", "--yes"]);
+  const { revision } = await muster.apply("reused", service("a", "10.9.9.9"), "After the restore", "dev");
   await button(page, "Publish").click();
   await see(page, "nothing was published");
   assert.match(await textOf("reused", "a"), /10\.9\.9\.9/);
 
   await page.route("**/resources/**", (route) => route.continue());
   for (const route of held) await route.continue();
-  await see(page, "dev changed this object in r2 while you were editing");
+  await see(page, `dev changed this object in r${revision} while you were editing`);
 });

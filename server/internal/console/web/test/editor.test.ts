@@ -138,17 +138,6 @@ test("the help under the pointer is that of the command line", async () => {
   }
 });
 
-test("a group of a lower level is not offered what it lacks", async () => {
-  await muster.api("POST", "groups", { id: "old", level: 4 });
-  for (const [group, has] of Object.entries({ default: true, old: false })) {
-    await openEditor(group);
-    await write("routes: [{plugins: {fault-injection: {abort: {¦}}}}]");
-    await page.keyboard.press("Control+Space");
-    await page.getByRole("option", { name: "http_status" }).waitFor();
-    assert.equal((await offered()).includes("headers"), has);
-  }
-});
-
 test("a plugin is inserted into the object at the cursor, and one undo takes it back", async () => {
   await openEditor();
   const route = "routes:\n  - name: a\n    service_id: s\n    uris: [/a]";
@@ -257,7 +246,7 @@ test("code is shown as text with its lines, and its problems have theirs", async
 });
 
 test("the group's custom plugins are offered with their fields, as soon as they are published", async () => {
-  await muster.api("POST", "groups", { id: "custom", level: (await muster.api("GET", "server")).level });
+  await muster.api("POST", "groups", { id: "custom" });
   await openEditor("custom");
   const source = `local node = {type = "object", properties = {next = {["$ref"] = "#/definitions/node"}, leaf = {type = "boolean"}}}
     return {priority = 1, access = function() end, schema = {

@@ -119,7 +119,7 @@ export async function startFixture(processes: Processes) {
   await apply("internal", service("reports"), "Move reports behind the gateway", "ops");
 
   for (const [index, id] of ["eu-west", "us-east", "ap-south"].entries()) {
-    const flags = [`--relay-id=${id}`, `--data-dir=${id}`, `--xds-addr=${relays[index]}`, `--upstream=${xds}`, "--insecure"];
+    const flags = [`--relay-id=${id}`, `--data-dir=${id}`, `--xds-addr=${relays[index]}`, `--servers=${xds}`, "--insecure"];
     processes.start(setting("MUSTER"), "relay", ...flags);
   }
   await eventually(async () => assert.equal((await api("GET", "groups/storefront/data-planes")).relays.length, 3));

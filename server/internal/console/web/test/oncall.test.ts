@@ -107,7 +107,7 @@ test("errors that a data plane does not describe are unknown", async () => {
   const json = { counting_since: at, since: at, until: at, total, points: [{ at, covered_data_planes: 1 }] };
   await page.route("**/api/v1/groups/default/traffic*", (call) => call.fulfill({ json }));
   await open("groups/default/traffic");
-  await see(page, "Unknown: gateways, agents and relays below level 6");
+  await see(page, "Unknown: the data plane did not report this");
   assert.deepEqual(await texts("Errors by status"), ["unknown unknown 6 30 %", "502 unknown 4 20 %"]);
   await page.unrouteAll();
 });

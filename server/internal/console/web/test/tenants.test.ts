@@ -97,7 +97,7 @@ test("one form makes a tenant whose key works, and whose command joins a gateway
   assert.deepEqual(await quotaOf("twin"), await quotaOf("acme"));
   assert.match((await keysOf("twin")).join(), /^twin-team +editor,owner:shop,owner:pay /);
 
-  processes.start(setting("MUSTER"), ...join.split(" ").slice(1), "--http-addr=127.0.0.1:0", "--https-addr=", "--status-addr=");
+  processes.start(setting("MUSTER"), ...join.split(" ").slice(1), "--http-addr=127.0.0.1:0", "--https-addr=", "--ops-addr=");
   const tenant = await openAs(key, "groups/acme/data-planes");
   await see(rows(tenant, "Data planes"), "synced");
   await link(tenant, "Objects").click();
@@ -250,7 +250,7 @@ test("other roles see none of these actions", async () => {
     await see(page, "Only an admin of all groups can add a tenant");
     for (const [path, loaded] of [
       ["", "Groups"],
-      ["groups/roles/settings", "Feature level"],
+      ["groups/roles/settings", "Key prefix"],
     ]) {
       const answered = page.waitForResponse(path ? /can-i.*quota/ : /can-i.*api-key/);
       await page.goto(`${origin}/console/${path}`);

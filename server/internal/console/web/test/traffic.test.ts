@@ -142,11 +142,3 @@ test("a sample and missing counts are not passed off as totals", async () => {
     await page.unrouteAll();
   }
 });
-
-test("a group below the level says what to do", async () => {
-  await processes.muster(["group", "create", "old", "--level=4"]);
-  await open("groups/old/traffic");
-  await see(page, "muster group update old --level 5");
-  assert.equal(await page.getByRole("alert").count(), 0);
-  await inspect(page, "traffic-level");
-});

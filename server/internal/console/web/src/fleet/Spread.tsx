@@ -42,7 +42,7 @@ export function Spread({ group, blocks }: { group: string; blocks: Block[] }) {
               "50 %": reached(0.5),
               "90 %": reached(0.9),
               All: reached(1),
-              "Not timed": untimed > 0 && `${number(untimed)}, which connected later or through older relays`,
+              "Not timed": untimed > 0 && `${number(untimed)}, which connected later`,
             }}
           />
         </div>

@@ -14,7 +14,7 @@ import { Command, Empty, Loaded, Panel } from "../ui/Page";
 import { Table } from "../ui/Table";
 import { versionOf } from "./state";
 
-/** Returns the group's schema. It is the same object until the level or a custom plugin changes. */
+/** Returns the group's schema. It is the same object until a custom plugin changes. */
 export function useSchema(group: string) {
   const known = useRef<Schema>(undefined);
   async function load() {

@@ -101,7 +101,7 @@ export function Review({
 
   async function publish(message?: string) {
     const reviewed = wholeGroup ? (plan?.revision ?? "0") : undefined;
-    // With a plan of its own, a change that was reviewed as a rollout cannot reach all data planes, whatever the group's level.
+    // With a plan of its own, a change that was reviewed as a rollout cannot reach all data planes.
     const rollout = plan?.rollout ? plan.group?.rollout : undefined;
     const sendAt = (expected_revision?: string) =>
       send({ message, request_id: plan?.requestId, expected_revision, rollout, now: now || undefined });

@@ -130,7 +130,6 @@ export function Settings({ group }: { group: Group }) {
                 ID: id,
                 Type: group.type,
                 "Key prefix": <code>{group.control_plane_key_prefix}</code>,
-                "Feature level": group.level,
                 "Managed by": group.managed_by,
                 Quota: quotaText(group.quota),
                 Created: <Time at={group.created_at} />,

@@ -38,7 +38,7 @@ function valuesFrom(quota: Quota = {}): Values {
   };
 }
 
-/** Returns the names of the fields whose values differ from a quota. Only those are sent: older servers refuse some. */
+/** Returns the names of the fields whose values differ from a quota. Only those are sent. */
 const changedFields = (values: Values, from?: Quota) =>
   Object.entries(valuesFrom(from)).flatMap(([name, value]) => ((values[name] ?? "") === value ? [] : name));
 

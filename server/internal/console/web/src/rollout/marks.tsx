@@ -89,11 +89,8 @@ export function useStagedIn(group: string, key: ResourceKey) {
   return data?.some((staged) => staged.kind === key.kind && staged.id === key.id) ? id : undefined;
 }
 
-/** The feature level from which a rollout's author can replace it. */
-const bindingPlans = 5;
-
 /** Reports whether the caller's write to a staged object would replace the group's rollout. */
 export function mayReplace(id: string) {
   const { group, rollout } = summaryOf(id) ?? {};
-  return Boolean(rollout && group?.rollout && (group.level ?? 0) >= bindingPlans && rollout.author === caller.value?.name);
+  return Boolean(rollout && group?.rollout && rollout.author === caller.value?.name);
 }

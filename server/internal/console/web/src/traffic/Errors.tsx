@@ -62,9 +62,7 @@ export function Errors({ of: figures }: { of: Figures }) {
         ]}
       />
       {causes.some(({ responder }) => responder === "unknown") && (
-        <p class="traffic-note muted">
-          Unknown: gateways, agents and relays below level 6 do not report this, and Envoys only in a group of that level.
-        </p>
+        <p class="traffic-note muted">Unknown: the data plane did not report this.</p>
       )}
     </>
   );

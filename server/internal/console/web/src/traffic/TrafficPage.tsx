@@ -17,7 +17,7 @@ export function TrafficPage({ group }: { group: string }) {
   const traffic = query.data && known(query.data) ? query.data : {};
   return (
     <>
-      <Overview group={group} query={query} />
+      <Overview query={query} />
       {traffic.routes && (
         <nav class="traffic-order" aria-label="Order">
           <Facet name="sort">Most requests</Facet>

@@ -1,9 +1,8 @@
 // The requests, errors and latency of a group, a service or a route in the last minutes.
 import type { ComponentChildren } from "preact";
 import type { Result } from "../api/hooks";
-import { hasCode } from "../api/http";
 import type { ResourceKey } from "../api/types";
-import { clockTime, command, duration, number, plural } from "../format";
+import { clockTime, duration, number, plural } from "../format";
 import { kindOf } from "../objects";
 import { groupUrl } from "../router";
 import { Chart } from "../ui/Chart";
@@ -12,26 +11,16 @@ import { Status } from "../ui/Status";
 import { Errors } from "./Errors";
 import { type Figures, latency, percent, rate, shareOf, type Traffic, useTraffic } from "./figures";
 
-const failedPrecondition = 9;
-
 /** The traffic of a service or route, for its page. */
 export function TrafficPanel({ group, of }: { group: string; of: ResourceKey }) {
   const query = useTraffic(group, { [kindOf(of)]: of.id, limit: 1 });
-  return <Overview group={group} query={query} actions={<a href={groupUrl(group, "/traffic")}>All traffic</a>} />;
+  return <Overview query={query} actions={<a href={groupUrl(group, "/traffic")}>All traffic</a>} />;
 }
 
-export function Overview({ group, query, actions }: { group: string; query: Result<Traffic>; actions?: ComponentChildren }) {
+export function Overview({ query, actions }: { query: Result<Traffic>; actions?: ComponentChildren }) {
   return (
     <Panel title="Traffic" actions={actions}>
-      {hasCode(query.error, failedPrecondition) ? (
-        <p class="traffic-note muted">
-          Live traffic needs feature level 5. Upgrade the servers and the group's data planes, then run{" "}
-          <code>{command("group update", group, ["--level", "5"])}</code>. Add <code>--dry-run</code> to see first what the level
-          changes.
-        </p>
-      ) : (
-        <Loaded query={query}>{(traffic) => <Totals traffic={traffic} />}</Loaded>
-      )}
+      <Loaded query={query}>{(traffic) => <Totals traffic={traffic} />}</Loaded>
     </Panel>
   );
 }
@@ -55,8 +44,7 @@ function Totals({ traffic }: { traffic: Traffic }) {
   if (!known(traffic)) {
     return (
       <p class="traffic-note muted">
-        The traffic is unknown: it is counted on {coverage(traffic)}. Proxyless gRPC clients cannot count, and neither can
-        gateways, agents and relays below level 5.
+        The traffic is unknown: it is counted on {coverage(traffic)}. Proxyless gRPC clients cannot count.
       </p>
     );
   }
