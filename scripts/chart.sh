@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lints the Helm chart, and checks what it renders and which values it refuses. Needs helm, but no cluster.
-# Usage: scripts/chart.sh RELEASE..., the commits whose values must still work.
+# Usage: scripts/chart.sh COMMIT, that of the previous release, whose values must still work.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -43,7 +43,7 @@ done
   fail "the templates depend on more than the values"
 
 render
-has 'image: "envoyproxy/envoy:v1.40.0"' --require-revision 'path: /livez' '"--trusted-proxies="' --proxy-protocol=false
+has 'image: "envoyproxy/envoy:v1.40.2"' --require-revision 'path: /livez' '"--trusted-proxies="' --proxy-protocol=false
 lacks --workload GatewayClass is-default-class PodMonitor NetworkPolicy prometheus.io NET_BIND_SERVICE helm.sh/hook --max-heap --max-connections registries envFrom
 has --installation=edge.muster.default '"muster/installation":"edge.muster.default"' --keep-escaped-slashes=false
 render --namespace a-namespace-with-a-name-that-leaves-no-room-for-the-release --set groups.default.keepEscapedSlashes=true
@@ -55,7 +55,7 @@ render --api-versions gateway.networking.k8s.io/v1/GatewayClass --set groups.def
 lacks 'kind: GatewayClass'
 render "$other"
 has 'loadBalancerSourceRanges: ["192.0.2.0/24"]' 'loadBalancerIP: "192.0.2.1"' 'loadBalancerClass: "example.org/balancer"' \
-  'nodePort: 30080' 'nodePort: 30443' 'hostPort: 8080' --http-port=8080 'ipFamilyPolicy: PreferDualStack' \
+  'nodePort: 30080' 'nodePort: 30443' 'hostPort: 8080' --http-addr=:8080 'ipFamilyPolicy: PreferDualStack' \
   '"example.org/of":"service"' '"example.org/of":"envoy"' '"example.org/of":"server"' '"team":"edge"' sidecar.istio.io/inject \
   'kind: GatewayClass' is-default-class --default-certificate=edge/wildcard --trusted-proxies=10.0.0.0/8,fd00::/8 \
   --trusted-proxy-hops=2 --proxy-protocol=true 'maxReplicas: 20' stabilizationWindowSeconds \
@@ -66,7 +66,7 @@ render --set groupDefaults.dataPlane=gateway,metrics.annotations=true,metrics.po
   --set groups.default.autoscaling.enabled=true,groups.nodes.kind=DaemonSet,groups.nodes.pod.hostNetwork=true
 has 'name: gateway' --https-addr=:8443 'GOMAXPROCS, value: "4"' --drain-time=100s 'terminationGracePeriodSeconds: 140' --metrics-max-series=9 \
   --require-revision HorizontalPodAutoscaler NET_BIND_SERVICE
-lacks envoyproxy v1.40.0 /agent /stats/prometheus --admin-port --concurrency
+lacks envoyproxy v1.40.2 /agent /stats/prometheus --admin-port --concurrency
 # A switch of the data plane must keep the Service and the selector, which cannot change.
 kept() { template --show-only templates/envoy-service.yaml --show-only templates/envoy.yaml "$@" | sed '/^  template:/,$d'; }
 cmp <(kept) <(kept --set groupDefaults.dataPlane=gateway) || fail "gateways change more than the pods"
@@ -81,7 +81,7 @@ lacks sysctls NET_BIND_SERVICE 'runAsUser: 0'
 render --show-only templates/networkpolicy.yaml --set networkPolicy.enabled=true
 lacks 'port: 9902' 'port: 7086'
 render --set groupDefaults.proxyProtocol=true,groups.default.proxyProtocol=false,global.anything=1,groups.default.imageTag=
-has --proxy-protocol=false envoy:v1.40.0
+has --proxy-protocol=false envoy:v1.40.2
 render --set groupDefaults.dataPlane=gateway,groupDefaults.maxHeapMB=512,groups.default.maxHeapMB=0 \
   --set groupDefaults.maxConnections=9,groups.default.maxConnections=auto
 has --max-heap=0
@@ -104,11 +104,14 @@ done
 refuses groups.site.registries.typo=1 typo
 refuses groups.default.registries.secret=consul 'follows no registry'
 refuses groups.site.registries.variablesSecret=nacos 'needs registries.secret'
+refuses groupDefaults.level=6 'groupDefaults.level is 6, and this release has no feature levels: raise it to 7'
+refuses groups.files.level=8 'groups.files.level is 8'
+cmp <(template) <(template --set groupDefaults.level=0,groups.default.level=7) || fail "the levels 0 and 7 have an effect"
 refuses groups.default.kind=Pod kind
 refuses groups.default.maxHeapMB=512Mi maxHeapMB
 refuses groups.default.maxConnections=0 maxConnections
 refuses groups.default.dataPlane=nginx dataPlane
-refuses groupDefaults.dataPlane=gateway,groups.default.imageTag=v1.37.0 'is for Envoy'
+refuses groupDefaults.dataPlane=gateway,groups.default.imageTag=v1.38.3 'is for Envoy'
 refuses groupDefaults.imageTag= imageTag
 refuses 'groups.default.pod.volumes[0].name=more' volumes
 refuses 'groups.default.pod.initContainers[0].name=more' 'has no effect'
@@ -130,16 +133,15 @@ refuses groupDefaults.defaultIngressClass=true,groups.second.ingressClass=second
 template >"$work/defaults"
 cp -r "$chart" "$work/chart"
 committed=$chart chart=$work/chart
-for release in "${@:?the commits of releases}"; do
-  git show "$release:$committed/ci/other-values.yaml" >"$work/$release.yaml"
-  git show "$release:$committed/values.yaml" >"$chart/values.yaml"
-  cmp <(template) "$work/defaults" || fail "the values of $release render differently from the defaults"
-  render --values "$work/$release.yaml"
-  has 'kind: DaemonSet'
-  render --set groupDefaults.autoscaling.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true,groups.go.dataPlane=gateway
-  has 'minReplicas: 2' PodMonitor NetworkPolicy 'name: gateway' 'name: envoy'
-  has '"replacement":"'{server,agent,gateway}'","targetLabel":"muster"'
-done
+previous=${1:?the commit of the previous release}
+git show "$previous:$committed/ci/other-values.yaml" >"$work/previous.yaml"
+git show "$previous:$committed/values.yaml" >"$chart/values.yaml"
+cmp <(template --set groupDefaults.imageTag=v1.40.2) "$work/defaults" || fail "the values of $previous render differently from the defaults"
+render --values "$work/previous.yaml"
+has 'kind: DaemonSet'
+render --set groupDefaults.autoscaling.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true,groups.go.dataPlane=gateway
+has 'minReplicas: 2' PodMonitor NetworkPolicy 'name: gateway' 'name: envoy'
+has '"replacement":"'{server,agent,gateway}'","targetLabel":"muster"'
 
 ((!failed)) || exit 1
 echo "chart: it renders as expected"

@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net/http"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/musterhq/muster/internal/names"
@@ -68,31 +67,6 @@ func (s *Secrets) add(ctx context.Context, name string, more func(data) (data, e
 	}
 	err = s.call(ctx, http.MethodPatch, path, secret{old.Metadata, added}, &now)
 	return now.Data, err
-}
-
-// controllerManager is the field manager of `muster ingress`.
-const controllerManager = "muster-ingress"
-
-// disown removes the controller from the field managers of a workload, such as deployments/NAME. The
-// controller of an earlier chart set Envoy's image, and Helm 4 refuses to change a field that has another
-// manager.
-func (s *Secrets) disown(ctx context.Context, workload string) error {
-	path := "/apis/apps/v1/namespaces/" + s.namespace + "/" + workload
-	var object struct {
-		Metadata struct {
-			ResourceVersion string           `json:"resourceVersion"`
-			ManagedFields   []map[string]any `json:"managedFields"`
-		} `json:"metadata"`
-	}
-	if err := s.call(ctx, http.MethodGet, path, nil, &object); err != nil {
-		return err
-	}
-	all := object.Metadata.ManagedFields
-	object.Metadata.ManagedFields = slices.DeleteFunc(all, func(entry map[string]any) bool { return entry["manager"] == controllerManager })
-	if len(object.Metadata.ManagedFields) == len(all) {
-		return nil
-	}
-	return s.call(ctx, http.MethodPatch, path, object, &object)
 }
 
 // call sends a request with an optional merge patch, and decodes the response into result.

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -40,7 +40,7 @@ func lost(peer *musterv1.Peer) bool {
 // not count: they restart with the new image, and must not block new Envoy pods until then.
 func checkUpgraded(peers []*musterv1.Peer) error {
 	for _, peer := range peers {
-		if peer.GetReachable() && peer.GetLevel() < uint32(level.Newest) {
+		if peer.GetReachable() && peer.GetLevel() < uint32(release.Current) {
 			return fmt.Errorf("waiting until server %s is upgraded", peer.GetId())
 		}
 	}

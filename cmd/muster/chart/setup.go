@@ -38,10 +38,6 @@ type Release struct {
 type Group struct {
 	Ingress  bool
 	ImageTag string
-	// Level is the group's feature level; 0 leaves it as it is.
-	Level uint32
-	// Workload is deployments/NAME or daemonsets/NAME, if Helm owns the image of a controller's Envoys.
-	Workload string
 	// Direct is set if the controller will remove trusted proxies and PROXY protocol from the settings.
 	Direct bool
 }
@@ -99,17 +95,7 @@ func (r Release) attempt(ctx context.Context, secrets *Secrets, logger *slog.Log
 			return fmt.Errorf("the API key for metrics: %w", err)
 		}
 	}
-	disown := func(ctx context.Context, _ *grpc.ClientConn, id string, _ data) (data, error) {
-		if r.Groups[id].Workload == "" {
-			return nil, nil
-		}
-		return nil, secrets.disown(ctx, r.Groups[id].Workload)
-	}
-	level := func(ctx context.Context, conn *grpc.ClientConn, id string, _ data) (data, error) {
-		return nil, r.level(ctx, conn, id, logger)
-	}
-	// The gate waits for the servers, and levels wait for the data planes that the gate lets start.
-	return r.eachGroup(ctx, conn, secrets, r.group, r.controllerKey, r.joinToken, r.gate, disown, level)
+	return r.eachGroup(ctx, conn, secrets, r.group, r.controllerKey, r.joinToken, r.gate)
 }
 
 // eachGroup finishes a step for all groups before it begins the next.

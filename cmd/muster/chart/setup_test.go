@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server"
 	"github.com/musterhq/muster/server/auth"
@@ -168,52 +168,10 @@ func TestSetup_Repairs(t *testing.T) {
 	n.expectKeys("after the deletion of the group", codes.Unauthenticated, codes.OK)
 }
 
-func TestSetup_LogsWhatARaiseChanges(t *testing.T) {
-	t.Parallel()
-	n := newNamespace(t)
-	n.release.Groups["edge"] = Group{Level: 4}
-	n.run()
-	_, err := musterv1.NewAdminServiceClient(n.conn).Commit(n.admin, &musterv1.CommitRequest{Group: "edge", Changes: []*musterv1.Change{{
-		Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Consumer{Consumer: &musterv1.Consumer{
-			Username: "ann", Labels: map[string]string{"custom_id": "7"},
-		}}}},
-	}}})
-	n.check(err)
-
-	var log strings.Builder
-	n.release.Groups["edge"] = Group{Level: 5}
-	n.check(n.release.Setup(t.Context(), n.secrets, slog.New(slog.NewTextHandler(&log, nil))))
-	for text, want := range map[string]bool{"consumer/ann labels.custom_id": true, "feature=DefaultCharset": true, "feature=LiteralCORS": false} {
-		if strings.Contains(log.String(), text) != want {
-			t.Errorf("the log has %q: %v, want %v\n%s", text, !want, want, &log)
-		}
-	}
-}
-
-func TestLevel_DoesNotForceARaiseWithCodeThatRewritesParts(t *testing.T) {
-	t.Parallel()
-	n := newNamespace(t)
-	n.release.Groups["edge"] = Group{Level: uint32(level.BodyFilterParts.Level() - 1)}
-	n.run()
-	n.release.Groups["edge"] = Group{Level: uint32(level.BodyFilterParts.Level())}
-	for _, value := range []string{"ngx.arg[1]:upper()", "nil"} {
-		_, err := musterv1.NewAdminServiceClient(n.conn).Commit(n.admin, &musterv1.CommitRequest{Group: "edge", Changes: []*musterv1.Change{{
-			Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_CustomPlugin{CustomPlugin: &musterv1.CustomPlugin{
-				Id: "mask", Source: "return {priority = 1, body_filter = function() ngx.arg[1] = " + value + " end}",
-			}}}},
-		}}})
-		n.check(err)
-		err = n.release.level(n.admin, n.conn, "edge", slog.New(slog.DiscardHandler))
-		if refused := status.Code(err) == codes.FailedPrecondition; refused != (value != "nil") || (!refused && err != nil) {
-			t.Errorf("with %s: %v", value, err)
-		}
-	}
-}
-
 func TestSetup_KeepsManualProxySettings(t *testing.T) {
 	t.Parallel()
 	n := newNamespace(t)
-	n.release.Gate = "" // an earlier chart
+	n.release.Gate = "" // creates the group, and opens no gate
 	n.run()
 	_, err := musterv1.NewAdminServiceClient(n.conn).Commit(n.admin, &musterv1.CommitRequest{Group: "edge", Changes: []*musterv1.Change{{
 		Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{ProxyProtocol: new(true)}}}},
@@ -239,7 +197,7 @@ func TestSetup_KeepsManualProxySettings(t *testing.T) {
 }
 
 func TestPeers(t *testing.T) {
-	const newest = uint32(level.Newest)
+	const newest = uint32(release.Current)
 	for _, c := range []struct {
 		name         string
 		peer         *musterv1.Peer
@@ -252,7 +210,6 @@ func TestPeers(t *testing.T) {
 		{"only a snapshot", &musterv1.Peer{Voter: true, Reachable: true, AppliedIndex: 9, Level: newest}, false, false},
 		{"nothing applied yet", &musterv1.Peer{Voter: true, Reachable: true, LastIndex: 9, Level: newest}, false, false},
 		{"older", &musterv1.Peer{Voter: true, Reachable: true, LastIndex: 9, Level: newest - 1}, false, true},
-		{"listed by a server without levels", &musterv1.Peer{Voter: true, Reachable: true, LastIndex: 9}, false, true},
 		{"newer, in a rollback", &musterv1.Peer{Voter: true, Reachable: true, LastIndex: 9, Level: newest + 1}, false, false},
 	} {
 		if got, err := lost(c.peer), checkUpgraded([]*musterv1.Peer{c.peer}); got != c.lost || (err != nil) != c.blocks {

@@ -66,10 +66,7 @@ groupDefaults:
     behavior: {}
   # Envoy's image. A group with gateways must not have its own; an empty one counts as none.
   image: envoyproxy/envoy
-  imageTag: v1.40.0
-  # The group's feature level (docs/reference/compatibility.md). Raise it in a second `helm upgrade`, after all pods run
-  # the new image. With 0, an existing group keeps its level and a new one gets the default.
-  level: 0
+  imageTag: v1.40.2
   # Envoy's worker threads, or the gateway's GOMAXPROCS.
   concurrency: 2
   # How long a terminating pod serves as before, while load balancers stop sending connections to it.

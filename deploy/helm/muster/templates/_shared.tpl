@@ -1,6 +1,6 @@
 {{/*
 The templates must render the same without a cluster: no lookup, no random values. `helm upgrade
---reuse-values` ignores the defaults of a new chart, so values added since 4413781 may be absent.
+--reuse-values` ignores the defaults of a new chart, so values that were added later may be absent.
 */}}
 
 {{/* The labels that select the pods of a component. Takes the root and the component. */}}
@@ -36,11 +36,13 @@ metadata:
 
 {{/* The groups with their defaults, as YAML. `gateways` is true for those without Envoy. */}}
 {{- define "muster.groups" -}}
+{{- include "muster.refuseLevel" (list "groupDefaults" .Values.groupDefaults) }}
 {{- range $id, $own := .Values.groups }}
 {{- if not (kindIs "invalid" $own) }}
 {{- if or (not (regexMatch "^[a-z0-9]([a-z0-9-]*[a-z0-9])?$" $id)) (gt (len (print $.Release.Name $id)) 45) }}
 {{- fail (printf "groups.%s: an id may contain lower-case letters, digits and -, and at most 45 characters together with the release name" $id) }}
 {{- end }}
+{{- include "muster.refuseLevel" (list (print "groups." $id) $own) }}
 {{- $g := mergeOverwrite (deepCopy $.Values.groupDefaults) $own }}
 {{- $_ := set $g "gateways" (eq (toString $g.dataPlane) "gateway") }}
 {{- range $key := list "image" "imageTag" }}
@@ -53,6 +55,13 @@ metadata:
 {{- end }}
 {{ quote $id }}: {{ toJson $g }}
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Ignores the levels 0 and 7, which --reuse-values brings from 0.7, and fails for others. Takes the path of a group's values, and these. */}}
+{{- define "muster.refuseLevel" -}}
+{{- if not (has (int (last .).level) (list 0 7)) }}
+{{- fail (printf "%s.level is %v, and this release has no feature levels: raise it to 7 with the chart and image of 0.7, then remove the value" (first .) (last .).level) }}
 {{- end }}
 {{- end }}
 

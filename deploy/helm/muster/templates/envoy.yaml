@@ -93,8 +93,6 @@ spec:
             - gateway
             - --node-id=$(POD)
             - --data-dir=/data/muster
-            - --http-addr=:{{ $ports.http }}
-            - --https-addr=:{{ $ports.https }}
       {{- else }}
       initContainers:
         # The agent starts Envoy, so it runs in Envoy's image.
@@ -115,9 +113,9 @@ spec:
             - --node-id=$(POD)
             - --data-dir=/data/muster
             - --envoy=/usr/local/bin/envoy
-            - --http-port={{ $ports.http }}
-            - --https-port={{ $ports.https }}
       {{- end }}
+            - --http-addr=:{{ $ports.http }}
+            - --https-addr=:{{ $ports.https }}
             - --ops-addr=:{{ $ports.metrics }}
             {{- if and $hostNetwork (not $g.gateways) }}
             - --admin-port=0 # another group's pod may be on the node

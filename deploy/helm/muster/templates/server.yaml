@@ -70,7 +70,7 @@ spec:
             - --raft-advertise=$(POD).{{ $name }}-server.{{ $domain }}:7100
             - --bootstrap
             {{- if gt (int .Values.server.replicas) 1 }}
-            - --join={{ include "muster.servers" (list . 7100) }}
+            - --servers={{ include "muster.servers" (list . 7100) }}
             {{- end }}
             - --authority-cert-file=/authority/tls.crt
             - --authority-key-file=/authority/tls.key

@@ -1,9 +1,8 @@
 {{- define "muster.setup" }}
 {{- $groups := dict }}
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
-{{- $group := dict "ingress" (not (empty $g.ingressClass)) "imageTag" (ternary "" $g.imageTag $g.gateways) "level" (int $g.level) }}
+{{- $group := dict "ingress" (not (empty $g.ingressClass)) "imageTag" (ternary "" $g.imageTag $g.gateways) }}
 {{- if $g.ingressClass }}
-{{- $_ := set $group "workload" (printf "%ss/%s-envoy-%s" (lower $g.kind) $.Release.Name $id) }}
 {{- $_ := set $group "direct" (not (or ($g.trustedProxies).addresses $g.proxyProtocol)) }}
 {{- end }}
 {{- $_ := set $groups $id $group }}
@@ -57,12 +56,6 @@ rules:
       {{- range $secrets }}
       - {{ $.Release.Name }}-{{ . }}
       {{- end }}
-  # To remove the controller of an earlier chart from the managers of Envoy's image.
-  {{- range $id, $g := include "muster.groups" . | fromYaml }}
-  {{- if $g.ingressClass }}
-  - {apiGroups: [apps], resources: [{{ lower $g.kind }}s], resourceNames: [{{ $.Release.Name }}-envoy-{{ $id }}], verbs: [get, patch]}
-  {{- end }}
-  {{- end }}
 ---
 # No hook: the servers wait for its first part, and its second part for them. A Job cannot change, so
 # its name does.
