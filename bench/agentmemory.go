@@ -12,37 +12,32 @@ import (
 	"github.com/musterhq/muster/test/e2e/control"
 )
 
-// agentMemory measures what an agent keeps for routes that need none of its plugins, beside release 0.4.
+// agentMemory measures what an agent keeps for routes that need none of its plugins.
 func (r *runner) agentMemory(ctx context.Context) error {
-	if r.muster == "" || r.envoy == "" || r.released == "" {
-		return errors.New("it needs -muster, -released and -envoy")
+	if r.muster == "" || r.envoy == "" {
+		return errors.New("it needs -muster and -envoy")
 	}
 	routes := r.size(5000, 300)
-	var perRoute [2][]float64
-	for sample := range 2 * r.size(max(r.samples/3, 1), 1) {
-		bytes, err := r.agentGrowth(ctx, []string{r.muster, r.released}[sample%2], 50, routes)
+	var perRoute []float64
+	for range r.size(max(r.samples/3, 1), 1) {
+		bytes, err := r.agentGrowth(ctx, 50, routes)
 		if err != nil {
 			return err
 		}
-		perRoute[sample%2] = append(perRoute[sample%2], bytes/1024/float64(routes-50))
+		perRoute = append(perRoute, bytes/1024/float64(routes-50))
 	}
-	what := fmt.Sprintf("An agent's memory per route, %d plain routes", routes)
-	if r.smoke { // so few routes take less than the noise
-		r.report.set("agent", what, "Measured", "KB", perRoute[0])
-	} else {
-		r.compare("agent", what, "KB", perRoute[0], perRoute[1], 0.5)
-	}
+	r.report.set("agent", fmt.Sprintf("An agent's memory per route, %d plain routes", routes), "muster", "KB", perRoute)
 	return nil
 }
 
 // agentGrowth returns by how many bytes an agent grows from one number of routes to another.
-func (r *runner) agentGrowth(ctx context.Context, binary string, few, many int) (float64, error) {
+func (r *runner) agentGrowth(ctx context.Context, few, many int) (float64, error) {
 	dir, err := os.MkdirTemp("", "muster-bench-")
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	dev, err := control.StartDev(ctx, control.DevConfig{Binary: binary, DataDir: filepath.Join(dir, "dev")})
+	dev, err := control.StartDev(ctx, control.DevConfig{Binary: r.muster, DataDir: filepath.Join(dir, "dev")})
 	if err != nil {
 		return 0, err
 	}
@@ -55,8 +50,8 @@ func (r *runner) agentGrowth(ctx context.Context, binary string, few, many int) 
 	if err != nil {
 		return 0, err
 	}
-	agent, err := control.StartAgent(binary, dir, "default", "envoy", dev.XDSAddr(), "--envoy", r.envoy, "--shutdown-delay", "0s", "--admin-port", fmt.Sprint(admin),
-		"--http-port", strings.TrimPrefix(plain, "127.0.0.1:"), "--https-port", strings.TrimPrefix(secure, "127.0.0.1:"))
+	agent, err := control.StartAgent(r.muster, dir, "default", "envoy", dev.XDSAddr(), "--envoy", r.envoy, "--shutdown-delay", "0s", "--admin-port", fmt.Sprint(admin),
+		"--http-addr", plain, "--https-addr", secure)
 	if err != nil {
 		return 0, err
 	}

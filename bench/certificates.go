@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/e2e/control"
 	e2eenvoy "github.com/musterhq/muster/test/e2e/envoy"
@@ -25,30 +24,22 @@ func (r *runner) certificates(ctx context.Context) error {
 		return errors.New("it needs -muster and -envoy")
 	}
 	few, many := r.size(1000, 10), r.size(10_000, 100)
-	now, err := r.withCertificates(ctx, few, level.Newest, r.samples)
+	now, err := r.withCertificates(ctx, few)
 	if err != nil {
 		return err
 	}
-	large, err := r.withCertificates(ctx, many, level.Newest, r.samples)
-	if err != nil {
-		return err
-	}
-	// Level 2 has a connection manager for each certificate. A sample takes seconds.
-	before, err := r.withCertificates(ctx, few, level.Oldest, 1)
+	large, err := r.withCertificates(ctx, many)
 	if err != nil || r.smoke {
 		return err
 	}
 	r.report.gate("certificates", "RSS in MB", now.memory, 200)
 	r.report.gate("certificates", "RSS in MB with 10,000 certificates", large.memory, 1000)
-	r.report.gate("certificates", "CPU at startup against level 2", now.start/before.start, 1.0/6)
 	r.report.gate("certificates", "KB for one more certificate", now.sent, 350)
-	r.report.gate("certificates", "CPU for one more certificate against level 2", now.certificate/before.certificate, 0.1)
-	r.report.gate("certificates", "CPU for one more consumer against level 2", now.consumer/before.consumer, 0.1)
 	return nil
 }
 
 // certificateCosts are the medians of one column.
-type certificateCosts struct{ memory, start, sent, certificate, consumer float64 }
+type certificateCosts struct{ memory, sent float64 }
 
 func certificateHost(i int) string { return fmt.Sprintf("c%d.example.com", i) }
 
@@ -75,7 +66,7 @@ func consumersOf(from, to int) string {
 	return file.String()
 }
 
-func (r *runner) withCertificates(ctx context.Context, n int, l level.Level, samples int) (costs certificateCosts, err error) {
+func (r *runner) withCertificates(ctx context.Context, n int) (costs certificateCosts, err error) {
 	dir, err := os.MkdirTemp("", "muster-bench-")
 	if err != nil {
 		return costs, err
@@ -90,9 +81,6 @@ func (r *runner) withCertificates(ctx context.Context, n int, l level.Level, sam
 		return costs, err
 	}
 	defer dev.Close()
-	if _, err := dev.CLI(ctx, "", "group", "update", "default", "--level", l.String()); err != nil {
-		return costs, err
-	}
 	keys := r.size(10_000, 100)
 	ssls, err := sslsOf(authority, 0, n)
 	if err != nil {
@@ -120,7 +108,7 @@ func (r *runner) withCertificates(ctx context.Context, n int, l level.Level, sam
 		return costs, err
 	}
 	var sent, certificateCPU, consumerCPU []float64
-	for i := range samples {
+	for i := range r.samples {
 		if i > 0 { // Envoy's timers would count while the certificate is paced: a second for each 100 KB
 			sleep.For(ctx, time.Duration(sent[i-1]*10)*time.Millisecond)
 		}
@@ -142,7 +130,7 @@ func (r *runner) withCertificates(ctx context.Context, n int, l level.Level, sam
 	if err != nil {
 		return costs, err
 	}
-	column := number(float64(n)) + " at level " + l.String()
+	column := number(float64(n)) + " certificates"
 	r.report.set("certificates", "Memory (RSS)", column, "MB", []float64{memory / 1e6})
 	r.report.set("certificates", "CPU at startup", column, "s", []float64{start})
 	r.report.set("certificates", "One more certificate: sent", column, "KB", sent)
@@ -150,7 +138,7 @@ func (r *runner) withCertificates(ctx context.Context, n int, l level.Level, sam
 	r.report.set("certificates", "One more consumer: CPU", column, "ms", consumerCPU)
 	r.report.set("certificates", "Status of a request with a key", column, "", []float64{float64(status)})
 	r.report.set("certificates", "Filter chains and listeners drained", column, "", []float64{float64(drained)})
-	return certificateCosts{memory / 1e6, start, median(sent), median(certificateCPU), median(consumerCPU)}, nil
+	return certificateCosts{memory / 1e6, median(sent)}, nil
 }
 
 // measuredEnvoy is an Envoy with the bootstrap of the binary under test.
@@ -168,8 +156,8 @@ func startMeasuredEnvoy(ctx context.Context, binary, dir string, dev *control.De
 			return nil, err
 		}
 	}
-	text, err := dev.CLI(ctx, "", "bootstrap", "envoy", "--node-id", "envoy", "--xds-address", dev.XDSAddr(), "--listen-address", "127.0.0.1",
-		"--http-port", strconv.Itoa(ports[0]), "--https-port", strconv.Itoa(ports[1]), "--admin-port", strconv.Itoa(ports[2]),
+	text, err := dev.CLI(ctx, "", "bootstrap", "envoy", "--node-id", "envoy", "--servers", dev.XDSAddr(),
+		"--http-addr", loopback(ports[0]), "--https-addr", loopback(ports[1]), "--admin-port", strconv.Itoa(ports[2]),
 		"--stats-flush-interval", "299s") // flushes would blur the CPU time of a change
 	if err != nil {
 		return nil, err

@@ -52,7 +52,7 @@ func (r *runner) onDataPlanes(ctx context.Context, config string, measure func(d
 	gateway, err := startProxy(ctx, filepath.Join(dir, "gateway.out"), r.muster, func(port int) ([]string, error) {
 		return []string{
 			"gateway", "--group", "default", "--servers", dev.XDSAddr(),
-			"--http-addr", loopback(port), "--https-addr", loopback(0), "--status-addr", loopback(status),
+			"--http-addr", loopback(port), "--https-addr", loopback(0), "--ops-addr", loopback(status),
 		}, nil
 	})
 	if err != nil {

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/compile"
@@ -41,7 +40,7 @@ type publication struct {
 
 func newGroup() (*group, error) {
 	g := &group{state: state.New(), snap: snapshot.Empty("group", 1)}
-	return g, g.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "group", Level: uint32(level.Newest)}}})
+	return g, g.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "group", Level: state.GroupLevel}}})
 }
 
 func (g *group) apply(cmd *musterv1.Command) error {

@@ -15,7 +15,7 @@ import (
 	"github.com/musterhq/muster/test/e2e/control"
 )
 
-// supervisedLab is a development server, and an agent with its Envoy, of one muster binary.
+// supervisedLab is a development server, and an agent with its Envoy.
 type supervisedLab struct {
 	dev   *control.Dev
 	agent *control.Relay
@@ -23,9 +23,9 @@ type supervisedLab struct {
 }
 
 // startSupervised runs a lab with so many services. One in a hundred has a health check.
-func (r *runner) startSupervised(ctx context.Context, binary, dir string, services int) (_ *supervisedLab, err error) {
+func (r *runner) startSupervised(ctx context.Context, dir string, services int) (_ *supervisedLab, err error) {
 	l := &supervisedLab{}
-	if l.dev, err = control.StartDev(ctx, control.DevConfig{Binary: binary, DataDir: filepath.Join(dir, "dev")}); err != nil {
+	if l.dev, err = control.StartDev(ctx, control.DevConfig{Binary: r.muster, DataDir: filepath.Join(dir, "dev")}); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -49,8 +49,8 @@ func (r *runner) startSupervised(ctx context.Context, binary, dir string, servic
 	if err := errors.Join(err, secureErr); err != nil {
 		return nil, err
 	}
-	l.agent, err = control.StartAgent(binary, dir, "default", "envoy", l.dev.XDSAddr(), "--envoy", r.envoy, "--admin-port", "0",
-		"--listen-address", "127.0.0.1", "--http-port", strconv.Itoa(plain), "--https-port", strconv.Itoa(secure))
+	l.agent, err = control.StartAgent(r.muster, dir, "default", "envoy", l.dev.XDSAddr(), "--envoy", r.envoy, "--admin-port", "0",
+		"--http-addr", loopback(plain), "--https-addr", loopback(secure))
 	if err != nil {
 		return nil, err
 	}
@@ -124,40 +124,34 @@ func (l *supervisedLab) burst(ctx context.Context, writes int) (float64, error) 
 	return busy, errors.Join(err, l.wait(ctx))
 }
 
-// mainThreadCost measures a large Envoy below an agent, idle and during a burst of writes, beside the Envoy of release 0.4.
+// mainThreadCost measures a large Envoy below an agent, idle and during a burst of writes.
 func (r *runner) mainThreadCost(ctx context.Context) error {
-	if r.muster == "" || r.released == "" || r.envoy == "" {
-		return errors.New("it needs -muster, -released and -envoy")
+	if r.muster == "" || r.envoy == "" {
+		return errors.New("it needs -muster and -envoy")
 	}
 	services, writes, window := r.size(5000, 100), r.size(500, 20), time.Duration(r.size(60, 1))*time.Second
-	var idle, busy [2]float64
-	for i, binary := range []string{r.muster, r.released} {
-		dir, err := os.MkdirTemp("", "muster-bench-")
-		if err != nil {
-			return err
-		}
-		defer func() { _ = os.RemoveAll(dir) }()
-		l, err := r.startSupervised(ctx, binary, dir, services)
-		if err != nil {
-			return err
-		}
-		sleep.For(ctx, window/6) // for the work that follows the first configuration
-		before, beforeErr := cpuOf(l.envoy)
-		sleep.For(ctx, window)
-		after, afterErr := cpuOf(l.envoy)
-		idle[i] = 1e3 * (after - before) / window.Seconds()
-		busy[i], err = l.burst(ctx, writes)
-		l.stop()
-		if err := errors.Join(beforeErr, afterErr, err); err != nil {
-			return err
-		}
-		column := []string{"muster", "Release 0.4"}[i]
-		r.report.set("idle", fmt.Sprintf("CPU a second while idle, %d services", services), column, "ms", idle[i:i+1])
-		r.report.set("idle", fmt.Sprintf("Main thread busy during %d single writes", writes), column, "%", busy[i:i+1])
+	dir, err := os.MkdirTemp("", "muster-bench-")
+	if err != nil {
+		return err
 	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	l, err := r.startSupervised(ctx, dir, services)
+	if err != nil {
+		return err
+	}
+	defer l.stop()
+	sleep.For(ctx, window/6) // for the work that follows the first configuration
+	before, beforeErr := cpuOf(l.envoy)
+	sleep.For(ctx, window)
+	after, afterErr := cpuOf(l.envoy)
+	busy, err := l.burst(ctx, writes)
+	if err := errors.Join(beforeErr, afterErr, err); err != nil {
+		return err
+	}
+	r.report.set("idle", fmt.Sprintf("CPU a second while idle, %d services", services), "muster", "ms", []float64{1e3 * (after - before) / window.Seconds()})
+	r.report.set("idle", fmt.Sprintf("Main thread busy during %d single writes", writes), "muster", "%", []float64{busy})
 	if !r.smoke {
-		r.report.gate("idle", "idle CPU / the release's", idle[0]/idle[1], 0.2)
-		r.report.gate("idle", "percent busy during the writes", busy[0], 30)
+		r.report.gate("idle", "percent busy during the writes", busy, 30)
 	}
 	return nil
 }

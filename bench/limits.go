@@ -7,34 +7,27 @@ import (
 	"slices"
 )
 
-// limits measures what local limits cost Envoy, beside release 0.4 if its binary is given.
+// limits measures what local limits cost Envoy.
 func (r *runner) limits(ctx context.Context) error {
-	return r.withRouteLab(ctx, r.muster, func(lab routeLab) error {
-		if r.released == "" {
-			return r.compareLimits(ctx, lab)
-		}
-		return r.withRouteLab(ctx, r.released, func(released routeLab) error { return r.compareLimits(ctx, lab, released) })
-	})
+	return r.withRouteLab(ctx, func(lab routeLab) error { return r.measureLimits(ctx, lab) })
 }
 
 // wideLimit is a limit that no request of a run reaches, and that differs from route to route.
 const wideLimit = "limit-count: {count: 100000#, time_window: %d}"
 
-func (r *runner) compareLimits(ctx context.Context, labs ...routeLab) error {
-	// row measures the labs in turn, and returns the samples of the first.
-	row := func(what, unit string, measure func(lab routeLab, round int) (float64, error)) ([]float64, error) {
-		samples, err := r.alternate(len(labs), func(i, round int) (float64, error) { return measure(labs[i], round) })
+func (r *runner) measureLimits(ctx context.Context, lab routeLab) error {
+	// row records and returns the samples of a measurement.
+	row := func(what, unit string, measure func(round int) (float64, error)) ([]float64, error) {
+		samples, err := r.alternate(1, func(_, round int) (float64, error) { return measure(round) })
 		if err != nil {
 			return nil, err
 		}
-		for i, column := range []string{"muster", "Release 0.4"}[:len(labs)] {
-			r.report.set("limits", what, column, unit, samples[i])
-		}
+		r.report.set("limits", what, "muster", unit, samples[0])
 		return samples[0], nil
 	}
 	requests := func(what, path string) error {
 		n := r.size(500, 50)
-		_, err := row(what, "µs", func(lab routeLab, _ int) (float64, error) {
+		_, err := row(what, "µs", func(int) (float64, error) {
 			got, err := lab.spent(func() error { return lab.send(gatewayHost, path, http.StatusOK, n) })
 			return got * 1e6 / float64(n), err
 		})
@@ -45,29 +38,27 @@ func (r *runner) compareLimits(ctx context.Context, labs ...routeLab) error {
 	}
 	many := r.size(5000, 200)
 	for _, limits := range []int{1, many} {
-		for _, lab := range labs {
-			if err := lab.applyServices(ctx, 1, limits+1, fmt.Sprintf(wideLimit, 60)); err != nil {
-				return err
-			}
+		if err := lab.applyServices(ctx, 1, limits+1, fmt.Sprintf(wideLimit, 60)); err != nil {
+			return err
 		}
 		if err := requests(fmt.Sprintf("CPU for a request with a limit, of %d", limits), "/n1/x"); err != nil {
 			return err
 		}
 	}
-	if _, err := row("CPU for a changed route", "ms", func(lab routeLab, round int) (float64, error) { return lab.changeRoute(ctx, round) }); err != nil {
+	if _, err := row("CPU for a changed route", "ms", func(round int) (float64, error) { return lab.changeRoute(ctx, round) }); err != nil {
 		return err
 	}
-	change := func(lab routeLab, round, window int) error {
+	change := func(round, window int) error {
 		return lab.applyServices(ctx, round+1, round+2, fmt.Sprintf(wideLimit, window))
 	}
-	if _, err := row("CPU for a changed limit", "ms", func(lab routeLab, round int) (float64, error) {
-		got, err := lab.spent(func() error { return change(lab, round, 61) })
+	if _, err := row("CPU for a changed limit", "ms", func(round int) (float64, error) {
+		got, err := lab.spent(func() error { return change(round, 61) })
 		return got * 1e3, err
 	}); err != nil {
 		return err
 	}
-	sent, err := row("Sent for a changed limit", "KB", func(lab routeLab, round int) (float64, error) {
-		got, err := lab.received(func() error { return change(lab, round, 62) })
+	sent, err := row("Sent for a changed limit", "KB", func(round int) (float64, error) {
+		got, err := lab.received(func() error { return change(round, 62) })
 		return got / 1e3, err
 	})
 	if err == nil {

@@ -73,7 +73,6 @@ func runCommand(ctx context.Context, args []string) error {
 	caddy := fs.String("caddy", "", "a Caddy binary, for proxies; without it Caddy is left out")
 	consul := fs.String("consul", "", "a Consul binary, for discovery")
 	muster := fs.String("muster", "", "a muster binary, for B17, plugins and routes; without it B17 is left out")
-	released := fs.String("released", "", "the muster binary of a release, for the rows that compare with it: 0.6 for accesslog, else 0.4")
 	tlsModes := fs.String("tls", "plain", "plain, mtls or both")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -94,7 +93,7 @@ func runCommand(ctx context.Context, args []string) error {
 	for _, mode := range []struct{ name, suffix string }{{"plain", ""}, {"mtls", " (mutual TLS)"}} {
 		if *tlsModes == "both" || *tlsModes == mode.name {
 			rep.suffix = mode.suffix
-			r := &runner{smoke: *smoke, tls: mode.name == "mtls", samples: *samples, envoy: *envoy, muster: *muster, released: *released, nginx: *nginx, caddy: *caddy, consul: *consul, report: rep}
+			r := &runner{smoke: *smoke, tls: mode.name == "mtls", samples: *samples, envoy: *envoy, muster: *muster, nginx: *nginx, caddy: *caddy, consul: *consul, report: rep}
 			all = errors.Join(all, r.run(ctx, names))
 		}
 	}

@@ -24,7 +24,7 @@ type routeLab struct {
 
 // routes measures what kinds of requests cost Envoy, and what other routes add to a change of one.
 func (r *runner) routes(ctx context.Context) error {
-	return r.withRouteLab(ctx, r.muster, func(lab routeLab) error {
+	return r.withRouteLab(ctx, func(lab routeLab) error {
 		if err := r.requestKinds(lab); err != nil {
 			return err
 		}
@@ -32,9 +32,9 @@ func (r *runner) routes(ctx context.Context) error {
 	})
 }
 
-// withRouteLab calls measure with a lab whose server is the given muster binary.
-func (r *runner) withRouteLab(ctx context.Context, muster string, measure func(routeLab) error) error {
-	if muster == "" || r.envoy == "" {
+// withRouteLab calls measure with a lab that lasts until it returns.
+func (r *runner) withRouteLab(ctx context.Context, measure func(routeLab) error) error {
+	if r.muster == "" || r.envoy == "" {
 		return errors.New("it needs -muster and -envoy")
 	}
 	dir, err := os.MkdirTemp("", "muster-bench-")
@@ -55,7 +55,7 @@ routes:
 		return err
 	}
 	lab := routeLab{admin: loopback(admin)}
-	if lab.dev, err = control.StartDev(ctx, control.DevConfig{Binary: muster, DataDir: filepath.Join(dir, "dev")}); err != nil {
+	if lab.dev, err = control.StartDev(ctx, control.DevConfig{Binary: r.muster, DataDir: filepath.Join(dir, "dev")}); err != nil {
 		return err
 	}
 	defer lab.dev.Close()
@@ -63,9 +63,8 @@ routes:
 		return err
 	}
 	lab.envoy, err = startProxy(ctx, filepath.Join(dir, "envoy.out"), r.envoy, func(port int) ([]string, error) {
-		// Release 0.4 knows only these names of the flags.
-		text, err := lab.dev.CLI(ctx, "", "bootstrap", "envoy", "--node-id", "envoy", "--xds-address", lab.dev.XDSAddr(),
-			"--listen-address", "127.0.0.1", "--http-port", strconv.Itoa(port), "--admin-port", strconv.Itoa(admin))
+		text, err := lab.dev.CLI(ctx, "", "bootstrap", "envoy", "--node-id", "envoy", "--servers", lab.dev.XDSAddr(),
+			"--http-addr", loopback(port), "--admin-port", strconv.Itoa(admin))
 		if err != nil {
 			return nil, err
 		}

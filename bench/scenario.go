@@ -12,16 +12,15 @@ import (
 
 // runner holds what all scenarios of one run share.
 type runner struct {
-	smoke    bool
-	tls      bool
-	samples  int
-	envoy    string // a binary, for B16
-	muster   string // a binary, for B17
-	released string // the binary of release 0.4
-	nginx    string // binaries, for proxies
-	caddy    string
-	consul   string // a binary, for discovery
-	report   *report
+	smoke   bool
+	tls     bool
+	samples int
+	envoy   string // a binary, for B16
+	muster  string // a binary, for B17
+	nginx   string // binaries, for proxies
+	caddy   string
+	consul  string // a binary, for discovery
+	report  *report
 }
 
 // sizes returns the full size or, for a smoke run, the small one.
@@ -466,10 +465,10 @@ func (r *runner) slowReader(ctx context.Context) error {
 }
 
 // plainOnly are scenarios that are the same with TLS, or are not measured with it.
-var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "memory", "groups", "ban", "certificates", "listeners", "tree", "rollouts", "rolloutcost", "discovery", "shapes", "pairs", "onebyone"}
+var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "requests", "traffic", "plugins", "routes", "limits", "logs", "memory", "groups", "ban", "certificates", "listeners", "tree", "rollouts", "rolloutcost", "discovery", "shapes", "pairs", "onebyone"}
 
 // namedOnly are scenarios that take gigabytes or minutes, or need other software.
-var namedOnly = []string{"idle", "agent", "console", "certificates", "listeners", "tree", "proxies", "accesslog", "requests", "traffic", "plugins", "routes", "limits", "logs", "rollouts", "rolloutcost", "discovery", "shapes", "pairs", "onebyone"}
+var namedOnly = []string{"idle", "agent", "console", "certificates", "listeners", "tree", "proxies", "requests", "traffic", "plugins", "routes", "limits", "logs", "rollouts", "rolloutcost", "discovery", "shapes", "pairs", "onebyone"}
 
 func (r *runner) run(ctx context.Context, only []string) error {
 	var all error
@@ -501,7 +500,6 @@ func (r *runner) run(ctx context.Context, only []string) error {
 		{[]string{"B18"}, r.changes},
 		{[]string{"idle"}, r.mainThreadCost},
 		{[]string{"proxies"}, r.proxies},
-		{[]string{"accesslog"}, r.accessLog},
 		{[]string{"requests"}, r.requests},
 		{[]string{"traffic"}, r.traffic},
 		{[]string{"plugins"}, r.plugins},

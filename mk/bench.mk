@@ -3,7 +3,7 @@
 ##@ Benchmarks
 
 .PHONY: bench
-bench: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure against the floor and go-control-plane, and write bench/README.md.
+bench: build $(ENVOY) ## Measure against the floor and go-control-plane, and write bench/README.md.
 	$(GO) -C bench run . run -tls both -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-cluster
@@ -19,7 +19,7 @@ bench-tree: ## Put up to 100,000 simulated data planes below ten relays, which t
 	$(GO) -C bench run . run -only tree -samples 5 -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-rollouts
-bench-rollouts: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Count the requests that bad changes fail with and without a rollout, and write it into bench/README.md.
+bench-rollouts: build $(ENVOY) ## Count the requests that bad changes fail with and without a rollout, and write it into bench/README.md.
 	$(GO) -C bench run . run -only rollouts -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-rollout-cost
@@ -38,52 +38,46 @@ bench-pairs: ## Measure a write and an idle minute with two sizes at ten times, 
 bench-ban: build ## Measure a ban in 1,000 groups beside as many bare commits, and write it into bench/README.md.
 	$(GO) -C bench run . run -only ban -muster $(CURDIR)/bin/muster -out $(CURDIR)/bench/README.md
 
-# Release 0.4, which the targets of bench-idle and bench-routes are relative to.
-BENCH_BASELINE := .tmp/6b2267e/muster
-
 .PHONY: bench-idle
-bench-idle: build envoy-newest $(BENCH_BASELINE) ## Measure a large Envoy and its agent beside those of 0.4, and write it into bench/README.md.
-	$(GO) -C bench run . run -only idle,agent -muster $(CURDIR)/bin/muster -released $(CURDIR)/$(lastword $^) \
-		-envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -samples 1 -out $(CURDIR)/bench/README.md
+bench-idle: build envoy ## Measure a large Envoy and its agent, and write it into bench/README.md.
+	$(GO) -C bench run . run -only idle,agent -muster $(CURDIR)/bin/muster \
+		-envoy $(CURDIR)/$(ENVOY) -samples 1 -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-routes
-bench-routes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy $(BENCH_BASELINE) ## Measure Envoy's CPU by kind of request, per route change and for limits, and write it into bench/README.md.
-	$(GO) -C bench run . run -only routes,limits -muster $(CURDIR)/bin/muster -released $(CURDIR)/$(lastword $^) \
+bench-routes: build $(ENVOY) ## Measure Envoy's CPU by kind of request, per route change and for limits, and write it into bench/README.md.
+	$(GO) -C bench run . run -only routes,limits -muster $(CURDIR)/bin/muster \
 		-envoy $(CURDIR)/$(word 2,$^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-shapes
-bench-shapes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure routes of a wildcard, repeated tokens, unused clusters and a hand-written Envoy, and write it into bench/README.md.
+bench-shapes: build $(ENVOY) ## Measure routes of a wildcard, repeated tokens, unused clusters and a hand-written Envoy, and write it into bench/README.md.
 	$(GO) -C bench run . run -only shapes -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-certificates
-bench-certificates: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure Envoy with up to 10,000 certificates, which takes 3 GB, and write it into bench/README.md.
+bench-certificates: build $(ENVOY) ## Measure Envoy with up to 10,000 certificates, which takes 3 GB, and write it into bench/README.md.
 	$(GO) -C bench run . run -only certificates -samples 3 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-one-by-one
-bench-one-by-one: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Add 100 certificates one by one beside 10,000, and write Envoy's heap into bench/README.md.
+bench-one-by-one: build $(ENVOY) ## Add 100 certificates one by one beside 10,000, and write Envoy's heap into bench/README.md.
 	$(GO) -C bench run . run -only onebyone -samples 1 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-listeners
-bench-listeners: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure one more HTTPS host of a ListenerSet or with a client CA, and write it into bench/README.md.
+bench-listeners: build $(ENVOY) ## Measure one more HTTPS host of a ListenerSet or with a client CA, and write it into bench/README.md.
 	$(GO) -C bench run . run -only listeners -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-plugins
-bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the CPU per request of plugins that need an agent, and write it into bench/README.md.
+bench-plugins: build $(ENVOY) ## Measure the CPU per request of plugins that need an agent, and write it into bench/README.md.
 	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-discovery
-bench-discovery: build envoy-newest consul ## Measure how soon data planes follow 300 services in Consul, and their idle CPU, and write it into bench/README.md.
+bench-discovery: build envoy consul ## Measure how soon data planes follow 300 services in Consul, and their idle CPU, and write it into bench/README.md.
 	$(GO) -C bench run . run -only discovery -samples 1 -muster $(CURDIR)/bin/muster -consul $(CURDIR)/$(CONSUL) \
-		-envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -out $(CURDIR)/bench/README.md
-
-# Release 0.6, whose Envoy writes its logs itself.
-LOG_BASELINE := .tmp/011e0a2/muster
+		-envoy $(CURDIR)/$(ENVOY) -out $(CURDIR)/bench/README.md
 
 # nginx and h2load are the machine's own: `apt-get install nginx-light libnginx-mod-stream nghttp2-client`.
 .PHONY: bench-proxies
-bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy build $(LOG_BASELINE) .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request, and on real traffic, against nginx, Caddy and a minimal Envoy, and write it into bench/README.md.
-	$(GO) -C bench run . run -only proxies,accesslog,requests,traffic -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< \
-		-muster $(CURDIR)/bin/muster -released $(CURDIR)/$(LOG_BASELINE) -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
+bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy build $(ENVOY) ## Measure the gateways' CPU per request, and on real traffic, against nginx, Caddy and a minimal Envoy, and write it into bench/README.md.
+	$(GO) -C bench run . run -only proxies,requests,traffic -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< \
+		-muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: console-measure
 console-measure: build console-tools ## Measure the console with 200 groups and 10,000 data planes, and write it into bench/README.md.
@@ -92,7 +86,7 @@ console-measure: build console-tools ## Measure the console with 200 groups and 
 		$(GO) -C bench run . run -only console -muster $(CURDIR)/bin/muster -out $(CURDIR)/bench/README.md
 
 .PHONY: logs-measure
-logs-measure: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Send 1,000 requests a second while a log store dies, hangs and comes back, and write it into bench/README.md.
+logs-measure: build $(ENVOY) ## Send 1,000 requests a second while a log store dies, hangs and comes back, and write it into bench/README.md.
 	$(GO) -C bench run . run -only logs -samples 41 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: limits-measure
