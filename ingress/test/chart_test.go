@@ -12,7 +12,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -27,8 +26,6 @@ import (
 const (
 	chartDir = "deploy/helm/muster"
 	chart    = "../../" + chartDir
-	// releasedChart is the commit of the chart that is upgraded. It runs the current programs.
-	releasedChart = "4413781"
 	// smallValues are valid for both charts.
 	smallValues = ` --set image=muster,controller.replicas=1,groupDefaults.replicas=1,groupDefaults.concurrency=1,groupDefaults.service.type=ClusterIP
 		--set-json server={"settings":{"min_free_bytes":100000000},"oidc":{"issuer":"http://127.0.0.1:5556","client_id":"muster"}}`
@@ -56,11 +53,12 @@ func TestChart(t *testing.T) {
 		run  func()
 	}{
 		{"the API server accepts the other values", c.acceptsOtherValues},
-		{"an upgrade from the released chart keeps the keys", c.upgradeFromRelease},
+		{"the previous release is installed", c.installPrevious},
+		{"an upgrade stops at the check, finishes after the remedy, and keeps the keys", c.upgradeFromPrevious},
 		{"Prometheus can scrape all components", c.scrape},
-		{"a roll of the Envoys fails no request", func() { c.rollUnderLoad("groups.default.imageTag=v1.40.0", "envoy/1.40.0") }},
+		{"a roll of the Envoys fails no request", func() { c.rollUnderLoad("groupDefaults.imageTag="+envoyTag, "envoy/"+envoyVersion) }},
 		{"a switch to gateways fails no request", c.switchToGateways},
-		{"a switch back to Envoys fails no request", func() { c.rollUnderLoad("groupDefaults.dataPlane=envoy", "envoy/1.40.0") }},
+		{"a switch back to Envoys fails no request", func() { c.rollUnderLoad("groupDefaults.dataPlane=envoy", "envoy/"+envoyVersion) }},
 		{"the move from ingress-nginx fails no request", c.moveFromNginx},
 		{"two releases keep to their own objects, also in one namespace", c.secondRelease},
 		{"an older controller without the chart keeps its class", c.olderController},
@@ -79,31 +77,6 @@ func TestChart(t *testing.T) {
 func (c release) acceptsOtherValues() {
 	other := c.helm("template other " + chart + " -f " + chart + "/ci/other-values.yaml --set certManager.enabled=false,metrics.podMonitor.enabled=false")
 	c.kubectl(c.t, other, "create", "--dry-run=server", "--validate=strict", "-f", "-")
-}
-
-func (c release) upgradeFromRelease() {
-	t, old := c.t, filepath.Join(c.dir, "released.tgz")
-	must(t, "", "git", "-C", "../..", "archive", "--prefix=muster/", "--output", old, releasedChart+":"+chartDir)
-	c.helm("install muster " + old + smallValues + complete)
-	keys := c.keys()
-	c.write("ca.pem", c.entry("authority", "tls.crt"))
-	t.Setenv("MUSTER_CA_FILE", filepath.Join(c.dir, "ca.pem"))
-	t.Setenv("MUSTER_API_KEY", c.entry("keys", "api-key"))
-	// This makes the controller a field manager of the image, which later steps change with Helm.
-	c.muster("group update default --image-tag v1.37.0", "updated")
-	c.await(t, "-n muster deployment/muster-envoy-default", "{.spec.template.spec.containers[0].image}", "v1.37.0")
-
-	// There is no Ingress yet, and the group files has no route, but their Envoys become ready.
-	c.helm("upgrade muster " + chart + " --reuse-values --set groups.default.imageTag=v1.37.0,groups.files.replicas=1" + quickStop + complete)
-	if c.keys() != keys {
-		t.Error("the upgrade has changed a key")
-	}
-	c.muster("dp status --state synced", "envoy/1.37.0")
-	c.muster("dp status -g files --state synced", "envoy/1.40.0")
-	c.kubectl(t, "", "create", "ingress", "shop", "--class", "muster", "--rule", "shop.test/*=shop:80")
-	c.await(t, "deployment/shop", "{.status.readyReplicas}", "3")
-	c.await(t, "gatewayclass/muster", `{.status.conditions[?(@.type=="Accepted")].status}`, "True")
-	c.serves()
 }
 
 func (c release) scrape() {
@@ -129,7 +102,7 @@ func (c release) scrape() {
 
 // switchToGateways also switches the group files, which has no controller and no revision.
 func (c release) switchToGateways() {
-	c.rollUnderLoad("groupDefaults.dataPlane=gateway,groups.default.imageTag=", "muster-gateway/")
+	c.rollUnderLoad("groupDefaults.dataPlane=gateway", "muster-gateway/")
 	c.muster("dp status -g files --state synced", "muster-gateway/")
 	req, _ := http.NewRequest(http.MethodGet, "http://"+c.ready("envoy-default")[0]+":9902/metrics", nil)
 	metrics, err := fetch(&http.Client{Timeout: time.Minute}, req)
@@ -193,8 +166,8 @@ func (c release) rollBack() {
 	c.muster("dump", "192.0.2.0/24")
 	c.serves()
 	c.helm("rollback muster" + complete)
-	c.await(c.t, "-n muster deployment/muster-envoy-default", "{.spec.template.spec.containers[0].image}", "v1.40.0")
-	c.muster("group get default", "v1.40.0")
+	c.await(c.t, "-n muster deployment/muster-envoy-default", "{.spec.template.spec.containers[0].image}", envoyTag)
+	c.muster("group get default", envoyTag)
 	eventually(c.t, "the proxies are no longer trusted", func() error {
 		dump, err := c.tryMuster("dump")
 		if strings.Contains(dump, "192.0.2.0/24") {

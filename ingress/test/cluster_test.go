@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/musterhq/muster/internal/childproc"
+	muster "github.com/musterhq/muster/internal/release"
 )
 
 const (
@@ -35,6 +36,7 @@ const (
 var (
 	dataPlane = flag.String("data-plane", "envoy", "the data plane of the controller's tests: envoy or gateway")
 	envoys    = flag.String("envoys", "../../.tmp/envoy", "directory with VERSION/envoy")
+	previous  = flag.String("previous", "../../.tmp/"+muster.PreviousCommit, "directory with the programs of the previous release")
 	logs      = flag.String("logs", "", "directory in which the logs of all processes are kept")
 )
 
@@ -123,7 +125,7 @@ func (c *cluster) install() {
 		return err
 	})
 	c.write("controller.key", must(t, "", "muster", "api-key", "create", "controller", "--role", "editor", "--group", "edge"))
-	c.write("envoy.yaml", must(t, "", "muster", "bootstrap", "envoy", "-g", "edge", "--xds-address", "127.0.0.1:7943", "--admin-port", "0"))
+	c.write("envoy.yaml", must(t, "", "muster", "bootstrap", "envoy", "-g", "edge", "--servers", "127.0.0.1:7943", "--admin-port", "0"))
 	c.kubectl(t, "", "create", "-f", "testdata/install.yaml", "-f", "testdata/rbac.yaml")
 	c.controller = c.startController()
 }

@@ -124,14 +124,17 @@ func (k *kubelet) prepare(ctx context.Context, pod *corev1.Pod, c corev1.Contain
 	add(`bind() { mkdir -p "$(dirname ".$2")"; if [ -d "$1" ]; then mkdir -p ".$2"; else touch ".$2"; fi; mount --bind -o "${3:-ro}" "$1" ".$2"; }
 		umask 022; mkdir -p %[1]q; cd %[1]q; mkdir -p proc dev/shm; chmod 1777 dev/shm; mount -t proc proc proc; hostname %s
 		for path in /lib /lib64 /dev/null; do [ ! -e $path ] || bind $path $path; done; bind %q /etc/hosts`, dir+"/root-"+c.Name, pod.Name, k.dir+"/hosts")
-	if version, is := strings.CutPrefix(c.Image, "envoyproxy/envoy:v"); is {
-		envoy, _ := filepath.Abs(filepath.Join(*envoys, version, "envoy"))
-		if _, err := os.Stat(envoy); err != nil { // the image cannot be pulled
-			return "", nil, err
-		}
+	switch c.Image {
+	case "envoyproxy/envoy:" + envoyTag, "envoyproxy/envoy:" + otherEnvoyTag:
+		envoy, _ := filepath.Abs(filepath.Join(*envoys, envoyVersion, "envoy"))
 		add("bind %q /usr/local/bin/envoy", envoy)
-	} else {
+	case previousImage:
+		programs, _ := filepath.Abs(*previous)
+		add(`for program in muster muster-ingress; do bind %q/$program /$program; done`, programs)
+	case "muster":
 		add(`for program in muster muster-ingress; do bind "$(command -v $program)" /$program; done`)
+	default:
+		return "", nil, fmt.Errorf("the image %s cannot be pulled", c.Image)
 	}
 	for _, mount := range c.VolumeMounts {
 		volume := pod.Spec.Volumes[slices.IndexFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == mount.Name })]

@@ -120,7 +120,6 @@ func TestController(t *testing.T) {
 	t.Run("Ingress", c.ingress)
 	t.Run("IngressFollowsItsSecret", c.ingressSecret)
 	t.Run("OlderNamespaceKeepsItsHost", c.sharedHost)
-	t.Run("OlderLevelClosesWhatItLacks", c.olderLevel)
 	t.Run("StatusWaitsForTheDataPlane", c.statusWaits)
 	t.Run("StatusNamesWhoRefused", c.statusNamesRefusal)
 	t.Run("RefusedRouteHoldsUpNoOther", c.refusedRoute)
@@ -198,24 +197,6 @@ func (c *shop) sharedHost(t *testing.T) {
 	check(t, answered(address, "shared.test/", "200 OK"))
 	c.kubectl(t, "", "delete", "ingress", "-n", "other", "--all")
 	c.kubectl(t, "", "delete", "ingress/first")
-}
-
-func (c *shop) olderLevel(t *testing.T) {
-	must(t, "", "muster", "group", "update", "edge", "--level", "2")
-	const basic = "nginx.ingress.kubernetes.io/auth-type: basic, nginx.ingress.kubernetes.io/auth-secret: users"
-	c.apply(t,
-		`{apiVersion: v1, kind: Secret, metadata: {name: users}, stringData: {auth: "ann:$apr1$OFG3Xybp$ckL0FHDAkoXYIlH9.cysT0"}}`,
-		ingressOf("default", "basic", "level.test", "/admin", basic, ""), ingressOf("default", "open", "level.test", "/", "", ""))
-	address := c.await(t, "ingress/open", "{.status.loadBalancer.ingress[0].ip}", ".")
-	c.await(t, "events", "{.items[*].message}", "needs feature level 4")
-	answers(t, address, "level.test/admin", "503")
-	check(t, answered(address, "level.test/", "200 OK"))
-	must(t, "", "muster", "group", "update", "edge", "--level", "4")
-	eventually(t, "the group has the plugin", func() error {
-		got, err := run("", "muster", "dump", "-g", "edge")
-		return holds(got, err, "htpasswd-auth")
-	})
-	c.kubectl(t, "", "delete", "ingress/basic", "ingress/open")
 }
 
 // upgradedKind serves ApisixRoute only in another version, as an upgrade of its CRD does.
@@ -393,10 +374,10 @@ func (c *shop) lostAPIServer(t *testing.T) {
 func (c *shop) imageTag(t *testing.T) {
 	old := c.kubectl(t, "", "get", "pods", "-n", "muster", "-o", "name")
 	c.kubectl(t, "", "rollout", "pause", "-n", "muster", "deployment/envoy")
-	must(t, "", "muster", "group", "update", "edge", "--image-tag", "v1.37.0")
-	check(t, holds(must(t, "", "muster", "dp", "status", "-g", "edge"), nil, "runs Envoy 1.40.0, and the group's image tag is v1.37.0"))
+	must(t, "", "muster", "group", "update", "edge", "--image-tag", otherEnvoyTag)
+	check(t, holds(must(t, "", "muster", "dp", "status", "-g", "edge"), nil, "runs Envoy "+envoyVersion+", and the group's image tag is "+otherEnvoyTag))
 	c.kubectl(t, "", "rollout", "resume", "-n", "muster", "deployment/envoy")
 	c.kubectl(t, "", "wait", "--for=delete", "--timeout=2m", "-n", "muster", old)
 	answers(t, c.address, "shop.test/", "200 OK")
-	check(t, holds(must(t, "", "muster", "dp", "status", "-g", "edge"), nil, "envoy/1.37.0"))
+	c.await(t, "pods -n muster", "{.items[*].spec.containers[0].image}", "envoy:"+otherEnvoyTag)
 }

@@ -27,7 +27,15 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// kubelet stands in for scheduler and kubelet. The image envoy:vVERSION is that Envoy, or with
+// The images that can be pulled. Both of Envoy's tags run the one version that the suites install.
+const (
+	envoyVersion  = "1.40.2"
+	envoyTag      = "v" + envoyVersion
+	otherEnvoyTag = "v1.40.0" // the default of the previous release's chart
+	previousImage = "muster:previous"
+)
+
+// kubelet stands in for scheduler and kubelet. The image envoy:TAG is Envoy, or with
 // -data-plane the gateway, on the node's network. Every other is the conformance suite's echo server in a
 // network namespace of its own.
 type kubelet struct {
@@ -92,8 +100,8 @@ func (k *kubelet) runPod(life context.Context, pod *corev1.Pod, ip string) error
 	}
 	var cmd *exec.Cmd
 	port := ":3000"
-	if version, is := strings.CutPrefix(container.Image, "envoy:v"); is {
-		cmd = exec.Command(filepath.Join(*envoys, version, "envoy"), "-c", filepath.Join(k.dir, "envoy.yaml"), "--service-node", pod.Name,
+	if strings.HasPrefix(container.Image, "envoy:") {
+		cmd = exec.Command(filepath.Join(*envoys, envoyVersion, "envoy"), "-c", filepath.Join(k.dir, "envoy.yaml"), "--service-node", pod.Name,
 			"--disable-hot-restart", "--concurrency", "1", "--drain-time-s", "5", "-l", "warn")
 		if *dataPlane == "gateway" {
 			cmd = exec.Command("muster", "gateway", "-g", "edge", "--node-id", pod.Name, "--drain-time", "5s")

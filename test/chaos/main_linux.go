@@ -20,7 +20,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/test/chaos/netlab"
 )
 
@@ -70,8 +70,8 @@ func start() (int, error) {
 	flag.StringVar(&o.network, "network", lan().name, "conditions of the clusters: lan, dead-dns, distance or distance+dead-dns")
 	flag.DurationVar(&o.hold, "hold", 15*time.Second, "how long the faults last that are checked meanwhile")
 	flag.StringVar(&o.binary, "binary", "", "muster to test instead of building one; without failpoints, the faults that need them are left out")
-	flag.StringVar(&o.old, "old", ".tmp/"+level.LastReleased.Release().Commit+"/muster", "muster of the last release, which make releases builds")
-	flag.StringVar(&o.envoy, "envoy", ".tmp/envoy/1.40.0/envoy", "the Envoy that agents run, which make envoy installs")
+	flag.StringVar(&o.old, "old", ".tmp/"+release.PreviousCommit+"/muster", "muster of the last release, which make previous-release builds")
+	flag.StringVar(&o.envoy, "envoy", ".tmp/envoy/1.40.2/envoy", "the Envoy that agents run, which make envoy installs")
 	flag.IntVar(&o.parallel, "parallel", 1, "how many schedules run at the same time, each in namespaces of its own")
 	flag.StringVar(&o.rows, "rows", "", "rows of the table, or names of faults, separated by commas (default all)")
 	flag.StringVar(&o.keep, "keep", "", "directory for the evidence of violations")
@@ -158,7 +158,7 @@ func outside(o options) (code int, err error) {
 	}
 	for _, path := range []string{o.old, o.envoy} {
 		if _, err := os.Stat(path); err != nil {
-			return 1, fmt.Errorf("%w: run make releases envoy", err)
+			return 1, fmt.Errorf("%w: run make previous-release envoy", err)
 		}
 	}
 	dir, err := os.MkdirTemp("", "muster-chaos-")

@@ -108,7 +108,7 @@ func (c *cluster) start(n *node) error {
 		args = append(args, "--bootstrap")
 	}
 	if n.join != "" {
-		args = append(args, "--join", n.join)
+		args = append(args, "--servers", n.join)
 	}
 	if n.token != "" {
 		args = append(args, "--join-token", n.token)

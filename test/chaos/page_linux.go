@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 )
 
 // published lists the rows of the page, by the names that -rows takes.
@@ -29,7 +29,7 @@ var published = []struct{ row, fault string }{
 	{"11", "Crash during snapshot installation"},
 	{"12", "Backup, more writes, then restore"},
 	{"13", "Servers added, removed, replaced and recovered, also with unequal logs"},
-	{"14", "Rolling upgrade of servers, relays and data planes from " + level.LastReleased.Release().Commit},
+	{"14", "Rolling upgrade of servers, relays and data planes from " + release.PreviousCommit},
 	{"15", "Mass reconnect, with 1% of the data planes stalled"},
 	{"16", "Relays stopped and killed"},
 	{"17", "All certificates expired; CA and at-rest keys rotated"},

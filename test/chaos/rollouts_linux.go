@@ -24,8 +24,6 @@ import (
 // candidate without asking the servers. A refused start and an unprovoked revert are legal.
 type rollouts struct {
 	saw oracle.Rollouts
-	// suspended lets the running rollout end, and starts no other.
-	suspended atomic.Bool
 	// restores is odd during a restore or recovery, until the sites have converged.
 	restores atomic.Int64
 	// lying hides the cohort from the oracle; see proveOutsider.
@@ -134,7 +132,7 @@ func (s *sites) steer(ctx context.Context, n *node) error {
 		}
 		return err
 	}
-	if r.suspended.Load() || r.saw.Serving(st.expected("")) < len(s.planes) || st.stored != st.expected("") {
+	if r.saw.Serving(st.expected("")) < len(s.planes) || st.stored != st.expected("") {
 		return nil
 	}
 	if st.candidate > r.counted {

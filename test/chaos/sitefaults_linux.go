@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/sleep"
 )
 
@@ -69,8 +68,8 @@ func killSite(ctx context.Context, w *world, random *rand.Rand) error {
 	})
 }
 
-// upgrade replaces the last release in the documented order: servers, relays, data planes, and then
-// the group's level. A change must arrive after each step.
+// upgrade replaces the last release in the documented order: servers, relays and data planes.
+// A change must arrive after each step.
 func upgrade(ctx context.Context, w *world, _ *rand.Rand) error {
 	w.cluster.old = false
 	w.fleet.saw.SetUpgrading(true)
@@ -98,7 +97,5 @@ func upgrade(ctx context.Context, w *world, _ *rand.Rand) error {
 			return err
 		}
 	}
-	w.sites.rollouts.suspended.Store(true) // the level cannot change during a rollout
-	defer w.sites.rollouts.suspended.Store(false)
-	return w.operate(ctx, revertLimit+healLimit, "group", "update", shop, "--level", level.Newest.String())
+	return nil
 }

@@ -151,11 +151,11 @@ func (s *sites) start(p *site) error {
 	case "relay":
 		args = append(args, "--relay-id", p.id, "--data-dir", p.dir, "--xds-addr", p.xdsAddr(), "--ops-addr", p.addr(1), "--shutdown-grace", "1s")
 	case "gateway":
-		args = append(args, "--node-id", p.id, "--cache-dir", p.dir, "--http-addr", p.addr(0), "--https-addr", "", "--status-addr", p.addr(1))
+		args = append(args, "--node-id", p.id, "--data-dir", p.dir, "--http-addr", p.addr(0), "--https-addr", "", "--ops-addr", p.addr(1))
 	case "agent":
-		args = append(args, "--node-id", p.id, "--data-dir", p.dir, "--ops-addr", p.addr(1), "--addr", p.addr(2),
-			"--envoy", s.envoy, "--listen-address", "127.0.0.1", "--http-port", strconv.Itoa(p.port),
-			"--https-port", strconv.Itoa(p.port+3), "--admin-port", strconv.Itoa(p.port+4), "--", "--concurrency", "1")
+		args = append(args, "--node-id", p.id, "--data-dir", p.dir, "--ops-addr", p.addr(1), "--xds-addr", p.addr(2),
+			"--envoy", s.envoy, "--http-addr", p.addr(0),
+			"--https-addr", p.addr(3), "--admin-port", strconv.Itoa(p.port+4), "--", "--concurrency", "1")
 	}
 	return s.launch(&p.program, nil, args)
 }

@@ -185,21 +185,17 @@ func TestACME_ResetReplacesTheAccount(t *testing.T) {
 	c.checkCounts(2, 2, 2)
 }
 
-// The servers of 0.5 replace the running one, at its addresses.
+// The servers of the previous release replace the running one, at its addresses.
 func TestACME_TheWayBackFailsNoHandshake(t *testing.T) {
-	old := releasedBinary(t, "1BC0432")
+	old := previousRelease(t)
 	c := startAcmeCluster(t, startCA(t, pebble.Config{}), 1, "").withAllPlanes()
 	c.apply(acmeSSL("shop", "ca", shopName, "example.test"))
 	certificates := []*x509.Certificate{c.awaitServed(shopName, nil), c.awaitServed("example.test", nil)}
 	stop := c.startHandshakes(poolOf(certificates...), shopName, "example.test")
 
 	c.apply(c.run("acme", "export"), "--wait")
-	c.run("group", "update", "default", "--level", "5")
-	if _, err := c.CLI(t.Context(), "", "backup", "save", c.path("backup"), "--for-release", "0.5"); err == nil {
-		t.Error("a backup for 0.5 was saved while the cluster had ACME records")
-	}
 	c.run("acme", "forget", "ca", "--yes")
-	c.run("backup", "save", c.path("backup"), "--for-release", "0.5")
+	c.run("backup", "save", c.path("backup"))
 
 	server := c.cluster.Members[0]
 	c.check(server.Stop())

@@ -85,15 +85,14 @@ func TestACME_ResetReportsARefusedAccount(t *testing.T) {
 }
 
 // The backup is from a time when the issuer's url was wrong, so the account's record names two CAs.
-func TestACME_TheLastReleaseGoesOnWithTheRecords(t *testing.T) {
-	old := releasedBinary(t, "011E0A2")
+func TestACME_ThePreviousReleaseGoesOnWithTheRecords(t *testing.T) {
+	old := previousRelease(t)
 	c := startAcmeCluster(t, startCA(t, pebble.Config{}), 1, "").withGateway()
-	c.run("group", "update", "default", "--level", "6")
 	certificate := c.obtain(shopName)
 	issuer := issuerEntry("ca", c.ca, "")
 	c.setManagers(strings.Replace(issuer, c.ca.URL, c.ca.URL+"x", 1))
 	c.awaitState(shopName, stateFailing, "404")
-	c.run("backup", "save", c.path("backup"), "--for-release", "0.6")
+	c.run("backup", "save", c.path("backup"))
 
 	server := c.cluster.Members[0]
 	c.check(server.Stop())

@@ -43,7 +43,7 @@ func (s *site) agentHere(t testing.TB, group, nodeID string) *agentHere {
 		a.stop = func() { cancel(); running.Wait() }
 		running.Go(func() {
 			if _, err := (&control.API{Home: dir}).CLI(ctx, "", "agent", "--group", group, "--node-id", nodeID, "--log-level", "error",
-				"--servers", strings.Join(s.XDSAddrs, ","), "--addr", a.addr, "--ops-addr", a.ops, "--data-dir", dir); err != nil {
+				"--servers", strings.Join(s.XDSAddrs, ","), "--xds-addr", a.addr, "--ops-addr", a.ops, "--data-dir", dir); err != nil {
 				t.Error(err)
 			}
 		})

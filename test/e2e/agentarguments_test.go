@@ -5,11 +5,11 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/envoy"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"
@@ -51,10 +51,9 @@ func TestAgentEnvoy_Arguments(t *testing.T) {
 // TestAgentEnvoy_SharesTLSOnlyWhereThatIsSafe downgrades and upgrades a running Envoy.
 func TestAgentEnvoy_SharesTLSOnlyWhereThatIsSafe(t *testing.T) {
 	t.Parallel()
-	old := slices.IndexFunc(envoys, func(b envoy.Binary) bool { return b.Name() < "1.40" })
-	recent := slices.IndexFunc(envoys, func(b envoy.Binary) bool { return b.Name() >= "1.40" })
-	if old < 0 || recent < 0 {
-		t.Skip("needs an Envoy before 1.40 and a later one")
+	old, recent := envoyBefore140(t), envoys[0]
+	if recent.Version < "1.40" {
+		t.Skip("needs Envoy 1.40 or later")
 	}
 	port, err := ports.Free()
 	if err != nil {
@@ -62,15 +61,15 @@ func TestAgentEnvoy_SharesTLSOnlyWhereThatIsSafe(t *testing.T) {
 	}
 	s := newSupervised(t)
 	s.apply(sslsNamed(t, "a", "b"))
-	for epoch, i := range []int{recent, old, recent} {
-		s.install(fmt.Sprintf(`exec %q "$@"`, envoys[i].Path))
+	for epoch, binary := range []envoy.Binary{recent, old, recent} {
+		s.install(fmt.Sprintf(`exec %q "$@"`, binary.Path))
 		if epoch == 0 {
-			s.start("--drain-time", "1s", "--https-port", fmt.Sprint(port))
+			s.start("--drain-time", "1s", "--https-addr", loopback(port))
 		}
 		s.await(s.admin, "/stats?filter=hot_restart_epoch|workers_started", fmt.Sprintf("workers_started: 1\nserver.hot_restart_epoch: %d", epoch))
 		s.await(s.admin, "/listeners", "https::")
-		if shared := strings.Contains(s.ask("GET", s.admin, "/listeners"), wire.InternalTLS); shared != (i == recent) {
-			t.Errorf("Envoy %s has the internal listener: %v", envoys[i].Name(), shared)
+		if shared := strings.Contains(s.ask("GET", s.admin, "/listeners"), wire.InternalTLS); shared != (binary == recent) {
+			t.Errorf("Envoy %s has the internal listener: %v", binary.Name(), shared)
 		}
 		if _, err := dialTLS(t, "127.0.0.1", loopback(port), "b.test"); err != nil {
 			t.Error(err)
@@ -79,28 +78,26 @@ func TestAgentEnvoy_SharesTLSOnlyWhereThatIsSafe(t *testing.T) {
 	s.await(s.ops, "/metrics", "muster_agent_envoy_exits_total 0")
 }
 
-func TestDoctor_FailsForAnEnvoyThatKeepsRefusedUploads(t *testing.T) {
+// An Envoy before 1.40 keeps refused uploads in its internal listener, so servers and relays give it none.
+func TestOldEnvoy_SharesNoTLSWithoutAnAgent(t *testing.T) {
 	t.Parallel()
-	old := slices.IndexFunc(envoys, func(b envoy.Binary) bool { return b.Name() < "1.40" })
-	if old < 0 {
-		t.Skip("needs an Envoy before 1.40")
+	const group = "uploads"
+	old, s := envoyBefore140(t), newSiteHere(t)
+	s.group(t, group)
+	below := s.below(startRelay(t, func() (*control.Relay, error) { return control.StartRelay(muster, t.TempDir(), "edge", s.XDSAddr()) }))
+	g := &testGroup{site: s, id: group, planes: []*plane{s.startEnvoy(t, group, old), below.startEnvoy(t, group, old)}}
+	if err := g.apply(t.Context(), sslsNamed(t, "a", "b")); err != nil {
+		t.Fatal(err)
 	}
-	s := newSiteHere(t)
-	s.group(t, "uploads")
-	exposed := s.startEnvoyAt(t, "uploads", envoys[old], "127.0.0.10")
-	s.startEnvoyAt(t, "uploads", envoys[old], "127.0.0.11", "--separate-ssls")
-	for _, ssls := range [][]string{{"a"}, {"a", "b"}, {"b"}} {
-		revision, err := s.sync(t.Context(), "uploads", sslsNamed(t, ssls...))
-		if err == nil {
-			err = s.wait(t.Context(), "uploads", revision, 2)
+	for _, p := range g.planes {
+		if err := eventually(t.Context(), ackTimeout, func() error {
+			_, err := dialTLS(t, "127.0.0.1", p.gate.HTTPS, "b.test")
+			return err
+		}); err != nil {
+			t.Errorf("%s: %v", p.id, err)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		out, err := s.CLI(t.Context(), "", "doctor")
-		said := fmt.Sprint(out, err)
-		if named := strings.Contains(said, "1 data plane ("+exposed.id+") on an Envoy before 1.40"); named != (len(ssls) > 1) || (named && err == nil) {
-			t.Errorf("with the ssls %v: %s", ssls, said)
+		if listeners, err := p.envoy.Get(t.Context(), "/listeners"); err != nil || strings.Contains(string(listeners), wire.InternalTLS) {
+			t.Errorf("%s has the listeners %s: %v", p.id, listeners, err)
 		}
 	}
 }

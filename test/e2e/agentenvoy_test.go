@@ -98,7 +98,7 @@ func (s *supervised) install(script string) {
 func (s *supervised) start(flags ...string) {
 	s.t.Helper()
 	args := append([]string{"agent", "--group", "default", "--node-id", "envoy", "--servers", s.site.XDSAddr(), "--data-dir", s.t.TempDir(),
-		"--envoy", s.program, "--listen-address", "127.0.0.1", "--http-port", portOf(s.http), "--admin-port", portOf(s.admin), "--ops-addr", s.ops}, flags...)
+		"--envoy", s.program, "--http-addr", s.http, "--admin-port", portOf(s.admin), "--ops-addr", s.ops}, flags...)
 	program := muster
 	if s.stdout != "" {
 		program, args = "sh", append([]string{"-c", `exec "$@" >"$0"`, s.stdout, muster}, args...)
@@ -275,7 +275,7 @@ func TestAgentEnvoy_KeepsTheAdminInterfacePrivate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.start("--shutdown-delay", "0", "--addr", loopback(xds), "--data-dir", filepath.Join(t.TempDir(), strings.Repeat("too-long-for-a-socket", 5)))
+	s.start("--shutdown-delay", "0", "--xds-addr", loopback(xds), "--data-dir", filepath.Join(t.TempDir(), strings.Repeat("too-long-for-a-socket", 5)))
 	s.await(s.admin, "/ready", "200 LIVE")
 	s.expect(s.ask(http.MethodGet, loopback(xds), "/"), "connection refused")
 	s.expect(s.ask(http.MethodGet, s.admin, "/listeners"), "http::"+s.http)

@@ -13,7 +13,7 @@ import (
 	"github.com/musterhq/muster/test/e2e/behaviour"
 )
 
-// startSupervised runs an agent with each of the newest and the oldest Envoy, in the group default.
+// startSupervised runs two agents with the first Envoys, in the group default.
 func (s *site) startSupervised(t *testing.T, flags ...string) (agents []*supervised, planes []*plane) {
 	t.Helper()
 	if len(envoys) == 0 {
@@ -22,7 +22,7 @@ func (s *site) startSupervised(t *testing.T, flags ...string) (agents []*supervi
 	for i, binary := range []string{envoys[0].Path, envoys[min(1, len(envoys)-1)].Path} {
 		port, id := planePorts(t), fmt.Sprint("envoy-", i)
 		a := &supervised{t: t, site: s, program: binary, http: loopback(port[0]), admin: loopback(port[1]), ops: loopback(0)}
-		a.start(append([]string{"--node-id", id, "--https-port", fmt.Sprint(port[2])}, flags...)...)
+		a.start(append([]string{"--node-id", id, "--https-addr", loopback(port[2])}, flags...)...)
 		gate := behaviour.Gate{HTTP: a.http, Metrics: "http://" + a.admin + "/stats/prometheus"}
 		agents, planes = append(agents, a), append(planes, &plane{name: filepath.Base(filepath.Dir(binary)), id: id, gate: gate})
 	}

@@ -23,7 +23,7 @@ func TestAgentEnvoy_SharedTLS(t *testing.T) {
 			}
 			s := newSupervised(t)
 			s.apply(sslsNamed(t, "a", "b"))
-			s.start("--shutdown-delay", "0", "--drain-time", "1h", "--https-port", fmt.Sprint(port))
+			s.start("--shutdown-delay", "0", "--drain-time", "1h", "--https-addr", loopback(port))
 			s.await(s.ops, "/readyz", "200")
 			send := func(request string) *tlsClient {
 				t.Helper()

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -90,6 +91,16 @@ func TestBehaviour_IndexedRoutes(t *testing.T) {
 			}
 		}
 	})
+	runCasesAt(t, s, loadCases(t), runningFirst)
+}
+
+// TestBehaviour_OldEnvoy runs the cases once on the Envoy that MUSTER_E2E_OLD_ENVOY names.
+func TestBehaviour_OldEnvoy(t *testing.T) {
+	if len(oldEnvoys) == 0 {
+		t.Skip("run make e2e")
+	}
+	s := newSiteHere(t)
+	s.startPlanes = (*site).oldPlanes
 	runCasesAt(t, s, loadCases(t), runningFirst)
 }
 
@@ -291,7 +302,7 @@ func (s *suite) runConfiguredFirst(t *testing.T, c *behaviour.Case) {
 				return err
 			}
 		}
-		return g.runTraced(ctx, c, w, p.gate)
+		return g.runTraced(ctx, caseFor(p, c), w, p.gate)
 	})
 }
 
@@ -321,7 +332,7 @@ func (s *suite) runRunningFirst(t *testing.T, c *behaviour.Case) {
 			}
 			begun = true
 		}
-		return c.Run(ctx, w, p.gate, func(ctx context.Context, config string) error {
+		return caseFor(p, c).Run(ctx, w, p.gate, func(ctx context.Context, config string) error {
 			begun = false // the next data plane begins again
 			return g.change(ctx, config)
 		})
@@ -330,6 +341,18 @@ func (s *suite) runRunningFirst(t *testing.T, c *behaviour.Case) {
 	defer s.mu.Unlock()
 	s.earlyRequests += w.EarlyRequests()
 	s.ranRunningFirst++
+}
+
+// caseFor adapts a case to an Envoy before 1.40, which counts a local limit for each ssl.
+func caseFor(p *plane, c *behaviour.Case) *behaviour.Case {
+	if sharesManagers(p) || c.Name != "ssl_shared" {
+		return c
+	}
+	adapted := *c
+	adapted.Steps = slices.Clone(c.Steps)
+	second := slices.IndexFunc(c.Steps, func(s behaviour.Step) bool { return s.Send == "GET https://two.test/limited" })
+	adapted.Steps[second].Expect.Status = http.StatusOK
+	return &adapted
 }
 
 // runOnEach runs a subtest for each data plane, and counts the results.

@@ -5,12 +5,10 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/musterhq/muster/test/e2e/envoy"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -23,12 +21,7 @@ func TestCertificates_ClosedConnectionsAreReleased(t *testing.T) {
 	s.group(t, group)
 	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, size)) }))
 	t.Cleanup(backend.Close)
-	planes := s.planes(t, group)
-	var separate *plane // an older Envoy that avoids the internal listener
-	if i := slices.IndexFunc(envoys, func(b envoy.Binary) bool { return b.Name() < "1.40" }); i >= 0 {
-		separate = s.startEnvoyAt(t, group, envoys[i], "127.0.0.9", "--separate-ssls")
-		planes = append(planes, separate)
-	}
+	planes := append(s.planes(t, group), s.oldPlanes(t, group)...)
 	revision, err := s.sync(t.Context(), group, sslsNamed(t, "a", "b")+fmt.Sprintf(`
 routes:
 - {id: guarded, uri: /guarded, plugins: {key-auth: {}}, upstream: {nodes: {%[1]q: 1}}}
@@ -77,9 +70,6 @@ routes:
 			if status, _ := send(upload, 50*time.Millisecond); status != http.StatusUnauthorized {
 				t.Errorf("%s: the upload got %d", p.name, status)
 			}
-		}
-		if p.name < "envoy-1.40" && p != separate {
-			continue // only the idle timeout releases them; see docs/reference/limits.md
 		}
 		if err := eventually(t.Context(), ackTimeout, func() error {
 			n, err := p.envoy.Sum(t.Context(), `^cluster\.`+wire.InternalTLSCluster+`\.upstream_cx_active$`)

@@ -44,6 +44,7 @@ func churnChanges(t *testing.T) int {
 // TestChanges_UnderLoadFailNoRequest sends steady load through Envoys and the embedded
 // gateway during changes of every kind. Every configuration answers each request with 200.
 func TestChanges_UnderLoadFailNoRequest(t *testing.T) {
+	t.Parallel()
 	a, b := startBackend(t, "a"), startBackend(t, "b")
 	s := newSite(t, 0)
 	s.group(t, "busy")

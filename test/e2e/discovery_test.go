@@ -31,7 +31,6 @@ const (
 func TestDiscovery_LastNodesOutliveAnEmptyListByFiveMinutesAndAFailureForGood(t *testing.T) {
 	needConsul(t)
 	s := startDiscoverySite(t)
-	s.setLevel("6") // the later ones believe this empty list
 	s.follow("emptied", "refused")
 	dns := s.startDNS(srvRecord("down.test", "a.test", s.a, 0, 1))
 	s.setRegistries(s.consulEntry(s.proxy.URL), dnsEntry(dns.addr))
@@ -43,16 +42,19 @@ func TestDiscovery_LastNodesOutliveAnEmptyListByFiveMinutesAndAFailureForGood(t 
 
 	stopLasting, stopLimited := s.startLoad(time.Second, "refused", "down.test"), s.startLoad(time.Second, "emptied")
 	dns.Kill()
-	s.proxy.intercept("/refused", respondWith(http.StatusForbidden))
+	s.proxy.intercept("/emptied", respondWith(http.StatusForbidden)) // an empty list that follows a failure is not believed
+	s.awaitFailing(map[string]string{"discovery consul:emptied": "403", "discovery dns:down.test": "refused", "registry " + dns.addr: "refused"})
 	s.register("emptied")
 	emptied := time.Now()
+	s.proxy.intercept("/refused", respondWith(http.StatusForbidden))
 	s.awaitFailing(map[string]string{
-		"discovery consul:emptied": "no instance", "discovery consul:refused": "403", "discovery dns:down.test": "refused", "registry " + dns.addr: "refused",
+		"discovery consul:emptied": nodesStay, "discovery consul:refused": "403", "discovery dns:down.test": "refused", "registry " + dns.addr: "refused",
 	})
+	noticed := time.Now()
 	sleep.For(t.Context(), time.Until(emptied.Add(emptyListGrace-10*time.Second)))
 	stopLimited()
 	s.awaitServed("emptied", "503")
-	if after := time.Since(emptied); after > emptyListGrace+20*time.Second {
+	if after := time.Since(noticed); after > emptyListGrace+20*time.Second {
 		t.Errorf("the nodes stayed for %v", after)
 	}
 	sleep.For(t.Context(), 10*time.Second)

@@ -18,11 +18,6 @@ const (
 	nodesStay       = "the last nodes stay for 5 minutes"
 )
 
-func (s *discoverySite) setLevel(l string) {
-	s.t.Helper()
-	s.run("", "group", "update", "default", "--level", l)
-}
-
 // testLastInstances takes the last instance out of each registry.
 func testLastInstances(s *discoverySite, eureka string) {
 	nacos, service := &testregistry.Nacos{User: "muster", Password: credential}, testregistry.Service{Name: "last"}
@@ -55,66 +50,26 @@ func testLastInstances(s *discoverySite, eureka string) {
 		failing["discovery "+c.registryType+":"+c.service] = noMoreInstances
 	}
 	s.awaitFailing(failing)
-
-	s.setLevel("6")
-	s.awaitServed("overridden", "a b")
 }
 
-func TestDiscovery_ALevelChangesWhileTheRegistryIsFollowed(t *testing.T) {
+// They believe an empty list only if the configuration tells them to.
+func TestDiscovery_DataPlanesOfThePreviousReleaseFollow(t *testing.T) {
+	old := previousRelease(t)
 	s := newDiscoverySite(t)
-	s.setLevel("6")
-	s.follow("lasting", "early", "late")
-	s.startPlanes(envoys)
-	s.awaitServed("lasting", "a")
-	stop := s.startLoad(10*time.Millisecond, "lasting")
-	s.proxy.intercept("/lasting", respondWith(http.StatusForbidden)) // so its nodes must outlast the changes
-	// That has cut the other requests too, which is a sign of trouble until their next lists.
-	for _, service := range []string{"early", "late"} {
-		s.register(service, s.b)
-		s.awaitServed(service, "b")
-	}
-
-	s.register("early")
-	failing := map[string]string{"discovery consul:lasting": "403", "discovery consul:early": nodesStay}
-	s.awaitFailing(failing)
-	s.checkServed("early", "b")
-
-	s.setLevel("7")
-	s.awaitServed("early", "503")
-	failing["discovery consul:early"] = noMoreInstances
-	s.awaitFailing(failing)
-
-	s.setLevel("6")
-	failing["discovery consul:early"] = "check the name"
-	s.awaitFailing(failing)
-	s.register("late")
-	failing["discovery consul:late"] = nodesStay
-	s.awaitFailing(failing)
-	s.checkServed("late", "b")
-	s.checkServed("early", "503")
-	stop()
-}
-
-// They are too old for the group, but that must not end their traffic.
-func TestDiscovery_DataPlanesOfLevel6KeepTheirRulesAtLevel7(t *testing.T) {
-	old := releasedBinary(t, "011E0A2")
-	s := newDiscoverySite(t)
-	s.setLevel("6")
 	s.follow("orders")
 	flags := []string{"--registries-file", s.path("registries.yaml")}
 	s.addPlane(old, "old-gateway", nil, flags...)
 	s.addPlane(old, "old-agent", &envoys[0], flags...)
 	s.awaitServed("orders", "a")
 	stop := s.startLoad(20*time.Millisecond, "orders")
-	s.run("", "group", "update", "default", "--level", "7", "--force")
 	s.follow("added")
 	s.awaitServed("added", "a")
 	s.register("orders", s.b)
 	s.awaitServed("orders", "b")
-	s.register("orders")
-	s.awaitFailing(map[string]string{"discovery consul:orders": nodesStay})
-	s.awaitOutput("dp status", "Too old for group default")
 	stop()
+	s.register("orders")
+	s.awaitFailing(map[string]string{"discovery consul:orders": noMoreInstances})
+	s.awaitServed("orders", "503")
 }
 
 func TestDiscovery_ARestoredConsulIsNotBelieved(t *testing.T) {

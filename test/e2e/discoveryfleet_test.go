@@ -46,10 +46,7 @@ func TestDiscovery_ARegistryThatIsNotInTheFileIsRefused(t *testing.T) {
 }
 
 func TestDiscovery_DataPlanesThatCannotResolveAreNamed(t *testing.T) {
-	old := releasedBinary(t, "1BC0432")
 	s := newDiscoverySite(t)
-	s.addPlane(old, "old-gateway", nil)
-	s.addPlane(old, "old-agent", &envoys[0])
 	for _, binary := range envoys {
 		s.fleet = append(s.fleet, &discoveryPlane{plane: (&site{Dev: s.dev}).startEnvoy(t, "default", binary)})
 	}
@@ -106,20 +103,17 @@ func TestDiscovery_RolloutsOfANewRoute(t *testing.T) {
 
 func TestDiscovery_ApplyRefuses(t *testing.T) {
 	s := newDiscoverySite(t)
-	s.run("", "group", "create", "older", "--level", "5")
 	const orders = "discovery_type: consul, service_name: orders"
 	route := func(fields string) string { return "routes: [{id: r, uri: /r, upstream: {" + fields + "}}]" }
-	for _, c := range []struct{ group, file, want string }{
-		{"older", route(orders), "level"},
-		{"older", `routes: [{id: r, uri: /r, upstream: {nodes: {"127.0.0.1:1": 1}}, plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream: {` + orders + `}}]}]}}}]`, "level"},
-		{"default", route(orders + ", scheme: https, pass_host: node, tls: {verify: true}"), "sni"},
-		{"default", "stream_routes: [{id: s, server_port: 9100, upstream: {" + orders + ", scheme: tls, tls: {verify: true}}}]", "sni"},
-		{"default", route("discovery_type: consul, service_name: ../kv"), "slash"},
-		{"default", route("discovery_type: nacos, service_name: orders, discovery_args: {metadata: {a: b}}"), "metadata"},
-		{"default", route("discovery_type: kubernetes, service_name: orders"), "muster ingress"},
+	for _, c := range []struct{ file, want string }{
+		{route(orders + ", scheme: https, pass_host: node, tls: {verify: true}"), "sni"},
+		{"stream_routes: [{id: s, server_port: 9100, upstream: {" + orders + ", scheme: tls, tls: {verify: true}}}]", "sni"},
+		{route("discovery_type: consul, service_name: ../kv"), "slash"},
+		{route("discovery_type: nacos, service_name: orders, discovery_args: {metadata: {a: b}}"), "metadata"},
+		{route("discovery_type: kubernetes, service_name: orders"), "muster ingress"},
 	} {
-		if _, err := s.api.CLI(t.Context(), c.file, "apply", "-", "-g", c.group); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s in group %s: got %v, want an error with %q", c.file, c.group, err, c.want)
+		if _, err := s.api.CLI(t.Context(), c.file, "apply", "-", "-g", "default"); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want an error with %q", c.file, err, c.want)
 		}
 	}
 }

@@ -90,6 +90,7 @@ func (p *plane) posted(path, body string, http2 bool) (status int, answer string
 }
 
 func TestExtension_LargeBodies(t *testing.T) {
+	t.Parallel()
 	_, planes := extendedPlanes(t, withAgents+"bodies", extended)
 	text := func(n int) string { return `"` + strings.Repeat("x", n-2) + `"` }
 	for _, p := range planes {
@@ -214,6 +215,7 @@ func TestExtension_RouteDoesNotOpenAGlobalRule(t *testing.T) {
 }
 
 func TestExtension_RealOPA(t *testing.T) {
+	t.Parallel()
 	program, err := exec.LookPath("opa")
 	if err != nil {
 		t.Skip("needs the program opa")
@@ -247,6 +249,7 @@ reason := sprintf("no %s of %s", [input.request.method, input.request.path])
 }
 
 func TestExtension_FailingDependencyReachesTheServer(t *testing.T) {
+	t.Parallel()
 	opa := httptest.NewServer(http.NotFoundHandler())
 	defer opa.Close()
 	group := withAgents + "failing-opa"

@@ -88,7 +88,7 @@ func TestFallbackStore_StartsANewSite(t *testing.T) {
 	}
 	t.Run("the gateway alone", func(t *testing.T) {
 		began := time.Now()
-		g, err := s.StartGateway("default", "alone", append([]string{"--cache-dir", t.TempDir()}, flags...)...)
+		g, err := s.StartGateway("default", "alone", append([]string{"--data-dir", t.TempDir()}, flags...)...)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -95,7 +95,7 @@ func (s *site) startClient(t *testing.T, c grpcclient.Client, group, nodeID, tar
 // startClientAt is startClient with the addresses of the xDS servers.
 func (s *site) startClientAt(t *testing.T, c grpcclient.Client, group, nodeID, target, servers string, change func(*grpcclient.Config)) *grpcclient.Run {
 	t.Helper()
-	bootstrap, err := s.CLI(t.Context(), "", "bootstrap", "grpc", "--group", group, "--node-id", nodeID, "--xds-address", servers)
+	bootstrap, err := s.CLI(t.Context(), "", "bootstrap", "grpc", "--group", group, "--node-id", nodeID, "--servers", servers)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -84,9 +84,9 @@ func TestGRPCClients_MutualTLS(t *testing.T) {
 // of the same id has.
 func (c *rollingCluster) startGRPC(client grpcclient.Client, group, certificate string) *grpcclient.Run {
 	c.t.Helper()
-	cmd := exec.CommandContext(c.t.Context(), muster, "bootstrap", "grpc", "--group", group, "--node-id", "shop-client", "--xds-address", c.xds[0],
-		"--xds-ca-file", c.path("ca.pem"), "--xds-cert-file", c.path("dp-"+certificate+"-shop-client.pem"),
-		"--xds-key-file", c.path("dp-"+certificate+"-shop-client.key"))
+	cmd := exec.CommandContext(c.t.Context(), muster, "bootstrap", "grpc", "--group", group, "--node-id", "shop-client", "--servers", c.xds[0],
+		"--servers-ca-file", c.path("ca.pem"), "--servers-cert-file", c.path("dp-"+certificate+"-shop-client.pem"),
+		"--servers-key-file", c.path("dp-"+certificate+"-shop-client.key"))
 	bootstrap, err := cmd.Output()
 	if err != nil {
 		c.t.Fatal(err)

@@ -21,7 +21,6 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/childproc"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/test/e2e/control"
@@ -103,7 +102,11 @@ func (r *restarted) installScript(script string) {
 
 // launch starts the first process of the gateway, and waits until it is synced.
 func (r *restarted) launch(changes map[string]string, env ...string) {
-	r.install(muster)
+	r.launchProgram(muster, changes, env...)
+}
+
+func (r *restarted) launchProgram(binary string, changes map[string]string, env ...string) {
+	r.install(binary)
 	r.settings(changes)
 	log, err := os.Create(r.path("log"))
 	r.check(err)
@@ -464,31 +467,17 @@ func TestHandover_BelowARelay(t *testing.T) {
 	r.check(errors.Join(err, unless(!regexp.MustCompile(`(?m)^gw .*north`).MatchString(out), out)))
 }
 
-func TestUpgrade_HandoverWithTheLastRelease(t *testing.T) {
-	last := released(t, strings.ToUpper(level.LastReleased.Release().Commit))
-	r := newRestarted(t, last)
+func TestUpgrade_HandoverWithThePreviousRelease(t *testing.T) {
+	t.Parallel()
+	previous := previousRelease(t)
+	r := newRestarted(t, previous)
 	r.launch(nil)
 	defer r.load()()
 	defer r.neverOffline()()
-	for _, binary := range []string{last, muster} { // a downgrade, and the upgrade
+	for _, binary := range []string{previous, muster} { // a downgrade, and the upgrade
 		r.install(binary)
 		r.awaitExit(r.restart())
 	}
-	r.configure("last", r.stream)
-	r.awaitServed("last")
-}
-
-func TestUpgrade_HandoverWithAReleaseThatHasNone(t *testing.T) {
-	earlier := released(t, "6B2267E")
-	r := newRestarted(t, earlier)
-	r.launch(nil)
-	defer r.load()()
-	r.restart()
-	r.awaitExit(r.restart())
-	r.awaitServed("first")
-	defer r.neverOffline()()
-	r.install(earlier)
-	r.refused("a release without handovers")
 	r.configure("last", r.stream)
 	r.awaitServed("last")
 }

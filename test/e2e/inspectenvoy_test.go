@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/test/e2e/control"
 )
 
@@ -26,7 +26,7 @@ func TestInspect_Envoys(t *testing.T) {
 	s.site.awaitOutput(t, "PLANES\nservice/checked "+down+" active check…1/2 envoy\nservice/empty - no address…1/2 envoy\n\n"+
 		"Data planes: 1 reporting, 1 unknown, 0 offline\nUnknown: "+plain.id, "upstream", "status")
 	hostname, _ := os.Hostname()
-	s.site.awaitOutput(t, "Hostname: "+hostname+"…Version: envoy/…Agent: …(level "+level.Newest.String()+")…Nodes down: "+down, "dp", "show", "envoy")
+	s.site.awaitOutput(t, "Hostname: "+hostname+"…Version: envoy/…Agent: …"+release.Current.String()+"…Nodes down: "+down, "dp", "show", "envoy")
 	s.site.awaitOutput(t, "Hostname: not reported…Nodes down: unknown", "dp", "show", plain.id)
 	revive()
 	s.site.awaitOutput(t, "PLANES\nservice/empty", "upstream", "status")
@@ -57,19 +57,4 @@ func TestInspect_AgentReportsAStreamRoutesConnections(t *testing.T) {
 	s := newSupervised(t)
 	s.start()
 	s.site.expectUnreachableStream(t, s.stream)
-}
-
-func TestUpgrade_OlderServerAndRelayShowFailingConnections(t *testing.T) {
-	old := released(t, "1BC0432")
-	dev, err := control.StartDev(t.Context(), control.DevConfig{Binary: old, DataDir: t.TempDir()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(dev.Close)
-	s := &site{Dev: dev}
-	below := s.below(startRelay(t, func() (*control.Relay, error) { return control.StartRelay(old, t.TempDir(), "edge", s.XDSAddr()) }))
-	s.expectUnreachable(t, func() []*plane {
-		_, planes := below.startSupervised(t)
-		return append(planes, s.startGateway(t, "default"), below.startGateway(t, "default"))
-	})
 }

@@ -76,10 +76,10 @@ func TestJoin_BootstrapEnvoy(t *testing.T) {
 	await("control stream open", start("relay", "--relay-id", "r", "--xds-addr", relay, "--join-token", token("relay")))
 
 	var later []func()
-	for i, via := range [][]string{nil, {"--xds-address", relay}} {
+	for i, via := range [][]string{nil, {"--servers", relay}} {
 		id := "envoy-" + strconv.Itoa(i)
 		bootstrap := cli("", append([]string{"bootstrap", "envoy", "--join-token", token("data-plane"), "--node-id", id,
-			"--listen-address", "127.0.0.1", "--http-port", strconv.Itoa(base + 9080 + i), "--admin-port", strconv.Itoa(base + 9901 + i)}, via...)...)
+			"--http-addr", loopback(base + 9080 + i), "--admin-port", strconv.Itoa(base + 9901 + i)}, via...)...)
 		p, err := envoy.Start(t.Context(), envoy.Config{Binary: envoys[i*(len(envoys)-1)], Bootstrap: []byte(bootstrap()), Admin: loopback(base + 9901 + i), Dir: t.TempDir()})
 		if err != nil {
 			t.Fatal(err)

@@ -11,27 +11,20 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/load"
 )
 
 // TestKeyAuth_KeyWorksWhileConsumersChange sends requests with unchanged keys, and without
-// one, to each data plane while other consumers are added, changed and removed, alone and so many
-// at once that they move from one filter to many, and at level 2 back. From level 6 that move drains
-// connections, so there it precedes the requests.
+// one, to each data plane while other consumers are added, changed and removed, alone and many
+// at once. The group has shards from the start, because the move to them drains connections.
 func TestKeyAuth_KeyWorksWhileConsumersChange(t *testing.T) {
-	for _, l := range []level.Level{level.Oldest, level.DirectKeyShards.Level() - 1, level.Newest} {
-		t.Run("level "+l.String(), func(t *testing.T) { changeConsumersUnderLoad(t, l) })
-	}
-}
-
-func changeConsumersUnderLoad(t *testing.T, l level.Level) {
+	t.Parallel()
 	const many, stay, rounds = 300, 6, 60
 	a := startBackend(t, "a")
 	s := newSite(t, 0)
 	ctx := t.Context()
-	if _, err := s.Admin.CreateGroup(ctx, &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "keys", Level: uint32(l)}}); err != nil {
+	if _, err := s.Admin.CreateGroup(ctx, &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "keys"}}); err != nil {
 		t.Fatal(err)
 	}
 	guarded := func(id string, config map[string]any) *musterv1.Change {
@@ -47,9 +40,7 @@ func changeConsumersUnderLoad(t *testing.T, l level.Level) {
 	for i := range stay {
 		changes = append(changes, consumer(fmt.Sprint("stays-", i)), keyOf(fmt.Sprint("stays-", i), stable(i)))
 	}
-	if l.Has(level.DirectKeyShards) {
-		changes = append(changes, numberedKeys(0, shardedKeys)...)
-	}
+	changes = append(changes, numberedKeys(0, shardedKeys)...)
 	rev, err := s.commit(ctx, "keys", changes...)
 	if err != nil {
 		t.Fatal(err)
@@ -140,8 +131,8 @@ func changeConsumersUnderLoad(t *testing.T, l level.Level) {
 	if err := s.wait(ctx, "keys", rev, len(planes)); err != nil {
 		t.Error(err)
 	}
-	if n := reloads(); len(envoys) > 0 && (n == withMany) != (l > level.Oldest) {
-		t.Errorf("key-auth had %d updates with many keys and %d at the end; replacing it can crash Envoy, and only level 2 may", withMany, n)
+	if n := reloads(); n != withMany {
+		t.Errorf("key-auth had %d updates with many keys and %d at the end; replacing it can crash Envoy", withMany, n)
 	}
 	report := running.Stop()
 	t.Logf("%d requests", report.Sent)
@@ -161,6 +152,7 @@ func changeConsumersUnderLoad(t *testing.T, l level.Level) {
 // TestKeyAuth_GlobalRuleIsAddedAndRemoved switches the rule on and off while consumers change.
 // A request with an unchanged key always passes.
 func TestKeyAuth_GlobalRuleIsAddedAndRemoved(t *testing.T) {
+	t.Parallel()
 	const rounds = 60
 	a := startBackend(t, "a")
 	s := newSite(t, 0)
@@ -237,6 +229,7 @@ func TestKeyAuth_GlobalRuleIsAddedAndRemoved(t *testing.T) {
 // TestKeyAuth_FirstAndLastKey sends no key, and wrong ones, while a group gets its first
 // consumer and loses its last.
 func TestKeyAuth_FirstAndLastKey(t *testing.T) {
+	t.Parallel()
 	const rounds = 20
 	a := startBackend(t, "a")
 	s := newSite(t, 0)

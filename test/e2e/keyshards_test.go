@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/envoy"
@@ -24,9 +23,8 @@ import (
 )
 
 var (
-	drains      = flag.Int("drains", 40, "how many draining changes TestKeyShards_EnvoySurvivesDrains makes")
-	drainsLevel = flag.Uint("drains.level", uint(level.Newest), "the level of its group; below 6, Envoy is expected to crash")
-	clientCAs   = flag.Int("client-cas", 200, "how many ssls TestKeyShards_ManyClientCAs has")
+	drains    = flag.Int("drains", 40, "how many draining changes TestKeyShards_EnvoySurvivesDrains makes")
+	clientCAs = flag.Int("client-cas", 200, "how many ssls TestKeyShards_ManyClientCAs has")
 )
 
 const (
@@ -44,9 +42,9 @@ type shardSite struct {
 	writing sync.Mutex
 }
 
-func newShardSite(t *testing.T, l level.Level, drainSeconds int) *shardSite {
+func newShardSite(t *testing.T, drainSeconds int) *shardSite {
 	s := &shardSite{site: newSite(t, 0), t: t}
-	s.level, s.drainSeconds = l, drainSeconds
+	s.drainSeconds = drainSeconds
 	s.group(t, shardGroup)
 	guarded := routeOf("s", "/*")
 	guarded.GetPut().GetRoute().Plugins = keyAuth()
@@ -145,7 +143,7 @@ func steadyLoad(t *testing.T, planes ...*plane) (stop func()) {
 }
 
 // TestKeyShards_EnvoySurvivesDrains changes keys 25 times a second while filter chains finish draining, and restores a
-// backup with one key. Requests keep the worker busy, which widens the race that crashes Envoy below level 6.
+// backup with one key. Requests keep the worker busy, which widens a race that can crash Envoy.
 func TestKeyShards_EnvoySurvivesDrains(t *testing.T) {
 	for _, binary := range envoys {
 		t.Run(binary.Name(), func(t *testing.T) { drainUnderChangingKeys(t, binary) })
@@ -154,7 +152,7 @@ func TestKeyShards_EnvoySurvivesDrains(t *testing.T) {
 
 func drainUnderChangingKeys(t *testing.T, binary envoy.Binary) {
 	const restoreEvery, busyClients = 30, 200
-	s := newShardSite(t, level.Level(*drainsLevel), 1)
+	s := newShardSite(t, 1)
 	fewKeys := s.backup()
 	s.change(numberedKeys(0, shardedKeys)...)
 	p := s.startEnvoy(t, shardGroup, binary)
@@ -206,13 +204,12 @@ func drainUnderChangingKeys(t *testing.T, binary envoy.Binary) {
 	t.Logf("%d drains, %d modified listeners, %d changed keys", *drains, modified, next-shardedKeys)
 }
 
-// TestKeyShards_LevelsAndRestores keeps the chains of every step draining. A TLS chain that has outlived an update
+// TestKeyShards_Restores keeps the chains of every step draining. A TLS chain that has outlived an update
 // of its listener crashes Envoy if a restore removes the shards and the keys then return.
-func TestKeyShards_LevelsAndRestores(t *testing.T) {
+func TestKeyShards_Restores(t *testing.T) {
+	t.Parallel()
 	const drainSeconds = 8
-	direct := level.DirectKeyShards.Level()
-	s := newShardSite(t, direct-1, drainSeconds)
-	setLevel := func(l level.Level) { s.command("group", "update", shardGroup, "--level", l.String()) }
+	s := newShardSite(t, drainSeconds)
 	fewKeys := s.backup()
 	planes := s.planes(t, shardGroup)
 	s.change(numberedKeys(0, shardedKeys)...)
@@ -223,13 +220,8 @@ func TestKeyShards_LevelsAndRestores(t *testing.T) {
 	defer steadyLoad(t, planes...)()
 
 	first := 0
-	for _, step := range []func(){
-		func() { setLevel(direct) },
-		func() { s.command("backup", "restore", fewKeys, "--yes") },
-		func() { setLevel(direct) },
-		func() { setLevel(direct - 1) },
-	} {
-		step()
+	for range 2 {
+		s.command("backup", "restore", fewKeys, "--yes")
 		s.arrived(planes...)
 		first += shardedKeys
 		s.change(numberedKeys(first, shardedKeys)...)
@@ -245,8 +237,9 @@ func TestKeyShards_LevelsAndRestores(t *testing.T) {
 // TestKeyShards_ManyClientCAs gives the oldest Envoy a connection manager with shards for each of many ssls. Each
 // manager has a rule for every such ssl, so 1,000 take minutes and far more than the default heap.
 func TestKeyShards_ManyClientCAs(t *testing.T) {
+	t.Parallel()
 	ssls := *clientCAs
-	s := newShardSite(t, level.Newest, 1)
+	s := newShardSite(t, 1)
 	changes := numberedKeys(0, shardedKeys)
 	for n := range ssls {
 		c := s.ssl(n)
@@ -257,7 +250,7 @@ func TestKeyShards_ManyClientCAs(t *testing.T) {
 		changes = append(changes, c)
 	}
 	s.change(changes...)
-	oldest := slices.MinFunc(envoys, func(a, b envoy.Binary) int { return strings.Compare(a.Version, b.Version) })
+	oldest := slices.MinFunc(slices.Concat(envoys, oldEnvoys), func(a, b envoy.Binary) int { return strings.Compare(a.Version, b.Version) })
 	p := s.startEnvoyAt(t, shardGroup, oldest, "127.0.0.1", "--max-heap", "16384")
 	began, client := time.Now(), mustLeaf(t, "client.test").TLS
 	responds := func(key string, want int) {

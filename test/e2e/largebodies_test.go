@@ -68,6 +68,7 @@ func (p *plane) postSigned(t *testing.T, path, body string, http2, chunked bool)
 }
 
 func TestExtension_BodiesFollowTheConfiguredLimit(t *testing.T) {
+	t.Parallel()
 	_, planes := extendedPlanes(t, withAgents+"limited", readers)
 	object := func(n int) string { return `{"a":"` + strings.Repeat("x", n-8) + `"}` }
 	const tooLarge = "Payload Too Large"

@@ -3,15 +3,10 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
-	"sync"
 	"testing"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 // limitedRoutes is a group with data planes, whose routes /r0, /r1 and so on have local limits.
@@ -22,9 +17,9 @@ type limitedRoutes struct {
 	backend string
 }
 
-func newLimitedRoutes(t *testing.T, at level.Level) *limitedRoutes {
+func newLimitedRoutes(t *testing.T) *limitedRoutes {
 	s := newSiteHere(t)
-	s.level, s.drainSeconds = at, 10_000_000 // so that no response closes a connection
+	s.drainSeconds = 10_000_000 // so that no response closes a connection
 	s.group(t, "shop")
 	return &limitedRoutes{&deployment{t: t, api: s.API}, s, s.planes(t, "shop"), startBackend(t, "a").Addr()}
 }
@@ -68,7 +63,8 @@ func countOf(count, status int) string {
 }
 
 func TestLocalLimits_OthersKeepTheirCounts(t *testing.T) {
-	l, client := newLimitedRoutes(t, level.Newest), oneConnection(t)
+	t.Parallel()
+	l, client := newLimitedRoutes(t), oneConnection(t)
 	statuses := []int{503, 429}
 	plugins := make([]string, 200)
 	for i := range plugins {
@@ -109,52 +105,4 @@ func TestLocalLimits_OthersKeepTheirCounts(t *testing.T) {
 			}
 		}
 	}
-}
-
-// A response with X-RateLimit-Limit shows that a limit has counted the request.
-func TestLocalLimits_HoldWhileTheLevelChanges(t *testing.T) {
-	below := level.LimitShards.Level() - 1
-	l := newLimitedRoutes(t, below)
-	plugins := []string{countOf(1e9, 503)}
-	l.sync(plugins...)
-	ctx, stop := context.WithCancel(t.Context())
-	var load sync.WaitGroup
-	defer func() { stop(); load.Wait() }()
-	for _, p := range l.planes {
-		load.Go(func() {
-			client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: ackTimeout}
-			for ctx.Err() == nil {
-				if got := quotaOf(client, p, 0); strings.HasPrefix(got, "200") && got != "200 [1000000000]" {
-					t.Errorf("%s: got %s", p.name, got)
-					return
-				}
-			}
-		})
-	}
-	expect := func(what string, client *http.Client, route int, onEnvoy, onGateway string) {
-		for _, p := range l.planes {
-			want := map[bool]string{true: onEnvoy, false: onGateway}[p.envoy != nil]
-			l.await(p.name+", "+what, func() error {
-				got := quotaOf(client, p, route)
-				return unless(got == want, got)
-			})
-		}
-	}
-	const counted = "200 [1000000000]"
-	before, raised := oneConnection(t), oneConnection(t)
-	expect("before the raise", before, 0, counted, counted)
-
-	l.run("", "group", "update", "shop", "--level", level.LimitShards.Level().String())
-	plugins = append(plugins, countOf(2, 429))
-	l.sync(plugins...)
-	expect("a draining connection", before, 0, counted, counted)
-	expect("a new limit on a draining connection", before, 1, "429 [2]", "429 [2]")
-	expect("a new connection", raised, 1, "429 [2]", "429 [2]")
-
-	l.run("", "group", "update", "shop", "--level", below.String())
-	l.sync(plugins[0], countOf(3, 429), "")
-	expect("a draining connection after the level was lowered", raised, 0, counted, counted)
-	expect("a new limit on that connection", raised, 1, "429 [3]", "429 [3]")
-	expect("a route without a limit on that connection", raised, 2, "200 []", "200 []")
-	expect("a new connection after the level was lowered", oneConnection(t), 0, counted, counted)
 }

@@ -116,6 +116,7 @@ func loadClient(t *testing.T) *http.Client {
 }
 
 func TestLoggers_LongBodiesPassWholeAndAreLoggedCut(t *testing.T) {
+	t.Parallel()
 	store, client := startLogStore(t), loadClient(t)
 	planes, configure := loggingGroup(t, withAgents+"bodies")
 	configure(`global_rules: {http-logger: {uri: "http://%s/", inactive_timeout: 1, timeout: 30, log_format: {id: $arg_id, in: $request_body, out: $resp_body},

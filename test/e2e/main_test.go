@@ -15,6 +15,7 @@ import (
 // What every test shares.
 var (
 	envoys    []envoy.Binary // those that MUSTER_E2E_ENVOYS names
+	oldEnvoys []envoy.Binary // the one that MUSTER_E2E_OLD_ENVOY names, if any
 	authority *pki.Authority
 )
 
@@ -27,6 +28,9 @@ func run(m *testing.M) int {
 	}
 	var err error
 	if envoys, err = envoy.Binaries(); err != nil {
+		return fail(err)
+	}
+	if oldEnvoys, err = envoy.OldBinaries(); err != nil {
 		return fail(err)
 	}
 	if authority, err = pki.New("muster e2e"); err != nil {

@@ -55,6 +55,7 @@ type groupRow struct {
 // TestManyGroups_TheJobsOfAPlatformTeam runs the commands of docs/change/many-groups.md on a fleet with faults, and checks what
 // clients get afterwards.
 func TestManyGroups_TheJobsOfAPlatformTeam(t *testing.T) {
+	t.Parallel()
 	testmode.NeedLoopback(t, "127.0.0.7", "127.0.0.66", "127.0.0.67")
 	if len(envoys) == 0 {
 		t.Skip("MUSTER_E2E_ENVOYS names no Envoy")

@@ -22,7 +22,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testseed"
@@ -140,7 +139,7 @@ type tenancy struct {
 func newTenancy(t *testing.T) *tenancy {
 	testmode.SkipIfShort(t)
 	w := &tenancy{t: t, random: rand.New(rand.NewPCG(testseed.Value(), 86)), ports: planePorts(t)}
-	w.site = &site{Dev: &control.Dev{API: startServerWithSecrets(t)}, level: level.Newest, drainSeconds: 1}
+	w.site = &site{Dev: &control.Dev{API: startServerWithSecrets(t)}, drainSeconds: 1}
 	w.group(t, tenantGroup)
 	w.group(t, sourceGroup)
 
@@ -343,9 +342,6 @@ type probe struct {
 func (w *tenancy) checkTraffic() {
 	resp, err := w.Admin.GetGroup(w.t.Context(), &musterv1.GetGroupRequest{Group: tenantGroup})
 	w.must(err)
-	if resp.GetGroup().GetLevel() != uint32(level.Newest) {
-		w.fail("the group has level %d", resp.GetGroup().GetLevel())
-	}
 	if w.probed == resp.GetGroup().GetRevision() {
 		return
 	}

@@ -16,7 +16,6 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -396,12 +395,10 @@ func (w *tenancy) steeringRequests(anyOwner func() string) (all []tenantRequest)
 			return shown(api.Rollouts.ChangeRollout(ctx, &musterv1.ChangeRolloutRequest{Group: tenantGroup, Action: musterv1.RolloutAction(musterv1.RolloutAction_value["ROLLOUT_ACTION_"+action])}))
 		})
 	}
-	for _, field := range []string{"level", "description"} {
-		add("update of the group's "+field, func() (string, error) {
-			group := &musterv1.Group{Id: tenantGroup, Level: uint32(pick(w, level.Third, level.Fourth, level.Fifth)), Description: "changed"}
-			return shown(api.Admin.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{Group: group, UpdateMask: []string{field}, Force: true}))
-		})
-	}
+	add("update of the group's description", func() (string, error) {
+		group := &musterv1.Group{Id: tenantGroup, Description: "changed"}
+		return shown(api.Admin.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{Group: group, UpdateMask: []string{"description"}}))
+	})
 	add("deletion of the group", func() (string, error) {
 		return shown(api.Admin.DeleteGroup(ctx, &musterv1.DeleteGroupRequest{Group: tenantGroup, Force: true}))
 	})

@@ -13,11 +13,12 @@ import (
 )
 
 // TestCertificates_OneByOne adds certificates with their routes to a listener above 100 KB, for Envoys with each form of ADS
-// and below each kind of parent. The last release does not pace, and must serve the same.
+// and below each kind of parent.
 func TestCertificates_OneByOne(t *testing.T) {
+	t.Parallel()
 	const group, before = "shop", 1200 // certificates, for a pause of about 3 s
-	old, d, s := released(t, "011E0A2"), &deployment{t: t}, newSiteHere(t)
-	d.api, s.level = s.API, 6
+	s := newSiteHere(t)
+	d := &deployment{t: t, api: s.API}
 	s.group(t, group)
 	backend := startBackend(t, "a").Addr()
 	withRoute := func(name string) string {
@@ -45,15 +46,12 @@ func TestCertificates_OneByOne(t *testing.T) {
 	sotw := envoys[0]
 	sotw.SotW = true
 	relay, err := control.StartRelay(muster, t.TempDir(), "relay", s.XDSAddr())
-	paced := []*plane{
+	planes := []*plane{
 		s.startEnvoyAt(t, group, envoys[0], "127.0.0.1", "--label", "tier=canary"),
 		below(relay, err),
 		below(control.StartAgent(muster, t.TempDir(), group, "agent", s.XDSAddr())),
 		s.startEnvoy(t, group, sotw),
 	}
-	planes := append(slices.Clone(paced),
-		below(control.StartRelay(old, t.TempDir(), "old-relay", s.XDSAddr())),
-		below(control.StartAgent(old, t.TempDir(), group, "old-agent", s.XDSAddr())))
 	wait := func(revision uint64) { t.Helper(); d.check(s.wait(t.Context(), group, revision, len(planes))) }
 	updates := func(p *plane) int64 {
 		n, err := p.envoy.Sum(t.Context(), `^listener_manager\.listener_modified$`)
@@ -73,7 +71,7 @@ func TestCertificates_OneByOne(t *testing.T) {
 		added++
 		return fmt.Sprintf("new-%d.test", added), apply(withRoute(fmt.Sprint("new-", added)), flags...)
 	}
-	for _, p := range paced[:2] {
+	for _, p := range planes[:2] {
 		d.await("the status of "+p.id+" says why it waits", func() error {
 			add()
 			dp, err := s.status(t.Context(), group, p.id)
@@ -81,9 +79,9 @@ func TestCertificates_OneByOne(t *testing.T) {
 		})
 	}
 
-	// A paced Envoy reaches a revision although certificates keep coming. The others may never catch up meanwhile.
+	// A paced Envoy reaches a revision although certificates keep coming.
 	host, revision := add()
-	for _, p := range paced {
+	for _, p := range planes {
 		d.await(p.id+" has the revision", func() error {
 			dp, err := s.status(t.Context(), group, p.id)
 			if dp.GetRevision() >= revision {
@@ -94,7 +92,7 @@ func TestCertificates_OneByOne(t *testing.T) {
 		})
 	}
 	serve(host, planes...)
-	for _, p := range paced {
+	for _, p := range planes {
 		if n, most := updates(p), 1+int64(time.Since(began)/(2*time.Second)); n > most {
 			t.Errorf("%s has replaced its listener %d times for %d certificates, want at most %d", p.id, n, added, most)
 		}
@@ -106,7 +104,7 @@ func TestCertificates_OneByOne(t *testing.T) {
 	d.check(relay.Start())
 	wait(revision)
 	serve(host, planes...)
-	for _, p := range paced[:2] {
+	for _, p := range planes[:2] {
 		if dp, err := s.status(t.Context(), group, p.id); err != nil || slices.Contains(dp.GetWarnings(), node.PacedCertificates) {
 			t.Errorf("after the wait: %v, %v", dp, err)
 		}
@@ -126,7 +124,7 @@ func TestCertificates_OneByOne(t *testing.T) {
 	d.run("", "delete", "ssl/new-1", "-g", group, "--yes")
 	gone("new-1.test")
 	host, _ = add("--rollout", "tier=canary:approve,100%:approve;latency=off")
-	serve(host, paced[0])
+	serve(host, planes[0])
 	d.run("", "rollout", "abort", "-g", group)
 	gone(host)
 	serve(kept, planes...)

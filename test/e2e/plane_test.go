@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,7 +22,6 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane/gateway"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/behaviour"
@@ -42,8 +42,8 @@ type site struct {
 	agents bool
 	// always is a file whose objects sync adds to each configuration, or "".
 	always string
-	// level is that of the groups that group creates; 0 is the default.
-	level level.Level
+	// startPlanes, if not nil, starts the data planes of a group instead of planes.
+	startPlanes func(s *site, t testing.TB, group string) []*plane
 	// gatewayHost is where its embedded gateways listen; "" is 127.0.0.1. Those of a group with further listeners need one each.
 	gatewayHost string
 	// ownedRules has the matches of ownedRule in each group's last configuration. It may be nil if there are never any.
@@ -69,7 +69,7 @@ func newSiteHere(t *testing.T) *site {
 // group creates a group that the test deletes at its end.
 func (s *site) group(t testing.TB, id string) {
 	t.Helper()
-	if _, err := s.Admin.CreateGroup(t.Context(), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: id, Level: uint32(s.level)}}); err != nil {
+	if _, err := s.Admin.CreateGroup(t.Context(), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: id}}); err != nil {
 		t.Fatalf("create group %s: %v", id, err)
 	}
 	t.Cleanup(func() {
@@ -162,7 +162,7 @@ func (s *site) wait(ctx context.Context, group string, revision uint64, n int) e
 
 // plane is a data plane under test.
 type plane struct {
-	name  string // such as envoy-1.40.0 or gateway
+	name  string // such as envoy-1.40.2 or gateway
 	id    string // its node id
 	gate  behaviour.Gate
 	envoy *envoy.Process // nil for the embedded gateway
@@ -173,6 +173,9 @@ type plane struct {
 // ADS: they receive resources in no order, so that changes may fail requests.
 func (s *site) planes(t testing.TB, group string) []*plane {
 	t.Helper()
+	if s.startPlanes != nil {
+		return s.startPlanes(s, t, group)
+	}
 	var all []*plane
 	for i, binary := range envoys {
 		if !binary.PerType {
@@ -181,6 +184,27 @@ func (s *site) planes(t testing.TB, group string) []*plane {
 		}
 	}
 	return append(all, s.startGateway(t, group))
+}
+
+// oldPlanes starts the Envoy of oldEnvoys, if there is one, beside those of planes.
+func (s *site) oldPlanes(t testing.TB, group string) (all []*plane) {
+	t.Helper()
+	for _, binary := range oldEnvoys {
+		all = append(all, s.startEnvoyAt(t, group, binary, "127.0.0.9"))
+	}
+	return all
+}
+
+// envoyBefore140 returns an Envoy that needs a connection manager for each ssl, or skips the test.
+func envoyBefore140(t *testing.T) envoy.Binary {
+	t.Helper()
+	for _, binary := range slices.Concat(oldEnvoys, envoys) {
+		if binary.Version < "1.40" {
+			return binary
+		}
+	}
+	t.Skip("needs an Envoy before 1.40")
+	return envoy.Binary{}
 }
 
 // startEnvoyAt runs an Envoy with the bootstrap that `muster bootstrap envoy` prints. more are
@@ -202,11 +226,10 @@ func (s *site) startEnvoyAt(t testing.TB, group string, binary envoy.Binary, add
 	args := append([]string{
 		"bootstrap", "envoy", "--group", group,
 		"--node-id", p.id,
-		"--listen-address", address,
-		"--http-port", strconv.Itoa(port[0]),
-		"--https-port", strconv.Itoa(port[1]),
+		"--http-addr", p.gate.HTTP,
+		"--https-addr", p.gate.HTTPS,
 		"--admin-port", strconv.Itoa(port[2]),
-		"--xds-address", servers,
+		"--servers", servers,
 	}, more...)
 	if binary.SotW {
 		args = append(args, "--sotw")

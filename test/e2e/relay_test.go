@@ -154,7 +154,7 @@ func TestRelay_ColdStartWithoutControlPlane(t *testing.T) {
 	cache := t.TempDir()
 	startGateway := func(t *testing.T) *plane {
 		t.Helper()
-		g, err := s.StartGateway("default", "alone", "--cache-dir", cache)
+		g, err := s.StartGateway("default", "alone", "--data-dir", cache)
 		if err != nil {
 			t.Fatal(err)
 		}

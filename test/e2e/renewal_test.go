@@ -93,9 +93,9 @@ func TestEnvoy_UsesItsRenewedCertificate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		bootstrap, err := exec.CommandContext(t.Context(), muster, "bootstrap", "envoy", "--group", "default", "--node-id", id, "--xds-address", c.xds[0],
-			"--admin-port", strconv.Itoa(admin), "--listen-address", "127.0.0.1", "--http-port", strconv.Itoa(http),
-			"--xds-ca-file", c.path("ca.pem"), "--xds-cert-file", c.path(id+".pem"), "--xds-key-file", c.path(id+".key"), "--sds-dir", c.path("sds-"+id)).Output()
+		bootstrap, err := exec.CommandContext(t.Context(), muster, "bootstrap", "envoy", "--group", "default", "--node-id", id, "--servers", c.xds[0],
+			"--admin-port", strconv.Itoa(admin), "--http-addr", loopback(http),
+			"--servers-ca-file", c.path("ca.pem"), "--servers-cert-file", c.path(id+".pem"), "--servers-key-file", c.path(id+".key"), "--sds-dir", c.path("sds-"+id)).Output()
 		if err != nil {
 			t.Fatal(err)
 		}

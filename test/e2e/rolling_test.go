@@ -69,7 +69,7 @@ func startRolling(t *testing.T) *rollingCluster {
 	}
 	raft := c.first()
 	for i := 1; i < len(c.procs); i++ {
-		c.add(i, ports.Addr(t), "--join", raft)
+		c.add(i, ports.Addr(t), "--servers", raft)
 	}
 	c.settled()
 	return c
@@ -127,7 +127,7 @@ func (c *rollingCluster) add(i int, raft string, how ...string) {
 		"--admin-addr", c.admin[i], "--xds-addr", c.xds[i], "--raft-addr", raft, "--promote-after", "300ms", "--log-level", "info",
 		"--admin-tls-cert-file", cert, "--admin-tls-key-file", key,
 		"--xds-tls-cert-file", cert, "--xds-tls-key-file", key, "--xds-tls-client-ca-file", ca,
-		"--raft-tls-cert-file", cert, "--raft-tls-key-file", key, "--raft-tls-ca-file", ca,
+		"--servers-cert-file", cert, "--servers-key-file", key, "--servers-ca-file", ca,
 	}, how...)
 	c.start(i)
 	c.clients[i], c.cluster[i] = c.dial(c.admin[i])
@@ -322,10 +322,10 @@ func TestRollingRestart_FailsNoRequest(t *testing.T) {
 	// A data plane of each kind, and a client of each.
 	planes := map[string]string{"gateway": ports.Addr(t)}
 	files := func(node string) []string {
-		return []string{"--xds-ca-file", c.path("ca.pem"), "--xds-cert-file", c.path("dp-default-" + node + ".pem"), "--xds-key-file", c.path("dp-default-" + node + ".key")}
+		return []string{"--servers-ca-file", c.path("ca.pem"), "--servers-cert-file", c.path("dp-default-" + node + ".pem"), "--servers-key-file", c.path("dp-default-" + node + ".key")}
 	}
 	gw, err := control.Start(muster, append([]string{"gateway", "--group", "default", "--node-id", "gw", "--servers", strings.Join(c.xds[:], ","),
-		"--http-addr", planes["gateway"], "--https-addr", "", "--status-addr", "", "--log-level", "warn"}, files("gw")...)...)
+		"--http-addr", planes["gateway"], "--https-addr", "", "--ops-addr", "", "--log-level", "warn"}, files("gw")...)...)
 	if err != nil {
 		t.Fatal(err)
 	}

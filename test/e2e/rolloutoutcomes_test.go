@@ -64,11 +64,15 @@ func (s *site) fleetKinds(t *testing.T, envoyFlags ...string) (gateways, ofEnvoy
 			continue
 		}
 		for j, prefix := range []string{"", withAgents} {
-			way := ways[(i+j)%len(ways)]
-			name := fmt.Sprintf("%senvoy-%s-%s", prefix, strings.ReplaceAll(binary.Name(), ".", "-"), way.name)
-			ofEnvoys = append(ofEnvoys, fleetKind{name, func(t *testing.T, group, site string) *plane {
-				return way.startEnvoyAt(t, group, binary, "127.0.0.1", append([]string{"--label", "site=" + site}, envoyFlags...)...)
-			}})
+			for k, way := range ways {
+				if i > 0 && k != (i+j)%len(ways) { // only the first Envoy takes both ways
+					continue
+				}
+				name := fmt.Sprintf("%senvoy-%s-%s", prefix, strings.ReplaceAll(binary.Name(), ".", "-"), way.name)
+				ofEnvoys = append(ofEnvoys, fleetKind{name, func(t *testing.T, group, site string) *plane {
+					return way.startEnvoyAt(t, group, binary, "127.0.0.1", append([]string{"--label", "site=" + site}, envoyFlags...)...)
+				}})
+			}
 		}
 	}
 	return gateways, ofEnvoys

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/grpcclient"
 )
@@ -138,7 +137,7 @@ func TestRolloutSides_GRPC(t *testing.T) {
 	if _, err := s.commit(t.Context(), "default", grpcService("health", startHealth(t, "old")), routeOf("health", "/grpc.health.v1.Health/*")); err != nil {
 		t.Fatal(err)
 	}
-	bootstrap, err := s.CLI(t.Context(), "", "bootstrap", "grpc", "--group", "default", "--node-id", "canary", "--xds-address", s.XDSAddr(), "--label", "tier=canary")
+	bootstrap, err := s.CLI(t.Context(), "", "bootstrap", "grpc", "--group", "default", "--node-id", "canary", "--servers", s.XDSAddr(), "--label", "tier=canary")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,64 +153,4 @@ func TestRolloutSides_GRPC(t *testing.T) {
 		t.Fatal(err)
 	}
 	answered(t, canary, canary.Mark(), "old")
-}
-
-// Gateways, relays and agents of earlier releases stay on the stable side, also below a new relay or between two.
-func TestUpgrade_RolloutKeepsOldProgramsStable(t *testing.T) {
-	for _, release := range []string{"4413781", "17F3E78"} {
-		t.Run(release, func(t *testing.T) { checkOldProgramsStayStable(t, released(t, release)) })
-	}
-}
-
-func checkOldProgramsStayStable(t *testing.T, old string) {
-	ctx := t.Context()
-	a, b := startBackend(t, "a"), startBackend(t, "b")
-	s := newSite(t, 0)
-	if _, err := s.CLI(ctx, "", "group", "update", "default", "--level", "2"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.commit(ctx, "default", serviceOn("shop", "shop.example.com", "/shop", a), routeOf("shop", "/*")); err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	relay := func(binary, id, upstream string) *control.Relay {
-		return startRelay(t, func() (*control.Relay, error) { return control.StartRelay(binary, dir, id, upstream) })
-	}
-	gateway := func(at *site, binary, id string, flags ...string) *plane {
-		dev := *at.Dev
-		dev.Config.Binary = binary
-		g, err := dev.StartGateway("default", id, flags...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(g.Kill)
-		return &plane{name: id, id: id, gate: behaviour.Gate{HTTP: g.HTTP}}
-	}
-	upper := relay(muster, "upper", s.XDSAddr())
-	middle := relay(old, "middle", upper.XDSAddr)
-	lower := relay(muster, "lower", middle.XDSAddr)
-	agent := startRelay(t, func() (*control.Relay, error) {
-		return control.StartAgent(old, dir, "default", "at-old-agent", upper.XDSAddr)
-	})
-	stable := []*plane{
-		gateway(s, old, "old"), gateway(s.below(upper), old, "old-below"), gateway(s.below(middle), muster, "at-old-relay"),
-		gateway(s.below(lower), muster, "below-old-relay"), gateway(s.below(agent), muster, "at-old-agent"),
-	}
-	member := gateway(s.below(upper), muster, "member", "--label", "tier=canary")
-	for _, dp := range s.awaitSynced(t, 6) {
-		if is := dp.GetId() == member.id; dp.GetStageable() != is || (is && dp.GetLabels()["tier"] != "canary") {
-			t.Errorf("%s: stageable %t, labels %v", dp.GetId(), dp.GetStageable(), dp.GetLabels())
-		}
-	}
-	for _, end := range []struct{ action, backend string }{{"abort", "a"}, {"approve", "b"}} {
-		s.stage(t, "100%:approve;quiet=proceed", serviceOn("shop", "shop.example.com", "/shop", b))
-		awaitBackend(t, "b", member)
-		s.awaitSynced(t, 6)
-		awaitBackend(t, "a", stable...)
-		if _, err := s.CLI(ctx, "", "rollout", end.action); err != nil {
-			t.Fatal(err)
-		}
-		awaitBackend(t, end.backend, append(stable, member)...)
-		s.awaitSynced(t, 6)
-	}
 }

@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routeindex"
 	"github.com/musterhq/muster/internal/testseed"
 	"github.com/musterhq/muster/test/e2e/control"
@@ -50,28 +48,21 @@ func (r randomTables) url(base string) string {
 		r.path(1+r.IntN(3), r.pick("a;x", "%61", "../a", "", "a%2Fb", "c%3Ad", "zz")) + r.pick("", "", "/", "/7", ";y") + r.pick("", "?q=a", "?q=a&p=;/a")
 }
 
-// A released relay or agent gives its Envoy the routes as a list. Every data plane with an index must respond alike.
-func TestUpgrade_IndexedAndListedRoutesAgree(t *testing.T) {
-	last := level.Newest - 1
-	old := released(t, strings.ToUpper(last.Release().Commit))
+// Envoys and the gateway each build their own form of the index, and must respond alike.
+func TestRouteIndex_DataPlanesAgree(t *testing.T) {
+	t.Parallel()
 	if len(envoys) == 0 {
 		t.Skip("MUSTER_E2E_ENVOYS names no Envoy")
 	}
 	const group = "indexed"
 	s, dir := newSite(t, 0), t.TempDir()
-	s.level = last
 	s.group(t, group)
 	delta, sotw := envoys[0], envoys[0]
 	delta.SotW, delta.PerType, sotw.SotW, sotw.PerType = false, false, true, false
-	// behind starts two Envoys, behind a relay and an agent of a release.
-	behind := func(binary, name string) []*plane {
-		relay := startRelay(t, func() (*control.Relay, error) { return control.StartRelay(binary, dir, name+"-relay", s.XDSAddr()) })
-		agent := startRelay(t, func() (*control.Relay, error) { return control.StartAgent(binary, dir, group, name, s.XDSAddr()) })
-		return []*plane{s.below(relay).startEnvoy(t, group, delta), s.below(agent).startEnvoyAt(t, group, delta, "127.0.0.1", "--node-id", agent.ID)}
-	}
-	listed := behind(old, "released")
-	indexed := slices.Concat(s.planes(t, group), behind(muster, "current"), []*plane{s.startEnvoy(t, group, sotw)})
-	g := &testGroup{site: s, id: group, planes: slices.Concat(indexed, listed)}
+	relay := startRelay(t, func() (*control.Relay, error) { return control.StartRelay(muster, dir, "relay", s.XDSAddr()) })
+	agent := startRelay(t, func() (*control.Relay, error) { return control.StartAgent(muster, dir, group, "agent", s.XDSAddr()) })
+	g := &testGroup{site: s, id: group, planes: append(s.planes(t, group), s.startEnvoy(t, group, sotw),
+		s.below(relay).startEnvoy(t, group, delta), s.below(agent).startEnvoyAt(t, group, delta, "127.0.0.1", "--node-id", agent.ID))}
 	r, statuses := randomTables{rand.New(rand.NewPCG(testseed.Value(), 0))}, map[int]int{}
 	for _, table := range []struct {
 		base   string
@@ -80,21 +71,21 @@ func TestUpgrade_IndexedAndListedRoutesAgree(t *testing.T) {
 		if err := g.apply(t.Context(), r.routes(table.base, table.routes)); err != nil {
 			t.Fatal(err)
 		}
-		for i, p := range g.planes {
-			if want := i < len(indexed) && table.routes > routeindex.MaxListed; p.envoy != nil && p.hasRouteIndex(t) != want {
+		for _, p := range g.planes {
+			if want := table.routes > routeindex.MaxListed; p.envoy != nil && p.hasRouteIndex(t) != want {
 				t.Errorf("%s, %d routes: having an index is %t", p.id, table.routes, !want)
 			}
 		}
 		for range 250 {
 			url := r.url(table.base)
-			status, body, err := listed[0].get(t.Context(), url)
+			status, body, err := g.planes[0].get(t.Context(), url)
 			if err != nil {
 				t.Fatal(err)
 			}
 			statuses[status]++
-			for _, p := range g.planes {
+			for _, p := range g.planes[1:] {
 				if got, text, err := p.get(t.Context(), url); err != nil || got != status || (status == http.StatusOK && text != body) {
-					t.Fatalf("seed %d: %s: %s gives %d %q, %v; the list gives %d %q", testseed.Value(), url, p.id, got, text, err, status, body)
+					t.Fatalf("seed %d: %s: %s gives %d %q, %v; %s gives %d %q", testseed.Value(), url, p.id, got, text, err, g.planes[0].id, status, body)
 				}
 			}
 		}

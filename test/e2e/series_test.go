@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -81,7 +82,7 @@ consumers: [`+strings.Join(consumers, ",")+`]`)
 
 func TestSeries_AreBoundedOnEnvoy(t *testing.T) {
 	t.Parallel()
-	for i, binary := range envoys {
+	for i, binary := range slices.Concat(envoys, oldEnvoys) {
 		t.Run(binary.Name(), func(t *testing.T) {
 			t.Parallel()
 			const group = "series"

@@ -188,7 +188,7 @@ func TestSharedManagers_ACertificateOpensOnlyItsOwnHosts(t *testing.T) {
 	testmode.NeedLoopback(t, "127.0.0.2")
 	t.Parallel()
 	s := newTenantSite(t, newSiteHere(t), "tenants")
-	s.served = s.planes(t, s.id)
+	s.served = append(s.planes(t, s.id), s.oldPlanes(t, s.id)...)
 	port := planePorts(t)[0]
 	ssls := s.ssl("a", "a.test", "a") + s.ssl("b", "b.test", "b") + s.ssl("open", "open.test", "") +
 		s.ssl("wild", "*.w.test", "a") + s.ssl("wild-b", "b.w.test", "b") + s.ssl("wild-open", "open.w.test", "")
@@ -407,12 +407,12 @@ func TestSharedManagers_AChangedCAClosesItsConnections(t *testing.T) {
 	}
 }
 
-// TestSharedManagers_ChangesFailNoConnection opens connections while the level changes, and while a listener gains and
+// TestSharedManagers_ChangesFailNoConnection opens connections while a listener gains and
 // loses its internal listener.
 func TestSharedManagers_ChangesFailNoConnection(t *testing.T) {
 	t.Parallel()
 	site := newSiteHere(t)
-	site.level, site.drainSeconds = 6, 5
+	site.drainSeconds = 5
 	s := newTenantSite(t, site, "changes")
 	sotw := firstEnvoy(t)
 	sotw.SotW = true
@@ -424,13 +424,6 @@ func TestSharedManagers_ChangesFailNoConnection(t *testing.T) {
 		t.Helper()
 		s.apply(fmt.Sprintf("listeners: [{id: other, port: %d, protocol: https, ssl_ids: [%s]}]\nroutes: [{id: all, uri: /*, UPSTREAM}]\nssls:\n", port, ssls) +
 			s.ssl("a", "a.test", "a") + s.ssl("b", "b.test", "b") + s.ssl("open", "open.test", ""))
-	}
-	setLevel := func(level string) {
-		t.Helper()
-		if _, err := s.CLI(t.Context(), "", "group", "update", s.id, "--level", level); err != nil {
-			t.Fatal(err)
-		}
-		s.await(0)
 	}
 	offer("a, b")
 	ctx, stop := context.WithCancel(t.Context())
@@ -451,9 +444,7 @@ func TestSharedManagers_ChangesFailNoConnection(t *testing.T) {
 		}
 	}
 	for range 3 {
-		setLevel("7")
 		offer("a")
 		offer("a, open")
-		setLevel("6")
 	}
 }

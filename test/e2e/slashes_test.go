@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/test/e2e/internal/rawhttp"
 )
 
@@ -35,7 +34,7 @@ var (
 // guarded path or a dot segment in what it gets, and all data planes must forward the same.
 func TestBehaviour_SlashSpellings(t *testing.T) {
 	t.Parallel()
-	l := newSpellingLab(t, level.Newest, exhaustive)
+	l := newSpellingLab(t)
 	l.planes = l.site.planes(t, l.id)
 	l.apply(t, strings.ReplaceAll(slashRoutes, "ADDRESS", startTargetEcho(t)))
 	const paths = 3000
@@ -46,7 +45,7 @@ func TestBehaviour_SlashSpellings(t *testing.T) {
 		for _, p := range l.planes[1:] {
 			other := forwardedPath(t, p.gate.HTTP, path)
 			checkReadings(t, p.name+": "+path, other)
-			if other != got && !strings.Contains(path, ".;") { // Envoy 1.37 refuses /..; where the others resolve it
+			if other != got {
 				t.Errorf("%s: %s forwards %q, and %s %q", path, l.planes[0].name, got, p.name, other)
 			}
 		}

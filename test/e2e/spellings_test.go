@@ -17,33 +17,25 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testseed"
 	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/internal/random"
 	"github.com/musterhq/muster/test/e2e/internal/rawhttp"
 )
 
-// TestBehaviour_HostSpellings checks that no spelling of the host lifts a refusal or a global guard, at any level.
-// Without the tag e2e it takes a sample, at the oldest and the newest level.
+// TestBehaviour_HostSpellings checks that no spelling of the host lifts a refusal or a global guard.
+// Without the tag e2e it takes a sample.
 func TestBehaviour_HostSpellings(t *testing.T) {
 	t.Parallel()
-	for at := level.Oldest; at <= level.Newest; at++ {
-		if !exhaustive && at != level.Oldest && at != level.Newest {
-			continue
-		}
-		t.Run("level "+at.String(), func(t *testing.T) {
-			l := newSpellingLab(t, at, exhaustive)
-			l.planes = l.site.planes(t, l.id)
-			l.checkAll(t)
-		})
-	}
+	l := newSpellingLab(t)
+	l.planes = l.site.planes(t, l.id)
+	l.checkAll(t)
 }
 
 // TestBehaviour_HostSpellingsWithKeptSlashes repeats that in a group with keep_escaped_slashes.
 func TestBehaviour_HostSpellingsWithKeptSlashes(t *testing.T) {
 	t.Parallel()
-	l := newSpellingLab(t, level.Newest, exhaustive)
+	l := newSpellingLab(t)
 	l.routes += keptSlashes
 	l.planes = l.site.planes(t, l.id)
 	l.checkAll(t)
@@ -129,17 +121,14 @@ ssls:
 type spellingLab struct {
 	lab
 	random *rand.Rand
-	// exhaustive says whether each request is sent with each spelling, or with a sample.
-	exhaustive bool
-	routes     string
+	routes string
 }
 
 // newSpellingLab returns one without data planes.
-func newSpellingLab(t *testing.T, at level.Level, exhaustive bool) *spellingLab {
+func newSpellingLab(t *testing.T) *spellingLab {
 	t.Helper()
-	l := &spellingLab{random: rand.New(rand.NewPCG(testseed.Value(), uint64(at))), exhaustive: exhaustive}
+	l := &spellingLab{random: rand.New(rand.NewPCG(testseed.Value(), 0))}
 	l.site, l.id = newSiteHere(t), withAgents+"spellings"
-	l.site.level = at
 	l.site.group(t, l.id)
 	l.world, _ = newWorld(t, &behaviour.Case{Configs: map[string]string{behaviour.FirstConfig: "# " + random.Placeholders}})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -192,9 +181,7 @@ func (l *spellingLab) checkRefusals(t *testing.T) {
 // checkClientCertificates asks for a host that demands them over the connection of another host, and over plain HTTP.
 func (l *spellingLab) checkClientCertificates(t *testing.T) {
 	clients := l.clients(&tls.Config{ServerName: "shop.test", RootCAs: authority.Pool()})
-	if l.site.level.Has(level.RefusedPlainHTTP) {
-		clients = append(clients, l.clients(nil)...)
-	}
+	clients = append(clients, l.clients(nil)...)
 	request := rawhttp.Head{Method: http.MethodGet, Target: "/a"}
 	for _, c := range clients {
 		if !c.reaches(t, hostField("shop.test"), request) {
@@ -204,7 +191,7 @@ func (l *spellingLab) checkClientCertificates(t *testing.T) {
 	}
 }
 
-// checkGlobalGuards tries each guard and limit that a global rule can have at the level, with a configuration that refuses a plain request.
+// checkGlobalGuards tries each guard and limit that a global rule can have, with a configuration that refuses a plain request.
 func (l *spellingLab) checkGlobalGuards(t *testing.T) {
 	request := rawhttp.Head{Method: http.MethodDelete, Target: "/open/users", Fields: []rawhttp.Field{{Name: "User-Agent", Value: "bot"}, {Name: "X-Env", Value: "prod"}}}
 	clients, configs, guards := l.clients(nil), pluginConfigs(t), guardNames()
@@ -212,7 +199,7 @@ func (l *spellingLab) checkGlobalGuards(t *testing.T) {
 	const sampleSize = 3
 	var tested []string
 	for _, name := range sampleOf(l.random, guards, len(guards)) {
-		if !l.exhaustive && len(tested) == sampleSize {
+		if !exhaustive && len(tested) == sampleSize {
 			break
 		}
 		if !slices.ContainsFunc(configs[name], func(guard placedPlugin) bool { return l.refusesGlobally(t, guard, request) }) {
@@ -252,7 +239,7 @@ func (l *spellingLab) refusesGlobally(t *testing.T, guard placedPlugin, request 
 }
 
 func (l *spellingLab) sample(spellings []hostSpelling) []hostSpelling {
-	if l.exhaustive {
+	if exhaustive {
 		return spellings
 	}
 	return sampleOf(l.random, spellings, 12)

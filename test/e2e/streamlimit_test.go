@@ -12,6 +12,7 @@ import (
 
 // An Envoy without ADS has a stream for each certificate. It is SYNCED only while the server accepts them all.
 func TestStreamLimit_EnvoyWithoutADS(t *testing.T) {
+	t.Parallel()
 	const group = "shop"
 	binary := firstEnvoy(t)
 	binary.PerType = true

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 func signedToken(secret string, expires time.Time) string {
@@ -21,21 +19,11 @@ func signedToken(secret string, expires time.Time) string {
 	return input + "." + encoded(mac.Sum(nil))
 }
 
-// Envoy keeps its memory of tokens while only consumers change. Level 3 has other scripts, which its view replaces twice.
+// Envoy keeps its memory of tokens while only consumers change.
 func TestBehaviour_RememberedTokensEnd(t *testing.T) {
 	t.Parallel()
-	for _, at := range []level.Level{3, level.Newest} {
-		t.Run(fmt.Sprint(uint32(at)), func(t *testing.T) {
-			t.Parallel()
-			checkRememberedTokensEnd(t, at)
-		})
-	}
-}
-
-func checkRememberedTokensEnd(t *testing.T, at level.Level) {
 	const group, secret = "tokens", "sesame-sesame-sesame-sesame-sesame"
 	s := newSiteHere(t)
-	s.level = at
 	s.group(t, group)
 	g := &testGroup{site: s, id: group, planes: s.planes(t, group)}
 	// bob keeps the scripts in place when ann is deleted.

@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/control"
@@ -269,28 +268,6 @@ func TestTop_ARelayThatIsCutOffLosesNoRequests(t *testing.T) {
 	}
 }
 
-func TestUpgrade_ReleasedProgramsAreNotCoveredByAWatch(t *testing.T) {
-	earlier := released(t, "6B2267E")
-	s := newSite(t, 0)
-	below := s.below(startRelay(t, func() (*control.Relay, error) { return control.StartRelay(earlier, t.TempDir(), "edge", s.XDSAddr()) }))
-	w := newWatched(t, s, "g", watchedShop(startBackend(t, "a")), func(group string) []*plane {
-		return []*plane{s.startGateway(t, group), below.startGateway(t, group)}
-	})
-	old := *s.Dev
-	old.Config.Binary = earlier
-	gateway, err := old.StartGateway("g", "released")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(gateway.Kill)
-	w.await(t, "1 of 3")
-	w.request(t)
-	if resp := w.await(t, "1 of 3: 1 unrouted; service/a/b 0/2; service/a 1/1"); !resp.GetPartial() {
-		t.Errorf("the figures count as totals: %v", resp)
-	}
-}
-
-// Below level 6 an Envoy's listeners stay as they were released, so only its statuses are known.
 func TestTop_SaysWhoAnsweredErrors(t *testing.T) {
 	t.Parallel()
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -307,36 +284,34 @@ func TestTop_SaysWhoAnsweredErrors(t *testing.T) {
 - {id: dead, uri: /dead, upstream: {nodes: {%[2]q: 1}}}
 - {id: fault, uri: /fault, plugins: {fault-injection: {abort: {http_status: 500}}}, upstream: {nodes: {%[1]q: 1}}}
 - {id: key, uri: /key, plugins: {key-auth: {}}, upstream: {nodes: {%[1]q: 1}}}`, app.Listener.Addr(), ports.Addr(t))
-	const known = "200 cut APPLICATION, 500 GATEWAY, 503 GATEWAY, 503 APPLICATION, 401 GATEWAY, 404 GATEWAY, 404 APPLICATION"
+	const want = "200 cut APPLICATION, 500 GATEWAY, 503 GATEWAY, 503 APPLICATION, 401 GATEWAY, 404 GATEWAY, 404 APPLICATION"
 	s := newSiteHere(t)
 	below := s.below(startRelay(t, func() (*control.Relay, error) { return control.StartRelay(muster, t.TempDir(), "edge", s.XDSAddr()) }))
-	wants := map[*watched]string{}
-	watch := func(group string, at level.Level, want string, start func(group string) *plane) {
+	var groups []*watched
+	watch := func(group string, start func(group string) *plane) {
 		w := watched{site: s, id: group}
-		s.output(t, "", "group", "create", group, "--level", at.String())
+		s.output(t, "", "group", "create", group)
 		revision, err := s.sync(t.Context(), group, config)
 		w.planes = []*plane{start(group)}
 		if errors.Join(err, s.wait(t.Context(), group, revision, 1)) != nil {
 			t.Fatalf("%s has no configuration: %v", group, err)
 		}
 		w.keepWatching(t)
-		wants[&w] = want
+		groups = append(groups, &w)
 	}
-	watch("gateway", level.Newest, known, func(group string) *plane { return below.startGateway(t, group) })
+	watch("gateway", func(group string) *plane { return below.startGateway(t, group) })
 	for i, binary := range envoys {
-		watch(fmt.Sprint([]string{withAgents, ""}[i%2], "envoy", i), level.Newest, known, func(group string) *plane { return below.startEnvoy(t, group, binary) })
+		for _, prefix := range []string{withAgents, ""} {
+			watch(fmt.Sprint(prefix, "envoy", i), func(group string) *plane { return below.startEnvoy(t, group, binary) })
+		}
 	}
-	if len(envoys) > 0 {
-		watch("older", level.TrafficResponders.Level()-1, "503 UNSPECIFIED, 200 cut APPLICATION, 500 UNSPECIFIED, 404 UNSPECIFIED, 401 UNSPECIFIED",
-			func(group string) *plane { return s.startEnvoy(t, group, envoys[0]) })
-	}
-	for w := range wants {
+	for _, w := range groups {
 		w.await(t, "1 of 1")
 		for _, path := range []string{"/app/204", "/app/200", "/app/503", "/app/404", "/dead", "/fault", "/key", "/nowhere"} {
 			_, _, _ = w.planes[0].get(t.Context(), "a.test"+path) // one is cut off
 		}
 	}
-	for w, want := range wants {
+	for _, w := range groups {
 		if err := eventually(t.Context(), time.Minute, func() error {
 			total := w.await(t, "1 of 1").GetTotal()
 			var causes []string

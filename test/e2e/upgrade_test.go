@@ -3,111 +3,154 @@
 package e2e
 
 import (
-	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/musterhq/muster/internal/sleep"
+	"github.com/musterhq/muster/internal/release"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/control"
 )
 
-// released is releasedBinary, and makes the test run in parallel.
-func released(t *testing.T, commit string) string {
-	t.Helper()
-	binary := releasedBinary(t, commit)
+func TestUpgrade_WhileThePreviousReleaseLeads(t *testing.T) {
 	t.Parallel()
-	return binary
+	u := installPrevious(t)
+	u.replaceServers(muster, u.servers[len(u.servers)-1])
+	u.replaceOthers(muster)
+	u.finish()
 }
 
-// releasedBinary returns the binary of a release, or skips the test.
-func releasedBinary(t *testing.T, commit string) string {
-	t.Helper()
-	binary := os.Getenv("MUSTER_E2E_" + commit)
-	if binary == "" {
-		t.Skipf("MUSTER_E2E_%s is not set to the binary of that release: run make e2e-upgrade", commit)
-	}
-	return binary
+// Ordinary writes need nothing new, so the previous release can then be installed in place, data planes first.
+func TestUpgrade_WhileTheNewReleaseLeadsAndBack(t *testing.T) {
+	t.Parallel()
+	u := installPrevious(t)
+	u.replaceServers(muster, u.servers[0])
+	u.replaceOthers(muster)
+
+	u.replaceOthers(u.previous)
+	u.replaceServers(u.previous, u.servers[len(u.servers)-1])
+	u.finish()
 }
 
-// TestUpgrade_OneServerAfterAnother replaces the servers of a cluster of commit 68ca236, while its
-// command line writes with the key of its key file, and a gateway follows.
-func TestUpgrade_OneServerAfterAnother(t *testing.T) {
-	earlier := released(t, "68CA236")
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	must := func(out string, err error) string {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return out
-	}
-	c, err := control.StartCluster(ctx, earlier, t.TempDir(), 3)
-	must("", err)
-	defer c.Close()
-	must(c.CLI(ctx, "", "group", "create", "default"))
-	gateway, err := control.Start(muster, "gateway", "--servers", strings.Join(c.XDSAddrs, ","), "--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", "")
-	must("", err)
-	defer gateway.Kill()
+// TestUpgrade_StopsAtTheCheck has two groups of level 6, of which one accepts the upgrade.
+func TestUpgrade_StopsAtTheCheck(t *testing.T) {
+	t.Parallel()
+	const accepting = "accepting"
+	u := installPrevious(t, "--level", "6")
+	u.run("", "group", "create", accepting, "--level", "6", "--label", "muster/accept-upgrade="+release.Current.String())
+	u.run("consumers: [{username: ann}]", "apply", "-g", accepting, "-f", "-")
+	before, _ := u.compareStates().Group(accepting)
+	first, firstAddr, last := u.servers[0], u.api.AdminAddrs[0], u.servers[len(u.servers)-1]
+	u.lead(last)
 
-	var writer errgroup.Group
-	writing, stop := context.WithCancel(ctx)
-	defer func() { stop(); _ = writer.Wait() }()
-	written := 0
-	writer.Go(func() error {
-		for ; writing.Err() == nil; written++ {
-			if _, err := c.CLI(ctx, fmt.Sprintf("consumers: [{username: u%d}]", written), "apply", "-f", "-"); err != nil {
-				return err
-			}
-			sleep.For(writing, writeInterval)
+	u.replace(first, muster)
+	u.await("doctor fails for the group", func() error { return u.doctorFailsFor(firstAddr, upgradedGroup) })
+	for range 3 {
+		if err := u.readyz(firstAddr); !errors.Is(err, errNotReady) {
+			t.Fatalf("/readyz of the first upgraded server: got %v, want a failure", err)
 		}
-		return nil
+		u.awaitWrite()
+	}
+	u.compareStates()
+
+	u.await("the previous release raises the group", func() error {
+		_, err := u.api.CLI(t.Context(), "", "group", "update", upgradedGroup, "--level", "7", "--addr", u.api.AdminAddrs[len(u.servers)-1])
+		return err
 	})
-	at := func(m *control.Member) *control.API {
-		return &control.API{Binary: muster, Home: c.Home, Key: c.Key, AdminAddrs: []string{m.AdminAddr}}
+	u.await("the first upgraded server is ready", func() error { return u.readyz(firstAddr) })
+	u.settle("the remedy")
+	if g, _ := u.compareStates().Group(accepting); g.Meta().GetLevel() != 6 {
+		t.Errorf("beside servers of the previous release, the group became %v", g.Meta())
 	}
-	replace := func(m *control.Member, binary string) {
-		t.Helper()
-		must("", m.Stop())
-		m.Binary = binary
-		must("", m.Start())
-		must("", c.Ready(ctx, m))
+
+	for _, server := range u.servers[1:] {
+		u.replace(server, muster)
+		u.settle(server.name)
 	}
-	first := c.Members[0]
-	newEntries := [][]string{{"api-key", "create", "new", "--role", "viewer", "--all-groups"}, {"certificate", "revoke", "relay/r"}}
-	replace(first, muster)
-	for _, args := range newEntries {
-		if _, err := at(first).CLI(ctx, "", args...); err == nil || !strings.Contains(strings.ToLower(err.Error()), "upgrade") {
-			t.Errorf("%v beside older servers: %v", args, err)
+	u.await("the leader raises the accepting group", func() error {
+		g, _ := u.compareStates().Group(accepting)
+		return unless(g.Meta().GetLevel() == state.GroupLevel, g.Meta().String())
+	})
+	u.replaceOthers(muster)
+	if g, _ := u.finish().Group(accepting); g.Revision() != before.Revision()+1 {
+		t.Errorf("the raise took the group from revision %d to %d", before.Revision(), g.Revision())
+	}
+}
+
+// doctorFailsFor returns nil if muster doctor, asked at a server, fails with a finding that names a group.
+func (d *deployment) doctorFailsFor(addr, group string) error {
+	out, err := d.poll("doctor", "-o", "json", "--addr", addr)
+	var report struct {
+		Findings []struct{ Severity, Message string }
+	}
+	if err == nil || json.Unmarshal([]byte(out), &report) != nil {
+		return errors.Join(fmt.Errorf("doctor reports no failure: %s", out), err)
+	}
+	for _, f := range report.Findings {
+		if strings.EqualFold(f.Severity, "failure") && strings.Contains(f.Message, group) {
+			return nil
 		}
 	}
-	replace(first, earlier) // the way back is open
-	for _, m := range c.Members {
-		replace(m, muster)
+	return fmt.Errorf("no failure names the group: %s", out)
+}
+
+var errNotReady = errors.New("the server is not ready")
+
+// readyz asks a server's readiness probe.
+func (d *deployment) readyz(addr string) error {
+	ca, err := os.ReadFile(d.api.CAFile)
+	d.check(err)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(ca)
+	req, err := http.NewRequestWithContext(d.t.Context(), http.MethodGet, addr+"/readyz", nil)
+	d.check(err)
+	resp, err := (&http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return err
 	}
-	for _, args := range newEntries {
-		must("", eventually(ctx, time.Minute, func() error { // until it has a connection to the last one again
-			_, err := at(first).CLI(ctx, "", args...)
-			return err
-		}))
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("%w: %s", errNotReady, resp.Status)
 	}
-	stop()
-	must("", writer.Wait())
-	for _, m := range c.Members {
-		if got := strings.Count(must(at(m).CLI(ctx, "", "dump")), "username: u"); got != written || got == 0 {
-			t.Errorf("%s has %d of %d writes", m.ID, got, written)
+	return nil
+}
+
+// TestUpgrade_BehaviourOnThePreviousGateway runs the behaviour cases with this release's compiler and the previous
+// release's gateway, as during an upgrade.
+func TestUpgrade_BehaviourOnThePreviousGateway(t *testing.T) {
+	previous, s := previousRelease(t), newSiteHere(t)
+	s.startPlanes = func(s *site, t testing.TB, group string) []*plane {
+		return []*plane{s.startGatewayProgram(t, previous, group)}
+	}
+	runCasesAt(t, s, loadCases(t), runningFirst)
+}
+
+// startGatewayProgram is startGateway for the gateway of a binary.
+func (s *site) startGatewayProgram(t testing.TB, binary, group string) *plane {
+	t.Helper()
+	port := planePorts(t)
+	p := &plane{name: "gateway", id: fmt.Sprint("gateway-", port[0]), gate: behaviour.Gate{
+		HTTP: loopback(port[0]), HTTPS: loopback(port[1]), Log: filepath.Join(t.TempDir(), "access.log"), Metrics: "http://" + loopback(port[2]) + "/metrics",
+	}}
+	process, err := control.Start("sh", "-c", `exec "$@" >"$0"`, p.gate.Log, binary,
+		"gateway", "--group", group, "--node-id", p.id, "--servers", s.XDSAddr(), "--drain-time", "1s", "--log-level", "warn",
+		"--http-addr", p.gate.HTTP, "--https-addr", p.gate.HTTPS, "--ops-addr", loopback(port[2]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		process.Kill()
+		if t.Failed() {
+			t.Logf("the gateway of group %s said:\n%s", group, tailOf(process.Output(), 3000))
 		}
-	}
-	must("", eventually(ctx, time.Minute, func() error {
-		if status, err := c.CLI(ctx, "", "dp", "status"); !strings.Contains(status, "SYNCED") {
-			return fmt.Errorf("%v: %s", err, status)
-		}
-		return nil
-	}))
-	t.Logf("%d writes during the upgrade", written)
+	})
+	return p
 }

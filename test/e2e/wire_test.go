@@ -21,6 +21,7 @@ import (
 // receives for one change: by message, with a client that subscribes as Envoy does, and by
 // Envoy's own counters.
 func TestWire_BytesPerChange(t *testing.T) {
+	t.Parallel()
 	const services = 2000
 	a := startBackend(t, "a")
 	b := startBackend(t, "b")
@@ -174,6 +175,7 @@ func TestWire_BytesPerChange(t *testing.T) {
 // TestWire_OneConsumerOfTenThousand measures the bytes on the wire for one changed consumer among
 // many. Credentials are divided into shards; a changed key changes its old and its new shard.
 func TestWire_OneConsumerOfTenThousand(t *testing.T) {
+	t.Parallel()
 	const consumers, most = 10_000, 18_000
 	a := startBackend(t, "a")
 	s := newSite(t, 0)

@@ -71,8 +71,9 @@ type writerRow struct {
 }
 
 // TestWriters_NobodyUndoesOrStarvesAnother runs rounds of a release with other commands and faults at random moments, and then audits
-// the history. With MUSTER_E2E_BUILT set to the program of 011e0a2, it fails.
+// the history.
 func TestWriters_NobodyUndoesOrStarvesAnother(t *testing.T) {
+	t.Parallel()
 	seed := testseed.Value()
 	t.Log("seed", seed)
 	random := rand.New(rand.NewPCG(seed, 0))

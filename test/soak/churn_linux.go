@@ -100,7 +100,7 @@ func newChurn(ctx context.Context, s *site) (c *churn, err error) {
 	if err == nil {
 		err = c.changeCode(ctx, 0)
 	}
-	if err == nil && c.registry != nil {
+	if err == nil {
 		err = c.addMovingService(ctx)
 	}
 	for _, p := range s.planes() {

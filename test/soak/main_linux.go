@@ -35,7 +35,7 @@ type options struct {
 
 func main() {
 	var o options
-	flag.StringVar(&o.muster, "muster", "bin/muster", "the binary to test, which may be of a release")
+	flag.StringVar(&o.muster, "muster", "bin/muster", "the binary to test")
 	flag.StringVar(&o.envoy, "envoy", "envoy", "the Envoy binary")
 	flag.StringVar(&o.pebble, "pebble", "", "directory of Pebble's programs; without one, no name is claimed by ACME")
 	flag.DurationVar(&o.duration, "time", 10*time.Minute, "how long names come and go")

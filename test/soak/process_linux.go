@@ -36,12 +36,8 @@ func (s *site) run(role, name string, args ...string) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = log.Close() }() // the process has its own descriptor
-	dirFlag := "--data-dir"
-	if role == gatewayRole {
-		dirFlag = s.flag(role, dirFlag, "--cache-dir")
-	}
-	p.cmd = exec.Command(s.muster, append([]string{role, dirFlag, p.dir}, args...)...) //nolint:noctx // end stops it
+	defer func() { _ = log.Close() }()                                                      // the process has its own descriptor
+	p.cmd = exec.Command(s.muster, append([]string{role, "--data-dir", p.dir}, args...)...) //nolint:noctx // end stops it
 	p.cmd.Env = []string{"XDG_CONFIG_HOME=" + s.dir}
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	childproc.EndWithParent(p.cmd, syscall.SIGKILL)

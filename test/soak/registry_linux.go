@@ -32,25 +32,13 @@ type registry struct {
 	instances map[string]string
 }
 
-// startRegistry does nothing for a release without discovery.
 func (s *site) startRegistry(context.Context) error {
-	if s.flag(gatewayRole, "--registries-file") == "" {
-		return nil
-	}
 	r := &registry{file: filepath.Join(s.dir, "registries.yaml"), index: 1, changed: make(chan struct{}), instances: map[string]string{}}
 	r.server = httptest.NewUnstartedServer(r)
 	r.server.Config.SetKeepAlivesEnabled(false) // the number of idle connections would depend on timing
 	r.server.Start()
 	s.registry = r
 	return os.WriteFile(r.file, fmt.Appendf(nil, "discovery: {consul: {servers: [%q]}}", r.server.URL), 0o600)
-}
-
-// registryFlags returns the flags without which a data plane would refuse the discovered upstreams.
-func (s *site) registryFlags() []string {
-	if s.registry == nil {
-		return nil
-	}
-	return []string{"--registries-file", s.registry.file}
 }
 
 // set gives a service an instance, or with an empty address removes the service.
@@ -93,9 +81,6 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 
 // replaceServices adds services to the registry, each with a route, and removes as many. Then it moves an instance.
 func (c *churn) replaceServices(ctx context.Context, _ int) error {
-	if c.registry == nil {
-		return nil
-	}
 	for range servicesPerCycle {
 		f, err := c.file(discoveredFile, &file{})
 		if err != nil {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -40,7 +39,6 @@ const shop = "shop"
 type site struct {
 	muster, envoy, pebble, dir string
 
-	help       map[string]string // by role
 	processes  []*process
 	agent      *process
 	gateway    *process
@@ -48,7 +46,7 @@ type site struct {
 	envoyAdmin string
 	envoyPid   int
 	ca         *pebble.CA // nil without Pebble
-	registry   *registry  // nil for a release without discovery
+	registry   *registry
 
 	cli    control.API
 	client *client.Client
@@ -57,16 +55,6 @@ type site struct {
 func (s *site) planes() []*process { return []*process{s.agent, s.gateway} }
 
 func (s *site) secrets() string { return filepath.Join(s.dir, "secrets") }
-
-// flag returns the first of the names that a command of the binary lists, or "". Releases have other names.
-func (s *site) flag(role string, names ...string) string {
-	for _, name := range names {
-		if strings.Contains(s.help[role], name+" ") {
-			return name
-		}
-	}
-	return ""
-}
 
 // freeAddrs fills each address with a free port of the host.
 func freeAddrs(host string, addrs ...*string) error {
@@ -83,14 +71,6 @@ func freeAddrs(host string, addrs ...*string) error {
 func portOf(addr string) string { return addr[strings.LastIndex(addr, ":")+1:] }
 
 func (s *site) start(ctx context.Context) error {
-	s.help = map[string]string{}
-	for _, role := range []string{serverRole, relayRole, agentRole, gatewayRole} {
-		out, err := exec.CommandContext(ctx, s.muster, role, "--help").Output()
-		if err != nil {
-			return fmt.Errorf("run %s: %w", s.muster, err)
-		}
-		s.help[role] = string(out)
-	}
 	for _, step := range []func(context.Context) error{s.startRegistry, s.startServers, s.startRelay, s.startAgent, s.startGateway} {
 		if err := step(ctx); err != nil {
 			return err
@@ -134,7 +114,7 @@ func (s *site) add(role, name string, args ...string) (*process, error) {
 	if err := freeAddrs("127.0.0.1", &ops); err != nil {
 		return nil, err
 	}
-	p, err := s.run(role, name, append([]string{s.flag(role, "--ops-addr", "--status-addr"), ops}, args...)...)
+	p, err := s.run(role, name, append([]string{"--ops-addr", ops}, args...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -192,7 +172,7 @@ func (s *site) startServers(ctx context.Context) error {
 		}); err != nil {
 			return err
 		}
-		join = []string{s.flag(serverRole, "--servers", "--join"), raft, "--join-token", token}
+		join = []string{"--servers", raft, "--join-token", token}
 	}
 	if err := s.dial(ctx); err != nil {
 		return err
@@ -249,10 +229,7 @@ func (s *site) startRelay(ctx context.Context) error {
 // planeFlags returns the flags that an agent and a gateway have in common.
 func (s *site) planeFlags(role, token string) []string {
 	flags := []string{"-g", shop, "--node-id", role, "--label", "kind=" + role, "--join-token", token, "--drain-time", "2s"}
-	if idle := s.flag(role, "--metrics-idle-time"); idle != "" {
-		flags = append(flags, idle, metricsIdleTime.String())
-	}
-	return append(flags, s.registryFlags()...)
+	return append(flags, "--metrics-idle-time", metricsIdleTime.String(), "--registries-file", s.registry.file)
 }
 
 // The data planes have addresses of their own, because the listeners of the group have the same ports in both.
@@ -267,12 +244,8 @@ func (s *site) startAgent(ctx context.Context) error {
 	if err := errors.Join(freeAddrs(agentHost, &http, &https), freeAddrs("127.0.0.1", &s.envoyAdmin)); err != nil {
 		return err
 	}
-	listen := []string{"--http-addr", http, "--https-addr", https}
-	if s.flag(agentRole, "--http-addr") == "" {
-		listen = []string{"--listen-address", agentHost, "--http-port", portOf(http), "--https-port", portOf(https)}
-	}
-	if s.agent, err = s.add(agentRole, agentRole, slices.Concat(s.planeFlags(agentRole, token), listen,
-		[]string{"--envoy", s.envoy, "--admin-port", portOf(s.envoyAdmin), "--shutdown-delay", "0s", "--", "--concurrency", "1"})...); err != nil {
+	if s.agent, err = s.add(agentRole, agentRole, slices.Concat(s.planeFlags(agentRole, token),
+		[]string{"--http-addr", http, "--https-addr", https, "--envoy", s.envoy, "--admin-port", portOf(s.envoyAdmin), "--shutdown-delay", "0s", "--", "--concurrency", "1"})...); err != nil {
 		return err
 	}
 	s.agent.http, s.agent.https = http, https

@@ -116,11 +116,9 @@ func startTraffic(ctx context.Context, s *site, secure []*secureClient) *traffic
 			_, err := codeVersion(ctx, p)
 			return err
 		})
-		if s.registry != nil {
-			repeat(trafficInterval, func(ctx context.Context) error {
-				return get(ctx, request{addr: p.http, host: movingService + ".test", path: addressPath})
-			})
-		}
+		repeat(trafficInterval, func(ctx context.Context) error {
+			return get(ctx, request{addr: p.http, host: movingService + ".test", path: addressPath})
+		})
 	}
 	for _, c := range secure {
 		repeat(secureInterval, c.send)

@@ -50,7 +50,7 @@ func (c *churn) useKeys(ctx context.Context, _ int) error {
 		c.count(keys, 1)
 		viewer := c.cli
 		viewer.Key = key
-		if err := c.processes[0].until(ctx, func() error { // a follower of a release may not know the key yet
+		if err := c.processes[0].until(ctx, func() error { // a follower may not know the key yet
 			_, err := viewer.CLI(ctx, "", "dp", "status", "-g", shop)
 			return err
 		}); err != nil {
@@ -94,15 +94,15 @@ func (c *churn) visitAs(ctx context.Context, role, group string, viaRelay bool, 
 	holder, args := "data-plane", []string{"-g", group, "--node-id", id}
 	switch role {
 	case gatewayRole:
-		args = append(args, "--http-addr", c.newAddress()+":0", "--https-addr=", c.flag(role, "--ops-addr", "--status-addr")+"=")
+		args = append(args, "--http-addr", c.newAddress()+":0", "--https-addr=", "--ops-addr=")
 	case agentRole:
-		args = append(args, c.flag(role, "--xds-addr", "--addr"), "127.0.0.1:0")
+		args = append(args, "--xds-addr", "127.0.0.1:0")
 	case relayRole:
 		holder, args = relayRole, []string{"--groups", group, "--relay-id", id, "--xds-addr", "127.0.0.1:0"}
 		c.count(visitingRelays, 1)
 	}
 	if role != relayRole {
-		args = append(args, c.registryFlags()...)
+		args = append(args, "--registries-file", c.registry.file)
 	}
 	scope := []string{"-g", group}
 	if viaRelay {

@@ -11,7 +11,7 @@ spec:
     metadata: {labels: {app: envoy}}
     spec:
       hostNetwork: true
-      containers: [{name: envoy, image: "envoy:v1.40.0"}]
+      containers: [{name: envoy, image: "envoy:v1.40.2"}]
 ---
 apiVersion: v1
 kind: Service

@@ -38,7 +38,6 @@ type API struct {
 	Peers    musterv1.ClusterServiceClient
 	Inspect  musterv1.InspectServiceClient
 	Rollouts musterv1.RolloutServiceClient
-	Levels   musterv1.LevelServiceClient
 	Top      musterv1.TopServiceClient
 	conn     *grpc.ClientConn
 }
@@ -72,7 +71,6 @@ func dial(api API) (*API, error) {
 	api.Peers = musterv1.NewClusterServiceClient(api.conn)
 	api.Inspect = musterv1.NewInspectServiceClient(api.conn)
 	api.Rollouts = musterv1.NewRolloutServiceClient(api.conn)
-	api.Levels = musterv1.NewLevelServiceClient(api.conn)
 	api.Top = musterv1.NewTopServiceClient(api.conn)
 	return &api, nil
 }

@@ -64,7 +64,7 @@ func StartClusterWith(ctx context.Context, binary, dir string, n int, flags ...s
 			m.args = append(m.args, "--bootstrap")
 		} else {
 			// The first server makes the API key; the others use its file.
-			m.args = append(m.args, "--join", raft, "--api-keys-file", filepath.Join(dir, c.Members[0].ID, "api-keys.json"))
+			m.args = append(m.args, "--servers", raft, "--api-keys-file", filepath.Join(dir, c.Members[0].ID, "api-keys.json"))
 		}
 		c.Members = append(c.Members, m)
 		api.AdminAddrs, api.XDSAddrs = append(api.AdminAddrs, addr[0]), append(api.XDSAddrs, addr[1])

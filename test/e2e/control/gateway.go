@@ -34,7 +34,7 @@ func (d *Dev) StartGateway(group, nodeID string, extra ...string) (*Gateway, err
 		"--servers", d.XDSAddr(),
 		"--http-addr", addrs[0],
 		"--https-addr", addrs[1],
-		"--status-addr", addrs[2],
+		"--ops-addr", addrs[2],
 		"--log-level", "warn",
 	}, extra...)
 	p, err := startProcess(d.Config.Binary, []string{"XDG_CONFIG_HOME=" + d.Config.DataDir}, args...)

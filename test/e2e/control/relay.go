@@ -22,7 +22,7 @@ type Relay struct {
 // some. It returns before the relay serves anything.
 func StartRelay(binary, dir, id string, upstream string, flags ...string) (*Relay, error) {
 	return startRelay(binary, dir, id, func(addr, data string) []string {
-		args := []string{"relay", "--insecure", "--relay-id", id, "--upstream", upstream, "--xds-addr", addr, "--data-dir", data}
+		args := []string{"relay", "--insecure", "--relay-id", id, "--servers", upstream, "--xds-addr", addr, "--data-dir", data}
 		return append(args, flags...)
 	})
 }
@@ -30,7 +30,7 @@ func StartRelay(binary, dir, id string, upstream string, flags ...string) (*Rela
 // StartAgent runs an agent of a group for one data plane.
 func StartAgent(binary, dir, group, nodeID string, servers string, flags ...string) (*Relay, error) {
 	return startRelay(binary, dir, nodeID, func(addr, data string) []string {
-		args := []string{"agent", "--group", group, "--node-id", nodeID, "--servers", servers, "--addr", addr, "--data-dir", data}
+		args := []string{"agent", "--group", group, "--node-id", nodeID, "--servers", servers, "--xds-addr", addr, "--data-dir", data}
 		return append(args, flags...)
 	})
 }

@@ -42,14 +42,22 @@ const sotwSuffix, perTypeSuffix = "-sotw", "-pertype"
 // spaces. The suffixes -sotw and -pertype of a version set SotW and PerType.
 const BinariesVariable = "MUSTER_E2E_ENVOYS"
 
+// OldVariable names one more Envoy in the same form. Only the tests that are about old Envoys run it.
+const OldVariable = "MUSTER_E2E_OLD_ENVOY"
+
 // Binaries reads BinariesVariable, which may be unset. The first is the one for tests
 // that need only one.
-func Binaries() ([]Binary, error) {
+func Binaries() ([]Binary, error) { return binariesIn(BinariesVariable) }
+
+// OldBinaries reads OldVariable, which may be unset.
+func OldBinaries() ([]Binary, error) { return binariesIn(OldVariable) }
+
+func binariesIn(variable string) ([]Binary, error) {
 	var all []Binary
-	for pair := range strings.FieldsSeq(os.Getenv(BinariesVariable)) {
+	for pair := range strings.FieldsSeq(os.Getenv(variable)) {
 		version, path, ok := strings.Cut(pair, "=")
 		if !ok {
-			return nil, fmt.Errorf("%s: %q is not version=path", BinariesVariable, pair)
+			return nil, fmt.Errorf("%s: %q is not version=path", variable, pair)
 		}
 		if _, err := os.Stat(path); err != nil {
 			return nil, fmt.Errorf("envoy %s: %w", version, err)

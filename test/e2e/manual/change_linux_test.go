@@ -37,8 +37,8 @@ func withTwoTenants(s *shell) {
 	withDev(s)
 	for _, g := range []string{"acme", "globex"} {
 		s.must("muster group create " + g + " --label env=tenant --rollout 25%:5s,100%")
-		s.must("muster gateway -g " + g + " --node-id " + g + " --cache-dir cache-" + g +
-			" --servers 127.0.0.1:7943 --insecure --http-addr 127.0.0.1:0 --https-addr= --status-addr= > " + g + ".log 2>&1 &")
+		s.must("muster gateway -g " + g + " --node-id " + g + " --data-dir cache-" + g +
+			" --servers 127.0.0.1:7943 --insecure --http-addr 127.0.0.1:0 --https-addr= --ops-addr= > " + g + ".log 2>&1 &")
 	}
 	s.must("echo 'consumers: [{username: mallory}]' | muster apply - -g acme && muster wait -A --timeout 100s")
 }

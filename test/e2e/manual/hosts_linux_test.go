@@ -11,8 +11,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 // lab is a reader with root on the hosts of lab/enter, in which make production runs these tests.
@@ -333,11 +331,10 @@ func TestHosts_TheGatewayReloads(t *testing.T) {
 	on("dpkg -i muster_*.deb && " + reload + " && echo 'max_connections: 1234' >>/etc/muster/gateway.yaml && " + reload + " && " + follows)
 	l.until("reloads", "! test -e /proc/"+first+" && journalctl --unit muster-gateway | grep max_connections=1234")
 
-	t.Log("bad settings and an earlier release leave the process in place")
+	t.Log("bad settings leave the process in place")
 	before := on(mainPID)
 	on("echo 'max_conections: 1' >>/etc/muster/gateway.yaml && ! " + reload + " && sed -i /max_conections/d /etc/muster/gateway.yaml")
 	l.until("reloads", "journalctl --unit muster-gateway | grep 'was not replaced.*max_conections'")
-	on("dpkg-deb -x /mnt/old/*.deb old && mv old/usr/bin/muster /usr/bin/muster && ! " + reload + " && " + follows)
 	if after := on(mainPID); after != before {
 		t.Errorf("the main process was %s, and is %s", before, after)
 	}
@@ -366,67 +363,6 @@ func TestHosts_TheUnitsWorkTogetherAsShipped(t *testing.T) {
 	l.must("plain", "echo MUSTER_JOIN_TOKEN=$("+muster+"join-token create --for data-plane -g shop) >/etc/default/muster-agent && systemctl start muster-agent")
 	l.until("plain", muster+"dp status -g shop | grep SYNCED")
 	l.must("plain", "! journalctl --unit muster | grep mst- && systemctl stop 'muster*' && dpkg --purge muster && test -d /var/lib/muster/raft && ! ls /etc/muster*/*")
-}
-
-// upgrade installs the new package without a terminal, so that a question fails, and restarts some units.
-func (l *lab) upgrade(host, units string) {
-	l.Helper()
-	l.must(host, "dpkg -i muster_*.deb && dpkg -i muster_*.deb && systemctl restart "+units)
-}
-
-func TestHosts_UpgradeKeepsThePackagesServer(t *testing.T) {
-	l := newLab(t)
-	l.prepare("old-1", "1")
-	l.must("old-1", "dpkg -i /mnt/old/*.deb && systemctl enable --now muster")
-	const key = `export MUSTER_API_KEY=$(journalctl --unit muster | grep -oE 'mst-\S+'); `
-	l.until("old-1", key+"muster group create shop")
-	l.upgrade("old-1", "muster")
-	l.until("old-1", key+"muster group list | grep shop && muster doctor | grep 'first API key'")
-}
-
-func TestHosts_UpgradeKeepsAnAgentWithoutItsToken(t *testing.T) {
-	l := newLab(t)
-	l.prepare("core", portsOf(t, "a"))
-	l.prepare("old-2", "80")
-	l.must("core", "dpkg -i muster_*.deb && muster setup server --bootstrap && muster group create shop && muster group update shop --level 4")
-	token := l.must("core", "muster join-token create --for data-plane -g shop --uses 1 2>/dev/null")
-	l.must("old-2", `dpkg -i /mnt/old/*.deb && printf 'MUSTER_JOIN_TOKEN=%s\nAGENT_FLAGS=--http-port 80 -- --concurrency 1\n' `+token+` >/etc/default/muster-agent &&
-		systemctl enable --now muster-agent`)
-	l.until("core", "muster dp status -g shop | grep '^old-2 .*SYNCED'")
-	l.upgrade("old-2", "muster-agent")
-	l.refused("old-2", "muster setup agent --join-token "+token, "does not read /etc/muster-agent/agent.yaml")
-	l.until("core", `echo 'routes: [{name: probe, uris: [/probe], plugins: {mocking: {response_example: new}}}]' | muster apply -g shop -f - >/dev/null 2>&1 &&
-		curl -fsS http://old-2/probe`, "new")
-}
-
-func TestHosts_UpgradeKeepsUnitsWithCertificateFiles(t *testing.T) {
-	l := newLab(t)
-	l.prepare("old-3", "1")
-	// The old units name these hosts. The relay gets another port than the server, in a drop-in of the administrator.
-	l.must("old-3", `set -e
-		dpkg -i /mnt/old/*.deb
-		cp /etc/hosts hosts && echo 127.0.0.1 a.example.org b.example.org c.example.org >>hosts && mount --bind hosts /etc/hosts
-		cd /etc/muster
-		certificates() { sh /mnt/certificates.sh "$1" . "${@:2}"; }
-		certificates ca example.org
-		certificates server a {a,b,c}.example.org && certificates relay old-3 old-3 && certificates dataplane default old-3
-		for type in pem key; do mv server-a.$type server.$type; mv relay-old-3.$type relay.$type; mv dp-default-old-3.$type dp.$type; done
-		muster api-key create ops --role admin --all-groups --api-keys-file api-keys.json >~/key
-		grep -v ^join: /usr/share/doc/muster/examples/cluster-server.yaml >server.yaml
-		chown -R muster .
-		mkdir /etc/systemd/system/muster-relay.service.d
-		{ printf '[Service]\nExecStart=\n'; sed -n '/^ExecStart/,/[^\\]$/p' /lib/systemd/system/muster-relay.service | sed s/0.0.0.0:7943/0.0.0.0:7960/
-		} >/etc/systemd/system/muster-relay.service.d/override.conf
-		systemctl enable --now muster muster-relay muster-gateway`)
-	const muster = "muster --addr https://a.example.org:7443 --ca-file /etc/muster/ca.pem --api-key-file key "
-	const served = muster + "dp status >status; grep '^old-3 .*SYNCED' status && grep '^old-3 .*CONNECTED' status && systemctl is-active muster-relay"
-	l.until("old-3", muster+"group create default --label site=north")
-	l.until("old-3", served)
-	// The released process cannot hand over, and is left alone.
-	l.must("old-3", "dpkg -i muster_*.deb && pid=$(systemctl show -P MainPID muster-gateway) && ! systemctl reload muster-gateway && kill -0 $pid")
-	l.upgrade("old-3", "muster muster-relay muster-gateway")
-	l.until("old-3", served+" && test $(grep -cF "+level.Newest.Release().Number+". status) = 2")
-	l.must("old-3", "systemctl reload muster-gateway")
 }
 
 // allUnits are the units of the package.

@@ -145,11 +145,17 @@ func TestQuickStartThenTour(t *testing.T) {
 	followAll(t, firstSteps()...)
 }
 
+// onlyEnvoyVariable, which make e2e sets, leaves out the pages without a command that needs an Envoy.
+const onlyEnvoyVariable = "MUSTER_E2E_ONLY_ENVOY_PAGES"
+
 func TestCommandsRunAsPrinted(t *testing.T) {
 	t.Parallel()
 	for _, p := range pages() {
 		t.Run(strings.TrimPrefix(p.file, "docs/"), func(t *testing.T) {
 			t.Parallel()
+			if os.Getenv(onlyEnvoyVariable) != "" && !slices.ContainsFunc(p.rules, func(r rule) bool { return r.envoy }) {
+				t.Skip("it needs no Envoy, so the gate runs all of it")
+			}
 			if len(p.commands(t)) > 0 {
 				followAll(t, p)
 			}

@@ -34,8 +34,8 @@ func dataPlanes(s *shell) []string {
 	if !s.hasEnvoy {
 		return []string{"9080"}
 	}
-	s.must("muster agent --servers 127.0.0.1:7943 --addr 127.0.0.1:7953 --data-dir agent --node-id envoy-1 --envoy envoy " +
-		"--http-port 9081 --https-port 9444 -- --concurrency 1 > agent.log 2>&1 &")
+	s.must("muster agent --servers 127.0.0.1:7943 --xds-addr 127.0.0.1:7953 --data-dir agent --node-id envoy-1 --envoy envoy " +
+		"--http-addr :9081 --https-addr :9444 -- --concurrency 1 > agent.log 2>&1 &")
 	s.until("muster dp status | grep 'envoy-1 .*SYNCED' && curl -s http://127.0.0.1:9081")
 	return []string{"9080", "9081"}
 }

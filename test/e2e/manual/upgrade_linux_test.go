@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 )
 
 // TestUpgradePages sets up the production page with the last release, upgrades it, and goes back. It uses the host names of
@@ -21,10 +21,7 @@ func TestUpgradePages(t *testing.T) {
 	l.must("workstation", "systemd-run --unit load sh -c 'while curl -fsS -m 10 http://gw-1/probe; do sleep 0.1; done'")
 
 	l.followOnHosts(upgradePage)
-	l.untilAllRun(level.Newest)
-	l.must("workstation", "echo 'settings: {keep_escaped_slashes: true}' | muster apply -g shop --wait -")
-	l.refused("workstation", "muster group update shop --level 6", "keep_escaped_slashes")
-	l.must("workstation", "muster delete settings/group -g shop --yes --wait")
+	l.untilAllRun(release.Current)
 
 	commands := (page{file: downgradePage}).commands(t)
 	restore := slices.IndexFunc(commands, func(c command) bool { return strings.HasPrefix(c.text, "muster backup restore") })
@@ -33,7 +30,7 @@ func TestUpgradePages(t *testing.T) {
 	l.until("a", `muster dp status -A 2>&1 | grep -E "at ($(awk '$2 ~ /^north-/ {print $1}' /etc/hosts | paste -sd '|')) was rejected .*bad certificate"`)
 	l.copy("workstation", "downgrade.snap", "a", "downgrade.snap")
 	l.runOnHosts(downgradePage, commands[restore:])
-	l.untilAllRun(level.Newest - 1)
+	l.untilAllRun(release.Previous)
 	l.publish("b", "after")
 	l.must("workstation", "systemctl is-active load && systemctl stop load") // no request has failed
 }
@@ -59,10 +56,10 @@ func (l *lab) setUpLastRelease() {
 	l.until("workstation", "muster doctor | grep '3 of 3 voters'")
 }
 
-// untilAllRun waits until the servers, the relays and the gateway run the release of a level.
-func (l *lab) untilAllRun(at level.Level) {
+// untilAllRun waits until the servers, the relays and the gateway run a release.
+func (l *lab) untilAllRun(at release.Number) {
 	l.Helper()
 	// The count has a label, because stderr can have notices about clients that were rejected earlier.
-	count := "{ muster cluster peers && muster dp status -g shop; } | grep -cF " + at.Release().Number + ".0"
+	count := "{ muster cluster peers && muster dp status -g shop; } | grep -cF " + at.String() + ".0"
 	l.until("workstation", "n=$("+count+") && echo processes: $n", "...", "processes: 6")
 }

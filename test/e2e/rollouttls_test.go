@@ -5,28 +5,20 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"testing"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/upstream"
 )
 
-// withBootstrapsOf returns the site with the command line of another program, which then writes the bootstraps.
-func (s *site) withBootstrapsOf(binary string) *site {
-	api := *s.API
-	api.Binary = binary
-	return &site{Dev: &control.Dev{API: &api}}
-}
-
-// TestUpgrade_RolloutOverTLS runs rollouts in a group with many certificates, on Envoys with the internal
-// listener and on one whose bootstrap predates it. Every request uses a connection from before the first rollout.
-func TestUpgrade_RolloutOverTLS(t *testing.T) {
+// TestRolloutSides_OverTLS runs rollouts in a group with many certificates, on Envoys with the internal
+// listener and on one without it. Every request uses a connection from before the first rollout.
+func TestRolloutSides_OverTLS(t *testing.T) {
+	t.Parallel()
 	const group, plan = "shop", "tier=canary:approve,100%:approve;latency=off,requests=10"
-	old, d, s := released(t, "4413781"), &deployment{t: t}, newSiteHere(t)
-	d.api = s.API
+	s := newSiteHere(t)
+	d := &deployment{t: t, api: s.API}
 	s.group(t, group)
 	s.addCertificates(t, 20)
 	config := func(backend *upstream.Backend) string {
@@ -38,7 +30,7 @@ func TestUpgrade_RolloutOverTLS(t *testing.T) {
 	planes := []*plane{
 		s.startEnvoyAt(t, group, envoys[0], "127.0.0.1", "--label", "tier=canary"),
 		s.startEnvoy(t, group, envoys[0]),
-		s.withBootstrapsOf(old).startEnvoy(t, group, envoys[0]),
+		s.startEnvoyAt(t, group, envoys[0], "127.0.0.1", "--separate-ssls"),
 	}
 	d.check(s.wait(t.Context(), group, revision, len(planes)))
 	open := make([]*tlsClient, len(planes))
@@ -109,49 +101,4 @@ func TestUpgrade_RolloutOverTLS(t *testing.T) {
 			t.Errorf("%s drained %d listeners and connections: %v", p.id, n, err)
 		}
 	}
-}
-
-// An Envoy with the runtime layer and stats sink of rollouts starts without a server, and works with one of 4413781.
-func TestUpgrade_RolloutBootstrapWithAnOlderServer(t *testing.T) {
-	old := &site{Dev: devOf(t, released(t, "4413781"))}
-	a, b := startBackend(t, "a"), startBackend(t, "b")
-	if _, err := old.commit(t.Context(), "default", serviceOn("shop", "shop.example.com", "/shop", a), routeOf("shop", "/*")); err != nil {
-		t.Fatal(err)
-	}
-	old.Kill()
-	delta, sotw, perType := envoys[0], envoys[0], envoys[0]
-	sotw.SotW, perType.PerType = true, true
-	current := old.withBootstrapsOf(muster)
-	planes := []*plane{current.startEnvoy(t, "default", delta), current.startEnvoy(t, "default", sotw), current.startEnvoy(t, "default", perType)}
-	if err := old.Restart(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	planes = append(planes, current.startEnvoy(t, "default", delta))
-	awaitBackend(t, "a", planes...)
-	revision, err := old.commit(t.Context(), "default", serviceOn("shop", "shop.example.com", "/shop", b))
-	if err != nil {
-		t.Fatal(err)
-	}
-	awaitBackend(t, "b", planes...)
-	command(t, old.Dev, old.Binary, "", "", "wait", "--revision", fmt.Sprint(revision), "--min-data-planes", "4", "--timeout", "2m")
-}
-
-// A backup with a running rollout needs level 4. One with only its history does not.
-func TestUpgrade_RolloutGoingBack(t *testing.T) {
-	old, s := released(t, "4413781"), newSite(t, 1)
-	running, ended := filepath.Join(t.TempDir(), "running"), filepath.Join(t.TempDir(), "ended")
-	command(t, s.Dev, muster, "", "", "group", "update", "default", "--level", "2")
-	s.awaitSynced(t, 1)
-	s.stage(t, "100%:approve", serviceOn("shop", "shop.example.com", "/shop", startBackend(t, "a")))
-	command(t, s.Dev, muster, "", "", "snapshot", "save", running)
-	command(t, s.Dev, old, "format 3", "", "snapshot", "save", ended)
-	command(t, s.Dev, muster, "", "", "rollout", "abort")
-	command(t, s.Dev, old, "", "", "snapshot", "save", ended)
-	command(t, s.Dev, muster, "", "", "snapshot", "save", ended, "--overwrite")
-
-	fresh := devOf(t, old)
-	command(t, fresh, old, "format 3", "", "snapshot", "restore", running, "--yes")
-	command(t, fresh, old, "", "", "snapshot", "restore", ended, "--yes")
-	command(t, fresh, old, "", "", "history")
-	command(t, fresh, old, "not found", "", "get", "service/shop")
 }
