@@ -21,13 +21,14 @@ MVN     ?= mvn
 # Most tests wait more than they compute, so more of them run at once than there are CPUs.
 TEST_FLAGS ?= -p 3 -parallel 6 -vet off -timeout 25m
 
-# The released commits, oldest first.
-RELEASES := $(shell sed -n 's/.*{Commit: "\([0-9a-f]*\)".*/\1/p' internal/level/release.go)
+# The commit of the previous release, the only one that is built or compared with.
+PREVIOUS_COMMIT := $(shell sed -n 's/.*PreviousCommit = "\([0-9a-f]*\)"/\1/p' internal/release/release.go)
+PREVIOUS        := .tmp/$(PREVIOUS_COMMIT)
 
-# The Envoys that the end-to-end tests run: the newest and the oldest supported
-# one, and for `make e2e-all` those between.
-ENVOY_VERSIONS     ?= 1.40.0 1.37.0
-ENVOY_ALL_VERSIONS ?= $(ENVOY_VERSIONS) 1.38.3 1.39.3
+# The Envoy that all suites run. `make e2e` adds the oldest supported one for a few tests, and `make e2e-all` runs each.
+ENVOY_VERSIONS     ?= 1.40.2
+OLD_ENVOY_VERSION  ?= 1.38.3
+ENVOY_ALL_VERSIONS ?= $(ENVOY_VERSIONS) 1.39.3 $(OLD_ENVOY_VERSION)
 # The proxyless gRPC clients beside that in Go.
 GRPC_CLIENTS       ?= python node
 GRPC_ALL_CLIENTS   ?= $(GRPC_CLIENTS) java
@@ -46,6 +47,7 @@ CADDY_CA_VERSION   := 2.11.2
 CONSUL_VERSION     := 1.7.3
 KEYCLOAK_VERSION   := 26.7.3
 
+ENVOY       := .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy
 BUF         := .tmp/buf/node_modules/.bin/buf
 STATICCHECK := $(GO) tool -modfile=tools/go.mod staticcheck
 GOLANGCI    := .tmp/golangci-lint/$(GOLANGCI_VERSION)/bin/golangci-lint
@@ -64,7 +66,7 @@ CONSUL      := .tmp/consul/$(CONSUL_VERSION)/bin/consul
 EUREKA      := .tmp/eureka/target
 KEYCLOAK    := .tmp/keycloak/$(KEYCLOAK_VERSION)
 PROMTOOL    := $(or $(shell command -v promtool),$(CURDIR)/.tmp/promtool)
-E2E_TIMEOUT ?= 120m
+E2E_TIMEOUT ?= 90m
 
 # A line `##@ TEXT` is a heading, and `## TEXT` after a target is its description.
 .PHONY: help
@@ -83,7 +85,6 @@ build: ## Build bin/muster and bin/muster-ingress.
 
 .PHONY: generate
 generate: generate-go ## Generate Go from the protos, and the reference pages of docs/.
-	$(GO) test ./internal/level -run IsCurrent -rewrite
 	$(GO) test ./cmd/muster/cli -run TestPages -rewrite
 	$(GO) test ./internal/luaapi -run Reference -rewrite
 	$(GO) test ./convert -run 'Page$$' -rewrite
@@ -119,7 +120,7 @@ unit-ingress: ## Run the Kubernetes controller's tests that need no cluster.
 	$(GO) -C ingress test -count 1 $(TEST_FLAGS) $(or $(PACKAGES),./...)
 
 .PHONY: behaviour-newest
-behaviour-newest: envoy-newest ## Run the behaviour suite on the newest Envoy and the embedded gateway. e2e repeats it with indexed routes.
+behaviour-newest: envoy-newest ## Run the behaviour suite on the newest Envoy and the embedded gateway.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(firstword $(ENVOY_VERSIONS)))" \
 		$(GO) test -count 1 $(TEST_FLAGS) -run TestBehaviour -skip TestBehaviour_IndexedRoutes $(or $(PACKAGES),./test/e2e)
 

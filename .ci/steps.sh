@@ -12,7 +12,10 @@ wrapper=() # the command that make runs under
 # Outside the checkout, which CI deletes.
 logs=${XDG_CACHE_HOME:-$HOME/.cache}/muster-ci/$(date +%Y%m%d-%H%M%S)-$$
 mkdir -p "$logs"
-touch "$logs/summary" "$logs/FAILED" "$logs/FLAKY"
+touch "$logs/summary" "$logs/FAILED" "$logs/FLAKY" "$logs/times"
+
+# The make targets run $(GO).
+export GO=$ci/go TEST_TIMES=$logs/times
 
 # step TARGET [VARIABLE=VALUE...] runs a make target.
 step() {
@@ -54,6 +57,15 @@ seed() {
   [[ $current_seed == "$1" ]] || echo "seed              MUSTER_TEST_SEED=$1" | tee -a "$logs/summary"
   current_seed=$1
   export MUSTER_TEST_SEED=$1
+}
+
+# slowest SUITE prints the 20 slowest tests since its last call. A test's time includes that of its parallel subtests.
+slowest() {
+  [[ -s $TEST_TIMES ]] || return 0
+  sort -rn "$TEST_TIMES" >"$logs/times-$1"
+  : >"$TEST_TIMES"
+  echo "==> the slowest tests of $1"
+  awk 'NR <= 20 { printf "%7.1f s  %s %s\n", $1, $2, $3 }' "$logs/times-$1"
 }
 
 # retry COMMAND... tries a command three times.

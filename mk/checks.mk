@@ -5,20 +5,20 @@
 need-git:
 	@scripts/need-git.sh
 need-history:
-	@scripts/need-git.sh $(RELEASES)
+	@scripts/need-git.sh $(PREVIOUS_COMMIT)
 need-lint-base:
 	@scripts/need-git.sh $$(sed -n 's/^ *new-from-rev: "\(.*\)"/\1/p' .golangci.yml)
 
 ##@ Other checks
 
 .PHONY: apidiff
-apidiff: ## Fail on an incompatible change of the Go API since the last release.
-	scripts/apidiff.sh $(lastword $(RELEASES))
+apidiff: ## Fail on an incompatible change of the Go API since the previous release.
+	scripts/apidiff.sh $(PREVIOUS_COMMIT)
 
 .PHONY: proto-breaking
-proto-breaking: need-history $(BUF) ## Fail on a change of the protos that breaks those of the last release.
+proto-breaking: need-history $(BUF) ## Fail on a change of the protos that breaks those of the previous release.
 	rm -rf .tmp/released-protos && mkdir -p .tmp/released-protos
-	git archive $(lastword $(RELEASES)) buf.yaml proto | tar -x -C .tmp/released-protos
+	git archive $(PREVIOUS_COMMIT) buf.yaml proto | tar -x -C .tmp/released-protos
 	$(BUF) breaking --against .tmp/released-protos
 
 .PHONY: generate-go
@@ -43,7 +43,7 @@ console-types: console-tools
 
 .PHONY: chart
 chart: need-history $(HELM)/helm ## Lint the Helm chart, and check what it renders and refuses.
-	PATH="$(CURDIR)/$(HELM):$$PATH" scripts/chart.sh $(wordlist 2,$(words $(RELEASES)),$(RELEASES))
+	PATH="$(CURDIR)/$(HELM):$$PATH" scripts/chart.sh $(PREVIOUS_COMMIT)
 
 # Shell scripts are known by their name or their interpreter line.
 shell_scripts = $(sort $(shell git ls-files '*.sh'; git grep -InE '^.!/.*[/ ](ba)?sh( |$$)' | sed -n 's/:1:.*//p'))

@@ -2,21 +2,31 @@
 
 ##@ End-to-end tests
 
+# What the gate runs in the same way: the behaviour tests with fixed inputs, and the tests without a tag that use no Envoy.
+GATE_TESTS := Behaviour Behaviour_(SharedTLS|KeyShards|AcceptedExpressionsAreServed|RandomNoticesALostGuard) \
+	Behaviour_(RejectedVirtualHostStaysClosed|RememberedTokensEnd|UnusedUpstreamFollowsItsNodes) \
+	Catalog_EachPluginIsImplementedAndTested Inspect_Gateway Inspect_GatewayReportsAStreamRoutesConnections Owners_ATenantCannotWeakenThem \
+	RegistryContracts_Fakes Series_EndWithTheirConsumerOnTheGateway Trace_ExplainsRequests \
+	APIPageShowsItsGoExample Command_Shows EveryCommandIsTested Parse ReadmeShowsTheFileThatItApplies
+
+# The other packages below test/e2e have no test with the tag.
 .PHONY: e2e
-e2e: envoy grpc h2spec releases ## Run the end-to-end tests on the newest and the oldest supported Envoy, and the upgrade tests.
-	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_GRPC="$(grpc_clients)" $(released_programs) \
+e2e: envoy old-envoy grpc h2spec previous-release ## Run the end-to-end tests that the gate leaves out, the upgrade tests, and some on the oldest supported Envoy.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_GRPC="$(grpc_clients)" $(previous_program) \
+		MUSTER_E2E_OLD_ENVOY="$(call envoy_pairs,$(OLD_ENVOY_VERSION))" MUSTER_E2E_ONLY_ENVOY_PAGES=1 \
 		PATH="$(CURDIR)/$(dir $(OPA)):$(CURDIR)/$(dir $(H2SPEC)):$$PATH" \
-		$(GO) test -tags e2e -count 1 -vet off -parallel 4 -timeout $(E2E_TIMEOUT) ./test/e2e/...
+		$(GO) test -tags e2e -count 1 -vet off -parallel 6 -timeout $(E2E_TIMEOUT) -skip '^Test($(subst $() ,|,$(GATE_TESTS)))$$' \
+		./test/e2e ./test/e2e/envoy ./test/e2e/manual
 
 .PHONY: e2e-all
-e2e-all: ## Run the end-to-end tests on every supported Envoy, with state of the world, without ADS, and on every gRPC client.
+e2e-all: ## Run all end-to-end tests on every supported Envoy, with state of the world, without ADS, and on every gRPC client.
 	MUSTER_E2E_CHANGES=2000 $(MAKE) e2e ENVOY_VERSIONS="$(ENVOY_ALL_VERSIONS)" GRPC_CLIENTS="$(GRPC_ALL_CLIENTS)" E2E_TIMEOUT=240m \
-		ENVOY_SOTW="$(firstword $(ENVOY_VERSIONS))" ENVOY_PERTYPE="$(firstword $(ENVOY_VERSIONS))"
+		ENVOY_SOTW="$(firstword $(ENVOY_VERSIONS))" ENVOY_PERTYPE="$(firstword $(ENVOY_VERSIONS))" OLD_ENVOY_VERSION= GATE_TESTS=
 
 .PHONY: e2e-upgrade
-e2e-upgrade: envoy releases ## Upgrade running clusters and fleets of the earlier releases.
-	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(released_programs) \
-		$(GO) test -tags e2e -count 1 -v -run TestUpgrade_ ./test/e2e
+e2e-upgrade: envoy previous-release ## Upgrade a running cluster and fleet of the previous release, and run the behaviour cases on its gateway.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(previous_program) \
+		$(GO) test -tags e2e -count 1 -vet off -timeout 30m -v -run TestUpgrade_ ./test/e2e
 
 .PHONY: e2e-changes
 e2e-changes: envoy ## Change every plugin, consumers, certificates and stream routes 500 times under load, and drain 300 times under changing keys. CERTIFICATES=N adds N ssls; DRAINS=N sets the drains.
@@ -30,11 +40,12 @@ behaviour: envoy ## Run the behaviour cases and random requests on Envoy and the
 		grep -E 'cases right|findings|^ *--- FAIL|^(ok|FAIL)'
 
 # version=path pairs, which is how the tests are told what to run.
-envoy_binaries = $(foreach v,$(1),$(v)=$(CURDIR)/.tmp/envoy/$(v)/envoy) \
+envoy_pairs    = $(foreach v,$(1),$(v)=$(CURDIR)/.tmp/envoy/$(v)/envoy)
+envoy_binaries = $(call envoy_pairs,$(1)) \
 	$(foreach v,$(ENVOY_SOTW),$(v)-sotw=$(CURDIR)/.tmp/envoy/$(v)/envoy) \
 	$(foreach v,$(ENVOY_PERTYPE),$(v)-pertype=$(CURDIR)/.tmp/envoy/$(v)/envoy)
 
-released_programs = $(foreach r,$(RELEASES),MUSTER_E2E_$(shell tr a-f A-F <<<$(r))=$(CURDIR)/.tmp/$(r)/muster)
+previous_program = MUSTER_E2E_PREVIOUS=$(CURDIR)/$(PREVIOUS)/muster
 
 # name=path pairs: the interpreter, or where the client was installed or built.
 grpc_clients = $(foreach c,$(GRPC_CLIENTS),$(c)=$(CURDIR)/.tmp/grpc/$(c)$(if $(filter python,$(c)),/bin/python))
@@ -76,24 +87,24 @@ keycloak: envoy keycloak-tools ## Log in and out at Keycloak in Chromium, on the
 		$(GO) test -count 1 -vet off -timeout 15m -v -run '^TestKeycloak_$(TEST)' ./test/e2e ./test/e2e/behaviour
 
 .PHONY: acme
-acme: envoy pebble caddy-ca bind .tmp/1bc0432/muster .tmp/011e0a2/muster ## Obtain and renew certificates from Pebble and Caddy, on the gateway and on Envoy. Needs micromamba, and installs Debian's BIND.
-	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_PEBBLE=$(CURDIR)/$(PEBBLE) $(released_programs) PATH="$$PATH:/usr/sbin" \
+acme: envoy pebble caddy-ca bind previous-release ## Obtain and renew certificates from Pebble and Caddy, on the gateway and on Envoy. Needs micromamba, and installs Debian's BIND.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_PEBBLE=$(CURDIR)/$(PEBBLE) $(previous_program) PATH="$$PATH:/usr/sbin" \
 		$(GO) test -tags e2e -count 1 -vet off -parallel 9 -timeout 40m -v -run '^TestACME_' ./test/e2e ./test/e2e/manual
 	MUSTER_E2E_PEBBLE=$(CURDIR)/$(PEBBLE) MUSTER_E2E_CADDY=$(CURDIR)/$(CADDY_CA) \
 		$(GO) test -tags e2e -count 1 -v -run '^TestContract_|^TestYear_AThousandNames' ./server/internal/acme
 
 # The tests themselves limit how many are busy, so that those which wait for minutes all start at once.
 .PHONY: discovery
-discovery: envoy consul dnsmasq eureka .tmp/1bc0432/muster .tmp/011e0a2/muster ## Follow Consul, dnsmasq, Eureka and a fake Nacos, on the gateway and on Envoy. TEST=Sources runs one test.
-	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(released_programs) PATH="$(CURDIR)/$(dir $(CONSUL)):$$PATH:/usr/sbin" \
+discovery: envoy consul dnsmasq eureka previous-release ## Follow Consul, dnsmasq, Eureka and a fake Nacos, on the gateway and on Envoy. TEST=Sources runs one test.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(previous_program) PATH="$(CURDIR)/$(dir $(CONSUL)):$$PATH:/usr/sbin" \
 		MUSTER_E2E_CONSUL=$(CURDIR)/$(CONSUL) MUSTER_E2E_EUREKA=$(CURDIR)/$(EUREKA) \
 		$(GO) test -tags e2e -count 1 -vet off -parallel 64 -timeout 30m -v -run '^TestDiscovery_$(TEST)' ./test/e2e ./test/e2e/manual
 
 LUA_TIME ?= 2m
 
 .PHONY: lua
-lua: lua-tools envoy-newest ## Compare the Lua evaluator with LuaJIT for LUA_TIME, and both data planes with nginx. Installs the judges from Debian.
-	PATH="$$PATH:/usr/sbin" MUSTER_LUA_TIME=$(LUA_TIME) MUSTER_LUA_ENVOY=$(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy \
+lua: lua-tools envoy ## Compare the Lua evaluator with LuaJIT for LUA_TIME, and both data planes with nginx. Installs the judges from Debian.
+	PATH="$$PATH:/usr/sbin" MUSTER_LUA_TIME=$(LUA_TIME) MUSTER_LUA_ENVOY=$(CURDIR)/$(ENVOY) \
 		$(GO) test -tags lua -count 1 -timeout 2h ./internal/lua/... ./internal/luaapi/...
 
 .PHONY: kafka
@@ -119,18 +130,18 @@ CHAOS_HOLD  ?= 10m
 CHAOS_FLAGS ?= -keep .tmp/chaos
 
 .PHONY: chaos
-chaos: chaos-tools envoy releases ## Inject faults into the recommended set-up, and write test/chaos/README.md. Needs root on Linux.
+chaos: chaos-tools envoy previous-release ## Inject faults into the recommended set-up, and write test/chaos/README.md. Needs root on Linux.
 	$(GO) run ./test/chaos -prove
 	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each $(CHAOS_EACH) -at-least $(CHAOS_TIME) $(CHAOS_FLAGS) -page test/chaos/README.md
 
 .PHONY: chaos-smoke
-chaos-smoke: chaos-tools envoy releases ## The same in small, every kind of fault once in 20 minutes; for CI.
+chaos-smoke: chaos-tools envoy previous-release ## The same in small, every kind of fault once in 20 minutes; for CI.
 	$(GO) run ./test/chaos -prove -parallel 2
 	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each 1 $(CHAOS_FLAGS)
 	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each 1 -network distance+dead-dns -rows 'follower down' $(CHAOS_FLAGS)
 
 .PHONY: chaos-regions
-chaos-regions: chaos-tools envoy releases ## Round trips of 200 ms, 1% loss and one server down for CHAOS_HOLD: the leader must stay, and every write succeed.
+chaos-regions: chaos-tools envoy previous-release ## Round trips of 200 ms, 1% loss and one server down for CHAOS_HOLD: the leader must stay, and every write succeed.
 	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each 1 -network distance -rows 'three regions' -hold $(CHAOS_HOLD) $(CHAOS_FLAGS)
 
 .PHONY: chaos-check
@@ -144,8 +155,8 @@ relay-faults: ## Let each fault of relays happen a hundred times: kills, stalls,
 SOAK_TIME ?= 10m
 
 .PHONY: soak
-soak: build envoy-newest pebble ## Let names come and go for SOAK_TIME, and fail if a process grows. SOAK_FLAGS: see test/soak/README.md. Needs Linux.
-	$(GO) run ./test/soak -envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -pebble $(CURDIR)/$(PEBBLE) -time $(SOAK_TIME) $(SOAK_FLAGS)
+soak: build envoy pebble ## Let names come and go for SOAK_TIME, and fail if a process grows. SOAK_FLAGS: see test/soak/README.md. Needs Linux.
+	$(GO) run ./test/soak -envoy $(CURDIR)/$(ENVOY) -pebble $(CURDIR)/$(PEBBLE) -time $(SOAK_TIME) $(SOAK_FLAGS)
 
 ##@ Kubernetes and Debian
 
@@ -168,27 +179,26 @@ conformance: need-git build envoy kubernetes ## Run the Gateway API's conformanc
 		-version "$$(git describe --tags --always)" -report-output $(CURDIR)/ingress/conformance-report$(filter-out -envoy,-$(DATA_PLANE)).yaml
 
 .PHONY: chart-e2e
-chart-e2e: need-history build envoy kubernetes $(HELM)/helm ## Upgrade, roll back and reinstall the Helm chart in a cluster. Needs root on Linux.
+chart-e2e: need-history build previous-release $(PREVIOUS)/muster-ingress envoy kubernetes $(HELM)/helm ## Upgrade, roll back and reinstall the Helm chart in a cluster. Needs root on Linux.
 	PATH="$(CURDIR)/$(HELM):$$PATH"; $(CLUSTER_TEST) -run TestChart
 
-# The releases whose Debian packages `make production` upgrades: the last with settings in its units, and the newest.
-OLD_PACKAGE  := .tmp/packages/6b2267e
-LAST_PACKAGE := .tmp/packages/$(lastword $(RELEASES))
+# The previous release's Debian package, which `make production` upgrades.
+LAST_PACKAGE := .tmp/packages/$(PREVIOUS_COMMIT)
 
 LAB_TEST = LAB_ROOT=$(CURDIR)/.tmp/debian LAB_FILES=$(CURDIR)/.tmp/lab \
 	$(GO) test -tags production -count 1 -vet off -timeout 20m -exec $(CURDIR)/test/e2e/manual/lab/enter ./test/e2e/manual
 
 # The files that each host of the laboratory has in /mnt.
 .PHONY: lab-files
-lab-files: .tmp/debian envoy-newest
+lab-files: .tmp/debian envoy
 	@scripts/debian.sh systemd-nspawn:systemd-container ip:iproute2 nft:nftables
 	packaging/release.sh linux/$$($(GO) env GOARCH)
-	rm -rf .tmp/lab && mkdir -p .tmp/lab/old .tmp/lab/last
-	cp dist/*.deb .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy examples/cluster/certificates.sh .tmp/lab
+	rm -rf .tmp/lab && mkdir -p .tmp/lab/last
+	cp dist/*.deb $(ENVOY) examples/cluster/certificates.sh .tmp/lab
 
 .PHONY: production
-production: lab-files pebble $(OLD_PACKAGE) $(LAST_PACKAGE) ## Run the production page on Debian hosts with systemd, in namespaces. Needs root on Linux.
-	cp $(OLD_PACKAGE)/dist/*.deb .tmp/lab/old && cp $(LAST_PACKAGE)/dist/*.deb .tmp/lab/last
+production: lab-files pebble $(LAST_PACKAGE) ## Run the production page on Debian hosts with systemd, in namespaces. Needs root on Linux.
+	cp $(LAST_PACKAGE)/dist/*.deb .tmp/lab/last
 	cp $(PEBBLE)/* .tmp/lab && cp test/e2e/manual/lab/pebble .tmp/lab/run-pebble
 	$(LAB_TEST) -run TestHosts
 	$(LAB_TEST) -run TestUpgradePages
@@ -202,7 +212,7 @@ monitoring: lab-files $(PROMETHEUS) ## Cause failures on those hosts, and check 
 	@scripts/debian.sh mmdebstrap:mmdebstrap
 	rm -rf $@.new && mmdebstrap --quiet --variant=apt --include=systemd,passwd,procps,curl,age,ca-certificates,openssl bookworm $@.new && mv $@.new $@
 
-$(OLD_PACKAGE) $(LAST_PACKAGE):
+$(LAST_PACKAGE):
 	@scripts/need-git.sh $(@F)
 	rm -rf $@.new && git clone --quiet --shared --no-checkout . $@.new && git -C $@.new checkout --quiet --detach $(@F)
 	$@.new/packaging/release.sh linux/$$($(GO) env GOARCH) && mv $@.new $@

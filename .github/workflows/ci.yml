@@ -22,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the earlier releases are built from the history
+          fetch-depth: 0 # the previous release is built from the history
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:

@@ -48,10 +48,10 @@ func TestChecks_FailWithoutGitOrItsHistory(t *testing.T) {
 			}
 		}
 	}
-	needHistory := []string{"make lint", "make apidiff", "make proto-breaking", "make chart", "make releases", "scripts/affected.sh . main"}
+	needHistory := []string{"make lint", "make apidiff", "make proto-breaking", "make chart", "make previous-release", "scripts/affected.sh . main"}
 
 	passes(`cp -R "$REPOSITORY"/{Makefile,go.mod,.golangci.yml,mk,scripts,packaging} .`)
-	passes(`mkdir -p internal/level && cp "$REPOSITORY"/internal/level/release.go internal/level`)
+	passes(`mkdir -p internal/release && cp "$REPOSITORY"/internal/release/release.go internal/release`)
 	fails("needs a git clone", needHistory...)
 	fails("needs a git clone", "scripts/vet.sh", "make workflow-lint", "make vet-platforms", "make timed", "make fuzz")
 	fails("make release VERSION=", "make release")

@@ -15,7 +15,7 @@ import (
 
 const makefile = `
 unit:
-	go test -count 1 -vet off $(FLAGS) $(or $(PACKAGES),./...)
+	$(GO) test -count 1 -vet off $(FLAGS) $(or $(PACKAGES),./...)
 killed:
 	@test -n "$(PACKAGES)" || { printf 'FAIL\nFAIL\texample.com/m/p0\t0.1s\n'; kill -9 $$$$; }
 lint:
@@ -32,8 +32,8 @@ fetch:
 
 // header starts each package. first reports whether the package runs for the first time.
 const header = `package p
-import ("os"; "testing")
-var _ testing.T
+import ("os"; "testing"; "time")
+var _, _ = testing.Short, time.Sleep
 func first() bool { return os.Mkdir("ran", 0o700) == nil }
 `
 
@@ -113,6 +113,19 @@ func TestSteps(t *testing.T) {
 			packages: []string{`func TestMany(t *testing.T) { for range 100 { t.Run("sub", func(t *testing.T) { t.Error("no") }) } }` + "\n" + fails},
 			want:     []string{`^FAILED example.com/m/p0 TestMany/sub: `, failedLine, `^and 45 more in `},
 		},
+		"the slowest tests are listed, with their parallel subtests": {
+			steps: "step unit; slowest gate; slowest empty", passes: true,
+			packages: []string{passes + `func TestSlow(t *testing.T) { t.Run("sub", func(t *testing.T) { t.Parallel(); time.Sleep(time.Second) }) }`},
+			want:     []string{`^ok  \texample.com/m/p0\t`, `^==> the slowest tests of gate\n +[1-9][\d.]+ s  example.com/m/p0 TestSlow\n.* TestPasses\n==> summary`},
+		},
+		"a failure is printed as by go test": {
+			steps: "step unit", packages: []string{`func TestQuiet(t *testing.T) { t.Log("hidden") }` + "\n" + failsOnce},
+			want: []string{`./\.\.\.\n--- FAIL: TestOnce .*\n    --- FAIL: TestOnce/sub .*\n        p_test.go:\d+: by chance:\n +the reason\nFAIL\nFAIL\texample.com/m/p0\t.*\nFAIL$`},
+		},
+		"-v prints every test": {
+			steps: "step unit FLAGS=-v", packages: []string{passes}, passes: true,
+			want: []string{`^--- PASS: TestPasses `, `^ok  \texample.com/m/p0\t`},
+		},
 		"a step without tests": {
 			steps: "step lint; step unit", packages: []string{passes},
 			want: []string{`^FAILED lint: a.go:1: a finding$`, `^ok +\d+ s  unit$`},
@@ -168,7 +181,7 @@ func TestSteps(t *testing.T) {
 // run runs steps and the report in a new module with the packages p0, p1 and so on.
 func run(t *testing.T, steps string, packages []string) (output string, passed bool) {
 	t.Helper()
-	for _, program := range []string{"bash", "make", "awk"} {
+	for _, program := range []string{"bash", "make", "awk", "python3"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip(err)
 		}

@@ -131,7 +131,7 @@ func TestSignature_OnlyTheConsumersAlgorithmAndKeyPass(t *testing.T) {
 	}
 }
 
-func TestSignature_ToleratesHeadersThatLevel2Did(t *testing.T) {
+func TestSignature_ToleratesUnusualHeaders(t *testing.T) {
 	t.Parallel()
 	s := verifier(t)
 	for _, algorithm := range []string{"HS256", "RS256"} {
