@@ -13,6 +13,7 @@ apidiff=$("$go" tool -modfile=tools/go.mod -n apidiff)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
+commit=$(git rev-parse --verify "$release^{commit}")
 libraries=(client dataplane join resource proto/muster/v1)
 
 # Changes that need no entry in the changelog.
@@ -22,7 +23,7 @@ exempt=(
   ': old is comparable, new is not$'
 )
 # What 0.8 removes as a whole: feature levels, backups for older releases, and deprecated names.
-if [[ $release == 097b4330* ]]; then
+if [[ $commit == 097b4330* ]]; then
   exempt+=(
     '^[^:]*(Level|level_proto|FeatureClass|AffectedField|UpdateGroupRequest\)?\.(Get)?Force)'
     '^[^:]*(OldestRelease|SnapshotNeed|Needs|ReleaseWithoutHistory|OmittedHistory)'
@@ -31,7 +32,6 @@ if [[ $release == 097b4330* ]]; then
 fi
 
 # The API of a release is computed once for each commit, toolchain and apidiff version.
-commit=$(git rev-parse --verify "$release^{commit}")
 released=$PWD/.tmp/apidiff/$commit-$({ "$go" version; cat tools/go.mod; } | git hash-object --stdin)
 mkdir -p "$released"
 awk '/^## / { n++ } n == 1' CHANGELOG.md >"$work/announced"
@@ -50,7 +50,7 @@ for library in "${libraries[@]}"; do
       continue
     fi
     name=$(tr -d '(*)' <<<"${change%%[:,]*}")
-    if ! grep -qF -e "\`$name\`" -e ".$name\`" "$work/announced"; then
+    if ! grep -qF -e "\`$name\`" -e "\`${library##*/}.$name\`" "$work/announced"; then
       echo "$library: $change" >&2
       failed=1
     fi
