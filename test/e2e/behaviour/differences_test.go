@@ -3,7 +3,6 @@ package behaviour
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -12,7 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/server/compile"
 )
 
@@ -87,10 +85,10 @@ func TestDifferences_PageIsCurrent(t *testing.T) {
 	}
 }
 
-// reportedFields returns the paths of the problems that a case's configurations have at the newest level.
+// reportedFields returns the paths of the problems that a case's configurations have.
 func reportedFields(t *testing.T, c *Case) (paths []string) {
 	for _, config := range c.Configs {
-		group, problems := stored(t, level.Newest, withFixedValues(t, config), io.Discard)
+		group, problems := stored(t, withFixedValues(t, config))
 		compiled, _, refused := compile.Full(group.View())
 		for _, p := range slices.Concat(problems, refused, compiled.Warnings()) {
 			paths = append(paths, p.Path)

@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"hash"
-	"io"
 	"maps"
 	"os"
 	"slices"
@@ -17,7 +16,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/dataplane/gateway"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/internal/routing"
@@ -43,16 +41,16 @@ P+45UbXpaBSja6M8AFS9y3xgMPcZDvaBQdmAG5P0wrMItG0XAuJUVGenB0QJiil4
 3wIDAQAB
 -----END PUBLIC KEY-----`
 
-// Gateways of a released level stay in use, so what the compiler gives their groups must change only on purpose.
-func TestPinned_OutputAtReleasedLevels(t *testing.T) {
+// The digests are those of release 0.7, whose data planes must get the same output from this release.
+func TestPinned_OutputOfPreviousRelease(t *testing.T) {
 	testmode.SkipIfShort(t)
 	cases, err := Load("testdata")
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := []string{"# case level xds problems traces; a level without a line has the digests of the level below"}
+	got := []string{"# case xds problems traces"}
 	for _, c := range cases {
-		got = append(got, pinnedLines(t, c)...)
+		got = append(got, pinnedLine(t, c))
 	}
 	if *rewrite {
 		if err := os.WriteFile(pinnedFile, []byte(strings.Join(got, "\n")+"\n"), 0o644); err != nil {
@@ -64,27 +62,16 @@ func TestPinned_OutputAtReleasedLevels(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := gocmp.Diff(strings.Split(strings.TrimSpace(string(want)), "\n"), got); diff != "" {
-		t.Errorf("%s differs (-want +got). Run with -rewrite for a new or edited case, or for a fix that is meant "+
-			"for these levels and that their gateways accept. Any other change needs a feature in internal/level.\n%s", pinnedFile, diff)
+		t.Errorf("%s differs (-want +got). Run with -rewrite for a new or edited case.\n%s", pinnedFile, diff)
 	}
 }
 
-func pinnedLines(t *testing.T, c *Case) (lines []string) {
-	var configs []string
+func pinnedLine(t *testing.T, c *Case) string {
+	d := digests{sha256.New(), sha256.New(), sha256.New()}
 	for _, name := range slices.Sorted(maps.Keys(c.Configs)) {
-		configs = append(configs, withFixedValues(t, c.Configs[name]))
+		d.add(t, withFixedValues(t, c.Configs[name]), c.Steps)
 	}
-	var below string
-	for l := level.Oldest; l <= level.Newest && l.Release().Commit != ""; l++ {
-		d := digests{sha256.New(), sha256.New(), sha256.New()}
-		for _, config := range configs {
-			d.add(t, l, config, c.Steps)
-		}
-		if sums := fmt.Sprintf("%.6x %.6x %.6x", d.xds.Sum(nil), d.problems.Sum(nil), d.traces.Sum(nil)); sums != below {
-			lines, below = append(lines, c.Name+" "+l.String()+" "+sums), sums
-		}
-	}
-	return lines
+	return fmt.Sprintf("%s %.6x %.6x %.6x", c.Name, d.xds.Sum(nil), d.problems.Sum(nil), d.traces.Sum(nil))
 }
 
 // withFixedValues is World.Expand with values that are the same in every run.
@@ -113,20 +100,19 @@ func withFixedValues(t *testing.T, config string) string {
 
 type digests struct{ xds, problems, traces hash.Hash }
 
-// stored returns a group of a level with a configuration, whether or not a server would accept it. The problems are
-// those of validation. lacks gets the fields of each object that the level lacks.
-func stored(t *testing.T, l level.Level, config string, lacks io.Writer) (*state.Group, resource.Problems) {
+// stored returns a group with a configuration, whether or not a server would accept it. The problems are
+// those of validation.
+func stored(t *testing.T, config string) (*state.Group, resource.Problems) {
 	file, problems := resource.DecodeFile("config.yaml", []byte(config))
 	commit := &musterv1.CommitCommand{Group: "g", Secrets: map[string]string{}}
 	for _, r := range file.Resources {
 		problems = append(problems, resource.Validator{Plugins: plugin.Set()}.Resource(r)...)
-		fmt.Fprintln(lacks, l.Lacks(r))
 		commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
 		if url := openid.DocumentURL(r); url != "" {
 			commit.Secrets[url] = openid.Placeholder
 		}
 	}
-	st, created := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: uint32(l)}}})
+	st, created := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: state.GroupLevel}}})
 	st, committed := st.Take(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}})
 	if err := cmp.Or(created.Err, committed.Err); err != nil {
 		t.Fatalf("%v in:\n%s", err, config)
@@ -135,9 +121,9 @@ func stored(t *testing.T, l level.Level, config string, lacks io.Writer) (*state
 	return group, problems
 }
 
-// add compiles a configuration at a level, and traces the steps.
-func (d digests) add(t *testing.T, l level.Level, config string, steps []Step) {
-	group, problems := stored(t, l, config, d.problems)
+// add compiles a configuration, and traces the steps.
+func (d digests) add(t *testing.T, config string, steps []Step) {
+	group, problems := stored(t, config)
 	compiled, delta, refused := compile.Full(group.View())
 	_, proxyless := compile.FullProxyless(group.View())
 	for _, r := range slices.Concat(delta.Upsert, proxyless.Upsert) {

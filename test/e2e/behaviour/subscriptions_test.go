@@ -2,7 +2,6 @@ package behaviour
 
 import (
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -15,7 +14,6 @@ import (
 	"google.golang.org/protobuf/reflect/protorange"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -34,20 +32,13 @@ func TestCompile_NoECDSResourceOfAChainSubscribes(t *testing.T) {
 	listeners := listenerFilters{}
 	for _, c := range cases {
 		for name, config := range c.Configs {
-			group, _ := stored(t, level.Newest, withFixedValues(t, config), io.Discard)
+			group, _ := stored(t, withFixedValues(t, config))
 			for form, g := range map[string]*state.Group{"as it is": group, "with shards and TLS": withShardsAndTLS(t, group)} {
 				if found := subscribingFilters(t, g.View(), listeners); len(found) > 0 {
 					t.Errorf("%s, %s, %s: %v subscribe to other resources", c.Name, name, form, found)
 				}
 			}
 		}
-	}
-}
-
-func TestCompile_KeyFiltersOfLowerLevelsSubscribe(t *testing.T) {
-	group, _ := stored(t, level.DirectKeyShards.Level()-1, "routes: [{id: r, uri: /, plugins: {mocking: {response_example: ok}}}]", io.Discard)
-	if got, want := subscribingFilters(t, withShardsAndTLS(t, group).View(), listenerFilters{}), []string{"global.key-auth", "key-auth"}; !slices.Equal(got, want) {
-		t.Errorf("subscribing filters = %v, want %v", got, want)
 	}
 }
 
