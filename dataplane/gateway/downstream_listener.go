@@ -429,7 +429,7 @@ func (c *filterChain) setRoutes(m *hcmv3.HttpConnectionManager) error {
 // configFor returns the TLS configuration of a chain with the secrets of a table.
 func (d *downstreamTLS) configFor(t *table) (*tls.Config, error) {
 	var secrets []*secret
-	for _, name := range append([]string{wire.AEADCiphers, d.common.validationSecret}, d.common.certificateSecrets...) {
+	for _, name := range append([]string{d.common.validationSecret}, d.common.certificateSecrets...) {
 		s, _ := t.secrets.Get([]byte(name)) // nil counts as a state too
 		secrets = append(secrets, s)
 	}
@@ -449,7 +449,7 @@ func (d *downstreamTLS) configFor(t *table) (*tls.Config, error) {
 	}
 	cfg := &tls.Config{
 		MinVersion: d.common.minVersion, MaxVersion: d.common.maxVersion,
-		Certificates: certificates, NextProtos: d.common.alpn, CipherSuites: t.cipherSuites(),
+		Certificates: certificates, NextProtos: d.common.alpn, CipherSuites: cipherSuites(),
 	}
 	if len(certificates) > 1 {
 		cfg.GetCertificate = byServerName(certificates)

@@ -229,7 +229,7 @@ func (f *rateLimitFilter) take(x *exchange, limits []rateLimit, r *rateLimitRequ
 	for i, b := range matched {
 		var window quota
 		var allowed bool
-		if b.window > 0 && x.table.hasSecret(wire.FixedWindows) {
+		if b.window > 0 {
 			window, allowed = b.takeInWindow()
 		} else {
 			allowed = b.take()

@@ -104,11 +104,6 @@ type Config struct {
 	Logger             *slog.Logger
 	// Version is the version that the gateway reports to the control plane.
 	Version string
-
-	// Deprecated: use FallbackStore.
-	SecondHome *dataplane.FallbackStore
-	// Deprecated: use WriteFallbackStore.
-	KeepInSecondHome bool
 }
 
 // MemoryLimit returns the soft limit for debug.SetMemoryLimit that suits MaxHeapMB, in bytes.
@@ -209,7 +204,7 @@ func New(cfg Config) (*Gateway, error) {
 		Group: cfg.Group, NodeID: cfg.NodeID, Metadata: cfg.Metadata,
 		UserAgentName: "muster-gateway", UserAgentVersion: cfg.Version,
 		TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, CacheDir: cfg.CacheDir, CacheKey: cfg.CacheKey, Disk: cfg.Disk,
-		FallbackStore: cmp.Or(cfg.FallbackStore, cfg.SecondHome), WriteFallbackStore: cfg.WriteFallbackStore || cfg.KeepInSecondHome,
+		FallbackStore: cfg.FallbackStore, WriteFallbackStore: cfg.WriteFallbackStore,
 		Paused: cfg.Paused, Successor: cfg.Successor, Hooks: cfg.Hooks, Timing: cfg.Timing, Logger: cfg.Logger, Handler: g,
 		FailingDependencies: func() []*musterv1.FailingDependency {
 			return append(g.admission.failing(), g.plugins.FailingDependencies()...)

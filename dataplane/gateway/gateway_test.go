@@ -3,7 +3,6 @@ package gateway
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -281,16 +280,5 @@ func TestRun_OpensTheStatusAddressFirst(t *testing.T) {
 func TestNew_ChecksConfig(t *testing.T) {
 	if _, err := New(Config{Servers: []string{"x"}, Insecure: true, Group: "g"}); err == nil {
 		t.Error("no node id is accepted")
-	}
-}
-
-func TestNew_DeprecatedFieldsStillCount(t *testing.T) {
-	cfg := Config{Servers: []string{"x"}, Insecure: true, Group: "g", NodeID: "n", KeepInSecondHome: true}
-	if _, err := New(cfg); !errors.Is(err, dataplane.ErrNoFallbackStore) {
-		t.Errorf("KeepInSecondHome without a store: %v", err)
-	}
-	cfg.SecondHome = &dataplane.FallbackStore{}
-	if _, err := New(cfg); err != nil {
-		t.Errorf("SecondHome is ignored: %v", err)
 	}
 }

@@ -12,8 +12,7 @@ import (
 )
 
 // scriptDigests holds the SHA-256 of each Lua script that the gateway implements in Go, by its first
-// line. Gateways of feature level 2 look at the first line only, so a fix that is to reach their Envoys
-// keeps it. No digest is ever removed: older servers still send that text.
+// line. No digest is ever removed: old caches still have that text.
 var scriptDigests = map[string][]string{
 	wire.HideKeysScript:       {"7fe3e2c338d80cc5d92a421fc3dc9520c1a4ae40ae0ae6ec1f54fb8bf7b7915c"},
 	wire.ResponsesScript:      {"79fff0ff8d23a7c05821087bd7a370cd07e0ba4f18ffaab0f48385b93ca6eb83", "860ad680bf861d4800a29c2e7b7f04072b949731a9d9d5b7864ec8b89d1da9a4"},

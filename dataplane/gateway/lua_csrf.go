@@ -81,8 +81,8 @@ func csrfFault(x *exchange, name, key string, now, seconds int64) string {
 	return ""
 }
 
-// csrfExpired reports whether a token, without its signature, is too old for a route. Tokens of feature
-// level 2 only say when they end.
+// csrfExpired reports whether a token, without its signature, is too old for a route. Tokens of
+// release 0.2 only say when they end.
 func csrfExpired(token string, now, seconds int64) bool {
 	const randomDigits = 16
 	text, rest, _ := strings.Cut(token, ".")

@@ -77,9 +77,3 @@ func (g *Gateway) newRouteConfig(m *routev3.RouteConfiguration) (*routeConfig, e
 	}
 	return rc, nil
 }
-
-// hasSecret reports whether the group has a secret. Empty ones tell the gateway of the features of the group's level.
-func (t *table) hasSecret(name string) bool {
-	_, found := t.secrets.Get([]byte(name))
-	return found
-}

@@ -6,16 +6,10 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/musterhq/muster/wire"
 )
 
-// cipherSuites returns the suites of TLS 1.2 for clients and upstreams: Envoy's if the group's level asks for them,
-// otherwise nil for Go's, which add CBC with SHA-1.
-func (t *table) cipherSuites() []uint16 {
-	if !t.hasSecret(wire.AEADCiphers) {
-		return nil
-	}
+// cipherSuites returns the suites of TLS 1.2 for clients and upstreams. They are Envoy's; Go's add CBC with SHA-1.
+func cipherSuites() []uint16 {
 	return []uint16{
 		tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 		tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,

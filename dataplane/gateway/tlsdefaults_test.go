@@ -9,21 +9,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
-
-	"github.com/musterhq/muster/wire"
 )
-
-func aeadCiphers() named {
-	return res(wire.AEADCiphers, &tlsv3.Secret{Name: wire.AEADCiphers, Type: &tlsv3.Secret_GenericSecret{GenericSecret: &tlsv3.GenericSecret{}}})
-}
 
 func onlySuite(suite uint16) *tls.Config {
 	return &tls.Config{ServerName: "a.test", InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{suite}}
 }
 
-func TestTLS_CiphersFollowTheLevel(t *testing.T) {
+func TestTLS_RefusesCBCCiphers(t *testing.T) {
 	const cbc, gcm = tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA, tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256
 	ca := newAuthority(t, "ca")
 	l := newLab(t, ca.certificate(t, "ssl/a", "a", "a.test"), httpsListener(chain("ssl/a", "", "a.test")))
@@ -47,12 +39,8 @@ func TestTLS_CiphersFollowTheLevel(t *testing.T) {
 			t.Errorf("%s: a client gets %v, and a request to such a node %d; want success: %t", tls.CipherSuiteName(suite), err, status, works)
 		}
 	}
-	want(cbc, true)
-	l.apply(aeadCiphers())
 	want(cbc, false)
 	want(gcm, true)
-	l.apply(gone(wire.AEADCiphers, &tlsv3.Secret{}))
-	want(cbc, true)
 }
 
 // oneSession offers its session to every server.

@@ -54,7 +54,7 @@ func (u *upstreamTLS) handshake(ctx context.Context, conn net.Conn, t *table, se
 	}
 	cfg := &tls.Config{
 		ServerName: serverName, MinVersion: u.common.minVersion, MaxVersion: u.common.maxVersion,
-		NextProtos: alpn, CipherSuites: t.cipherSuites(), ClientSessionCache: sessionsWith(u.sessions, certificates),
+		NextProtos: alpn, CipherSuites: cipherSuites(), ClientSessionCache: sessionsWith(u.sessions, certificates),
 		InsecureSkipVerify: true, // VerifyConnection checks the certificate
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			if err := validation.verify(cs.PeerCertificates, x509.ExtKeyUsageServerAuth); err != nil {

@@ -6,9 +6,8 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// The rows of `cookie_NAME` and `http_x_forwarded_for` have the values that groups of the released levels get: the
-// first cookie, and the header with the connection's address. For other groups the compiler writes the name that
-// [Exact] returns, so a data plane needs no level to evaluate a variable.
+// The rows of `cookie_NAME` and `http_x_forwarded_for` have the values that old caches rely on: the first cookie, and
+// the header with the connection's address. The compiler writes the name that [Exact] returns.
 
 const exactPrefix = "exact_"
 

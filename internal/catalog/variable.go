@@ -30,8 +30,8 @@ type Variable struct {
 	Name, Param string
 	// Meaning is the text of the reference.
 	Meaning string
-	// Places is where the variable has been usable since feature level 2, Added since level 4.
-	Places, Added Places
+	// Places is where the variable is usable.
+	Places Places
 	// Number is set if logs write the value as a number.
 	Number bool
 	// Difference says how the value differs from APISIX's in the places DiffersIn.
@@ -92,7 +92,7 @@ const maxCELParam = 40
 func (v Variable) UsableIn(place Places) bool {
 	var format string
 	switch {
-	case (v.Places|v.Added)&place == 0:
+	case v.Places&place == 0:
 		return false
 	case place == InRequestHeaders, place == InResponseHeaders:
 		format = v.format

@@ -21,7 +21,7 @@ const (
 var variables = []Variable{
 	{
 		Name: "arg_", Meaning: "The first query parameter with this name, decoded",
-		Places: everywhere &^ (InLocalLimits | inHeaders), Added: InLocalLimits | inHeaders,
+		Places:     everywhere,
 		Difference: "is not decoded here: a decoded value could contain a line break", DiffersIn: inHeaders,
 		format: `%CEL(re.capture(request.query, r'(?:[^&]*&)*?NAME=([^&]*).*'))%`, logged: "%QUERY_PARAM(*)%",
 		value: func(x *Exchange, name string) string { return argument(x.Query, name) },
@@ -29,25 +29,25 @@ var variables = []Variable{
 	query("args"),
 	{
 		Name: "balancer_ip", Meaning: "The IP address of the last upstream node that was tried",
-		Places: inLogs, Added: InResponseHeaders, format: "%UPSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%",
+		Places: inLogs | InResponseHeaders, format: "%UPSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%",
 		value: func(x *Exchange, _ string) string { ip, _, _ := net.SplitHostPort(x.Node); return ip },
 	},
 	{
 		Name: "balancer_port", Meaning: "The port of that node",
-		Added: InResponseHeaders | inLogs, Number: true, format: "%UPSTREAM_REMOTE_PORT%",
+		Places: InResponseHeaders | inLogs, Number: true, format: "%UPSTREAM_REMOTE_PORT%",
 		value: func(x *Exchange, _ string) string { _, port, _ := net.SplitHostPort(x.Node); return port },
 	},
 	sent("body_bytes_sent", 0),
 	sent("bytes_sent", inLogs),
 	{
 		Name: "consumer_name", Meaning: "The username of the authenticated consumer",
-		Places: everywhere &^ (InConditions | InHashKeys), Added: InHashKeys,
+		Places: everywhere &^ InConditions,
 		header: "x-consumer-username", format: "%REQ(x-consumer-username)%",
 		value: func(x *Exchange, _ string) string { return x.Consumer },
 	},
 	{
 		Name: "cookie_", Meaning: "The last cookie with this name",
-		Places: everywhere &^ (InLocalLimits | inHeaders | InLogFiles), Added: InLocalLimits | inHeaders | InLogFiles,
+		Places: everywhere,
 		format: `%CEL(re.capture(request.headers['cookie'], r'(?:[^;]*;)*? *NAME=([^;]*).*'))%`,
 		value:  func(x *Exchange, name string) string { value, _ := Cookie(x.Header["Cookie"], name); return value },
 	},
@@ -59,7 +59,7 @@ var variables = []Variable{
 	},
 	{
 		Name: "hostname", Meaning: "The name of the data plane's machine",
-		Places: inLogs, Added: inHeaders, format: "%HOSTNAME%",
+		Places: inLogs | inHeaders, format: "%HOSTNAME%",
 		value: func(x *Exchange, _ string) string { return x.Machine },
 	},
 	{
@@ -75,13 +75,13 @@ var variables = []Variable{
 	},
 	{
 		Name: "is_args", Meaning: "`?` if the request has a query string",
-		Added: InCacheKeys | inHeaders | inLogs, format: "%CEL(" + wire.QueryMarkExpression + ")%",
+		Places: InCacheKeys | inHeaders | inLogs, format: "%CEL(" + wire.QueryMarkExpression + ")%",
 		value: func(x *Exchange, _ string) string { return "?"[:min(1, len(x.Query))] },
 	},
-	method("method", inLogs),
+	method("method"),
 	{
 		Name: "msec", Meaning: "When the request arrived, in seconds since 1970",
-		Places: inLogs, Added: inHeaders, format: wire.FormatUnixTime,
+		Places: inLogs | inHeaders, format: wire.FormatUnixTime,
 		value: func(x *Exchange, _ string) string {
 			return strconv.FormatFloat(float64(x.Start.UnixMilli())/1000, 'f', 3, 64)
 		},
@@ -103,7 +103,7 @@ var variables = []Variable{
 	},
 	{
 		Name: "request_id", Meaning: "The X-Request-Id header",
-		Places: inLogs, Added: inHeaders, format: "%REQ(X-REQUEST-ID)%",
+		Places: inLogs | inHeaders, format: "%REQ(X-REQUEST-ID)%",
 		value: func(x *Exchange, _ string) string { return x.RequestID },
 	},
 	{
@@ -112,7 +112,7 @@ var variables = []Variable{
 		Places: inLogs, Number: true, format: "%BYTES_RECEIVED%",
 		value: func(x *Exchange, _ string) string { return strconv.FormatInt(x.Received, 10) },
 	},
-	method("request_method", everywhere),
+	method("request_method"),
 	{
 		Name: "request_time", Meaning: "The duration of the request in seconds",
 		Places: inLogs, Number: true, format: wire.FormatSeconds,
@@ -129,66 +129,66 @@ var variables = []Variable{
 	},
 	{
 		Name: "route_id", Meaning: "The ID of the route",
-		Places: inLogs, Added: inHeaders, format: wire.FormatRouteID,
+		Places: inLogs | inHeaders, format: wire.FormatRouteID,
 		value: func(x *Exchange, _ string) string { return x.RouteID },
 	},
 	{
 		Name: "route_name", Meaning: "The name of the route, or its ID",
-		Places: inLogs, Added: inHeaders, format: "%ROUTE_NAME%",
+		Places: inLogs | inHeaders, format: "%ROUTE_NAME%",
 		value: func(x *Exchange, _ string) string { return x.RouteName },
 	},
 	{
 		Name: "scheme", Meaning: "`http` or `https`",
-		Places: everywhere &^ inLimits, Added: inLimits, header: "x-forwarded-proto", format: "%REQ(X-FORWARDED-PROTO)%", logged: "%REQ(:SCHEME)%",
+		Places: everywhere, header: "x-forwarded-proto", format: "%REQ(X-FORWARDED-PROTO)%", logged: "%REQ(:SCHEME)%",
 		value: func(x *Exchange, _ string) string { return x.Scheme },
 	},
-	responseHeader("sent_http_", "A response header", inLogs),
+	responseHeader("sent_http_", "A response header"),
 	{
 		Name: "server_addr", Meaning: "The IP address that received the request",
-		Places: inLogs, Added: inHeaders, format: "%DOWNSTREAM_LOCAL_ADDRESS_WITHOUT_PORT%",
+		Places: inLogs | inHeaders, format: "%DOWNSTREAM_LOCAL_ADDRESS_WITHOUT_PORT%",
 		value: func(x *Exchange, _ string) string { return x.Server.Addr().String() },
 	},
 	{
 		Name: "server_port", Meaning: "The port that received the request",
-		Places: InConditions | inLogs, Added: InLocalLimits | inHeaders, Number: true, format: "%DOWNSTREAM_LOCAL_PORT%",
+		Places: InConditions | inLogs | InLocalLimits | inHeaders, Number: true, format: "%DOWNSTREAM_LOCAL_PORT%",
 		value: func(x *Exchange, _ string) string { return strconv.Itoa(int(x.Server.Port())) },
 	},
 	{
 		Name: "server_protocol", Meaning: "The HTTP version, such as `HTTP/1.1`",
-		Places: inLogs, Added: inHeaders, format: "%PROTOCOL%",
+		Places: inLogs | inHeaders, format: "%PROTOCOL%",
 		value: func(x *Exchange, _ string) string { return x.Protocol },
 	},
 	{
 		Name: "service_id", Meaning: "The ID of the service",
-		Places: inLogs, Added: inHeaders, format: wire.FormatServiceID,
+		Places: inLogs | inHeaders, format: wire.FormatServiceID,
 		value: func(x *Exchange, _ string) string { return x.ServiceID },
 	},
 	{
 		Name: "service_name", Meaning: "The name of the service, or its ID",
-		Places: inLogs, Added: inHeaders, format: "%METADATA(ROUTE:" + wire.AboutRoute + ":service)%",
+		Places: inLogs | inHeaders, format: "%METADATA(ROUTE:" + wire.AboutRoute + ":service)%",
 		value: func(x *Exchange, _ string) string { return x.ServiceName },
 	},
 	{
 		Name: "status", Meaning: "The response status",
-		Places: inLogs, Added: InResponseHeaders, Number: true, format: "%RESP(:STATUS)%", logged: "%RESPONSE_CODE%",
+		Places: inLogs | InResponseHeaders, Number: true, format: "%RESP(:STATUS)%", logged: "%RESPONSE_CODE%",
 		value: func(x *Exchange, _ string) string { return strconv.Itoa(x.Status) },
 	},
 	{
 		Name: "time_iso8601", Meaning: "When the request arrived, in UTC",
-		Places: inLogs, Added: inHeaders, format: wire.FormatISOTime,
+		Places: inLogs | inHeaders, format: wire.FormatISOTime,
 		value: func(x *Exchange, _ string) string { return x.Start.UTC().Format("2006-01-02T15:04:05+00:00") },
 	},
 	{
 		Name: "time_local", Meaning: "The same in the Common Log Format",
-		Places: inLogs, Added: inHeaders, format: wire.FormatLocalTime,
+		Places: inLogs | inHeaders, format: wire.FormatLocalTime,
 		value: func(x *Exchange, _ string) string { return x.Start.UTC().Format("02/Jan/2006:15:04:05 +0000") },
 	},
 	{
 		Name: "upstream_addr", Meaning: "The address and port of the last upstream node that was tried",
-		Places: inLogs, Added: InResponseHeaders, format: "%UPSTREAM_HOST%",
+		Places: inLogs | InResponseHeaders, format: "%UPSTREAM_HOST%",
 		value: func(x *Exchange, _ string) string { return x.Node },
 	},
-	responseHeader("upstream_http_", "A response header, like `sent_http_NAME`", 0),
+	responseHeader("upstream_http_", "A response header, like `sent_http_NAME`"),
 	{
 		Name: "upstream_response_time", Meaning: "The duration of the last try in seconds",
 		Places: inLogs, Number: true, format: wire.FormatNodeSeconds,
@@ -196,13 +196,13 @@ var variables = []Variable{
 	},
 	{
 		Name: "upstream_status", Meaning: "The response status, if an upstream node responded",
-		Places: inLogs, Added: InResponseHeaders, format: wire.FormatNodeStatus,
+		Places: inLogs | InResponseHeaders, format: wire.FormatNodeStatus,
 		value: func(x *Exchange, _ string) string { return x.ifAnswered(strconv.Itoa(x.Status)) },
 	},
 	{
 		Name: "uri", Meaning: "The normalized path, decoded",
 		Difference: "is not decoded here: it keeps the escapes of the request", DiffersIn: inHeaders | InLogFiles,
-		Places: everywhere &^ InLocalLimits, Added: InLocalLimits, format: "%PATH(NQ:PATH)%", logged: wire.LoggedPath,
+		Places: everywhere, format: "%PATH(NQ:PATH)%", logged: wire.LoggedPath,
 		value: func(x *Exchange, _ string) string {
 			if path, err := url.PathUnescape(x.Path); err == nil {
 				return path
@@ -213,22 +213,17 @@ var variables = []Variable{
 }
 
 func query(name string) Variable {
-	v := Variable{
+	return Variable{
 		Name: name, Meaning: "The query string",
-		Places: InCacheKeys | inLogs, format: "%CEL(" + wire.QueryExpression + ")%", logged: wire.FormatArgs,
+		Places: everywhere, format: "%CEL(" + wire.QueryExpression + ")%", logged: wire.FormatArgs,
 		value: func(x *Exchange, _ string) string { return x.Query },
 	}
-	if name == "query_string" {
-		v.Places |= InHashKeys
-	}
-	v.Added = everywhere &^ v.Places
-	return v
 }
 
-func method(name string, places Places) Variable {
+func method(name string) Variable {
 	return Variable{
 		Name: name, Meaning: "The request method",
-		Places: places, Added: everywhere &^ places, header: ":method", format: "%REQ(:METHOD)%",
+		Places: everywhere, header: ":method", format: "%REQ(:METHOD)%",
 		value: func(x *Exchange, _ string) string { return x.Method },
 	}
 }
@@ -242,10 +237,10 @@ func sent(name string, differsIn Places) Variable {
 	}
 }
 
-func responseHeader(name, meaning string, places Places) Variable {
+func responseHeader(name, meaning string) Variable {
 	return Variable{
 		Name: name, Meaning: meaning,
-		Places: places, Added: (InResponseHeaders | inLogs) &^ places, format: "%RESP(*)%",
+		Places: InResponseHeaders | inLogs, format: "%RESP(*)%",
 		value: func(x *Exchange, name string) string { return headerValue(x.ResponseHeader, name) },
 	}
 }

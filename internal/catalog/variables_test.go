@@ -19,10 +19,10 @@ func TestVariables_RowsAreComplete(t *testing.T) {
 	for _, row := range variables {
 		name := strings.Replace(row.String(), "NAME", "a_b", 1)
 		v := VariableNamed(name)
-		switch all := v.Places | v.Added; {
+		switch all := v.Places; {
 		case v.Name != row.Name:
 			t.Errorf("%s is looked up as %q", name, v.Name)
-		case v.Meaning == "" || v.value == nil || v.Places&v.Added != 0 || v.DiffersIn&^all != 0:
+		case v.Meaning == "" || v.value == nil || v.DiffersIn&^all != 0:
 			t.Errorf("%s: the row is incomplete or contradicts itself", name)
 		case all&(InLocalLimits|inHeaders|InLogFiles) != 0 && v.Format() == "":
 			t.Errorf("%s has no format for Envoy", name)

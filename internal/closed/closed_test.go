@@ -37,7 +37,6 @@ func TestRoute(t *testing.T) {
 		{"invalid condition", `"uris": ["/a"], "vars": [["uri", "~~", "(?!x)"], ["arg_a", "==", "1"]]`, ``, "", `"uris": ["/a"], "vars": [["arg_a", "==", "1"]], "priority": 1`},
 		{"refused condition", `"uris": ["/a"], "vars": [["arg_a", "==", "1"], ["odd", "==", "1"]]`, ``, "vars[1][0]", `"uris": ["/a"], "vars": [["arg_a", "==", "1"]], "priority": 1`},
 		{"wide priority", `"uris": ["/a"], "methods": ["FETCH"], "wide_priority": 4294967296` + first, ``, "", `"uris": ["/a"], "wide_priority": 4294967297` + first},
-		{"priority above the level", `"uris": ["/a"], "wide_priority": 4294967296` + first, ``, "priority", `"uris": ["/a"]` + first},
 		{"invalid alternative condition", `"uris": ["/a"], "vars": ["OR", ["uri", "~~", "(?!x)"], ["arg_a", "==", "1"]]`, ``, "", `"uris": ["/a"], "priority": 1`},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/precedence"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -80,9 +79,6 @@ func Route(r *musterv1.Route, service *musterv1.Service, why string, problems ..
 	out.Hosts = hosts
 	// Among routes for one path, the priority decides before the number of conditions.
 	priority := resource.RoutePriority(r)
-	if slices.ContainsFunc(problems, func(p resource.Problem) bool { return p.Path == "priority" }) { // too wide for the group
-		priority = level.Oldest.NearestPriority(priority)
-	}
 	switch {
 	case w.moved:
 		resource.SetRoutePriority(out, math.MaxInt32) // the compiler puts it before wider ones too

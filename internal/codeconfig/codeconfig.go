@@ -1,7 +1,6 @@
 package codeconfig
 
 import (
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/luaapi"
 	"github.com/musterhq/muster/wire"
 )
@@ -85,11 +84,14 @@ type Source struct {
 // SourceID returns the id of a source with the SHA-256 of its text. Changed code has a new id, so no request mixes versions.
 func SourceID(name, digest string) string { return name + "@" + digest }
 
+// ProgramLevel is the Level of every program that is compiled.
+const ProgramLevel = 7
+
 // Program is all code of a route, or of the global rules.
 type Program struct {
 	Global bool `json:"global,omitempty"`
-	// Level is the group's level. It is 0 below level 7, whose data planes refuse the field.
-	Level level.Level `json:"level,omitempty"`
+	// Level is [ProgramLevel], or 0 in an old cache. The body_filter of such a program gets whole bodies.
+	Level uint32 `json:"level,omitempty"`
 	// Places are those at which the data plane calls the program, in order. Some have no Calls: the first begins the phases of the
 	// response, and the last shows them the request as other plugins have left it.
 	Places []Place `json:"places"`
@@ -99,7 +101,7 @@ type Program struct {
 	// ReadsBody and SetsPath say what the route is prepared for.
 	ReadsBody bool `json:"reads_body,omitempty"`
 	SetsPath  bool `json:"sets_path,omitempty"`
-	// Route is set if the code names a part of it. Both need level 7.
+	// Route is set if the code names a part of it.
 	Route   *luaapi.Route `json:"route,omitempty"`
 	Rewrite *Rewrite      `json:"rewrite,omitempty"`
 }

@@ -122,12 +122,16 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Rules are the features of a group's level that apply to the responses to a query. They are no part of the [Query], so
-// that its nodes outlast a change of the level.
+// RulesOf returns the rules for a type of registry.
+func RulesOf(registryType string) Rules {
+	return Rules{BelieveEmpty: true, IgnoreOverride: registryType == Eureka}
+}
+
+// Rules apply to the responses to a query. They are no part of the [Query], so that its nodes outlast a change of them.
 type Rules struct {
-	// BelieveEmpty is level.EmptyServices: an empty list from a healthy registry removes the nodes.
+	// BelieveEmpty says that an empty list from a healthy registry removes the nodes.
 	BelieveEmpty bool `json:"believe_empty,omitempty"`
-	// IgnoreOverride is level.EurekaStatus: only the field status says whether an instance is up.
+	// IgnoreOverride says that only the field status says whether an instance is up.
 	IgnoreOverride bool `json:"ignore_override,omitempty"`
 }
 

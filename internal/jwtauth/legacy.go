@@ -8,7 +8,7 @@ import (
 )
 
 // signedDespiteHeader verifies a token whose header go-jose cannot read, such as those with PEM in x5c
-// that APISIX used to issue, or with a number as kid. Feature level 2 accepts them for its two algorithms.
+// that APISIX used to issue, or with a number as kid. Only HS256 and RS256 are accepted.
 func signedDespiteHeader(input, signature []byte, algorithm string, key any) bool {
 	switch key := key.(type) {
 	case []byte:

@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/internal/luaapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -77,9 +76,9 @@ func (w *Worker) compile(name, source string) (*lua.Chunk, error) {
 }
 
 // lint returns the warnings about a source, and separately its comparisons with a variable that env lacks.
-func (w *Worker) lint(source luaapi.Source, at level.Level, libraries map[string]luaapi.Source) (warnings, comparisons []luaapi.Warning) {
+func (w *Worker) lint(source luaapi.Source, libraries map[string]luaapi.Source) (warnings, comparisons []luaapi.Warning) {
 	w.Steps += stepsPerByte * len(source.Text)
-	for _, warning := range w.API.Lint(source, at, libraries) {
+	for _, warning := range w.API.Lint(source, libraries) {
 		warning.Message, warning.Hint = shorten(warning.Message), shorten(warning.Hint)
 		if warning.Unset == nil {
 			warnings = append(warnings, warning)
@@ -96,7 +95,7 @@ func (w *Worker) lint(source luaapi.Source, at level.Level, libraries map[string
 }
 
 // lintPlugin is lint for the first of some custom plugins. The others are its libraries, which matter only for what they do with env.
-func (w *Worker) lintPlugin(plugins []*musterv1.CustomPlugin, at level.Level) (warnings, comparisons []luaapi.Warning) {
+func (w *Worker) lintPlugin(plugins []*musterv1.CustomPlugin) (warnings, comparisons []luaapi.Warning) {
 	readsEnv := slices.ContainsFunc(plugins, func(p *musterv1.CustomPlugin) bool { return strings.Contains(p.GetSource(), "getenv") })
 	sources := map[string]luaapi.Source{}
 	for i, p := range plugins {
@@ -108,16 +107,13 @@ func (w *Worker) lintPlugin(plugins []*musterv1.CustomPlugin, at level.Level) (w
 		}
 		sources[p.GetId()] = source
 	}
-	return w.lint(sources[plugins[0].GetId()], at, sources)
+	return w.lint(sources[plugins[0].GetId()], sources)
 }
 
 // lintBodyFilter adds the warnings about a body_filter. The first source has it, and the others are its libraries.
-func (w *Worker) lintBodyFilter(result *Result, at level.Level, sources ...luaapi.Source) {
+func (w *Worker) lintBodyFilter(result *Result, sources ...luaapi.Source) {
 	for _, source := range sources {
 		w.Steps += len(source.Text)
-	}
-	if !at.Has(level.BodyFilterParts) {
-		result.warnings = append(result.warnings, luaapi.WholeBodyWarning(sources[0].Text))
 	}
 	if warning, found := luaapi.ScanParts(sources...); found {
 		result.ofProgram = append(result.ofProgram, warning)
@@ -161,15 +157,15 @@ func customNames(names []string) []string {
 }
 
 // describeJob runs the top level of a custom plugin.
-func describeJob(p *program, at level.Level) Job {
-	return Job{digestOf("describe", p.digest, at), func(w *Worker) Result {
+func describeJob(p *program) Job {
+	return Job{digestOf("describe", p.digest), func(w *Worker) Result {
 		own := p.plugins[0]
 		modules, err := w.modules(p.plugins)
 		if err != nil {
 			return Result{failure: describe(err, own.GetId())}
 		}
 		var result Result
-		result.warnings, result.ofProgram = w.lintPlugin(p.plugins, at)
+		result.warnings, result.ofProgram = w.lintPlugin(p.plugins)
 		d, steps, err := w.API.Describe(own.GetId(), modules)
 		w.Steps += steps
 		if slices.Contains(d.Phases, luaapi.BodyFilter) {
@@ -177,7 +173,7 @@ func describeJob(p *program, at level.Level) Job {
 			for _, plugin := range p.plugins {
 				sources = append(sources, luaapi.Source{Name: plugin.GetId(), Text: plugin.GetSource()})
 			}
-			w.lintBodyFilter(&result, at, sources...)
+			w.lintBodyFilter(&result, sources...)
 		}
 		switch {
 		case err != nil:
@@ -195,17 +191,17 @@ func describeJob(p *program, at level.Level) Job {
 }
 
 // inlineJob checks an inline function, which depends on no configuration but its phase.
-func inlineJob(s resource.Source, phase luaapi.Phase, at level.Level) Job {
-	return Job{digestOf("inline", s.Plugin, s.Text, phase, at), func(w *Worker) Result {
+func inlineJob(s resource.Source, phase luaapi.Phase) Job {
+	return Job{digestOf("inline", s.Plugin, s.Text, phase), func(w *Worker) Result {
 		chunk, err := w.compile(s.Plugin, s.Text)
 		if err != nil {
 			return Result{failure: describe(err, s.Plugin)}
 		}
 		var result Result
 		source := luaapi.Source{Text: s.Text, Phase: phase}
-		result.warnings, result.ofProgram = w.lint(source, at, nil)
+		result.warnings, result.ofProgram = w.lint(source, nil)
 		if phase == luaapi.BodyFilter {
-			w.lintBodyFilter(&result, at, source)
+			w.lintBodyFilter(&result, source)
 		}
 		steps, err := w.API.Check(luaapi.Code{Name: s.Plugin, Functions: []*lua.Chunk{chunk}})
 		w.Steps += steps

@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/luaapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -25,7 +24,6 @@ type Lookup func(resource.Key) *musterv1.Resource
 type Group struct {
 	// Lookup finds its custom plugins. One without a module counts as not loaded yet.
 	Lookup Lookup
-	Level  level.Level
 	// Before finds the objects as they were, and so decides which code is new. Without it no code is, and what
 	// is refused only in new code gets a warning.
 	Before Lookup
@@ -118,7 +116,7 @@ func (l *Loader) module(name string, edited bool) (*musterv1.LuaModule, resource
 	if len(p.plugins) > resource.MaxModules {
 		return nil, Result{failure: fmt.Sprintf("requires more than %d libraries, directly or through others", resource.MaxModules-1)}.problems(key, "source")
 	}
-	scanned, described := l.scanned(p.plugins[0]), l.run(describeJob(p, l.group.Level))
+	scanned, described := l.scanned(p.plugins[0]), l.run(describeJob(p))
 	if !edited {
 		described.warnings = nil
 	}
@@ -152,7 +150,7 @@ func (l *Loader) judge(r Result, key resource.Key, path string, isNew func(luaap
 	problems := r.problems(key, path)
 	for _, w := range r.ofProgram {
 		p := problemOf(w, key, path)
-		if w.Unset != nil && l.group.Level.Has(level.CheckedEnvironment) && l.group.Before != nil && isNew(*w.Unset) {
+		if w.Unset != nil && l.group.Before != nil && isNew(*w.Unset) {
 			p.Code, p.Warning = resource.CodeInvalid, false
 		}
 		problems = append(problems, p)
@@ -175,7 +173,7 @@ func (l *Loader) Inline(r, before *musterv1.Resource) (problems resource.Problem
 	}
 	for _, s := range resource.Sources(r) {
 		if key, phase := resource.KeyOf(r), phaseOf(r, s); !had[function{s.Text, phase}] {
-			problems = append(problems, l.judge(l.run(inlineJob(s, phase, l.group.Level)), key, s.Path, func(luaapi.UnsetComparison) bool {
+			problems = append(problems, l.judge(l.run(inlineJob(s, phase)), key, s.Path, func(luaapi.UnsetComparison) bool {
 				return !slices.ContainsFunc(resource.Sources(l.group.Before(key)), func(stored resource.Source) bool { return stored.Text == s.Text })
 			})...)
 		}

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -20,7 +19,7 @@ func load(t *testing.T, text string, runner Runner) ([]*musterv1.Resource, resou
 	for _, r := range file.Resources {
 		objects[resource.KeyOf(r)] = r
 	}
-	return file.Resources, New(Group{Lookup: func(key resource.Key) *musterv1.Resource { return objects[key] }, Level: level.Newest}, runner).Load(file.Resources)
+	return file.Resources, New(Group{Lookup: func(key resource.Key) *musterv1.Resource { return objects[key] }}, runner).Load(file.Resources)
 }
 
 // chain returns plugins of which each requires the next.

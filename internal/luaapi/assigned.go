@@ -1,15 +1,11 @@
 package luaapi
 
-import (
-	"slices"
-
-	"github.com/musterhq/muster/internal/level"
-)
+import "slices"
 
 // AssignedVariables returns the names that a source assigns in ctx.var, sorted. It uses the linter, so that code which lint
 // accepts can read them.
 func (a *API) AssignedVariables(source string) []string {
-	l := a.newLintRun(level.Newest, nil).lint(Source{Text: source})
+	l := a.newLintRun(nil).lint(Source{Text: source})
 	slices.Sort(l.assignedVariables)
 	return slices.Compact(l.assignedVariables)
 }

@@ -4,7 +4,6 @@ import (
 	"math"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -33,7 +32,7 @@ func (r *Request) setBodyArgument(key, v lua.Value) {
 	}
 }
 
-// holdBodyChunk is (ctx, pass_on, max_size, key). It gives the body once: at its end, or from level 7 when it has max_size bytes.
+// holdBodyChunk is (ctx, pass_on, max_size, key). It gives the body once: at its end, or when it has max_size bytes.
 func holdBodyChunk(r *Request, args values) values {
 	r.s.CheckTable(args, 0) // without ctx, the other arguments would be misread
 	limit, key := math.MaxInt, lua.Arg(args, 3)
@@ -63,7 +62,7 @@ func holdBodyChunk(r *Request, args values) values {
 		r.s.Set(held, key, nil)
 		body := r.joinParts(parts)
 		return values{body[:min(len(body), limit)]}
-	case r.part != "" && int(parts.Get("bytes").(float64)) >= limit && r.current.plugin.level.Has(level.BodyFilterParts):
+	case r.part != "" && int(parts.Get("bytes").(float64)) >= limit:
 		r.s.Set(held, key, false)
 		return values{r.joinParts(parts)[:limit]}
 	case !lua.Truthy(lua.Arg(args, 1)):

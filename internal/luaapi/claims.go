@@ -4,25 +4,16 @@ import (
 	"encoding/base64"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/wire"
 )
 
 const claimsField = "jwt_auth_payload"
 
-// tokenClaims is ctx.jwt_auth_payload while ctx lacks it.
-func (r *Request) tokenClaims() lua.Value {
-	if !r.current.plugin.level.Has(level.MoreLuaAPI) {
-		r.unsupported("ctx." + claimsField)
-	}
-	return nil
-}
-
-// storeClaims sets that field before the first code that follows jwt-auth. As in APISIX, it replaces the value of earlier
+// storeClaims sets ctx.jwt_auth_payload before the first code that follows jwt-auth. As in APISIX, it replaces the value of earlier
 // code, and later code may replace or remove it.
 func (r *Request) storeClaims() {
-	if r.claimsStored || !r.current.plugin.level.Has(level.MoreLuaAPI) {
+	if r.claimsStored {
 		return
 	}
 	if claims := r.verifiedClaims(); claims != nil {

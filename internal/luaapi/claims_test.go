@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -16,20 +15,17 @@ func payloadLine(owner, payload string) string {
 func TestTokenClaims_AreThoseOfTheCodesOwner(t *testing.T) {
 	const payload, claims = `{"sub":"7","roles":["a"],"none":null}`, `{none=null,roles={1="a"},sub="7"} true`
 	for _, c := range []struct {
-		level         level.Level
 		owner, header string
 		want          string
 	}{
-		{7, "", payloadLine("", payload), claims},
-		{7, "shop", payloadLine("shop", payload), claims},
-		{7, "shop", payloadLine("shop2", payload), "nil true"},
-		{7, "shop", payloadLine("", payload), "nil true"},
-		{7, "", payloadLine("shop", payload), "nil true"},
-		{7, "", "Accept: */*", "nil true"},
-		{0, "", payloadLine("", payload), "ctx.jwt_auth_payload is not available"},
+		{"", payloadLine("", payload), claims},
+		{"shop", payloadLine("shop", payload), claims},
+		{"shop", payloadLine("shop2", payload), "nil true"},
+		{"shop", payloadLine("", payload), "nil true"},
+		{"", payloadLine("shop", payload), "nil true"},
+		{"", "Accept: */*", "nil true"},
 	} {
 		p := inline(t, Access, functionSource(`show(ctx.jwt_auth_payload, ctx.jwt_auth_payload == ngx.ctx.api_ctx.jwt_auth_payload)`))
-		p.level = c.level
 		response := newResponse()
 		_, err := testAPI().Begin(newHost("GET /", c.header), Scope{Owner: c.owner}, response).Run(p, Access)
 		got := string(response.Body)
@@ -51,7 +47,6 @@ func TestTokenClaims_AreAssignedOnceAfterAuthentication(t *testing.T) {
 		`assert(ctx.jwt_auth_payload == nil)`,
 	} {
 		p := inline(t, Access, functionSource(statements))
-		p.level = level.MoreLuaAPI.Level()
 		if _, err := r.Run(p, Access); err != nil {
 			t.Errorf("%s: %v", statements, err)
 		}

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -126,9 +125,9 @@ func sslHandshake(r *Request, args values) values {
 func disconnect(r *Request, args values) values {
 	client := receiver[*httpClient](r, args)
 	switch c := client.connection; {
-	case c == nil && r.current.plugin.level.Has(level.NilArguments): // below the level, code may rely on success
+	case c == nil:
 		return values{nil, "closed"}
-	case c != nil && !c.used:
+	case !c.used:
 		r.abort("the code closes a connection without a request; muster connects only to send one, so connect does not show whether a server is up")
 	}
 	client.connection = nil

@@ -17,18 +17,16 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 )
 
 const libraries = `local core, http, jwt, cookie, uuid = require "apisix.core", require "resty.http", require "resty.jwt", require "resty.cookie", require "resty.jit-uuid" ` +
 	`local dns, client, resolve = "6ba7b810-9dad-11d1-80b4-00c04fd430c8", http.new(), core.utils.resolve_var `
 
-// runAt runs statements that can use libraries, and returns the lines of the answer with | between them.
-func runAt(t *testing.T, l level.Level, h *fakeHost, statements string) (string, error) {
+// runWithLibraries runs statements that can use libraries, and returns the lines of the answer with | between them.
+func runWithLibraries(t *testing.T, h *fakeHost, statements string) (string, error) {
 	t.Helper()
 	p, response := inline(t, Access, functionSource(libraries+statements)), newResponse()
-	p.level = l
 	_, err := testAPI().Begin(h, Scope{}, response).Run(p, Access)
 	return strings.ReplaceAll(strings.TrimSuffix(string(response.Body), "\n"), "\n", "|"), err
 }
@@ -75,28 +73,18 @@ func TestLibraries(t *testing.T) {
 		{`local lru = core.lrucache show(fails(lru.new(), nil, 1, tostring, 1), fails(lru.global, "k", 1, nil), fails(lru.plugin_ctx, lru.new(), nil, "k", tostring, 1), fails(lru.new, {count = 0}))`, `true true true true`},
 		{`show(fails(core.response.add_header, "A", nil), fails(core.request.add_header, ctx, "A", nil), fails(core.request.set_header, ctx, nil, "v"), fails(core.table.new, nil, 1))`, `true true true true`},
 	} {
-		if got, err := runAt(t, level.Newest, newHost("GET /p?a=1", "Cookie: a=1; b=2 3;c=;a=4"), c.code); got != c.want || err != nil {
+		if got, err := runWithLibraries(t, newHost("GET /p?a=1", "Cookie: a=1; b=2 3;c=;a=4"), c.code); got != c.want || err != nil {
 			t.Errorf("%s\n got %s (%v)\nwant %s", c.code, got, err, c.want)
 		}
 	}
 }
 
-// The values of level 7 are those of APISIX under nginx.
+// The values are those of APISIX under nginx.
 func TestExactLuaMatches(t *testing.T) {
 	const code = `show(ctx.var.request_uri, ngx.var.request_uri, ngx.re.find("a\n", "a$") ~= nil)`
-	for at, want := range map[level.Level]string{
-		0:                             `"/my%20docs?a=%20" "/my%20docs?a=%20" false`,
-		level.ExactLuaMatches.Level(): `"/my docs?a=%20" "/my%20docs?a=%20" true`,
-	} {
-		if got, err := runAt(t, at, newHost("GET /my%20docs?a=%20"), code); got != want || err != nil {
-			t.Errorf("level %d: got %s, %v; want %s", at, got, err, want)
-		}
-	}
-}
-
-func TestNilArguments_KeepWorkingBelowTheLevel(t *testing.T) {
-	if got, err := runAt(t, 0, newHost("GET /"), `show(ngx.decode_args("a=1", nil), table.new(nil, nil), client:close())`); got != `{a="1"} {} 1` || err != nil {
-		t.Errorf("got %s (%v)", got, err)
+	const want = `"/my docs?a=%20" "/my%20docs?a=%20" true`
+	if got, err := runWithLibraries(t, newHost("GET /my%20docs?a=%20"), code); got != want || err != nil {
+		t.Errorf("got %s, %v; want %s", got, err, want)
 	}
 }
 
@@ -127,14 +115,14 @@ func TestConnect(t *testing.T) {
 	} {
 		h := newHost("GET /")
 		h.reply = &Response{201, map[string][]string{"X-B": {"2"}, ReasonHeader: {"Created"}}, []byte("hello")}
-		if got, err := runAt(t, level.Newest, h, c.code); got != c.want || err != nil {
+		if got, err := runWithLibraries(t, h, c.code); got != c.want || err != nil {
 			t.Errorf("%s\n got %s (%v)\nwant %s", c.code, got, err, c.want)
 		}
 		if d := cmp.Diff(c.calls, h.fetched); d != "" {
 			t.Errorf("%s: %s", c.code, d)
 		}
 	}
-	if got, err := runAt(t, level.Newest, newHost("GET /"), `show(client:connect("a.test", 80), client:request({})) show(client:close())`); got != `1 nil "connection refused"|1` || err != nil {
+	if got, err := runWithLibraries(t, newHost("GET /"), `show(client:connect("a.test", 80), client:request({})) show(client:close())`); got != `1 nil "connection refused"|1` || err != nil {
 		t.Errorf("a refused connection gives %s (%v)", got, err)
 	}
 }
@@ -155,7 +143,7 @@ func TestLibraries_AbortForWhatTheyLack(t *testing.T) {
 		`return ngx.shared[("d"):rep(256)]`:            "longer than 255 bytes",
 	} {
 		h := newHost("GET /")
-		if _, err := runAt(t, level.Newest, h, "pcall(function() "+code+" end)"); !strings.Contains(fmt.Sprint(err), want) || h.fetched != nil {
+		if _, err := runWithLibraries(t, h, "pcall(function() "+code+" end)"); !strings.Contains(fmt.Sprint(err), want) || h.fetched != nil {
 			t.Errorf("%s: got %v, want %q", code, err, want)
 		}
 	}
@@ -167,7 +155,7 @@ func TestUUIDs_AreRandomOnlyInRequests(t *testing.T) {
 		return fmt.Sprint(err)
 	}
 	served := func() string {
-		got, _ := runAt(t, 0, newHost("GET /"), `uuid.seed(1) show(uuid.generate_v4())`)
+		got, _ := runWithLibraries(t, newHost("GET /"), `uuid.seed(1) show(uuid.generate_v4())`)
 		return got
 	}
 	if first, second := loaded(), loaded(); first != second || strings.Count(first, "-") != 4 {
@@ -213,17 +201,17 @@ func TestSign(t *testing.T) {
 		for algorithm := range strings.FieldsSeq(c.algorithms) {
 			code := fmt.Sprintf(`local ok, token = pcall(jwt.sign, jwt, %q, {header = {typ = "JWT", alg = %q, kid = "k1"}, payload = {sub = "ann"}})
 				if not ok then return show(type(token.reason)) end local v = jwt:verify(%q, token) show(v.verified, v.payload.sub, v.header.kid)`, c.keys.private, algorithm, c.keys.public)
-			if got, err := runAt(t, 0, newHost("GET /"), code); got != c.want || err != nil {
+			if got, err := runWithLibraries(t, newHost("GET /"), code); got != c.want || err != nil {
 				t.Errorf("%s with %.30q: got %s (%v), want %s", algorithm, c.keys.private, got, err, c.want)
 			}
 		}
 	}
 	code := fmt.Sprintf(`for i = 1, 200 do jwt:sign(%q, {header = {alg = "RS256"}, payload = {}}) end`, pkcs1.private)
-	if _, err := runAt(t, 0, newHost("GET /"), code); !errors.Is(err, lua.ErrSteps) {
+	if _, err := runWithLibraries(t, newHost("GET /"), code); !errors.Is(err, lua.ErrSteps) {
 		t.Errorf("200 signatures by RSA: %v", err)
 	}
 	h := newHost("GET /")
-	if _, err := runAt(t, 0, h, `jwt:sign("k", {header = {alg = "none"}, payload = {}})`); err == nil || !strings.Contains(fmt.Sprint(h.logs), "unsupported alg: none") {
+	if _, err := runWithLibraries(t, h, `jwt:sign("k", {header = {alg = "none"}, payload = {}})`); err == nil || !strings.Contains(fmt.Sprint(h.logs), "unsupported alg: none") {
 		t.Errorf("an error that the code does not catch: %v, with the log %q", err, h.logs)
 	}
 }
@@ -240,7 +228,6 @@ func TestLibraries_AreCharged(t *testing.T) {
 		for calls, exceeds := range map[int]bool{1: false, 1000: true} {
 			p := inline(t, Access, functionSource(libraries+fmt.Sprintf(`local long, open, references, list = ("x"):rep(3e4), ("${"):rep(500), ("$a"):rep(1e3), {} for i = 1, 1e3 do list[i] = i end
 				for i = 1, %d do %s end`, calls, code)))
-			p.level = level.Newest
 			r := New().Begin(newHost("GET /", "Cookie: "+strings.Repeat("a=1; ", 1000)), Scope{}, newResponse())
 			r.s.Steps, r.s.Bytes = 1_000_000, 1<<30
 			if _, err := r.Run(p, Access); errors.Is(err, lua.ErrSteps) != exceeds || (err != nil) != exceeds {
@@ -266,7 +253,7 @@ func TestMethods_TakeAnyArguments(t *testing.T) {
 			for _, rest := range []string{"nil", `"a"`, "print"} {
 				for _, args := range []string{"", ", " + first, ", " + first + ", " + rest, ", " + first + strings.Repeat(", "+rest, 3)} {
 					code := fmt.Sprintf("require(%q).%s(%s%s)", library, name, objects[library], args)
-					if _, err := runAt(t, level.Newest, newHost("GET /", "Cookie: a=1"), code); strings.Contains(fmt.Sprint(err), "internal error") {
+					if _, err := runWithLibraries(t, newHost("GET /", "Cookie: a=1"), code); strings.Contains(fmt.Sprint(err), "internal error") {
 						t.Fatalf("%s: %v", code, err)
 					}
 				}

@@ -9,7 +9,6 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/internal/manual"
 )
@@ -29,7 +28,7 @@ var (
 type Warning struct {
 	Line          int
 	Message, Hint string
-	// Unset is set if the warning is a reason to refuse new code in a group with [level.CheckedEnvironment].
+	// Unset is set if the warning is a reason to refuse new code.
 	Unset *UnsetComparison
 }
 
@@ -43,11 +42,11 @@ type Source struct {
 	Phase Phase
 }
 
-// Lint returns the warnings about a source in a group of a level, and none if it does not parse. Those with Unset come first,
+// Lint returns the warnings about a source, and none if it does not parse. Those with Unset come first,
 // and then the others by line; there are at most 50 of each. libraries are the custom plugins that the source can require, by name.
 // One without a text is not examined.
-func (a *API) Lint(source Source, at level.Level, libraries map[string]Source) []Warning {
-	l := a.newLintRun(at, libraries).lint(source)
+func (a *API) Lint(source Source, libraries map[string]Source) []Warning {
+	l := a.newLintRun(libraries).lint(source)
 	slices.SortStableFunc(l.warnings, func(a, b Warning) int { return cmp.Compare(a.Line, b.Line) })
 	comparisons := l.unsetComparisons()
 	return append(comparisons, slices.DeleteFunc(l.warnings, func(w Warning) bool {
@@ -58,7 +57,6 @@ func (a *API) Lint(source Source, at level.Level, libraries map[string]Source) [
 // lintRun is what the linters of a source and of its libraries share.
 type lintRun struct {
 	api       *API
-	level     level.Level
 	libraries map[string]Source
 	// exports has what each source returns, and shared the tables that all code has, such as ctx.
 	exports, shared map[string]*node
@@ -67,8 +65,8 @@ type lintRun struct {
 	comparisons []comparison
 }
 
-func (a *API) newLintRun(at level.Level, libraries map[string]Source) *lintRun {
-	return &lintRun{api: a, level: at, libraries: libraries, exports: map[string]*node{}, shared: map[string]*node{}}
+func (a *API) newLintRun(libraries map[string]Source) *lintRun {
+	return &lintRun{api: a, libraries: libraries, exports: map[string]*node{}, shared: map[string]*node{}}
 }
 
 // local is a local variable.

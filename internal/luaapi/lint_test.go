@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 func TestScan(t *testing.T) {
@@ -95,7 +93,7 @@ return _M`
 
 func TestLint(t *testing.T) {
 	byLine := map[int][]string{}
-	for _, w := range testAPI().Lint(Source{Name: "own", Text: lintSource, Env: []string{"S"}}, level.Newest, map[string]Source{"lib": {Name: "lib"}}) {
+	for _, w := range testAPI().Lint(Source{Name: "own", Text: lintSource, Env: []string{"S"}}, map[string]Source{"lib": {Name: "lib"}}) {
 		byLine[w.Line] = append(byLine[w.Line], w.Message)
 	}
 	for i, line := range strings.Split(lintSource, "\n") {
@@ -104,7 +102,7 @@ func TestLint(t *testing.T) {
 			t.Errorf("%s: got %q", line, got)
 		}
 	}
-	if got := testAPI().Lint(Source{Text: `require "lib"`}, level.Newest, nil); len(got) != 1 || !strings.Contains(got[0].Message, "inline function") {
+	if got := testAPI().Lint(Source{Text: `require "lib"`}, nil); len(got) != 1 || !strings.Contains(got[0].Message, "inline function") {
 		t.Errorf("a require in an inline function: %v", got)
 	}
 }
@@ -127,7 +125,7 @@ func TestLint_ThePluginsTable(t *testing.T) {
 		"local _M = {} function _M:log() ngx.say() end _M.acess = print" + tail:    "", // a library
 	} {
 		var got []string
-		for _, w := range testAPI().Lint(Source{Name: "own", Text: source}, level.Newest, nil) {
+		for _, w := range testAPI().Lint(Source{Name: "own", Text: source}, nil) {
 			got = append(got, fmt.Sprintf("%d: %s (%s)", w.Line, w.Message, w.Hint))
 		}
 		if strings.Join(got, "\n") != want {
@@ -139,7 +137,7 @@ func TestLint_ThePluginsTable(t *testing.T) {
 func TestLint_AcceptsWhatRuns(t *testing.T) {
 	for _, c := range nginxCases {
 		for _, statements := range c.code() {
-			if got := testAPI().Lint(Source{Text: functionSource(statements)}, level.Newest, nil); got != nil {
+			if got := testAPI().Lint(Source{Text: functionSource(statements)}, nil); got != nil {
 				t.Errorf("%s: %v", c.name, got)
 			}
 		}

@@ -1,12 +1,6 @@
 package luaapi
 
-import (
-	"fmt"
-
-	"github.com/yuin/gopher-lua/ast"
-
-	"github.com/musterhq/muster/internal/level"
-)
+import "github.com/yuin/gopher-lua/ast"
 
 // This file has the warnings about core.lrucache, which keeps copies of plain data where APISIX keeps the values themselves.
 
@@ -39,7 +33,7 @@ func (l *linter) callCache(name string, c call) value {
 	for _, arg := range args { // the function may return it
 		result.sort = max(result.sort, arg.element().sort)
 	}
-	if result.sort == object && l.level.Has(level.LuaCaches) {
+	if result.sort == object {
 		l.warn(c.line, "the cached value is or holds a function, an object or a table with a metatable, so it lasts for one request; in APISIX it is kept",
 			"cache the plain data that it is made from")
 	}
@@ -53,7 +47,7 @@ func (l *linter) changeTable(e ast.Expr, table, put value) {
 		root, _ := l.lookup(name)
 		root.held.sort = max(root.held.sort, put.sort)
 	}
-	if table.cached && l.level.Has(level.LuaCaches) {
+	if table.cached {
 		l.warn(e.Line(), "this changes a copy of a cached table, so later requests do not see the change; in APISIX they do", "keep what changes in ngx.shared")
 	}
 }
@@ -62,8 +56,6 @@ func (l *linter) changeTable(e ast.Expr, table, put value) {
 func (l *linter) noteCaches() {
 	switch {
 	case l.caches.first == 0:
-	case !l.level.Has(level.LuaCaches):
-		l.warn(l.caches.first, fmt.Sprintf("below %s, core.lrucache caches nothing between requests", level.LuaCaches), "raise the group's level, or use ngx.shared")
 	case l.caches.unclear || !l.caches.called:
 		l.warn(l.caches.first, "core.lrucache keeps copies of plain data: other values last for one request, and a change to a cached table is not kept", "")
 	}

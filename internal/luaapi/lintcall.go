@@ -6,8 +6,6 @@ import (
 	"strings"
 
 	"github.com/yuin/gopher-lua/ast"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 // This file has the warnings about calls.
@@ -253,7 +251,6 @@ func (l *linter) require(c call) value {
 	switch {
 	case name == "", !Reserved(plugin) && !isLiteral(c.exprs[0]): // only a literal name delivers a library
 		l.warn(line, "the name of a module is not literal", "only built-in modules can be required in this way")
-	case l.isTooNew(line, name):
 	case l.api.builtIn(name) != nil:
 		return value{path: name}
 	case Reserved(plugin):
@@ -282,14 +279,12 @@ func (l *linter) checkRegex(c call, options value) {
 		patterns = []string{c.arg(1).text}
 	}
 	for i := 0; i < len(patterns) && l.regexBudget >= 0; i++ {
-		key := newRegexKey(patterns[i], options.text, l.level)
+		key := newRegexKey(patterns[i], options.text)
 		if l.regexBudget -= key.parseCost() + maxRegexSize; l.regexBudget < 0 {
 			return
 		}
 		if _, err := compileRegex(key); err != nil {
 			l.warn(c.exprs[1].Line(), fmt.Sprintf("muster cannot run this regular expression: %v", err), re2Hint)
-		} else if !key.finalNewline && !strings.Contains(key.options, "m") && withFinalNewline(key.pattern) != key.pattern {
-			l.warnBelow(level.ExactLuaMatches, c.exprs[1].Line(), "$ does not match before a final line break; in APISIX it does")
 		}
 	}
 }

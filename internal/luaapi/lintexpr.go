@@ -5,8 +5,6 @@ import (
 	"strings"
 
 	"github.com/yuin/gopher-lua/ast"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 // This file has the linter's walk over expressions.
@@ -165,9 +163,7 @@ func (l *linter) member(line int, parent, key string) string {
 		return "ngx.shared.DICT"
 	case path == "ngx.ctx.api_ctx":
 		return "ctx"
-	case l.isTooNew(line, path), path == "ctx.jwt_auth_payload", path == "ngx.var.upstream_uri", path == "ctx.var.upstream_uri":
-	case path == "ctx.var.request_uri":
-		l.warnBelow(level.ExactLuaMatches, line, path+" has the escaped path; in APISIX it is decoded")
+	case path == "ctx.jwt_auth_payload", path == "ngx.var.upstream_uri", path == "ctx.var.upstream_uri", path == "ctx.var.request_uri":
 	case parent == "ngx.var" && !isVariable(key), parent == "ctx.var" && !isVariable(key) && !strings.HasPrefix(key, "post_arg_"):
 		l.warnUnless(path, line, "the variable "+key+" is not available in muster", referenceHint)
 	case parent == "ctx" && slices.Contains(ctxResults, key):

@@ -6,25 +6,24 @@ import (
 	"testing"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 )
 
 // lintLines returns the warnings about the statements of a custom plugin, one in each line.
-func lintLines(statements string, at level.Level) string {
+func lintLines(statements string) string {
 	var lines []string
 	source := Source{Name: "own", Text: `local core, http = require("apisix.core"), require("resty.http") local conf, ctx = ... ` + statements}
-	for _, w := range testAPI().Lint(source, at, nil) {
+	for _, w := range testAPI().Lint(source, nil) {
 		lines = append(lines, fmt.Sprintf("%d: %s (%s)", w.Line, w.Message, w.Hint))
 	}
 	return strings.Join(lines, "\n")
 }
 
 // wantWarning checks that each source gets one warning with a text, or none for "".
-func wantWarning(t *testing.T, at level.Level, cases map[string]string) {
+func wantWarning(t *testing.T, cases map[string]string) {
 	t.Helper()
 	for source, want := range cases {
-		if got := lintLines(source, at); (got == "") != (want == "") || !strings.Contains(got, want) || strings.Contains(got, "\n") {
+		if got := lintLines(source); (got == "") != (want == "") || !strings.Contains(got, want) || strings.Contains(got, "\n") {
 			t.Errorf("%s:\ngot  %q\nwant %q", source, got, want)
 		}
 	}
@@ -75,7 +74,7 @@ func TestLint_ComparisonsWithAnUnsetVariable(t *testing.T) {
 		`local t = os.getenv("T") do local t = ngx.var.host return h ~= t end`:                             false,
 	} {
 		var comparisons, warnings int
-		for _, w := range testAPI().Lint(Source{Name: "own", Text: "local h = ...\n" + statements, Env: []string{"SET"}}, level.Newest, nil) {
+		for _, w := range testAPI().Lint(Source{Name: "own", Text: "local h = ...\n" + statements, Env: []string{"SET"}}, nil) {
 			if w.Line != 2 || !strings.Contains(w.Message, `os.getenv("T")`) {
 				continue
 			}
@@ -93,7 +92,7 @@ func TestLint_ComparisonsWithAnUnsetVariable(t *testing.T) {
 func TestLint_FollowsNamesIntoGetenv(t *testing.T) {
 	const source = `local function env(name) return os.getenv(name) end return ngx.var.http_t ~= env("T"), env("SET")`
 	for want, env := range map[string][]string{"the code has no env": nil, `os.getenv("T") is always nil`: {"SET"}, "[]": {"SET", "T"}} {
-		if got := testAPI().Lint(Source{Name: "own", Text: source, Env: env}, level.Newest, nil); len(got) > 1 || !strings.Contains(fmt.Sprint(got), want) {
+		if got := testAPI().Lint(Source{Name: "own", Text: source, Env: env}, nil); len(got) > 1 || !strings.Contains(fmt.Sprint(got), want) {
 			t.Errorf("with %v: got %v, want %q", env, got, want)
 		}
 	}
@@ -112,7 +111,7 @@ func TestLint_ALibraryHasItsOwnEnv(t *testing.T) {
 		`return lib.same(h, os.getenv("B"))`: `2: os.getenv("B") is always nil, because the env of own lacks that name, so the comparison in line 2 of lib`,
 	} {
 		got := ""
-		if all := testAPI().Lint(Source{Name: "own", Text: "local lib, h = require('lib'), ...\n" + statement, Env: []string{"A"}}, level.Newest, libraries); len(all) > 0 {
+		if all := testAPI().Lint(Source{Name: "own", Text: "local lib, h = require('lib'), ...\n" + statement, Env: []string{"A"}}, libraries); len(all) > 0 {
 			got = fmt.Sprintf("%d: %s", all[0].Line, all[0].Message)
 		}
 		if (got == "") != (want == "") || !strings.HasPrefix(got, want) {
@@ -123,7 +122,7 @@ func TestLint_ALibraryHasItsOwnEnv(t *testing.T) {
 
 func TestLint_Caches(t *testing.T) {
 	const cache, note, change, lost = "local cache = core.lrucache.new({ttl = 9})\n", "1: core.lrucache keeps copies", "2: this changes a copy", "2: the cached value is or holds"
-	wantWarning(t, level.LuaCaches.Level(), map[string]string{
+	wantWarning(t, map[string]string{
 		cache + `local function f(url) local r = http.new():request_uri(url) return core.json.decode(r.body).token end print(cache("k", 1, f, conf.url))`: "",
 		cache + `local function f() local t = {} t[1] = ("a"):upper() return t end return core.lrucache.plugin_ctx(cache, ctx, nil, f)[1]`:                "",
 		cache + `local t = core.table.clone(cache("k", 1, function() return {} end)) t.n = 1`:                                                             "",
@@ -137,13 +136,10 @@ func TestLint_Caches(t *testing.T) {
 		cache + `return cache("k", 1, function() return setmetatable({}, {}) end)`:                               lost,
 		cache + `return core.lrucache.global("k", 1, function() local t = {} t.f = function() end return t end)`: lost,
 	})
-	wantWarning(t, level.LuaCaches.Level()-1, map[string]string{
-		cache + `cache("k", 1, function() return {} end).n = 1`: "1: below level 7, core.lrucache caches nothing between requests",
-	})
 }
 
 func TestLint_Globals(t *testing.T) {
-	wantWarning(t, level.Newest, map[string]string{
+	wantWarning(t, map[string]string{
 		"local tenant = 1\nreturn tenat == 'banned', tenat": `2: the global tenat is never assigned, so it is always nil (did you mean "tenant"?)`,
 		`return tostirng(1)`:                                          `did you mean "tostring"?`,
 		`do local user = 1 end return user`:                           "not in scope here",
@@ -155,7 +151,7 @@ func TestLint_Globals(t *testing.T) {
 }
 
 func TestLint_NamesWhatFailsOrDiffers(t *testing.T) {
-	wantWarning(t, level.Newest, map[string]string{
+	wantWarning(t, map[string]string{
 		`assert(http.new()):proxy_request()`:                                        "resty.http.proxy_request is not available",
 		`local c c = http.new() c:proxy_request()`:                                  "resty.http.proxy_request is not available",
 		`local behind = "(?<!a)" local re = behind .. "b" ngx.re.find("", re)`:      "regular expression",
@@ -191,25 +187,10 @@ func TestLint_NamesWhatFailsOrDiffers(t *testing.T) {
 		`http.new():connect({})`:                                                    "opens no connection",
 		`ngx.say(1) ngx.exit(0)`:                                                    "",
 	})
-	got := testAPI().Lint(Source{Text: `return function(_, c) ngx.say(c.picked_server) end`, Phase: Log}, level.Newest, nil)
+	got := testAPI().Lint(Source{Text: `return function(_, c) ngx.say(c.picked_server) end`, Phase: Log}, nil)
 	if text := fmt.Sprint(got); !strings.Contains(text, "ngx.say fails in log") || !strings.Contains(text, "ctx.picked_server") {
 		t.Errorf("an inline function in log: %s", text)
 	}
-}
-
-func TestLint_NamesThatNeedALevel(t *testing.T) {
-	wantWarning(t, level.MoreLuaAPI.Level()-1, map[string]string{
-		"\nrequire('resty.jit-uuid')()":                                 "2: resty.jit-uuid needs level 7",
-		`require("resty.cookie"):new()`:                                 "resty.cookie needs level 7",
-		`require("resty.jwt"):sign("", {})`:                             "resty.jwt.sign needs level 7",
-		`assert(http.new()):connect({})`:                                "resty.http.connect needs level 7",
-		`http.new():request({})`:                                        "resty.http.request needs level 7",
-		`return ctx.curr_req_matched._path`:                             "ctx.curr_req_matched needs level 7",
-		`return ctx.matched_route.value.labels`:                         "ctx.matched_route.value.labels needs level 7",
-		`return ctx.jwt_auth_payload.sub`:                               "ctx.jwt_auth_payload needs level 7",
-		`ctx.jwt_auth_payload = {} return ctx.jwt_auth_payload`:         "",
-		`return http.new():request_uri(""), ctx.matched_route.value.id`: "",
-	})
 }
 
 // Each source is as large as one can be, and uses one thing in all its statements.
@@ -227,7 +208,7 @@ func TestLint_TakesLinearTime(t *testing.T) {
 			t.Fatal(err)
 		}
 		start := time.Now()
-		testAPI().Lint(source, level.Newest, nil)
+		testAPI().Lint(source, nil)
 		ScanParts(source)
 		if time.Since(start) > 5*time.Second {
 			t.Errorf("%s took %s", statement, time.Since(start))
@@ -237,7 +218,7 @@ func TestLint_TakesLinearTime(t *testing.T) {
 
 func TestLint_NamesValuesThatDifferFromAPISIX(t *testing.T) {
 	const appended = "X-Forwarded-For ends in the connection's address"
-	wantWarning(t, level.Newest, map[string]string{
+	wantWarning(t, map[string]string{
 		`return ngx.var.http_x_forwarded_for`:                             appended,
 		`return ngx.req.get_headers()["X-Forwarded-For"]`:                 appended,
 		`return core.request.header(ctx, "x-forwarded-for")`:              appended,
@@ -246,12 +227,5 @@ func TestLint_NamesValuesThatDifferFromAPISIX(t *testing.T) {
 		`ngx.req.set_body_data("{}")`:                                     "fails for a request without a body",
 		`if core.request.get_body() then ngx.req.set_body_data("{}") end`: "",
 		`return ngx.re.find(ctx.var.request_uri, "a$")`:                   "",
-	})
-	wantWarning(t, level.ExactLuaMatches.Level()-1, map[string]string{
-		`return ctx.var.request_uri`:            "has the escaped path",
-		`return ngx.var.request_uri`:            "",
-		`return ngx.re.find(conf.a, "a$")`:      "$ does not match before a final line break",
-		`return ngx.re.find(conf.a, "a$", "m")`: "",
-		`return ngx.re.find(conf.a, "[$]")`:     "",
 	})
 }

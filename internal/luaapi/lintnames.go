@@ -7,34 +7,10 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
 // This file has the warnings about names that code uses and may not have.
-
-// newerNames came with [level.MoreLuaAPI].
-var newerNames = []string{
-	"apisix.core.utils.resolve_var", "ctx.curr_req_matched", "ctx.jwt_auth_payload", "ctx.matched_route.value.labels",
-	"resty.cookie", "resty.http.connect", "resty.http.request", "resty.jit-uuid", "resty.jwt.sign",
-}
-
-// isTooNew warns if the group's level lacks a module or a member.
-func (l *linter) isTooNew(line int, path string) bool {
-	if l.level.Has(level.MoreLuaAPI) || !slices.Contains(newerNames, path) {
-		return false
-	}
-	l.warnUnless(path, line, fmt.Sprintf("%s needs %s; below it, data planes may respond with 500", path, level.MoreLuaAPI),
-		"upgrade the group's data planes, and raise its level")
-	return true
-}
-
-// warnBelow warns of a difference from APISIX that a feature ends.
-func (l *linter) warnBelow(feature level.Feature, line int, difference string) {
-	if !l.level.Has(feature) {
-		l.warn(line, fmt.Sprintf("below %s, %s", feature, difference), "raise the group's level")
-	}
-}
 
 // checkForwardedFor warns if a name that code reads is X-Forwarded-For, or its variable.
 func (l *linter) checkForwardedFor(line int, name string) {

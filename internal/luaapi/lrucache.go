@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -23,9 +22,9 @@ type cacheOptions struct {
 	refreshStale        bool
 }
 
-// cachesLast reports whether caches have their options, and keep data between requests.
+// cachesLast reports whether caches have their options, and keep data between requests. They do not while code is loaded.
 func (r *Request) cachesLast() bool {
-	return r.host != nil && r.current.plugin.level.Has(level.LuaCaches)
+	return r.host != nil
 }
 
 func newCache(r *Request, args values) values {

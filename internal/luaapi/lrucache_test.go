@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -21,17 +20,14 @@ type cacheUse struct {
 	scope                                   Scope
 	// after is the time since the request before.
 	after        time.Duration
-	inline, old  bool
+	inline       bool
 	access, want string
 }
 
 // serveCached compiles the code anew, as a data plane may. The handler is access, or else the use's own.
 func serveCached(t *testing.T, a *API, now time.Time, top, access string, u cacheUse) (string, *fakeHost) {
 	t.Helper()
-	c := Code{Name: cmp.Or(u.name, "p"), Level: level.Newest, Phases: []Phase{Access}, CodeVersion: "env " + u.env, Version: "env " + u.env + " conf " + u.conf}
-	if u.old {
-		c.Level = 0
-	}
+	c := Code{Name: cmp.Or(u.name, "p"), Phases: []Phase{Access}, CodeVersion: "env " + u.env, Version: "env " + u.env + " conf " + u.conf}
 	handler := "function(conf, ctx) " + cmp.Or(u.access, access) + " end"
 	if u.inline {
 		for range 2 {
@@ -68,7 +64,6 @@ func TestCaches_BetweenRequests(t *testing.T) {
 		uses        uses
 	}{
 		"routes and configurations share a plugin's cache": {plain, get, uses{{want: "1"}, {route: "r2", conf: "b", want: "1"}}},
-		"below the level":      {plain, get + get, uses{{old: true, want: "1 1"}, {old: true, want: "2 2"}}},
 		"scopes":               {plain, get, uses{{want: "1"}, {scope: Scope{Owner: "o"}, access: "make() " + get, want: "2"}, {scope: Scope{Namespace: "n"}, access: "make() make() " + get, want: "3"}}},
 		"a change of the code": {plain, get, uses{{want: "1"}, {env: "b", want: "2"}, {name: "q", want: "3"}}},
 		"versions":             {plain, `show(cache("k", ngx.var.args, make))`, uses{{want: "1"}, {query: "a", want: "2"}, {query: "a", want: "2"}, {want: "3"}}},
@@ -165,7 +160,7 @@ func TestCaches_StayWithinTheStore(t *testing.T) {
 func TestCaches_ServeConcurrentRequestsAtAFixedCost(t *testing.T) {
 	steps := func(size int) int {
 		a := New()
-		p, err := a.Prepare(Code{Level: level.Newest, Phases: []Phase{Access}, Functions: []*lua.Chunk{compile(t, "f", fmt.Sprintf(`local cache = require("apisix.core").lrucache.new()
+		p, err := a.Prepare(Code{Phases: []Phase{Access}, Functions: []*lua.Chunk{compile(t, "f", fmt.Sprintf(`local cache = require("apisix.core").lrucache.new()
 			local function list() local t = {seen = {}} for i = 1, %d do t[i] = {i} end return t end
 			return function() local t = cache("k", 1, list) table.insert(t.seen, t[1][1]) assert(#t.seen == 1) end`, size))}})
 		if err != nil {

@@ -30,7 +30,7 @@ func TestMembers(t *testing.T) {
 		{`local q = core.request q.get_uri_args(ctx).q = nil q.get_uri_args(ctx).flag = nil q.get_uri_args().a = 1 q.set_uri_args(ctx, q.get_uri_args(ctx))
 			show(ctx.var.args, q.get_uri_args(ctx))`, `"a=1" {a="1"}`},
 		{`show(fails(core.log.debug, {}), fails(core.log.notice, {}), fails(core.log.warn, {}))`, `false false true`},
-		{`ctx.var.upstream_uri = "/x y?b=1" show(ctx.var.request_uri, ctx.var.upstream_uri, ngx.var.upstream_uri)`, `"/x%20y?b=1" "/x y?b=1" "/x y?b=1"`},
+		{`ctx.var.upstream_uri = "/x y?b=1" show(ctx.var.request_uri, ctx.var.upstream_uri, ngx.var.upstream_uri)`, `"/x y?b=1" "/x y?b=1" "/x y?b=1"`},
 		{`show(core.request.get_body()) show(core.request.get_body(2))`, "\"a=1\"\nnil \"request size 3 is greater than the maximum size 2 allowed\""},
 		{`local v, err = core.request.get_json_request_body_table() show(v, err.message:sub(1, 33)) ngx.req.set_body_data('{"a":1}') show(core.request.get_json_request_body_table())`,
 			"nil \"could not parse JSON request body\"\n{a=1}"},
@@ -41,7 +41,7 @@ func TestMembers(t *testing.T) {
 		{`ctx.token = "secret" core.response.set_header(ctx, "A", "text/plain") core.response.set_header("B", 1, "a/b") show(ngx.header.token, ngx.header.a, ngx.header.b)`, `nil nil "1"`},
 		{`ngx.header.etag = "x" core.response.clear_header_as_body_modified() show(ngx.header.etag)`, `nil`},
 		{`ctx.mine = 1 show(ctx.mine, ctx.other, ngx.ctx.api_ctx == ctx, ctx.route_id, ctx.service_id, ctx.matched_route.value.name, ctx.matched_route.value.service_id, ctx.conf_id)`,
-			`1 nil true "r1" nil "orders" nil "r1"`},
+			`1 nil true "r1" nil "orders" nil "r1&ann"`},
 		{`show(ctx.consumer_name, ctx.consumer.username, ctx.consumer.custom_id, ctx.var.consumer_name)`, `"ann" "ann" nil "ann"`},
 		{`ctx.external_user = {id = 1} ctx.var.own = 1 ctx.var.unset = nil ctx.var.http_x_a = nil show(ctx.external_user, ctx.var.own, ctx.var.unset, ctx.var.http_x_b)`, `{id=1} 1 nil "3"`},
 		{`local n = 0 local function count(c) n = n + 1 return c.route_id .. n end core.ctx.register_var("a", count) core.ctx.register_var("b", count, {no_cacheable = true})

@@ -11,8 +11,6 @@ import (
 
 	diff "github.com/google/go-cmp/cmp"
 	"github.com/rogpeppe/go-internal/txtar"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 // nginxAnswers is written by `go test -tags lua ./internal/luaapi -run Nginx -rewrite`.
@@ -231,7 +229,6 @@ func (c nginxCase) serve(t *testing.T) *Response {
 	r := testAPI().Begin(h, Scope{}, response)
 	run := func(phase Phase) bool {
 		p := inline(t, phase, functionSource(c.code()[phase]))
-		p.level = level.Newest
 		responded, err := r.Run(p, phase)
 		if err != nil {
 			t.Fatal(err)

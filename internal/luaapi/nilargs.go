@@ -1,14 +1,10 @@
 package luaapi
 
-import (
-	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/internal/lua"
-)
+import "github.com/musterhq/muster/internal/lua"
 
 // refuseNil raises an error for an argument that is given and nil, as nginx does where it counts the arguments.
-// Below the level such code works, and must keep working when its data plane is upgraded.
 func (r *Request) refuseNil(args values, i int) {
-	if i < len(args) && args[i] == nil && r.current.plugin.level.Has(level.NilArguments) {
+	if i < len(args) && args[i] == nil {
 		r.s.ArgError(i, "value expected, got nil")
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -27,8 +26,6 @@ type Module struct {
 // Code is one plugin with its configuration.
 type Code struct {
 	Name string
-	// Level is the group's level, or 0 below level 7.
-	Level level.Level
 	// Version changes with the code, its env and Config.
 	Version string
 	// CodeVersion changes with the code and its env, and is the same for each Config.
@@ -60,7 +57,6 @@ type Description struct {
 // Plugin is code that is ready to run. It is immutable.
 type Plugin struct {
 	name      string
-	level     level.Level
 	version   string
 	phases    []Phase
 	functions []*lua.Chunk
@@ -134,7 +130,7 @@ func withoutSecrets(modules map[string]Module) map[string]Module {
 }
 
 func (a *API) newPlugin(c Code, realEnv bool) *Plugin {
-	p := &Plugin{name: c.Name, level: c.Level, version: c.Version, phases: slices.Clone(c.Phases), functions: slices.Clone(c.Functions), modules: map[string]module{}}
+	p := &Plugin{name: c.Name, version: c.Version, phases: slices.Clone(c.Phases), functions: slices.Clone(c.Functions), modules: map[string]module{}}
 	p.route, p.assigns = prepareRoute(c.Route), c.Assigns
 	p.codeVersion = cmp.Or(c.CodeVersion, c.Version)
 	for name, m := range c.Modules {

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -27,8 +26,6 @@ type regexKey struct {
 	pattern, options string
 	// bytewise matches bytes as PCRE does without the option u, instead of characters.
 	bytewise bool
-	// finalNewline lets $ also match before a line break that ends the subject, as in PCRE.
-	finalNewline bool
 }
 
 type regex struct {
@@ -45,16 +42,14 @@ type regex struct {
 // String implements jsonschema.Regexp.
 func (re *regex) String() string { return re.pattern }
 
-func newRegexKey(pattern, options string, at level.Level) regexKey {
-	return regexKey{pattern, options, !strings.ContainsAny(options, "uU"), at.Has(level.ExactLuaMatches)}
+func newRegexKey(pattern, options string) regexKey {
+	return regexKey{pattern, options, !strings.ContainsAny(options, "uU")}
 }
 
 // parseCost is in steps. Unicode classes are large, and the parser folds the case of a range one character at a time.
 func (k regexKey) parseCost() int {
 	cost := 100 + 10*len(k.pattern) + 2000*(strings.Count(k.pattern, `\p`)+strings.Count(k.pattern, `\P`))
-	if k.finalNewline {
-		cost += 10 * len(finalNewlineEnd) * strings.Count(k.pattern, "$")
-	}
+	cost += 10 * len(finalNewlineEnd) * strings.Count(k.pattern, "$")
 	if strings.Contains(k.options, "i") || (strings.Contains(k.pattern, "(?") && strings.Contains(k.pattern, "i")) {
 		cost += 200_000 * strings.Count(k.pattern, `-\x{`)
 		for i, c := range k.pattern {
@@ -84,9 +79,7 @@ func compileRegex(k regexKey) (*regex, error) {
 			return nil, fmt.Errorf("the option %c is not supported", option)
 		}
 	}
-	if k.finalNewline {
-		pattern = withFinalNewline(pattern)
-	}
+	pattern = withFinalNewline(pattern)
 	if k.bytewise {
 		runes := make([]rune, len(pattern))
 		for i := range runes {
@@ -125,7 +118,7 @@ func regexSize(tree *syntax.Regexp) int {
 
 // regex aborts for a pattern that RE2 lacks, since nginx's `nil, err` reads as "no match".
 func (r *Request) regex(pattern, options string) *regex {
-	key := newRegexKey(pattern, options, r.current.plugin.level)
+	key := newRegexKey(pattern, options)
 	r.read(len(pattern) + len(options))
 	re, found := r.api.regexes.Get(key)
 	// The result of loading must not depend on the cache.

@@ -115,7 +115,7 @@ func (p routePath) match(path string) (parameters []string, ok bool) {
 // route aborts if the data plane has not been told the route.
 func (r *Request) route(field string) *preparedRoute {
 	if r.current.plugin.route == nil {
-		r.abort("%s is not available: it needs level 7, and only a route's own code that names it gets it", field)
+		r.abort("%s is not available: only a route's own code that names it gets it", field)
 	}
 	return r.current.plugin.route
 }

@@ -105,13 +105,3 @@ func ScanPath(source string) (line int) {
 	}
 	return 0
 }
-
-// UsesCache reports whether a source names core.lrucache. It takes linear time, and runs nothing.
-func UsesCache(source string) bool {
-	for token := range lua.Tokens(source) {
-		if token.Text == "lrucache" || token.Text == cacheLibrary {
-			return true
-		}
-	}
-	return false
-}

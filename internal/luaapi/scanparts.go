@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -93,7 +92,7 @@ func ScanParts(sources ...Source) (w Warning, found bool) {
 func judgeParts(sources []Source) (w Warning, source int) {
 	const holdHint = "get the whole body from core.response.hold_body_chunk"
 	split := Warning{
-		Message: fmt.Sprintf("body_filter rewrites ngx.arg[1] without hold_body_chunk; from %s it gets a body in parts, and misses text that is split between two", level.BodyFilterParts),
+		Message: "body_filter rewrites ngx.arg[1] without hold_body_chunk; it gets a body in parts, and misses text that is split between two",
 		Hint:    holdHint,
 	}
 	var all partUses
@@ -120,29 +119,13 @@ func judgeParts(sources []Source) (w Warning, source int) {
 		return w, source
 	case all.holds:
 	case all.readsLast:
-		w.Message = fmt.Sprintf("body_filter replaces only some parts; from %s the last part is empty, and the others have been sent by then", level.BodyFilterParts)
+		w.Message = "body_filter replaces only some parts; the last part is empty, and the others have been sent by then"
 		w.Hint = "to replace the body, assign ngx.arg[1] and set ngx.arg[2] = true in the first call, or " + holdHint
 		return w, source
 	case all.writes > 0 && !all.ends && !all.readsLast:
-		w.Message = fmt.Sprintf("body_filter assigns ngx.arg[1] without ending the body; from %s it is called at least twice, and sends the text each time", level.BodyFilterParts)
+		w.Message = "body_filter assigns ngx.arg[1] without ending the body; it is called at least twice, and sends the text each time"
 		w.Hint = "also set ngx.arg[2] = true"
 		return w, source
 	}
 	return Warning{}, -1
-}
-
-// WholeBodyWarning is for a source with a body_filter in a group without [level.BodyFilterParts].
-func WholeBodyWarning(source string) Warning {
-	w := Warning{
-		Line: 1, Hint: "raise the group's level",
-		Message: fmt.Sprintf("below %s, body_filter is called once, with the whole body and ngx.arg[2] true, and streams other than server-sent events are held "+
-			"until they end; nginx passes parts as they arrive, and then an empty last one", level.BodyFilterParts),
-	}
-	for token := range lua.Tokens(source) {
-		if token.Text == string(BodyFilter) {
-			w.Line = token.Line
-			break
-		}
-	}
-	return w
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 )
 
@@ -68,7 +67,7 @@ func (r *Request) ctxField(key lua.Value) lua.Value {
 	case "headers":
 		return r.requestHeaders(false)
 	case claimsField:
-		return r.tokenClaims()
+		return nil // see storeClaims
 	case "conf_type", "conf_id":
 		return r.confName(name == "conf_type")
 	case "conf_version":
@@ -255,7 +254,7 @@ func (r *Request) ctxVariable(key lua.Value) (v lua.Value) {
 	switch assigns := r.current.plugin.assigns; {
 	case name == "uri":
 		return r.hostVariable(ClientPath)
-	case name == "request_uri" && r.current.plugin.level.Has(level.ExactLuaMatches):
+	case name == "request_uri":
 		return r.decodedTarget()
 	case name == "request_method":
 		return r.hostVariable(ClientMethod)

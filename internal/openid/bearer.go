@@ -1,7 +1,7 @@
 package openid
 
 const (
-	// BearerExpression gives a replacement for the header Authorization, or nothing, from feature level 4.
+	// BearerExpression gives a replacement for the header Authorization, or nothing.
 	// Envoy looks for "Bearer " anywhere in the header and in one spelling, but the scheme is the first word
 	// and is case-insensitive (RFC 9110, section 11.1). Without it, a token that was not verified could reach
 	// the upstream in front of a valid one. The embedded gateway recognizes it by its text.

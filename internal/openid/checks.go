@@ -1,6 +1,6 @@
 package openid
 
-// Checks of a verified token that Envoy's jwt_authn lacks, from feature level 5. An expression writes its verdict
+// Checks of a verified token that Envoy's jwt_authn lacks. An expression writes its verdict
 // into a private header, which a policy demands. The embedded gateway recognizes the expressions by their text.
 const (
 	// TokenHeader and TokenClaims are the keys under which jwt_authn notes the parts of a token.

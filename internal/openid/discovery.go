@@ -80,7 +80,7 @@ func Derived(r *musterv1.Resource) []string {
 const SecretURL = "http+"
 
 // DocumentURL returns the URL of the discovery document that would complete an object, or "". The state
-// machine indexes objects by it, so its results must not change, except for documents that only a new level can have.
+// machine indexes objects by it, so its results must not change.
 func DocumentURL(r *musterv1.Resource) string {
 	config := Config(r)
 	switch at := config["discovery"].GetStringValue(); {

@@ -6,7 +6,7 @@ const CookiesHeader = "x-muster-login-cookies"
 // MaxFlows is how many unfinished logins a browser keeps cookies for. The expressions repeat it.
 const MaxFlows = 8
 
-// CEL expressions of logins, from feature level 4. The embedded gateway recognizes them by their text.
+// CEL expressions of logins. The embedded gateway recognizes them by their text.
 const (
 	// crowded holds for a redirect to the provider when the browser already has MaxFlows unfinished logins.
 	crowded = `response.code_details == 'oauth.missing_credentials' && 'cookie' in request.headers && ` +
@@ -46,12 +46,11 @@ const (
 	// StaleCallback is the response code detail of Envoy's refusal. Unlike others it has spaces; only logs replace them.
 	StaleCallback = "CSRF token validation failed"
 	// StalePage is the body for a browser without a session. A redirect would loop if the browser refuses cookies, as over plain HTTP.
-	// Listeners hold the text, so changing it drains connections: level.ExplainedLogins has ExplainedStalePage instead.
-	StalePage          = `This login has expired, or was already used. <a href="/">Start again</a>`
-	ExplainedStalePage = `This login has expired, or was already used. Logins also need HTTPS and cookies. <a href="/">Start again</a>`
-	StalePageType      = "text/html; charset=utf-8"
+	// Listeners hold the text, so changing it drains connections.
+	StalePage     = `This login has expired, or was already used. Logins also need HTTPS and cookies. <a href="/">Start again</a>`
+	StalePageType = "text/html; charset=utf-8"
 
-	// StaleExpression holds for that refusal, from feature level 6, and StaleWithSessionExpression if the browser also has a session
+	// StaleExpression holds for that refusal, and StaleWithSessionExpression if the browser also has a session
 	// or can refresh one.
 	StaleExpression            = `response.code_details == '` + StaleCallback + `'`
 	StaleWithSessionExpression = StaleExpression + ` && (` + hasCookie + `session=')) || ` + hasCookie + `refresh=')))`

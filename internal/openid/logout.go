@@ -1,6 +1,6 @@
 package openid
 
-// CEL expressions for logouts, from feature level 7. The embedded gateway recognizes them by their text.
+// CEL expressions for logouts. The embedded gateway recognizes them by their text.
 const (
 	// PageParameter begins the last parameter of the URL to which a data plane redirects a logout.
 	PageParameter = "&post_logout_redirect_uri="

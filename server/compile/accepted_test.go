@@ -65,7 +65,7 @@ func TestFull_RefusesExpressionsThatEnvoyRejects(t *testing.T) {
 			`consumers: [{username: x, ` + restriction + `}]`,
 			`{consumer_groups: [{id: g, ` + restriction + `}], consumers: [{username: x, group_id: g}]}`,
 		} {
-			view, _ := storeOfLevel(t, 4).commitYAML(strings.Replace(file, "REGEX", regex, 1))
+			view, _ := newStore(t).commitYAML(strings.Replace(file, "REGEX", regex, 1))
 			_, _, problems := compile.Full(view)
 			if slices.ContainsFunc(problems, func(p resource.Problem) bool { return strings.Contains(p.Message, "would reject") }) != rejected {
 				t.Errorf("%.40s in %.20s: problems %.200v, want rejected %t", regex, file, problems, rejected)

@@ -25,7 +25,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -61,7 +60,7 @@ const nodeDuration = "%COMMON_DURATION(US_TX_BEG:US_RX_BEG:ms)%"
 
 // accessLogs are what the connection managers log to.
 func (t *txn) accessLogs(settings *musterv1.Settings) []*accesslogv3.AccessLog {
-	logs := append(append(metricLoggers(t.plugins.DisabledLabels(t.pluginMetadata(plugin.Prometheus))), agentLogger(t.view.Level())), t.fileLoggers()...)
+	logs := append(append(metricLoggers(t.plugins.DisabledLabels(t.pluginMetadata(plugin.Prometheus))), agentLogger()), t.fileLoggers()...)
 	if log := settings.GetAccessLog(); log != nil && log.Enabled != nil && !log.GetEnabled() {
 		return logs
 	}
@@ -73,11 +72,7 @@ func (t *txn) accessLogs(settings *musterv1.Settings) []*accesslogv3.AccessLog {
 
 // agentLogger sends the agent the requests that have loggers for a store. It stands in every
 // listener: adding it later would drain their connections.
-func agentLogger(l level.Level) *accesslogv3.AccessLog {
-	name := agentLoggerName
-	if l.Has(level.TrafficResponders) {
-		name = agentLoggerWithResponders
-	}
+func agentLogger() *accesslogv3.AccessLog {
 	service := &tracingv3.CustomTag_Metadata{
 		Kind: &metadatav3.MetadataKind{Kind: &metadatav3.MetadataKind_Route_{Route: &metadatav3.MetadataKind_Route{}}},
 		MetadataKey: &metadatav3.MetadataKey{
@@ -85,7 +80,7 @@ func agentLogger(l level.Level) *accesslogv3.AccessLog {
 		},
 	}
 	return &accesslogv3.AccessLog{
-		Name:   name,
+		Name:   agentLoggerName,
 		Filter: noted(wire.LogMetadata, wire.NotedLoggers, &matcherv3.ValueMatcher{MatchPattern: &matcherv3.ValueMatcher_PresentMatch{PresentMatch: true}}),
 		ConfigType: &accesslogv3.AccessLog_TypedConfig{TypedConfig: packed(&grpclogv3.HttpGrpcAccessLogConfig{
 			CommonConfig: &grpclogv3.CommonGrpcAccessLogConfig{

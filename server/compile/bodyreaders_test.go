@@ -18,33 +18,30 @@ func TestBodyReaders_FollowTheirLimits(t *testing.T) {
 	const ownField, signedField = "route/r plugins.request-validation.max_req_body_size", "route/r plugins.hmac-auth.validate_request_body"
 	control := func(n int) string { return fmt.Sprintf(`, client-control: {max_body_size: %d}`, n) }
 	for _, c := range []struct {
-		level         uint32
 		plugins, rule string
 		want          uint64
 		warnings      []string
 	}{
-		{7, validation + `}`, "", wire.MaxBody, nil},
-		{7, validation + `}` + control(0), "", wire.MaxBody, nil},
-		{7, validation + `}` + control(100), "", wire.MaxBody, nil},
-		{7, validation + `}` + control(3e6), "", 3e6, nil},
-		{7, validation + `}` + control(3e6), control(2e6), 2e6, nil},
-		{7, validation + `}` + control(0), control(2e6), 2e6, nil},
-		{7, validation + `}` + control(4e9), "", wire.MaxLargeBody, nil},
-		{7, validation + `}, client-control: {max_body_size: 3000000, _meta: {disable: true}}`, "", wire.MaxBody, nil},
-		{7, validation + `, max_req_body_size: 2000000}` + control(3e6), "", 2e6, nil},
-		{7, validation + `, max_req_body_size: 4000000}` + control(3e6), "", 3e6, nil},
-		{7, validation + `, max_req_body_size: 100}` + control(3e6), "", wire.MaxBody, nil},
-		{7, validation + `, max_req_body_size: 1e12}`, "", wire.MaxLargeBody, []string{ownField}},
-		{7, validation + `, max_req_body_size: 100}, degraphql: {query: q, max_req_body_size: 2000000}`, "", 2e6, nil},
-		{7, `request-validation: {header_schema: {}, max_req_body_size: 2000000}` + control(3e6), "", 0, nil},
-		{7, signed + `}`, "", wire.MaxBody, []string{signedField}},
-		{7, signed + `}` + control(100), "", wire.MaxBody, nil},
-		{7, signed + `}` + control(3e6), "", 3e6, nil},
-		{6, signed + `}` + control(3e6), "", wire.MaxBody, []string{signedField}},
-		{6, validation + `, max_req_body_size: 2000000}`, "", wire.MaxBody, []string{ownField}},
+		{validation + `}`, "", wire.MaxBody, nil},
+		{validation + `}` + control(0), "", wire.MaxBody, nil},
+		{validation + `}` + control(100), "", wire.MaxBody, nil},
+		{validation + `}` + control(3e6), "", 3e6, nil},
+		{validation + `}` + control(3e6), control(2e6), 2e6, nil},
+		{validation + `}` + control(0), control(2e6), 2e6, nil},
+		{validation + `}` + control(4e9), "", wire.MaxLargeBody, nil},
+		{validation + `}, client-control: {max_body_size: 3000000, _meta: {disable: true}}`, "", wire.MaxBody, nil},
+		{validation + `, max_req_body_size: 2000000}` + control(3e6), "", 2e6, nil},
+		{validation + `, max_req_body_size: 4000000}` + control(3e6), "", 3e6, nil},
+		{validation + `, max_req_body_size: 100}` + control(3e6), "", wire.MaxBody, nil},
+		{validation + `, max_req_body_size: 1e12}`, "", wire.MaxLargeBody, []string{ownField}},
+		{validation + `, max_req_body_size: 100}, degraphql: {query: q, max_req_body_size: 2000000}`, "", 2e6, nil},
+		{`request-validation: {header_schema: {}, max_req_body_size: 2000000}` + control(3e6), "", 0, nil},
+		{signed + `}`, "", wire.MaxBody, []string{signedField}},
+		{signed + `}` + control(100), "", wire.MaxBody, nil},
+		{signed + `}` + control(3e6), "", 3e6, nil},
 	} {
 		config := `routes: [{id: r, uri: /a, upstream: {nodes: {"10.0.0.1:80": 1}}, plugins: {` + c.plugins + `}}], global_rules: [{id: g, plugins: {prometheus: {}` + c.rule + `}}]`
-		view, _ := storeOfLevel(t, c.level).commit(stored(t, "{"+config+"}"))
+		view, _ := newStore(t).commit(stored(t, "{"+config+"}"))
 		compiled, delta, problems := compile.Full(view)
 		if got := places(compiled.Warnings()); len(problems) > 0 || !slices.Equal(got, c.warnings) {
 			t.Errorf("%+v: warnings %q and problems %v", c, got, problems)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/internal/claim"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -30,7 +29,7 @@ type claimant struct {
 }
 
 func newClaimant(t *testing.T) *claimant {
-	s := storeOfLevel(t, uint32(level.Newest))
+	s := newStore(t)
 	compiled, _, _ := compile.Full(s.group().View())
 	return &claimant{store: s, compiled: compiled}
 }

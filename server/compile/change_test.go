@@ -61,16 +61,16 @@ func TestNext_SendsOnlyWhatChanged(t *testing.T) {
 		{"a route's timeout", []*musterv1.Resource{one.route(7, 9)}, nil, []string{"+VirtualHost muster/api.example.com|svc7"}, 300},
 		{"a node", []*musterv1.Resource{one.service(7, 9)}, nil, []string{"+ClusterLoadAssignment service/s7"}, 60},
 		{"an upstream's retries", []*musterv1.Resource{retries}, nil, []string{"+VirtualHost muster/api.example.com|svc7"}, 400},
-		{"a limit", []*musterv1.Resource{route}, nil, []string{"+TypedExtensionConfig limit-count", "+VirtualHost muster/api.example.com|svc7"}, 750},
-		{"the limit away", []*musterv1.Resource{one.route(7, 0)}, nil, []string{"+TypedExtensionConfig limit-count", "+VirtualHost muster/api.example.com|svc7"}, 500},
+		{"a limit", []*musterv1.Resource{route}, nil, []string{"+TypedExtensionConfig limits/01", "+VirtualHost muster/api.example.com|svc7"}, 800},
+		{"the limit away", []*musterv1.Resource{one.route(7, 0)}, nil, []string{"+TypedExtensionConfig limits/01", "+VirtualHost muster/api.example.com|svc7"}, 500},
 		{"a consumer", []*musterv1.Resource{consumer(t, "bob")}, nil, []string{"+TypedExtensionConfig key-auth", "+TypedExtensionConfig global.key-auth", "+TypedExtensionConfig few-keys"}, 3800},
 		{"a rotated certificate", []*musterv1.Resource{certificate("one", "c2")}, nil, []string{"+Secret ssl/one"}, 60},
-		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 28000}, // the chain of filters grows with each plugin
-		{"a global rule", []*musterv1.Resource{rule(t, "ip-restriction", map[string]any{"blacklist": []any{"192.0.2.1"}})}, nil, []string{"+RouteConfiguration muster"}, 2000},
-		{"a global rule that asks for keys", []*musterv1.Resource{rule(t, "key-auth", nil)}, nil, []string{"+RouteConfiguration muster"}, 2200},
+		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 29000}, // the chain of filters grows with each plugin
+		{"a global rule", []*musterv1.Resource{rule(t, "ip-restriction", map[string]any{"blacklist": []any{"192.0.2.1"}})}, nil, []string{"+RouteConfiguration muster"}, 2500},
+		{"a global rule that asks for keys", []*musterv1.Resource{rule(t, "key-auth", nil)}, nil, []string{"+RouteConfiguration muster"}, 3300},
 		{"the first logger", []*musterv1.Resource{rule(t, "http-logger", map[string]any{"uri": "http://a"})}, nil, []string{
 			"+Secret secret/extension/http-logger/global_rule/http-logger", "+TypedExtensionConfig muster.logs", "+RouteConfiguration muster",
-		}, 5000},
+		}, 5800},
 		{"a logger's store and format", []*musterv1.Resource{rule(t, "http-logger", map[string]any{"uri": "http://b", "log_format": map[string]any{"a": "$http_a"}})}, nil, []string{
 			"+Secret secret/extension/http-logger/global_rule/http-logger",
 		}, 500},
@@ -161,9 +161,9 @@ func TestNext_FewAndManyKeys(t *testing.T) {
 		}{
 			{"the first key", []*musterv1.Resource{consumer(t, "alice")}, nil, 0, "", append(filters, "+muster")},
 			{"a changed one", []*musterv1.Resource{keyed(t, "alice", "another")}, nil, 0, "", filters},
-			{"many", many, nil, allShards, "+key-auth/00", filters},
+			{"many", many, nil, allShards, "+key-auth/00", append(filters, "+key-hash", "+http")},
 			{"one of many changed", []*musterv1.Resource{consumer(t, "alice")}, nil, 2, "+" + min(plugin.KeyShard("another"), plugin.KeyShard("key-of-alice")), []string{"+few-keys"}},
-			{"few again", nil, ids, allShards, "-key-auth/00", filters},
+			{"few again", nil, ids, allShards, "-key-auth/00", append(filters, "-key-hash", "+http")},
 			{"the last key", nil, []resource.Key{alice}, 0, "", append(filters, "+muster")},
 		} {
 			shards, others := change(step.put, step.remove...)
@@ -177,7 +177,6 @@ func TestNext_FewAndManyKeys(t *testing.T) {
 // A publisher may skip the revision with many keys, and another server may start after it.
 func TestNext_KeyShardsEqualsFull(t *testing.T) {
 	st := newStore(t)
-	st.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 4}}})
 	view, _ := st.commit([]*musterv1.Resource{consumer(t, "alice")})
 	few, _, _ := compile.Full(view)
 	revision := st.group().Revision()

@@ -13,19 +13,17 @@ import (
 func TestStoreInCtx_NamesTheOwnerOfJWTAuth(t *testing.T) {
 	const shop, code = `labels: {muster/owner: shop}, `, `serverless-post-function: {functions: ['return function(_, ctx) return 200, ctx.jwt_auth_payload end']}`
 	for _, c := range []struct {
-		level                 uint32
 		store, service, route string
 		prefix                string
 		warnings              []string
 	}{
-		{7, "true", "", "", ":", nil},
-		{7, "true", shop, shop, "shop:", nil},
-		{7, "true", shop, "", "shop:", []string{"route/r plugins.serverless-post-function"}},
-		{7, "false", "", "", "", nil},
-		{7, `"true"`, "", "", "", nil},
-		{6, "true", "", "", "", nil},
+		{"true", "", "", ":", nil},
+		{"true", shop, shop, "shop:", nil},
+		{"true", shop, "", "shop:", []string{"route/r plugins.serverless-post-function"}},
+		{"false", "", "", "", nil},
+		{`"true"`, "", "", "", nil},
 	} {
-		view, _ := storeOfLevel(t, c.level).commit(stored(t, `{
+		view, _ := newStore(t).commit(stored(t, `{
 			services: [{id: s, name: s, `+c.service+`upstream: {nodes: {"10.0.0.1:80": 1}}, plugins: {jwt-auth: {store_in_ctx: `+c.store+`}}}],
 			routes: [{id: r, service_id: s, uri: /a, `+c.route+`plugins: {`+code+`}}]}`))
 		compiled, delta, problems := compile.Full(view)

@@ -7,7 +7,6 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -25,7 +24,7 @@ const (
 // earlyMutations remove what a client may not say about itself and write what the gateway
 // knows, before the request is routed. proxies are those that the connection comes from, nil for
 // clients. Every request pays for each mutation, and most for those with CEL.
-func earlyMutations(at level.Level, proxies *musterv1.TrustedProxies) []*mutationrulesv3.HeaderMutation {
+func earlyMutations(proxies *musterv1.TrustedProxies) []*mutationrulesv3.HeaderMutation {
 	all := []*mutationrulesv3.HeaderMutation{removeForged(proxies != nil), removeHeader("forwarded")}
 	if proxies == nil {
 		all = append(all, setHeader(forwardedProto, wire.SchemeFormat)) // Envoy writes it where it is still missing
@@ -36,24 +35,23 @@ func earlyMutations(at level.Level, proxies *musterv1.TrustedProxies) []*mutatio
 		// proxy.
 		all = append(all, setHeader(scratchHeader, peer), appendHeader(forwardedFor, "%REQ("+header+"?"+scratchHeader+")%"), removeHeader(scratchHeader))
 	}
-	if proxies != nil && at.Has(level.AddressesWithPorts) { // older gateways do not know the expression
+	if proxies != nil {
 		all = append(all, setHeader(forwardedFor, plugin.WithoutClientPort(max(uint32(proxies.GetHops()), 1)-1)))
 	}
 	local := addHeader(forwardedPort, "%DOWNSTREAM_LOCAL_PORT%")
-	if proxies == nil && at.Has(level.FastExpressions) {
+	if proxies == nil {
 		// A direct client usually names the local port, which needs no regex. The route key holds it until it is written below.
 		all = append(all, setHeader(wire.RouteKeyHeader, ":%DOWNSTREAM_LOCAL_PORT%"), local, setHeader(forwardedPort, "%CEL("+wire.OtherPortExpression+")%"))
 	} else {
 		all = append(all, addHeader(forwardedPort, "%CEL("+wire.PortExpression+")%"), local)
 	}
-	host, path := targetExpressionsAt(at)
 	all = append(all,
-		setHeader(wire.HostHeader, "%CEL("+host+")%"),
-		setHeader(wire.PathHeader, "%CEL("+path+")%"),
+		setHeader(wire.HostHeader, "%CEL("+wire.BytewiseHostExpression+")%"),
+		setHeader(wire.PathHeader, "%CEL("+wire.StrictPathExpression+")%"),
 		setHeader(wire.RouteKeyHeader, "%REQ("+wire.HostHeader+")%%REQ("+wire.PathHeader+")%"),
 		addHeader(forwardedHost, "%REQ(:AUTHORITY)%"),
 	)
-	if appendsPeer(at, proxies) {
+	if appendsPeer(proxies) {
 		all = append(all, appendHeader(forwardedFor, peer))
 	}
 	return append(all, addHeader(wire.ChunkedHeader, "%REQ(transfer-encoding)%"))
@@ -67,10 +65,10 @@ func ownHeaderOf(proxies *musterv1.TrustedProxies) string {
 	return ""
 }
 
-// appendsPeer reports whether X-Forwarded-For gets the connection's address. With [level.ArrivedHeaders] it gets
+// appendsPeer reports whether X-Forwarded-For gets the connection's address. The header gets
 // exactly one entry, which its variable and real-ip pass over.
-func appendsPeer(at level.Level, proxies *musterv1.TrustedProxies) bool {
-	return ownHeaderOf(proxies) == "" || !at.Has(level.ArrivedHeaders)
+func appendsPeer(proxies *musterv1.TrustedProxies) bool {
+	return ownHeaderOf(proxies) == ""
 }
 
 // scratchHeader holds a value between two mutations.

@@ -11,10 +11,11 @@ import (
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -33,7 +34,7 @@ const clientCertificatesType = "type.googleapis.com/envoy.extensions.filters.htt
 // clientCertificates configures the filter of that name. A request may name another host than
 // the handshake did. If the request's host demands client certificates, the handshake must
 // have been with the same certificate object.
-func clientCertificates(at level.Level, owners map[string]resource.Key, demanding map[string][]string, m *meter) Resource {
+func clientCertificates(owners map[string]resource.Key, demanding map[string][]string, m *meter) Resource {
 	var demands []demand
 	var origins []resource.Key
 	for _, id := range slices.Sorted(maps.Keys(demanding)) {
@@ -53,7 +54,7 @@ func clientCertificates(at level.Level, owners map[string]resource.Key, demandin
 	}
 	config := &rbacv3.RBAC{}
 	if len(demands) > 0 {
-		config.Rules = &rbacconfigv3.RBAC{Action: rbacconfigv3.RBAC_DENY, Policies: demandPolicies(at, demands)}
+		config.Rules = &rbacconfigv3.RBAC{Action: rbacconfigv3.RBAC_DENY, Policies: demandPolicies(demands)}
 	}
 	return Resource{
 		Key:     Key{wire.ExtensionConfigType, ClientCertificates},
@@ -77,9 +78,9 @@ func (d demand) otherConnections() *rbacconfigv3.Principal {
 
 // demandPolicies returns the policies that refuse the hosts of each demand on other connections. Every request is compared with
 // the permissions of all policies. So many demands share a policy, whose principals are evaluated only for its hosts.
-func demandPolicies(at level.Level, demands []demand) map[string]*rbacconfigv3.Policy {
+func demandPolicies(demands []demand) map[string]*rbacconfigv3.Policy {
 	policies := map[string]*rbacconfigv3.Policy{}
-	if !at.Has(level.SharedManagers) || len(demands) <= namesPerRegex { // older gateways reject headers in principals
+	if len(demands) <= namesPerRegex {
 		for _, d := range demands {
 			policies[sslSecret(d.id)] = &rbacconfigv3.Policy{Permissions: d.hosts, Principals: []*rbacconfigv3.Principal{d.otherConnections()}}
 		}
@@ -160,4 +161,30 @@ func notInState(key string, value *matcherv3.StringMatcher) *rbacconfigv3.Princi
 			Key: key, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: value},
 		}},
 	}}}
+}
+
+// ClientCertificatesForEnvoy returns the extension config ClientCertificates for Envoys, and whether
+// it differs from body.
+//
+// Filter chains of release 0.1 have the name of their ssl even if they demand no certificate.
+// While Envoy drains them, the name does not prove that the client presented one, so the rules must
+// check that too. Embedded gateways have no such chains.
+func ClientCertificatesForEnvoy(body []byte) ([]byte, bool) {
+	extension, config := &corev3.TypedExtensionConfig{}, &rbacv3.RBAC{}
+	if proto.Unmarshal(body, extension) != nil || extension.GetTypedConfig().UnmarshalTo(config) != nil ||
+		len(config.GetRules().GetPolicies()) == 0 {
+		return body, false
+	}
+	notEmpty := &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: ".+"}}}
+	trusted := &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_OrIds{OrIds: &rbacconfigv3.Principal_Set{Ids: []*rbacconfigv3.Principal{
+		{Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{
+			Key: plugin.PortKey, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: notEmpty},
+		}}},
+		{Identifier: &rbacconfigv3.Principal_Authenticated_{Authenticated: &rbacconfigv3.Principal_Authenticated{PrincipalName: notEmpty}}},
+	}}}}
+	for _, policy := range config.Rules.Policies {
+		policy.Principals = append(policy.Principals, &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_NotId{NotId: trusted}})
+	}
+	extension.TypedConfig = packed(config)
+	return marshal(extension), true
 }

@@ -10,7 +10,6 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 
 	"github.com/musterhq/muster/internal/closed"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -42,7 +41,7 @@ func (c *routeCompiler) closedWhere(conditions *conditions) []*placement {
 	}
 	var placements []*placement
 	for _, uri := range c.route.GetUris() {
-		p, priority := coveringPattern(c.view.Level(), c.service, c.route, uri)
+		p, priority := coveringPattern(c.service, c.route, uri)
 		c.expected = 0
 		routes := c.unclearRoutes(p)
 		for _, one := range conditions.each() {
@@ -67,27 +66,27 @@ func (c *routeCompiler) closedWhere(conditions *conditions) []*placement {
 }
 
 // priorityOf returns the priority by which a route is ordered. Clients put a closed route first by giving it the
-// highest priority that all levels have, so it must also precede the wider ones.
-func priorityOf(l level.Level, r *musterv1.Route) int64 {
+// highest priority of 32 bits, so it must also precede the wider ones.
+func priorityOf(r *musterv1.Route) int64 {
 	priority := resource.RoutePriority(r)
 	if priority == math.MaxInt32 && closed.Is(r.GetPlugins()) {
-		return l.NearestPriority(math.MaxInt64)
+		return math.MaxInt64
 	}
 	return priority
 }
 
 // coveringPattern returns the pattern and priority of a URI. One in an unknown syntax becomes the
 // prefix before its first unusual segment, ahead of all other routes for that prefix.
-func coveringPattern(l level.Level, service *musterv1.Service, r *musterv1.Route, uri string) (pattern, int64) {
+func coveringPattern(service *musterv1.Service, r *musterv1.Route, uri string) (pattern, int64) {
 	prefix := &musterv1.Resource{Kind: &musterv1.Resource_Service{Service: &musterv1.Service{PathPrefix: service.GetPathPrefix()}}}
 	route := &musterv1.Resource{Kind: &musterv1.Resource_Route{Route: &musterv1.Route{Uris: []string{uri}}}}
 	switch {
 	case len(resource.Unreadable(prefix)) > 0:
-		return pattern{literal: plainStart(service.GetPathPrefix())}, l.NearestPriority(math.MaxInt64)
+		return pattern{literal: plainStart(service.GetPathPrefix())}, math.MaxInt64
 	case len(resource.Unreadable(route)) > 0:
-		return pattern{literal: trimmedPrefix(service) + plainStart(uri)}, l.NearestPriority(math.MaxInt64)
+		return pattern{literal: trimmedPrefix(service) + plainStart(uri)}, math.MaxInt64
 	}
-	return parsePattern(trimmedPrefix(service), uri), priorityOf(l, r)
+	return parsePattern(trimmedPrefix(service), uri), priorityOf(r)
 }
 
 // plainStart returns the leading segments of a path that no pattern syntax gives a meaning.

@@ -314,7 +314,7 @@ func TestStored_RegularExpressionsMatchAsBefore(t *testing.T) {
 		condition  string
 		match, not []string
 	}{
-		{`[arg_a, "~~", '^\pL+']`, []string{"ann"}, []string{"1"}},
+		{`[arg_a, "~~", '^\pL+']`, []string{"/p?a=ann"}, []string{"/p?a=1"}},
 		{`[http_a, "~~", '^[\p{Lu}\d]+$']`, []string{"AB1"}, []string{"ab"}},
 		{`[http_a, "~*", '^[^k]+$']`, []string{"abc"}, []string{"aKc"}},
 		{`[http_a, "~~", '\bcaf[eé]']`, []string{"a cafe"}, []string{"decafe"}},
@@ -341,10 +341,10 @@ func TestStored_RegularExpressionsMatchAsBefore(t *testing.T) {
 		var regex string
 		var inverted bool
 		switch {
-		case len(m.GetHeaders()) > 0:
-			regex, inverted = m.GetHeaders()[0].GetStringMatch().GetSafeRegex().GetRegex(), m.GetHeaders()[0].GetInvertMatch()
 		case len(m.GetCookies()) > 0:
 			regex = m.GetCookies()[0].GetStringMatch().GetSafeRegex().GetRegex()
+		case len(m.GetHeaders()) > 0:
+			regex, inverted = m.GetHeaders()[0].GetStringMatch().GetSafeRegex().GetRegex(), m.GetHeaders()[0].GetInvertMatch()
 		default:
 			regex = m.GetQueryParameters()[0].GetStringMatch().GetSafeRegex().GetRegex()
 		}

@@ -17,7 +17,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/assignment"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -53,7 +52,8 @@ type upstream struct {
 	name    string
 	connect time.Duration
 	tuning  plugin.Tuning
-	level   level.Level
+	// proxyless is set for gRPC clients, which send X-Forwarded-For without the entry that a gateway appends.
+	proxyless bool
 	// path stands before the problems' paths: `upstream`, `upstreams[1]`, nothing.
 	path     string
 	problems resource.Problems
@@ -103,8 +103,8 @@ func (s scheme) port() int32 {
 // clusterOf compiles an upstream into a cluster and, when all nodes are IP
 // addresses, its endpoints, or the secret with its query to a registry, and, with a client certificate of its own, a secret.
 // With problems of the kind that would mislead, nothing is returned.
-func clusterOf(at level.Level, name, path string, u *musterv1.Upstream, connect time.Duration, tuning plugin.Tuning) ([]Resource, resource.Problems) {
-	c := &upstream{Upstream: u, name: name, path: path, connect: connect, tuning: tuning, level: at}
+func clusterOf(name, path string, u *musterv1.Upstream, connect time.Duration, tuning plugin.Tuning) ([]Resource, resource.Problems) {
+	c := &upstream{Upstream: u, name: name, path: path, connect: connect, tuning: tuning}
 	if resources := c.compilePlain(); resources != nil {
 		return resources, nil
 	}
@@ -135,7 +135,7 @@ func (u *upstream) compile() []Resource {
 	}
 	options := u.options(sch)
 	u.balance(cluster, options)
-	options.RetryPolicy = retryPolicyAt(u.level, retryPolicy(u.Upstream))
+	options.RetryPolicy = retryPolicy(u.Upstream)
 	u.checks(cluster, options)
 	u.breaker(cluster, options)
 	secret := u.tls(cluster, options, sch)
@@ -165,9 +165,6 @@ func (u *upstream) compile() []Resource {
 
 // refuse reports settings that Envoy does not have.
 func (u *upstream) refuse() {
-	if followsRegistry(u.Upstream) && !u.level.Has(level.ServiceDiscovery) {
-		u.problem(resource.CodeUnsupported, "discovery_type", "needs "+level.ServiceDiscovery.String(), "raise the group's level, or list the nodes")
-	}
 	switch u.GetPassHost() {
 	case "", "pass", "node":
 	case "rewrite":

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -23,15 +22,13 @@ const (
 	seesResponses = "responses"
 	// readsNewPath marks those that read the path after proxy-rewrite.
 	readsNewPath = "new-path"
-	// getsCompressed marks those whose body_filter gets the output of gzip and brotli.
-	getsCompressed = "compressed"
 	// localLimit lists the consumers with a limit that follows all code.
 	localLimit = "local-limit"
 )
 
 // pluginsOfGroup returns a set as it compiles for a group.
 func pluginsOfGroup(s *plugin.Plugins, v state.View) *plugin.Plugins {
-	return s.AtLevel(v.Level()).InGroup(func(key resource.Key) *musterv1.Resource {
+	return s.InGroup(func(key resource.Key) *musterv1.Resource {
 		if e, found := v.Get(key); found {
 			return e.Served()
 		}
@@ -121,11 +118,8 @@ func (t *txn) codeEntries(c plugin.Configured) []plugin.Part {
 	if t.plugins.SeesResponses(c) {
 		effects = append(effects, seesResponses)
 	}
-	if t.plugins.MissesNewPath(c) != "" {
+	if t.plugins.MissesNewPath(c) {
 		effects = append(effects, readsNewPath)
-	}
-	if t.plugins.GetsCompressedBodies(c) {
-		effects = append(effects, getsCompressed)
 	}
 	entries := []plugin.Part{entry(codeOfRules, effects...)}
 	if t.plugins.RunsEarly(c) && t.plugins.Row(c).Phase == catalog.Access {
@@ -137,7 +131,7 @@ func (t *txn) codeEntries(c plugin.Configured) []plugin.Part {
 // limitEntries returns the index entries for the local limits of a consumer.
 func (t *txn) limitEntries(consumer resource.Key, configs []plugin.Configured) (parts []plugin.Part) {
 	for _, c := range configs {
-		if c.IsLocalLimit() && t.view.Level().Has(level.LuaCode) {
+		if c.IsLocalLimit() {
 			parts = append(parts, plugin.Part{Name: setsPart(consumer.Kind, localLimit+"/"+c.Name), Unique: consumer.ID, Config: []byte(consumer.ID)})
 		}
 	}
@@ -147,7 +141,7 @@ func (t *txn) limitEntries(consumer resource.Key, configs []plugin.Configured) (
 // checkCode compares the order of the route's code with that of consumers' limits and of global code. It returns the route's index entries.
 func (c *routeCompiler) checkCode(configs []plugin.Configured) (parts []plugin.Part) {
 	for _, p := range configs {
-		if !p.Disabled() && (p.Name == "response-rewrite" || p.RewritesPath() || plugin.IsCompression(p.Name) || c.plugins.IsCode(p.Name)) {
+		if !p.Disabled() && (p.Name == "response-rewrite" || p.RewritesPath() || c.plugins.IsCode(p.Name)) {
 			c.warnOfGlobalCode(p)
 		}
 		for _, limit := range []string{"limit-count", "limit-req"} {
@@ -180,9 +174,6 @@ func (c *routeCompiler) warnOfGlobalCode(p plugin.Configured) {
 		}
 		if slices.Contains(words[2:], readsNewPath) && p.RewritesPath() {
 			warn(plugin.OldPathOfRule(words[1]))
-		}
-		if slices.Contains(words[2:], getsCompressed) && plugin.IsCompression(p.Name) {
-			warn(plugin.CompressedBodyWarning(words[1], p.Name))
 		}
 		if field := c.plugins.ContextFields(p).Common(words[2:]); field != "" {
 			warn(fmt.Sprintf("%s in a global rule does not share %s with a route's %s; in APISIX it does", words[1], field, p.Name), plugin.ContextHint)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
@@ -78,7 +77,7 @@ func TestNext_ComparesTheOrderOfCodeWithAPISIX(t *testing.T) {
 		"on a consumer":                    {second: `consumers: [{username: ann, plugins: {` + inline("access", 10, "") + `}}]`, refused: "cannot be used on a consumer"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, compiled := storeOfLevel(t, uint32(level.LuaCode.Level())), compile.Empty()
+			s, compiled := newStore(t), compile.Empty()
 			var problems resource.Problems
 			if c.first != "" {
 				if compiled, problems = nextWith(s, compiled, c.first); len(problems) > 0 {
@@ -108,7 +107,7 @@ func TestNext_ClosesTheUsersOfUnusableCode(t *testing.T) {
 		"has another owner":   loaded("own", "platform", access),
 		"is a library":        loaded("own", "", &musterv1.LuaModule{Digest: "1"}),
 	} {
-		s := storeOfLevel(t, uint32(level.LuaCode.Level()))
+		s := newStore(t)
 		compiled, _, _ := compile.Empty().Next(s.commit([]*musterv1.Resource{plugin}))
 		compiled, problems := nextWith(s, compiled, withPlugins("own: {}"))
 		if faults := compiled.Report(1).GetFaults(); !mentions(problems, want) || len(faults) != 1 || faults[0].GetEffect() != "responds with 503" {
@@ -119,7 +118,7 @@ func TestNext_ClosesTheUsersOfUnusableCode(t *testing.T) {
 
 func TestFull_KeepsTheInlineCodeOfAServiceOnce(t *testing.T) {
 	sizeWith := func(body string) uint64 {
-		s := storeOfLevel(t, uint32(level.LuaCode.Level()))
+		s := newStore(t)
 		var routes []string
 		for i := range 200 {
 			routes = append(routes, "{uri: /"+strconv.Itoa(i)+"}")
@@ -137,7 +136,7 @@ func TestFull_KeepsTheInlineCodeOfAServiceOnce(t *testing.T) {
 }
 
 func TestNext_SendsOnlySecretsForChangedCode(t *testing.T) {
-	s := storeOfLevel(t, uint32(level.LuaCode.Level()))
+	s := newStore(t)
 	compiled, _, _ := compile.Empty().Next(s.commit([]*musterv1.Resource{
 		loaded("own", "", &musterv1.LuaModule{Digest: "1", Phases: []string{"access"}, Requires: []string{"foreign", "lib"}}),
 		loaded("lib", "", &musterv1.LuaModule{Digest: "old"}), loaded("foreign", "platform", &musterv1.LuaModule{Digest: "foreign"}),

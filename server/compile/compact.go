@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
 )
@@ -22,19 +21,16 @@ import (
 const (
 	// compactMetadata is the key of the listener metadata that marks the compact form.
 	compactMetadata = "muster.compact"
-	// allShare is a field there, which says that the listener has [level.SharedManagers].
+	// allShare is a field there, which says that all ssls can share a connection manager. Listeners in the cache of a relay may lack it.
 	allShare = "all"
 )
 
-// sharedMark returns what replaces the filters of an ssl's chains in a listener, and "" if they cannot be shared.
-func sharedMark(at level.Level, l *musterv1.Listener, s *musterv1.Ssl) string {
-	switch {
-	case at.Has(level.SharedTLS) && isDefault(l) && !hasClientCA(s):
+// sharedMark returns what replaces the filters of an ssl's chains in a listener.
+func sharedMark(l *musterv1.Listener, s *musterv1.Ssl) string {
+	if isDefault(l) && !hasClientCA(s) {
 		return wire.SharedFilters
-	case at.Has(level.SharedManagers):
-		return wire.SharedManager
 	}
-	return ""
+	return wire.SharedManager
 }
 
 func hasClientCA(s *musterv1.Ssl) bool { return s.GetClient().GetCa() != "" }
@@ -46,20 +42,11 @@ func verifiesClients(c *listenerv3.FilterChain) bool { return c.GetName() != "" 
 //
 // The oldest ssl with a client CA and the oldest without keep theirs, so that a new ssl never takes the place of another.
 // The first chain is one of those.
-func compact(at level.Level, object *musterv1.Listener, l *listenerv3.Listener, offers []offer) {
-	mark := &structpb.Struct{}
-	switch {
-	case at.Has(level.SharedManagers):
-		mark.Fields = map[string]*structpb.Value{allShare: structpb.NewBoolValue(true)}
-	case !at.Has(level.SharedTLS) || !isDefault(object): // older gateways reject it
-		return
-	}
+func compact(object *musterv1.Listener, l *listenerv3.Listener, offers []offer) {
+	mark := &structpb.Struct{Fields: map[string]*structpb.Value{allShare: structpb.NewBoolValue(true)}}
 	l.Metadata = withMetadata(l.GetMetadata(), compactMetadata, mark)
 	open, verifying := oldestSsl(offers, false), oldestSsl(offers, true)
-	leader := open
-	if at.Has(level.SharedManagers) {
-		leader = cmp.Or(open, verifying)
-	}
+	leader := cmp.Or(open, verifying)
 	var first, rest []*listenerv3.FilterChain
 	for i, c := range l.GetFilterChains() {
 		s := offers[i].ssl
@@ -67,8 +54,8 @@ func compact(at level.Level, object *musterv1.Listener, l *listenerv3.Listener, 
 			first = append(first, c)
 			continue
 		}
-		if name := sharedMark(at, object, s); name != "" && s != verifying {
-			c.Filters = []*listenerv3.Filter{{Name: name}}
+		if s != verifying {
+			c.Filters = []*listenerv3.Filter{{Name: sharedMark(object, s)}}
 		}
 		rest = append(rest, c)
 	}
@@ -119,8 +106,8 @@ func (c *Compiled) FitsSeparateSSLs() bool {
 	return fits
 }
 
-// decodeCompact returns nil for a listener that is not in the compact form. all reports whether it has [level.SharedManagers].
-// The result has the metadata of the level before, because Envoy drains a listener whose metadata changes.
+// decodeCompact returns nil for a listener that is not in the compact form. all reports whether it has allShare.
+// The result has the metadata of a listener without that field, because Envoy drains a listener whose metadata changes.
 func decodeCompact(body []byte) (l *listenerv3.Listener, all bool, err error) {
 	if !bytes.Contains(body, []byte(compactMetadata)) {
 		return nil, false, nil

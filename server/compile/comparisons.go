@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -18,12 +17,6 @@ const transferEncoding = "transfer-encoding"
 
 // checkComparisons reports the comparisons of the route and its plugins that hold for other requests than in APISIX.
 func (c *routeCompiler) checkComparisons(configs []plugin.Configured) {
-	if slices.Contains(c.route.GetMethods(), "TRACE") {
-		c.plugins.Effects().Add(level.RefusedTrace, c.key, "methods")
-		if !c.view.Level().Has(level.RefusedTrace) {
-			c.warn(c.key, "methods", "below "+level.RefusedTrace.String()+" TRACE is forwarded; APISIX responds with 405", "remove it")
-		}
-	}
 	vars, _ := resource.ParseVars(c.route.GetVars()) // conditions has reported the problems
 	for _, v := range comparisons(vars) {
 		c.checkComparison(v, c.key, "vars", false)
@@ -43,16 +36,12 @@ func (c *routeCompiler) checkComparison(v resource.Condition, object resource.Ke
 	report := func(refuse bool, message, hint string) {
 		p := resource.Problem{Object: object, Path: path + v.Path, Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true}
 		if refuse {
-			c.refuseNew(level.RefusedBlindConditions, p)
+			c.problems = append(c.problems, p) // as a warning it leaves a stored route open
 		} else {
 			c.warnings = append(c.warnings, p)
 		}
 	}
-	c.recordComparison(v, object, path+v.Path)
-	variable, at := catalog.VariableNamed(v.Var), c.view.Level()
-	if feature, without := plugin.Inexact(variable); without != "" && !at.Has(feature) {
-		report(false, "below "+feature.String()+", "+v.Var+" "+without, "raise the group's level")
-	}
+	variable := catalog.VariableNamed(v.Var)
 	if odd := notAString(v); odd != nil {
 		report(exempts, fmt.Sprintf("%s without quotes matches the string %[1]q here, and no string in APISIX", text(odd)), "write it in quotes if it should match")
 	}
@@ -64,8 +53,6 @@ func (c *routeCompiler) checkComparison(v resource.Condition, object resource.Ke
 	case variable.Name == "uri" && isSearch(v) && strings.Contains(v.Value.GetStringValue(), "%"):
 		report(false, "with a %, the expression also matches the escaped path; APISIX matches the decoded path only", "write the characters without escapes")
 	case variable.Name != "http_":
-	case header == transferEncoding && !at.Has(level.ArrivedHeaders):
-		report(false, "below "+level.ArrivedHeaders.String()+" conditions do not see Transfer-Encoding; in APISIX they do", "raise the group's level")
 	case header == "connection":
 		report(true, "data planes remove Connection before routing; in APISIX conditions see it", "compare http_upgrade with websocket")
 	case removedBeforeRouting(header):

@@ -2,6 +2,7 @@ package compile
 
 import (
 	"context"
+	"slices"
 
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -62,8 +63,6 @@ type Compiled struct {
 	fixed *fixed
 	// started is false only of Empty.
 	started bool
-	// level is that of the view that it was compiled from.
-	level uint32
 	// ingress is that of the view: it changes the default charset.
 	ingress bool
 	// manyKeys says whether API keys are spread over shards.
@@ -107,7 +106,7 @@ type findings struct {
 }
 
 // Warnings returns where the objects that Next or Full was given behave differently from APISIX because
-// of other plugins, other routes or the group's level. The compiler refuses nothing for them.
+// of other plugins or other routes. The compiler refuses nothing for them.
 func (c *Compiled) Warnings() resource.Problems { return c.warnings }
 
 // For returns the compilation as that of a view with the same content, such as the committed one after a
@@ -169,7 +168,7 @@ func Guards(r *musterv1.Resource) bool {
 // are those that the changes cause; Report has all. An object with a problem is closed or
 // left out, and everything else is compiled.
 func (c *Compiled) Next(v state.View, changes []state.Change) (*Compiled, Delta, resource.Problems) {
-	if c.started && (c.level != uint32(v.Level()) || c.ingress != v.Ingress()) {
+	if c.started && c.ingress != v.Ingress() {
 		return c.recompile(v)
 	}
 	t := c.txn(v)
@@ -178,8 +177,28 @@ func (c *Compiled) Next(v state.View, changes []state.Change) (*Compiled, Delta,
 	return t.commit()
 }
 
+// recompile compiles the whole view, whose Ingress differs from c's, and returns what differs from c.
+func (c *Compiled) recompile(v state.View) (*Compiled, Delta, resource.Problems) {
+	next, delta, problems := Full(v)
+	delta.Upsert = slices.DeleteFunc(delta.Upsert, func(r Resource) bool {
+		before := c.effective(r.Key)
+		return before != nil && before.View == r.View && string(before.Body) == string(r.Body)
+	})
+	removed := func(_ []byte, r *Resource) bool {
+		if next.effective(r.Key) == nil {
+			delta.Remove = append(delta.Remove, r.Key)
+		}
+		return false
+	}
+	c.out.Root().Walk(removed)
+	c.raw.Root().Walk(removed)
+	slices.SortFunc(delta.Remove, compareKeys)
+	delta.Remove = slices.Compact(delta.Remove)
+	return next, delta, problems
+}
+
 // NextWithin is Next for changes that may be refused. It stops with a *SizeError before it has
-// built more than the limit, or with the error of ctx. The view must have the level of c's.
+// built more than the limit, or with the error of ctx. The view must have the Ingress of c's.
 func (c *Compiled) NextWithin(ctx context.Context, v state.View, changes []state.Change, limit Limit) (*Compiled, Delta, resource.Problems, error) {
 	t := c.txn(v)
 	t.countObjects(changes)

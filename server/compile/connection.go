@@ -22,7 +22,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -31,13 +30,13 @@ import (
 // networkFilters are the network filters of a listener's chain for connections from trusted proxies, nil
 // for others. Changes of routes and certificates leave them as they are, and so drain no
 // connection.
-func networkFilters(at level.Level, l *musterv1.Listener, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) []*listenerv3.Filter {
+func networkFilters(l *musterv1.Listener, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) []*listenerv3.Filter {
 	filter := func(name string, config *anypb.Any) *listenerv3.Filter {
 		return &listenerv3.Filter{Name: name, ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: config}}
 	}
 	return []*listenerv3.Filter{
 		filter("state", packed(connectionState(l, httpFilters))),
-		filter("http", packed(connectionManager(at, httpFilters, seen, proxies))),
+		filter("http", packed(connectionManager(httpFilters, seen, proxies))),
 	}
 }
 
@@ -73,12 +72,12 @@ func stateValue(key, kind, format string) *filterstatev3.FilterStateValue {
 	}
 }
 
-func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) *hcmv3.HttpConnectionManager {
+func connectionManager(httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) *hcmv3.HttpConnectionManager {
 	hops := uint32(1) // the connection itself
-	if proxies != nil && appendsPeer(at, proxies) {
+	if proxies != nil && appendsPeer(proxies) {
 		hops += max(uint32(proxies.GetHops()), 1)
 	}
-	early, slashes := earlyMutations(at, proxies), hcmv3.HttpConnectionManager_UNESCAPE_AND_FORWARD
+	early, slashes := earlyMutations(proxies), hcmv3.HttpConnectionManager_UNESCAPE_AND_FORWARD
 	if checksSlashes(httpFilters) {
 		early = append(early, setHeader(wire.SlashesHeader, "%CEL("+wire.SlashesExpression+")%"))
 		slashes = hcmv3.HttpConnectionManager_KEEP_UNCHANGED
@@ -125,14 +124,12 @@ func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen tel
 			InitialConnectionWindowSize: wrapperspb.UInt32(3 << 20),
 		},
 	}
-	if at.Has(level.RepeatedLogins) && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it
-		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, loginReplies(at)...)
+	if slices.ContainsFunc(httpFilters, hasLogins) {
+		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, loginReplies()...)
 	}
-	if at.Has(level.ClosedConsumerLimits) {
-		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, uncountedReply())
-	}
+	m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, uncountedReply())
 	seen.trace(m)
-	return managerAt(at, m)
+	return m
 }
 
 // otherThan matches every string but a word of letters, in any case. RE2 has no negation.
@@ -188,8 +185,8 @@ func httpFilters(chain []plugin.ChainFilter) []*hcmv3.HttpFilter {
 		if plugin.IsLimitShard(f.Name) { // it is a composite while it has limits of both statuses
 			filter.GetConfigDiscovery().TypeUrls = []string{shortened(f.Config).GetTypeUrl(), shortened(packed(&matchingv3.ExtensionWithMatcher{})).GetTypeUrl()}
 		}
-		// Routes of lower levels do not enable AllLimits, so the route configuration disables it. SlashesFilter must also
-		// run for routes that were compiled without it.
+		// Routes that were compiled without shards do not enable AllLimits, so the route configuration disables it.
+		// SlashesFilter must also run for routes that were compiled without it.
 		filter.Disabled = f.Name != wire.AllLimits && f.Name != wire.SlashesFilter
 		filters = append(filters, filter)
 	}
@@ -205,9 +202,5 @@ func httpFilters(chain []plugin.ChainFilter) []*hcmv3.HttpFilter {
 
 // httpsFilters is the fixed chain of TLS, where clients may have to have certificates.
 func httpsFilters(chain []plugin.ChainFilter) []*hcmv3.HttpFilter {
-	return append([]*hcmv3.HttpFilter{discoveredFilter(ClientCertificates, clientCertificatesType)}, httpFilters(withoutAnchors(chain))...)
-}
-
-func withoutAnchors(chain []plugin.ChainFilter) []plugin.ChainFilter {
-	return slices.DeleteFunc(slices.Clone(chain), func(f plugin.ChainFilter) bool { return f.Anchor })
+	return append([]*hcmv3.HttpFilter{discoveredFilter(ClientCertificates, clientCertificatesType)}, httpFilters(chain)...)
 }

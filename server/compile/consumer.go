@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -50,16 +49,6 @@ func (t *txn) consumerParts(key resource.Key) ([]plugin.Part, resource.Problems)
 	}
 	skipped, conflicts := t.checkGroupsRewrite(key, plugins)
 	parts, problems = slices.Concat(parts, skipped, t.limitEntries(key, plugins)), append(problems, conflicts...)
-	hasID := c.GetLabels()["custom_id"] != ""
-	if hasID {
-		t.plugins.Effects().Add(level.CustomIDs, key, "labels.custom_id")
-	}
-	if hasID && !t.view.Level().Has(level.CustomIDs) {
-		t.warn(key, resource.Problems{{
-			Object: key, Path: "labels.custom_id", Code: resource.CodeUnsupported, Warning: true,
-			Message: "is not sent upstream; API7 sends it in X-Consumer-Custom-ID", Hint: "set that header with proxy-rewrite on the consumer",
-		}})
-	}
 	if c.GetGroupId() != "" {
 		parts = append(parts, plugin.InGroup(c.GetUsername(), c.GetGroupId()))
 	}
@@ -135,21 +124,14 @@ func (c *routeCompiler) checkRenaming(configs []plugin.Configured) (parts []plug
 		}
 		parts = append(parts, plugin.Part{Name: readsPrefix + variable})
 		for _, rule := range partsAt(c.index.Root(), "\x00"+setsPart(musterv1.Kind_KIND_GLOBAL_RULE, variable)+"\x00") {
-			id, name, _ := strings.Cut(string(rule.config), " ")
+			_, name, _ := strings.Cut(string(rule.config), " ")
 			if !catalog.PluginNamed(name).Is(catalog.Credential) {
 				continue
 			}
-			p := resource.Problem{
+			c.problems = append(c.problems, resource.Problem{
 				Object: config.Origin, Path: "plugins." + config.Name + "." + field, Code: resource.CodeConflict,
-				Message: plugin.Renames, Hint: plugin.RenamesHint, Warning: !c.view.Level().Has(level.ClosedRenaming),
-			}
-			c.problems = append(c.problems, p)
-			c.plugins.Effects().Add(level.ClosedRenaming, p.Object, p.Path)
-			if p.Warning { // a tolerated problem refuses only changes of its own object
-				p.Object, p.Path = resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}, "plugins."+name
-				p.Message = "conflicts with " + config.Name + " of " + config.Origin.String() + ": " + p.Message
-				c.problems = append(c.problems, p)
-			}
+				Message: plugin.Renames, Hint: plugin.RenamesHint,
+			})
 		}
 	}
 	return parts

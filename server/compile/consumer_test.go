@@ -8,12 +8,12 @@ import (
 	"github.com/musterhq/muster/server/compile"
 )
 
-// inBothOrders applies two files one after the other at a level, and the other way round. It reports
+// inBothOrders applies two files one after the other, and the other way round. It reports
 // what became of the second, and whether the group then has an object that is not served.
-func inBothOrders(t *testing.T, level uint32, a, b string, check func(second string, problems resource.Problems, closed bool)) {
+func inBothOrders(t *testing.T, a, b string, check func(second string, problems resource.Problems, closed bool)) {
 	t.Helper()
 	for _, files := range [][2]string{{a, b}, {b, a}} {
-		s := storeOfLevel(t, level)
+		s := newStore(t)
 		compiled, problems := nextWith(s, compile.Empty(), files[0])
 		if len(problems) > 0 {
 			t.Fatalf("%s: %v", files[0], problems)
@@ -37,16 +37,14 @@ func TestNext_RefusesASecondAuthenticationFromAnyObject(t *testing.T) {
 			"service last": {service("") + "," + route + `plugins: {key-auth: {}}}]`, service(other)},
 			"joined":       {service(other) + `, plugin_configs: [{id: p, plugins: {key-auth: {}}}]`, route + `plugin_config_id: p}]`},
 		} {
-			for level := uint32(2); level <= 4; level++ {
-				s := storeOfLevel(t, level)
-				compiled, early := nextWith(s, compile.Empty(), files[0])
-				compiled, problems := nextWith(s, compiled, files[1])
-				if len(early) > 0 || len(problems) == 0 {
-					t.Errorf("%s, %s at level %d: problems %v, then %v", other, name, level, early, problems)
-				}
-				if closed := compiled.Report(0).GetTotal() > 0; name != "one route" && closed != (level == 4) {
-					t.Errorf("%s, %s, stored at level %d: %v", other, name, level, compiled.Report(5))
-				}
+			s := newStore(t)
+			compiled, early := nextWith(s, compile.Empty(), files[0])
+			compiled, problems := nextWith(s, compiled, files[1])
+			if len(early) > 0 || len(problems) == 0 {
+				t.Errorf("%s, %s: problems %v, then %v", other, name, early, problems)
+			}
+			if closed := compiled.Report(0).GetTotal() > 0; name != "one route" && !closed {
+				t.Errorf("%s, %s, stored: %v", other, name, compiled.Report(5))
 			}
 		}
 	}
@@ -69,13 +67,13 @@ func TestNext_RefusesAConsumersGuardOnARewriteThatAPISIXSkips(t *testing.T) {
 		{member(rewrite, `referer-restriction: {whitelist: [a.test]}`), rewriting, false},
 		{member(rewrite, guard), withPlugins(`key-auth: {}`), false},
 	} {
-		inBothOrders(t, 4, c.consumer, c.route, func(second string, problems resource.Problems, closed bool) {
+		inBothOrders(t, c.consumer, c.route, func(second string, problems resource.Problems, closed bool) {
 			if len(problems) > 0 != c.refused || closed != c.refused {
 				t.Errorf("%+v, with %s last: problems %v, closed: %v", c, second, problems, closed)
 			}
 		})
 	}
-	_, problems := nextWith(storeOfLevel(t, 4), compile.Empty(), member(rewrite+","+guard, rewrite))
+	_, problems := nextWith(newStore(t), compile.Empty(), member(rewrite+","+guard, rewrite))
 	if got := places(problems); !slices.Equal(got, []string{"consumer/ann plugins.proxy-rewrite"}) {
 		t.Errorf("with proxy-rewrite on the group too: %v", problems)
 	}
@@ -97,7 +95,7 @@ func TestNext_RefusesARoutesGuardOnARewriteOfBothConsumerAndGroup(t *testing.T) 
 		{both, withPlugins(`key-auth: {}, referer-restriction: {whitelist: [a.test]}`), false},
 		{alone, withPlugins(`key-auth: {}, ` + guard), false},
 	} {
-		inBothOrders(t, 4, c.a, c.b, func(second string, problems resource.Problems, closed bool) {
+		inBothOrders(t, c.a, c.b, func(second string, problems resource.Problems, closed bool) {
 			if len(problems) > 0 != c.refused || closed != c.refused {
 				t.Errorf("%+v, with %s last: problems %v, closed: %v", c, second, problems, closed)
 			}
@@ -112,27 +110,22 @@ func TestNext_RefusesAServiceThatRenamesTheConsumer(t *testing.T) {
 		`auth-request: {uri: "http://auth.test/", upstream_headers: [x_consumer_username]}`,
 		`opa: {host: "http://opa.test", policy: p, send_headers_upstream: [x-consumer-username]}`,
 	} {
-		for level := uint32(3); level <= 4; level++ {
-			if names[0] == 'a' && level < 4 {
-				continue // auth-request needs level 4
+		refused := func(second string, problems resource.Problems, closed bool) {
+			if len(problems) == 0 || !closed {
+				t.Errorf("%s, with %s last: problems %v, closed: %v", names, second, problems, closed)
 			}
-			refused := func(second string, problems resource.Problems, closed bool) {
-				if len(problems) == 0 || closed != (level == 4) {
-					t.Errorf("%s at level %d, with %s last: problems %v, closed: %v", names, level, second, problems, closed)
-				}
+		}
+		inBothOrders(t, withPlugins(names), `global_rules: {key-auth: {}}`, refused)
+		for _, file := range []string{
+			withPlugins(names + `, jwt-auth: {}`), withPlugins(names + `, consumer-restriction: {whitelist: [ann]}`),
+			`services: [{id: s, name: s, plugins: {hmac-auth: {}, ` + names + `}}], ` + route, `global_rules: {` + names + `}`,
+		} {
+			if _, problems := nextWith(newStore(t), compile.Empty(), file); len(problems) == 0 {
+				t.Errorf("%s is accepted", file)
 			}
-			inBothOrders(t, level, withPlugins(names), `global_rules: {key-auth: {}}`, refused)
-			for _, file := range []string{
-				withPlugins(names + `, jwt-auth: {}`), withPlugins(names + `, consumer-restriction: {whitelist: [ann]}`),
-				`services: [{id: s, name: s, plugins: {hmac-auth: {}, ` + names + `}}], ` + route, `global_rules: {` + names + `}`,
-			} {
-				if _, problems := nextWith(storeOfLevel(t, level), compile.Empty(), file); len(problems) == 0 {
-					t.Errorf("%s at level %d is accepted", file, level)
-				}
-			}
-			if compiled, problems := nextWith(storeOfLevel(t, level), compile.Empty(), withPlugins(names)); len(problems) > 0 || len(compiled.Warnings()) != 1 {
-				t.Errorf("%s alone at level %d: problems %v, warnings %v", names, level, problems, compiled.Warnings())
-			}
+		}
+		if compiled, problems := nextWith(newStore(t), compile.Empty(), withPlugins(names)); len(problems) > 0 || len(compiled.Warnings()) != 1 {
+			t.Errorf("%s alone: problems %v, warnings %v", names, problems, compiled.Warnings())
 		}
 	}
 }
@@ -145,7 +138,7 @@ func TestWarnings_OfAConsumersPlugins(t *testing.T) {
 		`consumer-restriction: {type: service_id, blacklist: [s]}`:        nil,
 		`consumer-restriction: {type: service_id, whitelist: [s]}`:        nil,
 	} {
-		compiled, problems := nextWith(storeOfLevel(t, 4), compile.Empty(), `consumers: [{username: ann, plugins: {`+plugins+`}}]`)
+		compiled, problems := nextWith(newStore(t), compile.Empty(), `consumers: [{username: ann, plugins: {`+plugins+`}}]`)
 		if got := places(compiled.Warnings()); len(problems) > 0 || !slices.Equal(got, want) {
 			t.Errorf("%s: warnings %q and problems %v, want %q", plugins, got, problems, want)
 		}

@@ -7,7 +7,6 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -15,7 +14,7 @@ import (
 // is matched in the header itself. Browsers send two if a cookie was set for two paths or domains.
 func (c *conditions) addCookie(name string, m matcher, negated bool, path, valuePath string) *resource.Problem {
 	first := &routev3.CookieMatcher{Name: name, StringMatch: m.whole(), InvertMatch: negated}
-	if !c.level.Has(level.LastCookie) {
+	if c.proxyless {
 		c.cookies = append(c.cookies, first)
 		return nil
 	}
@@ -54,7 +53,7 @@ func (c *routeCompiler) compileFitting() (*conditions, compiledRoute) {
 	all := c.conditions()
 	r := c.compile(all)
 	at := slices.IndexFunc(c.problems, hasTooManyAlternatives)
-	if at < 0 || !c.view.Level().Has(level.LastCookie) {
+	if at < 0 {
 		return all, r
 	}
 	p := c.problems[at]

@@ -57,17 +57,12 @@ func managersOf(v state.View, parts *radix.Node[part]) managers {
 
 // tlsManagers returns how many connection managers serve the certificates of a listener.
 func tlsManagers(v state.View, l *musterv1.Listener) int {
-	own, shared := 0, 0
 	for e := range v.All(musterv1.Kind_KIND_SSL) {
-		switch s := e.Served().GetSsl(); {
-		case !serves(s) || !offered(l, e.Key.ID) || (ofListeners(s) && len(l.GetSslIds()) == 0):
-		case sharedMark(v.Level(), l, s) != "":
-			shared = 1
-		default:
-			own++
+		if s := e.Served().GetSsl(); serves(s) && offered(l, e.Key.ID) && (!ofListeners(s) || len(l.GetSslIds()) > 0) {
+			return 1
 		}
 	}
-	return own + shared
+	return 0
 }
 
 func (m managers) total() int {

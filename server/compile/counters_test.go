@@ -18,7 +18,7 @@ func TestNext_WarnsOfSeparateCounters(t *testing.T) {
 			{limit("r"), ""},
 			{ssl, "HTTP and HTTPS"},
 			{"ssls: [{id: b, snis: [b.test]}]", ""},
-			{"ssls: [{id: c, snis: [c.test], client: {ca: x}}]", "each of 2 sets"},
+			{"ssls: [{id: c, snis: [c.test], client: {ca: x}}]", ""},
 		},
 		"certificate first": {{ssl, ""}, {limit("r"), "HTTP and HTTPS"}, {limit("s"), ""}},
 		"trusted proxies": {
@@ -37,14 +37,14 @@ func TestNext_WarnsOfSeparateCounters(t *testing.T) {
 			{"listeners: [{id: plain, protocol: http, port: 8080}]", "each of 2 HTTP listeners"},
 			{ssl, "and HTTPS"},
 			{"listeners: [{id: secure, protocol: https, port: 8443}]", "each of 2 sets"},
-			{"ssls: [{id: b, snis: [b.test]}]", "each of 3 sets"},
+			{"ssls: [{id: b, snis: [b.test]}]", ""},
 		},
 		"limit-req":                 {{ssl, ""}, {strings.Replace(limit("r"), "limit-count: {count: 1000, time_window: 1}", "limit-req: {rate: 9, burst: 0, key: remote_addr}", 1), "HTTP and HTTPS"}},
 		"a consumer's limit-req":    {{ssl, ""}, {"consumers: [{username: ann, plugins: {limit-req: {rate: 9, burst: 0, key: remote_addr}}}]", "HTTP and HTTPS"}},
-		"a consumer's shared limit": {{ssl, ""}, {"consumers: [{username: ann, plugins: {limit-count: {count: 1000, time_window: 1, policy: group}}}]", ""}},
+		"a consumer's shared limit": {{ssl, ""}, {"consumers: [{username: ann, plugins: {limit-count: {count: 1000, time_window: 1, policy: group, allow_degradation: true}}}]", ""}},
 		"a consumer":                {{ssl, ""}, {"consumers: [{username: ann, plugins: {limit-count: {count: 1000, time_window: 1}}}]", "HTTP and HTTPS"}},
 	} {
-		s, c := storeOfLevel(t, 4), compile.Empty()
+		s, c := newStore(t), compile.Empty()
 		for i, step := range steps {
 			file, _ := resource.DecodeFile("case.yaml", []byte(step.file))
 			var problems resource.Problems

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile"
 )
@@ -39,9 +38,6 @@ func TestDeletedSecret_StopsWorkingUntilItIsRestored(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			st := newStore(t)
-			if strings.Contains(c.file, code) {
-				st = storeOfLevel(t, uint32(level.LuaCode.Level()))
-			}
 			objects := stored(t, c.file)
 			for _, r := range objects {
 				if p := r.GetCustomPlugin(); p != nil { // as the leader would

@@ -44,7 +44,6 @@ func (c *Compiled) Describe(v state.View, e *state.Entry) *musterv1.DescribeObje
 		for _, key := range sources {
 			t.addDroppedPlugins(key)
 		}
-		t.noteOlderOrder(all)
 	}
 	resp.Plugins, resp.Notes = t.out.GetPlugins(), t.out.GetNotes()
 	return resp

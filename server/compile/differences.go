@@ -11,21 +11,19 @@ import (
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/discovery"
 	"github.com/musterhq/muster/internal/expr"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-// checkUpstream reports the differences of an upstream that the route uses from APISIX and between levels.
+// checkUpstream reports the differences of an upstream that the route uses from APISIX.
 func (c *routeCompiler) checkUpstream(u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) {
-	c.warnings = append(c.warnings, upstreamDifferences(c.view.Level(), u, owner, path, o)...)
-	c.recordUpstream(u, owner, path, o)
+	c.warnings = append(c.warnings, upstreamDifferences(u, owner, path, o)...)
 }
 
 // upstreamDifferences returns warnings of where a route's use of an upstream differs from APISIX's. The
 // upstream is defined in owner, at path.
-func upstreamDifferences(at level.Level, u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) resource.Problems {
+func upstreamDifferences(u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) resource.Problems {
 	warnings := unweightedNodes(u, owner, path)
 	warn := func(field, message, hint string) {
 		warnings = append(warnings, resource.Problem{
@@ -44,8 +42,6 @@ func upstreamDifferences(at level.Level, u *musterv1.Upstream, owner resource.Ke
 		}
 	case u.GetType() == "chash":
 		warn("nodes", "with type chash, Envoy does not retry on nodes of a lower priority", "add checks.active, which takes failed nodes out")
-	case !at.Has(level.RetryPriorities):
-		warn("nodes", "below "+level.RetryPriorities.String()+", Envoy does not retry on nodes of a lower priority", "raise the group's level, or add checks.active")
 	case missesNodes(sizes, retries) && (u.Retries == nil || retries >= len(weights)-1):
 		warn("retries", "is too low for Envoy to try every node, because it gives each priority as many tries as the first has nodes",
 			fmt.Sprintf("set it to %d, or add checks.active", retriesForAll(sizes)))
@@ -60,13 +56,8 @@ func upstreamDifferences(at level.Level, u *musterv1.Upstream, owner resource.Ke
 	if hashes(u, "host") {
 		warn("key", "Envoy hashes the host with the client's capitals; APISIX lowers them", "")
 	}
-	if key := cmp.Or(u.GetKey(), "consumer"); mayLackKey(u, o.Tuning) && !at.Has(level.HashFallback) {
-		warn("hash_on", "requests without "+key+" go to any node; APISIX hashes their client's address, as muster does from "+level.HashFallback.String(), "raise the group's level")
-	} else if hashes(u, "query_string") && u.GetHashOn() != "vars_combinations" {
+	if hashes(u, "query_string") && u.GetHashOn() != "vars_combinations" {
 		warn("key", "all requests without a query go to one node; APISIX hashes their client's address", "hash a parameter, such as arg_user")
-	}
-	if o.Rewrite.Host != "" && choosesHost(u) && !at.Has(level.UpstreamHostFirst) {
-		warn("pass_host", "the host of proxy-rewrite takes precedence; in APISIX and from "+level.UpstreamHostFirst.String()+" pass_host does", "remove one of them")
 	}
 	if sch, _ := schemeOf(u); sch.http2 && o.PerFilter[plugin.BodyLimit] != nil {
 		warn("scheme", "client-control holds a gRPC call until the client has sent all its messages, so bidirectional streams stall",
@@ -286,7 +277,7 @@ func (c *routeCompiler) checkCombinations(configs []plugin.Configured, o *plugin
 // allowsAllOrigins reports whether the cors of a global rule gives every response the same headers, also those of other plugins.
 func (c *routeCompiler) allowsAllOrigins(rule resource.Key) bool {
 	e, found := c.view.Get(rule)
-	if !found || !c.view.Level().Has(level.LiteralCORS) {
+	if !found {
 		return false
 	}
 	fields := e.Served().GetGlobalRule().GetPlugins()["cors"].GetFields()

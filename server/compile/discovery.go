@@ -11,10 +11,8 @@ import (
 
 	"github.com/musterhq/muster/internal/assignment"
 	"github.com/musterhq/muster/internal/discovery"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/pluginconfig"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -25,38 +23,14 @@ const querySecrets = wire.ExtensionSecrets + discovery.Plugin + "/"
 func followsRegistry(u *musterv1.Upstream) bool { return u.GetDiscoveryType() != "" }
 
 // discover has a cluster take its endpoints from its own data plane, and returns the secret with the query. The id
-// changes with the content, so that a changed query never gets the nodes of the old one. It does not change with the
-// rules, so that a change of the level replaces no cluster.
+// changes with the content, so that a changed query never gets the nodes of the old one.
 func (u *upstream) discover(cluster *clusterv3.Cluster, sch scheme) Resource {
 	config := assignment.Config{Query: discovery.QueryOf(u.Upstream), Form: u.form(sch)}
-	text := pluginconfig.Encode(config)
-	sum := sha256.Sum256(text)
+	sum := sha256.Sum256(pluginconfig.Encode(config))
 	id := u.name + "/" + hex.EncodeToString(sum[:8])
-	if config.Rules = rulesAt(u.level, config.Type); config.Rules != (discovery.Rules{}) {
-		// Without Encode's mark a data plane of level 6 ignores the rules, and goes on following the registry. The status
-		// names it as too old. A field that it must not ignore needs the mark again.
-		text, _ = json.Marshal(config) // it has only strings, numbers and booleans
-	}
 	cluster.ClusterDiscoveryType = &clusterv3.Cluster_Type{Type: clusterv3.Cluster_EDS}
 	cluster.EdsClusterConfig = &clusterv3.Cluster_EdsClusterConfig{ServiceName: id, EdsConfig: assignment.FromAgent()}
-	return Resource{Key: Key{wire.SecretType, querySecrets + id}, Body: marshal(genericSecret(querySecrets+id, text))}
-}
-
-func rulesAt(l level.Level, registryType string) discovery.Rules {
-	return discovery.Rules{
-		BelieveEmpty:   l.Has(level.EmptyServices),
-		IgnoreOverride: l.Has(level.EurekaStatus) && registryType == discovery.Eureka,
-	}
-}
-
-// recordDiscovery adds the upstreams of an object to which [rulesAt] makes a difference.
-func recordDiscovery(e *state.Entry, effects level.Effects) {
-	for _, use := range discovery.Uses(e.Served()) {
-		effects.Add(level.EmptyServices, e.Key, use.Path)
-		if use.Query.Type == discovery.Eureka {
-			effects.Add(level.EurekaStatus, e.Key, use.Path)
-		}
-	}
+	return Resource{Key: Key{wire.SecretType, querySecrets + id}, Body: marshal(genericSecret(querySecrets+id, withRules(config)))}
 }
 
 // queryOf returns the query of a cluster that follows a registry.

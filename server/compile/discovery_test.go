@@ -1,7 +1,6 @@
 package compile_test
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -11,15 +10,14 @@ import (
 
 	"github.com/musterhq/muster/internal/assignment"
 	"github.com/musterhq/muster/internal/discovery"
-	levels "github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/wire"
 )
 
-func compileDiscovery(t *testing.T, level levels.Level, text string) (secrets []string, problems string) {
+func compileDiscovery(t *testing.T, text string) (secrets []string, problems string) {
 	t.Helper()
-	view, _ := commitText(t, uint32(level), "in.yaml", []byte(text))
+	view, _ := commitText(t, "in.yaml", []byte(text))
 	_, delta, found := compile.Full(view)
 	for _, r := range delta.Upsert {
 		if strings.HasPrefix(r.Name, wire.ExtensionSecrets+"discovery/") {
@@ -43,7 +41,7 @@ func TestDiscovery_VerifiesOnlyWithAName(t *testing.T) {
 		"scheme: tls, tls: {verify: true, subject_alt_names: [a.example]}":               false,
 		"scheme: tls, pass_host: rewrite, upstream_host: a.example, tls: {verify: true}": false,
 	} {
-		secrets, problems := compileDiscovery(t, levels.Newest, "upstreams: [{id: u, discovery_type: consul, service_name: a, "+fields+"}]")
+		secrets, problems := compileDiscovery(t, "upstreams: [{id: u, discovery_type: consul, service_name: a, "+fields+"}]")
 		if strings.Contains(problems, "tls.verify") != refused || (len(secrets) == 0) != refused {
 			t.Errorf("%s: secrets %v, problems %q", fields, secrets, problems)
 		}
@@ -52,7 +50,7 @@ func TestDiscovery_VerifiesOnlyWithAName(t *testing.T) {
 
 func TestDiscovery_IDFollowsTheQuery(t *testing.T) {
 	idOf := func(fields string) []string {
-		secrets, _ := compileDiscovery(t, levels.Newest, "upstreams: [{id: u, discovery_type: nacos, "+fields+"}]")
+		secrets, _ := compileDiscovery(t, "upstreams: [{id: u, discovery_type: nacos, "+fields+"}]")
 		return secrets
 	}
 	first := idOf("service_name: a")
@@ -70,26 +68,23 @@ func TestDiscovery_IDFollowsTheQuery(t *testing.T) {
 	}
 }
 
-func TestDiscovery_NeedsItsLevel(t *testing.T) {
+func TestDiscovery_WorksInEveryKindOfUpstream(t *testing.T) {
 	const upstream = "{discovery_type: dns, service_name: a.example}"
 	for _, text := range []string{
 		"routes: [{id: r, uri: /, upstream: " + upstream + "}]",
 		"stream_routes: [{id: r, server_port: 9000, upstream: {scheme: tcp, " + upstream[1:] + "}]",
 		"routes: [{id: r, uri: /, upstream: {nodes: []}, plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream: " + upstream + "}]}]}}}]",
 	} {
-		if secrets, problems := compileDiscovery(t, levels.Fifth, text); len(secrets) > 0 || !strings.Contains(problems, "discovery_type") {
-			t.Errorf("%s at level 5: %v, %q", text, secrets, problems)
-		}
-		if secrets, problems := compileDiscovery(t, levels.Newest, text); len(secrets) != 1 || problems != "" {
+		if secrets, problems := compileDiscovery(t, text); len(secrets) != 1 || problems != "" {
 			t.Errorf("%s: %v, %q", text, secrets, problems)
 		}
 	}
 }
 
-// A data plane of level 6 must be able to read the secret, and a change of the level must replace no cluster.
-func TestDiscovery_RulesOnlyAddToTheSecret(t *testing.T) {
-	secretAt := func(l levels.Level, registryType string) (name string, config []byte) {
-		view, _ := commitText(t, uint32(l), "in.yaml", []byte("upstreams: [{id: u, service_name: a, discovery_type: "+registryType+"}]"))
+// A data plane of 0.7 needs the rules.
+func TestDiscovery_SendsTheRules(t *testing.T) {
+	secretOf := func(registryType string) (name string, config []byte) {
+		view, _ := commitText(t, "in.yaml", []byte("upstreams: [{id: u, service_name: a, discovery_type: "+registryType+"}]"))
 		_, delta, _ := compile.Full(view)
 		for _, r := range delta.Upsert {
 			if secret := (&tlsv3.Secret{}); strings.HasPrefix(r.Name, wire.ExtensionSecrets+"discovery/") && proto.Unmarshal(r.Body, secret) == nil {
@@ -99,12 +94,10 @@ func TestDiscovery_RulesOnlyAddToTheSecret(t *testing.T) {
 		return "", nil
 	}
 	for registryType, rules := range map[string]discovery.Rules{"consul": {BelieveEmpty: true}, "eureka": {BelieveEmpty: true, IgnoreOverride: true}} {
-		var below, at, released assignment.Config
-		oldName, oldText := secretAt(levels.EmptyServices.Level()-1, registryType)
-		name, text := secretAt(levels.EmptyServices.Level(), registryType)
-		err := errors.Join(pluginconfig.Decode(oldText, nil, &below), pluginconfig.Decode(text, nil, &at), pluginconfig.Decode(text, nil, &released.Query, &released.Form))
-		if err != nil || name != oldName || released != below || at.Rules != rules {
-			t.Errorf("%s has %s, and below the level %s has %s: %v", name, text, oldName, oldText, err)
+		var config assignment.Config
+		name, text := secretOf(registryType)
+		if err := pluginconfig.Decode(text, nil, &config); err != nil || config.Rules != rules {
+			t.Errorf("%s has %s: %v", name, text, err)
 		}
 	}
 }

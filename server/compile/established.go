@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -59,11 +58,7 @@ func (t *txn) establishedByRule(key resource.Key, rule *musterv1.GlobalRule) []p
 	for _, c := range configs {
 		parts = append(parts, t.codeEntries(c)...)
 		if variable := pseudoVariable(c); variable != "" {
-			content := key.ID + " " + c.Name
-			if takesForwardedFor(c) {
-				content += " " + forwardedFor
-			}
-			parts = append(parts, plugin.Part{Name: setsPart(key.Kind, variable), Unique: c.Name + " " + key.String(), Config: []byte(content)})
+			parts = append(parts, plugin.Part{Name: setsPart(key.Kind, variable), Unique: c.Name + " " + key.String(), Config: []byte(key.ID + " " + c.Name)})
 		}
 		if variables := t.plugins.Inspects(c); len(variables) > 0 {
 			parts = append(parts, plugin.Part{Name: setsPart(key.Kind, inspectedByRules), Unique: c.Name + " " + key.String(), Config: []byte(strings.Join(variables, " "))})
@@ -192,12 +187,10 @@ func (c *routeCompiler) knowsConsumers(configs []plugin.Configured) bool {
 		slices.ContainsFunc(configs, func(p plugin.Configured) bool { return slices.Contains(p.Sets(), variable) })
 }
 
-// unseen reports a condition on a variable that an earlier plugin sets. A stored route is served as before
-// in a group without [level.ClosedConditions].
+// unseen reports a condition on a variable that an earlier plugin sets.
 func (c *routeCompiler) unseen(reader plugin.Configured, path, variable string, setter plugin.Configured) {
-	c.plugins.Effects().Add(level.ClosedConditions, reader.Origin, path)
 	p := resource.Problem{
-		Object: reader.Origin, Path: path, Code: resource.CodeConflict, Warning: !c.view.Level().Has(level.ClosedConditions),
+		Object: reader.Origin, Path: path, Code: resource.CodeConflict,
 		Message: fmt.Sprintf("would see %s as the client sent it, not as %s of %s sets it", variable, setter.Name, setter.Origin),
 		Hint:    "conditions are evaluated before any plugin runs: use another variable, or let the upstream decide",
 	}
@@ -210,9 +203,4 @@ func (c *routeCompiler) unseen(reader plugin.Configured, path, variable string, 
 		return
 	}
 	c.problems = append(c.problems, p)
-	if p.Warning && setter.Origin != reader.Origin { // a tolerated problem refuses only changes of its own object
-		p.Object, p.Path = setter.Origin, "plugins."+setter.Name
-		p.Message = fmt.Sprintf("sets %s, but a condition of %s in %s would see it as the client sent it", variable, reader.Name, reader.Origin)
-		c.problems = append(c.problems, p)
-	}
 }

@@ -49,24 +49,22 @@ func TestNext_RefusesConditionsOnWhatEarlierPluginsSet(t *testing.T) {
 		{"a filter before forward-auth", "", withPlugins(askForRole + `, key-auth: {_meta: {filter: [[http_x_role, ==, a]]}}`), false},
 		{"a filter before a global forward-auth", `global_rules: {` + askForRole + `}`, withPlugins(`key-auth: {_meta: {filter: [[http_x_role, ==, a]]}}`), false},
 	} {
-		for level := uint32(2); level <= 4; level++ {
-			s, compiled := storeOfLevel(t, level), compile.Empty()
-			var problems resource.Problems
-			if c.first != "" {
-				if compiled, problems = nextWith(s, compiled, c.first); len(problems) > 0 {
-					t.Fatalf("%s: %v", c.name, problems)
-				}
+		s, compiled := newStore(t), compile.Empty()
+		var problems resource.Problems
+		if c.first != "" {
+			if compiled, problems = nextWith(s, compiled, c.first); len(problems) > 0 {
+				t.Fatalf("%s: %v", c.name, problems)
 			}
-			compiled, problems = nextWith(s, compiled, c.second)
-			other := slices.ContainsFunc(problems, func(p resource.Problem) bool { return !strings.Contains(p.Message, "as the client sent it") })
-			if other || len(problems) > 0 != c.refused {
-				t.Errorf("%s at level %d: problems %v, want refused: %v", c.name, level, problems, c.refused)
-			}
-			full, _, _ := compile.Full(s.group().View())
-			for _, one := range []*compile.Compiled{compiled, full} {
-				if closed := one.Report(0).GetTotal() > 0; closed != (c.refused && level == 4) {
-					t.Errorf("%s, stored at level %d: %v", c.name, level, one.Report(5))
-				}
+		}
+		compiled, problems = nextWith(s, compiled, c.second)
+		other := slices.ContainsFunc(problems, func(p resource.Problem) bool { return !strings.Contains(p.Message, "as the client sent it") })
+		if other || len(problems) > 0 != c.refused {
+			t.Errorf("%s: problems %v, want refused: %v", c.name, problems, c.refused)
+		}
+		full, _, _ := compile.Full(s.group().View())
+		for _, one := range []*compile.Compiled{compiled, full} {
+			if closed := one.Report(0).GetTotal() > 0; closed != c.refused {
+				t.Errorf("%s, stored: %v", c.name, one.Report(5))
 			}
 		}
 	}
@@ -95,7 +93,7 @@ func TestNext_RefusesUnequalSharedLimitsOfAGroupAndServesStoredOnes(t *testing.T
 }
 
 func TestNext_RoutesAnnounceTheirIdsOnceAConsumerNamesThem(t *testing.T) {
-	s := storeOfLevel(t, 4)
+	s := newStore(t)
 	compiled, _ := nextWith(s, compile.Empty(), withPlugins("key-auth: {}"))
 	file, _ := resource.DecodeFile("case.yaml", []byte(`consumers: [{username: ann, plugins: {consumer-restriction: {type: route_id, blacklist: [r]}}}]`))
 	_, delta, problems := compiled.Next(s.commit(file.Resources))
@@ -108,8 +106,8 @@ func TestNext_RoutesAnnounceTheirIdsOnceAConsumerNamesThem(t *testing.T) {
 
 func TestWarnings_AreThoseOfTheChangedObjects(t *testing.T) {
 	s := newStore(t)
-	compiled, problems := nextWith(s, compile.Empty(), withPlugins(askForRole+", redirect: {http_to_https: true}"))
-	if w := compiled.Warnings(); len(problems) > 0 || len(w) != 1 || w[0].Path != "plugins.forward-auth" || !strings.Contains(w[0].Message, "below level 4") {
+	compiled, problems := nextWith(s, compile.Empty(), withPlugins(askForRole+", mocking: {response_example: a}"))
+	if w := compiled.Warnings(); len(problems) > 0 || len(w) != 1 || w[0].Path != "plugins.forward-auth" || !strings.Contains(w[0].Message, "responses of mocking") {
 		t.Errorf("warnings %v, problems %v", w, problems)
 	}
 	if compiled, _ = nextWith(s, compiled, `upstreams: [{id: u, nodes: []}]`); len(compiled.Warnings()) > 0 {
@@ -129,23 +127,17 @@ func TestNext_RefusesConditionsOnTheConnectionBesideAGlobalRealIP(t *testing.T) 
 	} {
 		route := `routes: [{id: r, uri: /a, upstream: {nodes: []}, ` + c.text + `}]`
 		for _, order := range [][3]string{{rule, route, c.path}, {route, rule, "plugins.real-ip"}} {
-			for level := uint32(3); level <= 4; level++ {
-				s := storeOfLevel(t, level)
-				compiled, _ := nextWith(s, compile.Empty(), order[0])
-				compiled, problems := nextWith(s, compiled, order[1])
-				reported := problems
-				if level < 4 && len(problems) == 0 {
-					reported = compiled.Warnings()
-				}
-				atField := slices.ContainsFunc(reported, func(p resource.Problem) bool {
-					return p.Path == order[2] && strings.Contains(p.Message, "a proxy forwards")
-				})
-				if want := c.path != ""; atField != want || len(problems) > 0 != (want && level == 4) {
-					t.Errorf("%s at level %d, after %s: problems %v, warnings %v", field, level, order[0], problems, compiled.Warnings())
-				}
-				if full, _, _ := compile.Full(s.group().View()); full.Report(0).GetTotal()+compiled.Report(0).GetTotal() > 0 {
-					t.Errorf("%s, stored at level %d: %v, %v", field, level, full.Report(5), compiled.Report(5))
-				}
+			s := newStore(t)
+			compiled, _ := nextWith(s, compile.Empty(), order[0])
+			compiled, problems := nextWith(s, compiled, order[1])
+			atField := slices.ContainsFunc(problems, func(p resource.Problem) bool {
+				return p.Path == order[2] && strings.Contains(p.Message, "a proxy forwards")
+			})
+			if want := c.path != ""; atField != want || len(problems) > 0 != want {
+				t.Errorf("%s, after %s: problems %v, warnings %v", field, order[0], problems, compiled.Warnings())
+			}
+			if full, _, _ := compile.Full(s.group().View()); full.Report(0).GetTotal()+compiled.Report(0).GetTotal() > 0 {
+				t.Errorf("%s, stored: %v, %v", field, full.Report(5), compiled.Report(5))
 			}
 		}
 	}
@@ -154,7 +146,7 @@ func TestNext_RefusesConditionsOnTheConnectionBesideAGlobalRealIP(t *testing.T) 
 func TestNext_WarnsThatTrustedProxiesTakePrecedenceOverAGlobalRealIP(t *testing.T) {
 	const rule, settings = `global_rules: {real-ip: {source: http_x_client, trusted_addresses: [10.0.0.1]}}`, `settings: {trusted_proxies: {addresses: [10.0.0.2]}}`
 	for _, c := range [][3]string{{rule, settings, "trusted_proxies"}, {settings, rule, "plugins.real-ip"}} {
-		s := storeOfLevel(t, 4)
+		s := newStore(t)
 		compiled, _ := nextWith(s, compile.Empty(), c[0])
 		if w := compiled.Warnings(); len(w) > 0 {
 			t.Errorf("%s alone: %v", c[0], w)

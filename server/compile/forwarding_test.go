@@ -26,9 +26,9 @@ var growingSsls = []string{
 }
 
 // tlsListenersAfter commits each file in turn, and returns the listeners with TLS after each, by name.
-func tlsListenersAfter(t *testing.T, level uint32, files []string) (steps []map[string][]byte) {
+func tlsListenersAfter(t *testing.T, files []string) (steps []map[string][]byte) {
 	t.Helper()
-	s := storeOfLevel(t, level)
+	s := newStore(t)
 	for _, text := range files {
 		file, _ := resource.DecodeFile("case.yaml", []byte(text))
 		view, _ := s.commit(file.Resources)
@@ -62,29 +62,18 @@ func encodedChains(t *testing.T, body []byte) []string {
 	return chains
 }
 
+// Only the ssls of https without a client CA can share a manager before Envoy 1.40.
 func TestHTTPSForEnvoy_OlderEnvoysKeepTheirManagers(t *testing.T) {
-	forEnvoy := func(body []byte, hasInternal bool) []*listenerv3.Listener {
-		outer, internal, err := compile.HTTPSForEnvoy(body, hasInternal)
-		both := []*listenerv3.Listener{{}, {}}
-		if err := errors.Join(err, proto.Unmarshal(outer, both[0]), proto.Unmarshal(internal, both[1])); err != nil {
-			t.Fatal(err)
-		}
-		both[0].FilterChainMatcher = nil // it lists the names in the order of the chains
-		for _, c := range slices.Concat(both[0].GetFilterChains(), both[1].GetFilterChains()) {
-			for _, f := range c.GetFilters() {
-				f.GetTypedConfig().Value = nil // other features change the HTTP filters
-			}
-		}
-		slices.SortFunc(both[0].FilterChains, func(a, b *listenerv3.FilterChain) int { return strings.Compare(a.String(), b.String()) })
-		return both
-	}
-	before := tlsListenersAfter(t, 6, growingSsls)
-	for step, listeners := range tlsListenersAfter(t, 7, growingSsls) {
+	for step, listeners := range tlsListenersAfter(t, growingSsls) {
 		for name, body := range listeners {
 			for _, hasInternal := range []bool{false, true} {
-				got, want := forEnvoy(body, hasInternal), forEnvoy(before[step][name], hasInternal)
-				if !proto.Equal(got[0], want[0]) || !proto.Equal(got[1], want[1]) {
-					t.Errorf("step %d, %s, internal listener %t: the raise changes the listener", step, name, hasInternal)
+				chains, _ := chainsForEnvoy(t, body, hasInternal)
+				for _, c := range chains {
+					filters, hasClientCA := c.GetFilters(), strings.HasPrefix(c.GetName(), "ssl/")
+					shares := hasInternal && name == compile.ListenerHTTPS && !hasClientCA
+					if hasManager := filters[len(filters)-1].GetName() == "http"; !shares && !hasManager {
+						t.Errorf("step %d, %s, internal listener %t: the chain %q has no manager", step, name, hasInternal, c.GetName())
+					}
 				}
 			}
 		}
@@ -92,7 +81,7 @@ func TestHTTPSForEnvoy_OlderEnvoysKeepTheirManagers(t *testing.T) {
 }
 
 func TestSharedForEnvoy_NewCertificatesChangeNoChain(t *testing.T) {
-	steps := tlsListenersAfter(t, 7, growingSsls)
+	steps := tlsListenersAfter(t, growingSsls)
 	for name := range steps[0] {
 		var chainsBefore []string
 		var internalBefore []byte
@@ -115,7 +104,7 @@ func TestSharedForEnvoy_NewCertificatesChangeNoChain(t *testing.T) {
 
 // No connection manager has such a connection yet, whose idle timeout would end it.
 func TestSharedForEnvoy_HandshakesWithAClientCAHaveATimeout(t *testing.T) {
-	outer, _, err := compile.SharedForEnvoy(tlsListenersAfter(t, 7, growingSsls[:2])[1][compile.ListenerHTTPS])
+	outer, _, err := compile.SharedForEnvoy(tlsListenersAfter(t, growingSsls[:2])[1][compile.ListenerHTTPS])
 	l := &listenerv3.Listener{}
 	if err := errors.Join(err, proto.Unmarshal(outer, l)); err != nil {
 		t.Fatal(err)
@@ -132,7 +121,7 @@ func TestSharedForEnvoy_AnSslTakesLessThanAKilobyte(t *testing.T) {
 	for i := range 500 {
 		fmt.Fprintf(file, "- {id: c%d, snis: [c%[1]d.example.com], client: {ca: x}}\n", i)
 	}
-	for name, body := range tlsListenersAfter(t, 7, []string{file.String()})[0] {
+	for name, body := range tlsListenersAfter(t, []string{file.String()})[0] {
 		if outer, _, err := compile.SharedForEnvoy(body); err != nil || len(outer) > 500_000 || len(body) > 500_000 {
 			t.Errorf("%s takes %d bytes, and %d for Envoy: %v", name, len(body), len(outer), err)
 		}
@@ -141,11 +130,11 @@ func TestSharedForEnvoy_AnSslTakesLessThanAKilobyte(t *testing.T) {
 
 // Servers build the separate form for any Envoy that asks, so a tenant could get around its quota with it.
 func TestNextWithin_CountsSeparateManagersOfOtherListeners(t *testing.T) {
-	s := storeOfLevel(t, 7)
+	s := newStore(t)
 	before, _, _ := compile.Full(s.group().View())
 	file := manySsls(200) + "listeners: [{id: l, port: 8443, protocol: https}]"
 	var size int
-	for _, body := range tlsListenersAfter(t, 7, []string{file})[0] {
+	for _, body := range tlsListenersAfter(t, []string{file})[0] {
 		expanded, _, _ := compile.HTTPSForEnvoy(body, false)
 		size += len(expanded)
 	}

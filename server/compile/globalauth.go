@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -23,7 +22,7 @@ func authPairs(v state.View) (pairs []authPair) {
 	for e := range v.All(musterv1.Kind_KIND_GLOBAL_RULE) {
 		configs = append(configs, plugin.Of(e.Key, resource.WhereGlobalRule, e.Served().GetGlobalRule().GetPlugins())...)
 	}
-	competing := plugin.Set().AtLevel(v.Level()).CompetingAuthentication(configs)
+	competing := plugin.Set().CompetingAuthentication(configs)
 	for _, c := range competing {
 		// Two in one rule, and one plugin in two rules, have problems of their own.
 		if last := competing[len(competing)-1]; c.Origin != last.Origin && c.Name != last.Name {
@@ -34,24 +33,29 @@ func authPairs(v state.View) (pairs []authPair) {
 }
 
 // UnenforcedRules returns a problem for each global rule whose authentication is replaced by that of another rule.
-// Releases before 0.7 stored such rules, and they are still served.
+// Releases before 0.7 stored such rules. A revision that has them is withheld.
 func UnenforcedRules(v state.View) (problems resource.Problems) {
 	for _, p := range authPairs(v) {
-		problems = append(problems, resource.Problem{
-			Object: p.lost.Origin, Path: "plugins." + p.lost.Name, Code: resource.CodeConflict, Hint: authPairHint,
-			Message: fmt.Sprintf("is not enforced, because %s of %s authenticates the same requests", p.enforced.Name, p.enforced.Origin),
-		})
+		problems = append(problems, p.unenforced())
 	}
 	return problems
 }
 
-// refuseAuthPairs refuses changes that add or alter a plugin of a pair. The rest of a stored pair's rules can still change.
+func (p authPair) unenforced() resource.Problem {
+	return resource.Problem{
+		Object: p.lost.Origin, Path: "plugins." + p.lost.Name, Code: resource.CodeConflict, Hint: authPairHint,
+		Message: fmt.Sprintf("is not enforced, because %s of %s authenticates the same requests", p.enforced.Name, p.enforced.Origin),
+	}
+}
+
+// refuseAuthPairs withholds a revision with a pair, and refuses changes that add or alter one of its plugins.
+// The rest of a stored pair's rules can still change.
 func (t *txn) refuseAuthPairs(changes []state.Change) {
 	if !t.ruleSet {
 		return
 	}
 	for _, p := range authPairs(t.view) {
-		t.plugins.Effects().Add(level.SingleGlobalAuth, p.lost.Origin, "plugins."+p.lost.Name)
+		t.fail(p.lost.Origin, withholds, resource.Problems{p.unenforced()})
 		switch {
 		case writesPlugin(changes, p.enforced):
 			t.problem(p.enforced.Origin, secondAuthentication(p.enforced, p.lost))
@@ -72,7 +76,7 @@ func writesPlugin(changes []state.Change, c plugin.Configured) bool {
 	})
 }
 
-// secondAuthentication is a warning, so that it refuses the write and withholds no stored revision.
+// secondAuthentication is a warning, so that it refuses only this write, and is no fault of the written rule.
 func secondAuthentication(written, other plugin.Configured) resource.Problem {
 	return resource.Problem{
 		Path: "plugins." + written.Name, Code: resource.CodeConflict, Warning: true, Hint: authPairHint,

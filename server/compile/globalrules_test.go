@@ -12,7 +12,6 @@ import (
 	bufferv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/buffer/v3"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
@@ -29,9 +28,9 @@ func ruleOf(id, owner, plugins string) string {
 }
 
 // writeInTurn commits each file. It returns the last compilation, the xDS resources by name, and the problems of the last write.
-func writeInTurn(t *testing.T, l level.Level, files ...string) (*compile.Compiled, map[string][]byte, resource.Problems) {
+func writeInTurn(t *testing.T, files ...string) (*compile.Compiled, map[string][]byte, resource.Problems) {
 	t.Helper()
-	s, compiled, bodies := storeOfLevel(t, uint32(l)), compile.Empty(), map[string][]byte{}
+	s, compiled, bodies := newStore(t), compile.Empty(), map[string][]byte{}
 	var problems resource.Problems
 	for _, file := range files {
 		var delta compile.Delta
@@ -55,7 +54,7 @@ func writeInTurn(t *testing.T, l level.Level, files ...string) (*compile.Compile
 	return compiled, bodies, problems
 }
 
-// sideBySide returns a configuration for each plugin that several owners can have from level 7.
+// sideBySide returns a configuration for each plugin that several owners can have.
 func sideBySide() map[string]string {
 	const socket, uri = `{host: 10.0.0.1, port: 514}`, `{uri: "http://10.0.0.1/"}`
 	return map[string]string{
@@ -69,21 +68,17 @@ func sideBySide() map[string]string {
 	}
 }
 
-func TestGlobalRules_EachOwnerCanHaveAPluginFromLevel7(t *testing.T) {
+func TestGlobalRules_EachOwnerCanHaveAPlugin(t *testing.T) {
 	for name, config := range sideBySide() {
 		t.Run(name, func(t *testing.T) {
-			plugins, at := name+": "+config, level.SideBySideRules.Level()
+			plugins := name + ": " + config
 			files := []string{ruleOf("a", "", plugins), ruleOf("b", "platform", plugins), ruleOf("c", "security", plugins)}
-			compiled, _, problems := writeInTurn(t, at, files...)
+			compiled, _, problems := writeInTurn(t, files...)
 			if report := compiled.Report(1); len(problems)+len(compiled.Warnings()) > 0 || report.GetTotal() > 0 {
 				t.Errorf("equal plugins have the problems %v, the warnings %v and the faults %v", problems, compiled.Warnings(), report)
 			}
-			if _, _, problems = writeInTurn(t, at, append(files, ruleOf("d", "platform", plugins))...); len(problems) != 1 || !strings.Contains(problems[0].Message, "global_rule/b") {
+			if _, _, problems = writeInTurn(t, append(files, ruleOf("d", "platform", plugins))...); len(problems) != 1 || !strings.Contains(problems[0].Message, "global_rule/b") {
 				t.Errorf("an owner's second rule has the problems %v", problems)
-			}
-			// These problems also refuse a lowering of the level.
-			if _, _, problems = writeInTurn(t, at-1, files[:2]...); len(problems) != 1 || !strings.Contains(problems[0].Hint, "raise the group to level 7") {
-				t.Errorf("level 6 has the problems %v", problems)
 			}
 		})
 	}
@@ -130,7 +125,7 @@ func TestGlobalRules_TheOwnersValueHoldsAndTheSecondWriterIsWarned(t *testing.T)
 		for _, other := range [][2]string{{"a", ""}, {"z", ""}, {"a", "tenant"}} {
 			owners, others := ruleOf("m", "platform", c.owners), ruleOf(other[0], other[1], c.others)
 			for id, files := range map[string][]string{other[0]: {owners, others}, "m": {others, owners}} {
-				compiled, bodies, problems := writeInTurn(t, level.Newest, files...)
+				compiled, bodies, problems := writeInTurn(t, files...)
 				warnings := slices.DeleteFunc(compiled.Warnings(), func(p resource.Problem) bool { return p.Code != resource.CodeConflict })
 				if len(problems) > 0 || len(warnings) != min(len(c.subject), 1) {
 					t.Errorf("%v\nhave the problems %v and the warnings %v", files, problems, warnings)
@@ -152,7 +147,7 @@ func TestGlobalRules_TheOwnersValueHoldsAndTheSecondWriterIsWarned(t *testing.T)
 }
 
 func TestGlobalRules_AnOverrideWarnsOnlyTheWritersOfItsRules(t *testing.T) {
-	compiled, _, _ := writeInTurn(t, level.Newest,
+	compiled, _, _ := writeInTurn(t,
 		ruleOf("a", "", `proxy-rewrite: {method: GET}`), ruleOf("b", "platform", `proxy-rewrite: {method: PUT}`), ruleOf("c", "security", `prometheus: {}`))
 	if warnings := compiled.Warnings(); len(warnings) > 0 {
 		t.Errorf("a third writer gets %v", warnings)
@@ -160,7 +155,7 @@ func TestGlobalRules_AnOverrideWarnsOnlyTheWritersOfItsRules(t *testing.T) {
 }
 
 func TestGlobalRules_ADisabledPluginClaimsNothing(t *testing.T) {
-	compiled, bodies, _ := writeInTurn(t, level.Newest,
+	compiled, bodies, _ := writeInTurn(t,
 		ruleOf("a", "platform", `proxy-rewrite: {_meta: {disable: true}, headers: {X-A: a}}`), ruleOf("b", "", `proxy-rewrite: {headers: {X-A: kept}}`))
 	if len(compiled.Warnings()) > 0 || !strings.Contains(string(bodies[compile.RouteConfig]), "kept") {
 		t.Errorf("the value is overridden, with the warnings %v", compiled.Warnings())
@@ -170,7 +165,7 @@ func TestGlobalRules_ADisabledPluginClaimsNothing(t *testing.T) {
 func TestGlobalRules_EqualFileLoggersWriteOneLine(t *testing.T) {
 	const metadata = `plugin_metadata: {file-logger: {path: logs/a}}`
 	loggers := func(files ...string) int {
-		_, bodies, _ := writeInTurn(t, level.Newest, files...)
+		_, bodies, _ := writeInTurn(t, files...)
 		return strings.Count(string(bodies["http"]), wire.FileLogPrefix+"a")
 	}
 	owners := ruleOf("m", "platform", `file-logger: {path: logs/a}`)
@@ -233,7 +228,7 @@ func TestGlobalBodyLimit_TheSmallestHoldsAndStreamsStayStreams(t *testing.T) {
 		route := `routes: [{id: r, uri: /a, upstream: {scheme: ` + c.scheme + `, nodes: {"10.0.0.1:80": 1}}, plugins: {` + c.route + `}}]`
 		owners, others := ruleOf("m", "platform", own(c.owners)), ruleOf("a", "", own(c.others))
 		for _, files := range [][]string{{others, owners, route}, {route, ruleOf("m", "platform", own("1")), others, owners}} {
-			compiled, bodies, problems := writeInTurn(t, level.Newest, files...)
+			compiled, bodies, problems := writeInTurn(t, files...)
 			if got := bodyHandling(t, bodies); got != c.want || len(problems) > 0 {
 				t.Errorf("%v\ngive %q and %v, want %q", files, got, problems, c.want)
 			}
@@ -245,7 +240,7 @@ func TestGlobalBodyLimit_TheSmallestHoldsAndStreamsStayStreams(t *testing.T) {
 }
 
 func TestGlobalBodyLimit_EndsWithItsRule(t *testing.T) {
-	s := storeOfLevel(t, uint32(level.Newest))
+	s := newStore(t)
 	before, _, _ := compile.Empty().Next(s.commit(stored(t, `routes: [{id: r, uri: /a, upstream: {scheme: grpc, nodes: []}}]`)))
 	limited, added, _ := before.Next(s.commit(stored(t, ruleOf("a", "", `client-control: {max_body_size: 1}`))))
 	_, removed, _ := limited.Next(s.commit(nil, resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: "a"}))
@@ -279,10 +274,10 @@ func TestManual_ListsWhatGlobalRulesRefuseAndCombine(t *testing.T) {
 		if schema := p.Schemas[resource.WhereGlobalRule]; schema == nil || schema.Unsupported != "" {
 			refused = append(refused, name)
 		}
-		if p.SideBySide != 0 {
+		if p.SideBySide {
 			combined = append(combined, name)
 		}
-		if p.SideBySide > level.Oldest && sideBySide()[name] == "" {
+		if p.SideBySide && name != "ip-restriction" && sideBySide()[name] == "" {
 			t.Errorf("sideBySide lacks %s", name)
 		}
 	}

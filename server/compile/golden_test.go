@@ -17,7 +17,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	levels "github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
@@ -26,8 +25,8 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
 
-// Each NAME.yaml in testdata/golden is a declarative file. NAME.LEVEL.xds has, as JSON, the resources that it
-// adds to an empty group; empty.LEVEL.xds has the resources of that group.
+// Each NAME.yaml in testdata/golden is a declarative file. NAME.xds has, as JSON, the resources that it
+// adds to an empty group; empty.xds has the resources of that group.
 func TestFull_Golden(t *testing.T) {
 	files, err := filepath.Glob("testdata/golden/*.yaml")
 	if err != nil || len(files) == 0 {
@@ -35,24 +34,9 @@ func TestFull_Golden(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".yaml"), func(t *testing.T) {
-			compareLevels(t, file, "xds", compileFile)
+			compareGolden(t, strings.TrimSuffix(file, "yaml")+"xds", compileFile(t, file))
 		})
 	}
-}
-
-// compareLevels compares the output for a file at each level with a golden file. A level has a golden file of
-// its own only if its output differs from that of the level below.
-func compareLevels(t *testing.T, file, extension string, output func(t *testing.T, level uint32, file string) string) {
-	var below string
-	atEachLevel(t, func(t *testing.T, level uint32) {
-		golden := fmt.Sprintf("%s.%d.%s", strings.TrimSuffix(file, ".yaml"), level, extension)
-		if got := output(t, level, file); got != below {
-			below = got
-			compareGolden(t, golden, got)
-		} else if _, err := os.Stat(golden); err == nil {
-			t.Errorf("the output equals that of the level below; delete %s if that is meant", golden)
-		}
-	})
 }
 
 func compareGolden(t *testing.T, golden, got string) {
@@ -73,38 +57,35 @@ func compareGolden(t *testing.T, golden, got string) {
 }
 
 // compileFile compiles a declarative file and prints the result.
-func compileFile(t *testing.T, level uint32, file string) string {
+func compileFile(t *testing.T, file string) string {
 	t.Helper()
-	compiled, delta, problems := compile.Full(storeOfLevel(t, level).group().View())
-	if view, changes := commitFile(t, level, file); len(changes) > 0 {
+	compiled, delta, problems := compile.Full(newStore(t).group().View())
+	if view, changes := commitFile(t, file); len(changes) > 0 {
 		_, delta, problems = compiled.Next(view, changes)
 	}
 	return printed(t, delta, problems)
 }
 
 func TestPlugins_ExamplesCompile(t *testing.T) {
-	atEachLevel(t, func(t *testing.T, level uint32) {
-		for _, p := range plugin.All() {
-			view, _ := commitText(t, level, p.Name, []byte(p.Example))
-			refused := resource.IsInlineCode(p.Name) && !view.Level().Has(levels.LuaCode)
-			if _, _, problems := compile.Full(view); len(problems) > 0 != refused || !strings.Contains(p.Example, p.Name+":") {
-				t.Errorf("the example of %s: %v", p.Name, problems)
-			}
+	for _, p := range plugin.All() {
+		view, _ := commitText(t, p.Name, []byte(p.Example))
+		if _, _, problems := compile.Full(view); len(problems) > 0 || !strings.Contains(p.Example, p.Name+":") {
+			t.Errorf("the example of %s: %v", p.Name, problems)
 		}
-	})
+	}
 }
 
 // commitFile commits what a declarative file holds to an empty group.
-func commitFile(t *testing.T, level uint32, file string) (state.View, []state.Change) {
+func commitFile(t *testing.T, file string) (state.View, []state.Change) {
 	t.Helper()
 	data, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return commitText(t, level, file, data)
+	return commitText(t, file, data)
 }
 
-func commitText(t *testing.T, level uint32, file string, data []byte) (state.View, []state.Change) {
+func commitText(t *testing.T, file string, data []byte) (state.View, []state.Change) {
 	t.Helper()
 	decoded, problems := resource.DecodeFile(file, data)
 	if len(problems) > 0 {
@@ -119,7 +100,7 @@ func commitText(t *testing.T, level uint32, file string, data []byte) (state.Vie
 	if len(decoded.Resources) == 0 {
 		return state.View{}, nil
 	}
-	return storeOfLevel(t, level).commit(decoded.Resources)
+	return newStore(t).commit(decoded.Resources)
 }
 
 func printed(t *testing.T, delta compile.Delta, problems resource.Problems) string {

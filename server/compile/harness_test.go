@@ -3,7 +3,6 @@ package compile_test
 import (
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -17,21 +16,12 @@ type store struct {
 	secrets map[string]string
 }
 
-func newStore(t testing.TB) *store { return storeOfLevel(t, uint32(level.Oldest)) }
-
-func storeOfLevel(t testing.TB, level uint32) *store {
+func newStore(t testing.TB) *store {
 	s := &store{t: t, state: state.New()}
 	s.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{
-		Id: "g", Name: "g", Type: "api7_gateway", ControlPlaneKeyPrefix: "/gateway_groups/g", Level: level,
+		Id: "g", Name: "g", Type: "api7_gateway", ControlPlaneKeyPrefix: "/gateway_groups/g", Level: state.GroupLevel,
 	}}})
 	return s
-}
-
-// atEachLevel runs a subtest for each level that a group can have, in ascending order.
-func atEachLevel(t *testing.T, test func(t *testing.T, level uint32)) {
-	for l := level.Oldest; l <= level.Newest; l++ {
-		t.Run("level "+l.String(), func(t *testing.T) { test(t, uint32(l)) })
-	}
 }
 
 func (s *store) apply(cmd *musterv1.Command) {

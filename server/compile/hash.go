@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -22,22 +21,10 @@ func mayLackKey(u *musterv1.Upstream, tuning plugin.Tuning) bool {
 	return u.GetType() == "chash" && tuning.Cookie == nil && !slices.ContainsFunc(always, func(variable string) bool { return hashes(u, variable) })
 }
 
-// hashesForwardedFor reports whether X-Forwarded-For is part of the key of chash.
-func hashesForwardedFor(u *musterv1.Upstream) bool {
-	names := catalog.References(u.GetKey())
-	switch u.GetHashOn() {
-	case "header":
-		names = []string{"http_" + strings.TrimPrefix(u.GetKey(), "http_")}
-	case "", "vars":
-		names = []string{u.GetKey()}
-	}
-	return u.GetType() == "chash" && slices.ContainsFunc(names, func(name string) bool { return catalog.VariableNamed(name).IsForwardedFor() })
-}
-
 // withFallback has a request without the key hashed by its address. A terminal policy ends the list if
 // it or an earlier one has found a value.
 func (u *upstream) withFallback(policies []*routev3.RouteAction_HashPolicy) []*routev3.RouteAction_HashPolicy {
-	if len(policies) == 0 || !mayLackKey(u.Upstream, u.tuning) || !u.level.Has(level.HashFallback) {
+	if len(policies) == 0 || !mayLackKey(u.Upstream, u.tuning) {
 		return policies
 	}
 	policies[len(policies)-1].Terminal = true
@@ -90,16 +77,13 @@ func (u *upstream) hashVariable(name string) []*routev3.RouteAction_HashPolicy {
 		u.problem(resource.CodeUnsupported, "key", fmt.Sprintf("Envoy cannot hash the variable %q", name), "supported variables are "+catalog.VariablesIn(catalog.InHashKeys))
 		return nil
 	}
-	if v.Added&catalog.InHashKeys != 0 && !u.level.Has(level.MoreVariables) {
-		u.problem(resource.CodeUnsupported, "key", "hashing by "+name+" needs "+level.MoreVariables.String(), "raise the group's level")
-	}
 	pathWithout := func(regex string) *routev3.RouteAction_HashPolicy {
 		p := hashHeader(":path")
 		p.GetHeader().RegexRewrite = &matcherv3.RegexMatchAndSubstitute{Pattern: &matcherv3.RegexMatcher{Regex: regex}}
 		return p
 	}
 	var policies []*routev3.RouteAction_HashPolicy
-	if v.IsForwardedFor() && u.level.Has(level.ArrivedHeaders) {
+	if v.IsForwardedFor() && !u.proxyless {
 		// Without a comma only the client's address is there, which APISIX hashes in that case too.
 		p := hashHeader(forwardedFor)
 		p.GetHeader().RegexRewrite = &matcherv3.RegexMatchAndSubstitute{Pattern: &matcherv3.RegexMatcher{Regex: `,[^,]*$`}}

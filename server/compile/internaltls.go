@@ -43,7 +43,7 @@ func HTTPSForEnvoy(base []byte, hasInternal bool) (https, internal []byte, err e
 }
 
 // SharedForEnvoy converts a listener with TLS for an Envoy from 1.40 whose bootstrap has [wire.InternalTLSCluster].
-// From level 7, all its certificates share the connection manager of the listener that is returned as internal. Below, the result
+// All its certificates share the connection manager of the listener that is returned as internal. Without allShare, the result
 // is that of [HTTPSForEnvoy].
 func SharedForEnvoy(base []byte) (outer, internal []byte, err error) {
 	l, all, err := decodeCompact(base)

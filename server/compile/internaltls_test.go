@@ -19,7 +19,7 @@ import (
 // httpsAfter commits each file in turn and returns the listener https after each.
 func httpsAfter(t *testing.T, files ...string) [][]byte {
 	t.Helper()
-	s := storeOfLevel(t, 4)
+	s := newStore(t)
 	var out [][]byte
 	for _, text := range files {
 		file, _ := resource.DecodeFile("case.yaml", []byte(text))
@@ -109,11 +109,9 @@ func TestHTTPSForEnvoy_TypeURLsHaveAHost(t *testing.T) {
 func TestFull_ReservesTheInternalListenersName(t *testing.T) {
 	file, _ := resource.DecodeFile("case.yaml", []byte(`xds_resources: [{id: x, resource: {"@type": `+wire.ListenerType+`, name: muster_tls}},
   {id: y, resource: {"@type": `+wire.ListenerType+`, name: muster_tls/8443}}]`))
-	for level, want := range map[uint32]int{2: 0, 3: 0, 4: 1, 6: 1, 7: 2} {
-		view, _ := storeOfLevel(t, level).commit(file.Resources)
-		if _, _, problems := compile.Full(view); len(problems) != want {
-			t.Errorf("level %d: got %v, want %d problems", level, problems, want)
-		}
+	view, _ := newStore(t).commit(file.Resources)
+	if _, _, problems := compile.Full(view); len(problems) != 2 {
+		t.Errorf("got %v, want 2 problems", problems)
 	}
 }
 

@@ -12,9 +12,9 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-// This file keeps objects working that level 1 accepted and that are refused today.
+// This file keeps objects working that release 0.1 accepted and that are refused today.
 
-// withoutLegacyPlugins returns a copy of an object without the plugins in which level 1 took a
+// withoutLegacyPlugins returns a copy of an object without the plugins in which release 0.1 took a
 // reference to a secret for a plain string. A reference that the group cannot resolve stays one there.
 func withoutLegacyPlugins(r *musterv1.Resource) *musterv1.Resource {
 	r = proto.CloneOf(r)
@@ -28,7 +28,7 @@ func withoutLegacyPlugins(r *musterv1.Resource) *musterv1.Resource {
 }
 
 // unresolvedKey reports a consumer whose API key is a reference that the group cannot resolve.
-// Level 1 accepted the reference itself as the key. That is no longer safe, because every reader
+// Release 0.1 accepted the reference itself as the key. That is no longer safe, because every reader
 // of the group sees references. The consumer's other credentials still work.
 func unresolvedKey(e *state.Entry) resource.Problems {
 	stored := e.Resource.GetConsumer().GetPlugins()["key-auth"]

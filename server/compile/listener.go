@@ -14,35 +14,31 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
 // httpListener is a listener without TLS.
-func httpListener(at level.Level, object *musterv1.Listener, settings *musterv1.Settings, chain []plugin.ChainFilter, seen telemetry) *listenerv3.Listener {
+func httpListener(object *musterv1.Listener, settings *musterv1.Settings, chain []plugin.ChainFilter, seen telemetry) *listenerv3.Listener {
 	l := listener(object)
 	l.ListenerFilters, l.Metadata = listenerFilters(settings), listenerMetadata(settings, seen)
 	proxies := settings.GetTrustedProxies()
-	if !isDefault(object) {
-		chain = withoutAnchors(chain)
-	}
 	filters := httpFilters(chain)
-	chains := []*listenerv3.FilterChain{{Filters: networkFilters(at, object, filters, seen, nil)}}
+	chains := []*listenerv3.FilterChain{{Filters: networkFilters(object, filters, seen, nil)}}
 	if proxies != nil {
-		chains = append(chains, chainsForProxies(proxies, networkFilters(at, object, filters, seen, proxies), chains)...)
+		chains = append(chains, chainsForProxies(proxies, networkFilters(object, filters, seen, proxies), chains)...)
 	}
 	l.FilterChains = chains
 	return l
 }
 
 // httpsListener is a listener with TLS and a filter chain for each offer, nil without one.
-func httpsListener(at level.Level, object *musterv1.Listener, settings *musterv1.Settings, plugins []plugin.ChainFilter, seen telemetry, offers []offer) *listenerv3.Listener {
+func httpsListener(object *musterv1.Listener, settings *musterv1.Settings, plugins []plugin.ChainFilter, seen telemetry, offers []offer) *listenerv3.Listener {
 	httpFilters := httpsFilters(plugins)
-	filters := networkFilters(at, object, httpFilters, seen, nil)
+	filters := networkFilters(object, httpFilters, seen, nil)
 	var chains []*listenerv3.FilterChain
 	for _, o := range offers {
-		c := chainOf(at, o.ssl, o.names)
+		c := chainOf(o.ssl, o.names)
 		c.Filters = filters
 		chains = append(chains, c)
 	}
@@ -52,9 +48,9 @@ func httpsListener(at level.Level, object *musterv1.Listener, settings *musterv1
 	l := listener(object)
 	l.ListenerFilters = append(listenerFilters(settings), listenerFilter("envoy.filters.listener.tls_inspector", &tlsinspectorv3.TlsInspector{}))
 	l.FilterChains, l.Metadata = chains, listenerMetadata(settings, seen)
-	compact(at, object, l, offers)
+	compact(object, l, offers)
 	if proxies := settings.GetTrustedProxies(); proxies != nil {
-		l.FilterChains = append(l.FilterChains, chainsForProxies(proxies, networkFilters(at, object, httpFilters, seen, proxies), l.FilterChains)...)
+		l.FilterChains = append(l.FilterChains, chainsForProxies(proxies, networkFilters(object, httpFilters, seen, proxies), l.FilterChains)...)
 	}
 	return l
 }

@@ -46,7 +46,7 @@ func (c *conditions) addOne(v resource.Condition, not bool) resource.Problems {
 	}
 	var choices []*conditions
 	for _, term := range v.All {
-		one := &conditions{level: c.level, oneCookie: c.oneCookie}
+		one := &conditions{proxyless: c.proxyless, oneCookie: c.oneCookie}
 		problems = append(problems, one.addOne(term, not)...)
 		c.unclear = append(c.unclear, one.unclear...)
 		if len(choices) <= maxChoices {
@@ -107,8 +107,8 @@ func (c *conditions) and(more *conditions) *conditions {
 
 // when adds the conditions of a plugin, which are at a path of an object.
 func (c *routeCompiler) when(to *conditions, vars []resource.Condition, object resource.Key, path string) {
-	to.level, to.oneCookie = c.view.Level(), c.oneCookie
-	for _, p := range slices.Concat(to.addAll(vars), c.newerVars("", vars)) {
+	to.oneCookie = c.oneCookie
+	for _, p := range to.addAll(vars) {
 		p.Object, p.Path = object, path+p.Path
 		c.problems = append(c.problems, p)
 	}

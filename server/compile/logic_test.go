@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"pgregory.net/rapid"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -137,7 +136,7 @@ func routesOf(t rapid.TB, expression []any) (routes, unclear []*routev3.Route) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all, problems := conditionsOf(level.Newest, &musterv1.Route{Vars: vars})
+	all, problems := conditionsOf(&musterv1.Route{Vars: vars})
 	if len(problems) > 0 {
 		t.Fatal(problems)
 	}

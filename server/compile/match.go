@@ -10,7 +10,6 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -19,8 +18,9 @@ import (
 
 // conditions are those of a route beyond host and path.
 type conditions struct {
-	// level decides what variables mean.
-	level level.Level
+	// proxyless is set for gRPC clients, whose matchers are made from vars. Comparisons of cookies and of X-Forwarded-For
+	// then need no alternatives.
+	proxyless bool
 	// oneCookie makes a repeated cookie unclear, so that a comparison needs no alternatives.
 	oneCookie bool
 
@@ -114,8 +114,8 @@ func alternatives(values []string) string {
 
 // conditionsOf translates methods, vars and remote_addrs of a route. A condition with a problem
 // is left out, so the result matches at least the route's requests.
-func conditionsOf(at level.Level, r *musterv1.Route) (*conditions, resource.Problems) {
-	c := &conditions{level: at}
+func conditionsOf(r *musterv1.Route) (*conditions, resource.Problems) {
+	c := &conditions{}
 	return c, c.addRoute(r)
 }
 

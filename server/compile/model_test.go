@@ -16,7 +16,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"pgregory.net/rapid"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -207,14 +206,12 @@ type world struct {
 	client   map[compile.Key]compile.Resource
 }
 
-// checkWorlds checks a property on worlds that begin with an empty group, at each level.
+// checkWorlds checks a property on worlds that begin with an empty group.
 func checkWorlds(t *testing.T, property func(*testing.T, *rapid.T, *world)) {
-	atEachLevel(t, func(t *testing.T, level uint32) {
-		rapid.Check(t, func(rt *rapid.T) {
-			w := &world{storeOfLevel(t, level), compile.Empty(), map[compile.Key]compile.Resource{}}
-			w.step(rt, w.store.group().View(), nil)
-			property(t, rt, w)
-		})
+	rapid.Check(t, func(rt *rapid.T) {
+		w := &world{newStore(t), compile.Empty(), map[compile.Key]compile.Resource{}}
+		w.step(rt, w.store.group().View(), nil)
+		property(t, rt, w)
 	})
 }
 
@@ -298,14 +295,12 @@ func (w *world) equalsFull(rt *rapid.T, t *testing.T) {
 // change commits a random transaction.
 func (w *world) change(rt *rapid.T, t testing.TB) (state.View, []state.Change) {
 	put := map[resource.Key]*musterv1.Resource{}
-	if w.store.group().View().Level().Has(level.ACME) {
-		objects, secrets := drawClaims(rt)
-		for _, r := range objects {
-			put[resource.KeyOf(r)] = r
-		}
-		if w.store.secrets == nil || rapid.Bool().Draw(rt, "a delivery") {
-			w.store.secrets = secrets
-		}
+	objects, secrets := drawClaims(rt)
+	for _, r := range objects {
+		put[resource.KeyOf(r)] = r
+	}
+	if w.store.secrets == nil || rapid.Bool().Draw(rt, "a delivery") {
+		w.store.secrets = secrets
 	}
 	for range rapid.IntRange(1, 6).Draw(rt, "puts") {
 		r := draw(rt, t)

@@ -162,7 +162,7 @@ func (t *txn) compileParts() {
 	parts := t.parts.Root()
 	for _, f := range t.plugins.Chain() {
 		if _, stale := t.stale[f.Name]; f.Fixed != nil && (stale || t.start) {
-			t.put(extension(f.Name, compressorAt(t.view.Level(), f.Fixed), partsAt(parts, plugin.FixedPart+"\x00"+f.Name+"\x00")))
+			t.put(extension(f.Name, f.Fixed, partsAt(parts, plugin.FixedPart+"\x00"+f.Name+"\x00")))
 		}
 	}
 	for _, p := range t.plugins.All() {

@@ -53,12 +53,9 @@ func TestPinned_WhatGatewaysImplementInGo(t *testing.T) {
 		"slashes.lua":                    "1036a74e915806b9",
 		"the filter for untraced routes": "4efe128a58287b6f",
 		"the trace sampler":              "a9fa3280195544fc",
-	}, `The embedded gateway runs no Lua and no CEL. A gateway of feature level 2 recognizes a script by its first
-line, and a sampler or filter by its name. It would acknowledge the changed text and run its own, unchanged copy.
-Keep this text for level 2 (in legacy.go). Give the new one another first line or name, implement it in
-dataplane/gateway, and add it to scriptDigests there. A gateway of level 3 rejects any changed text, so
-plugin/legacy_scripts.go must map the new text to the released one; Envoys then get the new one at every level.
-For a security fix, have apply warn of older gateways (server/admin/fixes.go).`)
+	}, `The embedded gateway runs no Lua and no CEL. It rejects a script with an unknown text, and recognizes a sampler or
+filter by its name. The previous release's gateway must accept what is compiled. So put a fix into dataplane/gateway and
+into Envoy's view, as plugin/envoy does, and add the new text to scriptDigests. The next release can then compile it.`)
 }
 
 func TestPinned_Expressions(t *testing.T) {
@@ -136,9 +133,9 @@ func TestPinned_Expressions(t *testing.T) {
 		"RefusalChallengeExpression": "fe61bb0f258cb7a5",
 		"CharsetExpression":          "856fc17a8506bd92",
 		"MatchingExtraction":         "3c935e7f5b5179f3",
-	}, `The embedded gateway recognizes this CEL expression by its text and runs its own copy in Go. A gateway of
-feature level 2 would refuse the changed text, and a newer one would acknowledge it and run the unchanged copy.
-Keep this text for level 2 (in legacy.go), and add another constant with its own implementation in dataplane/gateway.`)
+	}, `The embedded gateway recognizes this CEL expression by its text and runs its own copy in Go. The gateway of
+the previous release must accept what is compiled. So keep this text, and add another constant with its own
+implementation in dataplane/gateway, which the next release can compile.`)
 }
 
 func TestPinned_FiltersThatSubscribe(t *testing.T) {

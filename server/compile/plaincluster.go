@@ -6,7 +6,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
 )
@@ -14,27 +13,23 @@ import (
 // clusterNameField is the first field of an encoded cluster.
 const clusterNameField = 1
 
-// plainClusters has, for each level, the encoded cluster of an upstream with default settings, without its name.
-var plainClusters = sync.OnceValue(func() map[level.Level][]byte {
-	bodies := map[level.Level][]byte{}
-	for l := level.Oldest; l <= level.Newest; l++ {
-		u := upstream{Upstream: &musterv1.Upstream{Nodes: []*musterv1.Node{{Host: "127.0.0.1"}}}, connect: defaultTimeout, level: l}
-		bodies[l] = u.compile()[1].Body
-	}
-	return bodies
+// plainCluster returns the encoded cluster of an upstream with default settings, without its name.
+var plainCluster = sync.OnceValue(func() []byte {
+	u := upstream{Upstream: &musterv1.Upstream{Nodes: []*musterv1.Node{{Host: "127.0.0.1"}}}, connect: defaultTimeout}
+	return u.compile()[1].Body
 })
 
 // compilePlain is a shortcut to the result of compile, for the usual upstream: IP addresses and default settings.
 // It returns nil for any other.
 func (u *upstream) compilePlain() []Resource {
-	rest := plainClusters()[u.level]
-	if rest == nil || u.name == "" || u.tuning != noTuning || u.connect != defaultTimeout || !hasDefaultCluster(u.Upstream) {
+	if u.name == "" || u.tuning != noTuning || u.connect != defaultTimeout || !hasDefaultCluster(u.Upstream) {
 		return nil
 	}
 	assignment, ips := u.assignment(scheme{})
 	if !ips {
 		return nil
 	}
+	rest := plainCluster()
 	body := make([]byte, 0, protowire.SizeTag(clusterNameField)+protowire.SizeBytes(len(u.name))+len(rest))
 	body = protowire.AppendString(protowire.AppendTag(body, clusterNameField, protowire.BytesType), u.name)
 	return []Resource{{Key: Key{wire.EndpointType, u.name}, Body: marshal(assignment)}, {Key: Key{wire.ClusterType, u.name}, Body: append(body, rest...)}}

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -31,11 +30,9 @@ func TestPlainCluster_EqualsTheCompiledOne(t *testing.T) {
 		if err := protojson.Unmarshal([]byte("{"+text+"}"), given); err != nil {
 			t.Fatal(err)
 		}
-		for l := level.Oldest; l <= level.Newest; l++ {
-			u := &upstream{Upstream: given, name: "service/s", connect: connectTimeout(given), level: l}
-			if got := u.compilePlain(); (got != nil) != plain || (plain && !reflect.DeepEqual(got, u.compile())) {
-				t.Errorf("{%s} at level %d: plain is %t, but got %v", text, l, plain, got)
-			}
+		u := &upstream{Upstream: given, name: "service/s", connect: connectTimeout(given)}
+		if got := u.compilePlain(); (got != nil) != plain || (plain && !reflect.DeepEqual(got, u.compile())) {
+			t.Errorf("{%s}: plain is %t, but got %v", text, plain, got)
 		}
 	}
 }

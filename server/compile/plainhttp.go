@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -47,9 +46,6 @@ type securedNames map[string]bool
 // that cannot be served still has its names.
 func securedNamesOf(v state.View) (group, own securedNames) {
 	group, own = securedNames{}, securedNames{}
-	if !v.Level().Has(level.RefusedPlainHTTP) {
-		return group, own
-	}
 	for e := range v.All(musterv1.Kind_KIND_SSL) {
 		s, names := e.Served().GetSsl(), group
 		if ofListeners(s) {
@@ -167,7 +163,7 @@ func (t *txn) plainHTTPRefusals() map[string]*anypb.Any {
 		return nil
 	}
 	config := packed(&rbacv3.RBACPerRoute{Rbac: &rbacv3.RBAC{Rules: &rbacconfigv3.RBAC{Action: rbacconfigv3.RBAC_DENY, Policies: policies}}})
-	// The first filter precedes authentication. Draining chains below level 4 have only the second.
+	// The first filter precedes authentication. Draining chains of releases before 0.4 have only the second.
 	return map[string]*anypb.Any{plugin.GlobalPrefix + "uri-blocker": config, plugin.GlobalPrefix + "ip-restriction": config}
 }
 
@@ -187,9 +183,7 @@ func (c *routeCompiler) markNoChallenges(route *routev3.Route, p pattern) {
 }
 
 func (c *routeCompiler) mark(route *routev3.Route, value string) {
-	if c.view.Level().Has(level.RefusedPlainHTTP) {
-		setRouteMetadata(route, wire.PlainHTTP, &structpb.Struct{Fields: map[string]*structpb.Value{wire.PlainHTTP: structpb.NewStringValue(value)}})
-	}
+	setRouteMetadata(route, wire.PlainHTTP, &structpb.Struct{Fields: map[string]*structpb.Value{wire.PlainHTTP: structpb.NewStringValue(value)}})
 }
 
 // markRule matches the requests of routes with a mark.

@@ -84,9 +84,6 @@ func (t *grpcTxn) compile(changes []state.Change) {
 	if !t.from.started {
 		t.fixed()
 	}
-	if t.from.started && t.from.level != uint32(t.view.Level()) { // any service may depend on the level
-		changes = slices.Concat(changes, allOf(t.view))
-	}
 	rules := false
 	for _, c := range changes {
 		rules = rules || c.Key.Kind == musterv1.Kind_KIND_GLOBAL_RULE

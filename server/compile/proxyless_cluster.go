@@ -133,7 +133,7 @@ func (u *grpcUpstream) hashes() []*routev3.RouteAction_HashPolicy {
 	if u.GetType() != "chash" {
 		return nil
 	}
-	policies := (&upstream{Upstream: u.Upstream}).hashPolicy()
+	policies := (&upstream{Upstream: u.Upstream, proxyless: true}).hashPolicy()
 	for _, p := range policies {
 		if h := p.GetHeader(); u.GetHashOn() == "consumer" || h == nil || strings.HasPrefix(h.GetHeaderName(), ":") || hiddenHeader(h.GetHeaderName()) {
 			u.warn("key", "gRPC clients can hash request headers only: they use round robin", "use hash_on header")

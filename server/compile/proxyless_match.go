@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -132,9 +131,6 @@ func (m *grpcMatch) one(v resource.Condition) {
 	value, negated, _ := comparisonOf(v) // it was compiled
 	variable := catalog.VariableNamed(v.Var)
 	header, onPath := variable.Header(), variable.Name == "uri" || variable.Name == "request_uri"
-	if onPath {
-		m.c.plugins.Effects().Add(level.ProxylessRouting, m.key, path)
-	}
 	switch {
 	case variable.Name == "remote_addr":
 		m.leaveOut(path, "a proxyless gRPC client does not know its own remote address")
@@ -148,7 +144,7 @@ func (m *grpcMatch) one(v resource.Condition) {
 		if !negated {
 			m.matchesNone(path, "gRPC calls have no query string")
 		}
-	case onPath && m.c.view.Level().Has(level.ProxylessRouting):
+	case onPath:
 		m.paths = append(m.paths, pathCondition{value, negated, m, path})
 	case variable.Name == "cookie_" && m.guards && !negated: // a call without cookies surely does not meet it
 		m.cannot(path, fmt.Sprintf("gRPC clients cannot match the variable %q, only whether a call has cookies", v.Var))

@@ -12,14 +12,13 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-// The plugins that gRPC clients carry out with [level.ProxylessRouting].
+// The plugins that gRPC clients carry out.
 const (
 	splitPlugin = "traffic-split"
 	faultPlugin = "fault-injection"
@@ -49,7 +48,7 @@ type grpcFault struct {
 // carriedOut returns the parts of a plugin that clients carry out.
 func (c *grpcCompiler) carriedOut(configs []plugin.Configured, name string) []plugin.Configured {
 	return slices.DeleteFunc(c.plugins.Parts(configs), func(p plugin.Configured) bool {
-		return p.Name != name || p.Disabled() || !c.view.Level().Has(level.ProxylessRouting)
+		return p.Name != name || p.Disabled()
 	})
 }
 
@@ -67,7 +66,7 @@ func (c *grpcCompiler) whenOf(p plugin.Configured, m grpcMatch) (out []grpcWhen)
 
 // judge returns the alternatives of conditions at a path of an object.
 func (c *grpcCompiler) judge(m grpcMatch, object resource.Key, path string, vars []resource.Condition) []grpcWhen {
-	all := &conditions{}
+	all := &conditions{proxyless: true}
 	if problems, _ := all.addAll(vars).Warnings(); len(problems) > 0 {
 		c.closed = true
 	}
@@ -264,17 +263,11 @@ func grpcStatusOf(status uint32) uint32 {
 // refusePlugins warns of an object's plugins that run in gateways only.
 func (c *grpcCompiler) refusePlugins(e *state.Entry) {
 	for _, name := range plugin.Enabled(resource.RequestPlugins(e.Served())) {
-		hint := ""
-		carried := e.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE && slices.Contains([]string{splitPlugin, faultPlugin, limitPlugin}, name)
-		if carried {
-			c.plugins.Effects().Add(level.ProxylessRouting, e.Key, "plugins."+name)
-		}
-		switch {
-		case carried && c.view.Level().Has(level.ProxylessRouting):
+		if e.Key.Kind != musterv1.Kind_KIND_GLOBAL_RULE && slices.Contains([]string{splitPlugin, faultPlugin, limitPlugin}, name) {
 			continue
-		case carried:
-			hint = "raise the group to " + level.ProxylessRouting.String()
-		case name == "api-breaker":
+		}
+		hint := ""
+		if name == "api-breaker" {
 			hint = "use the upstream's checks.passive to eject failing nodes, or limit-conn to limit concurrent calls"
 		}
 		c.warn(e.Key, "plugins."+name, "a proxyless gRPC client bypasses the gateway, so the plugin has no effect on its calls", hint)

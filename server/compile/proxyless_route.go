@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -112,7 +111,8 @@ func (c *grpcCompiler) compile() []Resource {
 // route compiles one route. The calls of one that cannot be compiled fail with UNAVAILABLE.
 func (c *grpcCompiler) route(e *state.Entry) []grpcRoute {
 	r, s := e.Served().GetRoute(), c.service.Served().GetService()
-	all, problems := conditionsOf(level.Oldest, r)
+	all := &conditions{proxyless: true}
+	problems := all.addRoute(r)
 	configs := pluginsOf(c.view, s, r)
 	output, wrong := c.plugins.Compile(e.Key, configs)
 	obstacles := c.obstacles(s, r)
@@ -167,11 +167,8 @@ func (c *grpcCompiler) place(e *state.Entry, n int, whens []grpcWhen, faults []g
 	}
 	seen := map[string]bool{}
 	for _, uri := range r.GetUris() {
-		p, priority := coveringPattern(c.view.Level(), prefixed, r, uri)
-		if p.parameters != "" {
-			c.plugins.Effects().Add(level.ProxylessRouting, e.Key, "uris")
-		}
-		if p.parameters != "" && (!c.view.Level().Has(level.ProxylessRouting) || len(p.regex()) > maxGRPCRegex) {
+		p, priority := coveringPattern(prefixed, r, uri)
+		if p.parameters != "" && len(p.regex()) > maxGRPCRegex {
 			c.warn(e.Key, "uris", "gRPC clients cannot match path parameters: the URI "+uri+" is omitted", "")
 			continue
 		}
@@ -248,7 +245,7 @@ func (c *grpcCompiler) actionOf(u *grpcUpstream) *routev3.RouteAction {
 	action, done := c.actions[u.name]
 	if !done {
 		// Gateways do not get it either.
-		if _, problems := clusterOf(c.view.Level(), u.name, "upstream", u.Upstream, connectTimeout(u.Upstream), plugin.Tuning{}); len(problems) == 0 {
+		if _, problems := clusterOf(u.name, "upstream", u.Upstream, connectTimeout(u.Upstream), plugin.Tuning{}); len(problems) == 0 {
 			clusters := u.compile()
 			c.meter.planResources(u.owner.Key, clusters)
 			c.clusters[u.owner.Key] = append(c.clusters[u.owner.Key], clusters...)

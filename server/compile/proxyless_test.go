@@ -22,7 +22,7 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// Each NAME.yaml in testdata/proxyless is a declarative file. NAME.LEVEL.grpc has the resources that gRPC
+// Each NAME.yaml in testdata/proxyless is a declarative file. NAME.grpc has the resources that gRPC
 // clients get, and the warnings about settings that they cannot honour.
 func TestProxyless_Golden(t *testing.T) {
 	files, err := filepath.Glob("testdata/proxyless/*.yaml")
@@ -31,21 +31,19 @@ func TestProxyless_Golden(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".yaml"), func(t *testing.T) {
-			compareLevels(t, file, "grpc", func(t *testing.T, level uint32, file string) string {
-				view, changes := commitFile(t, level, file)
-				if _, _, problems := compile.Full(view); len(problems) > 0 {
-					t.Fatal(problems)
+			view, changes := commitFile(t, file)
+			if _, _, problems := compile.Full(view); len(problems) > 0 {
+				t.Fatal(problems)
+			}
+			p, delta := compile.EmptyProxyless().Next(view, changes)
+			var b strings.Builder
+			for e := range view.All(musterv1.Kind_KIND_SERVICE) {
+				warnings, _ := p.Warnings(e.Key.ID)
+				for _, w := range warnings {
+					fmt.Fprintf(&b, "warning for %s: %s\n", e.Key.ID, w)
 				}
-				p, delta := compile.EmptyProxyless().Next(view, changes)
-				var b strings.Builder
-				for e := range view.All(musterv1.Kind_KIND_SERVICE) {
-					warnings, _ := p.Warnings(e.Key.ID)
-					for _, w := range warnings {
-						fmt.Fprintf(&b, "warning for %s: %s\n", e.Key.ID, w)
-					}
-				}
-				return b.String() + printed(t, delta, nil)
-			})
+			}
+			compareGolden(t, strings.TrimSuffix(file, "yaml")+"grpc", b.String()+printed(t, delta, nil))
 		})
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
@@ -19,7 +18,7 @@ func TestTrace_ShowsAQueryInPlaceOfTheNodes(t *testing.T) {
 		`discovery_type: nacos, service_name: orders, discovery_args: {namespace_id: "$env://NAME"}`: "***",
 	} {
 		route := stored(t, `routes: [{id: r, uris: [/], upstream: {nodes: []}, plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream: {`+fields+`}}]}]}}}]`)[0]
-		s := storeOfLevel(t, uint32(level.Newest))
+		s := newStore(t)
 		s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
 			Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: route}}}, Secrets: map[string]string{"$env://NAME": "Hush"},
 		}}})
@@ -50,7 +49,7 @@ func TestWarnings_OfUpstreamsThatFollowARegistry(t *testing.T) {
 		stream + `upstream: {discovery_type: dns, service_name: a.test, retries: 0}}]`:                                      "",
 		stream + `upstream: {discovery_type: consul, service_name: a}}]`:                                                    "",
 	} {
-		view, _ := storeOfLevel(t, uint32(level.Newest)).commitYAML(text)
+		view, _ := newStore(t).commitYAML(text)
 		compiled, _, problems := compile.Full(view)
 		got := ""
 		for _, w := range compiled.Warnings() {
@@ -63,7 +62,7 @@ func TestWarnings_OfUpstreamsThatFollowARegistry(t *testing.T) {
 }
 
 func TestProxyless_WarnsOfAnUpstreamThatFollowsARegistry(t *testing.T) {
-	view, _ := storeOfLevel(t, uint32(level.Newest)).commitYAML(`services:
+	view, _ := newStore(t).commitYAML(`services:
 - {id: used, upstream: {scheme: grpc, discovery_type: consul, service_name: a}, routes: [{id: r, uris: ["/*"]}]}
 - {id: unused, upstream: {scheme: grpc, discovery_type: consul, service_name: a}}`)
 	warns := func(warnings resource.Problems) bool {

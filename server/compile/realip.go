@@ -2,12 +2,10 @@ package compile
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -24,16 +22,10 @@ const proxyParts = plugin.ProxiesPart + "\x00" + plugin.ProxiesPart + "\x00"
 func (t *txn) withProxiesOfRule(settings *musterv1.Settings, from []resource.Key) *musterv1.Settings {
 	parts := partsAt(t.parts.Root(), proxyParts)
 	with := &musterv1.Settings{TrustedProxies: &musterv1.TrustedProxies{}}
-	if ownHeaderOf(settings.GetTrustedProxies()) != "" {
-		t.plugins.Effects().Add(level.ArrivedHeaders, from[0], "trusted_proxies.header")
-	}
 	if len(parts) == 0 || proto.Unmarshal(parts[0].config, with.TrustedProxies) != nil {
 		return settings
 	}
 	if settings.GetTrustedProxies() == nil {
-		if ownHeaderOf(with.TrustedProxies) != "" {
-			t.plugins.Effects().Add(level.ArrivedHeaders, parts[0].origin, "plugins."+plugin.RealIP+".source")
-		}
 		proto.Merge(with, settings)
 		return with
 	}
@@ -51,7 +43,7 @@ func (t *txn) withProxiesOfRule(settings *musterv1.Settings, from []resource.Key
 
 // checkForwarded reports the conditions that would see a proxy's headers because of a global rule's real-ip,
 // where APISIX's see the connection. The rule is compiled as trusted_proxies, which acts before routing and
-// also on the scheme. With [level.RefusedForwardedConditions] such a change is refused; a stored route is served as before.
+// also on the scheme. Such a change is refused; a stored route stays open.
 // It returns the route's index entries.
 func (c *routeCompiler) checkForwarded(configs []plugin.Configured) []plugin.Part {
 	var found resource.Problems
@@ -80,7 +72,7 @@ func (c *routeCompiler) checkForwarded(configs []plugin.Configured) []plugin.Par
 		return nil
 	}
 	reads := []plugin.Part{{Name: readsPrefix + realIPOfRules}}
-	rule, _ := c.ruleWithRealIP()
+	rule := c.ruleWithRealIP()
 	if rule.ID == "" {
 		return reads
 	}
@@ -90,56 +82,13 @@ func (c *routeCompiler) checkForwarded(configs []plugin.Configured) []plugin.Par
 		atRule.Object, atRule.Path = rule, "plugins."+plugin.RealIP
 		atRule.Message = fmt.Sprintf("makes %s of %s match what a proxy forwards; in APISIX it matches the connection", p.Path, p.Object)
 		p.Message = fmt.Sprintf("matches what a proxy forwards, because of real-ip in %s; in APISIX it matches the connection", rule)
-		c.refuseNew(level.RefusedForwardedConditions, p, atRule)
+		c.problems = append(c.problems, p, atRule)
 	}
 	return reads
 }
 
-// checkSecondRealIP reports a route's real-ip that reads X-Forwarded-For while a global rule's reads another
-// header. Without [level.ArrivedHeaders], data planes append that header's value and their peer to X-Forwarded-For, so
-// the route's guards do not see the address that they see in APISIX. It returns the route's index entries.
-func (c *routeCompiler) checkSecondRealIP(configs []plugin.Configured) []plugin.Part {
-	at := slices.IndexFunc(configs, takesForwardedFor)
-	if at < 0 || c.view.Level().Has(level.ArrivedHeaders) {
-		return nil
-	}
-	reads := []plugin.Part{{Name: readsPrefix + realIPOfRules}}
-	rule, sameSource := c.ruleWithRealIP()
-	if rule.ID == "" || sameSource {
-		return reads
-	}
-	p := resource.Problem{
-		Object: configs[at].Origin, Path: "plugins." + plugin.RealIP + ".source", Code: resource.CodeConflict, Warning: true,
-		Message: fmt.Sprintf("would get the value of the header that real-ip in %s reads; in APISIX it gets the last address in X-Forwarded-For", rule),
-		Hint:    "raise the group to " + level.ArrivedHeaders.String() + ", or give both plugins the same source",
-	}
-	atRule := p // only the warnings of changed objects are shown
-	atRule.Object, atRule.Message = rule, fmt.Sprintf("would replace the last address in X-Forwarded-For, which real-ip in %s reads", p.Object)
-	c.warnings = append(c.warnings, p, atRule)
-	return reads
-}
-
-// takesForwardedFor reports whether a plugin is an enabled real-ip that reads X-Forwarded-For.
-func takesForwardedFor(p plugin.Configured) bool {
-	return p.Name == plugin.RealIP && !p.Disabled() && plugin.Canonical(lower(p.Config.GetFields()["source"].GetStringValue())) == "http_"+forwardedFor
-}
-
-// ruleWithRealIP returns the global rule that has real-ip, without an id if there is none, and whether the
-// plugin reads X-Forwarded-For.
-func (c *routeCompiler) ruleWithRealIP() (_ resource.Key, forwarded bool) {
-	id, rest, _ := strings.Cut(firstPart(c.index.Root(), setsPart(musterv1.Kind_KIND_GLOBAL_RULE, realIPOfRules)), " ")
-	return resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}, strings.HasSuffix(rest, forwardedFor)
-}
-
-// refuseNew refuses changes of the problems' objects in a group with the feature, and warns in other groups. The
-// problems must be warnings, so that stored routes stay open.
-func (c *routeCompiler) refuseNew(f level.Feature, problems ...resource.Problem) {
-	for _, p := range problems {
-		c.plugins.Effects().Add(f, p.Object, p.Path)
-	}
-	if c.view.Level().Has(f) {
-		c.problems = append(c.problems, problems...)
-	} else {
-		c.warnings = append(c.warnings, problems...)
-	}
+// ruleWithRealIP returns the global rule that has real-ip, without an id if there is none.
+func (c *routeCompiler) ruleWithRealIP() resource.Key {
+	id, _, _ := strings.Cut(firstPart(c.index.Root(), setsPart(musterv1.Kind_KIND_GLOBAL_RULE, realIPOfRules)), " ")
+	return resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}
 }

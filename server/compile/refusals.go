@@ -10,7 +10,6 @@ import (
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -48,26 +47,16 @@ func hasLogins(f *hcmv3.HttpFilter) bool {
 
 // loginReplies end a session that a refresh left without a valid ID token (OpenID Connect Core, section 12.2), or whose
 // lifetime is over, and respond to stale callbacks.
-func loginReplies(l level.Level) []*hcmv3.ResponseMapper {
-	all := []*hcmv3.ResponseMapper{loginAgain(openid.NoIDTokenExpression)}
-	switch {
-	case l.Has(level.KeptIDTokens): // with unauth_action: pass, a kept token would count as a session for days
-		all = append(all, loginAgain(openid.EndedExpression, "id"), loginAgain(openid.ExpiredIDTokenExpression, "id"))
-	case l.Has(level.TokenChecks):
-		all = append(all, loginAgain(openid.EndedExpression))
+func loginReplies() []*hcmv3.ResponseMapper {
+	// With unauth_action: pass, a kept ID token would count as a session for days.
+	ended := []*hcmv3.ResponseMapper{
+		loginAgain(openid.NoIDTokenExpression), loginAgain(openid.EndedExpression, "id"), loginAgain(openid.ExpiredIDTokenExpression, "id"),
 	}
-	if l.Has(level.RepeatedCallbacks) {
-		all = append(all, staleCallbacks(l)...)
-	}
-	return all
+	return append(ended, staleCallbacks()...)
 }
 
 // staleCallbacks lead a browser that returns from a login that is over to the application.
-func staleCallbacks(l level.Level) []*hcmv3.ResponseMapper {
-	page := openid.StalePage
-	if l.Has(level.ExplainedLogins) {
-		page = openid.ExplainedStalePage
-	}
+func staleCallbacks() []*hcmv3.ResponseMapper {
 	return []*hcmv3.ResponseMapper{
 		{
 			Filter: detailed(openid.StaleWithSessionExpression), StatusCode: wrapperspb.UInt32(302), Body: inline(""),
@@ -76,7 +65,7 @@ func staleCallbacks(l level.Level) []*hcmv3.ResponseMapper {
 		{
 			Filter: detailed(openid.StaleExpression),
 			BodyFormatOverride: &corev3.SubstitutionFormatString{
-				Format: &corev3.SubstitutionFormatString_TextFormatSource{TextFormatSource: inline(page)}, ContentType: openid.StalePageType,
+				Format: &corev3.SubstitutionFormatString_TextFormatSource{TextFormatSource: inline(openid.StalePage)}, ContentType: openid.StalePageType,
 			},
 		},
 	}

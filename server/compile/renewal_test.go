@@ -6,7 +6,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile"
 )
@@ -39,7 +38,7 @@ func TestNext_RenewalsEqualFull(t *testing.T) {
 
 func TestNext_RenewalCostsNothingForOtherCertificates(t *testing.T) {
 	allocations := func(ssls int) float64 {
-		st := storeOfLevel(t, uint32(level.Newest))
+		st := newStore(t)
 		var all []*musterv1.Resource
 		for i := range ssls {
 			all = append(all, certificate(fmt.Sprint("c", i), "old"))

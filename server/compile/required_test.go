@@ -13,10 +13,10 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// routingOf compiles a file at a level, and returns the route configuration and the route r, if any.
-func routingOf(t *testing.T, level uint32, text string) (config *routev3.RouteConfiguration, route *routev3.Route) {
+// routingOf compiles a file, and returns the route configuration and the route r, if any.
+func routingOf(t *testing.T, text string) (config *routev3.RouteConfiguration, route *routev3.Route) {
 	t.Helper()
-	view, _ := storeOfLevel(t, level).commitYAML("{" + text + "}")
+	view, _ := newStore(t).commitYAML("{" + text + "}")
 	_, delta, problems := compile.Full(view)
 	if problems, _ = problems.Warnings(); len(problems) > 0 {
 		t.Fatal(problems)
@@ -68,45 +68,38 @@ func TestFull_RouteRefusesWithoutItsScript(t *testing.T) {
 	const forwardAuth, csrf, method = `forward-auth: {uri: "http://auth.test/"}`, `csrf: {key: secret}`, `proxy-rewrite: {method: GET}`
 	const body = `response-rewrite: {body: closed}`
 	for _, c := range []struct {
-		level          uint32
 		plugin, others string
 	}{
-		{2, forwardAuth, csrf},
-		{2, csrf, forwardAuth},
-		{2, body, csrf},
-		{4, body, csrf},
-		{4, forwardAuth, csrf + "," + method},
-		{4, csrf, forwardAuth + "," + method},
-		{4, method, forwardAuth + "," + csrf},
+		{body, csrf},
+		{forwardAuth, csrf + "," + method},
+		{csrf, forwardAuth + "," + method},
+		{method, forwardAuth + "," + csrf},
 	} {
-		own, route := routingOf(t, c.level, withPlugins(c.plugin))
+		own, route := routingOf(t, withPlugins(c.plugin))
 		if missing := missingHeaders(t, own, route); len(missing) > 0 {
-			t.Errorf("level %d, %s: with its script the route lacks %q", c.level, c.plugin, missing)
+			t.Errorf("%s: with its script the route lacks %q", c.plugin, missing)
 		}
 		for _, others := range []string{"", c.others} {
-			if other, _ := routingOf(t, c.level, withPlugins(others)); len(missingHeaders(t, other, route)) == 0 {
-				t.Errorf("level %d, %s: requests pass with the route configuration for {%s}", c.level, c.plugin, others)
+			if other, _ := routingOf(t, withPlugins(others)); len(missingHeaders(t, other, route)) == 0 {
+				t.Errorf("%s: requests pass with the route configuration for {%s}", c.plugin, others)
 			}
 		}
 	}
 }
 
-// While a group's level is lowered, Envoy has its routes of level 4 with the route configuration of level 2.
 func TestFull_GuardedRealIPRouteRefusesWithoutItsReader(t *testing.T) {
 	text := withPlugins(`real-ip: {source: http_x_client_ip}, ip-restriction: {blacklist: [192.0.2.1]}`)
-	own, route := routingOf(t, 4, text)
-	lowered, _ := routingOf(t, 2, text)
-	if len(missingHeaders(t, own, route)) > 0 || len(missingHeaders(t, lowered, route)) == 0 {
-		t.Errorf("the route lacks %q at level 4 and %q at level 2", missingHeaders(t, own, route), missingHeaders(t, lowered, route))
+	own, route := routingOf(t, text)
+	other, _ := routingOf(t, withPlugins(""))
+	if len(missingHeaders(t, own, route)) > 0 || len(missingHeaders(t, other, route)) == 0 {
+		t.Errorf("the route lacks %q with its reader and %q without", missingHeaders(t, own, route), missingHeaders(t, other, route))
 	}
 }
 
 // While consumer-headers is on, an ECDS update alone exempts a consumer from the restrictions of routes.
 func TestFull_ConsumersRestrictionsAreOnBeforeTheFirstArrives(t *testing.T) {
-	for level, want := range map[uint32]bool{2: false, 3: false, 4: true} {
-		config, _ := routingOf(t, level, `consumers: [{username: ann, plugins: {proxy-rewrite: {headers: {set: {X-Role: guest}}}}}]`)
-		if filters := config.GetTypedPerFilterConfig(); filters["consumer-headers"] == nil || (filters["own-restrictions"] != nil) != want {
-			t.Errorf("level %d: the route configuration has %v", level, filters)
-		}
+	config, _ := routingOf(t, `consumers: [{username: ann, plugins: {proxy-rewrite: {headers: {set: {X-Role: guest}}}}}]`)
+	if filters := config.GetTypedPerFilterConfig(); filters["consumer-headers"] == nil || filters["own-restrictions"] == nil {
+		t.Errorf("the route configuration has %v", filters)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -46,11 +45,7 @@ func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part
 	if consumer := c.rewriterOf(anyHeader); consumer != "" {
 		w := p
 		w.Code, w.Message, w.Warning = resource.CodeUnsupported, "the proxy-rewrite of "+consumer+" applies too; APISIX skips it on a route that has the plugin", true
-		w.Hint = skippedRewriteHint(c.view.Level())
 		c.warnings = append(c.warnings, w)
-	}
-	if !c.view.Level().Has(level.ClosedRewrites) { // in the older order, guards precede both
-		return parts
 	}
 	for _, variable := range append(c.inspected(configs), inspectedByConsumer) {
 		parts = append(parts, plugin.Part{Name: readsPrefix + variable})
@@ -58,7 +53,6 @@ func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part
 			p.Message = fmt.Sprintf("makes APISIX skip the proxy-rewrite of %s, but here a later plugin would decide by a header that it changes", consumer)
 			p.Hint = "remove proxy-rewrite from the route or from " + consumer
 			c.problems = append(c.problems, p)
-			c.plugins.Effects().Add(level.ClosedRewrites, p.Object, p.Path)
 		}
 	}
 	return parts
@@ -72,7 +66,6 @@ func (c *routeCompiler) checkRewritesBesideGroups(configs []plugin.Configured) {
 	}
 	for _, variable := range c.inspected(configs) {
 		if consumer := c.rewriterOf(besideGroup + variable); consumer != "" {
-			c.plugins.Effects().Add(level.ClosedRewrites, c.key, "plugins")
 			c.problem("plugins", resource.CodeConflict,
 				"would decide by a header that the proxy-rewrite of "+consumer+" changes; APISIX skips it because the consumer's group has the plugin too",
 				"remove proxy-rewrite from the consumer or from its group")
@@ -96,7 +89,7 @@ func (c *routeCompiler) inspected(configs []plugin.Configured) (variables []stri
 // decidesByRewrite reports whether one of a consumer's plugins admits requests by a header that its proxy-rewrite changes.
 func (t *txn) decidesByRewrite(plugins []plugin.Configured) bool {
 	at := slices.IndexFunc(plugins, func(p plugin.Configured) bool { return p.Name == proxyRewrite })
-	if at < 0 || !t.view.Level().Has(level.ClosedRewrites) {
+	if at < 0 {
 		return false
 	}
 	changed := plugins[at].Sets()
@@ -109,7 +102,7 @@ func (t *txn) decidesByRewrite(plugins []plugin.Configured) bool {
 // refuses it if one of its plugins decides by that.
 func (t *txn) checkGroupsRewrite(consumer resource.Key, plugins []plugin.Configured) ([]plugin.Part, resource.Problems) {
 	own, group := t.rewriteOf(consumer)
-	if !own || !t.hasRewrite(group) || !t.view.Level().Has(level.ClosedRewrites) {
+	if !own || !t.hasRewrite(group) {
 		return nil, nil
 	}
 	if !t.decidesByRewrite(plugins) {
@@ -119,7 +112,6 @@ func (t *txn) checkGroupsRewrite(consumer resource.Key, plugins []plugin.Configu
 		}
 		return parts, nil
 	}
-	t.plugins.Effects().Add(level.ClosedRewrites, consumer, "plugins."+proxyRewrite)
 	p := resource.Problem{
 		Object: consumer, Path: "plugins." + proxyRewrite, Code: resource.CodeConflict, Hint: "remove proxy-rewrite from one of them",
 		Message: "APISIX skips it because " + group.String() + " has the plugin too, but here a later plugin would decide by a header that it changes",
@@ -147,7 +139,7 @@ func (t *txn) warnOfRewrites() {
 		if !own {
 			continue
 		}
-		w := resource.Problem{Object: key, Path: "plugins." + proxyRewrite, Code: resource.CodeUnsupported, Hint: skippedRewriteHint(t.view.Level()), Warning: true}
+		w := resource.Problem{Object: key, Path: "plugins." + proxyRewrite, Code: resource.CodeUnsupported, Warning: true}
 		if t.hasRewrite(group) {
 			w.Message = "replaces that of " + group.String() + "; APISIX runs neither if both have the plugin"
 		} else if route.ID != "" {
@@ -157,14 +149,6 @@ func (t *txn) warnOfRewrites() {
 		}
 		t.warnings = append(t.warnings, w)
 	}
-}
-
-// skippedRewriteHint is the hint of a warning about a proxy-rewrite that APISIX skips.
-func skippedRewriteHint(l level.Level) string {
-	if l.Has(level.ClosedRewrites) {
-		return ""
-	}
-	return "remove one of them: from " + level.ClosedRewrites.String() + ", a route responds with 503 if a later plugin decides by a header that the consumer's changes"
 }
 
 // hasRewrite reports whether a consumer group has proxy-rewrite, even a disabled one.

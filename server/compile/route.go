@@ -18,7 +18,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	owners "github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -93,12 +92,8 @@ func (c *routeCompiler) failed() bool {
 
 // conditions returns those of the route's conditions that can be compiled.
 func (c *routeCompiler) conditions() *conditions {
-	conditions := &conditions{level: c.view.Level(), oneCookie: c.oneCookie}
+	conditions := &conditions{oneCookie: c.oneCookie}
 	problems := conditions.addRoute(c.route)
-	if refused, _ := problems.Warnings(); len(refused) == 0 {
-		vars, _ := resource.ParseVars(c.route.GetVars())
-		problems = append(problems, c.newerVars("vars", vars)...)
-	}
 	c.noteUnclear(conditions)
 	for _, p := range problems {
 		p.Object = c.key
@@ -114,9 +109,9 @@ func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 	variants := c.variants(c.withoutGRPCBuffering(configs))
 	all := variants[0].output
 	c.warnings = append(c.warnings, all.Warnings...)
-	brought, problems := clustersOf(c.view.Level(), all, c.meter, c.key)
+	brought, problems := clustersOf(all, c.meter, c.key)
 	c.problems = append(c.problems, problems...)
-	reads := slices.Concat(c.checkConditions(configs), c.checkForwarded(configs), c.checkSecondRealIP(configs), c.checkRewrites(configs), c.checkRenaming(configs), c.checkCombinations(configs, all), c.checkCode(configs))
+	reads := slices.Concat(c.checkConditions(configs), c.checkForwarded(configs), c.checkRewrites(configs), c.checkRenaming(configs), c.checkCombinations(configs, all), c.checkCode(configs))
 	c.checkComparisons(configs)
 	if c.failed() {
 		return compiledRoute{}
@@ -219,7 +214,7 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 	if cluster != "" && connect == connectTimeout(up) && output.Tuning == (plugin.Tuning{}) {
 		return up, cluster, nil
 	}
-	resources, problems := clusterOf(c.view.Level(), routeCluster(c.route.GetId()), path, up, connect, output.Tuning)
+	resources, problems := clusterOf(routeCluster(c.route.GetId()), path, up, connect, output.Tuning)
 	for _, p := range problems {
 		p.Object = owner
 		c.problems = append(c.problems, p)
@@ -229,14 +224,10 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 
 // checkWithoutUpstream refuses a route without an upstream, unless a plugin responds. The other requests get 503.
 func (c *routeCompiler) checkWithoutUpstream(output *plugin.Output) {
-	hint := "give one of them an upstream with nodes"
-	switch {
-	case output.Preflight != "" && slices.Equal(c.route.GetMethods(), []string{"OPTIONS"}), c.responds && c.view.Level().Has(level.OptionalUpstreams):
-		return
-	case c.responds:
-		hint += ", or raise the group to " + level.OptionalUpstreams.String()
+	answersAll := output.Preflight != "" && slices.Equal(c.route.GetMethods(), []string{"OPTIONS"})
+	if !answersAll && !c.responds {
+		c.problem("", resource.CodeRequired, "neither the route nor its service has an upstream", "give one of them an upstream with nodes")
 	}
-	c.problem("", resource.CodeRequired, "neither the route nor its service has an upstream", hint)
 }
 
 func (c *routeCompiler) enablesWebSockets() bool {
@@ -257,7 +248,7 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 	}
 	limitIdle(action, up, c.idleTimeout(up))
 	switch {
-	case o.Rewrite.Host != "" && !(choosesHost(up) && c.view.Level().Has(level.UpstreamHostFirst)):
+	case o.Rewrite.Host != "" && !choosesHost(up):
 		action.HostRewriteSpecifier = &routev3.RouteAction_HostRewriteLiteral{HostRewriteLiteral: o.Rewrite.Host}
 	case up.GetPassHost() == "rewrite":
 		action.HostRewriteSpecifier = &routev3.RouteAction_HostRewriteLiteral{HostRewriteLiteral: up.GetUpstreamHost()}
@@ -266,9 +257,6 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 	}
 	if c.enablesWebSockets() {
 		action.UpgradeConfigs = []*routev3.RouteAction_UpgradeConfig{{UpgradeType: "websocket"}}
-		if o.MaxBody > 0 && !c.view.Level().Has(level.WebSocketBodyLimits) { // older servers close the route
-			c.problem("enable_websocket", resource.CodeConflict, "client-control on a route for WebSockets needs "+level.WebSocketBodyLimits.String(), "raise the group's level, or use a separate route without the plugin for WebSockets")
-		}
 	}
 	var tracing *routev3.Tracing
 	if len(o.Attributes) > 0 {
@@ -282,7 +270,7 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 		TypedPerFilterConfig:   o.PerFilter,
 		RequestBodyBufferLimit: bodyBufferOf(up, o.BodyBuffer),
 		RequestHeadersToAdd:    append(retriesHeader(up), o.RequestHeaders...),
-		RequestHeadersToRemove: append(removedByRoute(c.view.Level()), o.PrivateHeaders...),
+		RequestHeadersToRemove: slices.Clone(o.PrivateHeaders),
 		ResponseHeadersToAdd:   o.ResponseHeaders,
 	}
 }
@@ -425,7 +413,7 @@ func (c *routeCompiler) place(variants []variant, conditions *conditions) []*pla
 				routes = append(routes, c.markPreflights(preflight(first, all, p, one)))
 			}
 		}
-		placements = append(placements, c.placed(c.hosts(), p, priorityOf(c.view.Level(), c.route), conditions, routes)...)
+		placements = append(placements, c.placed(c.hosts(), p, priorityOf(c.route), conditions, routes)...)
 	}
 	return distinct(placements)
 }
@@ -599,8 +587,6 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 		regexRewrite(rewrite.Regexes[0].Shortest())
 	case len(rewrite.Regexes) > 0 && p.exact:
 		action.PrefixRewrite = rewrite.Regexes[0].Rewritten(p.literal)
-	case len(rewrite.Regexes) > 0 && !c.view.Level().Has(level.LightRewrites):
-		regexRewrite(rewrite.Regexes[0].Whole())
 	case len(rewrite.Regexes) > 0:
 		if action.PrefixRewrite = rewrite.Regexes[0].NewPrefix(route.Match.GetPrefix()); action.PrefixRewrite == "" {
 			regexRewrite(rewrite.Regexes[0].Shortest())

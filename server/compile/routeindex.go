@@ -78,7 +78,7 @@ func valuesOf(message []byte, want protowire.Number) (values [][]byte) {
 }
 
 // routeMatcher chooses a list of encoded routes by :path. wire.PathHeader would need no list for paths with parameters,
-// but on draining chains of level 1 and on raw listeners it is missing, or is the client's.
+// but on draining chains of release 0.1 and on raw listeners it is missing, or is the client's.
 func routeMatcher(index *routeindex.Index, routes [][]byte) *xdsmatcherv3.Matcher {
 	list := func(positions []int) *xdsmatcherv3.Matcher_OnMatch {
 		if len(positions) == 0 {

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/anypb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -56,7 +55,7 @@ func (t *txn) compileShared() {
 	t.checkUnique()
 	t.chooseKeyForm()
 	now, before := t.parts.Root(), t.from.parts.Root()
-	if t.ruleSet || t.listener && t.view.Level().Has(level.RefusedPlainHTTP) || len(t.stale) > 0 && (!slices.Equal(t.common(now), t.common(before)) || realIPFormat(now) != realIPFormat(before)) {
+	if t.ruleSet || t.listener || len(t.stale) > 0 && (!slices.Equal(t.common(now), t.common(before)) || realIPFormat(now) != realIPFormat(before)) {
 		t.globalRules()
 	}
 	for name, prefix := range map[string]string{plugin.FileLogger: loggerParts, plugin.OpenTelemetry: traceParts, plugin.ProxiesPart: proxyParts} {
@@ -127,25 +126,15 @@ func (t *txn) globalRules() {
 		beside := f.Beside()
 		plugin.AddFilters(perFilter, beside.PerFilter)
 		private = append(private, beside.PrivateHeaders...)
-		if f.Name == wire.AccessFilter && t.view.Level().Has(level.ClosedConsumerLimits) {
+		if f.Name == wire.AccessFilter {
 			private = append(private, wire.CountedHeader)
 		}
 		if f.Name == plugin.RealIP {
 			toUpstream = append(toUpstream, headerOption(realIP, wire.RealClientFormat, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 		}
 	}
-	if removedByRoute(t.view.Level()) == nil {
-		private = append(private, wire.RouteKeyHeader, wire.BasicHeader)
-	}
-	if t.view.Level().Has(level.StrictKeys) {
-		private = append(private, wire.UnclearKeyHeader)
-	}
-	if t.view.Level().Has(level.LimitShards) {
-		perFilter[wire.AllLimits] = packed(&routev3.FilterConfig{Disabled: true})
-	}
-	if t.plugins.UseLegacyScripts(perFilter) {
-		private = append(private, oldScriptsMark)
-	}
+	private = append(private, wire.RouteKeyHeader, wire.BasicHeader, wire.UnclearKeyHeader)
+	perFilter[wire.AllLimits] = packed(&routev3.FilterConfig{Disabled: true})
 	if t.keepsSlashes {
 		private = append(private, plugin.CheckSlashes(perFilter)...)
 	}
@@ -180,7 +169,7 @@ func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 	settings, from := t.settings()
 	settings = t.withProxiesOfRule(settings, from)
 	offers, seen := t.offers(), t.telemetry(settings)
-	plain, encrypted, logins := t.chains()
+	filters, logins := t.chains()
 	from = append(from, logins...)
 	var resources []Resource
 	for _, id := range slices.Sorted(maps.Keys(all)) {
@@ -193,10 +182,10 @@ func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 		case resource.ForConnections(object):
 			continue
 		case object.GetProtocol() != ListenerHTTPS:
-			l = httpListener(t.view.Level(), object, settings, plain, seen)
+			l = httpListener(object, settings, filters, seen)
 		default:
 			offers := t.offersOf(object, offers)
-			if l = httpsListener(t.view.Level(), object, settings, encrypted, seen, offers); l == nil {
+			if l = httpsListener(object, settings, filters, seen, offers); l == nil {
 				continue
 			}
 			var ssls []resource.Key
@@ -216,12 +205,7 @@ func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 			resources = append(resources, internalCluster(r.Name))
 		}
 	}
-	if t.view.Level().Has(level.AEADCiphers) {
-		resources = append(resources, emptySecret(wire.AEADCiphers))
-	}
-	if t.view.Level().Has(level.FixedWindows) {
-		resources = append(resources, emptySecret(wire.FixedWindows))
-	}
+	resources = append(resources, markerSecrets()...)
 	t.hold(resource.Key{Kind: musterv1.Kind_KIND_LISTENER}, resources)
 }
 
@@ -281,7 +265,7 @@ func (t *txn) offers() []offer {
 			demanding[s.GetId()] = append(demanding[s.GetId()], name)
 		}
 	}
-	t.put(clientCertificates(t.view.Level(), taken, demanding, t.meter))
+	t.put(clientCertificates(taken, demanding, t.meter))
 	return out
 }
 
@@ -340,9 +324,8 @@ func rawName(x *musterv1.XdsResource) string {
 // clashes reports raw messages under a name that is taken.
 func (t *txn) clashes(next *Compiled, k Key) {
 	_, compiled := next.out.Get(outKey(k))
-	if at := t.view.Level(); k.TypeURL == wire.ListenerType { // in the view for Envoys
-		compiled = compiled || (k.Name == wire.InternalTLS && at.Has(level.SharedTLS)) ||
-			(strings.HasPrefix(k.Name, wire.InternalTLSPrefix) && at.Has(level.SharedManagers))
+	if k.TypeURL == wire.ListenerType { // in the view for Envoys
+		compiled = compiled || k.Name == wire.InternalTLS || strings.HasPrefix(k.Name, wire.InternalTLSPrefix)
 	}
 	var first *Resource
 	next.raw.Root().WalkPrefix(append(outKey(k), 0), func(_ []byte, r *Resource) bool {

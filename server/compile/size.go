@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/protowalk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -42,8 +41,7 @@ const (
 	defaultPerObject = 8 << 10
 	defaultPerByte   = 4
 	defaultMax       = 2 << 30
-	// defaultPerSsl is room for what the shards of API keys add to an ssl's filter chains, for clients and for
-	// proxies, from [level.DirectKeyShards].
+	// defaultPerSsl is room for what the shards of API keys add to an ssl's filter chains, for clients and for proxies.
 	defaultPerSsl = 68 << 10
 	// defaultValueBytes is the encoded size for which the limit grows by one valueOverhead. Strings,
 	// numbers and members of objects take about that or more.
@@ -209,7 +207,7 @@ func (t *txn) countObjects(changes []state.Change) {
 			}
 			served += valueOverhead * values
 			t.allowance += sign * (defaultPerByte*stored + valueOverhead*min(values, stored/defaultValueBytes))
-			if key.Kind == musterv1.Kind_KIND_SSL && v.Level().Has(level.DirectKeyShards) {
+			if key.Kind == musterv1.Kind_KIND_SSL {
 				t.allowance += sign * defaultPerSsl
 			}
 			t.meter.size += sign * served

@@ -191,7 +191,7 @@ func TestDefaultLimit_CountsJSONValuesAsTheyAreInMemory(t *testing.T) {
 
 // Servers build that form for any Envoy that asks, so a tenant could get around its quota with it.
 func TestNextWithin_CountsTheListenerForOlderBootstraps(t *testing.T) {
-	s := storeOfLevel(t, 4)
+	s := newStore(t)
 	before, _, _ := compile.Full(s.group().View())
 	view, changes := s.commitYAML(manySsls(200))
 	expanded, _, err := compile.HTTPSForEnvoy(httpsAfter(t, manySsls(200))[0], false)

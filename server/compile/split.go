@@ -10,7 +10,6 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -93,7 +92,7 @@ func (c *routeCompiler) whens(split plugin.Split) [][]*conditions {
 // splitUpstream returns the group's upstream with an id and its cluster, or else that of the route's service.
 func (c *routeCompiler) splitUpstream(id string) (*musterv1.Upstream, string) {
 	up, _ := upstreamOf(c.view, nil, id)
-	if named := c.serviceUpstream(id); up == nil && named != nil && c.view.Level().Has(level.SplitToServiceUpstreams) { // older servers close the route
+	if named := c.serviceUpstream(id); up == nil && named != nil {
 		return named, namedCluster(c.service.GetId(), id)
 	}
 	return up, upstreamCluster(id)
@@ -131,13 +130,9 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 		case to.ID == "":
 			a.route = own()
 		case up == nil:
-			hint := "create it, or refer to another"
-			if !c.view.Level().Has(level.SplitToServiceUpstreams) && len(c.service.GetUpstreams()) > 0 {
-				hint += "; those of the service need " + level.SplitToServiceUpstreams.String()
-			}
 			c.problems = append(c.problems, resource.Problem{
 				Object: split.Origin, Path: to.Path + ".upstream_id", Code: resource.CodeReference,
-				Message: "there is no upstream " + to.ID, Hint: hint,
+				Message: "there is no upstream " + to.ID, Hint: "create it, or refer to another",
 			})
 		default:
 			if cluster == upstreamCluster(to.ID) && c.serviceUpstream(to.ID) != nil {
@@ -145,9 +140,6 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 			}
 			if cluster == upstreamCluster(to.ID) {
 				c.checkUpstream(up, resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: to.ID}, "", o)
-			} else {
-				service := resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: c.service.GetId()}
-				c.recordUpstream(up, service, "upstreams["+itoa(slices.Index(c.service.GetUpstreams(), up))+"]", o)
 			}
 			a.route = c.template(up, cluster, o)
 		}
@@ -166,11 +158,11 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 }
 
 // clustersOf compiles the upstreams that an object's own plugins need.
-func clustersOf(at level.Level, o *plugin.Output, m *meter, object resource.Key) ([]Resource, resource.Problems) {
+func clustersOf(o *plugin.Output, m *meter, object resource.Key) ([]Resource, resource.Problems) {
 	var out []Resource
 	var problems resource.Problems
 	for _, u := range o.Upstreams {
-		resources, found := clusterOf(at, u.Cluster, u.Path, u.Upstream, connectTimeout(u.Upstream), u.Tuning)
+		resources, found := clusterOf(u.Cluster, u.Path, u.Upstream, connectTimeout(u.Upstream), u.Tuning)
 		m.planResources(object, resources)
 		out = append(out, resources...)
 		problems = append(problems, found...)

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -152,7 +151,7 @@ func emptySecret(name string) Resource {
 }
 
 // chainOf is the filter chain of an ssl for those of its names that are its own.
-func chainOf(at level.Level, s *musterv1.Ssl, snis []string) *listenerv3.FilterChain {
+func chainOf(s *musterv1.Ssl, snis []string) *listenerv3.FilterChain {
 	name := "" // only clientCertificates asks for it, and thousands of chains have to fit
 	if s.GetClient().GetCa() != "" {
 		name = sslSecret(s.GetId())
@@ -160,15 +159,15 @@ func chainOf(at level.Level, s *musterv1.Ssl, snis []string) *listenerv3.FilterC
 	return &listenerv3.FilterChain{
 		Name:             name,
 		FilterChainMatch: &listenerv3.FilterChainMatch{ServerNames: snis},
-		TransportSocket:  socketOf(at, s, tlsOf(s)),
+		TransportSocket:  socketOf(s, tlsOf(s)),
 	}
 }
 
-// socketOf is the transport socket of an ssl. Envoy verifies a client only in the handshake. With [level.ClientCADrains] the
+// socketOf is the transport socket of an ssl. Envoy verifies a client only in the handshake. The
 // socket's name has a digest of the client CA, so that a change of it makes Envoy drain the connections.
-func socketOf(at level.Level, s *musterv1.Ssl, context *tlsv3.DownstreamTlsContext) *corev3.TransportSocket {
+func socketOf(s *musterv1.Ssl, context *tlsv3.DownstreamTlsContext) *corev3.TransportSocket {
 	name := "tls"
-	if client := verification(s); at.Has(level.ClientCADrains) && client.GetCa() != "" {
+	if client := verification(s); client.GetCa() != "" {
 		name += "/" + shortDigest(client)
 	}
 	return &corev3.TransportSocket{Name: name, ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: packed(context)}}

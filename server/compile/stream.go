@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -30,7 +29,7 @@ func (t *txn) streamRoute(key resource.Key, r *musterv1.StreamRoute) {
 	var resources []Resource
 	if r.GetUpstream() != nil {
 		var problems resource.Problems
-		resources, problems = clusterOf(t.view.Level(), streamCluster(r.GetId()), "upstream", r.GetUpstream(), connectTimeout(r.GetUpstream()), noTuning)
+		resources, problems = clusterOf(streamCluster(r.GetId()), "upstream", r.GetUpstream(), connectTimeout(r.GetUpstream()), noTuning)
 		t.problem(key, problems...)
 	}
 	t.own(key, resources)
@@ -184,12 +183,6 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 	if e, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetServiceId()}); found {
 		service = e.Served().GetService()
 	}
-	if service != nil && service.GetType() != "stream" && !t.view.Level().Has(level.UntypedStreams) {
-		return nil, nil, &resource.Problem{
-			Path: "service_id", Code: resource.CodeReference, Message: fmt.Sprintf("service %q is not of type stream", service.GetId()),
-			Hint: "set the service's type to stream and its upstream's scheme to tcp, or raise the group to " + level.UntypedStreams.String(),
-		}
-	}
 	up, shared := upstreamOf(t.view, r.GetUpstream(), r.GetUpstreamId())
 	key := resource.Key{Kind: musterv1.Kind_KIND_STREAM_ROUTE, ID: r.GetId()}
 	cluster, owner, path := streamCluster(r.GetId()), key, "upstream"
@@ -239,7 +232,7 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 	}
 	context := tlsOf(ssl)
 	context.CommonTlsContext.AlpnProtocols = nil
-	chain.TransportSocket = socketOf(t.view.Level(), ssl, context)
+	chain.TransportSocket = socketOf(ssl, context)
 	return chain, append(missing, t.sslProblems(ssl)...), nil
 }
 

@@ -4,25 +4,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/server/compile"
 )
 
 const untypedStream = `{upstreams: [{id: u, nodes: []}], services: [{id: s, upstream_id: u}], stream_routes: [{id: r, server_port: 5, service_id: s}]}`
 
-func TestFull_StreamRouteOfAServiceWithoutTypeNeedsItsLevel(t *testing.T) {
-	atEachLevel(t, func(t *testing.T, at uint32) {
-		view, _ := storeOfLevel(t, at).commitYAML(untypedStream)
-		_, _, problems := compile.Full(view)
-		switch {
-		case at >= 5:
-			if len(problems) > 0 {
-				t.Errorf("got %v, want no problems", problems)
-			}
-		case len(problems) != 1 || problems[0].Path != "service_id" || !strings.Contains(problems[0].Hint, "raise the group to level 5"):
-			t.Errorf("got %v, want the advice to raise the level", problems)
-		}
-	})
+func TestFull_AcceptsAStreamRouteOfAServiceWithoutType(t *testing.T) {
+	view, _ := newStore(t).commitYAML(untypedStream)
+	if _, _, problems := compile.Full(view); len(problems) > 0 {
+		t.Errorf("got %v, want no problems", problems)
+	}
 }
 
 func TestNext_StreamRouteFollowsAServiceWithoutType(t *testing.T) {
@@ -32,7 +23,7 @@ func TestNext_StreamRouteFollowsAServiceWithoutType(t *testing.T) {
 		`services: [{id: s, upstream_id: u, plugins: {key-auth: {}}}]`:   "cannot be used on a stream route",
 		`services: [{id: s}]`: "neither the route nor its service has an upstream",
 	} {
-		store := storeOfLevel(t, uint32(level.Newest))
+		store := newStore(t)
 		compiled, _, problems := compile.Empty().Next(store.commitYAML(untypedStream))
 		if len(problems) > 0 {
 			t.Fatal(problems)
@@ -44,7 +35,7 @@ func TestNext_StreamRouteFollowsAServiceWithoutType(t *testing.T) {
 }
 
 func TestNext_WarnsOfALoggerThatAStreamRouteLeavesOut(t *testing.T) {
-	store := storeOfLevel(t, uint32(level.Newest))
+	store := newStore(t)
 	compiled, _, _ := compile.Empty().Next(store.commitYAML(untypedStream))
 	compiled, _, problems := compiled.Next(store.commitYAML(`services: [{id: s, upstream_id: u, plugins: {http-logger: {uri: "http://127.0.0.1:1/"}}}]`))
 	warnings := compiled.Warnings()

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	guards "github.com/musterhq/muster/internal/guard"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -68,9 +67,6 @@ func (t *txn) warnOfTies() {
 			})))
 		}
 		t.warnings = append(t.warnings, p)
-		if overlap.IsBypass(p) {
-			t.plugins.Effects().Add(level.RefusedBypasses, p.Object, p.Path)
-		}
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/overlap"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
@@ -15,7 +14,7 @@ import (
 // tiesOf returns the ties that a group gets when its objects are replaced by each text in turn, for the last one.
 func tiesOf(t *testing.T, texts ...string) resource.Problems {
 	t.Helper()
-	s, compiled := storeOfLevel(t, uint32(level.Newest)), compile.Empty()
+	s, compiled := newStore(t), compile.Empty()
 	for _, text := range texts {
 		file, problems := resource.DecodeFile("routes.yaml", []byte(text))
 		if len(problems) > 0 {
@@ -213,7 +212,7 @@ func TestFull_WarnsOfARouteForAnyHostThatLacksAGuard(t *testing.T) {
 		`uris: [/b], hosts: ["*"]`:                          false,
 		`uris: [/a], hosts: [a.test]`:                       false,
 	} {
-		view, _ := storeOfLevel(t, 5).commit(stored(t, `routes: [{id: k, uris: [/a], methods: [GET], upstream: {nodes: []}, plugins: {key-auth: {}}}, {id: o, upstream: {nodes: []}, `+route+`}]`))
+		view, _ := newStore(t).commit(stored(t, `routes: [{id: k, uris: [/a], methods: [GET], upstream: {nodes: []}, plugins: {key-auth: {}}}, {id: o, upstream: {nodes: []}, `+route+`}]`))
 		compiled, _, _ := compile.Full(view)
 		if got := compiled.Warnings(); (len(got) == 1 && strings.Contains(got[0].Message, "without key-auth")) != warned || len(got) > 1 {
 			t.Errorf("%s: got %v", route, got)
@@ -253,7 +252,7 @@ func TestNext_WarnsOfAWiderPathForAHostThatLacksAGuard(t *testing.T) {
 			others[i] = fmt.Sprintf("id: o%d, %s", i, others[i])
 		}
 		for _, order := range [][2][]string{{guarded, others}, {others, guarded}} {
-			s := storeOfLevel(t, 5)
+			s := newStore(t)
 			view, _ := s.commit(stored(t, tieObjects+tieRoutes(order[0]...)))
 			compiled, _, _ := compile.Full(view)
 			compiled, _, _ = compiled.Next(s.commit(stored(t, tieRoutes(order[1]...))))

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"net"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +20,6 @@ import (
 
 	"github.com/musterhq/muster/internal/claim"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -72,10 +70,6 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 	}
 	if host, _, _ := strings.Cut(req.Host, ":"); req.TLS && !strings.EqualFold(strings.TrimSuffix(host, "."), req.ServerName) {
 		t.note("The Host is not the TLS server name. If its own ssl requires client certificates, the response is 421.")
-	}
-	path, _, _ := strings.Cut(req.Target, "?")
-	if _, err := url.PathUnescape(path); err != nil && !v.Level().Has(level.InvalidEscapes) {
-		t.note("The path has a %% that begins no escape. The embedded gateway rejects it, as traced; below %s, Envoy routes it.", level.InvalidEscapes)
 	}
 	if strings.ContainsFunc(req.Target, func(r rune) bool { return r > unicode.MaxASCII }) {
 		t.note("The URL has unescaped non-ASCII characters. Over HTTP/1.1, Envoy responds with 400 unless the client escapes them.")

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/musterhq/muster/dataplane/gateway"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -111,7 +110,7 @@ xds_resources:
 		"raw response":              {raw, "raw.test/bad", false, "400 the route responds itself;;"},
 		"raw weights":               {raw, "raw.test/a", false, "0; service/s 75; other 25;;"},
 		"withheld":                  {`global_rules: [{id: g, plugins: {future-auth: {}}}]`, "a.test/plain/", false, "would not receive this revision"},
-		"invalid escape":            {"", "a.test/plain/%zz", false, "Envoy routes it"},
+		"invalid escape":            {"", "a.test/plain/%zz", false, "400 the method, path or headers are invalid"},
 		"unescaped character":       {"", "a.test/plain/é", false, "Envoy responds with 400"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -139,7 +138,7 @@ xds_resources:
 }
 
 func TestTrace_RefusesUpgradesAtChallenges(t *testing.T) {
-	view, _ := storeOfLevel(t, uint32(level.Newest)).commitYAML(`
+	view, _ := newStore(t).commitYAML(`
 ssls: [{id: s, snis: [a.test], cert: x, key: x, client: {ca: x}}]
 routes: [{id: all, uris: ["/*"], enable_websocket: true, upstream: {nodes: [{host: 10.0.0.1, port: 80}]}}]`)
 	compiled, _, _ := compile.Full(view)
@@ -153,17 +152,15 @@ routes: [{id: all, uris: ["/*"], enable_websocket: true, upstream: {nodes: [{hos
 
 func TestTrace_NotesThatAGlobalBodyLimitPrecedesAuthentication(t *testing.T) {
 	for name, c := range map[string]struct {
-		level   level.Level
 		limit   int
 		plugins string
 		noted   bool
 	}{
-		"a limit":           {level.Newest, 10, "{key-auth: {}}", true},
-		"no limit":          {level.Newest, 0, "{key-auth: {}}", false},
-		"no authentication": {level.Newest, 10, "{}", false},
-		"below the level":   {level.GlobalBodyLimits.Level() - 1, 10, "{key-auth: {}}", false},
+		"a limit":           {10, "{key-auth: {}}", true},
+		"no limit":          {0, "{key-auth: {}}", false},
+		"no authentication": {10, "{}", false},
 	} {
-		view, _ := storeOfLevel(t, uint32(c.level)).commitYAML(fmt.Sprintf(`
+		view, _ := newStore(t).commitYAML(fmt.Sprintf(`
 global_rules: [{id: g, plugins: {client-control: {max_body_size: %d}}}]
 routes: [{id: all, uris: ["/*"], plugins: %s, upstream: {nodes: [{host: 10.0.0.1, port: 80}]}}]`, c.limit, c.plugins))
 		compiled, _, _ := compile.Full(view)

@@ -120,7 +120,7 @@ func (t *requestTrace) mismatches(c candidate) (out []*musterv1.TraceMismatch) {
 		out = append(out, &musterv1.TraceMismatch{Field: field, Reason: fmt.Sprintf(format, args...)})
 	}
 	meets := func(only *musterv1.Route) bool {
-		conditions, _ := conditionsOf(t.view.Level(), only)
+		conditions, _ := conditionsOf(only)
 		return t.meets(conditions)
 	}
 	route := c.route

@@ -11,8 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -48,7 +46,7 @@ func (t *requestTrace) orderedPlugins(service *musterv1.Service, route *musterv1
 		{Kind: musterv1.Kind_KIND_SERVICE, ID: service.GetId()}, {Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: route.GetPluginConfigId()},
 		{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()},
 	}
-	for _, rule := range plugin.ByPrecedence(t.view.Level(), rulesOf(t.view)) {
+	for _, rule := range plugin.ByPrecedence(rulesOf(t.view)) {
 		sources, all = append(sources, rule.Key), append(all, rule.Configs...)
 	}
 	all = append(all, pluginsOf(t.view, service, route)...)
@@ -87,7 +85,6 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 	if authenticates && t.plugins().GlobalBodyLimit(rulesOf(t.view)) != (plugin.GlobalBodyLimit{}) {
 		t.note("The client-control of a global rule checks Content-Length earlier than listed, before authentication.")
 	}
-	t.noteOlderOrder(all)
 	t.noteOverrides()
 }
 
@@ -96,12 +93,6 @@ func (t *requestTrace) noteOverrides() {
 		for _, o := range rule.Overrides {
 			t.note("%s of %s is overridden: %s decides %s.", o.Loser.Path, o.Loser.Rule, o.Winner.Rule, o.Subject)
 		}
-	}
-}
-
-func (t *requestTrace) noteOlderOrder(all []plugin.Configured) {
-	if len(all) > 1 && !t.view.Level().Has(level.APISIXOrder) {
-		t.note("The group is below %s, where plugins run in an older order than listed; see %s.", level.APISIXOrder, manual.URL("docs/operate/agent-plugins.md"))
 	}
 }
 
@@ -166,7 +157,7 @@ func (t *requestTrace) skipped(c plugin.Configured, matched *routev3.Route, pref
 
 // holds reports whether the request meets all the expressions.
 func (t *requestTrace) holds(vars ...resource.Condition) bool {
-	c := &conditions{level: t.view.Level()}
+	c := &conditions{}
 	_ = c.addAll(vars) // what cannot be compiled counts as true, as in a closed route
 	return t.meets(c)
 }

@@ -12,14 +12,14 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// agentLoggerName and agentLoggerWithResponders are names of the agent's logger, which every connection manager has. The
-// second tells addTrafficLoggers of level.TrafficResponders: relays and agents add loggers without knowing the level.
-const agentLoggerName, agentLoggerWithResponders = "agent", "agent/responders"
+// agentLoggerName is the name of the agent's logger, which every connection manager has. Listeners in a relay's cache may have
+// another, and addTrafficLoggers must then leave out the responders, or Envoy would drain them.
+const agentLoggerName = "agent/responders"
 
 // addTrafficLoggers adds a logger for each side of a rollout. They are always there, and off: adding them
 // at the start of a rollout would drain the listener.
 func addTrafficLoggers(m *hcmv3.HttpConnectionManager) {
-	responders := slices.ContainsFunc(m.GetAccessLog(), func(log *accesslogv3.AccessLog) bool { return log.GetName() == agentLoggerWithResponders })
+	responders := slices.ContainsFunc(m.GetAccessLog(), func(log *accesslogv3.AccessLog) bool { return log.GetName() == agentLoggerName })
 	for _, side := range []string{wire.TrafficCohort, wire.TrafficRest} {
 		config := &statsv3.Config{Histograms: []*statsv3.Config_Histogram{{
 			Unit: statsv3.Config_Histogram_Milliseconds, ValueFormat: "%DURATION%",

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -171,7 +170,7 @@ func (t *txn) warn(object resource.Key, warnings resource.Problems) {
 // begin compiles what every group has.
 func (t *txn) begin() {
 	t.start, t.ruleSet, t.listener = true, true, true
-	t.put(badRequestHost(t.view.Level()))
+	t.put(badRequestHost())
 }
 
 // object compiles an object, or removes one that was deleted.
@@ -214,7 +213,6 @@ func (t *txn) object(key resource.Key) {
 	case musterv1.Kind_KIND_SETTINGS:
 		t.fail(key, withholds, t.obstacles(key))
 		t.share(key, collector(r.GetSettings()))
-		t.warnOfEarlyCharset(key, r.GetSettings())
 		t.listener = true
 	case musterv1.Kind_KIND_LISTENER:
 		t.fail(key, withholds, t.obstacles(key))
@@ -264,7 +262,7 @@ func (t *txn) service(key resource.Key, s *musterv1.Service) {
 
 // brought compiles the upstreams that an object's plugins need.
 func (t *txn) brought(key resource.Key, output *plugin.Output) []Resource {
-	resources, problems := clustersOf(t.view.Level(), output, t.meter, key)
+	resources, problems := clustersOf(output, t.meter, key)
 	t.problem(key, problems...)
 	return resources
 }
@@ -274,7 +272,7 @@ func (t *txn) upstream(key resource.Key, u *musterv1.Upstream) {
 	var resources []Resource
 	if u != nil && len(t.obstacles(key)) == 0 {
 		var problems resource.Problems
-		resources, problems = clusterOf(t.view.Level(), upstreamCluster(key.ID), "", u, connectTimeout(u), plugin.Tuning{})
+		resources, problems = clusterOf(upstreamCluster(key.ID), "", u, connectTimeout(u), plugin.Tuning{})
 		t.problem(key, problems...)
 	}
 	t.own(key, resources)
@@ -305,7 +303,7 @@ func (t *txn) referrers(key resource.Key) {
 func (t *txn) clusters(key resource.Key, s *musterv1.Service) []Resource {
 	var out []Resource
 	add := func(name, path string, u *musterv1.Upstream) {
-		resources, problems := clusterOf(t.view.Level(), name, path, u, connectTimeout(u), plugin.Tuning{})
+		resources, problems := clusterOf(name, path, u, connectTimeout(u), plugin.Tuning{})
 		t.problem(key, problems...)
 		t.meter.planResources(key, resources)
 		out = append(out, resources...)
@@ -427,7 +425,7 @@ func (t *txn) compileTree() {
 // commit finds out what differs.
 func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next := &Compiled{
-		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), ingress: t.view.Ingress(), manyKeys: t.manyKeys, keepsSlashes: t.keepsSlashes,
+		fixed: t.from.fixed, started: true, ingress: t.view.Ingress(), manyKeys: t.manyKeys, keepsSlashes: t.keepsSlashes,
 		tree: t.after, redirect: t.redirect, bodyLimit: t.bodyLimit, challenges: t.challenges, routes: t.routes.Commit(), owned: t.owned.Commit(),
 		parts: t.parts.Commit(), partsOf: t.partsOf.Commit(), keysByAge: t.keysByAge,
 		out: t.out.Commit(), raw: t.raw.Commit(), findings: &findings{leftShards: t.from.manyKeys && !t.manyKeys},
@@ -465,7 +463,7 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 const MaxResource = 4<<20 - 128<<10
 
 // maxListener is how large listeners may be, which gRPC clients do not get. A filter chain with its
-// own filters takes 13 KB at level 2, 26 KB at level 5, and 60 KB at level 6 with the shards of API keys. All releases must agree on the limit.
+// own filters takes 26 KB, or 60 KB with the shards of API keys. All releases must agree on the limit.
 const maxListener = 66 << 20
 
 // isListener reports whether the resource is a listener of data planes other than gRPC clients.
@@ -504,7 +502,7 @@ func (t *txn) tooLarge(before, after *Resource) {
 	if after.isListener() {
 		hint = "a listener can hold about 2,500 ssls with filter chains of their own (" + manual.URL("docs/reference/limits.md") + "): combine several certificates in one, or spread them over several groups"
 	}
-	if after.isListener() && t.manyKeys && t.view.Level().Has(level.DirectKeyShards) {
+	if after.isListener() && t.manyKeys {
 		hint = "with this many credentials, a listener can hold about 1,100 ssls with filter chains of their own, or half as many with trusted proxies " +
 			"(" + manual.URL("docs/reference/limits.md") + "): combine several certificates in one, or spread them over several groups"
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/radix"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -20,7 +19,7 @@ import (
 // filter frees them on its worker thread, and Envoy crashes if it updates one of them at that moment.
 //
 // Nor is such a filter safe while it stays unchanged. Envoy frees it later than its chain, and crashes if one of its
-// subscriptions is updated in between. So from [level.DirectKeyShards] no ECDS resource of a chain has any.
+// subscriptions is updated in between. So no ECDS resource of a chain has any.
 
 // Prefixes of the parts of logins and of API keys.
 const (
@@ -28,31 +27,22 @@ const (
 	keyParts   = plugin.KeyFilter + "\x00"
 )
 
-// chains returns the HTTP filters of listeners without and with TLS, and the objects behind them.
-func (t *txn) chains() (plain, encrypted []plugin.ChainFilter, origins []resource.Key) {
+// chains returns the HTTP filters of listeners, and the objects behind them.
+func (t *txn) chains() (filters []plugin.ChainFilter, origins []resource.Key) {
 	logins := partsAt(t.parts.Root(), loginParts)
-	plain = slices.Clone(t.plugins.Chain())
-	for i, f := range plain {
+	filters = slices.Clone(t.plugins.Chain())
+	for i, f := range filters {
 		if f.Name == plugin.LoginFilter {
-			plain[i] = plugin.Logins(joined(nil, logins))
+			filters[i] = plugin.Logins(joined(nil, logins))
 		}
 	}
 	if t.keepsSlashes {
-		plain = slices.Insert(plain, 0, slashesFilter())
+		filters = slices.Insert(filters, 0, slashesFilter())
 	}
-	switch direct := t.view.Level().Has(level.DirectKeyShards); {
-	case direct && t.manyKeys:
-		plain = withShortTypes(withKeyFilters(plain, plugin.WithKeyShards))
-		encrypted = plain
-	case direct:
-		plain = withKeyFilters(plain, plugin.WithFewKeys)
-		encrypted = plain
-	case t.manyKeys:
-		encrypted = plain
-	default:
-		encrypted = withKeyFilters(plain, plugin.WithFewKeys)
+	if t.manyKeys {
+		return withShortTypes(withKeyFilters(filters, plugin.WithKeyShards)), originsOf(logins)
 	}
-	return plain, encrypted, originsOf(logins)
+	return withKeyFilters(filters, plugin.WithFewKeys), originsOf(logins)
 }
 
 // withKeyFilters returns a copy of a chain with another form of the filters that check API keys.

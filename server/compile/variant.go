@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -99,7 +98,7 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 // which it does in the phase before. Otherwise forward-auth would send a request that came without
 // TLS to its service.
 func (c *routeCompiler) redirectEarly(output *plugin.Output, configs []plugin.Configured) {
-	if len(output.Answers) == 0 || !c.view.Level().Has(level.APISIXOrder) {
+	if len(output.Answers) == 0 {
 		return
 	}
 	earlier := slices.DeleteFunc(slices.Clone(configs), func(p plugin.Configured) bool {

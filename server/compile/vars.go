@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -84,7 +83,7 @@ func hasEndAnchor(v resource.Condition) bool {
 }
 
 // add adds one comparison, or with not its opposite. If the problem is a warning, it was added in
-// the way of level 1, which stored routes depend on.
+// the way of release 0.1, which stored routes depend on.
 func (c *conditions) add(v resource.Condition, not bool) *resource.Problem {
 	valuePath := operandPath(v, 0)
 	m, negated, problem := comparisonOf(v)
@@ -146,10 +145,10 @@ func (c *conditions) compare(v resource.Condition, m matcher, negated bool, valu
 	case "host", "http_host":
 		return c.addHost(m, negated, valuePath)
 	case "http_":
-		switch arrived := c.level.Has(level.ArrivedHeaders); {
-		case arrived && variable.IsForwardedFor():
+		switch {
+		case variable.IsForwardedFor() && !c.proxyless:
 			return c.addForwardedFor(m, negated, valuePath)
-		case arrived && variable.Header() == transferEncoding:
+		case variable.Header() == transferEncoding:
 			return c.addHeader(wire.ChunkedHeader, m, negated, v.Path)
 		}
 		return c.addHeader(variable.Header(), m, negated, v.Path)
@@ -200,8 +199,8 @@ func (c *conditions) addForwardedFor(m matcher, negated bool, valuePath string) 
 // bypass its plugins. Ordinary clients send none.
 func (c *conditions) addUnclear(v resource.Condition, m matcher) {
 	variable := catalog.VariableNamed(v.Var)
-	one := &conditions{level: c.level}
-	endsBeforeBreak := c.level.Has(level.RefusedLineBreaks) && hasEndAnchor(v)
+	one := &conditions{}
+	endsBeforeBreak := hasEndAnchor(v)
 	switch {
 	case variable.Name == "uri" && endsBeforeBreak:
 		one.header(":path", matching(`[^?]*%0[Aa](?:\?.*)?`), false)
@@ -287,17 +286,16 @@ func text(v *structpb.Value) string {
 // condition searches the whole path.
 func (c *conditions) addQuery(name string, m matcher, negated bool, valuePath string) *resource.Problem {
 	in := decodedQueryValue()
-	if m.numeric || strings.Contains(m.regex, "%") { // with a % it may be written for the raw text, as level 2 matched it
+	if m.numeric || strings.Contains(m.regex, "%") { // with a % it may be written for the raw text, as release 0.2 matched it
 		in = queryValue()
 	}
 	value, problem := m.inside(in, valuePath)
-	if _, raw := m.inside(queryValue(), valuePath); negated && raw != nil { // servers of level 2 refuse it
+	if _, raw := m.inside(queryValue(), valuePath); negated && raw != nil {
 		return raw
 	}
 	// Envoy compares a parameter's name with its raw text, and clients may escape brackets. It takes a
 	// parameter without `=` for an empty one.
-	bare := c.level.Has(level.BareArguments)
-	if !negated && (problem != nil || url.QueryEscape(name) == name && (!bare || m.bare == m.matches(""))) {
+	if !negated && (problem != nil || url.QueryEscape(name) == name && m.bare == m.matches("")) {
 		match := m.whole()
 		if problem == nil && (m.values == nil || value != alternatives(m.values)) {
 			match = matching(value)
@@ -309,7 +307,7 @@ func (c *conditions) addQuery(name string, m matcher, negated bool, valuePath st
 		return nil
 	}
 	if problem == nil {
-		if value = `=(?:` + value + `)`; bare && m.bare {
+		if value = `=(?:` + value + `)`; m.bare {
 			value = `(?:` + value + `)?`
 		}
 		c.headers = append(c.headers, &routev3.HeaderMatcher{
@@ -338,7 +336,7 @@ func (c *conditions) addHost(m matcher, negated bool, valuePath string) *resourc
 // addPath matches the path without the query, which Envoy keeps in one header.
 func (c *conditions) addPath(m matcher, negated bool, valuePath string) *resource.Problem {
 	value, problem := m.inside(pathBeforeQuery(), valuePath)
-	// A regular expression with a % may be written for the escaped path, as level 1 matched it.
+	// A regular expression with a % may be written for the escaped path, as release 0.1 matched it.
 	if problem != nil || strings.Contains(m.regex, "%") {
 		switch escaped, failed := m.inside(escapedPath(), valuePath); {
 		case failed != nil:

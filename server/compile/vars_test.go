@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"pgregory.net/rapid"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -23,7 +22,7 @@ func TestConditions_NegatedQuery(t *testing.T) {
 		list := &structpb.ListValue{Values: []*structpb.Value{structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{
 			structpb.NewStringValue("arg_q"), structpb.NewStringValue("!"), structpb.NewStringValue("~~"), structpb.NewStringValue(regex),
 		}})}}
-		c, problems := conditionsOf(level.Newest, &musterv1.Route{Vars: list})
+		c, problems := conditionsOf(&musterv1.Route{Vars: list})
 		if len(problems) > 0 {
 			t.Fatal(problems)
 		}
@@ -78,7 +77,7 @@ func TestConditions_URI(t *testing.T) {
 		list := &structpb.ListValue{Values: []*structpb.Value{structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{
 			structpb.NewStringValue("uri"), structpb.NewStringValue(c.op), structpb.NewStringValue(c.value),
 		}})}}
-		conditions, problems := conditionsOf(level.Newest, &musterv1.Route{Vars: list})
+		conditions, problems := conditionsOf(&musterv1.Route{Vars: list})
 		if len(problems) > 0 {
 			t.Fatal(problems)
 		}
@@ -115,7 +114,7 @@ func TestBytewiseRegex(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		conditions, problems := conditionsOf(level.Newest, &musterv1.Route{Vars: list})
+		conditions, problems := conditionsOf(&musterv1.Route{Vars: list})
 		if len(problems) > 0 {
 			t.Fatal(problems)
 		}

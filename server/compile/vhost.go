@@ -4,7 +4,6 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -37,15 +36,12 @@ func notFoundAction() *routev3.Route_Route {
 
 // badRequestHost answers 400 to paths that have no use but to bypass a route, and 405 to TRACE: an upstream
 // would reflect the headers that plugins have added.
-func badRequestHost(at level.Level) Resource {
+func badRequestHost() Resource {
 	name := RouteConfig + "/" + wire.RefusedPath
-	routes := []*routev3.Route{{Match: anyPath(&conditions{}), Action: badRequest()}}
-	if at.Has(level.RefusedTrace) {
-		trace := &conditions{}
-		trace.header(":method", exactly("TRACE"), false)
-		refusal := &routev3.Route_DirectResponse{DirectResponse: &routev3.DirectResponseAction{Status: 405}}
-		routes = append([]*routev3.Route{{Match: anyPath(trace), Action: refusal}}, routes...)
-	}
+	trace := &conditions{}
+	trace.header(":method", exactly("TRACE"), false)
+	refusal := &routev3.Route_DirectResponse{DirectResponse: &routev3.DirectResponseAction{Status: 405}}
+	routes := []*routev3.Route{{Match: anyPath(trace), Action: refusal}, {Match: anyPath(&conditions{}), Action: badRequest()}}
 	return Resource{Key: Key{wire.VirtualHostType, name}, View: ViewDelta, Body: marshal(&routev3.VirtualHost{
 		// A malformed Host leaves no name in the route key, and `*` needs at least one character.
 		Name: name, Domains: []string{"*" + wire.RefusedPath, wire.RefusedPath}, Routes: routes,

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/claim"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testcert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -18,7 +17,7 @@ import (
 )
 
 // compiledAfter returns the snapshot of a group after each of several commits, which put resources.
-func compiledAfter(t *testing.T, at level.Level, pair testcert.Pair, commits ...[]*musterv1.Resource) (snapshots []*Snapshot) {
+func compiledAfter(t *testing.T, pair testcert.Pair, commits ...[]*musterv1.Resource) (snapshots []*Snapshot) {
 	t.Helper()
 	s := state.New()
 	apply := func(cmd *musterv1.Command) {
@@ -29,7 +28,7 @@ func compiledAfter(t *testing.T, at level.Level, pair testcert.Pair, commits ...
 		}
 		s = next
 	}
-	apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: uint32(at)}}})
+	apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: state.GroupLevel}}})
 	for _, resources := range commits {
 		commit := &musterv1.CommitCommand{Group: "g", Secrets: map[string]string{}}
 		for _, r := range resources {
@@ -104,16 +103,14 @@ func TestSet_OnlyGainsCertificates(t *testing.T) {
 		{"a stream route", stream("s", "a.test"), slices.Concat(fresh, stream("t", "c.test")), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			for _, at := range []level.Level{6, level.Newest} {
-				s := compiledAfter(t, at, pair, slices.Concat(base, c.before), c.change)
-				for _, view := range []View{{Envoy: true, InternalTLS: true}, {Envoy: true}} {
-					from, to := s[0].Set(wire.ListenerType, view), s[1].Set(wire.ListenerType, view)
-					if got := to.OnlyGainsCertificates(from); got != c.want {
-						t.Errorf("level %d, internal listener %t: got %t", at, view.InternalTLS, got)
-					}
-					if from.OnlyGainsCertificates(to) {
-						t.Errorf("level %d, internal listener %t: the reverse counts as a gain", at, view.InternalTLS)
-					}
+			s := compiledAfter(t, pair, slices.Concat(base, c.before), c.change)
+			for _, view := range []View{{Envoy: true, InternalTLS: true}, {Envoy: true}} {
+				from, to := s[0].Set(wire.ListenerType, view), s[1].Set(wire.ListenerType, view)
+				if got := to.OnlyGainsCertificates(from); got != c.want {
+					t.Errorf("internal listener %t: got %t", view.InternalTLS, got)
+				}
+				if from.OnlyGainsCertificates(to) {
+					t.Errorf("internal listener %t: the reverse counts as a gain", view.InternalTLS)
 				}
 			}
 		})

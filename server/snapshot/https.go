@@ -37,7 +37,7 @@ func (t *Set) withHTTPS(v httpsVariant) *Set {
 // internalListenerOf returns the name that a listener's internal listener would have in a variant, "" for none.
 func (t *Set) internalListenerOf(listener string, v httpsVariant) string {
 	name := compile.InternalListenerOf(listener)
-	if _, taken := t.Get(name); taken { // by a raw resource, at a level that does not reserve the name
+	if _, taken := t.Get(name); taken { // by a raw resource, in a cache from before the name was reserved
 		return ""
 	}
 	if v.shared || (v.internal && name == wire.InternalTLS) {
@@ -74,8 +74,8 @@ func (e *edit) follow(name string, body []byte, outer *Resource, rev uint64) {
 }
 
 // internalFirst returns the resources of a response in the order in which Envoy must apply them, which it does one by one. An
-// internal listener of level 7 precedes the listener that leads to it, because the earlier form would lose a client's certificate.
-// After the level is lowered it follows, by its name, for the same reason.
+// internal listener that receives handshakes precedes the listener that leads to it, because the earlier form would lose a client's certificate.
+// One of the earlier form follows, by its name, for the same reason.
 func internalFirst(typeURL string, resources []*Resource) []*Resource {
 	if typeURL != wire.ListenerType {
 		return resources

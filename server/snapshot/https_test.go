@@ -55,9 +55,9 @@ func TestSet_InternalListenerFollowsHTTPS(t *testing.T) {
 		{name: "certificates", upsert: []Upsert{compactHTTPS(t, "a", "b")}, current: "+https +muster_tls", older: "+https", count: 3},
 		{name: "one more", upsert: []Upsert{compactHTTPS(t, "a", "b", "c")}, current: "+https", older: "+https", count: 3},
 		{name: "another listener", upsert: []Upsert{put(listeners, "http", "2")}, current: "+http", older: "+http", count: 3},
-		{name: "level 2", upsert: []Upsert{put(listeners, "https", "full")}, current: "+https -muster_tls", older: "+https", count: 2},
+		{name: "a listener that is not compact", upsert: []Upsert{put(listeners, "https", "full")}, current: "+https -muster_tls", older: "+https", count: 2},
 		{name: "a raw listener takes the name", upsert: []Upsert{put(listeners, wire.InternalTLS, "raw")}, current: "+muster_tls", older: "+muster_tls", count: 3},
-		{name: "level 4", upsert: []Upsert{compactHTTPS(t, "a")}, remove: []compile.Key{key(listeners, wire.InternalTLS)}, current: "+https +muster_tls", older: "+https -muster_tls", count: 3},
+		{name: "compact again", upsert: []Upsert{compactHTTPS(t, "a")}, remove: []compile.Key{key(listeners, wire.InternalTLS)}, current: "+https +muster_tls", older: "+https -muster_tls", count: 3},
 		{name: "the last certificate goes", remove: []compile.Key{key(listeners, "https")}, current: "+http -https -muster_tls", older: "+http -https", count: 1},
 	} {
 		before := s

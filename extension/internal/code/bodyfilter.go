@@ -6,7 +6,6 @@ import (
 	"net/http"
 
 	"github.com/musterhq/muster/extension"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/internal/luaapi"
 )
@@ -38,7 +37,7 @@ func (b *bodyState) begin(read, length int) (free int) {
 
 // followBody has body_filter see the body of a response.
 func (e *execution) followBody(ctx context.Context, resp *extension.Response) {
-	inParts := e.Level.Has(level.BodyFilterParts) // and level.FilteredEmptyBodies
+	inParts := e.Level != 0 // code in an old cache may rely on whole bodies
 	headersOnly := e.request.clientMethod() == http.MethodHead || resp.Status == http.StatusNoContent || resp.Status == http.StatusNotModified
 	filter := func(part []byte, last bool) ([]byte, error) {
 		if headersOnly {

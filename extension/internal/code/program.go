@@ -129,7 +129,7 @@ func (p *program) newUse(config *codeconfig.Use) (*use, error) {
 			chunks[id] = chunk
 		}
 		code := codeOf(config, chunks)
-		code.Level, code.Route = p.Level, p.Route
+		code.Route = p.Route
 		code.Version, code.CodeVersion = p.runtime.versionOf(config, p.Route), p.runtime.versionOf(config.Functions, config.Modules)
 		code.Assigns = func(variable string) bool { return p.assigns(config.Scope, variable) }
 		return p.runtime.api().Prepare(code)

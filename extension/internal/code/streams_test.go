@@ -11,7 +11,6 @@ import (
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/internal/codeconfig"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/lua"
 	"github.com/musterhq/muster/internal/luaapi"
 )
@@ -23,7 +22,7 @@ const (
 	eventStream  = "Content-Type: text/event-stream"
 )
 
-func newestLevel(p *codeconfig.Program) { p.Level = level.BodyFilterParts.Level() }
+func current(p *codeconfig.Program) { p.Level = codeconfig.ProgramLevel }
 
 // respond begins a request's response, which has one header.
 func (p *plane) respond(header string) (*extension.Request, *extension.Response) {
@@ -48,7 +47,7 @@ func liveHeap() int {
 	return int(stats.HeapAlloc)
 }
 
-func TestBodyFilter_GetsPartsByTheLevel(t *testing.T) {
+func TestBodyFilter_GetsPartsUnlessTheProgramIsOld(t *testing.T) {
 	const mark = `ngx.arg[1] = ngx.arg[1] .. (ngx.arg[2] and "$" or ",")`
 	const hold = `local all = require("apisix.core").response.hold_body_chunk(ctx%s) if all then ngx.arg[1] = "[" .. all .. "]" end`
 	for _, c := range []struct {
@@ -58,14 +57,14 @@ func TestBodyFilter_GetsPartsByTheLevel(t *testing.T) {
 		{nil, "Content-Length: 5", mark, "||a\n\nbc$"},
 		{nil, "Transfer-Encoding: chunked", mark, "||a\n\nbc$"},
 		{nil, eventStream, mark, "|a\n\n,|bc$"},
-		{newestLevel, "Content-Length: 65536", mark, "||a\n\nbc,$"},
-		{newestLevel, "Content-Length: 65537", mark, "a,|\n\nb,|c,$"},
-		{newestLevel, "Transfer-Encoding: chunked", mark, "a,|\n\nb,|c,$"},
-		{newestLevel, eventStream, mark, "|a\n\n,|bc,$"},
-		{newestLevel, "Transfer-Encoding: chunked", `ngx.arg[2] = true`, "a||"},
-		{newestLevel, "Transfer-Encoding: chunked", fmt.Sprintf(hold, ""), "||[a\n\nbc]"},
-		{newestLevel, "Transfer-Encoding: chunked", fmt.Sprintf(hold, ", true"), "a|\n\nb|c[a\n\nbc]"},
-		{newestLevel, "Transfer-Encoding: chunked", fmt.Sprintf(hold, ", false, 2"), "|[a\n]|c"},
+		{current, "Content-Length: 65536", mark, "||a\n\nbc,$"},
+		{current, "Content-Length: 65537", mark, "a,|\n\nb,|c,$"},
+		{current, "Transfer-Encoding: chunked", mark, "a,|\n\nb,|c,$"},
+		{current, eventStream, mark, "|a\n\n,|bc,$"},
+		{current, "Transfer-Encoding: chunked", `ngx.arg[2] = true`, "a||"},
+		{current, "Transfer-Encoding: chunked", fmt.Sprintf(hold, ""), "||[a\n\nbc]"},
+		{current, "Transfer-Encoding: chunked", fmt.Sprintf(hold, ", true"), "a|\n\nb|c[a\n\nbc]"},
+		{current, "Transfer-Encoding: chunked", fmt.Sprintf(hold, ", false, 2"), "|[a\n]|c"},
 	} {
 		p := newPlane(t)
 		p.edit = c.edit
@@ -80,7 +79,7 @@ func TestBodyFilter_GetsPartsByTheLevel(t *testing.T) {
 			sent = append(sent, string(out))
 		}
 		if got := strings.Join(sent, "|"); got != c.want {
-			t.Errorf("%s, with level 7: %v, %s: got %q, want %q", c.header, c.edit != nil, c.code, got, c.want)
+			t.Errorf("%s, current: %v, %s: got %q, want %q", c.header, c.edit != nil, c.code, got, c.want)
 		}
 	}
 }
@@ -130,7 +129,7 @@ func TestStreams_CannotHoardMemory(t *testing.T) {
 		`ctx[n] = core.lrucache.new() ctx[n](1, nil, function() return function() return big end end)`,
 	} {
 		p := newPlane(t)
-		p.config, p.edit = map[string]any{"inner": map[string]any{}}, newestLevel
+		p.config, p.edit = map[string]any{"inner": map[string]any{}}, current
 		p.load(function{luaapi.BodyFilter, "", `local core = require("apisix.core") ctx.n = (ctx.n or 0) + 1
 			local n, big = ctx.n, ("x"):rep(2^20) .. ctx.n ` + keep})
 		r, resp := p.respond(eventStream)
@@ -163,7 +162,7 @@ func TestStreams_ThatHoardLeaveRoomForOthers(t *testing.T) {
 }
 
 func TestBodyFilter_IsChargedForWhatItAddsToOneRead(t *testing.T) {
-	for _, edit := range []func(*codeconfig.Program){nil, newestLevel} {
+	for _, edit := range []func(*codeconfig.Program){nil, current} {
 		p := newPlane(t)
 		p.edit = edit
 		p.load(function{luaapi.BodyFilter, "", `ngx.arg[1] = ngx.arg[1]:rep(14)`})
@@ -177,7 +176,7 @@ func TestBodyFilter_IsChargedForWhatItAddsToOneRead(t *testing.T) {
 			unsent += len(out)
 		}
 		if unsent == 0 || unsent > 256<<20 {
-			t.Errorf("with level 7: %v; slow clients keep %d bytes", edit != nil, unsent)
+			t.Errorf("current: %v; slow clients keep %d bytes", edit != nil, unsent)
 		}
 	}
 }

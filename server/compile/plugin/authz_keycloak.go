@@ -1,9 +1,6 @@
 package plugin
 
-import (
-	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/resource"
-)
+import "github.com/musterhq/muster/resource"
 
 func authzKeycloak() Plugin {
 	return Plugin{
@@ -40,7 +37,7 @@ services:
 				"http_method_as_scope": {"type": "boolean", "default": false, "description": "Whether the request's method is a scope of each permission."},
 				"policy_enforcement_mode": {"type": "string", "default": "ENFORCING", "enum": ["ENFORCING", "PERMISSIVE"], "description": "Whether a request with no permission to check is rejected, or left to Keycloak."},
 				"access_denied_redirect_uri": {"type": "string", "pattern": "^[!-~]+$", "description": "URL to redirect to with 307 instead of responding with 403."},
-				"password_grant_token_generation_incoming_uri": {"type": "string", "minLength": 1, "x-secret": true, "description": "Path at which a form with username and password is exchanged for tokens. Below feature ` + level.APISIXOrder.String() + ` the route then cannot have restrictions. As in APISIX, its local limits do not count these requests."},
+				"password_grant_token_generation_incoming_uri": {"type": "string", "minLength": 1, "x-secret": true, "description": "Path at which a form with username and password is exchanged for tokens. As in APISIX, the route's local limits do not count these requests."},
 				"max_req_body_size": ` + maxBodySchema + `,
 				"cache_ttl_seconds": {"type": "integer", "default": 86400, "minimum": 1, "description": "How long the discovery document is cached, in seconds."},
 				"access_token_expires_in": {"type": "integer", "default": 300, "minimum": 1, "description": "Lifetime of the client's own token in seconds, unless Keycloak specifies one."},
@@ -59,13 +56,6 @@ services:
 			}
 			return problems
 		},
-		Compile: func(out *Output, config Config) {
-			const passwords = "password_grant_token_generation_incoming_uri"
-			if config.GetFields()[passwords] != nil && out.restricted {
-				out.conflict = problemAt(passwords, resource.CodeConflict, "would be handled before the route's restrictions", "move them into a global rule")
-				return
-			}
-			guardCall("authz-keycloak", passwords)(out, config)
-		},
+		Compile: guardCall("authz-keycloak", "password_grant_token_generation_incoming_uri"),
 	}
 }

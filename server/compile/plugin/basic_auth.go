@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -15,7 +14,7 @@ func basicAuth() Plugin {
 	return Plugin{
 		Name: "basic-auth",
 		Text: `Requires a consumer's username and password, by HTTP basic authentication. Other requests get 401 with the
-body "Client authentication failed." From feature ` + level.AnyCaseBasic.String() + ` on, the word Basic may be in any case.
+body "Client authentication failed." The word Basic may be in any case.
 The base64 may lack its padding, and may end in the line break that echo adds. APISIX also ignores other white
 space in it, and all that follows a second colon.
 
@@ -69,7 +68,7 @@ consumers:
 		},
 		Identify: func(out *Output, username string, config Config) {
 			user, password := config.GetFields()["username"].GetStringValue(), config.GetFields()["password"].GetStringValue()
-			for _, encoded := range basicSpellings(out.level, user+":"+password) {
+			for _, encoded := range basicSpellings(user + ":" + password) {
 				out.credential(basicPrefix+"Basic "+encoded, username, "basic-auth.username")
 			}
 		},
@@ -78,10 +77,7 @@ consumers:
 
 // basicSpellings returns the ways in which clients encode credentials. Envoy cannot decode base64 without a script,
 // so each is a key of its own.
-func basicSpellings(l level.Level, plain string) (all []string) {
-	if !l.Has(level.BasicSpellings) {
-		return []string{base64.StdEncoding.EncodeToString([]byte(plain))}
-	}
+func basicSpellings(plain string) (all []string) {
 	for _, end := range []string{"", "\n", "\r\n"} {
 		padded := base64.StdEncoding.EncodeToString([]byte(plain + end))
 		all = append(all, padded, strings.TrimRight(padded, "="))

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -35,10 +34,7 @@ type sizeLimit struct {
 func (o *Output) readBodies(own float64) {
 	o.BodyBuffer = wrapperspb.UInt64(wire.MaxBody)
 	o.bodyReaders = append(o.bodyReaders, sizeLimit{uint64(min(own, wire.MaxLargeBody)), o.owner, "plugins." + o.plugin + "." + maxBodyField})
-	switch {
-	case own > wire.MaxBody && !o.level.Has(level.LargeBodies):
-		o.warn(maxBodyField, "bodies above 1 MiB get 413 below "+level.LargeBodies.String()+"; APISIX reads up to this size", "raise the group's level, or set it to at most 1048576")
-	case own > wire.MaxLargeBody:
+	if own > wire.MaxLargeBody {
 		o.warn(maxBodyField, "bodies above 256 MiB get 413; APISIX reads up to this size", "set it to at most "+strconv.Itoa(wire.MaxLargeBody))
 	}
 }
@@ -70,11 +66,10 @@ func (o *Output) allowLargeBodies(ofRules GlobalBodyLimit) {
 			limit = control
 		}
 		if limit.bytes > wire.MaxBody {
-			o.set.effects.Add(level.LargeBodies, limit.object, limit.path)
 			most = max(most, min(limit.bytes, wire.MaxLargeBody))
 		}
 	}
-	if most == wire.MaxBody || !o.level.Has(level.LargeBodies) {
+	if most == wire.MaxBody {
 		o.warnOfSignedBodies(control)
 		return
 	}
@@ -88,13 +83,9 @@ func (o *Output) warnOfSignedBodies(control sizeLimit) {
 	if at < 0 || (control.bytes > 0 && control.bytes <= wire.MaxBody) {
 		return
 	}
-	hint := "set " + maxBodyField
-	if !o.level.Has(level.LargeBodies) {
-		hint += " to at most 1048576"
-	}
 	o.Warnings = append(o.Warnings, resource.Problem{
 		Object: o.bodyReaders[at].object, Path: "plugins.hmac-auth.validate_request_body", Code: resource.CodeUnsupported, Warning: true,
-		Message: "bodies above 1 MiB get 413; API7 reads up to max_req_body_size, by default 64 MiB", Hint: hint,
+		Message: "bodies above 1 MiB get 413; API7 reads up to max_req_body_size, by default 64 MiB", Hint: "set " + maxBodyField,
 	})
 }
 

@@ -8,7 +8,6 @@ import (
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -55,7 +54,7 @@ type heldClaim struct {
 // claim reports whether the plugin being compiled is to apply a value. It is not if the rule of another owner has
 // claimed the subject. That is an Override, unless the values are the same. Outside of global rules every claim holds.
 func (o *Output) claim(c claim) bool {
-	if o.rules == nil || !o.level.Has(level.OwnersRulesFirst) {
+	if o.rules == nil {
 		return true
 	}
 	rule := o.rules.current
@@ -66,7 +65,6 @@ func (o *Output) claim(c claim) bool {
 		case held.value == c.value && slices.Equal(held.statuses, c.statuses):
 			return false
 		case !c.canFollow(held.claim):
-			o.record(level.OwnersRulesFirst, c.field)
 			rule.Overrides = append(rule.Overrides, Override{Subject: c.subject, Winner: held.by, Loser: own, OfHeader: c.action != 0 && !c.isDefault})
 			return false
 		}

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -38,7 +37,7 @@ memory until it is complete, unless streaming is true: set that for large limits
 messages are not limited. Other plugins run first: a request that one of them also rejects gets that plugin's status.
 With request_buffering of proxy-control, all bodies are held.
 
-From feature ` + level.LargeBodies.String() + `, the limit of a route, a service or a global rule also lets plugins and code
+The limit of a route, a service or a global rule also lets plugins and code
 [read bodies](../operate/agent-plugins.md#request-bodies) above 1 MiB.
 
 With streaming, the upstream sees an aborted request when such a body exceeds the limit. Envoy needs
@@ -58,7 +57,7 @@ services:
       - {name: orders, uris: [/orders/*]}`,
 		Position:   accessAt(170),
 		Phase:      Limiting,
-		SideBySide: level.GlobalBodyLimits.Level(),
+		SideBySide: true,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -85,10 +84,8 @@ services:
 				compileGlobalBodyLimit(out, config)
 				return
 			}
-			if out.level.Has(level.ConsumerPlugins) {
-				out.configure(ownBodyLimit, switchedOff())
-				out.configure(ownBodyLength, switchedOff())
-			}
+			out.configure(ownBodyLimit, switchedOff())
+			out.configure(ownBodyLength, switchedOff())
 			switch most := maxBodySize(config); {
 			case most == 0, out.buffersRequests(): // proxy-control applies the limit
 			case isStreaming(config):

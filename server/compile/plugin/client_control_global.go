@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -38,10 +37,6 @@ func (s *Plugins) GlobalBodyLimit(rules []Rule) (limit GlobalBodyLimit) {
 }
 
 func compileGlobalBodyLimit(out *Output, config Config) {
-	if !out.level.Has(level.GlobalBodyLimits) {
-		out.conflict = problemAt("", resource.CodeUnsupported, "needs "+level.GlobalBodyLimits.String()+" in a global rule", "raise the group's level")
-		return
-	}
 	most, streaming := maxBodySize(config), isStreaming(config)
 	if most == 0 {
 		return

@@ -9,7 +9,6 @@ import (
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/codeconfig"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/luaapi"
 	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -134,9 +133,7 @@ func compileCode(out *Output, config Config) {
 		out.conflict = problemAt("", resource.CodeConflict, message, hint)
 		return
 	}
-	out.warnOfOldPath(c)
 	out.warnOfMissingRoute(c)
-	out.recordNewFacts(c)
 	if out.owner != out.object { // the service or plugin config has delivered its sources
 		return
 	}
@@ -154,8 +151,6 @@ func (o *Output) codeFault(c Configured) (message, hint string) {
 	unloaded := slices.IndexFunc(libraries, func(p *musterv1.CustomPlugin) bool { return p.GetModule().GetDigest() == "" })
 	phases, _ := o.set.timing(c)
 	switch {
-	case !o.level.Has(level.LuaCode):
-		return "needs " + level.LuaCode.String(), "raise the group's level"
 	case unloaded >= 0:
 		return fmt.Sprintf("the source of %s has not been loaded", resource.CustomPluginKey(libraries[unloaded].GetId())), "correct the source, and apply it"
 	case len(libraries) > 0 && ownerOf(libraries[0]) != owner.Of(o.set.object(c.Origin)):

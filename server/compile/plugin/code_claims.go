@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/codeconfig"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -16,9 +15,6 @@ import (
 // storeClaims has jwt-auth leave the payload of a verified token for the code of its owner. The route need not have any,
 // because the global rules may.
 func (o *Output) storeClaims() {
-	if !o.level.Has(level.MoreLuaAPI) {
-		return
-	}
 	o.claimsOf = new(o.owner)
 	prefix := wire.PayloadPrefix(owner.Of(o.set.object(o.owner)))
 	o.note(wire.JWTSignature, map[string]*structpb.Value{wire.PayloadKey: structpb.NewStringValue(prefix)})

@@ -161,12 +161,6 @@ func (o *Output) compareOrders(call codeCall, other Configured) (problems resour
 		return nil
 	case call.row.Phase == catalog.HeaderFilter && other.Name == "response-rewrite":
 		first = !o.global() // responses pass the filters backwards
-	case call.phase == luaapi.BodyFilter && IsCompression(other.Name) && o.set.GetsCompressedBodies(call.Configured):
-		message, hint := CompressedBodyWarning(call.Name, other.Name)
-		o.Warnings = append(o.Warnings, resource.Problem{
-			Object: call.Origin, Path: "plugins." + call.Name, Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true,
-		})
-		return nil
 	case !codeconfig.BeforeUpstream(call.phase) && other.Name == "fault-injection" && other.Config.GetFields()["abort"] != nil:
 		o.Warnings = append(o.Warnings, resource.Problem{
 			Object: call.Origin, Path: "plugins." + call.Name, Code: resource.CodeUnsupported, Warning: true,

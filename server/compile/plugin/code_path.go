@@ -1,17 +1,15 @@
 package plugin
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/luaapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
-// In APISIX, proxy-rewrite changes ngx.var.uri and upstream_uri. Only a route's own code sees that, and only with [level.MoreLuaAPI].
+// In APISIX, proxy-rewrite changes ngx.var.uri and upstream_uri. Only a route's own code sees that.
 
 // RewritesPath reports whether the plugin is an enabled proxy-rewrite that sets the path.
 func (c Configured) RewritesPath() bool {
@@ -19,33 +17,18 @@ func (c Configured) RewritesPath() bool {
 	return c.Name == "proxy-rewrite" && !c.Disabled() && (fields["uri"] != nil || fields["regex_uri"] != nil)
 }
 
-// MissesNewPath says where code reads the path, if it has a phase after a route's proxy-rewrite and would not get the new path.
-// Otherwise it returns "".
-func (s *Plugins) MissesNewPath(c Configured) (where string) {
-	supplied := s.level.Has(level.MoreLuaAPI) && c.Where != resource.WhereGlobalRule
-	if supplied {
-		return ""
-	}
-	return s.readsNewPath(c)
-}
-
-// readsNewPath says where code reads the path, if it has a phase after a route's proxy-rewrite. Otherwise it returns "".
-func (s *Plugins) readsNewPath(c Configured) (where string) {
-	if !slices.ContainsFunc(s.callsOf(c), codeCall.followsRewrite) {
-		return ""
+// MissesNewPath reports whether code is that of a global rule, and reads the path in a phase after a route's proxy-rewrite.
+func (s *Plugins) MissesNewPath(c Configured) bool {
+	if c.Where != resource.WhereGlobalRule || !slices.ContainsFunc(s.callsOf(c), codeCall.followsRewrite) {
+		return false
 	}
 	type pathOf struct{ library *musterv1.CustomPlugin }
 	for _, library := range s.Libraries(c.Name) {
-		if line := scanOnce(s, pathOf{library}, func() int { return luaapi.ScanPath(library.GetSource()) }); line > 0 {
-			return fmt.Sprintf("line %d of %s", line, library.GetId())
+		if scanOnce(s, pathOf{library}, func() int { return luaapi.ScanPath(library.GetSource()) }) > 0 {
+			return true
 		}
 	}
-	for _, f := range s.inlineFunctions(c) {
-		if f.readsPath > 0 {
-			return fmt.Sprintf("line %d of %s", f.readsPath, f.source.Name)
-		}
-	}
-	return ""
+	return slices.ContainsFunc(s.inlineFunctions(c), func(f inlineFunction) bool { return f.readsPath > 0 })
 }
 
 // followsRewrite reports whether APISIX makes a call after a route's proxy-rewrite.
@@ -56,32 +39,8 @@ func (c codeCall) followsRewrite() bool {
 	return c.row.Compare(catalog.PluginNamed("proxy-rewrite")) > 0
 }
 
-// oldPathMessage follows the name of code in a warning about the pair of [Configured.RewritesPath] and [Plugins.MissesNewPath].
-const oldPathMessage = " does not get the path that proxy-rewrite has set from ngx.var.uri or upstream_uri; in APISIX it does"
-
-// OldPathOfRule returns that warning for the code of a global rule.
+// OldPathOfRule returns the warning about the pair of [Configured.RewritesPath] and [Plugins.MissesNewPath].
 func OldPathOfRule(plugin string) (message, hint string) {
-	return plugin + " in a global rule" + oldPathMessage, "use the plugin on services; for the client's path, read ctx.var.uri"
-}
-
-func oldPathWarning(code string) (message, hint string) {
-	return fmt.Sprintf("below %s, %s%s", level.MoreLuaAPI, code, oldPathMessage), "raise the group's level; for the client's path, read ctx.var.uri"
-}
-
-// warnOfOldPath warns at the code, and also at proxy-rewrite if another object has that.
-func (o *Output) warnOfOldPath(c Configured) {
-	at := slices.IndexFunc(o.configs, Configured.RewritesPath)
-	if at < 0 {
-		return
-	}
-	if where := o.set.MissesNewPath(c); where != "" {
-		message, hint := oldPathWarning(where)
-		o.warn("", message, hint)
-		if rewrite := o.configs[at]; rewrite.Origin != c.Origin {
-			message, _ = oldPathWarning(fmt.Sprintf("%s in %s", where, c.Origin))
-			o.Warnings = append(o.Warnings, resource.Problem{
-				Object: rewrite.Origin, Path: "plugins." + rewrite.Name, Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true,
-			})
-		}
-	}
+	return plugin + " in a global rule does not get the path that proxy-rewrite has set from ngx.var.uri or upstream_uri; in APISIX it does",
+		"use the plugin on services; for the client's path, read ctx.var.uri"
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/pluginconfig"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -62,7 +61,7 @@ func ownedRestrictionResources() []Shared {
 
 // restrictCode has the policy of a global rule's ip-restriction precede all code, if the rule has an owner.
 func (o *Output) restrictCode(name string, policy *rbacconfigv3.Policy) {
-	if o.global() && o.level.Has(level.LuaCode) && owner.Of(o.set.object(o.object)) != "" {
+	if o.global() && owner.Of(o.set.object(o.object)) != "" {
 		for _, filter := range []string{ownedRestrictions, GlobalPrefix + ownedRestrictions} {
 			o.share(preFunction, filter, denyRules(map[string]*rbacconfigv3.Policy{name: policy}))
 		}
@@ -71,14 +70,14 @@ func (o *Output) restrictCode(name string, policy *rbacconfigv3.Policy) {
 
 // CompileRules translates the code of all global rules. configs are all their plugins, each of which [Plugins.Compile] has checked.
 func (s *Plugins) CompileRules(configs []Configured) (*Output, resource.Problems) {
-	out := &Output{object: resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE}, configs: configs, set: s, level: s.level}
+	out := &Output{object: resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE}, configs: configs, set: s}
 	return out, out.compileProgram()
 }
 
 // compileProgram has the object's requests pass its code, if it has any.
 func (o *Output) compileProgram() (problems resource.Problems) {
 	calls := o.set.callsOf(o.configs...)
-	if len(calls) == 0 || !o.level.Has(level.LuaCode) {
+	if len(calls) == 0 {
 		return nil
 	}
 	for _, call := range calls {
@@ -102,10 +101,7 @@ func (o *Output) compileProgram() (problems resource.Problems) {
 
 // outline returns the program for some calls without sources and configurations, and the plugin of each use.
 func (o *Output) outline(calls []codeCall) (p codeconfig.Program, configs []Configured) {
-	p.Global = o.global()
-	if o.level.Has(level.MoreLuaAPI) {
-		p.Level = o.level
-	}
+	p.Global, p.Level = o.global(), codeconfig.ProgramLevel
 	for _, call := range calls {
 		at := slices.IndexFunc(configs, func(c Configured) bool { return c.Name == call.Name })
 		if at < 0 {

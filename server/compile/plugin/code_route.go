@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/codeconfig"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/luaapi"
 )
 
@@ -17,7 +16,7 @@ import (
 
 // describeRoute gives a program the route's paths, hosts and labels, and its proxy-rewrite. calls and configs are those of its outline.
 func (o *Output) describeRoute(p *codeconfig.Program, calls []codeCall, configs []Configured) {
-	if o.route == nil || !o.level.Has(level.MoreLuaAPI) {
+	if o.route == nil {
 		return
 	}
 	// Without these, the routes of a service share one program, and a new label changes none.
@@ -38,18 +37,6 @@ func (o *Output) describeRoute(p *codeconfig.Program, calls []codeCall, configs 
 	if fields["method"].GetStringValue() != "" {
 		o.mutate(requestIDFilter, addition(codeconfig.MethodHeader, "%REQ(:METHOD)%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 		o.PrivateHeaders = append(o.PrivateHeaders, codeconfig.MethodHeader)
-	}
-}
-
-// recordNewFacts adds code to the effects of [level.MoreLuaAPI] if that tells it something else about a request.
-func (o *Output) recordNewFacts(c Configured) {
-	if o.set.effects == nil {
-		return
-	}
-	rewrite, rewrites := o.proxyRewrite()
-	if o.set.readsRoute(c) != "" || slices.Contains(o.set.ContextFields(c), "ctx.jwt_auth_payload") ||
-		(rewrites && (o.set.readsNewPath(c) != "" || rewrite["method"] != nil)) {
-		o.record(level.MoreLuaAPI, "")
 	}
 }
 

@@ -14,8 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/internal/luaapi"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -132,18 +130,6 @@ func withOuterCompression(chain []ChainFilter) []ChainFilter {
 		}
 	}
 	return chain
-}
-
-// GetsCompressedBodies reports whether code is a global rule's body_filter that follows the compressors.
-func (s *Plugins) GetsCompressedBodies(c Configured) bool {
-	phases, _ := s.timing(c)
-	return c.Where == resource.WhereGlobalRule && !s.level.Has(level.OuterCompression) && slices.Contains(phases, luaapi.BodyFilter)
-}
-
-// CompressedBodyWarning is for the pair of such code and a plugin that compresses.
-func CompressedBodyWarning(code, compression string) (message, hint string) {
-	return fmt.Sprintf("below %s, Envoy gives the body_filter of %s in a global rule the output of %s; in APISIX it gets the body before", level.OuterCompression, code, compression),
-		"raise the group's level, or use the code on services"
 }
 
 // warnOfCompression reports the fields that Envoy cannot set for each route.

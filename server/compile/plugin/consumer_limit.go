@@ -21,7 +21,6 @@ import (
 	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -110,7 +109,7 @@ func compileConsumerLimit(out *Output, username string, config Config) {
 	owner := out.owner.String()
 	defer out.claimGroup(config)
 	note := owner
-	if out.failsClosed(config) {
+	if failsClosed(config) {
 		// One policy serves all these consumers: a header for each would triple their size.
 		note = closedLimit
 		ofConsumer := noted(ownerNamespace, ownerKey, &envoymatcherv3.StringMatcher{MatchPattern: &envoymatcherv3.StringMatcher_Exact{Exact: closedLimit}})
@@ -125,7 +124,6 @@ func compileConsumerLimit(out *Output, username string, config Config) {
 		out.deliverOwnLimit(config)
 		return
 	}
-	out.record(level.FixedWindows, "")
 	if field := c.beyondCommonFilters(); field != "" {
 		out.ownLimit(ownLimitCount, field, c, func(rule limitCountConfig) *typev3.TokenBucket { return rule.bucket() })
 		return
@@ -146,28 +144,21 @@ func compileConsumerLimit(out *Output, username string, config Config) {
 // compileConsumerLimitReq is limit-req on a consumer or consumer group. The header of ownLimitReq also tells
 // the limits of routes to pass the consumer over.
 func compileConsumerLimitReq(out *Output, _ string, config Config) {
-	if out.lacksOwnFilters("") {
-		return
-	}
 	if !isShared(config) {
 		out.ownLimit(ownLimitReq, "", limitCountOf(config), func(limitCountConfig) *typev3.TokenBucket { return requestBucket(config) })
 		return
 	}
 	out.selectOwn(ownLimitReq, out.owner.String())
 	out.need(ownLimitReq) // for the removal of the header
-	if out.failsClosed(config) {
+	if failsClosed(config) {
 		out.add(ownPart("limit-count", ownLimitReq, out.owner.String(), refuseUncounted(headerMissing(wire.CountedHeader))))
 	}
 	out.deliverOwnLimit(config)
 }
 
 // failsClosed reports whether the limit of a consumer or consumer group refuses requests while Envoy reaches no agent.
-func (o *Output) failsClosed(config Config) bool {
-	if !isShared(config) || config.GetFields()["allow_degradation"].GetBoolValue() {
-		return false
-	}
-	o.record(level.ClosedConsumerLimits, "policy")
-	return o.level.Has(level.ClosedConsumerLimits)
+func failsClosed(config Config) bool {
+	return isShared(config) && !config.GetFields()["allow_degradation"].GetBoolValue()
 }
 
 // UncountedPolicy is the name of the policy that refuses a consumer whose shared limit no agent has applied.
@@ -181,16 +172,8 @@ func refuseUncounted(when *rbacconfigv3.Permission) *matcherv3.Matcher_OnMatch {
 // deliverOwnLimit has package extension apply a shared limit of a consumer or consumer group.
 func (o *Output) deliverOwnLimit(config Config) {
 	o.deliver(o.plugin, o.owner.String(), sharedLimit(o, config))
-	header := ""
-	if o.level.Has(level.ClosedConsumerLimits) {
-		header = wire.CountedHeader
-	}
-	o.deliver(wire.ConsumerLimit, anyConsumer, header)
-	if o.level.Has(level.APISIXOrder) {
-		o.need(wire.AccessFilter)
-	} else {
-		o.need(wire.ExtensionFilter)
-	}
+	o.deliver(wire.ConsumerLimit, anyConsumer, wire.CountedHeader)
+	o.need(wire.AccessFilter)
 }
 
 // beyondCommonFilters returns a field that the filters of consumerLimits cannot honour, or "".
@@ -215,9 +198,6 @@ func (c limitCountConfig) beyondCommonFilters() string {
 // ownLimit gives a local limit of a consumer or consumer group a filter to itself, in a composite. field is
 // what needs that.
 func (o *Output) ownLimit(composite, field string, c limitCountConfig, bucket func(limitCountConfig) *typev3.TokenBucket) {
-	if o.lacksOwnFilters(field) {
-		return
-	}
 	limits := rateLimitOf(composite)
 	limits.Status = &typev3.HttpStatus{Code: typev3.StatusCode(c.RejectedCode)}
 	if !c.Shown {

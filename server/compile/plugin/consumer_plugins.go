@@ -60,9 +60,6 @@ func forConsumers(p Plugin) Plugin {
 	p.Text += "\n\nOn a consumer or a consumer group the plugin applies to their requests to all routes, and replaces the routes' own."
 	p.Schemas = p.Schemas.onConsumers()
 	p.Identify = func(out *Output, _ string, config Config) {
-		if out.lacksOwnFilters("") {
-			return
-		}
 		out.own.restrictions = append(out.own.restrictions, p.Name+"="+out.owner.String())
 		p.Compile(out, config)
 	}
@@ -126,7 +123,7 @@ func (o *Output) finishConsumer(username string) {
 // and bodies with a small enough Content-Length pass it by.
 func compileOwnBodyLimit(out *Output, _ string, config Config) {
 	most := maxBodySize(config)
-	if out.lacksOwnFilters("") || most == 0 {
+	if most == 0 {
 		return
 	}
 	small := single(&singlePredicate{Input: headerInput("content-length"), Matcher: &matcherv3.Matcher_MatcherList_Predicate_SinglePredicate_ValueMatch{
@@ -171,7 +168,7 @@ func (f *Filter) Beside() *Output {
 	}
 	switch f.Name {
 	case ownRestrictions:
-		out.requireState([]string{FilterKey(f.Name)})
+		out.refuseWithout(FilterKey(f.Name), ".+")
 	case consumerLimitsFilter, ownLimitReq:
 		out.noteClient()
 	}

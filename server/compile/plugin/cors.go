@@ -17,7 +17,6 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -139,7 +138,7 @@ func checkCorsWildcards(config Config) resource.Problems {
 	var c corsConfig
 	config.decode(&c)
 	if c.AllowOriginsByRegex == nil && c.AllowOrigins != "*" && slices.Contains(words(c.AllowOrigins), "*") {
-		return problemAt("allow_origins", resource.CodeInvalid, "* beside commas or spaces allows no origin in APISIX and from feature "+level.CORSWildcardAlone.String()+", and every origin below it", "remove *, or write it alone")
+		return problemAt("allow_origins", resource.CodeInvalid, "* beside commas or spaces allows no origin, as in APISIX", "remove *, or write it alone")
 	}
 	return nil
 }
@@ -203,9 +202,7 @@ func compileCors(out *Output, config Config) {
 	default:
 		for _, o := range words(c.AllowOrigins) {
 			if o == "*" {
-				if out.record(level.CORSWildcardAlone, "allow_origins"); out.level.Has(level.CORSWildcardAlone) {
-					continue
-				}
+				continue
 			}
 			policy.AllowOriginStringMatch = append(policy.AllowOriginStringMatch, &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: o}})
 		}
@@ -215,37 +212,22 @@ func compileCors(out *Output, config Config) {
 		origin = "*"
 	}
 	origins := originsOf(policy, origin)
-	if c.AllowOriginsByRegex == nil && (c.AllowOrigins == "*" || c.AllowOrigins == "**") && out.level.Has(level.LightRewrites) {
+	if c.AllowOriginsByRegex == nil && (c.AllowOrigins == "*" || c.AllowOrigins == "**") {
 		// Envoy allows every origin if a matcher takes an asterisk.
 		policy.AllowOriginStringMatch = []*matcherv3.StringMatcher{{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: "*"}}}
 	}
 	out.enable("cors", policy)
 	out.Preflight = "cors"
-	literal := out.level.Has(level.LiteralCORS)
-	out.record(level.OverwrittenCORS, "")
-	if c.allowsAll() {
-		out.record(level.LiteralCORS, "allow_origins")
-	}
-	if c.AllowMethods == "*" {
-		out.record(level.LiteralCORS, "allow_methods")
-	}
-	if c.AllowHeaders == "*" {
-		out.record(level.LiteralCORS, "allow_headers")
-	}
 	filter := out.shareCors(&c)
 	if filter == "" {
 		filter = corsHeaders
-		out.enable(filter, &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: c.mutations(out.level)}})
+		out.enable(filter, &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: c.mutations()}})
 	}
-	if c.LiteralWildcard || literal && (c.allowsAll() || c.AllowMethods == "*" || c.AllowHeaders == "*") {
+	if c.LiteralWildcard || c.allowsAll() || c.AllowMethods == "*" || c.AllowHeaders == "*" {
 		out.PreflightHeaders = filter // the cors filter would repeat what was asked for
 	}
-	if literal && c.allowsAll() {
+	if c.allowsAll() {
 		return
-	}
-	if c.allowsAll() && !c.LiteralWildcard {
-		out.warn("allow_origins", "responses name the request's origin; in APISIX and from "+level.LiteralCORS.String()+" they have *, with which browsers send no cookies",
-			"list the origins, or set literal_wildcard: true")
 	}
 	out.Origins = origins
 	// Every response names the site that asked: caches must keep them apart.
@@ -273,16 +255,16 @@ type corsList struct {
 }
 
 // set returns the mutation that gives the header the value of a format.
-func (l corsList) set(format string, overwrite bool) *mutationrulesv3.HeaderMutation {
-	if overwrite && !l.echoed {
+func (l corsList) set(format string) *mutationrulesv3.HeaderMutation {
+	if !l.echoed {
 		return addition(l.header, format, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
 	}
 	return addition(l.header, format, corev3.HeaderValueOption_ADD_IF_ABSENT)
 }
 
 // mutations returns those of the filter corsHeaders.
-func (c *corsConfig) mutations(at level.Level) []*mutationrulesv3.HeaderMutation {
-	lists, forAll, overwrite := c.lists(), at.Has(level.LiteralCORS) && c.allowsAll(), at.Has(level.OverwrittenCORS)
+func (c *corsConfig) mutations() []*mutationrulesv3.HeaderMutation {
+	lists, forAll := c.lists(), c.allowsAll()
 	if forAll {
 		lists = append(lists, corsList{header: corsOrigin, value: "*"})
 		if exposed := oneLine(c.ExposeHeaders); exposed != "" && resource.HeaderFault(exposed) == "" {
@@ -299,26 +281,26 @@ func (c *corsConfig) mutations(at level.Level) []*mutationrulesv3.HeaderMutation
 	case forAll:
 		return forEveryOrigin(lists)
 	case c.LiteralWildcard:
-		return append(forAllowedOrigins(lists, overwrite), addition(corsOrigin, "*", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
+		return append(forAllowedOrigins(lists), addition(corsOrigin, "*", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
 	}
-	return forAllowedOrigins(lists, overwrite)
+	return forAllowedOrigins(lists)
 }
 
 // forEveryOrigin gives every response the headers. Their values are formats.
 func forEveryOrigin(lists []corsList) (changes []*mutationrulesv3.HeaderMutation) {
 	for _, l := range lists {
-		changes = append(changes, l.set(l.value, true))
+		changes = append(changes, l.set(l.value))
 	}
 	return changes
 }
 
 // forAllowedOrigins adds the headers of preflights to every response that allows an origin, as APISIX does. Their
 // values are formats. Mutations have no conditions, so a private header exists only if the origin is allowed.
-func forAllowedOrigins(lists []corsList, overwrite bool) []*mutationrulesv3.HeaderMutation {
+func forAllowedOrigins(lists []corsList) []*mutationrulesv3.HeaderMutation {
 	const value = wire.PrivateHeaderPrefix + "cors"
 	changes := []*mutationrulesv3.HeaderMutation{addition(value, "%RESP("+corsOrigin+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)}
 	for _, l := range lists {
-		changes = append(changes, addition(value, l.value, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS), l.set("%RESP("+value+")%", overwrite))
+		changes = append(changes, addition(value, l.value, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS), l.set("%RESP("+value+")%"))
 	}
 	return append(changes, removal(value))
 }

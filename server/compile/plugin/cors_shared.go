@@ -7,7 +7,6 @@ import (
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -29,14 +28,14 @@ func sharedCorsFilters() []Filter {
 	}
 	return []Filter{
 		filter(corsForAll, forEveryOrigin(append(lists, corsList{header: corsOrigin, value: "*"}))),
-		filter(corsForListed, forAllowedOrigins(lists[:3], true)),
+		filter(corsForListed, forAllowedOrigins(lists[:3])),
 	}
 }
 
 // shareCors enables the shared filter that serves a configuration, and returns its name; "" if none does.
 func (o *Output) shareCors(c *corsConfig) string {
 	lists := c.lists()
-	if !o.level.Has(level.LightRewrites) || o.global() || c.LiteralWildcard || (c.allowsAll() && c.AllowCredential) ||
+	if o.global() || c.LiteralWildcard || (c.allowsAll() && c.AllowCredential) ||
 		len(lists) < 3 || slices.ContainsFunc(lists, func(l corsList) bool { return l.echoed }) {
 		return ""
 	}

@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -63,12 +62,10 @@ func (c credentials) unclearKey() string {
 }
 
 // usualKeySource is the configuration of key-source itself, which serves key-auth with its defaults.
-func usualKeySource(l level.Level) *headermutationv3.HeaderMutation {
-	m := credentials{keys: &keyAuthConfig{Header: usualKeyName, Query: usualKeyName}, shared: true}.source(l)
-	if l.Has(level.StrictKeys) {
-		unclear := addition(wire.UnclearKeyHeader, "%CEL("+wire.UnclearKeyExpression+")%", corev3.HeaderValueOption_ADD_IF_ABSENT)
-		m.RequestMutations = slices.Insert(m.RequestMutations, 0, unclear)
-	}
+func usualKeySource() *headermutationv3.HeaderMutation {
+	m := credentials{keys: &keyAuthConfig{Header: usualKeyName, Query: usualKeyName}, shared: true}.source()
+	unclear := addition(wire.UnclearKeyHeader, "%CEL("+wire.UnclearKeyExpression+")%", corev3.HeaderValueOption_ADD_IF_ABSENT)
+	m.RequestMutations = slices.Insert(m.RequestMutations, 0, unclear)
 	return &headermutationv3.HeaderMutation{Mutations: m}
 }
 
@@ -95,7 +92,6 @@ func (o *Output) authenticate(c credentials) {
 		o.conflict = problemAt("", resource.CodeConflict, twoAuthentications, "remove one")
 		return
 	}
-	o.recordCredentials(c)
 	o.enable("key-auth", nil)
 	if c.anonymous != "" {
 		guest := credentialPart(anonymousPrefix+c.anonymous, c.anonymous, "")
@@ -133,25 +129,17 @@ func (o *Output) authenticate(c credentials) {
 			o.storeClaims()
 		}
 	}
-	if c.shared = o.sharesExpressions(); c.shared {
+	if c.shared = !o.global(); c.shared {
 		o.shareExpressions(c)
 	}
-	o.enable(keySourceFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: c.source(o.level)})
+	o.enable(keySourceFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: c.source()})
 }
 
-// recordCredentials adds the plugin being compiled to the effects of the features of authentication.
-func (o *Output) recordCredentials(c credentials) {
-	o.record(level.APISIXChallenges, "")
-	if c.keys != nil {
-		o.record(level.StrictKeys, "")
-	}
-	if c.basic != nil {
-		o.record(level.BasicSpellings, "")
-	}
-}
+// basicFormat gives a request's Authorization as the shards have it, and nothing for other schemes.
+const basicFormat = "%CEL(" + wire.AnyCaseBasicExpression + ")%"
 
 // shareExpressions adds the expressions that write wire.BasicHeader and the challenge to key-source, and
-// their parameters to the route. Chains of level 2 get that filter by ECDS too, so they work while they drain.
+// their parameters to the route. Routes share them because Envoy builds every route again when one changes.
 func (o *Output) shareExpressions(c credentials) {
 	const ifAbsent = corev3.HeaderValueOption_ADD_IF_ABSENT
 	share := func(key string, m *headermutationv3.Mutations) {
@@ -159,26 +147,23 @@ func (o *Output) shareExpressions(c credentials) {
 	}
 	if c.basic != nil {
 		share("basic", &headermutationv3.Mutations{
-			RequestMutations: []*mutationrulesv3.HeaderMutation{addition(wire.BasicHeader, "%CEL("+wire.AnyCaseBasicExpression+")%", ifAbsent)},
+			RequestMutations: []*mutationrulesv3.HeaderMutation{addition(wire.BasicHeader, basicFormat, ifAbsent)},
 		})
 	}
-	if o.plugin == "basic-auth" && c.anonymous != "" { // chains of level 1 would take every caller for that consumer
+	if o.plugin == "basic-auth" && c.anonymous != "" { // chains without PortKey would take every caller for that consumer
 		o.requireState([]string{PortKey})
 	}
-	if c.keys != nil && c.keys.Query != usualKeyName && o.level.Has(level.StrictKeys) {
+	if c.keys != nil && c.keys.Query != usualKeyName {
 		o.note(wire.KeyQuery, map[string]*structpb.Value{"name": structpb.NewStringValue(c.keys.Query), "pattern": structpb.NewStringValue(c.keys.unclearPattern())})
 	}
 	// An empty challenge is noted too where the expression would give a default.
-	expression, usual := wire.RouteChallengeExpression, c.challenge == "" && c.basic == nil
-	if o.level.Has(level.APISIXChallenges) {
-		expression, usual = wire.RefusalChallengeExpression, c.challenge == wire.KeyChallenge && c.basic == nil
-	}
+	usual := c.challenge == wire.KeyChallenge && c.basic == nil
 	if !usual && (!c.basicOnly() || c.challenge != wire.BasicChallenge) {
 		o.note(wire.Credentials, map[string]*structpb.Value{wire.ChallengeKey: structpb.NewStringValue(c.challenge)})
 	}
 	if c.challenge != "" {
 		share(wire.ChallengeKey, &headermutationv3.Mutations{
-			ResponseMutations: []*mutationrulesv3.HeaderMutation{addition("www-authenticate", "%CEL("+expression+")%", ifAbsent)},
+			ResponseMutations: []*mutationrulesv3.HeaderMutation{addition("www-authenticate", "%CEL("+wire.RefusalChallengeExpression+")%", ifAbsent)},
 		})
 	}
 }
@@ -197,7 +182,7 @@ func credentialPart(key, username, field string) Part {
 }
 
 // source is the configuration of key-source.
-func (c credentials) source(l level.Level) *headermutationv3.Mutations {
+func (c credentials) source() *headermutationv3.Mutations {
 	m := &headermutationv3.Mutations{}
 	remove := func(name string) { m.RequestMutations = append(m.RequestMutations, removal(name)) }
 	add := func(name, value string, action corev3.HeaderValueOption_HeaderAppendAction) {
@@ -220,14 +205,10 @@ func (c credentials) source(l level.Level) *headermutationv3.Mutations {
 	remove(plainHeader)
 	if c.keys != nil {
 		header, parameter := strings.ToLower(c.keys.Header), "%QUERY_PARAM("+c.keys.Query+")%"
-		if l.Has(level.StrictKeys) { // the alternative counts only if the header is missing, not if it is empty
-			add(keyHeader, c.unclearKey()+parameter, ifAbsent)
-			add(plainHeader, "%REQ("+header+"?"+keyHeader+")%", ifAbsent)
-			remove(keyHeader)
-		} else {
-			add(plainHeader, "%REQ("+header+")%", ifAbsent)
-			add(plainHeader, parameter, ifAbsent)
-		}
+		// The alternative counts only if the header is missing, not if it is empty.
+		add(keyHeader, c.unclearKey()+parameter, ifAbsent)
+		add(plainHeader, "%REQ("+header+"?"+keyHeader+")%", ifAbsent)
+		remove(keyHeader)
 		switch key := "%REQ(" + plainHeader + ")%"; {
 		case c.basic == nil && c.jwt == nil && c.anonymous == "":
 			add(keyHeader, bearer+key, ifAbsent)
@@ -260,10 +241,10 @@ func (c credentials) source(l level.Level) *headermutationv3.Mutations {
 			add(keyHeader, "%REQ("+wire.BasicHeader+")%", action)
 			remove(wire.BasicHeader)
 		case alone:
-			add(keyHeader, bearer+basicPrefix+basicFormat(l, alone), ifAbsent)
+			add(keyHeader, bearer+basicPrefix+basicFormat, ifAbsent)
 		default:
 			remove(wire.BasicHeader)
-			add(wire.BasicHeader, basicFormat(l, alone), ifAbsent)
+			add(wire.BasicHeader, basicFormat, ifAbsent)
 			add(keyHeader, fmt.Sprintf(wire.IfHeaderExpression, wire.BasicHeader, bearer+basicPrefix)+"%REQ("+wire.BasicHeader+")%", action)
 			remove(wire.BasicHeader)
 		}
@@ -285,10 +266,7 @@ func (c credentials) source(l level.Level) *headermutationv3.Mutations {
 		add(keyHeader, bearer+anonymousPrefix+c.anonymous, ifAbsent)
 	}
 	if c.challenge != "" && !c.shared {
-		value := fmt.Sprintf(wire.ChallengeExpression, c.challenge)
-		if l.Has(level.APISIXChallenges) {
-			value = "%CEL(" + wire.Unauthenticated + " ? '" + c.challenge + "' : '')%"
-		}
+		value := "%CEL(" + wire.Unauthenticated + " ? '" + c.challenge + "' : '')%"
 		m.ResponseMutations = append(m.ResponseMutations, addition("www-authenticate", value, ifAbsent))
 	}
 	return m

@@ -6,8 +6,6 @@ import (
 
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 // A filter chain that Envoy is draining gets new routes, and ignores what they say to filters that
@@ -15,14 +13,14 @@ import (
 // the filter state that chains write. The check is a policy of the filter restrictions, which the
 // chains of every release have.
 
-// PortKey is the filter state that holds the listener's port. Chains of feature level 1 lack it.
+// PortKey is the filter state that holds the listener's port. Chains that release 0.1 compiled lack it.
 const PortKey = "muster.port"
 
-// legacyGuards are the guards that chains of feature level 1 can run.
+// legacyGuards are the guards that chains without PortKey can run.
 var legacyGuards = []string{"key-auth", "ip-restriction"}
 
-// keyGuards use the filters of key-auth, which chains of feature level 1 have. There they send no challenge, and
-// jwt-auth finds no key and responds with 401. With [level.LightDrainChecks] their routes have no policy, which is the
+// keyGuards use the filters of key-auth, which chains without PortKey have. There they send no challenge, and
+// jwt-auth finds no key and responds with 401. Their routes have no policy, which is the
 // costliest part of a route for Envoy.
 var keyGuards = []string{"basic-auth", "jwt-auth"}
 
@@ -62,7 +60,7 @@ func (o *Output) guardKeysOf(p *Plugin, compile func()) []string {
 // that the guard has switched on, beside those of its own that are on for all routes.
 func (o *Output) guardKeys(p *Plugin, enabled []string) []string {
 	var keys []string
-	if !slices.Contains(legacyGuards, p.Name) && (!o.level.Has(level.LightDrainChecks) || !slices.Contains(keyGuards, p.Name)) {
+	if !slices.Contains(legacyGuards, p.Name) && !slices.Contains(keyGuards, p.Name) {
 		keys = append(keys, PortKey)
 	}
 	for _, f := range p.Filters {
@@ -82,21 +80,18 @@ func (o *Output) guardKeys(p *Plugin, enabled []string) []string {
 func (o *Output) requireState(keys []string) {
 	slices.Sort(keys)
 	for _, key := range slices.Compact(keys) {
-		name := "403:draining"
-		if key != PortKey { // policies of several global rules with one name replace each other
-			name += ":" + key
-		}
-		o.enable(restrictions, denyRoute(name, anyRequest(notFrom(o.hasState(key)))))
+		o.refuseWithout(key, `\d+`) // the values are numbers, and Envoy compiles this faster than .+
 	}
 }
 
-// hasState matches connections with a key in their filter state.
-func (o *Output) hasState(key string) *rbacconfigv3.Principal {
-	value := ".+"
-	if o.level.Has(level.LightDrainChecks) {
-		value = `\d+` // the values are numbers, and Envoy compiles this faster
+// refuseWithout refuses the requests of connections whose filter state lacks a key with a value that matches a pattern.
+func (o *Output) refuseWithout(key, pattern string) {
+	name := "403:draining"
+	if key != PortKey { // policies of several global rules with one name replace each other
+		name += ":" + key
 	}
-	return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{
-		Key: key, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: regexMatcher(value)},
+	has := &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{
+		Key: key, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: regexMatcher(pattern)},
 	}}}
+	o.enable(restrictions, denyRoute(name, anyRequest(notFrom(has))))
 }

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -19,8 +18,8 @@ import (
 // needsAgent ends the text of a plugin that calls with failClosed.
 const needsAgent = "\n\nEnvoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one it responds with 503."
 
-// extensionFilter makes one call for the plugins of APISIX's rewrite phase that package extension runs, and at
-// level 2 for all: Envoy merges what the route configuration and a route say to it.
+// extensionFilter makes one call for the plugins of APISIX's rewrite phase that package extension runs:
+// Envoy merges what the route configuration and a route say to it.
 func extensionFilter() Filter {
 	return Filter{Name: wire.ExtensionFilter, twin: extensionOfRules, Common: consumerLimitStep(wire.GlobalStep), Config: processor()}
 }
@@ -36,7 +35,7 @@ func accessFilter() Filter {
 // callingFilter returns the filter that calls a plugin of package extension.
 func (o *Output) callingFilter(plugin string) string {
 	switch phase := catalog.PluginNamed(plugin).Phase; {
-	case !o.level.Has(level.APISIXOrder), phase == catalog.Rewrite && !o.global():
+	case phase == catalog.Rewrite && !o.global():
 		return wire.ExtensionFilter
 	case phase == catalog.Rewrite:
 		return extensionOfRules

@@ -65,7 +65,7 @@ func TestDelivered_DataPlanesKnowEveryField(t *testing.T) {
 				t.Fatal(err)
 			}
 			key := resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "r"}
-			out, config := &Output{object: key, owner: key, route: &musterv1.Route{Id: "r"}}, Config{Struct: value, schema: schema, where: where}
+			out, config := &Output{set: Set(), object: key, owner: key, route: &musterv1.Route{Id: "r"}}, Config{Struct: value, schema: schema, where: where}
 			switch {
 			case where == resource.WhereRoute && resource.IsInlineCode(p.Name):
 				value.Fields["phase"] = structpb.NewStringValue("access")

@@ -107,7 +107,7 @@ func (o *Output) setOnAborts(formats map[string]string) {
 	for _, name := range sortedKeys(formats) {
 		one := addition(value, o.answerValue(formats[name]), corev3.HeaderValueOption_OVERWRITE_IF_EXISTS)
 		one.GetAppend().KeepEmptyValue = true
-		changes = append(changes, one, addition(o.responseName("abort.headers", name), "%RESP("+value+")%", set))
+		changes = append(changes, one, addition(responseName(name), "%RESP("+value+")%", set))
 	}
 	// Responses pass that filter before response-rewrite.
 	o.enable(requestIDFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: append(changes, removal(value))}})

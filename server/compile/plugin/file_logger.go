@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -36,7 +35,7 @@ global_rules:
   file-logger: {path: logs/file.log}`,
 		variables:  variablesIn(catalog.InLogFiles, "log_format"),
 		Phase:      Outermost,
-		SideBySide: level.SideBySideRules.Level(),
+		SideBySide: true,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

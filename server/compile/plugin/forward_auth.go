@@ -10,7 +10,6 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -145,14 +144,10 @@ func compileForwardAuth(out *Output, config Config) {
 	// and an empty header would not be added.
 	identifying := cmp.Or(strings.Join(slices.Concat(c.Request, c.Upstream), ","), "1")
 	out.mutate(requestIDFilter, addition(wire.AskHeader, identifying, corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD))
-	switch {
-	case !out.global():
-		out.require(wire.ForwardAuth)
-		out.note(wire.ForwardAuth, settings.Fields)
-	case out.level.Has(level.APISIXOrder):
+	if out.global() {
 		out.configure(forwardAuthOfRules, script(forwardAuthScript, settings))
-	default:
-		out.need(wire.ForwardAuth)
-		out.configure(wire.ForwardAuth, script(forwardAuthScript, settings))
+		return
 	}
+	out.require(wire.ForwardAuth)
+	out.note(wire.ForwardAuth, settings.Fields)
 }

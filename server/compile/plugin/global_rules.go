@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -38,7 +37,7 @@ func (s *Plugins) CompileGlobalRules(rules []Rule) []CompiledRule {
 	}
 	compiled := make([]CompiledRule, len(rules))
 	shared := &ruleState{instances: map[string]int{}, claims: map[string][]heldClaim{}}
-	for i, next := range ByPrecedence(s.level, rules) {
+	for i, next := range ByPrecedence(rules) {
 		compiled[i] = admitted[next.Key]
 		rule := &compiled[i]
 		shared.current = rule
@@ -54,10 +53,7 @@ func (s *Plugins) CompileGlobalRules(rules []Rule) []CompiledRule {
 
 // ByPrecedence returns rules that are ordered by id in the order in which they run and claim: those of owners, and then those of
 // the group's own editors. Owners go by name, because any writer can choose a rule's id.
-func ByPrecedence(l level.Level, rules []Rule) []Rule {
-	if !l.Has(level.OwnersRulesFirst) {
-		return rules
-	}
+func ByPrecedence(rules []Rule) []Rule {
 	return slices.SortedStableFunc(slices.Values(rules), func(a, b Rule) int {
 		if a.Owner == "" || b.Owner == "" {
 			return cmp.Compare(len(b.Owner), len(a.Owner))
@@ -88,13 +84,8 @@ func (s *Plugins) obstacle(plugin, owner string, users []Rule) (other resource.K
 	if i := slices.IndexFunc(users, func(r Rule) bool { return r.Owner == owner }); i >= 0 {
 		return users[i].Key, "a plugin can be in one global rule only"
 	}
-	switch since := s.Named(plugin).SideBySide; {
-	case len(users) == 0:
-		return resource.Key{}, ""
-	case since == 0:
+	if len(users) > 0 && !s.Named(plugin).SideBySide {
 		return users[0].Key, plugin + " cannot be in the global rules of several owners; move one of the two plugins to services"
-	case s.level < since:
-		return users[0].Key, "raise the group to level " + since.String() + ", where each owner can have the plugin, or move one of the two plugins to services"
 	}
 	return resource.Key{}, ""
 }

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -38,28 +37,17 @@ func (o *Output) responseMutations(headers *structpb.Struct) []*mutationrulesv3.
 		if h := m.GetAppend().GetHeader(); h != nil {
 			h.Value = o.answerValue(h.Value)
 			if i >= len(conditional) {
-				h.Key = o.responseName("headers", h.Key)
+				h.Key = responseName(h.Key)
 			}
-		} else if name := o.responseName("headers", m.GetRemove()); name != m.GetRemove() {
+		} else if name := responseName(m.GetRemove()); name != m.GetRemove() {
 			changes[i] = removal(name)
 		}
 	}
 	return changes
 }
 
-// responseName returns the response header that a name in a field stands for. OpenResty reads _ as -.
-func (o *Output) responseName(field, name string) string {
-	dashed := strings.ReplaceAll(name, "_", "-")
-	if dashed == name {
-		return name
-	}
-	o.record(level.DashedResponseHeaders, field)
-	if !o.level.Has(level.DashedResponseHeaders) {
-		o.warn(field, "the response header "+name+" is "+dashed+" in APISIX and from "+level.DashedResponseHeaders.String(), "write it with dashes")
-		return name
-	}
-	return dashed
-}
+// responseName returns the response header that a name stands for. OpenResty reads _ as -.
+func responseName(name string) string { return strings.ReplaceAll(name, "_", "-") }
 
 // isKeptOnce reports whether nginx keeps one value of a header, so that adding to the header replaces it.
 func isKeptOnce(name string, place catalog.Places) bool {

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/musterhq/muster/extension/settings"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -23,8 +22,7 @@ The path may be signed decoded, as APISIX requires, unless it then has a ?, a co
 It may also be signed as it is sent. Envoy normalizes it first, and accepts its common spellings, such as %2F, %7E
 and |, but not double slashes, dot segments or escaped letters.
 
-The consumer's name is sent upstream in X-Consumer-Username. Below feature ` + level.APISIXOrder.String() + `, restrictions and local limits
-of global rules run earlier and cannot use it.` + needsAgent,
+The consumer's name is sent upstream in X-Consumer-Username.` + needsAgent,
 		Example: `
 services:
   - name: shop

@@ -3,6 +3,8 @@ package plugin
 import (
 	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -80,4 +82,13 @@ func checkHtpasswd(config Config) resource.Problems {
 		}
 	}
 	return problems
+}
+
+// rewrites reports whether the proxy-rewrite for the same requests changes one of the variables from Plugin.inspected.
+func (o *Output) rewrites(variables []string) bool {
+	return slices.ContainsFunc(o.configs, func(c Configured) bool {
+		return c.Name == "proxy-rewrite" && slices.ContainsFunc(o.set.Sets(c), func(set string) bool {
+			return slices.Contains(variables, set) || (strings.HasPrefix(set, "http_") && slices.Contains(variables, "http_"))
+		})
+	})
 }

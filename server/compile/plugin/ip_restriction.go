@@ -11,7 +11,6 @@ import (
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 	networkrbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/rbac/v3"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -37,7 +36,7 @@ services:
 		Position:   accessAt(10),
 		Inspects:   always(), // only the address
 		Phase:      Restricting,
-		SideBySide: level.Oldest,
+		SideBySide: true,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

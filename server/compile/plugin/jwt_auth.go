@@ -13,10 +13,10 @@ import (
 	"strconv"
 	"strings"
 
+	luav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/lua/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -74,7 +74,7 @@ requests get 401 with the body "Client authentication failed."
 The consumer's name is sent upstream in X-Consumer-Username. A token's alg must be the consumer's algorithm, and
 its exp and nbf must be numbers if it has them. A request that repeats the header or the parameter gets 401.
 
-Algorithms other than HS256 and RS256 need feature ` + level.MoreJWTAlgorithms.String() + `. For HS384, HS512, PS256, PS384, PS512 and EdDSA,
+For HS384, HS512, PS256, PS384, PS512 and EdDSA,
 Envoy needs [an agent](../operate/agent-plugins.md); without one it responds with 503 to the tokens of such consumers.`,
 		Example: `
 services:
@@ -102,7 +102,7 @@ consumers:
 				"realm": {"type": "string", "default": "jwt", "pattern": "`+realmPattern+`", "description": "The realm in the WWW-Authenticate header of rejections."},
 				"anonymous_consumer": `+anonymousSchema+`,
 				"claims_to_verify": {"type": "array", "items": {"type": "string", "enum": ["exp", "nbf"]}, "description": "The claims that a token must have. Both are verified whenever a token has them."},
-				"store_in_ctx": {"description": "If true, [Lua code](../traffic/lua.md) of the same owner gets the verified token's payload as ctx.jwt_auth_payload. Needs feature `+level.MoreLuaAPI.String()+`."}
+				"store_in_ctx": {"description": "If true, [Lua code](../traffic/lua.md) of the same owner gets the verified token's payload as ctx.jwt_auth_payload."}
 			}
 		}`, resource.WhereService, resource.WhereRoute).on(`{"x-unsupported": "put it on services"}`, resource.WhereGlobalRule).on(`{
 			"type": "object",
@@ -272,4 +272,18 @@ func checkTokenKey(config Config) resource.Problems {
 	c := jwtConsumerOf(config)
 	_, problems := c.verifier()
 	return problems
+}
+
+// replaceScripts replaces each script in a typed_per_filter_config for which by has another text, and reports whether there were any.
+func replaceScripts(perFilter map[string]*anypb.Any, by map[string]string) (replaced bool) {
+	for name, config := range perFilter {
+		lua := &luav3.LuaPerRoute{}
+		if !config.MessageIs(lua) || config.UnmarshalTo(lua) != nil {
+			continue
+		}
+		if text, ok := by[lua.GetSourceCode().GetInlineString()]; ok {
+			perFilter[name], replaced = packed(script(text, lua.GetFilterContext())), true
+		}
+	}
+	return replaced
 }

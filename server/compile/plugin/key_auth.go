@@ -4,7 +4,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -56,19 +55,14 @@ consumers:
 		Check:    checkKeyNames,
 		CheckNew: func(config Config) resource.Problems { return append(checkKey(config), checkAnonymous(config)...) },
 		Filters: []Filter{
-			{Name: "key-shards", Config: keyAnchor(), Anchor: true},
-			{Name: keySourceFilter, Config: usualKeySource(level.Newest)},
+			{Name: keySourceFilter, Config: usualKeySource()},
 			{Name: "key-auth"},
 			{Name: keyHideFilter, Config: scripted(), Common: keyHider(), When: wire.HideHeader},
 		},
 		Shared:  keyResources(),
 		Compile: compileKeyAuth,
 		Identify: func(out *Output, username string, config Config) {
-			key := config.GetFields()["key"].GetStringValue()
-			if strings.Contains(key, "+") {
-				out.record(level.StrictKeys, "key")
-			}
-			out.credential(key, username, "key-auth.key")
+			out.credential(config.GetFields()["key"].GetStringValue(), username, "key-auth.key")
 		},
 	}
 }
@@ -79,27 +73,18 @@ const usualKeyName = "apikey"
 func compileKeyAuth(out *Output, config Config) {
 	var c keyAuthConfig
 	config.decode(&c)
-	usual := keyAuthConfig{Header: usualKeyName, Query: usualKeyName}
-	challenges := out.level.Has(level.APISIXChallenges)
-	if challenges {
-		usual.Realm = "key"
-	} else if config.GetFields()["realm"] == nil {
-		c.Realm = ""
-	}
+	usual := keyAuthConfig{Header: usualKeyName, Query: usualKeyName, Realm: "key"}
 	demanded := credentials{keys: &c, anonymous: c.Anonymous, challenge: challenge("apikey", c.Realm)}
-	if c != usual || challenges && out.global() {
+	if c != usual || out.global() {
 		out.authenticate(demanded)
 		return
 	}
-	if out.authenticates() { // earlier releases accepted this, and checked only the other plugin
-		out.refuseBeside(level.ClosedSecondAuth, []string{"basic-auth", "jwt-auth", "multi-auth"}, "", twoAuthentications, "remove one")
+	if out.authenticates() {
+		out.addConflict("", twoAuthentications, "remove one")
 	}
-	out.recordCredentials(demanded)
 	out.enable("key-auth", nil)
 	out.enable(keySourceFilter, nil)
-	if challenges {
-		out.shareExpressions(demanded)
-	}
+	out.shareExpressions(demanded)
 }
 
 // checkKeyNames refuses names that Envoy's substitution formats cannot hold, and keys that could

@@ -10,7 +10,6 @@ import (
 	matchingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/matching/v3"
 	apikeyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/api_key_auth/v3"
 	compositev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/composite/v3"
-	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 	hashingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/matching/input_matchers/consistent_hashing/v3"
 	envoymatcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
@@ -58,8 +57,8 @@ func keyShard() *apikeyv3.ApiKeyAuth {
 	}
 }
 
-// keyResources are the two filters, the shards and keyHashFilter. From [level.DirectKeyShards] only draining chains of a lower level
-// use the filters. They are the same at every level, because Envoy can crash if a raise or a lowering replaces them.
+// keyResources are the two filters, the shards and keyHashFilter. Only draining chains of releases before 0.6
+// use the filters. They must not change, because Envoy can crash if an upgrade replaces them.
 func keyResources() []Shared {
 	// The global one chooses also while no global rule switches it on: a rule that
 	// comes or goes then changes routes alone. If it changed the filter as well, the
@@ -82,8 +81,8 @@ func keyResources() []Shared {
 	return append(all, Shared{Name: keyHashFilter, Config: keyHasher})
 }
 
-// keyChooser is WithKeyShards as an ECDS resource, for chains below [level.DirectKeyShards].
-// It refuses every key that begins with a space, as at feature level 2, because an
+// keyChooser is WithKeyShards as an ECDS resource, for those chains.
+// It refuses every key that begins with a space, because an
 // Envoy can crash if this resource changes at an upgrade.
 func keyChooser() proto.Message {
 	return guarding(byHash(0, keyShards, keyBlock, shardFrom, toShard), " ")
@@ -115,29 +114,6 @@ func guarding(next *matcherv3.Matcher, reserved ...string) proto.Message {
 // keyRefuser is the key-auth filter of a group without keys.
 func keyRefuser() proto.Message {
 	return choosing(&matcherv3.Matcher{OnNoMatch: refuse()})
-}
-
-// keyAnchor is a filter that no route switches on. It has Envoy ask for every shard
-// from the start, whether there is one or not: what a filter refers to that comes
-// later by ECDS is found only if it was asked for before.
-func keyAnchor() proto.Message {
-	// Of this type Envoy does not log that it is work in progress.
-	silent := packed(&rbacv3.RBAC{})
-	all := map[string]*matcherv3.Matcher_OnMatch{}
-	for shard := range byte(keyShards) {
-		a := shardAction(shard)
-		a.DynamicConfig.ConfigDiscovery.DefaultConfig = silent
-		a.DynamicConfig.ConfigDiscovery.TypeUrls = append(a.DynamicConfig.ConfigDiscovery.TypeUrls, silent.TypeUrl)
-		a.DynamicConfig.ConfigDiscovery.ApplyDefaultConfigWithoutWarming = true
-		all[shardNumber(shard)] = execute(a)
-	}
-	return choosing(&matcherv3.Matcher{
-		MatcherType: &matcherv3.Matcher_MatcherTree_{MatcherTree: &matcherv3.Matcher_MatcherTree{
-			Input:    headerInput(keyHeader),
-			TreeType: &matcherv3.Matcher_MatcherTree_PrefixMatchMap{PrefixMatchMap: &matcherv3.Matcher_MatcherTree_MatchMap{Map: all}},
-		}},
-		OnNoMatch: inPlace(silent),
-	})
 }
 
 // refuse is a shard without keys.

@@ -11,7 +11,6 @@ import (
 	compositev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/composite/v3"
 	hashingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/matching/input_matchers/consistent_hashing/v3"
 	envoymatcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
-	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 )
 
@@ -121,31 +120,6 @@ func TestKeyShard_SpreadsEvenly(t *testing.T) {
 	for shard := range byte(keyShards) {
 		if n := held[shardName(shard)]; n < keys/keyShards/2 || n > keys/keyShards*2 {
 			t.Errorf("shard %d has %d of %d keys", shard, n, keys)
-		}
-	}
-}
-
-func TestKeyAnchor_AsksForEveryShardAndWaitsForNone(t *testing.T) {
-	m := keyAnchor().(*matchingv3.ExtensionWithMatcher).GetXdsMatcher()
-	asked := map[string]bool{}
-	for _, next := range m.GetMatcherTree().GetPrefixMatchMap().GetMap() {
-		a := &compositev3.ExecuteFilterAction{}
-		if err := next.GetAction().GetTypedConfig().UnmarshalTo(a); err != nil {
-			t.Fatal(err)
-		}
-		d := a.GetDynamicConfig()
-		asked[d.GetName()] = true
-		// Envoy shares what it asked for between those that ask in the same words.
-		if !proto.Equal(d.GetConfigDiscovery().GetConfigSource(), shardAction(0).GetDynamicConfig().GetConfigDiscovery().GetConfigSource()) {
-			t.Errorf("%s is asked for elsewhere", d.GetName())
-		}
-		if !d.GetConfigDiscovery().GetApplyDefaultConfigWithoutWarming() || d.GetConfigDiscovery().GetDefaultConfig() == nil {
-			t.Errorf("a listener waits for %s", d.GetName())
-		}
-	}
-	for shard := range byte(keyShards) {
-		if !asked[shardName(shard)] {
-			t.Errorf("%s is not asked for", shardName(shard))
 		}
 	}
 }

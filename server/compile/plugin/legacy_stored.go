@@ -9,7 +9,7 @@ import (
 )
 
 // asStored returns a configuration with a \E added to each regular expression that has a \Q without
-// one. Level 1 accepted these in two plugins; Check refuses them.
+// one. Release 0.1 accepted these in two plugins; Check refuses them.
 func asStored(plugin string, config *structpb.Struct) *structpb.Struct {
 	var field string
 	switch plugin {

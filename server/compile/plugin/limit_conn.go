@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -50,7 +49,7 @@ stream_routes:
 		},
 		Environment: redisEnvironment(),
 		Phase:       Limiting,
-		SideBySide:  level.SideBySideRules.Level(),
+		SideBySide:  true,
 		Filters:     []Filter{accessFilter()},
 		Schemas: onRequests(`{
 			"type": "object",

@@ -22,7 +22,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -45,7 +44,7 @@ X-RateLimit-Limit, -Remaining and -Reset.
 
 Envoy keeps separate counters for each listener, for connections from trusted proxies and for each ssl that
 has its own [connection manager](limits.md), and resets them when the limit changes. That also
-resets about one in 64 of the other limits on routes and services, or all at older [feature levels](levels.md).
+resets about one in 64 of the other limits on routes and services.
 A limit of a consumer resets those of other consumers.
 The embedded gateway uses one counter for all of these, and keeps the counters of unchanged limits.`,
 		Example: `
@@ -63,7 +62,7 @@ services:
 		variables:     limitVariables,
 		Environment:   redisEnvironment(),
 		Phase:         Limiting,
-		SideBySide:    level.SideBySideRules.Level(),
+		SideBySide:    true,
 		Schemas: Schemas{}.on(`{
 			"type": "object",
 			"properties": {
@@ -100,7 +99,6 @@ services:
 		// The status of a refusal stands in the filter.
 		Filters: append(consumerLimitFilters(), Filter{Name: "limit-count"}, Filter{Name: "limit-count-429"}),
 		Shared: slices.Concat(consumerLimits(), limitResources(), []Shared{
-			rateLimit("limit-count"), rateLimit("limit-count-429"), // in place of the shards: see sharedAt
 			rateLimit(GlobalPrefix + "limit-count"), rateLimit(GlobalPrefix + "limit-count-429"),
 		}),
 		Compile:  compileLimitCount,
@@ -206,7 +204,6 @@ func compileLimitCount(out *Output, config Config) {
 		compileSharedLimit(out, "limit-count", config)
 		return
 	}
-	out.record(level.FixedWindows, "")
 	out.rejected(limitCountOf(config).RejectedText)
 	for i, c := range limitCountOf(config).all() {
 		kind := ""

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -93,10 +92,6 @@ func (o *Output) keyCopy(header string, v catalog.Variable) []*mutationrulesv3.H
 	}
 	spelled, known := twoSpellings[v.Name]
 	if !known {
-		return changes
-	}
-	o.record(level.PlainLimitKeys, "key")
-	if !o.level.Has(level.PlainLimitKeys) {
 		return changes
 	}
 	regex, rewrite := "", `\1`

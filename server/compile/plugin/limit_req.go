@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -41,7 +40,7 @@ services:
 		variables:     limitVariables,
 		Environment:   redisEnvironment(),
 		Phase:         Limiting,
-		SideBySide:    level.SideBySideRules.Level(),
+		SideBySide:    true,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -74,7 +73,7 @@ services:
 				return
 			}
 			c, d := limitCountOf(config), counter(out, wire.RateCounterPrefix)
-			if out.level.Has(level.ConsumerPlugins) && !out.global() {
+			if !out.global() {
 				d = d.where("of-route", false, presence(ownHeader(ownLimitReq), true))
 			}
 			out.rejected(c.RejectedText)

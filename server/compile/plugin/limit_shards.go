@@ -1,7 +1,6 @@
 package plugin
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,18 +10,14 @@ import (
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
-	matchingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/matching/v3"
 	compositev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/composite/v3"
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	localratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/local_ratelimit/v3"
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
-	setmetadatav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/set_metadata/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
-	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -90,7 +85,7 @@ func limitsWith(filter string, descriptors []byte) *localratelimitv3.LocalRateLi
 // The metadata by which [wire.AllLimits] says that it has counted a request.
 const countedNamespace, countedKey = "muster.limits", "counted"
 
-// withLimitShards puts the shards before limitFilters. A route of a lower level enables those filters and no shard,
+// withLimitShards puts the shards before limitFilters. A route that was compiled without shards enables those filters and no shard,
 // so they refuse its requests unless [wire.AllLimits] has counted them. Other routes lift the refusal.
 func withLimitShards(chain []ChainFilter) []ChainFilter {
 	counted := &rbacv3.RBAC{Rules: &rbacconfigv3.RBAC{Policies: map[string]*rbacconfigv3.Policy{
@@ -112,10 +107,7 @@ func withLimitShards(chain []ChainFilter) []ChainFilter {
 // enableLimit enables the filter that counts a limit, and returns the name of the limit's part. The shard
 // depends only on what also names the counter, so no change of a limit's settings moves it.
 func (o *Output) enableLimit(c limitCountConfig) string {
-	if !o.global() {
-		o.record(level.LimitShards, "")
-	}
-	if o.global() || !o.level.Has(level.LimitShards) {
+	if o.global() {
 		o.enable(c.filter(), nil)
 		return o.filter(c.filter())
 	}
@@ -129,7 +121,7 @@ func (o *Output) enableLimit(c limitCountConfig) string {
 	}
 	o.limitShard = shard
 	o.enable(shard, nil)
-	// In a draining chain of a lower level this enables the rate limit filter, which ignores the foreign type.
+	// In a draining chain without shards this enables the rate limit filter, which ignores the foreign type.
 	o.enable(c.filter(), &rbacv3.RBACPerRoute{})
 	return limitSection(c.filter(), shard)
 }
@@ -141,36 +133,4 @@ func oneQuota() proto.Message {
 		changes = append(changes, addition(m.GetRemove(), "%RESP("+m.GetRemove()+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 	}
 	return &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: changes}}
-}
-
-// UnshardedLimits returns limitFilters and [wire.AllLimits], by name, with the limits of the given shards or limitFilters.
-func UnshardedLimits(shards []*anypb.Any) map[string]proto.Message {
-	var configs []*anypb.Any
-	for _, shard := range shards {
-		composite, action := &matchingv3.ExtensionWithMatcher{}, &compositev3.ExecuteFilterAction{}
-		if !shard.MessageIs(composite) {
-			configs = append(configs, shard)
-		} else if shard.UnmarshalTo(composite) == nil && composite.GetXdsMatcher().GetOnNoMatch().GetAction().GetTypedConfig().UnmarshalTo(action) == nil {
-			for _, f := range action.GetFilterChain().GetTypedConfig() {
-				configs = append(configs, f.GetTypedConfig())
-			}
-		}
-	}
-	all, sections := map[string]proto.Message{}, make([][]byte, len(limitFilters))
-	for i, filter := range limitFilters {
-		base := packed(rateLimitOf(filter)).Value
-		var found [][]byte
-		for _, config := range configs {
-			if descriptors, is := bytes.CutPrefix(config.GetValue(), base); is {
-				found = append(found, descriptors)
-			}
-		}
-		sections[i] = slices.Concat(found...)
-		all[filter] = limitsWith(filter, sections[i])
-	}
-	note := &setmetadatav3.Config{Metadata: []*setmetadatav3.Metadata{{
-		MetadataNamespace: countedNamespace, Value: &structpb.Struct{Fields: map[string]*structpb.Value{countedKey: structpb.NewStringValue("1")}},
-	}}}
-	all[wire.AllLimits] = limitSequence(sections, &corev3.TypedExtensionConfig{Name: countedKey, TypedConfig: packed(note)})
-	return all
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -131,7 +130,7 @@ func sharedCounters(config Config, owner string) (counters []wire.LimitCounter, 
 			switch {
 			case sameForAll(name, config.where):
 			case name == "http_host":
-				counter.By = append(counter.By, "host") // agents below level 4 would keep the port
+				counter.By = append(counter.By, "host") // without the port
 			case catalog.VariableNamed(name).UsableIn(catalog.InSharedLimits):
 				counter.By = append(counter.By, name)
 			default:
@@ -166,7 +165,7 @@ func sharedLimit(out *Output, config Config) (l wire.Limit) {
 
 func compileSharedLimit(out *Output, plugin string, config Config) {
 	l := sharedLimit(out, config)
-	l.OfRoute = (plugin == "limit-count" || plugin == "limit-req" && out.level.Has(level.ConsumerPlugins)) && !out.global()
+	l.OfRoute = (plugin == "limit-count" || plugin == "limit-req") && !out.global()
 	if l.Degrade {
 		out.call(plugin, l, failOpen)
 	} else {

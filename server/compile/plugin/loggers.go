@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -72,7 +71,7 @@ func (s *Plugins) BatchTime(plugin string, config *structpb.Struct) time.Duratio
 
 // storeLogger completes a plugin of which name, texts and own checks are given. schema has its own fields.
 func storeLogger(p Plugin, schema string) Plugin {
-	p.Phase, p.SideBySide = Outermost, level.SideBySideRules.Level()
+	p.Phase, p.SideBySide = Outermost, true
 	p.Delivery += " " + commonDelivery
 	p.Text += "\n\n[The manual](../traffic/observability.md#log-stores) describes entries, batches and losses. Envoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one requests pass unlogged."
 	p.Schemas = onRequests(schema).on(`{"type": "object", "properties": {`+entryFields+`,

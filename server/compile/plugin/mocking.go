@@ -55,7 +55,7 @@ services:
 			answer, _ := mockedAnswer(config)
 			headers := map[string]string{}
 			for _, name := range sortedKeys(answer.Headers) {
-				headers[out.responseName("response_headers", name)] = out.answerValue(answer.Headers[name])
+				headers[responseName(name)] = out.answerValue(answer.Headers[name])
 			}
 			answer.Headers = headers
 			out.Answers = append(out.Answers, answer)

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -23,7 +22,7 @@ func multiAuth() Plugin {
 		Text: `Accepts any of several authentication methods: an API key, a username and password, or a JWT.
 
 If a caller sends several, only the one that is listed first is checked; API7 tries the next if it is invalid.
-Below feature ` + level.MultiAuthOrder.String() + ` the order is always that of the first sentence. Only the last plugin can have an
+Only the last plugin can have an
 anonymous_consumer.
 
 A rejection has the WWW-Authenticate header of the last plugin. List basic-auth last if browsers are to ask for a
@@ -94,7 +93,6 @@ services:
 		},
 		Compile: func(out *Output, config Config) {
 			var c credentials
-			var last string // the challenge
 			for _, a := range alternatives(config) {
 				c.order = append(c.order, a.name)
 				own := Config{Struct: a.config.GetStructValue(), schema: one[a.name].Schemas[resource.WhereRoute], where: resource.WhereRoute}
@@ -102,38 +100,21 @@ services:
 				case "key-auth":
 					c.keys = &keyAuthConfig{}
 					own.decode(c.keys)
-					c.anonymous, last = cmp.Or(c.anonymous, c.keys.Anonymous), challenge("apikey", c.keys.Realm)
+					c.anonymous, c.challenge = cmp.Or(c.anonymous, c.keys.Anonymous), challenge("apikey", c.keys.Realm)
 				case "basic-auth":
 					c.basic = &basicAuthConfig{}
 					own.decode(c.basic)
-					c.anonymous, last = cmp.Or(c.anonymous, c.basic.Anonymous), challenge("Basic", c.basic.Realm)
+					c.anonymous, c.challenge = cmp.Or(c.anonymous, c.basic.Anonymous), challenge("Basic", c.basic.Realm)
 				case "jwt-auth":
 					c.jwt = &jwtAuthConfig{}
 					own.decode(c.jwt)
-					c.anonymous, last = cmp.Or(c.anonymous, c.jwt.Anonymous), challenge("Bearer", c.jwt.Realm)
-				}
-			}
-			keyIsLater := c.precedes("basic-auth", "key-auth") || c.precedes("jwt-auth", "key-auth")
-			if keyIsLater || c.precedes("jwt-auth", "basic-auth") {
-				out.record(level.MultiAuthOrder, "auth_plugins")
-			}
-			if !out.level.Has(level.MultiAuthOrder) { // older gateways ignore the place of jwt-auth, and clients may rely on the old order
-				if keyIsLater {
-					out.warn("auth_plugins", "below "+level.MultiAuthOrder.String()+" an API key takes precedence over the plugins that are listed before key-auth", "list key-auth first, or raise the group to "+level.MultiAuthOrder.String())
-				}
-				c.order = nil
-			}
-			if out.level.Has(level.APISIXChallenges) {
-				c.challenge = last
-			} else if c.basic != nil {
-				if c.challenge = challenge("Basic", c.basic.Realm); c.challenge != last {
-					out.warn("auth_plugins", "from "+level.APISIXChallenges.String()+" a rejection has the challenge of the last plugin, as in APISIX, so browsers stop asking for a password", "list basic-auth last")
+					c.anonymous, c.challenge = cmp.Or(c.anonymous, c.jwt.Anonymous), challenge("Bearer", c.jwt.Realm)
 				}
 			}
 			out.authenticate(c)
 			all := alternatives(config)
 			if i := slices.IndexFunc(all, alternative.hasAnonymous); i >= 0 && i < len(all)-1 {
-				out.refuseNew(level.ClosedEarlyAnonymous, all[i].path+".anonymous_consumer", "keeps APISIX from ever reaching "+all[i+1].name+", whose credentials would be accepted here",
+				out.addConflict(all[i].path+".anonymous_consumer", "keeps APISIX from ever reaching "+all[i+1].name+", whose credentials would be accepted here",
 					"move anonymous_consumer to the last plugin")
 			}
 		},

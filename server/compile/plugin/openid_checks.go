@@ -2,7 +2,6 @@ package plugin
 
 import (
 	"github.com/musterhq/muster/extension/settings"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -50,9 +49,7 @@ func (c openIDConfig) callChecks(out *Output, config Config) string {
 	}
 	fields["ssl_verify"] = c.Verify
 	fields["timeout"], fields["claims_header"], fields["token_cookie"] = min(c.Timeout, 60)*1000, header, c.loginCookies()+"access"
-	if out.level.Has(level.StandardUserinfo) {
-		fields["standard_base64"] = true
-	}
+	fields["standard_base64"] = true
 	out.call("openid-connect", fields, failClosed)
 	return header
 }

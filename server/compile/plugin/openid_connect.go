@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -38,7 +37,7 @@ func openIDConnect() Plugin {
 			"session lasts as long as the provider refreshes its tokens. The upstream also gets the access token and the ID\n" +
 			"token, whose claims are those of X-Userinfo, as cookies; the userinfo endpoint is not asked. The embedded gateway\n" +
 			"splits cookies, for up to 24 KiB of tokens; on Envoy a token must not exceed 3 KB. The client's own Authorization is kept\n" +
-			"unless the access token goes there; below feature " + level.KeptAuthorization.String() + " it is removed. A\n" +
+			"unless the access token goes there. A\n" +
 			"token in the Authorization header does not count as a login: use a separate route for such requests, with\n" +
 			"`vars: [[http_authorization, \"~~\", \"^Bearer \"]]`, a higher priority and bearer_only.\n\n" +
 			"A session with a timeout is not refreshed, so it also ends with its access token. To have it refreshed, set max_age in\n" +
@@ -85,7 +84,7 @@ services:
 				"token_signing_alg_values_expected": {"type": "string", "description": "The algorithm that a token must have, such as RS256, with public_key, or with bearer_only and use_jwks."},
 				"bearer_only": {"type": "boolean", "default": false, "description": "Whether requests must have a token. Otherwise browsers log in."},
 				"client_id": {"type": "string", "description": "The gateway's client id at the provider, for a login. With match_with_client_id, a required audience of the token."},
-				"client_secret": {"type": "string", "x-secret": true, "description": "The secret for client_id, for a login. A public client has use_pkce and session.secret instead, from feature ` + level.PublicClients.String() + `."},
+				"client_secret": {"type": "string", "x-secret": true, "description": "The secret for client_id, for a login. A public client has use_pkce and session.secret instead."},
 				"redirect_uri": {"type": "string", "description": "Where the provider redirects browsers after a login: a URL or a path of the route. The default is the requested path followed by /.apisix/redirect, as in API7: the route then needs a *, and the provider must allow all such URLs."},
 				"scope": {"type": "string", "default": "openid", "description": "The scopes to request, separated by spaces."},
 				"authorization_endpoint": {"type": "string", "description": "The URL at which browsers log in, from the discovery document. Specific to muster."},
@@ -95,7 +94,7 @@ services:
 				"token_endpoint_auth_method": {"type": "string", "default": "client_secret_basic", "description": "How client_secret is sent to the provider: client_secret_basic or client_secret_post."},
 				"unauth_action": {"type": "string", "default": "auth", "description": "What happens to requests without a session: auth redirects them to the provider, deny responds with 401, pass lets them through. A session that the provider does not refresh is redirected to it."},
 				"logout_path": {"type": "string", "default": "/logout", "description": "The path that ends the session at the gateway and, if supported, at the provider."},
-				"post_logout_redirect_uri": {"type": "string", "description": "Where browsers are redirected after a logout; it must be registered at the provider. Without it they stay at the provider, or go to / if that has no logout. Below feature ` + level.ConfiguredLogoutPages.String() + ` the default is / on the same host."},
+				"post_logout_redirect_uri": {"type": "string", "description": "Where browsers are redirected after a logout; it must be registered at the provider. Without it they stay at the provider, or go to / if that has no logout."},
 				"use_pkce": {"description": "With true, a login needs no client_secret. Logins always use PKCE."},
 				"session": {"type": "object", "description": "Besides secret, it can have absolute_timeout (or cookie.lifetime), idling_timeout and rolling_timeout, in seconds. The shortest ends a session, counted from the login.", "additionalProperties": {}, "properties": {
 					"secret": {"type": "string", "x-secret": true, "description": "The secret that encrypts and signs cookies. By default it is derived from client_secret; a public client must set it."}
@@ -115,11 +114,11 @@ services:
 						"required": {"type": "boolean", "default": false, "description": "Whether a token must have an audience. With match_with_client_id it must."}
 					}}
 				}},
-				"set_userinfo_header": {"type": "boolean", "default": true, "description": "Whether the token's claims are sent upstream in X-Userinfo, in base64; below feature ` + level.StandardUserinfo.String() + ` in base64url."},
+				"set_userinfo_header": {"type": "boolean", "default": true, "description": "Whether the token's claims are sent upstream in X-Userinfo, in base64."},
 				"set_access_token_header": {"type": "boolean", "default": true, "description": "Whether the token is sent upstream in X-Access-Token."},
 				"access_token_in_authorization_header": {"type": "boolean", "default": false, "description": "Whether the token is sent only in Authorization."},
-				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether data planes verify the provider's certificate. In a group below feature ` + level.VerifiedProviders.String() + ` the default is false."},
-				"jwk_expires_in": {"description": "Seconds after which data planes fetch the keys again, if fewer than 60. Needs feature ` + level.KeyCacheTime.String() + `."},
+				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether data planes verify the provider's certificate."},
+				"jwk_expires_in": {"description": "Seconds after which data planes fetch the keys again, if fewer than 60."},
 				"use_jwks": {"description": "Confirms that bearer tokens are verified with the provider's keys, which is the default here. APISIX introspects them without it."},
 				"timeout": {"type": "integer", "default": 3, "minimum": 1, "description": "Seconds to wait for the keys."},
 				"required_scopes": {"type": "array", "items": {"type": "string"}, "description": "Required scopes; a token without them gets 403."},
@@ -238,16 +237,11 @@ func (c openIDConfig) clearTokenHeaders(out *Output) {
 		RemoveOnMatch: &mutationrulesv3.HeaderMutation_RemoveOnMatch{KeyMatcher: regexMatcher(tokenHeaders)},
 	}}}
 	if c.BearerOnly && !c.Introspect {
-		if out.record(level.StrictBearer, "bearer_only"); out.level.Has(level.StrictBearer) { // older gateways reject the expression
-			m = append(m, addition("authorization", "%CEL("+openid.BearerExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
-		}
+		m = append(m, addition("authorization", "%CEL("+openid.BearerExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
 	}
 	if c.BearerOnly && c.AccessToken && !c.InAuthorization && !c.Introspect {
 		token := addition("x-access-token", "%CEL("+wire.TokenExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
 		m = append(m, token)
-		if out.global() && !out.level.Has(level.APISIXOrder) { // draining chains with the older order lack the filter
-			out.RequestHeaders = append(out.RequestHeaders, token.GetAppend())
-		}
 	}
 	out.changeNames(&headermutationv3.Mutations{RequestMutations: m})
 }
@@ -264,27 +258,16 @@ func keysMaxAge(config Config) *durationpb.Duration {
 
 func compileOpenID(out *Output, config Config) {
 	c := openIDOf(config)
-	if config.GetFields()["ssl_verify"] == nil {
-		out.record(level.VerifiedProviders, "ssl_verify")
-	}
-	if !out.level.Has(level.VerifiedProviders) {
-		c.Verify = config.GetFields()["ssl_verify"].GetBoolValue() // the older default is false
-	}
 	known, _ := providerOf(c.Discovery)
 	if config.GetFields()["end_session_endpoint"] != nil {
 		known.logout = "" // an empty one says that the provider has none
 	}
 	if !c.BearerOnly {
-		if c.isPublic() && !out.level.Has(level.PublicClients) {
-			out.conflict = problemAt("client_secret", resource.CodeRequired, "is required below "+level.PublicClients.String(),
-				"raise the group's level; or write any text, which Keycloak ignores for a public client")
-			return
-		}
 		if out.conflict = c.missingEndpoints(known); out.conflict != nil {
 			return
 		}
 	}
-	c.rule = c.tokenRule(config).enforceable(out)
+	c.rule = c.tokenRule(config)
 	c.Renew = c.Renew && c.rule.claim != issuedAt
 	c.clearTokenHeaders(out)
 	provider := &jwtv3.JwtProvider{Forward: true}
@@ -311,9 +294,7 @@ func compileOpenID(out *Output, config Config) {
 			},
 			AsyncFetch: &jwtv3.JwksAsyncFetch{FastListener: true},
 		}}
-		if out.level.Has(level.KeyCacheTime) { // older gateways reject the field
-			provider.GetRemoteJwks().CacheDuration = keysMaxAge(config)
-		}
+		provider.GetRemoteJwks().CacheDuration = keysMaxAge(config)
 	}
 	if c.Claims.Audience.Match || !c.BearerOnly { // an ID token is for the client
 		provider.Audiences = []string{c.ClientID}

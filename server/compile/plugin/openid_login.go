@@ -24,7 +24,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -32,7 +31,7 @@ import (
 
 // LoginFilter logs browsers in by Envoy's oauth2 filter. Envoy 1.37 takes none from routes (see
 // chooseConfig). Listeners hold it themselves: see Logins. The ECDS resource of this name is only for
-// draining listeners of feature level 2.
+// draining listeners of release 0.2.
 const LoginFilter = "login"
 
 // Logins returns LoginFilter with the parts of all logins. A draining filter chain answers 503 for
@@ -173,7 +172,7 @@ func (c openIDConfig) missingEndpoints(provider openIDProvider) (problems resour
 	for _, field := range [][2]string{{"authorization_endpoint", c.Authorize + provider.authorize}, {"token_endpoint", c.Token + provider.token}} {
 		if field[1] == "" {
 			problems = append(problems, problemAt(field[0], resource.CodeRequired, "is required for this provider, as the servers have not read it from the discovery document",
-				"copy it from there; or add the provider to the servers' discovery_hosts, for a group of "+level.DiscoveryDocuments.String())...)
+				"copy it from there; or add the provider to the servers' discovery_hosts")...)
 		}
 	}
 	return problems
@@ -208,9 +207,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 	}
 	// RFC 6749, section 2.3.1. Data planes send the secret as it is.
 	if encoded := strings.ReplaceAll(url.QueryEscape(c.Secret), "+", "%20"); c.ClientAuth == "client_secret_basic" && encoded != c.Secret {
-		if out.record(level.EncodedClientSecret, "client_secret"); out.level.Has(level.EncodedClientSecret) {
-			c.Secret = encoded
-		}
+		c.Secret = encoded
 	}
 	endpoints := []*string{&c.Authorize, &c.Token, &c.EndSession}
 	for i, known := range []string{provider.authorize, provider.token, provider.logout} {
@@ -267,8 +264,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 		},
 	}
 	if !config.GetForwardBearerToken() { // Envoy refuses the two together
-		out.record(level.KeptAuthorization, "")
-		config.PreserveAuthorizationHeader = out.level.Has(level.KeptAuthorization)
+		config.PreserveAuthorizationHeader = true
 	}
 	if c.ClientAuth == "client_secret_basic" {
 		config.AuthType = oauth2v3.OAuth2Config_BASIC_AUTH
@@ -277,10 +273,8 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 	case "deny":
 		config.DenyRedirectMatcher = []*routev3.HeaderMatcher{{Name: ":path", HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true}}}
 	case "pass": // without a cookie of the login
-		known := `.*` + cookies + `.*`
-		if out.level.Has(level.UnfinishedLogins) { // the cookies of unfinished logins do not count
-			known = `.*(?:` + cookies + `(?:access|id|refresh|session)[ \t]*=|` + openid.CallbackCookie + `).*`
-		}
+		// The cookies of unfinished logins do not count.
+		known := `.*(?:` + cookies + `(?:access|id|refresh|session)[ \t]*=|` + openid.CallbackCookie + `).*`
 		config.PassThroughMatcher = []*routev3.HeaderMatcher{{
 			Name: "cookie", InvertMatch: true, TreatMissingHeaderAsEmpty: true,
 			HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: regexMatcher(known)},
@@ -288,14 +282,9 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 	}
 	out.chooseConfig("openid-connect", LoginFilter, wire.LoginHeader, &oauth2v3.OAuth2{Config: config})
 	out.changeNames(c.loginHeaders(out))
-	if out.level.Has(level.UnfinishedLogins) { // older gateways reject the expressions
-		out.changeNames(c.sessionHeaders())
-	}
-	if c.Renew && out.level.Has(level.KeptIDTokens) { // likewise
+	out.changeNames(c.sessionHeaders())
+	if c.Renew {
 		out.changeNames(keptIDToken())
-	}
-	if !out.level.Has(level.RepeatedCallbacks) {
-		c.legacyStaleCallback(out)
 	}
 	c.tellTokens(out, cookies)
 	return cookies + "id"
@@ -317,9 +306,7 @@ func (c openIDConfig) loginHeaders(out *Output) *headermutationv3.Mutations {
 		m.ResponseMutations = append(m.ResponseMutations, addition("location", to, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
 	}
 	if c.AfterLogout == "" && c.EndSession != "" {
-		if out.record(level.ConfiguredLogoutPages, "post_logout_redirect_uri"); out.level.Has(level.ConfiguredLogoutPages) {
-			m.ResponseMutations = append(m.ResponseMutations, addition("location", "%CEL("+openid.NoPageExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
-		}
+		m.ResponseMutations = append(m.ResponseMutations, addition("location", "%CEL("+openid.NoPageExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
 	}
 	if query := c.logoutQuery(); query != "" {
 		to := "%RESP(location)%" + fmt.Sprintf(wire.LogoutExpression, strings.ReplaceAll(query, "%", openid.EscapedPercent))

@@ -9,15 +9,14 @@ import (
 	jwtv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/jwt_authn/v3"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
-func compileOpenIDAt(t *testing.T, l level.Level, fields string) (*Output, resource.Problems) {
+func compiledOpenID(t *testing.T, fields string) (*Output, resource.Problems) {
 	t.Helper()
 	key := resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "r"}
-	return Set().AtLevel(l).Compile(key, []Configured{{Name: "openid-connect", Config: config(t, "{"+fields+"}"), Origin: key, Where: resource.WhereRoute}})
+	return Set().Compile(key, []Configured{{Name: "openid-connect", Config: config(t, "{"+fields+"}"), Origin: key, Where: resource.WhereRoute}})
 }
 
 func TestOpenID_NamesDifferencesAtTheirFields(t *testing.T) {
@@ -69,7 +68,7 @@ func TestOpenID_NamesDifferencesAtTheirFields(t *testing.T) {
 }
 
 func TestOpenID_ALoginWithoutEndpointsDoesNotCompile(t *testing.T) {
-	_, problems := compileOpenIDAt(t, level.Newest, `discovery: "https://id.test", client_id: a, client_secret: b, authorization_endpoint: "https://id.test/a"`)
+	_, problems := compiledOpenID(t, `discovery: "https://id.test", client_id: a, client_secret: b, authorization_endpoint: "https://id.test/a"`)
 	if len(problems) != 1 || problems[0].Path != "plugins.openid-connect.token_endpoint" {
 		t.Errorf("got %v", problems)
 	}
@@ -93,45 +92,34 @@ func TestOpenID_PublicClients(t *testing.T) {
 		}
 	}
 	public := client + `use_pkce: true, ` + session
-	if _, problems := compileOpenIDAt(t, level.PublicClients.Level(), public); len(problems) > 0 {
-		t.Errorf("at the level: %v", problems)
-	}
-	_, problems := compileOpenIDAt(t, level.PublicClients.Level()-1, public)
-	if len(problems) != 1 || problems[0].Warning || !strings.Contains(problems[0].Message, "level 7") {
-		t.Errorf("below the level: %v", problems)
+	if _, problems := compiledOpenID(t, public); len(problems) > 0 {
+		t.Errorf("a public client: %v", problems)
 	}
 }
 
-func TestOpenID_TokenRulesAreRefusedOnlyInChangesBelowTheirLevel(t *testing.T) {
+func TestOpenID_TokenRulesCompile(t *testing.T) {
 	for _, fields := range []string{
 		`bearer_only: true, use_jwks: true, token_signing_alg_values_expected: RS256`,
 		`client_id: a, client_secret: b, session: {cookie: {lifetime: 60}}`,
 	} {
 		fields += `, discovery: "https://id.test/realms/r"`
-		out, problems := compileOpenIDAt(t, level.TokenChecks.Level()-1, fields)
-		if len(problems) != 1 || !problems[0].Warning || out.PerFilter["openid-connect"] == nil {
-			t.Errorf("%s below the level: %v", fields, problems)
-		}
-		if _, problems := compileOpenIDAt(t, level.TokenChecks.Level(), fields); len(problems) > 0 {
+		if _, problems := compiledOpenID(t, fields); len(problems) > 0 {
 			t.Errorf("%s: %v", fields, problems)
 		}
 	}
 }
 
-func TestOpenID_KeysByLevel(t *testing.T) {
+func TestOpenID_Keys(t *testing.T) {
 	for _, c := range []struct {
-		level    level.Level
 		fields   string
 		verified bool
 		seconds  int64
 	}{
-		{2, ``, false, 0},
-		{2, `ssl_verify: true, jwk_expires_in: 5`, true, 0},
-		{4, ``, true, 60},
-		{4, `ssl_verify: false, jwk_expires_in: 86400`, false, 60},
-		{4, `jwk_expires_in: 5`, true, 5},
+		{``, true, 60},
+		{`ssl_verify: false, jwk_expires_in: 86400`, false, 60},
+		{`jwk_expires_in: 5`, true, 5},
 	} {
-		out, problems := compileOpenIDAt(t, c.level, c.fields+strings.Repeat(",", min(len(c.fields), 1))+`discovery: "https://id.test", bearer_only: true, required_scopes: [a]`)
+		out, problems := compiledOpenID(t, c.fields+strings.Repeat(",", min(len(c.fields), 1))+`discovery: "https://id.test", bearer_only: true, required_scopes: [a]`)
 		filter, delivered := &jwtv3.JwtAuthentication{}, []byte(nil)
 		for _, p := range out.Parts {
 			if p.Name == "openid-connect" {

@@ -12,7 +12,6 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -99,19 +98,6 @@ func (c openIDConfig) checkTokenRule(config Config) (problems resource.Problems)
 		}
 	}
 	return problems
-}
-
-// enforceable returns the rule, or none if the group's gateways could not enforce it. Stored objects are then served without.
-func (r tokenRule) enforceable(out *Output) tokenRule {
-	if r.field == "" {
-		return r
-	}
-	out.record(level.TokenChecks, r.field)
-	if out.level.Has(level.TokenChecks) {
-		return r
-	}
-	out.refuseNew(level.TokenChecks, r.field, "needs "+level.TokenChecks.String(), "raise the group's level")
-	return tokenRule{}
 }
 
 // demand has requests refused whose token breaks the rule.

@@ -6,8 +6,6 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	jwtv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/jwt_authn/v3"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 // userinfoFilter changes the alphabet of X-Userinfo. Only a script can: Envoy's expressions cannot replace each
@@ -30,16 +28,11 @@ func userinfoEncoder(name string) Shared {
 
 // forwardClaims has the verified claims written to X-Userinfo, or to package extension, which writes that header after its checks.
 func (c openIDConfig) forwardClaims(out *Output, config Config, provider *jwtv3.JwtProvider) {
-	if c.Userinfo {
-		out.record(level.StandardUserinfo, "set_userinfo_header")
-	}
 	switch {
 	case c.needed():
 		provider.ForwardPayloadHeader, provider.PadForwardPayloadHeader = c.callChecks(out, config), true
 	case c.Userinfo:
 		provider.ForwardPayloadHeader, provider.PadForwardPayloadHeader = "x-userinfo", true
-		if out.level.Has(level.StandardUserinfo) {
-			out.enable(userinfoFilter, nil)
-		}
+		out.enable(userinfoFilter, nil)
 	}
 }

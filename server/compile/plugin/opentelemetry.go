@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,8 +12,6 @@ import (
 	tracingv3 "github.com/envoyproxy/go-control-plane/envoy/type/tracing/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -193,9 +190,6 @@ func warnOpenTelemetry(config Config) resource.Problems {
 func compileOpenTelemetry(out *Output, config Config) {
 	var c tracesConfig
 	config.decode(&c)
-	if !out.level.Has(level.MoreVariables) { // older gateways reject these variables
-		c.Variables = slices.DeleteFunc(c.Variables, func(name string) bool { return catalog.VariableNamed(name).Added&catalog.InLogFiles != 0 })
-	}
 	if out.global() {
 		text, _ := json.Marshal(c) // a checked configuration always has a form
 		out.add(Part{Plugin: OpenTelemetry, Name: OpenTelemetry, Unique: "all", Config: text})

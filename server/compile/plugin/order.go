@@ -2,7 +2,6 @@ package plugin
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -14,7 +13,6 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -30,7 +28,7 @@ func orderedChain(plugins []Plugin) []ChainFilter {
 		slices.DeleteFunc(slices.Clone(plugins), first),
 	)
 	// Responses pass the chain backwards, and APISIX applies the route's response-rewrite last.
-	return moved(chain(plugins, stages()), GlobalPrefix+"response-rewrite", wire.Responses)
+	return withOuterCompression(withLimitShards(moved(chain(plugins), GlobalPrefix+"response-rewrite", wire.Responses)))
 }
 
 // mutate adds changes of the request to a header_mutation filter.
@@ -42,7 +40,7 @@ func (o *Output) mutate(filter string, changes ...*mutationrulesv3.HeaderMutatio
 // must still know the caller, so changes of the gateway's own headers wait until the request goes upstream.
 func (o *Output) forLaterPlugins(changes []*mutationrulesv3.HeaderMutation) []*mutationrulesv3.HeaderMutation {
 	o.withRealIP(changes)
-	if !o.level.Has(level.APISIXOrder) || o.own != nil {
+	if o.own != nil {
 		return changes
 	}
 	var now []*mutationrulesv3.HeaderMutation
@@ -78,7 +76,7 @@ func changedHeader(m *mutationrulesv3.HeaderMutation) string {
 // establish sets a header after authentication, for all later plugins and the upstream.
 func (o *Output) establish(header, value string) {
 	set := addition(header, value, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
-	if !o.level.Has(level.APISIXOrder) || o.global() {
+	if o.global() {
 		o.RequestHeaders = append(o.RequestHeaders, set.GetAppend())
 		return
 	}
@@ -101,28 +99,6 @@ func SkipServices(perFilter map[string]*anypb.Any) {
 
 func switchedOff() proto.Message { return &routev3.FilterConfig{Disabled: true} }
 
-// refuseBeside is refuseNew for a conflict with other plugins. A tolerated problem refuses only changes
-// of its own object, so each object that brings the plugins together gets it.
-func (o *Output) refuseBeside(f level.Feature, others []string, field, message, hint string) {
-	o.refuseNew(f, field, message, hint)
-	if o.level.Has(f) {
-		return
-	}
-	paths := map[resource.Key]string{o.object: "plugins"}
-	for _, c := range o.configs {
-		if slices.Contains(others, c.Name) && !c.Disabled() {
-			paths[c.Origin] = "plugins." + c.Name
-		}
-	}
-	delete(paths, o.owner)
-	for object, path := range paths {
-		o.conflict = append(o.conflict, resource.Problem{
-			Object: object, Path: path, Code: resource.CodeConflict, Hint: hint, Warning: true,
-			Message: fmt.Sprintf("conflicts with %s of %s: %s", o.plugin, o.owner, message),
-		})
-	}
-}
-
 // The message and the hint for a RenamingField.
 const (
 	Renames     = "the service's X-Consumer-Username would decide which consumer's limits and restrictions apply; in APISIX only authentication does"
@@ -136,7 +112,7 @@ func (o *Output) checkRenaming(config Config) {
 		return
 	}
 	if others := append(catalog.PluginsWith(catalog.Credential), "consumer-restriction", "multi-auth"); o.global() || o.has(others...) {
-		o.refuseBeside(level.ClosedRenaming, others, field, Renames, RenamesHint)
+		o.addConflict(field, Renames, RenamesHint)
 	} else {
 		o.warn(field, Renames, RenamesHint)
 	}
@@ -144,9 +120,7 @@ func (o *Output) checkRenaming(config Config) {
 
 // checkOrder reports where the plugin being compiled runs at another time than in APISIX.
 func (o *Output) checkOrder(config Config) {
-	if !o.level.Has(level.APISIXOrder) {
-		o.warnOfLegacyOrder(config)
-	} else if o.plugin == "hmac-auth" && o.own == nil && o.has("multi-auth") {
+	if o.plugin == "hmac-auth" && o.own == nil && o.has("multi-auth") {
 		o.conflict = problemAt("", resource.CodeConflict, "would run before multi-auth, and in APISIX runs after it: the caller could be another consumer", "remove one")
 	}
 	o.checkRenaming(config)

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -45,51 +44,21 @@ func TestChain_FollowsTheCatalog(t *testing.T) {
 	}
 }
 
-// The one call of level 2 holds both the cache and hmac-auth.
-func TestChain_Level2CallsBetweenForwardAuthAndRestrictions(t *testing.T) {
-	want := []string{"global.ip-restriction", wire.ForwardAuth, wire.ExtensionFilter, restrictions, wire.AccessFilter}
-	var got []string
-	for _, f := range Set().AtLevel(level.Oldest).Chain() {
-		if slices.Contains(want, f.Name) {
-			got = append(got, f.Name)
-		}
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("the order is %q, want %q", got, want)
-	}
-}
-
-// Draining chains of level 2 lack the filter for consumers' own restrictions. A route's restrictions must run
-// there before the header that exempts such consumers is written.
-func TestChain_Level2RestrictsBeforeConsumersAreExempt(t *testing.T) {
-	chain := Set().AtLevel(level.Oldest).Chain()
-	at := func(name string) int {
-		return slices.IndexFunc(chain, func(f ChainFilter) bool { return f.Name == name })
-	}
-	if at(restrictions) < 0 || at(restrictions) > at(consumerHeadersFilter) {
-		t.Errorf("%s does not precede %s", restrictions, consumerHeadersFilter)
-	}
-}
-
 // A route's limit by consumer_name counts by the header that the authentication of global rules has written.
 func TestChain_GlobalAuthenticationPrecedesTheRoutesLimits(t *testing.T) {
 	for _, c := range []struct {
-		level         level.Level
 		first, second string
 	}{
-		{level.Oldest, "global.key-auth", "limit-count"},
-		{level.Oldest, "global.key-auth", wire.ExtensionFilter},
-		{level.Oldest, wire.ExtensionFilter, "limit-count"},
-		{level.Newest, "global.key-auth", "limit-count"},
-		{level.Newest, "global.key-auth", wire.AccessFilter},
-		{level.Newest, extensionOfRules, "limit-count"},
-		{level.Newest, extensionOfRules, wire.AccessFilter},
+		{"global.key-auth", "limit-count"},
+		{"global.key-auth", wire.AccessFilter},
+		{extensionOfRules, "limit-count"},
+		{extensionOfRules, wire.AccessFilter},
 	} {
 		at := func(name string) int {
-			return slices.IndexFunc(Set().AtLevel(c.level).Chain(), func(f ChainFilter) bool { return f.Name == name })
+			return slices.IndexFunc(Set().Chain(), func(f ChainFilter) bool { return f.Name == name })
 		}
 		if at(c.first) < 0 || at(c.first) > at(c.second) {
-			t.Errorf("at level %d, %s does not precede %s", c.level, c.first, c.second)
+			t.Errorf("%s does not precede %s", c.first, c.second)
 		}
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -94,15 +93,11 @@ type Output struct {
 	rules    *ruleState
 	instance int
 	set      *Plugins
-	// level is the feature level of the group.
-	level level.Level
 	// route is the object if that is a route, with its service if it has one.
 	route   *musterv1.Route
 	service *musterv1.Service
 	// realIP reports whether the plugin real-ip says who the client is.
 	realIP bool
-	// restricted reports whether a plugin keeps requests out after package extension has seen them.
-	restricted bool
 	// bodyReaders has the max_req_body_size of each plugin that reads bodies, and a zero value for code that does.
 	bodyReaders []sizeLimit
 	// claimsOf is the object whose jwt-auth leaves a token's payload for code, or nil.
@@ -129,9 +124,6 @@ type Rewrite struct {
 	Original bool
 	// ByCode is set if code may give the upstream another path.
 	ByCode bool
-
-	// Deprecated: only [Plugins.Route] sets them. Use Regexes.
-	Pattern, Substitution string
 }
 
 // ChangesPath reports whether the upstream may get another path than the client sent.
@@ -250,12 +242,8 @@ type Part struct {
 // global reports whether a global rule is compiled.
 func (o *Output) global() bool { return o.object.Kind == musterv1.Kind_KIND_GLOBAL_RULE }
 
-// sharesExpressions reports whether the object leaves CEL and Lua to the filters, and gives them only
-// parameters. Envoy builds every route again when one changes. A global rule has no metadata, and is built once.
-func (o *Output) sharesExpressions() bool { return o.level.Has(level.LightRoutes) && !o.global() }
-
 // warn has lint and apply report a difference from APISIX at a field of the plugin being compiled, or
-// at the plugin if field is "". Use it for what Plugin.CheckNew cannot see: other plugins, and the level.
+// at the plugin if field is "". Use it for what Plugin.CheckNew cannot see, such as other plugins.
 func (o *Output) warn(field, message, hint string) {
 	o.Warnings = append(o.Warnings, resource.Problem{
 		Object: o.owner, Path: strings.TrimSuffix("plugins."+o.plugin+"."+field, "."),
@@ -263,18 +251,9 @@ func (o *Output) warn(field, message, hint string) {
 	})
 }
 
-// record adds a field of the plugin being compiled, or the plugin if field is "", to the effects of a feature.
-func (o *Output) record(f level.Feature, field string) {
-	if o.set != nil && o.set.effects != nil { // a Check compiles without a set
-		o.set.effects.Add(f, o.owner, strings.TrimSuffix("plugins."+o.plugin+"."+field, "."))
-	}
-}
-
-// refuseNew refuses a field of the plugin being compiled that would admit requests which APISIX refuses.
-// A stored object keeps serving in a group without the feature.
-func (o *Output) refuseNew(f level.Feature, field, message, hint string) {
-	o.record(f, field)
-	o.conflict = append(o.conflict, resource.Problem{Path: field, Code: resource.CodeConflict, Message: message, Hint: hint, Warning: !o.level.Has(f)})
+// addConflict refuses a field of the plugin being compiled that would admit requests which APISIX refuses.
+func (o *Output) addConflict(field, message, hint string) {
+	o.conflict = append(o.conflict, problemAt(field, resource.CodeConflict, message, hint)...)
 }
 
 // has reports whether any of the plugins is enabled for the same requests.

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -128,9 +127,9 @@ type Plugin struct {
 	// object keeps its routes when the plugin cannot be compiled: earlier versions took such a
 	// plugin without looking at it. All sets it from the catalog.
 	Watches bool
-	// SideBySide is the lowest level at which each owner, and the group's own editors, can have a global rule with the
-	// plugin. It is 0 if only one rule can have it. Compile must then tell rules apart: see global_rules.go.
-	SideBySide level.Level
+	// SideBySide is set if each owner, and the group's own editors, can have a global rule with the
+	// plugin. Compile must then tell rules apart: see global_rules.go.
+	SideBySide bool
 	// Parts are fields, each an object for itself, whose `vars` say which requests see them.
 	Parts []string
 	// Identify says how a consumer, by its username, is known, and what is for its requests
@@ -194,18 +193,10 @@ type Filter struct {
 	When string
 	// Single filters have no twin: a route's configuration stands in place of a global rule's.
 	Single bool
-	// Anchor is set for a filter that nothing switches on. It stands in the plaintext
-	// listener, first, and has Envoy ask for the ECDS resources that it refers to.
-	Anchor bool
 	// First filters have no twin and stand before those of global rules, to see what those refuse.
 	First bool
 	// Before is the filter that it stands before, if not at its plugin's place.
 	Before string
-
-	// Deprecated: only [Chain] sets it. Use [ChainFilter].Config.
-	TypeURL string
-	// Deprecated: only [Chain] sets it. Use [ChainFilter].Discovered.
-	Discovered bool
 }
 
 // Shared is an ECDS resource that holds what many objects add to it.
@@ -240,18 +231,16 @@ type ChainFilter struct {
 	Discovered bool
 	// Fixed is the configuration of a discovered filter that is not Shared. See FixedPart.
 	Fixed proto.Message
-	// Anchor filters stand in the plaintext listener only.
-	Anchor bool
 }
 
 // chain derives the filters of the listeners, in the order in which requests pass.
-func chain(plugins []Plugin, stages []stage) []ChainFilter {
+func chain(plugins []Plugin) []ChainFilter {
 	var out []ChainFilter
 	add := func(phase Phase, global bool) {
 		for _, p := range plugins {
 			for _, f := range p.Filters {
 				switch {
-				case p.Phase != phase || f.Anchor || f.First || f.Before != "":
+				case p.Phase != phase || f.First || f.Before != "":
 				case !global:
 					out = append(append(out, before(plugins, f.Name)...), p.chainFilter("", f))
 				case f.twin != "":
@@ -264,19 +253,12 @@ func chain(plugins []Plugin, stages []stage) []ChainFilter {
 	}
 	for _, p := range plugins {
 		for _, f := range p.Filters {
-			if f.Anchor {
-				out = append(out, ChainFilter{Name: f.Name, Config: packed(f.Config), Anchor: true})
-			}
-		}
-	}
-	for _, p := range plugins {
-		for _, f := range p.Filters {
 			if f.First {
 				out = append(out, p.chainFilter("", f))
 			}
 		}
 	}
-	for _, s := range stages {
+	for _, s := range stages() {
 		for _, phase := range s.phases {
 			add(phase, s.global)
 		}

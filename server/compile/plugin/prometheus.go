@@ -4,7 +4,6 @@ import (
 	setmetadatav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/set_metadata/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -27,7 +26,7 @@ func prometheus() Plugin {
 global_rules:
   prometheus: {}`,
 		Phase:      Outermost,
-		SideBySide: level.SideBySideRules.Level(),
+		SideBySide: true,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

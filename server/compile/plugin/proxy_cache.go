@@ -8,7 +8,6 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -27,7 +26,7 @@ against its max-age or Expires, but not against cache_ttl. A successful POST, PU
 responses for its URI from the data plane that handles it, unless the method is in cache_method. Expired
 responses are fetched again, not revalidated. On Envoy a hit without a Content-Type has an empty one.
 
-Local rate limits do not count hits. In APISIX they do with cache_strategy disk, so from feature ` + level.UncachedLimits.String() + ` a route
+Local rate limits do not count hits. In APISIX they do with cache_strategy disk, so a route
 with disk and a local limit-count or limit-req is not cached. Use memory, or a shared limit.
 
 With consumer_isolation the key also includes forward-auth's request_headers and upstream_headers and, with
@@ -35,9 +34,7 @@ opa or auth-request, Cookie and the headers that they send upstream. It includes
 certificate of client-cert-auth. If a policy or the upstream identifies callers by something else, such as an API
 key, add that to cache_key.
 
-Below feature ` + level.APISIXOrder.String() + ` a hit would be served before a route's restrictions and csrf, so such a route is not cached
-and reports BYPASS. Restrictions in global rules do not prevent caching. In a global rule the plugin has no
-effect.
+In a global rule the plugin has no effect.
 
 Envoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one every request goes upstream.`,
 		Example: `
@@ -99,26 +96,15 @@ func answersAll(c Configured) bool {
 // cacheMustBeBypassed reports whether a hit would skip a plugin that it has to pass in APISIX, and warns of that.
 // There a hit from disk comes after the rate limits, and one from memory before them.
 func cacheMustBeBypassed(out *Output, config Config) bool {
-	if out.restricted {
-		out.warn("", "has no effect: hits would be served before the route's restrictions", "raise the group to "+level.APISIXOrder.String())
-		return true
-	}
 	if u, is := rewrittenCacheVariable(out, config); is {
-		if out.record(level.UncachedRewrites, u.path); out.level.Has(level.UncachedRewrites) {
-			out.warn(u.path, "the route is not cached: proxy-rewrite changes $"+u.name+" first, so different requests could share a response", "use a variable that proxy-rewrite leaves alone")
-			return true
-		}
-		out.warn(u.path, "from "+level.UncachedRewrites.String()+" the route is not cached, because proxy-rewrite changes $"+u.name+" first", "use a variable that proxy-rewrite leaves alone")
+		out.warn(u.path, "the route is not cached: proxy-rewrite changes $"+u.name+" first, so different requests could share a response", "use a variable that proxy-rewrite leaves alone")
+		return true
 	}
 	if !out.hasLocalLimit() || config.GetFields()["cache_strategy"].GetStringValue() == "memory" {
 		return false
 	}
-	const hint = "set cache_strategy: memory, with which APISIX does not count hits either, or give the limit policy: group"
-	if out.record(level.UncachedLimits, "cache_strategy"); !out.level.Has(level.UncachedLimits) {
-		out.warn("cache_strategy", "local rate limits do not count hits, unlike in APISIX; from "+level.UncachedLimits.String()+" the route is not cached", hint)
-		return false
-	}
-	out.warn("cache_strategy", "the route is not cached: local rate limits cannot count hits, as they do in APISIX with disk", hint)
+	out.warn("cache_strategy", "the route is not cached: local rate limits cannot count hits, as they do in APISIX with disk",
+		"set cache_strategy: memory, with which APISIX does not count hits either, or give the limit policy: group")
 	return true
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -41,13 +40,11 @@ func TestStores_WarnWhereAPISIXDiffers(t *testing.T) {
 func TestProxyCache_HitsSkipNoLimitThatAPISIXApplies(t *testing.T) {
 	for _, c := range []struct {
 		strategy, policy string
-		level            level.Level
 		warned, bypassed bool
 	}{
-		{"disk", "local", level.Newest, true, true},
-		{"disk", "local", level.Oldest, true, false},
-		{"disk", "group", level.Newest, false, false},
-		{"memory", "local", level.Newest, false, false},
+		{"disk", "local", true, true},
+		{"disk", "group", false, false},
+		{"memory", "local", false, false},
 	} {
 		plugins := map[string]*structpb.Struct{}
 		for name, fields := range map[string]map[string]any{
@@ -56,7 +53,7 @@ func TestProxyCache_HitsSkipNoLimitThatAPISIXApplies(t *testing.T) {
 			plugins[name], _ = structpb.NewStruct(fields) // strings and numbers
 		}
 		key := resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "r"}
-		out, problems := Set().AtLevel(c.level).CompileRoute(nil, &musterv1.Route{Id: key.ID}, Of(key, resource.WhereRoute, plugins))
+		out, problems := Set().CompileRoute(nil, &musterv1.Route{Id: key.ID}, Of(key, resource.WhereRoute, plugins))
 		warned := slices.ContainsFunc(out.Warnings, func(p resource.Problem) bool { return p.Path == "plugins.proxy-cache.cache_strategy" })
 		if bypassed := strings.Contains(fmt.Sprint(out.ResponseHeaders), "BYPASS"); len(problems) > 0 || warned != c.warned || bypassed != c.bypassed {
 			t.Errorf("%+v: warned %t, bypassed %t, %v", c, warned, bypassed, problems)

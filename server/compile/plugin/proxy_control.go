@@ -3,8 +3,6 @@ package plugin
 import (
 	"cmp"
 	"slices"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 // ProxyControl is the name of the plugin that buffers requests.
@@ -49,11 +47,6 @@ func compileProxyControl(out *Output, config Config) {
 		out.warn(field, "has no effect in a global rule", "use the plugin on services")
 		return
 	}
-	out.record(level.BufferedRequests, field)
-	if !out.buffersRequests() {
-		out.warn(field, "has no effect below "+level.BufferedRequests.String(), "raise the group's level")
-		return
-	}
 	var limit uint32
 	for _, c := range out.configs {
 		if c.Name == BodyLimit && !c.Disabled() {
@@ -68,7 +61,7 @@ func compileProxyControl(out *Output, config Config) {
 
 // buffersRequests reports whether the object's proxy-control holds all bodies.
 func (o *Output) buffersRequests() bool {
-	return o.level.Has(level.BufferedRequests) && slices.ContainsFunc(o.configs, func(c Configured) bool {
+	return slices.ContainsFunc(o.configs, func(c Configured) bool {
 		return c.Name == ProxyControl && !c.Disabled() && c.Config.GetFields()["request_buffering"].GetBoolValue()
 	})
 }

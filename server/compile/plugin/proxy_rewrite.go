@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -82,7 +81,7 @@ global_rules:
 		variables:   rewriteVariables,
 		Environment: Environment{Needed: "host"},
 		Phase:       Rewriting,
-		SideBySide:  level.SideBySideRules.Level(),
+		SideBySide:  true,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -307,7 +306,7 @@ func compileProxyRewrite(out *Output, config Config) {
 	headers := out.captureGroups(config).GetFields()["headers"].GetStructValue()
 	switch method := fields["method"].GetStringValue(); {
 	case method == "", !out.claim(claim{field: "method", subject: "the method", value: method}):
-	case out.sharesExpressions():
+	case !out.global():
 		out.require(methodFilter)
 		out.mutate("proxy-rewrite", addition(wire.NewMethodHeader, method, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 	default:

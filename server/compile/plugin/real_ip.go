@@ -20,7 +20,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -46,7 +45,7 @@ the group's settings under trusted_proxies: then all of these use the client's a
 In a global rule the plugin is equivalent to that setting, and the setting takes precedence. The proxies are
 also trusted for X-Forwarded-Proto, -Host and -Port. As with the setting, changing the rule drains
 connections. APISIX matches a route's remote_addrs, and its vars on remote_addr, against the connection, as it
-does all conditions on scheme. From ` + level.RefusedForwardedConditions.String() + ` a change that combines these with the rule is rejected: use the
+does all conditions on scheme. A change that combines these with the rule is rejected: use the
 setting. Stored routes keep matching the forwarded values.`,
 		Example: `
 services:
@@ -122,7 +121,7 @@ services:
 			for _, key := range [][2]string{{wire.RealClient, "envoy.network.ip"}, {wire.RealClientText, "envoy.string"}} {
 				for _, format := range formats {
 					v := clientState(key[0], key[1], format)
-					v.GetFormatString().OmitEmptyValues = out.level.Has(level.AddressesWithPorts) // or a missing address gives a dash
+					v.GetFormatString().OmitEmptyValues = true // or a missing address gives a dash
 					state.OnRequestHeaders = append(state.OnRequestHeaders, v)
 				}
 			}
@@ -135,7 +134,7 @@ services:
 	}
 }
 
-// realIPSource is the filter that reads the address. Draining chains of level 2 lack it, so RealIP reads the address
+// realIPSource is the filter that reads the address. Draining chains of release 0.2 lack it, so RealIP reads the address
 // too. That alone would not do: the route configuration loses it before the last route with the plugin is gone.
 const realIPSource = "real-ip-source"
 
@@ -148,9 +147,6 @@ func addressReader() *setfilterstatev3.Config {
 
 // claimedAddress returns the format of the address in a header, and switches on what that needs.
 func (o *Output) claimedAddress(header string) string {
-	if !o.level.Has(level.AddressesWithPorts) {
-		return legacyAddress(header)
-	}
 	spellings := catalog.Spellings(header)
 	o.note(wire.RealIP, map[string]*structpb.Value{
 		wire.HeaderKey: structpb.NewStringValue(header), wire.SpellingKey: structpb.NewStringValue(spellings[min(1, len(spellings)-1)]),
@@ -205,7 +201,7 @@ func (c Configured) trusted() *structpb.Value {
 
 // mayHaveRealIP reports whether the object's plugins act on many routes, after the real-ip of those that have it.
 func (o *Output) mayHaveRealIP() bool {
-	return o.level.Has(level.APISIXOrder) && (o.global() || o.own != nil)
+	return o.global() || o.own != nil
 }
 
 // from returns the alternatives that match clients in any of the ranges.
@@ -271,7 +267,7 @@ func notedAddress() *routev3.RateLimit_Action {
 
 // withRealIP has $remote_addr in changes of request headers give the address that real-ip has found.
 func (o *Output) withRealIP(changes []*mutationrulesv3.HeaderMutation) {
-	if !o.level.Has(level.APISIXOrder) || !o.realIP && o.own == nil {
+	if !o.realIP && o.own == nil {
 		return
 	}
 	for _, m := range changes {

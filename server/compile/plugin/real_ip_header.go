@@ -7,7 +7,6 @@ import (
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -48,7 +47,7 @@ func (o *Output) keepRealIP(changes []*mutationrulesv3.HeaderMutation) []*mutati
 	}
 	const overwrite = corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
 	at := first(realIPHeader)
-	if o.level.Has(level.APISIXOrder) && (at >= 0 || first(externalAddress) >= 0) { // the agent reads the address later
+	if at >= 0 || first(externalAddress) >= 0 { // the agent reads the address later
 		changes = append(changes, addition(wire.ClientHeader, clientAddress, corev3.HeaderValueOption_ADD_IF_ABSENT))
 	}
 	if at < 0 {

@@ -6,8 +6,6 @@ import (
 	headertometadatav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_to_metadata/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
-	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -25,9 +23,6 @@ func skipsTrusted(config Config) bool {
 // untrustedAddress returns the format of the first entry of X-Forwarded-For that only trusted addresses follow,
 // and switches on the filter that finds it.
 func (o *Output) untrustedAddress(config Config) string {
-	if !o.level.Has(level.RecursiveRealIP) {
-		o.conflict = problemAt("recursive", resource.CodeUnsupported, "needs "+level.RecursiveRealIP.String(), "raise the group's level")
-	}
 	var trusted []string
 	for _, v := range config.GetFields()["trusted_addresses"].GetListValue().GetValues() {
 		p, _ := ParseRange(v.GetStringValue()) // Check has found it good

@@ -24,8 +24,8 @@ host; $host there is the request's host, with its port unless another follows.
 
 With http_to_https, GET and HEAD get 301 and other methods 308; the new URL uses the default port, 443.
 Requests that already arrived over HTTPS, including at a trusted proxy, are not redirected. As in APISIX, the
-route's authentication runs first, and its restrictions, limits and forward-auth do not run; below feature level
-4 they do. A route with uri needs no upstream.
+route's authentication runs first, and its restrictions, limits and forward-auth do not run.
+A route with uri needs no upstream.
 
 A global rule can have http_to_https. It redirects all plain requests, also those without a route, before any plugin
 of a route runs.`,

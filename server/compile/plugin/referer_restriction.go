@@ -7,8 +7,6 @@ import (
 
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 func refererRestriction() Plugin {
@@ -17,7 +15,7 @@ func refererRestriction() Plugin {
 		Name: "referer-restriction",
 		Text: `Allows or denies requests by the host in their Referer header. Rejected requests get 403 with message.
 
-From feature ` + level.CaseSensitiveReferers.String() + `, whitelist is case-sensitive, as in APISIX. Browsers send hosts in lower case.`,
+The whitelist is case-sensitive, as in APISIX. Browsers send hosts in lower case.`,
 		Example: `
 services:
   - name: shop
@@ -46,11 +44,10 @@ services:
 				Message       string   `json:"message"`
 			}
 			config.decode(&c)
-			url := headerIs("referer", refererFrom(`[^:/?]+`, !out.level.Has(level.CaseSensitiveReferers)))
+			url := headerIs("referer", refererFrom(`[^:/?]+`, false))
 			for i, h := range c.Allowed {
 				if h != strings.ToLower(h) {
-					out.record(level.CaseSensitiveReferers, "whitelist["+strconv.Itoa(i)+"]")
-					out.warn("whitelist["+strconv.Itoa(i)+"]", "matches no browser from feature "+level.CaseSensitiveReferers.String()+", as in APISIX: browsers send hosts in lower case", "write it in lower case")
+					out.warn("whitelist["+strconv.Itoa(i)+"]", "matches no browser, as in APISIX: browsers send hosts in lower case", "write it in lower case")
 				}
 			}
 			var refused []*rbacconfigv3.Permission
@@ -60,7 +57,7 @@ services:
 			if c.Denied != nil {
 				refused = append(refused, headerIs("referer", refererFrom(hostPatterns(c.Denied), true)))
 			} else {
-				refused = append(refused, both(url, except(headerIs("referer", refererFrom(hostPatterns(c.Allowed), !out.level.Has(level.CaseSensitiveReferers))))))
+				refused = append(refused, both(url, except(headerIs("referer", refererFrom(hostPatterns(c.Allowed), false)))))
 			}
 			out.refuse("referer-restriction", 403, said("message", c.Message), refused...)
 		},

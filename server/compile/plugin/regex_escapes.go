@@ -9,7 +9,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -18,17 +17,10 @@ import (
 func (o *Output) forEscapedPaths(pairs []Regex) []Regex {
 	for i, r := range pairs {
 		pattern, exact := withEscapedForms(r.Pattern)
-		hint := "write characters as requests carry them, such as %20 for a space"
-		if pattern != r.Pattern {
-			o.record(level.DecodedRewrites, fmt.Sprintf("regex_uri[%d]", 2*i))
-		}
-		if o.level.Has(level.DecodedRewrites) {
-			pairs[i].Pattern = pattern
-		} else if exact && pattern != r.Pattern {
-			exact, hint = false, "raise the group to "+level.DecodedRewrites.String()+", from which characters also match their escapes"
-		}
+		pairs[i].Pattern = pattern
 		if !exact {
-			o.warn(fmt.Sprintf("regex_uri[%d]", 2*i), "is applied to the escaped path, and in APISIX to the decoded one", hint)
+			o.warn(fmt.Sprintf("regex_uri[%d]", 2*i), "is applied to the escaped path, and in APISIX to the decoded one",
+				"write characters as requests carry them, such as %20 for a space")
 		}
 	}
 	return pairs

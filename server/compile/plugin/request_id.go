@@ -11,7 +11,6 @@ import (
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -33,7 +32,7 @@ global_rules:
 			return headerVariables(cmp.Or(c.GetFields()["header_name"].GetStringValue(), "x-request-id"))
 		},
 		Phase:      Outermost,
-		SideBySide: level.SideBySideRules.Level(),
+		SideBySide: true,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -89,7 +88,7 @@ func compileRequestID(out *Output, config Config) {
 		addition(c.Header, "%REQ("+id+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD), removal(id),
 	}}
 	if c.InResponse && out.claim(claim{field: "include_in_response", subject: headerSubject(c.Header, catalog.InResponseHeaders), action: DerivesHeader}) {
-		m.ResponseMutations = append(m.ResponseMutations, addition(out.responseName("header_name", c.Header), given, absent))
+		m.ResponseMutations = append(m.ResponseMutations, addition(responseName(c.Header), given, absent))
 	}
 	out.enable(requestIDFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: m})
 }

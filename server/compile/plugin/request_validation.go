@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/extension/settings"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -72,19 +71,10 @@ func compileRequestValidation(out *Output, config Config) {
 		out.warn("body_schema", "a default below anyOf, oneOf, not, if or another condition has no effect; APISIX may write it into the body", "move it to properties")
 	}
 	if always {
-		out.record(level.SchemaDefaults, "body_schema")
-	}
-	switch {
-	case !always:
-	case out.level.Has(level.SchemaDefaults):
 		config = withSwitch(config, "fill_defaults")
-	default:
-		out.warn("body_schema", "a default has no effect; APISIX writes it into the body, as muster does from "+level.SchemaDefaults.String(), "raise the group's level")
 	}
 	if config.GetFields()["body_schema"] != nil {
-		if out.record(level.BareArguments, "body_schema"); out.level.Has(level.BareArguments) {
-			config = withSwitch(config, "bare_fields")
-		}
+		config = withSwitch(config, "bare_fields")
 	}
 	guardCall("request-validation", "body_schema")(out, config)
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/musterhq/muster/extension/settings"
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -49,7 +48,7 @@ services:
 		ChangesStatus: true,
 		variables:     variablesIn(catalog.InResponseHeaders, "headers"),
 		Phase:         Outermost,
-		SideBySide:    level.SideBySideRules.Level(),
+		SideBySide:    true,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

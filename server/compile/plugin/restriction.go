@@ -15,7 +15,6 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -50,8 +49,6 @@ func (o *Output) refusePolicy(plugin string, status int, body string, policy *rb
 	switch {
 	case o.own != nil:
 		o.own.policies[name] = policy
-	case !o.level.Has(level.APISIXOrder):
-		o.enable(restrictions, denyRoute(name, policy))
 	case o.plugin == "uri-blocker":
 		o.enable(uriBlockerFilter, denyRoute(name, policy))
 	default:

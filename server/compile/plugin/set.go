@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -20,24 +19,14 @@ import (
 type Plugins struct {
 	byName map[string]*Plugin
 	meta   *Schema
-	level  level.Level
-	// forms has an entry for each level that a group can have.
-	forms *[level.Newest + 1]form
-	// effects is nil unless the set comes from Recording.
-	effects level.Effects
+	all    []Plugin
+	chain  []ChainFilter
 	// lookup is nil unless the set comes from InGroup.
 	lookup func(resource.Key) *musterv1.Resource
 	// scanned is nil too, or has the result of inlineFunctions for each list of functions.
 	scanned *sync.Map
 	// customSchemas are those of every custom plugin, whose own code checks its fields.
 	customSchemas Schemas
-}
-
-// form is what differs between levels for the whole set.
-type form struct {
-	plugins []Plugin
-	chain   []ChainFilter
-	scripts map[string]string // see scriptsAt
 }
 
 var (
@@ -52,45 +41,23 @@ func Set() *Plugins { return set() }
 var set = sync.OnceValue(newSet)
 
 func newSet() *Plugins {
-	s := &Plugins{byName: map[string]*Plugin{}, meta: metaSchema(), level: level.Newest, forms: new([level.Newest + 1]form)}
+	s := &Plugins{byName: map[string]*Plugin{}, meta: metaSchema(), all: All()}
 	s.customSchemas = onRequests(`{"type": "object", "additionalProperties": {}}`)
-	all := All()
-	for i := range all {
-		s.byName[all[i].Name] = &all[i]
+	for i := range s.all {
+		s.byName[s.all[i].Name] = &s.all[i]
 	}
-	for l := level.Oldest; l <= level.Newest; l++ {
-		plugins := pluginsAt(l, all)
-		s.forms[l] = form{plugins, chainAt(l, plugins), scriptsAt(l)}
-	}
+	s.chain = orderedChain(s.all)
 	return s
 }
-
-// AtLevel returns the set as it compiles for a group of a feature level. Set compiles for the newest.
-func (s *Plugins) AtLevel(l level.Level) *Plugins {
-	at := *s
-	at.level = min(max(l, level.Oldest), level.Newest)
-	return &at
-}
-
-// Recording returns a set that adds the effects of features on the plugins that it compiles to effects. Unlike other sets, it is
-// not safe for concurrent use.
-func (s *Plugins) Recording(effects level.Effects) *Plugins {
-	with := *s
-	with.effects = effects
-	return &with
-}
-
-// Effects returns the argument of [Plugins.Recording], or nil.
-func (s *Plugins) Effects() level.Effects { return s.effects }
 
 // Names lists the plugins in order.
 func (s *Plugins) Names() []string { return sortedKeys(s.byName) }
 
-// All lists the plugins as the function All does, with the filters of the set's level. The caller must not change them.
-func (s *Plugins) All() []Plugin { return s.forms[s.level].plugins }
+// All lists the plugins as the function All does. The caller must not change them.
+func (s *Plugins) All() []Plugin { return s.all }
 
 // Chain lists the filters of the listeners, in the order in which requests pass them.
-func (s *Plugins) Chain() []ChainFilter { return s.forms[s.level].chain }
+func (s *Plugins) Chain() []ChainFilter { return s.chain }
 
 // PublicFields implements resource.PluginFields.
 func (s *Plugins) PublicFields(plugin string, where resource.Where) map[string]bool {
@@ -180,7 +147,7 @@ func (s *Plugins) checked(plugin string, where resource.Where, config *structpb.
 		problems = append(problems, p.Check(c)...)
 	}
 	if len(problems) == 0 {
-		problems = append(s.newerVariables(plugin, c), p.privateVariables(c)...)
+		problems = p.privateVariables(c)
 	}
 	return c, problems
 }
@@ -229,7 +196,7 @@ func (s *Plugins) Identify(object resource.Key, username string, configs []Confi
 // IdentifyWithID is Identify for a consumer whose label custom_id upstreams are to get, unless it is empty.
 func (s *Plugins) IdentifyWithID(object resource.Key, username, customID string, configs []Configured) (*Output, resource.Problems) {
 	own := &ownPlugins{policies: map[string]*rbacconfigv3.Policy{}}
-	if customID != "" && s.level.Has(level.CustomIDs) && resource.HeaderFault(customID) == "" {
+	if customID != "" && resource.HeaderFault(customID) == "" {
 		own.headers = append(own.headers, customIDHeader(customID))
 	}
 	out, problems := s.compile(object, configs, func(p *Plugin, out *Output, c Config) {
@@ -259,9 +226,8 @@ func (s *Plugins) Streams(service *musterv1.Service, route *musterv1.StreamRoute
 }
 
 func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*Plugin, *Output, Config)) (*Output, resource.Problems) {
-	out := &Output{object: object, configs: configs, set: s, level: s.level}
+	out := &Output{object: object, configs: configs, set: s}
 	out.realIP = !out.global() && out.has(RealIP)
-	out.restricted = out.restrictedAfterExtension()
 	var problems resource.Problems
 	var needed []string // filter state of the chains that can run the guards
 	for _, c := range configs {
@@ -276,9 +242,6 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 				p := s.find(c.Name)
 				needed = append(needed, out.guardKeysOf(p, func() {
 					out.Guards = c.guards()
-					if len(configs) > 1 || out.global() || out.own != nil {
-						s.effects.Add(level.APISIXOrder, c.Origin, "plugins")
-					}
 					one(p, out, out.withExactVariables(p, config))
 					out.checkOrder(config)
 				})...)
@@ -302,12 +265,9 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 		if out.PerFilter[realIPRecursion] != nil {
 			needed = append(needed, FilterKey(realIPRecursion))
 		}
-		if out.level.Has(level.AddressesWithPorts) { // without the reader, the proxy would count as the client
-			out.require(RealIP)
-		}
+		out.require(RealIP) // without the reader, the proxy would count as the client
 	}
 	out.requireState(needed)
-	out.guardLegacyCache()
 	return out, problems
 }
 

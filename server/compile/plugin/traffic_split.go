@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -56,7 +55,7 @@ services:
 						"vars": {"type": "array", "items": {}, "description": "Expressions that must all match, as in a route's vars."}
 					}}},
 					"weighted_upstreams": {"type": "array", "minItems": 1, "maxItems": 20, "description": "The upstreams for the rule's requests; an entry without upstream and upstream_id is the route's own upstream.", "items": {"type": "object", "properties": {
-						"upstream_id": {"description": "The id of one of the group's upstreams or, from `+level.SplitToServiceUpstreams.String()+` on, of one of the service's."},
+						"upstream_id": {"description": "The id of one of the group's upstreams or of one of the service's."},
 						"upstream": {"type": "object", "additionalProperties": {}, "description": "An inline upstream, as on a route."},
 						"headers": {"type": "object", "description": "Header changes for requests to this upstream, applied after proxy-rewrite.", "properties": `+shareHeadersSchema+`},
 						"response_headers": {"type": "object", "description": "Header changes for the responses to this upstream's share of the requests, also those from plugins, applied before proxy-cache and response-rewrite. Values have no variables. Not in APISIX.", "properties": `+shareHeadersSchema+`},

@@ -8,7 +8,6 @@ import (
 
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -18,7 +17,7 @@ func uaRestriction() Plugin {
 		Text: `Allows or denies clients by their User-Agent header. Rejected requests get 403 with message.
 
 Envoy joins repeated User-Agent headers with commas, for the rules and for the upstream. So in a header with a
-comma that no space follows, ^ and $ in the denylist also match at commas (` + level.UserAgentCommas.String() + `).`,
+comma that no space follows, ^ and $ in the denylist also match at commas.`,
 		Example: `
 services:
   - name: shop
@@ -53,15 +52,9 @@ services:
 			}
 			if c.Denied != nil {
 				refused = append(refused, headerIs("user-agent", containing(c.Denied)), unreadable("user-agent"))
-				rules := anchoredAtCommas(c.Denied)
-				if rules != nil {
-					out.record(level.UserAgentCommas, "denylist")
-				}
-				if rules != nil && out.level.Has(level.UserAgentCommas) {
+				if rules := anchoredAtCommas(c.Denied); rules != nil {
 					// Most browsers send commas too, but before a space.
 					refused = append(refused, both(headerIs("user-agent", containing([]string{`,(?:[^ ]|$)`})), headerIs("user-agent", containing(rules))))
-				} else if rules != nil {
-					out.warn("denylist", "below "+level.UserAgentCommas.String()+" a second User-Agent header hides the first from a rule with ^ or $", "raise the group to "+level.UserAgentCommas.String())
 				}
 			} else {
 				refused = append(refused, both(except(missing), except(headerIs("user-agent", containing(c.Allowed)))))
@@ -81,7 +74,7 @@ func warnOfAnchors(config Config) (problems resource.Problems) {
 	for i, rule := range uaRestrictionOf(config).Denied {
 		if !denies(rule) && slices.ContainsFunc(anchoredAtCommas([]string{rule}), denies) {
 			problems = append(problems, difference(fmt.Sprintf("denylist[%d]", i),
-				"from "+level.UserAgentCommas.String()+" also denies "+inApp+", unlike in APISIX: ^ and $ match at commas, with which Envoy joins repeated headers",
+				"also denies "+inApp+", unlike in APISIX: ^ and $ match at commas, with which Envoy joins repeated headers",
 				"name the client in the rule, or use an allowlist")...)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -20,7 +19,7 @@ func uriBlocker() Plugin {
 
 Rules match the normalized URI, without dot segments and repeated slashes. They match the path however it is
 percent-encoded, and the query as the client sent it. If the path has an escape, they also match the decoded query.
-As in APISIX, a flag such as (?i) outside a group also applies to the later rules (` + level.BlockRuleFlags.String() + `).`,
+As in APISIX, a flag such as (?i) outside a group also applies to the later rules.`,
 		Example: `
 services:
   - name: shop
@@ -53,21 +52,9 @@ services:
 			if c.Message != "" {
 				body = said("error_msg", c.Message)
 			}
-			rules, shared := c.Rules, sharingFlags(c.Rules)
-			if len(shared) < len(rules) {
-				out.record(level.BlockRuleFlags, "block_rules")
-			}
-			if out.set.effects != nil && slices.ContainsFunc(shared, losesBoundary) {
-				out.record(level.BlockRuleBoundaries, "block_rules")
-			}
-			if out.level.Has(level.BlockRuleFlags) {
-				rules = shared
-			} else if len(shared) < len(rules) {
-				out.warn("block_rules", "below "+level.BlockRuleFlags.String()+" a flag such as (?i) applies only to its own rule; in APISIX and from "+level.BlockRuleFlags.String()+" also to the later ones",
-					"limit the flag with (?i:...), or raise the group to "+level.BlockRuleFlags.String())
-			}
+			rules := sharingFlags(c.Rules)
 			var blocked []*rbacconfigv3.Permission
-			escaped := withEscapes(rules, out.level.Has(level.BlockRuleBoundaries))
+			escaped := withEscapes(rules)
 			for _, target := range out.targetHeaders() {
 				blocked = append(blocked, c.matching(target, rules))
 				if escaped != nil { // APISIX decodes the path but not the query, and drops an empty query
@@ -94,7 +81,7 @@ func warnOfBlockRules(config Config) (problems resource.Problems) {
 	for i, rule := range sharingFlags(rules) {
 		if losesBoundary(rule) {
 			problems = append(problems, difference(fmt.Sprintf("block_rules[%d]", i),
-				"on a path with a percent-escape, a word boundary in it blocks more than in APISIX from "+level.BlockRuleBoundaries.String()+", and less below it",
+				"on a path with a percent-escape, a word boundary in it blocks more than in APISIX",
 				`put \b and \B directly after a character: write \b(a|b) for (\ba|\bb)`)...)
 		}
 	}

@@ -16,12 +16,12 @@ const anyEscape = "%[0-9a-f][0-9a-f]"
 
 // withEscapes rewrites regular expressions so that their characters also match their percent-encoding, and
 // their end also matches before an empty query. It leaves out those for which that changes nothing.
-// With failClosed they drop the word boundaries that they cannot keep exactly; without it these can miss.
-func withEscapes(rules []string, failClosed bool) []string {
+// They drop the word boundaries that they cannot keep exactly, and so block more.
+func withEscapes(rules []string) []string {
 	var out []string
 	for _, rule := range rules {
 		if re, err := syntax.Parse(rule, syntax.Perl); err == nil {
-			escaped, _ := (&escaper{failClosed: failClosed}).rewrite(re, false, nil)
+			escaped, _ := (&escaper{}).rewrite(re, false, nil)
 			if after := RegexText(escaped); after != RegexText(re) {
 				out = append(out, after)
 			}
@@ -44,7 +44,7 @@ func losesBoundary(rule string) bool {
 // An escape ends in a word character but never stands for one, so \b and \B change places after it. RE2 cannot
 // look behind, so a boundary is moved into each branch of what precedes it. Where that is not possible and an
 // escape may precede it, the result is inexact.
-type escaper struct{ failClosed, inexact bool }
+type escaper struct{ inexact bool }
 
 // rewrite returns re followed by next, which is a boundary or nil. afterEscape says whether the text
 // matched before re may end in an escape, and the second result says the same of the text after it.
@@ -73,8 +73,8 @@ func (e *escaper) rewrite(re *syntax.Regexp, afterEscape bool, next *syntax.Rege
 	case next != nil:
 		return e.beforeBoundary(re, afterEscape, next)
 	case isBoundary(re):
-		e.inexact = e.inexact || afterEscape
-		if afterEscape && e.failClosed {
+		if afterEscape {
+			e.inexact = true
 			return &syntax.Regexp{Op: syntax.OpEmptyMatch}, true
 		}
 		return alternation(re, concatenation(parsed(anyEscape), opposite(re))), true

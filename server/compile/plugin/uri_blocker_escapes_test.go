@@ -42,7 +42,7 @@ func TestWithEscapes_MatchThePathAsDecoded(t *testing.T) {
 		{`^/api/[^/]+.*\bor\b`, "/api/%20or", "/api/my%20color"},
 		{`;\b`, "/%3Bx", "/x%3B"},
 	} {
-		escaped := withEscapes([]string{c.rule}, true)
+		escaped := withEscapes([]string{c.rule})
 		if len(escaped) != 1 {
 			t.Fatalf("%s becomes %q", c.rule, escaped)
 		}
@@ -50,7 +50,7 @@ func TestWithEscapes_MatchThePathAsDecoded(t *testing.T) {
 			t.Errorf("%s becomes %s, which must match %s and not %s", c.rule, re, c.blocked, c.passed)
 		}
 	}
-	if got := withEscapes([]string{`\.php`, `^/v1/.*/\w+-[0-9]`, `(?i)a-b\b`}, true); got != nil {
+	if got := withEscapes([]string{`\.php`, `^/v1/.*/\w+-[0-9]`, `(?i)a-b\b`}); got != nil {
 		t.Errorf("rules without such characters become %q", got)
 	}
 }
@@ -64,7 +64,7 @@ func TestWithEscapes_MissNothingThatTheDecodedPathMatches(t *testing.T) {
 	}
 	for range 1000 {
 		rule := pick("", "^/") + atom() + atom() + atom() + pick("", "$")
-		decoded, escaped := regexp.MustCompile(rule), regexp.MustCompile(strings.Join(append(withEscapes([]string{rule}, true), rule), "|"))
+		decoded, escaped := regexp.MustCompile(rule), regexp.MustCompile(strings.Join(append(withEscapes([]string{rule}), rule), "|"))
 		for range 50 {
 			path := "/"
 			for range 1 + random.IntN(5) {
@@ -87,7 +87,7 @@ func TestWithEscapes_KeepBoundariesAfterCharacters(t *testing.T) {
 	}
 	for range 1000 {
 		rule := atom() + atom() + pick("", "$")
-		decoded, escaped := regexp.MustCompile(rule), regexp.MustCompile(append(withEscapes([]string{rule}, true), rule)[0])
+		decoded, escaped := regexp.MustCompile(rule), regexp.MustCompile(append(withEscapes([]string{rule}), rule)[0])
 		if losesBoundary(rule) {
 			t.Fatalf("%s loses a boundary", rule)
 		}
@@ -103,12 +103,10 @@ func TestWithEscapes_KeepBoundariesAfterCharacters(t *testing.T) {
 	}
 }
 
-func TestWithEscapes_DropBoundariesOnlyToFailClosed(t *testing.T) {
-	for _, failClosed := range []bool{false, true} {
-		re := regexp.MustCompile(withEscapes([]string{`.+(\bor|\band)`}, failClosed)[0])
-		if !re.MatchString("/my%20or") || re.MatchString("/my%20color") != failClosed {
-			t.Errorf("failClosed %t: %s", failClosed, re)
-		}
+func TestWithEscapes_DropBoundariesThatTheyCannotKeep(t *testing.T) {
+	re := regexp.MustCompile(withEscapes([]string{`.+(\bor|\band)`})[0])
+	if !re.MatchString("/my%20or") || !re.MatchString("/my%20color") {
+		t.Errorf("%s misses a path", re)
 	}
 }
 
@@ -118,7 +116,7 @@ func TestWithEscapes_GrowWithTheRule(t *testing.T) {
 		strings.Repeat("(", 200) + strings.Repeat(`;x|:y|`, 200) + "z" + strings.Repeat(`)\b`, 200),
 		strings.Repeat("(", 200) + " " + strings.Repeat(`)+\b`, 200),
 	} {
-		if got := withEscapes([]string{rule}, true); len(got) != 1 || len(got[0]) > 20*len(rule) {
+		if got := withEscapes([]string{rule}); len(got) != 1 || len(got[0]) > 20*len(rule) {
 			t.Errorf("%.20s, with %d bytes, becomes %d", rule, len(rule), len(strings.Join(got, "")))
 		}
 	}

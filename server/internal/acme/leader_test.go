@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/claim"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testcert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -91,7 +90,7 @@ func TestLeader_NothingShortensTheBackoff(t *testing.T) {
 		if s.now.Minute()%30 == 2 {
 			s.commit("g", "-ssl/s")
 			s.run(time.Second, time.Second)
-			s.state = backup.WithTrustOf(s.State(), nil, level.Newest, s.now)
+			s.state = backup.WithTrustOf(s.State(), nil, state.GroupLevel, s.now)
 			s.restart()
 			s.run(time.Second, time.Second)
 		}
@@ -324,7 +323,7 @@ func TestLeader_AGroupThatLostItsPermissionKeepsItsCertificateOnly(t *testing.T)
 	s.wantStatus("b", "x.test FAILING: the servers have no issuer ca for this group")
 	backup := s.State()
 	s.run(63*day, day)
-	s.state = backup.WithTrustOf(s.State(), nil, level.Newest, s.now)
+	s.state = backup.WithTrustOf(s.State(), nil, state.GroupLevel, s.now)
 	if s.secret("b", "x.test") != held || s.secret("a", "x.test") == held {
 		t.Error("the renewal went to the wrong group, or a restore undid it")
 	}
@@ -479,7 +478,7 @@ func TestReset_TriesFailingNamesAgain(t *testing.T) {
 	s.wantStatus("g", "x.test ISSUED")
 }
 
-func TestForget_LeavesNothingThatNeedsTheLevel(t *testing.T) {
+func TestForget_LeavesNoRecord(t *testing.T) {
 	s := newSimulation(t, "g")
 	s.claim("g", "x.test", "y.test")
 	s.settle()
@@ -512,7 +511,7 @@ func TestRecords_SurviveASnapshot(t *testing.T) {
 	if a.Of(restored) != b.Of(s.State()) {
 		t.Error("the digests differ")
 	}
-	s.state = restored.WithTrustOf(state.New(), nil, level.Newest, s.now) // on new servers
+	s.state = restored.WithTrustOf(state.New(), nil, state.GroupLevel, s.now) // on new servers
 	s.restart()
 	s.settle()
 	s.wantStatus("g", "x.test ISSUED")

@@ -91,9 +91,7 @@ func (tx *transaction) patched(ctx context.Context, fields object, path string, 
 		data, err = applyOperations(data, body)
 		return data, nil, err
 	case object:
-		if err := tx.replaceAliases(ctx, doc, patch); err != nil {
-			return nil, nil, err
-		}
+		tx.replaceAliases(doc, patch)
 		mergeNodes(doc, patch)
 		mergeNodes(descend(doc, []string{"upstream"}), descend(patch, []string{"upstream"}))
 		data, err = json.Marshal(merged(doc, patch))
@@ -148,7 +146,7 @@ func merged(target, patch any) any {
 
 // replaceAliases removes the fields that the patch sets under another name. As in APISIX, null removes only the field that
 // it names, or that was written under its name: a script that clears remote_addr must not open a route with remote_addrs.
-func (tx *transaction) replaceAliases(ctx context.Context, doc, patch object) error {
+func (tx *transaction) replaceAliases(doc, patch object) {
 	for _, names := range [][]string{{"uri", "uris", "paths"}, {"host", "hosts"}, {"remote_addr", "remote_addrs"}, {"sni", "snis"}} {
 		replaced := slices.ContainsFunc(names, func(name string) bool { return patch[name] != nil })
 		named := slices.IndexFunc(names, func(name string) bool { _, has := patch[name]; return has })
@@ -157,16 +155,12 @@ func (tx *transaction) replaceAliases(ctx context.Context, doc, patch object) er
 			if _, removed := patch[name]; replaced || scalar {
 				delete(doc, name)
 			} else if named >= 0 && !removed && doc[name] != nil {
-				if err := tx.checkIgnoredNull(ctx, names[named], name, doc[name]); err != nil {
-					return err
-				}
 				tx.warnings = append(tx.warnings, &musterv1.Warning{
 					Message: fmt.Sprintf("null for %s changes nothing, because the object has %s", names[named], name), Hint: "to remove " + name + ", set it to null",
 				})
 			}
 		}
 	}
-	return nil
 }
 
 // mergeNodes turns a patch of nodes in the form `host:port: weight` into the list that results. Nodes are

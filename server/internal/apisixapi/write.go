@@ -3,7 +3,6 @@ package apisixapi
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"net/http"
 	"strings"
@@ -11,10 +10,8 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
-	"github.com/musterhq/muster/server/internal/httpapi"
 )
 
 // put serves PUT and POST.
@@ -106,28 +103,11 @@ func (c *call) store(ctx context.Context, at address, edit func(tx *transaction,
 	if err != nil {
 		return reply{}, err
 	}
-	if c.exact && form != "" && now.GetResource().GetForm() == "" {
-		c.warnOfLevel(ctx, resp)
-	}
 	c.warn(body, resp)
 	if old == nil {
 		return reply{http.StatusCreated, body}, nil
 	}
 	return ok(body)
-}
-
-// warnOfLevel adds a warning to a commit's response if the group cannot store forms.
-func (c *call) warnOfLevel(ctx context.Context, resp *musterv1.CommitResponse) {
-	group, err := c.admin.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.group})
-	if err != nil || level.OrOldest(group.GetGroup().GetLevel()).Has(level.StoredForms) {
-		return
-	}
-	warning := &musterv1.Warning{
-		Message: fmt.Sprintf("the object will be read back in its long form, such as uris for uri, because the group is below %s", level.StoredForms),
-		Hint:    fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %d`", group.GetGroup().GetId(), level.StoredForms.Level()),
-	}
-	httpapi.Warn(c.w, []*musterv1.Warning{warning})
-	resp.Warnings = append(resp.Warnings, warning)
 }
 
 func (c *call) delete(ctx context.Context, k collection) (reply, error) {

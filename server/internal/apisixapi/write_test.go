@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/dataplane"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/apisixapi"
 )
@@ -110,22 +109,6 @@ func TestWrite_ConcurrentPatchesTakeTurns(t *testing.T) {
 	}
 }
 
-func TestWrite_WarnsIfTheGroupCannotStoreTheForm(t *testing.T) {
-	t.Parallel()
-	s := start(t)
-	_, err := s.admin.CreateGroup(s.asAdmin(), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "old", Level: 4}})
-	must(t, err)
-	const upstream = "/groups/old/apisix/admin/upstreams/u"
-	got := s.want(201, "PUT", upstream, `{"nodes": {"10.0.0.1:80": 1}}`)
-	if !match(map[string]any{"10.0.0.1:80": 1.0}, got.at("/value/nodes")) || !match("...`muster group update old --level 5`...", got.at("/warnings/0")) {
-		t.Errorf("got %s", got.body)
-	}
-	got = s.want(200, "PUT", upstream, `{"nodes": [{"host": "10.0.0.1", "port": 80, "weight": 1}]}`)
-	if got.at("/warnings") != nil || got.header.Get("Muster-Revision") != "1" {
-		t.Errorf("the long form got %s %v", got.body, got.header)
-	}
-}
-
 func TestWrite_OneRollbackUndoesASyncThatOverflowsTheHistory(t *testing.T) {
 	t.Parallel()
 	s := start(t)
@@ -209,39 +192,5 @@ func TestWrite_WaitsForTheDataPlanes(t *testing.T) {
 	rejects.Store(true)
 	if got := s.want(424, "PUT", "/apisix/admin/services/third?wait=acked&wait_timeout=120", service); !match("...revision 4, but 1 of 1 data planes rejected it; gw: ...no room...", got.at("/error_msg")) {
 		t.Errorf("got %s", got.body)
-	}
-}
-
-func TestPatch_NullThatLeavesOneEntryFailsInOlderGroups(t *testing.T) {
-	t.Parallel()
-	s := start(t)
-	_, err := s.admin.CreateGroup(s.asAdmin(), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "old", Level: uint32(level.IgnoredNulls.Level() - 1)}})
-	must(t, err)
-	cert, key := certificate(t)
-	const route = `"uri": "/a", "upstream": {"nodes": []}`
-	for _, c := range []struct{ kind, rest, short, one, two string }{
-		{"routes", route, "remote_addr", `"192.0.2.1"`, `"192.0.2.2"`},
-		{"routes", route, "host", `"a.example"`, `"b.example"`},
-		{"ssls", fmt.Sprintf(`"cert": %q, "key": %q`, cert, key), "sni", `"a.example"`, `"b.example"`},
-	} {
-		for _, url := range []string{"/apisix/admin/" + c.kind + "/a?gateway_group_id=old", "/groups/old/apisix/admin/" + c.kind + "/a"} {
-			list, null := c.short+"s", fmt.Sprintf(`{%q: null}`, c.short)
-			s.want(201, "PUT", url, fmt.Sprintf(`{%s, %q: %s}`, c.rest, c.short, c.one))
-			if got := s.want(400, "PATCH", url, null); !match(fmt.Sprintf(`...the list %s; to remove it, send {%[1]q: null}`, list), got.at("/error_msg")) {
-				t.Errorf("%s at %s: %s", null, url, got.body)
-			}
-			s.want(400, "PATCH", "/groups/old/apisix/admin/"+c.kind+"/a/"+c.short, "null")
-			s.want(200, "PATCH", url, fmt.Sprintf(`{%q: null, %q: [%s, %s]}`, c.short, list, c.one, c.two))
-			if got := s.want(200, "PATCH", url, null); got.at("/value/"+list+"/1") == nil {
-				t.Errorf("%s at %s removed a longer list: %s", null, url, got.body)
-			}
-			if c.kind == "routes" { // an ssl needs a name
-				s.want(200, "PATCH", url, fmt.Sprintf(`{%q: %s, "uri": null}`, c.short, c.one))
-				if got := s.want(200, "PATCH", url, fmt.Sprintf(`{%q: null, %q: null}`, c.short, list)); got.at("/value/"+list) != nil {
-					t.Errorf("null for %s at %s: %s", list, url, got.body)
-				}
-			}
-			s.want(200, "DELETE", url, "")
-		}
 	}
 }

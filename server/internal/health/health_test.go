@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -58,7 +57,7 @@ func sideOf(t *testing.T, text string) health.Side {
 	}
 	st := state.New()
 	for _, cmd := range []*musterv1.Command{
-		{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: uint32(level.Newest)}}},
+		{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: state.GroupLevel}}},
 		{Command: &musterv1.Command_Commit{Commit: commit}},
 	} {
 		var result state.Result

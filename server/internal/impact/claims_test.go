@@ -47,7 +47,7 @@ func TestEvidence_Claims(t *testing.T) {
 		{own(`"*"`, "b.test"), wildcard, "ssl/s UNMEASURED: nothing shows whether *.test" + waits},
 		{own("b.test", "b.test"), `{id: own, snis: ["*.test"], acme: le}`, "ssl/own UNMEASURED: nothing shows whether *.test" + waits},
 	} {
-		st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g"}}})
+		st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: state.GroupLevel}}})
 		g, _ := st.Group("g")
 		var d impact.Difference
 		for _, text := range []string{c.before, c.after} {

@@ -3,8 +3,6 @@ package impact_test
 import (
 	"fmt"
 	"testing"
-
-	"github.com/musterhq/muster/internal/level"
 )
 
 func TestEvidence_ADenyListThatOnlyGrowsIsMeasured(t *testing.T) {
@@ -38,15 +36,13 @@ func TestEvidence_ADenyListThatOnlyGrowsIsMeasured(t *testing.T) {
 			`routes: [{id: r, uri: /, plugins: {%s: {%s}}}]`, `global_rules: [{id: g, plugins: {%s: {%s}}}]`,
 			`services: [{id: s, plugins: {%s: {%s}}}], routes: [{id: r, uri: /, service_id: s}]`,
 		} {
-			for _, l := range []level.Level{level.MeasuredDenyLists.Level() - 1, level.MeasuredDenyLists.Level()} {
-				after := fmt.Sprintf(form, c.plugin, c.after)
-				traffic, e := changeAt(t, l, fmt.Sprintf(form, c.plugin, c.before), after).Evidence(nil)
-				if want := c.measured && l.Has(level.MeasuredDenyLists); (len(e.Unmeasured()) == 0) != want {
-					t.Errorf("level %d, %s -> %s: got %s", l, c.before, after, classes(e))
-				}
-				if !traffic.AllGuarded && len(traffic.Guarded) == 0 {
-					t.Errorf("level %d, %s: the gates would not treat it as a change of guards", l, after)
-				}
+			after := fmt.Sprintf(form, c.plugin, c.after)
+			traffic, e := change(t, fmt.Sprintf(form, c.plugin, c.before), after).Evidence(nil)
+			if (len(e.Unmeasured()) == 0) != c.measured {
+				t.Errorf("%s -> %s: got %s", c.before, after, classes(e))
+			}
+			if !traffic.AllGuarded && len(traffic.Guarded) == 0 {
+				t.Errorf("%s: the gates would not treat it as a change of guards", after)
 			}
 		}
 	}
@@ -54,7 +50,7 @@ func TestEvidence_ADenyListThatOnlyGrowsIsMeasured(t *testing.T) {
 
 func TestEvidence_NothingMeasuresALongerDenyListOfAStreamRoute(t *testing.T) {
 	const form = `stream_routes: [{id: db, server_port: 5432, upstream: {` + nodes + `}, plugins: {ip-restriction: {blacklist: [%s]}}}]`
-	if _, e := changeAt(t, level.Newest, fmt.Sprintf(form, "10.0.0.1"), fmt.Sprintf(form, "10.0.0.1, 10.0.0.2")).Evidence(nil); len(e.Unmeasured()) != 1 {
+	if _, e := change(t, fmt.Sprintf(form, "10.0.0.1"), fmt.Sprintf(form, "10.0.0.1, 10.0.0.2")).Evidence(nil); len(e.Unmeasured()) != 1 {
 		t.Error(classes(e))
 	}
 }

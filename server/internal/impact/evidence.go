@@ -112,7 +112,7 @@ func (k *classifier) classify(c state.Change) (musterv1.ChangeEvidence, string) 
 	}
 	a.gap = cmp.Or(k.streamsOf(c), a.gap, untriedBackup(c))
 	for _, p := range a.plugins {
-		a.gap = cmp.Or(a.gap, p.unmeasured(k.After.Level()))
+		a.gap = cmp.Or(a.gap, p.unmeasured())
 		if p.calls() && !slices.Contains(a.signals, "the status of "+p.name) {
 			a.signals, k.evidence.Callers = append(a.signals, "the status of "+p.name), append(k.evidence.Callers, p.name)
 		}

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -22,13 +21,7 @@ ssls: [{id: tls, snis: [a.test], client: {ca: ca}}], global_rules: {ua-restricti
 // change returns the difference that some puts make, after deletions that are written before them, such as -route/a.
 func change(t *testing.T, objects, text string) impact.Difference {
 	t.Helper()
-	return changeAt(t, 0, objects, text)
-}
-
-// changeAt is change in a group of a level.
-func changeAt(t *testing.T, l level.Level, objects, text string) impact.Difference {
-	t.Helper()
-	st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: uint32(l)}}})
+	st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: state.GroupLevel}}})
 	g, _ := st.Group("g")
 	var d impact.Difference
 	for _, text := range []string{objects, text} {

@@ -53,7 +53,7 @@ func randomChanges(random *rand.Rand, view state.View) (changes []*musterv1.Chan
 }
 
 func TestLostGuards_AreTheSameWithALookup(t *testing.T) {
-	st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", HistoryLimit: 6}}})
+	st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", HistoryLimit: 6, Level: state.GroupLevel}}})
 	g, _ := st.Group("g")
 	random, lookup := rand.New(rand.NewPCG(1, 2)), &listing.Lookup{Terms: impact.Places}
 	line, narrowed := []*state.Group{g}, 0

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -137,8 +136,8 @@ func (p pluginChange) row() catalog.Plugin {
 	return catalog.PluginNamed(p.name)
 }
 
-// unmeasured says why nothing would show that the change fails in a group of level l, or returns "".
-func (p pluginChange) unmeasured(l level.Level) string {
+// unmeasured says why nothing would show that the change fails, or returns "".
+func (p pluginChange) unmeasured() string {
 	row := p.row()
 	switch {
 	case !row.Is(catalog.Measured|catalog.Reported|catalog.Unnoticed) || p.after.GetFields()["sock_type"].GetStringValue() == "udp":
@@ -147,9 +146,7 @@ func (p pluginChange) unmeasured(l level.Level) string {
 		return ""
 	case p.after == nil:
 		return "no request shows whether " + p.name + " is missed"
-	case p.calls() && p.keepsItsJob(), !row.Is(catalog.Guard) && onlyGrows(p.before, p.after):
-		return ""
-	case l.Has(level.MeasuredDenyLists) && p.onlyDeniesMore():
+	case p.calls() && p.keepsItsJob(), !row.Is(catalog.Guard) && onlyGrows(p.before, p.after), p.onlyDeniesMore():
 		return ""
 	}
 	return "no request shows whether " + p.name + " still does its job"

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/server/compile"
 )
 
@@ -40,7 +39,7 @@ routes: [{id: a, uri: /a, service_id: shop}, {id: b, uri: /b, upstream_id: liste
 		`routes: [{id: new, uri: /new, service_id: shop, plugins: {redirect: {uri: /}}}]`: "",
 		`-route/a `: "",
 	} {
-		d := changeAt(t, level.Newest, objects, text)
+		d := change(t, objects, text)
 		before, _, _ := compile.Full(d.Before)
 		_, e := d.Evidence(before)
 		addresses := slices.DeleteFunc(slices.Sorted(maps.Keys(e.Queries)), func(name string) bool { return !strings.HasPrefix(name, "consul:") })

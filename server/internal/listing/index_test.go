@@ -42,7 +42,7 @@ func (x *indexed) apply(cmd *musterv1.Command) {
 }
 
 func (x *indexed) create() {
-	x.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", HistoryLimit: 5}}})
+	x.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", HistoryLimit: 5, Level: state.GroupLevel}}})
 }
 
 func (x *indexed) commit(changes ...*musterv1.Change) {

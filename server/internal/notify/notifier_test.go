@@ -146,7 +146,7 @@ func hookAt(path string) *musterv1.Notifications {
 }
 
 func (w *world) group(id string) {
-	w.do(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Level: 4, Notifications: hookAt(id)}}})
+	w.do(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Level: state.GroupLevel, Notifications: hookAt(id)}}})
 }
 
 func (w *world) setHook(n *musterv1.Notifications) {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -71,7 +70,7 @@ func changedBy(held []heldHeader, w plugin.HeaderWrite) *heldHeader {
 // checkHeaders refuses a new write of a header that a protected global rule holds. A plugin that has such a write can change in every
 // other respect.
 func (c *checker) checkHeaders(change state.Change) {
-	if !c.After.Level().Has(level.OwnedHeaders) || len(c.headers()) == 0 {
+	if len(c.headers()) == 0 {
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(pluginsOf(change.After))) {
@@ -143,11 +142,8 @@ func (g *gapFinder) headerGaps() {
 			g.warn(h.rule.Key, fmt.Sprintf("these objects also change %s: %s", h, strings.Join(names, ", ")), "have their editors remove that change")
 		}
 	}
-	rule, at := held[0].rule.Key, g.After.Level()
-	if !at.Has(level.OwnedHeaders) {
-		g.warn(rule, "the plugins of others can change its headers below "+level.OwnedHeaders.String(), "raise the group's level")
-	}
-	if g.AllowsCode && at.Has(level.LuaCode) {
+	rule := held[0].rule.Key
+	if g.AllowsCode {
 		g.warn(rule, "the Lua code of others can still change the headers of this owner's global rules",
 			"`muster group quota "+g.Group+" --deny-code` refuses new and changed code, also the owner's")
 	}

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/server/internal/ownership"
 )
 
@@ -70,7 +69,7 @@ func TestCheck_OwnedHeaders(t *testing.T) {
 		{`cors: {}`, `gzip: {}, response-rewrite: {headers: {set: {Vary: Cookie}}}`, ""},
 		{`limit-count: {count: 1, time_window: 1}, gzip: {}, redirect: {http_to_https: true}`, `limit-count: {count: 2, time_window: 1}, brotli: {}, redirect: {uri: /a}`, ""},
 	} {
-		d := changeAt(t, level.Newest, ownedRule(c.owned), routeWith(c.others))
+		d := change(t, ownedRule(c.owned), routeWith(c.others))
 		problems := ownership.Check(ownership.Request{}, d)
 		if got := summary(problems); len(problems) != min(len(c.want), 1) || !strings.Contains(got, c.want) {
 			t.Errorf("%s beside %s:\ngot  %s\nwant %s", c.others, c.owned, got, c.want)
@@ -89,23 +88,21 @@ func TestCheck_OwnedHeadersInEveryPlace(t *testing.T) {
 		object, policy := fmt.Sprintf(place, otherTenant), ownedRule(setTenant)
 		for _, c := range []struct {
 			name    string
-			level   level.Level
 			history []string
 			refused bool
 		}{
-			{"a new write", level.Newest, []string{policy, object}, true},
-			{"below the level", level.OwnedHeaders.Level() - 1, []string{policy, object}, false},
-			{"another value", level.Newest, []string{object, policy, strings.Replace(object, "other", "third", 1)}, true},
-			{"another header beside it", level.Newest, []string{object, policy, strings.Replace(object, "other", "other, X-Own: a", 1)}, false},
-			{"another plugin beside it", level.Newest, []string{object, policy, fmt.Sprintf(place, otherTenant+", key-auth: {key: new}")}, false},
-			{"its removal", level.Newest, []string{object, policy, fmt.Sprintf(place, "")}, false},
+			{"a new write", []string{policy, object}, true},
+			{"another value", []string{object, policy, strings.Replace(object, "other", "third", 1)}, true},
+			{"another header beside it", []string{object, policy, strings.Replace(object, "other", "other, X-Own: a", 1)}, false},
+			{"another plugin beside it", []string{object, policy, fmt.Sprintf(place, otherTenant+", key-auth: {key: new}")}, false},
+			{"its removal", []string{object, policy, fmt.Sprintf(place, "")}, false},
 		} {
-			if problems := ownership.Check(ownership.Request{}, changeAt(t, c.level, c.history...)); (len(problems) > 0) != c.refused {
+			if problems := ownership.Check(ownership.Request{}, change(t, c.history...)); (len(problems) > 0) != c.refused {
 				t.Errorf("%s in %s: got %q", c.name, place, summary(problems))
 			}
 		}
 		const listed = "global_rule/policy : these objects also change the request header X-Tenant: "
-		d := changeAt(t, level.Newest, object, policy)
+		d := change(t, object, policy)
 		if got := summary(ownership.Gaps(ownership.Policy{Owner: "platform"}, d)); !strings.HasPrefix(got, listed) || !strings.HasSuffix(got, "/a") {
 			t.Errorf("%s: the owner is told %q", place, got)
 		}
@@ -129,7 +126,7 @@ func TestCheck_AnEarlierOwnerCannotDisplaceAHeader(t *testing.T) {
 		{"", `request-id: {}, proxy-rewrite: {headers: {set_if_absent: {X-Tenant: a}}}`, otherTenant, ""},
 		{"", `response-rewrite: {headers: {remove: [X-A]}}`, `response-rewrite: {vars: [[status, ==, 418]], headers: {remove: [X-A]}}`, ""},
 	} {
-		d := changeAt(t, level.Newest, ofAcme(c.stored), ownedRule(c.owned), ofAcme(c.others))
+		d := change(t, ofAcme(c.stored), ownedRule(c.owned), ofAcme(c.others))
 		problems := ownership.Check(ownership.Request{Owner: "acme"}, d)
 		if got := summary(problems); len(problems) != min(len(c.want), 1) || !strings.Contains(got, c.want) {
 			t.Errorf("%s beside %s:\ngot  %s\nwant %s", c.others, c.owned, got, c.want)
@@ -147,20 +144,18 @@ func TestGaps_OwnedHeaders(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name         string
-		level        level.Level
 		allowsCode   bool
 		before, rule string
 		want         string
 	}{
-		{"no gap", level.Newest, false, routeWith(setFrames), setTenant, ""},
-		{"many writers", level.Newest, false, "routes: [" + strings.Join(routes, ", ") + "]", setTenant, "route/r019, and 980 more"},
-		{"the owner's route", level.Newest, false, `routes: [{id: r, OWNED, uri: /, plugins: {` + otherTenant + `}}]`, setTenant, ""},
-		{"new code", level.Newest, true, "", setFrames, "the Lua code of others can still change the headers of this owner"},
-		{"stored code", level.Newest, false, `routes: [{id: r, uri: /, ` + late + `}]`, setTenant, "--deny-code does not stop the stored Lua code of these objects, which can change its headers: route/r"},
-		{"code beside a rule without headers", level.Newest, true, `routes: [{id: r, uri: /, ` + late + `}]`, "prometheus: {}", ""},
-		{"below the level", level.OwnedHeaders.Level() - 1, false, "", setTenant, "the plugins of others can change its headers below"},
+		{"no gap", false, routeWith(setFrames), setTenant, ""},
+		{"many writers", false, "routes: [" + strings.Join(routes, ", ") + "]", setTenant, "route/r019, and 980 more"},
+		{"the owner's route", false, `routes: [{id: r, OWNED, uri: /, plugins: {` + otherTenant + `}}]`, setTenant, ""},
+		{"new code", true, "", setFrames, "the Lua code of others can still change the headers of this owner"},
+		{"stored code", false, `routes: [{id: r, uri: /, ` + late + `}]`, setTenant, "--deny-code does not stop the stored Lua code of these objects, which can change its headers: route/r"},
+		{"code beside a rule without headers", true, `routes: [{id: r, uri: /, ` + late + `}]`, "prometheus: {}", ""},
 	} {
-		warnings := ownership.Gaps(ownership.Policy{Owner: "platform", AllowsCode: c.allowsCode}, changeAt(t, c.level, c.before, ownedRule(c.rule)))
+		warnings := ownership.Gaps(ownership.Policy{Owner: "platform", AllowsCode: c.allowsCode}, change(t, c.before, ownedRule(c.rule)))
 		if got := summary(warnings); len(warnings) != min(len(c.want), 1) || !strings.Contains(got, c.want) {
 			t.Errorf("%s:\ngot  %s\nwant %s", c.name, got, c.want)
 		}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -43,15 +42,9 @@ const (
 )
 
 // change returns the difference that the last of some transactions makes. Each has puts, after deletions such as -route/a.
-func change(t *testing.T, transactions ...string) impact.Difference {
+func change(t *testing.T, transactions ...string) (d impact.Difference) {
 	t.Helper()
-	return changeAt(t, 0, transactions...)
-}
-
-// changeAt is change in a group of a level.
-func changeAt(t *testing.T, l level.Level, transactions ...string) (d impact.Difference) {
-	t.Helper()
-	st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: uint32(l)}}})
+	st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: state.GroupLevel}}})
 	g, _ := st.Group("g")
 	for _, text := range transactions {
 		cmd := &musterv1.CommitCommand{Secrets: map[string]string{}}
@@ -401,7 +394,7 @@ func TestGaps(t *testing.T) {
 		{"a change without the owner's objects", ban + ", " + stream, `routes: [{id: r, uri: /}]`, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			warnings := ownership.Gaps(ownership.Policy{Owner: "platform"}, changeAt(t, level.Newest, c.before, c.change))
+			warnings := ownership.Gaps(ownership.Policy{Owner: "platform"}, change(t, c.before, c.change))
 			if got := summary(warnings); len(warnings) != min(len(c.want), 1) || !strings.Contains(got, c.want) || (got != "" && !warnings[0].Warning) {
 				t.Errorf("got  %s\nwant %s", got, c.want)
 			}

@@ -140,7 +140,7 @@ func (r *reverter) readHistory(starts []uint64) error {
 	case len(r.made) > 0:
 		return nil
 	case info.GetLevel() != 0:
-		return r.refuse("it changed only the level; set the earlier one with `muster group update %s --level`", r.group.ID())
+		return r.refuse("it only upgraded the group, and edited no object")
 	case rollout != nil:
 		return r.refuse("it is only a step or the end of rollout %d, whose changes are those of revision %[1]d", rollout.GetId())
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/discovery"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -30,17 +29,9 @@ const (
 // JudgeOf returns the Judge of a group's running rollout. stable is the compilation of the stable side, or nil if
 // the candidate must not be compiled.
 func JudgeOf(g *state.Group, stable *compile.Compiled) *Judge {
-	d, l := impact.Difference{Before: g.Stable().View(), After: g.View(), Changes: g.Staged()}, g.View().Level()
-	if !l.Has(level.EvidenceGates) {
-		j := NewJudge(g.Rollout(), legacyTraffic(d, l), l)
-		if g.Rollout().GetPlan().GetPassIdle() {
-			_, evidence := d.Evidence(stable)
-			j.scope.legacyUnmeasured = len(evidence.Unmeasured()) > 0
-		}
-		return j
-	}
+	d := impact.Difference{Before: g.Stable().View(), After: g.View(), Changes: g.Staged()}
 	traffic, evidence := d.Evidence(stable)
-	j := NewJudge(g.Rollout(), traffic, l)
+	j := NewJudge(g.Rollout(), traffic)
 	j.scope.evidence = evidence
 	return j
 }
@@ -109,7 +100,7 @@ func (j *Judge) awaitedQueries(s *situation) string {
 // untried describes a part of the change that has had too few requests, or returns "". Busy routes would otherwise let
 // the last step pass without it.
 func (t *tally) untried(r *musterv1.Rollout) string {
-	if !t.scope.level.Has(level.EvidenceGates) || int(r.GetStep()) != len(r.GetPlan().GetSteps())-1 {
+	if int(r.GetStep()) != len(r.GetPlan().GetSteps())-1 {
 		return ""
 	}
 	tried := func(routes []string) (s share) {

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -37,24 +36,22 @@ func TestEvidence_AWebhookDoesNotStandInForRequestsThatCanBeCounted(t *testing.T
 	expect(t, "without requests", gateways(t, c, 4).run(time.Minute), "waits: too little traffic")
 }
 
-func TestEvidence_LowerLevelsKeepTheirGates(t *testing.T) {
+func TestEvidence_DecidesAndListsTheChanges(t *testing.T) {
 	for name, c := range map[string]struct {
 		scenario
-		older, newer string
+		want string
 	}{
-		"labels":     {scenario{put: `routes: [{id: pay, uri: /pay, upstream_id: backend, labels: {team: b}}]`, stable: idle}, "waits: too little traffic", "finished"},
-		"a method":   {scenario{put: shopForGET, stable: withOrders, candidate: on(unrouted, "cart")}, "finished", "waits: waiting for approval: route shop may have lost requests"},
-		"TCP":        {scenario{given: database, put: newDatabase + "\n" + newBackend}, "finished", "waits: waiting for approval: stream_route/db"},
-		"a logger":   {scenario{given: logger, put: newLogger, platform: reporting("http-logger", time.Second)}, "finished", "waits: waiting for approval: http-logger fails for 1 of 1 data planes in the cohort, and for 0 of 3"},
-		"other site": {scenario{put: newBackend, site: func(all flows) { delete(all, "pay") }}, "finished", "waits: too little traffic: route pay had 0 requests in the cohort"},
+		"labels":     {scenario{put: `routes: [{id: pay, uri: /pay, upstream_id: backend, labels: {team: b}}]`, stable: idle}, "finished"},
+		"a method":   {scenario{put: shopForGET, stable: withOrders, candidate: on(unrouted, "cart")}, "waits: waiting for approval: route shop may have lost requests"},
+		"TCP":        {scenario{given: database, put: newDatabase + "\n" + newBackend}, "waits: waiting for approval: stream_route/db"},
+		"a logger":   {scenario{given: logger, put: newLogger, platform: reporting("http-logger", time.Second)}, "waits: waiting for approval: http-logger fails for 1 of 1 data planes in the cohort, and for 0 of 3"},
+		"other site": {scenario{put: newBackend, site: func(all flows) { delete(all, "pay") }}, "waits: too little traffic: route pay had 0 requests in the cohort"},
 	} {
 		c.plan = "site=0:1m"
-		for l, want := range map[level.Level]string{level.EvidenceGates.Level() - 1: c.older, level.EvidenceGates.Level(): c.newer} {
-			s := simulate(t, stableStateAt(t, l), c.scenario, 4, 1)
-			expect(t, fmt.Sprintf("%s at level %d", name, l), s.run(3*time.Minute), want)
-			if has := len(s.progress.GetChanges()) > 0; has != l.Has(level.EvidenceGates) {
-				t.Errorf("%s at level %d: the progress has %v", name, l, s.progress.GetChanges())
-			}
+		s := simulate(t, stableState(t), c.scenario, 4, 1)
+		expect(t, name, s.run(3*time.Minute), c.want)
+		if len(s.progress.GetChanges()) == 0 {
+			t.Errorf("%s: the progress has no changes", name)
 		}
 	}
 }

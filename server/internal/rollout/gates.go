@@ -234,7 +234,7 @@ func (c comparison) evaluate() []finding {
 		}
 		if gate := &gates[len(gates)-1]; gate.result != off {
 			for _, route := range routes {
-				f, _ := c.judge(c.scope.measureAt(m, route), route)
+				f, _ := c.judge(m, route)
 				*gate = gate.worse(f)
 			}
 		}

@@ -2,12 +2,10 @@ package rollout_test
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/steering"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -118,12 +116,10 @@ func TestPassIdle_NeverPassesACohortWhoseRequestsAllFail(t *testing.T) {
 	}
 }
 
-func TestPassIdle_PassesNoUnmeasuredChangeInOlderGroups(t *testing.T) {
-	for _, l := range []level.Level{level.Rollouts.Level(), level.EvidenceGates.Level() - 1} {
-		for put, want := range map[string]string{newDatabase: "waits: too little traffic", newBackend: "finished"} {
-			s := simulate(t, stableStateAt(t, l), scenario{given: database, put: put, plan: "25%:3s", stable: idle, passIdle: true}, 4, 1)
-			expect(t, fmt.Sprintf("%s at level %d", put, l), s.run(2*time.Minute), want)
-		}
+func TestPassIdle_PassesNoUnmeasuredChange(t *testing.T) {
+	for put, want := range map[string]string{newDatabase: "waits: waiting for approval: stream_route/db", newBackend: "finished"} {
+		s := simulate(t, stableState(t), scenario{given: database, put: put, plan: "25%:3s", stable: idle, passIdle: true}, 4, 1)
+		expect(t, put, s.run(2*time.Minute), want)
 	}
 }
 

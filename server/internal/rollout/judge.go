@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/steering"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/impact"
@@ -43,10 +42,10 @@ type Judge struct {
 	counting   time.Time // since when the whole cohort's counts have been on their way
 }
 
-// NewJudge returns the Judge of a rollout, given what its change may do to requests, and the level of its group.
-func NewJudge(r *musterv1.Rollout, change impact.Traffic, l level.Level) *Judge {
+// NewJudge returns the Judge of a rollout, given what its change may do to requests.
+func NewJudge(r *musterv1.Rollout, change impact.Traffic) *Judge {
 	j := &Judge{id: r.GetId(), started: !countsBaseline(r), canaries: newCanaries(), dropped: map[string]bool{}}
-	j.scope, j.open = newScope(change, l), newPoint()
+	j.scope, j.open = newScope(change), newPoint()
 	j.begin(r, restored(r.GetBaseline()))
 	return j
 }
@@ -197,7 +196,7 @@ func (j *Judge) observe(r *musterv1.Rollout, planes []*musterv1.DataPlane, now t
 	var gates []finding
 	gates, s.traffic = j.findings(s, !j.acked.IsZero() && j.holdLeft(s) <= 0)
 	s.silent = j.silent(s.traffic, now, fewRequests)
-	if j.scope.level.Has(level.EvidenceGates) && j.scope.hasEffect() {
+	if j.scope.hasEffect() {
 		gates = append(gates, j.dependencies.evaluate(r, planes, j.scope.evidence.Queries))
 	}
 	j.scope.showChanges(p)
@@ -430,7 +429,7 @@ func (j *Judge) awaitedEvidence(s *situation) waitReason {
 	needsTraffic := !plan.GetProceedWhenQuiet() && !webhookDecides
 	lacksTraffic := s.silent || (needsTraffic && s.worst.result == undecided)
 	// Unlike quiet=proceed, pass_idle waits for the first counts: only they show that the group is idle.
-	waived := plan.GetPassIdle() && s.worse == "" && !j.scope.legacyUnmeasured
+	waived := plan.GetPassIdle() && s.worse == ""
 	switch {
 	case !j.mixedUntil.IsZero():
 		return waitReason{status: "waiting for request counts that cannot be from an earlier rollout with this number"}

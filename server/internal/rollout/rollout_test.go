@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testmode"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/impact"
@@ -93,7 +92,7 @@ func start(t *testing.T, id uint64, text string) *world {
 		Id: id, Epoch: 1, State: musterv1.RolloutState_ROLLOUT_STATE_RUNNING, Plan: plan, Cohort: cohort, StepRevision: id, StepStartedAt: timestamppb.New(w.now),
 		Staged: []*musterv1.ResourceKey{{Kind: musterv1.Kind_KIND_ROUTE, Id: "route-0"}},
 	}
-	w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Changed: []string{"route-0"}, Added: []string{"new"}}, level.Newest)
+	w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Changed: []string{"route-0"}, Added: []string{"new"}})
 	return w
 }
 
@@ -131,7 +130,7 @@ func (w *world) run(d time.Duration, traffic func(cohort bool, planes int) []*mu
 func steady(change func(*musterv1.RouteTraffic)) func(bool, int) []*musterv1.RouteTraffic {
 	return func(cohort bool, planes int) (routes []*musterv1.RouteTraffic) {
 		for i, n := 0, uint64(10*planes); i < 2 && n > 0; i++ {
-			routes = append(routes, &musterv1.RouteTraffic{Route: fmt.Sprint("route-", i), Requests: n, Latency: []uint64{n}})
+			routes = append(routes, &musterv1.RouteTraffic{Route: fmt.Sprint("route-", i), Requests: n, SuccessLatency: []uint64{n}})
 		}
 		if cohort && change != nil {
 			change(routes[0])
@@ -169,8 +168,8 @@ func TestJudge(t *testing.T) {
 		{"500 on a new route", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.Route, r.Errors = "new", r.GetRequests() }), revert, "on route new"},
 		{"401", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.Denied = r.GetRequests() / 2 }), revert, "gate denied failed on route route-0"},
 		{"a route that matches no more", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.Route, r.Denied = "", r.GetRequests() }), revert, "gate denied failed on all routes"},
-		{"slow", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.Latency = []uint64{5: r.GetRequests()} }), revert, "gate latency failed"},
-		{"slower, but fast", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.Latency = []uint64{2: r.GetRequests()} }), finish, "passed"},
+		{"slow", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.SuccessLatency = []uint64{5: r.GetRequests()} }), revert, "gate latency failed"},
+		{"slower, but fast", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.SuccessLatency = []uint64{2: r.GetRequests()} }), finish, "passed"},
 		{"no traffic", plan, nil, nil, 0, "too little traffic"},
 		{"traffic only on other routes", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.Route = "route-1" }), 0, "route route-0 had 0 requests in the cohort instead of"},
 		{"the changed route has no traffic", plan, nil, func(cohort bool, n int) []*musterv1.RouteTraffic { return steady(nil)(cohort, n)[1:] }, 0, "the changed routes had 0 requests"},
@@ -228,7 +227,7 @@ func TestJudge_PassesOnlyWhatTheTrafficShows(t *testing.T) {
 		{routes{of("a", 500, 0)}, routes{of("a", 9500, 0), of("b", 20, 0)}, finish, "passed, but 1 of the 2 changed routes had no requests in the cohort: b"},
 	} {
 		w := start(t, 7, "5%:10s")
-		w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Changed: []string{"a", "b"}}, level.Newest)
+		w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Changed: []string{"a", "b"}})
 		w.judge.Add(&musterv1.RolloutTraffic{Id: 7, Cohort: c.cohort, Rest: c.rest})
 		if got := w.run(time.Minute, nil); got != c.want || !strings.Contains(w.last.Progress.GetStatus(), c.status) {
 			t.Errorf("got %v (%s), want %v (%s)", got, w.last.Progress.GetStatus(), c.want, c.status)
@@ -255,7 +254,7 @@ func TestJudge_AnApprovedStepStillAsksTheWebhook(t *testing.T) {
 func TestJudge_ANewLeaderHoldsAgain(t *testing.T) {
 	w := start(t, 7, "5%:1m")
 	w.run(59*time.Second, steady(nil))
-	w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Wide: true}, level.Newest)
+	w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Wide: true})
 	if got := w.run(59*time.Second, steady(nil)); got != 0 || w.run(5*time.Second, steady(nil)) != finish {
 		t.Errorf("got %v: %s", got, w.last.Progress.GetStatus())
 	}
@@ -390,7 +389,7 @@ func noisy(random *rand.Rand) func(bool, int) []*musterv1.RouteTraffic {
 			}
 		}
 		for i, p := range profiles {
-			t := &musterv1.RouteTraffic{Route: fmt.Sprint("route-", i), Latency: make([]uint64, 12)}
+			t := &musterv1.RouteTraffic{Route: fmt.Sprint("route-", i), SuccessLatency: make([]uint64, 12)}
 			for range int(random.ExpFloat64() * float64(2*planes) / float64(1+i)) {
 				t.Requests++
 				if chance := random.Float64(); chance < p.errors*factor+incident {
@@ -398,7 +397,7 @@ func noisy(random *rand.Rand) func(bool, int) []*musterv1.RouteTraffic {
 				} else if chance > 1-p.denied {
 					t.Denied++
 				}
-				t.Latency[min(11, p.bucket+int(random.ExpFloat64()*factor+5*incident))]++
+				t.SuccessLatency[min(11, p.bucket+int(random.ExpFloat64()*factor+5*incident))]++
 			}
 			routes = append(routes, t)
 		}

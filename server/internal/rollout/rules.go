@@ -1,10 +1,6 @@
 package rollout
 
-import (
-	"slices"
-
-	"github.com/musterhq/muster/internal/level"
-)
+import "slices"
 
 // trial is one measure of one route, which the rules judge.
 type trial struct {
@@ -50,7 +46,7 @@ var rules = []rule{
 	// A few requests make no rise clear, so a changed route that seems to fail must get more of them.
 	{"errors among few requests", func(t *trial) bool {
 		f := t.shown
-		return t.scope.level.Has(level.EvidenceGates) && f.gate == gateErrors && t.scope.reached[f.route] &&
+		return f.gate == gateErrors && t.scope.reached[f.route] &&
 			f.own.all < uint64(t.plan.GetRequests()) && float64(f.own.all) >= notableShare*float64(t.own.requests()) &&
 			f.rise() > suspectRise*t.limit && t.byMargin().result == passed
 	}, (*trial).wait},

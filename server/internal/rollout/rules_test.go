@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/impact"
 )
@@ -72,7 +71,7 @@ func TestRules(t *testing.T) {
 		if isSum(route) {
 			route = "shop"
 		}
-		traffic := comparison{own: sideOf(route, c.own), rest: sideOf(route, c.rest), plan: plan, scope: newScope(change, level.Newest)}
+		traffic := comparison{own: sideOf(route, c.own), rest: sideOf(route, c.rest), plan: plan, scope: newScope(change)}
 		if c.adjust != nil {
 			c.adjust(&traffic)
 		}

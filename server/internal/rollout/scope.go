@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/server/internal/impact"
 )
 
@@ -13,18 +12,13 @@ type scope struct {
 	impact.Traffic
 	// reached has the changed and the deleted routes, and those that may lose requests. takers has the routes
 	// that may get the requests of each.
-	reached map[string]bool
-	takers  map[string][]string
-	level   level.Level // of the group
-	// evidence is empty below level.EvidenceGates.
+	reached  map[string]bool
+	takers   map[string][]string
 	evidence impact.Evidence
-	// legacyUnmeasured is set below level.EvidenceGates if the plan has pass_idle, and nothing measures some change.
-	// Only the wait for traffic holds such a change back, so pass_idle must not end that wait.
-	legacyUnmeasured bool
 }
 
-func newScope(t impact.Traffic, l level.Level) *scope {
-	s := &scope{Traffic: t, reached: map[string]bool{}, takers: map[string][]string{}, level: l}
+func newScope(t impact.Traffic) *scope {
+	s := &scope{Traffic: t, reached: map[string]bool{}, takers: map[string][]string{}}
 	for _, route := range slices.Concat(t.Changed, t.Deleted) {
 		s.reached[route] = true
 	}

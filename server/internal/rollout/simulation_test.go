@@ -13,7 +13,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -169,17 +168,12 @@ func putsOf(t *testing.T, text string) (changes []*musterv1.Change) {
 
 func stableState(t *testing.T) *state.State {
 	t.Helper()
-	return stableStateAt(t, level.Newest)
-}
-
-func stableStateAt(t *testing.T, l level.Level) *state.State {
-	t.Helper()
 	changes := putsOf(t, simulatedObjects)
 	for i := range archives {
 		changes = append(changes, putsOf(t, fmt.Sprintf("routes: [{id: archive-%d, uri: /archive/%[1]d, upstream_id: archive}]", i))...)
 	}
 	s := &simulation{t: t, now: time.Unix(1e9, 0)}
-	s.state, _ = state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: uint32(l)}}})
+	s.state, _ = state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: state.GroupLevel}}})
 	s.commit(&musterv1.CommitCommand{Changes: changes})
 	return s.state
 }
@@ -220,17 +214,12 @@ func simulate(t *testing.T, stable *state.State, c scenario, planes int, seed ui
 		t.Fatal(err)
 	}
 	plan.PassIdle = c.passIdle
-	l := s.group().View().Level()
-	if l.Has(level.RolloutDeadlines) {
-		rollout.SetDeadline(plan)
-	}
+	rollout.SetDeadline(plan)
 	start := &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: plan}
 	if start.Cohort, err = rollout.Start(s.group().NextRevision(), plan, s.fleet()); err != nil {
 		t.Fatal(err)
 	}
-	if l.Has(level.RolloutBaselines) {
-		rollout.CountApart(s.group().NextRevision(), start, s.fleet())
-	}
+	rollout.CountApart(s.group().NextRevision(), start, s.fleet())
 	cmd := &musterv1.CommitCommand{Rollout: start}
 	if c.put != "" {
 		cmd.Changes = putsOf(t, c.put)

@@ -2,12 +2,10 @@ package rollout_test
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -120,7 +118,7 @@ func TestSteps_ABrokenRouteMayRedirectOrGo(t *testing.T) {
 	}
 }
 
-func TestSteps_RedirectsAloneHoldNothingInOlderGroups(t *testing.T) {
+func TestSteps_RedirectsHoldAndHideNothing(t *testing.T) {
 	const holds = "waits: waiting for approval: gate refused"
 	search, login := edited("search", "/search"), `routes: [{id: pay, uri: /pay, upstream_id: backend, plugins: {key-auth: {}}}]`
 	redirecting := func(route string, errors, denied, refused float64) func(flows) {
@@ -130,21 +128,19 @@ func TestSteps_RedirectsAloneHoldNothingInOlderGroups(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		scenario
-		older, newer string
+		want string
 	}{
-		"alone":                          {scenario{put: search, candidate: redirecting("search", 0, 0, 0)}, "finished", holds},
-		"with errors":                    {scenario{put: search, candidate: redirecting("search", 0.25, 0, 0)}, "reverted: gate errors", "reverted: gate errors"},
-		"with denials":                   {scenario{put: search, candidate: redirecting("search", 0, 0.25, 0)}, "reverted: gate denied", "reverted: gate denied"},
-		"with refusals":                  {scenario{put: search, candidate: redirecting("search", 0, 0, 0.25)}, "reverted: gate refused", "reverted: gate refused"},
-		"with some of both":              {scenario{put: search, plan: "25%:5m;denied=20%", candidate: redirecting("search", 0, 0.15, 0.15)}, holds, holds},
-		"to a new guard's login":         {scenario{put: login, candidate: redirecting("pay", 0, 0, 0)}, holds, holds},
-		"that end with a guard's change": {scenario{put: login, stable: redirecting("pay", 0, 0, 0), candidate: on(func(f *flow) { f.redirected = 0 }, "pay")}, holds, holds},
+		"alone":                          {scenario{put: search, candidate: redirecting("search", 0, 0, 0)}, holds},
+		"with errors":                    {scenario{put: search, candidate: redirecting("search", 0.25, 0, 0)}, "reverted: gate errors"},
+		"with denials":                   {scenario{put: search, candidate: redirecting("search", 0, 0.25, 0)}, "reverted: gate denied"},
+		"with refusals":                  {scenario{put: search, candidate: redirecting("search", 0, 0, 0.25)}, "reverted: gate refused"},
+		"with some of both":              {scenario{put: search, plan: "25%:5m;denied=20%", candidate: redirecting("search", 0, 0.15, 0.15)}, holds},
+		"to a new guard's login":         {scenario{put: login, candidate: redirecting("pay", 0, 0, 0)}, holds},
+		"that end with a guard's change": {scenario{put: login, stable: redirecting("pay", 0, 0, 0), candidate: on(func(f *flow) { f.redirected = 0 }, "pay")}, holds},
 	} {
 		c.plan = cmp.Or(c.plan, "25%:2m")
-		for l, want := range map[level.Level]string{level.GatedRedirects.Level() - 1: c.older, level.GatedRedirects.Level(): c.newer} {
-			s := simulate(t, stableStateAt(t, l), c.scenario, 4, 1)
-			expect(t, fmt.Sprintf("redirects %s at level %d", name, l), s.run(7*time.Minute), want)
-		}
+		s := simulate(t, stableState(t), c.scenario, 4, 1)
+		expect(t, "redirects "+name, s.run(7*time.Minute), c.want)
 	}
 }
 

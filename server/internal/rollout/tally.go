@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/traffic/counts"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -100,9 +99,7 @@ func (t *tally) add(report *musterv1.RolloutTraffic) {
 	}
 	for _, traffic := range report.GetCohort() {
 		counts.Add(t.open.GetCohort(), traffic)
-		// A relay below level 5 passes on neither steps nor classes.
-		unknown := traffic.GetStep() == 0 && traffic.GetClassified() == 0 && traffic.GetRequests() > 0
-		if t.apart && (traffic.GetStep() == t.step || unknown) {
+		if t.apart && traffic.GetStep() == t.step {
 			count(traffic, traffic.GetRoute(), t.whole.joining, t.recent.joining)
 		} else if traffic.GetStep() <= t.step {
 			count(traffic, traffic.GetRoute(), t.whole.earlier, t.recent.earlier)
@@ -178,7 +175,7 @@ func (t *tally) findings(s *situation, due bool) ([]finding, comparison) {
 	if s.now.Sub(t.opened) >= window {
 		if !t.opened.IsZero() {
 			// A window that lacks requests does not become the standard for the next, or the hold would end by itself.
-			if t.closed = ofWindow(); t.closed[len(t.closed)-1].result < held || !t.scope.level.Has(level.EvidenceGates) {
+			if t.closed = ofWindow(); t.closed[len(t.closed)-1].result < held {
 				t.last = t.recent
 			}
 			t.recent = newPeriod()

@@ -35,7 +35,7 @@ func (c comparison) suspicion() string {
 			continue
 		}
 		for _, m := range measures() {
-			f, margin := c.shown(c.scope.measureAt(m, route), route), c.margin(m.gate)
+			f, margin := c.shown(m, route), c.margin(m.gate)
 			if f.reference.all == 0 && m.gate != gateErrors { // a route may be slow, guarded or a redirect by design
 				if m.gate == gateLatency || m.intended {
 					continue

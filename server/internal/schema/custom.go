@@ -30,14 +30,14 @@ const inlineCode = "serverless-pre-function"
 // Version returns a value that changes with the result of [WithCustom], as long as the server's version is the same.
 func Version(g *state.Group) string {
 	h := sha256.New()
-	fmt.Fprintln(h, g.Epoch(), g.View().Level(), g.Meta().GetCreatedAt().AsTime().UnixNano())
+	fmt.Fprintln(h, g.Epoch(), g.Meta().GetCreatedAt().AsTime().UnixNano())
 	for e := range g.View().All(musterv1.Kind_KIND_CUSTOM_PLUGIN) {
 		fmt.Fprintln(h, e.Key.ID, e.Revision)
 	}
 	return hex.EncodeToString(h.Sum(nil)[:12])
 }
 
-// WithCustom returns a level's schema with the custom plugins of a view, except its libraries. The result shares most
+// WithCustom returns a schema with the custom plugins of a view, except its libraries. The result shares most
 // of base, so only its own fields may be changed. It has nothing of a plugin's source or env.
 func WithCustom(base *musterv1.GetSchemaResponse, v state.View) *musterv1.GetSchemaResponse {
 	out := &musterv1.GetSchemaResponse{Objects: slices.Clone(base.GetObjects()), Plugins: slices.Clone(base.GetPlugins())}

@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -17,10 +16,10 @@ func custom(id, schema string) *musterv1.CustomPlugin {
 	return &musterv1.CustomPlugin{Id: id, Source: "return {}", Module: &musterv1.LuaModule{Phases: []string{"access"}, Schema: schema}}
 }
 
-// withPlugins returns the schema of a group with some custom plugins, and checks that the level's stays as it is.
+// withPlugins returns the schema of a group with some custom plugins, and checks that the server's stays as it is.
 func withPlugins(t *testing.T, plugins ...*musterv1.CustomPlugin) *musterv1.GetSchemaResponse {
 	t.Helper()
-	g, err := state.New().PreviewGroup(&musterv1.Group{Id: "g", Level: uint32(level.Newest)})
+	g, err := state.New().PreviewGroup(&musterv1.Group{Id: "g", Level: state.GroupLevel})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,11 +31,11 @@ func withPlugins(t *testing.T, plugins ...*musterv1.CustomPlugin) *musterv1.GetS
 	if err != nil {
 		t.Fatal(err)
 	}
-	base := describe(plugin.Set(), level.Newest)
+	base := describe(plugin.Set())
 	before := proto.CloneOf(base)
 	s := WithCustom(base, after.Group.View())
 	if !proto.Equal(base, before) {
-		t.Error("the level's schema has changed")
+		t.Error("the server's schema has changed")
 	}
 	return s
 }

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/reference"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -17,7 +16,6 @@ import (
 // builder collects the objects of a response.
 type builder struct {
 	*musterv1.GetSchemaResponse
-	level     level.Level
 	explained *reference.Objects
 	set       pluginSet
 	plugins   []described
@@ -26,18 +24,16 @@ type builder struct {
 }
 
 // describe returns the schema of a group's files. plugins may be nil.
-func describe(plugins pluginSet, l level.Level) *musterv1.GetSchemaResponse {
+func describe(plugins pluginSet) *musterv1.GetSchemaResponse {
 	file := &musterv1.SchemaObject{}
 	b := &builder{
 		GetSchemaResponse: &musterv1.GetSchemaResponse{Objects: []*musterv1.SchemaObject{file}},
-		level:             l, explained: reference.Read(), set: plugins, byContent: map[string]uint32{}, byName: map[string]uint32{},
+		explained:         reference.Read(), set: plugins, byContent: map[string]uint32{}, byName: map[string]uint32{},
 	}
 	b.readPlugins()
 	kinds := (&musterv1.Resource{}).ProtoReflect().Descriptor().Fields()
 	for i := range kinds.Len() {
-		if fd := kinds.Get(i); l.HasField(fd) {
-			file.Fields = append(file.Fields, b.section(string(fd.Name())))
-		}
+		file.Fields = append(file.Fields, b.section(string(kinds.Get(i).Name())))
 	}
 	b.listPlugins()
 	return b.GetSchemaResponse
@@ -88,10 +84,7 @@ func (b *builder) object(name string) uint32 {
 		for _, e := range b.explained.FieldsOf(&reference.Entry{Object: name}) {
 			written := !strings.HasPrefix(e.Text, "Refused") && !strings.HasPrefix(e.Text, "Set by the server") &&
 				e.Path != "custom_plugin.file" // an editor has no other files
-			if slices.Contains([]string{"upstream.service_name", "upstream.discovery_type", "upstream.discovery_args"}, e.Path) {
-				written = b.level.Has(level.ServiceDiscovery) // every level lists these fields
-			}
-			if written && (e.Field == nil || b.level.HasField(e.Field)) {
+			if written {
 				o.Fields = append(o.Fields, b.field(name, e))
 			}
 		}
@@ -126,12 +119,11 @@ func (b *builder) field(object string, e *reference.Entry) *musterv1.SchemaField
 		f.Choices = []string{"true", "false"}
 	case strings.HasPrefix(e.Values, "`"):
 		for _, m := range choice.FindAllStringSubmatch(e.Values, -1) {
-			if value := m[1]; b.level.HasField(e.Field, value) {
-				if strings.HasSuffix(e.Type, "string") {
-					value = strconv.Quote(value)
-				}
-				f.Choices = append(f.Choices, value)
+			value := m[1]
+			if strings.HasSuffix(e.Type, "string") {
+				value = strconv.Quote(value)
 			}
+			f.Choices = append(f.Choices, value)
 		}
 	case strings.HasPrefix(e.Type, "list of "):
 		f.Items = b.object(e.Object)

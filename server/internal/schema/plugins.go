@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
@@ -25,7 +24,7 @@ type pluginSet interface {
 type described struct {
 	plugin.Plugin
 	examples []*musterv1.Resource
-	// usable is set once a kind has the plugin at the level.
+	// usable is set once a kind has the plugin.
 	usable bool
 }
 
@@ -69,7 +68,7 @@ func (b *builder) pluginsOf(kind string) uint32 {
 		o := &musterv1.SchemaObject{PluginsOf: kind}
 		for i := range b.plugins {
 			u := use{builder: b, plugin: &b.plugins[i], kind: kind, where: whereOf(kind)}
-			if s := u.plugin.Schemas[u.where]; s != nil && s.Unsupported == "" && u.lacks(nil) == "" {
+			if s := u.plugin.Schemas[u.where]; s != nil && s.Unsupported == "" {
 				u.plugin.usable = true
 				o.Fields = append(o.Fields, u.describe(s))
 			}
@@ -115,8 +114,7 @@ func (u use) properties(s *plugin.Schema, path string) *musterv1.SchemaObject {
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
 		ref, p := u.reference[path+name], s.Properties[name]
-		// An empty list passes any restriction of values, so only the field itself counts.
-		if ref.Type == "" || u.lacks(with(nil, ref.Name, []any{})) != "" {
+		if ref.Type == "" {
 			continue
 		}
 		f := fieldOf(name, ref)
@@ -126,7 +124,7 @@ func (u use) properties(s *plugin.Schema, path string) *musterv1.SchemaObject {
 		}
 		choices := choicesOf(p)
 		for _, value := range choices {
-			if u.lacks(with(nil, ref.Name, value)) == "" && !u.unsupported(ref, value) {
+			if !u.unsupported(ref, value) {
 				f.Choices = append(f.Choices, asJSON(value))
 			}
 		}
@@ -196,7 +194,7 @@ func with(c config, path string, value any) config {
 	}
 	out := config{}
 	maps.Copy(out, c)
-	out[strings.TrimSuffix(name, "[]")] = value // to levels, lists are transparent
+	out[strings.TrimSuffix(name, "[]")] = value
 	return out
 }
 
@@ -253,7 +251,7 @@ func (d *described) selfContained(s *structpb.Struct) config {
 	return c
 }
 
-// fault returns the top field of a configuration that is invalid, ineffective or beyond the level: "." for the whole,
+// fault returns the top field of a configuration that is invalid or ineffective: "." for the whole,
 // and "" if there is none.
 func (u use) fault(c config) string {
 	top := func(path string) string {
@@ -267,25 +265,7 @@ func (u use) fault(c config) string {
 			return top(p.Path)
 		}
 	}
-	if path := u.lacks(c); path != "" {
-		_, rest, _ := strings.Cut(strings.Replace(path, ".metadata.", "."+u.plugin.Name+".", 1), "."+u.plugin.Name+".")
-		return top(rest)
-	}
 	return ""
-}
-
-// lacks returns the path of what the level lacks of an object with the configuration, or "".
-func (u use) lacks(c config) string {
-	r := &musterv1.Resource{}
-	if u.where == resource.WhereMetadata {
-		r.Kind = &musterv1.Resource_PluginMetadata{PluginMetadata: &musterv1.PluginMetadata{Id: u.plugin.Name, Metadata: structOf(c)}}
-	} else {
-		m := r.ProtoReflect()
-		m = m.Mutable(m.Descriptor().Fields().ByTextName(u.kind)).Message()
-		plugins := m.Mutable(m.Descriptor().Fields().ByName("plugins")).Map()
-		plugins.Set(protoreflect.ValueOfString(u.plugin.Name).MapKey(), protoreflect.ValueOfMessage(structOf(c).ProtoReflect()))
-	}
-	return u.level.GroupLacks(r)
 }
 
 func structOf(c config) *structpb.Struct {

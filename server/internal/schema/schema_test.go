@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -32,65 +31,62 @@ func offers(s *musterv1.GetSchemaResponse, path string) bool {
 	return !chosen || slices.Contains(found.GetChoices(), choice)
 }
 
-func TestDescribe_OffersWhatTheLevelAccepts(t *testing.T) {
-	const never = level.Newest + 1
-	since := map[string]level.Level{
-		`services.routes.methods="PURGE"`:               level.Oldest,
-		`routes.status=0`:                               level.Oldest,
-		`services.upstream.checks.active.type="tcp"`:    level.Oldest,
-		`services.upstream.checks.active.type="scheme"`: never,
-		`services.id="-"`:                               never,
-		`services.create_time`:                          never,
-		`upstreams.discovery_type="consul"`:             6,
-		`upstreams.discovery_type="kubernetes"`:         never,
-		`services.upstream.service_name`:                6,
-		`stream_routes.upstream.discovery_args`:         6,
-		`routes.plugins.traffic-split.rules.weighted_upstreams.upstream.discovery_type`: 6,
-		`routes.wide_priority`:                                                 never,
-		`settings.charset`:                                                     level.Oldest, // an opt-out
-		`ssls.certificates.certificate`:                                        level.Oldest,
-		`consumers.credentials.type="key-auth"`:                                level.Oldest,
-		`consumers.credentials.type="cors"`:                                    never,
-		`consumers.credentials.config.key-auth.key`:                            level.Oldest,
-		`routes.plugins.key-auth.key`:                                          never,
-		`routes.plugins.key-auth.hide_credentials=true`:                        level.Oldest,
-		`routes.plugins.limit-count.policy="local"`:                            level.Oldest,
-		`routes.plugins.traffic-split.rules.match.vars`:                        level.Oldest,
-		`routes.plugins.affinity-cookie`:                                       4,
-		`routes.plugins.fault-injection.abort.headers`:                         5,
-		`routes.plugins.real-ip.recursive=true`:                                5,
-		`plugin_metadata.prometheus`:                                           5,
-		`routes.plugins.opa.with_route`:                                        level.Oldest,
-		`routes.plugins.limit-count.window_type="sliding"`:                     level.Oldest,
-		`global_rules.opa.with_route`:                                          never,
-		`routes.plugins.traffic-split.rules.weighted_upstreams.upstream.nodes`: level.Oldest,
-		`routes.plugins.acl`:                                                   never,
-		`routes.plugins.cors._meta.disable=true`:                               level.Oldest,
-		`routes.plugins.cors._meta.filter`:                                     level.Oldest,
-		`routes.plugins.cors._meta.priority`:                                   never,
-		`routes.plugins.cors._meta.error_response`:                             never,
-		`global_rules.cors._meta.filter`:                                       never,
-		`global_rules.redirect.http_to_https`:                                  6,
-		`global_rules.redirect.uri`:                                            never,
-		`global_rules.mocking`:                                                 never,
-		`stream_routes.plugins.ip-restriction.whitelist`:                       level.Oldest,
-		`stream_routes.plugins.cors`:                                           never,
-		`plugin_metadata.file-logger.log_format`:                               level.Oldest,
-		`consumer_groups.plugins.limit-count.rejected_msg`:                     4,
-		`routes.plugins.ip-restriction.response_code`:                          level.Oldest,
-		`routes.plugins.hmac-auth.allowed_algorithms="sha512"`:                 never,
+func TestDescribe_OffersWhatIsAccepted(t *testing.T) {
+	offered := map[string]bool{
+		`services.routes.methods="PURGE"`:               true,
+		`routes.status=0`:                               true,
+		`services.upstream.checks.active.type="tcp"`:    true,
+		`services.upstream.checks.active.type="scheme"`: false,
+		`services.id="-"`:                               false,
+		`services.create_time`:                          false,
+		`upstreams.discovery_type="consul"`:             true,
+		`upstreams.discovery_type="kubernetes"`:         false,
+		`services.upstream.service_name`:                true,
+		`stream_routes.upstream.discovery_args`:         true,
+		`routes.plugins.traffic-split.rules.weighted_upstreams.upstream.discovery_type`: true,
+		`routes.wide_priority`:                                                 false,
+		`settings.charset`:                                                     true,
+		`ssls.certificates.certificate`:                                        true,
+		`consumers.credentials.type="key-auth"`:                                true,
+		`consumers.credentials.type="cors"`:                                    false,
+		`consumers.credentials.config.key-auth.key`:                            true,
+		`routes.plugins.key-auth.key`:                                          false,
+		`routes.plugins.key-auth.hide_credentials=true`:                        true,
+		`routes.plugins.limit-count.policy="local"`:                            true,
+		`routes.plugins.traffic-split.rules.match.vars`:                        true,
+		`routes.plugins.affinity-cookie`:                                       true,
+		`routes.plugins.fault-injection.abort.headers`:                         true,
+		`routes.plugins.real-ip.recursive=true`:                                true,
+		`plugin_metadata.prometheus`:                                           true,
+		`routes.plugins.opa.with_route`:                                        true,
+		`routes.plugins.limit-count.window_type="sliding"`:                     true,
+		`global_rules.opa.with_route`:                                          false,
+		`routes.plugins.traffic-split.rules.weighted_upstreams.upstream.nodes`: true,
+		`routes.plugins.acl`:                                                   false,
+		`routes.plugins.cors._meta.disable=true`:                               true,
+		`routes.plugins.cors._meta.filter`:                                     true,
+		`routes.plugins.cors._meta.priority`:                                   false,
+		`routes.plugins.cors._meta.error_response`:                             false,
+		`global_rules.cors._meta.filter`:                                       false,
+		`global_rules.redirect.http_to_https`:                                  true,
+		`global_rules.redirect.uri`:                                            false,
+		`global_rules.mocking`:                                                 false,
+		`stream_routes.plugins.ip-restriction.whitelist`:                       true,
+		`stream_routes.plugins.cors`:                                           false,
+		`plugin_metadata.file-logger.log_format`:                               true,
+		`consumer_groups.plugins.limit-count.rejected_msg`:                     true,
+		`routes.plugins.ip-restriction.response_code`:                          true,
+		`routes.plugins.hmac-auth.allowed_algorithms="sha512"`:                 false,
 	}
-	for l := level.Oldest; l <= level.Newest; l++ {
-		s := describe(plugin.Set(), l)
-		for path, first := range since {
-			if got := offers(s, path); got != (l >= first) {
-				t.Errorf("level %d offers %s: %t", l, path, got)
-			}
+	s := describe(plugin.Set())
+	for path, want := range offered {
+		if got := offers(s, path); got != want {
+			t.Errorf("offers %s: %t", path, got)
 		}
 	}
 }
 
-func TestDescribe_EveryExampleIsValidAtItsPlaceAndLevel(t *testing.T) {
+func TestDescribe_EveryExampleIsValidAtItsPlace(t *testing.T) {
 	const upstream = `upstream: {nodes: [{host: 10.0.0.1, port: 80}]}`
 	files := map[string]string{
 		"service":         `services: [{id: a, ` + upstream + `, plugins: %s}]`,
@@ -103,29 +99,27 @@ func TestDescribe_EveryExampleIsValidAtItsPlaceAndLevel(t *testing.T) {
 		"global_rule":     `global_rules: %s`,
 		"plugin_metadata": `plugin_metadata: %s`,
 	}
-	for l := level.Oldest; l <= level.Newest; l++ {
-		s, places := describe(plugin.Set(), l), 0
-		for _, o := range s.GetObjects() {
-			if o.GetPluginsOf() == "" {
+	s, places := describe(plugin.Set()), 0
+	for _, o := range s.GetObjects() {
+		if o.GetPluginsOf() == "" {
+			continue
+		}
+		places++
+		for _, f := range o.GetFields() {
+			text := fmt.Sprintf(files[o.GetPluginsOf()], `{`+f.GetName()+`: `+f.GetExample()+`}`)
+			file, problems := resource.DecodeFile("example", []byte(text))
+			if len(problems) > 0 || !json.Valid([]byte(f.GetExample())) {
+				t.Errorf("%s: %v", text, problems)
 				continue
 			}
-			places++
-			for _, f := range o.GetFields() {
-				text := fmt.Sprintf(files[o.GetPluginsOf()], `{`+f.GetName()+`: `+f.GetExample()+`}`)
-				file, problems := resource.DecodeFile("example", []byte(text))
-				if len(problems) > 0 || !json.Valid([]byte(f.GetExample())) {
-					t.Errorf("level %d: %s: %v", l, text, problems)
-					continue
-				}
-				refused, _ := resource.Validator{Plugins: plugin.Set()}.File(file).Warnings()
-				if lacked := l.GroupLacks(file.Resources[0]); len(refused) > 0 || lacked != "" {
-					t.Errorf("level %d: %s: %v %s", l, text, refused, lacked)
-				}
+			refused, _ := resource.Validator{Plugins: plugin.Set()}.File(file).Warnings()
+			if len(refused) > 0 {
+				t.Errorf("%s: %v", text, refused)
 			}
 		}
-		if places != len(files) || (l == level.Newest && len(s.GetPlugins()) != len(plugin.All())) {
-			t.Errorf("level %d has %d plugins at %d places", l, len(s.GetPlugins()), places)
-		}
+	}
+	if places != len(files) || len(s.GetPlugins()) != len(plugin.All()) {
+		t.Errorf("%d plugins at %d places", len(s.GetPlugins()), places)
 	}
 }
 
@@ -139,10 +133,10 @@ func (f further) All() []plugin.Plugin {
 }
 
 func TestDescribe_HasThePluginsOfTheServer(t *testing.T) {
-	if s := describe(further{plugin.Set()}, level.Newest); !offers(s, `routes.plugins.paint.colour="red"`) || offers(s, "services.plugins.paint") {
+	if s := describe(further{plugin.Set()}); !offers(s, `routes.plugins.paint.colour="red"`) || offers(s, "services.plugins.paint") {
 		t.Error("the further plugin is missing on routes, or offered on services")
 	}
-	if s := describe(nil, level.Newest); !offers(s, "credentials.type") || len(s.GetPlugins()) > 0 {
+	if s := describe(nil); !offers(s, "credentials.type") || len(s.GetPlugins()) > 0 {
 		t.Errorf("without plugins: %v", s)
 	}
 }

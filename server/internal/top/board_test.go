@@ -28,7 +28,7 @@ type world struct {
 func newWorld(t *testing.T, objects string) *world {
 	t.Helper()
 	w := &world{t: t, now: time.Unix(1e9, 0), connected: 1, counting: []uint32{1}}
-	st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g"}}})
+	st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: state.GroupLevel}}})
 	w.g, _ = st.Group("g")
 	w.put(objects)
 	w.Board = New(Config{

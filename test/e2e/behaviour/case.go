@@ -89,10 +89,6 @@ type Step struct {
 	Eventually time.Duration `yaml:"eventually"`
 
 	Expect Expect `yaml:"expect"`
-	// BelowLevel5, BelowLevel6 and BelowLevel7, if set, are what groups of a lower feature level give instead.
-	BelowLevel5 *Expect `yaml:"below_level_5"`
-	BelowLevel6 *Expect `yaml:"below_level_6"`
-	BelowLevel7 *Expect `yaml:"below_level_7"`
 	// OnEnvoy, if set, is what Envoy gives instead. The manual's comparison of data planes must have the difference.
 	OnEnvoy *Expect `yaml:"on_envoy"`
 }

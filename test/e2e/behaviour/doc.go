@@ -21,7 +21,7 @@
 // convert` writes it. Kubernetes Services become 127.0.0.1.
 //
 // A global rule with the label muster/owner stands on one line of a list, and is written in a request of its owner. Cases whose
-// owners have the same plugins, which needs level 7, are named owners_* or agent_owners_*.
+// owners have the same plugins are named owners_* or agent_owners_*.
 //
 // In configurations a dollar sign marks a value that the test supplies:
 //

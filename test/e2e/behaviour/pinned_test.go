@@ -136,7 +136,7 @@ func (d digests) add(t *testing.T, config string, steps []Step) {
 	}
 	var lines []string
 	for _, p := range slices.Concat(problems, refused, compiled.Warnings()) {
-		lines = append(lines, withPagePaths(fmt.Sprintln(p.Object, p.Path, p.Code, p.Warning, p.Message, p.Hint)))
+		lines = append(lines, withPagePaths(fmt.Sprintln(p.Object, p.Path, p.Code, p.Warning, formerWording.Replace(p.Message), p.Hint)))
 	}
 	slices.Sort(lines)
 	fmt.Fprintln(d.problems, lines)
@@ -163,6 +163,9 @@ func traceLine(compiled *compile.Compiled, view state.View, send string) string 
 	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(withoutNames(trace))
 	return fmt.Sprintln(encoded, err)
 }
+
+// formerWording restores the two warnings in which 0.7 named a feature level.
+var formerWording = strings.NewReplacer("also denies Mozilla", "from level 4 also denies Mozilla", "matches no browser,", "matches no browser from feature level 4,")
 
 // withPagePaths replaces the manual's URLs with the pages' paths. The digests pin the page that a message names,
 // wherever the manual is published.

@@ -7,16 +7,14 @@ import (
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 
-	"github.com/musterhq/muster/internal/level"
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/wire"
 )
 
-func TestProxyless_FollowsTheLevelAndSplitUpstreams(t *testing.T) {
+func TestProxyless_FollowsSplitUpstreams(t *testing.T) {
 	upstream := func(node string) string { return `upstreams: [{id: new, scheme: grpc, nodes: {"` + node + `:1": 1}}]` }
-	st := storeOfLevel(t, uint32(level.ProxylessRouting.Level()-1))
+	st := newStore(t)
 	g := &grpcWorld{compile.EmptyProxyless(), map[compile.Key]compile.Resource{}}
 	view, changes := st.commitYAML(upstream("10.0.0.2") + `
 plugin_configs: [{id: canary, plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream_id: new}]}]}}}]
@@ -31,9 +29,6 @@ services: [{id: s, upstream: {scheme: grpc, nodes: {"10.0.0.1:1": 1}}, routes: [
 			}
 		}
 	}
-	expect("10.0.0.1")
-	st.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: uint32(level.ProxylessRouting.Level())}}})
-	g.step(t, st.group().View(), nil)
 	expect("10.0.0.2")
 	view, changes = st.commitYAML(upstream("10.0.0.3"))
 	g.step(t, view, changes)
@@ -54,7 +49,7 @@ func TestProxylessWarnings_OnlyWhereClientsAreLikely(t *testing.T) {
 		{"an upstream without clients", "grpc", "[]", "upstream/u", false, nil},
 		{"an upstream with clients", "grpc", "[a.test]", "upstream/u", true, []string{retries}},
 	} {
-		view, _ := storeOfLevel(t, uint32(level.Newest)).commitYAML(`
+		view, _ := newStore(t).commitYAML(`
 upstreams: [{id: u, scheme: ` + c.scheme + `, retries: 9, nodes: {"10.0.0.1:1": 1}}]
 services: [{id: s, hosts: ` + c.hosts + `, upstream_id: u, plugins: {key-auth: {}}, routes: [
   {id: all, uris: ["/*"]}, {id: r, uris: ["/*"], vars: [[cookie_x, "==", "1"]]}]}]`)
@@ -78,7 +73,7 @@ func TestProxyless_RollbackRestoresNoClusterAsItWas(t *testing.T) {
 		`plugins: {traffic-split: {rules: [{weighted_upstreams: [{` + up + `}, {weight: 0}]}]}}`,
 		`plugins: {limit-conn: {conn: 1, burst: 0, default_conn_delay: 1, key: remote_addr}}`,
 	} {
-		st, p, last := storeOfLevel(t, uint32(level.Newest)), compile.EmptyProxyless(), map[compile.Key]string{}
+		st, p, last := newStore(t), compile.EmptyProxyless(), map[compile.Key]string{}
 		for _, now := range []string{"priority: 0", fields, "priority: 0", fields} {
 			var delta compile.Delta
 			p, delta = p.Next(st.commitYAML(`services: [{id: s, upstream: {scheme: grpc, nodes: {"10.0.0.1:1": 1}}, routes: [{id: r, uris: ["/*"], ` + now + `}]}]`))
@@ -93,7 +88,7 @@ func TestProxyless_RollbackRestoresNoClusterAsItWas(t *testing.T) {
 }
 
 func TestProxylessWarnings_NameOmittedRoutesWithoutClients(t *testing.T) {
-	view, _ := storeOfLevel(t, uint32(level.Newest)).commitYAML(`
+	view, _ := newStore(t).commitYAML(`
 listeners: [{id: http, port: 9080}]
 upstreams: [{id: u, scheme: grpc, nodes: {"10.0.0.1:1": 1}}]
 services: [{id: s, upstream_id: u, routes: [

@@ -5,13 +5,13 @@ import (
 	"testing"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/wire"
 )
 
-// A publisher may skip revisions, so a change of level can come together with changes of objects.
-func TestNext_ChangeOfLevelEqualsAFullCompilation(t *testing.T) {
+// The type of a group decides its default charset.
+func TestNext_ChangeOfTypeEqualsAFullCompilation(t *testing.T) {
 	route := func(id string) *musterv1.Resource {
 		upstream := &musterv1.Upstream{Nodes: []*musterv1.Node{{Host: "10.0.0.1", Port: 80}}}
 		return &musterv1.Resource{Kind: &musterv1.Resource_Route{Route: &musterv1.Route{Id: id, Uris: []string{"/" + id}, Upstream: upstream}}}
@@ -29,16 +29,16 @@ func TestNext_ChangeOfLevelEqualsAFullCompilation(t *testing.T) {
 		return has
 	}
 	s := newStore(t)
-	s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 3}}})
 	view, _ := s.commit([]*musterv1.Resource{route("kept"), route("gone")})
 	compiled, delta, _ := compile.Full(view)
 	has := apply(map[compile.Key]string{}, delta)
 
-	s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 4}}})
-	view, changes := s.commit([]*musterv1.Resource{route("new")}, resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "gone"})
+	s = &store{t: t, state: state.New()}
+	s.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Type: state.TypeIngressController, Level: state.GroupLevel}}})
+	view, changes := s.commit([]*musterv1.Resource{route("kept"), route("new")})
 	_, delta, _ = compiled.Next(view, changes)
-	if !slices.ContainsFunc(delta.Upsert, func(r compile.Resource) bool { return r.TypeURL == wire.ListenerType }) {
-		t.Error("no listener has changed, so the test does not show that the level is compiled again")
+	if !slices.ContainsFunc(delta.Upsert, func(r compile.Resource) bool { return r.TypeURL == wire.RouteConfigurationType }) {
+		t.Error("the route configuration is the same, so the test does not show that the group is compiled again")
 	}
 	apply(has, delta)
 

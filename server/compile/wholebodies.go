@@ -3,34 +3,14 @@ package compile
 import (
 	"slices"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/luaapi"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-// This file finds the code that works differently after a raise. It includes code that is disabled or that nothing uses, because
-// a write that puts such code to use does not check it again.
-
-// recordCode adds the effects of features on the sources of a view.
-func recordCode(v state.View, effects level.Effects) {
-	for _, p := range PartRewrites(v) {
-		effects.Add(level.BodyFilterParts, p.Object, p.Path)
-	}
-	for _, f := range bodyFilters(v) {
-		effects.Add(level.FilteredEmptyBodies, f.object, f.path)
-	}
-	for e := range v.Entries() {
-		for _, s := range resource.Sources(e.Resource) {
-			if luaapi.UsesCache(s.Text) {
-				effects.Add(level.LuaCaches, e.Key, s.Path)
-			}
-		}
-	}
-}
-
 // PartRewrites returns a problem for each source with a body_filter that needs the whole body, and does not collect it.
+// It includes code that is disabled or that nothing uses, because a write that puts such code to use does not check it again.
 func PartRewrites(v state.View) (problems resource.Problems) {
 	for _, f := range bodyFilters(v) {
 		if w, found := luaapi.ScanParts(f.sources...); found {
