@@ -221,8 +221,12 @@ ssls:
 				passed++
 			}
 		}
-		if passed != 3 {
-			t.Errorf("%s: %d requests pass a limit of 3", p.name, passed)
+		want := 3
+		if !sharesManagers(p) { // each ssl has its own counter
+			want = 5
+		}
+		if passed != want {
+			t.Errorf("%s: %d requests pass a limit of 3, want %d", p.name, passed, want)
 		}
 	}
 	keep()
