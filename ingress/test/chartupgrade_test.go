@@ -47,7 +47,7 @@ func (c release) upgradeFromPrevious() {
 		if err == nil {
 			return fmt.Errorf("doctor passes: %s", report)
 		}
-		return holds(report, nil, "files")
+		return holds(strings.Join(strings.Fields(report), " "), nil, "muster group update files --level 7")
 	})
 	c.addConsumer("stopped")
 	c.serves()

@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/musterhq/muster/internal/release"
@@ -85,17 +84,17 @@ func TestUpgrade_StopsAtTheCheck(t *testing.T) {
 	}
 }
 
-// doctorFailsFor returns nil if muster doctor, asked at a server, fails with a finding that names a group.
+// doctorFailsFor returns nil if muster doctor, asked at a server, fails the upgrade check for a group.
 func (d *deployment) doctorFailsFor(addr, group string) error {
 	out, err := d.poll("doctor", "-o", "json", "--addr", addr)
 	var report struct {
-		Findings []struct{ Severity, Message string }
+		Findings []struct{ Check, Severity, Group string }
 	}
 	if err == nil || json.Unmarshal([]byte(out), &report) != nil {
 		return errors.Join(fmt.Errorf("doctor reports no failure: %s", out), err)
 	}
 	for _, f := range report.Findings {
-		if strings.EqualFold(f.Severity, "failure") && strings.Contains(f.Message, group) {
+		if f.Check == "upgrade" && f.Severity == "FAILURE" && f.Group == group {
 			return nil
 		}
 	}
