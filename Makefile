@@ -86,6 +86,7 @@ build: ## Build bin/muster and bin/muster-ingress.
 .PHONY: generate
 generate: generate-go ## Generate Go from the protos, and the reference pages of docs/.
 	$(GO) test ./cmd/muster/cli -run TestPages -rewrite
+	$(GO) test ./internal/release -run IsCurrent -rewrite
 	$(GO) test ./internal/luaapi -run Reference -rewrite
 	$(GO) test ./convert -run 'Page$$' -rewrite
 	$(GO) test ./test/e2e/behaviour -run Differences -rewrite

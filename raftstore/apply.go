@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -23,8 +25,8 @@ import (
 // A command without a time gets the current one, and the leader may advance it; see
 // [state.State.Order]. A command with a request_id is
 // retried when an attempt's outcome is unknown; without one the error then wraps
-// ErrUnknown. On ErrNoLeader, ErrDiskFull, ErrTooLarge and ErrStopped nothing was
-// done; on ErrPoison nothing changed.
+// ErrUnknown. On ErrNoLeader, ErrDiskFull, ErrTooLarge, ErrRefused and ErrStopped nothing
+// was done; on ErrPoison nothing changed.
 func (s *Store) Apply(ctx context.Context, cmd *musterv1.Command) (state.Result, error) {
 	return s.Begin(ctx, cmd)()
 }
@@ -65,6 +67,9 @@ func (s *Store) begin(ctx context.Context, cmd *musterv1.Command) (first, again 
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := s.checkServers(ctx, cmd, entryType(entry)); err != nil {
+		return nil, nil, err
+	}
 	again = func() (state.Result, error) { return s.applyOnce(ctx, entry, cmd.GetRequestId() != "") }
 	if s.raft.State() != raft.Leader {
 		return again, again, nil
@@ -76,6 +81,24 @@ func (s *Store) begin(ctx context.Context, cmd *musterv1.Command) (first, again 
 		}
 		return s.outcome(ctx, p)
 	}, again, nil
+}
+
+// checkServers refuses a command that a server of the cluster would stop at, or would not apply as this one does.
+func (s *Store) checkServers(ctx context.Context, cmd *musterv1.Command, typ uint16) error {
+	need, what := release.Previous, "every write"
+	if group := cmd.GetCommit().GetGroup(); typ == typeOfRelease(release.Current) {
+		need, what = release.Current, release.Added().In(cmd)
+	} else if group != "" && s.fsm.skipping.differsIn(s.State(), group) {
+		need, what = release.Current, fmt.Sprintf("group %q has earlier writes that 0.7 skips, so a write to it", group)
+	}
+	return s.requireServers(ctx, need, what)
+}
+
+func (s *Store) requireServers(ctx context.Context, need release.Number, what string) error {
+	if err := s.cfg.CheckServers(ctx, need); err != nil {
+		return fmt.Errorf("%w: %s needs release %s on every server: %w", ErrRefused, what, need, err)
+	}
+	return nil
 }
 
 // persist repeats attempts until the outcome is known. After an attempt with an unknown

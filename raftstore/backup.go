@@ -10,10 +10,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -29,12 +28,12 @@ type SnapshotInfo struct {
 	Checksum [32]byte
 	// Stale is set for a file that SaveStaleSnapshot wrote.
 	Stale bool
-	// OldestRelease is the oldest release that can read the file, such as 0.5.
-	OldestRelease string
+	// Release is the release that a restore needs.
+	Release release.Number
 }
 
 func describe(s *state.State, size int64) (SnapshotInfo, error) {
-	info := SnapshotInfo{Epoch: s.Epoch(), Index: s.Index(), Term: s.Term(), Bytes: size, Stale: s.Stale(), OldestRelease: s.Level().Release().Number}
+	info := SnapshotInfo{Epoch: s.Epoch(), Index: s.Index(), Term: s.Term(), Bytes: size, Stale: s.Stale(), Release: s.Release()}
 	for g := range s.Groups() {
 		info.Groups++
 		info.Resources += g.View().Len()
@@ -50,7 +49,7 @@ func (s *Store) SaveSnapshot(ctx context.Context, w io.Writer) (SnapshotInfo, er
 	if err := s.ReadIndex(ctx); err != nil {
 		return SnapshotInfo{}, err
 	}
-	return writeBackup(level.Reader(ctx), w, s.State())
+	return WriteSnapshot(w, s.State())
 }
 
 // SaveStaleSnapshot is SaveSnapshot without a quorum. It writes the state that a recovery of this
@@ -68,19 +67,14 @@ func (s *Store) SaveStaleSnapshot(ctx context.Context, w io.Writer) (SnapshotInf
 	if err != nil {
 		return SnapshotInfo{}, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
-	return writeBackup(level.Reader(ctx), w, st.WithStale(true))
+	return WriteSnapshot(w, st.WithStale(true))
 }
 
-// WriteSnapshot writes a state as a snapshot file, in the oldest format that holds all of it.
+// WriteSnapshot writes a state as a backup. It may be slow: a state never changes, so writing it out holds nothing up.
 func WriteSnapshot(w io.Writer, st *state.State) (SnapshotInfo, error) {
-	return writeBackup(level.Newest, w, st)
-}
-
-// writeBackup may be slow: a state never changes, so writing it out holds nothing up.
-func writeBackup(reader level.Level, w io.Writer, st *state.State) (SnapshotInfo, error) {
 	counted := &countingWriter{w: w}
 	buffered := bufio.NewWriterSize(counted, 64<<10)
-	if err := writeSnapshotFor(reader, buffered, st.WithClusterID("")); err != nil {
+	if err := writeSnapshot(buffered, st.WithClusterID("")); err != nil {
 		return SnapshotInfo{}, err
 	}
 	if err := buffered.Flush(); err != nil {
@@ -105,16 +99,6 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 func InspectSnapshot(r io.Reader) (SnapshotInfo, error) {
 	info, _, err := InspectState(r)
 	return info, err
-}
-
-// InspectGroups is InspectSnapshot that also lists the groups, each with the time of its last
-// change.
-func InspectGroups(r io.Reader) (SnapshotInfo, []*musterv1.Group, error) {
-	info, st, err := InspectState(r)
-	if err != nil {
-		return info, nil, err
-	}
-	return info, GroupSummaries(st), nil
 }
 
 // InspectState is InspectSnapshot that also returns the file's state.
@@ -153,21 +137,16 @@ func (c *countingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// maxMinEpoch leaves room to count up from an epoch that an operator chose.
+const maxMinEpoch = 1 << 48
+
 // RestoreSnapshot replaces the state of the whole cluster with a snapshot file's. The whole
 // file is checked first. The epoch rises above both the cluster's and the file's, so that
 // data planes accept the restored state as newer. Pending writes may have an unknown outcome.
 // Credentials that the cluster has revoked stay revoked.
-func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) (SnapshotInfo, error) {
-	info, _, err := s.RestoreSnapshotAt(ctx, r, 0)
-	return info, err
-}
-
-// maxMinEpoch leaves room to count up from an epoch that an operator chose.
-const maxMinEpoch = 1 << 48
-
-// RestoreSnapshotAt is RestoreSnapshot with a lower bound for the new epoch. It also returns warnings
-// for the operator about CAs, API keys and join tokens.
-func (s *Store) RestoreSnapshotAt(ctx context.Context, r io.Reader, minEpoch uint64) (info SnapshotInfo, warnings []string, err error) {
+//
+// minEpoch is a lower bound for the new epoch. The warnings are for the operator, about CAs, API keys and join tokens.
+func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader, minEpoch uint64) (info SnapshotInfo, warnings []string, err error) {
 	ctx, cancel := s.bound(ctx)
 	defer cancel()
 	if minEpoch > maxMinEpoch {
@@ -178,30 +157,23 @@ func (s *Store) RestoreSnapshotAt(ctx context.Context, r io.Reader, minEpoch uin
 	if err != nil {
 		return info, nil, err
 	}
-	if err := s.ReadIndex(ctx); err != nil { // first: without a quorum the servers' levels are not known
+	if err := s.ReadIndex(ctx); err != nil { // first: without a quorum the servers' releases are not known
 		return info, nil, err
 	}
-	servers := level.Reader(ctx)
-	if needs := st.Level(); servers < needs {
-		return info, nil, fmt.Errorf("%w: the snapshot needs level %s on every server", ErrRefused, needs)
+	if err := s.requireServers(ctx, st.Release(), "the snapshot"); err != nil {
+		return info, nil, err
 	}
 	st, current := st.WithEpoch(max(minEpoch, 1)-1), s.State()
-	expected, err := s.withTrust(st, current, servers)
+	expected, err := s.withTrust(st, current)
 	if err != nil {
 		return info, nil, err
 	}
 	warnings = trustWarnings(st, current, expected, time.Now())
-	if !servers.Has(level.TrustInRestores) && current.SharesHistory(st) {
-		st = expected // an older leader would take the backup's keys and tokens
-	}
 	err = s.askLeader(ctx, func(ctx context.Context) error {
-		info, err = s.restore(ctx, st, servers)
+		info, err = s.restore(ctx, st)
 		return err
 	}, func(ctx context.Context, client musterv1.PeerServiceClient) (*musterv1.StoreError, error) {
-		if servers.Has(level.TrustInRestores) {
-			ctx = metadata.AppendToOutgoingContext(ctx, allCurrentKey, "true")
-		}
-		ctx, sent := withSent(ctx)
+		ctx, sent := withSent(forwardingRestore(ctx))
 		answer, err := sendSnapshot(ctx, client, st)
 		if err != nil && sent.Load() {
 			// Not repeatable: it would undo writes that were acknowledged since.
@@ -214,9 +186,6 @@ func (s *Store) RestoreSnapshotAt(ctx context.Context, r io.Reader, minEpoch uin
 	})
 	return info, warnings, err
 }
-
-// allCurrentKey is in the metadata of a forwarded restore if all servers have [level.TrustInRestores].
-const allCurrentKey = "muster-servers-level-4"
 
 const snapshotChunk = 256 << 10
 
@@ -254,24 +223,21 @@ func (s *Store) restoreAsLeader(ctx context.Context, r io.Reader) (SnapshotInfo,
 	}
 	ctx, cancel := s.bound(ctx)
 	defer cancel()
-	servers := level.Oldest
-	if len(metadata.ValueFromIncomingContext(ctx, allCurrentKey)) > 0 {
-		servers = level.TrustInRestores.Level()
-	}
-	return s.restore(ctx, st, servers)
+	return s.restore(ctx, st)
 }
 
-// restore replaces the current state, on the leader. servers is the lowest level in the cluster.
-func (s *Store) restore(ctx context.Context, backup *state.State, servers level.Level) (SnapshotInfo, error) {
-	if err := s.ensureClusterID(ctx, backup); err != nil {
+// restore replaces the current state, on the leader.
+func (s *Store) restore(ctx context.Context, backup *state.State) (SnapshotInfo, error) {
+	if err := s.ensureClusterID(ctx); err != nil {
 		return SnapshotInfo{}, err
 	}
 	return s.replaceState(ctx, func(current *state.State) (*state.State, error) {
-		st, err := s.withTrust(backup, current, servers)
+		st, err := s.withTrust(backup, current)
 		if err != nil {
 			return nil, err
 		}
-		return st.WithEpoch(max(st.Epoch(), current.Epoch()) + 1).WithAuditOf(current).WithClusterID(current.ClusterID()), nil
+		st = st.WithEpoch(max(st.Epoch(), current.Epoch()) + 1).WithAuditOf(current)
+		return st.WithClusterID(current.ClusterID()).Needing(current.Release()), nil
 	})
 }
 

@@ -33,7 +33,7 @@ func TestRestoreSnapshot_SameCluster(t *testing.T) {
 	}
 	before := c.leader().State().Epoch()
 	for _, via := range []*member{c.followers()[0], c.leader()} {
-		info, err := via.RestoreSnapshot(testCtx(t), bytes.NewReader(file.Bytes()))
+		info, _, err := via.RestoreSnapshot(testCtx(t), bytes.NewReader(file.Bytes()), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +79,7 @@ func TestRestoreSnapshot_NewCluster(t *testing.T) {
 	}
 	fresh, _ := one(t, t.TempDir())
 	mustApply(t, fresh, createGroup("other"))
-	info, err := fresh.RestoreSnapshot(testCtx(t), &file)
+	info, _, err := fresh.RestoreSnapshot(testCtx(t), &file, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +117,7 @@ func TestRestoreSnapshot_DamagedFileChangesNothing(t *testing.T) {
 	}
 	for i, d := range damaged {
 		for _, m := range c.members {
-			if _, err := m.RestoreSnapshot(testCtx(t), bytes.NewReader(d)); !errors.Is(err, state.ErrSnapshot) {
+			if _, _, err := m.RestoreSnapshot(testCtx(t), bytes.NewReader(d), 0); !errors.Is(err, state.ErrSnapshot) {
 				t.Errorf("case %d: got %v", i, err)
 			}
 		}
@@ -144,7 +144,7 @@ func TestRestoreSnapshot_DuringWrites(t *testing.T) {
 	l := c.load(4, c.members...)
 	for range 3 {
 		l.await(t, 20)
-		if _, err := c.leader().RestoreSnapshot(testCtx(t), bytes.NewReader(file.Bytes())); err != nil {
+		if _, _, err := c.leader().RestoreSnapshot(testCtx(t), bytes.NewReader(file.Bytes()), 0); err != nil {
 			t.Fatal(err)
 		}
 	}

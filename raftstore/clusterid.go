@@ -11,7 +11,6 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -28,26 +27,24 @@ const (
 	clusterProto = "muster-cluster/"
 )
 
-// proposingClusterID returns cmd, or a copy with a random ID if it gives a group [level.ClusterIDs]. The first ID
+// proposingClusterID returns cmd, or a copy with a random ID if it creates or raises a group. The first ID
 // in the log counts.
 func proposingClusterID(cmd *musterv1.Command) *musterv1.Command {
-	if level.Level(max(cmd.GetCreateGroup().GetLevel(), cmd.GetCommit().GetLevel())).Has(level.ClusterIDs) {
+	if max(cmd.GetCreateGroup().GetLevel(), cmd.GetCommit().GetLevel()) == state.GroupLevel {
 		cmd = proto.CloneOf(cmd)
 		cmd.ClusterId = rand.Text()
 	}
 	return cmd
 }
 
-// ensureClusterID commits an ID before a backup with a group of [level.ClusterIDs] is restored. It cannot come with
-// the restored state, which raft installs on the leader before it is committed.
-func (s *Store) ensureClusterID(ctx context.Context, backup *state.State) error {
-	for g := range backup.Groups() {
-		if g.View().Level().Has(level.ClusterIDs) && s.State().ClusterID() == "" {
-			_, err := s.Apply(ctx, &musterv1.Command{Author: "muster", ClusterId: rand.Text()})
-			return err
-		}
+// ensureClusterID commits an ID before a backup is restored. It cannot come with the restored state, which raft
+// installs on the leader before it is committed.
+func (s *Store) ensureClusterID(ctx context.Context) error {
+	if s.State().ClusterID() != "" {
+		return nil
 	}
-	return nil
+	_, err := s.Apply(ctx, &musterv1.Command{Author: "muster", ClusterId: rand.Text()})
+	return err
 }
 
 func (s *Store) clusterID() string { return loadString(&s.cluster) }

@@ -7,19 +7,19 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 )
 
-func groupAt(id string, l level.Level) *musterv1.Command {
+func groupAt(id string, l uint32) *musterv1.Command {
 	cmd := createGroup(id)
-	cmd.GetCreateGroup().Level = uint32(l)
+	cmd.GetCreateGroup().Level = l
 	return cmd
 }
 
-func setLevel(group string, l level.Level) *musterv1.Command {
-	return &musterv1.Command{Author: "test", Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: group, Level: uint32(l)}}}
+func setLevel(group string, l uint32) *musterv1.Command {
+	return &musterv1.Command{Author: "test", Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: group, Level: l}}}
 }
 
 func saveBackup(t *testing.T, s *Store) *bytes.Buffer {
@@ -31,18 +31,18 @@ func saveBackup(t *testing.T, s *Store) *bytes.Buffer {
 	return &file
 }
 
-func TestClusterID_ComesWithLevel6AndStaysOutOfBackups(t *testing.T) {
+func TestClusterID_ComesWithTheFirstGroupAndStaysOutOfBackups(t *testing.T) {
 	parallel(t)
 	s, _ := one(t, t.TempDir())
-	mustApply(t, s, groupAt("g", level.Fifth))
-	if result, err := s.Apply(testCtx(t), groupAt("g", level.Sixth)); err != nil || result.Err == nil || s.clusterID() != "" {
+	mustApply(t, s, groupAt("g", 5))
+	if result, err := s.Apply(testCtx(t), groupAt("g", state.GroupLevel)); err != nil || result.Err == nil || s.clusterID() != "" {
 		t.Fatalf("a refused command returned %v and %v, and gave the ID %q", err, result.Err, s.clusterID())
 	}
-	mustApply(t, s, setLevel("g", level.Sixth))
+	mustApply(t, s, setLevel("g", state.GroupLevel))
 	id := s.State().ClusterID()
-	mustApply(t, s, groupAt("h", level.Sixth))
-	mustApply(t, s, setLevel("g", level.Fifth))
-	mustApply(t, s, setLevel("h", level.Fifth))
+	mustApply(t, s, groupAt("h", state.GroupLevel))
+	mustApply(t, s, setLevel("g", 5))
+	mustApply(t, s, setLevel("h", 5))
 	if id == "" || s.State().ClusterID() != id {
 		t.Errorf("the ID was %q, and is %q", id, s.State().ClusterID())
 	}
@@ -50,8 +50,8 @@ func TestClusterID_ComesWithLevel6AndStaysOutOfBackups(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if saved.ClusterID() != "" || savedFormat(saved) != 4 || savedFormat(s.State()) != 5 {
-		t.Errorf("the backup has the ID %q and format %d, and a snapshot format %d", saved.ClusterID(), savedFormat(saved), savedFormat(s.State()))
+	if saved.ClusterID() != "" {
+		t.Errorf("the backup has the ID %q", saved.ClusterID())
 	}
 }
 
@@ -66,14 +66,14 @@ func TestReadSnapshot_ClusterID(t *testing.T) {
 func TestClusterID_SurvivesRestoresAndRecovery(t *testing.T) {
 	parallel(t)
 	other, _ := one(t, t.TempDir())
-	mustApply(t, other, groupAt("g", level.Fifth))
+	mustApply(t, other, groupAt("g", 5))
 	older := saveBackup(t, other)
-	mustApply(t, other, setLevel("g", level.Sixth))
+	mustApply(t, other, setLevel("g", state.GroupLevel))
 
 	c := newCluster(t, 3, nil)
 	var id string
 	for _, file := range []*bytes.Buffer{saveBackup(t, other), older, saveBackup(t, other)} {
-		if _, err := c.followers()[0].RestoreSnapshot(testCtx(t), file); err != nil {
+		if _, _, err := c.followers()[0].RestoreSnapshot(testCtx(t), file, 0); err != nil {
 			t.Fatal(err)
 		}
 		c.converge()
@@ -109,8 +109,8 @@ func twinClusters(t *testing.T) (own, other *cluster) {
 	twin.dir = t.TempDir()
 	twin.write("ca.pem", "CERTIFICATE", ca.cert.Raw)
 	own, other = newCluster(t, 3, secure(ca)), newCluster(t, 3, secure(&twin))
-	mustApply(t, own.leader().Store, groupAt("own", level.Sixth))
-	mustApply(t, other.leader().Store, groupAt("other", level.Sixth))
+	mustApply(t, own.leader().Store, groupAt("own", state.GroupLevel))
+	mustApply(t, other.leader().Store, groupAt("other", state.GroupLevel))
 	own.converge()
 	other.converge()
 	return own, other
@@ -171,7 +171,7 @@ func TestClusterID_ServerWithoutOneCatchesUp(t *testing.T) {
 	c := newCluster(t, 3, func(_ int, cfg *Config) { ca.secure(cfg) })
 	late := c.followers()[0]
 	late.stop()
-	mustApply(t, c.leader().Store, groupAt("g", level.Sixth))
+	mustApply(t, c.leader().Store, groupAt("g", state.GroupLevel))
 	c.restart(late)
 	added := c.add(false, ca.secure)
 	testwait.Until(t, "both have the ID", func() bool {

@@ -8,11 +8,10 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -28,7 +27,6 @@ const (
 	codecVersion = 1
 	headerSize   = 10
 	compressFrom = 4 << 10
-	largeCommit  = level.MaxCommitAtFirst
 )
 
 var codecMagic = [2]byte{'m', 'l'}
@@ -41,113 +39,55 @@ const (
 	flagsKnown   = flagRequired | flagDeflate
 )
 
-// The types of entries are the field numbers of Command's oneof, and typeBatch, whose body
-// is several entries, each after its length as a uvarint.
+// The types of entries up to 32 are the field numbers of Command's oneof, and typeBatch, whose body is several entries, each after
+// its length as a uvarint. From 0.3 on, each release has one type for all commands that need it; see [typeOfRelease].
 const (
 	typeBatch       = 1
 	typeCreateGroup = 10
 	typeUpdateGroup = 11
 	typeDeleteGroup = 12
-	typeCommit      = 13
+	typeFirstCommit = 13 // as 0.1 wrote it
 	typeRaiseEpoch  = 14
 	typeChangeGroup = 15
-	// A commit that needs level 2, at which servers of level 1 must stop: one with anything that
-	// they lack, or too large for them to inflate.
-	typeCommitLevel2 = 17
-	// Servers of level 2 also write commits as 16 to 21, and as 32.
-	typeCommitSettings  = 16
-	typeCommitListeners = 21
-	// A change of API keys: older servers must stop at it.
-	typeChangeAPIKeys = 22
-	// A change of how processes join: older servers must stop at it.
-	typeChangeJoining = 23
-	// Audit records: older servers skip them.
-	typeAddAudit = 24
-	// The quota of a group: older servers must stop at it.
-	typeSetQuota = 25
-	// A revocation of certificates: older servers must stop at it.
-	typeRevokeCertificates = 28
-	// A change of a group's managed_by: older servers must stop at it.
+	typeCommit      = 17
+	// Release 0.2 also wrote commits as 16 to 21, and as 32.
+	typeCommitSettings      = 16
+	typeCommitListeners     = 21
+	typeChangeAPIKeys       = 22
+	typeChangeJoining       = 23
+	typeAddAudit            = 24
+	typeSetQuota            = 25
+	typeRevokeCertificates  = 28
 	typeClaimGroup          = 31
 	typeCommitGatewayFields = 32
 )
 
-// NewestEntry is the newest type of log entry of level 2. Servers report it, because those of level 2
-// recognize each other by it.
-const NewestEntry = typeCommitGatewayFields
+// typeOfRelease returns the type of the commands that need a release from 0.3 on. Older servers stop at it.
+func typeOfRelease(n release.Number) uint16 { return 30 + uint16(n) }
 
-// commandType returns the type of a command's entry, or 0 if the command is not set. From level 3 on, each level
-// has one type for all commands that need it. Its objects need none, because they come only after such an entry,
-// except those of [level.OfOptOuts].
+// releaseOfType is the inverse of typeOfRelease. It returns 2 for the older types.
+func releaseOfType(typ uint16) release.Number { return release.Number(max(typ, 32) - 30) }
+
+func isKnown(typ uint16) bool {
+	return (typ >= typeCreateGroup && typ <= typeSetQuota) || typ == typeRevokeCertificates ||
+		(typ >= typeClaimGroup && typ <= typeOfRelease(release.Current))
+}
+
+// commandType returns the type of a command's entry, or 0 if the command is not set.
 func commandType(cmd *musterv1.Command) uint16 {
-	if l := commandLevel(cmd); l > level.Oldest {
-		return min(l, level.Newest).Release().Entry
+	if release.Added().In(cmd) != "" {
+		return typeOfRelease(release.Current)
 	}
-	switch cmd.GetCommand().(type) {
-	case *musterv1.Command_CreateGroup:
-		return typeCreateGroup
-	case *musterv1.Command_UpdateGroup:
-		return typeUpdateGroup
-	case *musterv1.Command_DeleteGroup:
-		return typeDeleteGroup
-	case *musterv1.Command_Commit:
-		return typeCommit
-	case *musterv1.Command_RaiseEpoch:
-		return typeRaiseEpoch
-	case *musterv1.Command_ChangeGroup:
-		if slices.Contains(cmd.GetChangeGroup().GetFields(), "managed_by") {
-			return typeClaimGroup
-		}
-		return typeChangeGroup
-	case *musterv1.Command_ChangeApiKeys:
-		return typeChangeAPIKeys
-	case *musterv1.Command_ChangeJoining:
-		return typeChangeJoining
-	case *musterv1.Command_RevokeCertificates:
-		return typeRevokeCertificates
-	case *musterv1.Command_AddAudit:
-		return typeAddAudit
-	case *musterv1.Command_SetQuota:
-		return typeSetQuota
-	}
-	return 0
+	return previousType(cmd)
 }
 
-// commandLevel returns the level that a command needs if that is 3 or higher, and otherwise a lower one.
-func commandLevel(cmd *musterv1.Command) level.Level {
-	created, commit, change := cmd.GetCreateGroup(), cmd.GetCommit(), cmd.GetChangeGroup()
-	optOuts := level.First
-	for _, c := range commit.GetChanges() {
-		optOuts = max(optOuts, level.OfOptOuts(c.GetPut()))
-	}
-	return max(optOuts, level.Level(created.GetLevel()), level.Level(commit.GetLevel()), state.QuotaLevel(cmd.GetSetQuota().GetQuota())).
-		With(level.GroupLevels, commit.GetLevel() != 0).
-		With(level.MinDataPlanes, created.GetMinDataPlanes() > 0 || slices.Contains(change.GetFields(), state.FieldMinDataPlanes)).
-		With(level.Rollouts, created.GetRollout() != "" || commit.GetRollout() != nil || slices.Contains(change.GetFields(), state.FieldRollout)).
-		With(level.IdlePasses, commit.GetRollout().GetPlan().GetPassIdle() || commit.GetRollout().GetIdle()).
-		With(level.Notifications, created.GetNotifications() != nil || slices.ContainsFunc(change.GetFields(), state.IsNotificationField)).
-		With(level.DeletedSecrets, len(commit.GetDeletedSecrets()) > 0).
-		With(level.KeptCertificates, len(commit.GetRollbackOverrides()) > 0).
-		With(level.Owners, len(commit.GetRollbackKeeps())+len(cmd.GetChangeApiKeys().GetCreate().GetGrant().GetOwners()) > 0).
-		With(level.GroupPreconditions, change.GetExpectedUpdatedAt() != nil).
-		With(level.CARotation, cmd.GetChangeJoining().GetAuthority().GetVersion() != 0).
-		With(level.Templates, created.GetTemplate() != "" || len(cmd.GetTemplateCopies()) > 0).
-		With(level.ACME, cmd.GetChangeAcme() != nil).
-		With(level.ClusterIDs, cmd.GetClusterId() != "").
-		With(level.Readmissions, cmd.GetReadmit() != nil)
-}
-
-// isCommit reports whether a type is one of those for a commit that keeps the level.
+// isCommit reports whether a type is one of those that only commits have.
 func isCommit(typ uint16) bool {
-	return typ == typeCommit || typ >= typeCommitSettings && typ <= typeCommitListeners || typ == typeCommitGatewayFields
+	return typ == typeFirstCommit || typ >= typeCommitSettings && typ <= typeCommitListeners || typ == typeCommitGatewayFields
 }
 
-// needsLevel2 reports whether a server of level 1 would misread a commit.
-func needsLevel2(commit *musterv1.CommitCommand) bool {
-	return len(commit.GetSecrets()) > 0 || slices.ContainsFunc(commit.GetChanges(), func(c *musterv1.Change) bool {
-		return level.First.Lacks(c.GetPut()) != "" || c.GetDelete().GetKind() >= musterv1.Kind_KIND_SETTINGS
-	})
-}
+// entryType returns the type of an entry that has a header.
+func entryType(entry []byte) uint16 { return binary.BigEndian.Uint16(entry[4:]) }
 
 var (
 	// errSkip marks an entry that this version does not know and may skip.
@@ -170,9 +110,6 @@ func encodeCommand(cmd *musterv1.Command) ([]byte, error) {
 	}
 	if len(body) > MaxCommand {
 		return nil, fmt.Errorf("%d bytes, the limit is %d: %w", len(body), MaxCommand, ErrTooLarge)
-	}
-	if typ == typeCommit && (len(body) > largeCommit || needsLevel2(cmd.GetCommit())) {
-		typ = typeCommitLevel2
 	}
 	flags := byte(flagRequired)
 	if typ == typeAddAudit {
@@ -215,16 +152,14 @@ func checkEntry(entry []byte) error {
 	return nil
 }
 
-// decodeCommand reads a log entry. The error is errDamaged, errSkip,
-// ErrIncompatible or ErrPoison.
+// decodeCommand reads a log entry. The error is errDamaged, errSkip, ErrIncompatible or ErrPoison. It must
+// not ask which type the command would get today: the writer had other rules.
 func decodeCommand(entry []byte) (*musterv1.Command, error) {
 	if err := checkEntry(entry); err != nil {
 		return nil, err
 	}
-	version, flags, typ := entry[2], entry[3], binary.BigEndian.Uint16(entry[4:])
-	known := typ >= typeCreateGroup && typ <= typeSetQuota || typ == typeRevokeCertificates || typ == typeClaimGroup ||
-		typ == typeCommitGatewayFields || level.OfEntry(typ) != 0
-	if version != codecVersion || flags&^flagsKnown != 0 || !known {
+	version, flags, typ := entry[2], entry[3], entryType(entry)
+	if version != codecVersion || flags&^flagsKnown != 0 || !isKnown(typ) {
 		if flags&flagRequired == 0 {
 			return nil, errSkip
 		}
@@ -241,14 +176,13 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 	if err := proto.Unmarshal(body, cmd); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrPoison, err)
 	}
+	if cmd.GetCommand() == nil && cmd.GetClusterId() == "" {
+		return nil, fmt.Errorf("%w: the entry of type %d has no command", ErrPoison, typ)
+	}
 	if g := cmd.GetCreateGroup(); g != nil {
-		state.DropAbove(level.OfEntry(typ), g)
+		state.DropAbove(releaseOfType(typ), g)
 	}
-	// An older server passed newer fields on without acting on them.
-	state.DropAbove(level.OfEntry(typ), &musterv1.Group{Quota: cmd.GetSetQuota().GetQuota()})
-	if is := commandType(cmd); is != typ && (is != typeCommit || !isCommit(typ)) {
-		return nil, fmt.Errorf("%w: the entry has type %d, but its command has type %d", ErrPoison, typ, commandType(cmd))
-	}
+	state.DropAbove(releaseOfType(typ), &musterv1.Group{Quota: cmd.GetSetQuota().GetQuota()})
 	return cmd, nil
 }
 
@@ -268,7 +202,7 @@ func encodeBatch(entries [][]byte) []byte {
 // splitBatch returns the entries inside an entry: itself, unless it is a batch
 // that this version can read. The error is errDamaged.
 func splitBatch(entry []byte) ([][]byte, error) {
-	if len(entry) < headerSize || entry[2] != codecVersion || entry[3] != flagRequired || binary.BigEndian.Uint16(entry[4:]) != typeBatch {
+	if len(entry) < headerSize || entry[2] != codecVersion || entry[3] != flagRequired || entryType(entry) != typeBatch {
 		return [][]byte{entry}, nil
 	}
 	if err := checkEntry(entry); err != nil {

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -88,6 +87,7 @@ func examples() map[string]*musterv1.Command {
 		"cluster_id": {Author: "muster", Time: at, ClusterId: "ABCDEF"},
 		"set_level6": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 6}}},
 		"set_level7": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 7}}},
+		"upgrade":    {Author: "muster", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 7, UpgradedTo: 8}}},
 		"commit_plugin": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
 			Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Route{
 				Route: &musterv1.Route{Id: "r", ServiceId: "s", Plugins: map[string]*structpb.Struct{"jwt-auth": {}}},
@@ -204,12 +204,11 @@ func TestDecodeCommand_ReadsAllStoredEntries(t *testing.T) {
 	}
 }
 
-// Level 1 reads the types 10 to 15. Level 2 also reads 17 as any commit, and stops at 33. Level 3 stops at 34,
-// level 4 at 35, level 5 at 36, and level 6 at 37.
-func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
+// 0.7 skips an entry whose type is not the one that it would have written, except that any plain commit may have 17. It stops at 38.
+func TestEncodeCommand_TypesAreThoseThatThePreviousReleaseExpects(t *testing.T) {
 	all := examples()
 	for name, want := range map[string]uint16{
-		"create_group": 10, "commit": 13, "commit_large": 13, "rollback": 13,
+		"create_group": 10, "commit": 17, "commit_large": 17, "rollback": 17,
 		"commit_plugin": 17, "commit_settings": 17, "commit_shared": 17, "commit_consumer_groups": 17,
 		"commit_secrets": 17, "commit_listeners": 17, "commit_gateway_fields": 17,
 		"create_group_level3": 33, "set_level": 33,
@@ -219,6 +218,7 @@ func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 		"create_group_with_webhook": 35, "remove_webhook": 35, "move_notification_cursor": 35,
 		"create_group_level6": 36, "set_level6": 36, "create_template": 36, "create_from_template": 36, "change_acme": 36, "deny_code": 36,
 		"create_group_level7": 37, "set_level7": 37, "start_rollout_pass_idle": 37, "finish_idle_rollout": 37,
+		"upgrade": 38,
 	} {
 		entry, err := encodeCommand(all[name])
 		if err != nil {
@@ -271,8 +271,8 @@ func TestDecodeCommand_GoldenEntryForEachType(t *testing.T) {
 	oneof := (&musterv1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("command")
 	for _, cmd := range examples() {
 		seen[commandType(cmd)] = true
-		// From level 4 on, the new commands of a level share its type.
-		if field := cmd.ProtoReflect().WhichOneof(oneof); field != nil && commandType(cmd) >= level.Fourth.Release().Entry {
+		// From 0.4 on, the new commands of a release share its type.
+		if field := cmd.ProtoReflect().WhichOneof(oneof); field != nil && (commandType(cmd) >= 34 || isCommit(commandType(cmd))) {
 			seen[uint16(field.Number())] = true
 		}
 	}
@@ -297,7 +297,7 @@ func TestDecodeCommand_UnknownEntries(t *testing.T) {
 		{"a later codec that is ignorable", sealEntry(codecVersion+1, 0, typeCommit, body), errSkip},
 		{"an unknown flag", sealEntry(codecVersion, flagRequired|0x40, typeCommit, body), ErrIncompatible},
 		{"a body that cannot be decoded", sealEntry(codecVersion, flagRequired, typeCommit, []byte{0xff}), ErrPoison},
-		{"a body of another type", sealEntry(codecVersion, flagRequired, typeCommit, nil), ErrPoison},
+		{"a body without a command", sealEntry(codecVersion, flagRequired, typeCommit, nil), ErrPoison},
 		{"a body that does not inflate", sealEntry(codecVersion, flagRequired|flagDeflate, typeCommit, []byte{0xff}), ErrPoison},
 		{"something else", []byte("hello, world"), errDamaged},
 		{"nothing", nil, errDamaged},
@@ -409,26 +409,14 @@ func TestEncodeCommand_CompressesLargeCommands(t *testing.T) {
 	}
 }
 
-// A server that cannot inflate so much stops at the type instead of skipping the entry.
-func TestEncodeCommand_LargeCommitHasOwnType(t *testing.T) {
-	cmd := examples()["commit_large"]
-	cmd.GetCommit().GetChanges()[0].GetPut().GetRoute().Desc = strings.Repeat("d", largeCommit)
-	entry, err := encodeCommand(cmd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if typ := uint16(entry[4])<<8 | uint16(entry[5]); typ != typeCommitLevel2 {
-		t.Errorf("the entry is of type %d", typ)
-	}
-	if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, cmd) {
-		t.Errorf("it does not come back: %v", err)
-	}
+func TestDecodeCommand_LargeCommitOfAnEarlierRelease(t *testing.T) {
 	// The golden entry is small: the type says how to read it, not the size.
 	golden, err := os.ReadFile(filepath.Join("testdata", "entries", "v1", "large_commit.hex"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if entry, err = hex.DecodeString(strings.Join(strings.Fields(string(golden)), "")); err != nil {
+	entry, err := hex.DecodeString(strings.Join(strings.Fields(string(golden)), ""))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, examples()["commit"]) {
@@ -466,9 +454,11 @@ func FuzzDecodeCommand(f *testing.F) {
 func TestCodec_FieldSetAheadNeedsItsLevel(t *testing.T) {
 	ssl := &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: "s", Client: &musterv1.SslClient{AllowPlainHttp: new(true)}}}}
 	settings := &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{Charset: "off"}}}
-	for feature, r := range map[level.Feature]*musterv1.Resource{level.RefusedPlainHTTP: ssl, level.DefaultCharset: settings} {
+	owned := &musterv1.Resource{Kind: &musterv1.Resource_Route{Route: &musterv1.Route{Id: "r", Labels: map[string]string{"muster/owner": "a"}}}}
+	labelled := &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{Labels: map[string]string{"a": "b"}}}}
+	for r, want := range map[*musterv1.Resource]uint16{ssl: 35, settings: 35, owned: 36, labelled: 36} {
 		commit := &musterv1.CommitCommand{Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: r}}}}
-		if got := commandType(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}}); got != feature.Level().Release().Entry {
+		if got := commandType(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}}); got != want {
 			t.Errorf("the entry with %v has the type %d", r, got)
 		}
 	}
@@ -481,7 +471,7 @@ func TestCodec_ARollbackWithOverridesNeedsLevel6(t *testing.T) {
 		t.Errorf("a plain rollback has the type %d", got)
 	}
 	commit.RollbackOverrides = []*musterv1.Resource{{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: "s"}}}}
-	if got := commandType(cmd); got != level.Sixth.Release().Entry {
+	if got := commandType(cmd); got != 36 {
 		t.Errorf("one with overrides has the type %d", got)
 	}
 }
@@ -492,7 +482,7 @@ func TestCodec_DeletingASecretNeedsLevel4(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, cmd) || commandType(got) != level.Fourth.Release().Entry {
+	if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, cmd) || commandType(got) != 34 {
 		t.Errorf("entry %x decodes to %v, %v", entry[:headerSize], got, err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -55,6 +56,9 @@ func (s *Store) takeSnapshots(ctx context.Context) {
 			if last := s.raft.LastIndex(); last-min(last, s.newestSnapshot().Index) < s.cfg.SnapshotThreshold {
 				continue
 			}
+		}
+		if s.fsm.skipping.blocksSnapshot() && s.Ready() == nil && s.cfg.CheckServers(ctx, release.Current) == nil {
+			s.fsm.skipping.forgettable.Store(true) // the whole log is applied, and 0.7 adds nothing to it
 		}
 		if err := s.takeSnapshot(); err != nil && ctx.Err() == nil {
 			s.logger.Warn("cannot take a snapshot", "error", err)

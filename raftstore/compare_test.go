@@ -277,7 +277,7 @@ func TestRestore_ReachesFollowerWithLongerLog(t *testing.T) {
 	if _, err := next.SaveSnapshot(testCtx(t), &file); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := next.RestoreSnapshot(testCtx(t), &file); err != nil {
+	if _, _, err := next.RestoreSnapshot(testCtx(t), &file, 0); err != nil {
 		t.Fatal(err)
 	}
 	for range 5 { // beyond the index of the restored snapshot
@@ -305,7 +305,7 @@ func TestSaveStaleSnapshot_AfterRestartWithoutQuorum(t *testing.T) {
 		t.Fatalf("the file is not marked: %+v, %v", info, err)
 	}
 	s, _ := one(t, t.TempDir())
-	if info, err := s.RestoreSnapshot(testCtx(t), &file); err != nil || info.Groups != 1 || s.State().Stale() {
+	if info, _, err := s.RestoreSnapshot(testCtx(t), &file, 0); err != nil || info.Groups != 1 || s.State().Stale() {
 		t.Fatalf("%+v, %v", info, err)
 	}
 }

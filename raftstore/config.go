@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"cmp"
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -66,9 +68,12 @@ type Config struct {
 	// Handle answers the messages that other servers send with Call. It may be called
 	// concurrently, and must return when ctx ends. Default: refuse all.
 	Handle Handler
-	// Serves reports whether the rest of the server serves; the other servers see it in
-	// this server's status. Default: always.
-	Serves func() bool
+	// Serves returns why the rest of the server is not ready, or nil; the other servers see it in
+	// this server's status. Default: always nil.
+	Serves func() error
+	// CheckServers returns an error that names a member which may be older than a release. It is called for every
+	// write. Default: always nil.
+	CheckServers func(context.Context, release.Number) error
 
 	// HeartbeatTimeout is how long a follower waits for its leader before it starts an
 	// election, ElectionTimeout how long an election may take, and LeaderLease how long
@@ -160,6 +165,12 @@ func (c Config) withDefaults() Config {
 		c.TrailingLogs = c.SnapshotThreshold + c.SnapshotThreshold/4
 	}
 	def(&c.DiskTimeout, defaultDiskTimeout)
+	if c.Serves == nil {
+		c.Serves = func() error { return nil }
+	}
+	if c.CheckServers == nil {
+		c.CheckServers = func(context.Context, release.Number) error { return nil }
+	}
 	if c.MinFreeBytes == 0 {
 		c.MinFreeBytes = 64 << 20
 	}

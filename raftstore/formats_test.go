@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -25,7 +25,7 @@ func fixtureState(t *testing.T, name string, commands ...*musterv1.Command) *sta
 	if _, err := os.Stat(path); err != nil && *rewrite {
 		s := state.New()
 		for _, cmd := range commands {
-			s, _ = s.Apply(cmd)
+			s, _ = s.Needing(releaseOfType(commandType(cmd))).Apply(cmd)
 		}
 		var file bytes.Buffer
 		if err := errors.Join(writeSnapshot(&file, s), os.WriteFile(path, file.Bytes(), 0o600)); err != nil {
@@ -43,53 +43,28 @@ func fixtureState(t *testing.T, name string, commands ...*musterv1.Command) *sta
 	return s
 }
 
-func TestReadSnapshot_Format2(t *testing.T) {
-	g, _ := fixtureState(t, "format2.snap", examples()["create_group"], examples()["set_level"]).Group("prod")
-	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Third || raised.GetLevel() != 3 {
-		t.Errorf("read %v with the revision %v", g.Meta(), raised)
-	}
-}
-
-func TestReadSnapshot_Format3(t *testing.T) {
-	g, _ := fixtureState(t, "format3.snap", examples()["create_group"], examples()["set_level4"]).Group("prod")
-	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Fourth || raised.GetLevel() != 4 {
-		t.Errorf("read %v with the revision %v", g.Meta(), raised)
-	}
-}
-
-func TestReadSnapshot_Format4(t *testing.T) {
-	s := fixtureState(t, "format4.snap", examples()["create_group"], examples()["set_level5"])
-	g, _ := s.Group("prod")
-	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Fifth || raised.GetLevel() != 5 {
-		t.Errorf("read %v with the revision %v", g.Meta(), raised)
-	}
-	lowered, _ := s.Apply(examples()["set_level4"])
-	if savedFormat(s) != 4 || savedFormat(lowered) != 3 {
-		t.Errorf("saved in format %d, and at level 4 in format %d", savedFormat(s), savedFormat(lowered))
-	}
-}
-
-func TestReadSnapshot_Format5(t *testing.T) {
-	s := fixtureState(t, "format5.snap", examples()["create_group"], examples()["set_level6"])
-	g, _ := s.Group("prod")
-	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Sixth || raised.GetLevel() != 6 {
-		t.Errorf("read %v with the revision %v", g.Meta(), raised)
-	}
-	lowered, _ := s.Apply(examples()["set_level5"])
-	if savedFormat(s) != 5 || savedFormat(lowered) != 4 {
-		t.Errorf("saved in format %d, and at level 5 in format %d", savedFormat(s), savedFormat(lowered))
-	}
-}
-
-func TestReadSnapshot_Format6(t *testing.T) {
-	s := fixtureState(t, "format6.snap", examples()["create_group"], examples()["set_level7"])
-	g, _ := s.Group("prod")
-	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Seventh || raised.GetLevel() != 7 {
-		t.Errorf("read %v with the revision %v", g.Meta(), raised)
-	}
-	lowered, _ := s.Apply(examples()["set_level6"])
-	if savedFormat(s) != 6 || savedFormat(lowered) != 5 {
-		t.Errorf("saved in format %d, and at level 6 in format %d", savedFormat(s), savedFormat(lowered))
+func TestReadSnapshot_EachFormat(t *testing.T) {
+	for _, c := range []struct {
+		file, raise string
+		level       uint32
+		needs       release.Number
+		saved       uint32
+	}{
+		{"format2.snap", "set_level", 3, 7, 6},
+		{"format3.snap", "set_level4", 4, 7, 6},
+		{"format4.snap", "set_level5", 5, 7, 6},
+		{"format5.snap", "set_level6", 6, 7, 6},
+		{"format6.snap", "set_level7", 7, 7, 6},
+		{"format7.snap", "upgrade", 7, 8, 7},
+	} {
+		s := fixtureState(t, c.file, examples()["create_group"], examples()[c.raise])
+		g, _ := s.Group("prod")
+		if raised, _ := g.RevisionInfo(1); g.Level() != c.level || raised.GetLevel() != c.level || (g.Meta().GetUpgradedTo() == 8) != (c.needs == 8) {
+			t.Errorf("%s: read %v with the revision %v", c.file, g.Meta(), raised)
+		}
+		if s.Release() != c.needs || savedFormat(s) != c.saved {
+			t.Errorf("%s needs %s, and is saved in format %d", c.file, s.Release(), savedFormat(s))
+		}
 	}
 }
 
@@ -97,9 +72,6 @@ func TestReadSnapshot_Template(t *testing.T) {
 	s := fixtureState(t, "template.snap", examples()["create_template"], examples()["create_from_template"])
 	if g, _ := s.Group("g"); len(s.Templates()) != 1 || g.Revision() != 1 || !g.View().HasOwned() {
 		t.Errorf("read %d templates and %v", len(s.Templates()), g.Meta())
-	}
-	if empty, _ := state.New().Apply(examples()["create_template"]); savedFormat(empty) != 5 {
-		t.Errorf("an empty template is saved in format %d", savedFormat(empty))
 	}
 }
 
@@ -138,12 +110,12 @@ func TestReadSnapshot_RunningRollout(t *testing.T) {
 	if r.GetId() != 2 || !slices.Equal(r.GetCohort(), start.GetCohort()) || !proto.Equal(r.GetPlan(), start.GetPlan()) {
 		t.Fatalf("read the rollout %v", r)
 	}
-	if node(g) != "10.0.0.2" || node(g.Stable()) != "10.0.0.1" || s.Level() != level.Fourth {
-		t.Errorf("the candidate has %s and the stable side %s, at level %s", node(g), node(g.Stable()), s.Level())
+	if node(g) != "10.0.0.2" || node(g.Stable()) != "10.0.0.1" {
+		t.Errorf("the candidate has %s and the stable side %s", node(g), node(g.Stable()))
 	}
 	s, result := s.Apply(all["abort_rollout"])
-	if g, _ = s.Group("prod"); result.Err != nil || node(g) != "10.0.0.1" || s.Level() != level.Oldest {
-		t.Errorf("after the abort the group has %s, at level %s: %v", node(g), s.Level(), result.Err)
+	if g, _ = s.Group("prod"); result.Err != nil || node(g) != "10.0.0.1" {
+		t.Errorf("after the abort the group has %s: %v", node(g), result.Err)
 	}
 }
 

@@ -7,10 +7,12 @@ import (
 	"io"
 	"log/slog"
 	"runtime/debug"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/failpoint"
 	"github.com/musterhq/muster/raftstore/state"
@@ -34,6 +36,10 @@ type fsm struct {
 	// they exceed replayLimit.
 	replay, replayLimit atomic.Int64
 	long                chan struct{}
+
+	// poisoned has the indexes of the first entries with a command that was skipped because it cannot be applied.
+	poisoned atomic.Pointer[[]uint64]
+	skipping skippingState
 
 	// halted is set when this server cannot read an entry. The state then stays as it is:
 	// later entries build on a state that this server does not have.
@@ -127,6 +133,7 @@ func (f *fsm) apply(s *state.State, index uint64, data []byte) (*state.State, ap
 	case errors.Is(err, ErrPoison):
 		// The same bytes fail on every server, so all skip it.
 		f.logger.Error("skipped a log entry that cannot be applied", "index", index, "error", err)
+		f.notePoison(index)
 		return s, applied{err: err}
 	case errors.Is(err, errDamaged):
 		f.stop(&CorruptError{Path: fmt.Sprintf("log entry %d", index), Detail: err.Error()})
@@ -136,24 +143,54 @@ func (f *fsm) apply(s *state.State, index uint64, data []byte) (*state.State, ap
 		return s, applied{}
 	}
 	f.countReplay(cmd, data)
-	next, result, err := safely(s, cmd)
+	needs := releaseOfType(entryType(data))
+	next, result, err := f.safely(s, cmd, needs)
+	if errors.Is(err, errForked) {
+		f.stop(forked(index, cmd.GetCommit().GetGroup()))
+		return s, applied{}
+	}
 	if err != nil {
 		// The panic's text and stack go to the log only: they may hold other callers' data.
 		f.logger.Error("skipped a command that caused a panic in the state machine", "index", index, "error", err)
+		f.notePoison(index)
 		return s, applied{err: ErrPoison}
+	}
+	if needs > s.Release() {
+		result.EndsWayBack = true
+		f.logger.Info("the log has an entry that the previous release cannot read", "index", index, "release", needs.String())
 	}
 	return next, applied{result: result}
 }
 
-// safely turns a panic of the state machine into an error, as the command would otherwise
-// end every server of the cluster. The state is immutable, so it is unchanged.
-func safely(s *state.State, cmd *musterv1.Command) (next *state.State, result state.Result, err error) {
+// maxPoisoned bounds fsm.poisoned.
+const maxPoisoned = 10
+
+func (f *fsm) notePoison(index uint64) {
+	if noted := f.poisonedEntries(); len(noted) < maxPoisoned {
+		f.poisoned.Store(new(slices.Concat(noted, []uint64{index})))
+	}
+}
+
+func (f *fsm) poisonedEntries() []uint64 {
+	if noted := f.poisoned.Load(); noted != nil {
+		return *noted
+	}
+	return nil
+}
+
+// safely applies a command whose entry needs a release. It turns a panic of the state machine into an error, as the command
+// would otherwise end every server of the cluster. The state is immutable, so it is unchanged. The other error is errForked.
+func (f *fsm) safely(s *state.State, cmd *musterv1.Command, needs release.Number) (next *state.State, result state.Result, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: %v\n%s", ErrPoison, p, debug.Stack())
 		}
 	}()
-	next, result = s.Take(cmd)
+	commits := f.skipping.apply(s, cmd, needs, f.logger)
+	next, result = s.Needing(needs).Take(cmd)
+	if commits && result.Err != nil {
+		return s, result, errForked
+	}
 	return next, result, nil
 }
 
@@ -161,6 +198,9 @@ func safely(s *state.State, cmd *musterv1.Command) (next *state.State, result st
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.halted != nil {
 		return nil, f.halted
+	}
+	if f.skipping.blocksSnapshot() {
+		return nil, errors.New("the log has an entry that 0.7 skips, and must stay until all servers run a later release")
 	}
 	return fsmSnapshot{f.state.Load()}, nil
 }
@@ -180,6 +220,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	failpoint.Hit("restore")
 	f.replay.Store(0)
+	f.skipping.state.Store(nil)
 	f.recent.reset()
 	f.recent.add(s)
 	f.state.Store(s)

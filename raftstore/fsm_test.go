@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -144,7 +145,7 @@ func TestFSM_PanicChangesNothing(t *testing.T) {
 	if _, a := f.apply(nil, 1, entry(t, 1, createGroup("g")).Data); !errors.Is(a.err, ErrPoison) || strings.Contains(a.err.Error(), "goroutine") {
 		t.Fatalf("the sender gets the stack: %v", a.err)
 	}
-	if _, _, err := safely(nil, createGroup("g")); !errors.Is(err, ErrPoison) {
+	if _, _, err := f.safely(nil, createGroup("g"), release.Previous); !errors.Is(err, ErrPoison) {
 		t.Errorf("got %v", err)
 	}
 }

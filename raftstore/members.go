@@ -47,6 +47,8 @@ type Status struct {
 	Behind, Diverged bool
 	// Mismatches counts the comparisons in which another server's state differed from this one's.
 	Mismatches uint64
+	// SkippedEntries has the indexes of the first log entries since the start with a command that no server can apply.
+	SkippedEntries []uint64
 
 	// These are as in musterv1.PeerServiceStatusResponse.
 	instance, unreachableLeader string
@@ -68,7 +70,7 @@ type Peer struct {
 	AppliedIndex uint64
 	LastContact  time.Duration
 	Ready        bool
-	// These are as in Status. Servers of level 2 do not report them.
+	// These are as in Status.
 	NotReady                   string
 	Behind, Diverged, DiskFull bool
 	FreeBytes                  uint64
@@ -86,13 +88,13 @@ func (s *Store) Status() (Status, error) {
 		Term: number("term"), LastIndex: number("last_log_index"), LastTerm: number("last_log_term"),
 		CommitIndex: number("commit_index"), AppliedIndex: s.State().Index(), SnapshotIndex: number("last_snapshot_index"),
 		LastContact: s.lastContact(), Epoch: s.State().Epoch(), DiskFull: s.space.check() != nil,
-		Behind: s.Behind(), Diverged: s.Diverged() != nil, Mismatches: s.mismatches.Load(),
+		Behind: s.Behind(), Diverged: s.Diverged() != nil, Mismatches: s.mismatches.Load(), SkippedEntries: s.fsm.poisonedEntries(),
 		instance: loadString(&s.copies.instance), unreachableLeader: loadString(&s.reach.unreachable),
 	}
 	if err := s.Ready(); err != nil {
 		st.NotReady = err.Error()
-	} else if s.cfg.Serves != nil && !s.cfg.Serves() {
-		st.NotReady = "it has not published the changes that it has applied"
+	} else if err := s.cfg.Serves(); err != nil {
+		st.NotReady = err.Error()
 	}
 	st.Ready = st.NotReady == ""
 	st.Leader, st.LeaderAddress, _ = s.Leader()

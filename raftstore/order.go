@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"encoding/binary"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -13,7 +12,7 @@ import (
 
 // toOrder returns the command of a checked entry if order must see it, and else nil.
 func (s *Store) toOrder(entry []byte) *musterv1.Command {
-	if len(entry) < headerSize || isCommit(binary.BigEndian.Uint16(entry[4:])) {
+	if len(entry) < headerSize || isCommit(entryType(entry)) {
 		return nil // frequent or large, so not worth decoding
 	}
 	cmd, err := decodeCommand(entry)

@@ -112,8 +112,7 @@ func (s *Store) yieldLeadership(ctx context.Context) {
 	}
 }
 
-// successor returns the ready voter with the most free space; empty if none has enough. Servers of level 2 do
-// not report their space, so they come last.
+// successor returns the ready voter with the most free space; empty if none has enough.
 func successor(peers []Peer) string {
 	var best Peer
 	for _, p := range peers {

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -17,7 +16,7 @@ func TestCodec_QuotaFieldsOfLevel4(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, cmd) || binary.BigEndian.Uint16(entry[4:]) != level.Fourth.Release().Entry {
+		if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, cmd) || binary.BigEndian.Uint16(entry[4:]) != 34 {
 			t.Errorf("%v: entry %x decodes to %v, %v", q, entry[:headerSize], got, err)
 		}
 		// A server of level 2 writes the same command with the old type, and ignores the fields.
@@ -35,7 +34,7 @@ func TestCodec_DenyCodeOfAnOlderServerDoesNotCount(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := decodeCommand(sealEntry(codecVersion, flagRequired, level.Fourth.Release().Entry, entry[headerSize:]))
+	got, err := decodeCommand(sealEntry(codecVersion, flagRequired, 34, entry[headerSize:]))
 	if err != nil || !proto.Equal(got.GetSetQuota().GetQuota(), &musterv1.Quota{DenyXdsResources: new(true)}) {
 		t.Errorf("got %v, %v", got, err)
 	}

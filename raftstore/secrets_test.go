@@ -246,7 +246,7 @@ func TestAtRest_ServersWithDifferentKeys(t *testing.T) {
 		if err := c.leader().transfer(testCtx(t), via.id); err != nil && c.leader() != via {
 			t.Logf("hand leadership to %s: %v", via.id, err)
 		}
-		info, err := via.RestoreSnapshot(testCtx(t), bytes.NewReader(file.Bytes()))
+		info, _, err := via.RestoreSnapshot(testCtx(t), bytes.NewReader(file.Bytes()), 0)
 		if err != nil || info.Resources != 30 {
 			t.Fatalf("restore: %+v, %v", info, err)
 		}

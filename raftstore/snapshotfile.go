@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -26,15 +25,12 @@ const snapshotMagic = "muster-snapshot-1\n"
 const maxRecord = math.MaxInt32
 
 // writeSnapshot writes the state as a snapshot file.
-func writeSnapshot(w io.Writer, s *state.State) error { return writeSnapshotFor(level.Newest, w, s) }
-
-// writeSnapshotFor is writeSnapshot for a reader of some level.
-func writeSnapshotFor(reader level.Level, w io.Writer, s *state.State) error {
+func writeSnapshot(w io.Writer, s *state.State) error {
 	if _, err := io.WriteString(w, snapshotMagic); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	var length [binary.MaxVarintLen64]byte
-	for record, err := range s.EncodedFor(reader) {
+	for record, err := range s.Encoded() {
 		if err != nil {
 			return fmt.Errorf("encode snapshot: %w", err)
 		}

@@ -380,7 +380,7 @@ func (s *Store) Run(ctx context.Context) error {
 	if s.wire != nil {
 		wg.Go(func() { s.wire.serve(children, s) })
 		wg.Go(func() {
-			s.findCopy(children) // first, because an older leader would give a copy the original's place
+			s.findCopy(children)
 			wg.Go(func() { s.announce(children) })
 			s.watchCopies(children)
 		})

@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/rotation"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -42,8 +40,8 @@ func (s *Store) LoggedAuthority() (*musterv1.ClusterAuthority, error) {
 func applyAuthority(st *state.State, data []byte) *state.State {
 	entries, _ := splitBatch(data)
 	for _, e := range entries {
-		if len(e) < headerSize || !slices.Contains([]uint16{typeChangeJoining, level.CARotation.Level().Release().Entry}, binary.BigEndian.Uint16(e[4:])) {
-			continue
+		if len(e) < headerSize || isCommit(entryType(e)) {
+			continue // not worth decoding
 		}
 		if cmd, err := decodeCommand(e); err == nil && cmd.GetChangeJoining().GetAuthority() != nil {
 			st, _ = st.Take(cmd)
@@ -53,22 +51,14 @@ func applyAuthority(st *state.State, data []byte) *state.State {
 }
 
 // withTrust returns a backup with the CAs, API keys, join tokens and revocations that it has when it is
-// restored over current. servers is the lowest level in the cluster.
-func (s *Store) withTrust(backup, current *state.State, servers level.Level) (*state.State, error) {
+// restored over current.
+func (s *Store) withTrust(backup, current *state.State) (*state.State, error) {
 	now := time.Now()
 	ca, err := rotation.Restore(current.Authority(), backup.Authority(), len(s.servers()) == 1, now)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	if ca != current.Authority() && ca.GetVersion() != 0 && !servers.Has(level.CARotation) {
-		return nil, fmt.Errorf("%w: the backup has another CA, and trusting both needs %s on every server", ErrRefused, level.CARotation)
-	}
-	restored := backup.WithTrustOf(current, ca, servers, now)
-	if added := addedRevocations(backup, current, restored); len(added) > 0 && !servers.Has(level.TrustInRestores) {
-		return nil, fmt.Errorf("%w: the id of the backup's group %s was given to another group, and revoking that group's certificates needs %s on every server",
-			ErrRefused, added[0].GetGroup(), level.TrustInRestores)
-	}
-	return restored, nil
+	return backup.WithTrustOf(current, ca, now), nil
 }
 
 // addedRevocations returns the revocations that a restore itself makes.

@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -25,7 +24,7 @@ func TestTrustWarnings_LaterGroupWithTheSameID(t *testing.T) {
 	backup := createdAt(1)
 	for created, want := range map[int64]bool{1: false, 2: true} {
 		current := createdAt(created)
-		warnings := trustWarnings(backup, current, backup.WithTrustOf(current, nil, level.Newest, time.Unix(3, 0)), time.Unix(3, 0))
+		warnings := trustWarnings(backup, current, backup.WithTrustOf(current, nil, time.Unix(3, 0)), time.Unix(3, 0))
 		if strings.Contains(strings.Join(warnings, " "), "group g was given to another group") != want {
 			t.Errorf("the current group was created at %d: %q", created, warnings)
 		}

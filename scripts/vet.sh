@@ -42,8 +42,6 @@ ban 'tests use t.Context(), or a context with a deadline' \
   'context\.(Background|TODO)\(\)[,)]*$' "${tests[@]}"
 ban 'xDS packages are imported under a name with their version, such as corev3' \
   '^\s*"github.com/envoyproxy/go-control-plane/envoy/(config|extensions|service|type|data|admin)/[^"]+/v3"' "${go[@]}"
-ban 'ask for a feature by name, as in Has(level.Rollouts): see internal/level/features.go' \
-  '\blevel\.(Third|Fourth|Fifth|Sixth|Seventh)\b|[lL]evel(\(\))? *[<>]=? *[1-9]' "${production[@]}"
 ban 'finish it, or file an issue and leave no mark in the code' \
   '\b(TODO|FIXME|XXX)\b' "${go[@]}" '*.proto' Makefile '*.mk'
 ban 'no addresses of package registries and no lock files that hold them' \

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -73,7 +72,7 @@ func TestOrder_RevocationsFollowTheLog(t *testing.T) {
 			l.token(0, "second")
 		},
 		"dropped by a restore": func(l *orderedLog, _ []byte) {
-			l.s = l.s.WithTrustOf(l.s.withTokens(func(func(*musterv1.JoinToken) bool) {}), l.s.Authority(), level.Oldest, minute(0))
+			l.s = l.s.WithTrustOf(l.s.withTokens(func(func(*musterv1.JoinToken) bool) {}), l.s.Authority(), minute(0))
 		},
 		"used up": func(l *orderedLog, hash []byte) {
 			l.joining(0, &musterv1.ChangeJoiningCommand{Change: &musterv1.ChangeJoiningCommand_UseToken{UseToken: hash}})

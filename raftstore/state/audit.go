@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"iter"
 	"slices"
 	"time"
@@ -42,14 +43,28 @@ func (s *State) Audit() iter.Seq[*musterv1.AuditBatch] {
 	}
 }
 
-// WithAuditOf returns the state with the audit records of another one, if that has some: restoring a
-// backup does not undo what was recorded since.
-func (s *State) WithAuditOf(other *State) *State {
-	if other.audit.batches.Len() == 0 {
-		return s
+// WithAuditOf returns the backup s with the audit records of the current state beside its own, within the usual limits: a
+// restore undoes no record.
+func (s *State) WithAuditOf(current *State) *State {
+	batches, known := current.audit.all(), map[string]bool{}
+	for _, b := range batches {
+		known[string(b.GetId())] = true
 	}
+	for b := range s.Audit() {
+		if !known[string(b.GetId())] {
+			batches = append(batches, b)
+		}
+	}
+	slices.SortStableFunc(batches, func(a, b *musterv1.AuditBatch) int { return cmp.Compare(a.GetPosition(), b.GetPosition()) })
 	next := *s
-	next.audit = other.audit
+	next.audit = newAuditLog()
+	var last uint64
+	for _, b := range batches {
+		if b.GetPosition() <= last { // two clusters can have used one position
+			b = &musterv1.AuditBatch{Id: b.GetId(), Records: b.GetRecords(), Position: last + 1}
+		}
+		next.audit, last = next.audit.with(b, true), b.GetPosition()
+	}
 	return &next
 }
 

@@ -75,4 +75,9 @@ func TestState_AuditInSnapshotsAndRestores(t *testing.T) {
 	if got := auditIDs(t, old.WithAuditOf(s)) + auditIDs(t, old.WithAuditOf(New())); got != "baa" {
 		t.Errorf("restored backups have %q", got)
 	}
+	// Another cluster has records of its own, here one at the same time.
+	other := do(t, New(), auditAt(at, "x", 1), auditAt(at.Add(time.Hour), "y", 1))
+	if merged := s.WithAuditOf(other); auditIDs(t, merged) != "ybax" || auditIDs(t, s.WithAuditOf(merged)) != "ybax" || merged.audit.bytes != 2*s.audit.bytes {
+		t.Errorf("restored into another cluster: %q", auditIDs(t, merged))
+	}
 }

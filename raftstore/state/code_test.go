@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -21,8 +20,8 @@ func TestReferrers_OfCustomPluginsSurviveASnapshot(t *testing.T) {
 	} {
 		commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
 	}
-	s := do(t, New(), &musterv1.Group{Id: "g", Level: uint32(level.LuaCode.Level())}, &musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}})
-	restored, err := RestoreEncoded(s.EncodedFor(level.Newest))
+	s := do(t, New(), &musterv1.Group{Id: "g", Level: GroupLevel}, &musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}})
+	restored, err := RestoreEncoded(s.Encoded())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -97,7 +96,7 @@ func (g *Group) evaluate(cmd *musterv1.CommitCommand, author string, at *timesta
 	}
 	secrets := secretsOf(cmd)
 	revision := g.NextRevision()
-	if l := cmd.GetLevel(); l != 0 && !level.Level(l).Has(level.ThinnedHistory) {
+	if l := cmd.GetLevel(); l != 0 && !level(l).thinsHistory() {
 		revision = g.Revision() + 1 // that level's history has no gaps
 	}
 	tx := newTransaction(g.view, stamp{revision, author, at.GetSeconds()})
@@ -368,7 +367,7 @@ func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestam
 	if t.view.level != g.view.level {
 		info.Level = cmd.GetLevel()
 	}
-	if t.view.Level().Has(level.SeriesBases) {
+	if t.view.rules().keepsSeriesBases() {
 		info.SeriesBase = cmd.GetSeriesBase()
 	}
 	for _, c := range t.differ {
@@ -376,8 +375,9 @@ func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestam
 	}
 	next := &Group{meta: proto.CloneOf(g.meta), view: t.view, staging: t.staging, forms: forms}
 	next.meta.Revision, next.meta.Level = t.stamp.revision, t.view.level
+	next.meta.UpgradedTo = max(g.meta.GetUpgradedTo(), cmd.GetUpgradedTo())
 	switch {
-	case !t.view.Level().Has(level.KeptKeyShards):
+	case !t.view.rules().keepsKeyShards():
 		next.meta.KeyShards = nil
 	case cmd.GetKeyShards():
 		next.meta.KeyShards = new(true)

@@ -45,16 +45,6 @@ func (v View) storedSecret(ref string) (string, bool) {
 	return v.secrets.Get([]byte(ref))
 }
 
-func (v View) hasDeletedSecrets() (has bool) {
-	if v.secrets != nil {
-		v.secrets.Root().Walk(func(_ []byte, stored string) bool {
-			has = stored == tombstone
-			return has
-		})
-	}
-	return has
-}
-
 // DeletedSecrets returns the deleted secrets for lack of which an entry must not be served. [Entry.Served]
 // omits whatever refers to them, which is enough only for optional plugins and a consumer's API key.
 func (v View) DeletedSecrets(e *Entry) []string {

@@ -3,7 +3,6 @@ package state
 import (
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -51,9 +50,18 @@ func TestDigest_SurvivesSnapshot(t *testing.T) {
 // same log entry. After its upgrade it must agree with them.
 func TestDigest_SurvivesSnapshotOfAnOlderServer(t *testing.T) {
 	older := do(t, New(), &musterv1.Group{Id: "g", Level: 4, MinDataPlanes: 2})
-	upgraded, err := Restore(func(yield func(*musterv1.SnapshotRecord, error) bool) {
+	upgraded := throughFormat1(t, older)
+	if want := do(t, New(), &musterv1.Group{Id: "g"}); new(Digester).Of(upgraded) != new(Digester).Of(want) {
+		t.Error("the upgraded server has another state")
+	}
+}
+
+// throughFormat1 returns a state after a program of 0.2 has saved it.
+func throughFormat1(t *testing.T, s *State) *State {
+	t.Helper()
+	restored, err := Restore(func(yield func(*musterv1.SnapshotRecord, error) bool) {
 		sum := newChecksum()
-		for r := range older.records(level.First, level.First) {
+		for r := range s.records(1) {
 			data, err := marshal.Marshal(r)
 			sum.add(data)
 			if !yield(r, err) {
@@ -65,7 +73,5 @@ func TestDigest_SurvivesSnapshotOfAnOlderServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := do(t, New(), &musterv1.Group{Id: "g"}); new(Digester).Of(upgraded) != new(Digester).Of(want) || upgraded.Level() != want.Level() {
-		t.Errorf("the upgraded server has another state, of level %s", upgraded.Level())
-	}
+	return restored
 }

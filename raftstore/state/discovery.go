@@ -6,12 +6,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 )
 
 // A group keeps the discovery documents of its identity providers like secrets, with their URLs as the
-// references. Servers of level 2 do not know them, so a group of that level has none.
+// references. A group of a low level has none.
 
 // documentPrefix begins the reference of a document, and that of no secret.
 const documentPrefix = "http"
@@ -34,8 +33,8 @@ func (t viewTxn) withDocument(e *Entry) {
 
 // refusesDocument reports whether a reference is that of a document which the group cannot have.
 func (t viewTxn) refusesDocument(ref string) bool {
-	l := level.OrOldest(t.level)
-	return (strings.HasPrefix(ref, documentPrefix) && !l.Has(level.DiscoveryDocuments)) || (strings.HasPrefix(ref, openid.SecretURL) && !l.Has(level.SecretDocuments))
+	l := levelOf(t.level)
+	return (strings.HasPrefix(ref, documentPrefix) && !l.keepsDocuments()) || (strings.HasPrefix(ref, openid.SecretURL) && !l.keepsSecretURLs())
 }
 
 // dropDocuments removes the documents of a group whose level is lowered.

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -46,11 +45,7 @@ func TestDocuments_AreKeptFromLevel3(t *testing.T) {
 	if again := do(t, st, learn(), commit("g", guarded())); group(t, again, "g").Revision() != group(t, st, "g").Revision() {
 		t.Error("the same document and object make a revision")
 	}
-	old, err := RestoreEncoded(st.EncodedFor(level.Oldest))
-	if err != nil {
-		t.Fatal(err)
-	}
-	check("backup of an older command line", old, false)
+	check("backup of an older command line", throughFormat1(t, st), false)
 	check("lowered", do(t, st, &musterv1.CommitCommand{Group: "g", Level: 2}), false)
 	check("unused", do(t, st, commit("g", del("service/s"))), false)
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -34,7 +33,7 @@ func (g *Group) Form(e *Entry) string {
 // formsAfter returns the forms after the transaction of some changes: before itself if they are the same, and nil if
 // there are none.
 func (t *transaction) formsAfter(before *radix.Tree[string], changes []*musterv1.Change) *radix.Tree[string] {
-	if !t.view.Level().Has(level.StoredForms) {
+	if !t.view.rules().keepsForms() {
 		return nil
 	}
 	forms, given := before, map[resource.Key]bool{}
@@ -88,7 +87,7 @@ func (g *Group) formRecords() iter.Seq[*musterv1.SnapshotRecord] {
 // form follows the resources and revisions of its group.
 func (b *builder) form(f *musterv1.SnapshotForm) error {
 	key := resource.KeyFromProto(f.GetKey())
-	if b.group == nil || !level.OrOldest(b.group.meta.GetLevel()).Has(level.StoredForms) {
+	if b.group == nil || !levelOf(b.group.meta.GetLevel()).keepsForms() {
 		return fmt.Errorf("is the form of %s, out of place", key)
 	}
 	b.group.forms = withForm(b.group.forms, key, f.GetForm())

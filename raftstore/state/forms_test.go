@@ -3,7 +3,6 @@ package state
 import (
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -22,9 +21,9 @@ func formOf(s *State, key string) string {
 }
 
 func TestForms_FollowTheWrites(t *testing.T) {
-	start := do(t, New(), &musterv1.Group{Id: "g", Level: uint32(level.Fifth)},
+	start := do(t, New(), &musterv1.Group{Id: "g", Level: 5},
 		commit("g", put(service("s", "")), inForm(route("r", "s", "first"), "a")), commit("g", inForm(route("r", "s", ""), "b")))
-	setLevel := func(l level.Level) any { return &musterv1.CommitCommand{Group: "g", Level: uint32(l)} }
+	setLevel := func(l uint32) any { return &musterv1.CommitCommand{Group: "g", Level: l} }
 	for name, c := range map[string]struct {
 		commands  []any
 		form      string
@@ -38,7 +37,7 @@ func TestForms_FollowTheWrites(t *testing.T) {
 		"another object":            {[]any{commit("g", inForm(service("s", "x"), "c"))}, "b", 1},
 		"a rollback":                {[]any{&musterv1.CommitCommand{Group: "g", RollbackTo: 1}}, "", 1},
 		"a cascade":                 {[]any{commit("g", del("service/s")), commit("g", put(service("s", "")), put(route("r", "s", "")))}, "", 2},
-		"a lower level":             {[]any{setLevel(level.Fourth), commit("g", inForm(route("r", "s", ""), "c")), setLevel(level.Fifth)}, "", 2},
+		"a lower level":             {[]any{setLevel(4), commit("g", inForm(route("r", "s", ""), "c")), setLevel(5)}, "", 2},
 	} {
 		s := do(t, start, c.commands...)
 		restored, err := Restore(s.Snapshot())
@@ -53,7 +52,7 @@ func TestForms_FollowTheWrites(t *testing.T) {
 }
 
 func TestForms_AreNoDifference(t *testing.T) {
-	s := do(t, New(), &musterv1.Group{Id: "g", Level: uint32(level.Fifth)},
+	s := do(t, New(), &musterv1.Group{Id: "g", Level: 5},
 		commit("g", put(service("s", "old"))), commit("g", put(service("s", ""))), commit("g", inForm(service("s", ""), "a")))
 	g, _ := s.Group("g")
 	changes, _ := g.Changes(2, 3)
@@ -61,10 +60,5 @@ func TestForms_AreNoDifference(t *testing.T) {
 	old, _ := first.Get(key2("service/s"))
 	if len(changes) > 0 || g.Form(old) != "" {
 		t.Errorf("got the changes %v, and the form %q for an earlier state", changes, g.Form(old))
-	}
-	// A command line of level 2 parses the backup, and would refuse the record.
-	restored, err := RestoreEncoded(s.EncodedFor(level.Oldest))
-	if err != nil || formOf(restored, "service/s") != "" {
-		t.Errorf("a backup for level 2: %v", err)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -63,7 +62,7 @@ func (s *State) createGroup(in *musterv1.Group, at *timestamppb.Timestamp) (*Sta
 		return s, Result{Err: err}
 	}
 	meta.CreatedAt, meta.UpdatedAt = at, at
-	meta.Epoch, meta.Resources, meta.Revision, meta.KeyShards = s.epoch, 0, 0, nil
+	meta.Epoch, meta.Resources, meta.Revision, meta.KeyShards, meta.UpgradedTo = s.epoch, 0, 0, nil, 0
 	next := *s
 	if last, found := s.tombstones.Get([]byte(meta.GetId())); found {
 		// The id was used before, and data planes may hold its last revision: the new
@@ -82,8 +81,8 @@ func (s *State) createGroup(in *musterv1.Group, at *timestamppb.Timestamp) (*Sta
 	return &next, Result{Group: meta}
 }
 
-// groupFields copies the fields of a group that may change. A new field here needs an entry type
-// of its own: older servers would refuse a command that newer ones apply.
+// groupFields copies the fields of a group that may change. A new field must not be added here, because
+// update_group replaces all of these, also in stored logs.
 var groupFields = map[string]func(dst, src *musterv1.Group){
 	"name":          func(dst, src *musterv1.Group) { dst.Name = src.GetName() },
 	"description":   func(dst, src *musterv1.Group) { dst.Description = src.GetDescription() },
@@ -95,10 +94,10 @@ var groupFields = map[string]func(dst, src *musterv1.Group){
 // FieldManagedBy may change too, but only by a command that names it.
 const FieldManagedBy = "managed_by"
 
-// FieldMinDataPlanes changes in the same way, and needs servers of level 4.
+// FieldMinDataPlanes changes in the same way.
 const FieldMinDataPlanes = "min_data_planes"
 
-// FieldRollout changes in the same way, and needs servers of level 4.
+// FieldRollout changes in the same way.
 const FieldRollout = "rollout"
 
 // ManagedManually is the managed_by of a group that people write and no controller may claim.
@@ -198,7 +197,7 @@ func (s *State) deleteGroup(c *musterv1.DeleteGroupCommand) (*State, Result) {
 	if g.Revision() > 0 {
 		next.tombstones = s.withTombstone(g)
 	}
-	if s.anyGroupHas(level.BoundedTombstones) {
+	if s.anyGroup(level.boundsTombstones) {
 		next.joining.revoked = s.Revoked().Trimmed(func(id string) bool {
 			_, exists := next.groups.Get([]byte(id))
 			return exists

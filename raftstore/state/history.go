@@ -7,7 +7,6 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -126,15 +125,15 @@ func (h history) at(revision uint64) (View, bool) {
 
 // with returns the history with one more revision, trimmed to the limit.
 func (h history) with(r *record, limit uint32) history {
-	if l := level.Level(r.info.GetLevel()); l != 0 && !l.Has(level.ThinnedHistory) { // lower levels have no gaps
+	if l := level(r.info.GetLevel()); l != 0 && !l.thinsHistory() { // lower levels have no gaps
 		h = h.consecutive()
 	}
 	records := make([]*record, len(h.records)+1)
 	copy(records, h.records)
 	records[len(h.records)] = r
 	h.records, limit = records, max(limit, 1)
-	if len(h.records) > int(limit) && r.view.Level().Has(level.ThinnedHistory) {
-		h = h.thinned(r.view.Level())
+	if len(h.records) > int(limit) && r.view.rules().thinsHistory() {
+		h = h.thinned(r.view.rules())
 	}
 	if excess := len(h.records) - int(limit); excess > 0 {
 		h = h.from(excess)

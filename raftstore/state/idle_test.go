@@ -3,7 +3,6 @@ package state
 import (
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -18,10 +17,7 @@ func TestRollout_PassIdleSurvivesASnapshotAndNeedsItsLevelOnlyWhileItRuns(t *tes
 		t.Fatal(err)
 	}
 	g := group(t, s, "g")
-	if r := g.Rollout(); !r.GetPlan().GetPassIdle() || r.GetIdleSteps() != 1 || s.Level() != level.IdlePasses.Level() {
-		t.Errorf("a state of level %d has the rollout %v", s.Level(), r)
-	}
-	if l := do(t, s, acting(g, actionAbort)).Level(); l.Has(level.IdlePasses) {
-		t.Errorf("after the abort the state needs level %d", l)
+	if r := g.Rollout(); !r.GetPlan().GetPassIdle() || r.GetIdleSteps() != 1 {
+		t.Errorf("the rollout is %v", r)
 	}
 }

@@ -3,7 +3,6 @@ package state
 import (
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -17,7 +16,7 @@ func (s *State) withKeyShardsOf(current *State) *State {
 	next := s
 	for g := range s.Groups() {
 		now, found := current.groups.Get([]byte(g.ID()))
-		if found && now.meta.GetKeyShards() && g.view.Level().Has(level.KeptKeyShards) && g.ssls() <= max(now.ssls(), sslsBesideShards) {
+		if found && now.meta.GetKeyShards() && g.view.rules().keepsKeyShards() && g.ssls() <= max(now.ssls(), sslsBesideShards) {
 			kept := *g
 			kept.meta = proto.CloneOf(g.meta)
 			kept.meta.KeyShards = new(true)

@@ -6,7 +6,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// These fields of a group change only by a command that names them, and need servers of level 5.
+// These fields of a group change only by a command that names them.
 const (
 	FieldNotifications = "notifications"
 	// FieldNotificationCursor must be the command's only field. The command's group needs its epoch and created_at.

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -41,18 +40,12 @@ func TestNotifications_AMaskKeepsTheStoredValue(t *testing.T) {
 	}
 }
 
-func TestNotifications_NeedLevel5AndLeaveNothingBehind(t *testing.T) {
+func TestNotifications_LeaveNothingBehind(t *testing.T) {
 	const url = "https://chat.example.com/hidden"
 	cmd := setHook(url, "secret")
 	cmd.RequestId = "remembered"
 	s, _ := do(t, New(), &musterv1.Group{Id: "g", Level: 4}).Apply(cmd)
-	if !s.Level().Has(level.Notifications) {
-		t.Errorf("with a webhook, the level is %s", s.Level())
-	}
 	s, _ = s.Apply(changeOf(&musterv1.Group{Id: "g"}, FieldNotifications))
-	if s.Level() != level.Fourth {
-		t.Errorf("without one, the level is %s", s.Level())
-	}
 	res, known := s.Replay(cmd)
 	if encoded, _ := proto.Marshal(res.Group); !known || bytes.Contains(encoded, []byte(url)) {
 		t.Errorf("the remembered response is %v", res.Group)

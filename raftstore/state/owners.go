@@ -39,14 +39,3 @@ func (s *State) HasOwner(name string) bool {
 	}
 	return false
 }
-
-// hasOwnerGrants reports whether a stored API key lists owners. Older servers would let it use none, and would drop the list
-// in a rotation.
-func (s *State) hasOwnerGrants() bool {
-	for k := range s.APIKeys() {
-		if len(k.GetGrant().GetOwners()) > 0 {
-			return true
-		}
-	}
-	return false
-}

@@ -3,7 +3,6 @@ package state
 import (
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -18,7 +17,7 @@ func (s *State) setQuota(c *musterv1.SetQuotaCommand) (*State, Result) {
 	proto.Merge(changed.meta, &musterv1.Group{Quota: c.GetQuota()})
 	if q := changed.meta.GetQuota(); q.GetObjects() == 0 && q.GetBytes() == 0 && q.GetChangesPerMinute() == 0 && q.GetCompiledBytes() == 0 && !q.GetDenyXdsResources() && !q.GetDenyCode() {
 		changed.meta.Quota = nil
-	} else { // absent, so that a quota without them needs no newer level
+	} else { // absent, as the releases before these fields stored them
 		if q.GetCompiledBytes() == 0 {
 			q.CompiledBytes = nil
 		}
@@ -31,17 +30,6 @@ func (s *State) setQuota(c *musterv1.SetQuotaCommand) (*State, Result) {
 	}
 	changed.bytes = changed.bytesAfter(nil)
 	return s.withGroup(&changed), Result{Group: changed.meta}
-}
-
-// QuotaLevel returns the lowest feature level whose servers understand a quota or a change of one.
-func QuotaLevel(q *musterv1.Quota) level.Level {
-	if q != nil && q.DenyCode != nil {
-		return level.LuaCode.Level()
-	}
-	if q != nil && (q.CompiledBytes != nil || q.DenyXdsResources != nil) {
-		return level.CompilerQuotas.Level()
-	}
-	return level.Quotas.Level()
 }
 
 // Bytes returns the size of the group's encoded resources. It costs O(resources) unless the group
@@ -76,16 +64,5 @@ func (e *Entry) size() uint64 {
 }
 
 // limitsPerGroup reports whether audit records and join tokens are limited for each group, and not
-// only for the cluster. Older servers have no such rule, and cannot hold a state for which
-// this is true: one with a group of a higher level.
-func (s *State) limitsPerGroup() bool { return s.anyGroupHas(level.PerGroupLimits) }
-
-// anyGroupHas reports whether a group has a feature. Then every server has it.
-func (s *State) anyGroupHas(f level.Feature) bool {
-	for g := range s.Groups() {
-		if g.view.Level().Has(f) {
-			return true
-		}
-	}
-	return false
-}
+// only for the cluster.
+func (s *State) limitsPerGroup() bool { return s.anyGroup(level.limitsPerGroup) }

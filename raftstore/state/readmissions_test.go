@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -46,8 +45,8 @@ func TestReadmit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !got.Readmitted(role, "g", "1", now) || got.Readmitted(role, "h", "1", now) || got.Level() != level.Fourth {
-		t.Errorf("after a snapshot: %d readmissions, level %s", len(got.joining.readmissions()), got.Level())
+	if !got.Readmitted(role, "g", "1", now) || got.Readmitted(role, "h", "1", now) {
+		t.Errorf("after a snapshot: %d readmissions", len(got.joining.readmissions()))
 	}
 	now = now.Add(time.Hour)
 	if err := readmit("g", "x", time.Hour); err != nil || len(s.joining.readmissions()) != 1 {

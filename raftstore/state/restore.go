@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -83,7 +83,7 @@ type builder struct {
 	state  *State
 	sum    *checksum
 	header bool
-	level  level.Level // the highest that the format allows
+	writer release.Number // the release that introduced the format
 	done   bool
 
 	// group is the one whose resources and revisions are being read.
@@ -158,12 +158,13 @@ func (b *builder) readHeader(h *musterv1.SnapshotHeader) error {
 		return errors.New("is a second header")
 	case h.GetFormat() == 0:
 		return errors.New("has format 0")
-	case level.OfFormat(h.GetFormat()) == 0:
+	case h.GetFormat() > formatOf(release.Current):
 		return newerFormat(h.GetFormat())
 	case h.GetEpoch() == 0 || h.GetEpoch() > maxVersion:
 		return fmt.Errorf("has epoch %d", h.GetEpoch())
 	}
-	b.header, b.level = true, level.OfFormat(h.GetFormat())
+	b.header, b.writer = true, release.Number(h.GetFormat()+1)
+	b.state.release = max(b.state.release, b.writer)
 	b.state.epoch, b.state.index, b.state.term = h.GetEpoch(), h.GetIndex(), h.GetTerm()
 	b.state.stale, b.state.clusterID = h.GetStale(), h.GetClusterId()
 	for _, batch := range h.GetAudit() {
@@ -176,7 +177,7 @@ func (b *builder) readHeader(h *musterv1.SnapshotHeader) error {
 type newerFormat uint32
 
 func (f newerFormat) Error() string {
-	return fmt.Sprintf("has format %d; this version reads up to %d", uint32(f), level.Newest.Release().Format)
+	return fmt.Sprintf("has format %d; this version reads up to %d", uint32(f), formatOf(release.Current))
 }
 
 func (b *builder) beginGroup(meta *musterv1.Group) error {
@@ -186,7 +187,7 @@ func (b *builder) beginGroup(meta *musterv1.Group) error {
 	if b.tail {
 		return errors.New("is a group after the last one")
 	}
-	DropAbove(b.level, meta)
+	DropAbove(b.writer, meta)
 	if err := checkGroup(meta); err != nil {
 		return fmt.Errorf("group %q: %w", meta.GetId(), err)
 	}
@@ -290,7 +291,7 @@ func (b *builder) revision(r *musterv1.SnapshotRevision) error {
 // allowsGaps reports whether revisions may be missing from the group's history. Resource records between two
 // revisions then hold what the missing ones changed.
 func (b *builder) allowsGaps() bool {
-	return level.OrOldest(b.group.meta.GetLevel()).Has(level.ThinnedHistory)
+	return levelOf(b.group.meta.GetLevel()).thinsHistory()
 }
 
 // setBase ends the resource records: they are the group at a revision.

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -16,10 +15,10 @@ const burstPause = time.Minute
 
 // thinned drops one minor revision from a history that exceeds its limit by one, so that the others stay: first one that
 // changed only secrets. The caller must own the records.
-func (h history) thinned(at level.Level) history {
+func (h history) thinned(at level) history {
 	// The newest twentieth stays, for readers that catch up.
 	drop := slices.IndexFunc(h.records[:len(h.records)-1-len(h.records)/20], func(r *record) bool { return r.secrets })
-	if drop < 0 || !at.Has(level.ThinnedSecrets) {
+	if drop < 0 || !at.thinsSecretsFirst() {
 		drop = h.oldestMinor()
 	}
 	if drop == 0 {
@@ -87,7 +86,7 @@ func inBurst(r, next *record) bool {
 	return r.info.GetAuthor() == next.info.GetAuthor() && !next.endpoints && pause < int64(burstPause/time.Second)
 }
 
-// consecutive returns the revisions after the last gap, which is all that servers below level 4 can read.
+// consecutive returns the revisions after the last gap, which is all that a group below level 4 keeps.
 func (h history) consecutive() history {
 	for i, r := range slices.Backward(h.records) {
 		if r.before != nil {

@@ -9,7 +9,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -173,11 +172,7 @@ func TestHistory_GapsAreTheSameOnEveryServer(t *testing.T) {
 			g, _ := steady.Group("g")
 			was[g.Revision()] = describe(g.View())
 		}
-		old, err := RestoreEncoded(steady.EncodedFor(level.Oldest))
-		if err != nil {
-			t.Fatalf("a backup for level 2: %v", err)
-		}
-		for _, s := range []*State{steady, restarted, packed(restarted), old} {
+		for _, s := range []*State{steady, restarted, packed(restarted)} {
 			g, _ := s.Group("g")
 			checkRevisions(t, g, was)
 		}
@@ -232,7 +227,7 @@ func TestHistory_RevisionsOfSecretsGoFirst(t *testing.T) {
 
 func TestHistory_TheOldestRevisionGoesIfItIsOfSecrets(t *testing.T) {
 	h := history{records: []*record{{secrets: true}, {}, {endpoints: true}, {}, {}, {}, {}, {}}}
-	if got := h.thinned(level.Newest); len(got.records) != len(h.records) {
+	if got := h.thinned(GroupLevel); len(got.records) != len(h.records) {
 		t.Error("a user's revision was dropped")
 	}
 }

@@ -3,7 +3,6 @@ package state
 import (
 	"hash/crc32"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/radix"
 )
 
@@ -24,7 +23,7 @@ func (g *Group) NextRevision() uint64 {
 	if last, found := g.RevisionInfo(g.Revision()); found {
 		made = max(last.GetEpoch(), 1)
 	}
-	if made >= g.Epoch() || !g.view.Level().Has(level.UniqueRevisions) {
+	if made >= g.Epoch() || !g.view.rules().skipsLostRevisions() {
 		return g.Revision() + 1
 	}
 	epochs := 1 + (g.Epoch()-made-1)%epochGap // an operator may have chosen a huge epoch
@@ -45,7 +44,7 @@ func (g *Group) Skipped(revision uint64) bool {
 func (s *State) withTombstone(g *Group) *radix.Tree[uint64] {
 	tombstones, id := s.tombstones, []byte(g.ID())
 	// Dropping two shrinks a state that is above the limit.
-	for n := 0; n < 2 && tombstones.Len() >= maxTombstones && s.anyGroupHas(level.BoundedTombstones); n++ {
+	for n := 0; n < 2 && tombstones.Len() >= maxTombstones && s.anyGroup(level.boundsTombstones); n++ {
 		it := tombstones.Root().Iterator()
 		for range int(crc32.ChecksumIEEE(id)>>1) % tombstones.Len() {
 			it.Next()

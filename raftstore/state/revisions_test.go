@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -23,7 +22,7 @@ func reloaded(t *testing.T, s *State) *State {
 
 func TestNextRevision_DoesNotRepeatAfterARestore(t *testing.T) {
 	change := func(desc string) *musterv1.CommitCommand { return commit("g", put(service("a", desc))) }
-	newest := uint32(level.UniqueRevisions.Level())
+	newest := uint32(5)
 	for name, c := range map[string]struct {
 		level        uint32
 		saved, later []any
@@ -52,7 +51,7 @@ func TestNextRevision_DoesNotRepeatAfterARestore(t *testing.T) {
 }
 
 func TestNextRevision_KeepsTheHistoryAcrossTheGap(t *testing.T) {
-	s := do(t, New(), &musterv1.Group{Id: "g", Level: uint32(level.UniqueRevisions.Level()), HistoryLimit: 6}, commit("g", put(service("a", "saved")))).WithEpoch(2)
+	s := do(t, New(), &musterv1.Group{Id: "g", Level: 5, HistoryLimit: 6}, commit("g", put(service("a", "saved")))).WithEpoch(2)
 	s = do(t, s, commit("g", put(service("a", "new"))))
 	if _, found := group(t, s, "g").At(2); found {
 		t.Error("a skipped revision has content")
@@ -75,7 +74,7 @@ func TestNextRevision_KeepsTheHistoryAcrossTheGap(t *testing.T) {
 }
 
 func TestDeleteGroup_BoundsTheTombstones(t *testing.T) {
-	for l, want := range map[uint32]int{4: maxTombstones + 13, uint32(level.BoundedTombstones.Level()): maxTombstones} {
+	for l, want := range map[uint32]int{4: maxTombstones + 13, 5: maxTombstones} {
 		s := New()
 		tombstones := s.tombstones.Txn()
 		for i := range maxTombstones + 3 {

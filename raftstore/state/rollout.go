@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -166,7 +165,7 @@ func (g *Group) checkTransition(cmd *musterv1.CommitCommand) error {
 	refuse := func(format string, args ...any) error { return &RolloutError{g.ID(), fmt.Sprintf(format, args...)} }
 	action := t.GetAction()
 	switch {
-	case cmd.GetLevel() != 0 && (r != nil || t != nil):
+	case cmd.GetLevel() != 0 && (t != nil || (r != nil && cmd.GetUpgradedTo() == 0)):
 		return refuse("the level cannot change during a rollout")
 	case g.unfinishedAt(cmd.GetRollbackTo()) != 0:
 		id := g.unfinishedAt(cmd.GetRollbackTo())
@@ -177,7 +176,7 @@ func (g *Group) checkTransition(cmd *musterv1.CommitCommand) error {
 		return refuse("revision %d has the changes of rollout %d, which did not finish; roll back to revision %d, or apply them again", cmd.GetRollbackTo(), id, before)
 	case t == nil:
 		return nil
-	case action < actionStart || action > actionHold || (action == actionHold && !g.view.Level().Has(level.RolloutDeadlines)):
+	case action < actionStart || action > actionHold || (action == actionHold && !g.view.rules().holdsRollouts()):
 		return &InvalidError{"rollout.action", "is missing or unknown"}
 	case action != actionAbort && (cmd.GetRollbackTo() != 0 || (action != actionStart && len(cmd.GetChanges()) > 0)):
 		return &InvalidError{"rollout.action", "cannot be combined with changes or a rollback"}

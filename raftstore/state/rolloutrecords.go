@@ -6,7 +6,6 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -29,7 +28,7 @@ func (g *Group) stagingRecords() iter.Seq[*musterv1.SnapshotRecord] {
 // rollout begins the stable side: the group without its staged resources.
 func (b *builder) rollout(r *musterv1.Rollout) error {
 	switch {
-	case b.group == nil || b.from == 0 || b.stable != nil || !b.level.Has(level.Rollouts):
+	case b.group == nil || b.from == 0 || b.stable != nil || b.writer < 4:
 		return errors.New("is a rollout, out of place")
 	case r.GetState() != running && r.GetState() != paused, int(r.GetStep()) >= len(r.GetPlan().GetSteps()), !slices.IsSorted(r.GetCohort()):
 		return fmt.Errorf("is rollout %d with an invalid state, step or cohort", r.GetId())

@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -83,11 +82,11 @@ func TestSecrets_StandBesideTheHistory(t *testing.T) {
 	if _, known := g.View().Secret(ref); known || !g.View().SecretDeleted(ref) || served(st) != "" || served(restored) != "" {
 		t.Errorf("after the deletion the key is %q, and after a restore %q", served(st), served(restored))
 	}
-	if st.Level() != level.Fourth || new(Digester).Of(st) != new(Digester).Of(restored) {
-		t.Errorf("with a deleted secret the state has level %s, or is restored differently", st.Level())
+	if new(Digester).Of(st) != new(Digester).Of(restored) {
+		t.Error("with a deleted secret the state is restored differently")
 	}
 	st = do(t, restored, secrets(nil, credential("written out")))
-	if st.Level() == level.Fourth {
+	if group(t, st, "g").View().SecretDeleted(ref) {
 		t.Error("a deleted secret is remembered that nothing refers to")
 	}
 	g, _ = st.Group("g")

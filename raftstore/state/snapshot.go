@@ -7,14 +7,14 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
-// SnapshotFormat is the format of a state that servers of level 2 understand. Later formats have the same
-// records: their numbers make older servers refuse what they would misread.
-const SnapshotFormat = 1
+// formatOf returns the format of a snapshot that needs a release. All formats have the same structure: their
+// numbers make older servers refuse what they would misread. Releases 0.1 and 0.2 share format 1.
+func formatOf(n release.Number) uint32 { return uint32(n) - 1 }
 
 // Snapshot yields the state as records: the header, with the audit records; for each group by id its
 // description, the resources at the revision before its oldest kept one, and
@@ -24,7 +24,7 @@ const SnapshotFormat = 1
 func (s *State) Snapshot() iter.Seq2[*musterv1.SnapshotRecord, error] {
 	return func(yield func(*musterv1.SnapshotRecord, error) bool) {
 		sum := newChecksum()
-		for r := range s.records(s.Level(), level.Newest) {
+		for r := range s.records(formatOf(s.release)) {
 			data, err := marshal.Marshal(r)
 			if err != nil {
 				yield(nil, err)
@@ -41,15 +41,10 @@ func (s *State) Snapshot() iter.Seq2[*musterv1.SnapshotRecord, error] {
 
 // Encoded yields the same records encoded; the checksum in the trailer is over
 // exactly these bytes.
-func (s *State) Encoded() iter.Seq2[[]byte, error] { return s.EncodedFor(level.Newest) }
-
-// EncodedFor is Encoded for a backup that a command line of some level saves. Those of levels 1 and 2
-// parse it and keep nothing that is marked as newer, so they get the mark only if a server of level 2
-// would misread an object. Without the mark, the groups are restored at level 2.
-func (s *State) EncodedFor(reader level.Level) iter.Seq2[[]byte, error] {
+func (s *State) Encoded() iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		needs, sum := s.levelFor(reader), newChecksum()
-		for r := range s.records(needs, needs) {
+		sum := newChecksum()
+		for r := range s.records(formatOf(s.release)) {
 			data, err := marshal.Marshal(r)
 			if err != nil {
 				yield(nil, err)
@@ -70,7 +65,7 @@ func (s *State) Checksum() ([sha256.Size]byte, error) {
 	sum := newChecksum()
 	bare := s.At(0, 0).WithStale(false).WithClusterID("")
 	bare.audit = newAuditLog()
-	for r := range bare.records(level.First, level.Newest) {
+	for r := range bare.records(1) { // any format, but the same in all releases
 		data, err := marshal.Marshal(r)
 		if err != nil {
 			return [sha256.Size]byte{}, err
@@ -107,20 +102,17 @@ func (c *checksum) trailer() *musterv1.SnapshotRecord {
 	}}
 }
 
-// records yields everything but the trailer, marked so that servers below a level refuse it. It omits what a reader
-// of some level cannot have: the forms, or each history before its last gap.
-func (s *State) records(needs, reader level.Level) iter.Seq[*musterv1.SnapshotRecord] {
+// records yields everything but the trailer.
+func (s *State) records(format uint32) iter.Seq[*musterv1.SnapshotRecord] {
 	return func(yield func(*musterv1.SnapshotRecord) bool) {
-		// An older server would drop the ID, and its cluster could then get a second one.
-		needs := needs.With(level.ClusterIDs, s.clusterID != "")
 		header := &musterv1.SnapshotHeader{
-			Format: needs.Release().Format, Epoch: s.epoch, Index: s.index, Term: s.term, Stale: s.stale, Audit: s.audit.all(), ClusterId: s.clusterID,
+			Format: format, Epoch: s.epoch, Index: s.index, Term: s.term, Stale: s.stale, Audit: s.audit.all(), ClusterId: s.clusterID,
 		}
 		if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Header{Header: header}}) {
 			return
 		}
 		for g := range s.Groups() {
-			if !g.yieldRecords(reader, yield) {
+			if !g.yieldRecords(yield) {
 				return
 			}
 		}
@@ -148,18 +140,13 @@ func (s *State) records(needs, reader level.Level) iter.Seq[*musterv1.SnapshotRe
 				return
 			}
 		}
-		// Levels 1 and 2 share a format number. Level 1 refuses this record, which adds nothing.
-		fence := &musterv1.SnapshotRecord_Revocations{Revocations: &musterv1.Revocations{}}
-		if needs == level.Oldest && !yield(&musterv1.SnapshotRecord{Record: fence}) {
-			return
-		}
 		s.requests.bySeq.Root().Walk(func(_ []byte, m *remembered) bool {
 			return !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Request{Request: &musterv1.SnapshotRequest{RequestId: m.key, Result: m.result}}})
 		})
 	}
 }
 
-func (g *Group) yieldRecords(reader level.Level, yield func(*musterv1.SnapshotRecord) bool) bool {
+func (g *Group) yieldRecords(yield func(*musterv1.SnapshotRecord) bool) bool {
 	if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Group{Group: g.meta}}) {
 		return false
 	}
@@ -167,9 +154,6 @@ func (g *Group) yieldRecords(reader level.Level, yield func(*musterv1.SnapshotRe
 		return false
 	}
 	h := g.history
-	if !reader.Has(level.ThinnedHistory) {
-		h = h.consecutive()
-	}
 	for e := range h.base.Entries() {
 		if !yield(g.resourceRecord(e.Key, e)) {
 			return false
@@ -191,11 +175,9 @@ func (g *Group) yieldRecords(reader level.Level, yield func(*musterv1.SnapshotRe
 		}
 		previous = r.revision()
 	}
-	if reader.Has(level.StoredForms) {
-		for r := range g.formRecords() {
-			if !yield(r) {
-				return false
-			}
+	for r := range g.formRecords() {
+		if !yield(r) {
+			return false
 		}
 	}
 	for r := range g.stagingRecords() {

@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -136,7 +136,7 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 	forge := func(change func(*musterv1.SnapshotRecord) *musterv1.SnapshotRecord) [][]byte {
 		sum := newChecksum()
 		var out [][]byte
-		for r := range rich(t).records(level.First, level.First) {
+		for r := range rich(t).records(1) {
 			r = change(proto.CloneOf(r))
 			if r == nil {
 				continue
@@ -154,7 +154,7 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 	for name, change := range map[string]func(*musterv1.SnapshotRecord) *musterv1.SnapshotRecord{
 		"format": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
 			if r.GetHeader() != nil {
-				r.GetHeader().Format = level.Newest.Release().Format + 1
+				r.GetHeader().Format = formatOf(release.Current) + 1
 			}
 			return r
 		},

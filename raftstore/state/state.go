@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/radix"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -16,6 +17,7 @@ type State struct {
 	// stale is set only in backups; see Stale.
 	stale     bool
 	clusterID string
+	release   release.Number
 	// groups holds the groups by id, names their ids by name, and prefixes
 	// their ids by `<control_plane_key_prefix>/`.
 	groups   *radix.Tree[*Group]
@@ -52,12 +54,15 @@ type Result struct {
 	Err error
 	// Replayed says that request_id was known and this is the first answer.
 	Replayed bool
+	// EndsWayBack says that the command is the first in the log that the previous release cannot read.
+	EndsWayBack bool
 }
 
 // New returns the empty store at epoch 1.
 func New() *State {
 	return &State{
 		epoch:      1,
+		release:    release.Previous,
 		groups:     radix.New[*Group](),
 		names:      radix.New[string](),
 		prefixes:   radix.New[string](),
@@ -96,13 +101,26 @@ func (s *State) WithStale(stale bool) *State {
 	return &next
 }
 
-// ClusterID is the random ID of the cluster. It is empty until a group has had [level.ClusterIDs], and in backups.
+// ClusterID is the random ID of the cluster. It is empty until the first group is created, raised or restored, and in backups.
 func (s *State) ClusterID() string { return s.clusterID }
 
 // WithClusterID returns the state with another ID, or without one.
 func (s *State) WithClusterID(id string) *State {
 	next := *s
 	next.clusterID = id
+	return &next
+}
+
+// Release returns the release that a server needs for the state and its log: [release.Previous] until an entry has needed more.
+func (s *State) Release() release.Number { return s.release }
+
+// Needing returns the state with a release of at least n.
+func (s *State) Needing(n release.Number) *State {
+	if n <= s.release {
+		return s
+	}
+	next := *s
+	next.release = n
 	return &next
 }
 

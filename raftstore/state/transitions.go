@@ -203,6 +203,7 @@ func (t *transaction) mirror(g *Group, secrets map[string]string) error {
 	}
 	puts, deletes, needed := t.view.redoing(both, secrets)
 	stable := newTransaction(s.stable, t.stamp)
+	stable.edit.level = t.view.level
 	if err := stable.run(g.ID(), append(puts, deletes...), needed); err != nil {
 		return refuse(fmt.Sprintf("%v on the stable side of", err))
 	}
@@ -211,7 +212,7 @@ func (t *transaction) mirror(g *Group, secrets map[string]string) error {
 			return refuse(named(c.Key) + " would be deleted with its service, but is staged in")
 		}
 	}
-	if len(stable.differ) > 0 {
+	if len(stable.differ) > 0 || stable.view.level != s.stable.level {
 		t.staging = &staging{s.info, s.staged, stable.view}
 	}
 	return nil

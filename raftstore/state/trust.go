@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -53,8 +52,7 @@ func (s *State) sameGroup(other *State, id string) bool {
 	return inA && inB && proto.Equal(a.meta.GetCreatedAt(), b.meta.GetCreatedAt())
 }
 
-// WithTrustOf returns the backup s as it is restored over current, with the CA record ca. servers is the
-// lowest level in the cluster.
+// WithTrustOf returns the backup s as it is restored over current, with the CA record ca.
 //
 // Revocations of both apply. A revoked API key or join token leaves no record, so a cluster that shares
 // the backup's history keeps its own and takes none from the backup. Any other cluster has those of
@@ -62,10 +60,10 @@ func (s *State) sameGroup(other *State, id string) bool {
 // Readmissions never come from the backup, because they may have been ended since. Credentials of
 // another group with the id of a restored one lose their access. Groups keep their key shards, and
 // the certificates from ACME issuers.
-func (s *State) WithTrustOf(current *State, ca *musterv1.ClusterAuthority, servers level.Level, now time.Time) *State {
+func (s *State) WithTrustOf(current *State, ca *musterv1.ClusterAuthority, now time.Time) *State {
 	m := trustMerge{
 		backup: s, current: current, savedAt: s.lastRecorded(), reused: current.reusedIDs(s),
-		imports: !current.SharesHistory(s), marks: servers.Has(level.TrustInRestores),
+		imports: !current.SharesHistory(s),
 	}
 	revocations := slices.Clone(current.Revoked().All())
 	for id, since := range m.reused {
@@ -90,7 +88,6 @@ type trustMerge struct {
 	savedAt         time.Time            // not after the backup was saved
 	reused          map[string]time.Time // see reusedIDs
 	imports         bool                 // the backup is another cluster's
-	marks           bool                 // all servers know the field imported
 }
 
 // remains reports whether a current group, or the absence of one, is the same after the restore.
@@ -103,7 +100,7 @@ func (m trustMerge) keys(now time.Time) *radix.Tree[*musterv1.ApiKey] {
 	for k := range m.backup.APIKeys() {
 		if m.imports {
 			k = proto.CloneOf(k)
-			k.Imported = m.marks
+			k.Imported = true
 		}
 		if m.imports || (k.GetInFiles() && !APIKeyWorks(k, now)) { // its copies in files must not work
 			keys.Insert(k.GetSha256(), k)
@@ -134,7 +131,7 @@ func (m trustMerge) tokens(ca *musterv1.ClusterAuthority) iter.Seq[*musterv1.Joi
 	if m.imports {
 		for t := range m.backup.tokensUnder(ca) {
 			t = proto.CloneOf(t)
-			t.Imported = m.marks
+			t.Imported = true
 			tokens = append(tokens, t)
 		}
 	}

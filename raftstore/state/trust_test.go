@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -73,7 +72,7 @@ func (c *credentials) works(s *State, name string) (key, token bool) {
 
 func (c *credentials) restored(backup *State) *State {
 	c.now = c.now.Add(time.Second)
-	return backup.WithTrustOf(c.State, nil, level.Newest, c.now).WithAuditOf(c.State)
+	return backup.WithTrustOf(c.State, nil, c.now).WithAuditOf(c.State)
 }
 
 func TestWithTrustOf_RevivesNothingInTheSameCluster(t *testing.T) {
@@ -210,8 +209,8 @@ func TestWithTrustOf_AReusedID(t *testing.T) {
 		only, _ := c.apiKeys.Get(secretHash(step + "only"))
 		both, _ := c.apiKeys.Get(secretHash(step + "both"))
 		file, _ := c.apiKeys.Get(secretHash(step + "file"))
-		if only != nil || !slices.Equal(both.GetGrant().GetGroups(), []string{"h"}) || !file.GetRevoked() || c.Level() != level.Fourth {
-			t.Errorf("%s: level %s, keys %v, %v, %v", step, c.Level(), only, both, file)
+		if only != nil || !slices.Equal(both.GetGrant().GetGroups(), []string{"h"}) || !file.GetRevoked() {
+			t.Errorf("%s: keys %v, %v, %v", step, only, both, file)
 		}
 		c.group("delete-group")
 	}
@@ -260,8 +259,8 @@ func TestReplaceAuthority(t *testing.T) {
 	c.setAuthority(&musterv1.ClusterAuthority{Certificate: first})
 	c.add("token")
 	c.setAuthority(&musterv1.ClusterAuthority{Certificate: second, Chain: [][]byte{first}, Version: 1})
-	if _, works := c.works(c.State, "token"); !works || c.Level() != level.Fourth {
-		t.Errorf("after a rotation the token works: %v, and the level is %s", works, c.Level())
+	if _, works := c.works(c.State, "token"); !works {
+		t.Error("after a rotation the token does not work")
 	}
 	stale := &musterv1.ChangeJoiningCommand{Change: &musterv1.ChangeJoiningCommand_Authority{Authority: &musterv1.ClusterAuthority{Version: 2}}}
 	if c.run(&musterv1.Command{Command: &musterv1.Command_ChangeJoining{ChangeJoining: stale}}) == nil {

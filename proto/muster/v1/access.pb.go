@@ -96,7 +96,7 @@ type Grant struct {
 	// What is allowed in these groups beyond the role.
 	Rules []*Rule `protobuf:"bytes,5,rep,name=rules,proto3" json:"rules,omitempty"`
 	// The owners that requests may name in these groups, and whose secrets the role covers. An editor of all groups may use
-	// every owner. Needs servers of level 6.
+	// every owner.
 	Owners        []string `protobuf:"bytes,60,rep,name=owners,proto3" json:"owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -745,7 +745,7 @@ type CanIRequest struct {
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Id or name; empty: all groups.
 	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
-	// Asks about the objects of this owner. Servers below level 6 ignore it.
+	// Asks about the objects of this owner.
 	Owner         string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1215,8 +1215,7 @@ type GetQuotaResponse struct {
 	Quota       *Quota                 `protobuf:"bytes,1,opt,name=quota,proto3" json:"quota,omitempty"`
 	UsedObjects uint64                 `protobuf:"varint,2,opt,name=used_objects,json=usedObjects,proto3" json:"used_objects,omitempty"`
 	UsedBytes   uint64                 `protobuf:"varint,3,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
-	// The limit on the compiled size that applies: the quota's, or the default. Absent from servers
-	// below feature level 4, which have no such limit.
+	// The limit on the compiled size that applies: the quota's, or the default.
 	MaxCompiledBytes *uint64 `protobuf:"varint,4,opt,name=max_compiled_bytes,json=maxCompiledBytes,proto3,oneof" json:"max_compiled_bytes,omitempty"`
 	// The compiled size of the revision that this server serves.
 	UsedCompiledBytes *uint64 `protobuf:"varint,5,opt,name=used_compiled_bytes,json=usedCompiledBytes,proto3,oneof" json:"used_compiled_bytes,omitempty"`

@@ -261,7 +261,7 @@ type ListAcmeNamesResponse struct {
 	Names []*AcmeName `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// If the request names a group: the issuers that it may use, sorted, as an ssl's `acme` has them. Needs a server of level 7.
+	// If the request names a group: the issuers that it may use, sorted, as an ssl's `acme` has them.
 	Issuers       []string `protobuf:"bytes,70,rep,name=issuers,proto3" json:"issuers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -922,7 +922,7 @@ func (x *AcmeRecord) GetError() string {
 	return ""
 }
 
-// ChangeAcmeCommand writes and deletes records, all or nothing. It needs level 6.
+// ChangeAcmeCommand writes and deletes records, all or nothing.
 type ChangeAcmeCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*AcmeRecordChange    `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`

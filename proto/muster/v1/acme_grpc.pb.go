@@ -30,7 +30,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// AcmeService reports on the certificates that the servers obtain for ssls with `acme`. It needs servers of level 6.
+// AcmeService reports on the certificates that the servers obtain for ssls with `acme`.
 type AcmeServiceClient interface {
 	// ListAcmeNames returns the claimed names of the groups that the caller may see, ordered by group, issuer and name.
 	ListAcmeNames(ctx context.Context, in *ListAcmeNamesRequest, opts ...grpc.CallOption) (*ListAcmeNamesResponse, error)
@@ -109,7 +109,7 @@ func (c *acmeServiceClient) ForgetAcmeRecords(ctx context.Context, in *ForgetAcm
 // All implementations must embed UnimplementedAcmeServiceServer
 // for forward compatibility.
 //
-// AcmeService reports on the certificates that the servers obtain for ssls with `acme`. It needs servers of level 6.
+// AcmeService reports on the certificates that the servers obtain for ssls with `acme`.
 type AcmeServiceServer interface {
 	// ListAcmeNames returns the claimed names of the groups that the caller may see, ordered by group, issuer and name.
 	ListAcmeNames(context.Context, *ListAcmeNamesRequest) (*ListAcmeNamesResponse, error)

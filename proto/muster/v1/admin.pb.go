@@ -428,10 +428,7 @@ type UpdateGroupRequest struct {
 	// Field names of Group; empty replaces name, description, labels, image_tag and history_limit.
 	UpdateMask []string `protobuf:"bytes,2,rep,name=update_mask,json=updateMask,proto3" json:"update_mask,omitempty"`
 	RequestId  string   `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Raise the level even if the group has older gateways, agents or relays, or Lua code that rewrites parts of a body.
-	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
-	// Refuse with Aborted unless this is the group's updated_at. It needs servers of level 4, and does not
-	// apply to a change of the level.
+	// Refuse with Aborted unless this is the group's updated_at.
 	ExpectedUpdatedAt *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=expected_updated_at,json=expectedUpdatedAt,proto3" json:"expected_updated_at,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -486,13 +483,6 @@ func (x *UpdateGroupRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
-}
-
-func (x *UpdateGroupRequest) GetForce() bool {
-	if x != nil {
-		return x.Force
-	}
-	return false
 }
 
 func (x *UpdateGroupRequest) GetExpectedUpdatedAt() *timestamppb.Timestamp {
@@ -660,11 +650,10 @@ type CommitRequest struct {
 	// Refuse with Aborted unless the group is at this revision.
 	ExpectedRevision *uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3,oneof" json:"expected_revision,omitempty"`
 	// Refuse with Aborted unless each of these holds. Unlike expected_revision, they let other resources
-	// change meanwhile. Needs servers of level 4.
+	// change meanwhile.
 	Preconditions []*Precondition `protobuf:"bytes,30,rep,name=preconditions,proto3" json:"preconditions,omitempty"`
 	// Makes the transaction part of a series that began at this revision, such as the single writes of one
 	// sync. When the history is full, it drops the revisions of the series and keeps this one.
-	// Needs servers of level 4, and has an effect only in groups of level 4 or later.
 	SeriesBase uint64 `protobuf:"varint,31,opt,name=series_base,json=seriesBase,proto3" json:"series_base,omitempty"`
 	// Makes a retry safe: a repeated id returns the first answer.
 	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -675,8 +664,7 @@ type CommitRequest struct {
 	// The name of the controller that writes, empty for people. Refused with FailedPrecondition unless it
 	// agrees with the group's managed_by.
 	Manager string `protobuf:"bytes,7,opt,name=manager,proto3" json:"manager,omitempty"`
-	// Also warn of routes that match the same requests as a route that is put, as `muster lint` does.
-	// The HTTP API always sets it. From level 5, servers with muster's own compiler do so unasked.
+	// Has no effect: servers always warn of routes that match the same requests. Programs of 0.7 send it.
 	Lint bool `protobuf:"varint,20,opt,name=lint,proto3" json:"lint,omitempty"`
 	// A rollout plan such as `5%:2m,100%`, or `none` to change all data planes at once. Default: the group's.
 	// Consumers and credentials are never staged.
@@ -684,21 +672,21 @@ type CommitRequest struct {
 	// Abort the group's rollout, if it has one, and apply the changes to all data planes at once.
 	Now bool `protobuf:"varint,41,opt,name=now,proto3" json:"now,omitempty"`
 	// Commit only the changes that a rollout would not stage, such as deleted credentials. Send it after a refusal
-	// with the reason ROLLOUT whose metadata has `urgent`. Only in groups of level 5.
+	// with the reason ROLLOUT whose metadata has `urgent`.
 	UrgentOnly bool `protobuf:"varint,42,opt,name=urgent_only,json=urgentOnly,proto3" json:"urgent_only,omitempty"`
 	// With dry_run: show the difference from the candidate of a running rollout, even if the rollout or the group's
-	// plan would refuse the transaction. Servers below level 5 ignore it.
+	// plan would refuse the transaction.
 	CompareOnly bool `protobuf:"varint,43,opt,name=compare_only,json=compareOnly,proto3" json:"compare_only,omitempty"`
 	// The routes have their whole priorities, as those of a file do, so none keeps a stored `wide_priority`.
 	WholePriorities bool `protobuf:"varint,50,opt,name=whole_priorities,json=wholePriorities,proto3" json:"whole_priorities,omitempty"`
 	// Objects with the label `muster/owner` change only in a request that names the label's value here. The caller's
-	// grant must list the owner, unless the caller is an editor of all groups. Needs servers of level 6.
+	// grant must list the owner, unless the caller is an editor of all groups.
 	Owner string `protobuf:"bytes,60,opt,name=owner,proto3" json:"owner,omitempty"`
 	// If the transaction starts a rollout, its steps do not wait for missing traffic. They still wait for approvals, for
-	// unmeasured changes and while the cohort looks worse. Needs servers of level 7.
+	// unmeasured changes and while the cohort looks worse.
 	PassIdle bool `protobuf:"varint,70,opt,name=pass_idle,json=passIdle,proto3" json:"pass_idle,omitempty"`
 	// Narrows expected_revision, which it requires, to the objects that the transaction changes, cascaded deletions
-	// included. Other objects may change meanwhile. Servers below level 7 ignore it, and check the group's revision.
+	// included. Other objects may change meanwhile.
 	ExpectedObjects *ExpectedObjects `protobuf:"bytes,71,opt,name=expected_objects,json=expectedObjects,proto3" json:"expected_objects,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1288,7 +1276,7 @@ type GetResourceResponse struct {
 	Resource *StoredResource        `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	// The revision that was read.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The store's epoch. 0 from servers below level 4.
+	// The store's epoch.
 	Epoch         uint64 `protobuf:"varint,30,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1351,7 +1339,7 @@ type ListResourcesRequest struct {
 	// None means all; the settings of the group only if asked for.
 	Kinds []Kind `protobuf:"varint,2,rep,packed,name=kinds,proto3,enum=muster.v1.Kind" json:"kinds,omitempty"`
 	// Only the routes and stream routes of the service with this id, and the credentials of the consumer with
-	// this username. Servers below level 4 ignore it.
+	// this username.
 	Parent string `protobuf:"bytes,30,opt,name=parent,proto3" json:"parent,omitempty"`
 	// 0 is the current revision.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -1366,7 +1354,7 @@ type ListResourcesRequest struct {
 	// Return digests, and of the resources only their names. Digests over secrets are for callers who may
 	// read these.
 	Digests bool `protobuf:"varint,8,opt,name=digests,proto3" json:"digests,omitempty"`
-	// Without kinds, list the settings as well. Older clients cannot read them.
+	// Without kinds, list the settings as well.
 	Settings bool `protobuf:"varint,9,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Only resources whose id, name, description, hosts, paths, SNIs, upstream nodes, plugin names or labels (as
 	// `name=value`) contain each of these words, in any case. A route also has the id, name, hosts and path prefix of
@@ -1375,7 +1363,7 @@ type ListResourcesRequest struct {
 	// Return counts.
 	Counts bool `protobuf:"varint,21,opt,name=counts,proto3" json:"counts,omitempty"`
 	// With an order, each page is of the current revision, and continues after the last resource of the page before.
-	// It cannot be combined with `revision`. Servers below level 5 ignore this and the next two.
+	// It cannot be combined with `revision`.
 	Order ListOrder `protobuf:"varint,50,opt,name=order,proto3,enum=muster.v1.ListOrder" json:"order,omitempty"`
 	// Reverse the order.
 	Descending bool `protobuf:"varint,51,opt,name=descending,proto3" json:"descending,omitempty"`
@@ -1384,12 +1372,11 @@ type ListResourcesRequest struct {
 	// With an order and without a page token: how many matching resources precede the page.
 	Offset uint32 `protobuf:"varint,53,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Only resources with one of these ids or `names`, at most 1,000 in all. Such a list does not take longer in a
-	// large group. Neither can be combined with `parent`. Servers below level 5 ignore both.
+	// large group. Neither can be combined with `parent`.
 	Ids []string `protobuf:"bytes,54,rep,name=ids,proto3" json:"ids,omitempty"`
-	// Display names, as they are shown or unshortened. From level 6 on, a route's may follow its service's and a slash.
+	// Display names, as they are shown or unshortened. A route's may follow its service's and a slash.
 	Names []string `protobuf:"bytes,55,rep,name=names,proto3" json:"names,omitempty"`
-	// With an order: only resources whose summary has one of these states. It applies to `counts` too. Servers below
-	// level 6 ignore it.
+	// With an order: only resources whose summary has one of these states. It applies to `counts` too.
 	Health []Health `protobuf:"varint,65,rep,packed,name=health,proto3,enum=muster.v1.Health" json:"health,omitempty"`
 	// Also list the objects of this owner. Without `owner` and `all_owners`, objects that have an owner are left out, so
 	// that a program which deletes what its files lack leaves them alone.
@@ -1688,8 +1675,7 @@ type ListRevisionsRequest struct {
 	Search string `protobuf:"bytes,21,opt,name=search,proto3" json:"search,omitempty"`
 	// List at most this many changes of each revision. Absent: all.
 	MaxChanges *uint32 `protobuf:"varint,22,opt,name=max_changes,json=maxChanges,proto3,oneof" json:"max_changes,omitempty"`
-	// Only revisions that changed the resource with this kind and id, each with that change alone. Servers below
-	// level 5 ignore it.
+	// Only revisions that changed the resource with this kind and id, each with that change alone.
 	Object        *ResourceKey `protobuf:"bytes,50,opt,name=object,proto3" json:"object,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1782,7 +1768,7 @@ type ListRevisionsResponse struct {
 	// How many changes max_changes or object left out, by revision.
 	OmittedChanges map[uint64]uint32 `protobuf:"bytes,21,rep,name=omitted_changes,json=omittedChanges,proto3" json:"omitted_changes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The owner of the objects that a revision changed, by revision: the one that they had afterwards, or else before. Of
-	// several, the first. Servers below level 7 leave it out.
+	// several, the first.
 	Owners        map[uint64]string `protobuf:"bytes,70,rep,name=owners,proto3" json:"owners,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2125,7 +2111,7 @@ type RollbackResponse struct {
 	Changes  []*ResourceChange      `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
 	// As in CommitResponse, without fields.
 	Warnings []*Warning `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// Of a dry run: the owners whose objects the rollback leaves, by name, 10 at most. Servers below level 7 leave it out.
+	// Of a dry run: the owners whose objects the rollback leaves, by name, 10 at most.
 	KeptOwners    []*KeptOwner `protobuf:"bytes,70,rep,name=kept_owners,json=keptOwners,proto3" json:"kept_owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2304,9 +2290,9 @@ type GetServerInfoResponse struct {
 	Leader        bool   `protobuf:"varint,3,opt,name=leader,proto3" json:"leader,omitempty"`
 	LeaderAddress string `protobuf:"bytes,4,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
 	Epoch         uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The xDS port of this server, for data planes. Absent at servers older than this field.
+	// The xDS port of this server, for data planes.
 	Xds *XDSPort `protobuf:"bytes,6,opt,name=xds,proto3" json:"xds,omitempty"`
-	// The newest feature level of this server. 0 at servers of levels 1 and 2.
+	// The release of this server: 8 for 0.8.
 	Level         uint32 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2490,15 +2476,14 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x12ListGroupsResponse\x12(\n" +
 	"\x06groups\x18\x01 \x03(\v2\x10.muster.v1.GroupR\x06groups\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\rR\x05total\"\xde\x01\n" +
+	"\x05total\x18\x03 \x01(\rR\x05total\"\xd5\x01\n" +
 	"\x12UpdateGroupRequest\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12\x1f\n" +
 	"\vupdate_mask\x18\x02 \x03(\tR\n" +
 	"updateMask\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\x12\x14\n" +
-	"\x05force\x18\x04 \x01(\bR\x05force\x12J\n" +
-	"\x13expected_updated_at\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x11expectedUpdatedAt\"m\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12J\n" +
+	"\x13expected_updated_at\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x11expectedUpdatedAtJ\x04\b\x04\x10\x05R\x05force\"m\n" +
 	"\x13UpdateGroupResponse\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12.\n" +
 	"\bwarnings\x18\x02 \x03(\v2\x12.muster.v1.WarningR\bwarnings\"_\n" +

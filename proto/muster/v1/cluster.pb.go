@@ -49,9 +49,9 @@ type Peer struct {
 	// after the server was first reached.
 	Version      string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
 	AdminAddress string `protobuf:"bytes,13,opt,name=admin_address,json=adminAddress,proto3" json:"admin_address,omitempty"`
-	// Its newest feature level; 0 until it was first reached.
+	// Its release: 8 for 0.8; 0 until it was first reached.
 	Level uint32 `protobuf:"varint,14,opt,name=level,proto3" json:"level,omitempty"`
-	// Why it is not ready. Servers of levels 1 and 2 report neither this nor the fields below.
+	// Why it is not ready.
 	NotReadyReason string `protobuf:"bytes,15,opt,name=not_ready_reason,json=notReadyReason,proto3" json:"not_ready_reason,omitempty"`
 	// Whether its free space is below the minimum. It then leads only if no other server has room.
 	DiskFull bool `protobuf:"varint,16,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
@@ -59,7 +59,7 @@ type Peer struct {
 	Behind bool `protobuf:"varint,17,opt,name=behind,proto3" json:"behind,omitempty"`
 	// Whether its state differs from that of the other servers at the same log index.
 	Diverged bool `protobuf:"varint,18,opt,name=diverged,proto3" json:"diverged,omitempty"`
-	// Its connections to the other servers. Absent if they are unknown, as when it or the responding server is older than 0.7.
+	// Its connections to the other servers. Absent if they are unknown.
 	Links *PeerLinks `protobuf:"bytes,19,opt,name=links,proto3" json:"links,omitempty"`
 	// If it is not `reachable` but runs: the id of the server through which it answered.
 	RelayedBy string `protobuf:"bytes,20,opt,name=relayed_by,json=relayedBy,proto3" json:"relayed_by,omitempty"`
@@ -352,8 +352,7 @@ type ListPeersResponse struct {
 	Peers []*Peer                `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"`
 	// What the servers answered that this one asked to join. Empty once it belongs to a cluster, and when
 	// `join` names none.
-	Joining string `protobuf:"bytes,2,opt,name=joining,proto3" json:"joining,omitempty"`
-	// Servers before 0.7 send none.
+	Joining       string  `protobuf:"bytes,2,opt,name=joining,proto3" json:"joining,omitempty"`
 	Quorum        *Quorum `protobuf:"bytes,3,opt,name=quorum,proto3" json:"quorum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1112,18 +1111,10 @@ type SnapshotInfo struct {
 	Contents []*Group `protobuf:"bytes,8,rep,name=contents,proto3" json:"contents,omitempty"`
 	// The snapshot was saved without asking a quorum; see SaveSnapshotRequest.
 	Stale bool `protobuf:"varint,20,opt,name=stale,proto3" json:"stale,omitempty"`
-	// The oldest release that can read the file, such as 0.5. Servers before 0.6 leave it empty.
+	// The release that a restore needs: 0.8, or 0.7 if the file has nothing that 0.8 has added.
 	OldestRelease string `protobuf:"bytes,21,opt,name=oldest_release,json=oldestRelease,proto3" json:"oldest_release,omitempty"`
-	// Up to ten things that need that release. Only the CLI sets this and the following fields.
-	Needs []*SnapshotNeed `protobuf:"bytes,22,rep,name=needs,proto3" json:"needs,omitempty"`
-	// How many further things need it.
-	MoreNeeds uint64 `protobuf:"varint,23,opt,name=more_needs,json=moreNeeds,proto3" json:"more_needs,omitempty"`
-	// If only history needs that release: the oldest one that `muster backup save --for-release` can save the content for.
-	ReleaseWithoutHistory string `protobuf:"bytes,24,opt,name=release_without_history,json=releaseWithoutHistory,proto3" json:"release_without_history,omitempty"`
-	// What `muster backup save` left out for an older release.
-	OmittedHistory []*OmittedHistory `protobuf:"bytes,25,rep,name=omitted_history,json=omittedHistory,proto3" json:"omitted_history,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotInfo) Reset() {
@@ -1226,171 +1217,6 @@ func (x *SnapshotInfo) GetOldestRelease() string {
 	return ""
 }
 
-func (x *SnapshotInfo) GetNeeds() []*SnapshotNeed {
-	if x != nil {
-		return x.Needs
-	}
-	return nil
-}
-
-func (x *SnapshotInfo) GetMoreNeeds() uint64 {
-	if x != nil {
-		return x.MoreNeeds
-	}
-	return 0
-}
-
-func (x *SnapshotInfo) GetReleaseWithoutHistory() string {
-	if x != nil {
-		return x.ReleaseWithoutHistory
-	}
-	return ""
-}
-
-func (x *SnapshotInfo) GetOmittedHistory() []*OmittedHistory {
-	if x != nil {
-		return x.OmittedHistory
-	}
-	return nil
-}
-
-// SnapshotNeed is something in a snapshot that older releases cannot read.
-type SnapshotNeed struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty for a record of the whole cluster.
-	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// Set if the need is a part of an object.
-	Object *ResourceKey `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
-	// The path of the object's field, or else a phrase such as "level 6".
-	What string `protobuf:"bytes,3,opt,name=what,proto3" json:"what,omitempty"`
-	// If only the history has the object: the newest revision with it.
-	LastRevision  uint64 `protobuf:"varint,4,opt,name=last_revision,json=lastRevision,proto3" json:"last_revision,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *SnapshotNeed) Reset() {
-	*x = SnapshotNeed{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[16]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *SnapshotNeed) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*SnapshotNeed) ProtoMessage() {}
-
-func (x *SnapshotNeed) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[16]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use SnapshotNeed.ProtoReflect.Descriptor instead.
-func (*SnapshotNeed) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{16}
-}
-
-func (x *SnapshotNeed) GetGroup() string {
-	if x != nil {
-		return x.Group
-	}
-	return ""
-}
-
-func (x *SnapshotNeed) GetObject() *ResourceKey {
-	if x != nil {
-		return x.Object
-	}
-	return nil
-}
-
-func (x *SnapshotNeed) GetWhat() string {
-	if x != nil {
-		return x.What
-	}
-	return ""
-}
-
-func (x *SnapshotNeed) GetLastRevision() uint64 {
-	if x != nil {
-		return x.LastRevision
-	}
-	return 0
-}
-
-// OmittedHistory is the part of a group's history that a backup for an older release lacks.
-type OmittedHistory struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The group's id.
-	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// How many revisions were left out.
-	Revisions uint64 `protobuf:"varint,2,opt,name=revisions,proto3" json:"revisions,omitempty"`
-	// The oldest revision that the group can be rolled back to after a restore.
-	OldestRevision uint64 `protobuf:"varint,3,opt,name=oldest_revision,json=oldestRevision,proto3" json:"oldest_revision,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
-}
-
-func (x *OmittedHistory) Reset() {
-	*x = OmittedHistory{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[17]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *OmittedHistory) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*OmittedHistory) ProtoMessage() {}
-
-func (x *OmittedHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[17]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use OmittedHistory.ProtoReflect.Descriptor instead.
-func (*OmittedHistory) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{17}
-}
-
-func (x *OmittedHistory) GetGroup() string {
-	if x != nil {
-		return x.Group
-	}
-	return ""
-}
-
-func (x *OmittedHistory) GetRevisions() uint64 {
-	if x != nil {
-		return x.Revisions
-	}
-	return 0
-}
-
-func (x *OmittedHistory) GetOldestRevision() uint64 {
-	if x != nil {
-		return x.OldestRevision
-	}
-	return 0
-}
-
 type SaveSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Save what the responding server has stored, without asking a quorum. The snapshot may lack acknowledged
@@ -1402,7 +1228,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1240,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1253,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SaveSnapshotRequest) GetStale() bool {
@@ -1450,7 +1276,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1288,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1301,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SaveSnapshotResponse) GetPart() isSaveSnapshotResponse_Part {
@@ -1531,7 +1357,7 @@ type InspectSnapshotRequest struct {
 
 func (x *InspectSnapshotRequest) Reset() {
 	*x = InspectSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1543,7 +1369,7 @@ func (x *InspectSnapshotRequest) String() string {
 func (*InspectSnapshotRequest) ProtoMessage() {}
 
 func (x *InspectSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1556,7 +1382,7 @@ func (x *InspectSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*InspectSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *InspectSnapshotRequest) GetChunk() []byte {
@@ -1575,7 +1401,7 @@ type InspectSnapshotResponse struct {
 
 func (x *InspectSnapshotResponse) Reset() {
 	*x = InspectSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1413,7 @@ func (x *InspectSnapshotResponse) String() string {
 func (*InspectSnapshotResponse) ProtoMessage() {}
 
 func (x *InspectSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1426,7 @@ func (x *InspectSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*InspectSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *InspectSnapshotResponse) GetInfo() *SnapshotInfo {
@@ -1622,7 +1448,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +1460,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +1473,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RestoreSnapshotRequest) GetChunk() []byte {
@@ -1676,7 +1502,7 @@ type RestoreSnapshotResponse struct {
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1688,7 +1514,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1701,7 +1527,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RestoreSnapshotResponse) GetInfo() *SnapshotInfo {
@@ -1746,7 +1572,7 @@ type PeerMessage struct {
 
 func (x *PeerMessage) Reset() {
 	*x = PeerMessage{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1758,7 +1584,7 @@ func (x *PeerMessage) String() string {
 func (*PeerMessage) ProtoMessage() {}
 
 func (x *PeerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1771,7 +1597,7 @@ func (x *PeerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMessage.ProtoReflect.Descriptor instead.
 func (*PeerMessage) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PeerMessage) GetMessage() isPeerMessage_Message {
@@ -2048,7 +1874,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2060,7 +1886,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2073,7 +1899,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WriteRequest) GetAuthor() string {
@@ -2155,7 +1981,7 @@ type WriteRequest_Rollback struct {
 }
 
 type WriteRequest_SetLevel struct {
-	// Only changes the group's level.
+	// Raises the group's level. Only servers of 0.7 send it.
 	SetLevel *UpdateGroupRequest `protobuf:"bytes,4,opt,name=set_level,json=setLevel,proto3,oneof"`
 }
 
@@ -2191,7 +2017,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2029,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2042,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WriteResponse) GetOutcome() isWriteResponse_Outcome {
@@ -2281,7 +2107,7 @@ type PresenceRequest struct {
 
 func (x *PresenceRequest) Reset() {
 	*x = PresenceRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2119,7 @@ func (x *PresenceRequest) String() string {
 func (*PresenceRequest) ProtoMessage() {}
 
 func (x *PresenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2132,7 @@ func (x *PresenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresenceRequest.ProtoReflect.Descriptor instead.
 func (*PresenceRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PresenceRequest) GetInstance() string {
@@ -2368,11 +2194,9 @@ type PresenceResponse struct {
 	Relays []*RelayState `protobuf:"bytes,7,rep,name=relays,proto3" json:"relays,omitempty"`
 	// The clients that the server refused.
 	TurnedAway []*TurnedAway `protobuf:"bytes,8,rep,name=turned_away,json=turnedAway,proto3" json:"turned_away,omitempty"`
-	// The newest type of log entry that the server reads; 0 at servers older than this field.
-	NewestEntry uint32 `protobuf:"varint,9,opt,name=newest_entry,json=newestEntry,proto3" json:"newest_entry,omitempty"`
-	// The newest feature level of the server; 0 at servers of levels 1 and 2.
+	// The server's release: 8 for 0.8. Those before 0.3 state none.
 	Level uint32 `protobuf:"varint,10,opt,name=level,proto3" json:"level,omitempty"`
-	// host:port at which data planes reach the server; empty at servers of levels 1 and 2.
+	// host:port at which data planes reach the server.
 	XdsAddress string `protobuf:"bytes,41,opt,name=xds_address,json=xdsAddress,proto3" json:"xds_address,omitempty"`
 	// The external services that fail for the server itself.
 	FailingDependencies []*FailingDependency `protobuf:"bytes,11,rep,name=failing_dependencies,json=failingDependencies,proto3" json:"failing_dependencies,omitempty"`
@@ -2390,7 +2214,7 @@ type PresenceResponse struct {
 
 func (x *PresenceResponse) Reset() {
 	*x = PresenceResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2402,7 +2226,7 @@ func (x *PresenceResponse) String() string {
 func (*PresenceResponse) ProtoMessage() {}
 
 func (x *PresenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2415,7 +2239,7 @@ func (x *PresenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresenceResponse.ProtoReflect.Descriptor instead.
 func (*PresenceResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PresenceResponse) GetInstance() string {
@@ -2472,13 +2296,6 @@ func (x *PresenceResponse) GetTurnedAway() []*TurnedAway {
 		return x.TurnedAway
 	}
 	return nil
-}
-
-func (x *PresenceResponse) GetNewestEntry() uint32 {
-	if x != nil {
-		return x.NewestEntry
-	}
-	return 0
 }
 
 func (x *PresenceResponse) GetLevel() uint32 {
@@ -2542,7 +2359,7 @@ type RememberedFleet struct {
 
 func (x *RememberedFleet) Reset() {
 	*x = RememberedFleet{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2554,7 +2371,7 @@ func (x *RememberedFleet) String() string {
 func (*RememberedFleet) ProtoMessage() {}
 
 func (x *RememberedFleet) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2567,7 +2384,7 @@ func (x *RememberedFleet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RememberedFleet.ProtoReflect.Descriptor instead.
 func (*RememberedFleet) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RememberedFleet) GetAt() *timestamppb.Timestamp {
@@ -2678,7 +2495,7 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x15TransferLeaderRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"5\n" +
 	"\x16TransferLeaderResponse\x12\x1b\n" +
-	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\xeb\x03\n" +
+	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\xe4\x02\n" +
 	"\fSnapshotInfo\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
@@ -2689,21 +2506,8 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\bchecksum\x18\a \x01(\fR\bchecksum\x12,\n" +
 	"\bcontents\x18\b \x03(\v2\x10.muster.v1.GroupR\bcontents\x12\x14\n" +
 	"\x05stale\x18\x14 \x01(\bR\x05stale\x12%\n" +
-	"\x0eoldest_release\x18\x15 \x01(\tR\roldestRelease\x12-\n" +
-	"\x05needs\x18\x16 \x03(\v2\x17.muster.v1.SnapshotNeedR\x05needs\x12\x1d\n" +
-	"\n" +
-	"more_needs\x18\x17 \x01(\x04R\tmoreNeeds\x126\n" +
-	"\x17release_without_history\x18\x18 \x01(\tR\x15releaseWithoutHistory\x12B\n" +
-	"\x0fomitted_history\x18\x19 \x03(\v2\x19.muster.v1.OmittedHistoryR\x0eomittedHistory\"\x8d\x01\n" +
-	"\fSnapshotNeed\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\x12.\n" +
-	"\x06object\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x06object\x12\x12\n" +
-	"\x04what\x18\x03 \x01(\tR\x04what\x12#\n" +
-	"\rlast_revision\x18\x04 \x01(\x04R\flastRevision\"m\n" +
-	"\x0eOmittedHistory\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1c\n" +
-	"\trevisions\x18\x02 \x01(\x04R\trevisions\x12'\n" +
-	"\x0foldest_revision\x18\x03 \x01(\x04R\x0eoldestRevision\"+\n" +
+	"\x0eoldest_release\x18\x15 \x01(\tR\roldestReleaseJ\x04\b\x16\x10\x1aR\x05needsR\n" +
+	"more_needsR\x17release_without_historyR\x0fomitted_history\"+\n" +
 	"\x13SaveSnapshotRequest\x12\x14\n" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\"e\n" +
 	"\x14SaveSnapshotResponse\x12\x16\n" +
@@ -2757,7 +2561,7 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\tforgotten\x18\x03 \x03(\v2\x14.muster.v1.DataPlaneR\tforgotten\x12'\n" +
 	"\x0faccepts_cohorts\x18\x04 \x01(\bR\x0eacceptsCohorts\x121\n" +
 	"\aunknown\x18\x05 \x03(\v2\x17.muster.v1.DataPlaneSetR\aunknown\x12!\n" +
-	"\frelays_since\x18\x06 \x01(\x04R\vrelaysSince\"\x89\x05\n" +
+	"\frelays_since\x18\x06 \x01(\x04R\vrelaysSince\"\xfa\x04\n" +
 	"\x10PresenceResponse\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x125\n" +
@@ -2768,8 +2572,7 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x04more\x18\x06 \x01(\bR\x04more\x12-\n" +
 	"\x06relays\x18\a \x03(\v2\x15.muster.v1.RelayStateR\x06relays\x126\n" +
 	"\vturned_away\x18\b \x03(\v2\x15.muster.v1.TurnedAwayR\n" +
-	"turnedAway\x12!\n" +
-	"\fnewest_entry\x18\t \x01(\rR\vnewestEntry\x12\x14\n" +
+	"turnedAway\x12\x14\n" +
 	"\x05level\x18\n" +
 	" \x01(\rR\x05level\x12\x1f\n" +
 	"\vxds_address\x18) \x01(\tR\n" +
@@ -2778,7 +2581,8 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\acohorts\x18\f \x01(\v2\x12.muster.v1.CohortsR\acohorts\x12@\n" +
 	"\x0ftraffic_watches\x18\r \x03(\v2\x17.muster.v1.TrafficWatchR\x0etrafficWatches\x12!\n" +
 	"\frelays_until\x18\x0e \x01(\x04R\vrelaysUntil\x12\x14\n" +
-	"\x05brief\x18\x0f \x01(\bR\x05brief\"\xa3\x01\n" +
+	"\x05brief\x18\x0f \x01(\bR\x05briefJ\x04\b\t\x10\n" +
+	"R\fnewest_entry\"\xa3\x01\n" +
 	"\x0fRememberedFleet\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x125\n" +
 	"\vdata_planes\x18\x02 \x03(\v2\x14.muster.v1.DataPlaneR\n" +
@@ -2808,7 +2612,7 @@ func file_muster_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_muster_v1_cluster_proto_rawDescData
 }
 
-var file_muster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_muster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_muster_v1_cluster_proto_goTypes = []any{
 	(*Peer)(nil),                     // 0: muster.v1.Peer
 	(*Quorum)(nil),                   // 1: muster.v1.Quorum
@@ -2826,125 +2630,119 @@ var file_muster_v1_cluster_proto_goTypes = []any{
 	(*TransferLeaderRequest)(nil),    // 13: muster.v1.TransferLeaderRequest
 	(*TransferLeaderResponse)(nil),   // 14: muster.v1.TransferLeaderResponse
 	(*SnapshotInfo)(nil),             // 15: muster.v1.SnapshotInfo
-	(*SnapshotNeed)(nil),             // 16: muster.v1.SnapshotNeed
-	(*OmittedHistory)(nil),           // 17: muster.v1.OmittedHistory
-	(*SaveSnapshotRequest)(nil),      // 18: muster.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),     // 19: muster.v1.SaveSnapshotResponse
-	(*InspectSnapshotRequest)(nil),   // 20: muster.v1.InspectSnapshotRequest
-	(*InspectSnapshotResponse)(nil),  // 21: muster.v1.InspectSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 22: muster.v1.RestoreSnapshotRequest
-	(*RestoreSnapshotResponse)(nil),  // 23: muster.v1.RestoreSnapshotResponse
-	(*PeerMessage)(nil),              // 24: muster.v1.PeerMessage
-	(*WriteRequest)(nil),             // 25: muster.v1.WriteRequest
-	(*WriteResponse)(nil),            // 26: muster.v1.WriteResponse
-	(*PresenceRequest)(nil),          // 27: muster.v1.PresenceRequest
-	(*PresenceResponse)(nil),         // 28: muster.v1.PresenceResponse
-	(*RememberedFleet)(nil),          // 29: muster.v1.RememberedFleet
-	(*durationpb.Duration)(nil),      // 30: google.protobuf.Duration
-	(*PeerLinks)(nil),                // 31: muster.v1.PeerLinks
-	(*AtRestKeyStatus)(nil),          // 32: muster.v1.AtRestKeyStatus
-	(*Group)(nil),                    // 33: muster.v1.Group
-	(*ResourceKey)(nil),              // 34: muster.v1.ResourceKey
-	(*ConsoleSessionRequest)(nil),    // 35: muster.v1.ConsoleSessionRequest
-	(*ConsoleSessionResponse)(nil),   // 36: muster.v1.ConsoleSessionResponse
-	(*LeaseRequest)(nil),             // 37: muster.v1.LeaseRequest
-	(*LeaseResponse)(nil),            // 38: muster.v1.LeaseResponse
-	(*ServerReportRequest)(nil),      // 39: muster.v1.ServerReportRequest
-	(*ServerReport)(nil),             // 40: muster.v1.ServerReport
-	(*GetRolloutRequest)(nil),        // 41: muster.v1.GetRolloutRequest
-	(*RolloutProgress)(nil),          // 42: muster.v1.RolloutProgress
-	(*RolloutTraffic)(nil),           // 43: muster.v1.RolloutTraffic
-	(*WatchedTraffic)(nil),           // 44: muster.v1.WatchedTraffic
-	(*GetTrafficRequest)(nil),        // 45: muster.v1.GetTrafficRequest
-	(*GetTrafficResponse)(nil),       // 46: muster.v1.GetTrafficResponse
-	(*CommitRequest)(nil),            // 47: muster.v1.CommitRequest
-	(*RollbackRequest)(nil),          // 48: muster.v1.RollbackRequest
-	(*UpdateGroupRequest)(nil),       // 49: muster.v1.UpdateGroupRequest
-	(*ChangeRolloutRequest)(nil),     // 50: muster.v1.ChangeRolloutRequest
-	(*RevertRequest)(nil),            // 51: muster.v1.RevertRequest
-	(*CommitResponse)(nil),           // 52: muster.v1.CommitResponse
-	(*DataPlane)(nil),                // 53: muster.v1.DataPlane
-	(*DataPlaneSet)(nil),             // 54: muster.v1.DataPlaneSet
-	(*RelayState)(nil),               // 55: muster.v1.RelayState
-	(*TurnedAway)(nil),               // 56: muster.v1.TurnedAway
-	(*FailingDependency)(nil),        // 57: muster.v1.FailingDependency
-	(*Cohorts)(nil),                  // 58: muster.v1.Cohorts
-	(*TrafficWatch)(nil),             // 59: muster.v1.TrafficWatch
-	(*timestamppb.Timestamp)(nil),    // 60: google.protobuf.Timestamp
+	(*SaveSnapshotRequest)(nil),      // 16: muster.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),     // 17: muster.v1.SaveSnapshotResponse
+	(*InspectSnapshotRequest)(nil),   // 18: muster.v1.InspectSnapshotRequest
+	(*InspectSnapshotResponse)(nil),  // 19: muster.v1.InspectSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 20: muster.v1.RestoreSnapshotRequest
+	(*RestoreSnapshotResponse)(nil),  // 21: muster.v1.RestoreSnapshotResponse
+	(*PeerMessage)(nil),              // 22: muster.v1.PeerMessage
+	(*WriteRequest)(nil),             // 23: muster.v1.WriteRequest
+	(*WriteResponse)(nil),            // 24: muster.v1.WriteResponse
+	(*PresenceRequest)(nil),          // 25: muster.v1.PresenceRequest
+	(*PresenceResponse)(nil),         // 26: muster.v1.PresenceResponse
+	(*RememberedFleet)(nil),          // 27: muster.v1.RememberedFleet
+	(*durationpb.Duration)(nil),      // 28: google.protobuf.Duration
+	(*PeerLinks)(nil),                // 29: muster.v1.PeerLinks
+	(*AtRestKeyStatus)(nil),          // 30: muster.v1.AtRestKeyStatus
+	(*Group)(nil),                    // 31: muster.v1.Group
+	(*ConsoleSessionRequest)(nil),    // 32: muster.v1.ConsoleSessionRequest
+	(*ConsoleSessionResponse)(nil),   // 33: muster.v1.ConsoleSessionResponse
+	(*LeaseRequest)(nil),             // 34: muster.v1.LeaseRequest
+	(*LeaseResponse)(nil),            // 35: muster.v1.LeaseResponse
+	(*ServerReportRequest)(nil),      // 36: muster.v1.ServerReportRequest
+	(*ServerReport)(nil),             // 37: muster.v1.ServerReport
+	(*GetRolloutRequest)(nil),        // 38: muster.v1.GetRolloutRequest
+	(*RolloutProgress)(nil),          // 39: muster.v1.RolloutProgress
+	(*RolloutTraffic)(nil),           // 40: muster.v1.RolloutTraffic
+	(*WatchedTraffic)(nil),           // 41: muster.v1.WatchedTraffic
+	(*GetTrafficRequest)(nil),        // 42: muster.v1.GetTrafficRequest
+	(*GetTrafficResponse)(nil),       // 43: muster.v1.GetTrafficResponse
+	(*CommitRequest)(nil),            // 44: muster.v1.CommitRequest
+	(*RollbackRequest)(nil),          // 45: muster.v1.RollbackRequest
+	(*UpdateGroupRequest)(nil),       // 46: muster.v1.UpdateGroupRequest
+	(*ChangeRolloutRequest)(nil),     // 47: muster.v1.ChangeRolloutRequest
+	(*RevertRequest)(nil),            // 48: muster.v1.RevertRequest
+	(*CommitResponse)(nil),           // 49: muster.v1.CommitResponse
+	(*DataPlane)(nil),                // 50: muster.v1.DataPlane
+	(*DataPlaneSet)(nil),             // 51: muster.v1.DataPlaneSet
+	(*RelayState)(nil),               // 52: muster.v1.RelayState
+	(*TurnedAway)(nil),               // 53: muster.v1.TurnedAway
+	(*FailingDependency)(nil),        // 54: muster.v1.FailingDependency
+	(*Cohorts)(nil),                  // 55: muster.v1.Cohorts
+	(*TrafficWatch)(nil),             // 56: muster.v1.TrafficWatch
+	(*timestamppb.Timestamp)(nil),    // 57: google.protobuf.Timestamp
 }
 var file_muster_v1_cluster_proto_depIdxs = []int32{
-	30, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
-	31, // 1: muster.v1.Peer.links:type_name -> muster.v1.PeerLinks
+	28, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
+	29, // 1: muster.v1.Peer.links:type_name -> muster.v1.PeerLinks
 	0,  // 2: muster.v1.ListPeersResponse.peers:type_name -> muster.v1.Peer
 	1,  // 3: muster.v1.ListPeersResponse.quorum:type_name -> muster.v1.Quorum
-	30, // 4: muster.v1.GetClusterStatusResponse.last_contact:type_name -> google.protobuf.Duration
-	32, // 5: muster.v1.GetClusterStatusResponse.at_rest_key:type_name -> muster.v1.AtRestKeyStatus
+	28, // 4: muster.v1.GetClusterStatusResponse.last_contact:type_name -> google.protobuf.Duration
+	30, // 5: muster.v1.GetClusterStatusResponse.at_rest_key:type_name -> muster.v1.AtRestKeyStatus
 	1,  // 6: muster.v1.GetClusterStatusResponse.quorum:type_name -> muster.v1.Quorum
 	8,  // 7: muster.v1.RotateAtRestKeyResponse.servers:type_name -> muster.v1.AtRestKeyRotation
-	32, // 8: muster.v1.AtRestKeyRotation.key:type_name -> muster.v1.AtRestKeyStatus
-	33, // 9: muster.v1.SnapshotInfo.contents:type_name -> muster.v1.Group
-	16, // 10: muster.v1.SnapshotInfo.needs:type_name -> muster.v1.SnapshotNeed
-	17, // 11: muster.v1.SnapshotInfo.omitted_history:type_name -> muster.v1.OmittedHistory
-	34, // 12: muster.v1.SnapshotNeed.object:type_name -> muster.v1.ResourceKey
-	15, // 13: muster.v1.SaveSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	15, // 14: muster.v1.InspectSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	15, // 15: muster.v1.RestoreSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	27, // 16: muster.v1.PeerMessage.presence_request:type_name -> muster.v1.PresenceRequest
-	28, // 17: muster.v1.PeerMessage.presence_response:type_name -> muster.v1.PresenceResponse
-	25, // 18: muster.v1.PeerMessage.write_request:type_name -> muster.v1.WriteRequest
-	26, // 19: muster.v1.PeerMessage.write_response:type_name -> muster.v1.WriteResponse
-	35, // 20: muster.v1.PeerMessage.console_session_request:type_name -> muster.v1.ConsoleSessionRequest
-	36, // 21: muster.v1.PeerMessage.console_session_response:type_name -> muster.v1.ConsoleSessionResponse
-	37, // 22: muster.v1.PeerMessage.lease_request:type_name -> muster.v1.LeaseRequest
-	38, // 23: muster.v1.PeerMessage.lease_response:type_name -> muster.v1.LeaseResponse
-	39, // 24: muster.v1.PeerMessage.server_report_request:type_name -> muster.v1.ServerReportRequest
-	40, // 25: muster.v1.PeerMessage.server_report:type_name -> muster.v1.ServerReport
-	41, // 26: muster.v1.PeerMessage.rollout_progress_request:type_name -> muster.v1.GetRolloutRequest
-	42, // 27: muster.v1.PeerMessage.rollout_progress:type_name -> muster.v1.RolloutProgress
-	43, // 28: muster.v1.PeerMessage.rollout_traffic:type_name -> muster.v1.RolloutTraffic
-	44, // 29: muster.v1.PeerMessage.watched_traffic:type_name -> muster.v1.WatchedTraffic
-	45, // 30: muster.v1.PeerMessage.traffic_request:type_name -> muster.v1.GetTrafficRequest
-	46, // 31: muster.v1.PeerMessage.traffic_response:type_name -> muster.v1.GetTrafficResponse
-	47, // 32: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
-	48, // 33: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
-	49, // 34: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
-	50, // 35: muster.v1.WriteRequest.change_rollout:type_name -> muster.v1.ChangeRolloutRequest
-	51, // 36: muster.v1.WriteRequest.revert:type_name -> muster.v1.RevertRequest
-	52, // 37: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
-	53, // 38: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
-	54, // 39: muster.v1.PresenceRequest.unknown:type_name -> muster.v1.DataPlaneSet
-	53, // 40: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
-	55, // 41: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
-	56, // 42: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
-	57, // 43: muster.v1.PresenceResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
-	58, // 44: muster.v1.PresenceResponse.cohorts:type_name -> muster.v1.Cohorts
-	59, // 45: muster.v1.PresenceResponse.traffic_watches:type_name -> muster.v1.TrafficWatch
-	60, // 46: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
-	53, // 47: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
-	55, // 48: muster.v1.RememberedFleet.relays:type_name -> muster.v1.RelayState
-	2,  // 49: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
-	4,  // 50: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
-	9,  // 51: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
-	11, // 52: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
-	13, // 53: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
-	18, // 54: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
-	20, // 55: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
-	22, // 56: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
-	6,  // 57: muster.v1.ClusterService.RotateAtRestKey:input_type -> muster.v1.RotateAtRestKeyRequest
-	3,  // 58: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
-	5,  // 59: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
-	10, // 60: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
-	12, // 61: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
-	14, // 62: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
-	19, // 63: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
-	21, // 64: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
-	23, // 65: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
-	7,  // 66: muster.v1.ClusterService.RotateAtRestKey:output_type -> muster.v1.RotateAtRestKeyResponse
-	58, // [58:67] is the sub-list for method output_type
-	49, // [49:58] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	30, // 8: muster.v1.AtRestKeyRotation.key:type_name -> muster.v1.AtRestKeyStatus
+	31, // 9: muster.v1.SnapshotInfo.contents:type_name -> muster.v1.Group
+	15, // 10: muster.v1.SaveSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	15, // 11: muster.v1.InspectSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	15, // 12: muster.v1.RestoreSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	25, // 13: muster.v1.PeerMessage.presence_request:type_name -> muster.v1.PresenceRequest
+	26, // 14: muster.v1.PeerMessage.presence_response:type_name -> muster.v1.PresenceResponse
+	23, // 15: muster.v1.PeerMessage.write_request:type_name -> muster.v1.WriteRequest
+	24, // 16: muster.v1.PeerMessage.write_response:type_name -> muster.v1.WriteResponse
+	32, // 17: muster.v1.PeerMessage.console_session_request:type_name -> muster.v1.ConsoleSessionRequest
+	33, // 18: muster.v1.PeerMessage.console_session_response:type_name -> muster.v1.ConsoleSessionResponse
+	34, // 19: muster.v1.PeerMessage.lease_request:type_name -> muster.v1.LeaseRequest
+	35, // 20: muster.v1.PeerMessage.lease_response:type_name -> muster.v1.LeaseResponse
+	36, // 21: muster.v1.PeerMessage.server_report_request:type_name -> muster.v1.ServerReportRequest
+	37, // 22: muster.v1.PeerMessage.server_report:type_name -> muster.v1.ServerReport
+	38, // 23: muster.v1.PeerMessage.rollout_progress_request:type_name -> muster.v1.GetRolloutRequest
+	39, // 24: muster.v1.PeerMessage.rollout_progress:type_name -> muster.v1.RolloutProgress
+	40, // 25: muster.v1.PeerMessage.rollout_traffic:type_name -> muster.v1.RolloutTraffic
+	41, // 26: muster.v1.PeerMessage.watched_traffic:type_name -> muster.v1.WatchedTraffic
+	42, // 27: muster.v1.PeerMessage.traffic_request:type_name -> muster.v1.GetTrafficRequest
+	43, // 28: muster.v1.PeerMessage.traffic_response:type_name -> muster.v1.GetTrafficResponse
+	44, // 29: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
+	45, // 30: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
+	46, // 31: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
+	47, // 32: muster.v1.WriteRequest.change_rollout:type_name -> muster.v1.ChangeRolloutRequest
+	48, // 33: muster.v1.WriteRequest.revert:type_name -> muster.v1.RevertRequest
+	49, // 34: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
+	50, // 35: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
+	51, // 36: muster.v1.PresenceRequest.unknown:type_name -> muster.v1.DataPlaneSet
+	50, // 37: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
+	52, // 38: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
+	53, // 39: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
+	54, // 40: muster.v1.PresenceResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
+	55, // 41: muster.v1.PresenceResponse.cohorts:type_name -> muster.v1.Cohorts
+	56, // 42: muster.v1.PresenceResponse.traffic_watches:type_name -> muster.v1.TrafficWatch
+	57, // 43: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
+	50, // 44: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
+	52, // 45: muster.v1.RememberedFleet.relays:type_name -> muster.v1.RelayState
+	2,  // 46: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
+	4,  // 47: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
+	9,  // 48: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
+	11, // 49: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
+	13, // 50: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
+	16, // 51: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
+	18, // 52: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
+	20, // 53: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
+	6,  // 54: muster.v1.ClusterService.RotateAtRestKey:input_type -> muster.v1.RotateAtRestKeyRequest
+	3,  // 55: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
+	5,  // 56: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
+	10, // 57: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
+	12, // 58: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
+	14, // 59: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
+	17, // 60: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
+	19, // 61: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
+	21, // 62: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
+	7,  // 63: muster.v1.ClusterService.RotateAtRestKey:output_type -> muster.v1.RotateAtRestKeyResponse
+	55, // [55:64] is the sub-list for method output_type
+	46, // [46:55] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_cluster_proto_init() }
@@ -2965,11 +2763,11 @@ func file_muster_v1_cluster_proto_init() {
 	file_muster_v1_rollout_proto_init()
 	file_muster_v1_top_proto_init()
 	file_muster_v1_traffic_proto_init()
-	file_muster_v1_cluster_proto_msgTypes[19].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[17].OneofWrappers = []any{
 		(*SaveSnapshotResponse_Chunk)(nil),
 		(*SaveSnapshotResponse_Info)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[22].OneofWrappers = []any{
 		(*PeerMessage_PresenceRequest)(nil),
 		(*PeerMessage_PresenceResponse)(nil),
 		(*PeerMessage_WriteRequest)(nil),
@@ -2987,14 +2785,14 @@ func file_muster_v1_cluster_proto_init() {
 		(*PeerMessage_TrafficRequest)(nil),
 		(*PeerMessage_TrafficResponse)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{
 		(*WriteRequest_Commit)(nil),
 		(*WriteRequest_Rollback)(nil),
 		(*WriteRequest_SetLevel)(nil),
 		(*WriteRequest_ChangeRollout)(nil),
 		(*WriteRequest_Revert)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{
 		(*WriteResponse_Commit)(nil),
 		(*WriteResponse_Status)(nil),
 	}
@@ -3004,7 +2802,7 @@ func file_muster_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_cluster_proto_rawDesc), len(file_muster_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

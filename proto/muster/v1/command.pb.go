@@ -32,9 +32,9 @@ type Command struct {
 	Time *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	// Commands that repeat a remembered request_id return the first result.
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Becomes the cluster's ID if the command succeeds and the cluster has none. It needs level 6, and no `command`.
+	// Becomes the cluster's ID if the command succeeds and the cluster has none. It needs no `command`.
 	ClusterId string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// With `create_group`: the first revisions of the group, one for each of its templates, in the order of their owners. It needs level 6.
+	// With `create_group`: the first revisions of the group, one for each of its templates, in the order of their owners.
 	TemplateCopies []*TemplateCopy `protobuf:"bytes,5,rep,name=template_copies,json=templateCopies,proto3" json:"template_copies,omitempty"`
 	// Types that are valid to be assigned to Command:
 	//
@@ -811,7 +811,7 @@ type ChangeGroupCommand struct {
 	Group *Group `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// The names of Group's fields that are replaced.
 	Fields []string `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty"`
-	// If set, the group's updated_at must equal it. It needs level 4.
+	// If set, the group's updated_at must equal it.
 	ExpectedUpdatedAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expected_updated_at,json=expectedUpdatedAt,proto3" json:"expected_updated_at,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -989,21 +989,23 @@ type CommitCommand struct {
 	// What references to secrets stand for, by reference: those that are new, and those that changed.
 	// They stand in no revision.
 	Secrets map[string]string `protobuf:"bytes,8,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The group's new feature level; 0 keeps it.
+	// The group's new level; 0 keeps it. It is 7, except in the logs of releases before 0.8.
 	Level uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
-	// References whose secrets were deleted at their managers. Needs servers of level 4.
+	// References whose secrets were deleted at their managers.
 	DeletedSecrets []string `protobuf:"bytes,20,rep,name=deleted_secrets,json=deletedSecrets,proto3" json:"deleted_secrets,omitempty"`
-	// As in CommitRequest. Needs servers of level 4.
+	// As in CommitRequest.
 	SeriesBase uint64 `protobuf:"varint,30,opt,name=series_base,json=seriesBase,proto3" json:"series_base,omitempty"`
-	// Needs servers of level 4. Only START and ABORT can be combined with changes.
+	// Only START and ABORT can be combined with changes.
 	Rollout *RolloutTransition `protobuf:"bytes,40,opt,name=rollout,proto3" json:"rollout,omitempty"`
-	// Sets the group's key_shards. Ignored below level 4.
+	// Sets the group's key_shards.
 	KeyShards bool `protobuf:"varint,41,opt,name=key_shards,json=keyShards,proto3" json:"key_shards,omitempty"`
 	// Objects that a rollback writes in place of those of its revision, or an abort in place of those of the stable side,
-	// because they keep certificates that are still valid. The leader chooses them by its clock. Needs servers of level 6.
+	// because they keep certificates that are still valid. The leader chooses them by its clock.
 	RollbackOverrides []*Resource `protobuf:"bytes,60,rep,name=rollback_overrides,json=rollbackOverrides,proto3" json:"rollback_overrides,omitempty"`
-	// Objects that a rollback leaves as the stable side has them, because they have another owner. Needs servers of level 6.
+	// Objects that a rollback leaves as the stable side has them, because they have another owner.
 	RollbackKeeps []*ResourceKey `protobuf:"bytes,61,rep,name=rollback_keeps,json=rollbackKeeps,proto3" json:"rollback_keeps,omitempty"`
+	// Sets the group's upgraded_to; 0 keeps it. With it, `level` can be set during a rollout.
+	UpgradedTo    uint32 `protobuf:"varint,80,opt,name=upgraded_to,json=upgradedTo,proto3" json:"upgraded_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1141,6 +1143,13 @@ func (x *CommitCommand) GetRollbackKeeps() []*ResourceKey {
 		return x.RollbackKeeps
 	}
 	return nil
+}
+
+func (x *CommitCommand) GetUpgradedTo() uint32 {
+	if x != nil {
+		return x.UpgradedTo
+	}
+	return 0
 }
 
 type RaiseEpochCommand struct {
@@ -2000,7 +2009,7 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\x05quota\x18\x02 \x01(\v2\x10.muster.v1.QuotaR\x05quota\":\n" +
 	"\x12DeleteGroupCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"\xd0\x05\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"\xf1\x05\n" +
 	"\rCommitCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -2019,7 +2028,9 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"key_shards\x18) \x01(\bR\tkeyShards\x12B\n" +
 	"\x12rollback_overrides\x18< \x03(\v2\x13.muster.v1.ResourceR\x11rollbackOverrides\x12=\n" +
-	"\x0erollback_keeps\x18= \x03(\v2\x16.muster.v1.ResourceKeyR\rrollbackKeeps\x1a:\n" +
+	"\x0erollback_keeps\x18= \x03(\v2\x16.muster.v1.ResourceKeyR\rrollbackKeeps\x12\x1f\n" +
+	"\vupgraded_to\x18P \x01(\rR\n" +
+	"upgradedTo\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +

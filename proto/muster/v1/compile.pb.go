@@ -34,9 +34,11 @@ type CompileReport struct {
 	// The most severe first. A server lists at most 100.
 	Faults []*CompileFault `protobuf:"bytes,4,rep,name=faults,proto3" json:"faults,omitempty"`
 	// The number of objects, including those that are not listed.
-	Total         uint32 `protobuf:"varint,5,opt,name=total,proto3" json:"total,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Total uint32 `protobuf:"varint,5,opt,name=total,proto3" json:"total,omitempty"`
+	// What this release changes for a group that an earlier one wrote, those that block first. A server lists at most 100.
+	UpgradeChanges []*UpgradeChange `protobuf:"bytes,6,rep,name=upgrade_changes,json=upgradeChanges,proto3" json:"upgrade_changes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CompileReport) Reset() {
@@ -104,6 +106,95 @@ func (x *CompileReport) GetTotal() uint32 {
 	return 0
 }
 
+func (x *CompileReport) GetUpgradeChanges() []*UpgradeChange {
+	if x != nil {
+		return x.UpgradeChanges
+	}
+	return nil
+}
+
+// UpgradeChange is one line of the [upgrade check](../operate/upgrade.md#the-upgrade-check).
+type UpgradeChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Absent if it concerns the whole group.
+	Object *ResourceKey `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// What changes, for people. It quotes nothing of the object.
+	Effect string `protobuf:"bytes,2,opt,name=effect,proto3" json:"effect,omitempty"`
+	// The field and its problem; empty for the whole group.
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// What to do before the upgrade.
+	Remedy string `protobuf:"bytes,4,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	// The label `muster/accept-upgrade` does not accept it, because it would open a guard or cannot be served.
+	Blocks        bool `protobuf:"varint,5,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeChange) Reset() {
+	*x = UpgradeChange{}
+	mi := &file_muster_v1_compile_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeChange) ProtoMessage() {}
+
+func (x *UpgradeChange) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_compile_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeChange.ProtoReflect.Descriptor instead.
+func (*UpgradeChange) Descriptor() ([]byte, []int) {
+	return file_muster_v1_compile_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *UpgradeChange) GetObject() *ResourceKey {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *UpgradeChange) GetEffect() string {
+	if x != nil {
+		return x.Effect
+	}
+	return ""
+}
+
+func (x *UpgradeChange) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *UpgradeChange) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
+func (x *UpgradeChange) GetBlocks() bool {
+	if x != nil {
+		return x.Blocks
+	}
+	return false
+}
+
 // CompileFault is an object that cannot be compiled, or that needs one that cannot.
 type CompileFault struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -118,7 +209,7 @@ type CompileFault struct {
 
 func (x *CompileFault) Reset() {
 	*x = CompileFault{}
-	mi := &file_muster_v1_compile_proto_msgTypes[1]
+	mi := &file_muster_v1_compile_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -130,7 +221,7 @@ func (x *CompileFault) String() string {
 func (*CompileFault) ProtoMessage() {}
 
 func (x *CompileFault) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_compile_proto_msgTypes[1]
+	mi := &file_muster_v1_compile_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -143,7 +234,7 @@ func (x *CompileFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompileFault.ProtoReflect.Descriptor instead.
 func (*CompileFault) Descriptor() ([]byte, []int) {
-	return file_muster_v1_compile_proto_rawDescGZIP(), []int{1}
+	return file_muster_v1_compile_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *CompileFault) GetObject() *ResourceKey {
@@ -171,13 +262,20 @@ var File_muster_v1_compile_proto protoreflect.FileDescriptor
 
 const file_muster_v1_compile_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/compile.proto\x12\tmuster.v1\x1a\x19muster/v1/resources.proto\"\xa4\x01\n" +
+	"\x17muster/v1/compile.proto\x12\tmuster.v1\x1a\x19muster/v1/resources.proto\"\xe7\x01\n" +
 	"\rCompileReport\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1a\n" +
 	"\bwithheld\x18\x03 \x01(\tR\bwithheld\x12/\n" +
 	"\x06faults\x18\x04 \x03(\v2\x17.muster.v1.CompileFaultR\x06faults\x12\x14\n" +
-	"\x05total\x18\x05 \x01(\rR\x05total\"n\n" +
+	"\x05total\x18\x05 \x01(\rR\x05total\x12A\n" +
+	"\x0fupgrade_changes\x18\x06 \x03(\v2\x18.muster.v1.UpgradeChangeR\x0eupgradeChanges\"\x9f\x01\n" +
+	"\rUpgradeChange\x12.\n" +
+	"\x06object\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x06object\x12\x16\n" +
+	"\x06effect\x18\x02 \x01(\tR\x06effect\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06remedy\x18\x04 \x01(\tR\x06remedy\x12\x16\n" +
+	"\x06blocks\x18\x05 \x01(\bR\x06blocks\"n\n" +
 	"\fCompileFault\x12.\n" +
 	"\x06object\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x06object\x12\x16\n" +
 	"\x06effect\x18\x02 \x01(\tR\x06effect\x12\x16\n" +
@@ -195,20 +293,23 @@ func file_muster_v1_compile_proto_rawDescGZIP() []byte {
 	return file_muster_v1_compile_proto_rawDescData
 }
 
-var file_muster_v1_compile_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_muster_v1_compile_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_muster_v1_compile_proto_goTypes = []any{
 	(*CompileReport)(nil), // 0: muster.v1.CompileReport
-	(*CompileFault)(nil),  // 1: muster.v1.CompileFault
-	(*ResourceKey)(nil),   // 2: muster.v1.ResourceKey
+	(*UpgradeChange)(nil), // 1: muster.v1.UpgradeChange
+	(*CompileFault)(nil),  // 2: muster.v1.CompileFault
+	(*ResourceKey)(nil),   // 3: muster.v1.ResourceKey
 }
 var file_muster_v1_compile_proto_depIdxs = []int32{
-	1, // 0: muster.v1.CompileReport.faults:type_name -> muster.v1.CompileFault
-	2, // 1: muster.v1.CompileFault.object:type_name -> muster.v1.ResourceKey
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	2, // 0: muster.v1.CompileReport.faults:type_name -> muster.v1.CompileFault
+	1, // 1: muster.v1.CompileReport.upgrade_changes:type_name -> muster.v1.UpgradeChange
+	3, // 2: muster.v1.UpgradeChange.object:type_name -> muster.v1.ResourceKey
+	3, // 3: muster.v1.CompileFault.object:type_name -> muster.v1.ResourceKey
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_compile_proto_init() }
@@ -223,7 +324,7 @@ func file_muster_v1_compile_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_compile_proto_rawDesc), len(file_muster_v1_compile_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

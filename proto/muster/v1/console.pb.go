@@ -513,7 +513,7 @@ type ChangeDescription struct {
 	Before string `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
 	// The object as YAML; empty when it was deleted.
 	After string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
-	// Of an ssl: its `cert` and `certs` on each side. Empty if one of them is not PEM. Needs a server of level 7.
+	// Of an ssl: its `cert` and `certs` on each side. Empty if one of them is not PEM.
 	CertificatesBefore []*CertificateSummary `protobuf:"bytes,70,rep,name=certificates_before,json=certificatesBefore,proto3" json:"certificates_before,omitempty"`
 	CertificatesAfter  []*CertificateSummary `protobuf:"bytes,71,rep,name=certificates_after,json=certificatesAfter,proto3" json:"certificates_after,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -781,7 +781,7 @@ type GetSchemaResponse struct {
 	Objects []*SchemaObject `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
 	// By name.
 	Plugins []*PluginDescription `protobuf:"bytes,2,rep,name=plugins,proto3" json:"plugins,omitempty"`
-	// Changes with the group's level and custom plugins.
+	// Changes with the group's custom plugins.
 	Version string `protobuf:"bytes,70,opt,name=version,proto3" json:"version,omitempty"`
 	// How many custom plugins are left out, after the first 1,000.
 	OmittedPlugins uint32 `protobuf:"varint,71,opt,name=omitted_plugins,json=omittedPlugins,proto3" json:"omitted_plugins,omitempty"`
@@ -1291,7 +1291,7 @@ type CheckRollbacksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why a rollback is refused, by revision.
 	Refusals map[uint64]string `protobuf:"bytes,1,rep,name=refusals,proto3" json:"refusals,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// For each of the revisions that is kept. Servers below level 7 leave it out.
+	// For each of the revisions that is kept.
 	Reverts       map[uint64]*RevertOffer `protobuf:"bytes,70,rep,name=reverts,proto3" json:"reverts,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -42,7 +42,7 @@ type ConsoleServiceClient interface {
 	// DescribeChanges turns the changes of a dry run or of DiffRevisions into differences of fields.
 	DescribeChanges(ctx context.Context, in *DescribeChangesRequest, opts ...grpc.CallOption) (*DescribeChangesResponse, error)
 	// GetSchema describes what a file of the group may hold, for completion and help in an editor. It leaves out what
-	// the server rejects or sets itself, and what the group's feature level lacks. It includes the group's custom plugins.
+	// the server rejects or sets itself. It includes the group's custom plugins.
 	GetSchema(ctx context.Context, in *GetSchemaRequest, opts ...grpc.CallOption) (*GetSchemaResponse, error)
 	// GetNames returns the display names of derived ids, for texts that quote them, such as a data plane's errors.
 	GetNames(ctx context.Context, in *GetNamesRequest, opts ...grpc.CallOption) (*GetNamesResponse, error)
@@ -134,7 +134,7 @@ type ConsoleServiceServer interface {
 	// DescribeChanges turns the changes of a dry run or of DiffRevisions into differences of fields.
 	DescribeChanges(context.Context, *DescribeChangesRequest) (*DescribeChangesResponse, error)
 	// GetSchema describes what a file of the group may hold, for completion and help in an editor. It leaves out what
-	// the server rejects or sets itself, and what the group's feature level lacks. It includes the group's custom plugins.
+	// the server rejects or sets itself. It includes the group's custom plugins.
 	GetSchema(context.Context, *GetSchemaRequest) (*GetSchemaResponse, error)
 	// GetNames returns the display names of derived ids, for texts that quote them, such as a data plane's errors.
 	GetNames(context.Context, *GetNamesRequest) (*GetNamesResponse, error)

@@ -82,7 +82,7 @@ func (Severity) EnumDescriptor() ([]byte, []int) {
 // Finding is a result of a check.
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `quorum`, `servers`, `disks`, `clocks`, `versions`, `addresses`, `expiry`, `certificates`, `acme`, `backups`,
+	// `quorum`, `servers`, `disks`, `clocks`, `versions`, `upgrade`, `addresses`, `expiry`, `certificates`, `acme`, `backups`,
 	// `secrets`, `dependencies`, `objects`, `upstreams`, `rollouts`, `data-planes` or `cost`.
 	Check    string   `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"`
 	Severity Severity `protobuf:"varint,2,opt,name=severity,proto3,enum=muster.v1.Severity" json:"severity,omitempty"`
@@ -528,7 +528,7 @@ type GetDebugInfoResponse struct {
 	// Stack traces without arguments, compressed with gzip.
 	Goroutines []byte `protobuf:"bytes,2,opt,name=goroutines,proto3" json:"goroutines,omitempty"`
 	// The stacks and sizes of sampled allocations, without their content, for `go tool pprof`. It is compressed with gzip,
-	// and as old as the last garbage collection. Servers before 0.7 send none.
+	// and as old as the last garbage collection.
 	HeapProfile   []byte `protobuf:"bytes,3,opt,name=heap_profile,json=heapProfile,proto3" json:"heap_profile,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -649,9 +649,12 @@ type ServerReport struct {
 	// Whether it accepts the API key that it created at its first start, and no other server does.
 	FirstApiKey bool `protobuf:"varint,8,opt,name=first_api_key,json=firstApiKey,proto3" json:"first_api_key,omitempty"`
 	// Why it cannot call its leader; empty if it can, or has none.
-	LeaderError   string `protobuf:"bytes,9,opt,name=leader_error,json=leaderError,proto3" json:"leader_error,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LeaderError string `protobuf:"bytes,9,opt,name=leader_error,json=leaderError,proto3" json:"leader_error,omitempty"`
+	// The indexes of the log entries with a command that it has skipped since it started, because no server can
+	// apply it; at most the first 10.
+	SkippedEntries []uint64 `protobuf:"varint,10,rep,packed,name=skipped_entries,json=skippedEntries,proto3" json:"skipped_entries,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ServerReport) Reset() {
@@ -745,6 +748,13 @@ func (x *ServerReport) GetLeaderError() string {
 		return x.LeaderError
 	}
 	return ""
+}
+
+func (x *ServerReport) GetSkippedEntries() []uint64 {
+	if x != nil {
+		return x.SkippedEntries
+	}
+	return nil
 }
 
 // BackupStatus is the state of a server's scheduled backups.
@@ -875,7 +885,7 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"goroutines\x12!\n" +
 	"\fheap_profile\x18\x03 \x01(\fR\vheapProfile\"+\n" +
 	"\x13ServerReportRequest\x12\x14\n" +
-	"\x05debug\x18\x01 \x01(\bR\x05debug\"\x8d\x03\n" +
+	"\x05debug\x18\x01 \x01(\bR\x05debug\"\xb6\x03\n" +
 	"\fServerReport\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1b\n" +
 	"\tlog_bytes\x18\x02 \x01(\x04R\blogBytes\x12\x1d\n" +
@@ -886,7 +896,9 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"\x05debug\x18\x06 \x01(\v2\x1f.muster.v1.GetDebugInfoResponseR\x05debug\x12'\n" +
 	"\x0fsecrets_checked\x18\a \x01(\bR\x0esecretsChecked\x12\"\n" +
 	"\rfirst_api_key\x18\b \x01(\bR\vfirstApiKey\x12!\n" +
-	"\fleader_error\x18\t \x01(\tR\vleaderError\"\xc4\x01\n" +
+	"\fleader_error\x18\t \x01(\tR\vleaderError\x12'\n" +
+	"\x0fskipped_entries\x18\n" +
+	" \x03(\x04R\x0eskippedEntries\"\xc4\x01\n" +
 	"\fBackupStatus\x125\n" +
 	"\binterval\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\binterval\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\tR\x06newest\x127\n" +

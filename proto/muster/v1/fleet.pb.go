@@ -87,7 +87,7 @@ func (DataPlaneState) EnumDescriptor() ([]byte, []int) {
 type OfflineReason int32
 
 const (
-	// It is connected, or the server is older than this field.
+	// It is connected.
 	OfflineReason_OFFLINE_REASON_UNSPECIFIED OfflineReason = 0
 	// Its connection ended without notice. An Envoy without an agent never gives notice.
 	OfflineReason_OFFLINE_REASON_LOST OfflineReason = 1
@@ -305,7 +305,7 @@ type DataPlane struct {
 	ConnectedAt *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=connected_at,json=connectedAt,proto3" json:"connected_at,omitempty"`
 	LastSeen    *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=last_seen,json=lastSeen,proto3" json:"last_seen,omitempty"`
 	// When it acknowledged its revision, by the clock of the server or relay to which it is connected. Elsewhere
-	// it can be up to a second too late. Absent through servers and relays below level 4.
+	// it can be up to a second too late.
 	AckedAt *timestamppb.Timestamp `protobuf:"bytes,40,opt,name=acked_at,json=ackedAt,proto3" json:"acked_at,omitempty"`
 	// The server, and the relay if there is one, to which the data plane is connected.
 	Server   string        `protobuf:"bytes,13,opt,name=server,proto3" json:"server,omitempty"`
@@ -321,28 +321,23 @@ type DataPlane struct {
 	// When the group was created, which distinguishes it from an earlier group of the same id. Absent
 	// if not known.
 	GroupCreatedAt *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=group_created_at,json=groupCreatedAt,proto3" json:"group_created_at,omitempty"`
-	// The newest feature level of an embedded gateway. 0 for other data planes, which have none.
+	// The release of an embedded gateway: 8 for 0.8. 0 for other data planes.
 	Level uint32 `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`
-	// The group's feature level. A gateway below it must be upgraded.
-	GroupLevel uint32 `protobuf:"varint,21,opt,name=group_level,json=groupLevel,proto3" json:"group_level,omitempty"`
 	// Set in the state OFFLINE.
 	OfflineReason OfflineReason `protobuf:"varint,22,opt,name=offline_reason,json=offlineReason,proto3,enum=muster.v1.OfflineReason" json:"offline_reason,omitempty"`
-	// Its last known certificate; with an agent, the agent's. Absent without TLS, and through
-	// servers and relays below level 4.
+	// Its last known certificate; with an agent, the agent's. Absent without TLS.
 	Certificate *ClientCertificate `protobuf:"bytes,23,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// Whether the last of the hops is the data plane's own agent.
 	Agent bool `protobuf:"varint,24,opt,name=agent,proto3" json:"agent,omitempty"`
-	// The external services that fail for its plugins. Absent while it is offline, and through servers
-	// and relays below level 4.
+	// The external services that fail for its plugins. Absent while it is offline.
 	FailingDependencies []*FailingDependency `protobuf:"bytes,25,rep,name=failing_dependencies,json=failingDependencies,proto3" json:"failing_dependencies,omitempty"`
-	// The name of its machine, as an agent or embedded gateway of level 4 reports it.
+	// The name of its machine, as an agent or embedded gateway reports it.
 	Hostname string `protobuf:"bytes,30,opt,name=hostname,proto3" json:"hostname,omitempty"`
 	// Absent in lists, while it is offline, and if it does not report.
 	UpstreamHealth *UpstreamHealth `protobuf:"bytes,31,opt,name=upstream_health,json=upstreamHealth,proto3" json:"upstream_health,omitempty"`
 	// Set with `--label`; steps of rollouts select by them.
 	Labels map[string]string `protobuf:"bytes,60,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Whether it gets the candidate of a rollout when it is in the cohort. That needs level 4 of everything on
-	// its way.
+	// Whether it gets the candidate of a rollout when it is in the cohort.
 	Stageable bool `protobuf:"varint,61,opt,name=stageable,proto3" json:"stageable,omitempty"`
 	// For how much longer waits count it although it is offline: its server or relay has restarted, and it has yet
 	// to reconnect.
@@ -528,13 +523,6 @@ func (x *DataPlane) GetLevel() uint32 {
 	return 0
 }
 
-func (x *DataPlane) GetGroupLevel() uint32 {
-	if x != nil {
-		return x.GroupLevel
-	}
-	return 0
-}
-
 func (x *DataPlane) GetOfflineReason() OfflineReason {
 	if x != nil {
 		return x.OfflineReason
@@ -664,7 +652,7 @@ type DownNode struct {
 	// When the data plane first reported it.
 	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	// How many nodes of the cluster are up, or await their first probe; with CONNECTIONS_FAIL, how many have had a
-	// recent connection. Absent from gateways and agents, and through relays and servers, below level 5.
+	// recent connection.
 	HealthyNodes *uint32 `protobuf:"varint,5,opt,name=healthy_nodes,json=healthyNodes,proto3,oneof" json:"healthy_nodes,omitempty"`
 	// Set by the server in responses if `cluster` has derived ids: the same with display names in their place.
 	ClusterDisplayName string `protobuf:"bytes,50,opt,name=cluster_display_name,json=clusterDisplayName,proto3" json:"cluster_display_name,omitempty"`
@@ -1284,8 +1272,6 @@ type ListDataPlanesResponse struct {
 	TurnedAway []*TurnedAway `protobuf:"bytes,5,rep,name=turned_away,json=turnedAway,proto3" json:"turned_away,omitempty"`
 	// The listed groups that have objects which this server cannot compile.
 	CompileReports []*CompileReport `protobuf:"bytes,6,rep,name=compile_reports,json=compileReports,proto3" json:"compile_reports,omitempty"`
-	// What must be upgraded, one line for each reason.
-	Upgrades []string `protobuf:"bytes,7,rep,name=upgrades,proto3" json:"upgrades,omitempty"`
 	// The listed groups with fewer connected data planes than their min_data_planes.
 	Shortfalls []*Shortfall `protobuf:"bytes,8,rep,name=shortfalls,proto3" json:"shortfalls,omitempty"`
 	// The external services that fail for the servers, as far as the listed groups depend on them.
@@ -1370,13 +1356,6 @@ func (x *ListDataPlanesResponse) GetTurnedAway() []*TurnedAway {
 func (x *ListDataPlanesResponse) GetCompileReports() []*CompileReport {
 	if x != nil {
 		return x.CompileReports
-	}
-	return nil
-}
-
-func (x *ListDataPlanesResponse) GetUpgrades() []string {
-	if x != nil {
-		return x.Upgrades
 	}
 	return nil
 }
@@ -2460,7 +2439,7 @@ type Relay struct {
 	Lag *durationpb.Duration `protobuf:"bytes,11,opt,name=lag,proto3" json:"lag,omitempty"`
 	// The data planes that are connected to it, without those of relays below.
 	DataPlanes uint32 `protobuf:"varint,12,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
-	// Its newest feature level.
+	// Its release: 8 for 0.8.
 	Level uint32 `protobuf:"varint,13,opt,name=level,proto3" json:"level,omitempty"`
 	// Whether it is the agent of the data plane with the same id.
 	Agent bool `protobuf:"varint,14,opt,name=agent,proto3" json:"agent,omitempty"`
@@ -2849,7 +2828,7 @@ type Manifest struct {
 	Group    string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
 	// Ed25519 of the server, where it has a key, over everything above.
 	Signature []byte `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
-	// Distinguishes the group from earlier and later ones of the same id. Absent from older servers.
+	// Distinguishes the group from earlier and later ones of the same id.
 	GroupCreatedAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=group_created_at,json=groupCreatedAt,proto3" json:"group_created_at,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -3002,7 +2981,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x10authority_key_id\x18\x03 \x01(\fR\x0eauthorityKeyId\x12=\n" +
 	"\fpresented_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vpresentedAt\x12;\n" +
 	"\vadmitted_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"admittedAt\"\xd0\n" +
+	"admittedAt\"\xc2\n" +
 	"\n" +
 	"\tDataPlane\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -3027,9 +3006,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\bwarnings\x18\x11 \x03(\tR\bwarnings\x12'\n" +
 	"\x04hops\x18\x12 \x03(\v2\x13.muster.v1.RelayHopR\x04hops\x12D\n" +
 	"\x10group_created_at\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\x0egroupCreatedAt\x12\x14\n" +
-	"\x05level\x18\x14 \x01(\rR\x05level\x12\x1f\n" +
-	"\vgroup_level\x18\x15 \x01(\rR\n" +
-	"groupLevel\x12?\n" +
+	"\x05level\x18\x14 \x01(\rR\x05level\x12?\n" +
 	"\x0eoffline_reason\x18\x16 \x01(\x0e2\x18.muster.v1.OfflineReasonR\rofflineReason\x12>\n" +
 	"\vcertificate\x18\x17 \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\x12\x14\n" +
 	"\x05agent\x18\x18 \x01(\bR\x05agent\x12O\n" +
@@ -3042,7 +3019,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"awaitedFor\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"S\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x15\x10\x16R\vgroup_level\"S\n" +
 	"\x0eUpstreamHealth\x12'\n" +
 	"\x04down\x18\x01 \x03(\v2\x13.muster.v1.DownNodeR\x04down\x12\x18\n" +
 	"\aomitted\x18\x02 \x01(\rR\aomitted\"\x8d\x02\n" +
@@ -3102,7 +3079,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"worstFirst\x12\x16\n" +
 	"\x06facets\x18\x1b \x01(\bR\x06facets\x12\x18\n" +
 	"\acompact\x18\x1c \x01(\bR\acompactB\b\n" +
-	"\x06_relay\"\xff\x04\n" +
+	"\x06_relay\"\xf3\x04\n" +
 	"\x16ListDataPlanesResponse\x125\n" +
 	"\vdata_planes\x18\x01 \x03(\v2\x14.muster.v1.DataPlaneR\n" +
 	"dataPlanes\x12%\n" +
@@ -3111,8 +3088,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\bwithheld\x18\x04 \x01(\tR\bwithheld\x126\n" +
 	"\vturned_away\x18\x05 \x03(\v2\x15.muster.v1.TurnedAwayR\n" +
 	"turnedAway\x12A\n" +
-	"\x0fcompile_reports\x18\x06 \x03(\v2\x18.muster.v1.CompileReportR\x0ecompileReports\x12\x1a\n" +
-	"\bupgrades\x18\a \x03(\tR\bupgrades\x124\n" +
+	"\x0fcompile_reports\x18\x06 \x03(\v2\x18.muster.v1.CompileReportR\x0ecompileReports\x124\n" +
 	"\n" +
 	"shortfalls\x18\b \x03(\v2\x14.muster.v1.ShortfallR\n" +
 	"shortfalls\x12O\n" +
@@ -3120,7 +3096,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\x12\x14\n" +
 	"\x05total\x18\x15 \x01(\rR\x05total\x122\n" +
 	"\x06facets\x18\x16 \x01(\v2\x1a.muster.v1.DataPlaneFacetsR\x06facets\x121\n" +
-	"\x06blocks\x18\x17 \x03(\v2\x19.muster.v1.DataPlaneBlockR\x06blocks\"\xf8\x02\n" +
+	"\x06blocks\x18\x17 \x03(\v2\x19.muster.v1.DataPlaneBlockR\x06blocksJ\x04\b\a\x10\bR\bupgrades\"\xf8\x02\n" +
 	"\x0fDataPlaneFacets\x122\n" +
 	"\x06states\x18\x01 \x01(\v2\x1a.muster.v1.DataPlaneCountsR\x06states\x12>\n" +
 	"\x06relays\x18\x02 \x03(\v2&.muster.v1.DataPlaneFacets.RelaysEntryR\x06relays\x12D\n" +

@@ -146,38 +146,35 @@ type Group struct {
 	// `manual`, users can write and controllers are paused. It changes only when an update
 	// explicitly includes this field.
 	ManagedBy *string `protobuf:"bytes,31,opt,name=managed_by,json=managedBy,proto3,oneof" json:"managed_by,omitempty"`
-	// The [feature level](compatibility.md#feature-levels): what the group's objects may use, and what its
-	// gateways, agents and relays must understand. Only an update that names this field changes it, and
-	// that makes a revision.
-	//
-	// Default: the lowest level of the existing groups, else the newest that all servers have
-	// Values: 2 to 3
-	// Example: 3
+	// Set by the server: 7, or less in a group of an earlier release that has not been [upgraded](../operate/upgrade.md) yet.
 	Level uint32 `protobuf:"varint,32,opt,name=level,proto3" json:"level,omitempty"`
 	// How many data planes must be connected for `--wait`, `muster wait` and `muster dp status --exit-code`
-	// to succeed. Only an update that names this field changes it. It needs servers of level 4.
+	// to succeed. Only an update that names this field changes it.
 	//
 	// Example: 3
 	MinDataPlanes uint32 `protobuf:"varint,40,opt,name=min_data_planes,json=minDataPlanes,proto3" json:"min_data_planes,omitempty"`
 	// The plan of the [rollouts](../change/rollouts.md) that stage changes by default. Only an update that names this
-	// field changes it. It needs servers of level 4.
+	// field changes it.
 	//
 	// Example: 5%:2m,100%
 	Rollout string `protobuf:"bytes,41,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	// Set by the server: the group's credentials are in [shards](limits.md#many-credentials), and stay there
-	// however few they become. From level 4.
+	// however few they become.
 	KeyShards *bool `protobuf:"varint,42,opt,name=key_shards,json=keyShards,proto3,oneof" json:"key_shards,omitempty"`
 	// Set by the server: when the group's creation was requested. Present only if `created_at` had to be later
 	// because the servers' [clocks](../../join/DESIGN.md#clocks) differed.
 	RequestedAt *timestamppb.Timestamp `protobuf:"bytes,43,opt,name=requested_at,json=requestedAt,proto3" json:"requested_at,omitempty"`
 	// The webhook that is [notified](../change/notifications.md) of rollouts and refusals. Only an update that names
-	// this field changes it. It needs servers of level 5.
+	// this field changes it.
 	Notifications *Notifications `protobuf:"bytes,44,opt,name=notifications,proto3" json:"notifications,omitempty"`
 	// Makes the group a template with the objects of this owner. New groups that have all its labels start with copies
-	// of them. Fixed at creation. It needs servers of level 6.
+	// of them. Fixed at creation.
 	//
 	// Example: platform
-	Template      string `protobuf:"bytes,45,opt,name=template,proto3" json:"template,omitempty"`
+	Template string `protobuf:"bytes,45,opt,name=template,proto3" json:"template,omitempty"`
+	// Set by the server: the release whose [upgrade check](../operate/upgrade.md#the-upgrade-check) no longer applies to the group,
+	// such as 8 for 0.8. It stays 0 until that makes a difference.
+	UpgradedTo    uint32 `protobuf:"varint,46,opt,name=upgraded_to,json=upgradedTo,proto3" json:"upgraded_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -380,6 +377,13 @@ func (x *Group) GetTemplate() string {
 	return ""
 }
 
+func (x *Group) GetUpgradedTo() uint32 {
+	if x != nil {
+		return x.UpgradedTo
+	}
+	return 0
+}
+
 // Notifications is where a group's events are sent. Reads show `***` for the URL and the secret, and writing `***`
 // keeps the stored value.
 type Notifications struct {
@@ -539,15 +543,14 @@ type Quota struct {
 	// Example: 60
 	ChangesPerMinute *uint32 `protobuf:"varint,3,opt,name=changes_per_minute,json=changesPerMinute,proto3,oneof" json:"changes_per_minute,omitempty"`
 	// Maximum [compiled size](limits.md#compiled-size) of the group in bytes. 0 selects the default.
-	// Needs servers of feature level 4.
 	//
 	// Example: 1073741824
 	CompiledBytes *uint64 `protobuf:"varint,4,opt,name=compiled_bytes,json=compiledBytes,proto3,oneof" json:"compiled_bytes,omitempty"`
-	// Rejects transactions that create or change `xds_resources`. Needs servers of feature level 4.
+	// Rejects transactions that create or change `xds_resources`.
 	//
 	// Example: true
 	DenyXdsResources *bool `protobuf:"varint,5,opt,name=deny_xds_resources,json=denyXdsResources,proto3,oneof" json:"deny_xds_resources,omitempty"`
-	// Rejects transactions that add or change Lua code. Needs servers of feature level 6.
+	// Rejects transactions that add or change Lua code.
 	//
 	// Example: true
 	DenyCode      *bool `protobuf:"varint,6,opt,name=deny_code,json=denyCode,proto3,oneof" json:"deny_code,omitempty"`
@@ -636,7 +639,7 @@ type Change struct {
 	//	*Change_Delete
 	Action isChange_Action `protobuf_oneof:"action"`
 	// With put: how the resource was written in APISIX's API, which alone reads it. At most 2048 bytes.
-	// Without it, a put that changes the resource clears its form. Groups below level 5 ignore it.
+	// Without it, a put that changes the resource clears its form.
 	Form          *string `protobuf:"bytes,50,opt,name=form,proto3,oneof" json:"form,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -806,7 +809,7 @@ type Revision struct {
 	Changes []*ResourceChange `protobuf:"bytes,6,rep,name=changes,proto3" json:"changes,omitempty"`
 	// Set when the revision is a rollback: the revision whose content it restored.
 	RollbackTo uint64 `protobuf:"varint,7,opt,name=rollback_to,json=rollbackTo,proto3" json:"rollback_to,omitempty"`
-	// Set when the revision changed the group's feature level: the new level.
+	// Set when the revision changed the group's `level`: the new one.
 	Level uint32 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`
 	// Set when the revision is part of a series, such as a sync by adc: the revision before the series.
 	SeriesBase uint64 `protobuf:"varint,30,opt,name=series_base,json=seriesBase,proto3" json:"series_base,omitempty"`
@@ -1039,7 +1042,7 @@ var File_muster_v1_group_proto protoreflect.FileDescriptor
 
 const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/objects.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\x85\b\n" +
+	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/objects.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xa6\b\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -1071,7 +1074,9 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"key_shards\x18* \x01(\bH\x02R\tkeyShards\x88\x01\x01\x12=\n" +
 	"\frequested_at\x18+ \x01(\v2\x1a.google.protobuf.TimestampR\vrequestedAt\x12>\n" +
 	"\rnotifications\x18, \x01(\v2\x18.muster.v1.NotificationsR\rnotifications\x12\x1a\n" +
-	"\btemplate\x18- \x01(\tR\btemplate\x1a9\n" +
+	"\btemplate\x18- \x01(\tR\btemplate\x12\x1f\n" +
+	"\vupgraded_to\x18. \x01(\rR\n" +
+	"upgradedTo\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +

@@ -254,8 +254,7 @@ type JoinResponse struct {
 	// The certificate and the authority's, PEM.
 	Certificate []byte `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// What the certificates of others must chain to, PEM.
-	Authorities []byte `protobuf:"bytes,2,opt,name=authorities,proto3" json:"authorities,omitempty"`
-	// Absent from servers of level 2.
+	Authorities   []byte       `protobuf:"bytes,2,opt,name=authorities,proto3" json:"authorities,omitempty"`
 	Cluster       *ClusterInfo `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -550,7 +549,7 @@ type JoinToken struct {
 	// As ApiKey.imported.
 	Imported bool `protobuf:"varint,9,opt,name=imported,proto3" json:"imported,omitempty"`
 	// The time of admission that its certificates state, if that is not created_at: just after an earlier
-	// revocation whose time is in the future. Servers below level 4 keep the field and use created_at.
+	// revocation whose time is in the future.
 	AdmittedAt    *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=admitted_at,json=admittedAt,proto3" json:"admitted_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -663,8 +662,7 @@ type ClusterAuthority struct {
 	Certificate []byte `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// PKCS #8, DER.
 	Key []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// The time of the last change in Unix nanoseconds, which only grows; 0 before the first. The fields
-	// from here on need level 4.
+	// The time of the last change in Unix nanoseconds, which only grows; 0 before the first.
 	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	// In a command: the version that it replaces.
 	Replaces uint64 `protobuf:"varint,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
@@ -1091,7 +1089,7 @@ type Revocation struct {
 	// Who made it.
 	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
 	// If set, holders who were admitted before this time are not covered. A restore sets it to revoke the
-	// certificates of another group with the same id. It needs level 4; older relays ignore it.
+	// certificates of another group with the same id.
 	Since         *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

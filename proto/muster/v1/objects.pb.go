@@ -26,7 +26,7 @@ const (
 type Health int32
 
 const (
-	// The object has no upstream, or the server is below level 5.
+	// The object has no upstream.
 	Health_HEALTH_UNSPECIFIED Health = 0
 	// It has no health checks, and no data plane reports that its connections fail. It may have had none.
 	Health_HEALTH_NOT_CHECKED Health = 1

@@ -1047,7 +1047,7 @@ type PeerServiceStatusRequest struct {
 	// The caller's ID and `instance`, if it asks whether another process runs under that ID.
 	CallerId       string `protobuf:"bytes,1,opt,name=caller_id,json=callerId,proto3" json:"caller_id,omitempty"`
 	CallerInstance string `protobuf:"bytes,2,opt,name=caller_instance,json=callerInstance,proto3" json:"caller_instance,omitempty"`
-	// Call all other servers, and set `links`. Servers before 0.7 ignore this and the next field.
+	// Call all other servers, and set `links`.
 	CheckLinks bool `protobuf:"varint,3,opt,name=check_links,json=checkLinks,proto3" json:"check_links,omitempty"`
 	// Respond with the status and links of the member with this ID, which the caller cannot reach.
 	RelayTo       string `protobuf:"bytes,4,opt,name=relay_to,json=relayTo,proto3" json:"relay_to,omitempty"`
@@ -1125,16 +1125,14 @@ type PeerServiceStatusResponse struct {
 	CommitIndex  uint64 `protobuf:"varint,7,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	AppliedIndex uint64 `protobuf:"varint,8,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	// How long ago the server heard from the leader; absent if it never did.
-	LastContact *durationpb.Duration `protobuf:"bytes,9,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
-	Ready       bool                 `protobuf:"varint,10,opt,name=ready,proto3" json:"ready,omitempty"`
-	Epoch       uint64               `protobuf:"varint,11,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Servers of levels 1 and 2 do not send the fields below.
-	NotReadyReason string `protobuf:"bytes,12,opt,name=not_ready_reason,json=notReadyReason,proto3" json:"not_ready_reason,omitempty"`
-	DiskFull       bool   `protobuf:"varint,13,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	FreeBytes      uint64 `protobuf:"varint,14,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
-	Behind         bool   `protobuf:"varint,15,opt,name=behind,proto3" json:"behind,omitempty"`
-	Diverged       bool   `protobuf:"varint,16,opt,name=diverged,proto3" json:"diverged,omitempty"`
-	// Servers below level 6 do not send the fields below.
+	LastContact    *durationpb.Duration `protobuf:"bytes,9,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
+	Ready          bool                 `protobuf:"varint,10,opt,name=ready,proto3" json:"ready,omitempty"`
+	Epoch          uint64               `protobuf:"varint,11,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	NotReadyReason string               `protobuf:"bytes,12,opt,name=not_ready_reason,json=notReadyReason,proto3" json:"not_ready_reason,omitempty"`
+	DiskFull       bool                 `protobuf:"varint,13,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	FreeBytes      uint64               `protobuf:"varint,14,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
+	Behind         bool                 `protobuf:"varint,15,opt,name=behind,proto3" json:"behind,omitempty"`
+	Diverged       bool                 `protobuf:"varint,16,opt,name=diverged,proto3" json:"diverged,omitempty"`
 	// A random value that tells the process from others with its ID.
 	Instance string `protobuf:"bytes,17,opt,name=instance,proto3" json:"instance,omitempty"`
 	// The address at which a process with `caller_id` and another instance responds; empty if there is none.

@@ -29,7 +29,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // PromotionService compares an object between groups, and plans its copy from one to another. Its methods change
-// nothing, and stored secrets read `***` for every caller. It needs a server of level 7.
+// nothing, and stored secrets read `***` for every caller.
 type PromotionServiceClient interface {
 	// PlanPromotion returns the transaction that `muster promote --only` would commit. The caller must be able to read
 	// the source and to write the target. It is refused while the source has a rollout.
@@ -83,7 +83,7 @@ func (c *promotionServiceClient) ListVariants(ctx context.Context, in *ListVaria
 // for forward compatibility.
 //
 // PromotionService compares an object between groups, and plans its copy from one to another. Its methods change
-// nothing, and stored secrets read `***` for every caller. It needs a server of level 7.
+// nothing, and stored secrets read `***` for every caller.
 type PromotionServiceServer interface {
 	// PlanPromotion returns the transaction that `muster promote --only` would commit. The caller must be able to read
 	// the source and to write the target. It is refused while the source has a rollout.

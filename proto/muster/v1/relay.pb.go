@@ -863,7 +863,7 @@ type RelayState struct {
 	ConnectedAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=connected_at,json=connectedAt,proto3" json:"connected_at,omitempty"`
 	LastSeen    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_seen,json=lastSeen,proto3" json:"last_seen,omitempty"`
 	Groups      []*RelayedVersion      `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"`
-	// Its newest feature level; 0 from relays of levels 1 and 2, and through them.
+	// Its release: 8 for 0.8.
 	Level uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
 	// Whether it is the agent of the data plane with the same id.
 	Agent bool `protobuf:"varint,10,opt,name=agent,proto3" json:"agent,omitempty"`
@@ -1091,7 +1091,7 @@ type AttendResponse struct {
 	// Whose certificates the relay must refuse, in addition to those that it knows.
 	Revocations []*Revocation `protobuf:"bytes,28,rep,name=revocations,proto3" json:"revocations,omitempty"`
 	// With `received`: the versions that the sender serves, of the groups for which the report has an older
-	// one. Absent from older servers and relays.
+	// one.
 	Newer []*RelayedVersion `protobuf:"bytes,5,rep,name=newer,proto3" json:"newer,omitempty"`
 	// The sender understands `RelayReport.cohorts`.
 	AcceptsCohorts bool `protobuf:"varint,6,opt,name=accepts_cohorts,json=acceptsCohorts,proto3" json:"accepts_cohorts,omitempty"`
@@ -1224,7 +1224,6 @@ type RelayRoute struct {
 	// The relays on the way: the sender, and those between it and the server.
 	Relays []string `protobuf:"bytes,2,rep,name=relays,proto3" json:"relays,omitempty"`
 	// A random number for the process of each of these relays, as ids are not unique across groups.
-	// The list ends before the first relay below level 4.
 	Instances []uint64 `protobuf:"fixed64,10,rep,packed,name=instances,proto3" json:"instances,omitempty"`
 	// With cut_off: the sender, or a source on its route, is known to lack revisions.
 	Behind        bool `protobuf:"varint,3,opt,name=behind,proto3" json:"behind,omitempty"`
@@ -1295,7 +1294,7 @@ type RelayedGroups struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Groups []*RelayedGroup        `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Groups that have taken the id of a deleted one and cannot be followed yet. A relay that still has
-	// the deleted group must not serve it in their place. Absent from older servers.
+	// the deleted group must not serve it in their place.
 	Pending       []*RelayedGroup `protobuf:"bytes,2,rep,name=pending,proto3" json:"pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1351,10 +1350,10 @@ type RelayedGroup struct {
 	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Labels map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Distinguishes it from an earlier group of the same id. Absent from older servers.
+	// Distinguishes it from an earlier group of the same id.
 	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	// The group has had proxyless gRPC clients, so a relay should hold their resources before its
-	// own first one connects. Absent from older servers.
+	// own first one connects.
 	GrpcClients   bool `protobuf:"varint,5,opt,name=grpc_clients,json=grpcClients,proto3" json:"grpc_clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

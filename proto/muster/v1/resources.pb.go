@@ -532,7 +532,7 @@ type Service struct {
 	StripPathPrefix *bool `protobuf:"varint,8,opt,name=strip_path_prefix,json=stripPathPrefix,proto3,oneof" json:"strip_path_prefix,omitempty"`
 	// Default upstream of the service's routes.
 	Upstream *Upstream `protobuf:"bytes,9,opt,name=upstream,proto3" json:"upstream,omitempty"`
-	// Additional named upstreams. At level 4, `traffic-split` selects them by `upstream_id`. An
+	// Additional named upstreams. `traffic-split` selects them by `upstream_id`. An
 	// `xds_resource` can use them as the cluster `service/<service id>/<upstream id>`.
 	Upstreams []*Upstream `protobuf:"bytes,10,rep,name=upstreams,proto3" json:"upstreams,omitempty"`
 	// Plugins for all routes of the service: plugin name to configuration. A route's plugin of

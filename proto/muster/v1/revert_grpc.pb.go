@@ -26,7 +26,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// RevertService undoes single revisions. It needs servers of level 6.
+// RevertService undoes single revisions.
 type RevertServiceClient interface {
 	// Revert undoes the changes of one revision, and nothing later, in a new revision that is not staged. It is refused if one of
 	// the objects was edited since. Consumers, credentials and renewed certificates stay as they are.
@@ -55,7 +55,7 @@ func (c *revertServiceClient) Revert(ctx context.Context, in *RevertRequest, opt
 // All implementations must embed UnimplementedRevertServiceServer
 // for forward compatibility.
 //
-// RevertService undoes single revisions. It needs servers of level 6.
+// RevertService undoes single revisions.
 type RevertServiceServer interface {
 	// Revert undoes the changes of one revision, and nothing later, in a new revision that is not staged. It is refused if one of
 	// the objects was edited since. Consumers, credentials and renewed certificates stay as they are.

@@ -159,7 +159,7 @@ const (
 	RolloutAction_ROLLOUT_ACTION_ABORT   RolloutAction = 8
 	// An abort by the servers.
 	RolloutAction_ROLLOUT_ACTION_REVERT RolloutAction = 9
-	// The servers make a timed step wait for an approval. Only in groups of level 5.
+	// The servers make a timed step wait for an approval.
 	RolloutAction_ROLLOUT_ACTION_HOLD RolloutAction = 10
 )
 
@@ -482,12 +482,12 @@ type RolloutProgress struct {
 	Points []*RolloutPoint `protobuf:"bytes,10,rep,name=points,proto3" json:"points,omitempty"`
 	// Whether the step cannot be expected to pass without an approval.
 	WaitsForApproval bool `protobuf:"varint,11,opt,name=waits_for_approval,json=waitsForApproval,proto3" json:"waits_for_approval,omitempty"`
-	// What measures each staged object, the unmeasured ones first; at most 100. Only in groups of level 6.
+	// What measures each staged object, the unmeasured ones first; at most 100.
 	Changes []*StagedChange `protobuf:"bytes,12,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The number of further staged objects.
 	OmittedChanges uint32 `protobuf:"varint,13,opt,name=omitted_changes,json=omittedChanges,proto3" json:"omitted_changes,omitempty"`
 	// Whether the cohort looks worse than what it is compared with, even if no gate has failed. An approval may then
-	// spread an outage. Servers below level 7 do not set it.
+	// spread an outage.
 	LooksWorse    bool `protobuf:"varint,14,opt,name=looks_worse,json=looksWorse,proto3" json:"looks_worse,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -854,8 +854,8 @@ type RouteTraffic struct {
 	// How many requests took up to 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000 and 10000 ms, and longer. Each
 	// is counted once.
 	Latency []uint64 `protobuf:"varint,5,rep,packed,name=latency,proto3" json:"latency,omitempty"`
-	// Requests with any other 4xx or its gRPC counterpart, and redirects. Programs below level 5 count neither,
-	// so classified is the number of requests among which they were counted.
+	// Requests with any other 4xx or its gRPC counterpart, and redirects. `classified` is the number of requests
+	// among which they were counted.
 	Refused    uint64 `protobuf:"varint,6,opt,name=refused,proto3" json:"refused,omitempty"`
 	Redirected uint64 `protobuf:"varint,7,opt,name=redirected,proto3" json:"redirected,omitempty"`
 	Classified uint64 `protobuf:"varint,8,opt,name=classified,proto3" json:"classified,omitempty"`
@@ -1196,7 +1196,7 @@ type Rollout struct {
 	EndedRevision uint64 `protobuf:"varint,14,opt,name=ended_revision,json=endedRevision,proto3" json:"ended_revision,omitempty"`
 	Reason        string `protobuf:"bytes,15,opt,name=reason,proto3" json:"reason,omitempty"`
 	// How many data planes were connected at the start. It sets the share of them that reports traffic.
-	DataPlanes uint32 `protobuf:"varint,40,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"` // The other fields are set only in groups of level 5.
+	DataPlanes uint32 `protobuf:"varint,40,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
 	// When the rollout is reverted unless its step has passed. Absent while it is paused or waits for an approval.
 	Deadline *timestamppb.Timestamp `protobuf:"bytes,41,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	// What earlier waits have left of the plan's deadline.
@@ -1433,7 +1433,6 @@ type RolloutPlan struct {
 	// A URL that is asked before each step passes.
 	Webhook string `protobuf:"bytes,9,opt,name=webhook,proto3" json:"webhook,omitempty"`
 	// By how much the steps together may outlast their holds before the rollout is reverted; absent for no limit.
-	// Only in groups of level 5.
 	Deadline *durationpb.Duration `protobuf:"bytes,10,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	// CommitRequest.pass_idle of the transaction that started the rollout. The text does not have it.
 	PassIdle      bool `protobuf:"varint,70,opt,name=pass_idle,json=passIdle,proto3" json:"pass_idle,omitempty"`
@@ -1633,7 +1632,7 @@ type RolloutTransition struct {
 	// For START, ADVANCE and EXTEND: the ids that join the cohort.
 	Cohort []string `protobuf:"bytes,5,rep,name=cohort,proto3" json:"cohort,omitempty"`
 	// For START: Rollout.data_planes.
-	DataPlanes uint32 `protobuf:"varint,40,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"` // The other fields are set only in groups of level 5.
+	DataPlanes uint32 `protobuf:"varint,40,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
 	// For START: objects that are not staged although their kind is.
 	Urgent []*ResourceKey `protobuf:"bytes,41,rep,name=urgent,proto3" json:"urgent,omitempty"`
 	// For START, ADVANCE and EXTEND: the fields of Rollout.

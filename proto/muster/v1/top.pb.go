@@ -353,7 +353,7 @@ type TrafficFigures struct {
 	// objects with the same names have the same requests.
 	SharedRequests uint64 `protobuf:"varint,8,opt,name=shared_requests,json=sharedRequests,proto3" json:"shared_requests,omitempty"`
 	// `errors` and `client_errors` by status and by who answered, the most frequent first. Absent in points. The
-	// requests that are missing here are unknown: they came through a program below level 6, or beyond 16 entries.
+	// requests that are missing here are unknown: they came beyond 16 entries.
 	ErrorCounts       []*ErrorCount `protobuf:"bytes,9,rep,name=error_counts,json=errorCounts,proto3" json:"error_counts,omitempty"`
 	ClientErrorCounts []*ErrorCount `protobuf:"bytes,10,rep,name=client_error_counts,json=clientErrorCounts,proto3" json:"client_error_counts,omitempty"`
 	unknownFields     protoimpl.UnknownFields

@@ -31,7 +31,7 @@ const (
 type TopServiceClient interface {
 	// GetTraffic starts or renews the watch of a group, and returns the figures of up to the last 5 minutes. Poll it:
 	// the first figures come within about 15 s and new ones every 10 s, and the watch ends 30 s after the last call.
-	// It needs a leader, and fails with FAILED_PRECONDITION for a group below level 5.
+	// It needs a leader.
 	GetTraffic(ctx context.Context, in *GetTrafficRequest, opts ...grpc.CallOption) (*GetTrafficResponse, error)
 }
 
@@ -62,7 +62,7 @@ func (c *topServiceClient) GetTraffic(ctx context.Context, in *GetTrafficRequest
 type TopServiceServer interface {
 	// GetTraffic starts or renews the watch of a group, and returns the figures of up to the last 5 minutes. Poll it:
 	// the first figures come within about 15 s and new ones every 10 s, and the watch ends 30 s after the last call.
-	// It needs a leader, and fails with FAILED_PRECONDITION for a group below level 5.
+	// It needs a leader.
 	GetTraffic(context.Context, *GetTrafficRequest) (*GetTrafficResponse, error)
 	mustEmbedUnimplementedTopServiceServer()
 }

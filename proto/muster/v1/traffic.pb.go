@@ -25,7 +25,7 @@ const (
 type Responder int32
 
 const (
-	// There was no response, or the data plane does not tell: an Envoy in a group, or with an agent or relay, below level 6.
+	// There was no response, or the data plane does not tell.
 	Responder_RESPONDER_UNSPECIFIED Responder = 0
 	// The data plane or one of its plugins, for example because it reached no node.
 	Responder_RESPONDER_GATEWAY Responder = 1
