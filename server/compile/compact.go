@@ -82,30 +82,6 @@ func isMarked(c *listenerv3.FilterChain, marks ...string) bool {
 	return len(c.GetFilters()) == 1 && slices.Contains(marks, c.GetFilters()[0].GetName())
 }
 
-// SharesTLS reports whether requests to a compiled listener https pass the internal listener of an Envoy before 1.40
-// that has one.
-func SharesTLS(https []byte) bool { return bytes.Contains(https, []byte(wire.SharedFilters)) }
-
-// SharesTLS is the same for the group's listener https. c may be nil.
-func (c *Compiled) SharesTLS() bool {
-	if c == nil {
-		return false
-	}
-	https := c.effective(Key{wire.ListenerType, ListenerHTTPS})
-	return https != nil && SharesTLS(https.Body)
-}
-
-// FitsSeparateSSLs reports whether the listeners are small enough for Envoys that need a connection
-// manager for each ssl.
-func (c *Compiled) FitsSeparateSSLs() bool {
-	fits := true
-	c.out.Root().WalkPrefix(outKey(Key{TypeURL: wire.ListenerType}), func(_ []byte, r *Resource) bool {
-		fits = len(r.Body)+r.expansion+r.separate <= maxListener
-		return !fits
-	})
-	return fits
-}
-
 // decodeCompact returns nil for a listener that is not in the compact form. all reports whether it has allShare.
 // The result has the metadata of a listener without that field, because Envoy drains a listener whose metadata changes.
 func decodeCompact(body []byte) (l *listenerv3.Listener, all bool, err error) {
@@ -131,24 +107,23 @@ func decodeCompact(body []byte) (l *listenerv3.Listener, all bool, err error) {
 	return l, mark.GetFields()[allShare].GetBoolValue(), nil
 }
 
-// expand gives the chains with one of the marks their filters. If the result is too large, it returns false and leaves a listener that
+// expand gives the chains that share filters their own. If the result is too large, it leaves a listener that
 // Envoy rejects by the name of a filter, so that Envoy keeps the last one and its status says why.
-func expand(l *listenerv3.Listener, marks ...string) bool {
-	if proto.Size(l)+expansionOf(l, marks...) > maxListener {
+func expand(l *listenerv3.Listener) {
+	if proto.Size(l)+expansionOf(l, wire.SharedFilters, wire.SharedManager) > maxListener {
 		l.FilterChains = []*listenerv3.FilterChain{{Filters: []*listenerv3.Filter{{
 			Name: "too many ssls for this Envoy or its bootstrap: use Envoy 1.40, and write the bootstrap again with `muster bootstrap envoy`, without --separate-ssls",
 		}}}}
-		return false
+		return
 	}
 	var filters []*listenerv3.Filter
 	for _, c := range l.GetFilterChains() {
-		if isMarked(c, marks...) {
+		if sharesFilters(c) {
 			c.Filters = filters
-		} else if !sharesFilters(c) {
+		} else {
 			filters = c.GetFilters()
 		}
 	}
-	return true
 }
 
 // expansionOf returns how many bytes the filters of the chains with one of the marks take.

@@ -62,18 +62,13 @@ func encodedChains(t *testing.T, body []byte) []string {
 	return chains
 }
 
-// Only the ssls of https without a client CA can share a manager before Envoy 1.40.
-func TestHTTPSForEnvoy_OlderEnvoysKeepTheirManagers(t *testing.T) {
+func TestHTTPSForEnvoy_EverySslHasItsManager(t *testing.T) {
 	for step, listeners := range tlsListenersAfter(t, growingSsls) {
 		for name, body := range listeners {
-			for _, hasInternal := range []bool{false, true} {
-				chains, _ := chainsForEnvoy(t, body, hasInternal)
-				for _, c := range chains {
-					filters, hasClientCA := c.GetFilters(), strings.HasPrefix(c.GetName(), "ssl/")
-					shares := hasInternal && name == compile.ListenerHTTPS && !hasClientCA
-					if hasManager := filters[len(filters)-1].GetName() == "http"; !shares && !hasManager {
-						t.Errorf("step %d, %s, internal listener %t: the chain %q has no manager", step, name, hasInternal, c.GetName())
-					}
+			chains, _ := chainsForEnvoy(t, body, false)
+			for _, c := range chains {
+				if filters := c.GetFilters(); filters[len(filters)-1].GetName() != "http" {
+					t.Errorf("step %d, %s: the chain %q has no manager", step, name, c.GetName())
 				}
 			}
 		}
@@ -135,7 +130,7 @@ func TestNextWithin_CountsSeparateManagersOfOtherListeners(t *testing.T) {
 	file := manySsls(200) + "listeners: [{id: l, port: 8443, protocol: https}]"
 	var size int
 	for _, body := range tlsListenersAfter(t, []string{file})[0] {
-		expanded, _, _ := compile.HTTPSForEnvoy(body, false)
+		expanded, _ := compile.HTTPSForEnvoy(body)
 		size += len(expanded)
 	}
 	view, changes := s.commitYAML(file)

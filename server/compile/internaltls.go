@@ -23,28 +23,20 @@ import (
 // This file converts listeners in the compact form for Envoys. With an internal listener, the chains only end TLS
 // and forward their connections to its connection manager.
 
-// HTTPSForEnvoy converts a listener with TLS for an Envoy that cannot use [SharedForEnvoy]. If the Envoy's bootstrap has
-// [wire.InternalTLSCluster], the certificates of the listener https that have no client CA share one connection manager
-// in [wire.InternalTLS], which is returned as internal unless it is not needed. Every other certificate gets its own.
-// A listener that is not in the compact form is returned unchanged.
-func HTTPSForEnvoy(base []byte, hasInternal bool) (https, internal []byte, err error) {
+// HTTPSForEnvoy converts a listener with TLS for an Envoy that cannot use [SharedForEnvoy]: every certificate gets its own
+// connection manager. A listener that is not in the compact form is returned unchanged.
+func HTTPSForEnvoy(base []byte) ([]byte, error) {
 	l, _, err := decodeCompact(base)
 	if l == nil {
-		return base, nil, err
+		return base, err
 	}
-	if !hasInternal || l.GetName() != ListenerHTTPS {
-		expand(l, wire.SharedFilters, wire.SharedManager)
-		return marshal(l), nil, nil
-	}
-	if !expand(l, wire.SharedManager) {
-		return marshal(l), nil, nil
-	}
-	return forwarder{listener: l.GetName()}.split(l)
+	expand(l)
+	return marshal(l), nil
 }
 
 // SharedForEnvoy converts a listener with TLS for an Envoy from 1.40 whose bootstrap has [wire.InternalTLSCluster].
-// All its certificates share the connection manager of the listener that is returned as internal. Without allShare, the result
-// is that of [HTTPSForEnvoy].
+// All its certificates share the connection manager of the listener that is returned as internal. In an old cache, which lacks
+// allShare, those with a client CA keep their own.
 func SharedForEnvoy(base []byte) (outer, internal []byte, err error) {
 	l, all, err := decodeCompact(base)
 	if l == nil {

@@ -36,9 +36,16 @@ func httpsAfter(t *testing.T, files ...string) [][]byte {
 	return out
 }
 
+// chainsForEnvoy returns the filter chains that an Envoy gets for a listener, and its internal listener if it can have one.
 func chainsForEnvoy(t *testing.T, base []byte, hasInternal bool) (chains []*listenerv3.FilterChain, internal []byte) {
 	t.Helper()
-	body, internal, err := compile.HTTPSForEnvoy(base, hasInternal)
+	var body []byte
+	var err error
+	if hasInternal {
+		body, internal, err = compile.SharedForEnvoy(base)
+	} else {
+		body, err = compile.HTTPSForEnvoy(base)
+	}
 	l := &listenerv3.Listener{}
 	if err != nil || proto.Unmarshal(body, l) != nil {
 		t.Fatalf("no listener: %v", err)
@@ -76,7 +83,7 @@ func TestHTTPSForEnvoy_NewCertificatesChangeNoChain(t *testing.T) {
 			if slices.ContainsFunc(chains, func(c *listenerv3.FilterChain) bool { return c.GetFilters()[0].GetName() == wire.SharedFilters }) {
 				t.Errorf("internal %v, step %d: a chain still refers to shared filters", hasInternal, i)
 			}
-			if (internal != nil) != (hasInternal && i > 0) || (internalBefore != nil && !slices.Equal(internal, internalBefore)) {
+			if (internal != nil) != hasInternal || (internalBefore != nil && !slices.Equal(internal, internalBefore)) {
 				t.Errorf("internal %v, step %d: the internal listener has %d bytes, and had %d", hasInternal, i, len(internal), len(internalBefore))
 			}
 			before, internalBefore = chains, internal
@@ -86,7 +93,7 @@ func TestHTTPSForEnvoy_NewCertificatesChangeNoChain(t *testing.T) {
 
 func TestHTTPSForEnvoy_Size(t *testing.T) {
 	steps := httpsAfter(t, manySsls(1000), manySsls(6000))
-	if https, _, err := compile.HTTPSForEnvoy(steps[0], true); err != nil || len(https) > 300_000 {
+	if https, _, err := compile.SharedForEnvoy(steps[0]); err != nil || len(https) > 300_000 {
 		t.Errorf("1,000 certificates take %d bytes: %v", len(https), err)
 	}
 	if chains, _ := chainsForEnvoy(t, steps[1], false); len(chains) != 1 || !strings.Contains(chains[0].GetFilters()[0].GetName(), "muster bootstrap envoy") {
@@ -95,7 +102,7 @@ func TestHTTPSForEnvoy_Size(t *testing.T) {
 }
 
 // With a type URL that has no host, Envoy's /config_dump is only an error message.
-func TestHTTPSForEnvoy_TypeURLsHaveAHost(t *testing.T) {
+func TestSharedForEnvoy_TypeURLsHaveAHost(t *testing.T) {
 	chains, _ := chainsForEnvoy(t, httpsAfter(t, manySsls(2))[0], true)
 	for _, c := range chains {
 		for _, url := range []string{c.GetFilters()[0].GetTypedConfig().GetTypeUrl(), c.GetTransportSocket().GetTypedConfig().GetTypeUrl()} {
@@ -115,8 +122,7 @@ func TestFull_ReservesTheInternalListenersName(t *testing.T) {
 	}
 }
 
-// Envoy 1.37 releases the connection of a refused upload only by this timeout.
-func TestHTTPSForEnvoy_ForwardedConnectionsEndAfterAboutAnHour(t *testing.T) {
+func TestSharedForEnvoy_ForwardedConnectionsEndAfterAboutAnHour(t *testing.T) {
 	chains, _ := chainsForEnvoy(t, httpsAfter(t, manySsls(2))[0], true)
 	proxy := &tcpproxyv3.TcpProxy{}
 	if err := chains[0].GetFilters()[0].GetTypedConfig().UnmarshalTo(proxy); err != nil {

@@ -2,6 +2,7 @@ package compile_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/musterhq/muster/internal/testmode"
@@ -57,9 +58,14 @@ func TestNext_SharedManagersAdmitWhatOnlySeparateOnesExceed(t *testing.T) {
 	testmode.SkipIfShort(t)
 	st := newStore(t)
 	view, _ := st.commit(clientCASsls(1300))
-	before, _, _ := compile.Full(view)
-	after, _, problems := before.Next(st.commit(consumers(t, 200)))
-	if len(problems) > 0 || !before.FitsSeparateSSLs() || after.FitsSeparateSSLs() {
-		t.Errorf("problems %v; separate managers fit before: %t, after: %t", problems, before.FitsSeparateSSLs(), after.FitsSeparateSSLs())
+	compiled, before, _ := compile.Full(view)
+	_, after, problems := compiled.Next(st.commit(consumers(t, 200)))
+	fits := func(d compile.Delta) bool {
+		https := slices.IndexFunc(d.Upsert, func(r compile.Resource) bool { return r.TypeURL == wire.ListenerType && r.Name == compile.ListenerHTTPS })
+		chains, _ := chainsForEnvoy(t, d.Upsert[https].Body, false)
+		return len(chains) > 1
+	}
+	if len(problems) > 0 || !fits(before) || fits(after) {
+		t.Errorf("problems %v; separate managers fit before: %t, after: %t", problems, fits(before), fits(after))
 	}
 }

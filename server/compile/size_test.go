@@ -194,7 +194,7 @@ func TestNextWithin_CountsTheListenerForOlderBootstraps(t *testing.T) {
 	s := newStore(t)
 	before, _, _ := compile.Full(s.group().View())
 	view, changes := s.commitYAML(manySsls(200))
-	expanded, _, err := compile.HTTPSForEnvoy(httpsAfter(t, manySsls(200))[0], false)
+	expanded, err := compile.HTTPSForEnvoy(httpsAfter(t, manySsls(200))[0])
 	if err != nil {
 		t.Fatal(err)
 	}

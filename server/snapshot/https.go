@@ -7,8 +7,8 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// httpsVariant is the key of the result of withHTTPS. Its fields are View.InternalTLS and View.SharedManagers.
-type httpsVariant struct{ internal, shared bool }
+// httpsVariant is the key of the result of withHTTPS. Its field is View.InternalTLS.
+type httpsVariant struct{ internal bool }
 
 // withHTTPS returns the set of listeners for Envoys. An internal listener changes and disappears at the revisions
 // of the listener that leads to it.
@@ -40,7 +40,7 @@ func (t *Set) internalListenerOf(listener string, v httpsVariant) string {
 	if _, taken := t.Get(name); taken { // by a raw resource, in a cache from before the name was reserved
 		return ""
 	}
-	if v.shared || (v.internal && name == wire.InternalTLS) {
+	if v.internal {
 		return name
 	}
 	return ""
@@ -50,11 +50,11 @@ func (t *Set) listenerForEnvoy(r *Resource, v httpsVariant) (outer, internal []b
 	if compile.InternalListenerOf(r.Name) == "" {
 		return r.Body, nil, nil
 	}
-	hasInternal := t.internalListenerOf(r.Name, v) != ""
-	if hasInternal && v.shared {
+	if t.internalListenerOf(r.Name, v) != "" {
 		return compile.SharedForEnvoy(r.Body)
 	}
-	return compile.HTTPSForEnvoy(r.Body, hasInternal)
+	outer, err = compile.HTTPSForEnvoy(r.Body)
+	return outer, nil, err
 }
 
 // follow adds an internal listener at the revision of its outer one, or without a body its removal.

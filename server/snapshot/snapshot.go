@@ -70,10 +70,8 @@ type View struct {
 	Roots string
 	// Envoy: the client is an Envoy, which gets rules that embedded gateways reject.
 	Envoy bool
-	// InternalTLS: the Envoy's bootstrap has wire.InternalTLSCluster.
+	// InternalTLS: the Envoy can forward connections to an internal listener, and its bootstrap has wire.InternalTLSCluster.
 	InternalTLS bool
-	// SharedManagers: the Envoy can also forward connections with client certificates to an internal listener. It needs InternalTLS.
-	SharedManagers bool
 	// ShardedChains and UnshardedChains: the Envoy has filter chains with, and without, shards of limits.
 	ShardedChains, UnshardedChains bool
 }
@@ -333,7 +331,7 @@ func (s *Snapshot) Set(typeURL string, view View) *Set {
 		return set.withRoots(view.Roots)
 	case typeURL == wire.ListenerType && view.Envoy:
 		view.Envoy = false
-		return s.Set(typeURL, view).withHTTPS(httpsVariant{view.InternalTLS, view.InternalTLS && view.SharedManagers})
+		return s.Set(typeURL, view).withHTTPS(httpsVariant{view.InternalTLS})
 	case typeURL == wire.ListenerType && view.Listen != (compile.ListenOptions{}):
 		return set.withListen(view.Listen)
 	case typeURL == wire.RouteConfigurationType:

@@ -30,8 +30,7 @@ func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
 	switch name := node.GetUserAgentName(); {
 	case name == "envoy":
 		c.Family, c.View.Envoy = session.Envoy, true
-		c.View.SharedManagers = sharesManagers(c.Agent)
-		c.View.InternalTLS = c.View.SharedManagers && node.GetMetadata().GetFields()[wire.MetadataInternalTLS].GetBoolValue()
+		c.View.InternalTLS = sharesManagers(c.Agent) && node.GetMetadata().GetFields()[wire.MetadataInternalTLS].GetBoolValue()
 		if v := node.GetUserAgentBuildVersion().GetVersion(); v != nil &&
 			(v.GetMajorNumber() < oldestMajor || v.GetMajorNumber() == oldestMajor && v.GetMinorNumber() < oldestMinor) {
 			return session.Client{}, status.Errorf(codes.FailedPrecondition,
