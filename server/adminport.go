@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/admin"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/internal/apisixapi"
 	"github.com/musterhq/muster/server/internal/console"
@@ -49,8 +50,8 @@ func (s *Server) adminServer(checks *health.Server, opts ...grpc.ServerOption) *
 	srv := grpc.NewServer(append(opts,
 		grpc.MaxRecvMsgSize(maxAdminMessage),
 		// The metrics come first, to count refusals and panics, too.
-		grpc.ChainUnaryInterceptor(s.calls.unary, s.recoverUnary, s.auth.Unary),
-		grpc.ChainStreamInterceptor(s.calls.stream, s.recoverStream, s.auth.Stream),
+		grpc.ChainUnaryInterceptor(s.calls.unary, s.recoverUnary, s.auth.Unary, admin.StrictUnary),
+		grpc.ChainStreamInterceptor(s.calls.stream, s.recoverStream, s.auth.Stream, admin.StrictStream),
 	)...)
 	bounded := s.auth.Registrar(srv)
 	s.admin.Register(bounded)
@@ -87,10 +88,6 @@ func (s *Server) httpHandler(conn grpc.ClientConnInterface) http.Handler {
 	mux.Handle("/metrics", s.opsHandler(auth.PermissionRead))
 	mux.Handle("/healthz", s.opsHandler(auth.PermissionRead))
 	mux.Handle("/readyz", s.opsHandler(auth.PermissionRead))
-	if s.cfg.HTTP != nil { // released programs serve their own APIs at any other path
-		mux.Handle("/", s.cfg.HTTP(s))
-		return mux
-	}
 	v1 := httpapi.New(conn)
 	mux.Handle("GET /openapi.yaml", httpapi.OpenAPI(apisixapi.OpenAPI()))
 	others := console.Mount(s.cfg.ConsolePathPrefix, s.console.Handler(conn, v1), mux)
@@ -107,5 +104,5 @@ func (s *Server) httpHandler(conn grpc.ClientConnInterface) http.Handler {
 // permission.
 func (s *Server) opsHandler(metrics auth.Permission) http.Handler {
 	exposition := promhttp.HandlerFor(s.metrics, promhttp.HandlerOpts{})
-	return ops.Handler(s.Ready, s.auth.HTTP(metrics, exposition))
+	return ops.Handler(s.readyz, s.auth.HTTP(metrics, exposition))
 }

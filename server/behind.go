@@ -27,7 +27,7 @@ func (s *Server) watchPublisher(ctx context.Context) error {
 			return nil
 		case <-ticker.C:
 		}
-		behind := s.pub.Ready() && !s.published(target)
+		behind := s.pub.Ready() && !(*s.published.Load())(target)
 		if behind && time.Since(since) < limit {
 			continue
 		}

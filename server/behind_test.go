@@ -1,9 +1,7 @@
 package server
 
 import (
-	"net/http"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,19 +12,12 @@ import (
 
 func TestBehind_StuckPublisherSendsDataPlanesElsewhere(t *testing.T) {
 	t.Parallel()
-	var stuck atomic.Pointer[Server]
-	c := startTrio(t, func(cfg *Config) {
-		cfg.CutOffAfter = 300 * time.Millisecond
-		cfg.HTTP = func(s *Server) http.Handler { // called before the watch starts
-			s.published = func(st *state.State) bool { return stuck.Load() != s && s.pub.Published(st) }
-			return http.NotFoundHandler()
-		}
-	})
+	c := startTrio(t, func(cfg *Config) { cfg.CutOffAfter = 300 * time.Millisecond })
 	c.nodes[0].group("g")
 	rev := c.nodes[0].commit("g", put(serviceOf("pay", 8080))).GetRevision()
 	n := c.followers()[0]
 	dp := n.returningDataPlane("dp", "g", rev)
-	stuck.Store(n.srv)
+	published := n.srv.published.Swap(new(func(*state.State) bool { return false }))
 	testwait.Until(t, "it is not ready", func() bool { return n.srv.Ready() != nil && n.srv.route().GetBehind() })
 	testwait.Until(t, "its status says why", func() bool {
 		st, err := n.ops.GetClusterStatus(n.ctx(), &musterv1.GetClusterStatusRequest{})
@@ -35,6 +26,6 @@ func TestBehind_StuckPublisherSendsDataPlanesElsewhere(t *testing.T) {
 	testwait.Until(t, "the stream ends", func() bool { return dp.ended() != nil })
 	// A data plane that has no other server is still served.
 	testwait.Until(t, "a data plane is served", func() bool { return n.srv.serves() == nil })
-	stuck.Store(nil)
+	n.srv.published.Store(published)
 	testwait.Until(t, "it is ready again", func() bool { return n.srv.Ready() == nil })
 }

@@ -23,7 +23,7 @@ func TestFleet_OfflineRelaysCountInAGroupCreatedAfterAFastToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.group("edge")
-	testwait.Until(t, "the group is published", func() bool { return n.srv.published(n.srv.store.State()) })
+	testwait.Until(t, "the group is published", func() bool { return n.srv.pub.Published(n.srv.store.State()) })
 	groups := []*musterv1.RelayedVersion{{Group: "edge"}}
 	n.srv.fleet.Import(&musterv1.RememberedFleet{Relays: []*musterv1.RelayState{
 		{Id: "of an earlier group", LastSeen: timestamppb.New(before), Groups: groups},

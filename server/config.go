@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
 	"strings"
 	"time"
 
@@ -136,10 +135,6 @@ type Config struct {
 	Backups Backups
 	// Insecure allows plaintext, on loopback addresses.
 	Insecure bool
-
-	// HTTP, when set, builds the handler for all HTTP requests on the admin port except /metrics, /healthz
-	// and /readyz. It replaces the built-in HTTP APIs and the console.
-	HTTP func(*Server) http.Handler
 
 	// Fatal is called when the process must exit at once, because its disk hangs or is
 	// corrupt. The default logs and exits with status 1; for test binaries, see [raftstore.Config].

@@ -18,11 +18,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/claim"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/internal/doctor"
+	"github.com/musterhq/muster/server/upgrade"
 )
 
 // reportTimeout bounds the wait for another server's report.
@@ -50,7 +50,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 	if f.Fleet, err = d.fleet(ctx, f.Tenant); err != nil {
 		f.FleetError = status.Convert(err).Message()
 	}
-	f.SharedTLS, f.KeyShards = map[string]bool{}, map[string]level.Level{}
+	f.Release, f.UpgradeChanges = s.store.State().Release(), map[string]upgrade.Changes{}
 	f.Ssls = map[string][]*musterv1.Resource{}
 	visible, relaysOf := map[string]bool{}, s.fleet.RelayLister()
 	for g := range s.store.State().Groups() {
@@ -60,11 +60,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 		f.Groups = append(f.Groups, g)
 		visible[g.ID()], f.Relays[g.ID()] = true, relaysOf(g.ID())
 		f.Upstreams = append(f.Upstreams, s.upstreamFacts(g.ID()))
-		compiled := s.pub.Compiled(g.ID())
-		f.SharedTLS[g.ID()] = compiled.SharesTLS()
-		if compiled.HasKeyShards() {
-			f.KeyShards[g.ID()] = g.View().Level()
-		}
+		f.UpgradeChanges[g.ID()] = s.pub.Report(g.ID()).GetUpgradeChanges()
 		f.SecretsUnchecked = f.SecretsUnchecked || (!secretsChecked && refersToSecrets(g))
 		for e := range g.View().All(musterv1.Kind_KIND_SSL) {
 			f.Ssls[g.ID()] = append(f.Ssls[g.ID()], e.Served())
@@ -184,7 +180,7 @@ func (d doctorService) GetDebugInfo(ctx context.Context, req *musterv1.GetDebugI
 	report, err := d.s.reportOf(ctx, id, &musterv1.ServerReportRequest{Debug: true})
 	if err != nil {
 		// Not Unavailable, which would make clients try the other servers.
-		return nil, status.Errorf(codes.FailedPrecondition, "server %s is unreachable or below %s: %v", id, level.Diagnostics, err)
+		return nil, status.Errorf(codes.FailedPrecondition, "server %s is unreachable: %v", id, err)
 	}
 	return report.GetDebug(), nil
 }
@@ -219,7 +215,7 @@ func (s *Server) report(ctx context.Context, req *musterv1.ServerReportRequest) 
 	}
 	report := &musterv1.ServerReport{Time: timestamppb.Now(), LogBytes: st.LogBytes, FreeBytes: st.FreeBytes, Expirations: s.ownExpirations()}
 	report.SecretsChecked = s.leads() && s.secretsTerm.Load() == st.Term
-	report.FirstApiKey = s.acceptsOwnFirstKey()
+	report.FirstApiKey, report.SkippedEntries = s.acceptsOwnFirstKey(), st.SkippedEntries
 	if err := s.store.ProbeLeader(ctx); err != nil {
 		report.LeaderError = err.Error()
 	}

@@ -390,21 +390,3 @@ func TestHTTP_NeedsTheClientCertificateAndAKey(t *testing.T) {
 		}
 	}
 }
-
-func TestHTTP_ConfiguredHandlerGetsTheOtherPaths(t *testing.T) {
-	t.Parallel()
-	cfg := testConfig(t)
-	cfg.HTTP = func(*Server) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			if _, ok := w.(http.Hijacker); ok {
-				w.WriteHeader(http.StatusTeapot)
-			}
-		})
-	}
-	base, client := "http://"+start(t, cfg).srv.AdminAddr().String(), &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	for path, want := range map[string]int{"/": 418, "/mine/v1": 418, "/v1/groups": 418, "/apisix/admin/routes": 418, "/healthz": 200} {
-		if resp := get(t, client, base+path); resp.StatusCode != want { //nolint:bodyclose // get closes it
-			t.Errorf("%s: %d, want %d", path, resp.StatusCode, want)
-		}
-	}
-}

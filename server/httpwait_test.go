@@ -48,7 +48,7 @@ func TestHTTP_WaitsAndAnswersOnce(t *testing.T) {
 		{"POST /v1/groups/shop/commit?wait=acked&dry_run=true", service("other"), 400, []string{"cannot be combined with dry_run"}},
 		{"POST /v1/groups/shop/revert?wait=acked&wait_timeout=120", `{"revision": "3"}`, 424, []string{"stored as revision 4, but 1 of 1 data planes rejected it"}},
 		{"POST /v1/groups/idle/commit?wait=acked", service("good"), 424, []string{"stored as revision 1, but no data plane is connected"}},
-		{"PATCH /v1/groups/idle?wait=acked", `{"level": 4}`, 424, []string{"stored as revision 2"}},
+		{"PATCH /v1/groups/idle?wait=acked", `{"description": "new"}`, 424, []string{"no data plane is connected"}},
 		{"GET /v1/groups/idle/wait?timeout=0.01s", "", 424, []string{"no data plane is connected"}},
 		{"GET /v1/groups/idle/wait?revision=9", "", 400, []string{"does not exist yet"}},
 		{"GET /v1/groups/nowhere/wait", "", 404, []string{"GROUP_NOT_FOUND"}},
@@ -88,8 +88,7 @@ func TestHTTP_AGroupThatWasReadCanBePatched(t *testing.T) {
 	}{
 		{`{"description": "new"}`, 200, `"description":"new","labels":{"team":"a"}`},
 		{`{}`, 200, `"min_data_planes":2`},
-		{`{"level": 4}`, 200, `"level":4`},
-		{`{"level": 5, "description": "both"}`, 400, "make two updates"},
+		{`{"level": 4}`, 400, "group.level: is set by the server"},
 		{`{"id": "other"}`, 400, "group.id"},
 		{`{"type": "api7_ingress_controller"}`, 400, "group.type: cannot be changed after creation"},
 		{`{"quota": {"objects": "99"}}`, 400, "group.quota: cannot be changed here"},

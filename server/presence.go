@@ -17,9 +17,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/atomicfile"
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
 )
@@ -98,8 +97,9 @@ type peerPresence struct {
 	mu             sync.Mutex
 	version, admin string
 	xds            string
-	level          level.Level // 0 until it responds
-	heard          time.Time   // when it last answered, or was added
+	responded      bool // at least once
+	release        release.Number
+	heard          time.Time // when it last answered, or was added
 	failing        bool
 	lost           bool
 }
@@ -126,7 +126,7 @@ func (p *presence) answer(req *musterv1.PresenceRequest) *musterv1.PresenceRespo
 	return &musterv1.PresenceResponse{
 		Instance: p.instance, Until: report.Until, More: report.More, DataPlanes: report.DataPlanes, Cohorts: report.Cohorts,
 		Version: p.version, AdminAddress: p.admin, Relays: relays, RelaysUntil: relaysUntil, Brief: brief,
-		TurnedAway: p.fleet.TurnedAwayHere(), NewestEntry: raftstore.NewestEntry, Level: uint32(level.Newest),
+		TurnedAway: p.fleet.TurnedAwayHere(), Level: uint32(release.Current),
 		XdsAddress: p.xds, FailingDependencies: p.fleet.Dependencies().Failing(), TrafficWatches: p.ownWatches(),
 	}
 }
@@ -313,8 +313,8 @@ func (peer *peerPresence) answered(resp *musterv1.PresenceResponse, now time.Tim
 	peer.mu.Lock()
 	defer peer.mu.Unlock()
 	peer.heard, peer.failing, peer.lost = now, false, false
-	peer.version, peer.admin, peer.level = resp.GetVersion(), resp.GetAdminAddress(), levelOfServer(resp)
-	peer.xds = resp.GetXdsAddress()
+	peer.version, peer.admin, peer.release = resp.GetVersion(), resp.GetAdminAddress(), release.Number(resp.GetLevel())
+	peer.xds, peer.responded = resp.GetXdsAddress(), true
 }
 
 // failed records that the server did not answer. It returns true once, when the server has been
@@ -331,19 +331,19 @@ func (peer *peerPresence) failed(now time.Time) bool {
 }
 
 // peerInfo implements admin.PeerInfo.
-func (p *presence) peerInfo(id string) (version, adminAddress string) {
+func (p *presence) peerInfo(id string) (version, adminAddress string, n release.Number) {
 	if id == p.store.ServerID() {
-		return p.version, p.admin
+		return p.version, p.admin, release.Current
 	}
 	p.mu.Lock()
 	peer := p.peers[id]
 	p.mu.Unlock()
 	if peer == nil {
-		return "", ""
+		return "", "", 0
 	}
 	peer.mu.Lock()
 	defer peer.mu.Unlock()
-	return peer.version, peer.admin
+	return peer.version, peer.admin, peer.release
 }
 
 // load imports the saved data planes. A file that cannot be read is ignored: the data planes

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/atomicfile"
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
@@ -105,13 +105,13 @@ func TestPresence_Exchange(t *testing.T) {
 	if got := n.at["a"].fleet.Live("g"); got != 2 {
 		t.Fatalf("a knows %d data planes, want 2", got)
 	}
-	if v, addr := n.at["a"].peerInfo("b"); v != "v-b" || addr != "admin-b" {
+	if v, addr, _ := n.at["a"].peerInfo("b"); v != "v-b" || addr != "admin-b" {
 		t.Fatalf("b is %q at %q", v, addr)
 	}
-	if v, addr := n.at["a"].peerInfo("a"); v != "v-a" || addr != "admin-a" {
+	if v, addr, _ := n.at["a"].peerInfo("a"); v != "v-a" || addr != "admin-a" {
 		t.Fatalf("a is %q at %q", v, addr)
 	}
-	if v, _ := n.at["a"].peerInfo("nobody"); v != "" {
+	if v, _, _ := n.at["a"].peerInfo("nobody"); v != "" {
 		t.Fatalf("nobody is %q", v)
 	}
 }
@@ -142,10 +142,10 @@ func TestPresence_ReplacementInheritsNothingFromARemovedServer(t *testing.T) {
 	a := n.at["a"]
 	a.Refresh(t.Context())
 	n.replacements, n.down["b"] = map[string]uint64{"b": 1}, true
-	if has, _ := a.oldest(t.Context(), level.Newest); has != level.First {
-		t.Errorf("a server that has never responded counts at level %s", has)
+	if a.checkServers(t.Context(), release.Current) == nil {
+		t.Error("a server that has never responded counts as current")
 	}
-	if version, address := a.peerInfo("b"); version != "" || address != "" || a.fleet.Live("g") != 0 {
+	if version, address, _ := a.peerInfo("b"); version != "" || address != "" || a.fleet.Live("g") != 0 {
 		t.Errorf("it has version %q, address %q and %d data planes", version, address, a.fleet.Live("g"))
 	}
 }

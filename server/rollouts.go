@@ -14,6 +14,7 @@ import (
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/internal/grouplist"
 	"github.com/musterhq/muster/server/internal/rollout"
+	"github.com/musterhq/muster/server/upgrade"
 )
 
 const (
@@ -112,12 +113,14 @@ func (r *rollouts) run(ctx context.Context) error {
 	})
 }
 
-// judgeOf returns a judge of the group's running rollout, or nil if this server is still compiling the rollout.
+// judgeOf returns a judge of the group's running rollout, or nil if this server is still compiling the rollout. While
+// the upgrade check withholds the group, its data planes cannot connect here, and the rollout stays as it is.
 func (r *rollouts) judgeOf(g *state.Group) *rollout.Judge {
 	served, stable := r.s.pub.CurrentRollout(g.ID())
 	switch {
 	case served != nil && served.Epoch() == g.Epoch() && served.Rollout().GetId() == g.Rollout().GetId():
 		return rollout.JudgeOf(served, stable)
+	case upgrade.Changes(r.s.pub.Report(g.ID()).GetUpgradeChanges()).Withhold(g):
 	case r.s.pub.Withheld(g.ID()) != "":
 		return rollout.JudgeOf(g, nil)
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/names"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/impact"
@@ -17,7 +16,7 @@ import (
 func TestRollouts_CompareARenamedRouteWithItself(t *testing.T) {
 	plan, _ := rollout.Parse("5%:1m")
 	running := &musterv1.Rollout{Id: 1, Plan: plan}
-	w := &rolloutWatch{id: 1, judge: rollout.NewJudge(running, impact.Traffic{Changed: []string{"payments"}, Renamed: map[string]string{"pay": "payments"}}, level.Newest)}
+	w := &rolloutWatch{id: 1, judge: rollout.NewJudge(running, impact.Traffic{Changed: []string{"payments"}, Renamed: map[string]string{"pay": "payments"}})}
 	(&rollouts{watches: map[string]*rolloutWatch{"g": w}}).AddTraffic(&musterv1.RolloutTraffic{
 		Group: "g", Id: 1,
 		Cohort: []*musterv1.RouteTraffic{{Route: "shop", Requests: 950}, {Route: "payments", Requests: 50, Denied: 50}},

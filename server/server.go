@@ -18,6 +18,7 @@ import (
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/extension/limits/lease"
 	"github.com/musterhq/muster/internal/logqueue"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/traffic"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -75,7 +76,7 @@ type Server struct {
 	offered offeredGroups
 
 	// published is pub.Published, except in tests; see watchPublisher.
-	published       func(*state.State) bool
+	published       atomic.Pointer[func(*state.State) bool]
 	publisherBehind atomic.Bool
 
 	secretsTerm atomic.Uint64 // the last term in which this server looked up the secrets as the leader
@@ -148,7 +149,7 @@ func NewWithContext(ctx context.Context, cfg Config) (_ *Server, err error) {
 	s.pub = publish.New(publish.Config{
 		Store: s.store, Fleet: s.fleet, Sign: signer(cfg.ManifestKey), Metrics: s.metrics, Logger: cfg.Logger, Now: time.Now,
 	})
-	s.published = s.pub.Published
+	s.published.Store(new(s.pub.Published))
 	s.metrics.MustRegister(
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		ops.Build(cfg.Version), ops.DataPlanes(s.fleet), s.fleet.Dependencies(), &storeCollector{s.store}, &s.links,
@@ -177,7 +178,6 @@ func NewWithContext(ctx context.Context, cfg Config) (_ *Server, err error) {
 		Join: joins, Cluster: cluster, Limits: cfg.XDSLimits, Timing: cfg.XDSTiming, Metrics: s.metrics, Logger: cfg.Logger,
 	})
 	s.top = s.newBoard()
-	// Pass the store, publisher and fleet unwrapped: admin looks for optional methods on them (admin/backend.go).
 	s.admin = admin.New(admin.Config{
 		Store:    s.store,
 		Cluster:  s.store,
@@ -203,14 +203,12 @@ func NewWithContext(ctx context.Context, cfg Config) (_ *Server, err error) {
 		Servers:        s.members,
 		OwnAuthority:   own != nil,
 		DiscoveryHosts: cfg.DiscoveryHosts,
-		OldestServer:   s.present.oldest,
-		PeerLevel:      s.present.levelOf,
+		CheckServers:   s.present.checkServers,
 
 		CertificateLifetime: cfg.CertificateLifetime,
 		RolloutWebhookHosts: cfg.RolloutWebhookHosts,
 		RolloutProgress:     s.rollouts.progress,
 		Traffic:             s.trafficFromLeader,
-		APISIXAPI:           cfg.HTTP == nil,
 	})
 	guard.Store, guard.Quota = accessStore{s.store}, s.admin.GetQuota
 	s.auth = auth.New(guard)
@@ -297,7 +295,13 @@ func (c Config) storeConfig() raftstore.Config {
 
 func (s *Server) openStore() (err error) {
 	store := s.cfg.storeConfig()
-	store.Serves = func() bool { return s.serves() == nil && !s.publisherBehind.Load() }
+	store.Serves = func() error {
+		if s.serves() != nil || s.publisherBehind.Load() {
+			return errors.New("it has not published the changes that it has applied")
+		}
+		return s.checkUpgrade()
+	}
+	store.CheckServers = func(ctx context.Context, need release.Number) error { return s.present.checkServers(ctx, need) }
 	store.Handle = func(ctx context.Context, _ string, message []byte) ([]byte, error) {
 		return peerMessages{s.present, s.admin.CommitForwarded, s.leaseToPeer, s.report, s.console.Session, s.rollouts, s.top}.handle(ctx, message)
 	}
@@ -343,9 +347,6 @@ func (s *Server) State() *state.State { return s.store.State() }
 // Admin returns the admin API for callers in this process. Calls need an identity in their context
 // ([auth.WithIdentity]) and are not authorised.
 func (s *Server) Admin() *admin.Service { return s.admin }
-
-// Authenticator checks the callers of the handler that [Config].HTTP adds to the admin port.
-func (s *Server) Authenticator() *auth.Authenticator { return s.auth }
 
 // Ready returns nil while the server has caught up with the cluster and serves every group.
 func (s *Server) Ready() error {

@@ -14,15 +14,11 @@ func TestGetTraffic_RefusesWithoutWatching(t *testing.T) {
 	t.Parallel()
 	n := start(t, testConfig(t))
 	n.group("g")
-	if _, err := musterv1.NewAdminServiceClient(n.conn).CreateGroup(n.ctx(), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "old", Level: 4}}); err != nil {
-		t.Fatal(err)
-	}
 	for _, c := range []struct {
 		req  *musterv1.GetTrafficRequest
 		code codes.Code
 		says string
 	}{
-		{&musterv1.GetTrafficRequest{Group: "old"}, codes.FailedPrecondition, "needs level 5, and group \"old\" has level 4; upgrade the servers and the group's data planes, then run `muster group update old --level 5`"},
 		{&musterv1.GetTrafficRequest{Group: "missing"}, codes.NotFound, "missing"},
 		{&musterv1.GetTrafficRequest{Group: "g", Route: "missing"}, codes.NotFound, "route/missing"},
 		{&musterv1.GetTrafficRequest{Group: "g", Route: "a", Service: "b"}, codes.InvalidArgument, "route"},

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -51,11 +50,6 @@ func (s *Service) checkKey(ctx context.Context, key *musterv1.ApiKey) error {
 	}
 	if err := auth.CheckGrant(key.GetGrant()); err != nil {
 		return &state.InvalidError{Field: "key.grant", Reason: err.Error()}
-	}
-	if len(key.GetGrant().GetOwners()) > 0 {
-		if err := s.requireServers(ctx, level.Owners, "a grant with owners"); err != nil {
-			return err
-		}
 	}
 	for i, idOrName := range key.GetGrant().GetGroups() {
 		g, err := s.readGroup(ctx, idOrName, i > 0) // the first one brings this server up to date
@@ -105,16 +99,6 @@ func (s *Service) fileKeys() []auth.Key {
 
 // changeKeys commits a change of the API keys.
 func (s *Service) changeKeys(ctx context.Context, requestID string, change *musterv1.ChangeApiKeysCommand) error {
-	for range s.cfg.Store.State().APIKeys() {
-		return s.commitKeys(ctx, requestID, change) // the log has such entries already
-	}
-	if err := s.requireServers(ctx, level.StoredAPIKeys, "an API key outside the key file"); err != nil {
-		return err
-	}
-	return s.commitKeys(ctx, requestID, change)
-}
-
-func (s *Service) commitKeys(ctx context.Context, requestID string, change *musterv1.ChangeApiKeysCommand) error {
 	cmd := s.command(ctx, requestID)
 	cmd.Command = &musterv1.Command_ChangeApiKeys{ChangeApiKeys: change}
 	_, err := s.apply(ctx, cmd)
@@ -123,7 +107,7 @@ func (s *Service) commitKeys(ctx context.Context, requestID string, change *must
 
 // KeysUsed records when API keys were last used. Only the hour is kept.
 func (s *Service) KeysUsed(ctx context.Context, hashes [][]byte) error {
-	return s.commitKeys(ctx, "", &musterv1.ChangeApiKeysCommand{Change: &musterv1.ChangeApiKeysCommand_Used{
+	return s.changeKeys(ctx, "", &musterv1.ChangeApiKeysCommand{Change: &musterv1.ChangeApiKeysCommand_Used{
 		Used: &musterv1.ApiKeysUsedCommand{Sha256: hashes, At: timestamppb.New(s.cfg.Now().Truncate(time.Hour))},
 	}})
 }

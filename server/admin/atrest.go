@@ -5,19 +5,14 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
+	"github.com/musterhq/muster/server/auth"
 )
 
 // RotateAtRestKey implements ClusterService. A failure on one server does not stop the others.
 func (s *Service) RotateAtRestKey(ctx context.Context, req *musterv1.RotateAtRestKeyRequest) (*musterv1.RotateAtRestKeyResponse, error) {
-	cluster := s.backend.atRest
-	if cluster == nil {
-		return nil, status.Error(codes.Unimplemented, "this store has no at-rest keys")
-	}
+	cluster := s.cfg.Cluster
 	ids := cluster.Members()
 	if len(ids) == 0 {
 		return nil, toStatus(raftstore.ErrNotReady)
@@ -33,7 +28,7 @@ func (s *Service) RotateAtRestKey(ctx context.Context, req *musterv1.RotateAtRes
 	slices.Sort(ids)
 	ctx, cancel := withDeadline(ctx, transferTimeout)
 	defer cancel()
-	s.noteOperation(ctx, "rotate at-rest keys", "ids", ids)
+	auth.Note(ctx, "action", "rotate at-rest keys", "ids", ids)
 	resp := &musterv1.RotateAtRestKeyResponse{}
 	for _, id := range ids {
 		key, changed, err := cluster.RotateAtRestKey(ctx, id)

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/rotation"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -40,9 +39,6 @@ func (s *Service) RotateAuthority(ctx context.Context, req *musterv1.RotateAutho
 func (s *Service) rotateAuthority(ctx context.Context, req *musterv1.RotateAuthorityRequest) error {
 	st, err := s.readAuthority(ctx)
 	if err != nil {
-		return err
-	}
-	if err := s.requireServers(ctx, level.CARotation, "a rotation of the CA"); err != nil {
 		return err
 	}
 	next := req.GetAuthority()
@@ -153,7 +149,7 @@ func (s *Service) authorityStatus(ctx context.Context) (*state.State, *musterv1.
 		return nil, nil, err
 	}
 	s.cfg.Refresh(ctx)
-	sites, err := dependentSites(st, s.backend.holders(), s.cfg.CertificateLifetime)
+	sites, err := dependentSites(st, s.cfg.Fleet.Holders(), s.cfg.CertificateLifetime)
 	now.Dependents = slices.Concat(servers, sites, dependentTokens(st, s.cfg.Now()))
 	return st, now, err
 }

@@ -18,19 +18,17 @@ func TestCommit_RefusesABypassUnlessItMustBeAccepted(t *testing.T) {
 	}
 	pair := []*musterv1.Change{put(file.Resources[0]), put(file.Resources[1])}
 	for name, c := range map[string]struct {
-		level             uint32
 		manager           string
 		rollback, refused bool
 	}{
-		"a person":         {level: 5, refused: true},
-		"an earlier level": {level: 4},
-		"a controller":     {level: 5, manager: "controller"},
-		"a rollback":       {level: 5, rollback: true},
+		"a person":     {refused: true},
+		"a controller": {manager: "controller"},
+		"a rollback":   {rollback: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := newDiscoveryTest(t, c.level, false)
-			d.reconfigure(func(cfg *Config) { cfg.Compiler = &recordingCompiler{} })
-			group := &musterv1.Group{Id: "h", Name: "h", Level: c.level, Type: state.TypeIngressController}
+			d := newDiscoveryTest(t, false)
+			d.svc.cfg.Compiler = &recordingCompiler{}
+			group := &musterv1.Group{Id: "h", Name: "h", Level: state.GroupLevel, Type: state.TypeIngressController}
 			d.store.commit(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: group}})
 			claim := &musterv1.UpdateGroupRequest{Group: &musterv1.Group{Id: "h", ManagedBy: &c.manager}, UpdateMask: []string{"managed_by"}}
 			if _, err := d.svc.UpdateGroup(t.Context(), claim); err != nil {

@@ -13,11 +13,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/quorum"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/auth"
 )
 
 const (
@@ -38,17 +39,22 @@ type Cluster interface {
 	Status() (raftstore.Status, error)
 	Ready() error
 	Peers(ctx context.Context) ([]raftstore.Peer, error)
+	Survey(ctx context.Context) ([]raftstore.SurveyedPeer, error)
 	Join(ctx context.Context, addresses []string) error
 	Remove(ctx context.Context, id string, force bool) error
 	TransferLeader(ctx context.Context, id string) error
 	WaitLeader(ctx context.Context) error
 	Leader() (id, addr string, isSelf bool)
 	SaveSnapshot(ctx context.Context, w io.Writer) (raftstore.SnapshotInfo, error)
-	RestoreSnapshot(ctx context.Context, r io.Reader) (raftstore.SnapshotInfo, error)
+	SaveStaleSnapshot(ctx context.Context, w io.Writer) (raftstore.SnapshotInfo, error)
+	RestoreSnapshot(ctx context.Context, r io.Reader, minEpoch uint64) (_ raftstore.SnapshotInfo, warnings []string, err error)
+	Members() []string
+	AtRestKey() *musterv1.AtRestKeyStatus
+	RotateAtRestKey(ctx context.Context, id string) (_ *musterv1.AtRestKeyStatus, changed bool, err error)
 }
 
 // PeerInfo returns what another server reported about itself; empty while unknown.
-type PeerInfo func(id string) (version, adminAddress string)
+type PeerInfo func(id string) (version, adminAddress string, n release.Number)
 
 // ListPeers implements ClusterService.
 func (s *Service) ListPeers(ctx context.Context, _ *musterv1.ListPeersRequest) (*musterv1.ListPeersResponse, error) {
@@ -58,7 +64,7 @@ func (s *Service) ListPeers(ctx context.Context, _ *musterv1.ListPeersRequest) (
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*9/10)
 		defer cancel()
 	}
-	peers, err := s.backend.survey(ctx)
+	peers, err := s.cfg.Cluster.Survey(ctx)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -80,10 +86,8 @@ func (s *Service) ListPeers(ctx context.Context, _ *musterv1.ListPeersRequest) (
 		if quorum.Runs(m) && p.LastContact >= 0 {
 			m.LastContact = durationpb.New(p.LastContact)
 		}
-		m.Version, m.AdminAddress = s.cfg.PeerInfo(p.ID)
-		if s.cfg.PeerLevel != nil {
-			m.Level = uint32(s.cfg.PeerLevel(p.ID))
-		}
+		version, address, n := s.cfg.PeerInfo(p.ID)
+		m.Version, m.AdminAddress, m.Level = version, address, uint32(n)
 		resp.Peers = append(resp.Peers, m)
 	}
 	slices.SortFunc(resp.Peers, func(a, b *musterv1.Peer) int { return strings.Compare(a.GetId(), b.GetId()) })
@@ -114,9 +118,7 @@ func (s *Service) GetClusterStatus(ctx context.Context, _ *musterv1.GetClusterSt
 	} else if st.NotReady != "" {
 		resp.Ready, resp.NotReadyReason = false, st.NotReady
 	}
-	if s.backend.atRest != nil {
-		resp.AtRestKey = s.backend.atRest.AtRestKey()
-	}
+	resp.AtRestKey = s.cfg.Cluster.AtRestKey()
 	if st.LastContact >= 0 {
 		resp.LastContact = durationpb.New(st.LastContact)
 	}
@@ -135,7 +137,7 @@ func (s *Service) JoinCluster(ctx context.Context, req *musterv1.JoinClusterRequ
 	}
 	ctx, cancel := withDeadline(ctx, joinTimeout)
 	defer cancel()
-	s.noteOperation(ctx, "join a cluster", "addresses", req.GetAddresses())
+	auth.Note(ctx, "action", "join a cluster", "addresses", req.GetAddresses())
 	if err := s.cfg.Cluster.Join(ctx, req.GetAddresses()); err != nil {
 		return nil, toStatus(err)
 	}
@@ -147,7 +149,7 @@ func (s *Service) RemovePeer(ctx context.Context, req *musterv1.RemovePeerReques
 	if req.GetId() == "" {
 		return nil, toStatus(requiredField("id"))
 	}
-	s.noteOperation(ctx, "remove a server", "id", req.GetId(), "force", req.GetForce())
+	auth.Note(ctx, "action", "remove a server", "id", req.GetId(), "force", req.GetForce())
 	if err := s.cfg.Cluster.Remove(ctx, req.GetId(), req.GetForce()); err != nil {
 		return nil, toStatus(err)
 	}
@@ -156,7 +158,7 @@ func (s *Service) RemovePeer(ctx context.Context, req *musterv1.RemovePeerReques
 
 // TransferLeader implements ClusterService.
 func (s *Service) TransferLeader(ctx context.Context, req *musterv1.TransferLeaderRequest) (*musterv1.TransferLeaderResponse, error) {
-	s.noteOperation(ctx, "transfer leadership", "id", req.GetId())
+	auth.Note(ctx, "action", "transfer leadership", "id", req.GetId())
 	before, _, _ := s.cfg.Cluster.Leader()
 	if err := s.cfg.Cluster.TransferLeader(ctx, req.GetId()); err != nil {
 		return nil, toStatus(err)
@@ -185,15 +187,15 @@ func (s *Service) TransferLeader(ctx context.Context, req *musterv1.TransferLead
 func (s *Service) SaveSnapshot(req *musterv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[musterv1.SaveSnapshotResponse]) error {
 	ctx, cancel := withDeadline(stream.Context(), transferTimeout)
 	defer cancel()
-	s.noteOperation(ctx, "save a snapshot")
+	auth.Note(ctx, "action", "save a snapshot")
 	save := s.cfg.Cluster.SaveSnapshot
 	if req.GetStale() {
-		save = s.backend.saveStale
+		save = s.cfg.Cluster.SaveStaleSnapshot
 	}
 	w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
 		return len(p), stream.Send(&musterv1.SaveSnapshotResponse{Part: &musterv1.SaveSnapshotResponse_Chunk{Chunk: p}})
 	}), snapshotChunk)
-	info, err := save(level.WithReader(ctx, s.clientLevel(ctx)), w)
+	info, err := save(ctx, w)
 	if err == nil {
 		err = w.Flush()
 	}
@@ -222,8 +224,7 @@ func (s *Service) InspectSnapshot(stream grpc.ClientStreamingServer[musterv1.Ins
 func (s *Service) RestoreSnapshot(stream grpc.ClientStreamingServer[musterv1.RestoreSnapshotRequest, musterv1.RestoreSnapshotResponse]) error {
 	ctx, cancel := withDeadline(stream.Context(), transferTimeout)
 	defer cancel()
-	s.noteOperation(ctx, "restore a snapshot")
-	has, who := s.oldestServer(ctx, level.Newest)
+	auth.Note(ctx, "action", "restore a snapshot")
 	first, err := stream.Recv()
 	if err != nil && !errors.Is(err, io.EOF) {
 		return toStatus(fmt.Errorf("receive snapshot: %w", err))
@@ -232,10 +233,7 @@ func (s *Service) RestoreSnapshot(stream grpc.ClientStreamingServer[musterv1.Res
 		m, err := stream.Recv()
 		return m.GetChunk(), err
 	}}
-	info, warnings, err := s.backend.restore(level.WithReader(ctx, has), file, first.GetMinEpoch())
-	if errors.Is(err, raftstore.ErrRefused) && who != "" {
-		err = fmt.Errorf("%w; %s", err, who)
-	}
+	info, warnings, err := s.cfg.Cluster.RestoreSnapshot(ctx, file, first.GetMinEpoch())
 	if err != nil {
 		return toStatus(err)
 	}
@@ -245,7 +243,7 @@ func (s *Service) RestoreSnapshot(stream grpc.ClientStreamingServer[musterv1.Res
 func infoMessage(i raftstore.SnapshotInfo) *musterv1.SnapshotInfo {
 	return &musterv1.SnapshotInfo{
 		Epoch: i.Epoch, Index: i.Index, Term: i.Term, Groups: uint64(i.Groups), Resources: uint64(i.Resources),
-		Bytes: uint64(i.Bytes), Checksum: i.Checksum[:], Stale: i.Stale, OldestRelease: i.OldestRelease,
+		Bytes: uint64(i.Bytes), Checksum: i.Checksum[:], Stale: i.Stale, OldestRelease: i.Release.String(),
 	}
 }
 

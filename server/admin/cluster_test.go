@@ -63,12 +63,31 @@ func (f *fakeCluster) SaveSnapshot(_ context.Context, w io.Writer) (raftstore.Sn
 	return raftstore.SnapshotInfo{Epoch: 3, Groups: 2, Bytes: int64(len(f.saved))}, f.fail
 }
 
-func (f *fakeCluster) RestoreSnapshot(_ context.Context, r io.Reader) (raftstore.SnapshotInfo, error) {
+func (f *fakeCluster) RestoreSnapshot(_ context.Context, r io.Reader, _ uint64) (raftstore.SnapshotInfo, []string, error) {
 	var err error
 	if f.restored, err = io.ReadAll(r); err != nil {
-		return raftstore.SnapshotInfo{}, err
+		return raftstore.SnapshotInfo{}, nil, err
 	}
-	return raftstore.SnapshotInfo{Epoch: 4}, f.fail
+	return raftstore.SnapshotInfo{Epoch: 4}, nil, f.fail
+}
+
+func (f *fakeCluster) SaveStaleSnapshot(ctx context.Context, w io.Writer) (raftstore.SnapshotInfo, error) {
+	return f.SaveSnapshot(ctx, w)
+}
+
+func (f *fakeCluster) Survey(ctx context.Context) (surveyed []raftstore.SurveyedPeer, err error) {
+	peers, err := f.Peers(ctx)
+	for _, p := range peers {
+		surveyed = append(surveyed, raftstore.SurveyedPeer{Peer: p})
+	}
+	return surveyed, err
+}
+
+func (f *fakeCluster) Members() []string                    { return []string{"srv-1", "srv-2"} }
+func (f *fakeCluster) AtRestKey() *musterv1.AtRestKeyStatus { return nil }
+
+func (f *fakeCluster) RotateAtRestKey(_ context.Context, id string) (*musterv1.AtRestKeyStatus, bool, error) {
+	return nil, false, f.note("rotate %s", id)
 }
 
 func TestListPeers(t *testing.T) {

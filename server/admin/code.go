@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/loader"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -44,7 +43,7 @@ func (p customPlugins) lookup(key resource.Key) *musterv1.Resource {
 
 // forLoader returns the plugins as a loader takes them. Code is new if before, which may be nil, lacks it.
 func (p customPlugins) forLoader(before loader.Lookup) loader.Group {
-	return loader.Group{Lookup: p.lookup, Level: p.view.Level(), Before: before}
+	return loader.Group{Lookup: p.lookup, Before: before}
 }
 
 // objectsOf finds the objects of a view.
@@ -98,7 +97,7 @@ func withDependents(view state.View, plugins []resource.Key) []resource.Key {
 func (s *Service) fillModules(tx *transaction, d *draft, group string, base state.View) error {
 	changes := d.commit.GetChanges()
 	plugins := customPluginsAfter(base, changes)
-	if len(plugins.written) == 0 || !base.Level().Has(level.LuaCode) {
+	if len(plugins.written) == 0 {
 		return nil
 	}
 	var edited []resource.Key

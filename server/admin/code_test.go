@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -19,7 +18,7 @@ import (
 
 func codeHarness(t *testing.T) *harness {
 	t.Helper()
-	h := withPlan(t, uint32(level.Newest), "")
+	h := withPlan(t, "")
 	h.svc.cfg.Plugins = plugin.Set()
 	return h
 }

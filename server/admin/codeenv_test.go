@@ -5,7 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
+	"google.golang.org/protobuf/proto"
+
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -17,17 +18,20 @@ const (
 	unsetCompared = "may take a missing value for a match"
 )
 
-// withUnsetVariables returns a group that got such code below the level that refuses it, and the revision with that code.
+// withUnsetVariables returns a group with such code as an earlier release stored it, and the revision with that code.
 func withUnsetVariables(t *testing.T) (*harness, uint64) {
 	t.Helper()
-	h := withPlan(t, uint32(level.CheckedEnvironment.Level()-1), "")
+	h := withPlan(t, "")
 	h.svc.cfg.Plugins = plugin.Set()
-	stored := h.commit(filePuts(t, unsetInline+"\n"+unsetPlugin, "/", "access", 1, "")...)
-	raise := &musterv1.UpdateGroupRequest{Group: &musterv1.Group{Id: "g", Level: uint32(level.CheckedEnvironment.Level())}, UpdateMask: []string{"level"}}
-	if _, err := h.svc.UpdateGroup(t.Context(), raise); err != nil {
-		t.Fatal(err)
+	h.commit(filePuts(t, unsetPlugin, 1, "T: a")...)
+	changes := filePuts(t, unsetInline+"\n"+unsetPlugin, "/", "access", 1, "")
+	for _, c := range changes {
+		if own := c.GetPut().GetCustomPlugin(); own != nil {
+			own.Module = proto.CloneOf(h.module("own"))
+		}
 	}
-	return h, stored.GetRevision()
+	h.stored(&musterv1.CommitCommand{Changes: changes})
+	return h, h.current().Revision()
 }
 
 func TestCode_OnlyANewComparisonWithAnUnsetVariableIsRefused(t *testing.T) {

@@ -22,11 +22,8 @@ func (s *Service) Commit(ctx context.Context, req *musterv1.CommitRequest) (*mus
 	if err == nil {
 		err = s.checkWriter(ctx, req)
 	}
-	if err == nil {
-		err = s.checkServersKnow(ctx, req)
-	}
-	if err == nil {
-		err = s.checkRolloutRequest(ctx, req)
+	if plan := req.GetRollout(); err == nil && req.GetNow() && plan != "" && plan != noRollout {
+		err = &state.InvalidError{Field: "now", Reason: "cannot be combined with a rollout plan"}
 	}
 	if err != nil {
 		return nil, namedStatus(s.namesWith(req.GetGroup(), req.GetChanges()), err)
@@ -103,9 +100,7 @@ func (s *Service) commitOf(ctx context.Context, req *musterv1.CommitRequest) (*t
 			return draft{}, err
 		}
 		planes := func() []*musterv1.DataPlane { return s.planesOf(g, fleet.ListOptions{}) }
-		changes = d.commit.GetChanges()
-		d.warnings = append(d.warnings, fixWarnings(fixes(), g, changes, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes(), s.relaysOf(g) })...)
-		d.warnings = append(d.warnings, withdrawalWarnings(g, changes, planes)...)
+		d.warnings = append(d.warnings, withdrawalWarnings(g, d.commit.GetChanges(), planes)...)
 		return d, nil
 	}
 	return tx, nil

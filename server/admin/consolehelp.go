@@ -22,7 +22,7 @@ func (s *Service) GetSchema(ctx context.Context, req *musterv1.GetSchemaRequest)
 	}
 	resp, version := &musterv1.GetSchemaResponse{}, schema.Version(g)
 	if version != req.GetKnownVersion() {
-		resp = schema.WithCustom(schema.Of(s.cfg.Plugins, g.View().Level()), g.View())
+		resp = schema.WithCustom(schema.Of(s.cfg.Plugins), g.View())
 	}
 	resp.Version = version
 	return resp, nil

@@ -66,7 +66,6 @@ func TestGetSchema_SendsOnlyItsVersionUntilACustomPluginChanges(t *testing.T) {
 		{"custom_plugins: [{id: p, source: two}]", true},
 		{"-route/a", false},
 		{"-custom_plugin/p", true},
-		{"level", true},
 	} {
 		h.step(c.step)
 		resp, err := h.svc.GetSchema(t.Context(), &musterv1.GetSchemaRequest{Group: "g", KnownVersion: known})

@@ -48,8 +48,8 @@ func (s *inspector) GetDataPlane(ctx context.Context, req *musterv1.GetDataPlane
 	for _, n := range dp.GetUpstreamHealth().GetDown() {
 		n.ClusterDisplayName = names.Instead(n.GetCluster())
 	}
-	resp := &musterv1.GetDataPlaneResponse{DataPlane: dp, Relays: relaysOnWay(dp, s.relaysOf(g)), Withheld: s.cfg.Compiler.Withheld(g.ID())}
-	resp.ServerVersion, _ = s.cfg.PeerInfo(dp.GetServer())
+	resp := &musterv1.GetDataPlaneResponse{DataPlane: dp, Relays: relaysOnWay(dp, s.cfg.Fleet.Relays(g.ID())), Withheld: s.cfg.Compiler.Withheld(g.ID())}
+	resp.ServerVersion, _, _ = s.cfg.PeerInfo(dp.GetServer())
 	compareConfiguration(g, resp)
 	return resp, nil
 }
@@ -57,10 +57,8 @@ func (s *inspector) GetDataPlane(ctx context.Context, req *musterv1.GetDataPlane
 // publicHealth returns a copy of a report without addresses that may be secrets.
 func (s *inspector) publicHealth(group string, health *musterv1.UpstreamHealth, current bool) *musterv1.UpstreamHealth {
 	view, compiled := state.View{}, compile.Empty()
-	if s.backend.published != nil {
-		if g, c := s.backend.published.Current(group); g != nil {
-			view, compiled = g.View(), c
-		}
+	if g, c := s.cfg.Compiler.Current(group); g != nil {
+		view, compiled = g.View(), c
 	}
 	health = proto.CloneOf(health)
 	for _, n := range health.GetDown() {

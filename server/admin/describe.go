@@ -26,7 +26,7 @@ func (s *inspector) DescribeObject(ctx context.Context, req *musterv1.DescribeOb
 	}
 	ctx, cancel := withDeadline(ctx, commitTimeout)
 	defer cancel()
-	g, compiled, err := s.published(ctx, req.GetGroup(), publishedCompiler.Current)
+	g, compiled, err := s.published(ctx, req.GetGroup(), Compiler.Current)
 	if err != nil {
 		return nil, toStatus(err)
 	}

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -41,8 +40,6 @@ func (s *Service) documentRefusal(v state.View, document string, used func() int
 		return errors.New("the field is not a plain URL")
 	case !discovery.Hosts(s.cfg.DiscoveryHosts).Allows(at):
 		return discovery.Hosts(s.cfg.DiscoveryHosts).NotAllowed(at)
-	case !v.Level().Has(level.DiscoveryDocuments), at != document && !v.Level().Has(level.SecretDocuments):
-		return fmt.Errorf("the group has level %s", v.Level())
 	case used() > maxDocuments:
 		return fmt.Errorf("the group uses more than %d documents", maxDocuments)
 	}
@@ -132,30 +129,8 @@ func (s *Service) openIDWarnings(tx *transaction, v state.View, changes []*muste
 				cmp.Or(s.hostHint(v, e), "let the servers read it")
 			warn("discovery", fmt.Sprintf("the document was not read (%v); without it muster has to guess %s", cause, strings.Join(openid.Derived(e.Resource), ", ")), hint)
 		}
-		config := openid.Config(e.Served())
-		if f := level.KeyCacheTime; !v.Level().Has(f) && config["jwk_expires_in"] != nil {
-			warn("jwk_expires_in", fmt.Sprintf("has no effect below %s: Envoy fetches the keys every 10 minutes", f), fmt.Sprintf("raise the group to %s", f))
-		}
-		if f := level.EncodedClientSecret; !v.Level().Has(f) && !config["bearer_only"].GetBoolValue() && config["token_endpoint_auth_method"].GetStringValue() != "client_secret_post" &&
-			strings.ContainsAny(config["client_secret"].GetStringValue(), "+%") {
-			warn("client_secret", fmt.Sprintf("is sent unencoded below %s, so the provider may misread it", f),
-				fmt.Sprintf("raise the group to %s, or set token_endpoint_auth_method: client_secret_post", f))
-		}
 	}
 	return warnings
-}
-
-// unverifiedProvider is the field of the fix that verifies a provider's certificate by default.
-func unverifiedProvider(r *musterv1.Resource) string {
-	config := openid.Config(r)
-	offline := config["bearer_only"].GetBoolValue() && config["public_key"] != nil && !config["introspect"].GetBoolValue()
-	mayUseTLS := func(field string) bool {
-		return config[field] != nil && !strings.HasPrefix(config[field].GetStringValue(), "http:")
-	}
-	if config["ssl_verify"] != nil || offline || !slices.ContainsFunc([]string{"discovery", "jwks_uri", "token_endpoint", "introspection_endpoint"}, mayUseTLS) {
-		return ""
-	}
-	return "plugins." + openid.Plugin + ".ssl_verify"
 }
 
 // RefreshDocuments reads the discovery documents of all groups again and commits those that changed.
@@ -202,7 +177,7 @@ func (s *Service) RefreshDocuments(ctx context.Context) error {
 		outcomes[host] = cmp.Or(outcomes[host], err)
 	}
 	for host, err := range outcomes {
-		s.backend.reportDependency(host[0], openid.Plugin, host[1], err)
+		s.cfg.Fleet.Dependencies().Report(host[0], openid.Plugin, host[1], err)
 	}
 	return errors.Join(errs...)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/server/fleet"
@@ -27,7 +28,7 @@ type discoveryTest struct {
 	calls atomic.Int64
 }
 
-func newDiscoveryTest(t *testing.T, level uint32, allowed bool) *discoveryTest {
+func newDiscoveryTest(t *testing.T, allowed bool) *discoveryTest {
 	d := &discoveryTest{harness: newHarness(t), id: "p"}
 	d.host.Store("public.test")
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -42,7 +43,7 @@ func newDiscoveryTest(t *testing.T, level uint32, allowed bool) *discoveryTest {
 	if allowed {
 		d.svc.cfg.DiscoveryHosts = []string{provider.URL}
 	}
-	d.store.commit(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: level}}})
+	d.store.commit(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: state.GroupLevel}}})
 	return d
 }
 
@@ -84,7 +85,7 @@ func (d *discoveryTest) wantServed(field, want string) {
 }
 
 func TestDiscovery_IsReadOnWriteAndAgain(t *testing.T) {
-	d := newDiscoveryTest(t, 4, true)
+	d := newDiscoveryTest(t, true)
 	for _, dryRun := range []bool{true, false} {
 		if warnings := d.login(dryRun); strings.Contains(warnings, "was not read") {
 			t.Error(warnings)
@@ -112,7 +113,7 @@ func TestDiscovery_IsReadOnWriteAndAgain(t *testing.T) {
 }
 
 func TestDiscovery_AWriteSucceedsWhileTheProviderIsDown(t *testing.T) {
-	d := newDiscoveryTest(t, 4, true)
+	d := newDiscoveryTest(t, true)
 	d.host.Store("")
 	if warnings := d.login(false); !strings.Contains(warnings, ".discovery: the document was not read (temporarily unavailable") {
 		t.Error(warnings)
@@ -126,9 +127,9 @@ func TestDiscovery_AWriteSucceedsWhileTheProviderIsDown(t *testing.T) {
 }
 
 func TestDiscovery_OneRealmDoesNotHideTheFailureOfAnother(t *testing.T) {
-	d := newDiscoveryTest(t, 4, true)
+	d := newDiscoveryTest(t, true)
 	d.fleet = fleet.New(fleet.Config{Server: "srv-1", Now: d.svc.cfg.Now})
-	d.reconfigure(func(cfg *Config) { cfg.Fleet = d.fleet })
+	d.svc.cfg.Fleet = d.fleet
 	d.login(false)
 	d.id, d.url = "another", strings.Replace(d.url, "/r/", "/broken/", 1)
 	d.login(false)
@@ -139,29 +140,12 @@ func TestDiscovery_OneRealmDoesNotHideTheFailureOfAnother(t *testing.T) {
 	}
 }
 
-func TestDiscovery_NeedsPermissionAndLevel(t *testing.T) {
-	for cause, d := range map[string]*discoveryTest{
-		"the host is not in":    newDiscoveryTest(t, 4, false),
-		"the group has level 2": newDiscoveryTest(t, 2, true),
-	} {
-		if warnings := d.login(false); !strings.Contains(warnings, "was not read ("+cause) {
-			t.Errorf("%s: %s", cause, warnings)
-		}
-		if err := d.svc.RefreshDocuments(t.Context()); err != nil || d.calls.Load() > 0 {
-			t.Errorf("%s: %v, %d requests", cause, err, d.calls.Load())
-		}
+func TestDiscovery_NeedsPermission(t *testing.T) {
+	d := newDiscoveryTest(t, false)
+	if warnings := d.login(false); !strings.Contains(warnings, "was not read (the host is not in") {
+		t.Error(warnings)
 	}
-}
-
-func TestOpenID_Level2WarnsOfWhatItLacks(t *testing.T) {
-	for level, want := range map[uint32]bool{2: true, 3: true, 4: false} {
-		warnings := newDiscoveryTest(t, level, false).apply(false, map[string]any{
-			"discovery": "https://id.test/realms/r", "client_id": "a", "client_secret": "b+c", "jwk_expires_in": 5,
-		})
-		for _, field := range []string{".ssl_verify: ", ".jwk_expires_in: ", ".client_secret: "} {
-			if strings.Contains(warnings, field) != want {
-				t.Errorf("level %d, %s\n%s", level, field, warnings)
-			}
-		}
+	if err := d.svc.RefreshDocuments(t.Context()); err != nil || d.calls.Load() > 0 {
+		t.Errorf("%v, %d requests", err, d.calls.Load())
 	}
 }

@@ -37,8 +37,6 @@ const (
 	ReasonGroupNotEmpty      = "GROUP_NOT_EMPTY"
 	ReasonGroupManaged       = "GROUP_MANAGED"
 	ReasonDataPlanesLive     = "DATA_PLANES_CONNECTED"
-	ReasonDataPlanesOlder    = "DATA_PLANES_OLDER"
-	ReasonBodyFilters        = "BODY_FILTERS_REWRITE_PARTS"
 	ReasonNoLeader           = "NO_LEADER"
 	ReasonNotLeader          = "NOT_LEADER"
 	ReasonOutcomeUnknown     = "OUTCOME_UNKNOWN"
@@ -145,8 +143,6 @@ func classify(err error) mapped {
 		rollout  *state.RolloutError
 		blocked  *blockedError
 		live     *dataPlanesError
-		older    *olderPlanesError
-		filters  *bodyFiltersError
 		quota    *quotaError
 		reached  *fleet.NotReachedError
 		revert   *rollback.RevertError
@@ -204,10 +200,6 @@ func classify(err error) mapped {
 	case errors.As(err, &live):
 		return mapped{codes.FailedPrecondition, ReasonDataPlanesLive, msg,
 			map[string]string{"group": live.group, "connected": strconv.Itoa(live.n)}, nil}
-	case errors.As(err, &older):
-		return mapped{codes.FailedPrecondition, ReasonDataPlanesOlder, msg, map[string]string{"group": older.group}, nil}
-	case errors.As(err, &filters):
-		return mapped{codes.FailedPrecondition, ReasonBodyFilters, msg, map[string]string{"group": filters.group}, badRequest(filters.violations)}
 	case errors.As(err, &quota):
 		m := mapped{codes.ResourceExhausted, ReasonQuotaExceeded, msg, map[string]string{"group": quota.group}, nil}
 		if quota.wait > 0 {

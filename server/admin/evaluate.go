@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -65,10 +64,10 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if err := e.checkTemplate(); err != nil {
 		return nil, err
 	}
-	if err := s.checkOwners(ctx, e); err != nil {
+	if err := s.checkOwners(e); err != nil {
 		return nil, err
 	}
-	if err := e.refuse(checkGroupLevel(g.View().Level(), e.outcome.Group.View().Level(), e.outcome)); err != nil {
+	if err := s.checkAdditions(ctx, e.outcome); err != nil {
 		return nil, err
 	}
 	if err := s.checkClaims(e); err != nil {
@@ -86,6 +85,9 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 		return nil, err
 	}
 	if err := s.checkOwnedGuards(e); err != nil {
+		return nil, err
+	}
+	if err := s.checkUpgrade(ctx, e); err != nil {
 		return nil, err
 	}
 	if tx.forward.GetCommit().GetManager() == "" { // a controller shows them to nobody
@@ -134,20 +136,20 @@ func asWarnings(problems resource.Problems, changes []*musterv1.Change) (warning
 	return warnings
 }
 
-// buildCommand sets the draft and the command, which every server must be able to read.
+// buildCommand sets the draft and the command.
 func (s *Service) buildCommand(ctx context.Context, e *evaluation, keyShards bool) (err error) {
 	e.tx.dropStaleClaims(e.before)
 	if e.draft, err = e.tx.command(e.before); err != nil {
 		return err
 	}
-	e.commit.Group, e.commit.Secrets, e.commit.KeyShards = e.before.ID(), e.tx.secrets, keyShards
-	s.keepCohortCertificates(ctx, &e.draft, e.before)
+	e.commit.Group, e.commit.Secrets, e.commit.KeyShards = e.before.ID(), e.tx.secrets, keyShards || e.keyShards
+	s.keepCohortCertificates(&e.draft, e.before)
 	if !e.tx.dryRun {
 		e.commit.Mark = 1 + rand.Uint64N(math.MaxUint64)
 	}
 	e.command = s.command(ctx, e.tx.requestID)
 	e.command.Command = &musterv1.Command_Commit{Commit: e.commit}
-	return s.checkSizeForServers(ctx, e.command)
+	return nil
 }
 
 // applyCommand sets the outcome that the state machine would reach, or returns its refusal.
@@ -167,9 +169,6 @@ func deletesSecrets(commit *musterv1.CommitCommand) bool { return len(commit.Get
 // and the result are what before and after compile to; nil if unknown.
 func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile.Compiled, before *state.Group, after state.Outcome) (*compile.Compiled, error) {
 	if len(after.Changes) == 0 {
-		if e.commit.GetLevel() != 0 { // the publisher compiles the whole group again
-			return nil, e.checkLevel(before.View(), after.Group.View())
-		}
 		return base, nil
 	}
 	// The two groups differ only for an abort, which may keep the size of either side.
@@ -191,34 +190,19 @@ func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile
 	if err != nil {
 		return nil, err
 	}
-	var proxyless resource.Problems
-	if compiled != nil {
-		if compiled.LeftShards() && e.before.View().Level().Has(level.KeptKeyShards) && !e.commit.GetKeyShards() {
-			return nil, errLeavesShards
-		}
-		e.keepKeyShards(compiled)
-		proxyless = compiled.ProxylessWarnings(ctx, after.Group.View(), keysOf(after.Changes), s.backend.hasGRPCClients(before.ID()))
+	if compiled == nil {
+		return nil, e.refuse(problems)
 	}
+	if compiled.LeftShards() && !e.commit.GetKeyShards() {
+		return nil, errLeavesShards
+	}
+	e.keepKeyShards(compiled)
 	if len(problems) == 0 {
-		warnings := withoutSecrets(after.Group.View(), slices.Concat(e.warningsOf(compiled, before, after), proxyless))
+		proxyless := compiled.ProxylessWarnings(ctx, after.Group.View(), keysOf(after.Changes), s.cfg.Fleet.HasGRPCClients(before.ID()))
+		warnings := withoutSecrets(after.Group.View(), slices.Concat(compiled.Warnings(), proxyless))
 		e.warnings = append(e.warnings, asWarnings(warnings, e.commit.GetChanges())...)
 	}
 	return compiled, e.refuse(problems)
-}
-
-// checkLevel refuses a level at which the group's objects could not be served.
-func (e *evaluation) checkLevel(before, after state.View) error {
-	if after.Level() <= before.Level() {
-		return e.refuse(closedByLevel(before, after))
-	}
-	if after.Level().Has(level.SingleGlobalAuth) {
-		if err := e.refuse(compile.UnenforcedRules(after)); err != nil {
-			return err
-		}
-	}
-	raised, _, _ := compile.Full(after)
-	e.keepKeyShards(raised)
-	return e.refuse(oversizedByLevel(before, raised))
 }
 
 // keepKeyShards has the command record that the group uses key shards, so that it keeps them through a restore or a
@@ -226,7 +210,7 @@ func (e *evaluation) checkLevel(before, after state.View) error {
 // stable side may have no shards.
 func (e *evaluation) keepKeyShards(compiled *compile.Compiled) {
 	g := e.outcome.Group
-	if compiled.HasKeyShards() && !g.View().KeyShards() && g.View().Level().Has(level.KeptKeyShards) && g.Rollout() == nil {
+	if compiled.HasKeyShards() && !g.View().KeyShards() && g.Rollout() == nil {
 		e.commit.KeyShards = true
 	}
 }
@@ -263,7 +247,7 @@ func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compil
 	if e.tx.enforces() {
 		limit.Slack = policySlack
 	}
-	compiled, problems, err := s.backend.trial(ctx, limit, base, before, after.Group, after.Changes)
+	compiled, problems, err := s.cfg.Compiler.Trial(ctx, limit, base, before, after.Group, after.Changes)
 	if size, ok := errors.AsType[*compile.SizeError](err); ok {
 		return nil, nil, sizeRefusal(before.ID(), size)
 	} else if err != nil {
@@ -272,8 +256,8 @@ func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compil
 	if err := checkDiscovered(before, base, compiled); err != nil && !e.tx.enforces() {
 		return nil, nil, err
 	}
-	if len(problems) == 0 && e.refusesBypasses() {
-		for _, p := range e.warningsOf(compiled, before, after) {
+	if compiled != nil && len(problems) == 0 && e.refusesBypasses() {
+		for _, p := range compiled.Warnings() {
 			if overlap.IsBypass(p) {
 				problems = append(problems, p)
 			}
@@ -283,25 +267,11 @@ func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compil
 	return compiled, withoutSecrets(after.Group.View(), problems), nil
 }
 
-// warningsOf returns the warnings of a trial. A program's own Compiler may return no compilation; the ties of routes are
-// then found only on request, at the cost of compiling the group.
-func (e *evaluation) warningsOf(compiled *compile.Compiled, before *state.Group, after state.Outcome) resource.Problems {
-	if compiled != nil {
-		return compiled.Warnings()
-	}
-	if !e.tx.forward.GetCommit().GetLint() {
-		return nil
-	}
-	compiled, _, _ = compile.Full(before.View())
-	compiled, _, _ = compiled.Next(after.Group.View(), after.Changes)
-	return overlap.Ties(compiled.Warnings())
-}
-
 // refusesBypasses reports whether the transaction must not let requests avoid a guard by a tie of routes. A return to
 // earlier content must always be possible, and nobody could correct what a controller writes.
 func (e *evaluation) refusesBypasses() bool {
 	req := e.tx.forward.GetCommit()
-	return req != nil && req.GetManager() == "" && e.outcome.Group.View().Level().Has(level.RefusedBypasses)
+	return req != nil && req.GetManager() == ""
 }
 
 // refuse returns problems as an error with paths in the request; nil if there are none.

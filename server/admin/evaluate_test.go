@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,7 +23,7 @@ type recordingCompiler struct {
 	trials []string
 }
 
-func (r *recordingCompiler) Trial(base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems) {
+func (r *recordingCompiler) Trial(ctx context.Context, limit compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems, error) {
 	trial := "+"
 	if base == nil {
 		trial = ""
@@ -34,8 +34,8 @@ func (r *recordingCompiler) Trial(base *compile.Compiled, before, after *state.G
 	}
 	r.trials = append(r.trials, trial)
 	compiled, _, _ := base.Next(after.View(), changes)
-	_, problems := r.fakeCompiler.Trial(base, before, after, changes)
-	return compiled, problems
+	_, problems, err := r.fakeCompiler.Trial(ctx, limit, base, before, after, changes)
+	return compiled, problems, err
 }
 
 func TestEvaluate_RunsTheStagesThatATransactionNeeds(t *testing.T) {
@@ -60,8 +60,7 @@ func TestEvaluate_RunsTheStagesThatATransactionNeeds(t *testing.T) {
 	rollout := starting(service("a", "staged"), del(musterv1.Kind_KIND_SERVICE, "b"))
 
 	for name, c := range map[string]struct {
-		level   uint32 // 4 if unset
-		full    bool   // the group is above its quota of objects
+		full    bool // the group is above its quota of objects
 		stored  *musterv1.CommitCommand
 		request *musterv1.CommitRequest
 		command *musterv1.CommitCommand // in place of a request
@@ -87,7 +86,6 @@ func TestEvaluate_RunsTheStagesThatATransactionNeeds(t *testing.T) {
 		"secrets come before the trial":  {request: &musterv1.CommitRequest{Changes: changes{consumer("c", "$env://A")}}, err: "cannot resolve"},
 		"a failed trial":                 {request: &musterv1.CommitRequest{Changes: changes{service("a", uncompilable)}}, trials: "+a", err: "cannot be translated"},
 		"a deleted secret":               {full: true, stored: withSecret, command: &musterv1.CommitCommand{DeletedSecrets: []string{"$env://A"}}},
-		"a level":                        {command: &musterv1.CommitCommand{Level: 3}},
 		"an abort alone": {full: true, stored: rollout, command: &musterv1.CommitCommand{
 			Rollout: &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, Id: 2},
 		}},
@@ -101,13 +99,10 @@ func TestEvaluate_RunsTheStagesThatATransactionNeeds(t *testing.T) {
 		"leaving the key shards": {
 			stored: &musterv1.CommitCommand{Changes: manyKeys}, request: &musterv1.CommitRequest{Changes: noKeys}, trials: "* *", compiled: "new", shards: true,
 		},
-		"leaving the key shards at level 3": {
-			level: 3, stored: &musterv1.CommitCommand{Changes: manyKeys}, request: &musterv1.CommitRequest{Changes: noKeys}, trials: "*", compiled: "new",
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, compiler := newHarness(t), &recordingCompiler{}
-			h.store.commit(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: cmp.Or(c.level, 4)}}})
+			h.store.commit(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: state.GroupLevel}}})
 			h.commit(service("a", ""), service("b", jealous))
 			if c.stored != nil {
 				h.stored(proto.CloneOf(c.stored))

@@ -18,7 +18,7 @@ type expectingRequest interface {
 	GetExpectedObjects() *musterv1.ExpectedObjects
 }
 
-// objectsWithoutRevision refuses a request in which an older server would check nothing.
+// objectsWithoutRevision refuses a request whose expected objects have no revision to be compared at.
 func objectsWithoutRevision() violation {
 	return violation{"expected_objects", resource.CodeRequired, "needs expected_revision", "set it to the revision at which the objects were read"}
 }

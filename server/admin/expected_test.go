@@ -45,7 +45,7 @@ func TestExpectedObjects_OnlyOwnObjectsConflict(t *testing.T) {
 		"a cascade that has shrunk":  {write: "-consumer/ann", meanwhile: revocation},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := withPlan(t, 0, "")
+			h := withPlan(t, "")
 			req := h.expecting(c.write)
 			if _, err := h.write(adminKey, noRollout, changesOf(t, c.meanwhile)); err != nil {
 				t.Fatal(err)
@@ -75,7 +75,7 @@ func TestExpectedObjects_AnUndoneRolloutConflicts(t *testing.T) {
 		musterv1.RolloutAction_ROLLOUT_ACTION_ABORT: codes.Aborted,
 		musterv1.RolloutAction_ROLLOUT_ACTION_PAUSE: codes.OK,
 	} {
-		h := withPlan(t, 0, "")
+		h := withPlan(t, "")
 		h.stored(starting(changesOf(t, editB)...))
 		req := h.expecting(editA) // its files may have route b as it is staged
 		h.stored(&musterv1.CommitCommand{Changes: changesOf(t, revocation)})
@@ -89,7 +89,7 @@ func TestExpectedObjects_AnUndoneRolloutConflicts(t *testing.T) {
 }
 
 func TestExpectedObjects_NeedARevisionForOlderServers(t *testing.T) {
-	h := withPlan(t, 0, "")
+	h := withPlan(t, "")
 	req := h.expecting(editA)
 	req.ExpectedRevision = nil
 	_, err := h.admin.Commit(h.as(editorKey), req)

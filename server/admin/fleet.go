@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -44,15 +44,13 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 		s.cfg.Refresh(ctx)
 		resp := &musterv1.ListDataPlanesResponse{TurnedAway: s.turnedAway(ctx, nil)}
 		resp.CompileReports = s.compileReports(visible(ctx, st))
-		failing, listRelays := s.backend.failingDependencies(), s.backend.relayLister()
+		failing, listRelays := s.cfg.Fleet.ServerDependencies(), s.cfg.Fleet.RelayLister()
 		for g := range visible(ctx, st) {
 			resp.FailingDependencies = append(resp.FailingDependencies, failing[g.ID()]...)
-			planes, relays := s.planesOf(g, opts), withRelayLevels(listRelays(g.ID()))
-			resp.DataPlanes = append(resp.DataPlanes, planes...)
-			resp.Upgrades = append(resp.Upgrades, upgradesOf(g, planes, relays)...)
+			resp.DataPlanes = append(resp.DataPlanes, s.planesOf(g, opts)...)
 			resp.Shortfalls = append(resp.Shortfalls, s.shortfalls(g)...)
 			if req.GetFacets() || req.GetCompact() {
-				resp.Relays = append(resp.Relays, labelRelays(g, relays)...)
+				resp.Relays = append(resp.Relays, labelRelays(g, listRelays(g.ID()))...)
 			}
 		}
 		return s.narrowPlanes(req, resp)
@@ -62,28 +60,34 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 		return nil, toStatus(err)
 	}
 	s.cfg.Refresh(ctx)
-	planes, relays := s.planesOf(g, opts), s.relaysOf(g)
 	return s.narrowPlanes(req, &musterv1.ListDataPlanesResponse{
-		DataPlanes:    planes,
-		Upgrades:      upgradesOf(g, planes, relays),
+		DataPlanes:    s.planesOf(g, opts),
 		GroupRevision: g.Revision(),
-		Relays:        relays,
+		Relays:        s.cfg.Fleet.Relays(g.ID()),
 		Withheld:      s.cfg.Compiler.Withheld(g.ID()),
 		TurnedAway:    s.turnedAway(ctx, g),
 		Shortfalls:    s.shortfalls(g),
 
 		CompileReports:      s.compileReports(slices.Values([]*state.Group{g})),
-		FailingDependencies: s.backend.failingDependencies()[g.ID()],
+		FailingDependencies: s.cfg.Fleet.ServerDependencies()[g.ID()],
 	})
+}
+
+// planesOf returns the data planes of a group as callers see them.
+func (s *Service) planesOf(g *state.Group, opts fleet.ListOptions) []*musterv1.DataPlane {
+	planes := s.cfg.Fleet.List(g.ID(), opts)
+	maskDependencies(g, planes)
+	namePlanes(g, planes)
+	return markVersions(g.Meta(), planes)
 }
 
 // checkCurrent fails at a server that would call data planes synced with an outdated or wrong revision.
 // Otherwise it needs no quorum.
 func (s *Service) checkCurrent() error {
-	if s.backend.behind() {
+	if s.cfg.Store.Behind() {
 		return fmt.Errorf("%w: it is behind its cluster, and cannot tell which data planes are synced; ask another server", raftstore.ErrNotReady)
 	}
-	return s.backend.diverged()
+	return s.cfg.Store.Diverged()
 }
 
 // shortfalls returns the group if it has fewer connected data planes than it requires.
@@ -139,11 +143,8 @@ func (s *Service) forgetOffline(ctx context.Context, g *state.Group, req *muster
 	if req.GetId() != "" {
 		return nil, toStatus(&state.InvalidError{Field: "id", Reason: "must be empty with all_stopped or all_offline"})
 	}
-	if s.backend.forgetOffline == nil {
-		return nil, status.Error(codes.Unimplemented, "this server removes data planes only by id")
-	}
 	s.cfg.Refresh(ctx)
-	removed := s.backend.forgetOffline(g.ID(), !req.GetAllOffline())
+	removed := s.cfg.Fleet.ForgetOffline(g.ID(), !req.GetAllOffline())
 	auth.NoteChange(ctx, auth.Change{Group: g.ID(), Objects: fmt.Sprintf("offline data planes and relays: %d", removed)})
 	s.cfg.Refresh(ctx) // reports it to the other servers
 	return &musterv1.ForgetDataPlaneResponse{Removed: uint32(removed)}, nil
@@ -234,6 +235,6 @@ func (s *Service) GetServerInfo(context.Context, *musterv1.GetServerInfoRequest)
 		LeaderAddress: addr,
 		Epoch:         s.cfg.Store.State().Epoch(),
 		Xds:           s.xdsPort(),
-		Level:         uint32(level.Newest),
+		Level:         uint32(release.Current),
 	}, nil
 }

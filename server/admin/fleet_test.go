@@ -6,7 +6,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/server/fleet"
@@ -14,26 +13,17 @@ import (
 
 func TestGroup_MinDataPlanes(t *testing.T) {
 	h := newHarness(t)
-	h.oldestServerAt(level.Oldest)
 	h.group("g")
 	h.fleet.Published("g", fleet.Version{Epoch: 1})
 	update := func(g *musterv1.Group, mask ...string) error {
 		_, err := h.admin.UpdateGroup(h.as(adminKey), &musterv1.UpdateGroupRequest{Group: g, UpdateMask: mask})
 		return err
 	}
-	wantCode(t, update(&musterv1.Group{Id: "g", MinDataPlanes: 2}, "min_data_planes"), codes.FailedPrecondition, ReasonRefused)
-	_, err := h.admin.CreateGroup(h.as(adminKey), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "new", MinDataPlanes: 2}})
-	wantCode(t, err, codes.FailedPrecondition, ReasonRefused)
-
-	h.oldestServerAt(level.Newest)
 	if err := update(&musterv1.Group{Id: "g", MinDataPlanes: 2}, "min_data_planes"); err != nil {
 		t.Fatal(err)
 	}
 	if err := update(&musterv1.Group{Id: "g", Description: "an older client replaces all fields"}); err != nil {
 		t.Fatal(err)
-	}
-	if got := h.store.State().Level(); got != level.Fourth {
-		t.Errorf("the state has level %s", got)
 	}
 	list, err := h.svc.ListDataPlanes(t.Context(), &musterv1.ListDataPlanesRequest{Group: "g"})
 	if want := (&musterv1.Shortfall{Group: "g", MinDataPlanes: 2}); err != nil || len(list.GetShortfalls()) != 1 || !proto.Equal(list.GetShortfalls()[0], want) {
@@ -62,11 +52,11 @@ func TestListDataPlanes_FailsAtAServerThatIsNotCurrent(t *testing.T) {
 	h.group("g")
 	for _, req := range []*musterv1.ListDataPlanesRequest{{Group: "g"}, {AllGroups: true}} {
 		for _, store := range []checkedStore{{Store: h.store, behind: true}, {Store: h.store, diverged: raftstore.ErrNotReady}} {
-			h.reconfigure(func(cfg *Config) { cfg.Store = store })
+			h.svc.cfg.Store = store
 			_, err := h.svc.ListDataPlanes(t.Context(), req)
 			wantCode(t, err, codes.Unavailable, ReasonNotReady)
 		}
-		h.reconfigure(func(cfg *Config) { cfg.Store = checkedStore{Store: h.store} })
+		h.svc.cfg.Store = checkedStore{Store: h.store}
 		if _, err := h.svc.ListDataPlanes(t.Context(), req); err != nil {
 			t.Error(err)
 		}

@@ -43,16 +43,11 @@ func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteReques
 	var err error
 	switch w := req.GetWrite().(type) {
 	case *musterv1.WriteRequest_Commit:
-		if tx, err = s.commitOf(ctx, w.Commit); err == nil {
-			err = s.checkServers(ctx, w.Commit.GetChanges())
-		}
-		if err == nil {
-			err = s.checkPassIdle(ctx, w.Commit)
-		}
+		tx, err = s.commitOf(ctx, w.Commit)
 	case *musterv1.WriteRequest_Revert:
 		tx = s.revertOf(ctx, w.Revert)
 	case *musterv1.WriteRequest_SetLevel:
-		tx = levelTransaction(ctx, w.SetLevel)
+		tx, err = forwardedRaise(ctx, w.SetLevel)
 	case *musterv1.WriteRequest_ChangeRollout:
 		tx, err = changeRolloutOf(w.ChangeRollout)
 	case *musterv1.WriteRequest_Rollback:

@@ -1,17 +1,15 @@
 package admin
 
 import (
+	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
-	"github.com/musterhq/muster/server/internal/doctor"
 )
 
 const (
@@ -34,18 +32,18 @@ func ruleChanges(t *testing.T, rules string) (changes []*musterv1.Change) {
 // realTrials returns the problems that the real compiler finds.
 type realTrials struct{ fakeCompiler }
 
-func (realTrials) Trial(_ *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems) {
+func (realTrials) Trial(_ context.Context, _ compile.Limit, _ *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems, error) {
 	base, _, _ := compile.Full(before.View())
 	compiled, _, problems := base.Next(after.View(), changes)
-	return compiled, problems
+	return compiled, problems, nil
 }
 
 // withStoredRules gives the group h global rules without validation, as an earlier release may have.
-func withStoredRules(t *testing.T, at level.Level, rules string) *harness {
+func withStoredRules(t *testing.T, rules string) *harness {
 	t.Helper()
-	h := newDiscoveryTest(t, uint32(at), false).harness
-	h.reconfigure(func(cfg *Config) { cfg.Compiler = realTrials{} })
-	h.store.commit(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "h", Name: "h", Level: uint32(at)}}})
+	h := newDiscoveryTest(t, false).harness
+	h.svc.cfg.Compiler = realTrials{}
+	h.store.commit(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "h", Name: "h", Level: state.GroupLevel}}})
 	h.store.commit(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "h", Changes: ruleChanges(t, rules)}}})
 	return h
 }
@@ -65,45 +63,16 @@ func TestCommit_RefusesASecondGlobalAuthentication(t *testing.T) {
 		{"a changed plugin of a stored pair", pair, "{id: b, plugins: {basic-auth: {hide_credentials: true}}}", true},
 		{"the repair", pair, "{id: b, plugins: {cors: {}}}", false},
 	} {
-		for at := level.Oldest; at <= level.Newest; at++ {
-			t.Run(c.name+"/"+at.String(), func(t *testing.T) {
-				h := withStoredRules(t, at, c.stored)
-				tx, err := h.svc.commitOf(t.Context(), &musterv1.CommitRequest{Group: "h", Changes: ruleChanges(t, c.written)})
-				if err != nil {
-					t.Fatal(err)
-				}
-				_, err = h.svc.write(t.Context(), tx)
-				if (err != nil) != c.refused || strings.Contains(fmt.Sprint(violationsIn(err)), "multi-auth") != c.refused {
-					t.Errorf("got %v; want a refusal: %v", err, c.refused)
-				}
-			})
-		}
-	}
-}
-
-func TestStoredAuthenticationPair_IsServedAndReported(t *testing.T) {
-	h := withStoredRules(t, level.Fifth, keyAuthRule+basicAuthRule)
-	g, _ := h.store.State().Group("h")
-	if compiled, _, _ := compile.Full(g.View()); compiled.Report(1).GetTotal() != 0 {
-		t.Errorf("the pair is not served: %v", compiled.Report(1))
-	}
-
-	facts := &doctor.Facts{Tenant: true, Fleet: &musterv1.ListDataPlanesResponse{}, Groups: slices.Collect(h.store.State().Groups())}
-	findings := doctor.Diagnose(facts).GetFindings()
-	if !slices.ContainsFunc(findings, func(f *musterv1.Finding) bool {
-		return f.GetSeverity() == musterv1.Severity_SEVERITY_FAILURE && strings.HasPrefix(f.GetMessage(), "global_rule/a: plugins.key-auth is not enforced")
-	}) {
-		t.Errorf("doctor does not name the rule: %v", findings)
-	}
-
-	raise := func(to level.Level) error {
-		_, err := h.svc.UpdateGroup(t.Context(), &musterv1.UpdateGroupRequest{Group: &musterv1.Group{Id: "h", Level: uint32(to)}, UpdateMask: []string{"level"}, Force: true})
-		return err
-	}
-	if err := raise(level.Sixth); err != nil {
-		t.Errorf("the raise to level 6: %v", err)
-	}
-	if err := raise(level.Seventh); !strings.Contains(fmt.Sprint(err), "is not enforced") {
-		t.Errorf("the raise to level 7: %v", err)
+		t.Run(c.name, func(t *testing.T) {
+			h := withStoredRules(t, c.stored)
+			tx, err := h.svc.commitOf(t.Context(), &musterv1.CommitRequest{Group: "h", Changes: ruleChanges(t, c.written)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = h.svc.write(t.Context(), tx)
+			if (err != nil) != c.refused || strings.Contains(fmt.Sprint(violationsIn(err)), "multi-auth") != c.refused {
+				t.Errorf("got %v; want a refusal: %v", err, c.refused)
+			}
+		})
 	}
 }

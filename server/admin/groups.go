@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -26,30 +26,26 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 	if err := checkGroupName(req.GetGroup()); err != nil {
 		return nil, toStatus(err)
 	}
+	if l := req.GetGroup().GetLevel(); l != 0 && l != state.GroupLevel {
+		return nil, toStatus(&state.InvalidError{Field: "group.level", Reason: "is set by the server: leave it out"})
+	}
 	g := proto.CloneOf(req.GetGroup())
 	g.ChangedAt, g.RequestedAt, g.DataPlanes, g.Quota, g.ManagedBy = nil, nil, nil, nil, nil
-	g.Rollout = defaultPlan(g.GetRollout())
+	g.Rollout, g.Level, g.UpgradedTo = defaultPlan(g.GetRollout()), state.GroupLevel, 0
 	state.NormalizeGroup(g)
 	if err := s.checkKeysOfEarlier(ctx, g.GetId()); err != nil {
 		return nil, toStatus(err)
 	}
-	if g.GetMinDataPlanes() > 0 {
-		if err := s.requireServers(ctx, level.MinDataPlanes, "group."+state.FieldMinDataPlanes); err != nil {
-			return nil, toStatus(err)
-		}
+	if err := s.checkDefaultPlan(g.GetRollout()); err != nil {
+		return nil, toStatus(err)
 	}
 	var generated, objects string
 	if g.GetNotifications() != nil {
 		var err error
-		if generated, err = s.prepareNotifications(ctx, g); err != nil {
+		if generated, err = s.prepareNotifications(g); err != nil {
 			return nil, toStatus(err)
 		}
 		objects = "fields " + state.FieldNotifications
-	}
-	if g.GetTemplate() != "" {
-		if err := s.requireServers(ctx, level.Templates, "group.template"); err != nil {
-			return nil, toStatus(err)
-		}
 	}
 	for attempt := 1; ; attempt++ {
 		cmd, warnings, err := s.creationOf(ctx, proto.CloneOf(g), req.GetRequestId())
@@ -77,7 +73,7 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 // creationAttempts bounds the creations of a group that changes of its templates overtake.
 const creationAttempts = 20
 
-// creationOf sets the level of a new group, and returns the command that creates it with the objects of its templates.
+// creationOf returns the command that creates a group with the objects of its templates.
 func (s *Service) creationOf(ctx context.Context, g *musterv1.Group, requestID string) (*musterv1.Command, []*musterv1.Warning, error) {
 	st, err := s.read(ctx, false)
 	if err != nil {
@@ -87,16 +83,6 @@ func (s *Service) creationOf(ctx context.Context, g *musterv1.Group, requestID s
 	templates, _ := st.Templates().For(g)
 	if _, exists := st.Group(g.GetId()); exists {
 		templates = nil
-	}
-	l, err := s.levelWithTemplates(ctx, g.GetLevel(), templates)
-	if err == nil {
-		err = s.checkDefaultPlan(ctx, g.GetRollout(), l)
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	if g.Level = 0; l > level.Oldest { // older servers would store a 2
-		g.Level = uint32(l)
 	}
 	cmd := s.command(ctx, requestID)
 	cmd.Command = &musterv1.Command_CreateGroup{CreateGroup: g}
@@ -143,6 +129,13 @@ func (s *Service) ListGroups(ctx context.Context, req *musterv1.ListGroupsReques
 	return resp, nil
 }
 
+// shown returns a copy of a stored group for a response: masked, and with its level, which is not stored while it is 2.
+func shown(g *musterv1.Group) *musterv1.Group {
+	g = proto.CloneOf(state.Masked(g))
+	g.Level = max(g.GetLevel(), 2)
+	return g
+}
+
 // described returns a group's metadata, with the number of its data planes and the time of
 // its last change.
 func (s *Service) described(g *state.Group) *musterv1.Group {
@@ -168,31 +161,8 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	if err == nil && slices.Contains(fields, "name") {
 		err = checkGroupName(req.GetGroup())
 	}
-	if err == nil && slices.Contains(fields, state.FieldManagedBy) {
-		err = s.requireServers(ctx, level.ManagedGroups, "group.managed_by")
-	}
-	if err == nil && slices.Contains(fields, state.FieldMinDataPlanes) {
-		err = s.requireServers(ctx, level.MinDataPlanes, "group."+state.FieldMinDataPlanes)
-	}
 	if err == nil && slices.Contains(fields, state.FieldRollout) {
-		if err = s.requireServers(ctx, level.Rollouts, "group."+state.FieldRollout); err == nil {
-			var g *state.Group
-			if g, err = s.readGroup(ctx, req.GetGroup().GetId(), false); err == nil {
-				err = s.checkDefaultPlan(ctx, defaultPlan(req.GetGroup().GetRollout()), g.View().Level())
-			}
-		}
-	}
-	if err == nil && req.GetExpectedUpdatedAt() != nil {
-		err = s.requireServers(ctx, level.GroupPreconditions, "expected_updated_at")
-		if slices.Contains(fields, fieldLevel) {
-			err = &state.InvalidError{Field: "expected_updated_at", Reason: "does not apply to a change of the level"}
-		}
-	}
-	if err == nil && slices.Contains(fields, fieldLevel) {
-		if err = s.setLevel(ctx, req); err == nil {
-			got, err := s.GetGroup(ctx, &musterv1.GetGroupRequest{Group: req.GetGroup().GetId()})
-			return &musterv1.UpdateGroupResponse{Group: got.GetGroup()}, err
-		}
+		err = s.checkDefaultPlan(defaultPlan(req.GetGroup().GetRollout()))
 	}
 	if err != nil {
 		return nil, toStatus(err)
@@ -200,11 +170,11 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	// The command has the immutable fields, too: the state machine refuses changes of them.
 	cmd := s.command(ctx, req.GetRequestId())
 	g := proto.CloneOf(req.GetGroup())
-	g.Id, g.Rollout = s.groupID(g.GetId()), defaultPlan(g.GetRollout())
+	g.Id, g.Rollout, g.UpgradedTo = s.groupID(g.GetId()), defaultPlan(g.GetRollout()), 0
 	var generated string
 	if !slices.Contains(fields, state.FieldNotifications) {
 		g.Notifications = nil // no unused secret in the log
-	} else if generated, err = s.prepareNotifications(ctx, g); err != nil {
+	} else if generated, err = s.prepareNotifications(g); err != nil {
 		return nil, toStatus(err)
 	}
 	if caller, _ := auth.FromContext(ctx); !caller.Allows(auth.Action{Verb: auth.Write, Kind: auth.KindGroup}, nil) {
@@ -248,10 +218,15 @@ func changedFields(mask []string) ([]string, error) {
 	if len(mask) == 0 {
 		return names, nil
 	}
-	names = append(names, state.FieldManagedBy, fieldLevel, state.FieldMinDataPlanes, state.FieldRollout, state.FieldNotifications)
+	names = append(names, state.FieldManagedBy, state.FieldMinDataPlanes, state.FieldRollout, state.FieldNotifications)
 	var vs []violation
 	for i, name := range mask {
-		if !slices.Contains(names, name) {
+		if name == "level" {
+			vs = append(vs, violation{
+				field: fmt.Sprintf("update_mask[%d]", i), code: resource.CodeUnknown, message: `"level" is set by the server`,
+				hint: "raise the group at a server of 0.7, or accept the upgrade; see " + manual.URL("docs/operate/upgrade.md#the-upgrade-check"),
+			})
+		} else if !slices.Contains(names, name) {
 			vs = append(vs, violation{
 				field: fmt.Sprintf("update_mask[%d]", i), code: resource.CodeUnknown,
 				message: fmt.Sprintf("%q is not a field that can be updated", name),

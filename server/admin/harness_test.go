@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,6 +20,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/testmode"
 	"github.com/musterhq/muster/internal/testseed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -132,6 +134,9 @@ func (f *fakeStore) commit(cmd *musterv1.Command) state.Result {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	next, res := f.st.Apply(cmd)
+	if res.Err == nil && release.Added().In(cmd) != "" {
+		res.EndsWayBack, next = next.Release() < release.Current, next.Needing(release.Current)
+	}
 	f.st = next.At(f.st.Index()+1, 1)
 	f.applied++
 	return res
@@ -161,6 +166,9 @@ func (f *fakeStore) Leader() (string, string, bool) {
 	return "srv-1", "127.0.0.1:7100", !f.follower
 }
 
+func (*fakeStore) Behind() bool    { return false }
+func (*fakeStore) Diverged() error { return nil }
+
 // fakeCompiler cannot compile services with the first description, nor two with
 // the second in one group.
 type fakeCompiler struct{}
@@ -170,9 +178,13 @@ const (
 	jealous      = "does not compile beside another such"
 )
 
-func (fakeCompiler) Withheld(string) string { return "" }
+func (fakeCompiler) Withheld(string) string                                 { return "" }
+func (fakeCompiler) Compiled(string) *compile.Compiled                      { return nil }
+func (fakeCompiler) Report(string) *musterv1.CompileReport                  { return nil }
+func (fakeCompiler) Current(string) (*state.Group, *compile.Compiled)       { return nil, nil }
+func (fakeCompiler) CurrentStable(string) (*state.Group, *compile.Compiled) { return nil, nil }
 
-func (fakeCompiler) Trial(_ *compile.Compiled, _, after *state.Group, changes []state.Change) (_ *compile.Compiled, ps resource.Problems) {
+func (fakeCompiler) Trial(_ context.Context, _ compile.Limit, _ *compile.Compiled, _, after *state.Group, changes []state.Change) (_ *compile.Compiled, ps resource.Problems, _ error) {
 	rivals := 0
 	for e := range after.View().Entries() {
 		if e.Resource.GetService().GetDesc() == jealous {
@@ -187,7 +199,7 @@ func (fakeCompiler) Trial(_ *compile.Compiled, _, after *state.Group, changes []
 			ps = append(ps, resource.Problem{Object: c.Key, Path: "upstream", Code: resource.CodeUnsupported, Message: "cannot be translated", Hint: "leave it out"})
 		}
 	}
-	return nil, ps
+	return nil, ps, nil
 }
 
 // fakePlugins knows one plugin, with one field.
@@ -238,7 +250,8 @@ func newHarness(t *testing.T) *harness {
 	svc := New(Config{
 		Store: h.store, Compiler: fakeCompiler{}, Fleet: h.fleet, Plugins: fakePlugins{},
 		Now:     func() time.Time { return time.Now().Add(time.Duration(h.ahead.Load())) },
-		Cluster: h.cluster, PeerInfo: func(id string) (string, string) { return "v-" + id, "admin-" + id }, Refresh: func(context.Context) { h.refreshed.Add(1) },
+		Cluster: h.cluster, PeerInfo: func(id string) (string, string, release.Number) { return "v-" + id, "admin-" + id, release.Current },
+		Refresh: func(context.Context) { h.refreshed.Add(1) },
 		Forward: func(ctx context.Context, _ bool, req *musterv1.WriteRequest) (*musterv1.WriteResponse, error) {
 			h.asked = append(h.asked, req)
 			return h.toLeader(ctx, req)
@@ -251,7 +264,7 @@ func newHarness(t *testing.T) *harness {
 		return auth.Person("al", &musterv1.Grant{Role: musterv1.Role_ROLE_ADMIN, Groups: []string{"alpha"}},
 			&musterv1.Grant{Role: musterv1.Role_ROLE_VIEWER, Labels: map[string]string{"team": "a"}}), nil
 	}})
-	srv := grpc.NewServer(grpc.UnaryInterceptor(guard.Unary), grpc.StreamInterceptor(guard.Stream))
+	srv := grpc.NewServer(grpc.ChainUnaryInterceptor(guard.Unary, StrictUnary), grpc.ChainStreamInterceptor(guard.Stream, StrictStream))
 	svc.Register(srv)
 	ln := bufconn.Listen(1 << 20)
 	done := make(chan error, 1)
@@ -357,8 +370,11 @@ func infoIn(err error) map[string]string {
 	return nil
 }
 
-// reconfigure replaces dependencies of the service, and resolves their optional methods again.
-func (h *harness) reconfigure(change func(*Config)) {
-	change(&h.svc.cfg)
-	h.svc.backend = newBackend(h.svc.cfg)
+func wantText(t *testing.T, err error, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if err == nil || !strings.Contains(err.Error(), part) {
+			t.Errorf("%v does not name %s", err, part)
+		}
+	}
 }

@@ -4,13 +4,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 func TestPassIdle_KeepsTheGroupsPlanOrNone(t *testing.T) {
 	for _, plan := range []string{"", "25%:1m;errors=1%"} {
-		h := withPlan(t, 0, plan)
+		h := withPlan(t, plan)
 		for _, c := range []struct {
 			edit     string
 			passIdle bool
@@ -26,42 +25,21 @@ func TestPassIdle_KeepsTheGroupsPlanOrNone(t *testing.T) {
 	}
 }
 
-func TestPassIdle_NeedsServersThatKnowIt(t *testing.T) {
-	h := withPlan(t, uint32(level.Sixth), "25%:1m")
-	h.oldestServerAt(level.IdlePasses.Level() - 1)
-	req := &musterv1.CommitRequest{Group: "g", Changes: changesOf(t, editA), PassIdle: true}
-	_, err := h.admin.Commit(h.as(editorKey), req)
-	wantText(t, err, "pass_idle needs level 7")
-	resp, err := h.svc.CommitForwarded(t.Context(), &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Commit{Commit: req}})
-	if err != nil || !strings.Contains(string(resp.GetStatus()), "pass_idle needs level 7") {
-		t.Errorf("forwarded by an older server: %v, %v", resp, err)
-	}
-
-	req.Rollout = noRollout
-	if _, err := h.admin.Commit(h.as(editorKey), req); err != nil {
-		t.Errorf("a write that skips the plan: %v", err)
-	}
-}
-
 func TestOwners_ARefusalNeverAdvisesDroppingAnotherOwnersRollout(t *testing.T) {
-	for _, l := range []level.Level{level.Rollouts.Level(), level.Newest} {
-		h := withPlan(t, uint32(l), "25%:approve")
-		policy := []*musterv1.Change{put(ownedBy("platform", serviceOf("policy", "10.0.0.1")))}
-		h.stored(starting(policy...))
-		write := func(owner, plan string, changes ...*musterv1.Change) error {
-			_, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Owner: owner, Rollout: plan, Changes: changes})
-			return err
-		}
-		err := write("", "25%:approve", changesOf(t, editB)...)
-		wantText(t, err, `ask owner "platform" to finish it`)
-		if strings.Contains(err.Error(), "abort") || strings.Contains(err.Error(), "--now") {
-			t.Errorf("level %d: %v", l, err)
-		}
-		if l.Has(level.BindingPlans) {
-			wantText(t, write("platform", "", put(ownedBy("platform", serviceOf("more", "10.0.0.1")))), "abort it")
-		}
-		if err := write("", noRollout, changesOf(t, editB)...); err != nil || h.current().RolloutOwner() != "platform" {
-			t.Errorf("level %d, with --rollout none: %v, and the rollout is %v", l, err, h.current().Rollout())
-		}
+	h := withPlan(t, "25%:approve")
+	policy := []*musterv1.Change{put(ownedBy("platform", serviceOf("policy", "10.0.0.1")))}
+	h.stored(starting(policy...))
+	write := func(owner, plan string, changes ...*musterv1.Change) error {
+		_, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Owner: owner, Rollout: plan, Changes: changes})
+		return err
+	}
+	err := write("", "25%:approve", changesOf(t, editB)...)
+	wantText(t, err, `ask owner "platform" to finish it`)
+	if strings.Contains(err.Error(), "abort") || strings.Contains(err.Error(), "--now") {
+		t.Error(err)
+	}
+	wantText(t, write("platform", "", put(ownedBy("platform", serviceOf("more", "10.0.0.1")))), "abort it")
+	if err := write("", noRollout, changesOf(t, editB)...); err != nil || h.current().RolloutOwner() != "platform" {
+		t.Errorf("with --rollout none: %v, and the rollout is %v", err, h.current().Rollout())
 	}
 }

@@ -49,7 +49,7 @@ func (s *Service) CreateJoinToken(ctx context.Context, req *musterv1.CreateJoinT
 	}
 	hash := token.Hash()
 	kept.Sha256 = hash[:]
-	if st.Authority().GetVersion() != 0 { // all servers are at level 4 by then
+	if st.Authority().GetVersion() != 0 {
 		kept.Authority = token.Authority[:]
 	}
 	auth.Note(ctx, "action", "create a join token", "for", kept.GetRole().String(), "token", fmt.Sprintf("%x", hash[:4]))

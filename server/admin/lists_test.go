@@ -110,8 +110,9 @@ func TestLists_SearchAndPage(t *testing.T) {
 	}
 }
 
-func TestCommit_LintWarnsOfOverlaps(t *testing.T) {
+func TestCommit_WarnsOfOverlaps(t *testing.T) {
 	h := newHarness(t)
+	h.svc.cfg.Compiler = realTrials{}
 	h.group("g")
 	prefixed := serviceOf("t", "a.example.com")
 	prefixed.GetService().PathPrefix = "/t"
@@ -126,7 +127,7 @@ func TestCommit_LintWarnsOfOverlaps(t *testing.T) {
 		{[]*musterv1.Change{put(routeOf("b", "s", "/a")), remove}, ""},
 		{[]*musterv1.Change{put(routeOf("a", "s", "/a"))}, ""},
 	} {
-		resp, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Changes: c.changes, DryRun: true, Lint: true})
+		resp, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Changes: c.changes, DryRun: true})
 		got := ""
 		for _, w := range resp.GetWarnings() {
 			got += w.GetField() + ": " + strings.Split(w.GetMessage(), ",")[0]

@@ -1,11 +1,9 @@
 package admin
 
 import (
-	"context"
 	"fmt"
 	"net/url"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/internal/discovery"
@@ -30,11 +28,8 @@ func (s *Service) checkWebhook(field, address string) error {
 
 // prepareNotifications checks the webhook that a request sets, and leaves in g what belongs in the log. It returns the
 // secret if it had to generate one.
-func (s *Service) prepareNotifications(ctx context.Context, g *musterv1.Group) (generated string, err error) {
+func (s *Service) prepareNotifications(g *musterv1.Group) (generated string, err error) {
 	const field = "group." + state.FieldNotifications
-	if err := s.requireServers(ctx, level.Notifications, field); err != nil {
-		return "", err
-	}
 	address, secret := g.GetNotifications().GetUrl(), g.GetNotifications().GetSecret()
 	g.Notifications = nil
 	switch {

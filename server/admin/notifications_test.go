@@ -7,7 +7,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -28,7 +27,7 @@ func (h *harness) storedHook() *musterv1.Notifications {
 func hookHarness(t *testing.T) *harness {
 	t.Helper()
 	h := newHarness(t)
-	h.reconfigure(func(c *Config) { c.RolloutWebhookHosts = []string{"chat.example.com"} })
+	h.svc.cfg.RolloutWebhookHosts = []string{"chat.example.com"}
 	h.group("g")
 	return h
 }
@@ -54,12 +53,6 @@ func TestNotifications_RefusalsHelpAndQuoteNothing(t *testing.T) {
 	hook := &musterv1.Notifications{Url: hookURL}
 	_, err := h.setHook(viewerKey, "", hook)
 	wantCode(t, err, codes.PermissionDenied, "ROLE_NEEDED")
-
-	h.oldestServerAt(level.Fourth)
-	_, err = h.setHook(editorKey, "", hook)
-	wantCode(t, err, codes.FailedPrecondition, ReasonRefused)
-	_, err = h.admin.CreateGroup(h.as(adminKey), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "new", Level: 4, Notifications: hook}})
-	wantCode(t, err, codes.FailedPrecondition, ReasonRefused)
 }
 
 func TestNotifications_OnlyAGeneratedSecretIsShownAndOnlyOnce(t *testing.T) {

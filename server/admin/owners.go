@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -105,17 +104,8 @@ func (tx *transaction) checkNamedOwner(g *state.Group, req *musterv1.CommitReque
 
 // checkOwners refuses an outcome that changes another owner's object, by whatever means. Only the servers' refresh of secrets, and what
 // an abort restores, are exempt.
-func (s *Service) checkOwners(ctx context.Context, e *evaluation) error {
-	if e.tx.owner != "" { // an older server forwards the field without checking the grant
-		if err := s.requireServers(ctx, level.Owners, "an owner"); err != nil {
-			return err
-		}
-	}
+func (s *Service) checkOwners(e *evaluation) error {
 	before, after := e.before, e.outcome.Group
-	if after.View().Level() < before.View().Level() && before.View().HasOwned() && !e.tx.editsAll {
-		return status.Errorf(codes.PermissionDenied, "lowering the level of group %q requires role editor for all groups, because the group has "+
-			"owned objects, whose protection may depend on the level", before.ID())
-	}
 	if err := e.refuse(s.checkRuleIDs(e.outcome.Changes)); err != nil {
 		return err
 	}

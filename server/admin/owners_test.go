@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	"github.com/musterhq/muster/internal/testcert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -262,18 +260,6 @@ func TestOwners_AForwardedWriteKeepsItsExemptionFromQuotas(t *testing.T) {
 	}
 	if _, err := follower.admin.Commit(follower.as(editorKey), req); err != nil {
 		t.Errorf("an editor of all groups: %v", err)
-	}
-}
-
-func TestOwners_NeedTheirLevelOnAllServers(t *testing.T) {
-	h := newHarness(t)
-	h.group("g")
-	h.svc.cfg.OldestServer = func(context.Context, level.Level) (level.Level, string) { return level.Fifth, "server b has level 5" }
-	for _, r := range []*musterv1.Resource{ownedBy("platform", serviceOf("s")), serviceOf("s")} {
-		_, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Owner: "platform", Changes: []*musterv1.Change{put(r)}})
-		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "server b") {
-			t.Errorf("%v: %v", r, err)
-		}
 	}
 }
 

@@ -29,9 +29,7 @@ func (s *Service) planWarnings(ctx context.Context, g *musterv1.Group) (warnings
 	if g.GetType() == state.TypeIngressController {
 		warn("the plan does not stage the changes of the Kubernetes controller, which reach all data planes at once", "it applies only to other writers")
 	}
-	if s.cfg.APISIXAPI {
-		warn("the plan does not stage writes through the APISIX and API7 Admin API, such as those of adc", "use muster apply or sync instead")
-	}
+	warn("the plan does not stage writes through the APISIX and API7 Admin API, such as those of adc", "use muster apply or sync instead")
 	s.cfg.Refresh(ctx)
 	for _, why := range rollout.Unmatched(plan, s.cfg.Fleet.List(g.GetId(), fleet.ListOptions{})) {
 		warn(why+", so changes that the plan covers are refused until one connects", "see muster dp status")

@@ -5,10 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -26,32 +24,27 @@ func TestCommit_KeepsAWidePriorityWhoseClampedValueIsUnchanged(t *testing.T) {
 	h.group("g")
 	h.commit(put(serviceOf("s", "10.0.0.1")))
 	for _, c := range []struct {
-		name, level string
-		stored      int64
-		sent        *musterv1.Change
-		want        int64
+		name   string
+		stored int64
+		sent   *musterv1.Change
+		want   int64
 	}{
-		{"both fields", "", wide, prioritized(most, wide), wide},
-		{"only the clamped field", "", wide, prioritized(most, 0), wide},
-		{"a negative one", "", -wide, prioritized(least, 0), -wide},
-		{"a released command line", "4", wide, prioritized(most, 0), wide},
-		{"a released program, built with this library", "5", wide, prioritized(most, 0), wide},
-		{"another value", "", wide, prioritized(proto.Int32(5), 0), 5},
-		{"another value beside the wide field", "4", wide, prioritized(proto.Int32(5), wide), 5},
-		{"the other end", "", wide, prioritized(least, 0), math.MinInt32},
-		{"cleared", "", wide, prioritized(nil, 0), 0},
-		{"cleared beside the wide field", "4", wide, prioritized(nil, wide), 0},
-		{"another wide value", "", wide, prioritized(most, wide+1), wide + 1},
-		{"the clamped value in both fields", "", wide, prioritized(most, math.MaxInt32), math.MaxInt32},
-		{"the clamped value from a file", "5", wide, prioritized(most, 0), math.MaxInt32},
+		{"both fields", wide, prioritized(most, wide), wide},
+		{"only the clamped field", wide, prioritized(most, 0), wide},
+		{"a negative one", -wide, prioritized(least, 0), -wide},
+		{"another value", wide, prioritized(proto.Int32(5), 0), 5},
+		{"another value beside the wide field", wide, prioritized(proto.Int32(5), wide), 5},
+		{"the other end", wide, prioritized(least, 0), math.MinInt32},
+		{"cleared", wide, prioritized(nil, 0), 0},
+		{"cleared beside the wide field", wide, prioritized(nil, wide), 0},
+		{"another wide value", wide, prioritized(most, wide+1), wide + 1},
+		{"the clamped value in both fields", wide, prioritized(most, math.MaxInt32), math.MaxInt32},
+		{"the clamped value from a file", wide, prioritized(most, 0), math.MaxInt32},
 	} {
 		stored := prioritized(nil, 0)
 		resource.SetRoutePriority(stored.GetPut().GetRoute(), c.stored)
 		h.commit(stored)
 		ctx := h.as(editorKey)
-		if c.level != "" {
-			ctx = metadata.AppendToOutgoingContext(ctx, level.Header, c.level)
-		}
 		get := &musterv1.GetResourceRequest{Group: "g", Key: &musterv1.ResourceKey{Kind: musterv1.Kind_KIND_ROUTE, Id: "r"}}
 		if _, err := h.admin.GetResource(ctx, get); err != nil {
 			t.Fatalf("%s: %v", c.name, err)
@@ -78,23 +71,4 @@ func TestCommit_KeepsAWidePriorityWhoseClampedValueIsUnchanged(t *testing.T) {
 	if e, _ := g.View().Get(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "r"}); resource.RoutePriority(e.Resource.GetRoute()) != math.MaxInt32 {
 		t.Errorf("the console's text has become %v", e.Resource)
 	}
-}
-
-func TestWidePriority_NeedsItsLevel(t *testing.T) {
-	h := newHarness(t)
-	h.group("g")
-	lower := func() error {
-		_, err := h.admin.UpdateGroup(h.as(adminKey), &musterv1.UpdateGroupRequest{Group: &musterv1.Group{Id: "g", Level: 4}, UpdateMask: []string{"level"}})
-		return err
-	}
-	wide := prioritized(proto.Int32(math.MaxInt32), 1<<31)
-	h.commit(put(serviceOf("s", "10.0.0.1")), wide)
-	wantText(t, lower(), "route/r.priority", "a value beyond 32 bits needs level 5")
-
-	h.commit(prioritized(proto.Int32(math.MaxInt32), math.MaxInt32))
-	if err := lower(); err != nil {
-		t.Fatal(err)
-	}
-	_, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{wide}})
-	wantText(t, err, "route.priority", "a value beyond 32 bits needs level 5")
 }

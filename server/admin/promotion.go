@@ -225,7 +225,7 @@ func (p promotionService) ties(ctx context.Context, target *state.Group, changes
 		}
 	}
 	limit := compile.Limit{Bytes: p.s.quotaOf(target.ID()).GetCompiledBytes()}
-	compiled, _, err := p.s.backend.trial(ctx, limit, nil, before, after.Group, written)
+	compiled, _, err := p.s.cfg.Compiler.Trial(ctx, limit, nil, before, after.Group, written)
 	if err != nil || compiled == nil {
 		return nil
 	}

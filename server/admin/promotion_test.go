@@ -40,7 +40,7 @@ func newPromotions(t *testing.T) promotions {
 	t.Helper()
 	h := promotions{harness: newHarness(t)}
 	h.PromotionServiceClient = musterv1.NewPromotionServiceClient(h.conn)
-	h.reconfigure(func(c *Config) { c.Plugins = plugin.Set() })
+	h.svc.cfg.Plugins = plugin.Set()
 	for _, id := range []string{"staging", "g", "empty"} {
 		h.create(&musterv1.Group{Id: id})
 	}

@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/loader"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -31,26 +30,15 @@ func (s *Service) GetQuota(ctx context.Context, req *musterv1.GetQuotaRequest) (
 		raw++
 	}
 	resp.UsedXdsResources = &raw
-	if s.backend.compiled != nil {
-		compiled := cmp.Or(s.backend.compiled(g.ID()), compile.Empty())
-		resp.UsedCompiledBytes = proto.Uint64(compiled.Size())
-		resp.MaxCompiledBytes = proto.Uint64(cmp.Or(resp.GetQuota().GetCompiledBytes(), compiled.DefaultLimit()))
-	}
+	compiled := cmp.Or(s.cfg.Compiler.Compiled(g.ID()), compile.Empty())
+	resp.UsedCompiledBytes = proto.Uint64(compiled.Size())
+	resp.MaxCompiledBytes = proto.Uint64(cmp.Or(resp.GetQuota().GetCompiledBytes(), compiled.DefaultLimit()))
 	return resp, nil
 }
 
 // SetQuota implements AccessService.
 func (s *Service) SetQuota(ctx context.Context, req *musterv1.SetQuotaRequest) (*musterv1.SetQuotaResponse, error) {
 	g, err := s.readGroup(ctx, req.GetGroup(), false)
-	if err == nil && g.Meta().GetQuota() == nil { // else the log has such entries already
-		err = s.requireServers(ctx, level.Quotas, "a quota")
-	}
-	if err == nil && state.QuotaLevel(req.GetQuota()).Has(level.LuaCode) {
-		err = s.requireServers(ctx, level.LuaCode, "a quota of deny_code")
-	}
-	if err == nil && state.QuotaLevel(req.GetQuota()).Has(level.CompilerQuotas) {
-		err = s.requireServers(ctx, level.CompilerQuotas, "a quota of compiled_bytes or deny_xds_resources")
-	}
 	if err != nil {
 		return nil, toStatus(err)
 	}

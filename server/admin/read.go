@@ -91,8 +91,7 @@ func (s *Service) getResource(ctx context.Context, req *musterv1.GetResourceRequ
 	if !ok {
 		return nil, &state.NotFoundError{Group: g.ID(), Key: key}
 	}
-	s.noteLegacyClient(ctx)
-	if err := checkReader(s.clientLevel(ctx), e.Resource); err != nil {
+	if err := s.checkReader(cliRelease(ctx), e.Resource); err != nil {
 		return nil, err
 	}
 	reveal := req.GetRevealSecrets() && newSecretReader(ctx, g).reveals(e)
@@ -124,9 +123,6 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 	if err != nil {
 		return nil, err
 	}
-	if req.GetSettings() {
-		s.noteLegacyClient(ctx)
-	}
 	list := s.pageInOrder
 	if req.GetOrder() == musterv1.ListOrder_LIST_ORDER_UNSPECIFIED {
 		list = s.pageByID
@@ -136,7 +132,7 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 	if err != nil {
 		return nil, err
 	}
-	client := s.clientLevel(ctx)
+	cli := cliRelease(ctx)
 	secrets := newSecretReader(ctx, g)
 	upstreams := sync.OnceValue(func() *health.Group { return s.healthOf(g.ID()) })
 	for _, e := range entries {
@@ -146,7 +142,7 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 		} else {
 			r = stored(g, e, req.GetRevealSecrets() && secrets.reveals(e))
 		}
-		if err := checkReader(client, r.GetResource()); err != nil {
+		if err := s.checkReader(cli, r.GetResource()); err != nil {
 			return nil, err
 		}
 		if req.GetSummaries() {

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -35,9 +34,6 @@ func (s *Service) ReadmitCertificates(ctx context.Context, req *musterv1.Readmit
 		return nil, toStatus(err)
 	}
 	auth.Note(ctx, "action", "readmit certificates", "of", join.Subject{Role: holder.GetRole(), ID: holder.GetId()}.Name(), "for", ttl.String())
-	if err := s.requireServers(ctx, level.Readmissions, "a readmission"); err != nil {
-		return nil, toStatus(err)
-	}
 	cmd := s.command(ctx, "")
 	r := &musterv1.Readmission{Role: holder.GetRole(), Group: holder.GetGroup(), Id: holder.GetId(), Until: timestamppb.New(cmd.GetTime().AsTime().Add(ttl))}
 	cmd.Command = &musterv1.Command_Readmit{Readmit: r}

@@ -22,21 +22,19 @@ func (s oneSecret) Lookup(_ context.Context, _ string, refs []string) (map[strin
 }
 
 func TestDiscovery_ReadsTheDocumentOfASecretURL(t *testing.T) {
-	for level, want := range map[uint32]string{4: "", 5: "https://public.test/keys"} {
-		d := newDiscoveryTest(t, level, true)
-		d.svc.cfg.Secrets, d.url = oneSecret(d.url), "$env://DISCOVERY"
-		for _, dryRun := range []bool{true, false} {
-			if warnings := d.login(dryRun); strings.Contains(warnings, "was not read") != (want == "") || strings.Contains(warnings, "127.0.0.1") {
-				t.Errorf("level %d: %s", level, warnings)
-			}
+	d := newDiscoveryTest(t, true)
+	d.svc.cfg.Secrets, d.url = oneSecret(d.url), "$env://DISCOVERY"
+	for _, dryRun := range []bool{true, false} {
+		if warnings := d.login(dryRun); strings.Contains(warnings, "was not read") || strings.Contains(warnings, "127.0.0.1") {
+			t.Error(warnings)
 		}
-		d.wantServed("jwks_uri", want)
-		d.host.Store("moved.test")
-		if err := d.svc.RefreshDocuments(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		d.wantServed("jwks_uri", strings.Replace(want, "public", "moved", 1))
 	}
+	d.wantServed("jwks_uri", "https://public.test/keys")
+	d.host.Store("moved.test")
+	if err := d.svc.RefreshDocuments(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	d.wantServed("jwks_uri", "https://moved.test/keys")
 }
 
 func TestSecrets_AResolvedValueIsCheckedAndNotQuoted(t *testing.T) {
@@ -45,7 +43,7 @@ func TestSecrets_AResolvedValueIsCheckedAndNotQuoted(t *testing.T) {
 		`proxy-rewrite: {headers: {set: {x-a: $env://V}}}`, `proxy-rewrite: {method: $env://V}`, `proxy-mirror: {host: $env://V}`,
 		`limit-count: {count: 1, time_window: 1, key: $env://V}`,
 	} {
-		d := newDiscoveryTest(t, 5, false)
+		d := newDiscoveryTest(t, false)
 		d.svc.cfg.Secrets = oneSecret("open $sesame")
 		file, problems := resource.DecodeFile("f.yaml", fmt.Appendf(nil, "routes: [{id: a, uri: /a, upstream: {nodes: []}, plugins: {%s}}]", plugins))
 		if len(problems) > 0 {

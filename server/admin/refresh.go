@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -42,7 +41,7 @@ func (s *Service) RefreshSecrets(ctx context.Context) error {
 	groups.SetLimit(concurrentRefreshes)
 	for g := range s.cfg.Store.State().Groups() {
 		if _, _, leader := s.cfg.Store.Leader(); !leader || ctx.Err() != nil {
-			s.backend.resetDependencies() // only the leader calls services for groups
+			s.cfg.Fleet.Dependencies().Reset() // only the leader calls services for groups
 			break
 		}
 		if refs := withoutClaims(onBothSides(g, state.View.SecretRefs)); len(refs) > 0 {
@@ -80,7 +79,7 @@ func (s *Service) refreshGroup(ctx context.Context, g *state.Group, refs []strin
 		}
 	}
 	if len(deleted) > 0 {
-		if err := s.commitDeletions(ctx, g.ID(), deleted); err != nil {
+		if err := s.commitLearned(ctx, g.ID(), secretsMessage("deleted", deleted), nil, deleted...); err != nil {
 			for _, ref := range deleted {
 				unusable[ref] = fmt.Errorf("it was deleted, but is still in use: %w", err)
 			}
@@ -148,17 +147,9 @@ func (s *Service) reportSecrets(group, kind string, refs []string, failures map[
 			err = fmt.Errorf("%s: %w", which, failures[refs[0]])
 			errs = append(errs, fmt.Errorf("group %q: %w", group, err))
 		}
-		s.backend.reportDependency(group, kind, manager, err)
+		s.cfg.Fleet.Dependencies().Report(group, kind, manager, err)
 	}
 	return errors.Join(errs...)
-}
-
-// commitDeletions makes secrets stop working.
-func (s *Service) commitDeletions(ctx context.Context, group string, refs []string) error {
-	if err := s.requireServers(ctx, level.DeletedSecrets, "removing a secret"); err != nil {
-		return err
-	}
-	return s.commitLearned(ctx, group, secretsMessage("deleted", refs), nil, refs...)
 }
 
 // commitSecrets commits new secrets; if one of several is faulty, each of their [renewalUnits] by itself. It adds those

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,7 +10,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/discovery"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -19,9 +19,9 @@ import (
 // fullCompiler returns real compilations.
 type fullCompiler struct{ fakeCompiler }
 
-func (fullCompiler) Trial(_ *compile.Compiled, _, after *state.Group, _ []state.Change) (*compile.Compiled, resource.Problems) {
+func (fullCompiler) Trial(_ context.Context, _ compile.Limit, _ *compile.Compiled, _, after *state.Group, _ []state.Change) (*compile.Compiled, resource.Problems, error) {
 	compiled, _, problems := compile.Full(after.View())
-	return compiled, problems
+	return compiled, problems, nil
 }
 
 func following(id, service string) *musterv1.Change {
@@ -33,7 +33,7 @@ func storedGroup(t *testing.T, commit *musterv1.CommitCommand) *harness {
 	t.Helper()
 	h := newHarness(t)
 	commit.Group = "g"
-	h.store.commit(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: uint32(level.Newest)}}})
+	h.store.commit(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: state.GroupLevel}}})
 	if result := h.store.commit(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}}); result.Err != nil {
 		t.Fatal(result.Err)
 	}
@@ -46,7 +46,7 @@ func TestCommit_LimitsTheUpstreamsThatFollowARegistry(t *testing.T) {
 		changes = append(changes, following(fmt.Sprint("u", i), "orders"))
 	}
 	h := storedGroup(t, &musterv1.CommitCommand{Changes: changes})
-	h.reconfigure(func(c *Config) { c.Compiler = fullCompiler{} })
+	h.svc.cfg.Compiler = fullCompiler{}
 	h.commit(following("u0", "stock"))
 	h.commit(del(musterv1.Kind_KIND_UPSTREAM, "u1"), del(musterv1.Kind_KIND_UPSTREAM, "u2"))
 	h.commit(following("last", "orders"))

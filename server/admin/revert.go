@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -26,11 +25,7 @@ type revertService struct {
 
 // Revert implements RevertService.
 func (r revertService) Revert(ctx context.Context, req *musterv1.RevertRequest) (*musterv1.RevertResponse, error) {
-	err := r.s.requireServers(ctx, level.Reverts, "a revert")
-	if err == nil {
-		err = r.s.checkAborter(ctx, req)
-	}
-	if err != nil {
+	if err := r.s.checkAborter(ctx, req); err != nil {
 		return nil, toStatus(err)
 	}
 	tx := r.s.revertOf(ctx, req)
@@ -83,7 +78,7 @@ func (s *Service) revertOf(ctx context.Context, req *musterv1.RevertRequest) *tr
 			return draft{}, err
 		}
 		commit.Message = cmp.Or(req.GetMessage(), fmt.Sprintf("revert r%d", req.GetRevision()))
-		d := draft{commit: commit, warnings: asWarnings(warnings, nil)}
+		d := draft{commit: commit, warnings: asWarnings(warnings, nil), restores: req.GetRevision() - 1}
 		if err := s.fillModules(tx, &d, g.ID(), g.View()); err != nil {
 			return draft{}, err
 		}

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testcert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -98,7 +97,7 @@ func TestRevert_UndoesOneRevisionAndNothingLater(t *testing.T) {
 		"a revoked consumer":        {steps: []string{"consumers: [{username: c}]", "-consumer/c " + routes("a/3")}, revision: 3, want: "a/1", says: "consumer/c: is not changed back"},
 		"a group with members":      {steps: []string{"consumer_groups: [{id: cg}], consumers: [{username: c, group_id: cg}], " + routes("a/2")}, revision: 2, want: "c cg a/1", says: "consumers belong to it"},
 		"a rollback":                {steps: []string{routes("a/2"), "rollback"}, revision: 3, want: "a/2"},
-		"a level":                   {steps: []string{"level"}, revision: 2, refused: codes.FailedPrecondition, says: "group update g --level"},
+		"a level":                   {steps: []string{"level"}, revision: 2, refused: codes.FailedPrecondition, says: "it only upgraded the group"},
 		"a future revision":         {revision: 2, refused: codes.InvalidArgument, says: "does not exist"},
 		"a finished rollout":        {steps: []string{"start " + routes("a/2"), routes("c/3"), "finish"}, revision: 2, want: "a/1 c/3"},
 		"the end of a rollout":      {steps: []string{"start " + routes("a/2"), "finish"}, revision: 3, refused: codes.FailedPrecondition, says: "those of revision 2"},
@@ -239,7 +238,7 @@ func TestRevert_NeedsTheOwnerAlsoThroughAFollower(t *testing.T) {
 	}
 }
 
-func TestRevert_NeedsTheRevisionAndCurrentServers(t *testing.T) {
+func TestRevert_NeedsTheRevision(t *testing.T) {
 	h := history(t, routes("a/1"), routes("b/2"), routes("c/3"))
 	if _, err := h.admin.UpdateGroup(h.as(adminKey), &musterv1.UpdateGroupRequest{Group: &musterv1.Group{Id: "g", HistoryLimit: 1}}); err != nil {
 		t.Fatal(err)
@@ -249,7 +248,4 @@ func TestRevert_NeedsTheRevisionAndCurrentServers(t *testing.T) {
 	if _, err := h.revert(editorKey, &musterv1.RevertRequest{Revision: 3, DryRun: true}); err != nil {
 		t.Errorf("the oldest kept revision: %v", err)
 	}
-	h.oldestServerAt(level.Fifth)
-	_, err = h.revert(editorKey, &musterv1.RevertRequest{Revision: 3})
-	wantText(t, err, "a revert needs level 6")
 }

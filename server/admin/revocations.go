@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -19,11 +18,6 @@ func (s *Service) RevokeCertificates(ctx context.Context, req *musterv1.RevokeCe
 		return nil, toStatus(err)
 	}
 	auth.Note(ctx, "action", "revoke certificates", "of", join.Subject{Role: r.GetRole(), ID: r.GetId()}.Name())
-	if s.cfg.Store.State().Revoked() == nil {
-		if err := s.requireServers(ctx, level.Revocations, "a revocation"); err != nil {
-			return nil, toStatus(err)
-		}
-	}
 	cmd := s.command(ctx, "")
 	cmd.Command = &musterv1.Command_RevokeCertificates{RevokeCertificates: r}
 	if _, err := s.apply(ctx, cmd); err != nil {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -17,9 +16,6 @@ import (
 // Rollback implements AdminService.
 func (s *Service) Rollback(ctx context.Context, req *musterv1.RollbackRequest) (*musterv1.RollbackResponse, error) {
 	tx, err := s.rollbackOf(ctx, req)
-	if err == nil {
-		err = s.checkBeforeOlderLeader(ctx, tx)
-	}
 	if err != nil {
 		return nil, namedStatus(s.namesWith(req.GetGroup(), nil), err)
 	}
@@ -49,6 +45,7 @@ func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest)
 			return draft{}, err
 		}
 		d := draft{commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), RollbackTo: req.GetToRevision(), Secrets: tx.secrets}}
+		d.restores = req.GetToRevision()
 		if kept := keepOwned(&d, g, tx.owner); tx.dryRun {
 			tx.keptOwners = keptOwners(g, req.GetToRevision(), kept)
 		}
@@ -57,7 +54,7 @@ func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest)
 		if byObjects {
 			d.commit.ExpectedRevision = nil
 		}
-		if err := s.keepCertificates(ctx, &d, g); err != nil || !byObjects {
+		if err := s.keepCertificates(&d, g); err != nil || !byObjects {
 			return d, err
 		}
 		return d, checkRollback(g, d.commit, revisions)
@@ -66,7 +63,7 @@ func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest)
 }
 
 // keepCertificates completes the draft of a rollback with the certificates that must stay. The state machine has no clock.
-func (s *Service) keepCertificates(ctx context.Context, d *draft, g *state.Group) error {
+func (s *Service) keepCertificates(d *draft, g *state.Group) error {
 	plain, err := state.Preview(g, d.commit, "", nil)
 	if err != nil {
 		return nil //nolint:nilerr // the evaluation reports it, with the fields at fault
@@ -82,17 +79,13 @@ func (s *Service) keepCertificates(ctx context.Context, d *draft, g *state.Group
 	if len(objects) == 0 {
 		return nil
 	}
-	what := "the earlier certificate of " + resource.KeyOf(objects[0]).String() + " has expired, and keeping the current one"
-	if err := s.requireServers(ctx, level.KeptCertificates, what); err != nil {
-		return err
-	}
 	d.commit.RollbackOverrides, d.kept = objects, problems
 	return nil
 }
 
 // keepCohortCertificates applies the rule of keepCertificates to an abort or revert, but never refuses one. The message names what stays,
 // because a revert has no response.
-func (s *Service) keepCohortCertificates(ctx context.Context, d *draft, g *state.Group) {
+func (s *Service) keepCohortCertificates(d *draft, g *state.Group) {
 	if g.Rollout() == nil || (!aborts(d.commit) && d.commit.GetRollout().GetAction() != musterv1.RolloutAction_ROLLOUT_ACTION_REVERT) {
 		return
 	}
@@ -104,7 +97,7 @@ func (s *Service) keepCohortCertificates(ctx context.Context, d *draft, g *state
 	objects = slices.DeleteFunc(objects, func(r *musterv1.Resource) bool {
 		return slices.ContainsFunc(d.commit.GetChanges(), func(c *musterv1.Change) bool { return plan.Key(c) == resource.KeyOf(r) })
 	})
-	if len(objects) == 0 || s.requireServers(ctx, level.KeptCertificates, "keeping a certificate") != nil {
+	if len(objects) == 0 {
 		return
 	}
 	d.commit.RollbackOverrides = objects
@@ -118,19 +111,4 @@ func (s *Service) keepCohortCertificates(ctx context.Context, d *draft, g *state
 	if message := strings.TrimPrefix(d.commit.GetMessage()+"; "+note, "; "); len(message) <= state.MaxMessage {
 		d.commit.Message = message
 	}
-}
-
-// checkBeforeOlderLeader validates a rollback at the server that got it, if the leader may know nothing of keepCertificates.
-func (s *Service) checkBeforeOlderLeader(ctx context.Context, tx *transaction) error {
-	_, _, leads := s.cfg.Store.Leader()
-	if has, _ := s.oldestServer(ctx, level.First); leads || tx.dryRun || has.Has(level.KeptCertificates) {
-		return nil
-	}
-	ctx, cancel := withDeadline(ctx, commitTimeout)
-	defer cancel()
-	_, err := s.preview(ctx, tx)
-	if _, repeated := s.replay(ctx, tx); repeated {
-		return nil
-	}
-	return err
 }

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"fmt"
 	"regexp"
 	"slices"
@@ -9,11 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/certificate"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/testcert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -198,24 +195,21 @@ func TestRollout_EndsWithoutRestoringAnExpiredCertificate(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		end    func(*harness) error
-		after  time.Duration
-		oldest level.Level
-		want   string
+		end   func(*harness) error
+		after time.Duration
+		want  string
 	}{
-		"an abort":             {abort, 2 * time.Hour, level.Sixth, "upstream/u=new"},
-		"a revert":             {revert, 2 * time.Hour, level.Sixth, "upstream/u=new"},
-		"an urgent change":     {now("upstreams: [{id: v, nodes: []}]"), 2 * time.Hour, level.Sixth, "upstream/u=new"},
-		"an urgent deletion":   {now("-upstream/u"), 2 * time.Hour, level.Sixth, ""},
-		"while both are valid": {abort, 0, level.Sixth, "upstream/u=old"},
-		"with an older server": {abort, 2 * time.Hour, level.Fifth, "upstream/u=old"},
+		"an abort":             {abort, 2 * time.Hour, "upstream/u=new"},
+		"a revert":             {revert, 2 * time.Hour, "upstream/u=new"},
+		"an urgent change":     {now("upstreams: [{id: v, nodes: []}]"), 2 * time.Hour, "upstream/u=new"},
+		"an urgent deletion":   {now("-upstream/u"), 2 * time.Hour, ""},
+		"while both are valid": {abort, 0, "upstream/u=old"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := history(t, upstream("earlier", pairs["old"].Fields("client_")))
 			renewal := starting(changesOf(t, upstream("staged", "client_cert: $env://CERT, client_key: $env://KEY"))...)
 			renewal.Secrets = map[string]string{"$env://CERT": pairs["new"].Cert, "$env://KEY": pairs["new"].Key}
 			h.stored(renewal)
-			h.oldestServerAt(c.oldest)
 			h.ahead.Store(int64(c.after))
 			if err := c.end(h); err != nil {
 				t.Fatal(err, violationsIn(err))
@@ -229,30 +223,6 @@ func TestRollout_EndsWithoutRestoringAnExpiredCertificate(t *testing.T) {
 				t.Errorf("the history says %q", info.GetMessage())
 			}
 		})
-	}
-}
-
-func TestRollback_IsRefusedWhileAServerCouldNotKeepTheCertificate(t *testing.T) {
-	ssl := func(life time.Duration) string {
-		return "ssls: [{id: s, snis: [a.test], " + testcert.New(t, life, "", "a.test").Fields("") + "}]"
-	}
-	for _, follower := range []bool{false, true} {
-		h := history(t, ssl(time.Hour), ssl(3*time.Hour))
-		h.oldestServerAt(level.Fifth)
-		h.store.follower = follower
-		h.toLeader = func(context.Context, *musterv1.WriteRequest) (*musterv1.WriteResponse, error) {
-			return &musterv1.WriteResponse{}, nil
-		}
-		h.ahead.Store(int64(2 * time.Hour))
-		_, err := h.rollBack()
-		wantText(t, err, "ssl/s has expired", `server "old"`)
-		if status.Code(err) != codes.FailedPrecondition || len(h.asked) > 0 || h.current().Revision() != 2 {
-			t.Errorf("follower: %t; %v; forwarded %d", follower, err, len(h.asked))
-		}
-		h.ahead.Store(0)
-		if _, err := h.admin.Rollback(h.as(adminKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1}); err != nil {
-			t.Errorf("follower: %t; while both are valid: %v", follower, err)
-		}
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -15,15 +14,11 @@ import (
 	"github.com/musterhq/muster/server/internal/rollout"
 )
 
-// parsePlan refuses a webhook that no administrator has allowed, because the leader calls it, and a deadline that
-// a group of level l would not have. `deadline=off` is true of every level.
-func (s *Service) parsePlan(field, text string, l level.Level) (*musterv1.RolloutPlan, error) {
+// parsePlan refuses a webhook that no administrator has allowed, because the leader calls it.
+func (s *Service) parsePlan(field, text string) (*musterv1.RolloutPlan, error) {
 	plan, err := rollout.Parse(text)
 	if err != nil {
 		return nil, &state.InvalidError{Field: field, Reason: err.Error()}
-	}
-	if plan.GetDeadline().AsDuration() != 0 && !l.Has(level.RolloutDeadlines) {
-		return nil, &state.InvalidError{Field: field, Reason: fmt.Sprintf("the plan's option deadline needs a group of %s", level.RolloutDeadlines)}
 	}
 	if hook := plan.GetWebhook(); hook != "" {
 		if err := s.checkWebhook(field, hook); err != nil {
@@ -33,19 +28,12 @@ func (s *Service) parsePlan(field, text string, l level.Level) (*musterv1.Rollou
 	return plan, nil
 }
 
-// checkDefaultPlan refuses a plan that does not parse, or that an older server would ignore.
-func (s *Service) checkDefaultPlan(ctx context.Context, plan string, l level.Level) error {
-	if plan == "" {
-		return nil
+// checkDefaultPlan is parsePlan for a group's plan, which may be empty.
+func (s *Service) checkDefaultPlan(plan string) (err error) {
+	if plan != "" {
+		_, err = s.parsePlan("group.rollout", plan)
 	}
-	parsed, err := s.parsePlan("group.rollout", plan, l)
-	if err != nil {
-		return err
-	}
-	if parsed.GetDeadline() != nil && !l.Has(level.RolloutDeadlines) { // an older leader would refuse every write
-		return s.requireServers(ctx, level.EarlyOptOuts, fmt.Sprintf("deadline=off in the plan of a group below %s", level.RolloutDeadlines))
-	}
-	return s.requireServers(ctx, level.Rollouts, "group.rollout")
+	return err
 }
 
 // GetRollout implements RolloutService.
@@ -97,10 +85,6 @@ func (s *Service) ChangeRollout(ctx context.Context, req *musterv1.ChangeRollout
 		return nil, toStatus(err)
 	}
 	tx, err := changeRolloutOf(req)
-	// Every leader of a cluster with a rollout knows this request, and an older follower must not block an abort.
-	if g, found := s.cfg.Store.State().Group(req.GetGroup()); err == nil && (!found || g.Rollout() == nil) {
-		err = s.requireServers(ctx, level.Rollouts, "a rollout")
-	}
 	if err != nil {
 		return nil, toStatus(err)
 	}

@@ -4,16 +4,15 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"log/slog"
-	"net"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/dependency"
 	"github.com/musterhq/muster/internal/names"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -23,6 +22,8 @@ import (
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/internal/acme"
+	"github.com/musterhq/muster/server/internal/health"
+	"github.com/musterhq/muster/server/upgrade"
 )
 
 // Store is the replicated store.
@@ -39,14 +40,25 @@ type Store interface {
 	ReadIndex(ctx context.Context) error
 	// Leader returns the leader, if there is one.
 	Leader() (id, addr string, isSelf bool)
+	// Behind and Diverged report that State is not the cluster's.
+	Behind() bool
+	Diverged() error
 }
 
-// Compiler compiles transactions on trial.
+// Compiler compiles transactions on trial, and keeps what this server serves.
 type Compiler interface {
 	// Trial compiles a transaction whose changes lead from before to after, and returns the
 	// problems of the changed objects. base is what an earlier Trial returned for before;
-	// nil for a committed state.
-	Trial(base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems)
+	// nil for a committed state. It stops with a *compile.SizeError or the error of ctx.
+	Trial(ctx context.Context, limit compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems, error)
+	// Compiled returns what this server serves for a group, or nil.
+	Compiled(group string) *compile.Compiled
+	// Current returns the state that this server serves for a group and its compilation, or nil.
+	Current(group string) (*state.Group, *compile.Compiled)
+	// CurrentStable is Current for the data planes outside the cohort of a rollout.
+	CurrentStable(group string) (*state.Group, *compile.Compiled)
+	// Report returns the stored objects of a group that cannot be compiled, or nil.
+	Report(group string) *musterv1.CompileReport
 	// Withheld returns why this server does not serve the newest revision of a group; empty
 	// when it does.
 	Withheld(group string) string
@@ -65,6 +77,15 @@ type Fleet interface {
 	TurnedAwayAnywhere() []*musterv1.TurnedAway
 	// Forget removes a data plane that is not connected.
 	Forget(group, id string) (known, connected bool)
+	// These are as in [fleet.Registry].
+	ForgetOffline(group string, onlyStopped bool) (removed int)
+	RelayLister() func(group string) []*musterv1.Relay
+	Summarize([]*musterv1.GroupSummary)
+	Holders() []fleet.Holder
+	HasGRPCClients(group string) bool
+	HealthReports(group string) []health.Report
+	Dependencies() *dependency.Tracker
+	ServerDependencies() map[string][]*musterv1.FailingDependency
 }
 
 // Config holds what the services depend on. All fields are required.
@@ -99,8 +120,6 @@ type Config struct {
 	RolloutProgress func(ctx context.Context, group string) *musterv1.RolloutProgress
 	// Traffic renews the watch of a group, by id, at the leader and returns its figures. It may be nil.
 	Traffic func(context.Context, *musterv1.GetTrafficRequest) (*musterv1.GetTrafficResponse, error)
-	// APISIXAPI says that the server has the APISIX Admin API, whose writes no plan stages.
-	APISIXAPI bool
 	// Now is the clock for revisions and for the validity of certificates.
 	Now func() time.Time
 	// ServerID, Version and XDS are returned by GetServerInfo.
@@ -120,22 +139,8 @@ type Config struct {
 	Audit func(context.Context, auth.Record)
 	// Provider returns where people sign in. Nil means nowhere.
 	Provider func() *musterv1.GetIdentityProviderResponse
-	// OldestServer returns the lowest feature level of the cluster's servers, and a phrase that names
-	// the server. It may answer from memory if that is at least need. Nil means that all are current.
-	OldestServer func(ctx context.Context, need level.Level) (has level.Level, who string)
-	// PeerLevel returns the feature level of a server, 0 while it is unknown. It may be nil.
-	PeerLevel func(id string) level.Level
-	// Outdated returns an error while a server of the cluster is below level 2. Nil means never.
-	//
-	// Deprecated: set OldestServer.
-	Outdated func(context.Context) error
-
-	// Deprecated: use Forward.
-	AskLeader func(ctx context.Context, repeatable bool, req *musterv1.WriteRequest) (*musterv1.WriteResponse, error)
-	// Logger, if set, gets a line for each cluster operation.
-	//
-	// Deprecated: use [auth.Config].Audit, which records every call.
-	Logger *slog.Logger
+	// CheckServers returns an error that names a server which may be older than a release. Nil means that all are current.
+	CheckServers func(context.Context, release.Number) error
 }
 
 // Service implements the services that Register adds. Its methods may be called concurrently.
@@ -149,7 +154,6 @@ type Service struct {
 	musterv1.UnimplementedJoinTokenServiceServer
 	musterv1.UnimplementedRolloutServiceServer
 	cfg       Config
-	backend   backend
 	pipelines pipelines
 	// dryRuns lets a group have one dry run at a time. Its pipelines never have pending commits.
 	dryRuns pipelines
@@ -158,8 +162,9 @@ type Service struct {
 	code    *codeRunner
 	// indexes holds the indexes of recently used groups, by id.
 	indexes *lru.Cache[string, *groupIndexes]
-	// legacyClients holds the connections that noteLegacyClient recorded.
-	legacyClients *lru.Cache[net.Addr, struct{}]
+	// added and upgradeChanges are those of this release, except in tests.
+	added          *release.Additions
+	upgradeChanges func(*state.Group, upgrade.Compilations) upgrade.Changes
 	// discoveryNames resolves the hosts of discovery documents.
 	discoveryNames names.Resolver
 
@@ -176,13 +181,14 @@ var (
 
 // New returns the services.
 func New(cfg Config) *Service {
-	cfg.useOldFields()
+	if cfg.CheckServers == nil {
+		cfg.CheckServers = func(context.Context, release.Number) error { return nil }
+	}
 	if cfg.ACME == nil {
 		cfg.ACME = acme.New(acme.Config{Store: cfg.Store, Fleet: cfg.Fleet, Now: cfg.Now})
 	}
-	s := &Service{cfg: cfg, backend: newBackend(cfg), code: newCodeRunner()}
-	s.legacyClients, _ = lru.New[net.Addr, struct{}](rememberedConnections) // fails only for a size below 1
-	s.indexes, _ = lru.New[string, *groupIndexes](maxIndexes)
+	s := &Service{cfg: cfg, code: newCodeRunner(), added: release.Added(), upgradeChanges: upgrade.Check}
+	s.indexes, _ = lru.New[string, *groupIndexes](maxIndexes) // fails only for a size below 1
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s
 }
@@ -202,7 +208,6 @@ func (s *Service) Register(r grpc.ServiceRegistrar) {
 	musterv1.RegisterJoinTokenServiceServer(r, s)
 	musterv1.RegisterAuthorityServiceServer(r, s)
 	musterv1.RegisterRolloutServiceServer(r, s)
-	musterv1.RegisterLevelServiceServer(r, levelService{s: s})
 	musterv1.RegisterRevertServiceServer(r, revertService{s: s})
 	musterv1.RegisterPromotionServiceServer(r, promotionService{s: s})
 	musterv1.RegisterAcmeServiceServer(r, acmeService{s: s})

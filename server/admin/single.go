@@ -1,11 +1,9 @@
 package admin
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -15,14 +13,6 @@ import (
 
 // errPrecondition refuses a transaction because an object is not as the caller read it.
 var errPrecondition = errors.New("has changed since it was read")
-
-// checkServersKnow refuses preconditions and series while a server would ignore them.
-func (s *Service) checkServersKnow(ctx context.Context, req *musterv1.CommitRequest) error {
-	if len(req.GetPreconditions()) == 0 && req.GetSeriesBase() == 0 {
-		return nil
-	}
-	return s.requireServers(ctx, level.Preconditions, "a write with preconditions or a series, such as any write of the API7 Admin API,")
-}
 
 func checkPreconditions(g *state.Group, preconditions []*musterv1.Precondition) error {
 	for i, p := range preconditions {

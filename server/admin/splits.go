@@ -5,15 +5,14 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
 
 // checkSplits reports each place where a traffic-split names an upstream that the changes take from the group or from a
-// service. The compiler sees only the splits of enabled routes, and the state machine none, because released servers must
-// reach the same result. A reference that already led nowhere is not a fault of these changes.
+// service. The compiler sees only the splits of enabled routes, and the state machine none, because stored logs must
+// replay with the same result. A reference that already led nowhere is not a fault of these changes.
 func checkSplits(after state.View, diff []state.Change) resource.Problems {
 	var problems resource.Problems
 	reported := map[[2]string]bool{} // routes can share a plugin config
@@ -40,8 +39,8 @@ func checkSplits(after state.View, diff []state.Change) resource.Problems {
 				}
 			}
 		case c.Key.Kind == musterv1.Kind_KIND_SERVICE && c.After != nil:
-			removed := splitTargets(after, c.Before)
-			for id := range splitTargets(after, c.After) {
+			removed := splitTargets(c.Before)
+			for id := range splitTargets(c.After) {
 				delete(removed, id)
 			}
 			if len(removed) > 0 {
@@ -77,13 +76,11 @@ func splitsToStaged(stable, candidate state.View, diff []state.Change) (problems
 	return problems
 }
 
-// splitTargets returns the ids of a service's upstreams, if a split can name them at the level of v.
-func splitTargets(v state.View, service *state.Entry) map[string]bool {
+// splitTargets returns the ids of a service's upstreams, which a split can name.
+func splitTargets(service *state.Entry) map[string]bool {
 	ids := map[string]bool{}
-	if v.Level().Has(level.SplitToServiceUpstreams) {
-		for _, u := range service.Resource.GetService().GetUpstreams() {
-			ids[cmp.Or(u.GetId(), u.GetName())] = true
-		}
+	for _, u := range service.Resource.GetService().GetUpstreams() {
+		ids[cmp.Or(u.GetId(), u.GetName())] = true
 	}
 	return ids
 }
@@ -92,7 +89,7 @@ func splitTargets(v state.View, service *state.Entry) map[string]bool {
 func serviceProvides(v state.View, e *state.Entry, id string) bool {
 	switch e.Key.Kind {
 	case musterv1.Kind_KIND_SERVICE:
-		return splitTargets(v, e)[id]
+		return splitTargets(e)[id]
 	case musterv1.Kind_KIND_PLUGIN_CONFIG:
 		routes := slices.Collect(v.Referrers(e.Key))
 		return len(routes) > 0 && !slices.ContainsFunc(routes, func(r *state.Entry) bool { return !serviceProvides(v, r, id) })

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -41,7 +40,6 @@ func TestCommit_KeepsTheUpstreamOfASplit(t *testing.T) {
 	)
 	seven := []*musterv1.Change{del(musterv1.Kind_KIND_UPSTREAM, "7")}
 	for name, c := range map[string]struct {
-		level        uint32
 		stored, puts string
 		deletes      []*musterv1.Change
 		refused      string // the object with the split
@@ -49,18 +47,16 @@ func TestCommit_KeepsTheUpstreamOfASplit(t *testing.T) {
 		"a service without routes":       {stored: "SEVEN, services: [{id: s, NODES, SPLIT}]", deletes: seven, refused: "service/s"},
 		"a plugin config without routes": {stored: "SEVEN, " + config, deletes: seven, refused: "plugin_config/p"},
 		"a disabled route":               {stored: "SEVEN, " + bare + ", " + disabled, deletes: seven, refused: "route/r"},
-		"an earlier level":               {level: 2, stored: "SEVEN, " + config, deletes: seven, refused: "plugin_config/p"},
 		"a disabled plugin": {
 			stored:  "SEVEN, plugin_configs: [{id: p, plugins: {traffic-split: {_meta: {disable: true}, rules: [{weighted_upstreams: [{upstream_id: '7', weight: 1}]}]}}}]",
 			deletes: seven, refused: "plugin_config/p",
 		},
 		"a split of the same transaction": {stored: "SEVEN", puts: config, deletes: seven, refused: "changes[0].put.plugin_config"},
 
-		"of a service, for its split":         {stored: "services: [{id: s, NODES, SEVEN, SPLIT}]", puts: "services: [{id: s, NODES, SPLIT}]", refused: "changes[0].put.service"},
-		"of a service, for a disabled route":  {stored: named + ", " + disabled, puts: bare, refused: "route/r"},
-		"of a service, for a plugin config":   {stored: named + ", " + config + ", " + twoUsers, puts: bare, refused: "plugin_config/p"},
-		"of a service and of the group":       {stored: "SEVEN, " + named + ", " + disabled, puts: bare, deletes: seven, refused: "route/r"},
-		"of a service, which a split ignores": {level: 3, stored: "SEVEN, " + named + ", " + disabled, deletes: seven, refused: "route/r"},
+		"of a service, for its split":        {stored: "services: [{id: s, NODES, SEVEN, SPLIT}]", puts: "services: [{id: s, NODES, SPLIT}]", refused: "changes[0].put.service"},
+		"of a service, for a disabled route": {stored: named + ", " + disabled, puts: bare, refused: "route/r"},
+		"of a service, for a plugin config":  {stored: named + ", " + config + ", " + twoUsers, puts: bare, refused: "plugin_config/p"},
+		"of a service and of the group":      {stored: "SEVEN, " + named + ", " + disabled, puts: bare, deletes: seven, refused: "route/r"},
 		"of only one of a plugin config's services": {
 			stored: "SEVEN, services: [{id: s, NODES, SEVEN}, {id: t, NODES}], " + config + ", " + strings.Replace(twoUsers, "service_id: s", "service_id: t", 1), deletes: seven, refused: "plugin_config/p",
 		},
@@ -70,14 +66,13 @@ func TestCommit_KeepsTheUpstreamOfASplit(t *testing.T) {
 		"it moves into the service":     {stored: "SEVEN, " + bare + ", " + config + ", " + twoUsers, puts: named, deletes: seven},
 		"it moves into the group":       {stored: named + ", " + disabled, puts: "SEVEN, " + bare},
 		"another service's split":       {stored: "services: [{id: s, NODES, SEVEN}, {id: t, NODES, SEVEN, SPLIT}]", puts: bare},
-		"a split that cannot name it":   {level: 3, stored: named + ", " + disabled, puts: bare},
 		"a dangling split is written":   {stored: "services: [{id: s, NODES, SPLIT}]", puts: "services: [{id: s, desc: new, NODES, SPLIT}]"},
 		"a dangling split is repaired":  {stored: config, puts: "SEVEN"},
 		"a dangling split to a third":   {stored: "upstreams: [{id: u, nodes: []}], " + config, deletes: []*musterv1.Change{del(musterv1.Kind_KIND_UPSTREAM, "u")}},
 		"and to a third of its service": {stored: "services: [{id: s, NODES, upstreams: [{name: u, nodes: []}]}], " + disabled, puts: bare},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := newDiscoveryTest(t, cmp.Or(c.level, 5), false)
+			d := newDiscoveryTest(t, false)
 			d.commit(putsOf(t, c.stored)...)
 			var want []string
 			if c.refused != "" {
@@ -95,7 +90,7 @@ func TestCommit_KeepsTheUpstreamOfASplit(t *testing.T) {
 }
 
 func TestCommit_KeepsTheUpstreamThatASecretNames(t *testing.T) {
-	d := newDiscoveryTest(t, 5, false)
+	d := newDiscoveryTest(t, false)
 	d.svc.cfg.Secrets = oneSecret("sesame")
 	d.commit(putsOf(t, "upstreams: [{id: sesame, nodes: []}], plugin_configs: [{id: p, plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream_id: '$env://LIVE'}]}]}}}]")...)
 	_, err := d.admin.Commit(d.as(editorKey), &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{del(musterv1.Kind_KIND_UPSTREAM, "sesame")}})
@@ -105,7 +100,7 @@ func TestCommit_KeepsTheUpstreamThatASecretNames(t *testing.T) {
 }
 
 func TestCommit_KeepsTheUpstreamOfASplitWhoseSecretIsDeleted(t *testing.T) {
-	d := newDiscoveryTest(t, 5, false)
+	d := newDiscoveryTest(t, false)
 	d.svc.cfg.Secrets = oneSecret("sesame")
 	d.commit(putsOf(t, "SEVEN, plugin_configs: [{id: p, plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream_id: 7, headers: {set: {x-a: '$env://A'}}}]}]}}}]")...)
 	d.stored(&musterv1.CommitCommand{DeletedSecrets: []string{"$env://A"}})
@@ -116,7 +111,7 @@ func TestCommit_KeepsTheUpstreamOfASplitWhoseSecretIsDeleted(t *testing.T) {
 }
 
 func TestRollback_MayReturnToADanglingSplit(t *testing.T) {
-	d := newDiscoveryTest(t, 5, false)
+	d := newDiscoveryTest(t, false)
 	dangling := d.commit(putsOf(t, "plugin_configs: [{id: p, SPLIT}]")...)
 	d.commit(putsOf(t, "SEVEN")...)
 	if _, err := d.admin.Rollback(d.as(editorKey), &musterv1.RollbackRequest{Group: "g", ToRevision: dangling.GetRevision()}); err != nil {
@@ -125,7 +120,7 @@ func TestRollback_MayReturnToADanglingSplit(t *testing.T) {
 }
 
 func TestNow_KeepsTheUpstreamOfASplitOnTheStableSide(t *testing.T) {
-	d := newDiscoveryTest(t, 5, false)
+	d := newDiscoveryTest(t, false)
 	d.commit(putsOf(t, "SEVEN, plugin_configs: [{id: p, SPLIT}]")...)
 	d.stored(starting(del(musterv1.Kind_KIND_PLUGIN_CONFIG, "p")))
 	_, err := d.admin.Commit(d.as(editorKey), &musterv1.CommitRequest{Group: "g", Now: true, Changes: []*musterv1.Change{del(musterv1.Kind_KIND_UPSTREAM, "7")}})
@@ -135,7 +130,7 @@ func TestNow_KeepsTheUpstreamOfASplitOnTheStableSide(t *testing.T) {
 }
 
 func TestCommit_RefusesASplitToAnUpstreamThatAnAbortWouldDelete(t *testing.T) {
-	d := newDiscoveryTest(t, 5, false)
+	d := newDiscoveryTest(t, false)
 	d.stored(starting(putsOf(t, "SEVEN")...))
 	_, err := d.admin.Commit(d.as(editorKey), &musterv1.CommitRequest{Group: "g", Rollout: noRollout, Changes: putsOf(t, "plugin_configs: [{id: p, SPLIT}]")})
 	wantText(t, err, "on the stable side of rollout", "does not exist yet")

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -19,30 +18,6 @@ import (
 // noRollout is the plan that turns the group's default off.
 const noRollout = "none"
 
-// checkRolloutRequest runs at the server that gets a request, because an older leader would ignore the
-// fields and change all data planes at once.
-func (s *Service) checkRolloutRequest(ctx context.Context, req *musterv1.CommitRequest) error {
-	if err := s.checkPassIdle(ctx, req); err != nil {
-		return err
-	}
-	switch plan := req.GetRollout(); {
-	case plan == "" || plan == noRollout:
-		return nil
-	case req.GetNow():
-		return &state.InvalidError{Field: "now", Reason: "cannot be combined with a rollout plan"}
-	}
-	return s.requireServers(ctx, level.Rollouts, "a rollout")
-}
-
-// checkPassIdle also runs at the leader, because an older server forwards the field and would stop at the log entry.
-// It refuses no request that skips the plan, which may be urgent.
-func (s *Service) checkPassIdle(ctx context.Context, req *musterv1.CommitRequest) error {
-	if !req.GetPassIdle() || req.GetNow() || req.GetRollout() == noRollout {
-		return nil
-	}
-	return s.requireServers(ctx, level.IdlePasses, "pass_idle")
-}
-
 // comparesOnly reports whether a request, which may be nil, asks for a difference regardless of rollouts.
 func comparesOnly(req *musterv1.CommitRequest) bool {
 	return req.GetCompareOnly() && req.GetDryRun() && !req.GetNow()
@@ -51,10 +26,9 @@ func comparesOnly(req *musterv1.CommitRequest) bool {
 // stage completes the draft of a request by an author with what it does to the group's rollout.
 func (s *Service) stage(d *draft, g *state.Group, req *musterv1.CommitRequest, by string) error {
 	plan, running := req.GetRollout(), g.Rollout()
-	binding := g.View().Level().Has(level.BindingPlans)
 	switch {
-	case req.GetUrgentOnly() && (!binding || req.GetNow()):
-		return &state.InvalidError{Field: "urgent_only", Reason: fmt.Sprintf("needs a group of %s, and cannot be combined with now", level.BindingPlans)}
+	case req.GetUrgentOnly() && req.GetNow():
+		return &state.InvalidError{Field: "urgent_only", Reason: "cannot be combined with now"}
 	case req.GetUrgentOnly():
 		d.commit.Changes, d.warnings = divide(g, req, d.commit.GetChanges()).urgentPart(), nil
 		return nil
@@ -67,15 +41,15 @@ func (s *Service) stage(d *draft, g *state.Group, req *musterv1.CommitRequest, b
 		return &state.InvalidError{Field: "rollout", Reason: "is not available to controllers, whose endpoint changes must not wait"}
 	case req.GetManager() != "":
 		return nil
-	case binding && running != nil:
+	case running != nil:
 		return s.stageDuringRollout(d, g, req, by)
-	case plan == "" && running == nil && slices.ContainsFunc(req.GetChanges(), stagedByDefault):
+	case plan == "" && slices.ContainsFunc(req.GetChanges(), stagedByDefault):
 		plan = g.Meta().GetRollout()
 	}
 	if plan == "" {
 		return nil
 	}
-	if err := s.startFor(d, g, plan, req); err != nil || !binding {
+	if err := s.startFor(d, g, plan, req); err != nil {
 		return err
 	}
 	switch {
@@ -101,8 +75,7 @@ func (s *Service) startFor(d *draft, g *state.Group, text string, req *musterv1.
 // start adds the start of a rollout with its first cohort to a draft. If there is no cohort, it also adds an error
 // for checkStart.
 func (s *Service) start(d *draft, g *state.Group, text string) error {
-	l := g.View().Level()
-	plan, err := s.parsePlan("rollout", text, l)
+	plan, err := s.parsePlan("rollout", text)
 	if err != nil {
 		return err
 	}
@@ -116,14 +89,8 @@ func (s *Service) start(d *draft, g *state.Group, text string) error {
 			t.DataPlanes++
 		}
 	}
-	if l.Has(level.RolloutDeadlines) {
-		rollout.SetDeadline(plan)
-	} else {
-		plan.Deadline = nil // `off` is parsed as 0
-	}
-	if l.Has(level.RolloutBaselines) {
-		rollout.CountApart(g.NextRevision(), t, planes)
-	}
+	rollout.SetDeadline(plan)
+	rollout.CountApart(g.NextRevision(), t, planes)
 	d.commit.Rollout = t
 	return nil
 }
@@ -247,12 +214,6 @@ func unstagedWarnings(before *state.Group, req *musterv1.CommitRequest, after st
 		return []*musterv1.Warning{{
 			Message: fmt.Sprintf("the group's plan does not cover certificates alone, so the change of %s reaches all data planes at once", after.Changes[ssl].Key),
 			Hint:    "pass --rollout to stage it",
-		}}
-	case before.View().Level().Has(level.BindingPlans):
-	case plan == "" && before.Rollout() != nil && before.Meta().GetRollout() != "" && len(after.Changes) > 0 && slices.ContainsFunc(req.GetChanges(), stagedByDefault):
-		return []*musterv1.Warning{{
-			Message: fmt.Sprintf("rollout %d is running, so this change is not staged and reaches all data planes at once", before.Rollout().GetId()),
-			Hint:    "pass --rollout to have it refused instead",
 		}}
 	}
 	return nil

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"testing"
 
@@ -80,16 +79,6 @@ func TestNow_MayKeepTheCandidateAboveALoweredQuota(t *testing.T) {
 		if _, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Now: true, Changes: changes[:n]}); (err == nil) != (n == 2) {
 			t.Errorf("%d objects: %v", n, err)
 		}
-	}
-}
-
-func TestAbort_NeedsNoCheckOfTheServers(t *testing.T) {
-	h := newHarness(t)
-	h.group("g")
-	h.stored(starting(put(serviceOf("s", "10.0.0.1"))))
-	h.svc.cfg.Outdated = func(context.Context) error { return errors.New("a server was downgraded") }
-	if _, err := h.svc.ChangeRollout(t.Context(), &musterv1.ChangeRolloutRequest{Group: "g", Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT}); err != nil {
-		t.Error(err)
 	}
 }
 

@@ -66,7 +66,7 @@ func (s *Service) summarize(groups []*state.Group) []*musterv1.GroupSummary {
 			summary.Group.ChangedAt = info.GetCommittedAt()
 			summary.LastChange, summary.ChangedObjects = withFirstChanges(info, summaryChanges), uint32(len(info.GetChanges()))
 		}
-		summary.UncompiledObjects = s.backend.report(g.ID()).GetTotal()
+		summary.UncompiledObjects = s.cfg.Compiler.Report(g.ID()).GetTotal()
 		for _, u := range s.healthOf(g.ID()).Unhealthy() {
 			if u.GetHealth() == musterv1.Health_HEALTH_DOWN {
 				summary.DownUpstreams++
@@ -76,7 +76,7 @@ func (s *Service) summarize(groups []*state.Group) []*musterv1.GroupSummary {
 		}
 		summaries[i] = summary
 	}
-	s.backend.summarize(summaries)
+	s.cfg.Fleet.Summarize(summaries)
 	for i, summary := range summaries {
 		nameSummary(groups[i], summary)
 		c := summary.GetDataPlanes()

@@ -9,29 +9,15 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/server/upgrade"
 )
 
 // This file has the rules of template groups, whose objects new groups start with.
-
-// levelWithTemplates returns the level of a new group, which is at least that of its templates.
-func (s *Service) levelWithTemplates(ctx context.Context, requested uint32, templates state.Templates) (level.Level, error) {
-	l, err := s.levelOfNewGroup(ctx, requested)
-	if err != nil {
-		return 0, err
-	}
-	for _, t := range templates {
-		if need := t.View().Level(); requested != 0 && l < need {
-			return 0, &state.InvalidError{Field: "group.level", Reason: fmt.Sprintf("must be at least %s, the level of the group's template %q", need, t.ID())}
-		}
-		l = max(l, t.View().Level())
-	}
-	return l, nil
-}
 
 // copyTemplates adds a validated transaction for each template to the command that creates a group, and returns their warnings. Each
 // is made in the name of the template's owner, on the result of the one before.
@@ -45,6 +31,9 @@ func (s *Service) copyTemplates(ctx context.Context, st *state.State, cmd *muste
 	}
 	compiled, _, _ := compile.Full(g.View())
 	for _, t := range templates {
+		if changes := upgrade.Check(t, nil); changes.Block() {
+			return nil, namedStatus(t.DisplayName, fmt.Errorf("%w: template %q cannot be copied: %s", raftstore.ErrRefused, t.ID(), changes.Why()))
+		}
 		e, err := s.evaluateCopy(ctx, t, g, compiled)
 		if invalid, ok := errors.AsType[*invalidError](err); ok {
 			for i, v := range invalid.violations {
@@ -87,7 +76,7 @@ func checkTemplateEditor(g *musterv1.Group, editsAll bool) error {
 }
 
 // checkTemplateUpdate refuses an update of a template that the caller may not make, and a change of the field template. The state machine
-// cannot refuse that change, because older servers would apply it.
+// cannot refuse that change, because stored logs may have one.
 func (s *Service) checkTemplateUpdate(ctx context.Context, update *musterv1.Group) error {
 	g, err := s.readGroup(ctx, update.GetId(), true)
 	if err != nil {

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -12,9 +11,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/owner"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 )
 
 func labelsOf(keys string) map[string]string {
@@ -42,31 +41,27 @@ func (h *harness) addToTemplate(id, name, objects string) {
 }
 
 // createWith creates group g. Every call has the same request id.
-func (h *harness) createWith(labels string, l uint32) (*musterv1.Group, error) {
-	resp, err := h.admin.CreateGroup(h.as(editorKey), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "g", Labels: labelsOf(labels), Level: l}, RequestId: "make"})
+func (h *harness) createWith(labels string) (*musterv1.Group, error) {
+	resp, err := h.admin.CreateGroup(h.as(editorKey), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "g", Labels: labelsOf(labels)}, RequestId: "make"})
 	return resp.GetGroup(), err
 }
 
 func TestCreateGroup_CopiesOneTemplateOfEachOwner(t *testing.T) {
 	for _, c := range []struct {
 		labels        string
-		level         uint32
 		want, refusal string
 	}{
 		{labels: "other"},
 		{labels: "tenant", want: "t/1"},
 		{labels: "tenant gold", want: "t/2"},
 		{labels: "tenant audited", want: "audit/1 t/1"},
-		{labels: "tenant", level: 6, want: "t/1"},
-		{labels: "tenant", level: 4, refusal: `at least 5, the level of the group's template "tenants"`},
 		{labels: "tenant region", refusal: `"regions" and "tenants" of owner "platform" equally well`},
 		{labels: "tenant gold region", want: "t/2"},
 		{labels: "tenant clash", refusal: `route/t: in the copy of template "clashing": belongs to owner "platform"`},
 		{labels: "broken", refusal: `service/s.upstream: in the copy of template "broken": cannot be translated`},
 	} {
-		t.Run(fmt.Sprint(c.labels, c.level), func(t *testing.T) {
+		t.Run(c.labels, func(t *testing.T) {
 			h := newHarness(t)
-			h.apply("ann", &musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "old", Level: 3}}})
 			h.template("tenants", "platform", "tenant", routes("t/1"))
 			h.template("gold", "platform", "tenant gold", routes("t/2"))
 			h.template("regions", "platform", "region", routes("r/1"))
@@ -74,7 +69,7 @@ func TestCreateGroup_CopiesOneTemplateOfEachOwner(t *testing.T) {
 			h.template("clashing", "security", "clash", routes("t/3"))
 			h.template("broken", "security", "broken", "services: [{id: s, desc: "+uncompilable+", upstream: {nodes: []}}]")
 			entries := h.store.applied
-			created, err := h.createWith(c.labels, c.level)
+			created, err := h.createWith(c.labels)
 			if c.refusal != "" {
 				wantText(t, err, c.refusal)
 				if h.current() != nil {
@@ -85,10 +80,10 @@ func TestCreateGroup_CopiesOneTemplateOfEachOwner(t *testing.T) {
 			if err != nil || uris(h.current().View()) != c.want || h.store.applied != entries+1 {
 				t.Fatalf("%v after %d entries", err, h.store.applied-entries)
 			}
-			if want := max(c.level, 5); (c.want != "" && created.GetLevel() != want) || (c.want == "" && created.GetLevel() != 3) {
+			if created.GetLevel() != state.GroupLevel {
 				t.Errorf("has level %d", created.GetLevel())
 			}
-			if again, err := h.createWith(c.labels, c.level); err != nil || again.GetRevision() != created.GetRevision() || created.GetRevision() != h.current().Revision() {
+			if again, err := h.createWith(c.labels); err != nil || again.GetRevision() != created.GetRevision() || created.GetRevision() != h.current().Revision() {
 				t.Errorf("created %v, and the retry %v, %v", created, again, err)
 			}
 		})
@@ -106,13 +101,13 @@ func TestCreateGroup_CopiesAgainIfATemplateChangesMeanwhile(t *testing.T) {
 		h := newHarness(t)
 		h.template("tenants", "platform", "tenant", routes("a/1"))
 		h.store.follower, h.store.before = true, func(*fakeStore) { change(h) }
-		if _, err := h.createWith("tenant gold", 0); err != nil || uris(h.current().View()) != want {
+		if _, err := h.createWith("tenant gold"); err != nil || uris(h.current().View()) != want {
 			t.Errorf("want %q: %v", want, err)
 		}
 	}
 	h := newHarness(t)
 	h.store.before = func(*fakeStore) { h.template("first", "platform", "", routes("a/1")) }
-	if _, err := h.createWith("", 0); err != nil || uris(h.current().View()) != "a/1" {
+	if _, err := h.createWith(""); err != nil || uris(h.current().View()) != "a/1" {
 		t.Errorf("with the first template: %v", err)
 	}
 }
@@ -132,13 +127,13 @@ func TestCreateGroup_LooksUpSecretsForTheNewGroup(t *testing.T) {
 	h := newHarness(t)
 	h.template("tenants", "platform", "", `consumers: [{username: c, plugins: {key-auth: {key: "`+ref+`"}}}]`)
 	h.svc.cfg.Secrets = groupSecrets{"tenants": "of the template"}
-	_, err := h.createWith("", 0)
+	_, err := h.createWith("")
 	wantText(t, err, "not for this group")
 	if h.current() != nil {
 		t.Fatal("the group exists")
 	}
 	h.svc.cfg.Secrets = groupSecrets{"g": "of the group"}
-	if _, err := h.createWith("", 0); err != nil {
+	if _, err := h.createWith(""); err != nil {
 		t.Fatal(err)
 	}
 	if secret, _ := h.current().View().Secret(ref); secret != "of the group" {
@@ -168,7 +163,7 @@ func TestTemplate_ChangesOnlyByEditorsOfAllGroups(t *testing.T) {
 			wantText(t, commit(c.key, "", routes("b/1")), `does not belong to owner "platform"`)
 			wantText(t, update(c.key, &musterv1.Group{Template: "other"}, "description"), "cannot be changed after creation")
 		}
-		errs := []error{commit(c.key, "platform", "-route/a"), update(c.key, &musterv1.Group{Description: "new"}, "description"), update(c.key, &musterv1.Group{Level: 4}, "level")}
+		errs := []error{commit(c.key, "platform", "-route/a"), update(c.key, &musterv1.Group{Description: "new"}, "description")}
 		_, err := h.admin.DeleteGroup(h.as(c.key), &musterv1.DeleteGroupRequest{Group: "g", Force: true})
 		for i, err := range append(errs, err) {
 			if status.Code(err) != c.want {
@@ -184,11 +179,4 @@ func TestTemplate_HasNoJoinTokens(t *testing.T) {
 	req := &musterv1.CreateJoinTokenRequest{Group: "g", Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, Ttl: durationpb.New(time.Hour)}
 	_, err := musterv1.NewJoinTokenServiceClient(h.conn).CreateJoinToken(h.as(adminKey), req)
 	wantText(t, err, "is a template")
-}
-
-func TestTemplate_NeedsCurrentServers(t *testing.T) {
-	h := newHarness(t)
-	h.oldestServerAt(level.Fifth)
-	_, err := h.admin.CreateGroup(h.as(adminKey), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "t", Template: "platform"}})
-	wantText(t, err, "group.template needs level 6")
 }

@@ -87,8 +87,8 @@ func (s *inspector) trace(ctx context.Context, req *musterv1.TraceRequestRequest
 // addHealth adds what the data planes of the traced side report. Nothing is known about an upstream whose object
 // changes after the revision, as those of a trace with changes do.
 func (s *inspector) addHealth(resp *musterv1.TraceRequestResponse, req *musterv1.TraceRequestRequest, traced health.Side, revision uint64) {
-	reports := s.backend.healthReports(traced.Group.ID())
-	if running := health.Served(s.backend.published, traced.Group.ID())[0].Group; running != nil && running.Rollout() != nil {
+	reports := s.cfg.Fleet.HealthReports(traced.Group.ID())
+	if running := health.Served(s.cfg.Compiler, traced.Group.ID())[0].Group; running != nil && running.Rollout() != nil {
 		reports = slices.DeleteFunc(reports, func(r health.Report) bool { return r.GetsCandidate(running) == req.GetStable() })
 	}
 	reported, unreported := health.Of(health.Sides{traced, traced}, reports), health.Of(health.Sides{traced, traced}, nil)
@@ -114,9 +114,6 @@ type traceBasis struct {
 func (s *inspector) traced(ctx context.Context, req *musterv1.TraceRequestRequest) (*state.Group, *compile.Compiled, traceBasis, error) {
 	if len(req.GetChanges()) > 0 {
 		tx, err := s.commitOf(ctx, &musterv1.CommitRequest{Group: req.GetGroup(), Changes: req.GetChanges(), Owner: req.GetOwner(), DryRun: true, CompareOnly: true})
-		if err == nil {
-			err = s.checkServers(ctx, req.GetChanges())
-		}
 		if err != nil {
 			return nil, nil, traceBasis{}, err
 		}
@@ -135,14 +132,14 @@ func (s *inspector) traced(ctx context.Context, req *musterv1.TraceRequestReques
 			return g, e.compiled, basis, nil
 		}
 	}
-	g, compiled, err := s.published(ctx, req.GetGroup(), publishedCompiler.Current)
+	g, compiled, err := s.published(ctx, req.GetGroup(), Compiler.Current)
 	if err != nil {
 		return nil, nil, traceBasis{}, err
 	}
 	var basis traceBasis
 	if id := g.Rollout().GetId(); id != 0 && req.GetStable() {
 		basis.texts = []string{fmt.Sprintf("This is the stable side of rollout %d, which data planes outside its cohort serve.", id)}
-		if g, compiled, err = s.published(ctx, g.ID(), publishedCompiler.CurrentStable); err != nil {
+		if g, compiled, err = s.published(ctx, g.ID(), Compiler.CurrentStable); err != nil {
 			return nil, nil, traceBasis{}, err
 		}
 	} else if id != 0 {
@@ -168,15 +165,12 @@ func (s *inspector) catchUp(ctx context.Context) {
 	}
 }
 
-// publishedSide is one of the methods of publishedCompiler.
-type publishedSide func(publishedCompiler, string) (*state.Group, *compile.Compiled)
+// publishedSide is one of the methods of Compiler.
+type publishedSide func(Compiler, string) (*state.Group, *compile.Compiled)
 
 // published returns the state that this server serves for a group, and its compilation. It waits for a
 // revision that is committed and still being compiled.
 func (s *inspector) published(ctx context.Context, idOrName string, side publishedSide) (*state.Group, *compile.Compiled, error) {
-	if s.backend.published == nil {
-		return nil, nil, status.Error(codes.Unimplemented, "this server does not keep compiled groups")
-	}
 	if err := s.checkCurrent(); err != nil {
 		return nil, nil, err
 	}
@@ -188,7 +182,7 @@ func (s *inspector) published(ctx context.Context, idOrName string, side publish
 	poll := time.NewTicker(publishPoll)
 	defer poll.Stop()
 	for {
-		g, compiled := side(s.backend.published, want.ID())
+		g, compiled := side(s.cfg.Compiler, want.ID())
 		why := s.cfg.Compiler.Withheld(want.ID())
 		switch {
 		case g != nil && (why != "" || !wire.NewVersion(g.Epoch(), g.Revision()).Less(wire.NewVersion(want.Epoch(), want.Revision()))):

@@ -7,9 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/internal/top"
 )
@@ -44,16 +42,13 @@ func (t topService) GetTraffic(ctx context.Context, req *musterv1.GetTrafficRequ
 }
 
 func checkTraffic(g *state.Group, req *musterv1.GetTrafficRequest) error {
-	switch has := g.View().Level(); {
+	switch {
 	case req.GetService() != "" && req.GetRoute() != "":
 		return &state.InvalidError{Field: "route", Reason: "must not be set together with service"}
 	case req.GetLimit() > top.MaxRows:
 		return &state.InvalidError{Field: "limit", Reason: fmt.Sprintf("must be at most %d", top.MaxRows)}
 	case musterv1.TrafficOrder_name[int32(req.GetSort())] == "":
 		return &state.InvalidError{Field: "sort", Reason: "is not a known order"}
-	case !has.Has(level.TrafficWatches):
-		return fmt.Errorf("%w: watching traffic needs %s, and group %q has level %s; upgrade the servers and the group's data planes, then run `muster group update %[3]s --level %[5]s`",
-			raftstore.ErrRefused, level.TrafficWatches, g.ID(), has, level.TrafficWatches.Level())
 	}
 	if key, one := top.Subject(req); one && top.Find(g, key) == nil {
 		return &state.NotFoundError{Group: g.ID(), Key: key}

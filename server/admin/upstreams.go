@@ -23,7 +23,7 @@ const (
 func (s *inspector) GetUpstreamStatus(ctx context.Context, req *musterv1.GetUpstreamStatusRequest) (*musterv1.GetUpstreamStatusResponse, error) {
 	ctx, cancel := withDeadline(ctx, commitTimeout)
 	defer cancel()
-	g, compiled, err := s.published(ctx, req.GetGroup(), publishedCompiler.Current)
+	g, compiled, err := s.published(ctx, req.GetGroup(), Compiler.Current)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -49,7 +49,7 @@ func (s *inspector) GetUpstreamStatus(ctx context.Context, req *musterv1.GetUpst
 
 // healthOf judges the upstreams that this server serves for a group.
 func (s *Service) healthOf(group string) *health.Group {
-	return health.Of(health.Served(s.backend.published, group), s.backend.healthReports(group))
+	return health.Of(health.Served(s.cfg.Compiler, group), s.cfg.Fleet.HealthReports(group))
 }
 
 // upstreamStatus merges the reports of data planes, which are sorted by id.

@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -20,7 +19,7 @@ import (
 	"github.com/musterhq/muster/server/internal/impact"
 )
 
-// This file has the rules of [level.BindingPlans]: which changes must wait for a rollout, and which never do.
+// This file says which changes must wait for a rollout, and which never do.
 
 // blockedError refuses a transaction that cannot be staged now.
 type blockedError struct {
@@ -207,10 +206,7 @@ func (e *evaluation) withUrgent(err error) error {
 		_, ways := blocker(e.before, req.GetOwner())
 		refusal.Reason = reason + "wait for it, " + ways
 	}
-	if e.before.View().Level().Has(level.BindingPlans) {
-		return divide(e.before, req, e.commit.GetChanges()).refuse(0, "%s", refusal.Reason)
-	}
-	return err
+	return divide(e.before, req, e.commit.GetChanges()).refuse(0, "%s", refusal.Reason)
 }
 
 // checkMigrations refuses a transaction that would break clients, because only a part of it is staged.

@@ -10,7 +10,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/musterhq/muster/internal/failover"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -62,12 +61,12 @@ consumers: [{username: ann, credentials: [{id: k, name: k, type: basic-auth, con
 	revocation = "-credential/ann/leaked "
 )
 
-// withPlan returns a harness whose group g has a level, a default plan and the planned objects.
-func withPlan(t *testing.T, l uint32, plan string) *harness {
+// withPlan returns a harness whose group g has a default plan and the planned objects.
+func withPlan(t *testing.T, plan string) *harness {
 	t.Helper()
 	h := newHarness(t)
 	h.svc.cfg.Fleet, h.svc.cfg.Plugins = eightPlanes{h.fleet}, nil
-	if _, err := h.admin.CreateGroup(h.as(adminKey), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "g", Level: l, Rollout: plan}}); err != nil {
+	if _, err := h.admin.CreateGroup(h.as(adminKey), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "g", Rollout: plan}}); err != nil {
 		t.Fatal(err)
 	}
 	h.stored(&musterv1.CommitCommand{Changes: changesOf(t, plannedObjects)})
@@ -102,7 +101,7 @@ func keysIn(changes []state.Change) string {
 }
 
 func TestPlan_AdvisesNoAbortOfTheRoutesThatANewCredentialNeeds(t *testing.T) {
-	h := withPlan(t, 0, "25%:approve")
+	h := withPlan(t, "25%:approve")
 	_, err := h.write(editorKey, "", changesOf(t, toBasic))
 	wantText(t, err, "or apply the change with --now")
 
@@ -125,8 +124,7 @@ func TestPlan_HoldsDuringARollout(t *testing.T) {
 	const plan, author, other = "25%:approve", editorKey, adminKey
 	for _, c := range []struct {
 		name string
-		// level and the default plan are those of the group. The author has staged editA, after an aborted rollout of undone.
-		level              uint32
+		// defaultPlan is the group's. The author has staged editA, after an aborted rollout of undone.
 		defaultPlan        string
 		undone             string
 		key, plan, changes string
@@ -135,7 +133,6 @@ func TestPlan_HoldsDuringARollout(t *testing.T) {
 		replaces, waits         bool
 	}{
 		{name: "another object", defaultPlan: plan, key: author, changes: editB, says: `the change of route "b" must be staged too`, staged: "route/a", waits: true},
-		{name: "another object at level 4", level: 4, defaultPlan: plan, key: author, changes: editB, says: "is not staged and reaches all", everybody: "route/b", staged: "route/a"},
 		{name: "another object without a plan", key: other, changes: editB, everybody: "route/b", staged: "route/a"},
 		{name: "a second rollout", key: other, plan: plan, changes: editB, says: "is still running", staged: "route/a", waits: true},
 		{name: "none", defaultPlan: plan, key: other, plan: "none", changes: editB, everybody: "route/b", staged: "route/a"},
@@ -143,7 +140,6 @@ func TestPlan_HoldsDuringARollout(t *testing.T) {
 		{name: "the author", defaultPlan: plan, key: author, changes: editAAgain, staged: "route/a", replaces: true},
 		{name: "the author with a plan", key: author, plan: plan, changes: editAAgain, staged: "route/a", replaces: true},
 		{name: "the author without one", key: author, changes: editAAgain, says: "can replace it with --rollout", staged: "route/a"},
-		{name: "the author at level 4", level: 4, defaultPlan: plan, key: author, changes: revocation + editAAgain, says: "is staged in", staged: "route/a"},
 		{name: "somebody else", defaultPlan: plan, key: other, changes: editAAgain, says: "only its author ed", staged: "route/a", waits: true},
 		{name: "back", defaultPlan: plan, key: author, changes: `routes: [{id: a, uri: /a, upstream_id: u, plugins: {key-auth: {}}}]`},
 		{name: "back, with another change", defaultPlan: plan, key: author, changes: `-route/b routes: [{id: a, uri: /a, upstream_id: u, plugins: {key-auth: {}}}]`, staged: "route/b", replaces: true},
@@ -163,7 +159,7 @@ func TestPlan_HoldsDuringARollout(t *testing.T) {
 		{name: "the same while it must wait", defaultPlan: plan, key: other, changes: toBasic, says: "only its author", staged: "route/a", waits: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := withPlan(t, c.level, c.defaultPlan)
+			h := withPlan(t, c.defaultPlan)
 			if c.undone != "" {
 				_, _ = h.write(author, plan, changesOf(t, c.undone))
 				if _, err := h.svc.ChangeRollout(t.Context(), &musterv1.ChangeRolloutRequest{Group: "g", Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT}); err != nil {
@@ -196,7 +192,7 @@ func TestPlan_HoldsDuringARollout(t *testing.T) {
 }
 
 func TestPlan_RemembersUndoneNodesAfterOtherChanges(t *testing.T) {
-	h := withPlan(t, 0, "25%:approve")
+	h := withPlan(t, "25%:approve")
 	h.commit(changesOf(t, newNodes)...)
 	h.stored(&musterv1.CommitCommand{Rollout: &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, Id: h.current().Rollout().GetId()}})
 	h.commit(changesOf(t, editA)...)
@@ -220,7 +216,7 @@ func TestPlan_RefusesACredentialThatMovesWithItsRoute(t *testing.T) {
 		"-credential/ann/k " + editB + "," + other:              false,
 		strings.Replace(plannedObjects, "key: k", "key: k2", 1): false,
 	} {
-		h := withPlan(t, 0, "25%:approve")
+		h := withPlan(t, "25%:approve")
 		before := h.current()
 		if _, err := h.write(editorKey, "", changesOf(t, changes)); (err != nil) != refused || (refused && h.current() != before) {
 			t.Errorf("%s: %v, and the stable side changed in %q", changes, err, keysIn(h.current().StableChanges(before)))
@@ -229,7 +225,7 @@ func TestPlan_RefusesACredentialThatMovesWithItsRoute(t *testing.T) {
 }
 
 func TestCommit_WarnsOfARemovedGuard(t *testing.T) {
-	h := withPlan(t, 0, "")
+	h := withPlan(t, "")
 	resp := h.commit(changesOf(t, `routes: [{id: a, uri: /a, upstream_id: u}]`)...)
 	if got := fmt.Sprint(resp.GetWarnings()); !strings.Contains(got, "changes[0].put.route") || !strings.Contains(got, "is no longer restricted by key-auth") {
 		t.Errorf("a commit: %s", got)
@@ -250,7 +246,7 @@ func TestPlan_NewContentFirstReachesOnlyAFirstCohort(t *testing.T) {
 		}
 		return all
 	}
-	h := withPlan(t, 0, "25%:approve,50%:approve")
+	h := withPlan(t, "25%:approve,50%:approve")
 	initial, replaced := h.store.State(), 0
 	rapid.Check(t, func(rt *rapid.T) {
 		h.store.st = initial
@@ -305,7 +301,7 @@ func TestPlan_OfCodeOnlyTheEnvSkipsARunningRollout(t *testing.T) {
 	library := func(source, key string) []*musterv1.Change {
 		return changesOf(t, fmt.Sprintf(`custom_plugins: [{id: keys, source: %q, env: {KEY: %s}}]`, source, key))
 	}
-	h := withPlan(t, uint32(level.Newest), plan)
+	h := withPlan(t, plan)
 	write := func(plan string, changes []*musterv1.Change) {
 		t.Helper()
 		if _, err := h.write(editorKey, plan, changes); err != nil {

@@ -10,17 +10,17 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/manual"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
 )
 
-// withdrawalWarnings warns at each changed field that Envoy and older gateways check only when a
+// withdrawalWarnings warns at each changed field that Envoy checks only when a
 // connection is opened, and says how long such connections last. It calls planes only if there is such a change.
 func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func() []*musterv1.DataPlane) (warnings []*musterv1.Warning) {
-	checksOnce := sync.OnceValues(func() (envoys, gateways []string) { return checkingOnConnect(planes()) })
+	envoys := sync.OnceValue(func() []string { return checkingOnConnect(planes()) })
 	for i, c := range changes {
 		put := c.GetPut()
 		if put.GetSsl() == nil && put.GetStreamRoute() == nil && !servesStreams(g, put.GetService()) {
@@ -31,25 +31,18 @@ func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func(
 			continue
 		}
 		field, drains := checkedOnConnect(g, changes, before.Resource, put)
-		if field == "" {
+		if field == "" || len(envoys()) == 0 {
 			continue
 		}
-		warn := func(ids []string, howLong string) {
-			if len(ids) > 0 {
-				warnings = append(warnings, &musterv1.Warning{
-					Field:   putPath(i, resource.KeyOf(put)) + "." + field,
-					Message: fmt.Sprintf("does not apply to open connections at %s: they last %s", some(ids), howLong),
-					Hint:    "to end them now, restart these data planes; see " + manual.URL("docs/reference/draining.md"),
-				})
-			}
-		}
-		envoys, keeping := checksOnce()
+		howLong := "for as long as the client uses them"
 		if drains {
-			warn(envoys, "until Envoy's drain time ends, by default 60 s under an agent and 10 minutes otherwise")
-		} else {
-			keeping = slices.Concat(envoys, keeping)
+			howLong = "until Envoy's drain time ends, by default 60 s under an agent and 10 minutes otherwise"
 		}
-		warn(keeping, "for as long as the client uses them")
+		warnings = append(warnings, &musterv1.Warning{
+			Field:   putPath(i, resource.KeyOf(put)) + "." + field,
+			Message: fmt.Sprintf("does not apply to open connections at %s: they last %s", some(envoys()), howLong),
+			Hint:    "to end them now, restart these data planes; see " + manual.URL("docs/reference/draining.md"),
+		})
 	}
 	return warnings
 }
@@ -70,7 +63,7 @@ func servesStreams(g *state.Group, s *musterv1.Service) bool {
 func checkedOnConnect(g *state.Group, changes []*musterv1.Change, before, after *musterv1.Resource) (field string, drains bool) {
 	if was, is := before.GetSsl().GetClient(), after.GetSsl().GetClient(); is != nil && !sameHandshake(was, is) {
 		if was != nil {
-			return "client", g.View().Level().Has(level.ClientCADrains)
+			return "client", true
 		}
 		for range g.View().All(musterv1.Kind_KIND_STREAM_ROUTE) { // HTTP requests are refused at once
 			return "client", true
@@ -107,15 +100,22 @@ func restrictionOf(g *state.Group, changes []*musterv1.Change, r *musterv1.Resou
 }
 
 // checkingOnConnect returns the ids of the connected data planes that do not check open connections again.
-func checkingOnConnect(planes []*musterv1.DataPlane) (envoys, gateways []string) {
+func checkingOnConnect(planes []*musterv1.DataPlane) (envoys []string) {
 	for _, dp := range planes {
 		switch {
 		case dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE || strings.HasPrefix(dp.GetUserAgent(), "gRPC"):
-		case !strings.HasPrefix(dp.GetUserAgent(), "muster-gateway"):
+		case !strings.HasPrefix(dp.GetUserAgent(), wire.GatewayAgent):
 			envoys = append(envoys, dp.GetId())
-		case !level.Level(dp.GetLevel()).Has(level.WithdrawnAccess):
-			gateways = append(gateways, dp.GetId())
 		}
 	}
-	return envoys, gateways
+	return envoys
+}
+
+// some lists the first few names and counts the others.
+func some(names []string) string {
+	const few = 5
+	if more := len(names) - few; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:few], ", "), more)
+	}
+	return strings.Join(names, ", ")
 }

@@ -19,7 +19,7 @@ import (
 // commitTimeout bounds a transaction when the call has no deadline.
 const commitTimeout = 10 * time.Second
 
-// transaction is a write to a group, such as a commit, a rollback or a change of its level or rollout.
+// transaction is a write to a group, such as a commit, a rollback or a change of its rollout.
 type transaction struct {
 	group     string // id or name
 	requestID string
@@ -58,6 +58,10 @@ type draft struct {
 	kept resource.Problems
 	// startRefusal is why the rollout that the command requests cannot start; see checkStart.
 	startRefusal *state.RolloutError
+	// restores is the revision whose objects a rollback or a revert brings back, or 0.
+	restores uint64
+	// keyShards has the command record that the group uses key shards.
+	keyShards bool
 }
 
 // write commits a transaction, or forwards it to the leader, which alone knows the pending
@@ -68,11 +72,7 @@ func (s *Service) write(ctx context.Context, tx *transaction) (*musterv1.CommitR
 	if tx.group == "" {
 		return nil, requiredField("group")
 	}
-	// Here as well as at the leader, which may be too old to check.
 	changes := tx.forward.GetCommit().GetChanges()
-	if err := s.checkServers(ctx, changes); err != nil {
-		return nil, namedStatus(s.namesWith(tx.group, changes), err)
-	}
 	if g, err := s.groupOf(tx.group); err == nil {
 		tx.seen, tx.during = g.Revision(), g.Rollout().GetId()
 	}
@@ -135,6 +135,9 @@ func (s *Service) commit(ctx context.Context, tx *transaction) (*musterv1.Commit
 			}
 			if err == nil {
 				err = res.Err
+			}
+			if res.EndsWayBack {
+				p.warnings = append(p.warnings, wayBackWarning())
 			}
 			return p.answer(res.Commit), err
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/admin"
@@ -33,6 +32,8 @@ func (s applyStore) Begin(ctx context.Context, cmd *musterv1.Command) func() (st
 	return func() (state.Result, error) { return res, err }
 }
 
+func (s applyStore) Behind() bool                           { return false }
+func (s applyStore) Diverged() error                        { return nil }
 func (s applyStore) ReadIndex(context.Context) error        { return nil }
 func (s applyStore) Leader() (id, addr string, isSelf bool) { return "srv-1", "", true }
 
@@ -112,7 +113,7 @@ func BenchmarkSmallGroups(b *testing.B) {
 	for b.Loop() {
 		sink := fleet.New(fleet.Config{Server: "srv-1", Now: time.Now})
 		pub := New(Config{Fleet: sink, Metrics: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler), Now: time.Now})
-		pub.blanks[level.Newest]()
+		pub.blank()
 		before := heap()
 		for g := range st.Groups() {
 			pub.publishGroup(g.ID(), g)

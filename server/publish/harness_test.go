@@ -144,7 +144,7 @@ func clusters(s *snapshot.Snapshot) string {
 }
 
 func createGroup(id string, limit uint32) *musterv1.Command {
-	return &musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, HistoryLimit: limit}}}
+	return &musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, HistoryLimit: limit, Level: state.GroupLevel}}}
 }
 
 func deleteGroup(id string) *musterv1.Command {

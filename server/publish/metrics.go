@@ -35,7 +35,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}, []string{"group"}),
 		faults: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "muster_compile_faults",
-			Help: "Stored objects that this server does not serve as they are stored. muster dp status lists them.",
+			Help: "Stored objects that this server does not serve as they are stored; at least 1 while the group is withheld. muster dp status lists them.",
 		}, []string{"group"}),
 		revision: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "muster_group_revision",

@@ -57,12 +57,14 @@ type Publisher struct {
 	grpcHub *xds.Hub // snapshots for proxyless gRPC clients
 	ready   atomic.Bool
 	trials  chan struct{} // holds a token for each running trial
-	blanks  blanks
+	blank   func() blank
 	// checked is the last state for which Published was true. It stays true for the groups of that state.
 	checked atomic.Pointer[state.State]
 
 	mu     sync.RWMutex
 	groups map[string]*group // by id
+	// awaiting has the groups that the upgrade check withholds, except those of controllers.
+	awaiting map[string]bool
 }
 
 // group is one group as it is served.
@@ -104,7 +106,8 @@ const (
 func New(cfg Config) *Publisher {
 	return &Publisher{
 		cfg: cfg, metrics: newMetrics(cfg.Metrics), hub: xds.NewHub(), grpcHub: xds.NewHub(),
-		trials: make(chan struct{}, maxCompilations()), blanks: newBlanks(), groups: map[string]*group{},
+		trials: make(chan struct{}, maxCompilations()), blank: sync.OnceValue(compileBlank),
+		groups: map[string]*group{}, awaiting: map[string]bool{},
 	}
 }
 
@@ -183,11 +186,15 @@ func (p *Publisher) publish(g *group, last *publication, next *state.Group) {
 	if last == nil && Uncommitted(next) {
 		p.hub.Expect(g.id)
 		p.cfg.Fleet.Created(g.id, created)
+		report := &musterv1.CompileReport{}
+		_ = p.checkUpgrade(next, nil, report) // it is not served either way
+		p.report(g, next, report)
 		return
 	}
 	began := p.cfg.Now()
 	defer p.timed(g, began)
 	pub, report, err := p.compile(g, last, next, v)
+	err = cmp.Or(p.checkUpgrade(next, pub, report), err)
 	p.report(g, next, report)
 	if err != nil {
 		g.withheld.Store(&withheld{errors.New(display.Namer(next.DisplayName).In(err.Error()))})
@@ -241,7 +248,7 @@ func (p *Publisher) compile(g *group, last *publication, next *state.Group, v wi
 		snap     *snapshot.Snapshot
 	)
 	if last == nil {
-		compiled, delta = p.blanks.full(next.View())
+		compiled, delta = p.blank().full(next.View())
 		snap = p.emptySnapshot(next)
 	} else {
 		if compiled, delta = g.takeTrials(last, next); compiled != nil {
@@ -316,6 +323,7 @@ func (p *Publisher) timed(g *group, began time.Time) {
 func (p *Publisher) remove(g *group) {
 	p.mu.Lock()
 	delete(p.groups, g.id)
+	delete(p.awaiting, g.id)
 	p.mu.Unlock()
 	p.hub.Remove(g.id)
 	p.removeProxyless(g)

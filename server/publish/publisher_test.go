@@ -3,6 +3,7 @@ package publish
 import (
 	"context"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -227,7 +228,7 @@ func TestTrial_ReportsProblems(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, problems := p.pub.Trial(nil, g, out.Group, out.Changes)
+		_, problems, _ := p.pub.Trial(t.Context(), compile.Limit{Bytes: math.MaxUint64}, nil, g, out.Group, out.Changes)
 		return problems
 	}
 	problems := trial()
@@ -239,14 +240,14 @@ func TestTrial_ReportsProblems(t *testing.T) {
 	fresh.store.st = p.store.State()
 	g, _ := fresh.store.State().Group("g")
 	out, _ := state.Preview(g, &musterv1.CommitCommand{Group: "g", Changes: []*musterv1.Change{put(bad)}}, "ann", timestamppb.Now())
-	if _, problems := fresh.pub.Trial(nil, g, out.Group, out.Changes); len(problems) == 0 {
+	if _, problems, _ := fresh.pub.Trial(t.Context(), compile.Limit{Bytes: math.MaxUint64}, nil, g, out.Group, out.Changes); len(problems) == 0 {
 		t.Fatal("no problem without a publication")
 	}
 	for i := range int32(3) {
 		p.apply(commit("g", put(serviceOf("a", 100+i))))
 		p.snap("g", 1, uint64(2+i))
 	}
-	if _, problems := p.pub.Trial(nil, g, out.Group, out.Changes); len(problems) == 0 {
+	if _, problems, _ := p.pub.Trial(t.Context(), compile.Limit{Bytes: math.MaxUint64}, nil, g, out.Group, out.Changes); len(problems) == 0 {
 		t.Fatal("no problem on an older base")
 	}
 }
@@ -271,7 +272,7 @@ func TestTrial_ResultIsPublished(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			tried, problems := p.pub.Trial(nil, g, out.Group, out.Changes)
+			tried, problems, _ := p.pub.Trial(t.Context(), compile.Limit{Bytes: math.MaxUint64}, nil, g, out.Group, out.Changes)
 			if len(problems) > 0 {
 				t.Fatal(problems)
 			}
@@ -318,7 +319,7 @@ func TestTrial_ResultsOfPendingCommitsArePublishedTogether(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				tried, _ = p.pub.Trial(tried, g, out.Group, out.Changes)
+				tried, _, _ = p.pub.Trial(t.Context(), compile.Limit{Bytes: math.MaxUint64}, tried, g, out.Group, out.Changes)
 				g = out.Group
 			}
 			want := "service/a service/c service/d"

@@ -15,7 +15,8 @@ import (
 const maxReported = 100
 
 // Report returns the objects in the newest revision of a group that are not served as they are
-// stored, or nil if there are none. The caller must not modify it.
+// stored and the changes of the upgrade check, or nil if there are none.
+// The caller must not modify it.
 func (p *Publisher) Report(id string) *musterv1.CompileReport {
 	if g := p.group(id); g != nil {
 		return g.report.Load()
@@ -31,11 +32,15 @@ func (p *Publisher) report(g *group, st *state.Group, report *musterv1.CompileRe
 	for _, f := range report.GetFaults() {
 		f.Object, f.Reason = names.Key(resource.KeyFromProto(f.GetObject())), names.In(f.GetReason())
 	}
-	if report.GetTotal() == 0 {
+	if report.GetTotal() == 0 && len(report.GetUpgradeChanges()) == 0 {
 		report = nil
 	}
 	before := g.report.Swap(report)
-	p.metrics.faults.WithLabelValues(g.id).Set(float64(report.GetTotal()))
+	faults := report.GetTotal()
+	if report.GetWithheld() != "" {
+		faults = max(faults, 1)
+	}
+	p.metrics.faults.WithLabelValues(g.id).Set(float64(faults))
 	for _, f := range report.GetFaults() {
 		if !slices.ContainsFunc(before.GetFaults(), func(old *musterv1.CompileFault) bool { return proto.Equal(old, f) }) {
 			p.metrics.problems.WithLabelValues(g.id).Inc()

@@ -43,7 +43,7 @@ func (p *Publisher) compileStaged(g *group, last *publication, next *state.Group
 	)
 	if last == nil {
 		// The stable side becomes an unpublished predecessor.
-		compiled, delta := p.blanks.full(next.Stable().View())
+		compiled, delta := p.blank().full(next.Stable().View())
 		snap := p.emptySnapshot(next).Next(v, delta)
 		stable = compiled.WithBodies(largeBodies(snap, delta))
 		last = &publication{group: next.Stable(), compiled: stable, snap: snap}

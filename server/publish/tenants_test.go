@@ -223,7 +223,7 @@ func TestTrial_SlackDoesNotAddUp(t *testing.T) {
 		{Bytes: size, Slack: uint32(size)}: true,
 		{Bytes: 1, Slack: uint32(size)}:    false, // the slack is used up
 	} {
-		if _, _, err := w.pub.TrialWithin(t.Context(), limit, nil, g, grown.Group, grown.Changes); (err == nil) != fits {
+		if _, _, err := w.pub.Trial(t.Context(), limit, nil, g, grown.Group, grown.Changes); (err == nil) != fits {
 			t.Errorf("%+v: %v", limit, err)
 		}
 	}
@@ -277,12 +277,12 @@ type stalledCompiler struct {
 	entered chan struct{}
 }
 
-func (c stalledCompiler) TrialWithin(ctx context.Context, limit compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems, error) {
+func (c stalledCompiler) Trial(ctx context.Context, limit compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems, error) {
 	if before.ID() == "g" {
 		c.entered <- struct{}{}
 		<-ctx.Done()
 	}
-	return c.Publisher.TrialWithin(ctx, limit, base, before, after, changes)
+	return c.Publisher.Trial(ctx, limit, base, before, after, changes)
 }
 
 func TestWrite_SlowTrialsHoldUpNoOtherGroup(t *testing.T) {

@@ -3,7 +3,6 @@ package publish
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/musterhq/muster/raftstore/state"
@@ -23,18 +22,12 @@ const maxTrials = 1024
 
 // Trial compiles a transaction before it is committed: changes lead from the state before
 // to after. base is what before compiles to; nil lets the publisher start from the nearest
-// revision that it published. The problems are those of the changed objects only.
+// revision that it published. The problems are those of the changed objects only. The error is a
+// *compile.SizeError or that of ctx.
 //
 // Once the transaction is committed, the publisher uses the result and does not compile it
 // again.
-func (p *Publisher) Trial(base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems) {
-	compiled, problems, _ := p.TrialWithin(context.Background(), compile.Limit{Bytes: math.MaxUint64}, base, before, after, changes) // neither can end it
-	return compiled, problems
-}
-
-// TrialWithin is Trial with a limit on the compiled size. The error is a *compile.SizeError or
-// that of ctx.
-func (p *Publisher) TrialWithin(ctx context.Context, limit compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (compiled *compile.Compiled, problems resource.Problems, err error) {
+func (p *Publisher) Trial(ctx context.Context, limit compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (compiled *compile.Compiled, problems resource.Problems, err error) {
 	select {
 	case p.trials <- struct{}{}:
 		defer func() { <-p.trials }()

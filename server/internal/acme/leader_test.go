@@ -90,7 +90,7 @@ func TestLeader_NothingShortensTheBackoff(t *testing.T) {
 		if s.now.Minute()%30 == 2 {
 			s.commit("g", "-ssl/s")
 			s.run(time.Second, time.Second)
-			s.state = backup.WithTrustOf(s.State(), nil, state.GroupLevel, s.now)
+			s.state = backup.WithTrustOf(s.State(), nil, s.now)
 			s.restart()
 			s.run(time.Second, time.Second)
 		}
@@ -323,7 +323,7 @@ func TestLeader_AGroupThatLostItsPermissionKeepsItsCertificateOnly(t *testing.T)
 	s.wantStatus("b", "x.test FAILING: the servers have no issuer ca for this group")
 	backup := s.State()
 	s.run(63*day, day)
-	s.state = backup.WithTrustOf(s.State(), nil, state.GroupLevel, s.now)
+	s.state = backup.WithTrustOf(s.State(), nil, s.now)
 	if s.secret("b", "x.test") != held || s.secret("a", "x.test") == held {
 		t.Error("the renewal went to the wrong group, or a restore undid it")
 	}
@@ -511,7 +511,7 @@ func TestRecords_SurviveASnapshot(t *testing.T) {
 	if a.Of(restored) != b.Of(s.State()) {
 		t.Error("the digests differ")
 	}
-	s.state = restored.WithTrustOf(state.New(), nil, state.GroupLevel, s.now) // on new servers
+	s.state = restored.WithTrustOf(state.New(), nil, s.now) // on new servers
 	s.restart()
 	s.settle()
 	s.wantStatus("g", "x.test ISSUED")

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/claim"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/internal/doctor"
@@ -75,7 +74,7 @@ func renewedGroup(t *testing.T, historyLimit uint32, issued ...time.Duration) *s
 		t.Fatal(err)
 	}
 	st, res := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{
-		CreateGroup: &musterv1.Group{Id: "shop", Name: "shop", Level: uint32(level.Newest), HistoryLimit: historyLimit},
+		CreateGroup: &musterv1.Group{Id: "shop", Name: "shop", Level: state.GroupLevel, HistoryLimit: historyLimit},
 	}})
 	for _, at := range issued {
 		template := &x509.Certificate{DNSNames: []string{"a.example"}, NotBefore: in(at).AsTime(), NotAfter: in(at + 90*day).AsTime()}

@@ -7,9 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/upgrade"
 )
 
 // The limits of a diagnosis.
@@ -50,10 +51,10 @@ type Facts struct {
 	Relays map[string][]*musterv1.Relay
 	// RelayStates has the relays of all groups and of none. It is empty for a tenant.
 	RelayStates []*musterv1.RelayState
-	// SharedTLS has the groups in which several ssls share a connection manager.
-	SharedTLS map[string]bool
-	// KeyShards has the level of each group whose credentials are in shards.
-	KeyShards map[string]level.Level
+	// Release is the release that the stored data needs.
+	Release release.Number
+	// UpgradeChanges has the result of the upgrade check, by group.
+	UpgradeChanges map[string]upgrade.Changes
 	// Upstreams has each group, by id.
 	Upstreams []Upstreams
 	// Rollouts has the running rollout and the ended ones in the history, by group.
@@ -75,7 +76,7 @@ type Facts struct {
 // Server is a member of the cluster.
 type Server struct {
 	*musterv1.Peer
-	// Report is nil if the server is unreachable, or too old to send one.
+	// Report is nil if the server is unreachable.
 	Report *musterv1.ServerReport
 	// Asked and Answered enclose the report's time, by the clock of Facts.Now.
 	Asked, Answered time.Time
@@ -104,7 +105,8 @@ func Diagnose(f *Facts) *musterv1.DiagnoseResponse {
 		{"acme", len(f.AcmeNames) > 0, cmp.Or(missing.state, missing.fleet), f.checkAcme},
 		{"templates", len(f.Templates) > 0, missing.state, f.checkTemplates},
 		{"data-planes", true, missing.fleet, f.checkDataPlanes},
-		{"versions", f.Fleet != nil, cmp.Or(missing.fleet, missing.versions), f.checkVersions},
+		{"versions", servers, missing.versions, f.checkVersions},
+		{"upgrade", true, missing.state, f.checkUpgrade},
 		{"addresses", f.Fleet != nil && !f.Tenant, missing.fleet, f.checkAddresses},
 		{"objects", f.Fleet != nil, missing.fleet, f.checkObjects},
 		{"upstreams", f.Fleet != nil, missing.fleet, f.checkUpstreams},

@@ -10,10 +10,12 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/internal/doctor"
+	"github.com/musterhq/muster/server/upgrade"
 )
 
 const day = 24 * time.Hour
@@ -26,11 +28,11 @@ func in(d time.Duration) *timestamppb.Timestamp {
 func healthy() *doctor.Facts {
 	now := in(0).AsTime()
 	f := &doctor.Facts{Now: now, LearnAddresses: true, Fleet: &musterv1.ListDataPlanesResponse{DataPlanes: []*musterv1.DataPlane{
-		{Id: "gw", Group: "shop", Server: "a", Level: 4, State: musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED},
+		{Id: "gw", Group: "shop", Server: "a", Level: 8, State: musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED},
 	}}}
 	for _, id := range []string{"a", "b", "c"} {
 		f.Servers = append(f.Servers, doctor.Server{
-			Peer: &musterv1.Peer{Id: id, Address: id + ":7100", Leader: id == "a", Voter: true, Reachable: true, Ready: true, Version: "1"},
+			Peer: &musterv1.Peer{Id: id, Address: id + ":7100", Leader: id == "a", Voter: true, Reachable: true, Ready: true, Version: "1", Level: 8},
 			Report: &musterv1.ServerReport{Time: in(0), FreeBytes: 10 << 30, Backups: &musterv1.BackupStatus{
 				Interval: durationpb.New(time.Hour), Newest: "x.snap", NewestAt: in(-time.Hour),
 			}},
@@ -56,13 +58,18 @@ func offline(f *doctor.Facts, reason musterv1.OfflineReason) {
 	f.Fleet.DataPlanes[0].State, f.Fleet.DataPlanes[0].OfflineReason = musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE, reason
 }
 
-// envoyBelow makes the data plane an Envoy with an agent of a level.
-func envoyBelow(userAgent string, level uint32, sharedTLS bool) func(*doctor.Facts) {
+// oldGroup adds a group of level 6, as a server reports it.
+func oldGroup(accepted bool) func(*doctor.Facts) {
 	return func(f *doctor.Facts) {
-		dp := f.Fleet.DataPlanes[0]
-		dp.UserAgent, dp.Relay = userAgent, dp.GetId()
-		f.Relays = map[string][]*musterv1.Relay{"shop": {{Id: dp.GetId(), Agent: true, Connected: true, Level: level}}}
-		f.SharedTLS = map[string]bool{"shop": sharedTLS}
+		meta := &musterv1.Group{Id: "shop", Level: 6}
+		if accepted {
+			meta.Labels = upgrade.Accepting(meta).GetGroup().GetLabels()
+		} else {
+			f.Fleet.CompileReports = []*musterv1.CompileReport{{Group: "shop", Withheld: "the upgrade would change it"}}
+		}
+		st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: meta}})
+		g, _ := st.Group("shop")
+		f.Groups, f.UpgradeChanges = []*state.Group{g}, map[string]upgrade.Changes{"shop": upgrade.Check(g, nil)}
 	}
 }
 
@@ -140,16 +147,9 @@ func TestDiagnose(t *testing.T) {
 		want   []string
 	}{
 		{"healthy", func(*doctor.Facts) {}, nil},
-		{"an Envoy that is exposed to uploads", func(f *doctor.Facts) { f.Fleet.DataPlanes[0].Warnings = []string{node.ExposedToUploads, "other"} }, []string{
-			"FAILURE data-planes: 1 data plane (gw) on an Envoy before 1.40 whose heap any client can use up with refused uploads",
+		{"a warning", func(f *doctor.Facts) { f.Fleet.DataPlanes[0].Warnings = []string{node.PacedCertificates, "other"} }, []string{
 			"WARNING data-planes: 1 data plane (gw) with a warning: other",
 		}},
-		{"an old Envoy below an agent that does not tell", envoyBelow("envoy/1.39.1", 4, true), []string{
-			"FAILURE data-planes: 1 data plane (gw) on an Envoy before 1.40 whose heap any client can use up with refused uploads, unless it has --separate-ssls",
-		}},
-		{"the same with one ssl", envoyBelow("envoy/1.39.1", 4, false), nil},
-		{"the same with a new agent", envoyBelow("envoy/1.39.1", 5, true), nil},
-		{"the same with a new Envoy", envoyBelow("envoy/1.40.0", 4, true), nil},
 		{"a server is down", func(f *doctor.Facts) { down(&f.Servers[1]) }, []string{
 			"FAILURE servers: server b is unreachable at b:7100", "WARNING quorum: one more failure stops writes: 2 of 3 voters reachable",
 		}},
@@ -163,16 +163,14 @@ func TestDiagnose(t *testing.T) {
 			"WARNING servers: server c sent no report, so its disk, clock, certificates and backups were not checked",
 			"WARNING versions: the servers run different versions: 0, 1",
 		}},
-		{"builds without a version", func(f *doctor.Facts) { f.Servers[0].Level, f.Servers[1].Level, f.Servers[2].Level = 4, 4, 3 }, []string{
-			"WARNING versions: the servers have different feature levels: 3, 4",
+		{"a server that is too old", func(f *doctor.Facts) { f.Servers[2].Level = 6 }, []string{
+			"FAILURE versions: server c is of release 0.6, and 0.8 works only beside 0.7 or newer; upgrade it, see " + manual.URL("docs/operate/upgrade.md"),
 		}},
-		{"shards below the level that is safe", func(f *doctor.Facts) {
-			f.Fleet.DataPlanes[0].UserAgent = "envoy/1.40.0"
-			f.KeyShards = map[string]level.Level{"shop": 5, "without-envoys": 4, "raised": 6}
-		}, []string{
-			"FAILURE versions: Envoy can crash if a credential changes as a drain ends: group shop has its credentials in shards, at level 5",
-			"WARNING versions: Envoy can crash if a credential changes as a drain ends: group without-envoys has its credentials in shards, at level 4",
+		{"a skipped write", func(f *doctor.Facts) { f.Servers[1].Report.SkippedEntries = []uint64{7, 9} }, []string{
+			"FAILURE servers: server b has skipped a write that cannot be applied, in the log entries 7 9",
 		}},
+		{"an old group", oldGroup(false), []string{"FAILURE upgrade: withheld: with 0.8, the group has level 6, and gets the behaviour of level 7"}},
+		{"an accepted group", oldGroup(true), []string{"WARNING upgrade: accepted: with 0.8, the group has level 6, and gets the behaviour of level 7"}},
 		{"disks", func(f *doctor.Facts) { f.Servers[0].Report.LogBytes, f.Servers[1].DiskFull = 11<<30, true }, []string{
 			"FAILURE disks: the disk of server b is full",
 			"WARNING quorum: a leads, 3 of 3 voters reachable, but b has a full disk; tolerates 0 failures",
@@ -192,10 +190,10 @@ func TestDiagnose(t *testing.T) {
 		{"relays on loopback", func(f *doctor.Facts) {
 			f.Fleet.DataPlanes[0].Relay = "site"
 			f.RelayStates = []*musterv1.RelayState{
-				{Id: "idle", Connected: true, Loopback: true, Level: 4},
-				{Id: "open", Connected: true, Level: 4},
-				{Id: "above", Connected: true, Loopback: true, Level: 4},
-				{Id: "site", Relay: "above", Connected: true, Loopback: true, Level: 4},
+				{Id: "idle", Connected: true, Loopback: true},
+				{Id: "open", Connected: true},
+				{Id: "above", Connected: true, Loopback: true},
+				{Id: "site", Relay: "above", Connected: true, Loopback: true},
 			}
 		}, []string{"WARNING addresses: relay idle listens only on a loopback address, so other machines cannot connect to it"}},
 		{"a slow response is no skew", func(f *doctor.Facts) { f.Servers[1].Asked = in(-9 * time.Second).AsTime() }, nil},
@@ -292,7 +290,7 @@ func TestDiagnose(t *testing.T) {
 			"WARNING cost: the compiled size is 9.0 MiB; writes are refused above 10 MiB",
 		}},
 		{"an unknown fleet", func(f *doctor.Facts) { f.Fleet, f.FleetError = nil, "behind" }, []string{
-			"FAILURE data-planes: data planes, objects, secrets and versions were not checked: behind",
+			"FAILURE data-planes: data planes, objects and secrets were not checked: behind",
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -332,13 +330,13 @@ func TestDiagnose_NeverPassesWhatItCouldNotCheck(t *testing.T) {
 		{"an older server", func(f *doctor.Facts) { f.Servers[1].Report = nil }, "disks clocks backups api-keys expiry dependencies"},
 		{"an unknown version", func(f *doctor.Facts) { f.Servers[1].Version = "" }, "versions"},
 		{"unknown free space", func(f *doctor.Facts) { f.Servers[1].Report.FreeBytes = 0 }, "disks"},
-		{"no quorum", noQuorum, "disks clocks backups api-keys expiry data-planes versions addresses objects upstreams secrets dependencies cost"},
-		{"a tenant without a quorum", func(f *doctor.Facts) { noQuorum(f); f.Tenant = true }, "expiry data-planes versions objects upstreams secrets dependencies cost"},
+		{"no quorum", noQuorum, "disks clocks backups api-keys expiry data-planes versions upgrade addresses objects upstreams secrets dependencies cost"},
+		{"a tenant without a quorum", func(f *doctor.Facts) { noQuorum(f); f.Tenant = true }, "expiry data-planes upgrade objects upstreams secrets dependencies cost"},
 		{"a new leader", func(f *doctor.Facts) { f.SecretsUnchecked = true }, "secrets"},
 		{"a server that is behind", func(f *doctor.Facts) {
 			lostAt(5, time.Minute, musterv1.RolloutState_ROLLOUT_STATE_REVERTED)(f)
 			f.Fleet = nil
-		}, "expiry rollouts cost"},
+		}, "expiry upgrade rollouts cost"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := healthy()

@@ -14,8 +14,6 @@ import (
 	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/discovery"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
@@ -71,7 +69,7 @@ func offline(group string, reason musterv1.OfflineReason) (p problem, found bool
 
 func (f *Facts) checkDataPlanes(out *findings) string {
 	if f.Fleet == nil {
-		out.add(failure, "", "Run muster doctor against another server.", "data planes, objects, secrets and versions were not checked: %s", f.FleetError)
+		out.add(failure, "", "Run muster doctor against another server.", "data planes, objects and secrets were not checked: %s", f.FleetError)
 		return ""
 	}
 	planes, strangers, live := affected{}, affected{}, 0
@@ -88,10 +86,7 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 		if dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_STALE && dp.GetLag().AsDuration() >= staleAfter {
 			planes.add(dp.GetId(), problem{failure, group, "without the current revision for more than " + span(staleAfter), show})
 		}
-		if p, found := f.exposure(dp); found {
-			planes.add(dp.GetId(), p)
-		}
-		if i := slices.IndexFunc(dp.GetWarnings(), func(w string) bool { return w != node.ExposedToUploads && w != node.PacedCertificates }); i >= 0 {
+		if i := slices.IndexFunc(dp.GetWarnings(), func(w string) bool { return w != node.PacedCertificates }); i >= 0 {
 			planes.add(dp.GetId(), problem{warning, group, "with a warning: " + dp.GetWarnings()[i], show})
 		}
 	}
@@ -109,25 +104,6 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 			"%s connected, but the group requires %d", count(int(s.GetConnected()), "data plane"), s.GetMinDataPlanes())
 	}
 	return count(live, "data plane") + " connected, none lost"
-}
-
-// exposure returns the problem of an Envoy whose heap clients can use up. The server or relay to which it is
-// connected knows its bootstrap, but older relays and agents do not tell.
-func (f *Facts) exposure(dp *musterv1.DataPlane) (p problem, found bool) {
-	group := dp.GetGroup()
-	if slices.Contains(dp.GetWarnings(), node.ExposedToUploads) {
-		return problem{
-			failure, group, "on an Envoy before 1.40 whose heap any client can use up with refused uploads",
-			remedy{action: "Upgrade to Envoy 1.40, run it below an agent without --shared-ssls, or write its bootstrap with --separate-ssls."},
-		}, true
-	}
-	silent := func(r *musterv1.Relay) bool {
-		return r.GetId() == dp.GetRelay() && r.GetConnected() && !level.Level(r.GetLevel()).Has(level.SafeSSLs)
-	}
-	return problem{
-		failure, group, "on an Envoy before 1.40 whose heap any client can use up with refused uploads, unless it has --separate-ssls",
-		remedy{action: "Upgrade to Envoy 1.40, or upgrade its agent or relay, which is too old to tell."},
-	}, f.SharedTLS[group] && node.KeepsRefusedUploads(dp.GetUserAgent()) && slices.ContainsFunc(f.Relays[group], silent)
 }
 
 // longestRetry exceeds the pause between the attempts of a refused client. gRPC's is the longest, up to 144 seconds.
@@ -186,40 +162,19 @@ func (f *Facts) offlineRelays() affected {
 	return relays
 }
 
-func (f *Facts) checkVersions(out *findings) string {
-	action := "Finish the upgrade; see " + manual.URL("docs/reference/compatibility.md")
-	var versions, levels []string
-	for _, s := range f.Servers {
-		if s.GetVersion() != "" && !f.Tenant {
-			versions = append(versions, s.GetVersion())
-			levels = append(levels, level.OrOldest(s.GetLevel()).String())
-		}
-	}
-	if versions = slices.Compact(slices.Sorted(slices.Values(versions))); len(versions) > 1 {
-		out.add(warning, "", action, "the servers run different versions: %s", some(versions))
-	} else if levels = slices.Compact(slices.Sorted(slices.Values(levels))); len(levels) > 1 { // builds from source may have the same version
-		out.add(warning, "", action, "the servers have different feature levels: %s", some(levels))
-	}
-	for _, line := range f.Fleet.GetUpgrades() {
-		out.add(warning, "", action, "%s", line)
-	}
-	f.checkKeyShards(out)
-	return "nothing needs an upgrade"
-}
-
 // checkAddresses says who would be stranded if a server were removed. Data planes do not report the
 // addresses that they were configured with, so it names those that cannot learn others.
 func (f *Facts) checkAddresses(out *findings) string {
 	fixed := map[string][]string{}
-	learns := func(l uint32) bool { return f.LearnAddresses && level.Level(l).Has(level.LearnedAddresses) }
 	for _, dp := range f.Fleet.GetDataPlanes() {
-		if connected(dp) && dp.GetRelay() == "" && !learns(dp.GetLevel()) {
+		learns := f.LearnAddresses && dp.GetLevel() != 0 // an embedded gateway
+		if connected(dp) && dp.GetRelay() == "" && !learns {
 			fixed[dp.GetServer()] = append(fixed[dp.GetServer()], dp.GetId())
 		}
 	}
 	for _, list := range f.Relays {
 		for _, r := range list {
-			if r.GetConnected() && r.GetRelay() == "" && !learns(r.GetLevel()) {
+			if r.GetConnected() && r.GetRelay() == "" && !f.LearnAddresses {
 				fixed[r.GetServer()] = append(fixed[r.GetServer()], r.GetId())
 			}
 		}
@@ -252,6 +207,9 @@ func (f *Facts) unreachableRelays() []string {
 
 func (f *Facts) checkObjects(out *findings) string {
 	for _, r := range f.Fleet.GetCompileReports() {
+		if f.awaitsUpgrade(r.GetGroup()) {
+			continue // checkUpgrade has the objects
+		}
 		const fix = "Fix the object, roll back, or upgrade the server; "
 		action := remedy{fix + "muster dp status -g " + r.GetGroup() + " has the reasons.", fix + "the page of the object or group has the reason.", historyPage}
 		if r.GetWithheld() != "" {
@@ -285,7 +243,6 @@ func (f *Facts) checkObjects(out *findings) string {
 	for p, finding := range refusing.report(out, dataPlaneNoun) {
 		finding.Objects = refused[p]
 	}
-	f.checkGlobalRules(out)
 	return "every object compiles, and no data plane refuses one"
 }
 

@@ -31,7 +31,7 @@ func (f *Facts) missing() (g missingFacts) {
 	g.reports = servers("", func(s Server) bool { return !f.Tenant && s.Report == nil })
 	g.disks = servers("", func(s Server) bool { return s.Report.GetFreeBytes() == 0 && !s.GetDiskFull() })
 	g.fleet = servers("the data planes of ", func(s Server) bool { return !s.GetReachable() })
-	g.versions = servers("", func(s Server) bool { return !f.Tenant && s.GetVersion() == "" })
+	g.versions = servers("", func(s Server) bool { return !s.GetReachable() || s.GetVersion() == "" })
 	if f.Fleet == nil || !slices.ContainsFunc(f.Servers, Server.leads) {
 		g.state = "changes that the responding server may lack"
 	}

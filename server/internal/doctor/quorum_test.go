@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/doctor"
 )
@@ -17,7 +18,7 @@ func surveyed(ids, asked string, cuts ...string) *doctor.Facts {
 	f.Servers = nil
 	for id := range strings.SplitSeq(ids, "") {
 		s := doctor.Server{Report: report, Asked: f.Now, Answered: f.Now, Peer: &musterv1.Peer{
-			Id: id, Self: id == asked, Role: "follower", Voter: true, Reachable: true, Ready: true, Version: "1", Links: &musterv1.PeerLinks{},
+			Id: id, Self: id == asked, Role: "follower", Voter: true, Reachable: true, Ready: true, Version: "1", Level: uint32(release.Current), Links: &musterv1.PeerLinks{},
 		}}
 		if id == "a" {
 			s.Leader, s.Role = !slices.Contains(cuts, "a"+asked), "leader"

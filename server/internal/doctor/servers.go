@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -27,6 +28,10 @@ const (
 func (f *Facts) checkServers(out *findings) string {
 	f.checkLinks(out)
 	for _, s := range f.Servers {
+		if skipped := s.Report.GetSkippedEntries(); len(skipped) > 0 {
+			out.add(failure, "", "Read its log for the cause, report it as a fault, and repeat the write.",
+				"server %s has skipped a write that cannot be applied, in the log entries %s", s.GetId(), strings.Trim(fmt.Sprint(skipped), "[]"))
+		}
 		switch id := s.GetId(); {
 		case !quorum.Runs(s.Peer):
 			action := "Start it or check the network."
@@ -42,7 +47,7 @@ func (f *Facts) checkServers(out *findings) string {
 				"server %s is not ready: %s", id, cmp.Or(s.GetNotReadyReason(), "it is catching up"))
 		case !s.GetReachable(): // checkLinks has the reason for the missing report
 		case s.Report == nil:
-			out.add(warning, "", "Upgrade it if it is older than the others; otherwise read its log.",
+			out.add(warning, "", "Read its log.",
 				"server %s sent no report, so its disk, clock, certificates and backups were not checked", id)
 		case !s.GetVoter():
 			out.add(warning, "", "Wait until it has caught up. If this lasts, check its disk and network.", "server %s has no vote yet", id)

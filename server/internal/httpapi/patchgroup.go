@@ -17,7 +17,7 @@ import (
 // fixedGroupFields are the fields of a group that a PATCH cannot change, but may have because a read returned them.
 var fixedGroupFields = []string{
 	"type", "control_plane_key_prefix", "template", "quota",
-	"created_at", "requested_at", "updated_at", "changed_at", "revision", "epoch", "resources", "data_planes", "key_shards",
+	"created_at", "requested_at", "updated_at", "changed_at", "revision", "epoch", "resources", "data_planes", "key_shards", "level", "upgraded_to",
 }
 
 // completePatch makes a PATCH of a group change the fields that its body has, unless it has a mask: an empty mask
@@ -38,8 +38,7 @@ func completePatch(ctx context.Context, admin musterv1.AdminServiceClient, r *mu
 			}
 		}
 	}
-	withLevel := !masked && len(r.GetUpdateMask()) > 1 && slices.Contains(r.GetUpdateMask(), "level")
-	if len(fixed) > 0 || withLevel || sent.GetId() != group || r.GetExpectedUpdatedAt() != nil {
+	if len(fixed) > 0 || sent.GetId() != group || r.GetExpectedUpdatedAt() != nil {
 		resp, err := admin.GetGroup(ctx, &musterv1.GetGroupRequest{Group: group})
 		if err != nil {
 			return err
@@ -50,10 +49,6 @@ func completePatch(ctx context.Context, admin musterv1.AdminServiceClient, r *mu
 		}
 		if err := checkFixed(fixed, sent, now); err != nil {
 			return err
-		}
-		if withLevel { // it cannot be changed together with other fields
-			keepsLevel := unchanged("level", sent, now)
-			r.UpdateMask = slices.DeleteFunc(r.UpdateMask, func(name string) bool { return unchanged(name, sent, now) && (name == "level" || !keepsLevel) })
 		}
 		if sameTime(r.GetExpectedUpdatedAt(), now.GetUpdatedAt()) {
 			r.ExpectedUpdatedAt = now.GetUpdatedAt()
@@ -92,6 +87,8 @@ func checkFixed(names []string, sent, now *musterv1.Group) error {
 			ok = sent.GetRevision() <= now.GetRevision()
 		case "epoch":
 			ok = sent.GetEpoch() <= now.GetEpoch()
+		case "level", "upgraded_to":
+			ok = ok || (wasRead && sent.GetUpgradedTo() < now.GetUpgradedTo())
 		case "resources", "key_shards":
 			ok = ok || (wasRead && sent.GetRevision() < now.GetRevision())
 		case "data_planes":

@@ -30,7 +30,6 @@ var routes = []route{
 	{"GET", "/v1/groups/{group}", "AdminService.GetGroup", ""},
 	{"PATCH", "/v1/groups/{group}", "AdminService.UpdateGroup", "group"},
 	{"DELETE", "/v1/groups/{group}", "AdminService.DeleteGroup", ""},
-	{"GET", "/v1/groups/{group}/level-preview", "LevelService.PreviewLevel", ""},
 	{"POST", "/v1/groups/{group}/commit", "AdminService.Commit", wholeRequest},
 	{"POST", "/v1/groups/{group}/rollback", "AdminService.Rollback", wholeRequest},
 	{"POST", "/v1/groups/{group}/revert", "RevertService.Revert", wholeRequest},

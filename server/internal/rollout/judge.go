@@ -43,7 +43,7 @@ type Judge struct {
 }
 
 // NewJudge returns the Judge of a rollout, given what its change may do to requests.
-func NewJudge(r *musterv1.Rollout, change impact.Traffic, _ ...any) *Judge {
+func NewJudge(r *musterv1.Rollout, change impact.Traffic) *Judge {
 	j := &Judge{id: r.GetId(), started: !countsBaseline(r), canaries: newCanaries(), dropped: map[string]bool{}}
 	j.scope, j.open = newScope(change), newPoint()
 	j.begin(r, restored(r.GetBaseline()))

@@ -20,7 +20,7 @@ func NewSet(plugins *plugin.Plugins) *Set {
 }
 
 // Of returns the schema of a group's files, which the caller must not change. Unless plugins is a Set, it has none.
-func Of(plugins resource.PluginSet, _ ...any) *musterv1.GetSchemaResponse {
+func Of(plugins resource.PluginSet) *musterv1.GetSchemaResponse {
 	if s, ok := plugins.(*Set); ok {
 		return s.schema()
 	}

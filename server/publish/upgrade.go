@@ -1,0 +1,48 @@
+package publish
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/upgrade"
+)
+
+// checkUpgrade adds the changes of the upgrade check to the report on a state, and returns an error if they withhold it. pub is
+// what the state would be published as, or nil.
+func (p *Publisher) checkUpgrade(next *state.Group, pub *publication, report *musterv1.CompileReport) error {
+	var compiled upgrade.Compilations
+	if pub != nil && upgrade.IsOld(next) {
+		compiled = upgrade.Compilations{pub.source().View(): pub.compiled, next.Stable().View(): pub.stable()}
+	}
+	changes := upgrade.Check(next, compiled)
+	report.UpgradeChanges = changes.Named(next, maxReported)
+	withholds := changes.Withhold(next)
+	manager := next.Meta().GetManagedBy()
+	p.setAwaiting(next.ID(), withholds && (manager == "" || manager == state.ManagedManually))
+	if !withholds {
+		return nil
+	}
+	report.Withheld = changes.Why()
+	return errors.New(report.GetWithheld())
+}
+
+func (p *Publisher) setAwaiting(id string, awaits bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if awaits {
+		p.awaiting[id] = true
+	} else {
+		delete(p.awaiting, id)
+	}
+}
+
+// AwaitingUpgrade returns the sorted ids of the groups that the upgrade check withholds. It leaves out those of controllers,
+// which are upgraded after the servers.
+func (p *Publisher) AwaitingUpgrade() []string {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return slices.Sorted(maps.Keys(p.awaiting))
+}
