@@ -114,7 +114,7 @@ func (c *client) collectBundle(ctx context.Context) (*debugBundle, error) {
 func shareable(fd protoreflect.FieldDescriptor) bool {
 	switch fd.Name() {
 	case "id", "name", "group", "type", "kind", "image_tag", "managed_by", "control_plane_key_prefix", "server", "relay", "address", "hostname",
-		"user_agent", "version", "protocol", "type_url", "resource_name", "field", "author", "serving_version", "effect", "warnings", "upgrades":
+		"user_agent", "version", "protocol", "type_url", "resource_name", "field", "author", "serving_version", "effect", "warnings":
 		return true
 	}
 	return fd.FullName() == "muster.v1.TurnedAway.reason"

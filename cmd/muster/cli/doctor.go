@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -18,8 +18,9 @@ func doctorCommand(a *cmdline.App) *cobra.Command {
 		Use:   "doctor",
 		Short: "Check the cluster and its data planes, and say what to do",
 		Long: `Check the quorum, the servers' disks, clocks, versions and backups, what expires next,
-stale secrets, failing dependencies, refused objects, lost data planes, overdue rollouts and the
-costliest groups. It works without a quorum. A key for some groups gets the checks of those groups.
+what an upgrade would change, stale secrets, failing dependencies, refused objects, lost data planes,
+overdue rollouts and the costliest groups. It works without a quorum. A key for some groups gets
+the checks of those groups.
 
 The exit code is 7 if a check fails. Warnings do not change it. A check that could not see
 everything, as when a server is unreachable, is a warning.`,
@@ -28,9 +29,8 @@ everything, as when a server is unreachable, is a warning.`,
 	}
 	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
-		c.preferLedWith(cmd.Context(), level.Diagnostics)
-		if err := c.requireServer(cmd.Context(), level.Diagnostics, "muster doctor"); err != nil {
-			return err
+		if !c.preferLedOf(cmd.Context(), release.Current) { // only those have the upgrade check
+			c.preferLed(cmd.Context())
 		}
 		resp, err := musterv1.NewDoctorServiceClient(c.Servers).Diagnose(cmd.Context(), &musterv1.DiagnoseRequest{})
 		if err != nil {

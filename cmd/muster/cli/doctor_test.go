@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -76,7 +77,7 @@ func TestDoctor_AClusterThatLosesItsQuorum(t *testing.T) {
 		})
 	}
 	finds(cmdline.ExitOK, `OK +quorum +\w leads, 3 of 3`, `OK +servers`, `OK +clocks`, `WARN +backups`, `\nshop +\d`)
-	c.muster("snapshot", "save", "manual.snap")
+	c.muster("backup", "save", "manual.snap")
 	finds(cmdline.ExitOK, `OK +backups +muster backup save last ran`)
 
 	c.muster("group", "update", "private", "--min-data-planes", "1")
@@ -122,7 +123,7 @@ func TestDoctor_AClusterThatLosesItsQuorum(t *testing.T) {
 	c.members["a"].stop()
 	c.start("a")
 	c.vars["MUSTER_ADDR"] = c.members["a"].admin
-	finds(cmdline.ExitTimeout, `FAIL +data-planes +data planes, objects, secrets and versions were not checked`, `WARN +expiry +not checked`)
+	finds(cmdline.ExitTimeout, `FAIL +data-planes +data planes, objects and secrets were not checked`, `WARN +expiry +not checked`)
 }
 
 func TestDebugBundle_MasksTextThatMayQuoteASecret(t *testing.T) {
@@ -145,7 +146,7 @@ func TestDebugBundle_MasksTextThatMayQuoteASecret(t *testing.T) {
 	}
 }
 
-// leveled is a ready server of some level, whose diagnosis is empty.
+// leveled is a ready server of some release, whose diagnosis names that.
 type leveled struct {
 	musterv1.UnimplementedAdminServiceServer
 	musterv1.UnimplementedClusterServiceServer
@@ -161,14 +162,14 @@ func (leveled) GetClusterStatus(context.Context, *musterv1.GetClusterStatusReque
 	return &musterv1.GetClusterStatusResponse{LeaderId: "a", Ready: true}, nil
 }
 
-func (leveled) Diagnose(context.Context, *musterv1.DiagnoseRequest) (*musterv1.DiagnoseResponse, error) {
-	return &musterv1.DiagnoseResponse{}, nil
+func (s leveled) Diagnose(context.Context, *musterv1.DiagnoseRequest) (*musterv1.DiagnoseResponse, error) {
+	return &musterv1.DiagnoseResponse{Findings: []*musterv1.Finding{{Severity: musterv1.Severity_SEVERITY_OK, Message: "asked " + release.Number(s.level).String()}}}, nil
 }
 
 func TestDoctor_AsksAServerThatIsNewEnough(t *testing.T) {
 	t.Parallel()
 	var addrs []string
-	for _, s := range []leveled{{level: 3}, {level: 4}} {
+	for _, s := range []leveled{{level: uint32(release.Previous)}, {level: uint32(release.Current)}} {
 		listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -182,8 +183,9 @@ func TestDoctor_AsksAServerThatIsNewEnough(t *testing.T) {
 		t.Cleanup(func() { server.Stop(); serving.Wait() })
 		addrs = append(addrs, listener.Addr().String())
 	}
-	if code, _, said := run(t, t.TempDir(), map[string]string{"MUSTER_ADDR": strings.Join(addrs, ","), "MUSTER_API_KEY": "key"}, "doctor"); code != cmdline.ExitOK {
-		t.Errorf("exit code %d: %s", code, said)
+	code, out, said := run(t, t.TempDir(), map[string]string{"MUSTER_ADDR": strings.Join(addrs, ","), "MUSTER_API_KEY": "key"}, "doctor")
+	if code != cmdline.ExitOK || !strings.Contains(out, "asked "+release.Current.String()) {
+		t.Errorf("exit code %d: %s%s", code, out, said)
 	}
 }
 
@@ -225,9 +227,9 @@ func TestBackups_AScheduledOneInABucketRestores(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.write("scheduled.snap", string(file))
-		return strings.Contains(c.muster("snapshot", "inspect", "scheduled.snap", "--identity-file", "backup.key"), "shop")
+		return strings.Contains(c.muster("backup", "inspect", "scheduled.snap", "--identity-file", "backup.key"), "shop")
 	})
 	c.muster("group", "delete", "shop", "--yes")
-	c.muster("snapshot", "restore", "scheduled.snap", "--identity-file", "backup.key", "--yes")
+	c.muster("backup", "restore", "scheduled.snap", "--identity-file", "backup.key", "--yes")
 	c.muster("group", "get", "shop")
 }

@@ -152,7 +152,7 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 			t.Text("\n%s", summary)
 		}
 	})
-	for _, line := range append(ofServers, resp.GetUpgrades()...) { // JSON and YAML have only the data planes
+	for _, line := range ofServers { // JSON and YAML have only the data planes
 		a.Say("%s", line)
 	}
 	if !s.all {

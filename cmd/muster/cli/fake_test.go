@@ -82,7 +82,7 @@ func startFakeServer() (*fakeServer, error) {
 		grpc.MaxRecvMsgSize(failover.MaxMessage),
 	)
 	admin.New(admin.Config{
-		Store: s.store, Keys: keys, Compiler: noTrial{s}, Fleet: s.fleet, Refresh: func(context.Context) {}, Plugins: plugin.Set(),
+		Store: s.store, Keys: keys, Compiler: onDemand{s}, Fleet: s.fleet, Refresh: func(context.Context) {}, Plugins: plugin.Set(),
 		Now: func() time.Time { return noon.Add(-time.Minute) }, ServerID: "fake", Version: "test",
 		XDS: &musterv1.XDSPort{Address: "0.0.0.0:8501"},
 	}).Register(s.grpc)
@@ -250,19 +250,33 @@ func (f *fakeStore) ReadIndex(context.Context) error {
 
 func (f *fakeStore) Leader() (id, addr string, isSelf bool) { return "fake", "", true }
 
-type noTrial struct{ *fakeServer }
+func (*fakeStore) Behind() bool    { return false }
+func (*fakeStore) Diverged() error { return nil }
 
-func (noTrial) Compiled(string) *compile.Compiled { return nil }
+// onDemand compiles a group whenever it is asked.
+type onDemand struct{ *fakeServer }
 
-func (noTrial) TrialWithin(context.Context, compile.Limit, *compile.Compiled, *state.Group, *state.Group, []state.Change) (*compile.Compiled, resource.Problems, error) {
-	return nil, nil, nil
+func (onDemand) Compiled(string) *compile.Compiled     { return nil }
+func (onDemand) Report(string) *musterv1.CompileReport { return nil }
+
+func (c onDemand) Current(id string) (*state.Group, *compile.Compiled) {
+	g, found := c.store.State().Group(id)
+	if !found {
+		return nil, nil
+	}
+	compiled, _, _ := compile.Full(g.View())
+	return g, compiled
 }
 
-func (noTrial) Trial(_ *compile.Compiled, _, _ *state.Group, _ []state.Change) (*compile.Compiled, resource.Problems) {
-	return nil, nil
+func (c onDemand) CurrentStable(id string) (*state.Group, *compile.Compiled) { return c.Current(id) }
+
+func (onDemand) Trial(_ context.Context, _ compile.Limit, _ *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems, error) {
+	base, _, _ := compile.Full(before.View())
+	compiled, _, problems := base.Next(after.View(), changes)
+	return compiled, problems, nil
 }
 
-func (c noTrial) Withheld(string) string {
+func (c onDemand) Withheld(string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.withheld

@@ -37,12 +37,19 @@ func faultLine(f *musterv1.CompileFault) string {
 }
 
 func faultSummary(r *musterv1.CompileReport) string {
+	if len(r.GetUpgradeChanges()) > 0 {
+		return fmt.Sprintf("group %s is withheld", r.GetGroup())
+	}
 	return fmt.Sprintf("group %s has %s that cannot be compiled", r.GetGroup(), cmdline.Plural(int(r.GetTotal()), "object"))
 }
 
 // faultText returns a report as a paragraph, with names in place of generated ids.
 func (c *client) faultText(ctx context.Context, r *musterv1.CompileReport, limit int) string {
-	return "The " + faultSummary(r) + ":\n  " + c.namer(ctx, cmp.Or(r.GetGroup(), c.Group)).In(strings.Join(faultLines(r, limit), "\n  "))
+	lines := faultLines(r, limit)
+	if len(r.GetUpgradeChanges()) > 0 {
+		lines = append([]string{r.GetWithheld()}, upgradeLines(r.GetUpgradeChanges())...)
+	}
+	return "The " + faultSummary(r) + ":\n  " + c.namer(ctx, cmp.Or(r.GetGroup(), c.Group)).In(strings.Join(lines, "\n  "))
 }
 
 // showFaults adds the reports to the output of dp status. It returns the paragraphs for the table.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/loader"
 	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/openid"
@@ -138,7 +137,7 @@ func loadAlone(objects []*musterv1.Resource, before loader.Lookup) resource.Prob
 			plugins[resource.KeyOf(r)] = r
 		}
 	}
-	group := loader.Group{Lookup: func(key resource.Key) *musterv1.Resource { return plugins[key] }, Level: level.Newest, Before: before}
+	group := loader.Group{Lookup: func(key resource.Key) *musterv1.Resource { return plugins[key] }, Before: before}
 	return loader.New(group, (&loader.Worker{}).Run).Load(objects)
 }
 

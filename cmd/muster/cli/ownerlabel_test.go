@@ -19,16 +19,21 @@ func withOwnerLabels(t *testing.T) *machine {
 	return m
 }
 
-// restoreOld starts a server with the content of old.snap.
-func (m *machine) restoreOld() {
+func (m *machine) insecureServer() {
 	m.server("--insecure")
 	m.vars["MUSTER_ADDR"], m.vars["MUSTER_CA_FILE"] = strings.TrimPrefix(m.vars["MUSTER_ADDR"], "https://"), ""
-	m.says(0, "restored 1 group", "backup", "restore", "old.snap", "--yes")
+}
+
+// restoreOld starts a server with the content of old.snap.
+func (m *machine) restoreOld() {
+	m.insecureServer()
+	m.says(0, "restored 1 group", "backup", "restore", "old.snap", "--yes", "--accept-upgrade")
+	m.soon("upgrade to 0.8", "history")
 }
 
 func TestOwnerLabel_InspectNamesThoseOfOlderServers(t *testing.T) {
 	m := withOwnerLabels(t)
-	for _, want := range []string{"3 objects would get an owner", `route/named would belong to owner "pay"`, `route/spaced would belong to owner "Team A"`, "before you upgrade"} {
+	for _, want := range []string{"would be withheld", `route/named would belong to owner "pay"`, `route/spaced would belong to owner "Team A"`, "before you upgrade"} {
 		m.says(cmdline.ExitTimeout, want, "backup", "inspect", "old.snap", "--compile")
 	}
 	var reports []struct {

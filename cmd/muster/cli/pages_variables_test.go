@@ -50,7 +50,7 @@ An asterisk marks a [difference from APISIX](#differences-from-apisix).
 	for _, v := range catalog.Variables() {
 		fmt.Fprintf(&b, "| ~%s~ | %s |", v, v.Meaning)
 		for _, p := range variablePlaces {
-			cell := mark((v.Places|v.Added)&p.place != 0, "yes")
+			cell := mark(v.Places&p.place != 0, "yes")
 			if v.DiffersIn&p.place != 0 {
 				cell += `\*`
 			}

@@ -41,9 +41,9 @@ type groupWrite struct {
 	check func() error
 }
 
-// release is a write in several groups. It keeps no state between runs: a repeated command finds the groups that are
+// groupRelease is a write in several groups. It keeps no state between runs: a repeated command finds the groups that are
 // equal, and still follows their rollouts and waits for their data planes.
-type release struct {
+type groupRelease struct {
 	*groupJob
 	groupWrite
 	// urgent makes all groups change at once. keepGoing is also set then.
@@ -86,7 +86,7 @@ func runRelease(ctx context.Context, c *client, flags *groupFlags, command group
 	if err != nil {
 		return err
 	}
-	r := &release{groupJob: job, groupWrite: command, calls: make(chan struct{}, parallelCalls)}
+	r := &groupRelease{groupJob: job, groupWrite: command, calls: make(chan struct{}, parallelCalls)}
 	r.urgent = (command.revokes || command.write.rollout == "none") && len(flags.waves) == 0 && !flags.undo
 	r.keepGoing = r.urgent || flags.keepGoing
 	r.notesChanges = flags.undo || (c.App.Output != "json" && c.App.Output != "yaml")
@@ -121,7 +121,7 @@ func runRelease(ctx context.Context, c *client, flags *groupFlags, command group
 }
 
 // round checks, confirms and changes some groups. It returns an error only if the changes are not confirmed.
-func (r *release) round(ctx context.Context, targets []*target) error {
+func (r *groupRelease) round(ctx context.Context, targets []*target) error {
 	r.warnOfUnplanned(targets)
 	if !r.urgent || r.confirms != nil || r.write.dryRun {
 		inParallel(ctx, parallelCalls, targets, func(t *target) { r.dryRun(ctx, t) })
@@ -163,7 +163,7 @@ func (r *release) round(ctx context.Context, targets []*target) error {
 }
 
 // warnOfUnplanned says in which groups --waves and --undo cannot notice a change that breaks traffic.
-func (r *release) warnOfUnplanned(targets []*target) {
+func (r *groupRelease) warnOfUnplanned(targets []*target) {
 	if (len(r.flags.waves) == 0 && !r.flags.undo) || r.revokes {
 		return
 	}
@@ -180,7 +180,7 @@ func (r *release) warnOfUnplanned(targets []*target) {
 }
 
 // attempt runs the code for one group, and returns the flags in which that code has left its result.
-func (r *release) attempt(ctx context.Context, t *target, pass writePass) (*writeFlags, error) {
+func (r *groupRelease) attempt(ctx context.Context, t *target, pass writePass) (*writeFlags, error) {
 	r.calls <- struct{}{}
 	defer func() { <-r.calls }()
 	w := *r.write
@@ -196,7 +196,7 @@ func (r *release) attempt(ctx context.Context, t *target, pass writePass) (*writ
 
 // dryRun checks a group. A refusal by a rollout is final only if the release would neither wait for that rollout nor
 // continue without the group: otherwise the real transaction is still sent, and commits its urgent part.
-func (r *release) dryRun(ctx context.Context, t *target) {
+func (r *groupRelease) dryRun(ctx context.Context, t *target) {
 	w, err := r.attempt(ctx, t, dryRunPass)
 	if blocked, ok := errors.AsType[blockedError](err); ok && !r.write.dryRun {
 		awaitsRollout := r.write.wait && blocked.rollout != 0
@@ -229,7 +229,7 @@ func (t *target) refusedAsOffline(err error) bool {
 }
 
 // confirm lists the changes that need a confirmation, and asks once.
-func (r *release) confirm(targets []*target) error {
+func (r *groupRelease) confirm(targets []*target) error {
 	if r.confirms == nil {
 		return nil
 	}
@@ -252,7 +252,7 @@ func (r *release) confirm(targets []*target) error {
 }
 
 // commit sends the transaction of a group. Afterwards t.result is nil unless it has succeeded.
-func (r *release) commit(ctx context.Context, t *target) {
+func (r *groupRelease) commit(ctx context.Context, t *target) {
 	for !r.stopped() {
 		w, err := r.attempt(ctx, t, commitPass)
 		blocked, isBlocked := errors.AsType[blockedError](err)
@@ -284,14 +284,14 @@ func (r *release) commit(ctx context.Context, t *target) {
 }
 
 // stopped reports whether a group has failed, and the release must not change others.
-func (r *release) stopped() bool {
+func (r *groupRelease) stopped() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.failure != nil
 }
 
 // fail ends a group with an error, and stops the release unless it keeps going.
-func (r *release) fail(ctx context.Context, t *target, err error) {
+func (r *groupRelease) fail(ctx context.Context, t *target, err error) {
 	result, offline := resultFailed, t.refusedAsOffline(err)
 	code, _ := cmdline.Classify(err)
 	switch blocked, _ := errors.AsType[blockedError](err); {
@@ -314,7 +314,7 @@ func (r *release) fail(ctx context.Context, t *target, err error) {
 }
 
 // sayEnded prints the progress.
-func (r *release) sayEnded(t *target) {
+func (r *groupRelease) sayEnded(t *target) {
 	r.mu.Lock()
 	r.ended++
 	ended := r.ended

@@ -17,7 +17,7 @@ import (
 
 // noteChange records a transaction that can be reverted. It prints the command for that at once, because the
 // next run does not know the revision.
-func (r *release) noteChange(t *target, resp *musterv1.CommitResponse) {
+func (r *groupRelease) noteChange(t *target, resp *musterv1.CommitResponse) {
 	revertible := slices.ContainsFunc(resp.GetChanges(), func(c *musterv1.ResourceChange) bool {
 		return c.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED && !state.NeverStaged(c.GetKey().GetKind())
 	})
@@ -36,7 +36,7 @@ func (t *target) revertCommand() string {
 
 // undo reverts the changes of this run, newest first, except those that their rollouts have taken back. It waits for
 // data planes only afterwards.
-func (r *release) undo(ctx context.Context) {
+func (r *groupRelease) undo(ctx context.Context) {
 	var undone []*target
 	for _, t := range slices.Backward(r.changed) {
 		if t.result.GetRollout() != 0 && (t.row.Result == resultReverted || t.row.Result == resultAborted) {

@@ -20,7 +20,7 @@ const longestHolds = 10 * time.Minute
 
 // settle follows the rollout of a committed group, waits for its data planes, and ends the group. If the release keeps
 // going, it leaves a rollout that waits or that holds for longer than holds. If the release stops, it aborts the rollout.
-func (r *release) settle(ctx context.Context, t *target, holds time.Duration) {
+func (r *groupRelease) settle(ctx context.Context, t *target, holds time.Duration) {
 	if t.result == nil {
 		return
 	}
@@ -82,7 +82,7 @@ func (c *client) offlineGroups(ctx context.Context) map[string]*musterv1.WaitRes
 }
 
 // succeed ends a group whose connected data planes all have the change. finished is its rollout, or nil.
-func (r *release) succeed(t *target, acks *musterv1.WaitResponse, finished *musterv1.Rollout) {
+func (r *groupRelease) succeed(t *target, acks *musterv1.WaitResponse, finished *musterv1.Rollout) {
 	changes, result := t.result.GetChanges(), resultDone
 	switch {
 	case r.check != nil && len(changes) == 0:
@@ -97,7 +97,7 @@ func (r *release) succeed(t *target, acks *musterv1.WaitResponse, finished *must
 }
 
 // trafficNote says that no gate has judged a group's change, if the command's flags suggest that one would.
-func (r *release) trafficNote(t *target, finished *musterv1.Rollout) string {
+func (r *groupRelease) trafficNote(t *target, finished *musterv1.Rollout) string {
 	if finished != nil {
 		return idleNote(finished)
 	}
@@ -192,7 +192,7 @@ func (t *target) stillWaiting(status *musterv1.GetRolloutResponse, reason string
 }
 
 // abort aborts the group's rollout, unless it has just ended.
-func (r *release) abort(ctx context.Context, t *target) error {
+func (r *groupRelease) abort(ctx context.Context, t *target) error {
 	id := t.row.Rollout
 	_, err := musterv1.NewRolloutServiceClient(t.Servers).ChangeRollout(ctx, &musterv1.ChangeRolloutRequest{
 		Group: t.Group, Id: id, Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, Message: "the same change has failed in another group", // tenants must not learn which

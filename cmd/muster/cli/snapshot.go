@@ -18,7 +18,6 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/internal/failover"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/atrest"
@@ -45,7 +44,6 @@ and key files. Servers with the setting backup_store save such files on a schedu
 
 func snapshotSaveCommand(a *cmdline.App) *cobra.Command {
 	var overwrite, stale bool
-	var release string
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Write all committed data to a file",
@@ -56,32 +54,20 @@ With a key or a passphrase the file is encrypted, in age format. Nothing else is
 restore it, on any machine. Without one it contains every secret in plaintext.
 
 Saving needs a quorum. With --stale the responding server saves what it has stored, which
-may lack acknowledged writes and contain unacknowledged ones. The file is marked as stale.
-
-The file has the whole history, and the command names the oldest release that can read it.
-
-For a downgrade, --for-release leaves out the history that the older release cannot read, and
-says how much. If anything but history needs a newer release, the command lists that, saves
-nothing and exits with 4.`,
+may lack acknowledged writes and contain unacknowledged ones. The file is marked as stale.`,
 		Example: `  muster backup save muster.snap
   muster backup save /backup/muster-$(date +%F).snap --recipient age1...
-  muster backup save - --passphrase-file phrase.txt > muster.snap
-  muster backup save downgrade.snap --for-release 0.5`,
+  muster backup save - --passphrase-file phrase.txt > muster.snap`,
 		Args: cmdline.ExactArgs("FILE"),
 	}
 	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing FILE")
 	cmd.Flags().BoolVar(&stale, "stale", false, "save what the responding server has, without a quorum")
-	cmd.Flags().StringVar(&release, "for-release", "", "older release that must be able to read the file, such as 0.5; leaves out the history that it cannot read")
 	givenKeys := snapshotKeyFlags(a.Env, cmd, true)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
 		if name == "-" && a.Env.StdoutTTY {
 			return &cmdline.UsageError{Err: errors.New("will not write a snapshot to a terminal"), Try: "muster backup save FILE"}
-		}
-		target, err := targetLevel(release, cmd.Flags().Changed("for-release"))
-		if err != nil {
-			return err
 		}
 		keys, err := givenKeys()
 		if err != nil {
@@ -96,7 +82,7 @@ nothing and exits with 4.`,
 		if name == "-" {
 			var info *musterv1.SnapshotInfo
 			out := &countingWriter{w: a.Env.Stdout}
-			err := c.saveFrom(cmd.Context(), target, func(s *snapshotStream) (err error) {
+			err := c.saveFrom(cmd.Context(), func(s *snapshotStream) (err error) {
 				info, _, err = s.encryptTo(out, keys)
 				if out.n > 0 && (failover.Retriable(err) || errors.Is(err, failover.ErrSilent)) {
 					// Written output cannot be taken back, so there is no retry.
@@ -108,7 +94,6 @@ nothing and exits with 4.`,
 				return err
 			}
 			a.Say("Saved %s.", describeSnapshot(info))
-			sayRelease(a, info)
 			sayInClear(a, keys != nil)
 			return nil
 		}
@@ -118,26 +103,24 @@ nothing and exits with 4.`,
 				return &cmdline.Failure{Err: fmt.Errorf("%s exists", name), Code: cmdline.ExitConflict, Try: "muster backup save " + cmdline.ShellQuote(name) + " --overwrite"}
 			}
 		}
-		info, err := c.saveFile(cmd.Context(), path, target, keys)
+		info, err := c.saveFile(cmd.Context(), path, keys)
 		if err != nil {
 			return err
 		}
 		sayInClear(a, keys != nil)
-		err = a.Print(info, func(t *cmdline.Table) {
+		return a.Print(info, func(t *cmdline.Table) {
 			t.Text("saved %s to %s", describeSnapshot(info), name)
 		})
-		sayRelease(a, info)
-		return err
 	}
 	return cmd
 }
 
 // saveFile writes a snapshot to a temporary file, checks it and renames it to path, so that an
 // incomplete backup never appears there.
-func (c *client) saveFile(ctx context.Context, path string, target level.Level, keys *atrest.Keys) (info *musterv1.SnapshotInfo, _ error) {
+func (c *client) saveFile(ctx context.Context, path string, keys *atrest.Keys) (info *musterv1.SnapshotInfo, _ error) {
 	var failed error // says by itself what went wrong
 	err := atomicfile.WriteFunc(path, 0o600, func(tmp *os.File) error {
-		failed = c.saveFrom(ctx, target, func(s *snapshotStream) (err error) {
+		failed = c.saveFrom(ctx, func(s *snapshotStream) (err error) {
 			info, err = writeVerified(tmp, s, keys)
 			return err
 		})
@@ -164,34 +147,28 @@ func writeVerified(file *os.File, s *snapshotStream, keys *atrest.Keys) (*muster
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, fmt.Errorf("save snapshot: %w", err)
 	}
-	st, err := verifySaved(file, back, s.sum.Sum(nil))
-	if st != nil {
-		setNeeds(info, st)
-	}
-	return info, err
+	return info, verifySaved(file, back, s.sum.Sum(nil))
 }
 
 // verifySaved checks that a file holds the bytes with the SHA-256 received, and that they are not
-// damaged, and returns its state. A snapshot of a newer version passes without a state: a backup must not
-// depend on this command's age.
-func verifySaved(file io.Reader, keys *atrest.Keys, received []byte) (*state.State, error) {
+// damaged. A snapshot of a newer version passes: a backup must not depend on this command's age.
+func verifySaved(file io.Reader, keys *atrest.Keys, received []byte) error {
 	plain, _, err := decrypted("the written file", file, keys)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	sum := sha256.New()
 	plain = io.TeeReader(plain, sum)
-	st, err := raftstore.ReadSnapshot(plain)
-	if err != nil && !errors.Is(err, state.ErrNewer) {
-		return nil, &cmdline.Failure{Err: fmt.Errorf("the written file: %w", err), Code: cmdline.ExitInvalid}
+	if _, err := raftstore.ReadSnapshot(plain); err != nil && !errors.Is(err, state.ErrNewer) {
+		return &cmdline.Failure{Err: fmt.Errorf("the written file: %w", err), Code: cmdline.ExitInvalid}
 	}
 	if _, err := io.Copy(io.Discard, plain); err != nil {
-		return nil, fmt.Errorf("read the written file: %w", err)
+		return fmt.Errorf("read the written file: %w", err)
 	}
 	if !bytes.Equal(sum.Sum(nil), received) {
-		return nil, errors.New("the written file differs from the data that the server sent")
+		return errors.New("the written file differs from the data that the server sent")
 	}
-	return st, nil
+	return nil
 }
 
 func snapshotInspectCommand(a *cmdline.App) *cobra.Command {
@@ -199,12 +176,12 @@ func snapshotInspectCommand(a *cmdline.App) *cobra.Command {
 		Use:   "inspect FILE",
 		Short: "Check a snapshot file and list its contents",
 		Long: `Check a whole snapshot file, or stdin with -, and list its groups with their revisions and
-last changes. It also names the oldest release that can read the file, and what needs that
-release. It needs no server. The exit code is 2 if the file is corrupt.`,
+last changes, and the release that a restore needs. It needs no server. The exit code is 2 if
+the file is corrupt.`,
 		Example: "  muster backup inspect muster.snap\n  muster backup inspect muster.snap --identity-file backup.key",
 		Args:    cmdline.ExactArgs("FILE"),
 	}
-	compile := cmd.Flags().Bool("compile", false, "compile every group with this version, list the objects that it would not serve or would give an owner, and exit with 7 if there are any")
+	compile := cmd.Flags().Bool("compile", false, "compile every group with this version, list what it would not serve or would change, and exit with 7 if that needs a step")
 	a.OutputFlag(cmd)
 	givenKeys := snapshotKeyFlags(a.Env, cmd, false)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
@@ -231,7 +208,6 @@ release. It needs no server. The exit code is 2 if the file is corrupt.`,
 		sayInClear(a, encrypted)
 		info := snapshotInfo(kept)
 		info.Contents = raftstore.GroupSummaries(st)
-		setNeeds(info, st)
 		return a.Print(info, func(t *cmdline.Table) {
 			t.Row("epoch", strconv.FormatUint(info.GetEpoch(), 10))
 			t.Row("log index", fmt.Sprintf("%d (term %d)", info.GetIndex(), info.GetTerm()))
@@ -242,7 +218,7 @@ release. It needs no server. The exit code is 2 if the file is corrupt.`,
 			if info.GetStale() {
 				t.Row("stale", "possibly: it was saved without a quorum")
 			}
-			releaseRows(t, info)
+			t.Row("needs release", info.GetOldestRelease())
 			t.Text("")
 			t.Header("ID", "NAME", "REVISION", "RESOURCES", "LAST CHANGE")
 			for _, g := range info.GetContents() {
@@ -254,7 +230,7 @@ release. It needs no server. The exit code is 2 if the file is corrupt.`,
 }
 
 func snapshotRestoreCommand(a *cmdline.App) *cobra.Command {
-	var yes bool
+	var yes, accept bool
 	var minEpoch uint64
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
@@ -266,13 +242,17 @@ that data planes accept the restored groups as newer. The cluster can be the ori
 or a new one.
 
 The original cluster keeps its current CA, API keys, join tokens and revocations. A new one
-adds those of the snapshot to its own, and cannot know what was revoked after the snapshot.`,
+adds those of the snapshot to its own, and cannot know what was revoked after the snapshot.
+
+If this release would change the behaviour of a group that an earlier one wrote, the command
+lists that first. The servers withhold such a group until you accept the changes.`,
 		Example: `  muster backup restore muster.snap
   muster backup restore - --yes --passphrase-file phrase.txt < muster.snap`,
 		Args: cmdline.ExactArgs("FILE"),
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().Uint64Var(&minEpoch, "min-epoch", 0, "raise the epoch to at least this, for data planes that are ahead")
+	cmd.Flags().BoolVar(&accept, "accept-upgrade", false, "accept what this release changes for the groups of an earlier one, and publish them at once")
 	givenKeys := snapshotKeyFlags(a.Env, cmd, false)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -296,7 +276,11 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 			}
 			defer file.Close()
 		}
-		kept, err := inspect(name, file, keys)
+		kept, st, err := inspect(name, file, keys)
+		if err != nil {
+			return err
+		}
+		accepted, err := announceUpgrade(a, st, accept)
 		if err != nil {
 			return err
 		}
@@ -311,11 +295,6 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 		if err != nil {
 			return err
 		}
-		if minEpoch != 0 {
-			if err := c.requireServer(cmd.Context(), level.MinEpoch, "--min-epoch"); err != nil {
-				return err
-			}
-		}
 		action := fmt.Sprintf("replace the whole state of the cluster at %s (epoch %d, %s) with %s", c.Target, now.GetEpoch(), cmdline.Plural(int(now.GetGroups()), "group"), describeSnapshot(snapshotInfo(kept)))
 		if err := a.Confirm(yes, action, "restore", "muster backup restore "+cmdline.ShellQuote(name)); err != nil {
 			return err
@@ -326,6 +305,9 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 		plain, _, err := decrypted(name, file, keys)
 		if err != nil {
 			return err
+		}
+		if accepted != nil {
+			plain = accepted
 		}
 		resp, err := c.restore(cmd.Context(), plain, minEpoch)
 		if err != nil {
@@ -403,22 +385,22 @@ type memoryFile struct{ *bytes.Reader }
 func (memoryFile) Close() error { return nil }
 
 // inspect checks a whole snapshot.
-func inspect(name string, r io.Reader, keys *atrest.Keys) (raftstore.SnapshotInfo, error) {
+func inspect(name string, r io.Reader, keys *atrest.Keys) (raftstore.SnapshotInfo, *state.State, error) {
 	r, _, err := decrypted(name, r, keys)
 	if err != nil {
-		return raftstore.SnapshotInfo{}, err
+		return raftstore.SnapshotInfo{}, nil, err
 	}
-	info, err := raftstore.InspectSnapshot(r)
+	info, st, err := raftstore.InspectState(r)
 	if err != nil {
-		return info, &cmdline.Failure{Err: fmt.Errorf("%s: %w", name, err), Code: cmdline.ExitInvalid}
+		return info, nil, &cmdline.Failure{Err: fmt.Errorf("%s: %w", name, err), Code: cmdline.ExitInvalid}
 	}
-	return info, nil
+	return info, st, nil
 }
 
 func snapshotInfo(i raftstore.SnapshotInfo) *musterv1.SnapshotInfo {
 	return &musterv1.SnapshotInfo{
 		Epoch: i.Epoch, Index: i.Index, Term: i.Term, Groups: uint64(i.Groups), Resources: uint64(i.Resources),
-		Bytes: uint64(i.Bytes), Checksum: i.Checksum[:], Stale: i.Stale, OldestRelease: i.OldestRelease,
+		Bytes: uint64(i.Bytes), Checksum: i.Checksum[:], Stale: i.Stale, OldestRelease: i.Release.String(),
 	}
 }
 

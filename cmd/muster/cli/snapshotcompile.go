@@ -9,33 +9,39 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/owner"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/server/upgrade"
 )
 
+// formatWithOwners is the first format of servers that know owners. They save an owned object in no older one.
+const formatWithOwners = 5
+
 // compileSnapshot compiles every group of a decrypted snapshot and prints a report on each. It fails
-// if a server of this version would not serve an object as it is stored, or would give it an owner.
+// if a server of this version would not serve an object as it is stored, would give it an owner, or would withhold a group.
 func compileSnapshot(a *cmdline.App, name string, plain io.Reader) error {
 	st, format, err := readWithFormat(plain)
 	if err != nil {
 		return &cmdline.Failure{Err: fmt.Errorf("%s: %w", name, err), Code: cmdline.ExitInvalid}
 	}
-	// Servers that know owners save an owned object only in a format that has them.
-	predatesOwners := !level.OfFormat(format).Has(level.Owners)
 	var reports []*musterv1.CompileReport
 	var lines []string
-	uncompiled, labelled := 0, 0
+	uncompiled, labelled, withheld := 0, 0, 0
 	for g := range st.Groups() {
 		r := compileGroup(g)
 		r.Group, r.Revision = g.ID(), g.Revision()
 		var labels []*musterv1.CompileFault
-		if predatesOwners {
+		if format < formatWithOwners {
 			labels = ownerLabelFaults(g)
+		}
+		if upgrade.Changes(r.GetUpgradeChanges()).Withhold(g) {
+			withheld++
 		}
 		uncompiled += int(r.GetTotal())
 		labelled += len(labels)
@@ -47,6 +53,11 @@ func compileSnapshot(a *cmdline.App, name string, plain io.Reader) error {
 	switch {
 	case err != nil:
 		return err
+	case withheld > 0:
+		return &cmdline.Failure{
+			Err:  fmt.Errorf("%s would withhold %s in %s", release.Current, cmdline.Plural(withheld, "group"), name),
+			Code: cmdline.ExitTimeout, Try: "apply the remedies before you upgrade the servers; see " + manual.URL("docs/operate/upgrade.md#the-upgrade-check"),
+		}
 	case uncompiled > 0:
 		return &cmdline.Failure{Err: fmt.Errorf("this version cannot compile %s in %s", cmdline.Plural(uncompiled, "object"), name), Code: cmdline.ExitTimeout}
 	case labelled > 0:
@@ -103,13 +114,25 @@ func compileGroup(g *state.Group) (report *musterv1.CompileReport) {
 		}
 	}()
 	compiled, _, _ := compile.Full(g.View())
-	return compiled.Report(math.MaxInt)
+	report = compiled.Report(math.MaxInt)
+	changes := upgrade.Check(g, upgrade.Compilations{g.View(): compiled})
+	report.UpgradeChanges = changes.Named(g, math.MaxInt)
+	if changes.Withhold(g) {
+		report.Withheld = changes.Why()
+	}
+	return report
 }
 
 // groupLines describes the report on a group and its ownerLabelFaults, with names in place of generated ids.
 func groupLines(g *state.Group, r *musterv1.CompileReport, labels []*musterv1.CompileFault) []string {
 	head := fmt.Sprintf("group %s at %s: ", g.ID(), rev(g.Revision()))
+	changes, faults := upgrade.Changes(r.GetUpgradeChanges()), faultLines(r, math.MaxInt)
 	switch {
+	case len(changes) > 0:
+		head += upgradeOutcome(g, changes)
+		if r.GetTotal() == 0 || (upgrade.IsOld(g) && g.Meta().GetTemplate() == "") {
+			faults = nil // they are among the changes
+		}
 	case r.GetTotal() == 0 && len(labels) > 0:
 		head += cmdline.Plural(len(labels), "object") + " would get an owner"
 	case r.GetTotal() == 0:
@@ -120,8 +143,8 @@ func groupLines(g *state.Group, r *musterv1.CompileReport, labels []*musterv1.Co
 		head += cmdline.Plural(int(r.GetTotal()), "object") + " cannot be compiled"
 	}
 	called := display.Namer(g.DisplayName)
-	lines := []string{head}
-	for _, line := range append(faultLines(r, math.MaxInt), each(labels, faultLine)...) {
+	lines := append([]string{head}, upgradeLines(changes)...)
+	for _, line := range append(faults, each(labels, faultLine)...) {
 		lines = append(lines, "  "+called.In(line))
 	}
 	return lines

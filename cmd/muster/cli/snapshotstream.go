@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/failover"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -24,8 +23,8 @@ type snapshotStream struct {
 }
 
 // saveFrom calls read with a snapshot from a server, and again with the next server if one does not
-// begin in time or breaks off. Unless target is 0, the snapshot is one that the release of that level can read.
-func (c *client) saveFrom(ctx context.Context, target level.Level, read func(*snapshotStream) error) error {
+// begin in time or breaks off.
+func (c *client) saveFrom(ctx context.Context, read func(*snapshotStream) error) error {
 	began, wait := time.Now(), failover.ResponseTimeout
 	return c.Servers.Retry(ctx, func() error {
 		limit := c.App.RequestTimeout - time.Since(began)
@@ -45,11 +44,6 @@ func (c *client) saveFrom(ctx context.Context, target level.Level, read func(*sn
 			return err
 		}
 		began = time.Now()
-		if target != 0 {
-			if stream, err = stream.convertedTo(target); err != nil {
-				return err
-			}
-		}
 		return read(stream)
 	})
 }

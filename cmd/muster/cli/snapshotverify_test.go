@@ -22,7 +22,7 @@ func TestVerifySaved(t *testing.T) {
 		"damaged before it's sent": {newer[:20], newer[:20], false},
 	} {
 		sum := sha256.Sum256(c.received)
-		if _, err := verifySaved(bytes.NewReader(c.file), nil, sum[:]); (err == nil) != c.ok {
+		if err := verifySaved(bytes.NewReader(c.file), nil, sum[:]); (err == nil) != c.ok {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -39,7 +40,7 @@ func restoreUnchecked(t *testing.T, objects string) *machine {
 	go func() { done <- store.Run(ctx) }()
 	defer func() { stop(); m.must(<-done) }()
 	for _, cmd := range []*musterv1.Command{
-		{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "default", Name: "default"}}},
+		{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "default", Name: "default", Level: state.GroupLevel}}},
 		{Command: &musterv1.Command_Commit{Commit: commit}},
 	} {
 		cmd.Time = timestamppb.Now()
@@ -52,8 +53,7 @@ func restoreUnchecked(t *testing.T, objects string) *machine {
 	m.must(err)
 	m.write("old.snap", backup.String())
 
-	m.server("--insecure")
-	m.vars["MUSTER_ADDR"], m.vars["MUSTER_CA_FILE"] = strings.TrimPrefix(m.vars["MUSTER_ADDR"], "https://"), ""
+	m.insecureServer()
 	m.says(0, "restored 1 group", "backup", "restore", "old.snap", "--yes")
 	return m
 }

@@ -86,7 +86,7 @@ func (c *client) printApplied(ctx context.Context, files *apply.Source, resp *mu
 }
 
 // addUncertified completes the rows at the end of a release, because a later wave can bring the certificates of an earlier one.
-func (r *release) addUncertified(ctx context.Context) {
+func (r *groupRelease) addUncertified(ctx context.Context) {
 	inParallel(ctx, parallelCalls, r.runs, func(g *groupRun) {
 		g.row.uncertifiedNames = g.uncertified(ctx)
 		if g.row.OK {

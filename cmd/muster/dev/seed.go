@@ -11,6 +11,8 @@ import (
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/upgrade"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
@@ -76,6 +78,9 @@ func (a *api) seed(ctx context.Context, info *Info) error {
 }
 
 func (a *api) seedOnce(ctx context.Context, service *musterv1.Service, info *Info) error {
+	if err := a.acceptUpgrade(ctx); err != nil {
+		return err
+	}
 	g, err := a.defaultGroup(ctx)
 	if err != nil {
 		return err
@@ -87,6 +92,25 @@ func (a *api) seedOnce(ctx context.Context, service *musterv1.Service, info *Inf
 	err = a.addEcho(ctx, service, g.GetRevision())
 	info.GroupIsNew = err == nil
 	return err
+}
+
+// acceptUpgrade accepts what this release changes for the groups that an earlier one has stored in the data directory.
+func (a *api) acceptUpgrade(ctx context.Context) error {
+	resp, err := a.admin.ListGroups(a.as(ctx), &musterv1.ListGroupsRequest{})
+	if err != nil {
+		return fmt.Errorf("list the groups: %w", err)
+	}
+	for _, g := range resp.GetGroups() {
+		if g.GetLevel() >= state.GroupLevel || g.GetTemplate() != "" || upgrade.Accepted(g) {
+			continue
+		}
+		change := upgrade.Accepting(g)
+		req := &musterv1.UpdateGroupRequest{Group: change.GetGroup(), UpdateMask: change.GetFields(), ExpectedUpdatedAt: g.GetUpdatedAt()}
+		if _, err := a.admin.UpdateGroup(a.as(ctx), req); err != nil {
+			return fmt.Errorf("accept the upgrade of group %s: %w", g.GetId(), err)
+		}
+	}
+	return nil
 }
 
 // defaultGroup returns the group, which it creates when there is none.
