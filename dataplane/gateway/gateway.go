@@ -32,6 +32,7 @@ import (
 	"github.com/musterhq/muster/internal/openfiles"
 	"github.com/musterhq/muster/internal/traffic"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
 )
 
 // Config configures a Gateway. Servers, Group, NodeID and one of TLS and Insecure
@@ -202,7 +203,7 @@ func New(cfg Config) (*Gateway, error) {
 	client, err := dataplane.New(dataplane.Config{
 		Servers: cfg.Servers, CurrentServers: cfg.CurrentServers, Order: cfg.Order, Upstream: cfg.Upstream, DialOptions: cfg.DialOptions,
 		Group: cfg.Group, NodeID: cfg.NodeID, Metadata: cfg.Metadata,
-		UserAgentName: "muster-gateway", UserAgentVersion: cfg.Version,
+		UserAgentName: wire.GatewayAgent, UserAgentVersion: cfg.Version,
 		TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, CacheDir: cfg.CacheDir, CacheKey: cfg.CacheKey, Disk: cfg.Disk,
 		FallbackStore: cfg.FallbackStore, WriteFallbackStore: cfg.WriteFallbackStore,
 		Paused: cfg.Paused, Successor: cfg.Successor, Hooks: cfg.Hooks, Timing: cfg.Timing, Logger: cfg.Logger, Handler: g,

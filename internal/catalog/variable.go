@@ -32,8 +32,6 @@ type Variable struct {
 	Meaning string
 	// Places is where the variable is usable.
 	Places Places
-	// Added is empty.
-	Added Places
 	// Number is set if logs write the value as a number.
 	Number bool
 	// Difference says how the value differs from APISIX's in the places DiffersIn.

@@ -24,8 +24,6 @@ type Lookup func(resource.Key) *musterv1.Resource
 type Group struct {
 	// Lookup finds its custom plugins. One without a module counts as not loaded yet.
 	Lookup Lookup
-	// Level is ignored.
-	Level any
 	// Before finds the objects as they were, and so decides which code is new. Without it no code is, and what
 	// is refused only in new code gets a warning.
 	Before Lookup

@@ -157,7 +157,7 @@ func startMuster(t *testing.T, upstream string, routes []codeRoute) []dataPlane 
 	planes[0].pid = startServer(t, program, "dev", "--data-dir", filepath.Join(dir, "data"), "--api-key", key, "--listen-offset", strconv.Itoa(offset))
 	waitForAnswer(t, planes[0].address)
 	planes[1].pid = startServer(t, program, "agent", "--servers", "127.0.0.1:"+port(7943), "--addr", "127.0.0.1:"+port(7953), "--data-dir", filepath.Join(dir, "agent"),
-		"--envoy", envoy, "--admin-port", port(9901), "--http-port", port(9081), "--https-port", port(9444), "--", "--concurrency", "1")
+		"--envoy", envoy, "--admin-port", port(9901), "--http-addr", ":"+port(9081), "--https-addr", ":"+port(9444), "--", "--concurrency", "1")
 	waitForAnswer(t, planes[1].address)
 
 	apply := exec.Command(program, "apply", "--wait", "-f", writeFile(t, filepath.Join(dir, "cases.json"), musterFile(t, upstream, routes)))
