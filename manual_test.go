@@ -13,10 +13,14 @@ import (
 // words, so that nobody packs sentences to stay below it. Examples do not count.
 const maxTaskWords = 1500
 
+const upgradePage = "docs/operate/upgrade.md"
+
 var (
 	commitHash = regexp.MustCompile(`\b[0-9a-f]{7,10}\b`)
 	oldRelease = regexp.MustCompile(`(?i)\b(earlier|older) releases?\b|\b(release|muster|since|before) 0\.\d\b`)
 	generated  = regexp.MustCompile(`(?m)^<!-- Generated`)
+	// featureLevel also matches a link such as "[level](levels.md) 7", but no level of logging, compression or nesting.
+	featureLevel = regexp.MustCompile(`(?i)\bfeature\s+levels?\b|(?:^|[^\w-])levels?(?:\]\([^)]*\))?\s+[1-9]\b|\b(?:group's|newest|lower|higher)\s+level\b|--level\b`)
 )
 
 // manualPages returns the text of the README and of the pages under docs/, by file name.
@@ -39,8 +43,7 @@ func manualPages(t *testing.T) map[string]string {
 	return pages
 }
 
-// history returns the words of a page that name a commit or an earlier release. A feature level is no history:
-// the newest release serves groups of every level.
+// history returns the words of a page that name a commit or an earlier release.
 func history(page string) []string {
 	hashes := slices.DeleteFunc(commitHash.FindAllString(page, -1), func(word string) bool {
 		return !strings.ContainsAny(word, "0123456789") || (!strings.ContainsAny(word, "abcdef") && word != "4413781") || word == "ed25519"
@@ -50,10 +53,9 @@ func history(page string) []string {
 
 func TestHistory(t *testing.T) {
 	for text, want := range map[string]int{
-		"Relays of 68ca236 and 4413781":                   2,
-		"needs level 4, or\nLevel\n3":                     0,
-		"since 0.4, unlike earlier releases":              2,
-		"the feature level, 1048576 bytes, a defaced log": 0,
+		"Relays of 68ca236 and 4413781":      2,
+		"since 0.4, unlike earlier releases": 2,
+		"1048576 bytes, a defaced log":       0,
 	} {
 		if got := history(text); len(got) != want {
 			t.Errorf("history(%q) = %q, want %d matches", text, got, want)
@@ -62,10 +64,35 @@ func TestHistory(t *testing.T) {
 }
 
 func TestManual_DescribesOnlyTheNewestRelease(t *testing.T) {
-	aboutReleases := []string{"docs/operate/upgrade.md", "docs/operate/downgrade.md", "docs/reference/compatibility.md", "docs/reference/older-releases.md"}
+	aboutReleases := []string{upgradePage, "docs/reference/formats.md"}
 	for file, page := range manualPages(t) {
 		if found := history(page); len(found) > 0 && !slices.Contains(aboutReleases, file) && !generated.MatchString(page) {
 			t.Errorf("%s has %q: move what concerns other releases to one of %s", file, found, aboutReleases)
+		}
+	}
+}
+
+func TestFeatureLevel(t *testing.T) {
+	for text, want := range map[string]bool{
+		"the Feature\nlevel":                     true,
+		"needs level\n4":                         true,
+		"from [level](levels.md) 5":              true,
+		"raise the group's level":                true,
+		"pass `--level`":                         true,
+		"`--log-level debug`, or the level INFO": false,
+		"64 levels of nesting at the top level":  false,
+		"comp_level 6, a top-level 5":            false,
+	} {
+		if got := featureLevel.MatchString(text); got != want {
+			t.Errorf("featureLevel matches %q: %v, want %v", text, got, want)
+		}
+	}
+}
+
+func TestManual_NamesFeatureLevelsOnlyForUpgrades(t *testing.T) {
+	for file, page := range manualPages(t) {
+		if found := featureLevel.FindAllString(page, -1); len(found) > 0 && file != upgradePage {
+			t.Errorf("%s has %q: there is one behaviour, and only %s names feature levels", file, found, upgradePage)
 		}
 	}
 }

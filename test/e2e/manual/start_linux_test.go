@@ -44,14 +44,13 @@ const (
 	productionPage = "docs/start/production.md"
 	monitoringPage = "docs/operate/monitoring.md"
 	upgradePage    = "docs/operate/upgrade.md"
-	downgradePage  = "docs/operate/downgrade.md"
 )
 
 func limitsPage() page {
 	return page{"docs/reference/limits.md", withDev, []rule{{match: "muster apply shop.yaml", exit: 4}}}
 }
 
-// hostPages have only commands for hosts, which the suites production and monitoring run.
+// hostPages have commands for hosts, which the suites production and monitoring run. Only the upgrade page has another one.
 func hostPages() []page {
-	return []page{{file: productionPage}, {file: monitoringPage}, {file: upgradePage}, {file: downgradePage}}
+	return []page{{file: productionPage}, {file: monitoringPage}, {file: upgradePage, setup: withServer}}
 }

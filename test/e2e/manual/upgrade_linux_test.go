@@ -4,33 +4,49 @@ package manual
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/musterhq/muster/internal/release"
 )
 
-// TestUpgradePages sets up the production page with the last release, upgrades it, and goes back. It uses the host names of
-// TestHosts_Production, and so needs a laboratory of its own.
+// TestUpgradePages sets up the production page with the last release, upgrades it, and goes back in both ways. It uses the
+// host names of TestHosts_Production, and so needs a laboratory of its own.
 func TestUpgradePages(t *testing.T) {
 	l := newLab(t)
 	l.setUpLastRelease()
 	l.publish("a", "before")
-	l.must("workstation", `echo 'routes: [{id: upload, uri: /upload, upstream: {nodes: {"127.0.0.1:1": 1}},`+
-		` plugins: {client-control: {max_body_size: 8000000}, request-validation: {body_schema: {type: object}}}}]' | muster apply -g shop -`)
 	l.must("workstation", "systemd-run --unit load sh -c 'while curl -fsS -m 10 http://gw-1/probe; do sleep 0.1; done'")
 
-	l.followOnHosts(upgradePage)
-	l.untilAllRun(release.Current)
+	commands := (page{file: upgradePage}).commands(t)
+	// followUpTo runs the page's commands before the first one in a section, or with a beginning.
+	followUpTo := func(next string) {
+		t.Helper()
+		n := slices.IndexFunc(commands, rule{match: next}.applies)
+		if n < 0 {
+			t.Fatalf("%s has no further command for %q", upgradePage, next)
+		}
+		l.runOnHosts(upgradePage, commands[:n])
+		commands = commands[n:]
+	}
 
-	commands := (page{file: downgradePage}).commands(t)
-	restore := slices.IndexFunc(commands, func(c command) bool { return strings.HasPrefix(c.text, "muster backup restore") })
-	l.runOnHosts(downgradePage, commands[:restore])
+	t.Log("the upgrade")
+	followUpTo("## Going back")
+	l.untilAllRun(release.Current)
+	l.publish("b", "upgraded")
+
+	t.Log("the way back in place")
+	followUpTo("### If the data needs " + release.Current.String())
+	l.untilAllRun(release.Previous)
+	l.publish("c", "reinstalled")
+
+	t.Log("the way back through the backup")
+	followUpTo("muster backup restore")
 	// A reader is slow enough for a relay to try the empty cluster, whose CA it must refuse.
 	l.until("a", `muster dp status -A 2>&1 | grep -E "at ($(awk '$2 ~ /^north-/ {print $1}' /etc/hosts | paste -sd '|')) was rejected .*bad certificate"`)
-	l.copy("workstation", "downgrade.snap", "a", "downgrade.snap")
-	l.runOnHosts(downgradePage, commands[restore:])
+	l.copy("workstation", "before-upgrade.snap", "a", "before-upgrade.snap")
+	l.runOnHosts(upgradePage, commands)
 	l.untilAllRun(release.Previous)
+	l.untilServed("before")
 	l.publish("b", "after")
 	l.must("workstation", "systemctl is-active load && systemctl stop load") // no request has failed
 }
