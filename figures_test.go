@@ -172,7 +172,7 @@ func TestManual_FiguresMatchTheirSources(t *testing.T) {
 		citing("with mutual TLS | #", median("B4", "RSS per idle stream, 1000 streams, 10000 resources (mutual TLS)", "muster")),
 		citing("100,000 data planes behind relays | #", median("tree", "Server RSS added", fleet)),
 		citing("Relay | 10,000 data planes | #", median("tree", "RSS per relay", fleet)),
-		citing("10,000 API keys | #", median("certificates", "Memory", "1000 at level 7")),
+		citing("10,000 API keys | #", median("certificates", "Memory", "1000 certificates")),
 		citing("with the access log | #", perRequest("Envoy with muster")),
 		citing("The same request | #", perRequest("Embedded gateway")),
 		citing("takes it # of CPU with 5,000 services", routeChange),

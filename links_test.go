@@ -23,7 +23,7 @@ var (
 	notInAnchor  = regexp.MustCompile(`[^\pL\pN _-]`)
 	docsMention  = regexp.MustCompile(`(?:^|[^\w/]|\.\./|musterhq/muster/blob/main/)(docs/[\w/-]+\.md(?:#[\w-]+)?)`)
 	docsPath     = regexp.MustCompile(`(?:[^/]|blob/main/)docs/`)
-	pageLiteral  = regexp.MustCompile(`^"docs/[\w/-]+\.md(#[\w-]+)?"$`)
+	pageLiteral  = regexp.MustCompile(`^"(docs/[\w/-]+|CHANGELOG)\.md(#[\w-]+)?"$`)
 )
 
 // TestLinksResolve checks the relative links and anchors in Markdown files, and the pages of docs/

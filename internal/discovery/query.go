@@ -122,19 +122,6 @@ func CheckName(name string) error {
 	return nil
 }
 
-// RulesOf returns the rules for a type of registry.
-func RulesOf(registryType string) Rules {
-	return Rules{BelieveEmpty: true, IgnoreOverride: registryType == Eureka}
-}
-
-// Rules apply to the responses to a query. They are no part of the [Query], so that its nodes outlast a change of them.
-type Rules struct {
-	// BelieveEmpty says that an empty list from a healthy registry removes the nodes.
-	BelieveEmpty bool `json:"believe_empty,omitempty"`
-	// IgnoreOverride says that only the field status says whether an instance is up.
-	IgnoreOverride bool `json:"ignore_override,omitempty"`
-}
-
 // Node is a healthy instance of a service, at one address.
 type Node struct {
 	Addr netip.Addr `json:"addr"`

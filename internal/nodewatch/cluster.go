@@ -2,6 +2,7 @@ package nodewatch
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -23,10 +24,10 @@ type openCluster struct {
 }
 
 // Open takes the configuration of a cluster, an assignment.Config as JSON. The first call reads the file, so the
-// process must have the cache's lock by then. The caller must close the result.
+// process must have the cache's lock by then. It refuses unknown fields also without the mark of [pluginconfig.Encode]. The caller must close the result.
 func (w *Watcher) Open(id string, text []byte) (io.Closer, error) {
 	c := &openCluster{watcher: w, id: id}
-	if err := pluginconfig.Decode(text, nil, &c.config); err != nil {
+	if err := pluginconfig.Decode(pluginconfig.Encode(json.RawMessage(text)), nil, &c.config); err != nil {
 		return nil, err
 	}
 	q := c.config.Query
@@ -44,7 +45,6 @@ func (w *Watcher) Open(id string, text []byte) (io.Closer, error) {
 	}
 	c.list = w.lists[q]
 	c.list.clusters++
-	c.list.rules = c.config.Rules
 	w.clusters[id] = c
 	close(w.opened)
 	w.opened = make(chan struct{})

@@ -22,8 +22,7 @@ const (
 	doubtToken    doubt = "the token sees no instance of other services either"
 )
 
-// evidence is what a running query has seen since its last list with nodes. It is collected whatever the rules are, so that it
-// is complete after a raise.
+// evidence is what a running query has seen since its last list with nodes.
 type evidence struct {
 	consul bool
 	// listed is the last outcome with nodes.
@@ -97,7 +96,7 @@ func (e *evidence) verdict() verdict {
 	return verdict{pending: true}
 }
 
-// verdict says what to make of an empty list. At most one field is set, and none without Rules.BelieveEmpty.
+// verdict says what to make of an empty list. At most one field is set.
 type verdict struct {
 	believed bool
 	// pending is set if further empty lists will be believed.

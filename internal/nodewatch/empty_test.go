@@ -18,11 +18,11 @@ const (
 	settled = waitTime + 2*interval
 )
 
-// withRules runs a test once the service a has the node one.
-func withRules(t *testing.T, registryType string, test func(s *site, w *Watcher, f *follower)) {
+// withOneNode runs a test once the service a has the node one.
+func withOneNode(t *testing.T, registryType string, test func(s *site, w *Watcher, f *follower)) {
 	t.Helper()
 	inSite(t, func(s *site) {
-		s.registryType, s.rules, s.index = registryType, discovery.Rules{BelieveEmpty: true}, 100
+		s.registryType, s.index = registryType, 100
 		s.set(lists(one))
 		w, _ := s.start()
 		f := s.follow(w, "a", false)
@@ -43,7 +43,7 @@ func (s *site) awaitPoll() {
 }
 
 func TestEmpty_AHealthyConsulIsBelievedAtOnce(t *testing.T) {
-	withRules(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
+	withOneNode(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
 		s.set(response{})
 		f.wantAfter(time.Second/10, "")
 		s.wantFailing(w, "consul:a "+removed)
@@ -56,7 +56,7 @@ func TestEmpty_AHealthyConsulIsBelievedAtOnce(t *testing.T) {
 }
 
 func TestEmpty_OthersAreBelievedAfterThreePollsInARow(t *testing.T) {
-	withRules(t, discovery.Eureka, func(s *site, w *Watcher, f *follower) {
+	withOneNode(t, discovery.Eureka, func(s *site, w *Watcher, f *follower) {
 		for range 2 {
 			s.set(lists(one))
 			s.awaitPoll()
@@ -108,7 +108,7 @@ func TestEmpty_ASignOfTroubleKeepsTheNodesForFiveMinutes(t *testing.T) {
 		"the other server fails":        {discovery.Eureka, func(s *site) { s.set(response{}, down(s)) }, doubtFailure},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRules(t, c.registryType, func(s *site, w *Watcher, f *follower) {
+			withOneNode(t, c.registryType, func(s *site, w *Watcher, f *follower) {
 				c.trouble(s)
 				f.wantAfter(settled, one)
 				emptyWith(func(s *site) { s.index, s.blind, s.tokenErr = 1000, false, nil })(s) // the sign outlasts its cause
@@ -126,7 +126,7 @@ func TestEmpty_ASignOfTroubleKeepsTheNodesForFiveMinutes(t *testing.T) {
 }
 
 func TestEmpty_AFailureThatOnlyAnotherQueryMetIsASign(t *testing.T) {
-	withRules(t, discovery.Eureka, func(s *site, w *Watcher, f *follower) {
+	withOneNode(t, discovery.Eureka, func(s *site, w *Watcher, f *follower) {
 		s.awaitPoll()
 		source, other := w.sources[discovery.Eureka], discovery.Query{Type: discovery.Eureka, Service: "b"}
 		for _, err := range []error{nil, s.refused, nil} {
@@ -139,7 +139,7 @@ func TestEmpty_AFailureThatOnlyAnotherQueryMetIsASign(t *testing.T) {
 }
 
 func TestEmpty_IsBelievedOfTheSecondServerOnceThatHasListedNodes(t *testing.T) {
-	withRules(t, discovery.Consul, func(s *site, _ *Watcher, f *follower) {
+	withOneNode(t, discovery.Consul, func(s *site, _ *Watcher, f *follower) {
 		s.set(response{err: s.refused}, lists(two))
 		f.wantAfter(settled, two)
 		s.set(response{err: s.refused}, response{})
@@ -148,7 +148,7 @@ func TestEmpty_IsBelievedOfTheSecondServerOnceThatHasListedNodes(t *testing.T) {
 }
 
 func TestEmpty_IsNotBelievedWhileAnotherServerListsNodes(t *testing.T) {
-	withRules(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
+	withOneNode(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
 		s.set(response{}, lists(one))
 		f.wantAfter(time.Hour, one)
 		s.wantFailing(w)
@@ -162,7 +162,6 @@ func TestEmpty_AfterARestartOfTheDataPlane(t *testing.T) {
 	}{"the nodes on disk stay": {lists(one), one}, "removed nodes do not return": {response{}, ""}} {
 		t.Run(name, func(t *testing.T) {
 			inSite(t, func(s *site) {
-				s.rules.BelieveEmpty = true
 				s.set(lists(one))
 				w, stop := s.start()
 				s.follow(w, "a", false).wantAfter(10*time.Second, one)
@@ -183,39 +182,8 @@ func TestEmpty_AfterARestartOfTheDataPlane(t *testing.T) {
 	}
 }
 
-func TestEmpty_TheClusterThatWasOpenedLastHasTheRules(t *testing.T) {
-	withRules(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
-		s.rules = discovery.Rules{}
-		s.open(w, "a")
-		s.set(response{})
-		f.wantAfter(time.Minute, one)
-		s.wantFailing(w, "consul:a "+kept)
-
-		s.rules = discovery.Rules{BelieveEmpty: true, IgnoreOverride: true}
-		s.open(w, "a")
-		f.wantAfter(interval+time.Second, "")
-		s.locked(func() {
-			if !s.options.IgnoreOverride {
-				t.Errorf("the last request had %+v", s.options)
-			}
-		})
-	})
-}
-
-func TestEmpty_TwoGroupsKeepTheirOwnRules(t *testing.T) {
-	withRules(t, discovery.Consul, func(s *site, _ *Watcher, raised *follower) {
-		s.rules = discovery.Rules{}
-		w, _ := s.start()
-		older := s.follow(w, "a", false)
-		older.wantAfter(10*time.Second, one)
-		s.set(response{})
-		raised.wantAfter(time.Second, "")
-		older.wantAfter(emptyGrace-interval, one)
-	})
-}
-
 func TestEmpty_AThousandServicesCheckTheTokenOnceEach(t *testing.T) {
-	withRules(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
+	withOneNode(t, discovery.Consul, func(s *site, w *Watcher, f *follower) {
 		all := []*follower{f}
 		for i := range 999 {
 			all = append(all, s.follow(w, strconv.Itoa(i), false))

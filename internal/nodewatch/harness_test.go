@@ -51,7 +51,6 @@ type site struct {
 	registriesFile string
 	refused        error // a server's fault
 	registryType   string
-	rules          discovery.Rules
 
 	mu            sync.Mutex
 	responses     [2]response
@@ -64,8 +63,7 @@ type site struct {
 	file          []byte
 	writes        int
 	writeErr      error
-	options       registry.Options // of the last request
-	blind         bool             // the token sees no other service
+	blind         bool // the token sees no other service
 	tokenErr      error
 	tokenChecks   int
 }
@@ -127,7 +125,7 @@ func (s *site) fetch(ctx context.Context, server int, q discovery.Query, w regis
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests[server]++
-	s.lastService, s.options = q.Service, w
+	s.lastService = q.Service
 	count, pause, changed := &s.polls, 10*time.Millisecond, chan struct{}(nil)
 	if w.Index > 0 {
 		count = &s.waiting
@@ -208,10 +206,10 @@ type follower struct {
 	nodes   []string
 }
 
-// open configures the cluster of a service, with the site's rules.
+// open configures the cluster of a service.
 func (s *site) open(w *Watcher, service string) io.Closer {
 	c, err := w.Open(service, pluginconfig.Encode(assignment.Config{
-		Query: discovery.Query{Type: s.registryType, Service: service}, Form: assignment.Form{DefaultPort: 80}, Rules: s.rules,
+		Query: discovery.Query{Type: s.registryType, Service: service}, Form: assignment.Form{DefaultPort: 80},
 	}))
 	if err != nil {
 		s.Fatal(err)

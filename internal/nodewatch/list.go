@@ -32,9 +32,6 @@ type list struct {
 	emptyAt          time.Time     // of the last response, if it was empty
 	emptyFor         time.Duration // since the last instance; the time of failures does not count
 	fault            fault
-	// rules are those of the cluster that was opened last. A data plane has one group, so others are from before the
-	// group was upgraded.
-	rules discovery.Rules
 
 	clusters, followers int
 	unusedSince         time.Time          // while both are 0

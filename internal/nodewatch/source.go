@@ -69,7 +69,7 @@ type outcome struct {
 }
 
 // repeat runs a query until ctx ends. record gets each outcome, and the verdict if its list is empty.
-func (s *source) repeat(ctx context.Context, q discovery.Query, rules func() discovery.Rules, record func(outcome, verdict)) {
+func (s *source) repeat(ctx context.Context, q discovery.Query, record func(outcome, verdict)) {
 	defer s.forget(q)
 	var last outcome
 	var limit time.Duration // of the next wait
@@ -85,12 +85,12 @@ func (s *source) repeat(ctx context.Context, q discovery.Query, rules func() dis
 		if len(round) > 0 && round[0].Instances > 0 {
 			last = round[0]
 		} else {
-			polled := s.poll(ctx, q, registry.Options{IgnoreOverride: rules().IgnoreOverride}, last.err != nil)
+			polled := s.poll(ctx, q, last.err != nil)
 			last, round = best(polled), append(round, polled...)
 		}
 		seen.add(round)
 		var v verdict
-		if last.err == nil && last.Instances == 0 && rules().BelieveEmpty {
+		if last.err == nil && last.Instances == 0 {
 			v = s.judgeEmpty(ctx, seen)
 		}
 		if ctx.Err() != nil {
@@ -164,14 +164,14 @@ func (s *source) wait(ctx context.Context, q discovery.Query, server int, option
 
 // poll asks the servers in turn until one lists an instance: another may just have restarted. It asks those that
 // fail only if no other responds. It returns at least one outcome.
-func (s *source) poll(ctx context.Context, q discovery.Query, options registry.Options, retry bool) (round []outcome) {
+func (s *source) poll(ctx context.Context, q discovery.Query, retry bool) (round []outcome) {
 	if retry {
 		defer acquire(ctx, s.retries)()
 	}
 	defer acquire(ctx, s.polls)()
 	order, healthy := s.order()
 	for i, server := range order {
-		round = append(round, s.ask(ctx, server, q, options))
+		round = append(round, s.ask(ctx, server, q, registry.Options{}))
 		if o := best(round); o.Instances > 0 || (i+1 >= healthy && !registry.ServerFault(o.err)) {
 			break
 		}

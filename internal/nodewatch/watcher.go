@@ -142,7 +142,7 @@ func (w *Watcher) join(q discovery.Query, l *list) (leave func()) {
 		l.stop, l.started = stop, time.Now()
 		if ctx.Err() == nil {
 			w.queries.Go(func() {
-				w.sources[q.Type].repeat(ctx, q, func() discovery.Rules { return w.rulesOf(l) }, func(o outcome, v verdict) { w.record(q, l, o, v) })
+				w.sources[q.Type].repeat(ctx, q, func(o outcome, v verdict) { w.record(q, l, o, v) })
 			})
 		}
 	}
@@ -154,12 +154,6 @@ func (w *Watcher) join(q discovery.Query, l *list) (leave func()) {
 			l.unusedSince, l.emptyAt = time.Now(), time.Time{}
 		}
 	}
-}
-
-func (w *Watcher) rulesOf(l *list) discovery.Rules {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return l.rules
 }
 
 func (w *Watcher) record(q discovery.Query, l *list, o outcome, v verdict) {

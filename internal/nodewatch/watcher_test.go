@@ -30,7 +30,7 @@ func TestFollow_AfterEachKindOfResponse(t *testing.T) {
 		"no connection":    {func(s *site) response { return response{err: s.refused} }, one, one, []string{first + " consul: connection refused", second, "consul:a connection refused"}},
 		"no response":      {func(*site) response { return response{hangs: true} }, one, one, []string{first, second, "consul:a"}},
 		"a refused token":  {func(*site) response { return response{err: errors.New("403")} }, one, one, []string{"consul:a 403"}},
-		"no instance":      {func(*site) response { return response{} }, one, "", []string{"consul:a the registry lists no instance; the last nodes stay"}},
+		"hidden instances": {func(*site) response { return response{filtered: true} }, one, "", []string{"consul:a the registry lists no instance; the last nodes stay"}},
 		"none healthy":     {func(*site) response { return response{unhealthy: 1} }, "", "", []string{"consul:a the registry lists no healthy instance"}},
 		"an invalid entry": {func(*site) response { return response{nodes: []string{two}, skipped: errors.New("skips")} }, two, two, []string{"consul:a skips"}},
 	} {
@@ -61,7 +61,7 @@ func TestFollow_FailuresDoNotCountTowardsTheGraceOfAnEmptyList(t *testing.T) {
 		f := s.follow(w, "a", false)
 		f.wantAfter(time.Second, one)
 		for _, want := range []string{one, one, ""} {
-			s.set(response{})
+			s.set(response{filtered: true})
 			f.wantAfter(2*time.Minute, want)
 			s.set(response{err: s.refused})
 			f.wantAfter(10*time.Minute, want)
@@ -395,6 +395,7 @@ func TestOpen_RefusesWhatItCannotRun(t *testing.T) {
 			`{"type":"zookeeper","service":"a"}`:                          "upgrade it",
 			`{"type":"consul","service":"../kv"}`:                         "slash",
 			`{"_strict":true,"type":"consul","service":"a","tag":"blue"}`: "tag",
+			`{"type":"consul","service":"a","newer":true}`:                "newer",
 		} {
 			if _, err := w.Open("c", []byte(config)); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v, want %q", config, err, want)

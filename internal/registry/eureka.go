@@ -14,10 +14,11 @@ import (
 type eureka struct{ *httpServer }
 
 type eurekaEntry struct {
-	IPAddr                   string
-	Status, OverriddenStatus string
-	Port, SecurePort         eurekaPort
-	Metadata                 struct{ Weight json.Number }
+	IPAddr string
+	// Eureka has merged overriddenStatus into Status already, and knows better when it applies.
+	Status           string
+	Port, SecurePort eurekaPort
+	Metadata         struct{ Weight json.Number }
 }
 
 type eurekaPort struct {
@@ -46,13 +47,7 @@ func (e eureka) fetch(ctx context.Context, q discovery.Query, o Options) (List, 
 	if len(array) > 0 && array[0] == '{' { // older servers write a single instance without an array
 		array = slices.Concat([]byte("["), array, []byte("]"))
 	}
-	instances, err := decodeEntries(array, func(entry eurekaEntry) instance {
-		// Eureka has merged the override into the status already, and knows better when it applies.
-		if !o.IgnoreOverride && entry.OverriddenStatus != "" && entry.OverriddenStatus != "UNKNOWN" {
-			entry.Status = entry.OverriddenStatus
-		}
-		return e.instance(entry, q.SecurePort)
-	})
+	instances, err := decodeEntries(array, func(entry eurekaEntry) instance { return e.instance(entry, q.SecurePort) })
 	if err != nil {
 		return List{}, err
 	}

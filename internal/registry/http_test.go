@@ -131,11 +131,11 @@ func TestFetch_Responses(t *testing.T) {
 		},
 		{
 			"not up", discovery.Query{Type: eureka},
-			application(`[{"status": "STARTING"}, {` + up + ports + `, "overriddenstatus": "OUT_OF_SERVICE"}, {` + up + ports + `, "metadata": {"weight": "0"}}]`), "of 3",
+			application(`[{"status": "STARTING"}, {"status": "OUT_OF_SERVICE", "overriddenstatus": "UP"}, {` + up + ports + `, "metadata": {"weight": "0"}}]`), "of 3",
 		},
 		{
 			"invalid instances", discovery.Query{Type: eureka},
-			application(`[{` + up + `"port": {}}, {}, {` + up + ports + `, "metadata": {"weight": "NaN"}}, {` + up + ports + `, "overriddenStatus": "UNKNOWN"}]`),
+			application(`[{` + up + `"port": {}}, {}, {` + up + ports + `, "metadata": {"weight": "NaN"}}, {` + up + ports + `, "overriddenStatus": "OUT_OF_SERVICE"}]`),
 			"127.0.0.1:80*100 of 4; skipped 3 of 4 entries: an entry has no enabled port",
 		},
 

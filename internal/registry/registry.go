@@ -96,8 +96,6 @@ type Options struct {
 	Index uint64
 	// Limit shortens the wait that the file sets, if it is above 0.
 	Limit time.Duration
-	// IgnoreOverride is that of [discovery.Rules].
-	IgnoreOverride bool
 }
 
 // Fetch asks the server at a position in Servers once, within the registry's timeouts. Errors name neither the

@@ -231,27 +231,26 @@ func checkEurekaContract(t *testing.T, url string) {
 			"dataCenterInfo": {"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"}}}`, status))
 	}
 	const up, down = "127.0.0.1:8001*7 of 1.", "of 1."
-	want := func(byStatus, byOverride string) {
+	want := func(nodes string) {
 		t.Helper()
-		c.await("contract", registry.Options{IgnoreOverride: true}, byStatus)
-		c.await("contract", registry.Options{}, byOverride)
+		c.await("contract", registry.Options{}, nodes)
 	}
-	want(noNode, noNode)
+	want(noNode)
 	register("UP")
-	want(up, up)
+	want(up)
 	send(http.MethodPut, "/one/status?value=OUT_OF_SERVICE", "")
-	want(down, down)
+	want(down)
 	register("UP")
-	want(down, down)
+	want(down)
 	send(http.MethodPut, "/one/status?value=UP", "")
 	for _, status := range []string{"DOWN", "STARTING"} {
-		want(up, up)
+		want(up)
 		register(status)
-		want(down, up)
+		want(down) // although overriddenStatus is still UP
 		register("UP")
 	}
 	send(http.MethodDelete, "/one", "")
-	want(noNode, noNode)
+	want(noNode)
 }
 
 // checkDNSContract takes a function that serves a zone, and returns the address. If one name has the fault refused, all do.

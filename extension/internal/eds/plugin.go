@@ -2,7 +2,6 @@ package eds
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"strconv"
@@ -17,9 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/extension"
-	"github.com/musterhq/muster/internal/assignment"
 	"github.com/musterhq/muster/internal/discovery"
-	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -29,22 +26,10 @@ func Plugin(h *extension.Host) extension.Plugin {
 	return extension.Plugin{
 		Name: discovery.Plugin, Run: h.Nodes.Run, Failing: h.Nodes.Failing,
 		New: func(id string, text []byte) (any, error) {
-			config, err := decode(text)
-			if err != nil {
-				return nil, err
-			}
-			return h.Nodes.Open(id, pluginconfig.Encode(config))
+			return h.Nodes.Open(id, text)
 		},
 		Register: func(s grpc.ServiceRegistrar) { edsv3.RegisterEndpointDiscoveryServiceServer(s, service{host: h}) },
 	}
-}
-
-// decode reads the configuration of a cluster. It refuses unknown fields also without the mark of [pluginconfig.Encode],
-// and gives every query the rules of its registry, which an old cache lacks.
-func decode(text []byte) (config assignment.Config, err error) {
-	err = pluginconfig.Decode(pluginconfig.Encode(json.RawMessage(text)), nil, &config)
-	config.Rules = discovery.RulesOf(config.Type)
-	return config, err
 }
 
 type service struct {

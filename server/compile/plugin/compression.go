@@ -73,8 +73,8 @@ func compression(name, fields string, library func(Config) proto.Message) Plugin
 		Text: fmt.Sprintf(`Compresses responses for clients that accept %s, if they have at least %d bytes.
 
 It compresses these content types, regardless of types: %s. If both gzip and brotli are enabled, brotli takes
-precedence for clients that accept it. Partial responses (206) are not compressed. A strong ETag becomes weak;
-Envoy 1.37 removes it instead. Envoy also compresses responses without a Content-Type.`, name, shortestCompressed, strings.Join(wire.CompressedTypes(), ", ")),
+precedence for clients that accept it. Partial responses (206) are not compressed. A strong ETag becomes weak.
+Envoy also compresses responses without a Content-Type.`, name, shortestCompressed, strings.Join(wire.CompressedTypes(), ", ")),
 		Example: fmt.Sprintf(`
 services:
   - name: shop

@@ -75,7 +75,7 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 	configFlag(cmd, &file, "")
 	// An agent does not use the global flag of this name, so it would be ignored.
 	fl.Func("addr", "", func(string) error {
-		return errors.New("an agent's flag is --xds-addr; see " + manual.URL("CHANGELOG.md"))
+		return errors.New("an agent's flag is --xds-addr; see " + manual.URL("CHANGELOG.md#removed-names"))
 	})
 	_ = fl.MarkHidden("addr")
 	load := func(cmd *cobra.Command) ([]resolved, error) {

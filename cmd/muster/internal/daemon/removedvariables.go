@@ -22,7 +22,7 @@ func refuseRemovedVariable(env cmdline.Env, name string) error {
 			continue
 		}
 		if _, set := env.LookupEnv(prefix.removed + rest); set {
-			return cmdline.Usagef("the variable %s was removed: unset it, and use %s; see %s", prefix.removed+rest, name, manual.URL("CHANGELOG.md"))
+			return cmdline.Usagef("the variable %s was removed: unset it, and use %s; see %s", prefix.removed+rest, name, manual.URL("CHANGELOG.md#removed-names"))
 		}
 	}
 	return nil
