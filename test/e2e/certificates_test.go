@@ -171,6 +171,10 @@ ssls:
 			if p.envoy == nil {
 				continue
 			}
+			chains := chains
+			if !sharesManagers(p) { // each ssl has a direct chain and its copy for proxies
+				chains *= 2
+			}
 			// The first settings replace the listener http.
 			for what, most := range map[string]int64{"filter_chains": chains, "listeners": 1} {
 				if n, err := p.envoy.Sum(t.Context(), `^listener_manager\.total_`+what+`_draining$`); err != nil || n > most {
