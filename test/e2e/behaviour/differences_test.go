@@ -2,6 +2,7 @@ package behaviour
 
 import (
 	"cmp"
+	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -15,6 +16,8 @@ import (
 )
 
 const differencesPage = "../../../docs/reference/apisix-differences.md"
+
+var rewrite = flag.Bool("rewrite", false, "rewrite "+differencesPage)
 
 // mark is a line `# differs: SUBJECT | DIFFERENCE | REASON`, with `| lint: FIELD` if lint warns.
 type mark struct{ subject, difference, reason, field string }
