@@ -86,7 +86,7 @@ func (s *Store) begin(ctx context.Context, cmd *musterv1.Command) (first, again 
 // checkServers refuses a command that a server of the cluster would stop at, or would not apply as this one does.
 func (s *Store) checkServers(ctx context.Context, cmd *musterv1.Command, typ uint16) error {
 	need, what := release.Previous, "every write"
-	if group := cmd.GetCommit().GetGroup(); typ == typeOfRelease(release.Current) {
+	if group := writtenGroup(cmd); typ == typeOfRelease(release.Current) {
 		need, what = release.Current, release.Added().In(cmd)
 	} else if group != "" && s.fsm.skipping.differsIn(s.State(), group) {
 		need, what = release.Current, fmt.Sprintf("group %q has earlier writes that 0.7 skips, so a write to it", group)

@@ -146,7 +146,7 @@ func (f *fsm) apply(s *state.State, index uint64, data []byte) (*state.State, ap
 	needs := releaseOfType(entryType(data))
 	next, result, err := f.safely(s, cmd, needs)
 	if errors.Is(err, errForked) {
-		f.stop(forked(index, cmd.GetCommit().GetGroup()))
+		f.stop(forked(index, writtenGroup(cmd)))
 		return s, applied{}
 	}
 	if err != nil {
@@ -186,9 +186,9 @@ func (f *fsm) safely(s *state.State, cmd *musterv1.Command, needs release.Number
 			err = fmt.Errorf("%w: %v\n%s", ErrPoison, p, debug.Stack())
 		}
 	}()
-	commits := f.skipping.apply(s, cmd, needs, f.logger)
+	succeeds := f.skipping.apply(s, cmd, needs, f.logger)
 	next, result = s.Needing(needs).Take(cmd)
-	if commits && result.Err != nil {
+	if succeeds && result.Err != nil {
 		return s, result, errForked
 	}
 	return next, result, nil

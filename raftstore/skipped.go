@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -46,8 +47,8 @@ type skippingState struct {
 	forgettable atomic.Bool
 }
 
-// apply follows a command that is about to be applied to before, and reports whether it is a commit that succeeds for 0.7.
-func (s *skippingState) apply(before *state.State, cmd *musterv1.Command, needs release.Number, logger *slog.Logger) (commits bool) {
+// apply follows a command that is about to be applied to before, and reports whether it is a commit or deletion that succeeds for 0.7.
+func (s *skippingState) apply(before *state.State, cmd *musterv1.Command, needs release.Number, logger *slog.Logger) (succeeds bool) {
 	skipping := s.state.Load()
 	switch {
 	case needs > 7:
@@ -58,9 +59,14 @@ func (s *skippingState) apply(before *state.State, cmd *musterv1.Command, needs 
 	case skipping != nil:
 		next, result := skipping.Apply(cmd)
 		s.state.Store(next)
-		return cmd.GetCommit() != nil && result.Err == nil && !result.Replayed
+		return writtenGroup(cmd) != "" && result.Err == nil && !result.Replayed
 	}
 	return false
+}
+
+// writtenGroup returns the group of a command whose outcome depends on the group's objects, or "".
+func writtenGroup(cmd *musterv1.Command) string {
+	return cmp.Or(cmd.GetCommit().GetGroup(), cmd.GetDeleteGroup().GetId())
 }
 
 // differsIn reports whether 0.7 has another revision of a group than current.

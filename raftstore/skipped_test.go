@@ -83,6 +83,18 @@ func TestFSM_AppliesWhatEarlierReleasesSkipped(t *testing.T) {
 }
 
 // A snapshot would hide a second history from the next start.
+// For 0.7 the group is empty, so it needs no force.
+func TestFSM_StopsAtTheDeletionOfAGroupWhoseWritesWereSkipped(t *testing.T) {
+	f, _, halted := testFSM(t)
+	deletion := &musterv1.Command{Command: &musterv1.Command_DeleteGroup{DeleteGroup: &musterv1.DeleteGroupCommand{Id: "g"}}}
+	f.ApplyBatch([]*raft.Log{
+		entry(t, 1, createGroup("g")), {Index: 2, Type: raft.LogCommand, Data: plainEntry(t, after(0, 0, 11, setCharset()))}, entry(t, 3, deletion),
+	})
+	if !errors.Is(*halted, errForked) || !strings.Contains((*halted).Error(), `group "g"`) {
+		t.Errorf("got %v", *halted)
+	}
+}
+
 func TestFSM_KeepsTheLogWhileThePreviousReleaseCanAddToIt(t *testing.T) {
 	f, _ := replayed(t, after(0, 0, 11, setCharset()))
 	if _, err := f.Snapshot(); err == nil {
