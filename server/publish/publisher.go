@@ -19,6 +19,7 @@ import (
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/snapshot"
+	"github.com/musterhq/muster/server/upgrade"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/wire"
 )
@@ -160,26 +161,26 @@ func (p *Publisher) publishGroup(id string, next *state.Group) {
 		}
 		return
 	}
-	if g != nil && g.current.Load() != nil && Uncommitted(next) {
-		// The deletion was skipped, and its data planes must not get the empty successor.
-		if last := g.current.Load().group; !last.Meta().GetCreatedAt().AsTime().Equal(next.Meta().GetCreatedAt().AsTime()) {
-			p.remove(g)
-			g = nil
-		}
-	}
 	if g == nil {
 		g = p.add(id)
 	}
-	p.publish(g, g.current.Load(), next)
+	last := g.current.Load()
+	replaced := last != nil && !last.group.Meta().GetCreatedAt().AsTime().Equal(next.Meta().GetCreatedAt().AsTime())
+	if !replaced || !Uncommitted(next) {
+		p.publish(g, last, next)
+	}
+	// After a skipped deletion or a restore, another group has the id. If that one is not served, neither may its predecessor be.
+	if replaced && g.current.Load() == last {
+		p.remove(g)
+		p.publish(p.add(id), nil, next)
+	}
 }
 
 // publish makes the state next the publication of g that follows last.
 func (p *Publisher) publish(g *group, last *publication, next *state.Group) {
 	v := wire.Version{Epoch: next.Epoch(), Revision: next.Revision()}
 	if last != nil && last.snap.Version() == v && last.group.View() == next.View() {
-		g.set(&publication{next, last.compiled, last.snap, last.staged}) // only metadata changed
-		p.publishProxyless(g, false)                                     // a higher quota may admit it
-		p.metrics.sized(next, last.compiled)
+		p.publishMetadata(g, last, next)
 		return
 	}
 	created := next.Meta().GetCreatedAt().AsTime()
@@ -197,10 +198,11 @@ func (p *Publisher) publish(g *group, last *publication, next *state.Group) {
 	err = cmp.Or(p.checkUpgrade(next, pub, report), err)
 	p.report(g, next, report)
 	if err != nil {
-		g.withheld.Store(&withheld{errors.New(display.Namer(next.DisplayName).In(err.Error()))})
-		p.metrics.failures.WithLabelValues(g.id).Inc()
-		p.cfg.Logger.Error("revision not served, the group stays at its last good one",
-			"group", g.id, "revision", next.Revision(), "error", err)
+		p.withhold(g, next, err)
+		if last == nil { // the fleet must still know the group's data planes, and that they lack this version
+			p.cfg.Fleet.Created(g.id, created)
+			p.cfg.Fleet.Published(g.id, v)
+		}
 		return
 	}
 	g.set(pub)
@@ -228,6 +230,29 @@ func Uncommitted(g *state.Group) bool {
 		}
 	}
 	return true // at most its level was changed
+}
+
+// publishMetadata is publish for a state that has the content of last.
+func (p *Publisher) publishMetadata(g *group, last *publication, next *state.Group) {
+	if g.withheld.Load() != nil || upgrade.Accepted(last.group.Meta()) != upgrade.Accepted(next.Meta()) {
+		report := last.compiled.Report(maxReported)
+		err := p.checkUpgrade(next, last, report)
+		p.report(g, next, report)
+		if err != nil {
+			p.withhold(g, next, err)
+			return
+		}
+	}
+	g.set(&publication{next, last.compiled, last.snap, last.staged})
+	p.publishProxyless(g, false) // a higher quota may admit it
+	p.metrics.sized(next, last.compiled)
+}
+
+// withhold records why a state of a group is not served.
+func (p *Publisher) withhold(g *group, st *state.Group, why error) {
+	g.withheld.Store(&withheld{errors.New(display.Namer(st.DisplayName).In(why.Error()))})
+	p.metrics.failures.WithLabelValues(g.id).Inc()
+	p.cfg.Logger.Error("revision not served, the group stays at its last good one", "group", g.id, "revision", st.Revision(), "error", why)
 }
 
 // compile returns the publication of next that follows last, which may be nil, and its report.

@@ -4,12 +4,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/upgrade"
 )
 
@@ -75,4 +78,51 @@ func TestPublish_ChecksEachRevisionOfAnAcceptedGroup(t *testing.T) {
 	p.apply(commit("g", put(serviceOf("a", 3))))
 	p.snap("g", 1, 3)
 	p.awaiting()
+}
+
+func TestPublish_FollowsTheRemovalOfTheLabel(t *testing.T) {
+	p := newHarness(t)
+	p.apply(createOld("g"), accept("g"), commit("g", put(serviceOf("a", 1))))
+	p.run()
+	p.ready()
+	p.snap("g", 1, 1)
+
+	removal := accept("g")
+	removal.GetChangeGroup().GetGroup().Labels = nil
+	p.apply(removal)
+	p.awaiting("g")
+	testwait.Until(t, "the group is withheld", func() bool { return p.pub.Withheld("g") != "" })
+	p.apply(accept("g"))
+	p.awaiting()
+	testwait.Until(t, "the group is served", func() bool { return p.pub.Withheld("g") == "" })
+}
+
+// Otherwise the status would lack the group's data planes, and a wait for them would succeed.
+func TestPublish_TheFleetKnowsAGroupThatWasNeverServed(t *testing.T) {
+	p := newHarness(t)
+	p.apply(createOld("g"), commit("g", put(serviceOf("a", 1))))
+	p.run()
+	p.ready()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if want := []fleet.Version{{Epoch: 1, Revision: 1}}; !slices.Equal(p.published, want) {
+		t.Errorf("the fleet has %v, want %v", p.published, want)
+	}
+}
+
+func TestPublish_AWithheldGroupDoesNotServeTheOneThatItReplaced(t *testing.T) {
+	p := newHarness(t)
+	p.apply(createGroup("g", 0), commit("g", put(serviceOf("replaced", 1))))
+	p.run()
+	p.ready()
+	p.snap("g", 1, 1)
+
+	restored := state.New()
+	for _, cmd := range []*musterv1.Command{createOld("g"), commit("g", put(serviceOf("a", 1)))} {
+		cmd.Time = timestamppb.New(time.Unix(2, 0))
+		restored, _ = restored.Apply(cmd)
+	}
+	p.store.set(func(m *memoryStore) { m.st = restored })
+	testwait.Until(t, "nothing is served", func() bool { return p.pub.hub.Current("g", "") == nil && p.pub.Withheld("g") != "" })
+	p.awaiting("g")
 }
