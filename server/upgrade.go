@@ -47,7 +47,11 @@ func (s *Server) raiseGroups(ctx context.Context) error {
 			return
 		}
 		groups, still := old.Of(s.store.State()), map[*state.Group]bool{}
-		if len(groups) > 0 && s.present.olderThan(release.Current, true) == nil {
+		switch {
+		case len(groups) == 0:
+		case s.present.olderThan(release.Current, true) != nil:
+			s.yieldToPrevious(ctx)
+		default:
 			for _, g := range groups {
 				still[g] = withheld[g] || s.raiseGroup(ctx, g)
 			}

@@ -13,7 +13,7 @@ import (
 const _ = uint(8 - release.Current)
 
 // forwardedRaise returns the transaction of `muster group update --level 7` at a server of 0.7. That is the remedy for an upgrade
-// that has stopped at its first server, which may be the leader. It sets no mark, so 0.7 can apply it.
+// that has stopped at its first server, which leads if no server of 0.7 can. It sets no mark, so 0.7 can apply it.
 func forwardedRaise(ctx context.Context, req *musterv1.UpdateGroupRequest) (*transaction, error) {
 	if req.GetGroup().GetLevel() != state.GroupLevel {
 		return nil, &state.InvalidError{Field: "group.level", Reason: fmt.Sprintf("must be %d, because the leader runs %s", state.GroupLevel, release.Current)}

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/musterhq/muster/internal/release"
@@ -59,6 +60,22 @@ func TestUpgrade_StopsAtTheCheck(t *testing.T) {
 		u.awaitWrite()
 	}
 	u.compareStates()
+	u.await("the withholding server lists the group's data planes", func() error {
+		out, err := u.poll("dp", "status", "-g", upgradedGroup, "--addr", firstAddr)
+		return errors.Join(err, unless(strings.Contains(out, "muster-gateway/"), out))
+	})
+	u.await("the withholding server takes the lead", func() error {
+		_, err := u.poll("cluster", "transfer-leader", first.name)
+		return err
+	})
+	u.await("it leaves the lead to the previous release", func() error {
+		var status struct {
+			LeaderID string `json:"leader_id"`
+		}
+		out, err := u.poll("cluster", "status", "-o", "json", "--addr", firstAddr)
+		err = errors.Join(err, json.Unmarshal([]byte(out), &status))
+		return errors.Join(err, unless(status.LeaderID != "" && status.LeaderID != first.name, out))
+	})
 
 	u.await("the previous release raises the group", func() error {
 		_, err := u.api.CLI(t.Context(), "", "group", "update", upgradedGroup, "--level", "7", "--addr", u.api.AdminAddrs[len(u.servers)-1])

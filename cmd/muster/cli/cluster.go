@@ -78,7 +78,7 @@ true if writes are certain to continue without the server.`,
 func explainPeers(a *cmdline.App, peers []*musterv1.Peer) {
 	for _, p := range peers {
 		switch {
-		case p.GetBehind() || p.GetDiverged():
+		case p.GetReachable() && !p.GetReady() && p.GetNotReadyReason() != "":
 			a.Say("%s: %s", p.GetId(), p.GetNotReadyReason())
 		case p.GetDiskFull() && p.GetLeader():
 			a.Say("%s: its disk is low, so writes are refused until it has room or another server can take over as leader", p.GetId())
@@ -121,7 +121,7 @@ func peerState(t *cmdline.Table, p *musterv1.Peer) string {
 	case p.GetBehind():
 		return t.Paint(cmdline.Red, "BEHIND")
 	case !p.GetReady():
-		return t.Paint(cmdline.Yellow, "CATCHING UP")
+		return t.Paint(cmdline.Yellow, "NOT READY")
 	case p.GetDiskFull():
 		return t.Paint(cmdline.Yellow, "LOW DISK")
 	}
