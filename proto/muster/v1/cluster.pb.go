@@ -2412,7 +2412,7 @@ var File_muster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x19muster/v1/resources.proto\x1a\x16muster/v1/revert.proto\x1a\x17muster/v1/rollout.proto\x1a\x13muster/v1/top.proto\x1a\x17muster/v1/traffic.proto\"\xf2\x04\n" +
+	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x16muster/v1/revert.proto\x1a\x17muster/v1/rollout.proto\x1a\x13muster/v1/top.proto\x1a\x17muster/v1/traffic.proto\"\xf2\x04\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -2758,7 +2758,6 @@ func file_muster_v1_cluster_proto_init() {
 	file_muster_v1_lease_proto_init()
 	file_muster_v1_peer_proto_init()
 	file_muster_v1_relay_proto_init()
-	file_muster_v1_resources_proto_init()
 	file_muster_v1_revert_proto_init()
 	file_muster_v1_rollout_proto_init()
 	file_muster_v1_top_proto_init()
