@@ -61,7 +61,9 @@ func TestNext_SharedManagersAdmitWhatOnlySeparateOnesExceed(t *testing.T) {
 	compiled, before, _ := compile.Full(view)
 	_, after, problems := compiled.Next(st.commit(consumers(t, 200)))
 	fits := func(d compile.Delta) bool {
-		https := slices.IndexFunc(d.Upsert, func(r compile.Resource) bool { return r.TypeURL == wire.ListenerType && r.Name == compile.ListenerHTTPS })
+		https := slices.IndexFunc(d.Upsert, func(r compile.Resource) bool {
+			return r.TypeURL == wire.ListenerType && r.Name == compile.ListenerHTTPS
+		})
 		chains, _ := chainsForEnvoy(t, d.Upsert[https].Body, false)
 		return len(chains) > 1
 	}
