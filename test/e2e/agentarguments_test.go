@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -100,4 +101,16 @@ func TestOldEnvoy_SharesNoTLSWithoutAnAgent(t *testing.T) {
 			t.Errorf("%s has the listeners %s: %v", p.id, listeners, err)
 		}
 	}
+}
+
+// envoyBefore140 returns an Envoy that needs a connection manager for each ssl, or skips the test.
+func envoyBefore140(t *testing.T) envoy.Binary {
+	t.Helper()
+	for _, binary := range slices.Concat(oldEnvoys, envoys) {
+		if binary.Version < "1.40" {
+			return binary
+		}
+	}
+	t.Skip("needs an Envoy before 1.40")
+	return envoy.Binary{}
 }

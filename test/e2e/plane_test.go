@@ -14,7 +14,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -193,18 +192,6 @@ func (s *site) oldPlanes(t testing.TB, group string) (all []*plane) {
 		all = append(all, s.startEnvoyAt(t, group, binary, "127.0.0.9"))
 	}
 	return all
-}
-
-// envoyBefore140 returns an Envoy that needs a connection manager for each ssl, or skips the test.
-func envoyBefore140(t *testing.T) envoy.Binary {
-	t.Helper()
-	for _, binary := range slices.Concat(oldEnvoys, envoys) {
-		if binary.Version < "1.40" {
-			return binary
-		}
-	}
-	t.Skip("needs an Envoy before 1.40")
-	return envoy.Binary{}
 }
 
 // startEnvoyAt runs an Envoy with the bootstrap that `muster bootstrap envoy` prints. more are
