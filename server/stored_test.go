@@ -112,7 +112,8 @@ func TestStoredData_OfEachReleaseOpensWholeAndIsRaised(t *testing.T) {
 			n := start(t, cfg)
 			opened := n.srv.State()
 			wantWhole(t, opened, storedBackup(t, stored.String()))
-			if resp := get(t, http.DefaultClient, "http://"+n.srv.OpsAddr().String()+"/readyz"); resp.StatusCode != http.StatusOK || opened.Release() != release.Previous {
+			resp := get(t, http.DefaultClient, "http://"+n.srv.OpsAddr().String()+"/readyz") //nolint:bodyclose // get closes it
+			if resp.StatusCode != http.StatusOK || opened.Release() != release.Previous {
 				t.Errorf("/readyz gives %d, and the data needs %s", resp.StatusCode, opened.Release())
 			}
 
