@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -16,7 +17,8 @@ var placeholder = regexp.MustCompile(`\$\{\{ *(?:env +["']?)?(\w+)["']? *(:=([^}
 
 // unreplaced is the hint for a text that still names environment variables.
 func unreplaced(text string) string {
-	if !placeholder.MatchString(text) {
+	// Every host is checked, and the regular expression costs many times as much as the search.
+	if !strings.Contains(text, "${") || !placeholder.MatchString(text) {
 		return ""
 	}
 	return "--env substitutes environment variables for ${NAME} and ${{NAME}}"
