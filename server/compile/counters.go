@@ -18,7 +18,10 @@ import (
 // localLimitParts begin the places of the limits that each data plane counts by itself: those of routes,
 // global rules and consumers. Some filters' names continue with a status.
 var localLimitParts = []string{
-	"limit-count\x00limit-count", "limit-count\x00" + plugin.GlobalPrefix + "limit-count", "limit-count\x00consumer-limit-count", "limit-count\x00own-limit-",
+	"limit-count\x00limit-count",
+	"limit-count\x00" + plugin.GlobalPrefix + "limit-count",
+	"limit-count\x00consumer-limit-count",
+	"\x00" + plugin.OwnCounters + "\x00",
 }
 
 func hasLocalLimits(parts *radix.Node[part]) bool {

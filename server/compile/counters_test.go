@@ -41,8 +41,13 @@ func TestNext_WarnsOfSeparateCounters(t *testing.T) {
 		},
 		"limit-req":                 {{ssl, ""}, {strings.Replace(limit("r"), "limit-count: {count: 1000, time_window: 1}", "limit-req: {rate: 9, burst: 0, key: remote_addr}", 1), "HTTP and HTTPS"}},
 		"a consumer's limit-req":    {{ssl, ""}, {"consumers: [{username: ann, plugins: {limit-req: {rate: 9, burst: 0, key: remote_addr}}}]", "HTTP and HTTPS"}},
-		"a consumer's shared limit": {{ssl, ""}, {"consumers: [{username: ann, plugins: {limit-count: {count: 1000, time_window: 1, policy: group, allow_degradation: true}}}]", ""}},
-		"a consumer":                {{ssl, ""}, {"consumers: [{username: ann, plugins: {limit-count: {count: 1000, time_window: 1}}}]", "HTTP and HTTPS"}},
+		"a consumer's shared limit": {{ssl, ""}, {"consumers: [{username: ann, plugins: {limit-count: {count: 1000, time_window: 1, policy: group}}}]", ""}},
+		"a consumer's shared limit-req, then a local limit": {
+			{ssl, ""},
+			{"consumers: [{username: ann, plugins: {limit-req: {rate: 9, burst: 0, key: remote_addr, policy: group}}}]", ""},
+			{"consumers: [{username: bob, plugins: {limit-count: {count: 1000, time_window: 1, rejected_msg: later}}}]", "HTTP and HTTPS"},
+		},
+		"a consumer": {{ssl, ""}, {"consumers: [{username: ann, plugins: {limit-count: {count: 1000, time_window: 1}}}]", "HTTP and HTTPS"}},
 	} {
 		s, c := newStore(t), compile.Empty()
 		for i, step := range steps {

@@ -195,6 +195,10 @@ func (c limitCountConfig) beyondCommonFilters() string {
 	return ""
 }
 
+// OwnCounters is the name of the part that marks an object for which ownLimit counts. The parts of its composites
+// do not tell: they also hold the refusals of shared limits.
+const OwnCounters = "own-counters"
+
 // ownLimit gives a local limit of a consumer or consumer group a filter to itself, in a composite. field is
 // what needs that.
 func (o *Output) ownLimit(composite, field string, c limitCountConfig, bucket func(limitCountConfig) *typev3.TokenBucket) {
@@ -230,6 +234,7 @@ func (o *Output) ownLimit(composite, field string, c limitCountConfig, bucket fu
 	}
 	o.selectOwn(composite, name)
 	o.add(ownPart("limit-count", composite, name, inPlace(packed(limits))))
+	o.add(Part{Name: OwnCounters})
 }
 
 // checkOwnStatus refuses the statuses that Envoy's filter does not know.
