@@ -64,7 +64,7 @@ func (s *Server) raiseGroups(ctx context.Context) error {
 func (s *Server) raiseGroup(ctx context.Context, g *state.Group) (withheld bool) {
 	// Nothing changes for a template, so it needs no label. It must not be what ends the way back.
 	due := upgrade.Accepted(g.Meta()) || (g.Meta().GetTemplate() != "" && s.store.State().Release() == release.Current)
-	if !due || ctx.Err() != nil {
+	if !due || !s.leads() || ctx.Err() != nil {
 		return false
 	}
 	switch err := s.admin.RaiseGroup(ctx, g.ID()); {
