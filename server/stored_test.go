@@ -103,6 +103,8 @@ func (n *node) accept(g *state.Group) {
 	}
 }
 
+func awaitsUpgrade(g *state.Group) bool { return upgrade.IsOld(g) || len(upgrade.Check(g, nil)) > 0 }
+
 func TestStoredData_OfEachReleaseOpensWholeAndIsRaised(t *testing.T) {
 	t.Parallel()
 	for stored := release.Number(1); stored <= release.Previous; stored++ {
@@ -121,12 +123,12 @@ func TestStoredData_OfEachReleaseOpensWholeAndIsRaised(t *testing.T) {
 				if g.Meta().GetTemplate() != "" {
 					continue
 				}
-				if withheld := n.srv.pub.Withheld(g.ID()); (withheld != "") != upgrade.IsOld(g) && g.View().Len() > 0 {
+				if withheld := n.srv.pub.Withheld(g.ID()); (withheld != "") != awaitsUpgrade(g) && g.View().Len() > 0 {
 					t.Errorf("group %s has level %d, and is withheld for %q", g.ID(), g.Level(), withheld)
 				}
 				n.accept(g)
 			}
-			testwait.Until(t, "all groups are raised", func() bool { return !slices.ContainsFunc(slices.Collect(n.srv.State().Groups()), upgrade.IsOld) })
+			testwait.Until(t, "all groups are raised", func() bool { return !slices.ContainsFunc(slices.Collect(n.srv.State().Groups()), awaitsUpgrade) })
 			for g := range opened.Groups() {
 				if g.Meta().GetTemplate() != "" {
 					continue

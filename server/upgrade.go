@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/musterhq/muster/internal/release"
@@ -35,22 +36,27 @@ func (s *Server) readyz() error {
 	return s.checkUpgrade()
 }
 
-// raiseInterval is how often the leader looks for old groups that it can raise.
+// raiseInterval is how often the leader looks for groups that it can raise.
 const raiseInterval = time.Second
 
-// raiseGroups raises the old groups that are accepted, while this server leads and all servers run this release, until ctx ends.
+// raiseGroups raises the groups whose changes are accepted, while this server leads and all servers run this release, until ctx ends.
+// A group without changes stays as it is, and so keeps the way back open.
 func (s *Server) raiseGroups(ctx context.Context) error {
-	old := grouplist.Filter{Keep: upgrade.IsOld}
+	changed := grouplist.Filter{Keep: func(g *state.Group) bool {
+		return upgrade.IsOld(g) || (upgrade.Accepted(g.Meta()) && len(s.pub.UpgradeChanges(g, nil)) > 0)
+	}}
 	var withheld map[*state.Group]bool // a write or a label makes another value
 	return every(ctx, raiseInterval, func() {
 		if !s.leads() || s.Ready() != nil {
 			return
 		}
-		groups, still := old.Of(s.store.State()), map[*state.Group]bool{}
+		groups, still := changed.Of(s.store.State()), map[*state.Group]bool{}
 		switch {
 		case len(groups) == 0:
 		case s.present.olderThan(release.Current, true) != nil:
-			s.yieldToPrevious(ctx)
+			if slices.ContainsFunc(groups, upgrade.IsOld) {
+				s.yieldToPrevious(ctx)
+			}
 		default:
 			for _, g := range groups {
 				still[g] = withheld[g] || s.raiseGroup(ctx, g)
@@ -60,7 +66,7 @@ func (s *Server) raiseGroups(ctx context.Context) error {
 	})
 }
 
-// raiseGroup raises an old group if it is due, and reports whether its changes forbid that.
+// raiseGroup raises a group if it is due, and reports whether its changes forbid that.
 func (s *Server) raiseGroup(ctx context.Context, g *state.Group) (withheld bool) {
 	// Nothing changes for a template, so it needs no label. It must not be what ends the way back.
 	due := upgrade.Accepted(g.Meta()) || (g.Meta().GetTemplate() != "" && s.store.State().Release() == release.Current)
@@ -71,9 +77,9 @@ func (s *Server) raiseGroup(ctx context.Context, g *state.Group) (withheld bool)
 	case errors.Is(err, admin.ErrWithheld):
 		return true // the publisher logs it
 	case err == nil:
-		s.cfg.Logger.Warn("raised an old group, which the previous release can no longer read", "group", g.ID(), "level", g.Level())
+		s.cfg.Logger.Warn("upgraded a group, which the previous release can no longer read", "group", g.ID(), "level", g.Level())
 	case ctx.Err() == nil:
-		s.cfg.Logger.Warn("cannot raise an old group, retrying", "group", g.ID(), "error", err)
+		s.cfg.Logger.Warn("cannot upgrade a group, retrying", "group", g.ID(), "error", err)
 	}
 	return false
 }

@@ -45,9 +45,9 @@ func TestRaiseGroups_TheNextLeaderFinishesAndNoGroupIsRaisedTwice(t *testing.T) 
 	})
 	hangAtRaise := func(_ []string, a slog.Attr) slog.Attr {
 		switch text := a.Value.String(); {
-		case strings.HasPrefix(text, "raised an old group"):
+		case strings.HasPrefix(text, "upgraded a group"):
 			hang()
-		case strings.HasPrefix(text, "cannot raise an old group"):
+		case strings.HasPrefix(text, "cannot upgrade a group"):
 			t.Errorf("the first leader logs %q", text)
 		}
 		return a

@@ -352,7 +352,8 @@ func (t *transaction) answer(bodies bool) []*musterv1.ResourceChange {
 // commit returns the group with the transaction as its next revision, or g if nothing changed.
 func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestamppb.Timestamp) *Group {
 	forms := t.formsAfter(g.forms, cmd.GetChanges())
-	if len(t.differ) == 0 && t.view.level == g.view.level && t.staging == g.staging && forms == g.forms {
+	upgrades := t.view.level != g.view.level || cmd.GetUpgradedTo() > g.meta.GetUpgradedTo()
+	if len(t.differ) == 0 && !upgrades && t.staging == g.staging && forms == g.forms {
 		return g
 	}
 	info := &musterv1.Revision{

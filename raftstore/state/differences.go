@@ -1,30 +1,23 @@
 package state
 
 import (
-	"bytes"
 	"iter"
+
+	"github.com/musterhq/muster/internal/radix"
 )
 
-// differences yields the keys whose entries are not the same pointer in two views, in tree order.
-func differences(from, to View) iter.Seq[Change] {
+// Differences yields the keys whose entries are not the same pointer in two views, in tree order. Between two revisions of a group,
+// it takes time in proportion to what changed.
+func Differences(from, to View) iter.Seq[Change] {
+	before, after := from.root(), to.root()
 	return func(yield func(Change) bool) {
-		if from.entries == to.entries {
-			return
-		}
-		nextOld, nextNew := from.cursor(), to.cursor()
-		oldKey, old := nextOld()
-		newKey, now := nextNew()
-		for old != nil || now != nil {
+		for key := range radix.Changes(before, after) {
 			var c Change
-			order := bytes.Compare(oldKey, newKey)
-			takeOld, takeNew := now == nil || (old != nil && order <= 0), old == nil || (now != nil && order >= 0)
-			if takeOld {
-				c.Key, c.Before = old.Key, old
-				oldKey, old = nextOld()
+			if c.Before, _ = before.Get(key); c.Before != nil {
+				c.Key = c.Before.Key
 			}
-			if takeNew {
-				c.Key, c.After = now.Key, now
-				newKey, now = nextNew()
+			if c.After, _ = after.Get(key); c.After != nil {
+				c.Key = c.After.Key
 			}
 			if c.Before != c.After && !yield(c) {
 				return
@@ -33,14 +26,9 @@ func differences(from, to View) iter.Seq[Change] {
 	}
 }
 
-// cursor returns a function that returns the entries in key order, and then nil.
-func (v View) cursor() func() ([]byte, *Entry) {
+func (v View) root() *radix.Node[*Entry] {
 	if v.entries == nil {
-		return func() ([]byte, *Entry) { return nil, nil }
+		return radix.New[*Entry]().Root()
 	}
-	it := v.entries.Root().Iterator()
-	return func() ([]byte, *Entry) {
-		key, e, _ := it.Next()
-		return key, e
-	}
+	return v.entries.Root()
 }

@@ -103,7 +103,7 @@ func (last groupSum) next(g *Group) groupSum {
 
 // sumOfChanges returns by how much the sum of the resources differs between two views.
 func sumOfChanges(from, to View) (sum uint64) {
-	for c := range differences(from, to) {
+	for c := range Differences(from, to) {
 		if c.Before != nil {
 			sum -= hashMessage(c.Key.String(), c.Before.Resource)
 		}

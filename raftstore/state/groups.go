@@ -62,7 +62,7 @@ func (s *State) createGroup(in *musterv1.Group, at *timestamppb.Timestamp) (*Sta
 		return s, Result{Err: err}
 	}
 	meta.CreatedAt, meta.UpdatedAt = at, at
-	meta.Epoch, meta.Resources, meta.Revision, meta.KeyShards, meta.UpgradedTo = s.epoch, 0, 0, nil, 0
+	meta.Epoch, meta.Resources, meta.Revision, meta.KeyShards = s.epoch, 0, 0, nil
 	next := *s
 	if last, found := s.tombstones.Get([]byte(meta.GetId())); found {
 		// The id was used before, and data planes may hold its last revision: the new

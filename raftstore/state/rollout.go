@@ -106,7 +106,7 @@ func (g *Group) RolloutOwner() string {
 
 // StableChanges returns the changes of the stable side since another state of the group. It costs O(resources).
 func (g *Group) StableChanges(since *Group) []Change {
-	return slices.Collect(differences(since.Stable().view, g.Stable().view))
+	return slices.Collect(Differences(since.Stable().view, g.Stable().view))
 }
 
 // NeverStaged reports whether changes of a kind reach both sides at once, so that a revoked or replaced

@@ -163,7 +163,7 @@ func (g *Group) yieldRecords(yield func(*musterv1.SnapshotRecord) bool) bool {
 	for _, r := range h.records {
 		if r.before != nil {
 			kept, _ := h.at(previous)
-			for c := range differences(kept, *r.before) {
+			for c := range Differences(kept, *r.before) {
 				if !sameRevision(c) && !yield(g.resourceRecord(c.Key, c.After)) {
 					return false
 				}

@@ -155,6 +155,9 @@ func (s *State) Group(idOrName string) (*Group, bool) {
 	return s.groups.Get([]byte(id))
 }
 
+// HasGroups reports whether there is a group.
+func (s *State) HasGroups() bool { return s.groups.Len() > 0 }
+
 // Groups yields all groups by id.
 func (s *State) Groups() iter.Seq[*Group] {
 	return func(yield func(*Group) bool) {

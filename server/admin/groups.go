@@ -84,6 +84,7 @@ func (s *Service) creationOf(ctx context.Context, g *musterv1.Group, requestID s
 	if _, exists := st.Group(g.GetId()); exists {
 		templates = nil
 	}
+	g.UpgradedTo = s.markOfNewGroup(ctx, st)
 	cmd := s.command(ctx, requestID)
 	cmd.Command = &musterv1.Command_CreateGroup{CreateGroup: g}
 	warnings, err := s.copyTemplates(ctx, st, cmd, templates)

@@ -29,6 +29,7 @@ import (
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/upgrade"
 )
 
 func TestMain(m *testing.M) {
@@ -178,7 +179,11 @@ const (
 	jealous      = "does not compile beside another such"
 )
 
-func (fakeCompiler) Withheld(string) string                                 { return "" }
+func (fakeCompiler) Withheld(string) string { return "" }
+
+func (fakeCompiler) UpgradeChanges(g *state.Group, compiled upgrade.Compilations) upgrade.Changes {
+	return upgrade.Check(g, compiled)
+}
 func (fakeCompiler) Compiled(string) *compile.Compiled                      { return nil }
 func (fakeCompiler) Report(string) *musterv1.CompileReport                  { return nil }
 func (fakeCompiler) Current(string) (*state.Group, *compile.Compiled)       { return nil, nil }

@@ -59,6 +59,8 @@ type Compiler interface {
 	CurrentStable(group string) (*state.Group, *compile.Compiled)
 	// Report returns the stored objects of a group that cannot be compiled, or nil.
 	Report(group string) *musterv1.CompileReport
+	// UpgradeChanges is [upgrade.Check], at the cost of what has changed since the group's last check.
+	UpgradeChanges(*state.Group, upgrade.Compilations) upgrade.Changes
 	// Withheld returns why this server does not serve the newest revision of a group; empty
 	// when it does.
 	Withheld(group string) string
@@ -162,9 +164,8 @@ type Service struct {
 	code    *codeRunner
 	// indexes holds the indexes of recently used groups, by id.
 	indexes *lru.Cache[string, *groupIndexes]
-	// added and upgradeChanges are those of this release, except in tests.
-	added          *release.Additions
-	upgradeChanges func(*state.Group, upgrade.Compilations) upgrade.Changes
+	// added is what this release adds, except in tests.
+	added *release.Additions
 	// discoveryNames resolves the hosts of discovery documents.
 	discoveryNames names.Resolver
 
@@ -187,7 +188,7 @@ func New(cfg Config) *Service {
 	if cfg.ACME == nil {
 		cfg.ACME = acme.New(acme.Config{Store: cfg.Store, Fleet: cfg.Fleet, Now: cfg.Now})
 	}
-	s := &Service{cfg: cfg, code: newCodeRunner(), added: release.Added(), upgradeChanges: upgrade.Check}
+	s := &Service{cfg: cfg, code: newCodeRunner(), added: release.Added()}
 	s.indexes, _ = lru.New[string, *groupIndexes](maxIndexes) // fails only for a size below 1
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s

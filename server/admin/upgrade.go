@@ -20,7 +20,7 @@ import (
 // ErrWithheld says that a group was not raised because of its changes. Only a write or its label can end that.
 var ErrWithheld = errors.New("the upgrade check withholds the group")
 
-// RaiseGroup gives an old group [state.GroupLevel] and marks it as upgraded, with a revision and an audit record. Only the leader can.
+// RaiseGroup gives a group [state.GroupLevel] and marks it as upgraded, with a revision and an audit record. Only the leader can.
 func (s *Service) RaiseGroup(ctx context.Context, group string) error {
 	caller := auth.Identity{Name: secretsAuthor}
 	ctx, cancel := context.WithTimeout(auth.WithIdentity(ctx, caller), raiseTimeout)
@@ -29,7 +29,10 @@ func (s *Service) RaiseGroup(ctx context.Context, group string) error {
 	resp, err := s.commit(ctx, &transaction{
 		group: group, counted: true, editsAll: true,
 		command: func(g *state.Group) (draft, error) {
-			message = fmt.Sprintf("upgrade to %s from level %d", release.Current, g.Level())
+			message = "upgrade to " + release.Current.String()
+			if upgrade.IsOld(g) {
+				message += fmt.Sprintf(" from level %d", g.Level())
+			}
 			return raiseOf(g, &musterv1.CommitCommand{Message: message, UpgradedTo: uint32(release.Current)}, upgrade.Changes.Withhold)
 		},
 	})
@@ -64,12 +67,12 @@ func (s *Service) checkUpgrade(ctx context.Context, e *evaluation) error {
 			return err
 		}
 	}
-	changes := s.upgradeChanges(after, upgrade.Compilations{after.View(): e.compiled})
+	changes := s.cfg.Compiler.UpgradeChanges(after, upgrade.Compilations{after.View(): e.compiled})
 	if len(changes) == 0 {
 		return nil
 	}
 	if !upgrade.IsOld(after) && !changes.Block() {
-		if earlier := s.upgradeChanges(before, nil); !earlier.Withhold(before) && changes.Exceed(earlier) && s.cfg.CheckServers(ctx, release.Current) == nil {
+		if earlier := s.cfg.Compiler.UpgradeChanges(before, nil); !earlier.Withhold(before) && changes.Exceed(earlier) && s.cfg.CheckServers(ctx, release.Current) == nil {
 			e.commit.UpgradedTo = uint32(release.Current)
 			return nil
 		}
@@ -81,6 +84,16 @@ func (s *Service) checkUpgrade(ctx context.Context, e *evaluation) error {
 		})
 	}
 	return nil
+}
+
+// markOfNewGroup returns the release to which a new group counts as upgraded. It is 0 while a mark would end a way back:
+// the cluster has groups, and the previous release can read them.
+func (s *Service) markOfNewGroup(ctx context.Context, st *state.State) uint32 {
+	hasWayBack := st.Release() < release.Current && st.HasGroups()
+	if hasWayBack || s.cfg.CheckServers(ctx, release.Current) != nil {
+		return 0
+	}
+	return uint32(release.Current)
 }
 
 // wayBackWarning is for the first write that needs this release.

@@ -182,6 +182,32 @@ func TestRollback_RestoresCodeThatWasWrittenForParts(t *testing.T) {
 	}
 }
 
+// changedByName has an upgrade check that lists the objects whose IDs begin with "changed".
+type changedByName struct{ fakeCompiler }
+
+func (changedByName) UpgradeChanges(g *state.Group, _ upgrade.Compilations) (changes upgrade.Changes) {
+	for e := range g.View().Entries() {
+		if strings.HasPrefix(e.Key.ID, "changed") && !upgrade.Marked(g) {
+			changes = append(changes, &musterv1.UpgradeChange{Object: e.Key.Proto(), Effect: "gets another default"})
+		}
+	}
+	return changes
+}
+
+func TestCreateGroup_MarksGroupsOfANewCluster(t *testing.T) {
+	for _, previous := range []bool{false, true} {
+		h := newHarness(t)
+		if previous {
+			h.besidePreviousServer()
+		}
+		for _, id := range []string{"first", "second"} {
+			if marked := h.group(id).GetUpgradedTo() != 0; marked == previous {
+				t.Errorf("beside an older server: %t; group %s is marked: %t", previous, id, marked)
+			}
+		}
+	}
+}
+
 func TestCommit_MarksItsGroupInsteadOfAddingAChange(t *testing.T) {
 	for _, c := range []struct {
 		name, stored    string
@@ -193,15 +219,8 @@ func TestCommit_MarksItsGroupInsteadOfAddingAChange(t *testing.T) {
 		{name: "a group that is withheld already", stored: "changed-1", says: "withhold group g"},
 	} {
 		h := newHarness(t)
-		h.group("g")
-		h.svc.upgradeChanges = func(g *state.Group, _ upgrade.Compilations) (changes upgrade.Changes) {
-			for e := range g.View().Entries() {
-				if strings.HasPrefix(e.Key.ID, "changed") && !upgrade.Marked(g) {
-					changes = append(changes, &musterv1.UpgradeChange{Object: e.Key.Proto(), Effect: "gets another default"})
-				}
-			}
-			return changes
-		}
+		h.apply("ann", &musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: state.GroupLevel}}})
+		h.svc.cfg.Compiler = changedByName{}
 		if c.previous {
 			h.besidePreviousServer()
 		}

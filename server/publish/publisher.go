@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -74,6 +75,7 @@ type group struct {
 	current   atomic.Pointer[publication]
 	withheld  atomic.Pointer[withheld]               // nil when the newest state is served
 	report    atomic.Pointer[musterv1.CompileReport] // of the newest state; nil without faults
+	clear     atomic.Pointer[state.View]             // the newest view in which the upgrade check has found nothing; nil once it is marked
 	proxyless proxylessGroup
 	compiling prometheus.Counter // kept here, so that a late trial does not revive a deleted group's series
 
@@ -188,14 +190,14 @@ func (p *Publisher) publish(g *group, last *publication, next *state.Group) {
 		p.hub.Expect(g.id)
 		p.cfg.Fleet.Created(g.id, created)
 		report := &musterv1.CompileReport{}
-		_ = p.checkUpgrade(next, nil, report) // it is not served either way
+		_ = p.checkUpgrade(g, next, nil, report) // it is not served either way
 		p.report(g, next, report)
 		return
 	}
 	began := p.cfg.Now()
 	defer p.timed(g, began)
 	pub, report, err := p.compile(g, last, next, v)
-	err = cmp.Or(p.checkUpgrade(next, pub, report), err)
+	err = cmp.Or(p.checkUpgrade(g, next, pub, report), err)
 	p.report(g, next, report)
 	if err != nil {
 		p.withhold(g, next, err)
@@ -236,7 +238,7 @@ func Uncommitted(g *state.Group) bool {
 func (p *Publisher) publishMetadata(g *group, last *publication, next *state.Group) {
 	if g.withheld.Load() != nil || upgrade.Accepted(last.group.Meta()) != upgrade.Accepted(next.Meta()) {
 		report := last.compiled.Report(maxReported)
-		err := p.checkUpgrade(next, last, report)
+		err := p.checkUpgrade(g, next, last, report)
 		p.report(g, next, report)
 		if err != nil {
 			p.withhold(g, next, err)
@@ -325,18 +327,7 @@ func changesBetween(from, to *state.Group) []state.Change {
 }
 
 func compareViews(from, to state.View) []state.Change {
-	var changes []state.Change
-	for e := range from.Entries() {
-		if after, ok := to.Get(e.Key); !ok || after != e {
-			changes = append(changes, state.Change{Key: e.Key, Before: e, After: after})
-		}
-	}
-	for e := range to.Entries() {
-		if _, ok := from.Get(e.Key); !ok {
-			changes = append(changes, state.Change{Key: e.Key, After: e})
-		}
-	}
-	return changes
+	return slices.Collect(state.Differences(from, to))
 }
 
 // timed adds the time since began to what a group's compilations took.

@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -10,14 +11,29 @@ import (
 	"github.com/musterhq/muster/server/upgrade"
 )
 
+// UpgradeChanges is [upgrade.Check]. For a group that it has found clear before, it looks only at the objects that have changed since.
+func (p *Publisher) UpgradeChanges(st *state.Group, compiled upgrade.Compilations) upgrade.Changes {
+	var since state.View
+	if g := p.group(st.ID()); g != nil {
+		since = *cmp.Or(g.clear.Load(), &since)
+	}
+	return upgrade.CheckSince(since, st, compiled)
+}
+
 // checkUpgrade adds the changes of the upgrade check to the report on a state, and returns an error if they withhold it. pub is
 // what the state would be published as, or nil.
-func (p *Publisher) checkUpgrade(next *state.Group, pub *publication, report *musterv1.CompileReport) error {
+func (p *Publisher) checkUpgrade(g *group, next *state.Group, pub *publication, report *musterv1.CompileReport) error {
 	var compiled upgrade.Compilations
 	if pub != nil && upgrade.IsOld(next) {
 		compiled = upgrade.Compilations{pub.source().View(): pub.compiled, next.Stable().View(): pub.stable()}
 	}
-	changes := upgrade.Check(next, compiled)
+	changes := p.UpgradeChanges(next, compiled)
+	switch {
+	case upgrade.Marked(next) || next.Meta().GetTemplate() != "":
+		g.clear.Store(nil)
+	case len(changes) == 0:
+		g.clear.Store(new(next.View()))
+	}
 	report.UpgradeChanges = changes.Named(next, maxReported)
 	withholds := changes.Withhold(next)
 	manager := next.Meta().GetManagedBy()

@@ -39,12 +39,14 @@ func (c Changes) Withhold(g *state.Group) bool {
 	return c.Block() || (len(c) > 0 && !Accepted(g.Meta()))
 }
 
+// line identifies a change.
+type line struct {
+	object resource.Key
+	effect string
+}
+
 // Exceed reports whether there is a change that earlier lacks.
 func (c Changes) Exceed(earlier Changes) bool {
-	type line struct {
-		object resource.Key
-		effect string
-	}
 	known := map[line]bool{}
 	for _, e := range earlier {
 		known[line{resource.KeyFromProto(e.GetObject()), e.GetEffect()}] = true

@@ -18,6 +18,11 @@ type Compilations map[state.View]*compile.Compiled
 // Check returns what this release would change for a group, on either side of its rollout. Those changes that block come first.
 // It compiles only groups below [state.GroupLevel].
 func Check(g *state.Group, compiled Compilations) Changes {
+	return CheckSince(state.View{}, g, compiled)
+}
+
+// CheckSince is [Check] for a caller that knows a view in which Check has found nothing. It does not look at that view's objects again.
+func CheckSince(checked state.View, g *state.Group, compiled Compilations) Changes {
 	if Marked(g) {
 		return nil
 	}
@@ -29,7 +34,7 @@ func Check(g *state.Group, compiled Compilations) Changes {
 	if g.Meta().GetTemplate() != "" { // it has no traffic, and the label would change which new groups it applies to
 		return l.blocking
 	}
-	return slices.Concat(l.blocking, ofGroup(g), l.acceptable)
+	return slices.Concat(l.blocking, ofGroup(g), l.acceptable, ofDefaults(checked, g))
 }
 
 // Marked reports whether the leader has marked a group as upgraded to this release.

@@ -21,6 +21,7 @@ import (
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/upgrade"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -274,6 +275,10 @@ func (onDemand) Trial(_ context.Context, _ compile.Limit, _ *compile.Compiled, b
 	base, _, _ := compile.Full(before.View())
 	compiled, _, problems := base.Next(after.View(), changes)
 	return compiled, problems, nil
+}
+
+func (onDemand) UpgradeChanges(g *state.Group, compiled upgrade.Compilations) upgrade.Changes {
+	return upgrade.Check(g, compiled)
 }
 
 func (c onDemand) Withheld(string) string {

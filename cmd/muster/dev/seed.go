@@ -9,9 +9,9 @@ import (
 
 	"github.com/musterhq/muster/internal/endpoints"
 	"github.com/musterhq/muster/internal/names"
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/upgrade"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
@@ -101,7 +101,7 @@ func (a *api) acceptUpgrade(ctx context.Context) error {
 		return fmt.Errorf("list the groups: %w", err)
 	}
 	for _, g := range resp.GetGroups() {
-		if g.GetLevel() >= state.GroupLevel || g.GetTemplate() != "" || upgrade.Accepted(g) {
+		if release.Number(g.GetUpgradedTo()) >= release.Current || g.GetTemplate() != "" || upgrade.Accepted(g) {
 			continue
 		}
 		change := upgrade.Accepting(g)
