@@ -16,6 +16,8 @@ import (
 type File struct {
 	// Resources are in canonical form, in the order of the file, parents first.
 	Resources []*musterv1.Resource
+	// Nested has the routes, stream routes and credentials that stand inside their parents.
+	Nested []Key
 	// Blank reports whether the text has no section at all, not even an empty one.
 	Blank     bool
 	Positions Positions

@@ -44,11 +44,19 @@ func (d *fileDecoder) service(n *node, c *cursor) {
 		return
 	}
 	parent := &parentService{id: service.GetId(), name: base}
+	defer d.nestFrom(len(d.file.Resources))
 	if routes != nil {
 		d.each(func(n *node, c *cursor) { d.route(n, c, parent) })(routes, routesAt)
 	}
 	if streamRoutes != nil {
 		d.each(func(n *node, c *cursor) { d.streamRoute(n, c, parent) })(streamRoutes, streamAt)
+	}
+}
+
+// nestFrom records that the file's resources from an index on are nested.
+func (d *fileDecoder) nestFrom(first int) {
+	for _, r := range d.file.Resources[first:] {
+		d.file.Nested = append(d.file.Nested, KeyOf(r))
 	}
 }
 
@@ -187,6 +195,7 @@ func (d *fileDecoder) consumer(n *node, c *cursor) {
 	}
 	d.keep(&musterv1.Resource{Kind: &musterv1.Resource_Consumer{Consumer: consumer}}, n, c)
 	if credentials != nil {
+		defer d.nestFrom(len(d.file.Resources))
 		d.each(func(n *node, c *cursor) { d.credential(n, c, consumer) })(credentials, credentialsAt)
 	}
 }

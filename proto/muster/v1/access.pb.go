@@ -1221,8 +1221,10 @@ type GetQuotaResponse struct {
 	UsedCompiledBytes *uint64 `protobuf:"varint,5,opt,name=used_compiled_bytes,json=usedCompiledBytes,proto3,oneof" json:"used_compiled_bytes,omitempty"`
 	// How many `xds_resources` the group has.
 	UsedXdsResources *uint64 `protobuf:"varint,6,opt,name=used_xds_resources,json=usedXdsResources,proto3,oneof" json:"used_xds_resources,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Whether `xds_resources` without an owner can be created and changed.
+	XdsResourcesAllowed *bool `protobuf:"varint,80,opt,name=xds_resources_allowed,json=xdsResourcesAllowed,proto3,oneof" json:"xds_resources_allowed,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *GetQuotaResponse) Reset() {
@@ -1295,6 +1297,13 @@ func (x *GetQuotaResponse) GetUsedXdsResources() uint64 {
 		return *x.UsedXdsResources
 	}
 	return 0
+}
+
+func (x *GetQuotaResponse) GetXdsResourcesAllowed() bool {
+	if x != nil && x.XdsResourcesAllowed != nil {
+		return *x.XdsResourcesAllowed
+	}
+	return false
 }
 
 type SetQuotaRequest struct {
@@ -1481,7 +1490,7 @@ const file_muster_v1_access_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x06grants\x18\x02 \x03(\v2\x10.muster.v1.GrantR\x06grants\"'\n" +
 	"\x0fGetQuotaRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xdd\x02\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xb0\x03\n" +
 	"\x10GetQuotaResponse\x12&\n" +
 	"\x05quota\x18\x01 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x12!\n" +
 	"\fused_objects\x18\x02 \x01(\x04R\vusedObjects\x12\x1d\n" +
@@ -1489,10 +1498,12 @@ const file_muster_v1_access_proto_rawDesc = "" +
 	"used_bytes\x18\x03 \x01(\x04R\tusedBytes\x121\n" +
 	"\x12max_compiled_bytes\x18\x04 \x01(\x04H\x00R\x10maxCompiledBytes\x88\x01\x01\x123\n" +
 	"\x13used_compiled_bytes\x18\x05 \x01(\x04H\x01R\x11usedCompiledBytes\x88\x01\x01\x121\n" +
-	"\x12used_xds_resources\x18\x06 \x01(\x04H\x02R\x10usedXdsResources\x88\x01\x01B\x15\n" +
+	"\x12used_xds_resources\x18\x06 \x01(\x04H\x02R\x10usedXdsResources\x88\x01\x01\x127\n" +
+	"\x15xds_resources_allowed\x18P \x01(\bH\x03R\x13xdsResourcesAllowed\x88\x01\x01B\x15\n" +
 	"\x13_max_compiled_bytesB\x16\n" +
 	"\x14_used_compiled_bytesB\x15\n" +
-	"\x13_used_xds_resources\"n\n" +
+	"\x13_used_xds_resourcesB\x18\n" +
+	"\x16_xds_resources_allowed\"n\n" +
 	"\x0fSetQuotaRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12&\n" +
 	"\x05quota\x18\x02 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x12\x1d\n" +

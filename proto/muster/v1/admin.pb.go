@@ -607,7 +607,11 @@ func (x *DeleteGroupRequest) GetRequestId() string {
 }
 
 type DeleteGroupResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ids of the data planes that were offline and lack the empty revision. They keep serving what they have.
+	OfflineDataPlanes []string `protobuf:"bytes,1,rep,name=offline_data_planes,json=offlineDataPlanes,proto3" json:"offline_data_planes,omitempty"`
+	// The same for relays.
+	OfflineRelays []string `protobuf:"bytes,2,rep,name=offline_relays,json=offlineRelays,proto3" json:"offline_relays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -640,6 +644,20 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
 	return file_muster_v1_admin_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *DeleteGroupResponse) GetOfflineDataPlanes() []string {
+	if x != nil {
+		return x.OfflineDataPlanes
+	}
+	return nil
+}
+
+func (x *DeleteGroupResponse) GetOfflineRelays() []string {
+	if x != nil {
+		return x.OfflineRelays
+	}
+	return nil
 }
 
 type CommitRequest struct {
@@ -2014,8 +2032,13 @@ type RollbackRequest struct {
 	// As in CommitRequest, but it must also list the objects that come back, with revision 0. A rollout that has started
 	// since expected_revision is a conflict too, because it would be aborted.
 	ExpectedObjects *ExpectedObjects `protobuf:"bytes,70,opt,name=expected_objects,json=expectedObjects,proto3" json:"expected_objects,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Also restore consumers, consumer groups, credentials, the passwords in guards, private keys and client CAs. Revoked
+	// ones then work again.
+	WithCredentials bool `protobuf:"varint,80,opt,name=with_credentials,json=withCredentials,proto3" json:"with_credentials,omitempty"`
+	// Roll back although that lifts a guard or a ban. Otherwise such a rollback is refused with the reason LIFTS_GUARDS.
+	LiftGuards    bool `protobuf:"varint,81,opt,name=lift_guards,json=liftGuards,proto3" json:"lift_guards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RollbackRequest) Reset() {
@@ -2104,6 +2127,20 @@ func (x *RollbackRequest) GetExpectedObjects() *ExpectedObjects {
 	return nil
 }
 
+func (x *RollbackRequest) GetWithCredentials() bool {
+	if x != nil {
+		return x.WithCredentials
+	}
+	return false
+}
+
+func (x *RollbackRequest) GetLiftGuards() bool {
+	if x != nil {
+		return x.LiftGuards
+	}
+	return false
+}
+
 type RollbackResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -2112,7 +2149,11 @@ type RollbackResponse struct {
 	// As in CommitResponse, without fields.
 	Warnings []*Warning `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Of a dry run: the owners whose objects the rollback leaves, by name, 10 at most.
-	KeptOwners    []*KeptOwner `protobuf:"bytes,70,rep,name=kept_owners,json=keptOwners,proto3" json:"kept_owners,omitempty"`
+	KeptOwners []*KeptOwner `protobuf:"bytes,70,rep,name=kept_owners,json=keptOwners,proto3" json:"kept_owners,omitempty"`
+	// Of a dry run: how many objects keep today's credentials. The warnings name them.
+	KeptCredentials uint32 `protobuf:"varint,80,opt,name=kept_credentials,json=keptCredentials,proto3" json:"kept_credentials,omitempty"`
+	// Of a dry run: the guards and bans that the rollback lifts, for which it needs lift_guards.
+	LiftedGuards  []*Warning `protobuf:"bytes,81,rep,name=lifted_guards,json=liftedGuards,proto3" json:"lifted_guards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2178,6 +2219,20 @@ func (x *RollbackResponse) GetWarnings() []*Warning {
 func (x *RollbackResponse) GetKeptOwners() []*KeptOwner {
 	if x != nil {
 		return x.KeptOwners
+	}
+	return nil
+}
+
+func (x *RollbackResponse) GetKeptCredentials() uint32 {
+	if x != nil {
+		return x.KeptCredentials
+	}
+	return 0
+}
+
+func (x *RollbackResponse) GetLiftedGuards() []*Warning {
+	if x != nil {
+		return x.LiftedGuards
 	}
 	return nil
 }
@@ -2491,8 +2546,10 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"\x15\n" +
-	"\x13DeleteGroupResponse\"\x8f\x05\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\"l\n" +
+	"\x13DeleteGroupResponse\x12.\n" +
+	"\x13offline_data_planes\x18\x01 \x03(\tR\x11offlineDataPlanes\x12%\n" +
+	"\x0eoffline_relays\x18\x02 \x03(\tR\rofflineRelays\"\x8f\x05\n" +
 	"\rCommitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -2618,7 +2675,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\x12&\n" +
 	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05total\x18\x05 \x01(\rR\x05total\"\xbf\x02\n" +
+	"\x05total\x18\x05 \x01(\rR\x05total\"\x8b\x03\n" +
 	"\x0fRollbackRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1f\n" +
 	"\vto_revision\x18\x02 \x01(\x04R\n" +
@@ -2629,15 +2686,20 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x18\n" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x12\x14\n" +
 	"\x05owner\x18< \x01(\tR\x05owner\x12E\n" +
-	"\x10expected_objects\x18F \x01(\v2\x1a.muster.v1.ExpectedObjectsR\x0fexpectedObjectsB\x14\n" +
-	"\x12_expected_revision\"\xe0\x01\n" +
+	"\x10expected_objects\x18F \x01(\v2\x1a.muster.v1.ExpectedObjectsR\x0fexpectedObjects\x12)\n" +
+	"\x10with_credentials\x18P \x01(\bR\x0fwithCredentials\x12\x1f\n" +
+	"\vlift_guards\x18Q \x01(\bR\n" +
+	"liftGuardsB\x14\n" +
+	"\x12_expected_revision\"\xc4\x02\n" +
 	"\x10RollbackResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\x12.\n" +
 	"\bwarnings\x18( \x03(\v2\x12.muster.v1.WarningR\bwarnings\x125\n" +
 	"\vkept_owners\x18F \x03(\v2\x14.muster.v1.KeptOwnerR\n" +
-	"keptOwners\"Y\n" +
+	"keptOwners\x12)\n" +
+	"\x10kept_credentials\x18P \x01(\rR\x0fkeptCredentials\x127\n" +
+	"\rlifted_guards\x18Q \x03(\v2\x12.muster.v1.WarningR\fliftedGuards\"Y\n" +
 	"\tKeptOwner\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x18\n" +
 	"\aobjects\x18\x02 \x01(\rR\aobjects\x12\x1c\n" +
@@ -2773,38 +2835,39 @@ var file_muster_v1_admin_proto_depIdxs = []int32{
 	39, // 31: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
 	17, // 32: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
 	28, // 33: muster.v1.RollbackResponse.kept_owners:type_name -> muster.v1.KeptOwner
-	31, // 34: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
-	1,  // 35: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
-	3,  // 36: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
-	5,  // 37: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
-	7,  // 38: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
-	9,  // 39: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
-	11, // 40: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
-	14, // 41: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
-	18, // 42: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
-	20, // 43: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
-	22, // 44: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
-	24, // 45: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
-	26, // 46: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
-	29, // 47: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
-	2,  // 48: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
-	4,  // 49: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
-	6,  // 50: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
-	8,  // 51: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
-	10, // 52: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
-	16, // 53: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
-	15, // 54: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
-	19, // 55: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
-	21, // 56: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
-	23, // 57: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
-	25, // 58: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
-	27, // 59: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
-	30, // 60: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
-	48, // [48:61] is the sub-list for method output_type
-	35, // [35:48] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	17, // 34: muster.v1.RollbackResponse.lifted_guards:type_name -> muster.v1.Warning
+	31, // 35: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
+	1,  // 36: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
+	3,  // 37: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
+	5,  // 38: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
+	7,  // 39: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
+	9,  // 40: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
+	11, // 41: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
+	14, // 42: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
+	18, // 43: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
+	20, // 44: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
+	22, // 45: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
+	24, // 46: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
+	26, // 47: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
+	29, // 48: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
+	2,  // 49: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
+	4,  // 50: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
+	6,  // 51: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
+	8,  // 52: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
+	10, // 53: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
+	16, // 54: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
+	15, // 55: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
+	19, // 56: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
+	21, // 57: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
+	23, // 58: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
+	25, // 59: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
+	27, // 60: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
+	30, // 61: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
+	49, // [49:62] is the sub-list for method output_type
+	36, // [36:49] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_admin_proto_init() }

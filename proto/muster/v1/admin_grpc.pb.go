@@ -57,7 +57,9 @@ type AdminServiceClient interface {
 	ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
 	// UpdateGroup replaces the fields named by update_mask, or all that may change.
 	UpdateGroup(ctx context.Context, in *UpdateGroupRequest, opts ...grpc.CallOption) (*UpdateGroupResponse, error)
-	// DeleteGroup removes a group; one with resources or connected data planes needs force.
+	// DeleteGroup removes a group; one with resources or connected data planes needs force. It first publishes an empty
+	// revision, and waits until the connected data planes and relays have it. If they do not acknowledge it in time, the call
+	// fails with FailedPrecondition and the group stays, empty.
 	DeleteGroup(ctx context.Context, in *DeleteGroupRequest, opts ...grpc.CallOption) (*DeleteGroupResponse, error)
 	// Commit applies a transaction: all of it, as one new revision, or none of it.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
@@ -72,7 +74,8 @@ type AdminServiceClient interface {
 	ListRevisions(ctx context.Context, in *ListRevisionsRequest, opts ...grpc.CallOption) (*ListRevisionsResponse, error)
 	// DiffRevisions compares any two kept revisions.
 	DiffRevisions(ctx context.Context, in *DiffRevisionsRequest, opts ...grpc.CallOption) (*DiffRevisionsResponse, error)
-	// Rollback restores a kept revision's content as a new revision. It never replaces a valid certificate with an expired one.
+	// Rollback restores a kept revision's content as a new revision. It keeps today's credentials unless with_credentials is
+	// set, and never replaces a valid certificate with an expired one.
 	Rollback(ctx context.Context, in *RollbackRequest, opts ...grpc.CallOption) (*RollbackResponse, error)
 	// GetServerInfo returns which server answered, and its version.
 	GetServerInfo(ctx context.Context, in *GetServerInfoRequest, opts ...grpc.CallOption) (*GetServerInfoResponse, error)
@@ -242,7 +245,9 @@ type AdminServiceServer interface {
 	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	// UpdateGroup replaces the fields named by update_mask, or all that may change.
 	UpdateGroup(context.Context, *UpdateGroupRequest) (*UpdateGroupResponse, error)
-	// DeleteGroup removes a group; one with resources or connected data planes needs force.
+	// DeleteGroup removes a group; one with resources or connected data planes needs force. It first publishes an empty
+	// revision, and waits until the connected data planes and relays have it. If they do not acknowledge it in time, the call
+	// fails with FailedPrecondition and the group stays, empty.
 	DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error)
 	// Commit applies a transaction: all of it, as one new revision, or none of it.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
@@ -257,7 +262,8 @@ type AdminServiceServer interface {
 	ListRevisions(context.Context, *ListRevisionsRequest) (*ListRevisionsResponse, error)
 	// DiffRevisions compares any two kept revisions.
 	DiffRevisions(context.Context, *DiffRevisionsRequest) (*DiffRevisionsResponse, error)
-	// Rollback restores a kept revision's content as a new revision. It never replaces a valid certificate with an expired one.
+	// Rollback restores a kept revision's content as a new revision. It keeps today's credentials unless with_credentials is
+	// set, and never replaces a valid certificate with an expired one.
 	Rollback(context.Context, *RollbackRequest) (*RollbackResponse, error)
 	// GetServerInfo returns which server answered, and its version.
 	GetServerInfo(context.Context, *GetServerInfoRequest) (*GetServerInfoResponse, error)

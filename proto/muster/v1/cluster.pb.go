@@ -1868,8 +1868,10 @@ type WriteRequest struct {
 	Write isWriteRequest_Write `protobuf_oneof:"write"`
 	// The author is an editor of all groups.
 	EditsAllGroups bool `protobuf:"varint,61,opt,name=edits_all_groups,json=editsAllGroups,proto3" json:"edits_all_groups,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The release of the author's command line, or of the forwarding server for other programs. Servers of 0.7 leave it out.
+	AuthorRelease uint32 `protobuf:"varint,80,opt,name=author_release,json=authorRelease,proto3" json:"author_release,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteRequest) Reset() {
@@ -1966,6 +1968,13 @@ func (x *WriteRequest) GetEditsAllGroups() bool {
 		return x.EditsAllGroups
 	}
 	return false
+}
+
+func (x *WriteRequest) GetAuthorRelease() uint32 {
+	if x != nil {
+		return x.AuthorRelease
+	}
+	return 0
 }
 
 type isWriteRequest_Write interface {
@@ -2541,7 +2550,7 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x0fwatched_traffic\x18+ \x01(\v2\x19.muster.v1.WatchedTrafficH\x00R\x0ewatchedTraffic\x12G\n" +
 	"\x0ftraffic_request\x18, \x01(\v2\x1c.muster.v1.GetTrafficRequestH\x00R\x0etrafficRequest\x12J\n" +
 	"\x10traffic_response\x18- \x01(\v2\x1d.muster.v1.GetTrafficResponseH\x00R\x0ftrafficResponseB\t\n" +
-	"\amessage\"\x83\x03\n" +
+	"\amessage\"\xaa\x03\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x122\n" +
 	"\x06commit\x18\x02 \x01(\v2\x18.muster.v1.CommitRequestH\x00R\x06commit\x128\n" +
@@ -2549,7 +2558,8 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\tset_level\x18\x04 \x01(\v2\x1d.muster.v1.UpdateGroupRequestH\x00R\bsetLevel\x12H\n" +
 	"\x0echange_rollout\x18( \x01(\v2\x1f.muster.v1.ChangeRolloutRequestH\x00R\rchangeRollout\x122\n" +
 	"\x06revert\x18< \x01(\v2\x18.muster.v1.RevertRequestH\x00R\x06revert\x12(\n" +
-	"\x10edits_all_groups\x18= \x01(\bR\x0eeditsAllGroupsB\a\n" +
+	"\x10edits_all_groups\x18= \x01(\bR\x0eeditsAllGroups\x12%\n" +
+	"\x0eauthor_release\x18P \x01(\rR\rauthorReleaseB\a\n" +
 	"\x05write\"i\n" +
 	"\rWriteResponse\x123\n" +
 	"\x06commit\x18\x01 \x01(\v2\x19.muster.v1.CommitResponseH\x00R\x06commit\x12\x18\n" +

@@ -870,11 +870,13 @@ func (x *ChangeGroupCommand) GetExpectedUpdatedAt() *timestamppb.Timestamp {
 
 // SetQuotaCommand replaces the limits that it names of a group's quota.
 type SetQuotaCommand struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Quota         *Quota                 `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Quota *Quota                 `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"`
+	// Stores a deny_xds_resources of false, which is otherwise stored as absent.
+	AllowsXdsResources bool `protobuf:"varint,80,opt,name=allows_xds_resources,json=allowsXdsResources,proto3" json:"allows_xds_resources,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *SetQuotaCommand) Reset() {
@@ -919,6 +921,13 @@ func (x *SetQuotaCommand) GetQuota() *Quota {
 		return x.Quota
 	}
 	return nil
+}
+
+func (x *SetQuotaCommand) GetAllowsXdsResources() bool {
+	if x != nil {
+		return x.AllowsXdsResources
+	}
+	return false
 }
 
 type DeleteGroupCommand struct {
@@ -2003,10 +2012,11 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\x12ChangeGroupCommand\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12\x16\n" +
 	"\x06fields\x18\x02 \x03(\tR\x06fields\x12J\n" +
-	"\x13expected_updated_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x11expectedUpdatedAt\"O\n" +
+	"\x13expected_updated_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x11expectedUpdatedAt\"\x81\x01\n" +
 	"\x0fSetQuotaCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12&\n" +
-	"\x05quota\x18\x02 \x01(\v2\x10.muster.v1.QuotaR\x05quota\":\n" +
+	"\x05quota\x18\x02 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x120\n" +
+	"\x14allows_xds_resources\x18P \x01(\bR\x12allowsXdsResources\":\n" +
 	"\x12DeleteGroupCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"\xf1\x05\n" +

@@ -546,9 +546,11 @@ type Quota struct {
 	//
 	// Example: 1073741824
 	CompiledBytes *uint64 `protobuf:"varint,4,opt,name=compiled_bytes,json=compiledBytes,proto3,oneof" json:"compiled_bytes,omitempty"`
-	// Rejects transactions that create or change `xds_resources`.
+	// Rejects transactions that create or change `xds_resources`. Only `false` allows them; see
+	// [raw xDS resources](../explanation/security.md#raw-xds-resources).
 	//
-	// Example: true
+	// Default: true
+	// Example: false
 	DenyXdsResources *bool `protobuf:"varint,5,opt,name=deny_xds_resources,json=denyXdsResources,proto3,oneof" json:"deny_xds_resources,omitempty"`
 	// Rejects transactions that add or change Lua code.
 	//
@@ -638,8 +640,9 @@ type Change struct {
 	//	*Change_Put
 	//	*Change_Delete
 	Action isChange_Action `protobuf_oneof:"action"`
-	// With put: how the resource was written in APISIX's API, which alone reads it. At most 2048 bytes.
-	// Without it, a put that changes the resource clears its form.
+	// With put: how the resource was written, as marks with spaces between them. At most 2048 bytes. Without it, a put that
+	// changes the resource clears the marks of APISIX's API. A route, stream route or credential also has `parent:nested` if a file
+	// nests it in its parent, and otherwise `parent:separate`. The server adds that mark if the put has none.
 	Form          *string `protobuf:"bytes,50,opt,name=form,proto3,oneof" json:"form,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -3965,6 +3965,11 @@ type Settings struct {
 	// Default: false
 	// Example: true
 	ProxyProtocol *bool `protobuf:"varint,2,opt,name=proxy_protocol,json=proxyProtocol,proto3,oneof" json:"proxy_protocol,omitempty"`
+	// The addresses and CIDR ranges of the load balancers that may connect when `proxy_protocol` is on.
+	// Other peers' connections are closed. `0.0.0.0/0` and `::/0` mean everybody.
+	//
+	// Example: [10.0.0.0/24]
+	ProxyProtocolAddresses []string `protobuf:"bytes,7,rep,name=proxy_protocol_addresses,json=proxyProtocolAddresses,proto3" json:"proxy_protocol_addresses,omitempty"`
 	// Access log settings. Changing them drains connections, as does any change of the settings.
 	AccessLog *AccessLog `protobuf:"bytes,3,opt,name=access_log,json=accessLog,proto3" json:"access_log,omitempty"`
 	// The charset that is added to a response's Content-Type if that is HTML, plain text, XML or
@@ -4030,6 +4035,13 @@ func (x *Settings) GetProxyProtocol() bool {
 		return *x.ProxyProtocol
 	}
 	return false
+}
+
+func (x *Settings) GetProxyProtocolAddresses() []string {
+	if x != nil {
+		return x.ProxyProtocolAddresses
+	}
+	return nil
 }
 
 func (x *Settings) GetAccessLog() *AccessLog {
@@ -4603,10 +4615,11 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"updateTime\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa0\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x03\n" +
 	"\bSettings\x12B\n" +
 	"\x0ftrusted_proxies\x18\x01 \x01(\v2\x19.muster.v1.TrustedProxiesR\x0etrustedProxies\x12*\n" +
-	"\x0eproxy_protocol\x18\x02 \x01(\bH\x00R\rproxyProtocol\x88\x01\x01\x123\n" +
+	"\x0eproxy_protocol\x18\x02 \x01(\bH\x00R\rproxyProtocol\x88\x01\x01\x128\n" +
+	"\x18proxy_protocol_addresses\x18\a \x03(\tR\x16proxyProtocolAddresses\x123\n" +
 	"\n" +
 	"access_log\x18\x03 \x01(\v2\x14.muster.v1.AccessLogR\taccessLog\x12\x18\n" +
 	"\acharset\x18\x04 \x01(\tR\acharset\x127\n" +
