@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/musterhq/muster/internal/catalog"
 )
 
 // This file decides what is secret, for everything that shows objects:
@@ -13,7 +15,8 @@ import (
 //   - private keys, and what consumers and credentials prove themselves by;
 //   - the value of a header, query argument, cookie or field whose name says so:
 //     see secretWords and requestWords;
-//   - the password in a URL;
+//   - all values of the headers for a log store or a trace collector;
+//   - the password in a URL, or its user if it has no password;
 //   - the env of a custom plugin.
 //
 // Names, descriptions and labels are there to be read, whatever they are called. So is Lua source: if a part of it
@@ -87,6 +90,8 @@ type secretRule struct {
 	auth bool
 	// field is a secret field of the plugin whose name does not say so, or "".
 	field string
+	// logger is set at the top of a logger's configuration.
+	logger bool
 	// request is set where names are those of headers, arguments or cookies.
 	request bool
 	// vars is set in the conditions of a route.
@@ -108,6 +113,7 @@ type secretRule struct {
 func fieldRule(fd protoreflect.FieldDescriptor) secretRule {
 	return secretRule{
 		all:     isSecretField(fd),
+		field:   secretFieldBelow[fd.FullName()],
 		request: fd.FullName() == "muster.v1.ActiveCheck.req_headers",
 		vars:    fd.FullName() == "muster.v1.Route.vars",
 		code:    fd.FullName() == sourceField || fd.FullName() == "muster.v1.LuaModule.schema",
@@ -117,11 +123,15 @@ func fieldRule(fd protoreflect.FieldDescriptor) secretRule {
 // pluginSecrets is the rule for a plugin's configuration in a message.
 func pluginSecrets(parent protoreflect.FullName, plugin string) secretRule {
 	auth := parent == "muster.v1.Credential" || parent == "muster.v1.Consumer" && strings.HasSuffix(plugin, "-auth")
-	return secretRule{auth: auth, field: secretFieldOf[plugin], inline: IsInlineCode(plugin), guarded: true}
+	logger := catalog.PluginNamed(plugin).Phase == catalog.Log
+	return secretRule{auth: auth, field: secretFieldOf[plugin], logger: logger, inline: IsInlineCode(plugin), guarded: true}
 }
 
 // secretFieldOf has secretRule.field by plugin.
 var secretFieldOf = map[string]string{"csrf": "key", "htpasswd-auth": "hash"}
+
+// secretFieldBelow has secretRule.field by a message's field. The metadata of opentelemetry has the headers for its collector.
+var secretFieldBelow = map[protoreflect.FullName]string{"muster.v1.PluginMetadata.metadata": "request_headers"}
 
 // headerFields are free-form fields below which names are those of headers, arguments
 // and cookies.
@@ -130,6 +140,7 @@ var headerFields = []string{"headers", "header", "query", "cookies", "req_header
 // below is the rule for what the object holds under a key.
 func (r secretRule) below(key string) secretRule {
 	r.all = r.all || r.auth && key != "username" || r.field != "" && key == r.field || secretName(key) || r.request && requestSecret(key)
+	r.all, r.logger = r.all || (r.logger && key == "headers"), false
 	r.inline, r.code = false, r.inline && key == "functions"
 	r.request = r.request || slices.Contains(headerFields, key)
 	switch {
@@ -191,20 +202,20 @@ func (r secretRule) shows(kind nodeKind, text string) bool {
 }
 
 // secretPart is a secret within a text: the bytes from from up to to. name is what
-// it stands behind: a header, an argument, a URL's user.
+// it stands behind: a header, an argument, a URL's user. It is "@" for a user without a password.
 type secretPart struct {
 	name     string
 	from, to int
 }
 
 var (
-	urlPassword   = regexp.MustCompile(`://([^/?#\s:@]*):([^/?#\s]+)@`)
-	queryArgument = regexp.MustCompile(`[?&]([^?&=#\s]+)=([^&#\s]+)`)
+	urlUser       = regexp.MustCompile(`://([^/?#\s:]*)(?::([^/?#\s]*))?@`)
+	queryArgument = regexp.MustCompile(`[?&]([^?&=#\s]+)=`)
 	headerLine    = regexp.MustCompile("^([!#$%&'*+.^_`|~0-9A-Za-z-]+):[ \t]*((?s:.+))$")
 )
 
 // secretParts finds the secrets inside of a text that is not secret as a whole:
-// the password in a URL, a secret argument, and where header lines stand the value
+// the login in a URL, a secret argument, and where header lines stand the value
 // of a secret header.
 func secretParts(text string, headers bool) []secretPart {
 	var parts []secretPart
@@ -213,20 +224,52 @@ func secretParts(text string, headers bool) []secretPart {
 			return []secretPart{{text[m[2]:m[3]], m[4], m[5]}}
 		}
 	}
-	if strings.Contains(text, "://") && strings.Contains(text, "@") {
-		for _, m := range urlPassword.FindAllStringSubmatchIndex(text, -1) {
-			parts = append(parts, secretPart{text[m[2]:m[3]], m[4], m[5]})
+	found := append(urlSecrets(text), argumentSecrets(text)...)
+	slices.SortFunc(found, func(a, b secretPart) int { return a.from - b.from })
+	for _, p := range found {
+		if len(parts) == 0 || p.from >= parts[len(parts)-1].to { // otherwise it is within the previous secret
+			parts = append(parts, p)
 		}
 	}
-	if strings.Contains(text, "?") {
-		for _, m := range queryArgument.FindAllStringSubmatchIndex(text, -1) {
-			if requestSecret(text[m[2]:m[3]]) {
-				parts = append(parts, secretPart{text[m[2]:m[3]], m[4], m[5]})
-			}
+	return parts
+}
+
+// urlSecrets finds the passwords of the URLs in a text. A user without a password is a token, except for SSH.
+func urlSecrets(text string) (parts []secretPart) {
+	if !strings.Contains(text, "://") || !strings.Contains(text, "@") {
+		return nil
+	}
+	for _, m := range urlUser.FindAllStringSubmatchIndex(text, -1) {
+		switch user := text[m[2]:m[3]]; {
+		case m[4] < m[5]:
+			parts = append(parts, secretPart{user, m[4], m[5]})
+		case user != "" && !strings.HasSuffix(text[:m[0]], "ssh"):
+			parts = append(parts, secretPart{"@", m[2], m[3]})
 		}
 	}
-	slices.SortFunc(parts, func(a, b secretPart) int { return a.from - b.from })
-	return slices.CompactFunc(parts, func(a, b secretPart) bool { return b.from < a.to })
+	return parts
+}
+
+// argumentSecrets finds the values of secret query arguments, also in a URL that is the value of another argument.
+func argumentSecrets(text string) (parts []secretPart) {
+	if !strings.Contains(text, "?") {
+		return nil
+	}
+	end := 0
+	for _, m := range queryArgument.FindAllStringSubmatchIndex(text, -1) {
+		name, from := text[m[2]:m[3]], m[1]
+		if from < end || !requestSecret(name) {
+			continue
+		}
+		end = len(text)
+		if length := strings.IndexAny(text[from:], "&# \t\n\f\r"); length >= 0 {
+			end = from + length
+		}
+		if end > from {
+			parts = append(parts, secretPart{name, from, end})
+		}
+	}
+	return parts
 }
 
 // secretText reports whether a text holds a secret, wherever it stands.

@@ -39,6 +39,7 @@ const secretFile = `services:
       limit-count: {count: 1, policy: redis, redis_password: CANARY-redis}
       openid-connect: {client_id: x, client_secret: CANARY-oidc, session: {secret: CANARY-session}}
       http-logger: {uri: "https://user:CANARY-url@logs.example.com/", auth_header: CANARY-auth}
+      otlp-logger: {uri: "https://CANARY-user@logs.example.com/?token=CANARY-a&x=1&token=CANARY-b", headers: {x-honeycomb-team: CANARY-team}}
     routes:
       - name: r
         uris: [/a]
@@ -68,6 +69,7 @@ consumers:
       - {name: u, type: hmac-auth, config: {key_id: CANARY-id, anything: [CANARY-list, {deep: CANARY-deep}]}}
 plugin_metadata:
   http-logger: {password: CANARY-metadata}
+  opentelemetry: {collector: {request_headers: {x-team: CANARY-collector}}}
 xds_resources:
   - id: raw
     resource:
@@ -159,8 +161,33 @@ func TestRedactGoesByTheNamesOfHeadersArgumentsAndCookies(t *testing.T) {
 	}
 }
 
+func TestRedact_MasksEverySecretOfAText(t *testing.T) {
+	for text, want := range map[string]string{
+		"/v1?access_key=A&page=2&secret_key=B":      "/v1?access_key=***&page=2&secret_key=***",
+		"https://u:A@h/?token=B&sig=C":              "https://u:***@h/?token=***&sig=***",
+		"/?key=A&key=B&key=":                        "/?key=***&key=***&key=",
+		"https://u:A@h,https://u:B@i":               "https://u:***@h,https://u:***@i",
+		"https://A@h/ https://B:@i/":                "https://***@h/ https://***:@i/",
+		"https://me@example.com:A@h/":               "https://me@example.com:***@h/",
+		"/?token=https://u:A@h/?key=B&sig=C":        "/?token=***&sig=***",
+		"/?next=https://u:A@h/?key=B&page=2":        "/?next=https://u:***@h/?key=***&page=2",
+		"ssh://git@example.com/shop?page=2#section": "ssh://git@example.com/shop?page=2#section",
+	} {
+		const route = `{id: r, uris: [/], plugins: {proxy-rewrite: {uri: %q}}}`
+		stored := objectOf(t, "route", fmt.Sprintf(route, text))
+		shown := resource.Redact(stored)
+		if !proto.Equal(shown, objectOf(t, "route", fmt.Sprintf(route, want))) {
+			t.Errorf("%s became %v, want %s", text, shown, want)
+		}
+		if back, _, missing := resource.Unmask(shown, stored); !proto.Equal(back, stored) {
+			t.Errorf("%s came back as %v, without %v", text, back, missing)
+		}
+	}
+}
+
 func TestRedactKeepsWhatIsNoSecret(t *testing.T) {
 	for _, text := range []string{
+		`{"id":"r","paths":["/a"],"plugins":{"http-logger":{"log_format":{"headers":{"agent":"$http_user_agent"}}},"forward-auth":{"request_headers":["X-Team"]}}}`,
 		`{"id":"r","paths":["/a"],"plugins":{"key-auth":{"header":"apikey","hide_credentials":true},"limit-count":{"count":5,"key":"remote_addr","key_type":"var"},"cors":{"allow_credential":true}}}`,
 		`{"id":"r","paths":["/a"],"desc":"Passwords: see the wiki","labels":{"secret-owner":"alice","token":"weekly"},"vars":[["http_x_env","==","prod"],["arg_page","==","2"]]}`,
 		`{"id":"r","paths":["/a:b"],"vars":[["http_x","==","a:b"]],"desc":"see https://example.com/x@y"}`,

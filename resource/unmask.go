@@ -92,13 +92,29 @@ func fill(t, old text) (text, bool) {
 		if !isMask(t.value[p.from:p.to]) {
 			continue
 		}
-		at := slices.IndexFunc(secrets, func(s secretPart) bool { return strings.EqualFold(s.name, p.name) })
-		if at < 0 || t.value[p.from:p.to] != mask {
+		secret, found := storedPart(p, parts, secrets)
+		if !found || t.value[p.from:p.to] != mask {
 			return t, false
 		}
-		t.value = t.value[:p.from] + old.value[secrets[at].from:secrets[at].to] + t.value[p.to:]
+		t.value = t.value[:p.from] + old.value[secret.from:secret.to] + t.value[p.to:]
 	}
 	return t, true
+}
+
+// storedPart returns the stored secret that one of a text's parts stands for. Several secrets of one name go by their
+// order, as long as the text has as many of that name.
+func storedPart(part secretPart, parts, stored []secretPart) (secretPart, bool) {
+	namesakes := func(all []secretPart) []secretPart {
+		return slices.DeleteFunc(slices.Clone(all), func(p secretPart) bool { return !strings.EqualFold(p.name, part.name) })
+	}
+	parts, stored = namesakes(parts), namesakes(stored)
+	switch len(stored) {
+	case 1:
+		return stored[0], true
+	case len(parts):
+		return stored[slices.Index(parts, part)], true
+	}
+	return secretPart{}, false
 }
 
 // keyPair is a certificate and its private key within an object.

@@ -72,6 +72,8 @@ func TestAMaskStandsForItsOwnSecret(t *testing.T) {
 		{"a number", "credential", `{id: k, consumer: a, plugins: {key-auth: {key: 42}}}`, `{id: k, consumer: a, plugins: {key-auth: {key: "***"}}}`, `{id: k, consumer: a, plugins: {key-auth: {key: 42}}}`},
 		{"no secret's place", "route", `{id: r, uris: [/]}`, `{id: r, desc: "***", uris: [/], plugins: {cors: {allow_origins: "***"}}}`, "!desc,plugins.cors.allow_origins"},
 		{"a URL", "route", `{id: r, uris: [/]}`, `{id: r, uris: [/], plugins: {proxy-rewrite: {headers: {set: {X-Origin: "https://u:***@h/"}}}}}`, "!plugins.proxy-rewrite.headers.set.X-Origin"},
+		{"arguments in another order", "route", `{id: r, uris: [/], desc: "/?key=A&sig=B"}`, `{id: r, uris: [/], desc: "/?sig=***&key=***"}`, `{id: r, uris: [/], desc: "/?sig=B&key=A"}`},
+		{"one of two equal arguments taken away", "route", `{id: r, uris: [/], desc: "/?key=A&key=B"}`, `{id: r, uris: [/], desc: "/?key=***"}`, "!desc"},
 		{"what diff prints", "route", `{id: r, uris: [/], plugins: {proxy-rewrite: {headers: {X-Key: A}}}}`, `{id: r, uris: [/], plugins: {proxy-rewrite: {headers: {X-Key: "*** (changed)"}}}}`, "!plugins.proxy-rewrite.headers.X-Key"},
 		{"stars in a text", "route", `{id: r, uris: [/]}`, `{id: r, desc: "*** read this ***", uris: [/]}`, `{id: r, desc: "*** read this ***", uris: [/]}`},
 	} {
