@@ -4,19 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"net"
 	"net/http"
 	"os"
-	"slices"
-	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/snapshot"
-	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -96,89 +92,4 @@ func (r *Relay) Conn() (conn grpc.ClientConnInterface, release func(failed bool)
 		}
 	}
 	return nil, nil, errors.New("no upstream is connected")
-}
-
-// secretWatch calls Config.OnSecret. It reports the secrets that were refused there as refusals of
-// the agent's data planes, so it stands between their streams and the fleet.
-type secretWatch struct {
-	*fleet.Registry
-
-	mu      sync.Mutex // a group that takes the name of a deleted one has another subscription
-	last    *snapshot.Set
-	refused map[string]xds.Refused
-	streams map[*xds.Stream]struct{}
-}
-
-func newSecretWatch(registry *fleet.Registry) *secretWatch {
-	return &secretWatch{Registry: registry, refused: map[string]xds.Refused{}, streams: map[*xds.Stream]struct{}{}}
-}
-
-// Connected implements xds.Observer.
-func (w *secretWatch) Connected(s *xds.Stream) {
-	w.Registry.Connected(s)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.streams[s] = struct{}{}
-	if len(w.refused) > 0 {
-		w.Nacked(s, xds.Nacked{TypeURL: wire.SecretType, Refused: slices.Collect(maps.Values(w.refused))})
-	}
-}
-
-// Disconnected implements xds.Observer.
-func (w *secretWatch) Disconnected(s *xds.Stream, err error) {
-	w.mu.Lock()
-	delete(w.streams, s)
-	w.mu.Unlock()
-	w.Registry.Disconnected(s, err)
-}
-
-// update must be called before data planes get the snapshot, so that none acknowledges it without
-// the refusals.
-func (w *secretWatch) update(cfg *Config, s *snapshot.Snapshot) {
-	if cfg.OnSecret == nil {
-		return
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	cleared, nacked := xds.Cleared{TypeURL: wire.SecretType}, xds.Nacked{TypeURL: wire.SecretType}
-	next := s.Set(wire.SecretType, snapshot.View{})
-	changes := maps.Collect(next.Changes(w.last))
-	for _, name := range slices.Sorted(maps.Keys(changes)) {
-		var body []byte
-		r := changes[name]
-		if r != nil {
-			if w.had(r) {
-				continue
-			}
-			body = r.Body
-		}
-		if _, was := w.refused[name]; was {
-			delete(w.refused, name)
-			cleared.Names = append(cleared.Names, name)
-		}
-		if err := cfg.OnSecret(name, body); err != nil {
-			cfg.Logger.Error("cannot use the configuration of a plugin", "name", name, "error", err)
-			if r != nil {
-				w.refused[name] = xds.Refused{Name: name, Version: r.Version, Rev: r.Rev, Detail: "agent: " + err.Error()}
-				nacked.Refused = append(nacked.Refused, w.refused[name])
-			}
-		}
-	}
-	w.last = next
-	if len(cleared.Names)+len(nacked.Refused) == 0 {
-		return
-	}
-	for stream := range w.streams {
-		w.Cleared(stream, cleared)
-		w.Nacked(stream, nacked)
-	}
-}
-
-// had reports whether only the version of a secret is new.
-func (w *secretWatch) had(r *snapshot.Resource) bool {
-	if w.last == nil {
-		return false
-	}
-	old, found := w.last.Get(r.Name)
-	return found && old.SameContent(r)
 }

@@ -89,7 +89,8 @@ type Config struct {
 	// Agent: the relay serves only the data plane that has its ID.
 	Agent bool
 	// OnSecret, when set, gets each changed xDS Secret before data planes get its revision: encoded, or nil
-	// for a removed one, in the order of their names. It is for an agent, which has one group. Errors are logged.
+	// for a removed one, in the order of their names. An empty one suspends a guard, whose requests must fail. It is for an agent, which has
+	// one group. Errors are logged.
 	OnSecret func(name string, secret []byte) error
 	// FailingDependencies, when set, returns the external services that fail for the process, in a
 	// stable order. An agent reports them upstream as those of its data plane. It must not block.

@@ -83,7 +83,12 @@ func open(cfg Config, mkdirAll func(string, os.FileMode) error) (_ *Relay, err e
 		return nil, err
 	}
 	r.metrics.registry.MustRegister(ops.Build(cfg.Version), ops.DataPlanes(r.fleet), r.certificates())
-	secrets := newSecretWatch(r.fleet)
+	var observer xds.Observer = r.fleet
+	var secrets *secretWatch
+	if cfg.OnSecret != nil {
+		secrets = newSecretWatch(&r.cfg, r.fleet)
+		observer = secrets
+	}
 	r.groups = newSubscriptions(&subscriber{
 		cfg: &r.cfg, upstream: upstream, hub: xds.NewHub(), grpcHub: xds.NewHub(), fleet: r.fleet, metrics: r.metrics, secrets: secrets, disk: d,
 	})
@@ -99,7 +104,7 @@ func open(cfg Config, mkdirAll func(string, os.FileMode) error) (_ *Relay, err e
 	r.traffic = traffic.NewCollector(r.trafficUpstream, cfg.Logger)
 	r.xds = xdsport.New(xdsport.Config{
 		Listener: r.ln, TLS: r.certs, TrustDomain: cfg.TrustDomain, Leases: r.leases, Traffic: r.traffic.Add, WatchedTraffic: r.watchedUpstream,
-		Groups: r.groups, Fleet: r.fleet, Observer: secrets, Route: r.control.offeredRoute, Serves: func() error { return nil }, Ready: r.Ready,
+		Groups: r.groups, Fleet: r.fleet, Observer: observer, Route: r.control.offeredRoute, Serves: func() error { return nil }, Ready: r.Ready,
 		Join: r.control.joinService(), Cluster: cfg.cluster(), Revoked: r.control.revoked.Load, CheckRevoked: r.control.checkRevoked,
 		Agent: cfg.Agent, Limits: cfg.Limits, Timing: cfg.Timing, Metrics: r.metrics.registry, Logger: cfg.Logger,
 	})

@@ -78,7 +78,7 @@ type subscriber struct {
 	// run starts a part of the relay, which ends with its context.
 	run       func(func(ctx context.Context) error)
 	published unreported
-	secrets   *secretWatch
+	secrets   *secretWatch // nil without Config.OnSecret
 }
 
 // subscribe follows a group. With main, its other subscription, it follows the resources for gRPC's own clients.
@@ -151,7 +151,9 @@ func (p publication) publish(s *snapshot.Snapshot) {
 		p.sub.served.Store(&v)
 		return
 	}
-	p.secrets.update(p.cfg, s.For(p.cfg.ID)) // an agent has the id of its Envoy
+	if p.secrets != nil {
+		p.secrets.update(s.For(p.cfg.ID)) // an agent has the id of its Envoy
+	}
 	// The fleet goes first: it must know a version before data planes acknowledge it.
 	p.fleet.Published(s.Group(), v)
 	p.hub.Publish(s)

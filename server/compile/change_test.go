@@ -50,6 +50,7 @@ func TestNext_SendsOnlyWhatChanged(t *testing.T) {
 	retries := one.service(7, 9) // as it then is
 	retries.GetService().Upstream.Retries = proto.Int32(1)
 	fresh := one.group(n + 1)
+	const mark = 35 // the bytes of a route's mark, without a digest
 	for _, c := range []struct {
 		change string
 		put    []*musterv1.Resource
@@ -58,11 +59,11 @@ func TestNext_SendsOnlyWhatChanged(t *testing.T) {
 		most   int // bytes
 	}{
 		{"nothing", []*musterv1.Resource{one.route(7, 0)}, nil, nil, 0},
-		{"a route's timeout", []*musterv1.Resource{one.route(7, 9)}, nil, []string{"+VirtualHost muster/api.example.com|svc7"}, 300},
+		{"a route's timeout", []*musterv1.Resource{one.route(7, 9)}, nil, []string{"+VirtualHost muster/api.example.com|svc7"}, 300 + mark},
 		{"a node", []*musterv1.Resource{one.service(7, 9)}, nil, []string{"+ClusterLoadAssignment service/s7"}, 60},
 		{"an upstream's retries", []*musterv1.Resource{retries}, nil, []string{"+VirtualHost muster/api.example.com|svc7"}, 400},
-		{"a limit", []*musterv1.Resource{route}, nil, []string{"+TypedExtensionConfig limits/01", "+VirtualHost muster/api.example.com|svc7"}, 800},
-		{"the limit away", []*musterv1.Resource{one.route(7, 0)}, nil, []string{"+TypedExtensionConfig limits/01", "+VirtualHost muster/api.example.com|svc7"}, 500},
+		{"a limit", []*musterv1.Resource{route}, nil, []string{"+TypedExtensionConfig limits/01", "+VirtualHost muster/api.example.com|svc7"}, 800 + 2*mark},
+		{"the limit away", []*musterv1.Resource{one.route(7, 0)}, nil, []string{"+TypedExtensionConfig limits/01", "+VirtualHost muster/api.example.com|svc7"}, 500 + mark},
 		{"a consumer", []*musterv1.Resource{consumer(t, "bob")}, nil, []string{"+TypedExtensionConfig key-auth", "+TypedExtensionConfig global.key-auth", "+TypedExtensionConfig few-keys"}, 3800},
 		{"a rotated certificate", []*musterv1.Resource{certificate("one", "c2")}, nil, []string{"+Secret ssl/one"}, 60},
 		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 29000}, // the chain of filters grows with each plugin

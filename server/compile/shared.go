@@ -86,7 +86,9 @@ func (t *txn) globalRules() {
 	var origins []resource.Key
 	var private []string
 	var all []plugin.Configured
+	var outputs []*plugin.Output
 	add := func(output *plugin.Output) {
+		outputs = append(outputs, output)
 		plugin.AddFilters(perFilter, output.PerFilter)
 		toUpstream = append(toUpstream, output.RequestHeaders...)
 		headers = append(headers, output.ResponseHeaders...)
@@ -133,7 +135,7 @@ func (t *txn) globalRules() {
 			toUpstream = append(toUpstream, headerOption(realIP, wire.RealClientFormat, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 		}
 	}
-	private = append(private, wire.RouteKeyHeader, wire.BasicHeader, wire.UnclearKeyHeader)
+	private = append(private, wire.RouteKeyHeader, wire.BasicHeader, wire.UnclearKeyHeader, t.guardsMarkHeader(outputs, perFilter))
 	perFilter[wire.AllLimits] = packed(&routev3.FilterConfig{Disabled: true})
 	if t.keepsSlashes {
 		private = append(private, plugin.CheckSlashes(perFilter)...)

@@ -13,6 +13,7 @@ import (
 )
 
 // This file compiles the setting keep_escaped_slashes: it gives routes the marks that wire.SlashesScript compares.
+// Routes that forward or respond have a mark with either setting, because [CloseRoutes] compares those too.
 
 // The values of wire.GuardsKey for routes that forward nothing. A route that responds itself has its digest after markResponds.
 const (
@@ -57,9 +58,6 @@ func checksSlashes(filters []*hcmv3.HttpFilter) bool {
 // they must all lead to this route, which gets the normalized one. Only these rewrites cannot: a constant path, whole segments
 // in place of the prefix, and the rewrite of an original path, which the gateway checks.
 func (c *routeCompiler) markForwarding(route *routev3.Route, o *plugin.Output, rewrite plugin.Rewrite) {
-	if !c.plugins.KeepsSlashes() {
-		return
-	}
 	mark, normalizes := map[string]string{wire.GuardsKey: o.GuardsDigest()}, rewrite.Computed || rewrite.ByCode
 	from, to := route.GetMatch().GetPrefix(), route.GetRoute().GetPrefixRewrite()
 	rewrites := to != "" || route.GetRoute().GetRegexRewrite() != nil
@@ -81,10 +79,8 @@ func (c *routeCompiler) markForwarding(route *routev3.Route, o *plugin.Output, r
 
 // markResponding marks a route that responds itself. It differs from one that forwards, which would avoid the response.
 func (c *routeCompiler) markResponding(route *routev3.Route) {
-	if c.plugins.KeepsSlashes() {
-		guards := route.GetMetadata().GetFilterMetadata()[wire.SlashesFilter].GetFields()[wire.GuardsKey].GetStringValue()
-		setSlashesMark(route, map[string]string{wire.GuardsKey: markResponds + guards})
-	}
+	guards := route.GetMetadata().GetFilterMetadata()[wire.SlashesFilter].GetFields()[wire.GuardsKey].GetStringValue()
+	setSlashesMark(route, map[string]string{wire.GuardsKey: markResponds + guards})
 }
 
 func (c *routeCompiler) markPreflights(route *routev3.Route) *routev3.Route {

@@ -88,6 +88,11 @@ func verifyDepth(c *musterv1.SslClient) uint32 {
 
 func caSecret(id string) string { return sslSecret(id) + "/ca" }
 
+// IsClientCA reports whether a secret is the CA of an ssl's clients.
+func IsClientCA(name string) bool {
+	return strings.HasPrefix(name, sslSecret("")) && strings.HasSuffix(name, "/ca")
+}
+
 // enabled reports whether a status of API7 means on.
 func enabled(status *int32) bool { return status == nil || *status != 0 }
 

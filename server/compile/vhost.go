@@ -186,12 +186,7 @@ func (t tree) nodeHost(n *node, common commonRoutes) Resource {
 	for _, p := range n.places {
 		size += len(p.body) + 8
 	}
-	at := n.host + n.path
-	domains := []string{at, at + "/", at + "/*"}
-	if n.path == "" {
-		domains = domains[1:]
-	}
-	v := newVirtualHost(virtualHostName(n.host, n.path), common, size, len(n.places), domains...)
+	v := newVirtualHost(virtualHostName(n.host, n.path), common, size, len(n.places), nodeDomains(n.host, n.path)...)
 	for _, l := range tiersOf(n.host) {
 		if !isExact(l) && t.open.Len() == 0 {
 			break
@@ -204,6 +199,15 @@ func (t tree) nodeHost(n *node, common commonRoutes) Resource {
 		v.shadow.next()
 	}
 	return v.finish()
+}
+
+// nodeDomains returns the domains of the virtual host for an exact host and a path, which is "" for the root.
+func nodeDomains(host, path string) []string {
+	at := host + path
+	if path == "" {
+		return []string{at + "/", at + "/*"}
+	}
+	return []string{at, at + "/", at + "/*"}
 }
 
 // catchAllHost builds the virtual host for everything that no node takes.

@@ -32,6 +32,8 @@ type Parts uint8
 const (
 	PartUpserts Parts = 1 << iota
 	PartRemovals
+	// PartsJoined puts the changes into one response, whatever its size.
+	PartsJoined
 	PartBoth = PartUpserts | PartRemovals
 )
 
@@ -134,6 +136,14 @@ func (e *Encoder) Stats() (hits, misses uint64) { return e.hits.Load(), e.misses
 // Delta returns the DeltaDiscoveryResponses that lead from one set to another, or from
 // nothing if from is nil. There is always one, even without changes.
 func (e *Encoder) Delta(typeURL string, from, to *Set, parts Parts) []*Frame {
+	encode := func() []*Frame { return e.delta(typeURL, from, to, parts) }
+	if parts&PartsJoined != 0 {
+		frames := e.Delta(typeURL, from, to, parts&^PartsJoined)
+		if len(frames) == 1 {
+			return frames
+		}
+		encode = func() []*Frame { return Joined(frames) }
+	}
 	key := encodeKey{typeURL: typeURL, parts: parts, first: from == nil}
 	switch {
 	case from == nil:
@@ -142,9 +152,22 @@ func (e *Encoder) Delta(typeURL string, from, to *Set, parts Parts) []*Frame {
 	case from.ranges(to):
 		key.from = from.version.Revision
 	default:
-		return e.delta(typeURL, from, to, parts) // rare: not worth keeping
+		return encode() // rare: not worth keeping
 	}
-	return e.get(to, key, func() []*Frame { return e.delta(typeURL, from, to, parts) })
+	return e.get(to, key, encode)
+}
+
+// Joined returns one response with the content of all those that make up a change. Encoded messages merge when they are concatenated.
+func Joined(frames []*Frame) []*Frame {
+	if len(frames) == 1 {
+		return frames
+	}
+	joined := &Frame{}
+	for _, f := range frames {
+		joined.Bytes, joined.Upserts = append(joined.Bytes, f.Bytes...), append(joined.Upserts, f.Upserts...)
+		joined.Removed, joined.Gone = append(joined.Removed, f.Removed...), append(joined.Gone, f.Gone...)
+	}
+	return []*Frame{joined}
 }
 
 func (e *Encoder) delta(typeURL string, from, to *Set, parts Parts) []*Frame {

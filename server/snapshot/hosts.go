@@ -61,7 +61,7 @@ func (t *Set) indexChanges(before *Set, indexed int) (*Set, int) {
 		key := []byte(c.name)
 		if old, ok := e.byName.Delete(key); ok {
 			e.forget(old)
-			if old.hasIndex {
+			if old.unindexed != nil {
 				indexed--
 			}
 		} else if gone, ok := e.gone.Delete(key); ok {
@@ -75,7 +75,7 @@ func (t *Set) indexChanges(before *Set, indexed int) (*Set, int) {
 		}
 		r := c.resource.withIndexedRoutes()
 		e.index(r, rev)
-		if r.hasIndex {
+		if r.unindexed != nil {
 			indexed++
 		}
 	}
@@ -94,7 +94,7 @@ func (r *Resource) withIndexedRoutes() *Resource {
 	}
 	at, _ := r.At() // zero, and so older than any, if the upstream has no revisions
 	own := newResource(r.TypeURL, r.Name, "", at, body, r.Origins, r.view)
-	own.Rev, own.unbumped, own.hasIndex = r.Rev, r.unbumped, true
+	own.Rev, own.unbumped, own.unindexed = r.Rev, r.unbumped, r.Body
 	r.indexed.Store(own)
 	return own
 }

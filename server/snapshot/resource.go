@@ -33,7 +33,7 @@ type Resource struct {
 	head         []byte // goes before Encoded
 	versionGiven bool   // the version came from upstream
 	follows      bool   // it has the revision of another resource, and may not have changed then
-	hasIndex     bool   // it is the result of withIndexedRoutes for another resource
+	unindexed    []byte // the compiled body, if it is a result of withIndexedRoutes
 	anyLen       int    // the Any is the last anyLen bytes of head and Encoded
 	view         compile.View
 	content      string // the content part of wire.Version

@@ -36,6 +36,7 @@ type Set struct {
 	past               []pastSet // of earlier sets of the lineage, oldest first
 	history            int       // bounds past; 0 is maxPast
 
+	mark     compile.GuardsMark // ends the version; see withMarkInVersions
 	variants *variants
 	// template returns the resource of a name that is not in byName; may be nil.
 	template template
@@ -158,7 +159,7 @@ func (t *Set) String() string {
 	b := t.version.Append(make([]byte, 0, 48))
 	b = append(b, '.')
 	b = base64.RawURLEncoding.AppendEncode(b, t.digest.Bytes()[:wire.ContentLen*6/8])
-	return string(b)
+	return string(b) + string(t.mark)
 }
 
 // Is reports whether a version, from String here or on another server, means the same

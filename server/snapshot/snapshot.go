@@ -29,6 +29,8 @@ type Snapshot struct {
 	inline    *inlineRoutes
 	manifests *manifests
 	relayed   *relayed
+	steps     *steps
+	interim   *interim // nil for a revision
 
 	sign             func(*musterv1.Manifest) // nil: Manifests are not signed
 	upstreamManifest *musterv1.Manifest       // for relays; nil: compiled here
@@ -88,6 +90,7 @@ func Empty(group string, epoch uint64) *Snapshot {
 		inline:    &inlineRoutes{},
 		manifests: &manifests{},
 		relayed:   &relayed{},
+		steps:     &steps{},
 	}
 }
 
@@ -198,7 +201,7 @@ func (s *Snapshot) apply(v wire.Version, upsert []Upsert, remove []compile.Key, 
 func (s *Snapshot) edited(v wire.Version, upsert []Upsert, remove []compile.Key, touch []Upsert) *Snapshot {
 	n := &Snapshot{
 		group: s.group, version: v, types: s.types, empty: s.empty, lineage: s.lineage,
-		inline: s.inline, manifests: &manifests{}, relayed: &relayed{}, sign: s.sign, partial: s.partial, common: s.common,
+		inline: s.inline, manifests: &manifests{}, relayed: &relayed{}, steps: &steps{}, sign: s.sign, partial: s.partial, common: s.common,
 	}
 	edits := map[string]*typeEdit{}
 	at := func(typeURL string) *typeEdit {

@@ -21,7 +21,7 @@ const maxVariants = 64
 // elsewhere, have other files, or do not use ADS.
 type variants struct {
 	mu   sync.Mutex
-	sets map[any]*Set // by compile.ListenOptions, compile.Sources, envoyVariant, httpsVariant, indexedVariant, limitsVariant, trafficVariant and file of roots
+	sets map[any]*Set // by compile.ListenOptions, compile.Sources, envoyVariant, httpsVariant, indexedVariant, limitsVariant, markedVariant, trafficVariant and file of roots
 	// newest is the result of Set.Newest; nil before the first call.
 	newest []*Resource
 	// crossings are results of Set.crossing.
@@ -163,11 +163,46 @@ func (s *Snapshot) routeConfigurations(set *Set, view View) *Set {
 	if view.Envoy {
 		set, inline = set.withEnvoysScripts(), &s.inline.forEnvoy
 	}
-	if view.Client != compile.ViewSotW {
-		return set
+	if view.Client == compile.ViewSotW {
+		// Virtual hosts are in the delta view. State of the world has no VHDS, so they go here.
+		set = inline.set(set, s.Set(wire.VirtualHostType, View{Client: compile.ViewDelta, Envoy: view.Envoy}))
 	}
-	// Virtual hosts are in the delta view. State of the world has no VHDS, so they go here.
-	return inline.set(set, s.Set(wire.VirtualHostType, View{Client: compile.ViewDelta, Envoy: view.Envoy}))
+	if view.Envoy {
+		return set.withMarkInVersions()
+	}
+	return set
+}
+
+// markedVariant is the key of the result of withMarkInVersions.
+type markedVariant struct{}
+
+// withMarkInVersions returns a set of route configurations whose versions end in the [compile.GuardsMark]. An Envoy that comes back
+// shows nothing but versions, and so tells which guards it has.
+func (t *Set) withMarkInVersions() *Set {
+	return t.variants.get(markedVariant{}, func() *Set {
+		r, found := t.Get(compile.RouteConfig)
+		if !found || compile.GuardsMarkOf(r.Body) == "" {
+			return t
+		}
+		mark := compile.GuardsMarkOf(r.Body)
+		marked := encodeResource(Upsert{
+			Key: compile.Key{TypeURL: r.TypeURL, Name: r.Name}, Version: r.Version + string(mark), Body: r.Body, Origins: r.Origins, View: r.view, Shared: true,
+		}, wire.NewVersion(t.version.Epoch, r.Rev))
+		marked.unbumped = r.unbumped
+		e := t.edit(t.version)
+		e.forget(r)
+		e.index(marked, r.Rev)
+		e.dirty, e.set.mark = true, mark
+		return e.commit(t)
+	})
+}
+
+// GuardsMarkIn returns the mark in the version of an Envoy's route configuration, or "" if it has none.
+func GuardsMarkIn(version []byte) compile.GuardsMark {
+	if _, content, _ := wire.ParseVersion(version); len(content) == wire.ContentLen+compile.GuardsMarkLen {
+		return compile.GuardsMark(content[wire.ContentLen:])
+	}
+	return ""
 }
 
 // inlineRoutes holds the sets of route configurations with their virtual hosts inline: as compiled, and

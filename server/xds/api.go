@@ -102,6 +102,14 @@ type stopObserver interface {
 	Stopped(*Stream)
 }
 
+// agentObserver is an Observer that runs plugins for its Envoys, and so must change its configuration in step with them.
+type agentObserver interface {
+	// Targeted: the Envoy is about to get a snapshot, which may be an interim one. Its stream waits for the call.
+	Targeted(*Stream, *snapshot.Snapshot)
+	// LastTarget returns the snapshot that an Envoy which connects now has been served with, or nil.
+	LastTarget() *snapshot.Snapshot
+}
+
 // The events of an Observer.
 type (
 	Subscribed = session.Subscribed

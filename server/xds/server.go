@@ -71,11 +71,12 @@ type liveNode struct {
 // NewServer returns a Server. It starts no goroutine.
 func NewServer(cfg Config) *Server {
 	cfg = cfg.withDefaults()
+	_, isAgent := cfg.Observer.(agentObserver)
 	s := &Server{
 		cfg: cfg,
 		session: session.Config{
 			Encoder: cfg.Encoder, TTLEncoder: snapshot.NewEncoder(snapshot.EncoderConfig{TTL: cfg.Timing.TTL}),
-			ResourceErrors:   cfg.ResourceErrors,
+			ResourceErrors: cfg.ResourceErrors, ReportTargets: isAgent,
 			MaxSubscriptions: cfg.Limits.Subscriptions, MaxTypes: cfg.Limits.Types,
 			Timing: cfg.Timing, Placeholders: newPlaceholderSecrets(),
 		},

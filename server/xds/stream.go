@@ -216,6 +216,9 @@ func (st *stream) begin(b []byte) error {
 		return err
 	}
 	c.OnlyType = st.only
+	if agent, is := st.srv.cfg.Observer.(agentObserver); is {
+		c.AgentAt = agent.LastTarget()
+	}
 	labels, err := labelsOf(node)
 	if err != nil {
 		return err
@@ -500,6 +503,10 @@ func (st *stream) observe(e *session.Effect) {
 		o.Nacked(st.info, *e.Nacked)
 	case e.Subscribed != nil:
 		o.Subscribed(st.info, *e.Subscribed)
+	case e.Target != nil:
+		if agent, is := o.(agentObserver); is {
+			agent.Targeted(st.info, e.Target)
+		}
 	case e.Ahead != wire.Version{}:
 		o.Ahead(st.info, e.Ahead)
 	default:

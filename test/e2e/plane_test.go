@@ -39,6 +39,8 @@ type site struct {
 	drainSeconds int
 	// agents gives its Envoys agents, whatever their groups are called.
 	agents bool
+	// interpose, if not nil, gets the address of an Envoy's server or agent, and returns the one that the Envoy uses.
+	interpose func(server string) string
 	// always is a file whose objects sync adds to each configuration, or "".
 	always string
 	// startPlanes, if not nil, starts the data planes of a group instead of planes.
@@ -209,6 +211,9 @@ func (s *site) startEnvoyAt(t testing.TB, group string, binary envoy.Binary, add
 	if s.agents || strings.HasPrefix(group, withAgents) {
 		p.agent = s.agentHere(t, group, p.id)
 		servers, more = p.agent.addr, append(more, "--agent-socket", p.agent.socket)
+	}
+	if s.interpose != nil {
+		servers = s.interpose(servers)
 	}
 	args := append([]string{
 		"bootstrap", "envoy", "--group", group,

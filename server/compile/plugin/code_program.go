@@ -162,6 +162,7 @@ func (o *Output) callProgram(p *codeconfig.Program, id string) {
 		o.addStep(wire.AccessFilter, codeconfig.PathStep, id, failClosed)
 		o.PrivateHeaders = append(o.PrivateHeaders, codeconfig.PathHeader)
 	}
+	o.guardFilters = append(o.guardFilters, o.enabled...)
 	o.requireState(o.guardKeys(&Plugin{}, o.enabled))
 	if p.ReadsBody {
 		o.bufferForCode()

@@ -86,6 +86,8 @@ type Output struct {
 	plugin  string
 	// enabled are the filters that this plugin has configured.
 	enabled []string
+	// guardFilters are those that any guard has configured.
+	guardFilters []string
 	// own is nil unless the object is a consumer, a consumer group or a credential.
 	own *ownPlugins
 	// rules is nil unless the object is compiled with the other global rules. instance then counts those that take

@@ -245,6 +245,9 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 					one(p, out, out.withExactVariables(p, config))
 					out.checkOrder(config)
 				})...)
+				if catalog.IsGuard(c.Name) {
+					out.guardFilters = append(out.guardFilters, out.enabled...)
+				}
 				found = out.conflict
 			}
 		}

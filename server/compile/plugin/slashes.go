@@ -76,6 +76,9 @@ func (o *Output) GuardsDigest() string {
 		}
 	}
 	guards = append(guards, o.identities...)
+	if len(guards) == 0 {
+		return "none" // short, because every route has a digest
+	}
 	slices.Sort(guards)
 	digest := sha256.Sum256([]byte(strings.Join(slices.Compact(guards), "\n")))
 	return hex.EncodeToString(digest[:16])

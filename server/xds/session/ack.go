@@ -49,7 +49,8 @@ func (s *Session) accepted(now time.Time, t *typeState, f *inFlight) {
 			a.SincePublished = now.Sub(at)
 		}
 	}
-	if t.acked.snapshot != nil {
+	closesHosts := s.switchesHosts(t) && len(t.acked.leftovers) > 0
+	if t.acked.snapshot != nil && !t.acked.snapshot.IsInterim() && !closesHosts {
 		a.Version = t.acked.snapshot.Version()
 	}
 	if !f.forWatch {

@@ -36,7 +36,7 @@ func (c *catchUp) add(r *Request) error {
 
 // retry applies the requests if this server has caught up.
 func (c *catchUp) retry(now time.Time, s *Session) error {
-	if !c.waiting() || s.newest.Version().Less(c.to) {
+	if !c.waiting() || s.published.Version().Less(c.to) {
 		return nil
 	}
 	requests := c.requests
@@ -65,5 +65,5 @@ func (s *Session) clientAhead(r *Request) (newest wire.Version, ahead bool) {
 	if newest.Epoch == 0 {
 		return newest, false // a relay's upstream without revisions: these do not order
 	}
-	return newest, s.newest.Version().Less(newest)
+	return newest, s.published.Version().Less(newest)
 }

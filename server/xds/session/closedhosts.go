@@ -3,6 +3,7 @@ package session
 import (
 	"iter"
 
+	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/wire"
 )
@@ -25,6 +26,35 @@ func (s *Session) closeRefusedHosts(t *typeState, refused []*snapshot.Resource) 
 		}
 	}
 	return s.replacements(t, closed)
+}
+
+// switchesHosts reports whether a type is that of an Envoy's virtual hosts. One of those takes the requests of another that is missing,
+// so they change in one response.
+func (s *Session) switchesHosts(t *typeState) bool {
+	return t.typeURL == wire.VirtualHostType && s.client.Delta && s.takesSteps()
+}
+
+// closeCoveredHosts holds back the removal of each virtual host whose requests could reach one of the outdated ones. It returns the
+// other removals, and the responses that close those hosts, which become leftovers. had are the leftovers so far.
+func (s *Session) closeCoveredHosts(t *typeState, removed []string, had map[string]leftover, outdated []string) (rest []string, _ []response) {
+	if !s.switchesHosts(t) || len(outdated) == 0 {
+		return removed, nil
+	}
+	wider := compile.CoveringHosts(outdated)
+	var closed []*snapshot.Resource
+	for _, name := range removed {
+		body := wire.ClosedVirtualHost(compile.HostWithoutRoutes(name, compile.DomainsOfName(name)))
+		if body == nil || !wider(name) {
+			rest = append(rest, name)
+			continue
+		}
+		r := snapshot.NewResource(t.typeURL, name, wire.Version{}, body)
+		if !r.SameContent(had[name].resource) {
+			closed = append(closed, r)
+		}
+		t.setLeftover(name, leftover{resource: r})
+	}
+	return rest, s.replacements(t, closed)
 }
 
 // noteNewHosts marks the changed virtual hosts that a returning client does not list as missing. Otherwise it

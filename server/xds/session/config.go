@@ -19,6 +19,8 @@ type Config struct {
 	// ResourceErrors: responses name the resources that a client asked for and that do not
 	// exist.
 	ResourceErrors bool
+	// ReportTargets: sessions of Envoys report Effect.Target.
+	ReportTargets bool
 	// MaxSubscriptions and MaxTypes bound the names and types that a stream subscribes to; zero
 	// or less is no limit.
 	MaxSubscriptions, MaxTypes int
@@ -91,6 +93,8 @@ type Client struct {
 	// Version is the revision that a client of muster's has in service. The versions of its
 	// resources do not show it when the last change was a removal.
 	Version wire.Version
+	// AgentAt is the last Effect.Target that the client's agent has applied; nil without one.
+	AgentAt *snapshot.Snapshot
 	// Delta: the stream speaks the incremental protocol, not state of the world.
 	Delta bool
 	// OnlyType is the type of a per-type stream; empty on ADS.

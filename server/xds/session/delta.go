@@ -1,6 +1,7 @@
 package session
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -132,19 +133,23 @@ func (s *Session) composeDelta(now time.Time, t *typeState, set *snapshot.Set, t
 			}
 		}
 	}
+	var closed []response
 	if !removesLast {
-		for name := range t.acked.leftovers {
+		had := t.acked.leftovers
+		for name := range had {
 			if t.sub.has(name) && !hasName(set, name) {
 				c.removeOnce(name)
 			}
 		}
 		t.acked.leftovers = nil
+		c.removed, closed = s.closeCoveredHosts(t, c.removed, had, slices.Collect(maps.Keys(t.quarantine)))
 	}
 	s.retryRefused(now, t, set, &c)
-	if shareable && len(c.alone) == 0 && c.len() == changes && (changes > 0 || replyDue) {
+	if shareable && len(c.alone) == 0 && c.len() == changes && (removesLast || len(t.acked.leftovers) == 0) && (changes > 0 || replyDue) {
 		return s.sharedDelta(t, set, replyDue, to)
 	}
-	return c.responses(s.encoder, t, set, replyDue)
+	c.joined = s.switchesHosts(t)
+	return append(closed, c.responses(s.encoder, t, set, replyDue)...)
 }
 
 // sharedDelta returns the responses that every client with the same acknowledged set needs.
@@ -153,6 +158,9 @@ func (s *Session) sharedDelta(t *typeState, set *snapshot.Set, replyDue bool, to
 	parts := snapshot.PartBoth
 	if s.removesLast(t) {
 		parts = snapshot.PartUpserts
+	}
+	if s.switchesHosts(t) {
+		parts |= snapshot.PartsJoined
 	}
 	frames := s.encoder.Delta(t.typeURL, t.acked.set, set, parts)
 	for _, name := range frames[0].Gone {

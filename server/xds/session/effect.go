@@ -27,6 +27,8 @@ type Effect struct {
 	Cleared    *Cleared
 	// Synced is the version up to which the client has acknowledged everything.
 	Synced wire.Version
+	// Target is the snapshot that an Envoy is about to get, which may be an interim one. Its agent must apply it before the next response is sent.
+	Target *snapshot.Snapshot
 	// Ahead is a version that the client has and this server does not have yet.
 	Ahead wire.Version
 }

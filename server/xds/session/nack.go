@@ -198,8 +198,11 @@ func (s *Session) split(t *typeState, f *inFlight, detail string) []response {
 	if complete && t.accepted == nil {
 		t.accepted = map[string]bool{}
 	}
-	var out []response
-	removed := f.removed
+	changed := make([]string, len(f.changed))
+	for i, r := range f.changed {
+		changed[i] = r.Name
+	}
+	removed, out := s.closeCoveredHosts(t, f.removed, nil, changed)
 	for _, part := range parts {
 		switch {
 		case len(part)+len(removed) == 0:

@@ -34,6 +34,11 @@ func (s *Session) sendable(t *typeState) *snapshot.Snapshot {
 		if t.phase == phaseManifest && !s.allSentBut(t) {
 			return nil
 		}
+	case s.awaitsStep(t):
+		return nil
+	case s.newest.HostsOnly() && s.rests(t): // closed routes need no cluster
+	case t.typeURL == wire.EndpointType && s.takesSteps():
+		to = s.published // they decide nothing about admission
 	case t.typeURL == wire.RuntimeType && (s.order.extensionsSent != nil || s.settling(s.began)):
 		// With the routes, so that an Envoy counts requests for a rollout's cohort only once it has the
 		// candidate. A new Envoy does not wait: it asks for nothing else until it has its runtime layers.

@@ -48,6 +48,7 @@ type composition struct {
 	alone   []*snapshot.Resource
 	missing []string        // names that the client asked for and that do not exist
 	seen    map[string]bool // the names of all of these; made when first needed
+	joined  bool            // upserts and removed go in one response, whatever its size
 }
 
 func (c *composition) len() int { return len(c.upserts) + len(c.removed) }
@@ -121,7 +122,11 @@ func (c *composition) addCollection(set *snapshot.Set, glob string) bool {
 func (c *composition) responses(enc *snapshot.Encoder, t *typeState, set *snapshot.Set, replyDue bool) []response {
 	var out []response
 	if c.len() > 0 || replyDue && len(c.alone) == 0 {
-		out = responsesOf(enc.EncodeChange(t.typeURL, t.acked.set, set, c.upserts, c.removed), true)
+		frames := enc.EncodeChange(t.typeURL, t.acked.set, set, c.upserts, c.removed)
+		if c.joined {
+			frames = snapshot.Joined(frames)
+		}
+		out = responsesOf(frames, true)
 	}
 	for _, r := range c.alone {
 		out = append(out, responsesOf(enc.EncodeDelta(t.typeURL, set.String(), []*snapshot.Resource{r}, nil), true)...)

@@ -63,6 +63,8 @@ func (s *Session) mustRest(now time.Time, t *typeState, to *snapshot.Snapshot) b
 		return false
 	case t.replyDue || len(t.requested) > 0: // a listener waits for the response
 		return false
+	case from.IsInterim() || to.IsInterim() || s.newest != s.published: // routes are closed, or a step waits for them
+		return false
 	case !sameSide(from, to):
 		return false
 	}

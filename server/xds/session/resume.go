@@ -86,6 +86,9 @@ func (s *Session) showNewest(t *typeState, shown wire.Version, set *snapshot.Set
 	}
 	for _, res := range newest() {
 		if at, _ := res.At(); shown.Less(at) {
+			if _, stale := t.acked.stale[res.Name]; !stale && s.takesSteps() && t.sub.has(res.Name) {
+				t.setStale(res.Name, serving{resource: res}) // only its version is old
+			}
 			s.resend(t, res.Name, res)
 		}
 	}

@@ -33,7 +33,10 @@ type Session struct {
 	settleAt time.Time
 	settled  bool
 
-	newest *snapshot.Snapshot
+	// published is the group's newest snapshot. newest is the newest that the client may get: the same, except between the steps of an Envoy.
+	published, newest *snapshot.Snapshot
+	steps             steps
+
 	types  []*typeState // in the order of sending
 	nonce  uint64       // of the newest response
 	synced wire.Version
@@ -60,7 +63,7 @@ var ErrNotReady = status.Error(codes.Unavailable, "the configuration of the gate
 
 // New returns the session of a stream that begins now, when snap is the group's newest.
 func New(cfg *Config, c Client, now time.Time, snap *snapshot.Snapshot) *Session {
-	s := &Session{cfg: cfg, client: c, encoder: cfg.Encoder, began: now, newest: snap, atomic: c.Family == Muster}
+	s := &Session{cfg: cfg, client: c, encoder: cfg.Encoder, began: now, published: snap, newest: snap, atomic: c.Family == Muster}
 	s.settleAt = now.Add(cfg.Timing.Settle)
 	if cfg.Timing.TTL > 0 && c.TTL && (c.Delta || c.Wrapped) {
 		s.encoder, s.ttl = cfg.TTLEncoder, cfg.Timing.TTL
@@ -95,7 +98,8 @@ func (s *Session) Update(now time.Time, snap *snapshot.Snapshot) error {
 	if snap == nil {
 		return ErrNotReady
 	}
-	s.newest = snap
+	s.published = snap
+	s.takeStep(now)
 	if err := s.catchUp.retry(now, s); err != nil {
 		return err
 	}
@@ -122,7 +126,7 @@ func (s *Session) Request(now time.Time, r *Request) error {
 func (s *Session) Tick(now time.Time) error {
 	if s.catchUp.waiting() && !now.Before(s.catchUp.deadline) {
 		return status.Errorf(codes.Unavailable, "this server is at version %s and the data plane has %s: it must not go back; if the control plane was rebuilt, raise its epoch (see %s)",
-			s.newest.Version(), s.catchUp.to, manual.URL("docs/on-call/recovery.md#data-planes-that-are-ahead"))
+			s.published.Version(), s.catchUp.to, manual.URL("docs/on-call/recovery.md#data-planes-that-are-ahead"))
 	}
 	for _, t := range s.types {
 		if len(t.inFlight) > 0 && !now.Before(s.answerDue(t.inFlight[0].sent, s.cfg.Timing.Ack)) {
@@ -150,7 +154,7 @@ func (s *Session) Deadline() time.Time {
 		return due // nothing is sent before that, whatever the time
 	}
 	at(s.settleDeadline())
-	if s.syncedWaits {
+	if s.syncedWaits || (s.steps.unplanned && !s.settled) {
 		at(s.settleAt)
 	}
 	for _, t := range s.types {
@@ -233,6 +237,7 @@ func (s *Session) apply(now time.Time, r *Request) error {
 	s.followChains(t)
 	if first && (r.initial > 0 || len(r.version) > 0) {
 		s.order.returning = true
+		s.noteReturn(t, r)
 	}
 	if first && typeURL == wire.EndpointType {
 		s.requestEndpointsInFlight()
@@ -329,13 +334,10 @@ func (s *Session) advance(now time.Time) error {
 	if s.atomic && !slices.ContainsFunc(s.types, (*typeState).busy) {
 		s.pinned = s.newest
 	}
-	s.rest.waiting, s.pacing.waiting = false, false
-	for _, t := range s.types {
-		if t.phase == phaseRoutes && s.ordered() {
-			s.updateClustersReady(now)
-			s.updateExtensionsSent(now)
-		}
-		s.advanceType(now, t)
+	s.takeStep(now)
+	s.advanceTypes(now)
+	for s.takeStep(now) { // a step may need no response
+		s.advanceTypes(now)
 	}
 	for _, t := range s.types {
 		if s.removesLast(t) {
@@ -347,6 +349,17 @@ func (s *Session) advance(now time.Time) error {
 	}
 	s.reportSynced(now)
 	return s.fault
+}
+
+func (s *Session) advanceTypes(now time.Time) {
+	s.rest.waiting, s.pacing.waiting = false, false
+	for _, t := range s.types {
+		if t.phase == phaseRoutes && s.ordered() {
+			s.updateClustersReady(now)
+			s.updateExtensionsSent(now)
+		}
+		s.advanceType(now, t)
+	}
 }
 
 // maxInFlight bounds the unacknowledged answers of a type.
@@ -399,7 +412,8 @@ func (s *Session) advanceType(now time.Time, t *typeState) {
 // completePush notes that the client has a set.
 func (s *Session) completePush(t *typeState, set *snapshot.Set, of *snapshot.Snapshot) {
 	t.acked.set, t.acked.snapshot, t.acked.floor = set, of, of
-	t.push, t.accepted = push{}, nil
+	t.push, t.accepted, t.returned = push{}, nil, nil
+	s.noteRoutes(t)
 	if s.paces(t) {
 		s.pacing.checked, s.pacing.set = nil, nil
 	}

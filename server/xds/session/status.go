@@ -21,7 +21,7 @@ type ResourceStatus struct {
 func (s *Session) Status() iter.Seq[ResourceStatus] {
 	return func(yield func(ResourceStatus) bool) {
 		for _, t := range s.types {
-			set := s.newestSet(t.typeURL)
+			set := s.published.Set(t.typeURL, s.client.View)
 			if !t.sub.byName() {
 				for r := range set.All() {
 					if t.sub.has(r.Name) && !yield(t.status(r.Name, r)) {

@@ -14,11 +14,14 @@ import (
 // That its first types are current says nothing about the others, so the report waits for them.
 func (s *Session) reportSynced(now time.Time) {
 	s.syncedWaits = false
+	if s.newest.IsInterim() || s.steps.unplanned {
+		return
+	}
 	upTo := s.newest
 	if s.pacing.waiting { // while certificates keep coming, the client never has the newest
 		upTo = s.find(wire.ListenerType).acked.snapshot
 	}
-	if len(s.types) == 0 || s.synced == upTo.Version() {
+	if len(s.types) == 0 || upTo.IsInterim() || s.synced == upTo.Version() {
 		return
 	}
 	for _, t := range s.types {
@@ -43,10 +46,10 @@ func (s *Session) reportSynced(now time.Time) {
 func (s *Session) has(t *typeState, upTo *snapshot.Snapshot) bool {
 	at := t.acked.snapshot
 	if upTo == s.newest {
-		return at == upTo && !t.busy()
+		return (at == upTo || at == s.published) && !t.busy() // endpoints may be ahead
 	}
 	// Routes may always be on their way to a later one. A response of another type may be one that a listener waits for.
-	return at != nil && !at.Version().Less(upTo.Version()) && (!t.busy() || s.rests(t))
+	return at != nil && !at.IsInterim() && !at.Version().Less(upTo.Version()) && (!t.busy() || s.rests(t))
 }
 
 // omits reports whether the client has not asked for a type that it would need to serve the group.

@@ -19,6 +19,11 @@ type typeState struct {
 	// quarantine holds, by name, what the client refused.
 	quarantine map[string]*refusal
 
+	// returned is the snapshot with which the versions of an Envoy that came back were compared, until its first push ends. unknown is set
+	// if it speaks state of the world and showed another version.
+	returned *snapshot.Snapshot
+	unknown  bool
+
 	// requested are names that the next responses answer, whatever the client has of them.
 	// False: nobody asked, so only a resource that exists is sent.
 	requested map[string]bool

@@ -28,7 +28,7 @@ func EnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy) {
 // sharedEnvoyFlags adds the flags that `bootstrap envoy` and `agent` share. adminHelp describes --admin-port.
 func sharedEnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
 	fl.BoolVar(&e.SotW, "sotw", false, "use state-of-the-world instead of delta xDS; all routes are then one resource, so a refused route blocks changes of the others")
-	fl.BoolVar(&e.PerType, "per-type", false, "use one stream per type instead of ADS; updates are then unordered")
+	fl.BoolVar(&e.PerType, "per-type", false, "use one stream per type instead of ADS; updates are then unordered, and a change can briefly admit requests that it should refuse")
 	fl.Var(&listenFlag{address: &e.ListenAddress, port: &e.HTTPPort}, "http-addr", "HTTP listen address, such as :80; an IP address in it applies to all listeners without their own (default: the group's, normally :9080)")
 	fl.Var(&listenFlag{address: &e.ListenAddress, port: &e.HTTPSPort}, "https-addr", "HTTPS listen address, with the same IP address as --http-addr (default: the group's, normally :9443)")
 	fl.StringVar(&e.LogDir, "log-dir", "", "directory, as Envoy or its agent sees it, for the file-logger plugin's files (default stdout)")
