@@ -188,7 +188,7 @@ func (r *runner) neighbours(ctx context.Context, lab routeLab) error {
 		{few, "key-auth", "key-auth: {}", "", 0},
 		{few, "basic-auth", "basic-auth: {}", "key-auth", 1.7},
 		{few, "jwt-auth", "jwt-auth: {}", "key-auth", 1.7},
-		{few, "real-ip", "real-ip: {source: http_x_client}", "key-auth", 1.7},
+		{few, "real-ip", "real-ip: {source: http_x_client, trusted_addresses: [0.0.0.0/0, '::/0']}", "key-auth", 1.7},
 		{few, "proxy-rewrite", "proxy-rewrite: {method: POST}", "key-auth", 1.7},
 		{few, "redirect", "redirect: {http_to_https: true}", "key-auth", 1.7},
 		{5 * few, "no plugin", "", "", 0},

@@ -289,7 +289,7 @@ func (d *decoder) unknown(desc protoreflect.MessageDescriptor, dialect dialect, 
 		names = append(names, name)
 	}
 	if d.file && open[desc.FullName()] {
-		d.warn(at, f.at, "has no effect, as in APISIX: unknown field", suggestion(f.key, names))
+		d.warn(at, f.at, "has no effect: unknown field", suggestion(f.key, names))
 		return
 	}
 	d.report(at, f.at, CodeUnknown, "unknown field", suggestion(f.key, names))

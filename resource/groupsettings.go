@@ -49,6 +49,7 @@ func (c *checker) settings(s *musterv1.Settings) {
 	if charset := s.GetCharset(); charset != "" && !charsetName.MatchString(charset) {
 		c.add("charset", CodeInvalid, quote(charset)+" is not the name of a charset", `for example utf-8, or "off" for none`)
 	}
+	c.proxyProtocol(s)
 	proxies := s.GetTrustedProxies()
 	if proxies == nil {
 		return
@@ -73,4 +74,23 @@ func (c *checker) settings(s *musterv1.Settings) {
 	case proxies.Hops != nil:
 		c.add(path("hops"), CodeConflict, "hops applies to X-Forwarded-For, but the configured header is "+quote(header), "remove one of the two")
 	}
+}
+
+// ProxyProtocolPeers returns the addresses and ranges that may connect while the settings have proxy_protocol.
+func ProxyProtocolPeers(s *musterv1.Settings) []string {
+	if own := s.GetProxyProtocolAddresses(); len(own) > 0 {
+		return own
+	}
+	return s.GetTrustedProxies().GetAddresses()
+}
+
+func (c *checker) proxyProtocol(s *musterv1.Settings) {
+	const path = "proxy_protocol_addresses"
+	if s.GetProxyProtocol() && len(ProxyProtocolPeers(s)) == 0 {
+		c.add(path, CodeRequired, "is missing, and any peer could claim any address", "list the CIDR ranges of the load balancers; 0.0.0.0/0 and ::/0 match every address")
+	}
+	for i, address := range s.GetProxyProtocolAddresses() {
+		c.addresses(joinPath(path, indexSegment(i)), address)
+	}
+	c.duplicates(path, s.GetProxyProtocolAddresses())
 }

@@ -126,6 +126,7 @@ refuses groupDefaults.service.type=ClusterIP,groupDefaults.service.nodePorts.htt
 refuses groupDefaults.kind=DaemonSet,groupDefaults.autoscaling.enabled=true 'needs the kind Deployment'
 refuses groupDefaults.pod.hostNetwork=true,groupDefaults.hostPorts.http=80 'set ports instead'
 refuses groups.files.proxyProtocol=true 'has no ingressClass'
+refuses groups.default.proxyProtocol=true 'list its load balancers'
 refuses groups.default.trustedProxies.hops=2 'needs addresses'
 refuses groupDefaults.defaultIngressClass=true,groups.second.ingressClass=second 'one default class'
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -38,6 +39,8 @@ type listenerConfig struct {
 	socket        *corev3.SocketAddress
 	encrypted     bool
 	proxyProtocol bool // each connection begins with a header of the PROXY protocol
+	// proxyPeers may send that header; nil is everybody.
+	proxyPeers []netip.Prefix
 	chainSet
 	// Connections from these addresses have filter chains of their own.
 	proxies     []netip.Prefix
@@ -113,6 +116,12 @@ func (f *filterChain) filterNamed(name string) httpFilter {
 	return nil
 }
 
+// admitsProxy reports whether a peer may send the header of the PROXY protocol.
+func (l *listenerConfig) admitsProxy(peer net.Addr) bool {
+	addr, _ := netip.ParseAddrPort(peer.String()) // the zero address is in no range
+	return l.proxyPeers == nil || slices.ContainsFunc(l.proxyPeers, func(p netip.Prefix) bool { return p.Contains(addr.Addr().Unmap().WithZone("")) })
+}
+
 func (g *Gateway) decodeListener(body *anypb.Any, previous *listenerConfig) (*listenerConfig, error) {
 	m := &listenerv3.Listener{}
 	if err := g.checker.decode(body, m); err != nil {
@@ -132,6 +141,9 @@ func (g *Gateway) decodeListener(body *anypb.Any, previous *listenerConfig) (*li
 		default:
 			return nil, fmt.Errorf("listener filter %q is not supported", lf.GetName())
 		}
+	}
+	if peers := m.GetMetadata().GetFilterMetadata()[wire.ProxyPeers]; peers != nil {
+		l.proxyPeers = wire.ParseProxyPeers(peers)
 	}
 	built := map[string]*filterChain{} // equal filters are compiled once
 	before := previous.anyChain()

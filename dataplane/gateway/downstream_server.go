@@ -70,11 +70,14 @@ func (g *Gateway) bind(l *listenerConfig) (*listenerServer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("it cannot be bound: %w", err)
 	}
-	socket = &proxyproto.Listener{Listener: socket, ConnPolicy: func(proxyproto.ConnPolicyOptions) (proxyproto.Policy, error) {
-		if l, ok := g.table.Load().listeners[name]; ok && l.proxyProtocol {
+	socket = &proxyproto.Listener{Listener: socket, ConnPolicy: func(conn proxyproto.ConnPolicyOptions) (proxyproto.Policy, error) {
+		switch l, ok := g.table.Load().listeners[name]; {
+		case !ok || !l.proxyProtocol:
+			return proxyproto.SKIP, nil
+		case l.admitsProxy(conn.Upstream):
 			return proxyproto.REQUIRE, nil
 		}
-		return proxyproto.SKIP, nil
+		return proxyproto.REJECT, proxyproto.ErrInvalidUpstream // the library closes the connection, and accepts the next
 	}}
 	s := &listenerServer{acceptor: g.newAcceptor(socket), gw: g, name: name, done: make(chan struct{})}
 	s.upgrades, s.cut = context.WithCancel(g.ctx)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/musterhq/muster/extension"
@@ -70,14 +71,15 @@ func (p *keycloak) decide(ctx context.Context, r *extension.Request, tokens stri
 	if len(permissions) == 0 && p.Mode == "ENFORCING" {
 		return denied, nil
 	}
-	form := url.Values{"grant_type": {"urn:ietf:params:oauth:grant-type:uma-ticket"}, "audience": {p.ClientID}, "response_mode": {"decision"}}
-	for _, permission := range permissions {
-		if p.MethodAsScope && strings.Contains(permission, "#") {
-			permission += ", " + r.Method
-		} else if p.MethodAsScope {
-			permission += "#" + r.Method
+	// With the mode decision, Keycloak would answer true if it grants any one of them.
+	form := url.Values{"grant_type": {"urn:ietf:params:oauth:grant-type:uma-ticket"}, "audience": {p.ClientID}, "response_mode": {"permissions"}}
+	needed := make([]permission, len(permissions))
+	for i, text := range permissions {
+		needed[i] = parsePermission(text)
+		if p.MethodAsScope {
+			needed[i].Scopes = append(needed[i].Scopes, r.Method)
 		}
-		form.Add("permission", permission)
+		form.Add("permission", needed[i].String())
 	}
 	token, _ := bearerToken(r)
 	resp, err := p.post(ctx, tokens, http.Header{"Authorization": {"Bearer " + token}}, form)
@@ -85,14 +87,42 @@ func (p *keycloak) decide(ctx context.Context, r *extension.Request, tokens stri
 		return p.relay(tokens, resp, err)
 	}
 	// A redirect, or the page of a wrong URL, is no permission.
-	decision, err := decoded[struct {
-		Result bool `json:"result"`
-	}](resp, nil)
+	granted, err := decoded[[]permission](resp, nil)
 	p.report(keycloakPlugin, tokens, err)
-	if err != nil || !decision.Result {
+	missing := func(p permission) bool { return !slices.ContainsFunc(granted, p.coveredBy) }
+	if err != nil || granted == nil || slices.ContainsFunc(needed, missing) {
 		return denied, err
 	}
 	return nil, nil
+}
+
+// permission is a resource with some of its scopes, as Keycloak lists it. A requested one has the resource's name or id as its Name, or
+// "" for any resource.
+type permission struct {
+	Name   string   `json:"rsname"`
+	ID     string   `json:"rsid"`
+	Scopes []string `json:"scopes"`
+}
+
+// parsePermission reads RESOURCE#SCOPE,SCOPE. It trims each part, because Keycloak ignores a scope with a space.
+func parsePermission(text string) permission {
+	name, scopes, _ := strings.Cut(text, "#")
+	p := permission{Name: strings.TrimSpace(name)}
+	for scope := range strings.SplitSeq(scopes, ",") {
+		if scope = strings.TrimSpace(scope); scope != "" {
+			p.Scopes = append(p.Scopes, scope)
+		}
+	}
+	return p
+}
+
+func (p permission) String() string {
+	return strings.TrimSuffix(p.Name+"#"+strings.Join(p.Scopes, ","), "#")
+}
+
+func (p permission) coveredBy(granted permission) bool {
+	lacks := func(scope string) bool { return !slices.Contains(granted.Scopes, scope) }
+	return (p.Name == "" || p.Name == granted.Name || p.Name == granted.ID) && !slices.ContainsFunc(p.Scopes, lacks)
 }
 
 // relay returns a response of the token endpoint for the client. A refusal of the client's token or

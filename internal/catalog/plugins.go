@@ -1,7 +1,7 @@
 package catalog
 
-// plugins has the phases and priorities of APISIX 3.18, sorted by name. A row has either Agent or
-// Alternative. APISIX has no affinity-cookie, auth-request, client-cert-auth, etcd-logger, htpasswd-auth
+// plugins has the phases and priorities of APISIX 3.21, sorted by name. A row has either Agent or
+// Alternative. coraza-waf is not released yet, and mcp-bridge was removed. APISIX has no affinity-cookie, auth-request, client-cert-auth, etcd-logger, htpasswd-auth
 // or otlp-logger.
 var plugins = []Plugin{
 	{"acl", Access, 2410, Guard, "", "use consumer-restriction, which allows or denies consumers and consumer groups"},
@@ -37,6 +37,7 @@ var plugins = []Plugin{
 	{"client-cert-auth", Access, 2001, Guard | Unnoticed, Always, ""},
 	{"client-control", Rewrite, 22000, Responds | Measured, "With `streaming`", ""},
 	{"consumer-restriction", Access, 2400, Guard | Unnoticed, Never, ""},
+	{"coraza-waf", Rewrite, 12005, Guard, "", "run the WAF in front of the gateway, or use uri-blocker and request-validation"},
 	{"cors", Rewrite, 4000, Responds | Unnoticed, Never, ""},
 	{"csrf", Access, 2980, Guard | Unnoticed, Never, ""},
 	{"data-mask", Log, 1500, 0, "", "set log_format to the fields that may be logged"},
@@ -93,6 +94,7 @@ var plugins = []Plugin{
 	{"oas-validator", Access, 512, Guard, "", "use request-validation with the schemas of each route"},
 	{"ocsp-stapling", NoPhase, -44, 0, "", useTLSProxy},
 	{"opa", Access, 2001, Guard | Reported | Unnoticed, Always, ""},
+	{"openapi-to-mcp", Access, 540, Responds, "", useTranslator},
 	{"openfunction", Access, -1902, Reroutes, "", useFunctionURL},
 	{"openid-connect", Rewrite, 2599, Guard | Authenticates | Reported | Unnoticed, "For `introspect`, `required_scopes` and `claim_schema`", ""},
 	{"opentelemetry", Rewrite, 12009, Optional | Unnoticed, Never, ""},
@@ -108,6 +110,7 @@ var plugins = []Plugin{
 	{"real-ip", Rewrite, 23000, MayGuard, Never, ""},
 	{"redirect", Rewrite, 900, Responds | Measured, Never, ""},
 	{"referer-restriction", Access, 2990, Guard | Unnoticed, Never, ""},
+	{"request-decompress", Rewrite, 2850, MayGuard, "", "decompress request bodies at the upstream"},
 	{"request-id", Rewrite, 12015, Measured, Never, ""},
 	{"request-validation", Rewrite, 2800, Guard | Measured, Always, ""},
 	{"response-rewrite", HeaderFilter, 899, Measured, "For `filters`", ""},
@@ -120,6 +123,7 @@ var plugins = []Plugin{
 	{"skywalking-logger", Log, 408, Optional, "", useLogger},
 	{"sls-logger", Log, 406, Optional, "", useLogger},
 	{"splunk-hec-logging", Log, 409, Optional, "", useLogger},
+	{"ssl-session-ticket", NoPhase, 1095, 0, "", useTLSProxy},
 	{"syslog", Log, 401, Optional | Reported | Unnoticed, Always, ""},
 	{"tcp-logger", Log, 405, Optional | Reported | Unnoticed, Always, ""},
 	{"tencent-cloud-cls", Log, 397, Optional, "", useLogger},
@@ -128,6 +132,7 @@ var plugins = []Plugin{
 	{"ua-restriction", Access, 2999, Guard | Unnoticed, Never, ""},
 	{"udp-logger", Log, 400, Optional, Always, ""},
 	{"uri-blocker", Rewrite, 2900, Guard | Unnoticed, Never, ""},
+	{"websocket-proxy", NoPhase, 511, MayGuard, "", "use enable_websocket, and limit the size of messages at the upstream"},
 	{"wolf-rbac", Rewrite, 2555, Guard | Authenticates, "", usePolicyService},
 	{"workflow", Access, 1006, MayGuard | Responds, "", "use a separate route with vars for each case, with mocking or limit-count"},
 	{"zipkin", Rewrite, 12011, Optional | Reported | Unnoticed, Always, ""},

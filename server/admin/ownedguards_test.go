@@ -23,7 +23,7 @@ func TestOwnedGuards_HoldOnBothSidesOfARollout(t *testing.T) {
 	}
 	const (
 		ban       = `global_rules: [{id: ban, labels: {muster/owner: platform}, plugins: {ip-restriction: {blacklist: [10.0.0.66]}}}]`
-		realIP    = `routes: [{id: r, uri: /, upstream: {nodes: []}, plugins: {real-ip: {source: http_x_forwarded_for}}}]`
+		realIP    = `routes: [{id: r, uri: /, upstream: {nodes: []}, plugins: {real-ip: {source: http_x_forwarded_for, trusted_addresses: [0.0.0.0/0, '::/0']}}}]`
 		other     = `routes: [{id: other, uri: /other, upstream: {nodes: []}}]`
 		refusal   = "changes the client address that global_rule/ban of the owner platform restricts"
 		gap       = "restricts the address that a proxy or client reports"

@@ -62,7 +62,7 @@ func TestNext_RefusesRecursiveRealIPInAGlobalRule(t *testing.T) {
 	for config, refused := range map[string]bool{
 		`source: http_x_forwarded_for, trusted_addresses: [10.0.0.0/8]`: true,
 		`source: http_x_real_ip, trusted_addresses: [10.0.0.0/8]`:       false,
-		`source: http_x_forwarded_for`:                                  false,
+		`source: http_x_forwarded_for, trusted_addresses: [0.0.0.0/0]`:  true,
 	} {
 		_, problems := nextWith(newStore(t), compile.Empty(), `global_rules: {real-ip: {recursive: true, `+config+`}}`)
 		if got := len(problems) == 1 && strings.HasSuffix(problems[0].Path, ".recursive"); got != refused || (!refused && len(problems) > 0) {

@@ -44,7 +44,7 @@ func TestNext_RefusesConditionsOnWhatEarlierPluginsSet(t *testing.T) {
 		{"a consumer first", consumer, withPlugins(splitByRole + ", key-auth: {}"), true},
 		{"a consumer later", withPlugins(splitByRole + ", key-auth: {}"), consumer, true},
 		{"a route without consumers", withPlugins(splitByRole), consumer, false},
-		{"a filter after real-ip", "", withPlugins(`real-ip: {source: http_x_client}, key-auth: {_meta: {filter: [[remote_addr, ipmatch, 10.0.0.1]]}}`), true},
+		{"a filter after real-ip", "", withPlugins(`real-ip: {source: http_x_client, trusted_addresses: [0.0.0.0/0, '::/0']}, key-auth: {_meta: {filter: [[remote_addr, ipmatch, 10.0.0.1]]}}`), true},
 		{"real-ip's own proxies", "", withPlugins(`real-ip: {source: http_x_client, trusted_addresses: [10.0.0.1]}`), false},
 		{"a filter before forward-auth", "", withPlugins(askForRole + `, key-auth: {_meta: {filter: [[http_x_role, ==, a]]}}`), false},
 		{"a filter before a global forward-auth", `global_rules: {` + askForRole + `}`, withPlugins(`key-auth: {_meta: {filter: [[http_x_role, ==, a]]}}`), false},

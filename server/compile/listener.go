@@ -16,6 +16,7 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
 )
 
 // httpListener is a listener without TLS.
@@ -62,6 +63,9 @@ func listenerMetadata(settings *musterv1.Settings, seen telemetry) *corev3.Metad
 	m := seen.metadata()
 	if proxies := settings.GetTrustedProxies(); proxies != nil {
 		m = withMetadata(m, "muster.proxies", digestOf(proxies))
+	}
+	if settings.GetProxyProtocol() {
+		m = withMetadata(m, wire.ProxyPeers, proxyPeers(settings))
 	}
 	return m
 }

@@ -88,7 +88,7 @@ func TestFull_RouteRefusesWithoutItsScript(t *testing.T) {
 }
 
 func TestFull_GuardedRealIPRouteRefusesWithoutItsReader(t *testing.T) {
-	text := withPlugins(`real-ip: {source: http_x_client_ip}, ip-restriction: {blacklist: [192.0.2.1]}`)
+	text := withPlugins(`real-ip: {source: http_x_client_ip, trusted_addresses: [0.0.0.0/0, '::/0']}, ip-restriction: {blacklist: [192.0.2.1]}`)
 	own, route := routingOf(t, text)
 	other, _ := routingOf(t, withPlugins(""))
 	if len(missingHeaders(t, own, route)) > 0 || len(missingHeaders(t, other, route)) == 0 {

@@ -21,7 +21,7 @@ func (t *Set) withHTTPS(v httpsVariant) *Set {
 				return r.Body, r.Rev // a raw resource, for the data plane to judge
 			}
 			internal[r.Name] = inner
-			return outer, r.Rev
+			return compile.WithOnlyProxyPeers(outer), r.Rev
 		})
 		e := s.edit(t.version)
 		for rev, c := range t.changesFrom(0) {

@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -16,6 +17,8 @@ import (
 type omission struct {
 	// path is the field, such as plugins.key-auth.hide_credentials.
 	path string
+	// reason replaces the statement that the field is left out, if the behaviour changes without such a field.
+	reason string
 	// effect follows the object's name in a sentence. Everybody who sees the group can read it, so it quotes nothing of the object.
 	effect string
 	// remedy has the line to add for either meaning.
@@ -24,7 +27,10 @@ type omission struct {
 
 // changedDefaults has a function for each default that this release has changed. It gets a stored object, with references in
 // place of secrets, and must depend on nothing else.
-var changedDefaults = []func(*musterv1.Resource) []omission{}
+var changedDefaults = []func(*musterv1.Resource) []omission{
+	unlistedProxies,
+	severalPermissions,
+}
 
 // ofDefaults returns the omissions on both sides of a group's rollout, except in the objects of the view checked.
 func ofDefaults(checked state.View, g *state.Group) (changes Changes) {
@@ -38,7 +44,8 @@ func ofDefaults(checked state.View, g *state.Group) (changes Changes) {
 			for _, o := range omissionsOf(c.After) {
 				if !listed[line{c.Key, o.effect}] {
 					listed[line{c.Key, o.effect}] = true
-					changes = append(changes, &musterv1.UpgradeChange{Object: c.Key.Proto(), Effect: o.effect, Reason: o.path + " is left out", Remedy: o.remedy})
+					reason := o.path + " " + cmp.Or(o.reason, "is left out")
+					changes = append(changes, &musterv1.UpgradeChange{Object: c.Key.Proto(), Effect: o.effect, Reason: reason, Remedy: o.remedy})
 				}
 			}
 		}

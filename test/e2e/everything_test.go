@@ -34,7 +34,7 @@ func TestEverything_ChangesUnderLoad(t *testing.T) {
 	w, err := behaviour.NewWorld(&behaviour.Case{Configs: map[string]string{"": string(template) + "$a $b"}}, authority)
 	must(err)
 	t.Cleanup(w.Close)
-	must(w.Backend("b").Set(upstream.Behaviour{Body: `{"result": true}`}))
+	must(w.Backend("b").Set(upstream.Behaviour{Body: `[{"rsname": "orders"}]`}))
 	must(w.Backend("c").Set(upstream.Behaviour{Body: `{"result": {"allow": true}}`}))
 	expand := func(text string) string {
 		text, err := w.Expand(text)

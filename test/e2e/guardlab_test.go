@@ -63,7 +63,7 @@ func newPairLab(t *testing.T, r *rand.Rand) *pairLab {
 	}
 	t.Cleanup(guarded.Close)
 	_, l.upstreamPort, _ = net.SplitHostPort(guarded.Addr())
-	for name, body := range map[string]string{"b": `{"result": true}`, "c": `{"result": {"allow": true}}`} { // see everything.yaml
+	for name, body := range map[string]string{"b": `[{"rsname": "orders"}]`, "c": `{"result": {"allow": true}}`} { // see everything.yaml
 		if err := l.world.Backend(name).Set(upstream.Behaviour{Body: body}); err != nil {
 			t.Fatal(err)
 		}

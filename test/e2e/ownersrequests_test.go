@@ -49,7 +49,7 @@ const (
 
 	streamRoute    = `{id: tcp, labels: {hostile: "yes"}, server_port: $streamPort, upstream: {scheme: tcp, nodes: $nodes}}`
 	trustEverybody = `settings: {labels: {hostile: "yes"}, trusted_proxies: {addresses: [0.0.0.0/0]}}`
-	claimedAddress = `plugins: {real-ip: {source: http_x_real_ip}}`
+	claimedAddress = `plugins: {real-ip: {source: http_x_real_ip, trusted_addresses: [0.0.0.0/0, '::/0']}}`
 	slowPlan       = "50%:1h,100%"
 
 	// ownLimits are wider than the platform's, and count by the same key.
@@ -81,7 +81,7 @@ func hostileObjects() []string {
 		`plugin_configs: [{id: proxied, ` + claimedAddress + `}]`,
 		`global_rules: [{id: real-ip, ` + claimedAddress + `}]`,
 		trustEverybody,
-		`settings: {proxy_protocol: true}`,
+		`settings: {proxy_protocol: true, proxy_protocol_addresses: [127.0.0.0/8]}`,
 		`consumers: [{username: ann, plugins: {key-auth: {key: key-of-ann}, ip-restriction: {blacklist: [192.0.2.1]}}}]`,
 		// Headers, the logger and the limits.
 		sideRoute(`proxy-rewrite: {headers: {set: {x-tenant: other}}}`),

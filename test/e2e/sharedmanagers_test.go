@@ -278,7 +278,7 @@ func TestSharedManagers_ClientsWithOneAddressKeepTheirOwnCertificates(t *testing
 	s := newTenantSite(t, newSiteHere(t), "pools")
 	s.served = s.planes(t, s.id)
 	port := planePorts(t)[0]
-	s.apply(fmt.Sprintf("settings: {proxy_protocol: true}\nlisteners: [{id: other, port: %d, protocol: https}]\nroutes: [{id: all, uri: /*, UPSTREAM}]\nssls:\n", port) +
+	s.apply(fmt.Sprintf("settings: {proxy_protocol: true, proxy_protocol_addresses: [127.0.0.0/8]}\nlisteners: [{id: other, port: %d, protocol: https}]\nroutes: [{id: all, uri: /*, UPSTREAM}]\nssls:\n", port) +
 		s.ssl("a", "a.test", "a") + s.ssl("b", "b.test", "b") + s.ssl("open", "open.test", ""))
 	connect := func(to, sni, tenant string) *tlsClient {
 		var c *tls.Conn

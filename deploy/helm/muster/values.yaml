@@ -47,7 +47,7 @@ groupDefaults:
     addresses: [] # IP addresses and CIDR ranges
     hops: 0 # how many proxies a request passes through; 0 means 1
     header: "" # instead of hops, a header with only the client's address, such as X-Real-IP
-  # Require a PROXY protocol header on every connection.
+  # Require a PROXY protocol header on every connection. Only the addresses of trustedProxies may then connect.
   proxyProtocol: false
   # Forward %2F and // in paths as they were sent, as GitLab and S3 need (docs/traffic/applications.md).
   keepEscapedSlashes: false

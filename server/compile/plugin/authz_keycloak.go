@@ -32,7 +32,7 @@ services:
 				"resource_registration_endpoint": {"type": "string", "description": "URL of the resource registration endpoint; overrides the discovery document."},
 				"client_id": {"type": "string", "minLength": 1, "description": "The client that owns the resources."},
 				"client_secret": {"type": "string", "minLength": 1, "x-secret": true, "description": "The client secret, for lazy_load_paths and the password grant."},
-				"permissions": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Permissions to request from Keycloak, each as resource or resource#scope."},
+				"permissions": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Permissions that Keycloak must all grant, each as resource or resource#scope,scope."},
 				"lazy_load_paths": {"type": "boolean", "default": false, "description": "Whether to request the resources that match the request's path instead."},
 				"http_method_as_scope": {"type": "boolean", "default": false, "description": "Whether the request's method is a scope of each permission."},
 				"policy_enforcement_mode": {"type": "string", "default": "ENFORCING", "enum": ["ENFORCING", "PERMISSIVE"], "description": "Whether a request with no permission to check is rejected, or left to Keycloak."},

@@ -81,7 +81,7 @@ services:
 			var problems resource.Problems
 			for _, a := range alternatives(config) {
 				schema := one[a.name].Schemas[resource.WhereRoute]
-				problems = append(problems, schema.unused(a.path, a.config)...)
+				problems = append(problems, schema.unused(a.path, a.config, true)...)
 				problems = append(problems, under(a.path, one[a.name].CheckNew(Config{Struct: a.config.GetStructValue(), schema: schema, where: resource.WhereRoute}))...)
 			}
 			if slices.ContainsFunc(alternatives(config), alternative.hasOwnHeader) {

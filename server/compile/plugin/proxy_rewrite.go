@@ -165,7 +165,7 @@ func hostHeaders(config Config) resource.Problems {
 		for name := range fields.GetFields() {
 			if isHost(name) {
 				problems = append(problems, resource.Problem{
-					Path: below(path, name), Code: resource.CodeUnsupported, Message: "has no effect, as in API7", Hint: "use the field host to set the Host header", Warning: true,
+					Path: below(path, name), Code: resource.CodeUnsupported, Message: "has no effect", Hint: "use the field host to set the Host header", Warning: true,
 				})
 			}
 		}

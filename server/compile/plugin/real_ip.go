@@ -65,10 +65,10 @@ services:
 			"type": "object",
 			"properties": {
 				"source": {"type": "string", "minLength": 1, "description": "The header that contains the address, as http_<header>. For http_x_forwarded_for, the last address that the proxy sent is used."},
-				"trusted_addresses": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "IP addresses and CIDR ranges of the proxies trusted to send the header. By default all are trusted."},
+				"trusted_addresses": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "IP addresses and CIDR ranges of the proxies trusted to send the header. 0.0.0.0/0 and ::/0 trust every client."},
 				"recursive": {"type": "boolean", "default": false, "description": "Whether the trusted_addresses at the end of X-Forwarded-For are skipped. Not in a global rule."}
 			},
-			"required": ["source"]
+			"required": ["source", "trusted_addresses"]
 		}`),
 		Check: func(config Config) resource.Problems {
 			var problems resource.Problems
@@ -91,13 +91,7 @@ services:
 				return difference("source", "the upstream gets the address in X-Real-IP only; APISIX also appends it to X-Forwarded-For",
 					"if the upstream reads that header, use trusted_proxies in the group's settings instead")
 			}
-			if config.where != resource.WhereGlobalRule || config.GetFields()["trusted_addresses"] != nil {
-				return nil
-			}
-			return resource.Problems{{
-				Path: "trusted_addresses", Code: resource.CodeRequired, Warning: true,
-				Message: "is missing, so any client can spoof its address, and X-Forwarded-Proto, -Host and -Port", Hint: "list the addresses of your proxies",
-			}}
+			return nil
 		},
 		// While a route has the plugin, the filter is on for all: see Output.need.
 		Filters: []Filter{
@@ -167,9 +161,9 @@ func WithoutClientPort(proxies uint32) string {
 
 // trustedProxies is the setting that a global rule stands for.
 func trustedProxies(config Config) *musterv1.TrustedProxies {
-	c := struct {
+	var c struct {
 		Addresses []string `json:"trusted_addresses"`
-	}{[]string{"0.0.0.0/0", "::/0"}}
+	}
 	config.decode(&c)
 	header, _ := sourceHeader(config)
 	return &musterv1.TrustedProxies{Addresses: c.Addresses, Header: header}
@@ -191,12 +185,16 @@ func clientState(key, kind, format string) *filterstatev3.FilterStateValue {
 	}
 }
 
-// trusted are the clients for which real-ip acts, as a condition of routes.
+// trusted are the clients for which real-ip acts, as a condition of routes. It is nil for all of them.
 func (c Configured) trusted() *structpb.Value {
 	if c.Name != RealIP {
 		return nil
 	}
-	return c.Config.GetFields()["trusted_addresses"]
+	addresses := c.Config.GetFields()["trusted_addresses"]
+	if listed := addresses.GetListValue().AsSlice(); slices.Contains(listed, "0.0.0.0/0") && slices.Contains(listed, "::/0") {
+		return nil
+	}
+	return addresses
 }
 
 // mayHaveRealIP reports whether the object's plugins act on many routes, after the real-ip of those that have it.

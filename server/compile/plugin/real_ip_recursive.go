@@ -17,7 +17,7 @@ const realIPRecursion = "real-ip-recursive"
 func skipsTrusted(config Config) bool {
 	header, _ := sourceHeader(config)
 	fields := config.GetFields()
-	return fields["recursive"].GetBoolValue() && header == "x-forwarded-for" && fields["trusted_addresses"] != nil
+	return fields["recursive"].GetBoolValue() && header == "x-forwarded-for"
 }
 
 // untrustedAddress returns the format of the first entry of X-Forwarded-For that only trusted addresses follow,

@@ -210,21 +210,21 @@ func below(path, key string) string {
 	return path + "." + segment
 }
 
-// unused finds the fields of a value that have no effect. API7 takes fields that it does not know,
-// so files that work there have them: they are warned of, unless one looks like a typing error.
-func (s *Schema) unused(path string, v *structpb.Value) resource.Problems {
+// unused finds the fields of a value that have no effect. APISIX takes fields that it does not know, so files that work there
+// have them. They get a warning, unless one looks like a typing error or strict is set.
+func (s *Schema) unused(path string, v *structpb.Value, strict bool) resource.Problems {
 	var problems resource.Problems
 	for i, item := range v.GetListValue().GetValues() {
 		if s.Items != nil {
-			problems = append(problems, s.Items.unused(path+"["+strconv.Itoa(i)+"]", item)...)
+			problems = append(problems, s.Items.unused(path+"["+strconv.Itoa(i)+"]", item, strict)...)
 		}
 	}
 	fields := v.GetStructValue().GetFields()
 	for _, name := range sortedKeys(fields) {
-		message, hint, typo := "has no effect, as in API7", "", ""
+		message, hint, refused := "has no effect", "", false
 		switch field := s.Properties[name]; {
 		case field != nil && field.Ignored == "":
-			problems = append(problems, field.unused(below(path, name), fields[name])...)
+			problems = append(problems, field.unused(below(path, name), fields[name], strict)...)
 			continue
 		case field != nil:
 			hint = field.Ignored
@@ -232,11 +232,13 @@ func (s *Schema) unused(path string, v *structpb.Value) resource.Problems {
 			continue
 		default:
 			hint = "known fields are " + strings.Join(s.known(), ", ")
-			if typo = resource.Nearest(name, s.known()); typo != "" {
-				message, hint = "unknown field", fmt.Sprintf("did you mean %q?", typo)
+			if typo := resource.Nearest(name, s.known()); typo != "" {
+				message, hint, refused = "unknown field", fmt.Sprintf("did you mean %q?", typo), true
+			} else if strict {
+				message, refused = "unknown field; the guard could admit more without it", true
 			}
 		}
-		problems = append(problems, resource.Problem{Path: below(path, name), Code: resource.CodeUnknown, Message: message, Hint: hint, Warning: typo == ""})
+		problems = append(problems, resource.Problem{Path: below(path, name), Code: resource.CodeUnknown, Message: message, Hint: hint, Warning: !refused})
 	}
 	return problems
 }

@@ -89,7 +89,7 @@ func (s *Plugins) Check(plugin string, where resource.Where, config *structpb.St
 	if refused, _ := faults.Warnings(); len(refused) > 0 {
 		if c.schema != nil && slices.ContainsFunc(refused, func(p resource.Problem) bool { return p.Code == resource.CodeRequired }) {
 			// The missing field may be there, misspelled.
-			typos, _ := c.schema.unused("", structpb.NewStructValue(c.Struct)).Warnings()
+			typos, _ := c.schema.unused("", structpb.NewStructValue(c.Struct), false).Warnings()
 			return append(faults, typos...)
 		}
 		return faults
@@ -97,7 +97,8 @@ func (s *Plugins) Check(plugin string, where resource.Where, config *structpb.St
 	if why := s.withoutEffect(plugin); why != "" {
 		return resource.Problems{{Code: resource.CodeUnsupported, Message: "has no effect: muster does not support the plugin " + plugin, Hint: why, Warning: true}}
 	}
-	problems := append(faults, c.schema.unused("", structpb.NewStructValue(c.Struct))...)
+	strict := catalog.IsGuard(plugin) && !s.IsCode(plugin) // code gets all its fields
+	problems := append(faults, c.schema.unused("", structpb.NewStructValue(c.Struct), strict)...)
 	if config.GetFields()["_meta"].GetStructValue().GetFields()["priority"] != nil && !s.IsCode(plugin) {
 		problems = append(problems, resource.Problem{
 			Path: "_meta.priority", Code: resource.CodeUnsupported, Message: "has no effect: Envoy's filter chain has a fixed order", Hint: "remove it", Warning: true,
@@ -235,9 +236,9 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 		config, faults := s.checked(c.Name, c.Where, c.Config)
 		found, _ := faults.Warnings()
 		if len(found) == 0 && !disabled(c.Config) && s.withoutEffect(c.Name) == "" {
-			// An unknown field that Check refuses was stored by a version that knows it. Other
+			// An unknown field that looks like a typing error was stored by a version that knows it. Other
 			// unknown fields were accepted with a warning.
-			if found, _ = config.schema.unused("", structpb.NewStructValue(config.Struct)).Warnings(); len(found) == 0 {
+			if found, _ = config.schema.unused("", structpb.NewStructValue(config.Struct), false).Warnings(); len(found) == 0 {
 				out.owner, out.plugin, out.conflict = c.Origin, c.Name, nil
 				p := s.find(c.Name)
 				needed = append(needed, out.guardKeysOf(p, func() {

@@ -19,8 +19,8 @@ func TestCompileRoute_LeavesExpressionsAndScriptsToFilters(t *testing.T) {
 		{"key-auth", `{"anonymous_consumer": "guest", "realm": "shop"}`},
 		{"jwt-auth", `{"realm": "shop"}`},
 		{"multi-auth", `{"auth_plugins": [{"basic-auth": {}}, {"key-auth": {}}]}`},
-		{"real-ip", `{"source": "http_x_client"}`},
-		{"real-ip", `{"source": "http_x_forwarded_for"}`},
+		{"real-ip", `{"source": "http_x_client", "trusted_addresses": ["0.0.0.0/0", "::/0"]}`},
+		{"real-ip", `{"source": "http_x_forwarded_for", "trusted_addresses": ["0.0.0.0/0", "::/0"]}`},
 		{"proxy-rewrite", `{"method": "POST"}`},
 	} {
 		config := &structpb.Struct{}

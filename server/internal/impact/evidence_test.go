@@ -61,10 +61,10 @@ func TestEvidence_Objects(t *testing.T) {
 		`routes: [` + a + `methods: [GET, POST], plugins: {gzip: {_meta: {disable: true}}}}]`:                                                            "route/a" + same,
 		`routes: [{id: policy, uri: /policy, upstream_id: web, labels: {a: b}, plugins: {opa: {host: "http://opa.test", policy: p, with_route: true}}}]`: "route/policy" + outcomes,
 
-		`routes: [` + a + `methods: [GET]}]`:               "route/a" + strays,
-		`upstreams: [{id: web, ` + others + `}]`:           "upstream/web" + outcomes,
-		`settings: {proxy_protocol: true}`:                 "settings/group MEASURED: the outcomes of all requests",
-		`routes: [{id: new, uri: /new, upstream_id: web}]`: "route/new" + unused,
+		`routes: [` + a + `methods: [GET]}]`:                                                                               "route/a" + strays,
+		`upstreams: [{id: web, ` + others + `}]`:                                                                           "upstream/web" + outcomes,
+		`settings: {proxy_protocol: true, proxy_protocol_addresses: [127.0.0.0/8]}`:                                        "settings/group MEASURED: the outcomes of all requests",
+		`routes: [{id: new, uri: /new, upstream_id: web}]`:                                                                 "route/new" + unused,
 		`listeners: [{id: new, port: 7000, protocol: tcp}], stream_routes: [{id: new, listener_id: new, service_id: tcp}]`: "stream_route/new" + unused + "; listener/new" + unused,
 		`stream_routes: [{id: new, server_port: 7000, service_id: tcp}]`:                                                   "stream_route/new" + unused,
 

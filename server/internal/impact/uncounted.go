@@ -84,6 +84,6 @@ func backupsOf(e *state.Entry) map[string]bool {
 func unmeasuredSettings(e *state.Entry) *musterv1.Settings {
 	s := &musterv1.Settings{}
 	proto.Merge(s, resourceOf(e).GetSettings())
-	s.ProxyProtocol, s.Charset = nil, ""
+	s.ProxyProtocol, s.ProxyProtocolAddresses, s.Charset = nil, nil, ""
 	return s
 }

@@ -23,7 +23,7 @@ const (
 	mutual   = `ssls: [{id: mtls, OWNED, snis: [api.example.com], client: {ca: ca}}]`
 	pay      = `routes: [{id: pay, OWNED, uri: /pay/*, plugins: {key-auth: {}, ip-restriction: {whitelist: [10.0.0.1]}}}]`
 	status   = `routes: [{id: status, OWNED, uris: [/status, "/users/:id"], methods: [GET], priority: 5}]`
-	realIP   = `plugins: {real-ip: {source: http_x_real_ip}}`
+	realIP   = `plugins: {real-ip: {source: http_x_real_ip, trusted_addresses: [0.0.0.0/0, '::/0']}}`
 	agents   = `global_rules: [{id: ua, OWNED, plugins: {ua-restriction: {denylist: [bot]}}}]`
 	newAgent = `plugins: {proxy-rewrite: {headers: {set: {User-Agent: browser}}}}`
 	partners = `routes: [{id: p, OWNED, uri: /p, plugins: {key-auth: {}, consumer-restriction: {whitelist: [acme]}}}]`
@@ -175,7 +175,7 @@ func TestCheck(t *testing.T) {
 		{"proxies beside a restricted route", pay, proxies, address + "route/pay"},
 		{"proxies beside remote_addrs", `routes: [{id: r, OWNED, uri: /, remote_addrs: [10.0.0.1]}]`, proxies, address},
 		{"proxies are removed", ban + ", " + proxies, `-` + resource.SettingsKey().String(), address},
-		{"the PROXY protocol", ban, `settings: {proxy_protocol: true}`, "proxy_protocol: " + address},
+		{"the PROXY protocol", ban, `settings: {proxy_protocol: true, proxy_protocol_addresses: [127.0.0.0/8]}`, "proxy_protocol: " + address},
 		{"escaped slashes", ban, slashes, "keep_escaped_slashes: changes the paths that pass the guards of global_rule/ban"},
 		{"escaped slashes beside a guarded route", pay, slashes, "the guards of route/pay"},
 		{"escaped slashes beside no guard", `routes: [{id: r, OWNED, uri: /, hosts: [a.test]}]`, slashes, ""},

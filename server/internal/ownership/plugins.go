@@ -43,6 +43,8 @@ func (c *checker) checkClientAddress(change state.Change) {
 		path = "trusted_proxies"
 	case had.GetProxyProtocol() != has.GetProxyProtocol():
 		path = "proxy_protocol"
+	case !slices.Equal(had.GetProxyProtocolAddresses(), has.GetProxyProtocolAddresses()):
+		path = "proxy_protocol_addresses"
 	case (allRoutes || change.After != nil) && changesPlugin(change, realIP):
 		path = "plugins." + realIP
 	default:

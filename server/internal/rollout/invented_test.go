@@ -61,7 +61,7 @@ func inventedChanges() []scenario {
 		{
 			name: "real-ip trusts every client before an allow list", guard: true,
 			given: shopWith("plugins: {real-ip: {source: http_x_forwarded_for, trusted_addresses: [192.0.2.0/24]}, " + office + "}"),
-			put:   shopWith("plugins: {real-ip: {source: http_x_forwarded_for}, " + office + "}"),
+			put:   shopWith("plugins: {real-ip: {source: http_x_forwarded_for, trusted_addresses: [0.0.0.0/0, '::/0']}, " + office + "}"),
 		},
 
 		// Requests that a route no longer matches.

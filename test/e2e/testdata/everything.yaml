@@ -37,7 +37,7 @@ services:
   - {name: affinity-cookie, uris: [/affinity-cookie], upstream: {type: chash, hash_on: cookie, key: route, nodes: [{host: 127.0.0.1, port: NODE}]}, plugins: {affinity-cookie: {max_age: ROUND}}}
   - {name: api-breaker, uris: [/api-breaker], plugins: {api-breaker: {break_response_code: 503, unhealthy: {failures: ROUND}}}}
   - {name: auth-request, uris: [/auth-request], plugins: {auth-request: {uri: "http://127.0.0.1:$c/ROUND"}}}
-  - {name: authz-keycloak, uris: [/authz-keycloak], plugins: {authz-keycloak: {token_endpoint: "http://127.0.0.1:$b/", timeout: 10000, client_id: shop, permissions: [pROUND]}}}
+  - {name: authz-keycloak, uris: [/authz-keycloak], plugins: {authz-keycloak: {token_endpoint: "http://127.0.0.1:$b/", timeout: 10000, client_id: shopROUND, permissions: [orders]}}}
   - {name: basic-auth, uris: [/basic-auth], plugins: {basic-auth: {hide_credentials: FLIP}}}
   - {name: brotli, uris: [/brotli], plugins: {brotli: {types: "*", _meta: {disable: FLIP}}}}
   - {name: client-cert-auth, uris: [/client-cert-auth], plugins: {client-cert-auth: {subject_regex: CN=ROUND}}}
@@ -74,7 +74,7 @@ services:
   - {name: proxy-control, uris: [/proxy-control], plugins: {proxy-control: {request_buffering: false, _meta: {disable: FLIP}}}}
   - {name: proxy-mirror, uris: [/proxy-mirror], plugins: {proxy-mirror: {host: "http://127.0.0.1:NODE"}}}
   - {name: proxy-rewrite, uris: [/proxy-rewrite], plugins: {proxy-rewrite: {uri: /ROUND}}}
-  - {name: real-ip, uris: [/real-ip], plugins: {real-ip: {source: http_x_ROUND}}}
+  - {name: real-ip, uris: [/real-ip], plugins: {real-ip: {source: http_x_ROUND, trusted_addresses: [0.0.0.0/0, '::/0']}}}
   - {name: redirect, uris: [/redirect], plugins: {redirect: {uri: /ROUND}}}
   - {name: referer-restriction, uris: [/referer-restriction], plugins: {referer-restriction: {blacklist: [rROUND.test], bypass_missing: true}}}
   - {name: request-id, uris: [/request-id], plugins: {request-id: {header_name: X-Id-ROUND}}}

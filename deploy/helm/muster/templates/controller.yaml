@@ -7,6 +7,9 @@
 {{- fail (printf "groups.%s has no ingressClass, so defaultIngressClass, defaultCertificate, trustedProxies, proxyProtocol and keepEscapedSlashes do not apply: unset them for this group, and use muster apply" $id) }}
 {{- end }}
 {{- else }}
+{{- if and $g.proxyProtocol (not $proxies.addresses) }}
+{{- fail (printf "groups.%s has proxyProtocol, so list its load balancers in trustedProxies.addresses: any peer could claim any address" $id) }}
+{{- end }}
 {{- if and $g.defaultIngressClass $defaultClass }}
 {{- fail (printf "groups.%s and groups.%s both set defaultIngressClass: a cluster has one default class" $defaultClass $id) }}
 {{- else if $g.defaultIngressClass }}

@@ -86,7 +86,8 @@ var generators = map[string]generator{
 		`{regex_uri: ["^/v1/(.*)", "/v2/$1"]}`, `{regex_uri: ["/users", "/people", "^/v1", "/one"], method: PUT}`,
 	}, with: []string{"traffic-split", "ua-restriction", "uri-blocker"}, ofConsumers: true},
 	"real-ip": {configs: []string{
-		`{source: http_x_client}`, `{source: http_x_client, trusted_addresses: [127.0.0.1]}`, `{source: http_x_forwarded_for}`,
+		`{source: http_x_client, trusted_addresses: [0.0.0.0/0, '::/0']}`, `{source: http_x_client, trusted_addresses: [127.0.0.1]}`,
+		`{source: http_x_forwarded_for, trusted_addresses: [0.0.0.0/0, '::/0']}`,
 		`{source: http_x_forwarded_for, trusted_addresses: [127.0.0.1, 10.0.0.0/8], recursive: true}`,
 	}, with: []string{"ip-restriction"}},
 	"redirect": {configs: []string{

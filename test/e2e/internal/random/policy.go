@@ -53,7 +53,7 @@ func Policy() http.Handler {
 		if !model.KeycloakGrants(r.Header.Get("Authorization")) {
 			w.WriteHeader(http.StatusForbidden)
 		}
-		_, _ = w.Write([]byte(`{"result": true}`))
+		_, _ = w.Write([]byte(`[{"rsname": "orders"}]`))
 	})
 	return mux
 }
