@@ -28,6 +28,14 @@ func (s *Session) closeRefusedHosts(t *typeState, refused []*snapshot.Resource) 
 	return s.replacements(t, closed)
 }
 
+// servedInstead returns what the client has in place of a refused resource.
+func (s *Session) servedInstead(t *typeState, f *refusal) serving {
+	if f.lastGood.exists() || !s.switchesHosts(t) {
+		return f.lastGood
+	}
+	return serving{resource: snapshot.NewResource(t.typeURL, f.resource.Name, wire.Version{}, wire.ClosedVirtualHost(f.resource.Body))}
+}
+
 // switchesHosts reports whether a type is that of an Envoy's virtual hosts. One of those takes the requests of another that is missing,
 // so they change in one response.
 func (s *Session) switchesHosts(t *typeState) bool {

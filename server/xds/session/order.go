@@ -49,6 +49,7 @@ func (s *Session) sendable(t *typeState) *snapshot.Snapshot {
 			to = s.order.extensionsSent
 		}
 	}
+	to = s.withinStep(t, to)
 	if to == nil || t.acked.floor != nil && to.Version().Less(t.acked.floor.Version()) || s.awaitsShardedRoutes(t, to) {
 		return nil
 	}

@@ -100,7 +100,8 @@ func (s *Session) takeStep(now time.Time) (changed bool) {
 				state.stuck = this
 			}
 		}
-	case !at.IsInterim(): // changes of one area follow each other without a wait
+	case !at.IsInterim() && !slices.ContainsFunc(s.types, func(t *typeState) bool { return t.returned != nil }):
+		// Changes of one area follow each other without a wait.
 		if open := state.open.With(s.published.AreasSince(at)...); !open.Mix() {
 			s.newest, state.open = s.published, open
 		}
@@ -142,6 +143,18 @@ func (s *Session) awaitsStep(t *typeState) bool {
 		return false
 	}
 	return s.steps.unplanned || (s.newest.HostsOnly() && !s.rests(t))
+}
+
+// withinStep returns the snapshot that a type may get once the client has the clusters of another, or nil. Clusters go ahead while an Envoy
+// that came back is compared, so that other one may be a revision that no step has reached.
+func (s *Session) withinStep(t *typeState, to *snapshot.Snapshot) *snapshot.Snapshot {
+	switch {
+	case to == nil || !decidesAdmission(t) || (!s.newest.IsInterim() && t.returned == nil):
+		return to
+	case to.Version().Less(s.newest.Version()):
+		return nil
+	}
+	return s.newest
 }
 
 // held returns what the client has. Nothing that decides admission may be in flight.
@@ -196,7 +209,7 @@ func (s *Session) heldOf(t *typeState) snapshot.HeldType {
 		}
 	}
 	for name, f := range t.quarantine {
-		except(name, f.lastGood)
+		except(name, s.servedInstead(t, f))
 	}
 	if t.typeURL == wire.VirtualHostType {
 		for name, l := range t.acked.leftovers {
