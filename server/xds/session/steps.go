@@ -2,6 +2,7 @@ package session
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/musterhq/muster/server/compile"
@@ -65,6 +66,8 @@ func (s *Session) noteReturn(t *typeState, r *Request) {
 func (s *Session) declaring(now time.Time) bool {
 	filters, config, hosts := s.find(wire.ExtensionConfigType), s.find(wire.RouteConfigurationType), s.find(wire.VirtualHostType)
 	switch {
+	case !strings.Contains(s.client.Agent, "/"): // every Envoy states its version; a tool that borrows the name may ask for a single type
+		return false
 	case config == nil:
 		servesHTTP := hosts != nil || (filters != nil && filters.sub.has(plugin.ConsumerHeadersFilter))
 		return servesHTTP || s.settling(now)

@@ -86,7 +86,7 @@ func (e *steppingEnvoy) request(r *discoveryv3.DeltaDiscoveryRequest) {
 func (e *steppingEnvoy) connect() {
 	e.t.Helper()
 	cfg := &Config{Encoder: snapshot.NewEncoder(snapshot.EncoderConfig{}), Timing: Timing{}.WithDefaults()}
-	e.session = New(cfg, Client{Family: Envoy, Delta: true, View: snapshot.View{Client: compile.ViewDelta, Envoy: true}}, e.now, e.snap)
+	e.session = New(cfg, Client{Family: Envoy, Agent: "envoy/1.40.2", Delta: true, View: snapshot.View{Client: compile.ViewDelta, Envoy: true}}, e.now, e.snap)
 	for _, typeURL := range []string{wire.ClusterType, wire.ExtensionConfigType, wire.RouteConfigurationType, wire.VirtualHostType} {
 		names := map[string][]string{wire.ExtensionConfigType: {plugin.FewKeys, plugin.ConsumerHeadersFilter}, wire.RouteConfigurationType: {compile.RouteConfig}}
 		r := &discoveryv3.DeltaDiscoveryRequest{TypeUrl: typeURL, ResourceNamesSubscribe: names[typeURL], InitialResourceVersions: map[string]string{}}
@@ -191,23 +191,22 @@ func TestSteps_ARefusedNewHostWithholdsNoKey(t *testing.T) {
 }
 
 func TestSteps_TheWaitForClustersOpensNothing(t *testing.T) {
-	e := newSteppingEnvoy(t, shop(""))
-	e.compile(shop(annAlone, newRoute) + withBob) // while it is away
-	e.silent = wire.ClusterType
+	e := newSteppingEnvoy(t, shop(annAlone)+withBob)
+	e.compile(shop("", newRoute)) // while it is away
+	e.silent, e.refuses = wire.ClusterType, plugin.FewKeys
+	open := func() bool {
+		return e.mentions(wire.VirtualHostType, shopHost, "route/shop") && !e.mentions(wire.VirtualHostType, shopHost, "consumer-restriction")
+	}
 	e.check = func() {
-		restricted := e.mentions(wire.VirtualHostType, shopHost, "consumer-restriction")
-		switch forwards := e.mentions(wire.VirtualHostType, shopHost, "route/shop"); {
-		case e.knowsBob() && forwards && !restricted:
-			t.Error("it has the key beside the old route")
-		case restricted && !e.knowsBob():
-			t.Error("the route was opened before the keys had arrived")
+		if open() && e.knowsBob() {
+			t.Error("it has the old key beside the new route")
 		}
 	}
 	e.connect()
-	for range 3 {
-		e.wait(Timing{}.WithDefaults().Gate)
-	}
-	if !e.knowsBob() || !e.mentions(wire.VirtualHostType, shopHost, "consumer-restriction") {
+	e.wait(Timing{}.WithDefaults().Gate)
+	e.refuses = ""
+	e.wait(time.Minute)
+	if !open() {
 		t.Error("the revision has not arrived")
 	}
 }
