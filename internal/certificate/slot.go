@@ -86,3 +86,8 @@ func (s Slot) Set(from Slot) {
 		s.tls.ClientCert, s.tls.ClientKey, s.tls.ClientCertId = certs[0], keys[0], ""
 	}
 }
+
+// Refer modifies an upstream, so that it presents the certificate of an ssl.
+func (s Slot) Refer(sslID string) {
+	s.tls.ClientCert, s.tls.ClientKey, s.tls.ClientCertId = "", "", sslID
+}

@@ -40,7 +40,7 @@ func TestCommit_RefusesABypassUnlessItMustBeAccepted(t *testing.T) {
 					d.store.commit(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "h", Changes: changes}}})
 				}
 				g, _ := d.store.State().Group("h")
-				tx, err = d.svc.rollbackOf(t.Context(), &musterv1.RollbackRequest{Group: "h", ToRevision: g.Revision() - 1})
+				tx, err = d.svc.rollbackOf(t.Context(), &musterv1.RollbackRequest{Group: "h", ToRevision: g.Revision() - 1, LiftGuards: true})
 			}
 			if err != nil {
 				t.Fatal(err)

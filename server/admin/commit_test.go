@@ -362,7 +362,7 @@ func TestDiff_MasksSecrets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	roll, err := h.admin.Rollback(h.as(editorKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1, DryRun: true})
+	roll, err := h.admin.Rollback(h.as(editorKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1, DryRun: true, WithCredentials: true})
 	if err != nil {
 		t.Fatal(err)
 	}

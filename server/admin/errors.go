@@ -51,6 +51,7 @@ const (
 	ReasonKeyNotFound        = "API_KEY_NOT_FOUND"
 	ReasonQuotaExceeded      = weight.ReasonQuotaExceeded
 	ReasonRollout            = "ROLLOUT"
+	ReasonLiftsGuards        = "LIFTS_GUARDS"
 	ReasonInternal           = "INTERNAL"
 )
 
@@ -189,6 +190,8 @@ func classify(err error) mapped {
 		return mapped{codes.Aborted, ReasonRevisionConflict, msg, nil, nil}
 	case errors.Is(err, state.ErrGroupNotEmpty):
 		return mapped{codes.FailedPrecondition, ReasonGroupNotEmpty, msg, nil, nil}
+	case errors.Is(err, errLiftsGuards):
+		return mapped{codes.FailedPrecondition, ReasonLiftsGuards, msg, nil, nil}
 	case errors.Is(err, errManaged):
 		return mapped{codes.FailedPrecondition, ReasonGroupManaged, msg, nil, nil}
 	case errors.As(err, &blocked):

@@ -55,7 +55,11 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if err = e.applyCommand(); err == nil {
 		err = e.checkStart()
 	}
+	back := tx.forward.GetRollback()
 	if err != nil {
+		if back != nil && tx.keptCredentials > 0 {
+			hintAtCredentials(err)
+		}
 		return nil, e.withUrgent(err)
 	}
 	if deletesSecrets(e.commit) || onlyTransition(e.commit) {
@@ -90,12 +94,17 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if err := s.checkUpgrade(ctx, e); err != nil {
 		return nil, err
 	}
-	if tx.forward.GetCommit().GetManager() == "" { // a controller shows them to nobody
+	if back != nil {
+		if err := s.checkLifted(e, back); err != nil {
+			return nil, err
+		}
+	} else if tx.forward.GetCommit().GetManager() == "" { // a controller shows them to nobody
 		e.warnings = append(e.warnings, s.guardWarnings(e)...)
 	}
 	e.warnings = slices.Concat(e.warnings, s.certificateWarnings(e), e.claimWarnings())
-	if e.commit.GetRollbackTo() != 0 {
-		e.warnings = append(e.warnings, asWarnings(slices.Concat(e.kept, rollback.Restored(servedChanges(g, e.outcome), e.kept)), nil)...)
+	e.warnings = append(e.warnings, asWarnings(e.kept, nil)...)
+	if back.GetWithCredentials() {
+		e.warnings = append(e.warnings, asWarnings(rollback.Restored(servedChanges(g, e.outcome), e.kept), nil)...)
 	}
 	if req := tx.forward.GetCommit(); req != nil {
 		e.warnings = append(e.warnings, rolloutWarnings(g, req, e.outcome)...)

@@ -271,7 +271,7 @@ func TestOwners_AnExpiredCertificateGetsNoKeyOfAnother(t *testing.T) {
 	for name, undo := range map[string]func(*harness) error{
 		"a rollback beside the default certificate": func(h *harness) error {
 			h.storeChanges(del(musterv1.Kind_KIND_SSL, "own"), put(ownedBy("platform", ssl("default", "*", valid))))
-			_, err := h.admin.Rollback(h.as(tenantKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1})
+			_, err := h.admin.Rollback(h.as(tenantKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1, WithCredentials: true})
 			return err
 		},
 		"the abort of a take-over": func(h *harness) error {

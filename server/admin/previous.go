@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/musterhq/muster/internal/release"
@@ -25,4 +26,30 @@ func forwardedRaise(ctx context.Context, req *musterv1.UpdateGroupRequest) (*tra
 			return raiseOf(g, commit, func(changes upgrade.Changes, _ *state.Group) bool { return changes.Block() })
 		},
 	}, nil
+}
+
+// commitBesidePrevious validates a rollback on this follower, and has the leader only append it to the log. A leader of 0.7 would bring
+// revoked credentials back, but its state machine knows every field of the command.
+func (s *Service) commitBesidePrevious(ctx context.Context, tx *transaction) (*musterv1.CommitResponse, error) {
+	for ctx.Err() == nil {
+		e, err := s.preview(ctx, tx)
+		if first, known := s.replay(ctx, tx); known {
+			return first.Commit, first.Err
+		}
+		if err != nil {
+			return nil, err
+		}
+		if !tx.counted && !tx.enforces() && e.outcome.Group != e.before {
+			if err := s.countChange(e.before.ID()); err != nil {
+				return nil, err
+			}
+			tx.counted = true
+		}
+		e.commit.ExpectedRevision, e.commit.JudgedOn = new(e.before.Revision()), new(e.before.Mark())
+		res, err := s.apply(ctx, e.command)
+		if _, overtaken := errors.AsType[*state.RevisionConflict](err); !overtaken {
+			return e.answer(res.Commit), err
+		}
+	}
+	return nil, tx.timedOut(ctx)
 }

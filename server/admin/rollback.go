@@ -24,9 +24,12 @@ func (s *Service) Rollback(ctx context.Context, req *musterv1.RollbackRequest) (
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	return &musterv1.RollbackResponse{
-		Revision: resp.GetRevision(), Epoch: resp.GetEpoch(), Changes: resp.GetChanges(), Warnings: resp.GetWarnings(), KeptOwners: tx.keptOwners,
-	}, nil
+	answer := &musterv1.RollbackResponse{Revision: resp.GetRevision(), Epoch: resp.GetEpoch(), Changes: resp.GetChanges(), Warnings: resp.GetWarnings()}
+	if tx.dryRun {
+		answer.KeptOwners, answer.KeptCredentials = tx.keptOwners, uint32(tx.keptCredentials)
+		answer.LiftedGuards = namedAnswer(s.namesWith(tx.group, nil), &musterv1.CommitResponse{Changes: resp.GetChanges(), Warnings: tx.lifted}).GetWarnings()
+	}
+	return answer, nil
 }
 
 func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest) (*transaction, error) {
@@ -48,6 +51,9 @@ func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest)
 		d.restores = req.GetToRevision()
 		if kept := keepOwned(&d, g, tx.owner); tx.dryRun {
 			tx.keptOwners = keptOwners(g, req.GetToRevision(), kept)
+		}
+		if !req.GetWithCredentials() {
+			tx.keptCredentials = keepCredentials(&d, g)
 		}
 		revisions := expectedObjects(g, req)
 		byObjects := revisions != nil && g.Rollout().GetId() <= req.GetExpectedRevision()
@@ -79,7 +85,8 @@ func (s *Service) keepCertificates(d *draft, g *state.Group) error {
 	if len(objects) == 0 {
 		return nil
 	}
-	d.commit.RollbackOverrides, d.kept = objects, problems
+	// Of two overrides of an object the first counts, and these were made from the draft's.
+	d.commit.RollbackOverrides, d.kept = append(objects, d.commit.GetRollbackOverrides()...), problems
 	return nil
 }
 

@@ -28,11 +28,11 @@ func history(t *testing.T, texts ...string) *harness {
 	return h
 }
 
-// rollBack returns the warnings of a rollback to revision 1, without times. Its dry run must have the same result.
+// rollBack returns the warnings of a rollback to revision 1 with its credentials, without times. Its dry run must have the same result.
 func (h *harness) rollBack() (string, error) {
 	h.t.Helper()
-	dry, dryErr := h.admin.Rollback(h.as(adminKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1, DryRun: true})
-	resp, err := h.admin.Rollback(h.as(adminKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1})
+	dry, dryErr := h.admin.Rollback(h.as(adminKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1, WithCredentials: true, LiftGuards: true, DryRun: true})
+	resp, err := h.admin.Rollback(h.as(adminKey), &musterv1.RollbackRequest{Group: "g", ToRevision: 1, WithCredentials: true, LiftGuards: true})
 	got := warningTexts(resp.GetWarnings())
 	if said := warningTexts(dry.GetWarnings()); said != got || status.Code(dryErr) != status.Code(err) {
 		h.t.Errorf("the dry run says %q, %v; the rollback %q, %v", said, dryErr, got, err)

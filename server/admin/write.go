@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/loader"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -44,6 +45,9 @@ type transaction struct {
 	codeSteps   int
 	// keptOwners is what the last evaluation of a rollback's dry run has left to owners.
 	keptOwners []*musterv1.KeptOwner
+	// keptCredentials counts the objects in which it has kept credentials, and lifted has the guards that it lifts.
+	keptCredentials int
+	lifted          []*musterv1.Warning
 	// seen is the revision of the group that this server had when the call began, and during its rollout, or 0.
 	seen, during uint64
 	// forward is the request as another server gets it, without the author.
@@ -83,7 +87,11 @@ func (s *Service) write(ctx context.Context, tx *transaction) (*musterv1.CommitR
 	}
 	resp, err := run(ctx, tx)
 	if !tx.dryRun && errors.Is(err, raftstore.ErrNotLeader) {
-		resp, err = s.forward(ctx, tx)
+		run = s.forward
+		if tx.forward.GetRollback() != nil && s.cfg.CheckServers(ctx, release.Current) != nil {
+			run = s.commitBesidePrevious
+		}
+		resp, err = run(ctx, tx)
 	}
 	names := s.namesWith(tx.group, changes)
 	return namedAnswer(names, resp), namedStatus(names, s.blameTimeout(ctx, tx, err))

@@ -92,7 +92,7 @@ func TestACME_RestoresAndRollbacksKeepTheRenewedCertificate(t *testing.T) {
 
 	stop := c.startTraffic(poolOf(renewed), shopName)
 	c.apply("consumers: [{username: after}]")
-	c.run("rollback", "--to", before, "--yes", "--wait")
+	c.run("rollback", "--to", before, "--with-credentials", "--yes", "--wait")
 	c.run("backup", "restore", c.path("backup"), "--yes")
 	c.awaitFleet()
 	stop()

@@ -143,7 +143,7 @@ func TestRollout_ARevertedChangeOfAWatchBlocksNoRevocation(t *testing.T) {
 	files(shop, "{username: ann}")
 	_, said, _ := background(t, s.dir, s.vars, strings.Fields("sync live.yaml --watch"+oneCanary)...)
 	s.shows("rollout status", "3, running", "service/new")
-	s.muster("rollback", "--to", "2", "--yes") // ends the rollout, and brings bob back
+	s.muster("rollback", "--to", "2", "--yes", "--with-credentials") // ends the rollout, and brings bob back
 	said.await(t, `Not syncing again.*an edit of service/new;`)
 	s.shows("history", "r5")
 	s.fails(cmdline.ExitNotFound, "get", "consumer/bob")

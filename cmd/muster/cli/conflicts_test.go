@@ -236,7 +236,7 @@ func TestRollback_ConflictsOnlyWithWhatItWouldUndo(t *testing.T) {
 				write(req)
 			}
 		})
-		code, _, said := run(t, g.dir, g.vars, "rollback", "--to", "r1", "--yes", "-g", "default")
+		code, _, said := run(t, g.dir, g.vars, "rollback", "--to", "r1", "--yes", "--with-credentials", "-g", "default")
 		if restored := strings.Contains(g.muster("dump", "-g", "default"), "/old"); (code == 0) != (conflict == "") || restored != (code == 0) || !strings.Contains(said, conflict) {
 			t.Errorf("beside %s: exit code %d, restored: %v\n%s", text, code, restored, said)
 		}

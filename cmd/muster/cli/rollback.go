@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
@@ -16,7 +19,7 @@ import (
 
 func rollbackCommand(a *cmdline.App) *cobra.Command {
 	var to string
-	var yes bool
+	r := &rollback{}
 	var w writeFlags
 	cmd := &cobra.Command{
 		Use:   "rollback --to rN",
@@ -24,17 +27,25 @@ func rollbackCommand(a *cmdline.App) *cobra.Command {
 		Long: `Restore the group's content at an earlier revision, as a new revision: the history is never
 rewritten. The command shows the changes and asks for confirmation.
 
-It warns of each consumer, credential and certificate that comes back. A valid certificate
-stays if the earlier one has expired. Objects with an owner stay unless --owner names it; the
-command lists them, with the commands that undo their changes.`,
+Today's consumers, consumer groups, credentials, passwords in guards, private keys and client
+CAs stay, so that no revoked one works again. The command lists them, and --with-credentials
+restores them too. A valid certificate always stays if the earlier one has expired.
+
+If the rollback would lift a guard or a ban, --yes also needs --lift-guards.
+
+Objects with an owner stay unless --owner names it; the command lists them, with the commands
+that undo their changes.`,
 		Example: `  muster rollback --to r41 -g edge
   muster rollback --to r41 --dry-run
-  muster rollback --to r41 --yes -m "r42 broke checkout" --wait`,
+  muster rollback --to r41 --yes -m "r42 broke checkout" --wait
+  muster rollback --to r41 --with-credentials`,
 		Args: cmdline.NoArgs,
 	}
 	cmd.Flags().StringVar(&to, "to", "", "the revision to restore")
 	_ = cmd.RegisterFlagCompletionFunc("to", completeRevisions(a))
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVarP(&r.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&r.withCredentials, "with-credentials", false, "also restore consumers, credentials, passwords, private keys and client CAs, even revoked ones")
+	cmd.Flags().BoolVar(&r.liftGuards, "lift-guards", false, "roll back even if that lifts a guard or a ban")
 	w.add(cmd)
 	a.OwnerFlag(cmd, "also roll back the objects of this owner")
 	a.GroupFlag(cmd)
@@ -59,7 +70,7 @@ command lists them, with the commands that undo their changes.`,
 			return err
 		}
 		defer c.Close()
-		r := &rollback{write: &w, to: n, yes: yes}
+		r.write, r.to = &w, n
 		return w.retrying(ctx, c, func() error { return r.attempt(ctx, c) })
 	}
 	return cmd
@@ -70,9 +81,13 @@ type rollback struct {
 	write *writeFlags
 	to    uint64
 	yes   bool
+	// withCredentials and liftGuards are as in the request.
+	withCredentials, liftGuards bool
+	// confirmedLifts are the lifted guards that somebody has confirmed on a terminal.
+	confirmedLifts []*musterv1.Warning
 	// aborts is the rollout whose abort was confirmed, or 0. seen is the group's revision at that time.
 	aborts, seen uint64
-	// saidKept is set once an attempt has named the owners whose objects stay.
+	// saidKept is set once an attempt has named the commands for what stays.
 	saidKept bool
 }
 
@@ -86,14 +101,21 @@ func (r *rollback) attempt(ctx context.Context, c *client) error {
 	if err := w.checkBase(ctx, c, seen); err != nil {
 		return err
 	}
-	req := &musterv1.RollbackRequest{Group: c.Group, ToRevision: r.to, DryRun: true, Message: w.message, Owner: c.App.Owner}
+	req := &musterv1.RollbackRequest{Group: c.Group, ToRevision: r.to, DryRun: true, Message: w.message, Owner: c.App.Owner, WithCredentials: r.withCredentials}
 	preview, err := c.Rollback(ctx, req)
 	if err != nil {
 		return c.noRevision(err)
 	}
+	if err := r.checkAtPrevious(ctx, c, preview); err != nil {
+		return err
+	}
 	called := display.Changes(preview.GetChanges())
-	c.warn(ctx, &apply.Source{}, rolledBack(preview), nil)
-	r.sayKept(c, preview.GetKeptOwners())
+	warned := rolledBack(preview)
+	warned.Warnings = each(preview.GetWarnings(), func(w *musterv1.Warning) *musterv1.Warning { // only the server knows the names of deleted objects
+		return &musterv1.Warning{Field: cmp.Or(w.GetFieldDisplayName(), w.GetField()), Message: w.GetMessage(), Hint: w.GetHint()}
+	})
+	c.warn(ctx, &apply.Source{}, warned, nil)
+	r.sayKept(c, preview)
 	if w.dryRun {
 		return printChanges(c.App, c.Group, rolledBack(preview), called, true)
 	}
@@ -110,7 +132,12 @@ func (r *rollback) attempt(ctx context.Context, c *client) error {
 		c.App.Say("Group %s already has the content of %s%s.", c.Group, rev(r.to), except)
 		return printChanges(c.App, c.Group, rolledBack(preview), called, false)
 	}
+	if err := r.checkLifted(c, preview.GetLiftedGuards()); err != nil {
+		return err
+	}
+	req.LiftGuards = r.liftGuards || len(preview.GetLiftedGuards()) > 0
 	if w.asks(c) {
+		r.confirmedLifts = preview.GetLiftedGuards()
 		r.aborts, r.seen = running.GetId(), seen
 		if err := r.confirm(ctx, c, preview.GetChanges()); err != nil {
 			return err
@@ -132,12 +159,38 @@ func (r *rollback) attempt(ctx context.Context, c *client) error {
 	return w.waitFor(ctx, c, rolledBack(resp))
 }
 
-// sayKept names the commands that undo what the rollback leaves to owners.
-func (r *rollback) sayKept(c *client, owners []*musterv1.KeptOwner) {
+// checkLifted refuses a rollback that lifts guards, unless --lift-guards allows that, or somebody confirms them on a terminal.
+func (r *rollback) checkLifted(c *client, lifted []*musterv1.Warning) error {
+	unconfirmed := slices.DeleteFunc(slices.Clone(lifted), func(w *musterv1.Warning) bool {
+		return slices.ContainsFunc(r.confirmedLifts, func(confirmed *musterv1.Warning) bool { return proto.Equal(w, confirmed) })
+	})
+	prompts := !r.yes && c.App.Env.StdinTTY && r.write.asks(c)
+	if len(unconfirmed) == 0 || r.liftGuards || prompts {
+		return nil
+	}
+	objects := each(unconfirmed, func(w *musterv1.Warning) string { return cmp.Or(w.GetFieldDisplayName(), w.GetField(), "others") })
+	return &cmdline.Failure{
+		Err:  fmt.Errorf("the rollback would lift a guard or a ban of %s; nothing was changed", firstFew(objects)),
+		Code: cmdline.ExitConflict,
+		Try:  "muster revert rN, which undoes one revision and keeps the others; or " + r.command(c) + " --lift-guards --yes",
+	}
+}
+
+// command returns the command line for a suggestion, without --lift-guards and --yes.
+func (r *rollback) command(c *client) string {
+	return fmt.Sprintf("muster rollback --to %s -g %s%s%s", rev(r.to), cmdline.ShellQuote(c.Group), c.App.OwnerArgs(), mark(r.withCredentials, " --with-credentials"))
+}
+
+// sayKept names the commands that restore the kept credentials, and undo what the rollback leaves to owners.
+func (r *rollback) sayKept(c *client, preview *musterv1.RollbackResponse) {
 	if r.saidKept {
 		return
 	}
-	for _, kept := range owners {
+	if n := preview.GetKeptCredentials(); n > 0 {
+		r.saidKept = true
+		c.App.Say("Today's credentials stay in %s. To restore the earlier ones, even if they were revoked: %s --with-credentials", cmdline.Plural(int(n), "object"), r.command(c))
+	}
+	for _, kept := range preview.GetKeptOwners() {
 		r.saidKept = true
 		flags := fmt.Sprintf("-g %s --owner %s", cmdline.ShellQuote(c.Group), cmdline.ShellQuote(kept.GetOwner()))
 		c.App.Say("To roll back the objects of owner %q too: muster rollback --to %s %s", kept.GetOwner(), rev(r.to), flags)
@@ -157,10 +210,13 @@ func (r *rollback) confirm(ctx context.Context, c *client, changes []*musterv1.R
 		}
 	}
 	action := fmt.Sprintf("roll group %s back to %s (%s)", c.Group, rev(r.to), summary(changes))
+	if n := len(r.confirmedLifts); n > 0 {
+		action += ", which lifts guards or bans of " + cmdline.Plural(n, "object")
+	}
 	if r.aborts != 0 {
 		action = fmt.Sprintf("abort rollout %d and %s", r.aborts, action)
 	}
-	return a.Confirm(r.yes, action, c.Group, fmt.Sprintf("muster rollback --to %s -g %s%s", rev(r.to), cmdline.ShellQuote(c.Group), a.OwnerArgs()))
+	return a.Confirm(r.yes, action, c.Group, r.command(c)+mark(r.liftGuards, " --lift-guards"))
 }
 
 // rolledBack converts the answer to a rollback into that to a commit.

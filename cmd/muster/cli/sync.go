@@ -264,7 +264,7 @@ func (s *syncing) noteRevert(ctx context.Context, c *client, d *apply.Difference
 	if end, err := c.DiffRevisions(ctx, &musterv1.DiffRevisionsRequest{Group: c.Group, From: ended - 1, To: ended}); err == nil {
 		keys = each(end.GetChanges(), func(change *musterv1.ResourceChange) resource.Key { return resource.KeyFromProto(change.GetKey()) })
 	}
-	// A rollback may have ended the rollout, and brought back a credential that the files revoke.
+	// A rollback may have ended the rollout, and with --with-credentials brought back one that the files revoke.
 	keys = slices.DeleteFunc(keys, func(key resource.Key) bool { return state.NeverStaged(key.Kind) })
 	s.reverted = append(s.reverted, apply.NewReverted(s.synced, keys, outcome.Error()))
 	return nil

@@ -1,6 +1,7 @@
-// Package rollback judges a return to earlier content by today's clock and today's revocations. [KeepCertificates] is the rule
-// that no expired certificate replaces a valid one, and [Restored] warns of the access that comes back. Both compare views, so they
-// serve any way of undoing changes. [Revert] builds the command that undoes one revision.
+// Package rollback judges a return to earlier content by today's clock and today's revocations. [KeepCredentials] says what a
+// rollback leaves as it is. [KeepCertificates] is the rule that no expired certificate replaces a valid one, and [Restored] warns of the
+// access that comes back. These two compare views, so they serve any way of undoing changes.
+// [Revert] builds the command that undoes one revision.
 //
 // The package is pure.
 package rollback

@@ -194,6 +194,30 @@ test("a rollback names the owners whose objects it leaves, and leads on", async 
   assert.equal(await uriOf("kept", "app"), "/good");
 });
 
+test("a rollback keeps credentials, and lifts a ban only with consent", async () => {
+  const withKey = (key: string) => ({ consumers: [{ username: "ann", plugins: { "key-auth": { key } } }] });
+  const dump = () => processes.muster(["dump", "-g", "banned", "--reveal-secrets"]);
+  await muster.api("POST", "groups", { id: "banned" });
+  await apply("banned", withKey("leaked"));
+  await apply("banned", { ...withKey("fresh"), global_rules: { "ip-restriction": { blacklist: ["192.0.2.7"] } } });
+  const page = await openAs(muster.keys.dev, "banned/history/rollback?to=1");
+  await see(page, "stays as it is today");
+  await button(page, "Roll back").click();
+  assert.match(await dump(), /192.0.2.7/);
+  await page.getByLabel("Lift the guards or bans of 1 object").check();
+  await button(page, "Roll back").click();
+  await see(rows(page, "Revisions").first(), "Rollback to r1");
+  assert.match(await dump(), /fresh/);
+  assert.doesNotMatch(await dump(), /192.0.2.7/);
+
+  await page.goto(`${muster.origin}/console/groups/banned/history/rollback?to=1`);
+  await page.getByLabel("Also restore earlier consumers").check();
+  await see(page, "--with-credentials");
+  await button(page, "Roll back").click();
+  await page.waitForURL("**/history");
+  assert.match(await dump(), /leaked/);
+});
+
 test("undoing a running rollout aborts it, also for a tenant without its owner", async () => {
   await released("staged");
   muster.simulate(0, "staged", muster.xds, "s", 2);

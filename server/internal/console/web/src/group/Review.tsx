@@ -24,6 +24,8 @@ interface Props {
   wholeGroup?: boolean;
   /** Offers no emergency fix: a rollback is never staged, and a promotion would keep values that the abort discards. */
   unstaged?: boolean;
+  /** The label of a box that must be checked before publishing. */
+  consent?: string;
   send: (options: SendOptions) => Promise<CommitResponse>;
   onCancel: () => void;
   onDone: (response: CommitResponse) => void;
@@ -63,6 +65,7 @@ export function Review({
   danger,
   wholeGroup,
   unstaged,
+  consent,
   send,
   onCancel,
   onDone,
@@ -186,6 +189,7 @@ export function Review({
             {changes.length > 1 && <Totals changes={changes} />}
             <Changes group={group} changes={changes} />
             <Form submit={submit} danger={danger || now} onSubmit={({ message }) => publish(message)}>
+              {consent && <Field label={consent} name="consent" type="checkbox" required />}
               <Field
                 label="Message"
                 name="message"

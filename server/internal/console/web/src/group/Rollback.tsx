@@ -2,8 +2,8 @@
 import { useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
-import type { KeptOwner, RollbackRefusals } from "../api/types";
-import { command, plural, rev } from "../format";
+import type { KeptOwner, RollbackRefusals, RollbackResponse } from "../api/types";
+import { type Argument, command, plural, rev } from "../format";
 import { groupUrl, navigate, param } from "../router";
 import { Banner, Command, useTitle } from "../ui/Page";
 import { Review, type SendOptions } from "./Review";
@@ -16,17 +16,27 @@ export function Rollback({ group }: { group: string }) {
 }
 
 function RollingBack({ group, to, owner }: { group: string; to: string; owner?: string }) {
-  const [kept, setKept] = useState<KeptOwner[]>([]);
+  const [preview, setPreview] = useState<RollbackResponse>({});
+  const [withCredentials, setWithCredentials] = useState(false);
+  const { kept_owners: kept = [], kept_credentials: keptCredentials = 0, lifted_guards: lifted = [] } = preview;
   const revisions = kept.flatMap((one) => one.revisions ?? []);
   const checks = useQuery([group, revisions], async () => (revisions.length > 0 ? checksOf(group, revisions) : {})).data;
   const running = summaryOf(group)?.rollout;
   const title = `Roll back to ${rev(to)}`;
   useTitle(title);
   async function send(options: SendOptions) {
-    const response = await api.rollback(group, { ...options, to_revision: to, owner });
-    if (options.dry_run) setKept(response.kept_owners ?? []);
+    const lift_guards = !options.dry_run && lifted.length > 0;
+    const response = await api.rollback(group, {
+      ...options,
+      to_revision: to,
+      owner,
+      with_credentials: withCredentials,
+      lift_guards,
+    });
+    if (options.dry_run) setPreview(response);
     return response;
   }
+  const flags: Argument[] = withCredentials ? [["--with-credentials"]] : [];
   const toHistory = () => navigate(groupUrl(group, "/history"));
   return (
     <>
@@ -35,7 +45,19 @@ function RollingBack({ group, to, owner }: { group: string; to: string; owner?: 
       {kept.map((one) => (
         <Kept key={one.owner} group={group} to={to} kept={one} checks={checks} />
       ))}
+      {(keptCredentials > 0 || withCredentials) && (
+        <label class="toolbar">
+          <input
+            type="checkbox"
+            checked={withCredentials}
+            onChange={({ currentTarget: { checked } }) => setWithCredentials(checked)}
+          />
+          Also restore earlier consumers, credentials, passwords and private keys, even revoked ones
+        </label>
+      )}
       <Review
+        key={withCredentials}
+        consent={lifted.length > 0 ? `Lift the guards or bans of ${plural(lifted.length, "object")}` : undefined}
         group={group}
         title={title}
         submit="Roll back"
@@ -46,7 +68,7 @@ function RollingBack({ group, to, owner }: { group: string; to: string; owner?: 
         onCancel={toHistory}
         onDone={toHistory}
       />
-      <Command text={command("rollback", ["--to", rev(to)], ["-g", group], ["--owner", owner])} />
+      <Command text={command("rollback", ["--to", rev(to)], ["-g", group], ["--owner", owner], ...flags)} />
     </>
   );
 }
