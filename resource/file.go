@@ -18,6 +18,8 @@ type File struct {
 	Resources []*musterv1.Resource
 	// Nested has the routes, stream routes and credentials that stand inside their parents.
 	Nested []Key
+	// Listing reports whether the text is what `muster get` prints, which nests nothing.
+	Listing bool
 	// Blank reports whether the text has no section at all, not even an empty one.
 	Blank     bool
 	Positions Positions
@@ -150,7 +152,7 @@ func (d *fileDecoder) top(n *node) {
 	if d.file.Blank = n.kind == nullNode || (n.kind == mapNode || n.kind == listNode) && len(n.fields)+len(n.items) == 0; d.file.Blank {
 		return
 	}
-	if d.stored(n) {
+	if d.file.Listing = d.stored(n); d.file.Listing {
 		return
 	}
 	var c *cursor

@@ -68,6 +68,7 @@ func (s *Service) commitOf(ctx context.Context, req *musterv1.CommitRequest) (*t
 	by := author(ctx)
 	tx := &transaction{
 		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(), owner: req.GetOwner(), editsAll: editsAllGroups(ctx),
+		writer:  cliRelease(ctx),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Commit{Commit: req}},
 	}
 	tx.command = func(g *state.Group) (draft, error) {
@@ -84,6 +85,7 @@ func (s *Service) commitOf(ctx context.Context, req *musterv1.CommitRequest) (*t
 		if err != nil {
 			return draft{}, err
 		}
+		recordNesting(g, changes, tx.writer)
 		expected, err := expectedRevision(g, req, changes)
 		if err != nil {
 			return draft{}, err

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/server/auth"
@@ -17,7 +18,7 @@ import (
 // forward has the leader commit a transaction for the caller.
 func (s *Service) forward(ctx context.Context, tx *transaction) (*musterv1.CommitResponse, error) {
 	req := proto.CloneOf(tx.forward)
-	req.Author, req.EditsAllGroups = author(ctx), editsAllGroups(ctx)
+	req.Author, req.EditsAllGroups, req.AuthorRelease = author(ctx), editsAllGroups(ctx), uint32(tx.writer)
 	answer, err := s.cfg.Forward(ctx, tx.requestID != "", req)
 	if err != nil || answer.GetStatus() == nil {
 		return answer.GetCommit(), err
@@ -57,6 +58,7 @@ func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteReques
 	}
 	var resp *musterv1.CommitResponse
 	if err == nil {
+		tx.writer = release.Number(req.GetAuthorRelease())
 		resp, err = s.commit(ctx, tx)
 		err = s.blameTimeout(ctx, tx, err)
 	}

@@ -139,6 +139,9 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 		var r *musterv1.StoredResource
 		if req.GetDigests() {
 			r = digested(e, secrets.mayRead(e))
+			if form := g.Form(e); form != "" {
+				r.Form = &form
+			}
 		} else {
 			r = stored(g, e, req.GetRevealSecrets() && secrets.reveals(e))
 		}

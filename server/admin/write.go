@@ -29,7 +29,9 @@ type transaction struct {
 	owner string
 	// editsAll is true if the caller is an editor of all groups.
 	editsAll bool
-	counted  bool // it has been counted against the quota of changes, or is exempt
+	// writer is the release of the caller's command line, or this one for other programs. It is set for commits.
+	writer  release.Number
+	counted bool // it has been counted against the quota of changes, or is exempt
 	// slack is compile.Limit.Slack.
 	slack uint32
 	// command returns the command for the group as it is. It is called for each evaluation.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -33,10 +34,12 @@ type syncing struct {
 	revision uint64
 	// reverted are the changes that the files still have although their rollouts did not finish.
 	reverted []apply.Reverted
+	// undecided is set once some group has kept a child that may have left the files. The runs for all groups share it.
+	undecided *atomic.Bool
 }
 
 func syncCommand(a *cmdline.App) *cobra.Command {
-	s := &syncing{App: a, write: &writeFlags{}}
+	s := &syncing{App: a, write: &writeFlags{}, undecided: new(atomic.Bool)}
 	var groups groupFlags
 	cmd := &cobra.Command{
 		Use:   "sync FILE|DIR|- ...",
@@ -51,6 +54,8 @@ Several teams can share a group: with --selector or --kind the command sees only
 Routes written inside services count as services, and credentials inside consumers as
 consumers. It is an error if an object of the files already exists outside that part. With
 --selector or --owner, --take-over replaces such an object, unless another --owner has it.
+A route or credential that a file had nested in its parent is deleted when it leaves the file,
+even if it lacks the selector's labels. One that was written separately stays.
 
 With --watch it keeps running and watches the files, including those of a mounted ConfigMap.
 Changes made together form one transaction, which is committed once the files have been
@@ -93,7 +98,8 @@ aborted is not sent again until the files change one of its objects.`,
 			return s.follow(cmd.Context())
 		}
 		if groups.several {
-			return s.input.release(cmd.Context(), a, &groups, groupWrite{write: s.write, confirms: isDeletion, verb: "delete", yes: s.yes}, s.once)
+			write := groupWrite{write: s.write, confirms: isDeletion, verb: "delete", yes: s.yes, check: s.checkDecided}
+			return s.input.release(cmd.Context(), a, &groups, write, s.once)
 		}
 		src, err := s.Read(cmd.Context())
 		if err != nil {
@@ -104,7 +110,10 @@ aborted is not sent again until the files change one of its objects.`,
 			return err
 		}
 		defer c.Close()
-		return s.once(cmd.Context(), c, s.write, src)
+		if err := s.once(cmd.Context(), c, s.write, src); err != nil {
+			return err
+		}
+		return s.checkDecided()
 	}
 	return cmd
 }
@@ -117,9 +126,25 @@ func (s *syncing) once(ctx context.Context, c *client, w *writeFlags, files *app
 	one := *s
 	one.App, one.write = c.App, w
 	return w.retrying(ctx, c, func() error {
-		_, err := one.sync(ctx, c, files.Clone(), apply.Attempt{MayDelete: true})
+		src := files.Clone()
+		_, err := one.sync(ctx, c, src, apply.Attempt{MayDelete: true})
+		if err == nil && len(src.Undecided()) > 0 {
+			s.undecided.Store(true)
+		}
 		return err
 	})
+}
+
+// checkDecided fails if a key or route that may have left the files still works. The rest is committed by then.
+func (s *syncing) checkDecided() error {
+	if !s.undecided.Load() {
+		return nil
+	}
+	return &cmdline.Failure{
+		Err:  errors.New("the routes and credentials in the warnings above are not in the files, and still work; everything else is in sync"),
+		Code: cmdline.ExitConflict,
+		Try:  "muster delete for those that you have removed from the files; muster edit to label the others as somebody else's",
+	}
 }
 
 // notEmpty is a flag that refuses an empty value, as from an unset variable.

@@ -69,6 +69,7 @@ func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bo
 	for _, r := range src.Resources {
 		delete(src.foreign, resource.KeyOf(r))
 	}
+	s.adoptChildren(src, stored, hasKind)
 	gone := map[resource.Key]bool{}
 	for _, del := range src.deletions(stored) {
 		gone[plan.Key(del)] = true
@@ -91,6 +92,47 @@ func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bo
 		}
 	}
 	return nil
+}
+
+// adoptChildren takes the stored children into the scope that a file had nested in a parent of the scope, and that no label gives
+// to others. Those that were written separately, as by a portal, stay.
+func (s *Scope) adoptChildren(src *Source, stored []*musterv1.StoredResource, hasKind func(*musterv1.Resource) bool) {
+	for _, sr := range stored {
+		r, key := sr.GetResource(), resource.KeyOf(sr.GetResource())
+		parent, isChild := plan.ParentOf(r)
+		_, declared := src.places[key]
+		if !isChild || declared || !src.foreign[key] || src.foreign[parent] || !hasKind(r) || s.belongsToOthers(r) {
+			continue
+		}
+		switch plan.NestingOf(sr.GetForm()) {
+		case plan.Nested:
+			delete(src.foreign, key)
+		case plan.Unrecorded:
+			src.undecided = append(src.undecided, key)
+			src.Warnings = append(src.Warnings, resource.Problem{
+				Object: key, Code: resource.CodeConflict, Warning: true, Message: "is not in the files and still works; nothing records whether it came from them",
+				Hint: "delete it, or give it another value for a label of --selector",
+			})
+		case plan.Separate:
+		}
+	}
+}
+
+// belongsToOthers reports whether an object has another owner than the scope, or another value for one of its labels.
+func (s *Scope) belongsToOthers(r *musterv1.Resource) bool {
+	if name := owner.Of(r); name != "" && name != s.Owner {
+		return true
+	}
+	return s.hasOtherLabel(r)
+}
+
+func (s *Scope) hasOtherLabel(r *musterv1.Resource) bool {
+	for name, want := range s.Labels {
+		if value, has := owner.Labels(r)[name]; has && value != want {
+			return true
+		}
+	}
+	return false
 }
 
 // claim gives the objects of the files the labels of the scope. A stored object without the labels has
@@ -126,12 +168,7 @@ func (s *Scope) mayReplace(stored *musterv1.Resource) bool {
 	if s.TakeOver || s.Owns(stored) {
 		return true
 	}
-	for name, want := range s.Labels {
-		if value, has := owner.Labels(stored)[name]; has && value != want {
-			return false
-		}
-	}
-	return s.synced[resource.KeyOf(stored)]
+	return !s.hasOtherLabel(stored) && s.synced[resource.KeyOf(stored)]
 }
 
 // Remember records the objects that a sync has written or confirmed.
@@ -158,13 +195,8 @@ func (s *Scope) kindFilter(src *Source) func(*musterv1.Resource) bool {
 
 // parentKind returns the kind of the object in which a file can nest r, if there is one.
 func parentKind(r *musterv1.Resource) musterv1.Kind {
-	switch {
-	case r.GetRoute().GetServiceId() != "", r.GetStreamRoute().GetServiceId() != "":
-		return musterv1.Kind_KIND_SERVICE
-	case r.GetCredential() != nil:
-		return musterv1.Kind_KIND_CONSUMER
-	}
-	return musterv1.Kind_KIND_UNSPECIFIED
+	parent, _ := plan.ParentOf(r)
+	return parent.Kind
 }
 
 // nestedKinds returns the kinds of which a service or consumer of the files has a list, even an empty one.

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
@@ -19,10 +20,13 @@ type Source struct {
 	Warnings  resource.Problems
 
 	places  map[resource.Key]resource.Positions
-	foreign map[resource.Key]bool // objects of the group that sync leaves alone
-	blank   []string              // arguments that declare nothing, not even empty lists
-	texts   map[string][]byte     // by the names of the files
-	compile Compiler
+	foreign map[resource.Key]bool         // objects of the group that sync leaves alone
+	nesting map[resource.Key]plan.Nesting // of the objects in files that can tell
+	// undecided are the stored children that sync leaves alone, because nothing records whether they came from the files.
+	undecided []resource.Key
+	blank     []string          // arguments that declare nothing, not even empty lists
+	texts     map[string][]byte // by the names of the files
+	compile   Compiler
 	// codeFiles are the files that custom plugins name, and storedPlugins the group's custom plugins that the files need.
 	codeFiles     []string
 	storedPlugins []*musterv1.Resource
@@ -145,8 +149,27 @@ func (s *Source) add(file *resource.File) resource.Problems {
 		s.places[key] = file.Positions
 		s.Resources = append(s.Resources, r)
 	}
+	s.addNesting(file)
 	return problems
 }
+
+func (s *Source) addNesting(file *resource.File) {
+	if s.nesting == nil {
+		s.nesting = map[resource.Key]plan.Nesting{}
+	}
+	if file.Listing {
+		return
+	}
+	for _, r := range file.Resources {
+		s.nesting[resource.KeyOf(r)] = plan.Separate
+	}
+	for _, key := range file.Nested {
+		s.nesting[key] = plan.Nested
+	}
+}
+
+// Undecided returns the children that [Scope.Restrict] has left in the group although they may have left the files.
+func (s *Source) Undecided() []resource.Key { return s.undecided }
 
 // CheckDeclared returns an error if an argument declares nothing. The program that should have written
 // the file has probably failed, and a sync would delete everything.

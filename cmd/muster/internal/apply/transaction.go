@@ -83,6 +83,7 @@ func (s *Source) Compare(ctx context.Context, g Group, deletions bool) (*Differe
 		}
 	}
 	d.Plan = plan.New(s.Resources, stored, deleted)
+	d.Nest(s.nesting, stored)
 	return d, nil
 }
 
@@ -109,6 +110,7 @@ func (d *Difference) AbortRollout(ctx context.Context, g Group, prune *Scope) er
 		_, declared := d.src.places[key]
 		return declared || prune == nil || foreign[key]
 	})
+	d.Nest(d.src.nesting, d.stored)
 	return nil
 }
 
@@ -200,7 +202,9 @@ func (s *Source) Apply(ctx context.Context, g Group, opts Options) (*Result, err
 // are unchanged, and refuses to give an existing one an owner.
 func (s *Source) Put(ctx context.Context, g Group, opts Options) (*Result, error) {
 	req := proto.CloneOf(opts.Request)
-	req.Changes = plan.New(s.Resources, nil, nil).Changes()
+	puts := plan.New(s.Resources, nil, nil)
+	puts.Nest(s.nesting, nil)
+	req.Changes = puts.Changes()
 	resp, err := g.Transact(ctx, req, nil, s)
 	return &Result{Response: resp, Names: s.Names()}, err
 }
