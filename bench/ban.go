@@ -64,7 +64,7 @@ func (r *runner) ban(ctx context.Context) error {
 
 // banByCommand runs muster apply for all groups.
 func (s *groupServer) banByCommand(ctx context.Context, address string) error {
-	cmd := exec.CommandContext(ctx, s.muster, "apply", "-", "--owner", "platform", "-A", "--rollout", "none", "--addr", s.adminAddr)
+	cmd := exec.CommandContext(ctx, s.muster, "apply", "-", "--owner", "platform", "-A", "--urgent", "--addr", s.adminAddr)
 	cmd.Env = append(os.Environ(), "MUSTER_API_KEY="+s.key)
 	cmd.Stdin = strings.NewReader("global_rules: {ip-restriction: {blacklist: [" + address + "]}}\n")
 	out, err := cmd.CombinedOutput()

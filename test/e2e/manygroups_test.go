@@ -118,7 +118,7 @@ func (p *platform) startDataPlanes(backend string) {
   - {id: partners, uri: /partners, plugins: {key-auth: {}}, upstream: {nodes: {%[1]q: 1}}}
 consumers: [{username: acme, plugins: {key-auth: {key: leaked}}}]
 `, backend))
-	p.must("", "apply", p.path("tenant.yaml"), "--groups", "env=tenant", "--rollout", "none")
+	p.must("", "apply", p.path("tenant.yaml"), "--groups", "env=tenant", "--urgent")
 	p.must("global_rules: {ip-restriction: {whitelist: [127.0.0.1, 127.0.0.66]}}", "apply", "-", "-g", privateTenant)
 	p.must("", "group", "quota", fullTenant, "--objects", "3", "--changes-per-minute", "1")
 	p.must("", "wait", "-A", "--timeout", "2m")
@@ -275,7 +275,7 @@ func (p *platform) shipToAFailingRegion(node string) {
 func (p *platform) banAnAddress() {
 	ban := p.write("policy/ban.yaml", "global_rules: {ip-restriction: {blacklist: [127.0.0.66]}}")
 	p.expect(map[string]string{"region-01": "done", remoteRegion: "stored", privateTenant: "done", fullTenant: "done", busyTenant: "done"},
-		"apply", ban, "--owner", "platform", "-A", "--rollout", "none")
+		"apply", ban, "--owner", "platform", "-A", "--urgent")
 	online := append(p.regions[:regionCount-1:regionCount-1], p.tenants...)
 	p.answer(http.StatusForbidden, "127.0.0.66", "/orders", online...)
 	p.answer(http.StatusOK, "127.0.0.1", "/orders", online...)
@@ -391,7 +391,7 @@ func (p *platform) findAndRevertDrift(node string) {
 		p.t.Fatal(err)
 	}
 	ban := p.write("policy/ban.yaml", "global_rules: {ip-restriction: {blacklist: [127.0.0.66, 127.0.0.67]}}")
-	p.expect(map[string]string{region: "done"}, "apply", ban, "--owner", "platform", "-A", "--rollout", "none")
+	p.expect(map[string]string{region: "done"}, "apply", ban, "--owner", "platform", "-A", "--urgent")
 	variants := map[string]int{}
 	for line := range strings.Lines(p.must("", "get", "service/shop", "-A")) {
 		if cells := strings.Fields(line); len(cells) > 3 && cells[1] == "service/shop" {

@@ -175,7 +175,7 @@ func (w *writers) ban(*writerCommand) {
 	w.banned = append(w.banned, address)
 	file := w.write(address+".yaml", "global_rules: ["+banOf(w.banned)+"]\n")
 	w.mu.Unlock()
-	c := w.command("apply", file, "--owner", "platform", "--groups", "env=prod", "--rollout", "none")
+	c := w.command("apply", file, "--owner", "platform", "--groups", "env=prod", "--urgent")
 	c.urgent, c.wants = true, map[string]string{"global_rule/ban": address}
 	w.run(c)
 }

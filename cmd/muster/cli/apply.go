@@ -31,7 +31,7 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 		Example: `  muster apply shop.yaml
   muster apply config/ -g edge -m "release 12" --wait
   muster apply shop.yaml --rollout 5%:2m,100% --wait
-  muster apply ban.yaml --owner platform -A --rollout none
+  muster apply ban.yaml --owner platform -A --urgent
   cat shop.yaml | muster apply - --dry-run
   muster apply apisix.yaml --skip-invalid -o json | jq .skipped`,
 		Args: cobra.ArbitraryArgs,

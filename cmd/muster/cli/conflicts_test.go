@@ -154,8 +154,8 @@ func TestRelease_KeepsWhatOnCallChangesMeanwhile(t *testing.T) {
 	t.Parallel()
 	const policy = "global_rules: {ip-restriction: {blacklist: [192.0.2.1]}, request-id: {header_name: x-$v}}\nconsumers: [{username: partner}]\n"
 	for name, c := range map[string]struct{ urgent, flags, object string }{
-		"a ban":              {"apply ban.yaml --rollout none", "", "global_rule/platform.ip-restriction was changed by"},
-		"a ban, with --wait": {"apply ban.yaml --rollout none", "--wait", "global_rule/platform.ip-restriction was changed by"},
+		"a ban":              {"apply ban.yaml --urgent", "", "global_rule/platform.ip-restriction was changed by"},
+		"a ban, with --wait": {"apply ban.yaml --urgent", "--wait", "global_rule/platform.ip-restriction was changed by"},
 		"a revocation":       {"delete consumer/partner --yes", "", "consumer/partner was deleted"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -295,6 +295,6 @@ func TestPromote_AnOwnerLeavesATenantsRolloutRunning(t *testing.T) {
 	r.write("policy.yaml", "global_rules: {request-id: {}}\n")
 	r.muster("apply", "policy.yaml", "-g", "staging", "--owner", "platform")
 	r.muster("apply", "b.yaml", "-g", "tenant", "--rollout", "100%:approve")
-	r.expect("promote --from staging --owner platform --delete --yes --rollout none", 0, "tenant:done")
+	r.expect("promote --from staging --owner platform --delete --yes --urgent", 0, "tenant:done")
 	r.expect("rollout status", 0, "tenant:running")
 }

@@ -84,7 +84,7 @@ func (f *groupFlags) parse(env cmdline.Env, cmd *cobra.Command, single []string)
 	}
 	switch {
 	case given("now"):
-		return &cmdline.UsageError{Err: errors.New("--now would abort the rollouts of other people in every group"), Try: "--rollout none, which changes all data planes at once and leaves rollouts running"}
+		return &cmdline.UsageError{Err: errors.New("--now would abort the rollouts of other people in every group"), Try: "--urgent, which changes all groups and data planes at once and leaves rollouts running"}
 	case f.all && given("groups"):
 		return cmdline.Usagef("give either --groups or --all-groups")
 	case f.undo && f.keepGoing:

@@ -87,7 +87,7 @@ func runRelease(ctx context.Context, c *client, flags *groupFlags, command group
 		return err
 	}
 	r := &groupRelease{groupJob: job, groupWrite: command, calls: make(chan struct{}, parallelCalls)}
-	r.urgent = (command.revokes || command.write.rollout == "none") && len(flags.waves) == 0 && !flags.undo
+	r.urgent = command.write.urgent || (command.revokes && len(flags.waves) == 0 && !flags.undo)
 	r.keepGoing = r.urgent || flags.keepGoing
 	r.notesChanges = flags.undo || (c.App.Output != "json" && c.App.Output != "yaml")
 	r.offlineCounts = sync.OnceValue(func() map[string]*musterv1.WaitResponse { return c.offlineGroups(ctx) })

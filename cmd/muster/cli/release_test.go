@@ -138,9 +138,9 @@ func TestRelease_NoTenantBlocksAPolicy(t *testing.T) {
 
 	// An urgent write leaves the rollouts running, and does not take a staged object for a served one.
 	r.write("ban.yaml", "global_rules: {ip-restriction: {blacklist: [192.0.2.1]}}\n")
-	r.expect("apply ban.yaml --rollout none", 0, "approves:done busy:done slow:done willing:done")
+	r.expect("apply ban.yaml --urgent", 0, "approves:done busy:done slow:done willing:done")
 	r.expect("rollout status", 0, "approves:running busy:paused slow:running willing:none")
-	r.expect("apply policy.yaml --rollout none", cmdline.ExitTimeout, "approves:waiting busy:done slow:waiting willing:unchanged")
+	r.expect("apply policy.yaml --urgent", cmdline.ExitTimeout, "approves:waiting busy:done slow:waiting willing:unchanged")
 }
 
 func TestRelease_ABanEndsOnlyARolloutThatStagesIt(t *testing.T) {
@@ -152,7 +152,7 @@ func TestRelease_ABanEndsOnlyARolloutThatStagesIt(t *testing.T) {
 		r.write("policy.yaml", fmt.Sprintf(policy, addresses[0], addresses[0]))
 		r.muster("sync", "policy.yaml", "--owner", "platform", "-g", "holds", "--rollout", "100%:approve")
 		r.write("policy.yaml", fmt.Sprintf(policy, addresses[0], addresses[1]))
-		r.expect("sync policy.yaml --owner platform --rollout none", 0, "holds:done other:done")
+		r.expect("sync policy.yaml --owner platform --urgent", 0, "holds:done other:done")
 		r.expect("diff policy.yaml --owner platform", 0, "holds:equal other:equal")
 	}
 	if _, out, _ := run(t, r.dir, r.vars, "rollout", "status", "-g", "other"); !strings.Contains(out, "running") {
@@ -177,7 +177,7 @@ func TestRelease_StopsAtAGroupThatHasLostItsDataPlanes(t *testing.T) {
 	})
 	r.muster(approve...)
 	end(cmdline.ExitTimeout, "a:done b:failed c:skipped")
-	if rows := r.expect("apply a.yaml --rollout none", 0, "a:done b:stored c:unchanged"); !strings.Contains(rows[1].Detail, "1 known data plane is offline") {
+	if rows := r.expect("apply a.yaml --urgent", 0, "a:done b:stored c:unchanged"); !strings.Contains(rows[1].Detail, "1 known data plane is offline") {
 		t.Errorf("the offline group: %s", rows[1].Detail)
 	}
 }
@@ -231,7 +231,7 @@ func TestRelease_ABanTakesOneCallForEachGroup(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := srv.groupCalls.Load()
-		code, out, said := run(t, dir, vars, "apply", "ban.yaml", "--owner", "platform", "-A", "--rollout", "none")
+		code, out, said := run(t, dir, vars, "apply", "ban.yaml", "--owner", "platform", "-A", "--urgent")
 		if calls := srv.groupCalls.Load() - before; code != 0 || strings.Count(out, " stored ") != groups || calls != groups {
 			t.Errorf("exit code %d after %d calls\n%s%s", code, calls, out, said)
 		}

@@ -19,6 +19,7 @@ type writeFlags struct {
 	rollout  string
 	now      bool
 	passIdle bool
+	urgent   bool
 	// wholeGroup is set if the command also deletes what its files lack, so that every staged change is its own.
 	wholeGroup bool
 	// staged is the last rollout on which a transaction depended, or 0. waitFor sets it.
@@ -50,13 +51,34 @@ func (w *writeFlags) addWithoutBase(cmd *cobra.Command) {
 // addRollout adds the flags of commands whose changes can be staged.
 func (w *writeFlags) addRollout(cmd *cobra.Command, withNow bool) {
 	fl := cmd.Flags()
-	fl.StringVar(&w.rollout, "rollout", "", "roll the change out in steps, such as 5%:2m,region=eu-1:approve,100%; or none (default: the group's plan)")
+	fl.StringVar(&w.rollout, "rollout", "", "roll the change out in steps, such as 5%:2m,region=eu-1:approve,100%; or none, for no canary (default: the group's plan)")
+	fl.BoolVar(&w.urgent, "urgent", false, "implies --rollout none; with several groups, change all at once, without a dry run, and continue after failures")
 	fl.BoolVar(&w.passIdle, "pass-idle", false, "let the rollout's steps pass without traffic, unless they need an approval or the cohort looks worse")
 	fl.Lookup("wait").Usage += ", after a rollout has finished; also wait for a rollout that blocks the change"
 	if withNow {
 		fl.BoolVar(&w.now, "now", false, "abort a running rollout, and change all data planes at once")
 		cmd.MarkFlagsMutuallyExclusive("rollout", "now")
+		cmd.MarkFlagsMutuallyExclusive("urgent", "now")
 	}
+	prev := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		if err := w.parseUrgent(cmd); err != nil || prev == nil {
+			return err
+		}
+		return prev(cmd, args)
+	}
+}
+
+// parseUrgent makes --urgent turn the plan off, and refuses the flags that ask for a pace.
+func (w *writeFlags) parseUrgent(cmd *cobra.Command) error {
+	if !w.urgent {
+		return nil
+	}
+	if (w.rollout != "" && w.rollout != "none") || cmd.Flags().Changed("waves") || cmd.Flags().Changed("undo") {
+		return cmdline.Usagef("--urgent changes everything at once, so it cannot be combined with a rollout plan, --waves or --undo")
+	}
+	w.rollout = "none"
+	return nil
 }
 
 // rolloutFlags repeats --rollout, --now and --pass-idle for a suggested command, which must reach the same data planes.
