@@ -136,7 +136,7 @@ func TestRelay_DataPlanesOfTheNextGroupGetNothingOfTheDeletedOne(t *testing.T) {
 	region := newRelay(t, "region", []string{c.addr()})
 	site := newRelay(t, "site", []string{region.addr()}, revisions.of("DeltaAggregatedResources"))
 	agent := newRelay(t, "old", []string{site.addr()}, func(cfg *Config) { cfg.Agent = true })
-	testwait.Until(t, "the agent is ready", func() bool { return agent.Ready() == nil })
+	testwait.Until(t, "the agent is ready and reported", func() bool { return agent.Ready() == nil && len(c.planes("edge").GetRelays()) == 3 })
 	_, before := site.groups.created("edge")
 
 	if _, err := c.srv.Admin().DeleteGroup(c.as(), &musterv1.DeleteGroupRequest{Group: "edge", Force: true}); err != nil {
@@ -146,8 +146,8 @@ func TestRelay_DataPlanesOfTheNextGroupGetNothingOfTheDeletedOne(t *testing.T) {
 	waits := func(id string, r *testRelay) *plane {
 		t.Helper()
 		p := newPlane(t, id, "edge", []string{r.addr()})
-		testwait.Until(t, id+" has a response", func() bool { return p.has("first")() || p.Status().LastError != nil })
-		if p.has("first")() {
+		testwait.Until(t, id+" has a response", func() bool { return p.at(2)() || p.Status().LastError != nil })
+		if p.at(2)() {
 			t.Fatalf("%s got the deleted group's configuration", id)
 		}
 		return p
@@ -157,7 +157,7 @@ func TestRelay_DataPlanesOfTheNextGroupGetNothingOfTheDeletedOne(t *testing.T) {
 		return at.After(before)
 	})
 	first, second := waits("at-the-region", region), waits("at-the-site", site)
-	testwait.Until(t, "the deleted group's agent still serves its Envoy", newPlane(t, "old", "edge", []string{agent.addr()}).has("first"))
+	testwait.Until(t, "the deleted group's agent still serves its Envoy", newPlane(t, "old", "edge", []string{agent.addr()}).at(2))
 	c.group("other", nil)
 	late := newRelay(t, "late", []string{site.addr()})
 	testwait.Until(t, "a new relay does not wait for the empty group", func() bool { return late.Ready() == nil })

@@ -86,7 +86,7 @@ func TestRelay_ReleasesADeletedGroupOnceItIsUnused(t *testing.T) {
 				return !region.keeps(t, "idle-one") && !site.keeps(t, "idle-one") && !stored("idle-one") && !region.keeps(t, "used-one")
 			})
 			second := newPlane(t, "second", "used-one", []string{site.addr()})
-			testwait.Until(t, "the used group is still served", second.has("s"))
+			testwait.Until(t, "the used group is still served", second.at(2))
 			if away := append(c.planes("stays").GetTurnedAway(), region.fleet.TurnedAwayHere()...); len(away) > 0 {
 				t.Errorf("rejected: %v", away)
 			}
@@ -251,7 +251,7 @@ func TestAgent_KeepsItsDeletedGroup(t *testing.T) {
 	if err, served := agent.Ready(), agent.groups.versions(); err != nil || len(served) != 1 {
 		t.Errorf("the restarted agent serves %v, and its readiness is %v", served, err)
 	}
-	testwait.Until(t, "it serves after a restart", newPlane(t, "p", "edge", []string{agent.addr()}).has("s"))
+	testwait.Until(t, "it serves after a restart", newPlane(t, "p", "edge", []string{agent.addr()}).at(2))
 }
 
 func TestRelay_PassesChangesOnWhileItsDiskHangs(t *testing.T) {

@@ -74,7 +74,7 @@ func TestRelay_ServesDeletedGroupBesideOneOfItsName(t *testing.T) {
 	c.service("g-2", "new", 2001)
 	of2 := newPlane(t, "p2", "g-2", []string{r.addr()})
 	testwait.Until(t, "the second group is served", of2.has("new"))
-	if !of1.has("old")() || of1.has("new")() || of2.has("old")() {
+	if of1.has("old")() || of1.has("new")() || of2.has("old")() {
 		t.Errorf("the groups are mixed up: %s and %s", text(of1.State()), text(of2.State()))
 	}
 	if err := r.run.stop(); err != nil {
@@ -135,7 +135,8 @@ func TestRelay_DataPlanesFollowTheNameOfAGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.groupNamed("g-2", "prod")
-	c.service("g-2", "new", 2001)
+	c.service("g-2", "new", 2000)
+	c.service("g-2", "new", 2001) // the data plane has the empty revision 2
 	testwait.Until(t, "it has come to the group that has the name", p.has("new"))
 	// What was taken for the deleted group meanwhile is not the other one's.
 	l.set(true, false)
@@ -161,12 +162,12 @@ func TestRelay_RecreatedGroupRemovesNothingBeforeItsFirstRevision(t *testing.T) 
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "old", 1001)
-	p := newPlane(t, "p", "edge", []string{c.addr()})
+	l := newLink(t, c.addr())
+	p := newPlane(t, "p", "edge", []string{l.addr()})
 	testwait.Until(t, "it is served", p.has("old"))
-	if _, err := c.srv.Admin().DeleteGroup(c.as(), &musterv1.DeleteGroupRequest{Group: "edge", Force: true}); err != nil {
-		t.Fatal(err)
-	}
+	c.deleteGroupWithout("edge", l)
 	c.group("edge", nil)
+	l.set(false, false)
 	// A relay that comes now has the other groups to serve.
 	c.group("other", nil)
 	c.service("other", "o", 1001)

@@ -241,40 +241,6 @@ func changedFields(mask []string) ([]string, error) {
 	return mask, nil
 }
 
-// DeleteGroup implements AdminService.
-func (s *Service) DeleteGroup(ctx context.Context, req *musterv1.DeleteGroupRequest) (*musterv1.DeleteGroupResponse, error) {
-	if req.GetGroup() == "" {
-		return nil, toStatus(requiredField("group"))
-	}
-	st, err := s.read(ctx, false)
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	id := req.GetGroup()
-	if g, ok := st.Group(id); ok {
-		if err := checkTemplateEditor(g.Meta(), editsAllGroups(ctx)); err != nil {
-			return nil, err
-		}
-		id = g.ID()
-		auth.NoteChange(ctx, deletionOf(g))
-		if err := checkDeleter(ctx, g); err != nil {
-			return nil, err
-		}
-		s.cfg.Refresh(ctx)
-		if n := s.cfg.Fleet.Live(id); n > 0 && !req.GetForce() {
-			return nil, toStatus(&dataPlanesError{group: id, n: n})
-		}
-	}
-	// The command is proposed for an unknown group, too: this may be a retry, whose first
-	// answer the state machine remembers.
-	cmd := s.command(ctx, req.GetRequestId())
-	cmd.Command = &musterv1.Command_DeleteGroup{DeleteGroup: &musterv1.DeleteGroupCommand{Id: id, Force: req.GetForce()}}
-	if _, err := s.apply(ctx, cmd); err != nil {
-		return nil, toStatus(err)
-	}
-	return &musterv1.DeleteGroupResponse{}, nil
-}
-
 // underGroup adds `group.` to the field of an error.
 func underGroup(err error) error {
 	field, ok := err.(*state.InvalidError)

@@ -263,6 +263,7 @@ func newHarness(t *testing.T) *harness {
 		},
 		ServerID: "srv-1", Version: "test",
 	})
+	svc.emptyTimeout = 10 * time.Millisecond // the tests' data planes acknowledge nothing
 	h.svc = svc
 	keys := auth.NewKeys(auth.NewKey("ann", auth.RoleAdmin, adminKey), auth.NewKey("ed", auth.RoleEditor, editorKey), auth.NewKey("vi", auth.RoleViewer, viewerKey))
 	guard := auth.New(auth.Config{Keys: keys, Store: h.store, People: func(context.Context, string) (auth.Identity, error) {

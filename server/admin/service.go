@@ -169,6 +169,8 @@ type Service struct {
 	// discoveryNames resolves the hosts of discovery documents.
 	discoveryNames names.Resolver
 
+	emptyTimeout time.Duration
+
 	draining context.Context // ends with Drain
 	drain    context.CancelFunc
 }
@@ -188,7 +190,7 @@ func New(cfg Config) *Service {
 	if cfg.ACME == nil {
 		cfg.ACME = acme.New(acme.Config{Store: cfg.Store, Fleet: cfg.Fleet, Now: cfg.Now})
 	}
-	s := &Service{cfg: cfg, code: newCodeRunner(), added: release.Added()}
+	s := &Service{cfg: cfg, code: newCodeRunner(), added: release.Added(), emptyTimeout: defaultEmptyTimeout}
 	s.indexes, _ = lru.New[string, *groupIndexes](maxIndexes) // fails only for a size below 1
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s

@@ -123,9 +123,11 @@ func TestDeleteGroup_InUseNeedsForce(t *testing.T) {
 	wantCode(t, err, codes.FailedPrecondition, ReasonGroupNotEmpty)
 	h.commit(del(musterv1.Kind_KIND_SERVICE, "pay"))
 	h.fleet.Published("g", fleet.Version{Epoch: 1, Revision: 2})
-	h.fleet.Connected(&xds.Stream{ID: 1, Group: "g", Node: "dp"})
+	stream := &xds.Stream{ID: 1, Group: "g", Node: "dp"}
+	h.fleet.Connected(stream)
 	_, err = h.admin.DeleteGroup(h.as(adminKey), &musterv1.DeleteGroupRequest{Group: "g"})
 	wantCode(t, err, codes.FailedPrecondition, ReasonDataPlanesLive)
+	h.fleet.Disconnected(stream, nil)
 	if _, err := h.admin.DeleteGroup(h.as(adminKey), &musterv1.DeleteGroupRequest{Group: "g", Force: true}); err != nil {
 		t.Fatal(err)
 	}

@@ -284,9 +284,7 @@ func TestCreateGroup_KeysOfAnEarlierGroupDoNotOpenIt(t *testing.T) {
 		_, err := h.admin.CreateGroup(h.as(adminKey), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: id}})
 		return err
 	}
-	if _, err := h.admin.DeleteGroup(h.as(adminKey), &musterv1.DeleteGroupRequest{Group: "bravo", Force: true}); err != nil {
-		t.Fatal(err)
-	}
+	h.apply("ann", &musterv1.Command{Command: &musterv1.Command_DeleteGroup{DeleteGroup: &musterv1.DeleteGroupCommand{Id: "bravo", Force: true}}})
 	wantCode(t, create("bravo"), codes.FailedPrecondition, ReasonRefused)
 	if err := create("charlie"); err != nil {
 		t.Error(err)

@@ -299,6 +299,9 @@ func groupDeleteCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete GROUP",
 		Short: "Delete a group; one with resources or connected data planes needs --force",
+		Long: `Delete a group with its history. The server first publishes an empty revision, for all owners
+and without a rollout, and waits until the connected data planes have stopped serving the
+group's routes. The command names the data planes that were offline, which keep serving.`,
 		Example: `  muster group delete edge
   muster group delete edge --force --yes`,
 		Args:              cmdline.ExactArgs("GROUP"),
@@ -317,18 +320,24 @@ func groupDeleteCommand(a *cmdline.App) *cobra.Command {
 		if force {
 			try += " --force"
 		}
-		if g := got.GetGroup(); g.GetRevision() > 0 && g.GetTemplate() == "" { // offline data planes may have any revision
-			a.Say("warning: data planes keep serving the last configuration of a deleted group, and `muster dp status` no longer lists them; "+
-				"empty the group or stop them first: %s", manual.URL("docs/operate/offboarding.md"))
+		if err := c.checkDeletionAtPrevious(cmd.Context(), got.GetGroup(), force); err != nil {
+			return err
+		}
+		if n := got.GetGroup().GetDataPlanes(); n > 0 && force {
+			action += ", and stop its traffic at " + cmdline.Plural(int(n), "data plane")
 		}
 		if err := a.Confirm(yes, action, id, try); err != nil {
 			return err
 		}
-		if _, err := c.DeleteGroup(cmd.Context(), &musterv1.DeleteGroupRequest{Group: id, Force: force}); err != nil {
-			if status.Code(err) == codes.FailedPrecondition {
-				return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: try + " --force"}
-			}
+		resp, err := c.DeleteGroup(cmd.Context(), &musterv1.DeleteGroupRequest{Group: id, Force: force})
+		if status.Code(err) == codes.FailedPrecondition && !force {
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: try + " --force"}
+		} else if err != nil {
 			return noGroup(err)
+		}
+		if offline := append(resp.GetOfflineDataPlanes(), each(resp.GetOfflineRelays(), func(id string) string { return "relay " + id })...); len(offline) > 0 {
+			a.Say("warning: these were offline, and keep serving the group until you stop them and delete their data: %s; see %s",
+				strings.Join(offline, ", "), manual.URL("docs/operate/offboarding.md"))
 		}
 		fmt.Fprintf(a.Env.Stdout, "group/%s deleted\n", id)
 		return nil

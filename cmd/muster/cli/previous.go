@@ -66,3 +66,18 @@ func changesCredentials(key resource.Key, before, after *musterv1.Resource) bool
 func inheritsOthers(before, after *musterv1.Route) bool {
 	return before != nil && after != nil && (before.GetServiceId() != after.GetServiceId() || before.GetPluginConfigId() != after.GetPluginConfigId())
 }
+
+// checkDeletionAtPrevious refuses to delete a group with objects at a server of 0.7, which would leave its data planes serving them.
+func (c *client) checkDeletionAtPrevious(ctx context.Context, g *musterv1.Group, force bool) error {
+	if !force || g.GetResources() == 0 || g.GetTemplate() != "" {
+		return nil
+	}
+	if previous, err := c.atPrevious(ctx); err != nil || !previous {
+		return err
+	}
+	return &cmdline.Failure{
+		Err:  fmt.Errorf("the server runs %s, which would leave the data planes serving group %s; nothing was changed", release.Previous, g.GetId()),
+		Code: cmdline.ExitConflict,
+		Try:  fmt.Sprintf("--addr with a server of %s; or first empty the group with muster sync --now --wait", release.Current),
+	}
+}

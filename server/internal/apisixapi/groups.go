@@ -175,10 +175,15 @@ func (c *call) deleteGroup(ctx context.Context) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	if _, err := c.admin.DeleteGroup(ctx, &musterv1.DeleteGroupRequest{Group: c.r.PathValue("group"), Force: force, RequestId: uuid.NewString()}); err != nil {
+	resp, err := c.admin.DeleteGroup(ctx, &musterv1.DeleteGroupRequest{Group: c.r.PathValue("group"), Force: force, RequestId: uuid.NewString()})
+	if err != nil {
 		return reply{}, err
 	}
-	return ok(object{})
+	body := object{}
+	if offline := append(resp.GetOfflineDataPlanes(), resp.GetOfflineRelays()...); len(offline) > 0 {
+		body["warnings"] = []string{"these data planes and relays were offline, and keep serving the group: " + strings.Join(offline, ", ")}
+	}
+	return ok(body)
 }
 
 // instance is a data plane. Status has API7's terms, and State muster's.

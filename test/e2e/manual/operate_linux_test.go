@@ -47,7 +47,7 @@ func operatePages() []page {
 			{match: "curl", skip: needsKubernetes},
 		}},
 		{"docs/operate/kubernetes.md", nil, []rule{{match: "kubectl", skip: needsKubernetes}}},
-		{"docs/operate/offboarding.md", withTenant, []rule{{match: "muster dp status", poll: true}}},
+		{"docs/operate/offboarding.md", withTenant, nil},
 		{"docs/operate/own-envoy.md", withShop, nil},
 		{"docs/operate/owners.md", withDev, []rule{
 			{match: "muster delete global_rule/platform.ip-restriction --yes -g default --api-key-file tenant.key --owner", exit: 5},

@@ -5,7 +5,7 @@ import type * as t from "./types";
 const call = <T>(method: string, url: string, options?: Options) => request<T>(method, `api/v1/${url}`, options);
 const get = <T>(url: string, query?: Query) => call<T>("GET", url, { query });
 const post = <T>(url: string, body: unknown) => call<T>("POST", url, { body });
-const remove = (url: string, query?: Query) => call<unknown>("DELETE", url, { query });
+const remove = <T = unknown>(url: string, query?: Query) => call<T>("DELETE", url, { query });
 
 export const whoAmI = () => get<t.Caller>("whoami");
 export const canI = (verb: string, kind: string, group?: string, owner?: string) =>
@@ -22,7 +22,7 @@ export const setQuota = (group: string, changed: t.Quota) => call("PATCH", path`
 /** Replaces the fields that `changed` has, unless the settings are no longer those of `read`. */
 export const updateGroup = (read: t.Group, changed: t.Group) =>
   call<t.UpdatedGroup>("PATCH", path`groups/${read.id}`, { body: changed, query: { expected_updated_at: read.updated_at } });
-export const deleteGroup = (group: string, force: boolean) => remove(path`groups/${group}`, { force });
+export const deleteGroup = (group: string, force: boolean) => remove<t.DeletedGroup>(path`groups/${group}`, { force });
 
 // Reads with `stale` also work without a leader.
 export const resources = (group: string, query: Query) =>

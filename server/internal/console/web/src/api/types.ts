@@ -37,6 +37,7 @@ export type CommitRequest = Api<admin.CommitRequestJson>;
 export type CommitResponse = Api<admin.CommitResponseJson>;
 export type Diff = Api<admin.DiffRevisionsResponseJson>;
 export type GroupResponse = Api<admin.GetGroupResponseJson>;
+export type DeletedGroup = Api<admin.DeleteGroupResponseJson>;
 export type UpdatedGroup = Api<admin.UpdateGroupResponseJson>;
 export type StoredObject = Api<admin.GetResourceResponseJson>;
 export type Resources = Api<admin.ListResourcesResponseJson>;

@@ -148,8 +148,12 @@ export function Settings({ group }: { group: Group }) {
 function DeleteGroup({ group: { id = "", resources = "0", data_planes } }: { group: Group }) {
   async function remove({ confirmation }: Values) {
     if (confirmation !== id) throw fieldError("confirmation", `That is not the group's ID, ${id}.`);
-    await api.deleteGroup(id, true);
+    const { offline_data_planes = [], offline_relays = [] } = await api.deleteGroup(id, true);
+    const offline = [...offline_data_planes, ...offline_relays.map((relay) => `relay ${relay}`)];
     unsaved.value = false;
+    // The group's pages are gone by now, and nothing will list these again.
+    if (offline.length > 0)
+      alert(`These were offline, and keep serving ${id} until you stop them and delete their data: ${offline.join(", ")}.`);
     navigate(pageUrl(""));
   }
   return (
@@ -157,7 +161,7 @@ function DeleteGroup({ group: { id = "", resources = "0", data_planes } }: { gro
       <Form danger submit="Delete group" onSubmit={remove}>
         <p>
           This deletes {plural(Number(resources), "object")} and the history, and cannot be undone. The group has{" "}
-          {plural(data_planes, "connected data plane")}.
+          {plural(data_planes, "connected data plane")}. Connected data planes stop serving its routes first.
         </p>
         <Field label="Type the group's ID to confirm" name="confirmation" required />
       </Form>
