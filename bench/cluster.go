@@ -236,6 +236,8 @@ func asBench(ctx context.Context) context.Context {
 func nodeProcess(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("node", flag.ContinueOnError)
 	conf := server.Config{
+		AllowXDSResources: true,
+
 		Insecure: true, XDSLimits: everyAddress, Logger: quiet(), Autopilot: raftstore.Autopilot{Stabilize: 200 * time.Millisecond},
 		Keys: auth.NewKeys(auth.NewKey("bench", auth.RoleAdmin, benchKey)),
 	}

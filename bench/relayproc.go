@@ -42,6 +42,8 @@ var everyAddress = xds.Limits{Connections: -1, ConnectionsPerAddress: -1, Replac
 
 func startCore(ctx context.Context, dir string, resources int) (*core, error) {
 	srv, err := server.New(server.Config{
+		AllowXDSResources: true,
+
 		ServerID: "core", DataDir: dir, Bootstrap: true, Insecure: true,
 		AdminAddr: "127.0.0.1:0", XDSAddr: "127.0.0.1:0", XDSLimits: everyAddress,
 		Keys: auth.NewKeys(auth.NewKey("bench", auth.RoleAdmin, "key")),

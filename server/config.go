@@ -150,6 +150,8 @@ type Config struct {
 
 	// joined is set for a server of a cluster that has its own authority, and so its API keys.
 	joined bool
+	// AllowXDSResources allows xds_resources in the groups whose quota does not deny them. It is for `muster dev`, and has no setting.
+	AllowXDSResources bool
 }
 
 func (c Config) withDefaults() Config {

@@ -49,7 +49,7 @@ func testConfig(t *testing.T) Config {
 		ServerID: "srv-1", DataDir: t.TempDir(), Bootstrap: true, Insecure: true,
 		AdminAddr: "127.0.0.1:0", XDSAddr: "127.0.0.1:0", OpsAddr: "127.0.0.1:0",
 		Keys:          auth.NewKeys(auth.NewKey("ann", auth.RoleAdmin, testKey)),
-		ShutdownGrace: 20 * time.Second,
+		ShutdownGrace: 20 * time.Second, AllowXDSResources: true,
 		// A busy machine must cause no election.
 		HeartbeatTimeout: 2 * time.Second, LeaderLease: 2 * time.Second,
 		Logger: slog.New(slog.NewTextHandler(testWriter{t}, nil)),

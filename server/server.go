@@ -205,6 +205,8 @@ func NewWithContext(ctx context.Context, cfg Config) (_ *Server, err error) {
 		DiscoveryHosts: cfg.DiscoveryHosts,
 		CheckServers:   s.present.checkServers,
 
+		AllowXDSResources: cfg.AllowXDSResources,
+
 		CertificateLifetime: cfg.CertificateLifetime,
 		RolloutWebhookHosts: cfg.RolloutWebhookHosts,
 		RolloutProgress:     s.rollouts.progress,

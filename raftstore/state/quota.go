@@ -15,13 +15,14 @@ func (s *State) setQuota(c *musterv1.SetQuotaCommand) (*State, Result) {
 	changed := *g
 	changed.meta = proto.CloneOf(g.meta)
 	proto.Merge(changed.meta, &musterv1.Group{Quota: c.GetQuota()})
-	if q := changed.meta.GetQuota(); q.GetObjects() == 0 && q.GetBytes() == 0 && q.GetChangesPerMinute() == 0 && q.GetCompiledBytes() == 0 && !q.GetDenyXdsResources() && !q.GetDenyCode() {
+	allowsRaw := c.GetAllowsXdsResources() || (AllowsXDSResources(g.meta.GetQuota()) && AllowsXDSResources(changed.meta.GetQuota()))
+	if q := changed.meta.GetQuota(); !allowsRaw && q.GetObjects() == 0 && q.GetBytes() == 0 && q.GetChangesPerMinute() == 0 && q.GetCompiledBytes() == 0 && !q.GetDenyXdsResources() && !q.GetDenyCode() {
 		changed.meta.Quota = nil
 	} else { // absent, as the releases before these fields stored them
 		if q.GetCompiledBytes() == 0 {
 			q.CompiledBytes = nil
 		}
-		if !q.GetDenyXdsResources() {
+		if !q.GetDenyXdsResources() && !allowsRaw {
 			q.DenyXdsResources = nil
 		}
 		if !q.GetDenyCode() {
@@ -30,6 +31,11 @@ func (s *State) setQuota(c *musterv1.SetQuotaCommand) (*State, Result) {
 	}
 	changed.bytes = changed.bytesAfter(nil)
 	return s.withGroup(&changed), Result{Group: changed.meta}
+}
+
+// AllowsXDSResources reports whether a quota, which may be nil, says that xds_resources are not denied.
+func AllowsXDSResources(q *musterv1.Quota) bool {
+	return q != nil && q.DenyXdsResources != nil && !q.GetDenyXdsResources()
 }
 
 // Bytes returns the size of the group's encoded resources. It costs O(resources) unless the group

@@ -184,7 +184,7 @@ func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile
 	if err := s.checkRoom(before, after.Group); err != nil && s.checkRoom(e.before, after.Group) != nil && !e.tx.enforces() {
 		return nil, err
 	}
-	if err := s.checkRawResources(before.ID(), after.Changes); err != nil {
+	if err := s.checkRawResources(e, after.Changes); err != nil {
 		return nil, err
 	}
 	for _, c := range after.Changes {

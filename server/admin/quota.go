@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/loader"
@@ -29,7 +31,7 @@ func (s *Service) GetQuota(ctx context.Context, req *musterv1.GetQuotaRequest) (
 	for range g.View().All(musterv1.Kind_KIND_XDS_RESOURCE) {
 		raw++
 	}
-	resp.UsedXdsResources = &raw
+	resp.UsedXdsResources, resp.XdsResourcesAllowed = &raw, new(s.allowsRawResources(g, ""))
 	compiled := cmp.Or(s.cfg.Compiler.Compiled(g.ID()), compile.Empty())
 	resp.UsedCompiledBytes = proto.Uint64(compiled.Size())
 	resp.MaxCompiledBytes = proto.Uint64(cmp.Or(resp.GetQuota().GetCompiledBytes(), compiled.DefaultLimit()))
@@ -44,14 +46,14 @@ func (s *Service) SetQuota(ctx context.Context, req *musterv1.SetQuotaRequest) (
 	}
 	auth.Note(ctx, "action", "set a quota")
 	cmd := s.command(ctx, req.GetRequestId())
-	cmd.Command = &musterv1.Command_SetQuota{SetQuota: &musterv1.SetQuotaCommand{Group: g.ID(), Quota: req.GetQuota()}}
+	cmd.Command = &musterv1.Command_SetQuota{SetQuota: &musterv1.SetQuotaCommand{Group: g.ID(), Quota: req.GetQuota(), AllowsXdsResources: state.AllowsXDSResources(req.GetQuota())}}
 	res, err := s.apply(ctx, cmd)
 	if err != nil {
 		return nil, toStatus(err)
 	}
 	q := res.Group.GetQuota()
 	auth.Note(ctx, "objects", q.GetObjects(), "bytes", q.GetBytes(), "changes_per_minute", q.GetChangesPerMinute(),
-		"compiled_bytes", q.GetCompiledBytes(), "deny_xds_resources", q.GetDenyXdsResources(), "deny_code", q.GetDenyCode())
+		"compiled_bytes", q.GetCompiledBytes(), "deny_xds_resources", !state.AllowsXDSResources(q), "deny_code", q.GetDenyCode())
 	return &musterv1.SetQuotaResponse{}, nil
 }
 
@@ -94,16 +96,52 @@ func (s *Service) checkRoom(before, after *state.Group) error {
 	return nil
 }
 
+// allowsRawResources reports whether an owner, or with "" anybody, may write xds_resources in a group. If the quota does not say, that
+// is so while the owner has some there: an earlier release or a template has put them in.
+func (s *Service) allowsRawResources(g *state.Group, owner string) bool {
+	if q := s.quotaOf(g.ID()); q != nil && q.DenyXdsResources != nil {
+		return !q.GetDenyXdsResources()
+	}
+	for _, side := range []state.View{g.View(), g.Stable().View()} {
+		for e := range side.All(musterv1.Kind_KIND_XDS_RESOURCE) {
+			if e.Owner() == owner {
+				return true
+			}
+		}
+	}
+	return s.cfg.AllowXDSResources
+}
+
 // checkRawResources refuses a transaction that creates or changes an xds_resource in a group that is
 // denied them. Stored ones stay served, and can be deleted.
-func (s *Service) checkRawResources(group string, changes []state.Change) error {
-	if !s.quotaOf(group).GetDenyXdsResources() {
+func (s *Service) checkRawResources(e *evaluation, changes []state.Change) error {
+	for _, c := range changes {
+		if writesRawResource(c) && !e.tx.copiesTemplate && !s.allowsRawResources(e.before, c.After.Owner()) {
+			return &quotaError{group: e.before.ID(), text: fmt.Sprintf("is denied xds_resources, and the transaction creates or changes %s; "+
+				"leave it out, or have an admin of all groups allow them with `muster group quota %s --deny-xds-resources=false`", c.Key, e.before.ID())}
+		}
+	}
+	return nil
+}
+
+func writesRawResource(c state.Change) bool {
+	return c.Key.Kind == musterv1.Kind_KIND_XDS_RESOURCE && c.After != nil && c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED
+}
+
+// checkRawRestorer refuses a rollback or revert that restores an xds_resource, for a caller whose rules do not include that kind. back
+// returns the changes that the request may make. The leader does not know the caller's rules.
+func (s *Service) checkRawRestorer(ctx context.Context, group, owner string, back func(*state.Group) []state.Change) error {
+	caller, known := auth.FromContext(ctx)
+	if !known || caller.EditsAllGroups() {
 		return nil
 	}
-	for _, c := range changes {
-		if c.Key.Kind == musterv1.Kind_KIND_XDS_RESOURCE && c.After != nil && c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
-			return &quotaError{group: group, text: fmt.Sprintf("is denied xds_resources, and the transaction creates or changes %s; "+
-				"leave it out, or allow them with `muster group quota %s --deny-xds-resources=false`", c.Key, group)}
+	g, err := s.readGroup(ctx, group, false)
+	if err != nil || caller.Allows(auth.WriteXDSResources, g.Meta()) {
+		return err
+	}
+	for _, c := range back(g) {
+		if writesRawResource(c) && otherOwner(owner, c.Before, c.After) == "" {
+			return status.Errorf(codes.PermissionDenied, "restoring %s requires role editor or the rule write:xds_resource", c.Key)
 		}
 	}
 	return nil

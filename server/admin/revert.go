@@ -28,6 +28,16 @@ func (r revertService) Revert(ctx context.Context, req *musterv1.RevertRequest) 
 	if err := r.s.checkAborter(ctx, req); err != nil {
 		return nil, toStatus(err)
 	}
+	if err := r.s.checkRawRestorer(ctx, req.GetGroup(), req.GetOwner(), func(g *state.Group) []state.Change {
+		commit, _, _ := rollback.Revert(g, req.GetRevision(), nil, r.s.cfg.Now()) // the evaluation reports a refusal
+		if len(commit.GetChanges()) == 0 {
+			return nil
+		}
+		after, _ := state.Preview(g, commit, "", nil)
+		return after.Changes
+	}); err != nil {
+		return nil, toStatus(err)
+	}
 	tx := r.s.revertOf(ctx, req)
 	resp, err := r.s.write(ctx, tx)
 	r.s.noteCommit(ctx, tx, resp, err)

@@ -16,6 +16,12 @@ import (
 // Rollback implements AdminService.
 func (s *Service) Rollback(ctx context.Context, req *musterv1.RollbackRequest) (*musterv1.RollbackResponse, error) {
 	tx, err := s.rollbackOf(ctx, req)
+	if err == nil {
+		err = s.checkRawRestorer(ctx, req.GetGroup(), req.GetOwner(), func(g *state.Group) []state.Change {
+			back, _ := g.Changes(g.Revision(), req.GetToRevision()) // the evaluation reports a missing revision
+			return back
+		})
+	}
 	if err != nil {
 		return nil, namedStatus(s.namesWith(req.GetGroup(), nil), err)
 	}

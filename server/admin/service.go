@@ -122,6 +122,8 @@ type Config struct {
 	RolloutProgress func(ctx context.Context, group string) *musterv1.RolloutProgress
 	// Traffic renews the watch of a group, by id, at the leader and returns its figures. It may be nil.
 	Traffic func(context.Context, *musterv1.GetTrafficRequest) (*musterv1.GetTrafficResponse, error)
+	// AllowXDSResources allows xds_resources in the groups whose quota does not deny them.
+	AllowXDSResources bool
 	// Now is the clock for revisions and for the validity of certificates.
 	Now func() time.Time
 	// ServerID, Version and XDS are returned by GetServerInfo.

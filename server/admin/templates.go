@@ -57,7 +57,7 @@ func (s *Service) copyTemplates(ctx context.Context, st *state.State, cmd *muste
 
 // evaluateCopy validates the copy of a template's objects to a group. Secrets are looked up for that group, which may not be allowed the template's.
 func (s *Service) evaluateCopy(ctx context.Context, template, g *state.Group, base *compile.Compiled) (*evaluation, error) {
-	tx := &transaction{group: g.ID(), owner: template.Meta().GetTemplate(), editsAll: true, command: func(*state.Group) (draft, error) {
+	tx := &transaction{group: g.ID(), owner: template.Meta().GetTemplate(), editsAll: true, copiesTemplate: true, command: func(*state.Group) (draft, error) {
 		commit := &musterv1.CommitCommand{Message: fmt.Sprintf("copy template %s at r%d", template.ID(), template.Revision())}
 		for e := range template.Stable().View().Entries() {
 			commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: proto.CloneOf(e.Resource)}})

@@ -32,6 +32,8 @@ type transaction struct {
 	// writer is the release of the caller's command line, or this one for other programs. It is set for commits.
 	writer  release.Number
 	counted bool // it has been counted against the quota of changes, or is exempt
+	// copiesTemplate is set for the first objects of a new group, which the template's quota has admitted.
+	copiesTemplate bool
 	// slack is compile.Limit.Slack.
 	slack uint32
 	// command returns the command for the group as it is. It is called for each evaluation.

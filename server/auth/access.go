@@ -44,6 +44,9 @@ var (
 	otherKinds = []string{KindGroup, KindDataPlane, KindServer, KindSnapshot, KindAPIKey, KindJoinToken, KindRevocation, KindConnection, KindQuota, kindCA, kindIssuer}
 )
 
+// WriteXDSResources is like shell access to the group's Envoy machines, so a rule for every kind does not include it.
+var WriteXDSResources = Action{Write, resource.KindName(musterv1.Kind_KIND_XDS_RESOURCE)}
+
 // ParseAction reads a verb and a kind, which may be in the plural.
 func ParseAction(verb, kind string) (Action, error) {
 	if !slices.Contains(verbs, verb) {
@@ -186,7 +189,8 @@ func permits(g *musterv1.Grant, a Action) (rule *musterv1.Rule, allowed bool) {
 		return nil, true
 	}
 	for _, r := range g.GetRules() {
-		if role.includes(RoleViewer) && a.ofObjects() && r.GetVerb() == a.Verb && (r.GetKind() == a.Kind || r.GetKind() == KindAny) {
+		hasKind := r.GetKind() == a.Kind || (r.GetKind() == KindAny && a != WriteXDSResources)
+		if role.includes(RoleViewer) && a.ofObjects() && r.GetVerb() == a.Verb && hasKind {
 			return r, true
 		}
 	}

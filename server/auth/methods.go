@@ -160,6 +160,10 @@ func (n need) refused(g *musterv1.Grant, request any) (Action, bool) {
 	}
 	changes, writes := changesOf(request)
 	if !writes || len(changes) == 0 || may(Action{Write, KindAny}) && may(Action{Delete, KindAny}) {
+		writesRaw := func(c *musterv1.Change) bool { return c.GetPut().GetXdsResource() != nil }
+		if !may(WriteXDSResources) && slices.ContainsFunc(changes, writesRaw) {
+			return WriteXDSResources, true
+		}
 		changes = nil
 		// A repeated apply commits no changes, and must succeed for whoever could make the first.
 		_, commits := request.(*musterv1.CommitRequest)

@@ -259,6 +259,7 @@ func TestWrite_DeniedRawResources(t *testing.T) {
 		return put(&musterv1.Resource{Kind: &musterv1.Resource_XdsResource{XdsResource: &musterv1.XdsResource{Id: id, Resource: message}}})
 	}
 	w := newWriter(t, nil)
+	w.setQuota(&musterv1.Quota{DenyXdsResources: proto.Bool(false)})
 	w.accepted(w.commit(raw("a", "one")))
 	w.accepted(w.commit(raw("a", "two")))
 	w.setQuota(&musterv1.Quota{DenyXdsResources: proto.Bool(true)})

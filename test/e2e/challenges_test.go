@@ -37,6 +37,8 @@ func newSiteWithoutCA(t *testing.T) *site {
 	}
 	keys := auth.NewKeys(auth.NewKey("test", auth.RoleAdmin, key))
 	srv, err := server.New(server.Config{
+		AllowXDSResources: true,
+
 		ServerID: "a", DataDir: filepath.Join(dir, "data"), AdminAddr: loopback(0), XDSAddr: loopback(0), Bootstrap: true, Keys: keys, Insecure: true,
 		SecretsFile: filepath.Join(dir, "secrets.yaml"), Logger: slog.New(slog.DiscardHandler),
 	})

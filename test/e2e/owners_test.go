@@ -195,6 +195,8 @@ func startServerWithSecrets(t *testing.T) *control.API {
 		}
 	}
 	srv, err := server.New(server.Config{
+		AllowXDSResources: true,
+
 		ServerID: "one", DataDir: filepath.Join(dir, "server"), AdminAddr: loopback(0), XDSAddr: loopback(0), Bootstrap: true, Insecure: true,
 		Keys: auth.NewKeys(auth.NewKey("platform", auth.RoleAdmin, key)), SecretsFile: managers, Logger: slog.New(slog.DiscardHandler),
 	})

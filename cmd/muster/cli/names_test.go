@@ -132,6 +132,7 @@ func TestNames_NoCommandShowsADerivedID(t *testing.T) {
 	s.named(invalid, "promote --from default --to live --only route/GET~/health --dry-run", "upstream/pool does not exist")
 	s.named(invalid, "promote --from default --to live", "service/blog")
 
+	s.muster("group", "quota", "default", "--deny-xds-resources=false")
 	s.named(failed, "apply refused.yaml --wait", "refused xds_resource/raw")
 	s.named(failed, "dp status --exit-code", "refused xds_resource/raw")
 	s.named(0, "dp show gw-0", "+ xds_resource/raw")

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/dustin/go-humanize"
@@ -26,7 +27,7 @@ given are unchanged.`,
 	size := cmd.Flags().String("bytes", "", "maximum total size of the objects, such as 10MiB")
 	changes := cmd.Flags().Uint32("changes-per-minute", 0, "maximum number of revisions per minute")
 	compiled := cmd.Flags().String("compiled-bytes", "", "maximum compiled size of the group, such as 1GiB")
-	denyRaw := cmd.Flags().Bool("deny-xds-resources", false, "reject new and changed xds_resources; =false allows them again")
+	denyRaw := cmd.Flags().Bool("deny-xds-resources", true, "reject new and changed xds_resources; =false allows them")
 	denyCode := cmd.Flags().Bool("deny-code", false, "reject new and changed Lua code; =false allows it again")
 	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
@@ -77,7 +78,8 @@ given are unchanged.`,
 			if resp.MaxCompiledBytes != nil {
 				t.Row("compiled bytes", byteSize(resp.GetMaxCompiledBytes())+mark(q.GetCompiledBytes() == 0, " (default)"), byteSize(resp.GetUsedCompiledBytes()))
 			}
-			t.Row("xds_resources", cmdline.OrDash(mark(q.GetDenyXdsResources(), "denied")), fmt.Sprint(resp.GetUsedXdsResources()))
+			denied := q.GetDenyXdsResources() || (resp.XdsResourcesAllowed != nil && !resp.GetXdsResourcesAllowed())
+			t.Row("xds_resources", cmp.Or(mark(denied, "denied"), "allowed"), fmt.Sprint(resp.GetUsedXdsResources()))
 			if q.GetDenyCode() {
 				t.Row("code", "denied", "-")
 			}

@@ -166,6 +166,8 @@ func (p *process) startControlPlane(ctx context.Context, cfg Config, info *Info,
 		return err
 	}
 	srv, err := server.New(server.Config{
+		AllowXDSResources: true,
+
 		ServerID:  "dev",
 		DataDir:   filepath.Join(cfg.DataDir, "server"),
 		Version:   cfg.Version,

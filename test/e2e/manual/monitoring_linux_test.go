@@ -391,6 +391,7 @@ func (m *monitored) stopService() outage {
 }
 
 func (m *monitored) applyRefused() outage {
+	m.must("a", "muster group quota shop --deny-xds-resources=false")
 	m.must("a", "muster apply -g shop -f /mnt/refused.yaml")
 	return outage{fires: []string{"MusterChangeRefused shop"}, repair: func() { m.must("a", "muster delete -g shop xds_resource/broken --yes") }}
 }

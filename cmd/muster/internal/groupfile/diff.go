@@ -42,7 +42,9 @@ func (e Entry) Diff(stored *musterv1.Group) (d Difference, problems resource.Pro
 	}
 	if quota := wanted.GetQuota(); quota != nil {
 		for _, name := range quotaFields {
-			if sameField(name, quota, stored.GetQuota()) {
+			// An absent deny_xds_resources does not mean false.
+			allowsRaw := name == "deny_xds_resources" && state.AllowsXDSResources(quota) && !state.AllowsXDSResources(stored.GetQuota())
+			if sameField(name, quota, stored.GetQuota()) && !allowsRaw {
 				quota.ProtoReflect().Clear(fieldOf(quota.ProtoReflect(), name))
 			}
 		}

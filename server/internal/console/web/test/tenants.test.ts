@@ -89,7 +89,7 @@ test("one form makes a tenant whose key works, and whose command joins a gateway
   const key = await shown(page, "New API key");
   const join = await shown(page, "Command for the embedded gateway");
   await inspect(page, "tenant-ready");
-  assert.deepEqual(await quotaOf("acme"), { objects: 5000, bytes: 10485760, deny_xds_resources: true, deny_code: true });
+  assert.deepEqual(await quotaOf("acme"), { objects: 5000, bytes: 10485760, deny_code: true });
   assert.match((await keysOf("acme")).join(), /^acme-team +editor,owner:shop,owner:pay /);
 
   const command = await shown(page, "Equivalent command");
@@ -159,7 +159,7 @@ test("errors appear at their fields, and nothing that existed is adopted", async
   assert.equal(await shown(page, "New API key"), key);
   await inspect(page, "tenant-ready-narrow-dark");
   assert.equal(await page.locator("#injected").count(), 0);
-  assert.deepEqual(await quotaOf("marked"), { objects: 7, bytes: 1048576, deny_xds_resources: true });
+  assert.deepEqual(await quotaOf("marked"), { objects: 7, bytes: 1048576 });
   assert.equal((await keysOf("marked")).length, 1);
   assert.deepEqual([await quotaOf("taken"), await keysOf("taken")], [undefined, []]);
 });

@@ -33,7 +33,7 @@ function valuesFrom(quota: Quota = {}): Values {
     bytes: sizeText(quota.bytes),
     changes_per_minute: `${quota.changes_per_minute || ""}`,
     compiled_bytes: sizeText(quota.compiled_bytes),
-    deny_xds_resources: quota.deny_xds_resources ? "on" : "",
+    deny_xds_resources: quota.deny_xds_resources === false ? "" : "on",
     deny_code: quota.deny_code ? "on" : "",
   };
 }
@@ -66,7 +66,8 @@ export function quotaCommand(group: string, values: Values, from?: Quota): strin
 export function quotaText({ deny_xds_resources, deny_code, ...limits }: Quota = {}): string {
   const set = Object.entries(limits).filter(([, limit]) => Number(limit));
   const texts = set.map(([name, limit]) => `${number(Number(limit))} ${name.replaceAll("_", " ")}`);
-  return [...texts, ...(deny_xds_resources ? ["no xDS resources"] : []), ...(deny_code ? ["no new code"] : [])].join(", ");
+  const raw = deny_xds_resources === undefined ? [] : [deny_xds_resources ? "no xDS resources" : "xDS resources allowed"];
+  return [...texts, ...raw, ...(deny_code ? ["no new code"] : [])].join(", ");
 }
 
 export function QuotaFields({ quota }: { quota?: Quota }) {

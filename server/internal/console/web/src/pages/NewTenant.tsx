@@ -54,8 +54,6 @@ function useCreation<T>() {
   return { values: state.values, result: state.result, uncertain: Boolean(state.send), run };
 }
 
-const tenantQuota = { deny_xds_resources: true };
-
 function Onboarding({ xds }: { xds: ServerInfo["xds"] }) {
   const [typed, setTyped] = useState<Values>({ deny_xds_resources: "on", role: "ROLE_EDITOR", days: "90" });
   const group = useCreation<Group>();
@@ -126,7 +124,7 @@ function Onboarding({ xds }: { xds: ServerInfo["xds"] }) {
               <GroupFields id={values.id} />
             </Section>
             <Section title="Quota" fixed={Boolean(key.values)}>
-              <QuotaFields quota={tenantQuota} />
+              <QuotaFields />
             </Section>
             <Section title="API key for this group" fixed={Boolean(key.values)}>
               <KeyFields nameLabel="Key name" initialRole="ROLE_EDITOR" />
