@@ -39,11 +39,18 @@ for values in --set=image=muster "$other"; do
   helm lint --quiet --strict "$chart" "$values"
   cmp <(template "$values") <(template "$values") || fail "with $values, two renderings differ"
 done
-! grep -rnE '\{\{.*\b(lookup|rand[A-Z][A-Za-z]*|uuidv4|now|gen[A-Z][A-Za-z]*|Release\.(Revision|Is[A-Za-z]*))\b' "$chart/templates" ||
+! grep -rnE '\{\{.*\b(lookup|rand[A-Z][A-Za-z]*|uuidv4|now|gen[A-Z][A-Za-z]*|Release\.(Revision|Is[A-Za-z]*))\b' "$chart/templates" |
+  grep -vF '$workload := lookup "apps/v1"' ||
   fail "the templates depend on more than the values"
 
+render --set groupDefaults.dataPlane=envoy
+has 'image: "envoyproxy/envoy:v1.40.2"'
+lacks 'name: gateway'
+render --set groups.default.imageTag=v1.38.3
+has envoy:v1.38.3
 render
-has 'image: "envoyproxy/envoy:v1.40.2"' --require-revision 'path: /livez' '"--trusted-proxies="' --proxy-protocol=false
+lacks envoyproxy
+has 'name: gateway' --require-revision 'path: /livez' '"--trusted-proxies="' --proxy-protocol=false
 lacks --workload GatewayClass is-default-class PodMonitor NetworkPolicy prometheus.io NET_BIND_SERVICE helm.sh/hook --max-heap --max-connections registries envFrom
 has --installation=edge.muster.default '"muster/installation":"edge.muster.default"' --keep-escaped-slashes=false
 render --namespace a-namespace-with-a-name-that-leaves-no-room-for-the-release --set groups.default.keepEscapedSlashes=true
@@ -69,7 +76,7 @@ has 'name: gateway' --https-addr=:8443 'GOMAXPROCS, value: "4"' --drain-time=100
 lacks envoyproxy v1.40.2 /agent /stats/prometheus --admin-port --concurrency
 # A switch of the data plane must keep the Service and the selector, which cannot change.
 kept() { template --show-only templates/envoy-service.yaml --show-only templates/envoy.yaml "$@" | sed '/^  template:/,$d'; }
-cmp <(kept) <(kept --set groupDefaults.dataPlane=gateway) || fail "gateways change more than the pods"
+cmp <(kept) <(kept --set groupDefaults.dataPlane=envoy) || fail "gateways change more than the pods"
 render --show-only templates/envoy.yaml --set groups.default.autoscaling.enabled=true
 has HorizontalPodAutoscaler
 lacks ' replicas:'
@@ -80,7 +87,7 @@ render --set groups.default.pod.hostNetwork=true,groups.default.ports.http=8080,
 lacks sysctls NET_BIND_SERVICE 'runAsUser: 0'
 render --show-only templates/networkpolicy.yaml --set networkPolicy.enabled=true
 lacks 'port: 9902' 'port: 7086'
-render --set groupDefaults.proxyProtocol=true,groups.default.proxyProtocol=false,global.anything=1,groups.default.imageTag=
+render --set groupDefaults.proxyProtocol=true,groups.default.proxyProtocol=false,global.anything=1,groups.default.imageTag=,groupDefaults.dataPlane=envoy
 has --proxy-protocol=false envoy:v1.40.2
 render --set groupDefaults.dataPlane=gateway,groupDefaults.maxHeapMB=512,groups.default.maxHeapMB=0 \
   --set groupDefaults.maxConnections=9,groups.default.maxConnections=auto
@@ -114,7 +121,7 @@ refuses groups.default.dataPlane=nginx dataPlane
 refuses groupDefaults.dataPlane=gateway,groups.default.imageTag=v1.38.3 'is for Envoy'
 refuses groupDefaults.imageTag= imageTag
 refuses 'groups.default.pod.volumes[0].name=more' volumes
-refuses 'groups.default.pod.initContainers[0].name=more' 'has no effect'
+refuses 'groupDefaults.dataPlane=envoy,groups.default.pod.initContainers[0].name=more' 'has no effect'
 refuses 'server.pod.initContainers[0].name=more' 'has no effect'
 refuses groups.default.ports.http=9902 'different ports'
 refuses 'groups.default.service.streamPorts={10001}' streamPorts
@@ -130,8 +137,8 @@ refuses groups.default.proxyProtocol=true 'list its load balancers'
 refuses groups.default.trustedProxies.hops=2 'needs addresses'
 refuses groupDefaults.defaultIngressClass=true,groups.second.ingressClass=second 'one default class'
 
-# With --reuse-values, the released values.yaml replaces this chart's.
-template >"$work/defaults"
+# With --reuse-values, the released values.yaml replaces this chart's. It chooses Envoys.
+template --set groupDefaults.dataPlane=envoy >"$work/defaults"
 cp -r "$chart" "$work/chart"
 committed=$chart chart=$work/chart
 previous=${1:?the commit of the previous release}

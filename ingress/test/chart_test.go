@@ -55,6 +55,7 @@ func TestChart(t *testing.T) {
 		{"the API server accepts the other values", c.acceptsOtherValues},
 		{"the previous release is installed", c.installPrevious},
 		{"an upgrade stops at the check, finishes after the remedy, and keeps the keys", c.upgradeFromPrevious},
+		{"an upgrade without the old values keeps the Envoys", c.keepsEnvoys},
 		{"Prometheus can scrape all components", c.scrape},
 		{"a roll of the Envoys fails no request", func() { c.rollUnderLoad("groupDefaults.imageTag="+envoyTag, "envoy/"+envoyVersion) }},
 		{"a switch to gateways fails no request", c.switchToGateways},
@@ -77,6 +78,14 @@ func TestChart(t *testing.T) {
 func (c release) acceptsOtherValues() {
 	other := c.helm("template other " + chart + " -f " + chart + "/ci/other-values.yaml --set certManager.enabled=false,metrics.podMonitor.enabled=false")
 	c.kubectl(c.t, other, "create", "--dry-run=server", "--validate=strict", "-f", "-")
+}
+
+// keepsEnvoys also adds a group, which gets gateways.
+func (c release) keepsEnvoys() {
+	manifests := c.helm("upgrade muster " + chart + smallValues + " --set groups.files.replicas=1,groups.added.replicas=1 --dry-run=server")
+	if envoys, gateways := strings.Count(manifests, "- name: envoy\n"), strings.Count(manifests, "- name: gateway\n"); envoys != 2 || gateways != 1 {
+		c.t.Errorf("%d groups would run Envoys and %d gateways, want 2 and 1", envoys, gateways)
+	}
 }
 
 func (c release) scrape() {
@@ -220,7 +229,7 @@ func (c release) reinstallWithoutVolumes() {
 		c.deleteVolume(fmt.Sprint("muster-server-", i))
 	}
 	c.kubelet.restarts.Store(true) // an agent that starts before the job has the old join token
-	c.helm("install muster " + chart + smallValues + quickStop + " --set controller.replicas=0,groups.go.dataPlane=gateway,groups.go.ingressClass=go")
+	c.helm("install muster " + chart + smallValues + quickStop + " --set controller.replicas=0,groups.default.dataPlane=envoy,groups.go.ingressClass=go")
 	for _, component := range []string{"envoy-default", "envoy-go"} {
 		ip := c.await(c.t, "-n muster pods -l app.kubernetes.io/component="+component, "{.items[*].status.podIP}", ".")
 		answers(c.t, ip, "shop.test/", "404")

@@ -77,9 +77,10 @@ func (c release) barrier(name, class string) {
 func (c release) secondRelease() {
 	t := c.t
 	c.helm("install internal " + chart + smallValues + quickStop + complete +
-		" --set server.replicas=1,groups.default.ingressClass=internal,groups.default.dataPlane=gateway,groups.default.service.annotations.scheme=internal")
+		" --set server.replicas=1,groups.default.ingressClass=internal,groups.default.service.annotations.scheme=internal")
 	const planes = "-n muster pods -l app.kubernetes.io/component=envoy-default,app.kubernetes.io/instance=internal"
 	public, internal := c.ready("envoy-default")[0], c.await(t, planes, "{.items[*].status.podIP}", ".")
+	c.await(t, planes, "{.items[*].spec.containers[*].name}", "gateway")
 	c.apply(t, gateway("web"), strings.Replace(gateway("lan"), "ClassName: muster", "ClassName: internal", 1),
 		strings.Replace(httpRoute("both", "shop"), "{name: web}", "{name: web}, {name: lan}", 1),
 		`{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: own}, spec: {controller: github.com/musterhq/muster/default}}`)

@@ -52,8 +52,10 @@ groupDefaults:
   # Forward %2F and // in paths as they were sent, as GitLab and S3 need (docs/traffic/applications.md).
   keepEscapedSlashes: false
 
-  # envoy, run by an agent, or gateway: `muster gateway` from the release's image. A change is a rolling update.
-  dataPlane: envoy
+  # gateway, which is `muster gateway` from the release's image, or envoy, run by an agent. A change is a rolling update.
+  # Empty is gateway, except in a group that already runs Envoys or has its own image or imageTag. Set it if you use
+  # Argo CD or `helm template`, which cannot see what runs.
+  dataPlane: ""
   kind: Deployment # or DaemonSet
   replicas: 2
   # A HorizontalPodAutoscaler, instead of replicas.

@@ -20,7 +20,7 @@ networkPolicy:
   metricsFrom: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
 groups:
   default: null
-  nodes: {kind: DaemonSet, ingressClass: nodes, gatewayClass: false, pod: {hostNetwork: true}}
+  nodes: {dataPlane: envoy, kind: DaemonSet, ingressClass: nodes, gatewayClass: false, pod: {hostNetwork: true}}
   files: {replicas: 1, imageTag: v1.38.3, hostPorts: {http: 8080}, service: {type: ClusterIP}, registries: {secret: consul, variablesSecret: nacos}}
   go: {dataPlane: gateway, ingressClass: go, gatewayClass: false, ports: {metrics: 9903}}
   cloud:

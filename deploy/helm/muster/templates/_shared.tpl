@@ -1,6 +1,7 @@
 {{/*
-The templates must render the same without a cluster: no lookup, no random values. `helm upgrade
---reuse-values` ignores the defaults of a new chart, so values that were added later may be absent.
+The templates must render the same without a cluster: no random values, and no lookup except that of
+muster.runsEnvoy. `helm upgrade --reuse-values` ignores the defaults of a new chart, so values that
+were added later may be absent.
 */}}
 
 {{/* The labels that select the pods of a component. Takes the root and the component. */}}
@@ -44,7 +45,11 @@ metadata:
 {{- end }}
 {{- include "muster.refuseLevel" (list (print "groups." $id) $own) }}
 {{- $g := mergeOverwrite (deepCopy $.Values.groupDefaults) $own }}
-{{- $_ := set $g "gateways" (eq (toString $g.dataPlane) "gateway") }}
+{{- if not $g.dataPlane }}
+{{- $envoy := or $own.image $own.imageTag (include "muster.runsEnvoy" (list $ $id)) }}
+{{- $_ := set $g "dataPlane" (empty $envoy | ternary "gateway" "envoy") }}
+{{- end }}
+{{- $_ := set $g "gateways" (eq $g.dataPlane "gateway") }}
 {{- range $key := list "image" "imageTag" }}
 {{- if not (get $own $key) }}
 {{- /* With --reuse-values, null does not remove a value, so an empty one stands for none. */}}
@@ -54,6 +59,17 @@ metadata:
 {{- end }}
 {{- end }}
 {{ quote $id }}: {{ toJson $g }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Not empty if a group's pods in the cluster run Envoy. Takes the root and the group's id. */}}
+{{- define "muster.runsEnvoy" -}}
+{{- $release := (first .).Release }}
+{{- range $kind := list "Deployment" "DaemonSet" }}
+{{- $workload := lookup "apps/v1" $kind $release.Namespace (print $release.Name "-envoy-" (last $)) }}
+{{- range dig "spec" "template" "spec" "containers" list $workload }}
+{{- if eq .name "envoy" }}true{{ end }}
 {{- end }}
 {{- end }}
 {{- end }}
