@@ -190,7 +190,7 @@ test("a write before the quota is reported before a key exists", async () => {
     await processes.muster(["apply", "-", "-g", "early"], "global_rules: {request-id: {}}");
     await route.continue();
   });
-  await fill(page, { ID: "early", "Key name": "early-team" });
+  await fill(page, { ID: "early", Objects: "100", "Key name": "early-team" });
   await button(page, "Create tenant").click();
   await see(page, "has changed the group before its quota was set");
   assert.deepEqual(await keysOf("early"), []);
