@@ -317,7 +317,7 @@ func (k *kubernetes) snippets(i ingress, to plugins, shared *pathPlugins) {
 				names, _ := shared.authRequest["upstream_headers"].([]string)
 				shared.authRequest["upstream_headers"] = append(names, header)
 			case password && isProxyDefault(header, text):
-				delete(basic.GetFields(), "hide_credentials")
+				basic.Fields["hide_credentials"] = structpb.NewBoolValue(false)
 			case password && text == "", isProxyDefault(header, text):
 			default:
 				shared.headers.set(header, text)

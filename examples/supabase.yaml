@@ -102,7 +102,7 @@ x-plugins:
     cors: {allow_headers: "**"}
   with-key: &with-key
     <<: *public
-    key-auth: {}
+    key-auth: {hide_credentials: false} # the services read the key too
     consumer-restriction: {whitelist: [anon, service_role]}
     supabase-token: {into: authorization}
   service-role-only: &service-role-only
@@ -200,7 +200,7 @@ services:
   - name: studio
     upstream_id: studio
     plugins:
-      basic-auth: {hide_credentials: true}
+      basic-auth: {}
       consumer-restriction: {whitelist: [dashboard]}
     routes:
       - {name: studio, uris: [/*]}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -147,6 +148,10 @@ func (h *Host) index(plugin string) (int, error) {
 // plugins. After an error the last configuration stays only if it decides nothing about requests, as
 // that of a logger. Otherwise there is none, so that requests fail as they do without an agent.
 func (h *Host) Apply(name string, secret []byte) error {
+	if strings.HasPrefix(name, wire.CredentialNames) {
+		h.applyCredentialName(name, secret != nil)
+		return nil
+	}
 	name, ours := strings.CutPrefix(name, wire.ExtensionSecrets)
 	name, credential := strings.CutPrefix(name, wire.CredentialSecrets)
 	if !ours && !credential {
@@ -168,6 +173,20 @@ func (h *Host) Apply(name string, secret []byte) error {
 	}
 	return err
 }
+
+func (h *Host) applyCredentialName(secret string, exists bool) {
+	name, _ := url.QueryUnescape(strings.TrimPrefix(secret, wire.CredentialNames)) // the compiler has escaped it
+	key := configKey{wire.CredentialNames, name}
+	if exists {
+		h.replace(key, &config{key: key, value: true})
+	} else {
+		h.replace(key, nil)
+	}
+}
+
+// IsCredentialName reports whether the group has named a header or query parameter as the place of a credential, or did so
+// within the last minute. The name must be in lower case.
+func (h *Host) IsCredentialName(name string) bool { return h.Recent(wire.CredentialNames, name) != nil }
 
 // Configure adds or replaces a configuration, which is JSON.
 func (h *Host) Configure(plugin, id string, text []byte) error {

@@ -334,6 +334,9 @@ func secretName(name string) bool {
 	return !isPublicName(name) && slices.ContainsFunc(secretWords, func(word string) bool { return strings.Contains(lower, word) })
 }
 
+// IsSecretName reports whether the name of a header, query parameter or cookie suggests that its value is a secret.
+func IsSecretName(name string) bool { return requestSecret(name) }
+
 // requestSecret guesses from the name of a header, argument or cookie whether its
 // value is a secret.
 func requestSecret(name string) bool {

@@ -13,6 +13,9 @@ const (
 	ExtensionSecrets = "secret/extension/"
 	// CredentialSecrets is the same for consumers' credentials, which alone need no agent.
 	CredentialSecrets = "secret/credential/"
+	// CredentialNames begins the names of empty secrets. The rest is a header or query parameter from which a plugin reads
+	// credentials, in lower case and escaped as in a query. Loggers redact it.
+	CredentialNames = "secret/credential-name/"
 	// RouteStep and GlobalStep begin the keys of a call's gRPC metadata. A plugin's [Instance] follows,
 	// and the value is the id of its configuration.
 	RouteStep, GlobalStep = "muster-route-", "muster-global-"

@@ -21,7 +21,7 @@ const (
 	ClientHeader = PrivateHeaderPrefix + "client"
 	// TextHeader of a refusal holds the text that it is to have.
 	TextHeader = PrivateHeaderPrefix + "text"
-	// HideHeader lists the API keys to remove before a request goes upstream, each as
+	// HideHeader lists the credentials to remove from a request, each as
 	// HEADER/PARAMETER.
 	HideHeader = PrivateHeaderPrefix + "hide"
 	// BasicHeader holds the header Authorization if that has basic credentials.

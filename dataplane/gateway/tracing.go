@@ -187,7 +187,7 @@ func (t *tracer) appendLine(b []byte, x *exchange) []byte {
 	s := &otlpv1.Span{
 		TraceId: x.span.trace[:], SpanId: x.span.id[:], TraceState: x.span.state, Name: t.name(x), Kind: otlpv1.Span_SPAN_KIND_SERVER,
 		StartTimeUnixNano: uint64(x.started.UnixNano()), EndTimeUnixNano: uint64(x.gw.now().UnixNano()),
-		Attributes: []*commonv1.KeyValue{otlp.Attribute("node_id", x.gw.cfg.NodeID), otlp.Attribute("http.url", x.scheme+"://"+x.host+requestedURI(x))},
+		Attributes: []*commonv1.KeyValue{otlp.Attribute("node_id", x.gw.cfg.NodeID)},
 	}
 	if x.span.child {
 		s.ParentSpanId = x.span.parent[:]

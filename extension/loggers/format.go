@@ -65,7 +65,7 @@ func (v *view) fill(format object) object {
 		} else if n, is := v.number(variable); is {
 			out[name] = n
 		} else {
-			put(out, name, v.variable(variable))
+			put(out, name, v.shownVariable(variable))
 		}
 	}
 	return out
@@ -97,7 +97,7 @@ type (
 
 // addDefaults adds the fields of APISIX's default entry.
 func (v *view) addDefaults(entry object) {
-	uri := v.shownURI()
+	uri := v.from.redactURL(v.URI)
 	request := requestFields{
 		Method: v.Method, URI: uri, URL: v.Scheme + "://" + v.hostname() + ":" + strconv.Itoa(int(v.Server.Port())) + uri,
 		Query: object{}, messageFields: messageFields{v.requestHeaders(), v.Request.Size, v.requestBody},
@@ -109,7 +109,7 @@ func (v *view) addDefaults(entry object) {
 		}
 	}
 	entry["request"] = request
-	entry["response"] = responseFields{v.Status, messageFields{shownHeaders(v.Response.Header), v.Response.Size, v.responseBody}}
+	entry["response"] = responseFields{v.Status, messageFields{v.shownHeaders(v.Response.Header), v.Response.Size, v.responseBody}}
 	entry["server"] = serverFields{v.from.hostname, v.from.node}
 	entry["client_ip"], entry["start_time"] = v.Client, v.Start.UnixMilli()
 	own := v.Duration.Milliseconds()
@@ -132,39 +132,19 @@ func oneOrAll(values []string) any {
 	return values
 }
 
-// redacted stands for a credential. APISIX logs those; here only a format that names one does.
-const redacted = "REDACTED"
-
-// credential reports whether a header, in lower case, or a query parameter usually holds one.
-func credential(name string) bool {
-	switch name {
-	case "authorization", "proxy-authorization", "cookie", "set-cookie", "apikey", "x-api-key", "jwt", "access_token":
-		return true
-	}
-	return false
-}
-
-func (r *Record) shownURI() string {
-	path, query, has := strings.Cut(r.URI, "?")
-	if !has {
-		return path
-	}
-	parameters := strings.Split(query, "&")
-	for i, p := range parameters {
-		if name, _, _ := strings.Cut(p, "="); credential(name) {
-			parameters[i] = name + "=" + redacted
-		}
-	}
-	return path + "?" + strings.Join(parameters, "&")
-}
-
-func shownHeaders(h http.Header) object {
+func (v *view) shownHeaders(h http.Header) object {
 	out := make(object, len(h)+2)
 	for name, values := range h {
 		switch name = strings.ToLower(name); {
 		case len(values) == 0, strings.HasPrefix(name, wire.PrivateHeaderPrefix), strings.HasPrefix(name, "x-envoy-"):
-		case credential(name):
+		case v.from.isCredential(name):
 			out[name] = redacted
+		case slices.Contains(urlHeaders, name):
+			urls := make([]string, len(values))
+			for i, value := range values {
+				urls[i] = v.from.redactURL(value)
+			}
+			out[name] = oneOrAll(urls)
 		default:
 			out[name] = oneOrAll(values)
 		}
@@ -172,17 +152,17 @@ func shownHeaders(h http.Header) object {
 	return out
 }
 
-func (r *Record) requestHeaders() object {
-	out := shownHeaders(r.Request.Header)
-	put(out, "host", r.Host)
-	put(out, "x-request-id", r.RequestID)
+func (v *view) requestHeaders() object {
+	out := v.shownHeaders(v.Request.Header)
+	put(out, "host", v.Host)
+	put(out, "x-request-id", v.RequestID)
 	return out
 }
 
 // original returns the request as HTTP/1.1 writes it.
 func (v *view) original() string {
 	var b strings.Builder
-	b.WriteString(v.Method + " " + v.shownURI() + " " + v.Protocol + "\r\n")
+	b.WriteString(v.Method + " " + v.from.redactURL(v.URI) + " " + v.Protocol + "\r\n")
 	headers := v.requestHeaders()
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		values, several := headers[name].([]string)

@@ -92,7 +92,7 @@ func newSet(h *extension.Host) *set {
 	hostname, _ := os.Hostname() // entries do without
 	labels := []string{"plugin", "name"}
 	s := &set{
-		from: origin{hostname, h.NodeID}, host: h, loggers: map[string]*logger{}, queues: map[[2]string]int{},
+		from: origin{hostname, h.NodeID, h}, host: h, loggers: map[string]*logger{}, queues: map[[2]string]int{},
 		sent:    prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_logger_sent_total", Help: "Entries that a log store accepted."}, labels),
 		dropped: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_logger_dropped_total", Help: "Entries that a logger dropped."}, append(labels, "reason")),
 		waiting: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "muster_logger_pending", Help: "Entries that are queued or being sent."}, labels),

@@ -13,6 +13,7 @@ import (
 
 	"github.com/andybalholm/brotli"
 
+	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/internal/catalog"
 )
 
@@ -71,7 +72,10 @@ type view struct {
 }
 
 // origin is the data plane that logs.
-type origin struct{ hostname, node string }
+type origin struct {
+	hostname, node string
+	host           *extension.Host
+}
 
 // exchange returns what variables are computed from.
 func (v *view) exchange() *catalog.Exchange {
@@ -109,4 +113,4 @@ func (v *view) number(name string) (float64, bool) {
 }
 
 // expand replaces $name and ${name} in a text.
-func (v *view) expand(text string) string { return os.Expand(text, v.variable) }
+func (v *view) expand(text string) string { return os.Expand(text, v.shownVariable) }

@@ -67,11 +67,11 @@ func TestNext_SendsOnlyWhatChanged(t *testing.T) {
 		{"a consumer", []*musterv1.Resource{consumer(t, "bob")}, nil, []string{"+TypedExtensionConfig key-auth", "+TypedExtensionConfig global.key-auth", "+TypedExtensionConfig few-keys"}, 3800},
 		{"a rotated certificate", []*musterv1.Resource{certificate("one", "c2")}, nil, []string{"+Secret ssl/one"}, 60},
 		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 29000}, // the chain of filters grows with each plugin
-		{"a global rule", []*musterv1.Resource{rule(t, "ip-restriction", map[string]any{"blacklist": []any{"192.0.2.1"}})}, nil, []string{"+RouteConfiguration muster"}, 2500},
-		{"a global rule that asks for keys", []*musterv1.Resource{rule(t, "key-auth", nil)}, nil, []string{"+RouteConfiguration muster"}, 3300},
+		{"a global rule", []*musterv1.Resource{rule(t, "ip-restriction", map[string]any{"blacklist": []any{"192.0.2.1"}})}, nil, []string{"+RouteConfiguration muster"}, 2600},
+		{"a global rule that asks for keys", []*musterv1.Resource{rule(t, "key-auth", nil)}, nil, []string{"+RouteConfiguration muster"}, 3600},
 		{"the first logger", []*musterv1.Resource{rule(t, "http-logger", map[string]any{"uri": "http://a"})}, nil, []string{
 			"+Secret secret/extension/http-logger/global_rule/http-logger", "+TypedExtensionConfig muster.logs", "+RouteConfiguration muster",
-		}, 5800},
+		}, 6100},
 		{"a logger's store and format", []*musterv1.Resource{rule(t, "http-logger", map[string]any{"uri": "http://b", "log_format": map[string]any{"a": "$http_a"}})}, nil, []string{
 			"+Secret secret/extension/http-logger/global_rule/http-logger",
 		}, 500},

@@ -228,6 +228,7 @@ func (t *txn) compile(changes []state.Change) {
 	t.updateSlashes()
 	t.anonymousChanged()
 	t.refuseAuthPairs(changes)
+	t.refuseBlindRules(changes)
 	t.closeRoutesOfRules()
 	t.updateBodyLimit()
 	t.compileRoutes()

@@ -54,7 +54,7 @@ func established(object resource.Key, configs []plugin.Configured) []plugin.Part
 // establishedByRule is established for a global rule, which may be nil.
 func (t *txn) establishedByRule(key resource.Key, rule *musterv1.GlobalRule) []plugin.Part {
 	configs := plugin.Of(key, resource.WhereGlobalRule, rule.GetPlugins())
-	parts := established(key, configs)
+	parts := append(established(key, configs), hiddenEntries(key, configs)...)
 	for _, c := range configs {
 		parts = append(parts, t.codeEntries(c)...)
 		if variable := pseudoVariable(c); variable != "" {

@@ -77,6 +77,9 @@ func (u *upstream) hashVariable(name string) []*routev3.RouteAction_HashPolicy {
 		u.problem(resource.CodeUnsupported, "key", fmt.Sprintf("Envoy cannot hash the variable %q", name), "supported variables are "+catalog.VariablesIn(catalog.InHashKeys))
 		return nil
 	}
+	if slices.Contains(strings.Fields(u.tuning.Hidden), plugin.Canonical(name)) {
+		return []*routev3.RouteAction_HashPolicy{hashHeader(plugin.ConsumerHeader)}
+	}
 	pathWithout := func(regex string) *routev3.RouteAction_HashPolicy {
 		p := hashHeader(":path")
 		p.GetHeader().RegexRewrite = &matcherv3.RegexMatchAndSubstitute{Pattern: &matcherv3.RegexMatcher{Regex: regex}}

@@ -58,7 +58,7 @@ type routeCompiler struct {
 	resources []Resource
 	// clusters are the names of all that it sends requests to.
 	clusters []string
-	// programs deliver the code of its variants.
+	// programs are the parts that any of its variants needs, such as those that deliver code.
 	programs []plugin.Part
 	// unclear are the requests that its conditions, and those of its plugins, cannot judge.
 	unclear map[string]*conditions
@@ -211,10 +211,12 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 		c.problem("plugins.affinity-cookie", resource.CodeConflict, "the upstream does not choose its nodes by a cookie", "give it type: chash, hash_on: cookie, and the cookie's name as key")
 	}
 	connect := seconds(c.route.GetTimeout().GetConnect(), connectTimeout(up))
-	if cluster != "" && connect == connectTimeout(up) && output.Tuning == (plugin.Tuning{}) {
+	tuning := output.Tuning
+	tuning.Hidden = c.hashedCredentials(up)
+	if cluster != "" && connect == connectTimeout(up) && tuning == (plugin.Tuning{}) {
 		return up, cluster, nil
 	}
-	resources, problems := clusterOf(routeCluster(c.route.GetId()), path, up, connect, output.Tuning)
+	resources, problems := clusterOf(routeCluster(c.route.GetId()), path, up, connect, tuning)
 	for _, p := range problems {
 		p.Object = owner
 		c.problems = append(c.problems, p)

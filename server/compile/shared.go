@@ -55,7 +55,7 @@ func (t *txn) compileShared() {
 	t.checkUnique()
 	t.chooseKeyForm()
 	now, before := t.parts.Root(), t.from.parts.Root()
-	if t.ruleSet || t.listener || len(t.stale) > 0 && (!slices.Equal(t.common(now), t.common(before)) || realIPFormat(now) != realIPFormat(before)) {
+	if t.ruleSet || t.listener || len(t.stale) > 0 && (t.consumersChangedRemoval() || !slices.Equal(t.common(now), t.common(before)) || realIPFormat(now) != realIPFormat(before)) {
 		t.globalRules()
 	}
 	for name, prefix := range map[string]string{plugin.FileLogger: loggerParts, plugin.OpenTelemetry: traceParts, plugin.ProxiesPart: proxyParts} {
@@ -94,9 +94,13 @@ func (t *txn) globalRules() {
 		headers = append(headers, output.ResponseHeaders...)
 		private = append(private, output.PrivateHeaders...)
 	}
-	for _, rule := range t.plugins.CompileGlobalRules(rulesOf(t.view)) {
+	rules := t.plugins.CompileGlobalRules(rulesOf(t.view))
+	for _, rule := range rules {
+		origins, all = append(origins, rule.Key), append(all, rule.Configs...)
+	}
+	for _, rule := range rules {
 		key, output := rule.Key, rule.Output
-		origins, all = append(origins, key), append(all, rule.Configs...)
+		output.Parts = append(output.Parts, t.removeCredentialsOfRule(rule, all)...)
 		t.problem(key, rule.Problems...)
 		if err := t.acceptance.output(output); err != nil {
 			// A stored rule is tolerated. Withholding the revision would stop the data planes that accept it,
@@ -136,6 +140,7 @@ func (t *txn) globalRules() {
 		}
 	}
 	private = append(private, wire.RouteKeyHeader, wire.BasicHeader, wire.UnclearKeyHeader, t.guardsMarkHeader(outputs, perFilter))
+	private = append(private, plugin.RemovalNotes()...)
 	perFilter[wire.AllLimits] = packed(&routev3.FilterConfig{Disabled: true})
 	if t.keepsSlashes {
 		private = append(private, plugin.CheckSlashes(perFilter)...)

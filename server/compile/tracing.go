@@ -64,11 +64,13 @@ func (t *txn) telemetry(settings *musterv1.Settings) telemetry {
 // traceParts is where the parts of opentelemetry stand.
 const traceParts = plugin.OpenTelemetry + "\x00" + plugin.OpenTelemetry + "\x00"
 
-// spanAttributes are those that APISIX gives and Envoy does not.
+// spanAttributes are those that APISIX gives and Envoy does not, and http.url, which replaces Envoy's. None has the query, in
+// which clients may send keys.
 var spanAttributes = map[string]string{
 	"net.host.name":       wire.FormatHost,
 	"http.scheme":         "%REQ(:SCHEME)%",
-	"http.target":         wire.FormatURI,
+	"http.target":         wire.LoggedPath,
+	"http.url":            "%REQ(:SCHEME)%://%REQ(X-FORWARDED-HOST?:AUTHORITY)%" + wire.LoggedPath,
 	"http.route":          wire.FormatRoute,
 	"http.user_agent":     "%REQ(USER-AGENT)%",
 	"apisix.route_id":     wire.FormatRouteID,

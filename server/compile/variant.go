@@ -69,6 +69,7 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 		c.problems, c.programs = append(c.problems, problems...), append(c.programs, output.Programs...)
 		c.announce(output)
 		c.redirectEarly(output, seen)
+		c.removeCredentials(output, seen)
 		c.programs = append(c.programs, output.LimitBodies(c.bodyLimit, c.speaksGRPC())...)
 		list := c.alternatives(output)
 		combinations := [][]*conditions{nil}

@@ -15,9 +15,9 @@ import (
 
 const (
 	plain     = `routes: [{id: r, uri: /, upstream: {nodes: []}}]`
-	secondKey = `routes: [{id: r, uri: /, upstream: {nodes: []}, plugins: {key-auth: {}, basic-auth: {}}}]`
-	pair      = `global_rules: [{id: a, plugins: {key-auth: {}}}, {id: b, plugins: {basic-auth: {}}}]`
-	renaming  = `global_rules: [{id: a, plugins: {key-auth: {}, forward-auth: {uri: "http://a.test", upstream_headers: [X-Consumer-Username]}}}]`
+	secondKey = `routes: [{id: r, uri: /, upstream: {nodes: []}, plugins: {key-auth: {hide_credentials: true}, basic-auth: {hide_credentials: true}}}]`
+	pair      = `global_rules: [{id: a, plugins: {key-auth: {hide_credentials: true}}}, {id: b, plugins: {basic-auth: {hide_credentials: true}}}]`
+	renaming  = `global_rules: [{id: a, plugins: {key-auth: {hide_credentials: true}, forward-auth: {uri: "http://a.test", upstream_headers: [X-Consumer-Username]}}}]`
 	mask      = `routes: [{id: r, uri: /, upstream: {nodes: []}, plugins: {serverless-post-function: {phase: body_filter, functions: ['return function() ngx.arg[1] = ngx.arg[1]:gsub("%d+", "x") end']}}}]`
 	levelLine = "the group has level 3, and gets the behaviour of level 7"
 )

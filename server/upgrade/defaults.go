@@ -30,6 +30,7 @@ type omission struct {
 var changedDefaults = []func(*musterv1.Resource) []omission{
 	unlistedProxies,
 	severalPermissions,
+	forwardedCredentials,
 }
 
 // ofDefaults returns the omissions on both sides of a group's rollout, except in the objects of the view checked.

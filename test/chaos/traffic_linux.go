@@ -21,8 +21,8 @@ services:
   upstream: {nodes: [{host: 127.0.0.1, port: %d}]}
   routes:
   - {id: all, uris: [/*]}
-  - {id: key, uris: [/key/*], plugins: {key-auth: {}}}
-  - {id: hmac, uris: [/hmac/*], plugins: {hmac-auth: {}}}
+  - {id: key, uris: [/key/*], plugins: {key-auth: {hide_credentials: true}}}
+  - {id: hmac, uris: [/hmac/*], plugins: {hmac-auth: {hide_credentials: true}}}
   - {id: revision, uris: [/revision], plugins: {proxy-rewrite: {uri: /0}}}
   - {id: staged, uris: [/staged], plugins: {proxy-rewrite: {uri: /0}}}
 `

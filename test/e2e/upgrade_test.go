@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -146,7 +147,10 @@ func TestUpgrade_BehaviourOnThePreviousGateway(t *testing.T) {
 	s.startPlanes = func(s *site, t testing.TB, group string) []*plane {
 		return []*plane{s.startGatewayProgram(t, previous, group)}
 	}
-	runCasesAt(t, s, loadCases(t), runningFirst)
+	// The gateway's own code does what these cases show.
+	newer := []string{"agent_logger_credentials"}
+	cases := slices.DeleteFunc(loadCases(t), func(c *behaviour.Case) bool { return slices.Contains(newer, c.Name) })
+	runCasesAt(t, s, cases, runningFirst)
 }
 
 // startGatewayProgram is startGateway for the gateway of a binary.

@@ -25,10 +25,10 @@ services:
   routes:
   - {id: all, uris: [/*]}
   - {id: version, uris: [/version], plugins: {mocking: {response_example: first}}}
-  - {id: key, uris: [/key/*], plugins: {key-auth: {}}}
-  - {id: basic, uris: [/basic/*], plugins: {basic-auth: {}}}
+  - {id: key, uris: [/key/*], plugins: {key-auth: {hide_credentials: true}}}
+  - {id: basic, uris: [/basic/*], plugins: {basic-auth: {hide_credentials: true}}}
   - {id: jwt, uris: [/jwt/*], plugins: {jwt-auth: {}}}
-  - {id: hmac, uris: [/hmac/*], plugins: {hmac-auth: {}}}
+  - {id: hmac, uris: [/hmac/*], plugins: {hmac-auth: {hide_credentials: true}}}
   - {id: office, uris: [/office/*], plugins: {ip-restriction: {whitelist: [192.0.2.1]}}}
   - {id: tenant, uris: [/tenant/*], plugins: {request-validation: {header_schema: {required: [x-tenant]}}}}
 `

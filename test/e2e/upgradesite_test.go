@@ -184,7 +184,7 @@ func (u *upgradeSite) settle(step string) {
 	u.await("the servers are ready after "+step, u.serversReady)
 	u.awaitWrite()
 	guarded := shopProbe{path: fmt.Sprint("/after/", u.steps), want: http.StatusUnauthorized}
-	route := fmt.Sprintf("routes: [{id: after-%d, service_id: shop, uri: %s, plugins: {hmac-auth: {}}}]", u.steps, guarded.path)
+	route := fmt.Sprintf("routes: [{id: after-%d, service_id: shop, uri: %s, plugins: {hmac-auth: {hide_credentials: true}}}]", u.steps, guarded.path)
 	u.writing.Lock()
 	_, err := u.currentCLI().CLI(u.t.Context(), route, "apply", "-g", upgradedGroup, "-f", "-")
 	u.writing.Unlock()

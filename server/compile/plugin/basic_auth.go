@@ -24,7 +24,7 @@ services:
   - name: shop
     upstream: {nodes: [{host: 10.0.0.5, port: 8080}]}
     plugins:
-      basic-auth: {hide_credentials: true}
+      basic-auth: {}
     routes:
       - {name: orders, uris: [/orders/*]}
 consumers:
@@ -37,7 +37,7 @@ consumers:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the Authorization header is removed before the request goes upstream."},
+				"hide_credentials": {"type": "boolean", "default": true, "description": "Whether the Authorization header is removed before the request goes upstream."},
 				"realm": {"type": "string", "default": "basic", "pattern": "`+realmPattern+`", "description": "The realm that a browser shows when it prompts for the password."},
 				"anonymous_consumer": `+anonymousSchema+`
 			}
@@ -49,6 +49,8 @@ consumers:
 			},
 			"required": ["username", "password"]
 		}`, resource.WhereConsumer, resource.WhereCredential),
+		// With key-auth, it would be on while the group has any key.
+		Filters: []Filter{earlyRemover()},
 		CheckNew: func(config Config) resource.Problems {
 			if resource.IsReference(config.GetFields()["password"].GetStringValue()) {
 				return unresolved("password")
@@ -86,7 +88,6 @@ func basicSpellings(plain string) (all []string) {
 }
 
 type basicAuthConfig struct {
-	HideCredentials bool   `json:"hide_credentials"`
-	Anonymous       string `json:"anonymous_consumer"`
-	Realm           string `json:"realm"`
+	Anonymous string `json:"anonymous_consumer"`
+	Realm     string `json:"realm"`
 }

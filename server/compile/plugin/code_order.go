@@ -6,8 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"google.golang.org/protobuf/types/known/structpb"
-
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/codeconfig"
 	"github.com/musterhq/muster/internal/guard"
@@ -110,7 +108,7 @@ func (s *Plugins) SeesResponses(c Configured) bool {
 // false for ip-restriction: an owner's runs once more before all code. A plugin that hides credentials ends only when they are removed.
 func (s *Plugins) PrecedesRule(c, ofRule Configured) bool {
 	at := s.Position(c)
-	if hidesCredentials(ofRule.Config) && slices.ContainsFunc(s.callsOf(c), codeCall.seesCredentials) {
+	if len(HiddenPlaces(ofRule)) > 0 && slices.ContainsFunc(s.callsOf(c), codeCall.seesCredentials) {
 		return true
 	}
 	if !s.IsCode(c.Name) || ofRule.Name == guard.IPRestriction || at.Step == 0 {
@@ -128,18 +126,6 @@ func (s *Plugins) PrecedesRule(c, ofRule Configured) bool {
 // follows the route's authentication.
 func (c codeCall) seesCredentials() bool {
 	return c.place == codeconfig.BeforeAuthentication || (c.place == codeconfig.AfterAuthentication && c.Where == resource.WhereGlobalRule)
-}
-
-// hidesCredentials reports whether a configuration has hide_credentials, also in a plugin that multi-auth lists.
-func hidesCredentials(config *structpb.Struct) bool {
-	for _, listed := range items(config, "auth_plugins") {
-		for _, inner := range listed.GetFields() {
-			if hidesCredentials(inner.GetStructValue()) {
-				return true
-			}
-		}
-	}
-	return config.GetFields()["hide_credentials"].GetBoolValue()
 }
 
 // PrecedesLimit reports whether code runs before a local limit, although APISIX applies the limit first.

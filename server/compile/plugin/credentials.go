@@ -63,9 +63,9 @@ func (c credentials) unclearKey() string {
 
 // usualKeySource is the configuration of key-source itself, which serves key-auth with its defaults.
 func usualKeySource() *headermutationv3.HeaderMutation {
-	m := credentials{keys: &keyAuthConfig{Header: usualKeyName, Query: usualKeyName}, shared: true}.source()
+	m := credentials{keys: &keyAuthConfig{Header: usualKeyName, Query: usualKeyName, HideCredentials: true}, shared: true}.source()
 	unclear := addition(wire.UnclearKeyHeader, "%CEL("+wire.UnclearKeyExpression+")%", corev3.HeaderValueOption_ADD_IF_ABSENT)
-	m.RequestMutations = slices.Insert(m.RequestMutations, 0, unclear)
+	m.RequestMutations[0] = unclear // in place of the removal of what this configuration notes
 	return &headermutationv3.HeaderMutation{Mutations: m}
 }
 
@@ -97,9 +97,6 @@ func (o *Output) authenticate(c credentials) {
 		guest := credentialPart(anonymousPrefix+c.anonymous, c.anonymous, "")
 		guest.Anonymous = c.anonymous
 		o.add(guest)
-	}
-	if c.keys != nil && c.keys.HideCredentials || c.jwt != nil && (c.jwt.HideCredentials || c.basic != nil && c.basic.HideCredentials) {
-		o.need(keyHideFilter)
 	}
 	if c.jwt != nil {
 		o.need(wire.JWTToken)
@@ -189,14 +186,11 @@ func (c credentials) source() *headermutationv3.Mutations {
 		m.RequestMutations = append(m.RequestMutations, addition(name, value, action))
 	}
 	const ifAbsent = corev3.HeaderValueOption_ADD_IF_ABSENT // a value that comes out empty adds nothing
-	hide := func(header, query string) {
-		// A global rule may have noted its own.
-		add(wire.HideHeader, strings.ToLower(header)+"/"+query, corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD)
-	}
 	// prefix puts a text before a header, if the request has it.
 	prefix := func(header, text string) {
 		add(header, text+"%REQ("+header+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS)
 	}
+	remove(queryNote) // the filter's own configuration has noted the usual parameter
 	// Envoy builds each mutation of each route again when any route changes, so the usual case has few.
 	short := c.shared && c.basicOnly()
 	if !short {
@@ -208,6 +202,12 @@ func (c credentials) source() *headermutationv3.Mutations {
 		// The alternative counts only if the header is missing, not if it is empty.
 		add(keyHeader, c.unclearKey()+parameter, ifAbsent)
 		add(plainHeader, "%REQ("+header+"?"+keyHeader+")%", ifAbsent)
+		if note := queryNote; c.keys.HideCredentials {
+			if !c.shared {
+				note = ruleQueryNote
+			}
+			m.RequestMutations = append(m.RequestMutations, noteQuery(note, c.keys.Query)...)
+		}
 		remove(keyHeader)
 		switch key := "%REQ(" + plainHeader + ")%"; {
 		case c.basic == nil && c.jwt == nil && c.anonymous == "":
@@ -217,9 +217,6 @@ func (c credentials) source() *headermutationv3.Mutations {
 			prefix(keyHeader, bearer)
 		default:
 			add(keyHeader, fmt.Sprintf(wire.IfHeaderExpression, plainHeader, bearer)+key, ifAbsent)
-		}
-		if c.keys.HideCredentials {
-			hide(c.keys.Header, c.keys.Query)
 		}
 	}
 	if c.basic != nil {
@@ -233,9 +230,6 @@ func (c credentials) source() *headermutationv3.Mutations {
 				action = corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
 			}
 			add(keyHeader, wire.BasicKeyPrefix+"%REQ("+wire.BasicHeader+"?authorization)%", action)
-			if c.basic.HideCredentials { // else the route configuration removes it
-				remove(wire.BasicHeader)
-			}
 		case c.shared:
 			prefix(wire.BasicHeader, bearer+basicPrefix)
 			add(keyHeader, "%REQ("+wire.BasicHeader+")%", action)
@@ -248,19 +242,9 @@ func (c credentials) source() *headermutationv3.Mutations {
 			add(keyHeader, fmt.Sprintf(wire.IfHeaderExpression, wire.BasicHeader, bearer+basicPrefix)+"%REQ("+wire.BasicHeader+")%", action)
 			remove(wire.BasicHeader)
 		}
-		if c.basic.HideCredentials {
-			if c.jwt == nil {
-				remove("authorization")
-			} else {
-				hide("authorization", c.jwt.Query)
-			}
-		}
 	}
 	if c.jwt != nil { // for the scripts to run
 		add(wire.TokenHeader, "-", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
-	}
-	if c.jwt != nil && c.jwt.HideCredentials {
-		hide(c.jwt.Header, c.jwt.Query)
 	}
 	if c.anonymous != "" && c.jwt == nil { // else the script adds it, behind its own search
 		add(keyHeader, bearer+anonymousPrefix+c.anonymous, ifAbsent)

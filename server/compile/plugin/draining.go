@@ -38,6 +38,9 @@ func FilterKey(filter string) string {
 	if filter = strings.TrimPrefix(filter, GlobalPrefix); slices.Contains(unmarkedFilters, filter) || IsLimitShard(filter) {
 		return ""
 	}
+	if filter == queryRemoval || filter == headerRemoval { // see Filter.Last
+		return ""
+	}
 	if isCodeFilter(filter) { // a chain has all of them or none, and each key costs every connection
 		filter = earlyCode
 	}

@@ -104,6 +104,7 @@ func guardCall(plugin, readsBody string) func(*Output, Config) {
 			}
 			out.readBodies(config.GetFields()[maxBodyField].GetNumberValue())
 		}
+		delete(fields, "hide_credentials") // see Output.RemoveCredentials
 		out.call(plugin, fields, failClosed)
 	}
 }

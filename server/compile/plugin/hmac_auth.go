@@ -46,7 +46,7 @@ consumers:
 				"signed_headers": {"type": "array", "default": ["date"], "items": {"type": "string", "minLength": 1, "maxLength": 50}, "description": "Headers that a signature must cover. Names are case-insensitive, unlike in APISIX."},
 				"validate_request_body": {"type": "boolean", "default": false, "description": "Whether Digest must be SHA-256= and the body's hash in base64. That protects the body only if digest is signed."},
 				"max_req_body_size": `+maxBodySchema+`,
-				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the Authorization header is removed before the request goes upstream."},
+				"hide_credentials": {"type": "boolean", "default": true, "description": "Whether the Authorization header is removed before the request goes upstream."},
 				"realm": {"type": "string", "default": "hmac", "pattern": "`+realmPattern+`", "description": "The realm in the WWW-Authenticate header."},
 				"anonymous_consumer": {"type": "string", "pattern": "^[A-Za-z0-9_-]+$", "description": "The consumer used for callers without a valid signature. While it does not exist, they get 401."}
 			}
@@ -71,6 +71,7 @@ consumers:
 			fields := config.withDefaults()
 			anonymous, _ := fields["anonymous_consumer"].(string)
 			delete(fields, "anonymous_consumer")
+			delete(fields, "hide_credentials")
 			closed := Delivered("hmac-auth", out.owner.String(), fields)
 			if i := slices.IndexFunc(out.Parts, func(p Part) bool { return p.Name == closed.Name }); i >= 0 {
 				out.Parts[i].Anonymous, out.Parts[i].Otherwise = anonymous, closed.Config

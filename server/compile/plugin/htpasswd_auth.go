@@ -46,18 +46,22 @@ services:
 					"required": ["username", "hash"]
 				}},
 				"realm": {"type": "string", "default": "Restricted", "maxLength": 256, "pattern": "^[^\"\\\\\\x00-\\x1f\\x7f]*$", "description": "The realm in the WWW-Authenticate header."},
-				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the Authorization header is removed for later plugins and the upstream."}
+				"hide_credentials": {"type": "boolean", "default": true, "description": "Whether the Authorization header is removed before the request goes upstream."}
 			},
 			"required": ["users"]
 		}`),
 		Check: checkHtpasswd,
 		Compile: func(out *Output, config Config) {
 			if out.rewrites([]string{"http_authorization"}) {
-				out.conflict = problemAt("", resource.CodeConflict, "would check the Authorization header of proxy-rewrite instead of the client's", "to remove the header, use hide_credentials")
+				out.conflict = problemAt("", resource.CodeConflict, "would check the Authorization header of proxy-rewrite instead of the client's", "leave the header out of proxy-rewrite: this plugin removes it by default")
 				return
 			}
 			out.PrivateHeaders = append(out.PrivateHeaders, wire.UserHeader)
-			out.call("htpasswd-auth", config.withDefaults(), failClosed)
+			fields := config.withDefaults()
+			if out.rules == nil || out.rules.current.Owner == "" { // an owner's rule hides the header from later plugins too
+				delete(fields, "hide_credentials")
+			}
+			out.call("htpasswd-auth", fields, failClosed)
 		},
 	}
 }

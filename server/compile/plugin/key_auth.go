@@ -16,7 +16,7 @@ func keyAuth() Plugin {
 		"properties": {
 			"header": {"type": "string", "default": "apikey", "minLength": 1, "description": "The header that contains the key."},
 			"query": {"type": "string", "default": "apikey", "minLength": 1, "description": "The query parameter to use if the header is missing."},
-			"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the key is removed before the request goes upstream."},
+			"hide_credentials": {"type": "boolean", "default": true, "description": "Whether the key is removed before the request goes upstream."},
 			"header_name": {"x-ignored": "the field is header"},
 			"anonymous_consumer": `+anonymousSchema+`,
 			"realm": {"type": "string", "default": "key", "pattern": "`+realmPattern+`", "description": "The realm in the WWW-Authenticate header of rejections. With an empty one the header is not sent."}
@@ -41,7 +41,7 @@ services:
   - name: shop
     upstream: {nodes: [{host: 10.0.0.5, port: 8080}]}
     plugins:
-      key-auth: {header: X-API-Key, hide_credentials: true}
+      key-auth: {header: X-API-Key}
     routes:
       - {name: orders, uris: [/orders/*]}
 consumers:
@@ -54,13 +54,9 @@ consumers:
 		Schemas:  schemas,
 		Check:    checkKeyNames,
 		CheckNew: func(config Config) resource.Problems { return append(checkKey(config), checkAnonymous(config)...) },
-		Filters: []Filter{
-			{Name: keySourceFilter, Config: usualKeySource()},
-			{Name: "key-auth"},
-			{Name: keyHideFilter, Config: scripted(), Common: keyHider(), When: wire.HideHeader},
-		},
-		Shared:  keyResources(),
-		Compile: compileKeyAuth,
+		Filters:  append([]Filter{{Name: keySourceFilter, Config: usualKeySource()}, {Name: "key-auth"}}, lateRemovers()...),
+		Shared:   keyResources(),
+		Compile:  compileKeyAuth,
 		Identify: func(out *Output, username string, config Config) {
 			out.credential(config.GetFields()["key"].GetStringValue(), username, "key-auth.key")
 		},
@@ -73,7 +69,7 @@ const usualKeyName = "apikey"
 func compileKeyAuth(out *Output, config Config) {
 	var c keyAuthConfig
 	config.decode(&c)
-	usual := keyAuthConfig{Header: usualKeyName, Query: usualKeyName, Realm: "key"}
+	usual := keyAuthConfig{Header: usualKeyName, Query: usualKeyName, HideCredentials: true, Realm: "key"}
 	demanded := credentials{keys: &c, anonymous: c.Anonymous, challenge: challenge("apikey", c.Realm)}
 	if c != usual || out.global() {
 		out.authenticate(demanded)

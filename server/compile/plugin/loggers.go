@@ -42,7 +42,7 @@ const loggerFields = entryFields + `,
 	"batch_max_size": {"type": "integer", "minimum": 1, "maximum": 1000000, "default": 1000, "description": "A batch is sent when it has this many entries."},
 	"inactive_timeout": {"type": "integer", "minimum": 1, "maximum": 86400, "default": 5, "description": "A batch is sent when its newest entry is this many seconds old."},
 	"buffer_duration": {"type": "integer", "minimum": 1, "maximum": 86400, "default": 60, "description": "A batch is sent when its oldest entry is this many seconds old."},
-	"max_retry_count": {"type": "integer", "minimum": 0, "maximum": 1000000, "default": 0, "description": "Number of retries before a batch is dropped."},
+	"max_retry_count": {"type": "integer", "minimum": 0, "maximum": 1000000, "default": 60, "description": "Number of retries before a batch is dropped."},
 	"retry_delay": {"type": "integer", "minimum": 0, "maximum": 86400, "default": 1, "description": "Seconds between retries."}`
 
 // BatchTime returns how long a logger takes at most to learn whether its store accepts an entry. It is 0 for plugins

@@ -37,7 +37,7 @@ func httpLogger() Plugin {
 		Text: "Sends a log entry for each request to a URL by HTTP POST, in batches.",
 		Example: `
 global_rules:
-  http-logger: {uri: "http://logs.internal:8080/gateway", max_retry_count: 10}`,
+  http-logger: {uri: "http://logs.internal:8080/gateway"}`,
 		Environment: Environment{Needed: "uri", Related: "auth_header headers"},
 		Check:       checkHTTPStore,
 	}, `{"type": "object", "required": ["uri"], "properties": {

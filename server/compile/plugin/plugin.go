@@ -195,6 +195,8 @@ type Filter struct {
 	Single bool
 	// First filters have no twin and stand before those of global rules, to see what those refuse.
 	First bool
+	// Last filters have no twin and follow all others. No guard depends on them.
+	Last bool
 	// Before is the filter that it stands before, if not at its plugin's place.
 	Before string
 }
@@ -240,7 +242,7 @@ func chain(plugins []Plugin) []ChainFilter {
 		for _, p := range plugins {
 			for _, f := range p.Filters {
 				switch {
-				case p.Phase != phase || f.First || f.Before != "":
+				case p.Phase != phase || f.First || f.Last || f.Before != "":
 				case !global:
 					out = append(append(out, before(plugins, f.Name)...), p.chainFilter("", f))
 				case f.twin != "":
@@ -261,6 +263,13 @@ func chain(plugins []Plugin) []ChainFilter {
 	for _, s := range stages() {
 		for _, phase := range s.phases {
 			add(phase, s.global)
+		}
+	}
+	for _, p := range plugins {
+		for _, f := range p.Filters {
+			if f.Last {
+				out = append(out, p.chainFilter("", f))
+			}
 		}
 	}
 	return out

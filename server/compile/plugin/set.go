@@ -245,6 +245,7 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 					out.Guards = c.guards()
 					one(p, out, out.withExactVariables(p, config))
 					out.checkOrder(config)
+					out.nameCredentials(c)
 				})...)
 				if catalog.IsGuard(c.Name) {
 					out.guardFilters = append(out.guardFilters, out.enabled...)

@@ -92,14 +92,9 @@ func headerWritesOf(name string, c Config) (_ []HeaderWrite, known bool) {
 			w.add(HeaderWrite{Response: true, Action: DerivesHeader, Field: "include_in_response"}, header)
 		}
 
-	case "key-auth", "basic-auth", "jwt-auth", "hmac-auth":
+	case "key-auth", "basic-auth", "jwt-auth", "hmac-auth", "multi-auth":
 		w.add(HeaderWrite{Action: DerivesHeader}, consumerIdentity()...)
 		w.hideCredentials(name, c.Struct)
-	case "multi-auth":
-		w.add(HeaderWrite{Action: DerivesHeader}, consumerIdentity()...)
-		for _, a := range alternatives(c) {
-			w.hideCredentials(a.name, a.config.GetStructValue())
-		}
 	case "htpasswd-auth":
 		w.hideCredentials(name, c.Struct)
 	case "client-cert-auth":
@@ -213,15 +208,13 @@ func (w *headerWrites) answer(field string, headers *structpb.Value) {
 
 // hideCredentials adds the removal of the header from which a plugin reads credentials.
 func (w *headerWrites) hideCredentials(plugin string, config *structpb.Struct) {
-	if !config.GetFields()["hide_credentials"].GetBoolValue() {
-		return
-	}
-	header := "authorization"
-	if plugin == "key-auth" {
-		header = "apikey"
-	}
-	w.add(HeaderWrite{Action: RemovesHeader, Field: "hide_credentials"}, cmp.Or(config.GetFields()["header"].GetStringValue(), header))
-	if plugin == "jwt-auth" {
-		w.add(HeaderWrite{Action: RemovesHeader, Incidental: true, Field: "hide_credentials"}, "cookie")
+	for _, p := range HiddenPlaces(Configured{Name: plugin, Config: config}) {
+		if p.InQuery {
+			continue
+		}
+		w.add(HeaderWrite{Action: RemovesHeader, Incidental: !p.Explicit, Field: "hide_credentials"}, p.Name)
+		if p.Plugin == "jwt-auth" {
+			w.add(HeaderWrite{Action: RemovesHeader, Incidental: true, Field: "hide_credentials"}, "cookie")
+		}
 	}
 }

@@ -51,7 +51,7 @@ global_rules:
 			// Spans leave as the entries of an http-logger do.
 			maps.Copy(fields, map[string]any{
 				"name": "zipkin", "uri": fields["endpoint"], "ssl_verify": true, "timeout": 3,
-				"batch_max_size": 1000, "inactive_timeout": 1, "buffer_duration": 1,
+				"batch_max_size": 1000, "inactive_timeout": 1, "buffer_duration": 1, "max_retry_count": 60, "retry_delay": 1,
 			})
 			out.call("zipkin", fields, failOpen)
 		},

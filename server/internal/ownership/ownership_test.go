@@ -137,7 +137,7 @@ func TestCheck(t *testing.T) {
 		{"code for responses beside hidden keys", `global_rules: [{id: g, OWNED, plugins: {key-auth: {hide_credentials: true}}}]`, `routes: [{id: r, uri: /, ` + strings.Replace(early, "rewrite", "log", 1) + `}]`, "before the key-auth"},
 		{"early code beside hidden passwords", `global_rules: [{id: g, OWNED, plugins: {multi-auth: {auth_plugins: [{key-auth: {}}, {basic-auth: {hide_credentials: true}}]}}}]`, `routes: [{id: r, uri: /, ` + early + `}]`, "before the multi-auth"},
 		{"late code beside hidden keys", `global_rules: [{id: g, OWNED, plugins: {key-auth: {hide_credentials: true}}}]`, `routes: [{id: r, uri: /, ` + late + `}]`, ""},
-		{"early code beside keys that pass", `global_rules: [{id: g, OWNED, plugins: {key-auth: {}}}]`, `routes: [{id: r, uri: /, ` + early + `}]`, ""},
+		{"early code beside keys that pass", `global_rules: [{id: g, OWNED, plugins: {key-auth: {hide_credentials: false}}}]`, `routes: [{id: r, uri: /, ` + early + `}]`, ""},
 		{"disabled code", agents, `routes: [{id: r, uri: /, ` + strings.Replace(early, "phase", "_meta: {disable: true}, phase", 1) + `}]`, ""},
 		{"code beside a ban", ban, `global_rules: [{id: g, ` + early + `}]`, ""},
 		{"code beside a logger", logger, `routes: [{id: r, uri: /, ` + early + `}]`, ""},

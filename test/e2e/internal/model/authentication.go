@@ -18,6 +18,7 @@ var finders = map[string]func(*context, *conf) *consumer{
 	"key-auth": findByKey, "basic-auth": findByPassword, "jwt-auth": findByJWT, "hmac-auth": findBySignature,
 }
 
+// authentication leaves the credential in the request: muster applies hide_credentials after the last plugin, and APISIX at once.
 func authentication(plugin string) func(*context, *conf) bool {
 	return func(c *context, p *conf) bool {
 		found := finders[plugin](c, p)
@@ -61,13 +62,6 @@ func (c *context) owner(plugin string, matches func(credential *conf) bool) *con
 	return nil
 }
 
-// hide removes a header with a credential, if the plugin is to.
-func (c *context) hide(p *conf, header string) {
-	if p.HideCredentials {
-		delete(c.Header, header)
-	}
-}
-
 func findByKey(c *context, p *conf) *consumer {
 	header, argument := cmp.Or(p.Header, "apikey"), cmp.Or(p.Query, "apikey")
 	key, inHeader := c.Header[header]
@@ -76,32 +70,20 @@ func findByKey(c *context, p *conf) *consumer {
 			key = arguments.Get(argument)
 		}
 	}
-	found := c.owner("key-auth", func(credential *conf) bool { return credential.Key == key })
-	if found != nil && !inHeader && p.HideCredentials {
-		c.query = strings.Join(slices.DeleteFunc(strings.Split(c.query, "&"), func(pair string) bool { return strings.HasPrefix(pair, argument+"=") }), "&")
-	}
-	if found != nil {
-		c.hide(p, header)
-	}
-	return found
+	return c.owner("key-auth", func(credential *conf) bool { return credential.Key == key })
 }
 
-func findByPassword(c *context, p *conf) *consumer {
+func findByPassword(c *context, _ *conf) *consumer {
 	scheme, encoded, _ := strings.Cut(c.Header["authorization"], " ")
 	decoded, _ := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
-	found := c.owner("basic-auth", func(credential *conf) bool {
+	return c.owner("basic-auth", func(credential *conf) bool {
 		return strings.EqualFold(scheme, "basic") && strings.Join(strings.Fields(string(decoded)), "") == credential.Username+":"+credential.Password
 	})
-	if found != nil {
-		c.hide(p, "authorization")
-	}
-	return found
 }
 
 func findByJWT(c *context, p *conf) *consumer {
 	header := cmp.Or(p.Header, "authorization")
 	token := cmp.Or(c.Header[header], c.variable("arg_jwt"), c.variable("cookie_jwt"))
-	c.hide(p, header)
 	parts := strings.Split(strings.TrimPrefix(strings.TrimPrefix(token, "Bearer "), "bearer "), ".")
 	if len(parts) != 3 || decodePart(parts[0])["alg"] != "HS256" {
 		return nil
@@ -140,14 +122,10 @@ func findBySignature(c *context, p *conf) *consumer {
 	if fields == nil || err != nil || time.Since(date).Abs().Seconds() > float64(cmp.Or(p.ClockSkew, 300)) {
 		return nil
 	}
-	found := c.owner("hmac-auth", func(credential *conf) bool {
+	return c.owner("hmac-auth", func(credential *conf) bool {
 		signature := Sign(credential.SecretKey, fields[1]+"\ndate: "+c.Header["date"]+"\n")
 		return credential.KeyID == fields[1] && fields[2] == base64.StdEncoding.EncodeToString(signature)
 	})
-	if found != nil {
-		c.hide(p, "authorization")
-	}
-	return found
 }
 
 // Sign returns the HMAC-SHA256 of a text.

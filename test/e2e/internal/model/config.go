@@ -77,7 +77,6 @@ type conf struct {
 
 	KeyID             string    `yaml:"key_id"`
 	SecretKey         string    `yaml:"secret_key"`
-	HideCredentials   bool      `yaml:"hide_credentials"`
 	AnonymousConsumer string    `yaml:"anonymous_consumer"`
 	ClaimsToVerify    []string  `yaml:"claims_to_verify"`
 	ClockSkew         int64     `yaml:"clock_skew"`
